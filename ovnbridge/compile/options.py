@@ -203,7 +203,7 @@ class Options(msgspec.Struct, frozen=True, kw_only=True):
 
     def load_balancer_names(self, vpc: str) -> list[str]:
         """Return the names of a VPC's six standard load balancers."""
-        return [self.load_balancer(vpc, p, session) for p in PROTOCOLS for session in (False, True)]
+        return [self.load_balancer(vpc, protocol, session) for protocol in PROTOCOLS for session in (False, True)]
 
 
 ROUTER_MAC: Final = "RouterMac"
@@ -241,14 +241,14 @@ def options(reader: Reader) -> Options:
 
 def options_of(reader: Reader, struct: type[_Own]) -> _Own:
     """Return the values of a feature's own flags (`Feature.options`), or their defaults."""
-    return next((own for own in options(reader).features if type(own) is struct), None) or struct()
+    return next((values for values in options(reader).features if type(values) is struct), None) or struct()
 
 
 def service_cidrs(reader: Reader) -> tuple[str, ...]:
     """Return the distinct Service CIDRs from the flag and from ServiceCIDR objects. Memoised query."""
     given = [*options(reader).service_cidrs]
-    for found in reader.all(ServiceCIDR):
-        given += found.spec.cidrs
+    for service_cidr in reader.all(ServiceCIDR):
+        given += service_cidr.spec.cidrs
     return tuple(dict.fromkeys(cidr for cidr in given if address.family(cidr) is not None))
 
 

@@ -75,14 +75,14 @@ def node_access(reader: Reader, name: str) -> Iterator[Item]:
     for version, internal, join in zip((4, 6), address.split(node.internal), address.split(node.join)):
         if not join:  # The node cannot reach its pods in this family.
             continue
-        addresses = [one for one in node.addresses if address.family(one) == version]
+        addresses = [host for host in node.addresses if address.family(host) == version]
         for way in (INGRESS, EGRESS):
             pods = "dst" if way is INGRESS else "src"
             # Connections that the node forwards, such as NodePort traffic, have the join address as their source. The
             # node's own connections have its InternalIP, if it has one in this family.
             exempt = addresses if way is INGRESS and internal else [*addresses, join]
-            own = f"ip{version}.{way.remote} == {{{', '.join(exempt)}}}"
-            match = on_node(opts, name, f"{own} && ip{version}.{pods} == ${group}_ip{version}")
+            of_node = f"ip{version}.{way.remote} == {{{', '.join(exempt)}}}"
+            match = on_node(opts, name, f"{of_node} && ip{version}.{pods} == ${group}_ip{version}")
             action = "allow-related"
             if way is EGRESS and has_tiers(reader):
                 action = "pass"  # Skip NetworkPolicies, but let baseline policies apply.

@@ -59,9 +59,9 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
     balanced = service.spec.type == "LoadBalancer" and not served_by_pod(reader, service)
     lease = lease_of(reader, owner) if balanced else None
     foreign = _foreign_addresses(service, lease) if balanced else []
-    yield from _derived(service, _underlay_around(reader, service) if foreign else "")
+    yield from _derived_subnet_annotations(service, _underlay_around(reader, service) if foreign else "")
     if foreign:
-        yield from _give_way(service, foreign)
+        yield from _release_to_other(service, foreign)
         return
     if not balanced or service.spec.load_balancer_class not in (None, CLASS):
         return
@@ -73,15 +73,15 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
         request = AddressRequest(subnets=(lease.spec.subnet,), mode=Mode.KEEP) if lease is not None else None
     if request is None:
         return
-    held = claimed(reader, ("Service", key), owner, replace(request, pod=owner, namespace=meta.namespace))
-    yield from held.items
-    if held.lease is None:
+    claim = claimed(reader, ("Service", key), owner, replace(request, pod=owner, namespace=meta.namespace))
+    yield from claim.items
+    if claim.lease is None:
         return
-    assigned = [host for host in (held.lease.v4, held.lease.v6) if host]
+    assigned = [host for host in (claim.lease.v4, claim.lease.v6) if host]
     # The previous addresses stay in the annotation until they have left the status.
-    own = ",".join(sorted({*assigned, *_in_status(service)}))
-    yield Annotations("Service", key, {_ASSIGNED_NOTE: own, ANNOUNCED_BY: _announcer(reader, service) or None})
-    if set(assigned) <= _recorded(service):
+    recorded = ",".join(sorted({*assigned, *_in_status(service)}))
+    yield Annotations("Service", key, {_ASSIGNED_NOTE: recorded, ANNOUNCED_BY: _announcer(reader, service) or None})
+    if set(assigned) <= _assigned_addresses(service):
         ingress = tuple(LoadBalancerIngress(ip=host, ip_mode="VIP") for host in assigned)
         yield Status("Service", key, ServiceStatus(load_balancer=LoadBalancerStatus(ingress=ingress)))
 
@@ -90,18 +90,18 @@ def _in_status(service: Service) -> list[str]:
     return [entry.ip or "a host name" for entry in service.status.load_balancer.ingress or ()]
 
 
-def _recorded(service: Service) -> set[str]:
+def _assigned_addresses(service: Service) -> set[str]:
     return set(filter(None, service.metadata.annotation(_ASSIGNED_NOTE).split(",")))
 
 
 def _foreign_addresses(service: Service, lease: IP | None) -> list[str]:
     """Return the entries of a Service's status that another controller, such as MetalLB, has written."""
-    own = _recorded(service)
+    assigned = _assigned_addresses(service)
     if lease is not None:
-        own.update(split(lease.spec.ip_address))
-    elif not own and service.metadata.annotation(ANNOUNCED_BY):
+        assigned.update(split(lease.spec.ip_address))
+    elif not assigned and service.metadata.annotation(ANNOUNCED_BY):
         return []  # Release 0.2.0 assigned the address, and its IP object is lost.
-    return [entry for entry in _in_status(service) if entry not in own]
+    return [entry for entry in _in_status(service) if entry not in assigned]
 
 
 def _is_for_metallb(service: Service) -> bool:
@@ -111,7 +111,7 @@ def _is_for_metallb(service: Service) -> bool:
     return has_its_annotation and not asks_for_ours
 
 
-def _give_way(service: Service, foreign: list[str]) -> Iterator[Item]:
+def _release_to_other(service: Service, foreign: list[str]) -> Iterator[Item]:
     """Stop announcing a Service that had an address of this controller. Without a claim, that address is released."""
     meta = service.metadata
     if not (meta.annotation(_ASSIGNED_NOTE) or meta.annotation(ANNOUNCED_BY)):
@@ -135,7 +135,7 @@ def _requested_subnet(service: Service) -> str:
     return "" if value == service.metadata.annotation(DERIVED_NOTE) else value
 
 
-def _derived(service: Service, subnet: str) -> Iterator[Item]:
+def _derived_subnet_annotations(service: Service, subnet: str) -> Iterator[Item]:
     """Yield the annotations that name the subnet of another program's address. A request for another one stays."""
     key = service.metadata.key
     if _requested_subnet(service) not in ("", subnet):

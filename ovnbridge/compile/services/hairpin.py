@@ -35,21 +35,21 @@ def rows(reader: Reader, view: SubnetView) -> Iterator[Item]:
     if not (view.enable_lb and options(reader).enable_lb and reader.query(any_acl)):
         return
     families = {address.family(cidr) for cidr, _ in view.pairs()}
-    sources = [one for one in reader.query(_sources, view.vpc) if address.family(one) in families]
+    sources = [source for source in reader.query(_sources, view.vpc) if address.family(source) in families]
     # Unlike allow-related, allow does not turn connection tracking on for the switch.
     yield from hairpin_acls(reader, Ref("Logical_Switch", view.name), sources, "allow")
 
 
 def _sources(reader: Reader, vpc: str) -> tuple[str, ...]:
     """Return the hairpin source addresses of a VPC that no other ACL allows. Memoised query."""
-    found = set(HAIRPIN_SOURCES if reader.query(extra_load_balancers, vpc) else ())
+    sources = set(HAIRPIN_SOURCES if reader.query(extra_load_balancers, vpc) else ())
     if vpc != options(reader).cluster_router and vpc in reader.query(_vpcs_with_services):
-        found.update(reader.query(service_cidrs))
+        sources.update(reader.query(service_cidrs))
     for key in reader.by(lb_health.INDEX.name, ""):
         service = permitted_service(reader, key)
         if service is not None and vpc_of_service(reader, key) == vpc:
-            found.update(map(address.shortest, given_addresses(service)))
-    return tuple(sorted(found))
+            sources.update(map(address.shortest, given_addresses(service)))
+    return tuple(sorted(sources))
 
 
 def _vpcs_with_services(reader: Reader) -> frozenset[str]:

@@ -40,21 +40,21 @@ def wanted(service: Service) -> bool:
     return service.metadata.annotation(NOTE) != "false"
 
 
-def _vip(reader: Reader, name: str) -> Iterator[Item]:
+def _delete_unused_vip(reader: Reader, name: str) -> Iterator[Item]:
     """Delete a health check Vip when no Service has a backend to probe in its subnet."""
     vip = reader.get(Vip, name)
     if vip is None or vip.metadata.label(OURS) != "true" or any(unknown(reader, kind) for kind in _DECIDING):
         return
-    if not any(name in reader.query(_subnets, key) for key in reader.by(INDEX.name, "")):
+    if not any(name in reader.query(_probed_subnets, key) for key in reader.by(INDEX.name, "")):
         yield Absent("Vip", name)
 
 
-def _subnets(reader: Reader, key: str) -> frozenset[str]:
+def _probed_subnets(reader: Reader, key: str) -> frozenset[str]:
     """Return the subnets in which a Service needs a health check Vip. Memoised query."""
     service = permitted_service(reader, key)
     if service is None or not (of_rule(service) and wanted(service)):
         return frozenset()
-    return frozenset(subnet for _, _, subnet in _pods(reader, service))
+    return frozenset(subnet for _, _, subnet in _backend_pods(reader, service))
 
 
 def _may_be_of_rule(service: Service) -> tuple[str, ...]:
@@ -63,7 +63,7 @@ def _may_be_of_rule(service: Service) -> tuple[str, ...]:
 
 
 INDEX: Final = Index("rule-services", "Service", _may_be_of_rule)
-UNIT: Final = Unit("lb-health-vip", "Vip", _vip)
+UNIT: Final = Unit("lb-health-vip", "Vip", _delete_unused_vip)
 
 
 def own(row: ActualRow) -> bool:
@@ -76,7 +76,7 @@ def checks(reader: Reader, service: Service, balancer: str, vips: Iterable[str])
     if not has_column(reader, "Load_Balancer", "health_check"):
         return
     sources: set[str] = set()
-    for address, port, subnet in _pods(reader, service):
+    for address, port, subnet in _backend_pods(reader, service):
         vip = reader.get(Vip, subnet)
         if vip is None:
             meta = {"name": subnet, "labels": {OURS: "true"}}
@@ -92,12 +92,12 @@ def checks(reader: Reader, service: Service, balancer: str, vips: Iterable[str])
         yield Row(CHECKS, (balancer, vip_port), columns, parent=Ref("Load_Balancer", balancer))
 
 
-def _pods(reader: Reader, service: Service) -> Iterator[tuple[str, str, str]]:
+def _backend_pods(reader: Reader, service: Service) -> Iterator[tuple[str, str, str]]:
     """Yield the address, port name and subnet of each IPv4 backend that is a pod."""
     meta = service.metadata
     for key in reader.by(SLICES_BY_SERVICE, meta.key):
-        found = permitted_slice(reader, key)
-        for endpoint in (found.endpoints or ()) if found is not None else ():
+        endpoint_slice = permitted_slice(reader, key)
+        for endpoint in (endpoint_slice.endpoints or ()) if endpoint_slice is not None else ():
             four = endpoint.addresses and host_family(endpoint.addresses[0]) == 4
             if four and (port := endpoint_port(reader, meta.namespace, endpoint)):
                 yield endpoint.addresses[0], port.name, port.subnet

@@ -71,7 +71,7 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
     container = {
         "name": "lb-svc",
         "image": options(reader).image,
-        "command": ["bash", "-ec", "\n".join((*_rules(service, view), "exec sleep infinity"))],
+        "command": ["bash", "-ec", "\n".join((*_setup_commands(service, view), "exec sleep infinity"))],
         "securityContext": {"privileged": True, "runAsUser": 0},
     }
     template: dict[str, Any] = {
@@ -79,15 +79,15 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
         "spec": {"containers": [container], "terminationGracePeriodSeconds": 0},
     }
     # Two pods cannot share the address, so the old pod must terminate first.
-    made = f"{meta.namespace}/{PREFIX}{meta.name}"
+    deployment_key = f"{meta.namespace}/{PREFIX}{meta.name}"
     spec = {"replicas": 1, "selector": {"matchLabels": labels}, "template": template, "strategy": {"type": "Recreate"}}
-    yield from workload(reader, Deployment, made, spec, owner=owner_reference(SERVICE, meta))
-    if addresses := _addresses(reader, key, provider):
+    yield from workload(reader, Deployment, deployment_key, spec, owner=owner_reference(SERVICE, meta))
+    if addresses := _pod_addresses(reader, key, provider):
         ingress = tuple(LoadBalancerIngress(ip=ip, ip_mode="VIP") for ip in addresses)
         yield Status("Service", key, ServiceStatus(load_balancer=LoadBalancerStatus(ingress=ingress)))
 
 
-def _addresses(reader: Reader, service: str, provider: str) -> list[str]:
+def _pod_addresses(reader: Reader, service: str, provider: str) -> list[str]:
     """Return the running pod's addresses from its IP object. Users can edit its annotations."""
     for key in reader.by(_INDEX, service):
         pod = reader.get(Pod, key)
@@ -121,7 +121,7 @@ def forwarding(cidr: str, gateway: str) -> Iterator[str]:
     yield f"{tables} -t nat -A POSTROUTING ! -o net1 -j MASQUERADE"
 
 
-def _rules(service: Service, view: SubnetView) -> Iterator[str]:
+def _setup_commands(service: Service, view: SubnetView) -> Iterator[str]:
     """Yield the pod's setup commands. They are idempotent, because the container can restart."""
     pairs = {family(cidr): (cidr, gateway) for cidr, gateway in view.pairs()}
     for ip in service.spec.cluster_ips or (service.spec.cluster_ip,):
@@ -142,8 +142,12 @@ def _rules(service: Service, view: SubnetView) -> Iterator[str]:
 def _orphan(reader: Reader, key: str) -> Iterator[Item]:
     """Delete a Deployment whose Service was deleted or no longer uses a forwarding pod."""
     namespace, _, name = key.partition("/")
-    found = reader.get(Deployment, key)
-    if found is None or not (is_owned(found.metadata) and name.startswith(PREFIX)) or unknown(reader, "Service"):
+    deployment = reader.get(Deployment, key)
+    if (
+        deployment is None
+        or not (is_owned(deployment.metadata) and name.startswith(PREFIX))
+        or unknown(reader, "Service")
+    ):
         return
     service = reader.get(Service, f"{namespace}/{name.removeprefix(PREFIX)}")
     if service is None or not served_by_pod(reader, service):

@@ -59,40 +59,40 @@ _API_SERVICE: Final = "default/kubernetes"
 def permitted_service(reader: Reader, key: str) -> Service | None:
     """Return a Service without the addresses and annotations that its namespace may not use."""
     service = reader.get(Service, key)
-    if service is None or not _restricted(reader, key):
+    if service is None or not _is_restricted(reader, key):
         return service
     service = with_granted_addresses(service, reader.query(granted, service.metadata.namespace))
     # The namespace's users can edit the Service of a rule, so the values come from the rule.
-    changes = _of_rule(reader, key) or {name: "" for name, _ in _annotation_problems(reader, service)}
+    changes = _rule_annotations(reader, key) or {name: "" for name, _ in _annotation_problems(reader, service)}
     if not changes:
         return service
     annotations = {name: text for name, text in {**service.metadata.all_annotations(), **changes}.items() if text}
     return replace(service, metadata=replace(service.metadata, annotations=annotations))
 
 
-def _restricted(reader: Reader, key: str) -> bool:
-    return _strict(reader) and reader.query(restricted, key.partition("/")[0])
+def _is_restricted(reader: Reader, key: str) -> bool:
+    return _is_strict(reader) and reader.query(restricted, key.partition("/")[0])
 
 
-def _strict(reader: Reader) -> bool:
+def _is_strict(reader: Reader) -> bool:
     return options(reader).tenancy == STRICT
 
 
-def _rule(reader: Reader, key: str) -> SwitchLBRule | RouterLBRule | None:
+def _rule_of_service(reader: Reader, key: str) -> SwitchLBRule | RouterLBRule | None:
     """Return the load balancer rule that this Service was created for, or None."""
     namespace, _, name = key.partition("/")
-    prefix, _, own = name.partition("-")
+    prefix, _, rule_name = name.partition("-")
     rule: SwitchLBRule | RouterLBRule | None = None
     if prefix == "slr":
-        rule = reader.get(SwitchLBRule, own)
+        rule = reader.get(SwitchLBRule, rule_name)
     elif prefix == "rlr":
-        rule = reader.get(RouterLBRule, own)
+        rule = reader.get(RouterLBRule, rule_name)
     return rule if rule is not None and (rule.spec.namespace or "default") == namespace else None
 
 
-def _of_rule(reader: Reader, key: str) -> Mapping[str, str]:
+def _rule_annotations(reader: Reader, key: str) -> Mapping[str, str]:
     """Return the annotations that a rule defines for its Service, with "" for unset ones. Other Services have none."""
-    rule = _rule(reader, key)
+    rule = _rule_of_service(reader, key)
     if rule is None:
         return {}
     if isinstance(rule, SwitchLBRule):
@@ -105,14 +105,14 @@ def _of_rule(reader: Reader, key: str) -> Mapping[str, str]:
 
 def rule_addresses(reader: Reader) -> Mapping[str, tuple[str, ...]]:
     """Return the addresses of all load balancer rules, by the namespace of their Services. Memoised query."""
-    found: dict[str, set[str]] = {}
+    by_namespace: dict[str, set[str]] = {}
     for prefix, rules in (("slr", reader.all(SwitchLBRule)), ("rlr", reader.all(RouterLBRule))):
         for rule in rules:
             namespace = rule.spec.namespace or "default"
-            annotations = _of_rule(reader, f"{namespace}/{prefix}-{rule.metadata.name}")
+            annotations = _rule_annotations(reader, f"{namespace}/{prefix}-{rule.metadata.name}")
             texts = (part.strip() for name in _RULES for part in annotations.get(name, "").split(","))
-            found.setdefault(namespace, set()).update(map(address.shortest, filter(address.host_family, texts)))
-    return {namespace: tuple(sorted(hosts)) for namespace, hosts in found.items() if hosts}
+            by_namespace.setdefault(namespace, set()).update(map(address.shortest, filter(address.host_family, texts)))
+    return {namespace: tuple(sorted(hosts)) for namespace, hosts in by_namespace.items() if hosts}
 
 
 def _annotation_problems(reader: Reader, service: Service) -> Iterator[tuple[str, str]]:
@@ -133,7 +133,7 @@ def _annotation_problems(reader: Reader, service: Service) -> Iterator[tuple[str
 
 def _service_faults(reader: Reader, service: Service) -> Iterator[Fault]:
     meta = service.metadata
-    if _rule(reader, meta.key) is None:
+    if _rule_of_service(reader, meta.key) is None:
         yield from (annotation_fault(*error) for error in _annotation_problems(reader, service))
     if meta.annotation(_BGP) == "true" and (problem := bgp_problem(reader, meta.namespace)):
         yield annotation_fault(_BGP, problem)
@@ -149,41 +149,48 @@ def _service_faults(reader: Reader, service: Service) -> Iterator[Fault]:
 
 def permitted_slice(reader: Reader, key: str) -> EndpointSlice | None:
     """Return an EndpointSlice without the endpoints that lead to other namespaces."""
-    found = reader.get(EndpointSlice, key)
-    denied = dict(reader.query(_denied_endpoints, key)) if found is not None and _restricted(reader, key) else {}
-    if found is None or not denied:
-        return found
+    endpoint_slice = reader.get(EndpointSlice, key)
+    denied = (
+        dict(reader.query(_denied_endpoints, key)) if endpoint_slice is not None and _is_restricted(reader, key) else {}
+    )
+    if endpoint_slice is None or not denied:
+        return endpoint_slice
     return replace(
-        found, endpoints=tuple(one for place, one in enumerate(found.endpoints or ()) if place not in denied)
+        endpoint_slice,
+        endpoints=tuple(one for place, one in enumerate(endpoint_slice.endpoints or ()) if place not in denied),
     )
 
 
 def _denied_endpoints(reader: Reader, key: str) -> tuple[tuple[int, str], ...]:
     """Return the index and reason of each denied endpoint in a slice. Memoised query."""
-    found = reader.get(EndpointSlice, key)
-    return tuple(_endpoint_problems(reader, found, stored=True)) if found is not None else ()
+    endpoint_slice = reader.get(EndpointSlice, key)
+    return tuple(_endpoint_problems(reader, endpoint_slice, stored=True)) if endpoint_slice is not None else ()
 
 
-def _endpoint_problems(reader: Reader, found: EndpointSlice, *, stored: bool) -> Iterator[tuple[int, str]]:
-    namespace, services = found.metadata.namespace, service_of(found)
+def _endpoint_problems(reader: Reader, endpoint_slice: EndpointSlice, *, stored: bool) -> Iterator[tuple[int, str]]:
+    namespace, services = endpoint_slice.metadata.namespace, service_of(endpoint_slice)
     if not services or services[0] == _API_SERVICE:
         return
     # Kubernetes rewrites the slices that have its label if the Service has a selector, so their addresses need no
     # check. The webhook sees only writes by other clients, and does not trust the label.
-    selected = stored and found.metadata.label(_MANAGED_BY) == _SLICE_CONTROLLER and reader.query(_selects, services[0])
-    rule = _rule(reader, services[0])
+    selected = (
+        stored
+        and endpoint_slice.metadata.label(_MANAGED_BY) == _SLICE_CONTROLLER
+        and reader.query(_has_selector, services[0])
+    )
+    rule = _rule_of_service(reader, services[0])
     listed = set(map(address.shortest, rule.spec.endpoints)) if rule is not None else set()
-    for place, endpoint in enumerate(found.endpoints or ()):
+    for index, endpoint in enumerate(endpoint_slice.endpoints or ()):
         if problem := _target_problem(endpoint, namespace):
-            yield place, problem
+            yield index, problem
         elif not selected:
             hosts = (address.shortest(text) for text in endpoint.addresses if address.host_family(text))
             problems = (_address_problem(reader, namespace, host) for host in hosts if host not in listed)
             if problem := next(filter(None, problems), ""):
-                yield place, problem
+                yield index, problem
 
 
-def _selects(reader: Reader, key: str) -> bool:
+def _has_selector(reader: Reader, key: str) -> bool:
     service = reader.get(Service, key)
     return service is not None and bool(service.spec.selector) and service.spec.type != "ExternalName"
 
@@ -202,7 +209,7 @@ def _address_problem(reader: Reader, namespace: str, host: str) -> str:
             view = reader.query(subnet_view, name)
             if view is None or name == options(reader).node_switch or not address.contains(view.cidr_block, host):
                 continue
-            if (name, host) in reader.query(_leased, namespace) or has_alone(reader, namespace, name):
+            if (name, host) in reader.query(_leased_addresses, namespace) or has_alone(reader, namespace, name):
                 return ""
             outside = (view.vlan and is_excluded(view, host)) or host in reader.query(node_addresses)
             if not outside and not has_vip(reader, namespace, name, host):
@@ -210,16 +217,16 @@ def _address_problem(reader: Reader, namespace: str, host: str) -> str:
     return ""
 
 
-def _leased(reader: Reader, namespace: str) -> frozenset[tuple[str, str]]:
+def _leased_addresses(reader: Reader, namespace: str) -> frozenset[tuple[str, str]]:
     """Return the (subnet, address) pairs of a namespace's IP objects. Memoised query."""
     leases = (lease_of(reader, name) for name in reader.by(IPS_BY_NAMESPACE, namespace))
     specs = (lease.spec for lease in leases if lease is not None)
     return frozenset((spec.subnet, host) for spec in specs for host in (spec.v4_ip_address, spec.v6_ip_address))
 
 
-def _endpoint_fault(name: str, place: int, problem: str) -> Fault:
+def _endpoint_fault(name: str, index: int, problem: str) -> Fault:
     advice = f"Remove the endpoint, or ask an administrator for the label {NETWORK_ADMIN}=true on the Namespace"
-    return Fault(f"endpoints[{place}]", f"EndpointSlice {name}: {problem}. {advice}")
+    return Fault(f"endpoints[{index}]", f"EndpointSlice {name}: {problem}. {advice}")
 
 
 # -- Events and admission
@@ -227,7 +234,7 @@ def _endpoint_fault(name: str, place: int, problem: str) -> Fault:
 
 def _service(reader: Reader, key: str) -> Iterator[Item]:
     service = reader.get(Service, key)
-    if service is None or not _restricted(reader, key):
+    if service is None or not _is_restricted(reader, key):
         return
     faults = list(_service_faults(reader, service))
     for name in reader.by(SLICES_BY_SERVICE, key):
@@ -239,7 +246,7 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
 
 def _check_service(reader: Reader, request: Request) -> Iterator[Denial]:
     """Reject a write that adds a forbidden setting. kube-proxy would serve the `externalIPs` of any stored Service."""
-    if isinstance(request.value, Service) and _restricted(reader, request.key):
+    if isinstance(request.value, Service) and _is_restricted(reader, request.key):
         before = set(_service_faults(reader, request.old)) if isinstance(request.old, Service) else set()
         had = request.old.spec.external_ips if isinstance(request.old, Service) else None
         added = set(request.value.spec.external_ips or ()) - set(had or ())
@@ -253,11 +260,11 @@ def _check_service(reader: Reader, request: Request) -> Iterator[Denial]:
 def _check_slice(reader: Reader, request: Request) -> Iterator[Denial]:
     """Reject a write that adds a forbidden endpoint. Nodes and kube-proxy would serve any stored endpoint."""
     new, old = request.value, request.old
-    if isinstance(new, EndpointSlice) and _restricted(reader, request.key):
+    if isinstance(new, EndpointSlice) and _is_restricted(reader, request.key):
         before = {text for _, text in _endpoint_problems(reader, old, stored=False)} if old is not None else set()
-        for place, problem in _endpoint_problems(reader, new, stored=False):
+        for index, problem in _endpoint_problems(reader, new, stored=False):
             if problem not in before:
-                fault = _endpoint_fault(request.key, place, problem)
+                fault = _endpoint_fault(request.key, index, problem)
                 yield Denial(fault.field, fault.message, FORBIDDEN)
 
 
@@ -268,7 +275,7 @@ def _by_namespace(lease: IP) -> tuple[str, ...]:
 FEATURE: Final = Feature(
     name="service-tenancy",
     kinds=(Kind(SERVICE, Service), Kind(ENDPOINT_SLICE, EndpointSlice)),
-    units=(Unit("service-tenancy", "Service", _service, needed=_strict),),
+    units=(Unit("service-tenancy", "Service", _service, needed=_is_strict),),
     indexes=(Index(IPS_BY_NAMESPACE, "IP", _by_namespace),),
     checks=(Check("Service", _check_service), Check("EndpointSlice", _check_slice)),
 )

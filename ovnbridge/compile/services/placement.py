@@ -74,40 +74,40 @@ def placement(reader: Reader, key: str) -> Placement:
     # Only a cluster IP is unique across VPCs, so a rule's address does not fall back to the default VPC.
     otherwise = "" if given else default
     if given and (router := meta.annotation(ROUTER_NOTE)):
-        return _existing(reader, ROUTER_NOTE, router, otherwise)
+        return _in_named_vpc(reader, ROUTER_NOTE, router, otherwise)
     endpoints = [one for found in _slices(reader, key) for one in (found.endpoints or ())[:_SAMPLED_ENDPOINTS]]
     for endpoint in endpoints:
         if port := endpoint_port(reader, meta.namespace, endpoint):
             return Placement(port.vpc)
-    if (named := _annotated(reader, service, otherwise)) is not None:
+    if (named := _annotated_placement(reader, service, otherwise)) is not None:
         return named
     if any(one.target_ref is not None and one.target_ref.kind == "Pod" for one in endpoints):
         return Placement(otherwise)  # Its pods are deleted or use the host network.
     own = _namespace_vpc(reader, meta.namespace)
-    around = {vpc for one in endpoints for vpc in _own_vpcs(reader, meta.namespace, one)} if given else set()
+    around = {vpc for one in endpoints for vpc in _vpcs_around(reader, meta.namespace, one)} if given else set()
     return Placement(around.pop() if len(around) == 1 else own)
 
 
-def _annotated(reader: Reader, service: Service, otherwise: str) -> Placement | None:
+def _annotated_placement(reader: Reader, service: Service, otherwise: str) -> Placement | None:
     """Return the placement that a Service's annotations specify, or None."""
     for key, vpc in ((VPC_NOTE, named_vpc(service)), (ROUTER_NOTE, service.metadata.annotation(ROUTER_NOTE))):
         if vpc:
-            return _existing(reader, key, vpc, otherwise)
+            return _in_named_vpc(reader, key, vpc, otherwise)
     if not (subnet := service.metadata.annotation(SWITCH_NOTE)):
         return None
     view = reader.query(subnet_view, subnet)
-    return Placement(view.vpc) if view is not None else _missing(SWITCH_NOTE, f"Subnet {subnet!r}", otherwise)
+    return Placement(view.vpc) if view is not None else _missing_object(SWITCH_NOTE, f"Subnet {subnet!r}", otherwise)
 
 
-def _existing(reader: Reader, key: str, vpc: str, otherwise: str) -> Placement:
+def _in_named_vpc(reader: Reader, key: str, vpc: str, otherwise: str) -> Placement:
     if vpc == options(reader).cluster_router or reader.get(Vpc, vpc) is not None:
         return Placement(vpc)
-    return _missing(key, f"Vpc {vpc!r}", otherwise)
+    return _missing_object(key, f"Vpc {vpc!r}", otherwise)
 
 
-def _missing(key: str, what: str, otherwise: str) -> Placement:
+def _missing_object(key: str, named: str, otherwise: str) -> Placement:
     effect = f"the Service is in Vpc {otherwise}" if otherwise else "no pod reaches the Service"
-    message = f"annotation {key} names {what}, which does not exist, so {effect}: create it, or change the annotation"
+    message = f"annotation {key} names {named}, which does not exist, so {effect}: create it, or change the annotation"
     return Placement(otherwise, Fault(f"metadata.annotations[{key}]", message, waits=True))
 
 
@@ -123,7 +123,7 @@ def _namespace_vpc(reader: Reader, namespace: str) -> str:
     return next(custom, "") or reader.query(vpc_of_namespace, namespace)
 
 
-def _own_vpcs(reader: Reader, namespace: str, endpoint: Endpoint) -> Iterator[str]:
+def _vpcs_around(reader: Reader, namespace: str, endpoint: Endpoint) -> Iterator[str]:
     """Yield the VPCs in which the namespace uses a subnet that contains the endpoint's address."""
     for name in reader.by(SUBNETS_IN_USE_BY_NAMESPACE, namespace) if endpoint.addresses else ():
         view = reader.query(subnet_view, name)

@@ -108,7 +108,7 @@ def items(
         "sessionAffinity": spec.session_affinity or "None",
         "selector": {name.strip(): value.strip() for name, value in selector.items()} or None,
     }
-    found = list(dict.fromkeys(f"IPv{family}" for family in families))
+    ip_families = list(dict.fromkeys(f"IPv{family}" for family in families))
     body = {
         "apiVersion": "v1",
         "kind": "Service",
@@ -120,8 +120,8 @@ def items(
         "spec": {
             "type": "ClusterIP",
             "clusterIP": "None",
-            "ipFamilies": found,
-            "ipFamilyPolicy": "SingleStack" if len(found) == 1 else "PreferDualStack",
+            "ipFamilies": ip_families,
+            "ipFamilyPolicy": "SingleStack" if len(ip_families) == 1 else "PreferDualStack",
             **{field: value for field, value in fields.items() if value is not None},
         },
     }
@@ -157,14 +157,14 @@ def _slices(reader: Reader, key: str, spec: RuleSpec) -> Iterator[Item]:
         return  # The owner reference needs the Service's UID.
     wanted = {}
     for family in (4, 6):
-        if mine := [endpoint for endpoint in spec.endpoints if host_family(endpoint) == family]:
-            body = _slice(service, spec, family, mine)
+        if of_family := [endpoint for endpoint in spec.endpoints if host_family(endpoint) == family]:
+            body = _slice(service, spec, family, of_family)
             wanted[f"{service.metadata.namespace}/{body['metadata']['name']}"] = body
     for name, body in wanted.items():
         yield Object("EndpointSlice", name, body)
     for name in reader.by(SLICES_BY_SERVICE, key):
-        found = reader.get(EndpointSlice, name)
-        if found is not None and name not in wanted and found.metadata.label(MANAGED_BY) == MANAGER:
+        endpoint_slice = reader.get(EndpointSlice, name)
+        if endpoint_slice is not None and name not in wanted and endpoint_slice.metadata.label(MANAGED_BY) == MANAGER:
             yield Absent("EndpointSlice", name)
 
 
@@ -173,13 +173,13 @@ def _endpoints(reader: Reader, key: str, spec: RuleSpec) -> Iterator[Item]:
     service, present = reader.get(Service, key), reader.get(Endpoints, key)
     if service is None or unknown(reader, ENDPOINTS.kind):
         return
-    found = present.metadata.annotation(_HASH) if present is not None else None
+    present_digest = present.metadata.annotation(_HASH) if present is not None else None
     if not spec.endpoints or service.spec.selector:  # With a selector, Kubernetes manages the object.
-        if found:
+        if present_digest:
             yield Absent(ENDPOINTS.kind, key)
         return
     digest = _digest(service, spec, spec.endpoints)
-    if found not in (None, digest):
+    if present_digest not in (None, digest):
         yield Absent(ENDPOINTS.kind, key)
         return
     meta = {

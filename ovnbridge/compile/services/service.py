@@ -48,7 +48,7 @@ from ovnbridge.model.service import VPC_NOTE as VPC_NOTE
 
 
 def _service(reader: Reader, key: str) -> Iterator[Item]:
-    service, opts = _addressed(reader, key), options(reader)
+    service, opts = _addressed_service(reader, key), options(reader)
     if service is None:
         return
     yield from reported(reader, service)
@@ -58,9 +58,9 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
     session = service.spec.session_affinity == "ClientIP"
     slices = [port for found in reader.by(SLICES_BY_SERVICE, key) for port in reader.query(_slice_ports, found)]
     by_node = service_topology.vips(reader, service, vips)
-    node_ports, timed = reader.query(_node_ports, key), reader.query(_timed, key)
-    yield from (balancer.row(reader) for balancer in reader.query(_by_node, key))
-    outer = reader.query(_outer, key)
+    node_ports, timed = reader.query(_node_port_balancers, key), reader.query(_timed_balancers, key)
+    yield from (balancer.row(reader) for balancer in reader.query(_per_node_balancers, key))
+    outer = reader.query(_outer_balancers, key)
     yield from (balancer.row(reader) for balancer in node_ports | timed | outer)
     inner = {*cluster_addresses(service)}
     for port in service.spec.ports or ():
@@ -95,7 +95,7 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
         if of_rule(service):
             mine = {str(Backend(vip, port.port)): serving[family] for vip, family in served.items()}
             router = vpc_lb.OtherBalancer(vpc, vpc_lb.ROUTER, protocol, session)
-            yield from _of_rule(reader, service, row, router, mine)
+            yield from _rule_items(reader, service, row, router, mine)
 
 
 def _placeholder(balancer: str) -> Member:
@@ -103,13 +103,13 @@ def _placeholder(balancer: str) -> Member:
     return Member("Load_Balancer", balancer, "vips", "127.0.0.1:9", entry="127.0.0.1:9")
 
 
-def _balanced(reader: Reader, key: str) -> Service | None:
+def _balanced_service(reader: Reader, key: str) -> Service | None:
     """Return the Service if it has addresses and a VPC, and so gets load balancer entries."""
-    service = _addressed(reader, key)
+    service = _addressed_service(reader, key)
     return service if service is not None and vpc_of_service(reader, key) else None
 
 
-def _addressed(reader: Reader, key: str) -> Service | None:
+def _addressed_service(reader: Reader, key: str) -> Service | None:
     """Return the Service if it has addresses that OVN should serve."""
     service = permitted_service(reader, key)
     if service is None or not options(reader).enable_lb or unknown(reader, "EndpointSlice"):
@@ -117,9 +117,9 @@ def _addressed(reader: Reader, key: str) -> Service | None:
     return None if service.metadata.label(OTHER_PROXY) or not any(_addresses(service)) else service
 
 
-def _by_node(reader: Reader, key: str) -> frozenset[vpc_lb.NearBalancer | vpc_lb.LocalBalancer]:
+def _per_node_balancers(reader: Reader, key: str) -> frozenset[vpc_lb.NearBalancer | vpc_lb.LocalBalancer]:
     """Return the load balancers with per-node backends that a Service uses. Memoised query."""
-    service = _balanced(reader, key)
+    service = _balanced_service(reader, key)
     vips = service_topology.vips(reader, service, _addresses(service)) if service is not None else {}
     if service is None or not vips:
         return frozenset()
@@ -132,9 +132,9 @@ def _by_node(reader: Reader, key: str) -> frozenset[vpc_lb.NearBalancer | vpc_lb
     )
 
 
-def _node_ports(reader: Reader, key: str) -> frozenset[vpc_lb.OtherBalancer]:
+def _node_port_balancers(reader: Reader, key: str) -> frozenset[vpc_lb.OtherBalancer]:
     """Return the load balancers for a Service's NodePorts on node addresses. Memoised query."""
-    service, vpc = _balanced(reader, key), options(reader).cluster_router
+    service, vpc = _balanced_service(reader, key), options(reader).cluster_router
     if service is None or not by_asked_node(service) or vpc_of_service(reader, key) != vpc:
         return frozenset()
     protocols = {port.protocol.lower() for port in service.spec.ports or () if port.node_port} & {*PROTOCOLS}
@@ -142,20 +142,22 @@ def _node_ports(reader: Reader, key: str) -> frozenset[vpc_lb.OtherBalancer]:
     return frozenset(vpc_lb.OtherBalancer(vpc, vpc_lb.NODE_PORTS, protocol, session) for protocol in protocols)
 
 
-def _timed(reader: Reader, key: str) -> frozenset[vpc_lb.OtherBalancer]:
+def _timed_balancers(reader: Reader, key: str) -> frozenset[vpc_lb.OtherBalancer]:
     """Return the load balancers of a Service with a non-default session affinity timeout. Memoised query."""
-    service = _balanced(reader, key)
-    if service is None or options(reader).session_affinity != TIMEOUT or not _has_own_time(service):
+    service = _balanced_service(reader, key)
+    if service is None or options(reader).session_affinity != TIMEOUT or not _has_own_timeout(service):
         return frozenset()
     vpc, seconds = vpc_of_service(reader, key), affinity_seconds(service)
     protocols = {port.protocol.lower() for port in service.spec.ports or ()} & {*PROTOCOLS}
-    return frozenset(vpc_lb.OtherBalancer(vpc, vpc_lb.AFFINITY, p, session=True, seconds=seconds) for p in protocols)
+    return frozenset(
+        vpc_lb.OtherBalancer(vpc, vpc_lb.AFFINITY, protocol, session=True, seconds=seconds) for protocol in protocols
+    )
 
 
-def _outer(reader: Reader, key: str) -> frozenset[vpc_lb.OtherBalancer]:
+def _outer_balancers(reader: Reader, key: str) -> frozenset[vpc_lb.OtherBalancer]:
     """Return the load balancers for a Service's `externalIPs` and LoadBalancer addresses. Memoised query."""
-    service = _balanced(reader, key)
-    if service is None or not _has_outer(service) or reader.query(_timed, key):
+    service = _balanced_service(reader, key)
+    if service is None or not _has_outer(service) or reader.query(_timed_balancers, key):
         return frozenset()
     vpc, session = vpc_of_service(reader, key), service.spec.session_affinity == "ClientIP"
     protocols = {port.protocol.lower() for port in service.spec.ports or ()} & {*PROTOCOLS}
@@ -166,15 +168,15 @@ def _has_outer(service: Service) -> bool:
     return not of_rule(service) and any(outer_addresses(service))
 
 
-def _has_own_time(service: Service) -> bool:
+def _has_own_timeout(service: Service) -> bool:
     return affinity_seconds(service) not in (0, AFFINITY_SECONDS)
 
 
 def extra_load_balancers(reader: Reader, vpc: str) -> frozenset[str]:
     """Return the load balancers that a VPC's pod switches need in addition to the six standard ones. Memoised query."""
-    by_node = (one for key in reader.by(TOPOLOGY_SERVICES, "") for one in reader.query(_by_node, key))
-    timed = (one for key in reader.by("timed-services", "") for one in reader.query(_timed, key))
-    outer = (one for key in reader.by("outer-services", "") for one in reader.query(_outer, key))
+    by_node = (one for key in reader.by(TOPOLOGY_SERVICES, "") for one in reader.query(_per_node_balancers, key))
+    timed = (one for key in reader.by("timed-services", "") for one in reader.query(_timed_balancers, key))
+    outer = (one for key in reader.by("outer-services", "") for one in reader.query(_outer_balancers, key))
     nodes = reader.query(node_load_balancers) if vpc == options(reader).cluster_router else frozenset()
     return nodes | {one.name for found in (by_node, timed, outer) for one in found if one.vpc == vpc}
 
@@ -182,11 +184,11 @@ def extra_load_balancers(reader: Reader, vpc: str) -> frozenset[str]:
 def node_load_balancers(reader: Reader) -> frozenset[str]:
     """Return the NodePort load balancers, for the join switch and the default VPC's pod switches. Memoised query."""
     return frozenset(
-        one.name for key in reader.by(LOCAL_NODE_PORT_SERVICES, "") for one in reader.query(_node_ports, key)
+        one.name for key in reader.by(LOCAL_NODE_PORT_SERVICES, "") for one in reader.query(_node_port_balancers, key)
     )
 
 
-def _of_rule(
+def _rule_items(
     reader: Reader, service: Service, row: str, router: vpc_lb.OtherBalancer, served: Mapping[str, str]
 ) -> Iterator[Item]:
     """Yield the additional items of a rule's Service: health checks, and for a RouterLBRule, a router load balancer."""
@@ -199,14 +201,14 @@ def _of_rule(
         balancers.append(router.name)
     if lb_health.wanted(service):
         probed = [vip for vip in served if not vip.startswith("[")]
-        for one in balancers:
-            yield from lb_health.checks(reader, service, one, probed)
+        for balancer in balancers:
+            yield from lb_health.checks(reader, service, balancer, probed)
 
 
 def _slice_ports(reader: Reader, key: str) -> tuple[SlicePort, ...]:
     """Return the ports of an EndpointSlice. Memoised per slice, so that an endpoint change parses only one slice."""
-    found = permitted_slice(reader, key)
-    return slice_ports(found) if found is not None else ()
+    endpoint_slice = permitted_slice(reader, key)
+    return slice_ports(endpoint_slice) if endpoint_slice is not None else ()
 
 
 def _addresses(service: Service) -> Iterator[str]:
@@ -233,7 +235,9 @@ def service_vpc(reader: Reader, service: Service, opts: Options) -> str:
 def subnets_around(reader: Reader, host: str) -> tuple[str, ...]:
     """Return the OVN subnets whose CIDR contains an address. Memoised query."""
     views = (reader.query(subnet_view, name) for name in reader.keys("Subnet"))
-    return tuple(v.name for v in views if v is not None and v.is_ovn and address.contains(v.cidr_block, host))
+    return tuple(
+        view.name for view in views if view is not None and view.is_ovn and address.contains(view.cidr_block, host)
+    )
 
 
 FEATURE = Feature(
@@ -244,7 +248,7 @@ FEATURE = Feature(
     indexes=(
         Index(SLICES_BY_SERVICE, "EndpointSlice", service_of),
         Index("outer-services", "Service", lambda service: ("",) if any(outer_addresses(service)) else ()),
-        Index("timed-services", "Service", lambda service: ("",) if _has_own_time(service) else ()),
+        Index("timed-services", "Service", lambda service: ("",) if _has_own_timeout(service) else ()),
     ),
     writes=(Write(SERVICE, ("patch",)),),
 )

@@ -38,21 +38,21 @@ def _rule(reader: Reader, name: str) -> Iterator[Item]:
     if rule is None or rule.metadata.deleting:
         return
     spec = rule.spec
-    if error := tuple(_faults(rule)):
-        yield from lb_service.outcome(rule, "", error)
+    if faults := tuple(_faults(rule)):
+        yield from lb_service.outcome(rule, "", faults)
         return
     annotations = {SWITCH_VIP_NOTE: spec.vip, **{note: rule.metadata.annotation(note) or None for note in _COPIED}}
     key = f"{spec.namespace or 'default'}/{PREFIX}{name}"
     yield from lb_service.items(reader, key, spec, annotations, [host_family(vip) or 4 for vip in _vips(rule)])
     obstacles = (
         *lb_service.without_load_balancers(reader),
-        *_misplaced(reader, rule, key),
-        *_unanswered(reader, rule, key),
+        *_placement_faults(reader, rule, key),
+        *_missing_vip_faults(reader, rule, key),
     )
     yield from lb_service.outcome(rule, key, obstacles)
 
 
-def _misplaced(reader: Reader, rule: SwitchLBRule, key: str) -> Iterator[Fault]:
+def _placement_faults(reader: Reader, rule: SwitchLBRule, key: str) -> Iterator[Fault]:
     """Yield an error for an annotation that names a missing object, or an endpoint that is only in another VPC."""
     vpc, fault = reader.query(placement, key)
     if fault is not None:
@@ -75,7 +75,7 @@ def _subnets(reader: Reader, vpc: str, host: str) -> list[str]:
     return [view.name for view in views if view is not None and view.vpc == vpc]
 
 
-def _unanswered(reader: Reader, rule: SwitchLBRule, key: str) -> Iterator[Fault]:
+def _missing_vip_faults(reader: Reader, rule: SwitchLBRule, key: str) -> Iterator[Fault]:
     """Yield an error for each VIP inside a subnet that has no `switch_lb_vip` Vip to answer ARP requests."""
     slices = (reader.get(EndpointSlice, name) for name in reader.by(SLICES_BY_SERVICE, key))
     vpc = vpc_of_service(reader, key) if any(found is not None and found.endpoints for found in slices) else ""
@@ -98,7 +98,7 @@ def _faults(rule: SwitchLBRule) -> Iterator[Fault]:
     yield from lb_service.faults(rule.spec)
 
 
-def _service(reader: Reader, key: str) -> Iterator[Item]:
+def _leftover_service(reader: Reader, key: str) -> Iterator[Item]:
     return lb_service.leftover(reader, key, SwitchLBRule, PREFIX, SWITCH_VIP_NOTE)
 
 
@@ -111,7 +111,11 @@ FEATURE = Feature(
         lb_service.ENDPOINTS_KIND,
         Kind(VIP, Vip),
     ),
-    units=(lb_health.UNIT, Unit("switch-lb-rule", _KIND, _rule), Unit("switch-lb-service", "Service", _service)),
+    units=(
+        lb_health.UNIT,
+        Unit("switch-lb-rule", _KIND, _rule),
+        Unit("switch-lb-service", "Service", _leftover_service),
+    ),
     indexes=(lb_health.INDEX,),
     writes=WRITES,
 )

@@ -66,16 +66,16 @@ def vips(reader: Reader, service: Service, addresses: Iterable[str]) -> dict[str
     mode = options(reader).service_topology
     if mode == TOPOLOGY_OFF:
         return {}
-    spreads = mode == TOPOLOGY_ALL and _spreads(service)
+    spreads = mode == TOPOLOGY_ALL and _wants_near_backends(service)
     local = {*cluster_addresses(service)} if service.spec.internal_traffic_policy == "Local" else set()
     return {vip: vip in local for vip in addresses if vip in local or spreads}
 
 
 def _wants_topology(service: Service) -> bool:
-    return service.spec.internal_traffic_policy == "Local" or _spreads(service)
+    return service.spec.internal_traffic_policy == "Local" or _wants_near_backends(service)
 
 
-def _spreads(service: Service) -> bool:
+def _wants_near_backends(service: Service) -> bool:
     return bool(service.spec.traffic_distribution) or service.metadata.annotation(_MODE).lower() == "auto"
 
 
@@ -105,11 +105,11 @@ def entries(
         used[version, local] = None
     for version, local in used:
         variable = _variable(service, port, version, local=local)
-        backends = _near(reader, service, port, version, local=local)
+        backends = _near_backends(reader, service, port, version, local=local)
         for node in reader.query(node_names):
             if chassis := reader.query(chassis_of, node):
-                mine = ",".join(sorted(map(str, backends.of(node, reader.query(_zone, node)))))
-                yield Member(VARIABLES, chassis, "variables", variable, entry=mine or _NOWHERE[version])
+                on_node = ",".join(sorted(map(str, backends.of(node, reader.query(_zone, node)))))
+                yield Member(VARIABLES, chassis, "variables", variable, entry=on_node or _NOWHERE[version])
 
 
 def _local_entries(reader: Reader, service: Service, port: ServicePort, row: str, vip: str) -> Iterator[Member]:
@@ -118,7 +118,7 @@ def _local_entries(reader: Reader, service: Service, port: ServicePort, row: str
     ovn-controller uses the backends whose port is bound on its chassis. A pod on the host network has no port.
     """
     version = 6 if ":" in vip else 4
-    nodes = _near(reader, service, port, version, local=True).nodes
+    nodes = _near_backends(reader, service, port, version, local=True).nodes
     backends = {backend for node, found in nodes.items() if node for backend in found}
     value = ",".join(sorted(map(str, backends))) or _NOWHERE[version]
     yield Member("Load_Balancer", row, "vips", str(Backend(vip, port.port)), entry=value)
@@ -145,7 +145,7 @@ def node_ports(reader: Reader, service: Service, port: ServicePort, balancer: st
     if not port.node_port:
         return
     for version in sorted({host_family(vip) or 4 for vip in cluster_addresses(service)}):
-        for node, backends in _near(reader, service, port, version, local=True).nodes.items():
+        for node, backends in _near_backends(reader, service, port, version, local=True).nodes.items():
             view = reader.query(node_view, node)
             for vip in view.internal.split(",") if view is not None else ():
                 if host_family(vip) == version:
@@ -159,25 +159,25 @@ def _variable(service: Service, port: ServicePort, version: int, *, local: bool)
     return f"SERVICE_{hashlib.blake2s(about.encode(), digest_size=8).hexdigest()}"
 
 
-def _near(reader: Reader, service: Service, port: ServicePort, version: int, *, local: bool) -> Near:
+def _near_backends(reader: Reader, service: Service, port: ServicePort, version: int, *, local: bool) -> Near:
     """Group the backends by node, or by their topology hints, as kube-proxy does."""
-    ready, last = _endpoints(reader, service, port, version)
+    ready, terminating = _endpoints(reader, service, port, version)
     if local:
-        nodes = _places((backend, (endpoint.node_name or "",)) for backend, endpoint in ready)
-        ending = _places((backend, (endpoint.node_name or "",)) for backend, endpoint in last)
+        nodes = _by_place((backend, (endpoint.node_name or "",)) for backend, endpoint in ready)
+        ending = _by_place((backend, (endpoint.node_name or "",)) for backend, endpoint in terminating)
         return Near({**ending, **nodes}, {}, set())
     hints = [(backend, endpoint.hints or EndpointHints()) for backend, endpoint in ready]
     return Near(
-        _places((backend, [node.name for node in hint.for_nodes or ()]) for backend, hint in hints),
-        _places((backend, [zone.name for zone in hint.for_zones or ()]) for backend, hint in hints),
-        {backend for backend, _ in ready or last},
+        _by_place((backend, [node.name for node in hint.for_nodes or ()]) for backend, hint in hints),
+        _by_place((backend, [zone.name for zone in hint.for_zones or ()]) for backend, hint in hints),
+        {backend for backend, _ in ready or terminating},
     )
 
 
-def _places(found: Iterable[tuple[Backend, Iterable[str]]]) -> Mapping[str, set[Backend]]:
+def _by_place(backends: Iterable[tuple[Backend, Iterable[str]]]) -> Mapping[str, set[Backend]]:
     """Return the backends by node or zone. As soon as one backend has none, return an empty mapping."""
     places: dict[str, set[Backend]] = {}
-    for backend, names in found:
+    for backend, names in backends:
         if not names:
             return {}
         for name in names:
@@ -185,31 +185,31 @@ def _places(found: Iterable[tuple[Backend, Iterable[str]]]) -> Mapping[str, set[
     return places
 
 
-_Found = list[tuple[Backend, Endpoint]]
+_Endpoints = list[tuple[Backend, Endpoint]]
 
 
-def _endpoints(reader: Reader, service: Service, port: ServicePort, version: int) -> tuple[_Found, _Found]:
+def _endpoints(reader: Reader, service: Service, port: ServicePort, version: int) -> tuple[_Endpoints, _Endpoints]:
     """Return the ready endpoints, and the terminating endpoints that are still serving."""
-    ready: _Found = []
-    last: _Found = []
+    ready: _Endpoints = []
+    terminating: _Endpoints = []
     for key in reader.by(SLICES_BY_SERVICE, service.metadata.key):
-        found = permitted_slice(reader, key)
-        if found is None or FAMILIES.get(found.address_type) != version:
+        endpoint_slice = permitted_slice(reader, key)
+        if endpoint_slice is None or FAMILIES.get(endpoint_slice.address_type) != version:
             continue
         wanted = (port.name, port.protocol)
-        mine = [one for one in found.ports or () if (one.name or "", one.protocol or "TCP") == wanted]
-        for endpoint in found.endpoints or ():
+        mine = [one for one in endpoint_slice.ports or () if (one.name or "", one.protocol or "TCP") == wanted]
+        for endpoint in endpoint_slice.endpoints or ():
             answers = serves(endpoint) if endpoint.addresses else None
             if answers is not None:
                 backends = [(Backend(endpoint.addresses[0], one.port), endpoint) for one in mine if one.port]
-                (ready if answers else last).extend(backends)
-    return ready, last
+                (ready if answers else terminating).extend(backends)
+    return ready, terminating
 
 
 def _zone(reader: Reader, node: str) -> str:
     """Return a node's zone. Memoised query."""
-    found = reader.get(Node, node)
-    return found.metadata.label(ZONE) if found is not None else ""
+    resource = reader.get(Node, node)
+    return resource.metadata.label(ZONE) if resource is not None else ""
 
 
 def _variables(reader: Reader, name: str) -> Iterator[Item]:
@@ -219,7 +219,7 @@ def _variables(reader: Reader, name: str) -> Iterator[Item]:
         yield _row(chassis)
 
 
-def _kept(reader: Reader, chassis: str) -> Iterator[Item]:
+def _keep_variables(reader: Reader, chassis: str) -> Iterator[Item]:
     """Keep a Chassis_Template_Var row, even if it is empty, while its ovn-controller may be running.
 
     ovn-controller retains the variables of a deleted row, and fails an assertion if the row is inserted again.
@@ -242,7 +242,7 @@ def _present(_uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, bool | 
 FEATURE = Feature(
     name="service-topology",
     kinds=(Kind(SERVICE, Service), Kind(NODE, Node)),
-    units=(Unit("service-topology", "Node", _variables), Unit("service-topology-row", _PRESENT, _kept)),
+    units=(Unit("service-topology", "Node", _variables), Unit("service-topology-row", _PRESENT, _keep_variables)),
     facts=(Fact(VARIABLES, _PRESENT, _present),),
     indexes=(
         Index("node-chassis", "Node", lambda node: (node.metadata.annotation(annotation("chassis")),)),

@@ -43,8 +43,8 @@ def _dns(reader: Reader, name: str) -> Iterator[Item]:
     if dns is None or dns.metadata.deleting or unknown(reader, "ConfigMap"):
         return
     opts = options(reader)
-    found = reader.get(ConfigMap, f"{opts.namespace}/{CONFIG}")
-    config = (found.data or {}) if found is not None else {}
+    config_map = reader.get(ConfigMap, f"{opts.namespace}/{CONFIG}")
+    config = (config_map.data or {}) if config_map is not None else {}
     problem = _blocker(reader, dns, config)
     active = not problem
     if active:
@@ -54,8 +54,8 @@ def _dns(reader: Reader, name: str) -> Iterator[Item]:
         spec = {"replicas": max(dns.spec.replicas, 1), "selector": selector, "template": template}
         owner = owner_reference(VPC_DNS, dns.metadata)
         yield from workload(reader, Deployment, key, spec, owner=owner, labels={LABEL: "true"})
-        yield from _rule(f"{PREFIX}{name}", config["coredns-vip"], opts.namespace)
-        servers = _ready(reader, f"{opts.namespace}/slr-{PREFIX}{name}")
+        yield from _switch_lb_rule(f"{PREFIX}{name}", config["coredns-vip"], opts.namespace)
+        servers = _ready_pods(reader, f"{opts.namespace}/slr-{PREFIX}{name}")
         if not servers:
             problem = f"no pod of Deployment {key} is ready"
         elif not any(reader.by("vpc-dns-resolving", server) for server in servers):
@@ -89,15 +89,17 @@ def _blocker(reader: Reader, dns: VpcDns, config: Mapping[str, str]) -> str:
     return ""
 
 
-def _ready(reader: Reader, service: str) -> set[str]:
+def _ready_pods(reader: Reader, service: str) -> set[str]:
     """Return the keys of the ready DNS pods. CoreDNS becomes ready once it has listed the cluster's Services."""
     slices = (reader.get(EndpointSlice, key) for key in reader.by(SLICES_BY_SERVICE, service))
     endpoints = [one for found in slices if found for one in found.endpoints or () if one.conditions.ready is not False]
     return {f"{one.target_ref.namespace}/{one.target_ref.name}" for one in endpoints if one.target_ref}
 
 
-def _rule(name: str, vip: str, namespace: str) -> Iterator[Item]:
-    ports = [{"name": port, "port": number, "targetPort": number, "protocol": p} for port, number, p in _PORTS]
+def _switch_lb_rule(name: str, vip: str, namespace: str) -> Iterator[Item]:
+    ports = [
+        {"name": port, "port": number, "targetPort": number, "protocol": protocol} for port, number, protocol in _PORTS
+    ]
     spec = {"namespace": namespace, "vip": vip, "selector": [f"k8s-app:{name}"], "ports": ports}
     body = {"apiVersion": "kubeovn.io/v1", "kind": "SwitchLBRule", "metadata": {"name": name}, "spec": spec}
     yield Object("SwitchLBRule", name, body)
@@ -126,7 +128,7 @@ def _template(reader: Reader, dns: VpcDns, config: Mapping[str, str], opts: Opti
         "image": config.get("coredns-image") or _IMAGE,
         "args": ["-conf", "/etc/coredns/Corefile"],
         "env": environment,
-        "ports": [{"name": port, "containerPort": number, "protocol": p} for port, number, p in _PORTS],
+        "ports": [{"name": port, "containerPort": number, "protocol": protocol} for port, number, protocol in _PORTS],
         "livenessProbe": {
             "httpGet": {"path": "/health", "port": 8080},
             "initialDelaySeconds": 60,
@@ -148,8 +150,12 @@ def _template(reader: Reader, dns: VpcDns, config: Mapping[str, str], opts: Opti
 
 def _orphaned_deployment(reader: Reader, key: str) -> Iterator[Item]:
     """Delete a Deployment whose VpcDns was deleted."""
-    found = reader.get(Deployment, key)
-    if found is not None and found.metadata.label(LABEL) == "true" and _is_orphaned(reader, found.metadata.name):
+    deployment = reader.get(Deployment, key)
+    if (
+        deployment is not None
+        and deployment.metadata.label(LABEL) == "true"
+        and _is_orphaned(reader, deployment.metadata.name)
+    ):
         yield Absent("Deployment", key)
 
 

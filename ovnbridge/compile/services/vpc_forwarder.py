@@ -36,26 +36,26 @@ _INDEX: Final = "vpcs-with-forwarder"
 _LONGEST_LABEL: Final = 63
 
 
-def _wanted(reader: Reader, name: str) -> Vpc | None:
+def _annotated_vpc(reader: Reader, name: str) -> Vpc | None:
     vpc = reader.get(Vpc, name)
     return vpc if vpc and not vpc.metadata.deleting and vpc.metadata.annotation(NOTE).lower() == "on" else None
 
 
 def _vpc(reader: Reader, name: str) -> Iterator[Item]:
-    vpc, opts = _wanted(reader, name), options(reader)
+    vpc, opts = _annotated_vpc(reader, name), options(reader)
     if vpc is None:
         return
-    own = f"vpc-{name}-lb"
+    deployment_name = f"vpc-{name}-lb"
     providers = (f"{ATTACHMENT}.{opts.namespace}", f"{ATTACHMENT}.{opts.namespace}.{OVN_PROVIDER}")
     attached = next((subnet for provider in providers for subnet in reader.by(SUBNETS_BY_PROVIDER, provider)), "")
     inner, outer = (reader.query(subnet_view, subnet) for subnet in (reader.query(default_switch, name), attached))
-    if problem := _problem(reader, own, inner, outer):
+    if problem := _problem(reader, deployment_name, inner, outer):
         fault = Fault(f"metadata.annotations[{NOTE}]", f"annotation {NOTE}: {problem}", waits=True)
         yield warning("Vpc", name, "VpcLoadBalancerNotReady", fault)
         return
     assert inner is not None
     assert outer is not None
-    labels = {"app": own, NOTE: "true"}
+    labels = {"app": deployment_name, NOTE: "true"}
     annotations = {
         NETWORKS: f"{opts.namespace}/{ATTACHMENT}",
         annotation("logical_switch"): inner.name,
@@ -64,7 +64,7 @@ def _vpc(reader: Reader, name: str) -> Iterator[Item]:
     container = {
         "name": "vpc-lb",
         "image": opts.image,
-        "command": ["bash", "-ec", "\n".join((*_rules(reader, inner, outer), "exec sleep infinity"))],
+        "command": ["bash", "-ec", "\n".join((*_setup_commands(reader, inner, outer), "exec sleep infinity"))],
         "securityContext": {"privileged": True, "runAsUser": 0},
     }
     template: dict[str, Any] = {
@@ -72,7 +72,7 @@ def _vpc(reader: Reader, name: str) -> Iterator[Item]:
         "spec": {"containers": [container], "terminationGracePeriodSeconds": 0, "automountServiceAccountToken": False},
     }
     spec = {"replicas": 1, "selector": {"matchLabels": labels}, "template": template, "strategy": {"type": "Recreate"}}
-    key, owner = f"{opts.namespace}/{own}", owner_reference(VPC, vpc.metadata)
+    key, owner = f"{opts.namespace}/{deployment_name}", owner_reference(VPC, vpc.metadata)
     yield from workload(reader, Deployment, key, spec, owner=owner, labels={NOTE: "true"})
 
 
@@ -87,35 +87,39 @@ def _problem(reader: Reader, deployment: str, inner: SubnetView | None, outer: S
         return f"OVN balances no Services in subnet {inner.name}: it needs enableLb and --enable-lb"
     if outer is None:
         return f"no valid subnet has provider {ATTACHMENT}.{namespace}: create it, and the attachment {ATTACHMENT}"
-    if not any(_rules(reader, inner, outer)):
+    if not any(_setup_commands(reader, inner, outer)):
         return f"subnets {inner.name} and {outer.name} and the Service CIDRs have no IP family in common"
     return reader.query(subnet_problem, namespace, inner.name) if reader.query(restricted, namespace) else ""
 
 
-def _rules(reader: Reader, inner: SubnetView, outer: SubnetView) -> Iterator[str]:
+def _setup_commands(reader: Reader, inner: SubnetView, outer: SubnetView) -> Iterator[str]:
     """Yield the pod's setup commands. It forwards only to cluster IPs, so that the VPC's pods stay unreachable."""
     gateways = {family(cidr): gateway for cidr, gateway in inner.pairs()}
     for cidr, gateway in outer.pairs():
         version = family(cidr)
-        served = [one for one in reader.query(service_cidrs) if family(one) == version]
+        served = [service_cidr for service_cidr in reader.query(service_cidrs) if family(service_cidr) == version]
         if version not in gateways or not served:
             continue
         tables, route = ("iptables -w", "ip") if version == 4 else ("ip6tables -w", "ip -6")
         yield f"{tables} -P FORWARD DROP"
         yield f"{tables} -F FORWARD"
         yield f"{tables} -A FORWARD -m conntrack --ctstate ESTABLISHED,RELATED -j ACCEPT"
-        for one in served:
-            yield f"{tables} -A FORWARD -i net1 -d {one} -j ACCEPT"
-            yield f"{route} route replace {one} via {gateways[version]} dev eth0"
+        for service_cidr in served:
+            yield f"{tables} -A FORWARD -i net1 -d {service_cidr} -j ACCEPT"
+            yield f"{route} route replace {service_cidr} via {gateways[version]} dev eth0"
         yield from forwarding(cidr, gateway)
 
 
 def _orphan(reader: Reader, key: str) -> Iterator[Item]:
     """Delete a Deployment whose Vpc was deleted or lost the annotation."""
-    found = reader.get(Deployment, key)
-    if found is None or found.metadata.label(NOTE) != "true" or found.metadata.namespace != options(reader).namespace:
+    deployment = reader.get(Deployment, key)
+    if (
+        deployment is None
+        or deployment.metadata.label(NOTE) != "true"
+        or deployment.metadata.namespace != options(reader).namespace
+    ):
         return
-    if _wanted(reader, found.metadata.name.removeprefix("vpc-").removesuffix("-lb")) is None:
+    if _annotated_vpc(reader, deployment.metadata.name.removeprefix("vpc-").removesuffix("-lb")) is None:
         yield Absent("Deployment", key)
 
 

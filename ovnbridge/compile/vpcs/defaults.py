@@ -34,7 +34,7 @@ def _cluster(reader: Reader, key: str) -> Iterator[Item]:
         return
     opts = options(reader)
     yield from _objects(opts)
-    yield from _global(reader, opts)
+    yield from _nb_global(reader, opts)
 
 
 def _objects(opts: Options) -> Iterator[Item]:
@@ -125,12 +125,12 @@ def _can_encrypt(reader: Reader) -> bool:
     return bool(reader.by(_ENCRYPTING, "able")) and not reader.by(_ENCRYPTING, "unable")
 
 
-def _encrypting(node: Node) -> tuple[str, ...]:
+def _by_encryption(node: Node) -> tuple[str, ...]:
     annotations = node.metadata.all_annotations()
     return (("able" if ENCRYPTS in annotations else "unable"),) if annotation("chassis") in annotations else ()
 
 
-def _global(reader: Reader, opts: Options) -> Iterator[Item]:
+def _nb_global(reader: Reader, opts: Options) -> Iterator[Item]:
     """Yield the controller's columns and options of NB_Global. All other content of the row is left unchanged."""
     columns: dict[str, Value] = {"ipsec": opts.encrypted and _can_encrypt(reader)}
     columns.update(_ovn_defects.global_columns(reader))
@@ -164,7 +164,7 @@ FEATURE = Feature(
         Kind(SERVICE_CIDR, ServiceCIDR, optional=True),
     ),
     units=(Unit("cluster", "Options", _cluster),),
-    indexes=(Index(_ENCRYPTING, "Node", _encrypting),),
+    indexes=(Index(_ENCRYPTING, "Node", _by_encryption),),
     facts=(
         Fact("NB_Global", _ENCRYPTED, lambda uuid, key, row: ("", row.get("ipsec"))),
         Fact("NB_Global", _BACKOFF, lambda uuid, key, row: ("", (row.get("options") or {}).get(_BACKOFF))),

@@ -180,7 +180,7 @@ def _row(
     values = {"prefer_local_backend": str(opts.prefer_local_backend).lower()}
     if version:
         values |= {"template": "true", "address-family": f"ipv{version}"}
-    elif session and (timeout := _timeout(reader, name, opts)):
+    elif session and (timeout := _affinity_timeout(reader, name, opts)):
         values["affinity_timeout"] = timeout
     if protocol == "udp" and not session and (vpc != opts.cluster_router or reader.get(_FLUSHING, name)):
         values["ct_flush"] = "true"
@@ -189,7 +189,7 @@ def _row(
     return load_balancer(name, protocol, values, complete=complete, selection_fields=chosen_by)
 
 
-def _timeout(reader: Reader, name: str, opts: Options) -> str:
+def _affinity_timeout(reader: Reader, name: str, opts: Options) -> str:
     if opts.session_affinity:
         return str(AFFINITY_SECONDS) if opts.session_affinity == TIMEOUT else ""
     return str(reader.get(AFFINITY_TIMEOUT, name) or "")
