@@ -46,7 +46,10 @@ def cidrs_of_pods(reader: Reader, subnet: str, version: int) -> tuple[str, ...]:
         return ()
     whole = _ranges((cidr for cidr, _ in view.pairs()), version)
     others = _ranges((*view.gateway.split(","), *view.exclude_ips, *_other_addresses(reader, subnet)), version)
-    return tuple(cidr for low, high in (whole - others).ranges() for cidr in _cidrs(low, high, version))
+    cidrs: list[str] = []
+    for low, high in (whole - others).ranges():
+        cidrs += _cidrs(low, high, version)
+    return tuple(cidrs)
 
 
 def _ranges(texts: Iterable[str], version: int) -> RangeSet:

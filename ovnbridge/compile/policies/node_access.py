@@ -118,7 +118,8 @@ def switch_membership(reader: Reader, name: str) -> Iterator[Item]:
         return
     uplink, localnet = switch_router_port_name(name, opts.cluster_router), localnet_port_name(name)
     if view is None:  # The switch of an invalid subnet stays as it is.
-        yield from (_member(port, STANDS) for port in (uplink, localnet))
+        yield _member(uplink, STANDS)
+        yield _member(localnet, STANDS)
     elif view.is_ovn and view.vlan:
         if reader.query(_has_pods, name):  # The ACLs would turn on connection tracking for an external switch.
             yield _member(localnet)
@@ -153,7 +154,8 @@ def hairpin_acls(reader: Reader, parent: Ref, sources: Sequence[str], action: st
     Matching `flags.loopback` excludes other packets that claim such a source.
     """
     for version in (4, 6):
-        if own := [one for one in sources if address.family(one) == version]:
-            match = f"flags.loopback == 1 && ip{version}.src == {{{', '.join(own)}}}"
+        of_family = [source for source in sources if address.family(source) == version]
+        if of_family:
+            match = f"flags.loopback == 1 && ip{version}.src == {{{', '.join(of_family)}}}"
             ids = {"parent": str(parent.key)}
             yield acl(parent, "to-lport", NODE_ACCESS, match, action, tier=tier(reader, MIDDLE), ids=ids)

@@ -59,7 +59,8 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
     balanced = service.spec.type == "LoadBalancer" and not served_by_pod(reader, service)
     lease = lease_of(reader, owner) if balanced else None
     foreign = _foreign_addresses(service, lease) if balanced else []
-    yield from _derived_subnet_annotations(service, _underlay_around(reader, service) if foreign else "")
+    subnet = _underlay_around(reader, service) if foreign else ""
+    yield from _derived_subnet_annotations(service, subnet)
     if foreign:
         yield from _release_to_other(service, foreign)
         return
@@ -126,8 +127,12 @@ def _release_to_other(service: Service, foreign: list[str]) -> Iterator[Item]:
 
 def _underlay_around(reader: Reader, service: Service) -> str:
     """Return the first underlay subnet that contains one of a Service's LoadBalancer addresses, or ""."""
-    names = (name for host in balancer_addresses(service) for name in reader.query(subnets_around, host))
-    return next((name for name in names if (view := reader.query(subnet_view, name)) is not None and view.vlan), "")
+    for host in balancer_addresses(service):
+        for name in reader.query(subnets_around, host):
+            view = reader.query(subnet_view, name)
+            if view is not None and view.vlan:
+                return name
+    return ""
 
 
 def _requested_subnet(service: Service) -> str:
@@ -147,13 +152,17 @@ def _derived_subnet_annotations(service: Service, subnet: str) -> Iterator[Item]
 
 def _request(reader: Reader, service: Service) -> AddressRequest | Fault | None:
     """Return a Service's address request, an error, or None if no pool applies and it has no class."""
-    key, wanted = service.metadata.annotation, service.spec.load_balancer_ip or ""
+    wanted = service.spec.load_balancer_ip or ""
     if wanted and host_family(wanted) is None:
         return Fault("spec.loadBalancerIP", f"loadBalancerIP {wanted!r} is not an address")
     given = options(reader).service_address_pool
-    pool, subnet = key(POOL_NOTE) or "", _requested_subnet(service)
+    pool = service.metadata.annotation(POOL_NOTE)
+    subnet = _requested_subnet(service)
     if not (pool or subnet):  # The flag can name a Subnet or an IPPool.
-        pool, subnet = ("", given) if reader.query(described, given) is not None else (given, "")
+        if reader.query(described, given) is not None:
+            subnet = given
+        else:
+            pool = given
     if pool:
         config = reader.query(pool_facts, pool)
         if config is None:
@@ -183,9 +192,15 @@ def _announcer(reader: Reader, service: Service) -> str:
 
 def _nodes_with_endpoints(reader: Reader, service: str) -> frozenset[str]:
     """Return the nodes on which a Service has a ready endpoint. Memoised query."""
-    slices = (reader.get(EndpointSlice, key) for key in reader.by(SLICES_BY_SERVICE, service))
-    endpoints = (endpoint for found in slices if found is not None for endpoint in found.endpoints or ())
-    return frozenset(one.node_name for one in endpoints if one.node_name and one.conditions.ready is not False)
+    nodes = set()
+    for key in reader.by(SLICES_BY_SERVICE, service):
+        endpoint_slice = reader.get(EndpointSlice, key)
+        if endpoint_slice is None:
+            continue
+        for endpoint in endpoint_slice.endpoints or ():
+            if endpoint.node_name and endpoint.conditions.ready is not False:
+                nodes.add(endpoint.node_name)
+    return frozenset(nodes)
 
 
 FEATURE = Feature(

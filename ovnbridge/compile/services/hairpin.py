@@ -54,7 +54,10 @@ def _sources(reader: Reader, vpc: str) -> tuple[str, ...]:
 
 def _vpcs_with_services(reader: Reader) -> frozenset[str]:
     """Return the VPCs that have a Service. It queries per namespace, so adding a Service is cheap. Memoised query."""
-    return frozenset(vpc for name in reader.by(_NAMESPACES.name, "") for vpc in reader.query(_vpcs_of, name))
+    vpcs: set[str] = set()
+    for namespace in reader.by(_NAMESPACES.name, ""):
+        vpcs.update(reader.query(_vpcs_of, namespace))
+    return frozenset(vpcs)
 
 
 def _vpcs_of(reader: Reader, namespace: str) -> frozenset[str]:

@@ -87,7 +87,9 @@ def checks(reader: Reader, service: Service, balancer: str, vips: Iterable[str])
         if lease is not None and lease.subnet == subnet and lease.v4:
             sources.add(subnet)
             yield Member("Load_Balancer", balancer, "ip_port_mappings", address, entry=f"{port}:{lease.v4}")
-    for vip_port in vips if sources else ():
+    if not sources:
+        return
+    for vip_port in vips:
         columns: dict[str, Value] = {"vip": vip_port, "options": _OPTIONS, "external_ids": {MARK: min(sources)}}
         yield Row(CHECKS, (balancer, vip_port), columns, parent=Ref("Load_Balancer", balancer))
 
@@ -97,7 +99,11 @@ def _backend_pods(reader: Reader, service: Service) -> Iterator[tuple[str, str, 
     meta = service.metadata
     for key in reader.by(SLICES_BY_SERVICE, meta.key):
         endpoint_slice = permitted_slice(reader, key)
-        for endpoint in (endpoint_slice.endpoints or ()) if endpoint_slice is not None else ():
-            four = endpoint.addresses and host_family(endpoint.addresses[0]) == 4
-            if four and (port := endpoint_port(reader, meta.namespace, endpoint)):
+        if endpoint_slice is None:
+            continue
+        for endpoint in endpoint_slice.endpoints or ():
+            if not endpoint.addresses or host_family(endpoint.addresses[0]) != 4:
+                continue
+            port = endpoint_port(reader, meta.namespace, endpoint)
+            if port is not None:
                 yield endpoint.addresses[0], port.name, port.subnet

@@ -47,27 +47,27 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
     if service is None or service.metadata.deleting or not served_by_pod(reader, service):
         return
     name, _, namespace = service.metadata.annotation(NOTE).partition(".")
-    names = (f"{name}.{namespace}", f"{name}.{namespace}.{OVN_PROVIDER}")
-    found = [(provider, subnet) for provider in names for subnet in reader.by(SUBNETS_BY_PROVIDER, provider)]
-    chosen = {service.metadata.annotation(annotation("logical_switch", provider)) for provider in names} - {""}
-    found.sort(key=lambda one: one[1] not in chosen)
-    if found and chosen and found[0][1] not in chosen:
-        message = f"annotation logical_switch names no subnet of provider {names[0]}: subnet {found[0][1]} is used"
+    providers = (f"{name}.{namespace}", f"{name}.{namespace}.{OVN_PROVIDER}")
+    provider_by_subnet: dict[str, str] = {}
+    for provider in providers:
+        provider_by_subnet |= dict.fromkeys(reader.by(SUBNETS_BY_PROVIDER, provider), provider)
+    chosen = {service.metadata.annotation(annotation("logical_switch", provider)) for provider in providers} - {""}
+    subnet = min(provider_by_subnet, key=lambda subnet: subnet not in chosen, default=None)  # A chosen one comes first.
+    if subnet is not None and chosen and subnet not in chosen:
+        message = f"annotation logical_switch names no subnet of provider {providers[0]}: subnet {subnet} is used"
         yield warning("Service", key, "NoSuchSubnet", Fault("metadata.annotations", message, waits=True))
-    view = reader.query(subnet_view, found[0][1]) if found else None
+    view = reader.query(subnet_view, subnet) if subnet is not None else None
     if view is None:
-        message = f"no valid subnet has provider {names[0]}, which the annotation {NOTE} names as NAME.NAMESPACE"
+        message = f"no valid subnet has provider {providers[0]}, which the annotation {NOTE} names as NAME.NAMESPACE"
         yield warning("Service", key, "NoAttachment", Fault("metadata.annotations", message, waits=True))
         return
-    provider = found[0][0]
+    provider = provider_by_subnet[view.name]
     meta = service.metadata
     labels = {"app": f"{PREFIX}{meta.name}", "namespace": meta.namespace, "service": meta.name}
     wanted = service.spec.load_balancer_ip
-    annotations = {
-        NETWORKS: f"{namespace}/{name}",
-        annotation("logical_switch", provider): view.name,
-        **({annotation("ip_address", provider): wanted} if wanted else {}),
-    }
+    annotations = {NETWORKS: f"{namespace}/{name}", annotation("logical_switch", provider): view.name}
+    if wanted:
+        annotations[annotation("ip_address", provider)] = wanted
     container = {
         "name": "lb-svc",
         "image": options(reader).image,
@@ -93,7 +93,8 @@ def _pod_addresses(reader: Reader, service: str, provider: str) -> list[str]:
         pod = reader.get(Pod, key)
         if pod is not None and pod.status.phase == "Running" and not pod.metadata.deleting:
             name, namespace = pod.metadata.name, pod.metadata.namespace
-            if (lease := own_lease(reader, port_name(name, namespace, provider), namespace, name)) is not None:
+            lease = own_lease(reader, port_name(name, namespace, provider), namespace, name)
+            if lease is not None:
                 return [ip for ip in (lease.spec.v4_ip_address, lease.spec.v6_ip_address) if ip]
     return []
 
@@ -106,9 +107,11 @@ def forwarding(cidr: str, gateway: str) -> Iterator[str]:
     """
     version = family(cidr)
     tables, route = ("iptables -w", "ip") if version == 4 else ("ip6tables -w", "ip -6")
-    yield f"sysctl -w {'net.ipv4.ip_forward' if version == 4 else 'net.ipv6.conf.all.forwarding'}=1"
     if version == 4:
+        yield "sysctl -w net.ipv4.ip_forward=1"
         yield "sysctl -w net.ipv4.conf.net1.rp_filter=2"
+    else:
+        yield "sysctl -w net.ipv6.conf.all.forwarding=1"
     yield f"{route} route replace {cidr} dev net1 table 100"
     if gateway:
         yield f"{route} route replace default via {gateway} dev net1 table 100"

@@ -110,8 +110,10 @@ def rule_addresses(reader: Reader) -> Mapping[str, tuple[str, ...]]:
         for rule in rules:
             namespace = rule.spec.namespace or "default"
             annotations = _rule_annotations(reader, f"{namespace}/{prefix}-{rule.metadata.name}")
-            texts = (part.strip() for name in _RULES for part in annotations.get(name, "").split(","))
-            by_namespace.setdefault(namespace, set()).update(map(address.shortest, filter(address.host_family, texts)))
+            hosts = by_namespace.setdefault(namespace, set())
+            for name in _RULES:
+                texts = map(str.strip, annotations.get(name, "").split(","))
+                hosts.update(address.shortest(text) for text in texts if address.host_family(text))
     return {namespace: tuple(sorted(hosts)) for namespace, hosts in by_namespace.items() if hosts}
 
 
@@ -127,18 +129,24 @@ def _annotation_problems(reader: Reader, service: Service) -> Iterator[tuple[str
             yield name, f"namespace {namespace} may not use vpc {vpc}: {advice}"
     for provider in annotated_providers("logical_switch", annotations):
         name = annotation("logical_switch", provider)
-        if annotations[name] and (problem := reader.query(subnet_problem, namespace, annotations[name])):
+        if not annotations[name]:
+            continue
+        if problem := reader.query(subnet_problem, namespace, annotations[name]):
             yield name, problem
 
 
 def _service_faults(reader: Reader, service: Service) -> Iterator[Fault]:
     meta = service.metadata
     if _rule_of_service(reader, meta.key) is None:
-        yield from (annotation_fault(*error) for error in _annotation_problems(reader, service))
-    if meta.annotation(_BGP) == "true" and (problem := bgp_problem(reader, meta.namespace)):
-        yield annotation_fault(_BGP, problem)
+        for name, message in _annotation_problems(reader, service):
+            yield annotation_fault(name, message)
+    if meta.annotation(_BGP) == "true":
+        problem = bgp_problem(reader, meta.namespace)
+        if problem:
+            yield annotation_fault(_BGP, problem)
     grants = reader.query(granted, meta.namespace)
-    if denied := [ip for ip in service.spec.external_ips or () if not grants.may_take(ip)]:
+    denied = [ip for ip in service.spec.external_ips or () if not grants.may_take(ip)]
+    if denied:
         advice = f"an administrator can list them in annotation {EXTERNAL_IPS} of the Namespace"
         message = f"namespace {meta.namespace} may not use the externalIPs {', '.join(denied[:5])}: {advice}"
         yield Fault("spec.externalIPs", message)
@@ -150,15 +158,13 @@ def _service_faults(reader: Reader, service: Service) -> Iterator[Fault]:
 def permitted_slice(reader: Reader, key: str) -> EndpointSlice | None:
     """Return an EndpointSlice without the endpoints that lead to other namespaces."""
     endpoint_slice = reader.get(EndpointSlice, key)
-    denied = (
-        dict(reader.query(_denied_endpoints, key)) if endpoint_slice is not None and _is_restricted(reader, key) else {}
-    )
-    if endpoint_slice is None or not denied:
+    if endpoint_slice is None or not _is_restricted(reader, key):
         return endpoint_slice
-    return replace(
-        endpoint_slice,
-        endpoints=tuple(one for place, one in enumerate(endpoint_slice.endpoints or ()) if place not in denied),
-    )
+    denied = dict(reader.query(_denied_endpoints, key))
+    if not denied:
+        return endpoint_slice
+    numbered = enumerate(endpoint_slice.endpoints or ())
+    return replace(endpoint_slice, endpoints=tuple(endpoint for index, endpoint in numbered if index not in denied))
 
 
 def _denied_endpoints(reader: Reader, key: str) -> tuple[tuple[int, str], ...]:
@@ -173,11 +179,8 @@ def _endpoint_problems(reader: Reader, endpoint_slice: EndpointSlice, *, stored:
         return
     # Kubernetes rewrites the slices that have its label if the Service has a selector, so their addresses need no
     # check. The webhook sees only writes by other clients, and does not trust the label.
-    selected = (
-        stored
-        and endpoint_slice.metadata.label(_MANAGED_BY) == _SLICE_CONTROLLER
-        and reader.query(_has_selector, services[0])
-    )
+    is_managed = stored and endpoint_slice.metadata.label(_MANAGED_BY) == _SLICE_CONTROLLER
+    selected = is_managed and reader.query(_has_selector, services[0])
     rule = _rule_of_service(reader, services[0])
     listed = set(map(address.shortest, rule.spec.endpoints)) if rule is not None else set()
     for index, endpoint in enumerate(endpoint_slice.endpoints or ()):
@@ -186,7 +189,7 @@ def _endpoint_problems(reader: Reader, endpoint_slice: EndpointSlice, *, stored:
         elif not selected:
             hosts = (address.shortest(text) for text in endpoint.addresses if address.host_family(text))
             problems = (_address_problem(reader, namespace, host) for host in hosts if host not in listed)
-            if problem := next(filter(None, problems), ""):
+            if problem := next(filter(None, problems), None):
                 yield index, problem
 
 
@@ -195,33 +198,37 @@ def _has_selector(reader: Reader, key: str) -> bool:
     return service is not None and bool(service.spec.selector) and service.spec.type != "ExternalName"
 
 
-def _target_problem(endpoint: Endpoint, namespace: str) -> str:
+def _target_problem(endpoint: Endpoint, namespace: str) -> str | None:
     target = endpoint.target_ref
     if target is None or target.kind != "Pod" or target.namespace in ("", namespace):
-        return ""
+        return None
     return f"targetRef names pod {target.namespace}/{target.name} of another namespace"
 
 
-def _address_problem(reader: Reader, namespace: str, host: str) -> str:
-    """Return an error if a pod of another namespace has, or could get, this endpoint address. Otherwise return ""."""
+def _address_problem(reader: Reader, namespace: str, host: str) -> str | None:
+    """Return an error if a pod of another namespace has, or could get, this endpoint address."""
     for vpc in reader.query(namespace_vpcs, namespace):
         for name in reader.query(subnets_of_vpc, vpc):
             view = reader.query(subnet_view, name)
             if view is None or name == options(reader).node_switch or not address.contains(view.cidr_block, host):
                 continue
             if (name, host) in reader.query(_leased_addresses, namespace) or has_alone(reader, namespace, name):
-                return ""
+                return None
             outside = (view.vlan and is_excluded(view, host)) or host in reader.query(node_addresses)
             if not outside and not has_vip(reader, namespace, name, host):
                 return f"{host} is in subnet {name}, and no pod or Vip of namespace {namespace} has it"
-    return ""
+    return None
 
 
 def _leased_addresses(reader: Reader, namespace: str) -> frozenset[tuple[str, str]]:
     """Return the (subnet, address) pairs of a namespace's IP objects. Memoised query."""
-    leases = (lease_of(reader, name) for name in reader.by(IPS_BY_NAMESPACE, namespace))
-    specs = (lease.spec for lease in leases if lease is not None)
-    return frozenset((spec.subnet, host) for spec in specs for host in (spec.v4_ip_address, spec.v6_ip_address))
+    pairs = set()
+    for name in reader.by(IPS_BY_NAMESPACE, namespace):
+        lease = lease_of(reader, name)
+        if lease is not None:
+            pairs.add((lease.spec.subnet, lease.spec.v4_ip_address))
+            pairs.add((lease.spec.subnet, lease.spec.v6_ip_address))
+    return frozenset(pairs)
 
 
 def _endpoint_fault(name: str, index: int, problem: str) -> Fault:
@@ -246,15 +253,21 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
 
 def _check_service(reader: Reader, request: Request) -> Iterator[Denial]:
     """Reject a write that adds a forbidden setting. kube-proxy would serve the `externalIPs` of any stored Service."""
-    if isinstance(request.value, Service) and _is_restricted(reader, request.key):
-        before = set(_service_faults(reader, request.old)) if isinstance(request.old, Service) else set()
-        had = request.old.spec.external_ips if isinstance(request.old, Service) else None
-        added = set(request.value.spec.external_ips or ()) - set(had or ())
-        grants = reader.query(granted, request.key.partition("/")[0])
-        for fault in _service_faults(reader, request.value):
-            new = not all(map(grants.may_take, added)) if fault.field == "spec.externalIPs" else fault not in before
-            if new:
-                yield Denial(fault.field, fault.message, FORBIDDEN)
+    if not isinstance(request.value, Service) or not _is_restricted(reader, request.key):
+        return
+    old_faults: set[Fault] = set()
+    added_ips = set(request.value.spec.external_ips or ())
+    if isinstance(request.old, Service):
+        old_faults = set(_service_faults(reader, request.old))
+        added_ips -= set(request.old.spec.external_ips or ())
+    grants = reader.query(granted, request.key.partition("/")[0])
+    for fault in _service_faults(reader, request.value):
+        if fault.field == "spec.externalIPs":
+            is_new = not all(map(grants.may_take, added_ips))
+        else:
+            is_new = fault not in old_faults
+        if is_new:
+            yield Denial(fault.field, fault.message, FORBIDDEN)
 
 
 def _check_slice(reader: Reader, request: Request) -> Iterator[Denial]:

@@ -22,7 +22,7 @@ from ovnbridge.engine.items import Annotations, Fault, Item, warning
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model import address
 from ovnbridge.model.crd.vpc import Vpc
-from ovnbridge.model.kube import Endpoint, EndpointSlice, Pod, Service
+from ovnbridge.model.kube import Endpoint, Pod, Service
 from ovnbridge.model.names import annotation, port_name
 from ovnbridge.model.service import DERIVED_NOTE, VPC_NOTE, named_vpc, of_rule
 
@@ -73,19 +73,24 @@ def placement(reader: Reader, key: str) -> Placement:
     meta, given = service.metadata, of_rule(service)
     # Only a cluster IP is unique across VPCs, so a rule's address does not fall back to the default VPC.
     otherwise = "" if given else default
-    if given and (router := meta.annotation(ROUTER_NOTE)):
+    router = meta.annotation(ROUTER_NOTE)
+    if given and router:
         return _in_named_vpc(reader, ROUTER_NOTE, router, otherwise)
-    endpoints = [one for found in _slices(reader, key) for one in (found.endpoints or ())[:_SAMPLED_ENDPOINTS]]
+    endpoints = _sampled_endpoints(reader, key)
     for endpoint in endpoints:
         if port := endpoint_port(reader, meta.namespace, endpoint):
             return Placement(port.vpc)
-    if (named := _annotated_placement(reader, service, otherwise)) is not None:
-        return named
-    if any(one.target_ref is not None and one.target_ref.kind == "Pod" for one in endpoints):
+    annotated = _annotated_placement(reader, service, otherwise)
+    if annotated is not None:
+        return annotated
+    if any(endpoint.target_ref is not None and endpoint.target_ref.kind == "Pod" for endpoint in endpoints):
         return Placement(otherwise)  # Its pods are deleted or use the host network.
-    own = _namespace_vpc(reader, meta.namespace)
-    around = {vpc for one in endpoints for vpc in _vpcs_around(reader, meta.namespace, one)} if given else set()
-    return Placement(around.pop() if len(around) == 1 else own)
+    namespace_vpc = _namespace_vpc(reader, meta.namespace)
+    around: set[str] = set()
+    if given:
+        for endpoint in endpoints:
+            around.update(_vpcs_around(reader, meta.namespace, endpoint))
+    return Placement(around.pop() if len(around) == 1 else namespace_vpc)
 
 
 def _annotated_placement(reader: Reader, service: Service, otherwise: str) -> Placement | None:
@@ -93,7 +98,8 @@ def _annotated_placement(reader: Reader, service: Service, otherwise: str) -> Pl
     for key, vpc in ((VPC_NOTE, named_vpc(service)), (ROUTER_NOTE, service.metadata.annotation(ROUTER_NOTE))):
         if vpc:
             return _in_named_vpc(reader, key, vpc, otherwise)
-    if not (subnet := service.metadata.annotation(SWITCH_NOTE)):
+    subnet = service.metadata.annotation(SWITCH_NOTE)
+    if not subnet:
         return None
     view = reader.query(subnet_view, subnet)
     return Placement(view.vpc) if view is not None else _missing_object(SWITCH_NOTE, f"Subnet {subnet!r}", otherwise)
@@ -111,9 +117,14 @@ def _missing_object(key: str, named: str, otherwise: str) -> Placement:
     return Placement(otherwise, Fault(f"metadata.annotations[{key}]", message, waits=True))
 
 
-def _slices(reader: Reader, service: str) -> Iterator[EndpointSlice]:
-    found = (permitted_slice(reader, key) for key in reader.by(SLICES_BY_SERVICE, service))
-    return (one for one in found if one is not None)
+def _sampled_endpoints(reader: Reader, service: str) -> list[Endpoint]:
+    """Return the first endpoints of each of a Service's slices."""
+    endpoints: list[Endpoint] = []
+    for key in reader.by(SLICES_BY_SERVICE, service):
+        endpoint_slice = permitted_slice(reader, key)
+        if endpoint_slice is not None and endpoint_slice.endpoints:
+            endpoints += endpoint_slice.endpoints[:_SAMPLED_ENDPOINTS]
+    return endpoints
 
 
 def _namespace_vpc(reader: Reader, namespace: str) -> str:
@@ -125,7 +136,9 @@ def _namespace_vpc(reader: Reader, namespace: str) -> str:
 
 def _vpcs_around(reader: Reader, namespace: str, endpoint: Endpoint) -> Iterator[str]:
     """Yield the VPCs in which the namespace uses a subnet that contains the endpoint's address."""
-    for name in reader.by(SUBNETS_IN_USE_BY_NAMESPACE, namespace) if endpoint.addresses else ():
+    if not endpoint.addresses:
+        return
+    for name in reader.by(SUBNETS_IN_USE_BY_NAMESPACE, namespace):
         view = reader.query(subnet_view, name)
         if view is not None and view.is_ovn and address.contains(view.cidr_block, endpoint.addresses[0]):
             yield view.vpc
@@ -141,16 +154,27 @@ def endpoint_port(reader: Reader, namespace: str, endpoint: Endpoint) -> PodPort
 
 def _pod_port(reader: Reader, namespace: str, name: str, host: str) -> PodPort | None:
     """Return the pod's port that has this address, or else the port of its first network. Memoised query."""
-    pod = reader.get(Pod, f"{namespace}/{name}")
-    if pod is None:
-        owners = [port_name(name, namespace)]  # A StatefulSet pod's IP object outlives the pod.
-    else:
-        nets = () if pod.spec.host_network else pod_nets(reader, pod)[0]
-        owners = [port_name(holder(reader, pod)[0], namespace, net.provider) for net in nets]
-    leases = [lease for owner in owners if (lease := lease_of(reader, owner)) is not None]
-    having = [lease for lease in leases if host in (lease.spec.v4_ip_address, lease.spec.v6_ip_address)]
-    lease = next(iter(having or [one for one in leases if one.metadata.name == owners[0]]), None)
-    view = reader.query(subnet_view, lease.spec.subnet) if lease is not None else None
-    if lease is None or view is None or not view.is_ovn:
+    owners = _port_names(reader, namespace, name)
+    ips = (lease_of(reader, owner) for owner in owners)
+    leases = [ip for ip in ips if ip is not None]
+    candidates = [lease for lease in leases if host in (lease.spec.v4_ip_address, lease.spec.v6_ip_address)]
+    if not candidates:
+        candidates = [lease for lease in leases if lease.metadata.name == owners[0]]
+    if not candidates:
+        return None
+    lease = candidates[0]
+    view = reader.query(subnet_view, lease.spec.subnet)
+    if view is None or not view.is_ovn:
         return None
     return PodPort(lease.metadata.name, view.name, view.vpc)
+
+
+def _port_names(reader: Reader, namespace: str, name: str) -> list[str]:
+    """Return the names of a pod's ports, that of its first network first."""
+    pod = reader.get(Pod, f"{namespace}/{name}")
+    if pod is None:
+        return [port_name(name, namespace)]  # A StatefulSet pod's IP object outlives the pod.
+    if pod.spec.host_network:
+        return []
+    nets, _ = pod_nets(reader, pod)
+    return [port_name(holder(reader, pod)[0], namespace, net.provider) for net in nets]

@@ -140,8 +140,10 @@ def leftover(
     The name `prefix` and the annotation `note` identify the Services of this kind of rule.
     """
     service = reader.get(Service, key)
-    name = service.metadata.name.removeprefix(prefix) if service is not None else ""
-    if service is None or name == service.metadata.name or not service.metadata.annotation(note):
+    if service is None:
+        return
+    name = service.metadata.name.removeprefix(prefix)
+    if name == service.metadata.name or not service.metadata.annotation(note):
         return
     rule = reader.get(kind, name)
     if rule is None and unknown(reader, kind.__name__):
@@ -157,7 +159,8 @@ def _slices(reader: Reader, key: str, spec: RuleSpec) -> Iterator[Item]:
         return  # The owner reference needs the Service's UID.
     wanted = {}
     for family in (4, 6):
-        if of_family := [endpoint for endpoint in spec.endpoints if host_family(endpoint) == family]:
+        of_family = [endpoint for endpoint in spec.endpoints if host_family(endpoint) == family]
+        if of_family:
             body = _slice(service, spec, family, of_family)
             wanted[f"{service.metadata.namespace}/{body['metadata']['name']}"] = body
     for name, body in wanted.items():

@@ -7,6 +7,7 @@ The node agent handles traffic from hosts and external clients.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from typing import NamedTuple
 
 from ovnbridge.compile.indexes import LOCAL_NODE_PORT_SERVICES, SLICES_BY_SERVICE, TOPOLOGY_SERVICES
 from ovnbridge.compile.options import PROTOCOLS, TIMEOUT, Options, options, unknown
@@ -23,7 +24,7 @@ from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Index
 from ovnbridge.model import address
 from ovnbridge.model.crd.vpc import Vpc
-from ovnbridge.model.kube import EndpointSlice, Service
+from ovnbridge.model.kube import EndpointSlice, Service, ServicePort
 from ovnbridge.model.ovn import Ref
 from ovnbridge.model.resource import ENDPOINT_SLICE, SERVICE
 from ovnbridge.model.service import (
@@ -47,55 +48,109 @@ from ovnbridge.model.service import SWITCH_VIP_NOTE as SWITCH_VIP_NOTE
 from ovnbridge.model.service import VPC_NOTE as VPC_NOTE
 
 
+class _Served(NamedTuple):
+    """What all ports of a Service share.
+
+    `vips` has the family of each address, and `by_node` is the result of `topology.vips`. The last three fields are the
+    special-purpose load balancers that the Service uses.
+    """
+
+    key: str
+    service: Service
+    vpc: str
+    vips: dict[str, int]
+    cluster_ips: set[str]
+    slices: list[SlicePort]
+    by_node: dict[str, bool]
+    node_ports: frozenset[vpc_lb.OtherBalancer]
+    timed: frozenset[vpc_lb.OtherBalancer]
+    outer: frozenset[vpc_lb.OtherBalancer]
+
+
 def _service(reader: Reader, key: str) -> Iterator[Item]:
-    service, opts = _addressed_service(reader, key), options(reader)
+    service = _addressed_service(reader, key)
+    opts = options(reader)
     if service is None:
         return
     yield from reported(reader, service)
-    if not (vpc := vpc_of_service(reader, key)):
+    vpc = vpc_of_service(reader, key)
+    if not vpc:
         return
     vips = {vip: address.host_family(vip) or 4 for vip in _addresses(service)}
-    session = service.spec.session_affinity == "ClientIP"
-    slices = [port for found in reader.by(SLICES_BY_SERVICE, key) for port in reader.query(_slice_ports, found)]
+    slices: list[SlicePort] = []
+    for slice_key in reader.by(SLICES_BY_SERVICE, key):
+        slices += reader.query(_slice_ports, slice_key)
     by_node = service_topology.vips(reader, service, vips)
-    node_ports, timed = reader.query(_node_port_balancers, key), reader.query(_timed_balancers, key)
-    yield from (balancer.row(reader) for balancer in reader.query(_per_node_balancers, key))
+    node_ports = reader.query(_node_port_balancers, key)
+    timed = reader.query(_timed_balancers, key)
+    for per_node in reader.query(_per_node_balancers, key):
+        yield per_node.row(reader)
     outer = reader.query(_outer_balancers, key)
-    yield from (balancer.row(reader) for balancer in node_ports | timed | outer)
-    inner = {*cluster_addresses(service)}
+    for balancer in node_ports | timed | outer:
+        yield balancer.row(reader)
+    shared = _Served(
+        key, service, vpc, vips, set(cluster_addresses(service)), slices, by_node, node_ports, timed, outer
+    )
     for port in service.spec.ports or ():
-        protocol = port.protocol.lower()
-        if protocol not in PROTOCOLS:
-            continue
-        usual = vpc_lb.balancer_of(key, vpc, protocol, opts, session=session)
-        if of_rule(service):  # The health checks of a rule are rows of the standard load balancer.
-            usual = opts.load_balancer(vpc, protocol, session)
-        row = next((balancer.name for balancer in timed if balancer.protocol == protocol), usual)
-        serving = {
-            family: ",".join(sorted(map(str, chosen(slices, family, port.name, port.protocol))))
-            for family in sorted({*vips.values()})
-        }
-        served = {vip: family for vip, family in vips.items() if serving[family]}  # The node rejects the others.
-        outer_row = next((balancer.name for balancer in outer if balancer.protocol == protocol), row)
-        for vip, family in served.items():
-            if vip not in by_node:
-                name = row if vip in inner else outer_row
-                yield Member("Load_Balancer", name, "vips", str(Backend(vip, port.port)), entry=serving[family])
-        if not served and vpc != opts.cluster_router:
-            yield _placeholder(row)
-        for balancer in node_ports:
-            if balancer.protocol == protocol:
-                if not any(serving.values()):
-                    yield _placeholder(balancer.name)
-                yield from service_topology.node_ports(reader, service, port, balancer.name)
-        if by_node:
-            yield from service_topology.entries(
-                reader, service, port, vpc, {vip: by_node[vip] for vip in served if vip in by_node}
-            )
-        if of_rule(service):
-            mine = {str(Backend(vip, port.port)): serving[family] for vip, family in served.items()}
-            router = vpc_lb.OtherBalancer(vpc, vpc_lb.ROUTER, protocol, session)
-            yield from _rule_items(reader, service, row, router, mine)
+        if port.protocol.lower() in PROTOCOLS:
+            yield from _port_items(reader, opts, shared, port)
+
+
+def _port_items(reader: Reader, opts: Options, shared: _Served, port: ServicePort) -> Iterator[Item]:
+    """Yield the load balancer entries of one port of a Service."""
+    service = shared.service
+    protocol = port.protocol.lower()
+    row = _main_balancer(opts, shared, protocol)
+    outer_row = _name_for(shared.outer, protocol) or row
+    backends = {
+        family: ",".join(sorted(map(str, chosen(shared.slices, family, port.name, port.protocol))))
+        for family in sorted(set(shared.vips.values()))
+    }
+    served = {vip: family for vip, family in shared.vips.items() if backends[family]}  # The node rejects the others.
+    for vip, family in served.items():
+        if vip not in shared.by_node:
+            name = row if vip in shared.cluster_ips else outer_row
+            yield Member("Load_Balancer", name, "vips", str(Backend(vip, port.port)), entry=backends[family])
+    if not served and shared.vpc != opts.cluster_router:
+        yield _placeholder(row)
+    if node_port_row := _name_for(shared.node_ports, protocol):
+        if not served:
+            yield _placeholder(node_port_row)
+        yield from service_topology.node_ports(reader, service, port, node_port_row)
+    if shared.by_node:
+        by_node = {vip: shared.by_node[vip] for vip in served if vip in shared.by_node}
+        yield from service_topology.entries(reader, service, port, shared.vpc, by_node)
+    if of_rule(service):
+        entries = {str(Backend(vip, port.port)): backends[family] for vip, family in served.items()}
+        router = vpc_lb.OtherBalancer(shared.vpc, vpc_lb.ROUTER, protocol, _has_affinity(service))
+        yield from _rule_items(reader, service, row, router, entries)
+
+
+def _main_balancer(opts: Options, shared: _Served, protocol: str) -> str:
+    """Return the name of the load balancer for a Service's cluster IPs, or for the addresses of a rule."""
+    if timed := _name_for(shared.timed, protocol):
+        return timed
+    session = _has_affinity(shared.service)
+    if of_rule(shared.service):  # The health checks of a rule are rows of the standard load balancer.
+        return opts.load_balancer(shared.vpc, protocol, session)
+    return vpc_lb.balancer_of(shared.key, shared.vpc, protocol, opts, session=session)
+
+
+def _name_for(balancers: frozenset[vpc_lb.OtherBalancer], protocol: str) -> str | None:
+    """Return the name of the load balancer for a protocol. A Service has at most one of each purpose."""
+    for balancer in balancers:
+        if balancer.protocol == protocol:
+            return balancer.name
+    return None
+
+
+def _has_affinity(service: Service) -> bool:
+    return service.spec.session_affinity == "ClientIP"
+
+
+def _protocols(service: Service) -> set[str]:
+    """Return the protocols of a Service's ports that OVN can balance."""
+    return {port.protocol.lower() for port in service.spec.ports or ()} & {*PROTOCOLS}
 
 
 def _placeholder(balancer: str) -> Member:
@@ -114,22 +169,25 @@ def _addressed_service(reader: Reader, key: str) -> Service | None:
     service = permitted_service(reader, key)
     if service is None or not options(reader).enable_lb or unknown(reader, "EndpointSlice"):
         return None
-    return None if service.metadata.label(OTHER_PROXY) or not any(_addresses(service)) else service
+    if service.metadata.label(OTHER_PROXY) or not any(_addresses(service)):
+        return None
+    return service
 
 
 def _per_node_balancers(reader: Reader, key: str) -> frozenset[vpc_lb.NearBalancer | vpc_lb.LocalBalancer]:
     """Return the load balancers with per-node backends that a Service uses. Memoised query."""
     service = _balanced_service(reader, key)
-    vips = service_topology.vips(reader, service, _addresses(service)) if service is not None else {}
-    if service is None or not vips:
+    if service is None:
+        return frozenset()
+    vips = service_topology.vips(reader, service, _addresses(service))
+    if not vips:
         return frozenset()
     vpc = vpc_of_service(reader, key)
-    protocols = {port.protocol.lower() for port in service.spec.ports or ()} & {*PROTOCOLS}
-    return frozenset(
-        service_topology.balancer(reader, service, vpc, protocol, vip, local=local)
-        for protocol in protocols
-        for vip, local in vips.items()
-    )
+    balancers = set()
+    for protocol in _protocols(service):
+        for vip, local in vips.items():
+            balancers.add(service_topology.balancer(reader, service, vpc, protocol, vip, local=local))
+    return frozenset(balancers)
 
 
 def _node_port_balancers(reader: Reader, key: str) -> frozenset[vpc_lb.OtherBalancer]:
@@ -138,7 +196,7 @@ def _node_port_balancers(reader: Reader, key: str) -> frozenset[vpc_lb.OtherBala
     if service is None or not by_asked_node(service) or vpc_of_service(reader, key) != vpc:
         return frozenset()
     protocols = {port.protocol.lower() for port in service.spec.ports or () if port.node_port} & {*PROTOCOLS}
-    session = service.spec.session_affinity == "ClientIP"
+    session = _has_affinity(service)
     return frozenset(vpc_lb.OtherBalancer(vpc, vpc_lb.NODE_PORTS, protocol, session) for protocol in protocols)
 
 
@@ -148,7 +206,7 @@ def _timed_balancers(reader: Reader, key: str) -> frozenset[vpc_lb.OtherBalancer
     if service is None or options(reader).session_affinity != TIMEOUT or not _has_own_timeout(service):
         return frozenset()
     vpc, seconds = vpc_of_service(reader, key), affinity_seconds(service)
-    protocols = {port.protocol.lower() for port in service.spec.ports or ()} & {*PROTOCOLS}
+    protocols = _protocols(service)
     return frozenset(
         vpc_lb.OtherBalancer(vpc, vpc_lb.AFFINITY, protocol, session=True, seconds=seconds) for protocol in protocols
     )
@@ -159,9 +217,9 @@ def _outer_balancers(reader: Reader, key: str) -> frozenset[vpc_lb.OtherBalancer
     service = _balanced_service(reader, key)
     if service is None or not _has_outer(service) or reader.query(_timed_balancers, key):
         return frozenset()
-    vpc, session = vpc_of_service(reader, key), service.spec.session_affinity == "ClientIP"
-    protocols = {port.protocol.lower() for port in service.spec.ports or ()} & {*PROTOCOLS}
-    return frozenset(vpc_lb.OtherBalancer(vpc, vpc_lb.OUTER, protocol, session) for protocol in protocols)
+    vpc = vpc_of_service(reader, key)
+    session = _has_affinity(service)
+    return frozenset(vpc_lb.OtherBalancer(vpc, vpc_lb.OUTER, protocol, session) for protocol in _protocols(service))
 
 
 def _has_outer(service: Service) -> bool:
@@ -174,18 +232,25 @@ def _has_own_timeout(service: Service) -> bool:
 
 def extra_load_balancers(reader: Reader, vpc: str) -> frozenset[str]:
     """Return the load balancers that a VPC's pod switches need in addition to the six standard ones. Memoised query."""
-    by_node = (one for key in reader.by(TOPOLOGY_SERVICES, "") for one in reader.query(_per_node_balancers, key))
-    timed = (one for key in reader.by("timed-services", "") for one in reader.query(_timed_balancers, key))
-    outer = (one for key in reader.by("outer-services", "") for one in reader.query(_outer_balancers, key))
-    nodes = reader.query(node_load_balancers) if vpc == options(reader).cluster_router else frozenset()
-    return nodes | {one.name for found in (by_node, timed, outer) for one in found if one.vpc == vpc}
+    names: set[str] = set()
+    if vpc == options(reader).cluster_router:
+        names.update(reader.query(node_load_balancers))
+    for index, balancers_of in (
+        (TOPOLOGY_SERVICES, _per_node_balancers),
+        ("timed-services", _timed_balancers),
+        ("outer-services", _outer_balancers),
+    ):
+        for key in reader.by(index, ""):
+            names.update(balancer.name for balancer in reader.query(balancers_of, key) if balancer.vpc == vpc)
+    return frozenset(names)
 
 
 def node_load_balancers(reader: Reader) -> frozenset[str]:
     """Return the NodePort load balancers, for the join switch and the default VPC's pod switches. Memoised query."""
-    return frozenset(
-        one.name for key in reader.by(LOCAL_NODE_PORT_SERVICES, "") for one in reader.query(_node_port_balancers, key)
-    )
+    names: set[str] = set()
+    for key in reader.by(LOCAL_NODE_PORT_SERVICES, ""):
+        names.update(balancer.name for balancer in reader.query(_node_port_balancers, key))
+    return frozenset(names)
 
 
 def _rule_items(
@@ -234,10 +299,12 @@ def service_vpc(reader: Reader, service: Service, opts: Options) -> str:
 
 def subnets_around(reader: Reader, host: str) -> tuple[str, ...]:
     """Return the OVN subnets whose CIDR contains an address. Memoised query."""
-    views = (reader.query(subnet_view, name) for name in reader.keys("Subnet"))
-    return tuple(
-        view.name for view in views if view is not None and view.is_ovn and address.contains(view.cidr_block, host)
-    )
+    names = []
+    for name in reader.keys("Subnet"):
+        view = reader.query(subnet_view, name)
+        if view is not None and view.is_ovn and address.contains(view.cidr_block, host):
+            names.append(view.name)
+    return tuple(names)
 
 
 FEATURE = Feature(

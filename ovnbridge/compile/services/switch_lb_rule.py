@@ -78,11 +78,13 @@ def _subnets(reader: Reader, vpc: str, host: str) -> list[str]:
 def _missing_vip_faults(reader: Reader, rule: SwitchLBRule, key: str) -> Iterator[Fault]:
     """Yield an error for each VIP inside a subnet that has no `switch_lb_vip` Vip to answer ARP requests."""
     slices = (reader.get(EndpointSlice, name) for name in reader.by(SLICES_BY_SERVICE, key))
-    vpc = vpc_of_service(reader, key) if any(found is not None and found.endpoints for found in slices) else ""
+    has_endpoints = any(endpoint_slice is not None and endpoint_slice.endpoints for endpoint_slice in slices)
+    vpc = vpc_of_service(reader, key) if has_endpoints else ""
     for vip in _vips(rule):
-        for subnet in _subnets(reader, vpc, vip) if vpc else reader.query(subnets_around, vip):
-            held = [reader.get(Vip, key) for key in reader.by(VIPS_BY_ADDRESS, f"{subnet}|{vip}")]
-            if not any(found is not None and found.spec.type == SWITCH_LB for found in held):
+        subnets = _subnets(reader, vpc, vip) if vpc else reader.query(subnets_around, vip)
+        for subnet in subnets:
+            holders = [reader.get(Vip, name) for name in reader.by(VIPS_BY_ADDRESS, f"{subnet}|{vip}")]
+            if not any(holder is not None and holder.spec.type == SWITCH_LB for holder in holders):
                 message = f"{vip} is an address of subnet {subnet}: reserve it with a Vip of type {SWITCH_LB}"
                 yield Fault("spec.vip", message, waits=True)
 

@@ -119,7 +119,10 @@ def _local_entries(reader: Reader, service: Service, port: ServicePort, row: str
     """
     version = 6 if ":" in vip else 4
     nodes = _near_backends(reader, service, port, version, local=True).nodes
-    backends = {backend for node, found in nodes.items() if node for backend in found}
+    backends: set[Backend] = set()
+    for node, on_node in nodes.items():
+        if node:
+            backends |= on_node
     value = ",".join(sorted(map(str, backends))) or _NOWHERE[version]
     yield Member("Load_Balancer", row, "vips", str(Backend(vip, port.port)), entry=value)
     places = reader.query(_nodes_by_address, service.metadata.key)
@@ -130,10 +133,14 @@ def _local_entries(reader: Reader, service: Service, port: ServicePort, row: str
 
 def _nodes_by_address(reader: Reader, service: str) -> Mapping[str, str]:
     """Return one node for each endpoint address, which all ports of a Service must agree on. Memoised query."""
-    slices = (permitted_slice(reader, key) for key in reader.by(SLICES_BY_SERVICE, service))
-    endpoints = [one for found in slices if found is not None for one in found.endpoints or () if one.addresses]
-    ranked = sorted((one for one in endpoints if one.node_name), key=lambda one: bool(serves(one)))
-    return {one.addresses[0]: one.node_name or "" for one in ranked}
+    endpoints: list[Endpoint] = []
+    for key in reader.by(SLICES_BY_SERVICE, service):
+        endpoint_slice = permitted_slice(reader, key)
+        if endpoint_slice is not None:
+            endpoints += endpoint_slice.endpoints or ()
+    placed = [endpoint for endpoint in endpoints if endpoint.addresses and endpoint.node_name]
+    placed.sort(key=lambda endpoint: bool(serves(endpoint)))  # A ready endpoint comes last, and so wins.
+    return {endpoint.addresses[0]: endpoint.node_name or "" for endpoint in placed}
 
 
 def node_ports(reader: Reader, service: Service, port: ServicePort, balancer: str) -> Iterator[Member]:
@@ -147,7 +154,9 @@ def node_ports(reader: Reader, service: Service, port: ServicePort, balancer: st
     for version in sorted({host_family(vip) or 4 for vip in cluster_addresses(service)}):
         for node, backends in _near_backends(reader, service, port, version, local=True).nodes.items():
             view = reader.query(node_view, node)
-            for vip in view.internal.split(",") if view is not None else ():
+            if view is None:
+                continue
+            for vip in view.internal.split(","):
                 if host_family(vip) == version:
                     value = ",".join(sorted(map(str, backends)))
                     yield Member("Load_Balancer", balancer, "vips", str(Backend(vip, port.node_port)), entry=value)
@@ -197,12 +206,16 @@ def _endpoints(reader: Reader, service: Service, port: ServicePort, version: int
         if endpoint_slice is None or FAMILIES.get(endpoint_slice.address_type) != version:
             continue
         wanted = (port.name, port.protocol)
-        mine = [one for one in endpoint_slice.ports or () if (one.name or "", one.protocol or "TCP") == wanted]
+        ports = [entry for entry in endpoint_slice.ports or () if (entry.name or "", entry.protocol or "TCP") == wanted]
         for endpoint in endpoint_slice.endpoints or ():
-            answers = serves(endpoint) if endpoint.addresses else None
-            if answers is not None:
-                backends = [(Backend(endpoint.addresses[0], one.port), endpoint) for one in mine if one.port]
-                (ready if answers else terminating).extend(backends)
+            is_ready = serves(endpoint) if endpoint.addresses else None
+            if is_ready is None:
+                continue
+            backends = [(Backend(endpoint.addresses[0], entry.port), endpoint) for entry in ports if entry.port]
+            if is_ready:
+                ready += backends
+            else:
+                terminating += backends
     return ready, terminating
 
 

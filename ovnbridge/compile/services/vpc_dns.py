@@ -46,8 +46,8 @@ def _dns(reader: Reader, name: str) -> Iterator[Item]:
     config_map = reader.get(ConfigMap, f"{opts.namespace}/{CONFIG}")
     config = (config_map.data or {}) if config_map is not None else {}
     problem = _blocker(reader, dns, config)
-    active = not problem
-    if active:
+    active = problem is None
+    if problem is None:
         key = f"{opts.namespace}/{PREFIX}{name}"
         template = _template(reader, dns, config, opts)
         selector = {"matchLabels": template["metadata"]["labels"]}
@@ -66,14 +66,14 @@ def _dns(reader: Reader, name: str) -> Iterator[Item]:
         type="Ready",
         status="False" if problem else "True",
         reason=_WAITS if problem else "Resolves",
-        message=problem,
+        message=problem or "",
         observed_generation=dns.metadata.generation,
     )
     yield Status(_KIND, name, VpcDnsStatus(conditions=(ready,), active=active))
 
 
-def _blocker(reader: Reader, dns: VpcDns, config: Mapping[str, str]) -> str:
-    """Return why the DNS server cannot be created, or ""."""
+def _blocker(reader: Reader, dns: VpcDns, config: Mapping[str, str]) -> str | None:
+    """Return why the DNS server cannot be created."""
     if config.get("enable-vpc-dns", "true") != "true" or host_family(config.get("coredns-vip", "")) is None:
         return f"ConfigMap {CONFIG} must contain enable-vpc-dns: true, and an address in coredns-vip"
     missing = [key for key in ("nad-name", "nad-provider") if not config.get(key)]
@@ -83,17 +83,24 @@ def _blocker(reader: Reader, dns: VpcDns, config: Mapping[str, str]) -> str:
     if reader.get(Vpc, dns.spec.vpc) is None or subnet is None or subnet.vpc != dns.spec.vpc:
         return f"there is no Vpc {dns.spec.vpc!r} with a subnet {dns.spec.subnet!r}"
     age = (dns.metadata.creation_timestamp, dns.metadata.name)
-    for other in (reader.get(VpcDns, key) for key in reader.by("vpc-dns-vpc", dns.spec.vpc)):
+    for key in reader.by("vpc-dns-vpc", dns.spec.vpc):
+        other = reader.get(VpcDns, key)
         if other is not None and (other.metadata.creation_timestamp, other.metadata.name) < age:
             return f"VpcDns {other.metadata.name} already serves Vpc {dns.spec.vpc}"
-    return ""
+    return None
 
 
 def _ready_pods(reader: Reader, service: str) -> set[str]:
     """Return the keys of the ready DNS pods. CoreDNS becomes ready once it has listed the cluster's Services."""
-    slices = (reader.get(EndpointSlice, key) for key in reader.by(SLICES_BY_SERVICE, service))
-    endpoints = [one for found in slices if found for one in found.endpoints or () if one.conditions.ready is not False]
-    return {f"{one.target_ref.namespace}/{one.target_ref.name}" for one in endpoints if one.target_ref}
+    pods = set()
+    for key in reader.by(SLICES_BY_SERVICE, service):
+        endpoint_slice = reader.get(EndpointSlice, key)
+        if endpoint_slice is None:
+            continue
+        for endpoint in endpoint_slice.endpoints or ():
+            if endpoint.target_ref and endpoint.conditions.ready is not False:
+                pods.add(f"{endpoint.target_ref.namespace}/{endpoint.target_ref.name}")
+    return pods
 
 
 def _switch_lb_rule(name: str, vip: str, namespace: str) -> Iterator[Item]:
@@ -112,14 +119,16 @@ def _template(reader: Reader, dns: VpcDns, config: Mapping[str, str], opts: Opti
     default = reader.query(subnet_view, opts.default_ls)
     gateways = {host_family(gateway): gateway for gateway in split(default.gateway if default else "") if gateway}
     version = host_family(host)
-    routes = [{"dst": f"{host}/{32 if version == 4 else 128}", "gw": gateways[version]}] if version in gateways else []
     annotations = {
         "k8s.v1.cni.cncf.io/networks": f"default/{config['nad-name']}",
         annotation("logical_switch"): dns.spec.subnet,
         NAME_SERVER: config["coredns-vip"],
         annotation("logical_switch", provider): opts.default_ls,
-        **({annotation("routes", provider): json.dumps(routes)} if routes else {}),
     }
+    if version in gateways:
+        prefix_length = 32 if version == 4 else 128
+        route = {"dst": f"{host}/{prefix_length}", "gw": gateways[version]}
+        annotations[annotation("routes", provider)] = json.dumps([route])
     environment = [{"name": "KUBERNETES_SERVICE_HOST", "value": host}] if host else []
     if port := config.get("k8s-service-port"):
         environment.append({"name": "KUBERNETES_SERVICE_PORT", "value": port})

@@ -38,7 +38,9 @@ _LONGEST_LABEL: Final = 63
 
 def _annotated_vpc(reader: Reader, name: str) -> Vpc | None:
     vpc = reader.get(Vpc, name)
-    return vpc if vpc and not vpc.metadata.deleting and vpc.metadata.annotation(NOTE).lower() == "on" else None
+    if vpc is None or vpc.metadata.deleting or vpc.metadata.annotation(NOTE).lower() != "on":
+        return None
+    return vpc
 
 
 def _vpc(reader: Reader, name: str) -> Iterator[Item]:
@@ -46,9 +48,9 @@ def _vpc(reader: Reader, name: str) -> Iterator[Item]:
     if vpc is None:
         return
     deployment_name = f"vpc-{name}-lb"
-    providers = (f"{ATTACHMENT}.{opts.namespace}", f"{ATTACHMENT}.{opts.namespace}.{OVN_PROVIDER}")
-    attached = next((subnet for provider in providers for subnet in reader.by(SUBNETS_BY_PROVIDER, provider)), "")
-    inner, outer = (reader.query(subnet_view, subnet) for subnet in (reader.query(default_switch, name), attached))
+    attached = _attached_subnet(reader, opts.namespace)
+    inner = reader.query(subnet_view, reader.query(default_switch, name))
+    outer = reader.query(subnet_view, attached)
     if problem := _problem(reader, deployment_name, inner, outer):
         fault = Fault(f"metadata.annotations[{NOTE}]", f"annotation {NOTE}: {problem}", waits=True)
         yield warning("Vpc", name, "VpcLoadBalancerNotReady", fault)
@@ -76,8 +78,16 @@ def _vpc(reader: Reader, name: str) -> Iterator[Item]:
     yield from workload(reader, Deployment, key, spec, owner=owner, labels={NOTE: "true"})
 
 
-def _problem(reader: Reader, deployment: str, inner: SubnetView | None, outer: SubnetView | None) -> str:
-    """Return why the pod cannot work, or ""."""
+def _attached_subnet(reader: Reader, namespace: str) -> str:
+    """Return the first subnet of the pod's attachment. The name is empty if there is none."""
+    for provider in (f"{ATTACHMENT}.{namespace}", f"{ATTACHMENT}.{namespace}.{OVN_PROVIDER}"):
+        if subnets := reader.by(SUBNETS_BY_PROVIDER, provider):
+            return str(subnets[0])
+    return ""
+
+
+def _problem(reader: Reader, deployment: str, inner: SubnetView | None, outer: SubnetView | None) -> str | None:
+    """Return why the pod cannot work."""
     namespace = options(reader).namespace
     if len(deployment) > _LONGEST_LABEL:
         return f"{deployment} is too long for a label: use a Vpc with a shorter name"
@@ -89,7 +99,9 @@ def _problem(reader: Reader, deployment: str, inner: SubnetView | None, outer: S
         return f"no valid subnet has provider {ATTACHMENT}.{namespace}: create it, and the attachment {ATTACHMENT}"
     if not any(_setup_commands(reader, inner, outer)):
         return f"subnets {inner.name} and {outer.name} and the Service CIDRs have no IP family in common"
-    return reader.query(subnet_problem, namespace, inner.name) if reader.query(restricted, namespace) else ""
+    if not reader.query(restricted, namespace):
+        return None
+    return reader.query(subnet_problem, namespace, inner.name) or None
 
 
 def _setup_commands(reader: Reader, inner: SubnetView, outer: SubnetView) -> Iterator[str]:

@@ -127,7 +127,9 @@ def _can_encrypt(reader: Reader) -> bool:
 
 def _by_encryption(node: Node) -> tuple[str, ...]:
     annotations = node.metadata.all_annotations()
-    return (("able" if ENCRYPTS in annotations else "unable"),) if annotation("chassis") in annotations else ()
+    if annotation("chassis") not in annotations:
+        return ()
+    return ("able",) if ENCRYPTS in annotations else ("unable",)
 
 
 def _nb_global(reader: Reader, opts: Options) -> Iterator[Item]:

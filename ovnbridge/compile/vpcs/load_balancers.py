@@ -47,13 +47,17 @@ def load_balancers(reader: Reader, vpc: str, opts: Options) -> Iterator[Item]:
     for protocol in PROTOCOLS:
         for session in (False, True):
             yield _row(reader, vpc, opts.load_balancer(vpc, protocol, session), protocol, session=session)
-    yield from (balancer.row(reader) for balancer in eip_balancers(reader, vpc))
-    yield from (_row(reader, vpc, name, "tcp", session=False) for name in shards(vpc, opts))
+    for balancer in eip_balancers(reader, vpc):
+        yield balancer.row(reader)
+    for name in shards(vpc, opts):
+        yield _row(reader, vpc, name, "tcp", session=False)
 
 
 def shards(vpc: str, opts: Options) -> list[str]:
     """Return the names of the load balancers that share a VPC's TCP Services, or none."""
-    return [_shard(vpc, number) for number in range(SHARDS)] if opts.large and vpc == opts.cluster_router else []
+    if not opts.large or vpc != opts.cluster_router:
+        return []
+    return [_shard(vpc, number) for number in range(SHARDS)]
 
 
 def balancer_of(service: str, vpc: str, protocol: str, opts: Options, *, session: bool) -> str:
@@ -180,8 +184,10 @@ def _row(
     values = {"prefer_local_backend": str(opts.prefer_local_backend).lower()}
     if version:
         values |= {"template": "true", "address-family": f"ipv{version}"}
-    elif session and (timeout := _affinity_timeout(reader, name, opts)):
-        values["affinity_timeout"] = timeout
+    elif session:
+        timeout = _affinity_timeout(reader, name, opts)
+        if timeout:
+            values["affinity_timeout"] = timeout
     if protocol == "udp" and not session and (vpc != opts.cluster_router or reader.get(_FLUSHING, name)):
         values["ct_flush"] = "true"
     values |= more or {}
@@ -189,10 +195,12 @@ def _row(
     return load_balancer(name, protocol, values, complete=complete, selection_fields=chosen_by)
 
 
-def _affinity_timeout(reader: Reader, name: str, opts: Options) -> str:
+def _affinity_timeout(reader: Reader, name: str, opts: Options) -> str | None:
+    """Return the timeout that the flag requests. Without the flag, return that of the existing row."""
     if opts.session_affinity:
-        return str(AFFINITY_SECONDS) if opts.session_affinity == TIMEOUT else ""
-    return str(reader.get(AFFINITY_TIMEOUT, name) or "")
+        return str(AFFINITY_SECONDS) if opts.session_affinity == TIMEOUT else None
+    existing: str | None = reader.get(AFFINITY_TIMEOUT, name)
+    return existing
 
 
 def _affinity(uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, Any]:
