@@ -24,13 +24,13 @@ from ovnbridge.model.names import NON_TUNNEL_IPS
 
 def outbound(reader: Reader, vpc: str, version: int, match: str) -> str | None:
     """Narrow a match to the packets that only a default route covers. Return None if there are no such packets."""
-    destinations = reader.query(_unrouted, vpc, version)
+    destinations = reader.query(_unrouted_cidrs, vpc, version)
     if destinations is None:
         return match
     return f"{match} && ip{version}.dst == {{{', '.join(destinations)}}}" if destinations else None
 
 
-def _unrouted(reader: Reader, name: str, version: int) -> tuple[str, ...] | None:
+def _unrouted_cidrs(reader: Reader, name: str, version: int) -> tuple[str, ...] | None:
     """Return the CIDRs outside a VPC's routes and peerings, or None if it has neither. Memoised query.
 
     OVN cannot compile `!=` with more than a few CIDRs.
@@ -38,7 +38,7 @@ def _unrouted(reader: Reader, name: str, version: int) -> tuple[str, ...] | None
     vpc = reader.get(Vpc, name)
     if vpc is None or name == options(reader).cluster_router:  # The egress policies of its subnets override its routes.
         return None
-    networks = [net for net in _routed(vpc) if net.version == version]
+    networks = [net for net in _routed_networks(vpc) if net.version == version]
     spans = sorted((int(net.network_address), int(net.broadcast_address)) for net in networks)
     if not spans:
         return None
@@ -53,7 +53,7 @@ def _unrouted(reader: Reader, name: str, version: int) -> tuple[str, ...] | None
     return tuple(cidrs)
 
 
-def _routed(vpc: Vpc, except_via: Collection[str] = ()) -> list[address.Network]:
+def _routed_networks(vpc: Vpc, except_via: Collection[str] = ()) -> list[address.Network]:
     """Return the destinations of a VPC's peerings and static routes, without the default routes."""
     routes = (route for route in vpc.spec.static_routes if route.policy != "policySrc")
     texts = [route.cidr for route in routes if route.next_hop_ip not in except_via]
@@ -68,7 +68,7 @@ def reached_directly(reader: Reader, setup: Setup, lan: tuple[str, ...]) -> tupl
     if name == options(reader).cluster_router:  # A policy leads the packets for a node to its join port.
         networks += map(address.network, reader.by(NODE_ADDRESSES.name, ""))
     elif (vpc := reader.get(Vpc, name)) is not None:
-        networks += _routed(vpc, except_via=lan)
+        networks += _routed_networks(vpc, except_via=lan)
         for subnet in reader.query(external.attached_subnets, name):  # The router has a connected route to each.
             networks += map(address.network, reader.query(external.port_networks, name, subnet))
     if setup.outer.vpc == name and setup.outer.is_ovn and setup.outer.needs_router:

@@ -123,8 +123,8 @@ def conditions(reader: Reader, gateway: crd.VpcEgressGateway) -> Iterator[Condit
     if invalid := _invalid_cidrs(observer):
         message = f"{invalid[0]!r} in a filter is not a CIDR, so no flow is logged: correct or remove it"
         yield Condition(type="ObservabilityConfigured", status="False", reason="InvalidConfiguration", message=message)
-    elif _has_metrics(gateway) and not _has_own(reader, gateway, SERVICE):
-        yield _missing("ObservabilityConfigured", gateway, SERVICE)
+    elif _has_metrics(gateway) and not _owns_object(reader, gateway, SERVICE):
+        yield _missing_condition("ObservabilityConfigured", gateway, SERVICE)
     else:
         yield Condition(type="ObservabilityConfigured", status="True", reason="Configured")
     if not _has_metrics(gateway):
@@ -132,18 +132,18 @@ def conditions(reader: Reader, gateway: crd.VpcEgressGateway) -> Iterator[Condit
     if unknown(reader, SERVICE_MONITOR.kind):
         reason, message = "ServiceMonitorCRDNotInstalled", "install the Prometheus Operator, or scrape the Service"
         yield Condition(type="ServiceMonitorReady", status="False", reason=reason, message=message)
-    elif not _has_own(reader, gateway, SERVICE_MONITOR):
-        yield _missing("ServiceMonitorReady", gateway, SERVICE_MONITOR)
+    elif not _owns_object(reader, gateway, SERVICE_MONITOR):
+        yield _missing_condition("ServiceMonitorReady", gateway, SERVICE_MONITOR)
     else:
         yield Condition(type="ServiceMonitorReady", status="True", reason="Ready")
 
 
-def _has_own(reader: Reader, gateway: crd.VpcEgressGateway, resource: Resource) -> bool:
+def _owns_object(reader: Reader, gateway: crd.VpcEgressGateway, resource: Resource) -> bool:
     present = reader.get(resource.kind, _key(gateway))
     return present is not None and owned_by(present.metadata, KIND, gateway.metadata)
 
 
-def _missing(condition: str, gateway: crd.VpcEgressGateway, resource: Resource) -> Condition:
+def _missing_condition(condition: str, gateway: crd.VpcEgressGateway, resource: Resource) -> Condition:
     advice = "if this lasts, delete any other one of that name, and see the controller's log"
     message = f"the gateway has no {resource.kind} {_name(gateway)} yet: {advice}"
     return Condition(type=condition, status="False", reason=f"{resource.kind}ReconcileFailed", message=message)

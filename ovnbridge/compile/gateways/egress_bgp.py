@@ -23,11 +23,11 @@ _LONGEST_SECONDS: Final = 65535
 
 def whole_seconds(text: str) -> int | None:
     """Parse a duration of whole seconds. An empty one is 0, which means the default."""
-    found = _DURATION.fullmatch(text)
-    return sum(int(part or 0) * unit for part, unit in zip(found.groups(), (3600, 60, 1))) if found else None
+    match = _DURATION.fullmatch(text)
+    return sum(int(part or 0) * unit for part, unit in zip(match.groups(), (3600, 60, 1))) if match else None
 
 
-def _faults(spec: BgpConfSpec) -> Iterator[Fault]:
+def _bgp_faults(spec: BgpConfSpec) -> Iterator[Fault]:
     for field, number in (("localASN", spec.local_asn), ("peerASN", spec.peer_asn)):
         if not 0 < number < 2**32:
             yield Fault(f"spec.{field}", f"{field} {number} is not an AS number: write one from 1")
@@ -46,8 +46,8 @@ def _faults(spec: BgpConfSpec) -> Iterator[Fault]:
 
 def report(reader: Reader, name: str) -> Iterator[Item]:
     """Yield the event of an invalid BgpConf. The kind has no status."""
-    found = reader.get(BgpConf, name)
-    if found is not None and (faults := list(_faults(found.spec))):
+    conf = reader.get(BgpConf, name)
+    if conf is not None and (faults := list(_bgp_faults(conf.spec))):
         yield warning("BgpConf", name, "ValidateBgpConfFailed", *faults)
 
 
@@ -64,8 +64,8 @@ def _evpn_faults(spec: EvpnConfSpec) -> Iterator[Fault]:
 
 def report_evpn(reader: Reader, name: str) -> Iterator[Item]:
     """Yield the event of an invalid EvpnConf. The kind has no status."""
-    found = reader.get(EvpnConf, name)
-    if found is not None and (faults := list(_evpn_faults(found.spec))):
+    conf = reader.get(EvpnConf, name)
+    if conf is not None and (faults := list(_evpn_faults(conf.spec))):
         yield warning("EvpnConf", name, "ValidateEvpnConfFailed", *faults)
 
 
@@ -76,21 +76,21 @@ def settings(reader: Reader, gateway: VpcEgressGatewaySpec) -> Bgp | Fault | Non
         return bgp
     if bgp is None:
         return Fault("spec.evpnConf", "evpnConf needs BGP sessions: set bgpConf, or remove evpnConf")
-    found = reader.get(EvpnConf, name)
-    if found is None:
+    conf = reader.get(EvpnConf, name)
+    if conf is None:
         return Fault("spec.evpnConf", f"EvpnConf {name} does not exist: create it, or name another one", waits=True)
-    if fault := next(_evpn_faults(found.spec), None):
+    if fault := next(_evpn_faults(conf.spec), None):
         return Fault("spec.evpnConf", f"EvpnConf {name}: {fault.message}", waits=True)
-    targets = tuple(sorted(set(found.spec.route_targets)))
-    return replace(bgp, evpn=Evpn(vni=found.spec.vni, route_targets=targets, endpoint=""))
+    targets = tuple(sorted(set(conf.spec.route_targets)))
+    return replace(bgp, evpn=Evpn(vni=conf.spec.vni, route_targets=targets, endpoint=""))
 
 
 def _sessions(reader: Reader, name: str) -> Bgp | Fault:
-    found = reader.get(BgpConf, name)
-    if found is None:
+    conf = reader.get(BgpConf, name)
+    if conf is None:
         return Fault("spec.bgpConf", f"BgpConf {name} does not exist: create it, or name another one", waits=True)
-    spec = found.spec
-    if fault := next(_faults(spec), None):
+    spec = conf.spec
+    if fault := next(_bgp_faults(spec), None):
         return Fault("spec.bgpConf", f"BgpConf {name}: {fault.message}", waits=True)
     hold = whole_seconds(spec.hold_time) or 180
     return Bgp(

@@ -52,20 +52,20 @@ def _gateway(reader: Reader, key: str) -> list[Item]:
     items: list[Item] = []
     outcome = Outcome(adopted=egress_workload.is_adopted(reader, gateway))
     next_hops = _next_hops(reader, gateway, outcome, items)
-    found = reader.query(sources, key)
-    if isinstance(vpc, Fault) or not isinstance(found, Sources) or unknown(reader, "Deployment"):
-        outcome.faults += [fault for fault in (vpc, found) if isinstance(fault, Fault)]
+    source_cidrs = reader.query(sources, key)
+    if isinstance(vpc, Fault) or not isinstance(source_cidrs, Sources) or unknown(reader, "Deployment"):
+        outcome.faults += [fault for fault in (vpc, source_cidrs) if isinstance(fault, Fault)]
         outcome.serving = serving(tuple(next_hops))
         return [*items, Hold(_scope(key)), *reported(reader, gateway, outcome)]
-    floats = gateway.spec.bfd.enabled and not outcome.adopted
+    uses_floating_hops = gateway.spec.bfd.enabled and not outcome.adopted
     hops = [
         (replica, lease)
         for replica in serving(tuple(next_hops))
-        if (lease := next_hops[replica] if floats else replica.internal) is not None
+        if (lease := next_hops[replica] if uses_floating_hops else replica.internal) is not None
     ]
     outcome.serving = [replica for replica, _ in hops]
-    outcome.families = egress_rows.families(reader, gateway, vpc, found)
-    items += egress_rows.policies(reader, gateway, vpc, found, hops)
+    outcome.families = egress_rows.families(reader, gateway, vpc, source_cidrs)
+    items += egress_rows.policies(reader, gateway, vpc, source_cidrs, hops)
     nets = egress_workload.networks(reader, gateway, vpc)
     bgp = egress_bgp.settings(reader, gateway.spec)
     if not isinstance(nets, Fault) and not isinstance(bgp, Fault):
@@ -74,8 +74,8 @@ def _gateway(reader: Reader, key: str) -> list[Item]:
         items += observability.objects(reader, gateway, egress_workload.labels(gateway))
     # The plan has the BGP password, which a restricted namespace must not read.
     if not outcome.adopted and not isinstance(bgp, Fault) and not (bgp and isinstance(nets, Fault)):
-        items += plans(reader, gateway, found, bgp, next_hops)
-    errors = (nets, bgp, *found.missing, egress_sources.overlap(reader, gateway, vpc, found))
+        items += plans(reader, gateway, source_cidrs, bgp, next_hops)
+    errors = (nets, bgp, *source_cidrs.missing, egress_sources.overlap(reader, gateway, vpc, source_cidrs))
     outcome.faults += [fault for fault in errors if isinstance(fault, Fault)]
     return [*items, *reported(reader, gateway, outcome)]
 
@@ -85,22 +85,22 @@ def _next_hops(
 ) -> dict[Replica, Lease | None]:
     """Return each replica with its floating next hop, if it has one. Add the claims and virtual ports to `items`."""
     key = gateway.metadata.key
-    everyone = reader.query(replicas, key)
-    found: dict[Replica, Lease | None] = dict.fromkeys(everyone)
+    all_replicas = reader.query(replicas, key)
+    next_hops: dict[Replica, Lease | None] = dict.fromkeys(all_replicas)
     static = frozenset(host for entry in gateway.spec.internal_ips for host in entry.split(","))
     if not gateway.spec.bfd.enabled or outcome.adopted:
-        return found
-    for replica in everyone:
+        return next_hops
+    for replica in all_replicas:
         owner, subnet = replica.next_hop_owner, replica.internal.subnet
         request = AddressRequest(
             subnets=(subnet,), skip=static, mode=Mode.AMEND, pod=owner, namespace=gateway.metadata.namespace
         )
-        held = claimed(reader, (KIND, key), owner, request, part="floating next hop")
-        items += held.items
-        found[replica], outcome.refusal = held.lease, held.refusal or outcome.refusal
-        if held.lease is not None and reader.query(subnet_view, subnet) is not None:
-            items += egress_rows.virtual_ports(key, replica, held.lease, everyone)
-    return found
+        claim = claimed(reader, (KIND, key), owner, request, part="floating next hop")
+        items += claim.items
+        next_hops[replica], outcome.refusal = claim.lease, claim.refusal or outcome.refusal
+        if claim.lease is not None and reader.query(subnet_view, subnet) is not None:
+            items += egress_rows.virtual_ports(key, replica, claim.lease, all_replicas)
+    return next_hops
 
 
 def _incomplete_input(reader: Reader, _: str) -> Iterator[Item]:
@@ -111,10 +111,10 @@ def _incomplete_input(reader: Reader, _: str) -> Iterator[Item]:
 
 def _named_set(uuid: str, _: Key, row: Mapping[str, Any]) -> tuple[str, Ref | None]:
     """Return the port group or address set that an existing drop or reroute policy of a gateway names."""
-    found = _SET.search(row["match"]) if MARK in (row.get("external_ids") or ()) else None
-    if found is None:
+    match = _SET.search(row["match"]) if MARK in (row.get("external_ids") or ()) else None
+    if match is None:
         return "", None
-    return uuid, Ref("Address_Set", found[1] + found[2]) if found[2].startswith(".") else Ref("Port_Group", found[1])
+    return uuid, Ref("Address_Set", match[1] + match[2]) if match[2].startswith(".") else Ref("Port_Group", match[1])
 
 
 def _keep_named_set(reader: Reader, uuid: str) -> Iterator[Item]:
@@ -146,7 +146,7 @@ FEATURE: Final = Feature(
     ),
     units=(
         Unit("vpc-egress-gateway", KIND, _gateway),
-        Unit("vpc-egress-gateway-pod", "Pod", egress_sources.pod_memberships, lambda r: r.query(any_gateway)),
+        Unit("vpc-egress-gateway-pod", "Pod", egress_sources.pod_memberships, lambda reader: reader.query(any_gateway)),
         Unit("vpc-egress-gateway-input", "Options", _incomplete_input),
         Unit("vpc-egress-gateway-set", _NAMED_SETS, _keep_named_set),
         Unit("bgp-conf", "BgpConf", egress_bgp.report),

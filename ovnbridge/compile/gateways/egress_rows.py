@@ -74,13 +74,13 @@ def policies(
             sets.append(f"{group}_ip{version}")
         for match in filter(None, (outbound(reader, vpc, version, f"{source} == ${name}") for name in sets)):
             yield router_policy(vpc, priorities.GATEWAY_DROP, match, "drop", (), ids)
-            every = [hop for own in by_node.values() for hop in own]
-            yield from _reroute(reader, vpc, priorities.GATEWAY_EGRESS, match, every, ids)
+            all_hops = [hop for node_hops in by_node.values() for hop in node_hops]
+            yield from _reroute(reader, vpc, priorities.GATEWAY_EGRESS, match, all_hops, ids)
             if not local:
                 continue
-            for node, own in by_node.items():
+            for node, node_hops in by_node.items():
                 nearby = f"{source} == ${node_group(node)}_ip{version} && {match}"
-                yield from _reroute(reader, vpc, priorities.LOCAL_GATEWAY_EGRESS, nearby, own, ids)
+                yield from _reroute(reader, vpc, priorities.LOCAL_GATEWAY_EGRESS, nearby, node_hops, ids)
 
 
 def _reroute(

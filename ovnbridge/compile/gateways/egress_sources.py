@@ -75,14 +75,14 @@ def sources(reader: Reader, key: str) -> Sources | Fault | None:
     routed: set[str] = set()
     missing = []
     for number, policy in enumerate(gateway.spec.policies):
-        for found in _policy_cidrs(reader, gateway, vpc, policy, f"spec.policies[{number}]"):
-            if isinstance(found, str):
-                cidrs.add(found)
-                routed.update(() if policy.snat else (found,))
-            elif found.waits:
-                missing.append(found)
+        for result in _policy_cidrs(reader, gateway, vpc, policy, f"spec.policies[{number}]"):
+            if isinstance(result, str):
+                cidrs.add(result)
+                routed.update(() if policy.snat else (result,))
+            elif result.waits:
+                missing.append(result)
             else:
-                return found
+                return result
     return Sources(tuple(sorted(cidrs)), tuple(sorted(routed)), tuple(missing))
 
 
@@ -96,7 +96,7 @@ def _policy_cidrs(
     for text in policy.ip_blocks:
         if address.family(text) is None or "%" in text:
             yield Fault(f"{field}.ipBlocks", f"{text!r} in ipBlocks is not valid: write an address or a CIDR")
-        elif limited and not _own_block(reader, namespace, vpc, text):
+        elif limited and not _is_in_own_subnet(reader, namespace, vpc, text):
             message = f"{text} is not inside a subnet of namespace {namespace} alone: use selectors instead"
             yield Fault(f"{field}.ipBlocks", message)
         else:
@@ -114,7 +114,7 @@ def _policy_cidrs(
             yield from (cidr for cidr, _ in view.pairs())
 
 
-def _own_block(reader: Reader, namespace: str, vpc: str, text: str) -> bool:
+def _is_in_own_subnet(reader: Reader, namespace: str, vpc: str, text: str) -> bool:
     block = ipaddress.ip_network(text, strict=False)
     ends = f"{block.network_address}", f"{block.broadcast_address}"
     views = (reader.query(subnet_view, name) for name in reader.query(subnets_of_vpc, vpc))
@@ -156,16 +156,16 @@ def pod_memberships(reader: Reader, key: str) -> Iterator[Item]:
     if pod is None or pod.spec.host_network or not alive(pod):
         return
     namespace, labels = pod.metadata.namespace, tuple(sorted(pod.metadata.all_labels().items()))
-    selecting = {str(found.narrowed[0]) for found in reader.query(memberships, _SELECTIONS, namespace, labels)}
+    selecting = {str(selection.narrowed[0]) for selection in reader.query(memberships, _SELECTIONS, namespace, labels)}
     gateways = [
         gateway
         for gateway in sorted(selecting, key=lambda gateway: reader.query(_age, gateway))
         if (home := gateway.partition("/")[0]) == namespace or not reader.query(restricted, home)
     ]
-    own = holder(reader, pod)[0]
+    holder_name = holder(reader, pod)[0]
     for net in pod_nets(reader, pod)[0] if gateways else ():
-        port = port_name(own, namespace, net.provider)
-        lease = own_lease(reader, port, namespace, own) if net.is_ovn else None
+        port = port_name(holder_name, namespace, net.provider)
+        lease = own_lease(reader, port, namespace, holder_name) if net.is_ovn else None
         vpc = reader.query(_subnet_vpc, lease.spec.subnet) if lease is not None else None
         chosen = next((gateway for gateway in gateways if vpc and reader.query(served_vpc, gateway) == vpc), None)
         if chosen is not None:
@@ -186,5 +186,5 @@ def _selections(gateway: VpcEgressGateway) -> Iterator[Selection]:
 
 INDEXES: Final[tuple[Index | Catalogue, ...]] = (
     *catalogues(_SELECTIONS, KIND, _selections),
-    Index(_BY_VPC, KIND, lambda found: (found.spec.vpc,)),
+    Index(_BY_VPC, KIND, lambda gateway: (gateway.spec.vpc,)),
 )

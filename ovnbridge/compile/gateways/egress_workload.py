@@ -63,17 +63,19 @@ def labels(gateway: VpcEgressGateway) -> dict[str, str]:
 
 def networks(reader: Reader, gateway: VpcEgressGateway, vpc: str) -> Networks | Fault:
     """Return a gateway's subnets, or the first reason why the controller cannot write its Deployment."""
-    spec, found = gateway.spec, reader.get(Vpc, vpc)
+    spec, resource = gateway.spec, reader.get(Vpc, vpc)
     default = options(reader).default_ls if vpc == options(reader).cluster_router else ""
-    name = spec.internal_subnet or default or (found.status.default_logical_switch if found is not None else "")
+    name = spec.internal_subnet or default or (resource.status.default_logical_switch if resource is not None else "")
     if not name:
         return Fault("spec.internalSubnet", f"Vpc {vpc} has no default subnet: set internalSubnet", waits=True)
-    internal = _side(reader, gateway, "internal", name, spec.internal_ips, spec.internal_ip_pool)
+    internal = _checked_subnet(reader, gateway, "internal", name, spec.internal_ips, spec.internal_ip_pool)
     if isinstance(internal, Fault):
         return internal
     if internal.vpc != vpc or not internal.is_ovn or not internal.logical or name == options(reader).node_switch:
         return Fault("spec.internalSubnet", f"subnet {name} is not a pod subnet whose gateway is Vpc {vpc}: name one")
-    external = _side(reader, gateway, "external", spec.external_subnet, spec.external_ips, spec.external_ip_pool)
+    external = _checked_subnet(
+        reader, gateway, "external", spec.external_subnet, spec.external_ips, spec.external_ip_pool
+    )
     if isinstance(external, Fault):
         return external
     if external.provider in (OVN_PROVIDER, internal.provider):
@@ -89,7 +91,7 @@ def networks(reader: Reader, gateway: VpcEgressGateway, vpc: str) -> Networks | 
     return next(_pod_faults(reader, gateway), None) or Networks(internal, external)
 
 
-def _side(
+def _checked_subnet(
     reader: Reader, gateway: VpcEgressGateway, side: str, name: str, ips: tuple[str, ...], pool: str
 ) -> SubnetView | Fault:
     """Validate the subnet and the addresses of one side, which is `internal` or `external`."""
@@ -137,7 +139,7 @@ def _pod_faults(reader: Reader, gateway: VpcEgressGateway) -> Iterator[Fault]:
     if (
         is_adopted(reader, gateway)
         and present is not None
-        and present.metadata.annotation(_ADOPTED) in ("", _hash(spec))
+        and present.metadata.annotation(_ADOPTED) in ("", _template_hash(spec))
     ):
         return
     if not (spec.image or options(reader).image):
@@ -155,8 +157,8 @@ def _limits(spec: VpcEgressGatewaySpec) -> dict[str, int | str]:
 
 
 def _megabits(limit: int | str) -> int | None:
-    found = _QUANTITY.fullmatch(str(limit))
-    return math.ceil(Fraction(found[1]) * _MEGABITS[found[2]]) if found else None
+    match = _QUANTITY.fullmatch(str(limit))
+    return math.ceil(Fraction(match[1]) * _MEGABITS[match[2]]) if match else None
 
 
 def is_adopted(reader: Reader, gateway: VpcEgressGateway) -> bool:
@@ -165,7 +167,7 @@ def is_adopted(reader: Reader, gateway: VpcEgressGateway) -> bool:
     return present is not None and owned_by(present.metadata, KIND, gateway.metadata) and not is_owned(present.metadata)
 
 
-def _hash(spec: VpcEgressGatewaySpec) -> str:
+def _template_hash(spec: VpcEgressGatewaySpec) -> str:
     """Hash the fields that Kube-OVN compiles into its pod template."""
     routed = tuple(policy for policy in spec.policies if not policy.snat)
     fixed = msgspec.structs.replace(spec, replicas=1, selectors=(), policies=routed, traffic_policy="Cluster")
@@ -179,9 +181,9 @@ def deployment(reader: Reader, gateway: VpcEgressGateway, nets: Networks) -> Ite
     if (
         present is not None
         and is_adopted(reader, gateway)
-        and present.metadata.annotation(_ADOPTED) in ("", _hash(spec))
+        and present.metadata.annotation(_ADOPTED) in ("", _template_hash(spec))
     ):
-        yield Annotations("Deployment", key, {_ADOPTED: _hash(spec)})
+        yield Annotations("Deployment", key, {_ADOPTED: _template_hash(spec)})
         yield Spec("Deployment", key, {"replicas": spec.replicas})
         return
     yield Annotations("Deployment", key, {_IMAGE_FROM_SPEC: "true" if spec.image else None})
@@ -199,35 +201,35 @@ def _replaces_pods(item: Item) -> bool:
 
 
 def _workload(reader: Reader, gateway: VpcEgressGateway, nets: Networks, image: str) -> Iterator[Item]:
-    spec, own = gateway.spec, labels(gateway)
+    spec, pod_labels = gateway.spec, labels(gateway)
     fields = {
         "replicas": spec.replicas,
-        "selector": {"matchLabels": own},
+        "selector": {"matchLabels": pod_labels},
         # No additional pod, because it could find no free node or address.
         "strategy": {"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": 1, "maxSurge": 0}},
         "template": {
-            "metadata": {"labels": own, "annotations": _annotations(spec, nets)},
-            "spec": _pod(gateway, image),
+            "metadata": {"labels": pod_labels, "annotations": _annotations(spec, nets)},
+            "spec": _pod_spec(gateway, image),
         },
     }
     owner = {**owner_reference(VPC_EGRESS_GATEWAY, gateway.metadata), "controller": True}
-    yield from workload(reader, Deployment, deployment_key(gateway), fields, owner=owner, labels=own)
+    yield from workload(reader, Deployment, deployment_key(gateway), fields, owner=owner, labels=pod_labels)
 
 
 def _annotations(spec: VpcEgressGatewaySpec, nets: Networks) -> dict[str, str]:
     """Return the pods' annotations. Unused ones are empty, because a merge patch does not remove omitted keys."""
-    found = {NETWORKS: ",".join(_attachment(view) for view in nets if view.provider != OVN_PROVIDER)}
+    annotations = {NETWORKS: ",".join(_attachment(view) for view in nets if view.provider != OVN_PROVIDER)}
     pools = (";".join(spec.internal_ips) or spec.internal_ip_pool, ";".join(spec.external_ips) or spec.external_ip_pool)
     for view, pool in zip(nets, pools, strict=True):
-        found[annotation("logical_switch", view.provider)] = view.name
-        found[annotation("ip_pool", view.provider)] = pool
+        annotations[annotation("logical_switch", view.provider)] = view.name
+        annotations[annotation("ip_pool", view.provider)] = pool
     # What enters the cluster leaves the pod's internal interface.
     for name, suffix in (("ingress", "egress_rate"), ("egress", "ingress_rate")):
-        found[annotation(suffix, nets.internal.provider)] = str(_megabits(_limits(spec).get(name, 0)) or "")
-    return found
+        annotations[annotation(suffix, nets.internal.provider)] = str(_megabits(_limits(spec).get(name, 0)) or "")
+    return annotations
 
 
-def _pod(gateway: VpcEgressGateway, image: str) -> dict[str, Any]:
+def _pod_spec(gateway: VpcEgressGateway, image: str) -> dict[str, Any]:
     """Return the pod spec. Any change of it for an unchanged gateway would replace the pods at an upgrade."""
     spec = gateway.spec
     common = {
@@ -255,7 +257,9 @@ def _pod(gateway: VpcEgressGateway, image: str) -> dict[str, Any]:
     containers = [{"name": "gateway", **common, **serve}]
     claims = list(spec.resources.claims) if spec.resources else []
     if spec.observability is not None and observability.settings(gateway) is not None:
-        containers.append({"name": "observability", **common, **_observer(command, spec.observability.resources)})
+        containers.append(
+            {"name": "observability", **common, **_observer_container(command, spec.observability.resources)}
+        )
         claims += spec.observability.resources.claims if spec.observability.resources else ()
     pod = {
         "initContainers": [{"name": "init", **common, **prepare}],
@@ -281,7 +285,7 @@ def _resources(given: ResourceRequirements) -> dict[str, Any]:
     return resources
 
 
-def _observer(command: list[str], resources: ResourceRequirements | None) -> dict[str, Any]:
+def _observer_container(command: list[str], resources: ResourceRequirements | None) -> dict[str, Any]:
     return {
         "command": [*command, "--observe=true"],
         "resources": _resources(resources)

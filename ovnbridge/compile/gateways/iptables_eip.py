@@ -58,16 +58,16 @@ def _eip(reader: Reader, name: str) -> Iterator[Item]:
     if eip is None:
         return
     lease = iptables_eip_lease(eip)
-    subnet = lease.subnet if lease else _subnet(reader, eip)
-    in_use = _in_use(reader, eip) if eip.metadata.deleting and lease else ""
-    fault = _eips.edit_fault(eip, lease) if lease else _fault(reader, eip, subnet)
+    subnet = lease.subnet if lease else _requested_subnet(reader, eip)
+    in_use = _blocked_deletion(reader, eip) if eip.metadata.deleting and lease else ""
+    fault = _eips.edit_fault(eip, lease) if lease else _spec_fault(reader, eip, subnet)
     if lease or not (fault or eip.metadata.deleting):
         request = _eips.request(eip, subnet, lease)
-        held = claimed(reader, (_KIND, name), iptables_eip_owner(name), request, recorded=lease)
-        yield from held.items
-        lease = held.lease
-        if held.refusal:
-            fault = Fault("spec", f"{held.refusal}: request another address, or free one", waits=True)
+        claim = claimed(reader, (_KIND, name), iptables_eip_owner(name), request, recorded=lease)
+        yield from claim.items
+        lease = claim.lease
+        if claim.refusal:
+            fault = Fault("spec", f"{claim.refusal}: request another address, or free one", waits=True)
     if eip.metadata.deleting and not in_use:
         yield from _release(reader, eip)
         return
@@ -142,13 +142,13 @@ def _binding(reader: Reader, eip: IptablesEIP, lease: Lease, limits: tuple[Limit
 
 
 def _defaults(reader: Reader, eip: IptablesEIP, lease: Lease, gateway: str) -> Iterator[Item]:
-    found = reader.query(nat_setup.setup, gateway)
-    namespace = found.workload.partition("/")[0] if isinstance(found, nat_setup.Setup) else ""
+    setup = reader.query(nat_setup.setup, gateway)
+    namespace = setup.workload.partition("/")[0] if isinstance(setup, nat_setup.Setup) else ""
     if missing := _eips.defaults(eip, lease, ("namespace", eip.spec.namespace, namespace)):
         yield Spec(_KIND, eip.metadata.name, missing)
 
 
-def _subnet(reader: Reader, eip: IptablesEIP) -> str:
+def _requested_subnet(reader: Reader, eip: IptablesEIP) -> str:
     """Return the subnet of an EIP without an address. The default is its gateway's."""
     if eip.spec.external_subnet:
         return eip.spec.external_subnet
@@ -160,17 +160,17 @@ def _gateway_fault(reader: Reader, eip: IptablesEIP, subnet: str) -> Fault | Non
     name, view = eip.spec.nat_gw_dp, reader.query(subnet_view, subnet)
     if not name:
         return Fault("spec.natGwDp", "set natGwDp to the name of a VpcNatGateway")
-    found = reader.query(nat_setup.setup, name)
-    if found is None or label_value(name) != name:
+    setup = reader.query(nat_setup.setup, name)
+    if setup is None or label_value(name) != name:
         return Fault("spec.natGwDp", f"VpcNatGateway {name} does not exist: create it, or name another one", True)
     moves = eip.metadata.label(GATEWAY) != name or not eip.status.ip
-    if moves and view and isinstance(found, nat_setup.Setup) and not nat_setup.same_network(found.outer, view):
+    if moves and view and isinstance(setup, nat_setup.Setup) and not nat_setup.same_network(setup.outer, view):
         advice = "name a subnet with the same provider, or another gateway"
         return Fault("spec.externalSubnet", f"VpcNatGateway {name} is not attached to subnet {subnet}: {advice}")
     return None
 
 
-def _fault(reader: Reader, eip: IptablesEIP, subnet: str) -> Fault | None:
+def _spec_fault(reader: Reader, eip: IptablesEIP, subnet: str) -> Fault | None:
     """Validate an EIP that has no address yet."""
     misplaced = _gateway_fault(reader, eip, subnet)
     if misplaced and misplaced.waits and eip.spec.external_subnet:
@@ -183,7 +183,7 @@ def _hosts(eip: IptablesEIP) -> tuple[str, ...]:
     return tuple(filter(None, (lease.v4, lease.v6))) if lease else ()
 
 
-def _in_use(reader: Reader, eip: IptablesEIP) -> str:
+def _blocked_deletion(reader: Reader, eip: IptablesEIP) -> str:
     """Return the message that names the rules which block the deletion, or ""."""
     name = eip.metadata.name
     users = iptables_slots.users(reader, name, eip.metadata.label(GATEWAY), _hosts(eip))
@@ -194,7 +194,7 @@ def _by_address(eip: IptablesEIP) -> list[str]:
     return [f"{eip.metadata.label(GATEWAY)} {host}" for host in _hosts(eip)]
 
 
-def _subnets(eip: IptablesEIP) -> tuple[str, ...]:
+def _by_subnet(eip: IptablesEIP) -> tuple[str, ...]:
     return (lease.subnet,) if (lease := iptables_eip_lease(eip)) else ()
 
 
@@ -202,6 +202,6 @@ FEATURE: Final = Feature(
     name="iptables-eip",
     kinds=(Kind(IPTABLES_EIP, IptablesEIP),),
     units=(Unit("iptables-eip", _KIND, _eip),),
-    indexes=(Index(_BY_ADDRESS, _KIND, _by_address), subnet_holder(_KIND, _subnets)),
+    indexes=(Index(_BY_ADDRESS, _KIND, _by_address), subnet_holder(_KIND, _by_subnet)),
     leases=(LeaseRecord(_KIND, iptables_eip_owner, iptables_eip_lease),),
 )

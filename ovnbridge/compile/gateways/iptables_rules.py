@@ -32,7 +32,7 @@ def _rule(kind: str, reader: Reader, name: str) -> Iterator[Item]:
         return
     accepted, fault = _accept(reader, rule), None
     if isinstance(accepted, Fault):
-        fault, accepted = accepted, _previous(reader, rule)
+        fault, accepted = accepted, _recorded_rule(reader, rule)
         if accepted is rule:
             fault = msgspec.structs.replace(fault, message=f"{fault.message}. The previous translation stays in force")
         yield warning(kind, name, nat_progress.reason(kind, fault), fault)
@@ -48,7 +48,7 @@ def _rule(kind: str, reader: Reader, name: str) -> Iterator[Item]:
     if gateway:
         wanted = translations(accepted)
         waiting = nat_progress.pending(reader, gateway, recorded=recorded, was_ready=rule.status.ready, wanted=wanted)
-    remarks = dict.fromkeys((*_untranslated(accepted), *iptables_slots.precedences(reader, accepted)))
+    remarks = dict.fromkeys((*_untranslated_remarks(accepted), *iptables_slots.precedences(reader, accepted)))
     ready = nat_progress.ready_condition(kind, fault, waiting, "; ".join(remarks))
     value = msgspec.structs.replace(status, conditions=(ready,), ready=ready.status == "True", redo="")
     yield Status(kind, name, value, after_commit=False)
@@ -58,7 +58,7 @@ def _with_status(rule: Rule, **fields: Any) -> Rule:
     return msgspec.structs.replace(rule, status=type(rule.status)(**fields))
 
 
-def _previous(reader: Reader, rule: Rule) -> Rule:
+def _recorded_rule(reader: Reader, rule: Rule) -> Rule:
     """Return the rule itself if its recorded addresses are still on its gateway, else the rule without a record."""
     found = translations(rule)
     stays = found and all(iptables_eip.has_address(reader, rule.status.nat_gw_dp, one.external) for one in found)
@@ -68,7 +68,7 @@ def _previous(reader: Reader, rule: Rule) -> Rule:
 
 def _accept(reader: Reader, rule: Rule) -> Rule | Fault:
     """Return the rule with the status that records its spec, or the spec's first error."""
-    fields, name = _fields(rule), rule.spec.eip
+    fields, name = _status_fields(rule), rule.spec.eip
     if isinstance(fields, Fault):
         return fields
     if not name:
@@ -81,34 +81,34 @@ def _accept(reader: Reader, rule: Rule) -> Rule | Fault:
     accepted = _with_status(rule, nat_gw_dp=eip.gateway, v4_ip=eip.v4, v6_ip=eip.v6, **fields)
     wanted = translations(accepted)
     if not wanted:
-        message = f"IptablesEIP {name} has no address in the family of {', '.join(_inside(rule).values())}"
+        message = f"IptablesEIP {name} has no address in the family of {', '.join(_internal_addresses(rule).values())}"
         return Fault("spec.eip", f"{message}: use an EIP of the same family")
-    for one in wanted:
-        if (version := address.family(one.external)) not in reader.query(_families, eip.gateway):
+    for translation in wanted:
+        if (version := address.family(translation.external)) not in reader.query(_families, eip.gateway):
             message = f"the subnet of VpcNatGateway {eip.gateway} has no IPv{version} addresses: add a CIDR to it"
             return Fault("spec.eip", message, waits=True)
-        if taken := iptables_slots.conflict(reader, rule, eip.gateway, one):
+        if taken := iptables_slots.conflict(reader, rule, eip.gateway, translation):
             return Fault("spec.eip", taken, yields=True)
     return accepted
 
 
 def _families(reader: Reader, gateway: str) -> tuple[int, ...]:
     """Return the families in which a gateway reaches its VPC. Memoised query."""
-    found = reader.query(nat_setup.setup, gateway)
-    if not isinstance(found, nat_setup.Setup):
+    setup = reader.query(nat_setup.setup, gateway)
+    if not isinstance(setup, nat_setup.Setup):
         return 4, 6
-    return tuple(network.version for network in address.networks(found.inner.cidr_block))
+    return tuple(network.version for network in address.networks(setup.inner.cidr_block))
 
 
-def _inside(rule: Rule) -> dict[int, str]:
+def _internal_addresses(rule: Rule) -> dict[int, str]:
     if isinstance(rule, IptablesSnatRule):
         return internals(rule.spec.internal_cidr, ranges=True)
     return internals(rule.spec.internal_ip, ranges=False)
 
 
-def _fields(rule: Rule) -> dict[str, str] | Fault:
+def _status_fields(rule: Rule) -> dict[str, str] | Fault:
     """Return the status fields that repeat the spec."""
-    inside = _inside(rule)
+    inside = _internal_addresses(rule)
     if isinstance(rule, IptablesSnatRule):
         text = rule.spec.internal_cidr
         wrong = f"internalCIDR {text!r} is not valid: write an address or CIDR, or one of each family with a comma"
@@ -129,8 +129,8 @@ def _fields(rule: Rule) -> dict[str, str] | Fault:
     return {"internal_ip": text, "protocol": spec.protocol or "tcp", **ports}
 
 
-def _untranslated(rule: Rule) -> Iterator[str]:
-    for version, inside in _inside(rule).items():
+def _untranslated_remarks(rule: Rule) -> Iterator[str]:
+    for version, inside in _internal_addresses(rule).items():
         if not (rule.status.v4_ip if version == 4 else rule.status.v6_ip):
             yield f"{inside} is not translated, because the EIP has no IPv{version} address"
 

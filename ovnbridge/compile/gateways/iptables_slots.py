@@ -62,32 +62,32 @@ def conflict(reader: Reader, rule: Rule, gateway: str, wanted: Translation) -> s
     """Return why a rule may not have a translation, or ""."""
     if wanted.kind == SNAT:
         return ""
-    me = _user(rule)
+    this_user = _user(rule)
     slot = port_slot(wanted.protocol, wanted.external_port) if wanted.kind == DNAT else FIP
     holders = reader.by(_INDEX, f"held {gateway} {wanted.external} {slot}")
-    if me in holders:  # An edit of `type` must not take the port from the rules that share it.
-        rivals = [user for user in holders if user < me or user.shares]
+    if this_user in holders:  # An edit of `type` must not take the port from the rules that share it.
+        rivals = [user for user in holders if user < this_user or user.shares]
     else:
         asking = reader.by(_INDEX, f"asked {rule.spec.eip} {address.family(wanted.external)} {slot}")
-        rivals = [*holders, *(user for user in asking if user < me)]
-    reason = refusal(me, slot, f"IptablesEIP {rule.spec.eip}", rivals)
+        rivals = [*holders, *(user for user in asking if user < this_user)]
+    reason = refusal(this_user, slot, f"IptablesEIP {rule.spec.eip}", rivals)
     return f"{reason}, or give both rules type share" if reason and slot != FIP else reason
 
 
 def precedences(reader: Reader, rule: Rule) -> Iterator[str]:
     """Yield a remark for each other rule that takes traffic from a rule in force."""
     gateway = rule.status.nat_gw_dp
-    for own in translations(rule):
-        if own.kind == DNAT:
-            for user in reader.by(_INDEX, f"held {gateway} {own.external} {FIP}"):
-                yield f"{user} takes all traffic of {own.external}, so this rule has no effect: use another EIP"
-            yield from _replies_through_ovn(reader, gateway, own)
+    for translation in translations(rule):
+        if translation.kind == DNAT:
+            for user in reader.by(_INDEX, f"held {gateway} {translation.external} {FIP}"):
+                yield f"{user} takes all traffic of {translation.external}, so this rule has no effect: use another EIP"
+            yield from _replies_through_ovn(reader, gateway, translation)
             continue
         # A floating IP precedes younger ones of its internal address, and SNAT rules for only that address.
-        users = reader.by(_INDEX, f"source {gateway} {address.network(own.internal)}")
+        users = reader.by(_INDEX, f"source {gateway} {address.network(translation.internal)}")
         first = min(users, default=None)
-        if first is not None and (own.kind == SNAT or first < _user(rule)):
-            yield f"connections from {own.internal} leave with the EIP of {first}"
+        if first is not None and (translation.kind == SNAT or first < _user(rule)):
+            yield f"connections from {translation.internal} leave with the EIP of {first}"
 
 
 def _replies_through_ovn(reader: Reader, name: str, forward: Translation) -> Iterator[str]:
@@ -100,22 +100,22 @@ def _replies_through_ovn(reader: Reader, name: str, forward: Translation) -> Ite
 def _slots(rule: Rule) -> Iterator[tuple[str, User]]:
     if rule.metadata.deleting:
         return
-    me, eip = _user(rule), rule.spec.eip
-    yield f"named {eip} {KINDS[me.kind]}", me
-    for one in translations(rule):
-        held = f"held {rule.status.nat_gw_dp} {one.external}"
-        yield f"{held} {one.kind}", me
-        if one.kind == FIP:
-            yield f"source {rule.status.nat_gw_dp} {address.network(one.internal)}", me
-        if one.kind == DNAT:
-            yield f"{held} {port_slot(one.protocol, one.external_port)}", me
+    user, eip = _user(rule), rule.spec.eip
+    yield f"named {eip} {KINDS[user.kind]}", user
+    for translation in translations(rule):
+        prefix = f"held {rule.status.nat_gw_dp} {translation.external}"
+        yield f"{prefix} {translation.kind}", user
+        if translation.kind == FIP:
+            yield f"source {rule.status.nat_gw_dp} {address.network(translation.internal)}", user
+        if translation.kind == DNAT:
+            yield f"{prefix} {port_slot(translation.protocol, translation.external_port)}", user
     if isinstance(rule, IptablesSnatRule):
         return
     for version in internals(rule.spec.internal_ip, ranges=False):
         if isinstance(rule, IptablesFIPRule):
-            yield f"asked {eip} {version} {FIP}", me
+            yield f"asked {eip} {version} {FIP}", user
         elif port_number(rule.spec.internal_port) and (number := port_number(rule.spec.external_port)):
-            yield f"asked {eip} {version} {port_slot(rule.spec.protocol, number)}", me
+            yield f"asked {eip} {version} {port_slot(rule.spec.protocol, number)}", user
 
 
 INDEXES: Final = tuple(Catalogue(_INDEX, kind, _slots) for kind in KINDS)

@@ -50,31 +50,31 @@ def _gateway(reader: Reader, name: str) -> Iterator[Item]:
         yield Finalizer(_KIND, name, FINALIZER, present=False)
         return
     if unknown(reader, "StatefulSet") or nat_workload.is_left_to_kube_ovn(reader, gateway):
-        yield from _unchanged(reader, gateway)
+        yield from _keep_rows(reader, gateway)
         return
-    found, qos = _accepted(reader, gateway), policy.bound(reader, gateway)
+    setup, qos = _accepted_setup(reader, gateway), policy.bound(reader, gateway)
     status, plan = gateway.status, nat_workload.previous_plan(gateway)
-    if isinstance(found, Setup):
-        held = nat_replicas.floating(reader, gateway, found) if found.replicas > 1 else None
-        lan = held.lan if held else nat_workload.hosts(nat_workload.inner_lease(reader, found, 0))
+    if isinstance(setup, Setup):
+        floating = nat_replicas.floating(reader, gateway, setup) if setup.replicas > 1 else None
+        lan = floating.lan if floating else nat_workload.hosts(nat_workload.inner_lease(reader, setup, 0))
         sources, wrong_source = nat_routes.sources(reader, gateway.spec)
-        yield from held.items if held else ()
-        yield from nat_workload.items(reader, gateway, found, lan)
+        yield from floating.items if floating else ()
+        yield from nat_workload.items(reader, gateway, setup, lan)
         yield from nat_routes.policies(reader, gateway, sources, lan)
         if lan and not gateway.spec.lan_ip:  # routes name this address, so it must survive a new StatefulSet
             yield Spec(_KIND, name, {"lanIp": ",".join(lan)})
-        plan = _plan(reader, gateway, found, lan, held.next_hops if held else ())
-        status = _described(gateway, found, lan)
-        fault = qos.fault or wrong_source or nat_setup.attachment_fault(reader, gateway.spec, found)
+        plan = _plan(reader, gateway, setup, lan, floating.next_hops if floating else ())
+        status = _status_from_spec(gateway, setup, lan)
+        fault = qos.fault or wrong_source or nat_setup.attachment_fault(reader, gateway.spec, setup)
     else:
-        fault = found
-        yield from _unchanged(reader, gateway)
-        yield from _switched_off(reader, gateway)
+        fault = setup
+        yield from _keep_rows(reader, gateway)
+        yield from _delete_if_disabled(reader, gateway)
     if plan is not None:
         plan = nat_replicas.with_pods(reader, plan, nat_workload.pods_of(reader, gateway))
         plan = msgspec.structs.replace(plan, limits=qos.limits)
         yield Annotations(_KIND, name, {PLAN: encode(plan)})
-        yield from _pod_annotations(reader, name, plan, found)
+        yield from _pod_annotations(reader, name, plan, setup)
     labels = {annotation("qos"): qos.name, annotation("vpc"): gateway.spec.vpc, LABEL_SUBNET: gateway.spec.subnet}
     yield Labels(_KIND, name, {key: _label(value) for key, value in labels.items()})
     if fault is not None:
@@ -82,7 +82,7 @@ def _gateway(reader: Reader, name: str) -> Iterator[Item]:
     waiting, failed = unready(reader, name, plan)
     if waiting and fault is None:  # Kube-OVN's schema of this kind has no conditions
         yield Event(_KIND, name, "Warning" if failed else "Normal", "NotApplied", presentable(waiting))
-    nodes = tuple(one.node for one in reader.query(nat_progress.placed, name) if one.node)
+    nodes = tuple(pod.node for pod in reader.query(nat_progress.placed, name) if pod.node)
     status = msgspec.structs.replace(
         status, ready=not waiting, qos_policy=qos.name, workload=msgspec.structs.replace(status.workload, nodes=nodes)
     )
@@ -110,102 +110,102 @@ def _pod_annotations(reader: Reader, name: str, plan: Plan, setup: Setup | Fault
             yield Annotations("Pod", pod.key, values)
 
 
-def _unchanged(reader: Reader, gateway: VpcNatGateway) -> Iterator[Item]:
+def _keep_rows(reader: Reader, gateway: VpcNatGateway) -> Iterator[Item]:
     """Keep the rows and the floating addresses of a gateway that the controller cannot compile."""
     yield nat_routes.held(gateway.metadata.name)
     if (plan := nat_workload.previous_plan(gateway)) is not None and plan.failover is not None and plan.lan:
         yield from nat_replicas.kept(reader, gateway.metadata.name, plan)
 
 
-def _accepted(reader: Reader, gateway: VpcNatGateway) -> Setup | Fault:
+def _accepted_setup(reader: Reader, gateway: VpcNatGateway) -> Setup | Fault:
     if not nat_setup.enabled(reader):
         return Fault("spec", nat_setup.DISABLED, waits=True)
-    found = reader.query(nat_setup.setup, gateway.metadata.name)
-    assert found is not None
-    present = reader.get(StatefulSet, found.workload) if isinstance(found, Setup) else None
-    if present is None and isinstance(found, Setup) and not options(reader).image:
+    setup = reader.query(nat_setup.setup, gateway.metadata.name)
+    assert setup is not None
+    present = reader.get(StatefulSet, setup.workload) if isinstance(setup, Setup) else None
+    if present is None and isinstance(setup, Setup) and not options(reader).image:
         return Fault("spec", "the gateway pod has no image: start the controller with --image", waits=True)
     if present is not None and not nat_workload.belongs_to(reader, present, gateway):
         message = f"StatefulSet {present.metadata.key} has another owner: delete it, or rename the gateway"
         return Fault("metadata.name", message, waits=True)
-    return found
+    return setup
 
 
-def _switched_off(reader: Reader, gateway: VpcNatGateway) -> Iterator[Item]:
+def _delete_if_disabled(reader: Reader, gateway: VpcNatGateway) -> Iterator[Item]:
     """Delete the StatefulSet while the ConfigMap turns gateways off, as Kube-OVN does."""
     present = reader.get(StatefulSet, nat_workload.workload_key(reader, gateway))
     if not nat_setup.enabled(reader) and present is not None and nat_workload.belongs_to(reader, present, gateway):
         yield Absent("StatefulSet", present.metadata.key)
 
 
-def _plan(reader: Reader, gateway: VpcNatGateway, found: Setup, lan: tuple[str, ...], hops: tuple[str, ...]) -> Plan:
+def _plan(reader: Reader, gateway: VpcNatGateway, setup: Setup, lan: tuple[str, ...], hops: tuple[str, ...]) -> Plan:
     # Kube-OVN's pod has a speaker of its own.
-    speaks = bool(hops) if found.replicas > 1 else not nat_workload.is_adopted(reader, found)
+    speaks = bool(hops) if setup.replicas > 1 else not nat_workload.is_adopted(reader, setup)
     return Plan(
-        workload=found.workload,
+        workload=setup.workload,
         lan=lan,
-        connected=tuple(cidr for cidr, _ in found.inner.pairs()),
-        routers=tuple(address.canonical(via) for _, via in found.inner.pairs() if via),
-        attachment=found.attachment,
-        routes=_routes(reader, found),
-        failover=nat_replicas.failover(reader, gateway, found, hops) if found.replicas > 1 else None,
-        speaker=found.speaker if speaks else None,
-        direct=_destinations.reached_directly(reader, found, lan),
+        connected=tuple(cidr for cidr, _ in setup.inner.pairs()),
+        routers=tuple(address.canonical(via) for _, via in setup.inner.pairs() if via),
+        attachment=setup.attachment,
+        routes=_routes(reader, setup),
+        failover=nat_replicas.failover(reader, gateway, setup, hops) if setup.replicas > 1 else None,
+        speaker=setup.speaker if speaks else None,
+        direct=_destinations.reached_directly(reader, setup, lan),
     )
 
 
-def _routes(reader: Reader, found: Setup) -> tuple[Route, ...]:
+def _routes(reader: Reader, setup: Setup) -> tuple[Route, ...]:
     """Return the pod's routes: Services and the VPC's subnets lead inside, and all else outside."""
-    views = (reader.query(subnet_view, name) for name in reader.query(subnets_of_vpc, found.inner.vpc))
+    views = (reader.query(subnet_view, name) for name in reader.query(subnets_of_vpc, setup.inner.vpc))
     others = (
-        v for v in views if v and v.is_ovn and v.needs_router and v.name not in (found.inner.name, found.outer.name)
+        v for v in views if v and v.is_ovn and v.needs_router and v.name not in (setup.inner.name, setup.outer.name)
     )
     inside = [*reader.query(service_cidrs), *(cidr for view in others for cidr, _ in view.pairs())]
     routes = {
         cidr: Route(cidr=cidr, via=address.canonical(via), inner=False)
-        for cidr, via in zip(_DEFAULT_ROUTES, address.split(found.outer.gateway), strict=True)
+        for cidr, via in zip(_DEFAULT_ROUTES, address.split(setup.outer.gateway), strict=True)
         if via
     }
-    routers = {address.family(via): via for _, via in found.inner.pairs()}
+    routers = {address.family(via): via for _, via in setup.inner.pairs()}
     for text in filter(address.family, inside):
         cidr, via = str(address.network(text)), routers.get(address.family(text))
-        if via and not address.overlaps(cidr, found.outer.cidr_block):
+        if via and not address.overlaps(cidr, setup.outer.cidr_block):
             routes[cidr] = Route(cidr=cidr, via=address.canonical(via))
-    routes |= {route.cidr: route for route in found.routes}
+    routes |= {route.cidr: route for route in setup.routes}
     return tuple(routes.values())
 
 
-def _described(gateway: VpcNatGateway, found: Setup, lan: tuple[str, ...]) -> VpcNatGatewayStatus:
+def _status_from_spec(gateway: VpcNatGateway, setup: Setup, lan: tuple[str, ...]) -> VpcNatGatewayStatus:
     spec = gateway.spec
     return VpcNatGatewayStatus(
         external_subnets=spec.external_subnets,
         selector=spec.selector,
-        replicas=found.replicas,
+        replicas=setup.replicas,
         lan_ip=",".join(lan),
         tolerations=spec.tolerations,
         affinity=spec.affinity,
         internal_subnets=spec.internal_subnets,
         internal_cidrs=spec.internal_cidrs,
-        workload=Workload(api_version="apps/v1", kind="StatefulSet", name=found.workload.partition("/")[2]),
+        workload=Workload(api_version="apps/v1", kind="StatefulSet", name=setup.workload.partition("/")[2]),
     )
 
 
 def unready(reader: Reader, name: str, plan: Plan | None) -> tuple[str, bool]:
     """Return why a pod does not have the plan or cannot take over, or "". Also return whether that is a failure."""
     pods = reader.query(nat_progress.placed, name)
-    failed = any(one.report and one.report.problem for one in pods)
+    failed = any(pod.report and pod.report.problem for pod in pods)
     if outage := reader.query(nat_progress.outage, name):
         return outage.message, failed
     if pods[-1].outage:
         return pods[-1].outage, failed
-    for one in pods:
-        if one.report is None or plan is None or one.report.plan != plan_digest(plan):
-            return f"the agent of node {one.node} has not configured the pod yet: if this lasts, see its log", False
+    for pod in pods:
+        if pod.report is None or plan is None or pod.report.plan != plan_digest(plan):
+            return f"the agent of node {pod.node} has not configured the pod yet: if this lasts, see its log", False
     if not pods[0].active:
         return "no replica is active yet: if this lasts, see the logs of the pods", False
-    for one in pods:
-        if one.report and one.report.standing and one.report.standing.warning:
-            return f"pod {one.key}: {one.report.standing.warning}", True
+    for pod in pods:
+        if pod.report and pod.report.standing and pod.report.standing.warning:
+            return f"pod {pod.key}: {pod.report.standing.warning}", True
     return "", False
 
 

@@ -51,8 +51,8 @@ class Placed(msgspec.Struct, frozen=True):
     @property
     def active(self) -> bool:
         """Whether the pod has reported that it holds the addresses. A single pod always holds them."""
-        found = self.report
-        return found is not None and not found.problem and (found.standing is None or found.standing.active)
+        report = self.report
+        return report is not None and not report.problem and (report.standing is None or report.standing.active)
 
     @property
     def outage(self) -> str:
@@ -66,26 +66,28 @@ class Placed(msgspec.Struct, frozen=True):
 
 def placed(reader: Reader, name: str) -> tuple[Placed, ...]:
     """Return a gateway's pods, the active one first. Memoised query."""
-    gateway, found = reader.get(VpcNatGateway, name), []
+    gateway, pods = reader.get(VpcNatGateway, name), []
     if gateway is None:
         return ()
     for number, pod in enumerate(pods_of(reader, gateway)):
         key = f"{workload_key(reader, gateway)}-{number}"
         if pod is None:
-            found.append(Placed(key))
+            pods.append(Placed(key))
             continue
         node = reader.get(Node, pod.spec.node_name)
-        own = (decode(node.metadata.annotation(REPORTS), dict[str, Report]) or {}).get(name) if node else None
+        report = (decode(node.metadata.annotation(REPORTS), dict[str, Report]) or {}).get(name) if node else None
         running = pod.status.phase == "Running" and not pod.metadata.deleting
-        found.append(
-            Placed(key, True, pod.spec.node_name, running, own if own and own.pod == pod.metadata.uid else None)
+        pods.append(
+            Placed(
+                key, True, pod.spec.node_name, running, report if report and report.pod == pod.metadata.uid else None
+            )
         )
-    return tuple(sorted(found, key=_precedence, reverse=True))
+    return tuple(sorted(pods, key=_precedence, reverse=True))
 
 
-def _precedence(one: Placed) -> tuple[bool, int, bool]:
-    standing = one.report.standing if one.report else None
-    return not one.outage, standing.term if standing else -1, one.active
+def _precedence(pod: Placed) -> tuple[bool, int, bool]:
+    standing = pod.report.standing if pod.report else None
+    return not pod.outage, standing.term if standing else -1, pod.active
 
 
 def outage(reader: Reader, name: str) -> Outage | None:
@@ -97,20 +99,20 @@ def outage(reader: Reader, name: str) -> Outage | None:
         return None
     pods = reader.query(placed, name)
     if not nat_setup.enabled(reader):
-        return Outage(nat_setup.DISABLED, empty=not any(one.exists for one in pods))
+        return Outage(nat_setup.DISABLED, empty=not any(pod.exists for pod in pods))
     if not workload_key(reader, gateway):
         return Outage(f"VpcNatGateway {name} is not valid: see its events", empty=True)
-    return Outage(pods[0].outage, empty=not any(one.node for one in pods)) if pods[0].outage else None
+    return Outage(pods[0].outage, empty=not any(pod.node for pod in pods)) if pods[0].outage else None
 
 
 def is_current(reader: Reader, name: str) -> bool:
     """Return whether a gateway's active pod has exactly the EIPs and rules that carry its label. Memoised query."""
     pods = reader.query(placed, name)
-    found = pods[0].report if pods and pods[0].active else None
-    return found is not None and found.entries == digest(reader.by(_ENTRIES, name))
+    report = pods[0].report if pods and pods[0].active else None
+    return report is not None and report.entries == digest(reader.by(_ENTRIES, name))
 
 
-def _listed(reader: Reader, name: str) -> frozenset[int | str]:
+def _reported_keys(reader: Reader, name: str) -> frozenset[int | str]:
     """Return the applied fingerprints and the released EIPs in the report of a gateway's active pod. Memoised query."""
     pods = reader.query(placed, name)
     report = pods[0].report if pods and pods[0].active else None
@@ -119,7 +121,7 @@ def _listed(reader: Reader, name: str) -> frozenset[int | str]:
 
 def _is_confirmed(reader: Reader, name: str, keys: tuple[int | str, ...]) -> bool:
     """Return whether a gateway's pod is current, or its report lists these keys. Memoised query."""
-    return reader.query(is_current, name) or (len(keys) > 0 and reader.query(_listed, name).issuperset(keys))
+    return reader.query(is_current, name) or (len(keys) > 0 and reader.query(_reported_keys, name).issuperset(keys))
 
 
 def has_released(reader: Reader, gateway: str, hosts: tuple[str, ...]) -> bool:
@@ -134,8 +136,8 @@ def pending(
 
     An unchanged object stays ready while others are added. It does not read the report, so it is not recomputed.
     """
-    if found := reader.query(outage, gateway):
-        return found.message
+    if gateway_outage := reader.query(outage, gateway):
+        return gateway_outage.message
     if recorded and (was_ready or reader.query(_is_confirmed, gateway, tuple(map(fingerprint, wanted)))):
         return ""
     return f"the node agent has not applied it yet: if this lasts, see the events of VpcNatGateway {gateway}"

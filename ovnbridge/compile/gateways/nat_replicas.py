@@ -40,8 +40,8 @@ class Floating(NamedTuple):
 
 def _owner(workload: str, part: str) -> str:
     """Return the name of the IP object of a floating address."""
-    namespace, _, own = workload.partition("/")
-    return port_name(f"{own}-{part}", namespace)
+    namespace, _, name = workload.partition("/")
+    return port_name(f"{name}-{part}", namespace)
 
 
 def _claim(reader: Reader, name: str, workload: str, part: str, request: AddressRequest) -> Claimed:
@@ -68,12 +68,12 @@ def kept(reader: Reader, name: str, plan: Plan) -> Iterator[Item]:
             yield from _claim(reader, name, plan.workload, part, request).items
 
 
-def _virtual_ports(name: str, found: Setup, lease: Lease | None) -> Iterator[Item]:
-    parents = ",".join(nat_workload.inner_port(found, number) for number in range(found.replicas))
+def _virtual_ports(name: str, setup: Setup, lease: Lease | None) -> Iterator[Item]:
+    parents = ",".join(nat_workload.inner_port(setup, number) for number in range(setup.replicas))
     for host in nat_workload.hosts(lease):
         port = f"nat-gateway.{name}:ipv{address.family(host)}"  # No pod's port has a colon in its name.
         settings = {"virtual-ip": host, "virtual-parents": parents}
-        yield switch_port(port, found.inner.name, {"type": "virtual", "options": settings}, {MARK: name})
+        yield switch_port(port, setup.inner.name, {"type": "virtual", "options": settings}, {MARK: name})
 
 
 def failover(reader: Reader, gateway: VpcNatGateway, found: Setup, next_hops: tuple[str, ...]) -> Failover:

@@ -47,8 +47,8 @@ class Setup(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def _setting(reader: Reader, name: str, key: str) -> str:
-    found = reader.get(ConfigMap, f"{options(reader).namespace}/{name}")
-    return (found.data or {}).get(key, "") if found is not None else ""
+    config_map = reader.get(ConfigMap, f"{options(reader).namespace}/{name}")
+    return (config_map.data or {}).get(key, "") if config_map is not None else ""
 
 
 def enabled(reader: Reader) -> bool:
@@ -68,16 +68,16 @@ def setup(reader: Reader, name: str) -> Setup | Fault | None:
     if gateway is None or gateway.metadata.deleting:
         return None
     spec = gateway.spec
-    own = f"{_setting(reader, _SETTINGS, 'natGwNamePrefix') or 'vpc-nat-gw'}-{name}"
-    if len(own) > _LONGEST_WORKLOAD or not _DNS_LABEL.fullmatch(own):
+    workload_name = f"{_setting(reader, _SETTINGS, 'natGwNamePrefix') or 'vpc-nat-gw'}-{name}"
+    if len(workload_name) > _LONGEST_WORKLOAD or not _DNS_LABEL.fullmatch(workload_name):
         advice = f"use a name without dots that gives at most {_LONGEST_WORKLOAD} characters"
-        return Fault("metadata.name", f"{own} cannot be the name of a StatefulSet: {advice}")
+        return Fault("metadata.name", f"{workload_name} cannot be the name of a StatefulSet: {advice}")
     if spec.namespace and not _DNS_LABEL.fullmatch(spec.namespace):
         return Fault("spec.namespace", f"{spec.namespace!r} is not the name of a namespace: correct or remove it")
     selected = [_SELECTOR.fullmatch(text) for text in spec.selector]
     if None in selected:
         return Fault("spec.selector", f"{spec.selector[selected.index(None)]!r} is not a label: write `key: value`")
-    inner, outer = _inner(reader, spec), _outer(reader, spec)
+    inner, outer = _inner_subnet(reader, spec), _outer_subnet(reader, spec)
     if isinstance(inner, Fault):
         return inner
     if isinstance(outer, Fault):
@@ -91,18 +91,18 @@ def setup(reader: Reader, name: str) -> Setup | Fault | None:
     if isinstance(speaker, Fault):
         return speaker
     return Setup(
-        workload=f"{spec.namespace or options(reader).namespace}/{own}",
+        workload=f"{spec.namespace or options(reader).namespace}/{workload_name}",
         replicas=2 if spec.replicas > 1 else 1,
         inner=inner,
         outer=outer,
         attachment=attachment_of(outer),
-        node_selector={found[1]: found[2] for found in selected if found},
+        node_selector={match[1]: match[2] for match in selected if match},
         routes=routes,
         speaker=speaker,
     )
 
 
-def _inner(reader: Reader, spec: VpcNatGatewaySpec) -> SubnetView | Fault:
+def _inner_subnet(reader: Reader, spec: VpcNatGatewaySpec) -> SubnetView | Fault:
     if not spec.subnet:
         return Fault("spec.subnet", "set subnet to a subnet of the VPC")
     view = reader.query(subnet_view, spec.subnet)
@@ -124,7 +124,7 @@ def _inner(reader: Reader, spec: VpcNatGatewaySpec) -> SubnetView | Fault:
     return view
 
 
-def _outer(reader: Reader, spec: VpcNatGatewaySpec) -> SubnetView | Fault:
+def _outer_subnet(reader: Reader, spec: VpcNatGatewaySpec) -> SubnetView | Fault:
     field, views = "spec.externalSubnets", []
     for name in spec.external_subnets or (DEFAULT_EXTERNAL_SUBNET,):
         view = reader.query(subnet_view, name)

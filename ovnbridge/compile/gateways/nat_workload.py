@@ -43,9 +43,9 @@ def previous_plan(gateway: VpcNatGateway) -> Plan | None:
 
 def workload_key(reader: Reader, gateway: VpcNatGateway) -> str:
     """Return `namespace/name` of a gateway's StatefulSet. An invalid gateway keeps the previous one, or has none."""
-    found = reader.query(setup, gateway.metadata.name)
-    if isinstance(found, Setup):
-        return found.workload
+    gateway_setup = reader.query(setup, gateway.metadata.name)
+    if isinstance(gateway_setup, Setup):
+        return gateway_setup.workload
     plan = previous_plan(gateway)
     return plan.workload if plan else ""
 
@@ -61,15 +61,17 @@ def belongs_to(reader: Reader, found: StatefulSet, gateway: VpcNatGateway) -> bo
 
 def pods_of(reader: Reader, gateway: VpcNatGateway) -> tuple[Pod | None, ...]:
     """Return the pods of a gateway's StatefulSet by ordinal. Both owners are compared by UID."""
-    key, valid = workload_key(reader, gateway), reader.query(setup, gateway.metadata.name)
-    plan = None if isinstance(valid, Setup) else previous_plan(gateway)
-    count = valid.replicas if isinstance(valid, Setup) else max(len(plan.replicas) if plan else 1, 1)
-    found = reader.get(StatefulSet, key)
-    if found is None or not belongs_to(reader, found, gateway):
+    key, gateway_setup = workload_key(reader, gateway), reader.query(setup, gateway.metadata.name)
+    plan = None if isinstance(gateway_setup, Setup) else previous_plan(gateway)
+    count = gateway_setup.replicas if isinstance(gateway_setup, Setup) else max(len(plan.replicas) if plan else 1, 1)
+    stateful_set = reader.get(StatefulSet, key)
+    if stateful_set is None or not belongs_to(reader, stateful_set, gateway):
         return (None,) * count
     pods = (reader.get(Pod, f"{key}-{number}") for number in range(count))
     return tuple(
-        pod if pod and any(owner.uid == found.metadata.uid for owner in pod.metadata.owner_references or ()) else None
+        pod
+        if pod and any(owner.uid == stateful_set.metadata.uid for owner in pod.metadata.owner_references or ())
+        else None
         for pod in pods
     )
 
@@ -120,8 +122,8 @@ def hosts(lease: Lease | None) -> tuple[str, ...]:
     return tuple(address.canonical(text) for text in (lease.v4, lease.v6) if address.host_family(text)) if lease else ()
 
 
-def _provider(found: Setup) -> str:
-    return found.inner.provider or OVN_PROVIDER
+def _provider(gateway_setup: Setup) -> str:
+    return gateway_setup.inner.provider or OVN_PROVIDER
 
 
 def items(reader: Reader, gateway: VpcNatGateway, found: Setup, lan: tuple[str, ...]) -> Iterator[Item]:
@@ -131,17 +133,17 @@ def items(reader: Reader, gateway: VpcNatGateway, found: Setup, lan: tuple[str, 
     placement = digest([*parts, *([fingerprint("speaker")] if found.speaker else ())])
     # Kube-OVN's pod has the speaker's settings as arguments of a container.
     adopted = digest([*parts, *([fingerprint(gateway.spec.bgp_speaker)] if found.speaker else ())])
-    present, asked = reader.get(StatefulSet, key), annotation("ip_address", _provider(found))
+    present, address_key = reader.get(StatefulSet, key), annotation("ip_address", _provider(found))
     if found.replicas > 1 and not lan:  # A single pod must first release lanIp, and no replica may get it.
         if present is not None and present.spec.replicas == 1:
             yield Absent("StatefulSet", key)
         return
     if present is not None and found.replicas == 1:
         wanted = set(internals(gateway.spec.lan_ip, ranges=False).values())
-        edited = present.spec.template.metadata.annotation(asked) != gateway.spec.lan_ip
+        edited = present.spec.template.metadata.annotation(address_key) != gateway.spec.lan_ip
         pod = reader.get(Pod, f"{key}-0")
-        held = {*lan, *(one.ip for one in (pod.status.pod_ips if pod else None) or ())}
-        if edited and not wanted <= held:
+        in_use = {*lan, *(entry.ip for entry in (pod.status.pod_ips if pod else None) or ())}
+        if edited and not wanted <= in_use:
             yield Absent("StatefulSet", key)
             return
         if not is_owned(present.metadata) and present.metadata.annotation(_PLACEMENT) in ("", adopted):
@@ -150,9 +152,9 @@ def items(reader: Reader, gateway: VpcNatGateway, found: Setup, lan: tuple[str, 
     labels = {"app": key.partition("/")[2], GATEWAY_POD: "true"}
     template["metadata"]["labels"] = selector = {**labels, _PLACEMENT: placement}
     if gateway.spec.lan_ip and found.replicas == 1:
-        template["metadata"]["annotations"][asked] = gateway.spec.lan_ip
+        template["metadata"]["annotations"][address_key] = gateway.spec.lan_ip
     template["spec"]["containers"] = [
-        _program(reader, found) if found.replicas > 1 or found.speaker else _container(reader)
+        _runtime_container(reader, found) if found.replicas > 1 or found.speaker else _idle_container(reader)
     ]
     spec = {
         "replicas": found.replicas,
@@ -166,42 +168,44 @@ def items(reader: Reader, gateway: VpcNatGateway, found: Setup, lan: tuple[str, 
     yield from workload(reader, StatefulSet, key, spec, owner=owner, labels=labels)
 
 
-def _template(reader: Reader, gateway: VpcNatGateway, found: Setup) -> dict[str, Any]:
+def _template(reader: Reader, gateway: VpcNatGateway, gateway_setup: Setup) -> dict[str, Any]:
     """Return the parts of the pod template whose change replaces the pod."""
-    spec, inner = gateway.spec, attachment_of(found.inner)
+    spec, inner = gateway.spec, attachment_of(gateway_setup.inner)
     annotations = {
         **spec.annotations,
         _NAME: gateway.metadata.name,
-        NETWORKS: found.attachment,
-        annotation("logical_switch", _provider(found)): found.inner.name,
-        annotation("logical_switch", found.outer.provider): found.outer.name,
+        NETWORKS: gateway_setup.attachment,
+        annotation("logical_switch", _provider(gateway_setup)): gateway_setup.inner.name,
+        annotation("logical_switch", gateway_setup.outer.provider): gateway_setup.outer.name,
     }
     if inner and options(reader).non_primary_cni_mode:
-        annotations[NETWORKS] = f"{found.attachment},{inner}"
+        annotations[NETWORKS] = f"{gateway_setup.attachment},{inner}"
     elif inner:
         annotations[DEFAULT_NETWORK] = inner
     evictions = [
         {"key": key, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": _EVICTION_SECONDS}
         for key in _NODE_LOSS
-        if not any(one.key in ("", key) and one.effect in ("", "NoExecute") for one in spec.tolerations)
+        if not any(
+            toleration.key in ("", key) and toleration.effect in ("", "NoExecute") for toleration in spec.tolerations
+        )
     ]
     pod: dict[str, Any] = {
         "automountServiceAccountToken": False,
         # Without a grace period, an eviction removes the pod even if its node is dead, so its successor can start.
         "terminationGracePeriodSeconds": 0,
-        "nodeSelector": found.node_selector,
+        "nodeSelector": gateway_setup.node_selector,
         "tolerations": [*msgspec.to_builtins(spec.tolerations), *evictions],
         "affinity": msgspec.to_builtins(spec.affinity) or {},
     }
-    if found.replicas > 1:
-        own = {"app": found.workload.partition("/")[2], GATEWAY_POD: "true"}
+    if gateway_setup.replicas > 1:
+        pod_labels = {"app": gateway_setup.workload.partition("/")[2], GATEWAY_POD: "true"}
         apart = pod["affinity"].setdefault("podAntiAffinity", {})
-        term = {"labelSelector": {"matchLabels": own}, "topologyKey": "kubernetes.io/hostname"}
+        term = {"labelSelector": {"matchLabels": pod_labels}, "topologyKey": "kubernetes.io/hostname"}
         apart[_REQUIRED] = [*apart.get(_REQUIRED, ()), term]
     return {"metadata": {"annotations": annotations}, "spec": pod}
 
 
-def _program(reader: Reader, found: Setup) -> dict[str, Any]:
+def _runtime_container(reader: Reader, gateway_setup: Setup) -> dict[str, Any]:
     # FRR's daemons change their user, and bgpd does not start without SYS_ADMIN.
     for_frr = ("CHOWN", "DAC_OVERRIDE", "KILL", "NET_BIND_SERVICE", "SETGID", "SETUID", "SYS_ADMIN")
     return {
@@ -211,14 +215,17 @@ def _program(reader: Reader, found: Setup) -> dict[str, Any]:
         "resources": {"requests": {"cpu": "50m", "memory": "64Mi"}},
         "securityContext": {
             "runAsUser": 0,
-            "allowPrivilegeEscalation": found.speaker is not None,
-            "capabilities": {"drop": ["ALL"], "add": ["NET_ADMIN", "NET_RAW", *(for_frr if found.speaker else ())]},
+            "allowPrivilegeEscalation": gateway_setup.speaker is not None,
+            "capabilities": {
+                "drop": ["ALL"],
+                "add": ["NET_ADMIN", "NET_RAW", *(for_frr if gateway_setup.speaker else ())],
+            },
             "seccompProfile": {"type": "RuntimeDefault"},
         },
     }
 
 
-def _container(reader: Reader) -> dict[str, Any]:
+def _idle_container(reader: Reader) -> dict[str, Any]:
     return {
         "name": "vpc-nat-gw",
         "image": options(reader).image,
@@ -236,13 +243,13 @@ def _container(reader: Reader) -> dict[str, Any]:
 
 def orphan(reader: Reader, key: str) -> Iterator[Item]:
     """Delete a gateway's StatefulSet after the gateway is deleted or has moved to another one."""
-    found = reader.get(StatefulSet, key)
-    name = found.spec.template.metadata.annotation(_NAME) if found is not None else ""
-    if found is None or not name or unknown(reader, "VpcNatGateway"):
+    stateful_set = reader.get(StatefulSet, key)
+    name = stateful_set.spec.template.metadata.annotation(_NAME) if stateful_set is not None else ""
+    if stateful_set is None or not name or unknown(reader, "VpcNatGateway"):
         return
-    gateway, meta = reader.get(VpcNatGateway, name), found.metadata
+    gateway, meta = reader.get(VpcNatGateway, name), stateful_set.metadata
     if gateway is None or gateway.metadata.deleting:
         if is_owned(meta) or meta.annotation(_PLACEMENT):
             yield Absent("StatefulSet", key)
-    elif belongs_to(reader, found, gateway) and workload_key(reader, gateway) not in ("", key):
+    elif belongs_to(reader, stateful_set, gateway) and workload_key(reader, gateway) not in ("", key):
         yield Absent("StatefulSet", key)

@@ -101,8 +101,8 @@ def _vpc_of(name: str, purpose: str) -> str:
     if not name.startswith("vpc-") or not name.endswith("-load"):
         return ""
     vpc_and_purpose = name.removeprefix("vpc-").removesuffix("-load").removesuffix("-sess").rpartition("-")[0]
-    vpc, _, own_purpose = vpc_and_purpose.rpartition("-")
-    return vpc if own_purpose == purpose else ""
+    vpc, _, named_purpose = vpc_and_purpose.rpartition("-")
+    return vpc if named_purpose == purpose else ""
 
 
 def _router_balancer(_uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, _RouterBalancer | None]:

@@ -61,24 +61,24 @@ def names_in(spec: RuleSpec) -> tuple[str, ...]:
     return tuple(f"name {name}" for name in (spec.ip_name, subnet) if name)
 
 
-def conflict(reader: Reader, me: Rank, source: Source, names: tuple[str, ...]) -> str:
-    """Return a message that names the object which translates a source in place of `me`, or ""."""
+def conflict(reader: Reader, rank: Rank, source: Source, names: tuple[str, ...]) -> str:
+    """Return a message that names the object which translates a source in place of `rank`, or ""."""
     contenders = {user for handle in (source.internal, *names) for user in reader.by(_CONTENDERS, handle)}
     ranks = []
     for user in contenders:
-        if (user.kind, user.key) != (me.user.kind, me.user.key):
-            claims = reader.query(_claims, user)
+        if (user.kind, user.key) != (rank.user.kind, rank.user.key):
+            claims = reader.query(_claimed_sources, user)
             ranks += [Rank(is_snat, user) for claimed, is_snat in claims if claimed == source]
-    winner = min(ranks, default=me)
-    if winner >= me:
+    winner = min(ranks, default=rank)
+    if winner >= rank:
         return ""
     internal = source.internal.removesuffix("/32").removesuffix("/128")
-    if me.is_snat and not winner.is_snat:
+    if rank.is_snat and not winner.is_snat:
         return f"{winner.user} translates {internal}, because a floating IP comes before SNAT: delete one of the two"
     return f"the older {winner.user} translates the same source {internal}: delete one of the two"
 
 
-def _claims(reader: Reader, user: User) -> frozenset[tuple[Source, bool]]:
+def _claimed_sources(reader: Reader, user: User) -> frozenset[tuple[Source, bool]]:
     """Return the sources that an object translates unless it loses them, and whether by SNAT. Memoised query."""
     owner = reader.get(user.kind, user.key)
     if owner is None:

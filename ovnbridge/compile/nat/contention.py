@@ -117,7 +117,7 @@ def conflict(reader: Reader, me: User, vpc: str, slots: Iterable[str], *, eip: s
         who = f"{first} uses it" if first is not None else "it is the address of the router"
         return f"{what} belongs to Vpc {owner}, where {who}: use another address"
     for slot in slots:
-        winner = reader.query(_oldest, eip, host, slot)
+        winner = reader.query(_slot_winner, eip, host, slot)
         if winner is not None and winner < me and (reason := refusal(me, slot, what, [winner])):
             return f"the older {reason}"
     return ""
@@ -152,7 +152,7 @@ def may_use(reader: Reader, key: str, host: str) -> bool:
     return subnet is None or subnet.spec.vpc in ("", opts.cluster_router)
 
 
-def _oldest(reader: Reader, eip: str, host: str, slot: str) -> User | None:
+def _slot_winner(reader: Reader, eip: str, host: str, slot: str) -> User | None:
     """Return the winner of a slot. Memoised query."""
     return next(_contenders(reader, eip, host, slot), None)
 
@@ -173,26 +173,26 @@ def _vpc_of(reader: Reader, user: User) -> str:
     rule = reader.get(user.kind, user.key)
     if rule is None or isinstance(rule, RouterLBRule):
         return rule.spec.vpc if rule is not None else ""
-    found = target(reader, rule.spec)
+    internal = target(reader, rule.spec)
     # A rule keeps its address while its pod is being recreated.
-    return found.vpc if isinstance(found, Target) else str(rule.status.vpc)
+    return internal.vpc if isinstance(internal, Target) else str(rule.status.vpc)
 
 
-def _entries(user: User, name: str, slots: Iterable[str], kind: str) -> Iterator[tuple[str, User]]:
+def _slot_entries(user: User, name: str, slots: Iterable[str], kind: str) -> Iterator[tuple[str, User]]:
     kinds = (kind,) if kind == FLOATING else (kind, SHARED)
     return ((f"{name} {slot}", user) for slot in dict.fromkeys((ANY, *kinds, *slots)))
 
 
-def _of_rule(rule: Rule) -> Iterable[tuple[str, User]]:
+def _slots_of_rule(rule: Rule) -> Iterable[tuple[str, User]]:
     kind = {OvnFip: FLOATING, OvnSnatRule: "snat", OvnDnatRule: "dnat"}[type(rule)]
     previous = applied_spec(rule)
     specs: list[RuleSpec] = [] if rule.metadata.deleting else [rule.spec, previous or rule.spec]
-    return {entry for spec in specs for entry in _entries(user_of(rule), spec.ovn_eip, slots_of(spec), kind)}
+    return {entry for spec in specs for entry in _slot_entries(user_of(rule), spec.ovn_eip, slots_of(spec), kind)}
 
 
-def _of_balancer(rule: RouterLBRule) -> Iterable[tuple[str, User]]:
+def _slots_of_balancer(rule: RouterLBRule) -> Iterable[tuple[str, User]]:
     slots = (port_slot(port.protocol, port.port) for port in rule.spec.ports)
-    return () if rule.metadata.deleting else _entries(user_of(rule), rule.spec.ovn_eip, slots, "lb")
+    return () if rule.metadata.deleting else _slot_entries(user_of(rule), rule.spec.ovn_eip, slots, "lb")
 
 
 def requests_nat(pod: Pod) -> bool:
@@ -201,11 +201,11 @@ def requests_nat(pod: Pod) -> bool:
     return (_EIP in given or _SNAT in given) and not pod.spec.host_network and alive(pod)
 
 
-def _of_pod(pod: Pod) -> Iterable[tuple[str, User]]:
+def _slots_of_pod(pod: Pod) -> Iterable[tuple[str, User]]:
     if not requests_nat(pod):
         return ()
     uses = ((host, kind) for name, kind in ((_EIP, FLOATING), (_SNAT, "snat")) for host in pod_addresses(pod, name))
-    return {entry for host, kind in uses for entry in _entries(user_of(pod), host, (), kind)}
+    return {entry for host, kind in uses for entry in _slot_entries(user_of(pod), host, (), kind)}
 
 
 def _by_address(eip: OvnEip) -> tuple[str, ...]:
@@ -220,8 +220,8 @@ def host_shared(reader: Reader, host: str) -> bool:
 
 
 INDEXES: Final[tuple[Index | Catalogue, ...]] = (
-    *(Catalogue(_SLOTS, kind.__name__, _of_rule) for kind in (OvnFip, OvnSnatRule, OvnDnatRule)),
-    Catalogue(_SLOTS, "RouterLBRule", _of_balancer),
-    Catalogue(_SLOTS, "Pod", _of_pod),
+    *(Catalogue(_SLOTS, kind.__name__, _slots_of_rule) for kind in (OvnFip, OvnSnatRule, OvnDnatRule)),
+    Catalogue(_SLOTS, "RouterLBRule", _slots_of_balancer),
+    Catalogue(_SLOTS, "Pod", _slots_of_pod),
     Index(_EIPS, "OvnEip", _by_address),
 )

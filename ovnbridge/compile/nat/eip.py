@@ -66,7 +66,7 @@ def _eip(reader: Reader, name: str) -> Iterator[Item]:
     recorded, kind = eip_lease(eip), reader.query(eip_type, name)
     subnet = recorded.subnet if recorded else eip.spec.external_subnet or options(reader).external_gateway_switch
     if eip.metadata.deleting or eip.metadata.label(external.CREATED_FOR):
-        in_use = _in_use(reader, name)
+        in_use = _blocked_deletion(reader, name)
         if eip.metadata.deleting and not in_use:
             # The controller creates the OvnEip of an attached router again, with the port's addresses.
             yield Finalizer(_KIND, name, FINALIZER, present=False)
@@ -87,16 +87,16 @@ def _eip(reader: Reader, name: str) -> Iterator[Item]:
         yield warning(_KIND, name, reason, fault)
     if recorded or fault is None:
         request = _eips.request(eip, subnet, recorded)
-        held = claimed(reader, (_KIND, name), eip_owner(name), request, recorded=recorded)
-        yield from held.items
-        lease = held.lease
-        if held.refusal:
-            reason, problem = REFUSED, held.refusal
+        claim = claimed(reader, (_KIND, name), eip_owner(name), request, recorded=recorded)
+        yield from claim.items
+        lease = claim.lease
+        if claim.refusal:
+            reason, problem = REFUSED, claim.refusal
     if lease is None:
         if problem:
             yield Status(_KIND, name, OvnEipStatus(conditions=(_ready(reason, problem),)), after_commit=False)
         return
-    yield from _metadata(name, eip, lease, kind)
+    yield from _defaults_and_labels(name, eip, lease, kind)
     yield from _announcement(reader, eip, lease)
     unusable = ""
     if kind == "lsp":
@@ -125,7 +125,7 @@ def _ready(reason: str, problem: str) -> Condition:
     return Condition(type="Ready", status="True", reason="Reconciled")
 
 
-def _in_use(reader: Reader, name: str) -> str:
+def _blocked_deletion(reader: Reader, name: str) -> str:
     """Return the message that names the rules which block the deletion, or ""."""
     users = contention.users(reader, name)
     return deletion.in_use(f"OvnEip {name}", "rule", [str(user) for user in users]) if users else ""
@@ -136,12 +136,12 @@ def _is_of_attached_router(reader: Reader, name: str, subnet: str) -> bool:
     return vpc != name and (subnet in reader.query(external.attached_subnets, vpc) or unknown(reader, "ConfigMap"))
 
 
-def _metadata(name: str, eip: OvnEip, lease: Lease, kind: str) -> Iterator[Item]:
+def _defaults_and_labels(name: str, eip: OvnEip, lease: Lease, kind: str) -> Iterator[Item]:
     """Yield the spec fields and labels that Kube-OVN writes."""
     if missing := _eips.defaults(eip, lease, ("type", eip.spec.type, kind)):
         yield Spec(_KIND, name, missing)
-    own = {LABEL_SUBNET: label_value(lease.subnet), annotation("ovn_eip_type"): kind}
-    yield Labels(_KIND, name, {**own, **address_labels(lease.v4, lease.v6)})
+    labels = {LABEL_SUBNET: label_value(lease.subnet), annotation("ovn_eip_type"): kind}
+    yield Labels(_KIND, name, {**labels, **address_labels(lease.v4, lease.v6)})
 
 
 def is_announced(reader: Reader, name: str) -> bool:
@@ -184,12 +184,12 @@ def _check(reader: Reader, request: Request) -> Iterator[Denial]:
         return
     subnet = eip.spec.external_subnet or options(reader).external_gateway_switch
     if request.operation == DELETE:
-        if in_use := _in_use(reader, request.key):
+        if in_use := _blocked_deletion(reader, request.key):
             yield Caution("", in_use)
     elif request.changes_spec and eip_lease(eip) is None:
         for field, text in (("spec.v4Ip", eip.spec.v4_ip), ("spec.v6Ip", eip.spec.v6_ip)):
-            own = {f"eip {request.key}"}
-            if address.host_family(text) and (other := holders.holder(reader, subnet, text, own=own)):
+            own_holders = {f"eip {request.key}"}
+            if address.host_family(text) and (other := holders.holder(reader, subnet, text, own=own_holders)):
                 yield Denial(field, f"{text} of subnet {subnet} is held by {other}: request another address, or none")
 
 

@@ -32,7 +32,7 @@ _REASON: Final = "InvalidExternalGatewayConfig"
 def _switch(reader: Reader, key: str) -> Iterator[Item]:
     if reader.get(Options, key) is None:
         return
-    opts, own = options(reader), options_of(reader, GatewayOptions)
+    opts, gateway_options = options(reader), options_of(reader, GatewayOptions)
     name, subnet = opts.external_gateway_switch, reader.query(described, opts.external_gateway_switch)
     localnet = localnet_port_name(name)
     if enabled_config(reader) is None:
@@ -46,21 +46,23 @@ def _switch(reader: Reader, key: str) -> Iterator[Item]:
         columns: dict[str, Value] = {
             "type": "localnet",
             "addresses": frozenset({"unknown"}),
-            "options": {"network_name": own.external_gateway_net},
-            "tag": own.external_gateway_vlanid if 0 < own.external_gateway_vlanid < 4096 else None,
+            "options": {"network_name": gateway_options.external_gateway_net},
+            "tag": gateway_options.external_gateway_vlanid
+            if 0 < gateway_options.external_gateway_vlanid < 4096
+            else None,
         }
         yield switch_port(localnet, name, columns)
 
 
-def _report(reader: Reader, key: str) -> Iterator[Item]:
+def _config_map_events(reader: Reader, key: str) -> Iterator[Item]:
     """Yield the events of the ConfigMap. The condition is on the default Vpc, because a ConfigMap has no status."""
-    found = reader.get(ConfigMap, key)
-    if found is None or found.metadata.name != gateway_config.NAME:
+    config_map = reader.get(ConfigMap, key)
+    if config_map is None or config_map.metadata.name != gateway_config.NAME:
         return
     config, ignored = reader.query(gateway_config.gateway_config), ""
     if config is None or key != config.key:
         ignored = f"the controller reads {gateway_config.config_key(reader)}: see --external-gateway-config-ns"
-    elif not options(reader).enable_eip_snat and (found.data or {}).get("enable-external-gw") != "false":
+    elif not options(reader).enable_eip_snat and (config_map.data or {}).get("enable-external-gw") != "false":
         ignored = "the controller runs with --enable-eip-snat=false"
     if ignored or config is None:
         yield Event("ConfigMap", key, "Warning", _REASON, f"this ConfigMap has no effect, because {ignored}")
@@ -73,7 +75,7 @@ def _report(reader: Reader, key: str) -> Iterator[Item]:
         yield warning("ConfigMap", key, _REASON, *faults)
 
 
-def _node(reader: Reader, name: str) -> Iterator[Item]:
+def _node_annotations(reader: Reader, name: str) -> Iterator[Item]:
     """Yield the annotations that configure a node's agent."""
     node = reader.get(Node, name)
     if node is None:
@@ -92,10 +94,12 @@ def _node(reader: Reader, name: str) -> Iterator[Item]:
 
 def _bridge(reader: Reader) -> ExternalBridge | None:
     """Return the bridge that each gateway node needs. Memoised query."""
-    config, own = enabled_config(reader), options_of(reader, GatewayOptions)
+    config, gateway_options = enabled_config(reader), options_of(reader, GatewayOptions)
     if config is None or not config.interface or external.has_provider_network(reader):
         return None
-    return ExternalBridge(own.external_gateway_net, config.interface, own.external_gateway_vlanid)
+    return ExternalBridge(
+        gateway_options.external_gateway_net, config.interface, gateway_options.external_gateway_vlanid
+    )
 
 
 FEATURE: Final = Feature(
@@ -103,8 +107,8 @@ FEATURE: Final = Feature(
     kinds=(Kind(CONFIG_MAP, ConfigMap, fields=f"metadata.name={gateway_config.NAME}"), Kind(NODE, Node)),
     units=(
         Unit("external-switch", "Options", _switch),
-        Unit("external-gateway-config", "ConfigMap", _report),
-        Unit("external-gateway-node", "Node", _node),
+        Unit("external-gateway-config", "ConfigMap", _config_map_events),
+        Unit("external-gateway-node", "Node", _node_annotations),
     ),
     options=GatewayOptions,
 )

@@ -54,16 +54,16 @@ def items(reader: Reader, pod: Pod, lease: IP, view: SubnetView) -> Iterator[Ite
     link = reader.query(uplinks.uplink, view.vpc, options(reader).external_gateway_switch)
     floating, shared = (contention.pod_addresses(pod, annotation(suffix)) for suffix in SUFFIXES)
     problems, used = [], set()
-    for version, own in ((4, target.v4), (6, target.v6)):
-        if not own:
+    for version, internal in ((4, target.v4), (6, target.v6)):
+        if not internal:
             continue
         host = next((host for host in (*floating, *shared) if address.host_family(host) == version), "")
         used.add(host)
-        match, ids = f"ip{version}.src == {own}", {"subnet": view.name}
+        match, ids = f"ip{version}.src == {internal}", {"subnet": view.name}
         if link is None and unknown(reader, "ConfigMap"):
             yield Hold(Ref("Logical_Router_Policy", (view.vpc, priorities.POD_EGRESS, match)))
             continue
-        problem = _problem(reader, pod, host, version, link, floating=host in floating)
+        problem = _egress_problem(reader, pod, host, version, link, floating=host in floating)
         if problem or link is None:
             problems.append(f"the pod's IPv{version} egress is dropped, because {problem}")
             yield router_policy(view.vpc, priorities.POD_EGRESS, match, "drop", ids=ids)
@@ -71,14 +71,18 @@ def items(reader: Reader, pod: Pod, lease: IP, view: SubnetView) -> Iterator[Ite
         yield router_policy(view.vpc, priorities.POD_EGRESS, match, "reroute", {link.gateway(version)}, ids)
         yield from uplinks._to_neighbours(reader, link, version, match, priorities._POD_TO_NEIGHBOUR)
         rank = _sources.Rank(is_snat=host not in floating, user=contention.user_of(pod))
-        source = _sources.source_of(view.vpc, link.subnet, own)
+        source = _sources.source_of(view.vpc, link.subnet, internal)
         if conflict := _sources.conflict(reader, rank, source, (f"name {target.port}",)):
             problems.append(f"{host} is not used, because {conflict}")
             continue
         yield routed_address(link.subnet, host)
-        one = translations.Translation(host, own, target, link)
-        yield from _floating(reader, one, pod.spec.node_name) if host in floating else (translations.snat_row(one),)
-        if _allocatable(reader, link.subnet, host):
+        translation = translations.Translation(host, internal, target, link)
+        yield from (
+            _floating_ip_rows(reader, translation, pod.spec.node_name)
+            if host in floating
+            else (translations.snat_row(translation),)
+        )
+        if _can_be_allocated(reader, link.subnet, host):
             advice = "add it to the subnet's excludeIps, or reserve it with an OvnEip"
             problems.append(f"subnet {link.subnet} can allocate {host} to another object: {advice}")
     for host in (*floating, *shared):
@@ -88,7 +92,9 @@ def items(reader: Reader, pod: Pod, lease: IP, view: SubnetView) -> Iterator[Ite
         yield warning("Pod", key, _REASON, *(Fault("metadata.annotations", text, waits=True) for text in problems))
 
 
-def _problem(reader: Reader, pod: Pod, host: str, version: int, link: uplinks.Uplink | None, *, floating: bool) -> str:
+def _egress_problem(
+    reader: Reader, pod: Pod, host: str, version: int, link: uplinks.Uplink | None, *, floating: bool
+) -> str:
     if not host:
         return f"its annotations eip and snat have no IPv{version} address: add one after a comma"
     if link is None:
@@ -103,21 +109,21 @@ def _problem(reader: Reader, pod: Pod, host: str, version: int, link: uplinks.Up
     return contention.conflict(reader, contention.user_of(pod), link.vpc, slots, host=host)
 
 
-def _floating(reader: Reader, one: translations.Translation, node: str) -> Iterator[Item]:
+def _floating_ip_rows(reader: Reader, translation: translations.Translation, node: str) -> Iterator[Item]:
     config, subnet = enabled_config(reader), options(reader).external_gateway_switch
     distributed = (
         config is not None
         and config.distributed
         and reader.query(uplinks.reaches, node, subnet)
-        and reader.query(eip_type, contention.eip_with(reader, one.external)) != "lrp"
-        and not reader.query(contention.host_shared, one.external)
-        and not _balancers.is_router_backend(reader, one.target.vpc, one.internal)
+        and reader.query(eip_type, contention.eip_with(reader, translation.external)) != "lrp"
+        and not reader.query(contention.host_shared, translation.external)
+        and not _balancers.is_router_backend(reader, translation.target.vpc, translation.internal)
     )
-    yield translations.floating_row(one, distributed=distributed, stateless=distributed)
-    yield from translations.hairpin(reader, one, "tcp", one.external, one.internal)
+    yield translations.floating_row(translation, distributed=distributed, stateless=distributed)
+    yield from translations.hairpin(reader, translation, "tcp", translation.external, translation.internal)
 
 
-def _allocatable(reader: Reader, subnet: str, host: str) -> bool:
+def _can_be_allocated(reader: Reader, subnet: str, host: str) -> bool:
     view = reader.query(subnet_view, subnet)
     inside = view is not None and address.contains(view.cidr_block, host) and not is_excluded(view, host)
     return inside and not contention.eip_with(reader, host)

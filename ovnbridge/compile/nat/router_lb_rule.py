@@ -45,7 +45,7 @@ def _rule(reader: Reader, name: str) -> Iterator[Item]:
             yield Absent("Service", key)
         return
     conflicts = tuple(_conflicts(reader, rule))
-    faults = (*lb_service.faults(spec), *conflicts) or tuple(_missing(reader, rule, lease))
+    faults = (*lb_service.faults(spec), *conflicts) or tuple(_missing_dependency(reader, rule, lease))
     if faults or isinstance(lease, Fault):
         yield from lb_service.outcome(rule, "", faults)
         if conflicts and not isinstance(lease, Fault) and _serves_lost_port(reader, rule, key, lease):
@@ -60,7 +60,7 @@ def _rule(reader: Reader, name: str) -> Iterator[Item]:
     yield from lb_service.outcome(rule, key, tuple(lb_service.without_load_balancers(reader)))
 
 
-def _missing(reader: Reader, rule: RouterLBRule, lease: Lease | Fault) -> Iterator[Fault]:
+def _missing_dependency(reader: Reader, rule: RouterLBRule, lease: Lease | Fault) -> Iterator[Fault]:
     """Yield the rule's first unmet dependency."""
     if reader.get(Vpc, rule.spec.vpc) is None:
         yield Fault("spec.vpc", f"there is no Vpc {rule.spec.vpc!r}", waits=True)
@@ -73,11 +73,11 @@ def _missing(reader: Reader, rule: RouterLBRule, lease: Lease | Fault) -> Iterat
 def _conflicts(reader: Reader, rule: RouterLBRule) -> Iterator[Fault]:
     """Yield an error if the OvnEip belongs to another VPC, or an older object uses one of the ports."""
     slots = [contention.port_slot(port.protocol, port.port) for port in rule.spec.ports]
-    if taken := _taken(reader, rule, rule.spec.vpc, slots):
+    if taken := _slot_conflict(reader, rule, rule.spec.vpc, slots):
         yield Fault("spec.ports", taken, yields=True)
 
 
-def _taken(reader: Reader, rule: RouterLBRule, vpc: str, slots: list[str]) -> str:
+def _slot_conflict(reader: Reader, rule: RouterLBRule, vpc: str, slots: list[str]) -> str:
     return contention.conflict(reader, contention.user_of(rule), vpc, slots, eip=rule.spec.ovn_eip)
 
 
@@ -90,10 +90,10 @@ def _serves_lost_port(reader: Reader, rule: RouterLBRule, key: str, lease: Lease
     if service is None or service.metadata.annotation(ROUTER_VIP_NOTE) != join(lease.v4, lease.v6):
         return False
     slots = [contention.port_slot(port.protocol, port.port) for port in service.spec.ports or ()]
-    return bool(_taken(reader, rule, service.metadata.annotation(ROUTER_NOTE), slots))
+    return bool(_slot_conflict(reader, rule, service.metadata.annotation(ROUTER_NOTE), slots))
 
 
-def _service(reader: Reader, key: str) -> Iterator[Item]:
+def _leftover_service(reader: Reader, key: str) -> Iterator[Item]:
     return lb_service.leftover(reader, key, RouterLBRule, _PREFIX, ROUTER_VIP_NOTE)
 
 
@@ -106,7 +106,7 @@ FEATURE = Feature(
         Kind(OVN_EIP, OvnEip),
         Kind(VPC, Vpc),
     ),
-    units=(Unit("router-lb-rule", _KIND, _rule), Unit("router-lb-service", "Service", _service)),
+    units=(Unit("router-lb-rule", _KIND, _rule), Unit("router-lb-service", "Service", _leftover_service)),
     indexes=contention.INDEXES,
     writes=WRITES,
 )

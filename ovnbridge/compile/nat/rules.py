@@ -82,7 +82,7 @@ def _rule(kind: str, reader: Reader, name: str) -> list[Item]:
     rule: Rule | None = reader.get(kind, name)
     if rule is None:
         return []
-    leftovers = [] if _reserved_name(reader, rule) else takeover.leftovers(reader, rule)
+    leftovers = [] if _has_reserved_name(reader, rule) else takeover.leftovers(reader, rule)
     if rule.metadata.deleting:  # only Kube-OVN adds a finalizer to a rule
         return [*leftovers] or [Finalizer(kind, name, FINALIZER, present=False)]
     accepted = _accept(reader, rule, rule.spec)
@@ -102,11 +102,11 @@ def _rule(kind: str, reader: Reader, name: str) -> list[Item]:
     built = list(_rows(reader, name, accepted, distributed=placement.distributed))
     wanted = {(item.table, item.key) for item in built if isinstance(item, Row)}
     leftovers = [row for row in leftovers if (row.table, row.key) not in wanted]
-    if leftovers or _moves(reader, rule, accepted.target.vpc):
+    if leftovers or _is_on_other_router(reader, rule, accepted.target.vpc):
         return [*items, *leftovers]
     applied = {annotation("vpc_eip"): accepted.spec.ovn_eip, APPLIED: msgspec.json.encode(accepted.spec).decode()}
     items += [*built, Annotations(kind, name, applied), Labels(kind, name, _labels(accepted))]
-    remarks = (_untranslated(accepted), accepted.lost_family, placement.remark)
+    remarks = (_untranslated_remark(accepted), accepted.lost_family, placement.remark)
     condition = _condition(kind, fault, "; ".join(filter(None, remarks)))
     return [*items, _status(rule, accepted, condition, accepted.target.mac if placement.distributed else "")]
 
@@ -124,8 +124,8 @@ def _accept(reader: Reader, rule: Rule, spec: RuleSpec) -> _Accepted | Fault:
         internal = address.join(inside.v4, inside.v6)
         message = f"OvnEip {spec.ovn_eip} has no address in the family of {internal}, and OVN cannot translate between"
         return Fault("spec.ovnEip", f"{message} IPv4 and IPv6: use an OvnEip of the same family")
-    me = user_of(rule)
-    if taken := contention.conflict(reader, me, inside.vpc, contention.slots_of(spec), eip=spec.ovn_eip):
+    user = user_of(rule)
+    if taken := contention.conflict(reader, user, inside.vpc, contention.slots_of(spec), eip=spec.ovn_eip):
         return Fault("spec.ovnEip", taken, yields=True)
     link = reader.query(uplinks.uplink, inside.vpc, eip.subnet)
     blocker = link_fault(reader, inside.vpc, eip.subnet, balancer=isinstance(spec, OvnDnatRuleSpec))
@@ -201,19 +201,19 @@ def link_fault(reader: Reader, vpc: str, subnet: str, *, balancer: bool) -> Faul
     return Fault("spec.ovnEip", message, waits=True)
 
 
-def _gateway_fault(found: list[Translation]) -> Fault | None:
+def _gateway_fault(kept: list[Translation]) -> Fault | None:
     """Return a fault if no translated family has a physical gateway."""
-    link = found[0].link
-    if link is None or any(link.gateway(address.family(one.external) or 4) for one in found):
+    link = kept[0].link
+    if link is None or any(link.gateway(address.family(translation.external) or 4) for translation in kept):
         return None
-    message = f"subnet {link.subnet} has no gateway in the family of {found[0].external}: add that family to it"
+    message = f"subnet {link.subnet} has no gateway in the family of {kept[0].external}: add that family to it"
     return Fault("spec.ovnEip", message, waits=True)
 
 
 def _syntax_fault(reader: Reader, rule: Rule, spec: RuleSpec) -> Fault | None:
     if not isinstance(spec, OvnDnatRuleSpec):
         return None
-    if _reserved_name(reader, rule):
+    if _has_reserved_name(reader, rule):
         return Fault("metadata.name", "a VPC's load balancer has a name of this form: give the rule another name")
     if spec.protocol.lower() not in ("", *PROTOCOLS):
         return Fault("spec.protocol", f"protocol {spec.protocol!r} is not valid: write tcp, udp or sctp")
@@ -223,7 +223,7 @@ def _syntax_fault(reader: Reader, rule: Rule, spec: RuleSpec) -> Fault | None:
     return None
 
 
-def _reserved_name(reader: Reader, rule: Rule) -> bool:
+def _has_reserved_name(reader: Reader, rule: Rule) -> bool:
     """Return whether the load balancer of an OvnDnatRule would replace one of a VPC."""
     name = rule.metadata.name
     of_vpc = name.startswith("vpc-") and name.endswith("-load")
@@ -269,14 +269,14 @@ def _rows(reader: Reader, name: str, accepted: _Accepted, *, distributed: bool) 
     if isinstance(spec, OvnDnatRuleSpec):
         yield from translations.forwarded(reader, name, accepted.translations, _forward(spec))
         return
-    for one in accepted.translations:
-        yield from translations.egress(reader, one)
+    for translation in accepted.translations:
+        yield from translations.egress(reader, translation)
         if isinstance(spec, OvnSnatRuleSpec):
-            yield translations.snat_row(one)
+            yield translations.snat_row(translation)
             continue
         stateless = distributed and (bool(spec.type) or reader.query(_distributed_gateway))
-        yield translations.floating_row(one, distributed=distributed, stateless=stateless)
-        yield from translations.hairpin(reader, one, "tcp", one.external, one.internal)
+        yield translations.floating_row(translation, distributed=distributed, stateless=stateless)
+        yield from translations.hairpin(reader, translation, "tcp", translation.external, translation.internal)
 
 
 def _distributed_gateway(reader: Reader) -> bool:
@@ -285,12 +285,12 @@ def _distributed_gateway(reader: Reader) -> bool:
     return config is not None and config.distributed
 
 
-def _moves(reader: Reader, rule: Rule, vpc: str) -> bool:
+def _is_on_other_router(reader: Reader, rule: Rule, vpc: str) -> bool:
     """Return whether the rule's load balancer is still on another router. Its deletion removes that reference."""
     return isinstance(rule, OvnDnatRule) and reader.get(takeover.BALANCERS, rule.metadata.name) not in (None, "", vpc)
 
 
-def _untranslated(accepted: _Accepted) -> str:
+def _untranslated_remark(accepted: _Accepted) -> str:
     for version, outer, inner in ((4, accepted.eip.v4, accepted.target.v4), (6, accepted.eip.v6, accepted.target.v6)):
         if inner and not outer:
             return f"{inner} is not translated, because OvnEip {accepted.spec.ovn_eip} has no IPv{version} address"
@@ -315,10 +315,10 @@ def _status(rule: Rule, accepted: _Accepted | None, condition: Condition, mac: s
     """Build the status. Its addresses are those of the rows, and `ready` waits until the rows are committed."""
     fields: dict[str, Any] = {"conditions": (condition,), "ready": condition.status == "True"}
     fields["vpc"] = accepted.target.vpc if accepted is not None else rule.status.vpc
-    for one in accepted.translations if accepted is not None else ():
-        prefix = f"v{address.family(one.external)}"
-        fields[f"{prefix}_eip"] = one.external
-        fields[f"{prefix}_ip_cidr" if isinstance(rule, OvnSnatRule) else f"{prefix}_ip"] = one.internal
+    for translation in accepted.translations if accepted is not None else ():
+        prefix = f"v{address.family(translation.external)}"
+        fields[f"{prefix}_eip"] = translation.external
+        fields[f"{prefix}_ip_cidr" if isinstance(rule, OvnSnatRule) else f"{prefix}_ip"] = translation.internal
     value: msgspec.Struct
     if isinstance(rule, OvnFip):
         value = OvnFipStatus(**fields, mac_address=mac)
@@ -372,6 +372,9 @@ FEATURE: Final = Feature(
     indexes=(*contention.INDEXES, *translations.INDEXES, *_sources.INDEXES, *_balancers.INDEXES),
     facts=(*takeover.FACTS, *_balancers.FACTS),
     owns=_OWNS,
-    scopes={table: lambda row, _, own=own: (_UNKNOWN_SCOPE,) if own(row) else () for table, own in _OWNS.items()},  # type: ignore[misc]
+    scopes={
+        table: lambda row, _, is_owned=is_owned: (_UNKNOWN_SCOPE,) if is_owned(row) else ()
+        for table, is_owned in _OWNS.items()
+    },  # type: ignore[misc]
     checks=tuple(Check(kind.resource.kind, _check) for kind in _KINDS),
 )

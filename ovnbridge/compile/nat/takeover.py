@@ -46,14 +46,14 @@ def leftovers(reader: Reader, rule: Rule) -> list[Row]:
     names = (
         f"{status.vpc} {kind} {eip} {ip}" for eip in (status.v4_eip, status.v6_eip) for ip in internal if eip and ip
     )
-    return [_marking(key) for name in names if (key := reader.get(UNMARKED, name)) is not None]
+    return [_obsolete_mark(key) for name in names if (key := reader.get(UNMARKED, name)) is not None]
 
 
-def _marking(key: tuple[str, ...]) -> Row:
+def _obsolete_mark(key: tuple[str, ...]) -> Row:
     return Row("NAT", key, {"external_ids": marked({_OBSOLETE: "true"})}, parent=Ref("Logical_Router", key[0]))
 
 
-def _stale(reader: Reader, name: str) -> Iterator[Item]:
+def _mark_stale_row(reader: Reader, name: str) -> Iterator[Item]:
     """Mark the row of a deleted pod, so that it does not apply to the next pod with that address."""
     key = reader.get(UNMARKED, name)
     if key is None or address.host_family(host := key[-1]) is None or unknown(reader, "IP"):
@@ -64,11 +64,15 @@ def _stale(reader: Reader, name: str) -> Iterator[Item]:
             continue
         number, spans = address.number_of(host), filter(None, map(address.span, view.exclude_ips))
         excluded = any(version == address.host_family(host) and low <= number <= high for version, low, high in spans)
-        if not (excluded or reader.any(VIPS_BY_ADDRESS, f"{subnet}|{host}") or host in reader.query(_leased, subnet)):
-            yield _marking(key)
+        if not (
+            excluded
+            or reader.any(VIPS_BY_ADDRESS, f"{subnet}|{host}")
+            or host in reader.query(_leased_addresses, subnet)
+        ):
+            yield _obsolete_mark(key)
 
 
-def _leased(reader: Reader, subnet: str) -> frozenset[str]:
+def _leased_addresses(reader: Reader, subnet: str) -> frozenset[str]:
     """Return the addresses of a subnet's IP objects. Only unmarked rows need them. Memoised query."""
     leases = (lease_value(ip) for name in reader.by(IPS_BY_SUBNET, subnet) if (ip := ip_object(reader, name)))
     return frozenset(host for lease in leases for host in (lease.v4, lease.v6))
@@ -84,5 +88,5 @@ def _balancer(_uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, Any]:
     return str(key), ids.get(DNAT_MARK, "") if ids.get("vendor") == VENDOR else None
 
 
-UNIT: Final = Unit("stale-nat", UNMARKED, _stale)
+UNIT: Final = Unit("stale-nat", UNMARKED, _mark_stale_row)
 FACTS: Final = (Fact("NAT", UNMARKED, _unmarked), Fact("Load_Balancer", BALANCERS, _balancer))

@@ -40,7 +40,7 @@ def target(reader: Reader, spec: RuleSpec) -> Target | Fault:
         if spec.ip_name:
             return _of_vip(reader, spec.ip_name) if spec.ip_type == "vip" else _of_ip(reader, spec.ip_name)
         if spec.v4_ip or spec.v6_ip:
-            return _plain(reader, spec.vpc, {"v4Ip": spec.v4_ip, "v6Ip": spec.v6_ip}, ranges=False)
+            return _of_addresses(reader, spec.vpc, {"v4Ip": spec.v4_ip, "v6Ip": spec.v6_ip}, ranges=False)
         return Fault("spec.ipName", "the rule has no internal address: set ipName, or vpc with v4Ip or v6Ip")
     named: Target | Fault | None = None
     if spec.vpc_subnet:
@@ -51,11 +51,11 @@ def target(reader: Reader, spec: RuleSpec) -> Target | Fault:
         vpc = spec.vpc or (named.vpc if isinstance(named, Target) else "")
         if not vpc and isinstance(named, Fault):
             return named
-        return _plain(reader, vpc, {"v4IpCidr": spec.v4_ip_cidr, "v6IpCidr": spec.v6_ip_cidr}, ranges=True)
+        return _of_addresses(reader, vpc, {"v4IpCidr": spec.v4_ip_cidr, "v6IpCidr": spec.v6_ip_cidr}, ranges=True)
     return named or Fault("spec", "the rule has no source: set vpcSubnet, ipName, or vpc with v4IpCidr or v6IpCidr")
 
 
-def _plain(reader: Reader, vpc: str, given: dict[str, str], *, ranges: bool) -> Target | Fault:
+def _of_addresses(reader: Reader, vpc: str, given: dict[str, str], *, ranges: bool) -> Target | Fault:
     texts = []
     for version, (field, text) in zip((4, 6), given.items()):
         if text and (address.family(text) if ranges else address.host_family(text)) != version:

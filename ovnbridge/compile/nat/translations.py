@@ -98,16 +98,19 @@ def hairpin(
 def forwarded(reader: Reader, name: str, translations: list[Translation], ports: Forward) -> Iterator[Item]:
     """Yield the load balancer of an OvnDnatRule, which has the rule's name and serves both families."""
     vpc, vips = translations[0].target.vpc, {}
-    for one in translations:
-        served = served_port(reader, one, ports)
-        vip, backends = str(Backend(one.external, ports.external)), _backends(reader, one, ports, served)
+    for translation in translations:
+        served = served_port(reader, translation, ports)
+        vip, backends = (
+            str(Backend(translation.external, ports.external)),
+            _backends(reader, translation, ports, served),
+        )
         vips[vip] = ",".join(map(str, backends))
         drains = ports.protocol == "tcp" and served is not None
-        yield from hairpin(reader, one, ports.protocol, vip, vips[vip], _EIPS_OF_SERVICES if drains else EIPS)
-        if one.link is not None:
+        yield from hairpin(reader, translation, ports.protocol, vip, vips[vip], _EIPS_OF_SERVICES if drains else EIPS)
+        if translation.link is not None:
             for backend in backends:
                 replies = f" && {ports.protocol}.src == {backend.port}"
-                yield from uplinks.egress(reader, one.link, backend.address, uplinks.PORT, replies)
+                yield from uplinks.egress(reader, translation.link, backend.address, uplinks.PORT, replies)
     # ovn-controller has one hairpin flow for a VIP, so the source must be the same as in the switches' load balancer.
     values = {"hairpin_snat_ip": " ".join(HAIRPIN_SOURCES), **({"ct_flush": "true"} if ports.protocol == "udp" else {})}
     yield rows.load_balancer(name, ports.protocol, values, {DNAT_MARK: vpc}, complete=False, vips=vips)
@@ -136,18 +139,18 @@ def served_port(reader: Reader, one: Translation, ports: Forward) -> tuple[str, 
 
 
 def _backends(
-    reader: Reader, one: Translation, ports: Forward, served: tuple[str, ServicePort] | None
+    reader: Reader, translation: Translation, ports: Forward, served: tuple[str, ServicePort] | None
 ) -> list[Backend]:
     """Return the internal address, or the endpoints if a Service or SwitchLBRule has that address and port.
 
     A switch does not load-balance the packets that come from its router.
     """
     if served is None:
-        return [Backend(one.internal, ports.internal)]
+        return [Backend(translation.internal, ports.internal)]
     key, port = served
     slices = filter(None, (permitted_slice(reader, name) for name in reader.by(SLICES_BY_SERVICE, key)))
     entries = [entry for endpoints in slices for entry in slice_ports(endpoints)]
-    return sorted(chosen(entries, address.host_family(one.internal) or 4, port.name, port.protocol))
+    return sorted(chosen(entries, address.host_family(translation.internal) or 4, port.name, port.protocol))
 
 
 INDEXES: Final = (

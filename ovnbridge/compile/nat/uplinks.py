@@ -64,17 +64,17 @@ class Uplink(msgspec.Struct, frozen=True, kw_only=True):
 def uplink(reader: Reader, vpc: str, eip_subnet: str) -> Uplink | None:
     """Return the port through which a VPC can use the EIPs of a subnet, or None. Memoised query."""
     attached = reader.query(external.attached_subnets, vpc)
-    subnet = eip_subnet if eip_subnet in attached else _carrier(reader, attached, eip_subnet)
+    subnet = eip_subnet if eip_subnet in attached else _carrying_subnet(reader, attached, eip_subnet)
     if not subnet:
         return None
-    found = reader.query(external.attachment, vpc, subnet)
+    attachment = reader.query(external.attachment, vpc, subnet)
     v4, v6 = (reader.query(external.default_subnet, vpc, version) == subnet for version in (4, 6))
     return Uplink(
         vpc=vpc,
         subnet=subnet,
         on_link=subnet == eip_subnet,
         exists=external.has_port(reader, vpc, subnet),
-        problem=found if isinstance(found, str) else "",
+        problem=attachment if isinstance(attachment, str) else "",
         gateways=reader.query(external.gateways, vpc, subnet),
         is_default=(v4, v6),
         position=attached.index(subnet),
@@ -82,7 +82,7 @@ def uplink(reader: Reader, vpc: str, eip_subnet: str) -> Uplink | None:
     )
 
 
-def _carrier(reader: Reader, attached: tuple[str, ...], eip_subnet: str) -> str:
+def _carrying_subnet(reader: Reader, attached: tuple[str, ...], eip_subnet: str) -> str:
     """Return the attached subnet on the same Vlan. An EIP subnet without a Vlan is routed to the first one."""
     vlans = {name: found.spec.vlan for name in (*attached, eip_subnet) if (found := reader.query(described, name))}
     wanted = vlans.get(eip_subnet)
@@ -91,15 +91,17 @@ def _carrier(reader: Reader, attached: tuple[str, ...], eip_subnet: str) -> str:
 
 def reaches(reader: Reader, node: str, subnet: str) -> bool:
     """Return whether a node is meant to have a bridge to an external subnet. Memoised query."""
-    found, view = reader.get(Node, node), reader.query(subnet_view, subnet)
-    if found is None:
+    resource, view = reader.get(Node, node), reader.query(subnet_view, subnet)
+    if resource is None:
         return False
     network = reader.get(ProviderNetwork, view.network) if view is not None and view.vlan else None
     if network is None:
-        return found.metadata.label(EXTERNAL_GATEWAY) == "true"
+        return resource.metadata.label(EXTERNAL_GATEWAY) == "true"
     selector = network.spec.node_selector
     return (
-        node not in network.spec.exclude_nodes if selector is None else matches(selector, found.metadata.all_labels())
+        node not in network.spec.exclude_nodes
+        if selector is None
+        else matches(selector, resource.metadata.all_labels())
     )
 
 
@@ -128,7 +130,7 @@ def egress(reader: Reader, link: Uplink, source: str, level: int, more: str = ""
             yield router_policy(link.vpc, lowest + rank, errors, "reroute", {gateway}, {MARK: "true"})
     if in_default_vpc:
         yield from _to_neighbours(reader, link, version, match, priorities._NAT_TO_NEIGHBOUR)
-    elif routed := reader.query(_routed, link.vpc, version):
+    elif routed := reader.query(_routed_destinations, link.vpc, version):
         match = f"ip{version}.dst == {{{routed}}}"
         yield router_policy(link.vpc, priorities.VPC_NAT_ROUTED, match, "allow", ids={MARK: "true"})
 
@@ -144,7 +146,7 @@ def _to_neighbours(reader: Reader, link: Uplink, version: int, match: str, prior
             yield router_policy(link.vpc, priority, on_link, "allow", ids={MARK: "true"})
 
 
-def _routed(reader: Reader, name: str, version: int) -> str:
+def _routed_destinations(reader: Reader, name: str, version: int) -> str:
     """List the destinations for which a VPC has a route besides its default route. Memoised query."""
     vpc = reader.get(Vpc, name)
     if vpc is None:
@@ -153,5 +155,5 @@ def _routed(reader: Reader, name: str, version: int) -> str:
     cidrs = [cidr for view in views if view is not None for cidr, _ in view.pairs()]
     cidrs += [route.cidr for route in vpc.spec.static_routes if route.policy != "policySrc"]
     cidrs += [cidr.strip() for peering in vpc.spec.vpc_peerings for cidr in peering.local_connect_ip.split(",")]
-    own = (cidr for cidr in cidrs if address.family(cidr) == version and not cidr.endswith("/0"))
-    return ", ".join(sorted({address.normalise(cidr) if "/" in cidr else cidr for cidr in own}))
+    of_family = (cidr for cidr in cidrs if address.family(cidr) == version and not cidr.endswith("/0"))
+    return ", ".join(sorted({address.normalise(cidr) if "/" in cidr else cidr for cidr in of_family}))
