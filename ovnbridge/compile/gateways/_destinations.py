@@ -27,7 +27,9 @@ def outbound(reader: Reader, vpc: str, version: int, match: str) -> str | None:
     destinations = reader.query(_unrouted_cidrs, vpc, version)
     if destinations is None:
         return match
-    return f"{match} && ip{version}.dst == {{{', '.join(destinations)}}}" if destinations else None
+    if not destinations:
+        return None
+    return f"{match} && ip{version}.dst == {{{', '.join(destinations)}}}"
 
 
 def _unrouted_cidrs(reader: Reader, name: str, version: int) -> tuple[str, ...] | None:
@@ -57,7 +59,8 @@ def _routed_networks(vpc: Vpc, except_via: Collection[str] = ()) -> list[address
     """Return the destinations of a VPC's peerings and static routes, without the default routes."""
     routes = (route for route in vpc.spec.static_routes if route.policy != "policySrc")
     texts = [route.cidr for route in routes if route.next_hop_ip not in except_via]
-    texts += [text.strip() for peering in vpc.spec.vpc_peerings for text in peering.local_connect_ip.split(",")]
+    for peering in vpc.spec.vpc_peerings:
+        texts += map(str.strip, peering.local_connect_ip.split(","))
     return [net for net in map(address.network, filter(address.family, texts)) if net.prefixlen]
 
 
@@ -77,8 +80,11 @@ def reached_directly(reader: Reader, setup: Setup, lan: tuple[str, ...]) -> tupl
         view = reader.query(subnet_view, subnet)
         if view is not None and view.vlan and view.needs_router:
             networks += address.networks(view.cidr_block)
-    by_family = ([net for net in networks if net.version == version] for version in (4, 6))
-    return tuple(str(net) for own in by_family for net in ipaddress.collapse_addresses(own))
+    cidrs: list[str] = []
+    for version in (4, 6):
+        of_family = [net for net in networks if net.version == version]
+        cidrs += map(str, ipaddress.collapse_addresses(of_family))
+    return tuple(cidrs)
 
 
 def _node_addresses(node: Node) -> Iterator[tuple[str, str]]:

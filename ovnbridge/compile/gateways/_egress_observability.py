@@ -60,8 +60,11 @@ def _invalid_cidrs(observer: Observer) -> list[str]:
     filters = observer.flow_log.filters if observer.flow_log else None
     if filters is None:
         return []
-    ends = (end for rule in (*filters.include, *filters.exclude) for end in (rule.original, rule.translated) if end)
-    return [text for end in ends for text in (*end.source_cidrs, *end.destination_cidrs) if not address.family(text)]
+    cidrs: list[str] = []
+    for rule in (*filters.include, *filters.exclude):
+        for end in filter(None, (rule.original, rule.translated)):
+            cidrs += (*end.source_cidrs, *end.destination_cidrs)
+    return [text for text in cidrs if not address.family(text)]
 
 
 def _has_metrics(gateway: crd.VpcEgressGateway) -> bool:

@@ -24,7 +24,10 @@ _LONGEST_SECONDS: Final = 65535
 def whole_seconds(text: str) -> int | None:
     """Parse a duration of whole seconds. An empty one is 0, which means the default."""
     match = _DURATION.fullmatch(text)
-    return sum(int(part or 0) * unit for part, unit in zip(match.groups(), (3600, 60, 1))) if match else None
+    if match is None:
+        return None
+    hours, minutes, seconds = map(int, match.groups(default="0"))
+    return hours * 3600 + minutes * 60 + seconds
 
 
 def _bgp_faults(spec: BgpConfSpec) -> Iterator[Fault]:
@@ -37,8 +40,11 @@ def _bgp_faults(spec: BgpConfSpec) -> Iterator[Fault]:
         yield Fault("spec.routerId", f"routerId {spec.router_id!r} is not valid: write an IPv4 address")
     if not is_password(spec.password):
         yield Fault("spec.password", "password must have at most 80 printable ASCII characters, without space and ?")
-    times = (("holdTime", spec.hold_time, 3), ("keepaliveTime", spec.keepalive_time, 1))
-    for field, text, least in (*times, ("connectTime", spec.connect_time, 1)):
+    for field, text, least in (
+        ("holdTime", spec.hold_time, 3),
+        ("keepaliveTime", spec.keepalive_time, 1),
+        ("connectTime", spec.connect_time, 1),
+    ):
         seconds = whole_seconds(text)
         if seconds is None or (seconds and not least <= seconds <= _LONGEST_SECONDS):
             yield Fault(f"spec.{field}", f"{field} {text!r} is not valid: write {least}s to {_LONGEST_SECONDS}s")
@@ -47,7 +53,10 @@ def _bgp_faults(spec: BgpConfSpec) -> Iterator[Fault]:
 def report(reader: Reader, name: str) -> Iterator[Item]:
     """Yield the event of an invalid BgpConf. The kind has no status."""
     conf = reader.get(BgpConf, name)
-    if conf is not None and (faults := list(_bgp_faults(conf.spec))):
+    if conf is None:
+        return
+    faults = list(_bgp_faults(conf.spec))
+    if faults:
         yield warning("BgpConf", name, "ValidateBgpConfFailed", *faults)
 
 
@@ -65,7 +74,10 @@ def _evpn_faults(spec: EvpnConfSpec) -> Iterator[Fault]:
 def report_evpn(reader: Reader, name: str) -> Iterator[Item]:
     """Yield the event of an invalid EvpnConf. The kind has no status."""
     conf = reader.get(EvpnConf, name)
-    if conf is not None and (faults := list(_evpn_faults(conf.spec))):
+    if conf is None:
+        return
+    faults = list(_evpn_faults(conf.spec))
+    if faults:
         yield warning("EvpnConf", name, "ValidateEvpnConfFailed", *faults)
 
 

@@ -58,11 +58,11 @@ def _gateway(reader: Reader, key: str) -> list[Item]:
         outcome.serving = serving(tuple(next_hops))
         return [*items, Hold(_scope(key)), *reported(reader, gateway, outcome)]
     uses_floating_hops = gateway.spec.bfd.enabled and not outcome.adopted
-    hops = [
-        (replica, lease)
-        for replica in serving(tuple(next_hops))
-        if (lease := next_hops[replica] if uses_floating_hops else replica.internal) is not None
-    ]
+    hops = []
+    for replica in serving(tuple(next_hops)):
+        lease = next_hops[replica] if uses_floating_hops else replica.internal
+        if lease is not None:
+            hops.append((replica, lease))
     outcome.serving = [replica for replica, _ in hops]
     outcome.families = egress_rows.families(reader, gateway, vpc, source_cidrs)
     items += egress_rows.policies(reader, gateway, vpc, source_cidrs, hops)
@@ -87,9 +87,9 @@ def _next_hops(
     key = gateway.metadata.key
     all_replicas = reader.query(replicas, key)
     next_hops: dict[Replica, Lease | None] = dict.fromkeys(all_replicas)
-    static = frozenset(host for entry in gateway.spec.internal_ips for host in entry.split(","))
     if not gateway.spec.bfd.enabled or outcome.adopted:
         return next_hops
+    static = frozenset(host for entry in gateway.spec.internal_ips for host in entry.split(","))
     for replica in all_replicas:
         owner, subnet = replica.next_hop_owner, replica.internal.subnet
         request = AddressRequest(
@@ -97,7 +97,8 @@ def _next_hops(
         )
         claim = claimed(reader, (KIND, key), owner, request, part="floating next hop")
         items += claim.items
-        next_hops[replica], outcome.refusal = claim.lease, claim.refusal or outcome.refusal
+        next_hops[replica] = claim.lease
+        outcome.refusal = claim.refusal or outcome.refusal
         if claim.lease is not None and reader.query(subnet_view, subnet) is not None:
             items += egress_rows.virtual_ports(key, replica, claim.lease, all_replicas)
     return next_hops
@@ -114,12 +115,16 @@ def _named_set(uuid: str, _: Key, row: Mapping[str, Any]) -> tuple[str, Ref | No
     match = _SET.search(row["match"]) if MARK in (row.get("external_ids") or ()) else None
     if match is None:
         return "", None
-    return uuid, Ref("Address_Set", match[1] + match[2]) if match[2].startswith(".") else Ref("Port_Group", match[1])
+    group, suffix = match.groups()
+    if suffix.startswith("."):
+        return uuid, Ref("Address_Set", group + suffix)
+    return uuid, Ref("Port_Group", group)
 
 
 def _keep_named_set(reader: Reader, uuid: str) -> Iterator[Item]:
     """Delete a set only after its policies, because ovn-controller cannot parse a match with a missing set."""
-    if (named := reader.get(_NAMED_SETS, uuid)) is not None:
+    named = reader.get(_NAMED_SETS, uuid)
+    if named is not None:
         yield Hold(named)
 
 

@@ -28,14 +28,15 @@ def plans(
 ) -> Iterator[Item]:
     """Yield each pod's annotation. `next_hops` has every replica, with its floating next hop if it has one."""
     for replica in next_hops:
-        internal, external = (reader.query(subnet_view, side.subnet) for side in (replica.internal, replica.external))
+        internal = reader.query(subnet_view, replica.internal.subnet)
+        external = reader.query(subnet_view, replica.external.subnet)
         if internal is None or external is None:
             continue
         inside = _side(replica.internal, internal)
         announced = tuple(sorted({*inside.cidrs, *found.cidrs}))
         prefixes = tuple(cidr for cidr in announced if forwards_family(gateway, replica, family(cidr) or 4))
         if bgp and bgp.evpn:  # The replies to translated packets must return to this replica.
-            prefixes += tuple(f"{host}/{128 if ':' in host else 32}" for host in inside.addresses)
+            prefixes += tuple(map(_host_prefix, inside.addresses))
         plan = Plan(
             internal=inside,
             external=_side(replica.external, external),
@@ -48,6 +49,10 @@ def plans(
         yield Annotations("Pod", replica.key, {ANNOTATION: encode(plan)})
 
 
+def _host_prefix(host: str) -> str:
+    return f"{host}/128" if ":" in host else f"{host}/32"
+
+
 def _hosts(lease: Lease) -> tuple[str, ...]:
     return tuple(filter(None, (lease.v4, lease.v6)))
 
@@ -58,11 +63,11 @@ def _side(lease: Lease, view: SubnetView) -> Side:
 
 
 def _failover(bfd: EgressBfd, replica: Replica, next_hops: Mapping[Replica, Lease | None]) -> Failover | None:
-    members = {
-        other: Member(address=_hosts(other.internal)[0], next_hops=_hosts(lease))
-        for other, lease in next_hops.items()
-        if lease is not None and _hosts(other.internal) and other.internal.subnet == replica.internal.subnet
-    }
+    members = {}
+    for other, lease in next_hops.items():
+        hosts = _hosts(other.internal)
+        if lease is not None and hosts and other.internal.subnet == replica.internal.subnet:
+            members[other] = Member(address=hosts[0], next_hops=_hosts(lease))
     if replica not in members:
         return None
     # A replica on a lost node is no next hop any more, and must not count against the majority.

@@ -58,15 +58,24 @@ def replicas(reader: Reader, key: str) -> tuple[Replica, ...]:
     gateway = reader.get(VpcEgressGateway, key)
     if gateway is None:
         return ()
-    pods = filter(None, (reader.get(Pod, pod_key) for pod_key in reader.by(_PODS, _label_key(gateway)[0])))
-    candidates = (_replica(reader, pod) for pod in pods if alive(pod) and belongs(reader, pod, gateway))
-    return tuple(replica for replica in candidates if replica and _in_vpc(reader, replica.internal.subnet, key))
+    (label_key,) = _label_key(gateway)
+    members = []
+    for pod_key in reader.by(_PODS, label_key):
+        pod = reader.get(Pod, pod_key)
+        if pod is None or not alive(pod) or not belongs(reader, pod, gateway):
+            continue
+        replica = _replica(reader, pod)
+        if replica is not None and _in_vpc(reader, replica.internal.subnet, key):
+            members.append(replica)
+    return tuple(members)
 
 
 def _replica(reader: Reader, pod: Pod) -> Replica | None:
     name, namespace = pod.metadata.name, pod.metadata.namespace
-    ports = [port_name(name, namespace, net.provider) for net in pod_nets(reader, pod)[0][-2:]]
-    leases = [lease_value(ip) for port in ports if (ip := own_lease(reader, port, namespace, name)) is not None]
+    nets, _ = pod_nets(reader, pod)
+    ports = [port_name(name, namespace, net.provider) for net in nets[-2:]]
+    ips = (own_lease(reader, port, namespace, name) for port in ports)
+    leases = [lease_value(ip) for ip in ips if ip is not None]
     if len(leases) != 2:
         return None
     internal, external = leases

@@ -8,6 +8,7 @@ there, so a source without a next hop does not fall back to its subnet's egress.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from itertools import chain
 from typing import Final
 
 from msgspec.structs import replace
@@ -43,8 +44,12 @@ def forwards_family(gateway: VpcEgressGateway, replica: Replica, version: int) -
 
 def _vpc_families(reader: Reader, vpc: str) -> frozenset[int]:
     """Return the address families of a VPC's subnets. Memoised query."""
-    views = filter(None, (reader.query(subnet_view, name) for name in reader.query(subnets_of_vpc, vpc)))
-    return frozenset(family(cidr) or 4 for view in views if view.is_ovn for cidr, _ in view.pairs())
+    versions: set[int] = set()
+    for name in reader.query(subnets_of_vpc, vpc):
+        view = reader.query(subnet_view, name)
+        if view is not None and view.is_ovn:
+            versions.update(family(cidr) or 4 for cidr, _ in view.pairs())
+    return frozenset(versions)
 
 
 def families(reader: Reader, gateway: VpcEgressGateway, vpc: str, found: Sources) -> list[int]:
@@ -74,7 +79,7 @@ def policies(
             sets.append(f"{group}_ip{version}")
         for match in filter(None, (outbound(reader, vpc, version, f"{source} == ${name}") for name in sets)):
             yield router_policy(vpc, priorities.GATEWAY_DROP, match, "drop", (), ids)
-            all_hops = [hop for node_hops in by_node.values() for hop in node_hops]
+            all_hops = list(chain.from_iterable(by_node.values()))
             yield from _reroute(reader, vpc, priorities.GATEWAY_EGRESS, match, all_hops, ids)
             if not local:
                 continue

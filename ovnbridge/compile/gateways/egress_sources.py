@@ -78,7 +78,8 @@ def sources(reader: Reader, key: str) -> Sources | Fault | None:
         for result in _policy_cidrs(reader, gateway, vpc, policy, f"spec.policies[{number}]"):
             if isinstance(result, str):
                 cidrs.add(result)
-                routed.update(() if policy.snat else (result,))
+                if not policy.snat:
+                    routed.add(result)
             elif result.waits:
                 missing.append(result)
             else:
@@ -116,21 +117,27 @@ def _policy_cidrs(
 
 def _is_in_own_subnet(reader: Reader, namespace: str, vpc: str, text: str) -> bool:
     block = ipaddress.ip_network(text, strict=False)
-    ends = f"{block.network_address}", f"{block.broadcast_address}"
-    views = (reader.query(subnet_view, name) for name in reader.query(subnets_of_vpc, vpc))
-    return any(
-        view and all(address.contains(view.cidr_block, end) for end in ends) and has_alone(reader, namespace, view.name)
-        for view in views
-    )
+    ends = f"{block.network_address},{block.broadcast_address}"
+    for name in reader.query(subnets_of_vpc, vpc):
+        view = reader.query(subnet_view, name)
+        if view is not None and address.contains(view.cidr_block, ends) and has_alone(reader, namespace, view.name):
+            return True
+    return False
 
 
 def overlap(reader: Reader, gateway: VpcEgressGateway, vpc: str, own: Sources) -> Fault | None:
     """Return a fault if an older gateway of the VPC has one of the sources, because OVN then chooses either."""
-    keys = [*reader.by(_BY_VPC, vpc), *(reader.by(_BY_VPC, "") if vpc == options(reader).cluster_router else ())]
+    keys = reader.by(_BY_VPC, vpc)
+    if vpc == options(reader).cluster_router:
+        keys += reader.by(_BY_VPC, "")
     for key in keys:
-        other = reader.query(sources, key) if reader.query(_age, key) < _age(reader, gateway.metadata.key) else None
-        for cidr in own.cidrs if isinstance(other, Sources) else ():
-            if isinstance(other, Sources) and any(address.overlaps(cidr, theirs) for theirs in other.cidrs):
+        if reader.query(_age, key) >= _age(reader, gateway.metadata.key):
+            continue
+        older = reader.query(sources, key)
+        if not isinstance(older, Sources):
+            continue
+        for cidr in own.cidrs:
+            if any(address.overlaps(cidr, older_cidr) for older_cidr in older.cidrs):
                 message = f"the older VpcEgressGateway {key} also has sources in {cidr}, and OVN can use either"
                 return Fault("spec.policies", f"{message}: remove them from one gateway", waits=True)
     return None
@@ -139,7 +146,8 @@ def overlap(reader: Reader, gateway: VpcEgressGateway, vpc: str, own: Sources) -
 def _age(reader: Reader, key: str) -> tuple[str, str]:
     """Return a value that sorts older gateways first. Memoised query."""
     gateway = reader.get(VpcEgressGateway, key)
-    return gateway.metadata.creation_timestamp if gateway is not None else "", key
+    created = gateway.metadata.creation_timestamp if gateway is not None else ""
+    return created, key
 
 
 def any_gateway(reader: Reader) -> bool:
@@ -157,13 +165,16 @@ def pod_memberships(reader: Reader, key: str) -> Iterator[Item]:
         return
     namespace, labels = pod.metadata.namespace, tuple(sorted(pod.metadata.all_labels().items()))
     selecting = {str(selection.narrowed[0]) for selection in reader.query(memberships, _SELECTIONS, namespace, labels)}
-    gateways = [
-        gateway
-        for gateway in sorted(selecting, key=lambda gateway: reader.query(_age, gateway))
-        if (home := gateway.partition("/")[0]) == namespace or not reader.query(restricted, home)
-    ]
-    holder_name = holder(reader, pod)[0]
-    for net in pod_nets(reader, pod)[0] if gateways else ():
+    gateways = []
+    for gateway in sorted(selecting, key=lambda gateway: reader.query(_age, gateway)):
+        gateway_namespace = gateway.partition("/")[0]
+        if gateway_namespace == namespace or not reader.query(restricted, gateway_namespace):
+            gateways.append(gateway)
+    holder_name, _ = holder(reader, pod)
+    if not gateways:
+        return
+    nets, _ = pod_nets(reader, pod)
+    for net in nets:
         port = port_name(holder_name, namespace, net.provider)
         lease = own_lease(reader, port, namespace, holder_name) if net.is_ovn else None
         vpc = reader.query(_subnet_vpc, lease.spec.subnet) if lease is not None else None
@@ -175,13 +186,16 @@ def pod_memberships(reader: Reader, key: str) -> Iterator[Item]:
 def _subnet_vpc(reader: Reader, name: str) -> str | None:
     """Return a subnet's VPC, even while the subnet is invalid. Memoised query."""
     subnet = reader.get(Subnet, name)
-    return subnet.spec.vpc or options(reader).cluster_router if subnet is not None else None
+    if subnet is None:
+        return None
+    return subnet.spec.vpc or options(reader).cluster_router
 
 
 def _selections(gateway: VpcEgressGateway) -> Iterator[Selection]:
     for selector in gateway.spec.selectors:
-        pods, spaces = (terms(s) if s else () for s in (selector.pod_selector, selector.namespace_selector))
-        yield Selection(pods, "", spaces, (gateway.metadata.key,))
+        pods = terms(selector.pod_selector) if selector.pod_selector else ()
+        namespaces = terms(selector.namespace_selector) if selector.namespace_selector else ()
+        yield Selection(pods, "", namespaces, (gateway.metadata.key,))
 
 
 INDEXES: Final[tuple[Index | Catalogue, ...]] = (

@@ -41,9 +41,13 @@ def reported(reader: Reader, gateway: VpcEgressGateway, outcome: Outcome) -> Ite
     errors = "; ".join(fault.message for fault in outcome.faults)
     if errors:
         yield warning(KIND, key, "ValidateVpcEgressGatewayFailed", *outcome.faults)
-    reason, message = ("ReconcileWorkloadFailed", errors) if errors else _readiness(reader, gateway, outcome)
+        validation = "ValidateVpcEgressGatewayFailed"
+        reason = "ReconcileWorkloadFailed"
+        message = errors
+    else:
+        validation = "ReconcileSuccess"
+        reason, message = _readiness(reader, gateway, outcome)
     ready = reason == "ReconcileSuccess"
-    validation = "ValidateVpcEgressGatewayFailed" if errors else "ReconcileSuccess"
     conditions = [
         replace(condition, message=presentable(condition.message), observed_generation=gateway.metadata.generation)
         for condition in (

@@ -65,7 +65,9 @@ def networks(reader: Reader, gateway: VpcEgressGateway, vpc: str) -> Networks | 
     """Return a gateway's subnets, or the first reason why the controller cannot write its Deployment."""
     spec, resource = gateway.spec, reader.get(Vpc, vpc)
     default = options(reader).default_ls if vpc == options(reader).cluster_router else ""
-    name = spec.internal_subnet or default or (resource.status.default_logical_switch if resource is not None else "")
+    name = spec.internal_subnet or default
+    if not name and resource is not None:
+        name = resource.status.default_logical_switch
     if not name:
         return Fault("spec.internalSubnet", f"Vpc {vpc} has no default subnet: set internalSubnet", waits=True)
     internal = _checked_subnet(reader, gateway, "internal", name, spec.internal_ips, spec.internal_ip_pool)
@@ -81,7 +83,8 @@ def networks(reader: Reader, gateway: VpcEgressGateway, vpc: str) -> Networks | 
     if external.provider in (OVN_PROVIDER, internal.provider):
         message = f"subnet {external.name} needs a provider of its own: set it to NAME.NAMESPACE of an attachment"
         return Fault("spec.externalSubnet", message)
-    inner, outer = ({address.family(cidr) for cidr, _ in view.pairs()} for view in (internal, external))
+    inner = {address.family(cidr) for cidr, _ in internal.pairs()}
+    outer = {address.family(cidr) for cidr, _ in external.pairs()}
     if spec.evpn_conf and 4 not in outer:
         message = f"the tunnels of EVPN need IPv4: add an IPv4 CIDR to subnet {external.name}, or name another subnet"
         return Fault("spec.externalSubnet", message)
@@ -99,27 +102,50 @@ def _checked_subnet(
     field, limited = f"spec.{side}Subnet", reader.query(restricted, namespace)
     if view is None or not view.cidr_block:
         return Fault(field, f"subnet {name} does not exist, is not valid or has no CIDR: create or fix it", waits=True)
-    if limited and (problem := reader.query(subnet_problem, namespace, name)):
-        return Fault(field, problem)
+    if limited:
+        problem = reader.query(subnet_problem, namespace, name)
+        if problem:
+            return Fault(field, problem)
     if view.provider != OVN_PROVIDER:
         kind = reader.query(attachment_kind, _attachment(view))
         if kind != view.is_ovn:
             why = kind if isinstance(kind, str) else f"{_attachment(view)} does not use the provider {view.provider}"
             return Fault(field, f"subnet {name} needs an attachment that uses kube-ovn: {why}", waits=True)
-    if pool and ((facts := reader.query(pool_facts, pool)) is None or facts.subnet != name):
-        problem = f"{pool} is not a valid IPPool of subnet {name}: name one"
-        return Fault(f"spec.{side}IPPool", problem, waits=not facts, yields=facts is not None)
-    problem = pool_problem(reader, namespace, pool) if pool and limited else ""
-    if problem:
-        return Fault(f"spec.{side}IPPool", problem)
-    if ips and (pool or len(ips) < gateway.spec.replicas):
+    if pool:
+        fault = _pool_fault(reader, namespace, f"spec.{side}IPPool", name, pool)
+        if fault is not None:
+            return fault
+    return _static_fault(reader, gateway, side, view, ips, pool) or view
+
+
+def _pool_fault(reader: Reader, namespace: str, field: str, subnet: str, pool: str) -> Fault | None:
+    """Validate the IPPool of one side."""
+    facts = reader.query(pool_facts, pool)
+    if facts is None or facts.subnet != subnet:
+        message = f"{pool} is not a valid IPPool of subnet {subnet}: name one"
+        return Fault(field, message, waits=facts is None, yields=facts is not None)
+    if not reader.query(restricted, namespace):
+        return None
+    problem = pool_problem(reader, namespace, pool)
+    return Fault(field, problem) if problem else None
+
+
+def _static_fault(
+    reader: Reader, gateway: VpcEgressGateway, side: str, view: SubnetView, ips: tuple[str, ...], pool: str
+) -> Fault | None:
+    """Validate the static addresses of one side."""
+    if not ips:
+        return None
+    namespace = gateway.metadata.namespace
+    problem = ""
+    if pool or len(ips) < gateway.spec.replicas:
         problem = f"list at least {gateway.spec.replicas} entries in {side}IPs, and no {side}IPPool"
-    for host in (host for entry in ips for host in entry.split(",")):
+    for host in ",".join(ips).split(","):
         if not (address.host_family(host) and address.contains(view.cidr_block, host)):
-            problem = f"{host!r} is not an address of subnet {name}: write one inside {view.cidr_block}"
-        elif limited:
-            problem = problem or static_problem(reader, namespace, name, host)
-    return Fault(f"spec.{side}IPs", problem) if problem else view
+            problem = f"{host!r} is not an address of subnet {view.name}: write one inside {view.cidr_block}"
+        elif not problem and reader.query(restricted, namespace):
+            problem = static_problem(reader, namespace, view.name, host)
+    return Fault(f"spec.{side}IPs", problem) if problem else None
 
 
 def _pod_faults(reader: Reader, gateway: VpcEgressGateway) -> Iterator[Fault]:
@@ -136,11 +162,7 @@ def _pod_faults(reader: Reader, gateway: VpcEgressGateway) -> Iterator[Fault]:
     if present is not None and not owned_by(present.metadata, KIND, gateway.metadata):
         message = f"Deployment {key} belongs to something else: delete it, or give the gateway another name or prefix"
         yield Fault("metadata.name", message, waits=True)
-    if (
-        is_adopted(reader, gateway)
-        and present is not None
-        and present.metadata.annotation(_ADOPTED) in ("", _template_hash(spec))
-    ):
+    if _keeps_adopted_pods(reader, gateway):
         return
     if not (spec.image or options(reader).image):
         yield Fault("spec.image", "no image is known: set image, or the controller's flag --image", waits=True)
@@ -158,13 +180,24 @@ def _limits(spec: VpcEgressGatewaySpec) -> dict[str, int | str]:
 
 def _megabits(limit: int | str) -> int | None:
     match = _QUANTITY.fullmatch(str(limit))
-    return math.ceil(Fraction(match[1]) * _MEGABITS[match[2]]) if match else None
+    if match is None:
+        return None
+    number, unit = match.groups()
+    return math.ceil(Fraction(number) * _MEGABITS[unit])
 
 
 def is_adopted(reader: Reader, gateway: VpcEgressGateway) -> bool:
     """Return whether a gateway still runs the Deployment that Kube-OVN created."""
     present = reader.get(Deployment, deployment_key(gateway))
     return present is not None and owned_by(present.metadata, KIND, gateway.metadata) and not is_owned(present.metadata)
+
+
+def _keeps_adopted_pods(reader: Reader, gateway: VpcEgressGateway) -> bool:
+    """Return whether a gateway runs Kube-OVN's Deployment, and no edit since the takeover needs other pods."""
+    present = reader.get(Deployment, deployment_key(gateway))
+    if present is None or not is_adopted(reader, gateway):
+        return False
+    return present.metadata.annotation(_ADOPTED) in ("", _template_hash(gateway.spec))
 
 
 def _template_hash(spec: VpcEgressGatewaySpec) -> str:
@@ -178,11 +211,7 @@ def deployment(reader: Reader, gateway: VpcEgressGateway, nets: Networks) -> Ite
     """Yield the gateway's Deployment. Kube-OVN's keeps running until an edit needs other pods."""
     spec, key = gateway.spec, deployment_key(gateway)
     present = reader.get(Deployment, key)
-    if (
-        present is not None
-        and is_adopted(reader, gateway)
-        and present.metadata.annotation(_ADOPTED) in ("", _template_hash(spec))
-    ):
+    if _keeps_adopted_pods(reader, gateway):
         yield Annotations("Deployment", key, {_ADOPTED: _template_hash(spec)})
         yield Spec("Deployment", key, {"replicas": spec.replicas})
         return
@@ -241,7 +270,10 @@ def _pod_spec(gateway: VpcEgressGateway, image: str) -> dict[str, Any]:
     command = ["ovnbridge", "--role=egress-gateway"]
     # FRR's daemons change their user, and bgpd does not start without SYS_ADMIN.
     for_frr = ("CHOWN", "DAC_OVERRIDE", "KILL", "NET_BIND_SERVICE", "SETGID", "SETUID", "SYS_ADMIN")
-    capabilities = {"drop": ["ALL"], "add": ["NET_ADMIN", "NET_RAW", *(for_frr if spec.bgp_conf else ())]}
+    added = ["NET_ADMIN", "NET_RAW"]
+    if spec.bgp_conf:
+        added += for_frr
+    capabilities = {"drop": ["ALL"], "add": added}
     probe = ["bash", "-c", f": </dev/tcp/127.0.0.1/{egress_plan.READY_PORT}"]  # The kubelet cannot reach a custom VPC.
     plan = {"path": egress_plan.FILE, "fieldRef": {"fieldPath": f"metadata.annotations['{egress_plan.ANNOTATION}']"}}
     prepare = {"command": [*command, "--prepare=true"], "securityContext": {"privileged": True, "runAsUser": 0}}
@@ -260,7 +292,8 @@ def _pod_spec(gateway: VpcEgressGateway, image: str) -> dict[str, Any]:
         containers.append(
             {"name": "observability", **common, **_observer_container(command, spec.observability.resources)}
         )
-        claims += spec.observability.resources.claims if spec.observability.resources else ()
+        if spec.observability.resources:
+            claims += spec.observability.resources.claims
     pod = {
         "initContainers": [{"name": "init", **common, **prepare}],
         "containers": containers,
@@ -286,11 +319,12 @@ def _resources(given: ResourceRequirements) -> dict[str, Any]:
 
 
 def _observer_container(command: list[str], resources: ResourceRequirements | None) -> dict[str, Any]:
+    container_resources = _OBSERVER_RESOURCES
+    if resources and resources != ResourceRequirements():
+        container_resources = _resources(resources)
     return {
         "command": [*command, "--observe=true"],
-        "resources": _resources(resources)
-        if resources and resources != ResourceRequirements()
-        else _OBSERVER_RESOURCES,
+        "resources": container_resources,
         "ports": [{"name": "metrics", "containerPort": egress_plan.METRICS_PORT}],
         "securityContext": {
             "runAsUser": 0,
@@ -304,16 +338,19 @@ def _observer_container(command: list[str], resources: ResourceRequirements | No
 def _affinity(gateway: VpcEgressGateway) -> dict[str, Any]:
     """Return the affinity. It always has the same keys, so that an edit rolls the pods instead of recreating them."""
     apart = {"labelSelector": {"matchLabels": labels(gateway)}, "topologyKey": "kubernetes.io/hostname"}
-    required = gateway.spec.pod_anti_affinity != "Preferred"
+    required: list[dict[str, Any]] = []
+    preferred: list[dict[str, Any]] = []
+    if gateway.spec.pod_anti_affinity == "Preferred":
+        preferred.append({"weight": 100, "podAffinityTerm": apart})
+    else:
+        required.append(apart)
     anywhere = {"matchExpressions": [{"key": "kubernetes.io/hostname", "operator": "Exists"}]}
     nodes = [_node_term(selector) for selector in gateway.spec.node_selector] or [anywhere]
     return {
         "nodeAffinity": {"requiredDuringSchedulingIgnoredDuringExecution": {"nodeSelectorTerms": nodes}},
         "podAntiAffinity": {
-            "requiredDuringSchedulingIgnoredDuringExecution": [apart] if required else [],
-            "preferredDuringSchedulingIgnoredDuringExecution": (
-                [] if required else [{"weight": 100, "podAffinityTerm": apart}]
-            ),
+            "requiredDuringSchedulingIgnoredDuringExecution": required,
+            "preferredDuringSchedulingIgnoredDuringExecution": preferred,
         },
     }
 

@@ -59,7 +59,7 @@ def _eip(reader: Reader, name: str) -> Iterator[Item]:
         return
     lease = iptables_eip_lease(eip)
     subnet = lease.subnet if lease else _requested_subnet(reader, eip)
-    in_use = _blocked_deletion(reader, eip) if eip.metadata.deleting and lease else ""
+    in_use = _blocked_deletion(reader, eip) if eip.metadata.deleting and lease else None
     fault = _eips.edit_fault(eip, lease) if lease else _spec_fault(reader, eip, subnet)
     if lease or not (fault or eip.metadata.deleting):
         request = _eips.request(eip, subnet, lease)
@@ -102,7 +102,8 @@ def _bind(reader: Reader, eip: IptablesEIP, lease: Lease, fault: Fault | None) -
     misplaced = _gateway_fault(reader, eip, lease.subnet)
     gateway = current if misplaced else eip.spec.nat_gw_dp
     binding = _binding(reader, eip, lease, qos.limits)
-    if fault := fault or misplaced or qos.fault:
+    fault = fault or misplaced or qos.fault
+    if fault is not None:
         yield warning(_KIND, name, nat_progress.reason(_KIND, fault), fault)
     labels = {GATEWAY: gateway, LABEL_SUBNET: lease.subnet, annotation("qos"): qos.name}
     labels |= {key: value or "" for key, value in address_labels(lease.v4, lease.v6).items()}
@@ -112,11 +113,10 @@ def _bind(reader: Reader, eip: IptablesEIP, lease: Lease, fault: Fault | None) -
     was_ready = eip.status.ready and gateway == current
     recorded = was_ready or (gateway == current and binding_of(eip) == binding)
     waiting = nat_progress.pending(reader, gateway, recorded=recorded, was_ready=was_ready, wanted=[binding])
-    uses = (
-        use
-        for use in iptables_slots.KINDS.values()
-        if reader.query(iptables_slots.is_used, gateway, binding.hosts, use)
-    )
+    uses = []
+    for use in iptables_slots.KINDS.values():
+        if reader.query(iptables_slots.is_used, gateway, binding.hosts, use):
+            uses.append(use)
     status = IptablesEIPStatus(
         conditions=(nat_progress.ready_condition(_KIND, fault, waiting),),
         ready=not waiting,
@@ -129,13 +129,22 @@ def _bind(reader: Reader, eip: IptablesEIP, lease: Lease, fault: Fault | None) -
 
 def _binding(reader: Reader, eip: IptablesEIP, lease: Lease, limits: tuple[Limit, ...]) -> Binding:
     view, announced = reader.query(subnet_view, lease.subnet), eip.metadata.annotation(BGP) == "true"
-    if view is None and (before := binding_of(eip)):
-        return msgspec.structs.replace(before, limits=limits, announced=announced)
-    addresses, gateways = [], []
+    if view is None:
+        before = binding_of(eip)
+        if before is not None:
+            return msgspec.structs.replace(before, limits=limits, announced=announced)
+    pairs = view.pairs() if view is not None else ()
+    addresses = []
+    gateways = []
     for host in filter(None, (lease.v4, lease.v6)):
-        pair = next((pair for pair in view.pairs() if address.contains(pair[0], host)), None) if view else None
-        addresses.append(address.with_mask(host, pair[0]) if pair else str(address.network(host)))
-        gateways += [address.canonical(pair[1])] if pair and pair[1] else []
+        pair = next(((cidr, gateway) for cidr, gateway in pairs if address.contains(cidr, host)), None)
+        if pair is None:
+            addresses.append(str(address.network(host)))
+            continue
+        cidr, gateway = pair
+        addresses.append(address.with_mask(host, cidr))
+        if gateway:
+            gateways.append(address.canonical(gateway))
     return Binding(
         subnet=lease.subnet, addresses=tuple(addresses), gateways=tuple(gateways), limits=limits, announced=announced
     )
@@ -153,7 +162,9 @@ def _requested_subnet(reader: Reader, eip: IptablesEIP) -> str:
     if eip.spec.external_subnet:
         return eip.spec.external_subnet
     gateway = reader.get(VpcNatGateway, eip.spec.nat_gw_dp)
-    return next(iter(gateway.spec.external_subnets if gateway else ()), nat_setup.DEFAULT_EXTERNAL_SUBNET)
+    if gateway is None or not gateway.spec.external_subnets:
+        return nat_setup.DEFAULT_EXTERNAL_SUBNET
+    return gateway.spec.external_subnets[0]
 
 
 def _gateway_fault(reader: Reader, eip: IptablesEIP, subnet: str) -> Fault | None:
@@ -183,11 +194,11 @@ def _hosts(eip: IptablesEIP) -> tuple[str, ...]:
     return tuple(filter(None, (lease.v4, lease.v6))) if lease else ()
 
 
-def _blocked_deletion(reader: Reader, eip: IptablesEIP) -> str:
-    """Return the message that names the rules which block the deletion, or ""."""
+def _blocked_deletion(reader: Reader, eip: IptablesEIP) -> str | None:
+    """Return the message that names the rules which block the deletion, if there are any."""
     name = eip.metadata.name
     users = iptables_slots.users(reader, name, eip.metadata.label(GATEWAY), _hosts(eip))
-    return deletion.in_use(f"IptablesEIP {name}", "rule", users) if users else ""
+    return deletion.in_use(f"IptablesEIP {name}", "rule", users) if users else None
 
 
 def _by_address(eip: IptablesEIP) -> list[str]:
@@ -195,7 +206,8 @@ def _by_address(eip: IptablesEIP) -> list[str]:
 
 
 def _by_subnet(eip: IptablesEIP) -> tuple[str, ...]:
-    return (lease.subnet,) if (lease := iptables_eip_lease(eip)) else ()
+    lease = iptables_eip_lease(eip)
+    return (lease.subnet,) if lease is not None else ()
 
 
 FEATURE: Final = Feature(

@@ -32,7 +32,8 @@ def _rule(kind: str, reader: Reader, name: str) -> Iterator[Item]:
         return
     accepted, fault = _accept(reader, rule), None
     if isinstance(accepted, Fault):
-        fault, accepted = accepted, _recorded_rule(reader, rule)
+        fault = accepted
+        accepted = _recorded_rule(reader, rule)
         if accepted is rule:
             fault = msgspec.structs.replace(fault, message=f"{fault.message}. The previous translation stays in force")
         yield warning(kind, name, nat_progress.reason(kind, fault), fault)
@@ -60,10 +61,14 @@ def _with_status(rule: Rule, **fields: Any) -> Rule:
 
 def _recorded_rule(reader: Reader, rule: Rule) -> Rule:
     """Return the rule itself if its recorded addresses are still on its gateway, else the rule without a record."""
-    found = translations(rule)
-    stays = found and all(iptables_eip.has_address(reader, rule.status.nat_gw_dp, one.external) for one in found)
-    outside = (rule.status.v4_ip, rule.status.v6_ip)
-    return rule if stays and all(address.host_family(text) for text in outside if text) else _with_status(rule)
+    recorded = translations(rule)
+    if not recorded:
+        return _with_status(rule)
+    for translation in recorded:
+        if not iptables_eip.has_address(reader, rule.status.nat_gw_dp, translation.external):
+            return _with_status(rule)
+    outside = filter(None, (rule.status.v4_ip, rule.status.v6_ip))
+    return rule if all(map(address.host_family, outside)) else _with_status(rule)
 
 
 def _accept(reader: Reader, rule: Rule) -> Rule | Fault:
@@ -84,7 +89,8 @@ def _accept(reader: Reader, rule: Rule) -> Rule | Fault:
         message = f"IptablesEIP {name} has no address in the family of {', '.join(_internal_addresses(rule).values())}"
         return Fault("spec.eip", f"{message}: use an EIP of the same family")
     for translation in wanted:
-        if (version := address.family(translation.external)) not in reader.query(_families, eip.gateway):
+        version = address.family(translation.external)
+        if version not in reader.query(_families, eip.gateway):
             message = f"the subnet of VpcNatGateway {eip.gateway} has no IPv{version} addresses: add a CIDR to it"
             return Fault("spec.eip", message, waits=True)
         if taken := iptables_slots.conflict(reader, rule, eip.gateway, translation):
@@ -131,7 +137,8 @@ def _status_fields(rule: Rule) -> dict[str, str] | Fault:
 
 def _untranslated_remarks(rule: Rule) -> Iterator[str]:
     for version, inside in _internal_addresses(rule).items():
-        if not (rule.status.v4_ip if version == 4 else rule.status.v6_ip):
+        external = rule.status.v4_ip if version == 4 else rule.status.v6_ip
+        if not external:
             yield f"{inside} is not translated, because the EIP has no IPv{version} address"
 
 

@@ -44,8 +44,11 @@ def _user(rule: Rule) -> User:
 
 def users(reader: Reader, eip: str, gateway: str, hosts: tuple[str, ...]) -> list[str]:
     """Return the rules that name an EIP or still have one of its addresses."""
-    keys = [key for use in KINDS.values() for key in _keys(eip, gateway, hosts, use)]
-    return sorted({str(user) for key in keys for user in reader.by(_INDEX, key)})
+    names: set[str] = set()
+    for use in KINDS.values():
+        for key in _keys(eip, gateway, hosts, use):
+            names.update(map(str, reader.by(_INDEX, key)))
+    return sorted(names)
 
 
 def is_used(reader: Reader, gateway: str, hosts: tuple[str, ...], use: str) -> bool:
@@ -71,7 +74,9 @@ def conflict(reader: Reader, rule: Rule, gateway: str, wanted: Translation) -> s
         asking = reader.by(_INDEX, f"asked {rule.spec.eip} {address.family(wanted.external)} {slot}")
         rivals = [*holders, *(user for user in asking if user < this_user)]
     reason = refusal(this_user, slot, f"IptablesEIP {rule.spec.eip}", rivals)
-    return f"{reason}, or give both rules type share" if reason and slot != FIP else reason
+    if reason is None:
+        return ""
+    return reason if slot == FIP else f"{reason}, or give both rules type share"
 
 
 def precedences(reader: Reader, rule: Rule) -> Iterator[str]:
@@ -111,11 +116,15 @@ def _slots(rule: Rule) -> Iterator[tuple[str, User]]:
             yield f"{prefix} {port_slot(translation.protocol, translation.external_port)}", user
     if isinstance(rule, IptablesSnatRule):
         return
+    if isinstance(rule, IptablesFIPRule):
+        slot = FIP
+    else:
+        number = port_number(rule.spec.external_port)
+        if not number or not port_number(rule.spec.internal_port):
+            return
+        slot = port_slot(rule.spec.protocol, number)
     for version in internals(rule.spec.internal_ip, ranges=False):
-        if isinstance(rule, IptablesFIPRule):
-            yield f"asked {eip} {version} {FIP}", user
-        elif port_number(rule.spec.internal_port) and (number := port_number(rule.spec.external_port)):
-            yield f"asked {eip} {version} {port_slot(rule.spec.protocol, number)}", user
+        yield f"asked {eip} {version} {slot}", user
 
 
 INDEXES: Final = tuple(Catalogue(_INDEX, kind, _slots) for kind in KINDS)

@@ -55,15 +55,18 @@ def _gateway(reader: Reader, name: str) -> Iterator[Item]:
     setup, qos = _accepted_setup(reader, gateway), policy.bound(reader, gateway)
     status, plan = gateway.status, nat_workload.previous_plan(gateway)
     if isinstance(setup, Setup):
-        floating = nat_replicas.floating(reader, gateway, setup) if setup.replicas > 1 else None
-        lan = floating.lan if floating else nat_workload.hosts(nat_workload.inner_lease(reader, setup, 0))
+        if setup.replicas > 1:
+            floating = nat_replicas.floating(reader, gateway, setup)
+        else:
+            floating = nat_replicas.Floating(nat_workload.hosts(nat_workload.inner_lease(reader, setup, 0)), (), ())
+        lan = floating.lan
         sources, wrong_source = nat_routes.sources(reader, gateway.spec)
-        yield from floating.items if floating else ()
+        yield from floating.items
         yield from nat_workload.items(reader, gateway, setup, lan)
         yield from nat_routes.policies(reader, gateway, sources, lan)
         if lan and not gateway.spec.lan_ip:  # routes name this address, so it must survive a new StatefulSet
             yield Spec(_KIND, name, {"lanIp": ",".join(lan)})
-        plan = _plan(reader, gateway, setup, lan, floating.next_hops if floating else ())
+        plan = _plan(reader, gateway, setup, lan, floating.next_hops)
         status = _status_from_spec(gateway, setup, lan)
         fault = qos.fault or wrong_source or nat_setup.attachment_fault(reader, gateway.spec, setup)
     else:
@@ -113,7 +116,8 @@ def _pod_annotations(reader: Reader, name: str, plan: Plan, setup: Setup | Fault
 def _keep_rows(reader: Reader, gateway: VpcNatGateway) -> Iterator[Item]:
     """Keep the rows and the floating addresses of a gateway that the controller cannot compile."""
     yield nat_routes.held(gateway.metadata.name)
-    if (plan := nat_workload.previous_plan(gateway)) is not None and plan.failover is not None and plan.lan:
+    plan = nat_workload.previous_plan(gateway)
+    if plan is not None and plan.failover is not None and plan.lan:
         yield from nat_replicas.kept(reader, gateway.metadata.name, plan)
 
 
@@ -122,8 +126,10 @@ def _accepted_setup(reader: Reader, gateway: VpcNatGateway) -> Setup | Fault:
         return Fault("spec", nat_setup.DISABLED, waits=True)
     setup = reader.query(nat_setup.setup, gateway.metadata.name)
     assert setup is not None
-    present = reader.get(StatefulSet, setup.workload) if isinstance(setup, Setup) else None
-    if present is None and isinstance(setup, Setup) and not options(reader).image:
+    if isinstance(setup, Fault):
+        return setup
+    present = reader.get(StatefulSet, setup.workload)
+    if present is None and not options(reader).image:
         return Fault("spec", "the gateway pod has no image: start the controller with --image", waits=True)
     if present is not None and not nat_workload.belongs_to(reader, present, gateway):
         message = f"StatefulSet {present.metadata.key} has another owner: delete it, or rename the gateway"
@@ -156,16 +162,16 @@ def _plan(reader: Reader, gateway: VpcNatGateway, setup: Setup, lan: tuple[str, 
 
 def _routes(reader: Reader, setup: Setup) -> tuple[Route, ...]:
     """Return the pod's routes: Services and the VPC's subnets lead inside, and all else outside."""
-    views = (reader.query(subnet_view, name) for name in reader.query(subnets_of_vpc, setup.inner.vpc))
-    others = (
-        v for v in views if v and v.is_ovn and v.needs_router and v.name not in (setup.inner.name, setup.outer.name)
-    )
-    inside = [*reader.query(service_cidrs), *(cidr for view in others for cidr, _ in view.pairs())]
-    routes = {
-        cidr: Route(cidr=cidr, via=address.canonical(via), inner=False)
-        for cidr, via in zip(_DEFAULT_ROUTES, address.split(setup.outer.gateway), strict=True)
-        if via
-    }
+    names = reader.query(subnets_of_vpc, setup.inner.vpc)
+    inside = list(reader.query(service_cidrs))
+    for name in names:
+        view = reader.query(subnet_view, name)
+        if view is not None and view.is_ovn and view.needs_router and name not in (setup.inner.name, setup.outer.name):
+            inside += [cidr for cidr, _ in view.pairs()]
+    routes = {}
+    for cidr, gateway in zip(_DEFAULT_ROUTES, address.split(setup.outer.gateway), strict=True):
+        if gateway:
+            routes[cidr] = Route(cidr=cidr, via=address.canonical(gateway), inner=False)
     routers = {address.family(via): via for _, via in setup.inner.pairs()}
     for text in filter(address.family, inside):
         cidr, via = str(address.network(text)), routers.get(address.family(text))

@@ -14,7 +14,7 @@ from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Catalogue
 from ovnbridge.model.crd.base import Condition
 from ovnbridge.model.crd.nat_gateway import IptablesEIP, VpcNatGateway
-from ovnbridge.model.kube import Node
+from ovnbridge.model.kube import Node, Pod
 from ovnbridge.model.nat_gateway import (
     GATEWAY,
     REPORTS,
@@ -66,28 +66,33 @@ class Placed(msgspec.Struct, frozen=True):
 
 def placed(reader: Reader, name: str) -> tuple[Placed, ...]:
     """Return a gateway's pods, the active one first. Memoised query."""
-    gateway, pods = reader.get(VpcNatGateway, name), []
+    gateway = reader.get(VpcNatGateway, name)
     if gateway is None:
         return ()
+    pods = []
     for number, pod in enumerate(pods_of(reader, gateway)):
         key = f"{workload_key(reader, gateway)}-{number}"
         if pod is None:
             pods.append(Placed(key))
             continue
         node = reader.get(Node, pod.spec.node_name)
-        report = (decode(node.metadata.annotation(REPORTS), dict[str, Report]) or {}).get(name) if node else None
+        report = _report(node, name, pod) if node is not None else None
         running = pod.status.phase == "Running" and not pod.metadata.deleting
-        pods.append(
-            Placed(
-                key, True, pod.spec.node_name, running, report if report and report.pod == pod.metadata.uid else None
-            )
-        )
+        pods.append(Placed(key, True, pod.spec.node_name, running, report))
     return tuple(sorted(pods, key=_precedence, reverse=True))
+
+
+def _report(node: Node, gateway: str, pod: Pod) -> Report | None:
+    """Return what a node's agent reports for a gateway, unless that is about an earlier pod."""
+    reports = decode(node.metadata.annotation(REPORTS), dict[str, Report]) or {}
+    report = reports.get(gateway)
+    return report if report is not None and report.pod == pod.metadata.uid else None
 
 
 def _precedence(pod: Placed) -> tuple[bool, int, bool]:
     standing = pod.report.standing if pod.report else None
-    return not pod.outage, standing.term if standing else -1, pod.active
+    term = standing.term if standing else -1
+    return not pod.outage, term, pod.active
 
 
 def outage(reader: Reader, name: str) -> Outage | None:
@@ -102,7 +107,9 @@ def outage(reader: Reader, name: str) -> Outage | None:
         return Outage(nat_setup.DISABLED, empty=not any(pod.exists for pod in pods))
     if not workload_key(reader, gateway):
         return Outage(f"VpcNatGateway {name} is not valid: see its events", empty=True)
-    return Outage(pods[0].outage, empty=not any(pod.node for pod in pods)) if pods[0].outage else None
+    if not pods[0].outage:
+        return None
+    return Outage(pods[0].outage, empty=not any(pod.node for pod in pods))
 
 
 def is_current(reader: Reader, name: str) -> bool:

@@ -63,7 +63,8 @@ def floating(reader: Reader, gateway: VpcNatGateway, found: Setup) -> Floating:
 def kept(reader: Reader, name: str, plan: Plan) -> Iterator[Item]:
     """Yield the claims of an invalid gateway whose replicas keep running."""
     for part in _PARTS:
-        if (ip := lease_of(reader, _owner(plan.workload, part))) is not None:
+        ip = lease_of(reader, _owner(plan.workload, part))
+        if ip is not None:
             request = AddressRequest(subnets=(ip.spec.subnet,), mode=Mode.KEEP)
             yield from _claim(reader, name, plan.workload, part, request).items
 
@@ -78,12 +79,17 @@ def _virtual_ports(name: str, setup: Setup, lease: Lease | None) -> Iterator[Ite
 
 def failover(reader: Reader, gateway: VpcNatGateway, found: Setup, next_hops: tuple[str, ...]) -> Failover:
     """Return the timers, and the addresses of the replicas. These outlast a pod, as a StatefulSet's do."""
-    bfd, leases = gateway.spec.bfd, (nat_workload.inner_lease(reader, found, n) for n in range(found.replicas))
+    bfd = gateway.spec.bfd
+    replicas = []
+    for number in range(found.replicas):
+        lease = nat_workload.inner_lease(reader, found, number)
+        mac = lease.mac.lower() if lease is not None else ""
+        replicas.append(Replica(lan=nat_workload.hosts(lease), mac=mac))
     return Failover(
         key=gateway.metadata.uid,
         interval=max(bfd.min_tx, bfd.min_rx, _SHORTEST_INTERVAL) if bfd.enabled else _INTERVAL,
         multiplier=max(bfd.multiplier, 1) if bfd.enabled else _MULTIPLIER,
-        replicas=tuple(Replica(lan=nat_workload.hosts(one), mac=one.mac.lower() if one else "") for one in leases),
+        replicas=tuple(replicas),
         next_hops=next_hops,
     )
 
@@ -93,9 +99,15 @@ def with_pods(reader: Reader, plan: Plan, pods: tuple[Pod | None, ...]) -> Plan:
     uids = [pod.metadata.uid if pod else "" for pod in pods]
     if plan.failover is None:
         return replace(plan, pod=uids[0])
-    lost = [bool(pod and pod.spec.node_name and not reader.query(node_ready, pod.spec.node_name)) for pod in pods]
+    lost = [_is_on_lost_node(reader, pod) for pod in pods]
     replicas = tuple(
-        replace(one, pod=uid, preferred=any(lost) and not own)
-        for one, uid, own in zip(plan.failover.replicas, uids, lost, strict=False)
+        replace(replica, pod=uid, preferred=any(lost) and not is_lost)
+        for replica, uid, is_lost in zip(plan.failover.replicas, uids, lost, strict=False)
     )
     return replace(plan, failover=replace(plan.failover, replicas=replicas))
+
+
+def _is_on_lost_node(reader: Reader, pod: Pod | None) -> bool:
+    if pod is None or not pod.spec.node_name:
+        return False
+    return not reader.query(node_ready, pod.spec.node_name)

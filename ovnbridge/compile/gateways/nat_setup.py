@@ -132,7 +132,8 @@ def _outer_subnet(reader: Reader, spec: VpcNatGatewaySpec) -> SubnetView | Fault
             return Fault(field, f"subnet {name} does not exist or has no valid cidrBlock: create or correct it", True)
         views.append(view)
     first = views[0]
-    if other := next((view for view in views if not same_network(first, view)), None):
+    other = next((view for view in views if not same_network(first, view)), None)
+    if other is not None:
         return Fault(field, f"subnets {first.name} and {other.name} are different networks: create a gateway for each")
     if not attachment_of(first):
         advice = "set its provider to NAME.NAMESPACE of a NetworkAttachmentDefinition, with .ovn for an underlay subnet"
@@ -162,11 +163,12 @@ def _routes(spec: VpcNatGatewaySpec, inner: SubnetView, outer: SubnetView) -> tu
         field, version = f"spec.routes[{index}]", address.family(route.cidr)
         if version is None:
             return Fault(f"{field}.cidr", f"{route.cidr!r} is not a CIDR: correct or remove the route")
-        via = address.split(inner.gateway)[version == 6] if route.next_hop_ip == "gateway" else route.next_hop_ip
-        near = [
-            v for v in (inner, outer) if address.host_family(via) == version and address.contains(v.cidr_block, via)
-        ]
-        if not near:
+        via = route.next_hop_ip
+        if via == "gateway":
+            v4_gateway, v6_gateway = address.split(inner.gateway)
+            via = v6_gateway if version == 6 else v4_gateway
+        near = [view for view in (inner, outer) if address.contains(view.cidr_block, via)]
+        if address.host_family(via) != version or not near:
             advice = f"write gateway, or an IPv{version} address in subnet {inner.name} or {outer.name}"
             return Fault(f"{field}.nextHopIP", f"{route.next_hop_ip!r} cannot be the next hop: {advice}")
         routes.append(Route(cidr=str(address.network(route.cidr)), via=address.canonical(via), inner=near[0] is inner))

@@ -62,18 +62,23 @@ def belongs_to(reader: Reader, found: StatefulSet, gateway: VpcNatGateway) -> bo
 def pods_of(reader: Reader, gateway: VpcNatGateway) -> tuple[Pod | None, ...]:
     """Return the pods of a gateway's StatefulSet by ordinal. Both owners are compared by UID."""
     key, gateway_setup = workload_key(reader, gateway), reader.query(setup, gateway.metadata.name)
-    plan = None if isinstance(gateway_setup, Setup) else previous_plan(gateway)
-    count = gateway_setup.replicas if isinstance(gateway_setup, Setup) else max(len(plan.replicas) if plan else 1, 1)
+    if isinstance(gateway_setup, Setup):
+        count = gateway_setup.replicas
+    else:
+        plan = previous_plan(gateway)
+        count = max(len(plan.replicas), 1) if plan else 1
     stateful_set = reader.get(StatefulSet, key)
     if stateful_set is None or not belongs_to(reader, stateful_set, gateway):
         return (None,) * count
-    pods = (reader.get(Pod, f"{key}-{number}") for number in range(count))
-    return tuple(
-        pod
-        if pod and any(owner.uid == stateful_set.metadata.uid for owner in pod.metadata.owner_references or ())
-        else None
-        for pod in pods
-    )
+    return tuple(_owned_pod(reader, f"{key}-{number}", stateful_set) for number in range(count))
+
+
+def _owned_pod(reader: Reader, key: str, stateful_set: StatefulSet) -> Pod | None:
+    pod = reader.get(Pod, key)
+    if pod is None:
+        return None
+    owners = pod.metadata.owner_references or ()
+    return pod if any(owner.uid == stateful_set.metadata.uid for owner in owners) else None
 
 
 def is_left_to_kube_ovn(reader: Reader, gateway: VpcNatGateway) -> bool:
@@ -119,7 +124,9 @@ def inner_lease(reader: Reader, found: Setup, number: int) -> Lease | None:
 
 def hosts(lease: Lease | None) -> tuple[str, ...]:
     """Return the addresses of a lease."""
-    return tuple(address.canonical(text) for text in (lease.v4, lease.v6) if address.host_family(text)) if lease else ()
+    if lease is None:
+        return ()
+    return tuple(address.canonical(text) for text in (lease.v4, lease.v6) if address.host_family(text))
 
 
 def _provider(gateway_setup: Setup) -> str:
@@ -129,21 +136,21 @@ def _provider(gateway_setup: Setup) -> str:
 def items(reader: Reader, gateway: VpcNatGateway, found: Setup, lan: tuple[str, ...]) -> Iterator[Item]:
     """Yield the gateway's StatefulSet. One that Kube-OVN created stays unchanged until its pod must be replaced."""
     key, template = found.workload, _template(reader, gateway, found)
-    parts = [fingerprint(msgspec.json.encode(template, order="sorted"))]
-    placement = digest([*parts, *([fingerprint("speaker")] if found.speaker else ())])
-    # Kube-OVN's pod has the speaker's settings as arguments of a container.
-    adopted = digest([*parts, *([fingerprint(gateway.spec.bgp_speaker)] if found.speaker else ())])
+    placement_parts = [fingerprint(msgspec.json.encode(template, order="sorted"))]
+    adopted_parts = placement_parts.copy()
+    if found.speaker:
+        placement_parts.append(fingerprint("speaker"))
+        # Kube-OVN's pod has the speaker's settings as arguments of a container.
+        adopted_parts.append(fingerprint(gateway.spec.bgp_speaker))
+    placement = digest(placement_parts)
+    adopted = digest(adopted_parts)
     present, address_key = reader.get(StatefulSet, key), annotation("ip_address", _provider(found))
     if found.replicas > 1 and not lan:  # A single pod must first release lanIp, and no replica may get it.
         if present is not None and present.spec.replicas == 1:
             yield Absent("StatefulSet", key)
         return
     if present is not None and found.replicas == 1:
-        wanted = set(internals(gateway.spec.lan_ip, ranges=False).values())
-        edited = present.spec.template.metadata.annotation(address_key) != gateway.spec.lan_ip
-        pod = reader.get(Pod, f"{key}-0")
-        in_use = {*lan, *(entry.ip for entry in (pod.status.pod_ips if pod else None) or ())}
-        if edited and not wanted <= in_use:
+        if _needs_new_address(reader, gateway, present, address_key, lan):
             yield Absent("StatefulSet", key)
             return
         if not is_owned(present.metadata) and present.metadata.annotation(_PLACEMENT) in ("", adopted):
@@ -153,19 +160,32 @@ def items(reader: Reader, gateway: VpcNatGateway, found: Setup, lan: tuple[str, 
     template["metadata"]["labels"] = selector = {**labels, _PLACEMENT: placement}
     if gateway.spec.lan_ip and found.replicas == 1:
         template["metadata"]["annotations"][address_key] = gateway.spec.lan_ip
-    template["spec"]["containers"] = [
-        _runtime_container(reader, found) if found.replicas > 1 or found.speaker else _idle_container(reader)
-    ]
+    runs_program = found.replicas > 1 or found.speaker
+    template["spec"]["containers"] = [_runtime_container(reader, found) if runs_program else _idle_container(reader)]
     spec = {
         "replicas": found.replicas,
         "serviceName": labels["app"],
         "selector": {"matchLabels": selector},  # immutable, so a new placement recreates the StatefulSet
         "template": template,
         "updateStrategy": {"type": "OnDelete"},
-        **({"podManagementPolicy": "Parallel"} if found.replicas > 1 else {}),
     }
+    if found.replicas > 1:
+        spec["podManagementPolicy"] = "Parallel"
     owner = owner_reference(VPC_NAT_GATEWAY, gateway.metadata)
     yield from workload(reader, StatefulSet, key, spec, owner=owner, labels=labels)
+
+
+def _needs_new_address(
+    reader: Reader, gateway: VpcNatGateway, present: StatefulSet, address_key: str, lan: tuple[str, ...]
+) -> bool:
+    """Return whether `lanIp` was changed to an address that the gateway's single pod does not have."""
+    wanted = set(internals(gateway.spec.lan_ip, ranges=False).values())
+    is_edited = present.spec.template.metadata.annotation(address_key) != gateway.spec.lan_ip
+    in_use = set(lan)
+    pod = reader.get(Pod, f"{present.metadata.key}-0")
+    if pod is not None:
+        in_use.update(entry.ip for entry in pod.status.pod_ips or ())
+    return is_edited and not wanted <= in_use
 
 
 def _template(reader: Reader, gateway: VpcNatGateway, gateway_setup: Setup) -> dict[str, Any]:
@@ -182,12 +202,11 @@ def _template(reader: Reader, gateway: VpcNatGateway, gateway_setup: Setup) -> d
         annotations[NETWORKS] = f"{gateway_setup.attachment},{inner}"
     elif inner:
         annotations[DEFAULT_NETWORK] = inner
+    tolerated = [toleration.key for toleration in spec.tolerations if toleration.effect in ("", "NoExecute")]
     evictions = [
         {"key": key, "operator": "Exists", "effect": "NoExecute", "tolerationSeconds": _EVICTION_SECONDS}
         for key in _NODE_LOSS
-        if not any(
-            toleration.key in ("", key) and toleration.effect in ("", "NoExecute") for toleration in spec.tolerations
-        )
+        if key not in tolerated and "" not in tolerated  # An empty key tolerates every taint.
     ]
     pod: dict[str, Any] = {
         "automountServiceAccountToken": False,
@@ -208,6 +227,9 @@ def _template(reader: Reader, gateway: VpcNatGateway, gateway_setup: Setup) -> d
 def _runtime_container(reader: Reader, gateway_setup: Setup) -> dict[str, Any]:
     # FRR's daemons change their user, and bgpd does not start without SYS_ADMIN.
     for_frr = ("CHOWN", "DAC_OVERRIDE", "KILL", "NET_BIND_SERVICE", "SETGID", "SETUID", "SYS_ADMIN")
+    capabilities = ["NET_ADMIN", "NET_RAW"]
+    if gateway_setup.speaker:
+        capabilities += for_frr
     return {
         "name": "vpc-nat-gw",
         "image": options(reader).image,
@@ -216,10 +238,7 @@ def _runtime_container(reader: Reader, gateway_setup: Setup) -> dict[str, Any]:
         "securityContext": {
             "runAsUser": 0,
             "allowPrivilegeEscalation": gateway_setup.speaker is not None,
-            "capabilities": {
-                "drop": ["ALL"],
-                "add": ["NET_ADMIN", "NET_RAW", *(for_frr if gateway_setup.speaker else ())],
-            },
+            "capabilities": {"drop": ["ALL"], "add": capabilities},
             "seccompProfile": {"type": "RuntimeDefault"},
         },
     }

@@ -79,8 +79,10 @@ def _eips_for_nodes(reader: Reader, _: str) -> Iterator[Item]:
     join = reader.get(Subnet, opts.node_switch)
     if join is None:
         return
-    balancers = eip_balancers(reader, opts.cluster_router)
-    text = ",".join(sorted({host for balancer in balancers for host in reader.get(_VIPS, balancer.name) or ()}))
+    hosts: set[str] = set()
+    for balancer in eip_balancers(reader, opts.cluster_router):
+        hosts.update(reader.get(_VIPS, balancer.name) or ())
+    text = ",".join(sorted(hosts))
     if len(text) > _LONGEST_ANNOTATION:
         text = text[:_LONGEST_ANNOTATION].rpartition(",")[0]
         message = f"nodes reach only the EIPs of the default VPC that fit into annotation {OWN_EIPS}"
@@ -96,13 +98,13 @@ def _host(endpoint: str) -> str:
     return endpoint.partition(":")[0] if "." in endpoint else endpoint
 
 
-def _vpc_of(name: str, purpose: str) -> str:
-    """Return the VPC in the name of a load balancer with this purpose, or ""."""
+def _vpc_of(name: str, purpose: str) -> str | None:
+    """Return the VPC in the name of a load balancer, if that has this purpose."""
     if not name.startswith("vpc-") or not name.endswith("-load"):
-        return ""
+        return None
     vpc_and_purpose = name.removeprefix("vpc-").removesuffix("-load").removesuffix("-sess").rpartition("-")[0]
     vpc, _, named_purpose = vpc_and_purpose.rpartition("-")
-    return vpc if named_purpose == purpose else ""
+    return vpc if named_purpose == purpose else None
 
 
 def _router_balancer(_uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, _RouterBalancer | None]:

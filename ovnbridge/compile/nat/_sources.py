@@ -52,7 +52,9 @@ def source_of(vpc: str, external_subnet: str, internal: str) -> Source:
 def _canonical(internal: str) -> str:
     if address.family(internal) is None:
         return ""
-    return address.normalise(internal if "/" in internal else f"{internal}/{32 if '.' in internal else 128}")
+    if "/" not in internal:
+        internal += "/32" if "." in internal else "/128"
+    return address.normalise(internal)
 
 
 def names_in(spec: RuleSpec) -> tuple[str, ...]:
@@ -61,9 +63,11 @@ def names_in(spec: RuleSpec) -> tuple[str, ...]:
     return tuple(f"name {name}" for name in (spec.ip_name, subnet) if name)
 
 
-def conflict(reader: Reader, rank: Rank, source: Source, names: tuple[str, ...]) -> str:
-    """Return a message that names the object which translates a source in place of `rank`, or ""."""
-    contenders = {user for handle in (source.internal, *names) for user in reader.by(_CONTENDERS, handle)}
+def conflict(reader: Reader, rank: Rank, source: Source, names: tuple[str, ...]) -> str | None:
+    """Return a message that names the object which translates a source in place of the one with `rank`."""
+    contenders: set[User] = set()
+    for handle in (source.internal, *names):
+        contenders.update(reader.by(_CONTENDERS, handle))
     ranks = []
     for user in contenders:
         if (user.kind, user.key) != (rank.user.kind, rank.user.key):
@@ -71,7 +75,7 @@ def conflict(reader: Reader, rank: Rank, source: Source, names: tuple[str, ...])
             ranks += [Rank(is_snat, user) for claimed, is_snat in claims if claimed == source]
     winner = min(ranks, default=rank)
     if winner >= rank:
-        return ""
+        return None
     internal = source.internal.removesuffix("/32").removesuffix("/128")
     if rank.is_snat and not winner.is_snat:
         return f"{winner.user} translates {internal}, because a floating IP comes before SNAT: delete one of the two"
@@ -85,8 +89,11 @@ def _claimed_sources(reader: Reader, user: User) -> frozenset[tuple[Source, bool
         return frozenset()
     if isinstance(owner, Pod):
         return frozenset(_claims_of_pod(reader, owner))
-    specs = (owner.spec, contention.applied_spec(owner) or owner.spec)
-    return frozenset(claim for spec in specs for claim in _claims_of_spec(reader, user, spec))
+    claims = set(_claims_of_spec(reader, user, owner.spec))
+    applied = contention.applied_spec(owner)
+    if applied is not None:
+        claims.update(_claims_of_spec(reader, user, applied))
+    return frozenset(claims)
 
 
 def _claims_of_spec(reader: Reader, user: User, spec: RuleSpec) -> Iterator[tuple[Source, bool]]:

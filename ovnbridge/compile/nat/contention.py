@@ -45,7 +45,9 @@ SHARED: Final = "shared"
 """The slot of every user that is no floating IP. It has no winner."""
 _SLOTS: Final = "eip-slots"
 _EIPS: Final = "eip-by-address"
-_EIP, _SNAT, _SUBNET = annotation("eip"), annotation("snat"), annotation("logical_switch")
+_EIP = annotation("eip")
+_SNAT = annotation("snat")
+_SUBNET = annotation("logical_switch")
 
 
 class User(NamedTuple):
@@ -87,7 +89,9 @@ def applied_spec(rule: Rule) -> RuleSpec | None:
 def pod_addresses(pod: Pod, name: str) -> tuple[str, ...]:
     """Return the valid addresses in a pod's annotation `eip` or `snat`."""
     text = pod.metadata.annotation(name)
-    entries = (entry.strip() for entry in text.split(",", 2)[:2]) if text else ()
+    if not text:
+        return ()
+    entries = map(str.strip, text.split(",", 2)[:2])
     return tuple(address.shortest(entry) for entry in entries if address.host_family(entry))
 
 
@@ -98,9 +102,9 @@ def users(reader: Reader, eip: str, slot: str = ANY) -> list[User]:
 
 def in_use(reader: Reader, eip: str, slot: str) -> bool:
     """Return whether a rule or pod requests a slot of an OvnEip. Memoised query."""
-    return reader.any(_SLOTS, f"{eip} {slot}") or any(
-        reader.any(_SLOTS, f"{host} {slot}") for host in _hosts(reader, eip)
-    )
+    if reader.any(_SLOTS, f"{eip} {slot}"):
+        return True
+    return any(reader.any(_SLOTS, f"{host} {slot}") for host in _hosts(reader, eip))
 
 
 def eip_with(reader: Reader, host: str) -> str:
@@ -111,21 +115,27 @@ def eip_with(reader: Reader, host: str) -> str:
 def conflict(reader: Reader, me: User, vpc: str, slots: Iterable[str], *, eip: str = "", host: str = "") -> str:
     """Return why `me` may not use these slots in `vpc`, or "". Rules pass `eip`, and pods pass `host`."""
     eip = eip or eip_with(reader, host)
-    what, host = (f"OvnEip {eip}", "") if eip else (host, host)
+    address_name = host
+    if eip:
+        address_name = f"OvnEip {eip}"
+        host = ""  # Pods and rules then share the memoised results.
     first, owner = reader.query(_owning_vpc, eip, host)
     if owner not in ("", vpc):
         who = f"{first} uses it" if first is not None else "it is the address of the router"
-        return f"{what} belongs to Vpc {owner}, where {who}: use another address"
+        return f"{address_name} belongs to Vpc {owner}, where {who}: use another address"
     for slot in slots:
         winner = reader.query(_slot_winner, eip, host, slot)
-        if winner is not None and winner < me and (reason := refusal(me, slot, what, [winner])):
+        if winner is None or winner >= me:
+            continue
+        if reason := refusal(me, slot, address_name, [winner]):
             return f"the older {reason}"
     return ""
 
 
 def vpc_of_eip(reader: Reader, eip: str) -> str:
     """Return the VPC that uses an OvnEip, or ""."""
-    return reader.query(_owning_vpc, eip, "")[1]
+    _, vpc = reader.query(_owning_vpc, eip, "")
+    return vpc
 
 
 def _hosts(reader: Reader, eip: str) -> tuple[str, ...]:
@@ -137,10 +147,17 @@ def _hosts(reader: Reader, eip: str) -> tuple[str, ...]:
 
 
 def _contenders(reader: Reader, eip: str, host: str, slot: str) -> Iterator[User]:
-    found = dict.fromkeys(users(reader, eip, slot), "") if eip else {}
-    for one in _hosts(reader, eip) if eip else (host,):
-        found |= dict.fromkeys(reader.by(_SLOTS, f"{one} {slot}"), one)
-    return (user for user in sorted(found) if user.kind != "Pod" or may_use(reader, user.key, found[user]))
+    """Return the users that request a slot of an OvnEip, or else of a plain address, oldest first."""
+    host_by_user: dict[User, str] = {}
+    hosts: tuple[str, ...] = (host,)
+    if eip:
+        host_by_user = dict.fromkeys(users(reader, eip, slot), "")
+        hosts = _hosts(reader, eip)
+    for named_host in hosts:
+        host_by_user |= dict.fromkeys(reader.by(_SLOTS, f"{named_host} {slot}"), named_host)
+    for user in sorted(host_by_user):
+        if user.kind != "Pod" or may_use(reader, user.key, host_by_user[user]):
+            yield user
 
 
 def may_use(reader: Reader, key: str, host: str) -> bool:
@@ -163,16 +180,20 @@ def _owning_vpc(reader: Reader, eip: str, host: str) -> tuple[User | None, str]:
     router = eip.removesuffix(f"-{lease.subnet}") if lease is not None else eip
     if router != eip and reader.get(Vpc, router) is not None:
         return None, router
-    found = ((user, _vpc_of(reader, user)) for user in _contenders(reader, eip, host, ANY))
-    return next((entry for entry in found if entry[1]), (None, ""))
+    for user in _contenders(reader, eip, host, ANY):
+        if vpc := _vpc_of(reader, user):
+            return user, vpc
+    return None, ""
 
 
 def _vpc_of(reader: Reader, user: User) -> str:
     if user.kind == "Pod":
         return options(reader).cluster_router
     rule = reader.get(user.kind, user.key)
-    if rule is None or isinstance(rule, RouterLBRule):
-        return rule.spec.vpc if rule is not None else ""
+    if rule is None:
+        return ""
+    if isinstance(rule, RouterLBRule):
+        return rule.spec.vpc
     internal = target(reader, rule.spec)
     # A rule keeps its address while its pod is being recreated.
     return internal.vpc if isinstance(internal, Target) else str(rule.status.vpc)
@@ -185,9 +206,13 @@ def _slot_entries(user: User, name: str, slots: Iterable[str], kind: str) -> Ite
 
 def _slots_of_rule(rule: Rule) -> Iterable[tuple[str, User]]:
     kind = {OvnFip: FLOATING, OvnSnatRule: "snat", OvnDnatRule: "dnat"}[type(rule)]
-    previous = applied_spec(rule)
-    specs: list[RuleSpec] = [] if rule.metadata.deleting else [rule.spec, previous or rule.spec]
-    return {entry for spec in specs for entry in _slot_entries(user_of(rule), spec.ovn_eip, slots_of(spec), kind)}
+    if rule.metadata.deleting:
+        return ()
+    entries: set[tuple[str, User]] = set()
+    for spec in (rule.spec, applied_spec(rule)):
+        if spec is not None:
+            entries.update(_slot_entries(user_of(rule), spec.ovn_eip, slots_of(spec), kind))
+    return entries
 
 
 def _slots_of_balancer(rule: RouterLBRule) -> Iterable[tuple[str, User]]:
@@ -204,13 +229,18 @@ def requests_nat(pod: Pod) -> bool:
 def _slots_of_pod(pod: Pod) -> Iterable[tuple[str, User]]:
     if not requests_nat(pod):
         return ()
-    uses = ((host, kind) for name, kind in ((_EIP, FLOATING), (_SNAT, "snat")) for host in pod_addresses(pod, name))
-    return {entry for host, kind in uses for entry in _slot_entries(user_of(pod), host, (), kind)}
+    entries: set[tuple[str, User]] = set()
+    for name, kind in ((_EIP, FLOATING), (_SNAT, "snat")):
+        for host in pod_addresses(pod, name):
+            entries.update(_slot_entries(user_of(pod), host, (), kind))
+    return entries
 
 
 def _by_address(eip: OvnEip) -> tuple[str, ...]:
     lease = eip_lease(eip)
-    return tuple(f"{lease.subnet} {host}" for host in (lease.v4, lease.v6) if host) if lease is not None else ()
+    if lease is None:
+        return ()
+    return tuple(f"{lease.subnet} {host}" for host in (lease.v4, lease.v6) if host)
 
 
 def host_shared(reader: Reader, host: str) -> bool:

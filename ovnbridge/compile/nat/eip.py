@@ -49,13 +49,19 @@ def eip_type(reader: Reader, name: str) -> str:
     eip = reader.get(OvnEip, name)
     if eip is None:
         return ""
-    return (eip.status.type if eip_lease(eip) is not None else "") or eip.spec.type or "nat"
+    if eip.status.type and eip_lease(eip) is not None:
+        return eip.status.type
+    return eip.spec.type or "nat"
 
 
 def address_labels(v4: str, v6: str) -> dict[str, str | None]:
     """Return the labels by which Kube-OVN and its users find the objects that use an address."""
     text = v6.replace(":", "-")
-    text = f"{'0' * text.startswith('-')}{text}{'0' * text.endswith('-')}"
+    # A label value must begin and end with a letter or digit.
+    if text.startswith("-"):
+        text = f"0{text}"
+    if text.endswith("-"):
+        text = f"{text}0"
     return {annotation("eip_v4_ip"): v4, annotation("eip_v6_ip"): text}
 
 
@@ -63,27 +69,36 @@ def _eip(reader: Reader, name: str) -> Iterator[Item]:
     eip = reader.get(OvnEip, name)
     if eip is None:
         return
-    recorded, kind = eip_lease(eip), reader.query(eip_type, name)
+    recorded = eip_lease(eip)
+    kind = reader.query(eip_type, name)
     subnet = recorded.subnet if recorded else eip.spec.external_subnet or options(reader).external_gateway_switch
-    if eip.metadata.deleting or eip.metadata.label(external.CREATED_FOR):
+    if eip.metadata.deleting:
         in_use = _blocked_deletion(reader, name)
-        if eip.metadata.deleting and not in_use:
+        if in_use is None:
             # The controller creates the OvnEip of an attached router again, with the port's addresses.
             yield Finalizer(_KIND, name, FINALIZER, present=False)
             return
-        if eip.metadata.deleting:
-            yield deletion.waits(_KIND, name, in_use)
-        elif not in_use and not _is_of_attached_router(reader, name, subnet):
+        yield deletion.waits(_KIND, name, in_use)
+    elif eip.metadata.label(external.CREATED_FOR):
+        if _blocked_deletion(reader, name) is None and not _is_of_attached_router(reader, name, subnet):
             yield Absent(_KIND, name)
             return
     yield Finalizer(_KIND, name, FINALIZER)
+    yield from _allocate(reader, eip, kind, subnet, recorded)
+
+
+def _allocate(reader: Reader, eip: OvnEip, kind: str, subnet: str, recorded: Lease | None) -> Iterator[Item]:
+    """Validate an OvnEip, claim its addresses, and yield the result. An invalid one only keeps those that it has."""
+    name = eip.metadata.name
     if recorded:
         fault = _eips.edit_fault(eip, recorded, ("type", eip.spec.type, kind))
     else:
         fault = _eips.spec_fault(reader, eip, subnet) or _eips.subnet_fault(reader, subnet)
-    lease, reason, problem = recorded, _INVALID, fault.message if fault else ""
+    lease = recorded
+    failure = None
     if fault is not None:
         reason = _INCOMPLETE if fault.waits else _INVALID
+        failure = _not_ready(reason, fault.message)
         yield warning(_KIND, name, reason, fault)
     if recorded or fault is None:
         request = _eips.request(eip, subnet, recorded)
@@ -91,26 +106,34 @@ def _eip(reader: Reader, name: str) -> Iterator[Item]:
         yield from claim.items
         lease = claim.lease
         if claim.refusal:
-            reason, problem = REFUSED, claim.refusal
-    if lease is None:
-        if problem:
-            yield Status(_KIND, name, OvnEipStatus(conditions=(_ready(reason, problem),)), after_commit=False)
-        return
+            failure = _not_ready(REFUSED, claim.refusal)
+    if lease is not None:
+        yield from _allocated_items(reader, eip, kind, lease, failure)
+    elif failure is not None:
+        yield Status(_KIND, name, OvnEipStatus(conditions=(failure,)), after_commit=False)
+
+
+def _allocated_items(reader: Reader, eip: OvnEip, kind: str, lease: Lease, failure: Condition | None) -> Iterator[Item]:
+    """Yield the labels, the announcement, the port and the status of an OvnEip that has its addresses."""
+    name = eip.metadata.name
     yield from _defaults_and_labels(name, eip, lease, kind)
     yield from _announcement(reader, eip, lease)
-    unusable = ""
+    port_problem = ""
     if kind == "lsp":
-        unusable = _port_problem(reader, name, lease)
-        yield Hold(port_scope(name)) if unusable else _port(name, lease)
-        unusable = unusable or next_hops.node_problem(reader, name)
-    if unusable and not problem:
-        reason, problem = _INCOMPLETE, unusable
+        port_problem = _port_problem(reader, name, lease)
+        if port_problem:
+            yield Hold(port_scope(name))
+        else:
+            yield _port(name, lease)
+            port_problem = next_hops.node_problem(reader, name)
+    if port_problem and failure is None:
+        failure = _not_ready(_INCOMPLETE, port_problem)
     used = (use for use in ("dnat", "fip", "snat") if reader.query(contention.in_use, name, use))
     status = OvnEipStatus(
-        conditions=(_ready(reason, problem),),
+        conditions=(failure or Condition(type="Ready", status="True", reason="Reconciled"),),
         type=kind,
         nat=",".join(used),
-        ready=not unusable,
+        ready=not port_problem,
         v4_ip=lease.v4,
         v6_ip=lease.v6,
         mac_address=lease.mac,
@@ -119,16 +142,16 @@ def _eip(reader: Reader, name: str) -> Iterator[Item]:
     yield Status(_KIND, name, status, after_commit=False)
 
 
-def _ready(reason: str, problem: str) -> Condition:
-    if problem:
-        return Condition(type="Ready", status="False", reason=reason, message=presentable(problem))
-    return Condition(type="Ready", status="True", reason="Reconciled")
+def _not_ready(reason: str, problem: str) -> Condition:
+    return Condition(type="Ready", status="False", reason=reason, message=presentable(problem))
 
 
-def _blocked_deletion(reader: Reader, name: str) -> str:
-    """Return the message that names the rules which block the deletion, or ""."""
+def _blocked_deletion(reader: Reader, name: str) -> str | None:
+    """Return the message that names the rules which block the deletion, if there are any."""
     users = contention.users(reader, name)
-    return deletion.in_use(f"OvnEip {name}", "rule", [str(user) for user in users]) if users else ""
+    if not users:
+        return None
+    return deletion.in_use(f"OvnEip {name}", "rule", list(map(str, users)))
 
 
 def _is_of_attached_router(reader: Reader, name: str, subnet: str) -> bool:
@@ -188,8 +211,9 @@ def _check(reader: Reader, request: Request) -> Iterator[Denial]:
             yield Caution("", in_use)
     elif request.changes_spec and eip_lease(eip) is None:
         for field, text in (("spec.v4Ip", eip.spec.v4_ip), ("spec.v6Ip", eip.spec.v6_ip)):
-            own_holders = {f"eip {request.key}"}
-            if address.host_family(text) and (other := holders.holder(reader, subnet, text, own=own_holders)):
+            if not address.host_family(text):
+                continue
+            if other := holders.holder(reader, subnet, text, own={f"eip {request.key}"}):
                 yield Denial(field, f"{text} of subnet {subnet} is held by {other}: request another address, or none")
 
 

@@ -38,7 +38,8 @@ def _switch(reader: Reader, key: str) -> Iterator[Item]:
     if enabled_config(reader) is None:
         if unknown(reader, "ConfigMap") or name in reader.query(external.attached_subnets, opts.cluster_router):
             yield Hold(port_scope(router_port_name(opts.cluster_router, name)))
-            yield from (Hold(Ref("Logical_Switch", name)), Hold(Ref("Logical_Switch_Port", localnet)))
+            yield Hold(Ref("Logical_Switch", name))
+            yield Hold(Ref("Logical_Switch_Port", localnet))
         return
     if subnet is None:
         yield Row("Logical_Switch", name, {"name": name, "external_ids": marked()})
@@ -88,7 +89,8 @@ def _node_annotations(reader: Reader, name: str) -> Iterator[Item]:
     hop = reader.query(next_hops.of_node, name)
     if not isinstance(hop, str):
         values[NEXT_HOP] = to_text(hop) if hop is not None else None
-    if wanted := {key: text for key, text in values.items() if text or node.metadata.annotation(key)}:
+    wanted = {key: text for key, text in values.items() if text or node.metadata.annotation(key)}
+    if wanted:
         yield Annotations("Node", name, wanted)
 
 

@@ -52,7 +52,8 @@ def items(reader: Reader, pod: Pod, lease: IP, view: SubnetView) -> Iterator[Ite
     spec, key = lease.spec, pod.metadata.key
     target = Target(view.vpc, spec.v4_ip_address, spec.v6_ip_address, lease.metadata.name, spec.mac_address)
     link = reader.query(uplinks.uplink, view.vpc, options(reader).external_gateway_switch)
-    floating, shared = (contention.pod_addresses(pod, annotation(suffix)) for suffix in SUFFIXES)
+    floating = contention.pod_addresses(pod, annotation("eip"))
+    shared = contention.pod_addresses(pod, annotation("snat"))
     problems, used = [], set()
     for version, internal in ((4, target.v4), (6, target.v6)):
         if not internal:
@@ -77,24 +78,23 @@ def items(reader: Reader, pod: Pod, lease: IP, view: SubnetView) -> Iterator[Ite
             continue
         yield routed_address(link.subnet, host)
         translation = translations.Translation(host, internal, target, link)
-        yield from (
-            _floating_ip_rows(reader, translation, pod.spec.node_name)
-            if host in floating
-            else (translations.snat_row(translation),)
-        )
+        if host in floating:
+            yield from _floating_ip_rows(reader, translation, pod.spec.node_name)
+        else:
+            yield translations.snat_row(translation)
         if _can_be_allocated(reader, link.subnet, host):
             advice = "add it to the subnet's excludeIps, or reserve it with an OvnEip"
             problems.append(f"subnet {link.subnet} can allocate {host} to another object: {advice}")
-    for host in (*floating, *shared):
-        if host not in used:
-            problems.append(f"{host} is not used: the pod has no address of this family, or has a floating IP in it")
+    unused = [host for host in (*floating, *shared) if host not in used]
+    for host in unused:
+        problems.append(f"{host} is not used: the pod has no address of this family, or has a floating IP in it")
     if problems:
         yield warning("Pod", key, _REASON, *(Fault("metadata.annotations", text, waits=True) for text in problems))
 
 
 def _egress_problem(
     reader: Reader, pod: Pod, host: str, version: int, link: uplinks.Uplink | None, *, floating: bool
-) -> str:
+) -> str | None:
     if not host:
         return f"its annotations eip and snat have no IPv{version} address: add one after a comma"
     if link is None:
@@ -106,7 +106,7 @@ def _egress_problem(
     if reader.query(eip_type, contention.eip_with(reader, host)) == "lsp" or host == link.gateway(version):
         return f"{host} is a next hop of the router: use another address"
     slots = (contention.FLOATING,) if floating else ()
-    return contention.conflict(reader, contention.user_of(pod), link.vpc, slots, host=host)
+    return contention.conflict(reader, contention.user_of(pod), link.vpc, slots, host=host) or None
 
 
 def _floating_ip_rows(reader: Reader, translation: translations.Translation, node: str) -> Iterator[Item]:

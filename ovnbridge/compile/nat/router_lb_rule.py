@@ -77,8 +77,8 @@ def _conflicts(reader: Reader, rule: RouterLBRule) -> Iterator[Fault]:
         yield Fault("spec.ports", taken, yields=True)
 
 
-def _slot_conflict(reader: Reader, rule: RouterLBRule, vpc: str, slots: list[str]) -> str:
-    return contention.conflict(reader, contention.user_of(rule), vpc, slots, eip=rule.spec.ovn_eip)
+def _slot_conflict(reader: Reader, rule: RouterLBRule, vpc: str, slots: list[str]) -> str | None:
+    return contention.conflict(reader, contention.user_of(rule), vpc, slots, eip=rule.spec.ovn_eip) or None
 
 
 def _serves_lost_port(reader: Reader, rule: RouterLBRule, key: str, lease: Lease) -> bool:

@@ -23,7 +23,8 @@ from ovnbridge.compile.options import PROTOCOLS, options, ours, unknown
 from ovnbridge.compile.ownership import marked_with
 from ovnbridge.compile.vpcs import _isolation, external
 from ovnbridge.engine.admission import CONFLICT, Check, Denial, Request
-from ovnbridge.engine.feature import Feature, Kind
+from ovnbridge.engine.diff import ActualRow
+from ovnbridge.engine.feature import Feature, Kind, RowTest
 from ovnbridge.engine.items import (
     Annotations,
     Fault,
@@ -52,6 +53,7 @@ from ovnbridge.model.crd.ovn_nat import (
     OvnSnatRuleStatus,
 )
 from ovnbridge.model.names import FINALIZER, annotation
+from ovnbridge.model.ovn import Key
 from ovnbridge.model.resource import OVN_DNAT_RULE, OVN_FIP, OVN_SNAT_RULE
 
 _KINDS: Final = (Kind(OVN_FIP, OvnFip), Kind(OVN_SNAT_RULE, OvnSnatRule), Kind(OVN_DNAT_RULE, OvnDnatRule))
@@ -67,8 +69,8 @@ class _Accepted(msgspec.Struct, frozen=True):
     translations: list[Translation]
     blocker: Fault | None
     """Why the rows cannot carry traffic yet."""
-    lost_family: str = ""
-    """Why another object translates the internal address of one family, or ""."""
+    lost_family: str | None = None
+    """Why another object translates the internal address of one family."""
 
 
 class _Placement(NamedTuple):
@@ -97,7 +99,9 @@ def _rule(kind: str, reader: Reader, name: str) -> list[Item]:
         items.append(warning(kind, name, _reason(kind, fault), fault))
     if isinstance(accepted, Fault):
         # The status locates the leftovers, so it stays until they are marked.
-        return [*items, *leftovers] if leftovers else [*items, _status(rule, None, _condition(kind, fault, ""), "")]
+        if leftovers:
+            return [*items, *leftovers]
+        return [*items, _status(rule, None, _condition(kind, fault, ""), "")]
     placement = _placement(reader, accepted)
     built = list(_rows(reader, name, accepted, distributed=placement.distributed))
     wanted = {(item.table, item.key) for item in built if isinstance(item, Row)}
@@ -132,7 +136,7 @@ def _accept(reader: Reader, rule: Rule, spec: RuleSpec) -> _Accepted | Fault:
     if blocker is not None and link is None and reader.query(external.attached_subnets, inside.vpc):
         return blocker  # OVN would apply the rows on the port of another network
     kept: list[Translation] = []
-    lost = ""
+    lost = None
     for outer, inner in pairs:
         source = _sources.source_of(inside.vpc, link.subnet if link is not None else eip.subnet, inner)
         if conflict := _source_conflict(reader, rule, spec, source):
@@ -140,14 +144,15 @@ def _accept(reader: Reader, rule: Rule, spec: RuleSpec) -> _Accepted | Fault:
         else:
             kept.append(Translation(outer, inner, inside, link))
     if not kept:
+        assert lost is not None
         return Fault("spec", lost, yields=True)
     blocker = blocker or _gateway_fault(kept) or _cluster_ip_fault(reader, spec, kept)
     return _Accepted(spec, eip, inside, kept, blocker, lost)
 
 
-def _source_conflict(reader: Reader, rule: Rule, spec: RuleSpec, source: _sources.Source) -> str:
+def _source_conflict(reader: Reader, rule: Rule, spec: RuleSpec, source: _sources.Source) -> str | None:
     if isinstance(spec, OvnDnatRuleSpec):
-        return ""
+        return None
     rank = _sources.Rank(is_snat=isinstance(spec, OvnSnatRuleSpec), user=user_of(rule))
     return _sources.conflict(reader, rank, source, _sources.names_in(spec))
 
@@ -241,12 +246,14 @@ def _placement(reader: Reader, accepted: _Accepted) -> _Placement:
     if not isinstance(spec, OvnFipSpec) or spec.type == "centralized":
         return _Placement(distributed=False)
     reason = _reason_to_centralize(reader, accepted)
-    if not reason:
+    if reason is None:
         return _Placement(distributed=True)
-    return _Placement(distributed=False, remark=f"the gateway node translates, because {reason}" if spec.type else "")
+    if not spec.type:
+        return _Placement(distributed=False)
+    return _Placement(distributed=False, remark=f"the gateway node translates, because {reason}")
 
 
-def _reason_to_centralize(reader: Reader, accepted: _Accepted) -> str:
+def _reason_to_centralize(reader: Reader, accepted: _Accepted) -> str | None:
     eip, inside, link = accepted.spec.ovn_eip, accepted.target, accepted.translations[0].link
     if not inside.mac:
         return "the internal address is not a pod's"
@@ -258,7 +265,7 @@ def _reason_to_centralize(reader: Reader, accepted: _Accepted) -> str:
         return "the physical network routes the OvnEip to the router port"
     if not reader.query(uplinks.reaches, inside.node, accepted.eip.subnet):
         return f"node {inside.node} has no bridge to subnet {accepted.eip.subnet}"
-    return ""
+    return None
 
 
 def _rows(reader: Reader, name: str, accepted: _Accepted, *, distributed: bool) -> Iterator[Item]:
@@ -290,11 +297,11 @@ def _is_on_other_router(reader: Reader, rule: Rule, vpc: str) -> bool:
     return isinstance(rule, OvnDnatRule) and reader.get(takeover.BALANCERS, rule.metadata.name) not in (None, "", vpc)
 
 
-def _untranslated_remark(accepted: _Accepted) -> str:
+def _untranslated_remark(accepted: _Accepted) -> str | None:
     for version, outer, inner in ((4, accepted.eip.v4, accepted.target.v4), (6, accepted.eip.v6, accepted.target.v6)):
         if inner and not outer:
             return f"{inner} is not translated, because OvnEip {accepted.spec.ovn_eip} has no IPv{version} address"
-    return ""
+    return None
 
 
 def _labels(accepted: _Accepted) -> dict[str, str | None]:
@@ -314,18 +321,22 @@ def _condition(kind: str, fault: Fault | None, remark: str) -> Condition:
 def _status(rule: Rule, accepted: _Accepted | None, condition: Condition, mac: str) -> Status:
     """Build the status. Its addresses are those of the rows, and `ready` waits until the rows are committed."""
     fields: dict[str, Any] = {"conditions": (condition,), "ready": condition.status == "True"}
-    fields["vpc"] = accepted.target.vpc if accepted is not None else rule.status.vpc
-    for translation in accepted.translations if accepted is not None else ():
-        prefix = f"v{address.family(translation.external)}"
-        fields[f"{prefix}_eip"] = translation.external
-        fields[f"{prefix}_ip_cidr" if isinstance(rule, OvnSnatRule) else f"{prefix}_ip"] = translation.internal
+    fields["vpc"] = rule.status.vpc
+    if accepted is not None:
+        fields["vpc"] = accepted.target.vpc
+        internal_field = "ip_cidr" if isinstance(rule, OvnSnatRule) else "ip"
+        for translation in accepted.translations:
+            version = address.family(translation.external)
+            fields[f"v{version}_eip"] = translation.external
+            fields[f"v{version}_{internal_field}"] = translation.internal
     value: msgspec.Struct
     if isinstance(rule, OvnFip):
         value = OvnFipStatus(**fields, mac_address=mac)
     elif isinstance(rule, OvnSnatRule):
         value = OvnSnatRuleStatus(**fields)
     else:
-        if accepted is not None and isinstance(spec := accepted.spec, OvnDnatRuleSpec):
+        if accepted is not None and isinstance(accepted.spec, OvnDnatRuleSpec):
+            spec = accepted.spec
             fields |= {"protocol": spec.protocol or "tcp", "ip_name": spec.ip_name}
             fields |= {"external_port": spec.external_port, "internal_port": spec.internal_port}
         value = OvnDnatRuleStatus(**fields)
@@ -337,7 +348,9 @@ def _check(reader: Reader, request: Request) -> Iterator[Denial]:
     new, old = request.value, request.old
     if not request.changes_spec or new is None:
         return
-    before = contention.slots_of(old.spec) if old is not None and old.spec.ovn_eip == new.spec.ovn_eip else ()
+    before: tuple[str, ...] = ()
+    if old is not None and old.spec.ovn_eip == new.spec.ovn_eip:
+        before = contention.slots_of(old.spec)
     for slot in set(contention.slots_of(new.spec)).difference(before):
         for user in contention.users(reader, new.spec.ovn_eip, slot):
             if user > user_of(new) and (user.kind, user.key) != (request.kind, request.key):
@@ -349,6 +362,10 @@ def _incomplete_input(reader: Reader, _: str) -> Iterator[Item]:
     """Keep all translations while a dump lacks one of the kinds."""
     if any(unknown(reader, kind) for kind in ("ConfigMap", "OvnEip", *(kind.resource.kind for kind in _KINDS))):
         yield Hold(_UNKNOWN_SCOPE)
+
+
+def _unknown_scope(is_owned: RowTest, row: ActualRow, _: Key) -> tuple[str, ...]:
+    return (_UNKNOWN_SCOPE,) if is_owned(row) else ()
 
 
 _OWNS: Final = {
@@ -372,9 +389,6 @@ FEATURE: Final = Feature(
     indexes=(*contention.INDEXES, *translations.INDEXES, *_sources.INDEXES, *_balancers.INDEXES),
     facts=(*takeover.FACTS, *_balancers.FACTS),
     owns=_OWNS,
-    scopes={
-        table: lambda row, _, is_owned=is_owned: (_UNKNOWN_SCOPE,) if is_owned(row) else ()
-        for table, is_owned in _OWNS.items()
-    },  # type: ignore[misc]
+    scopes={table: partial(_unknown_scope, is_owned) for table, is_owned in _OWNS.items()},
     checks=tuple(Check(kind.resource.kind, _check) for kind in _KINDS),
 )

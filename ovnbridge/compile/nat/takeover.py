@@ -18,6 +18,7 @@ from ovnbridge.compile.nat.translations import DNAT_MARK
 from ovnbridge.compile.options import unknown
 from ovnbridge.compile.rows import marked
 from ovnbridge.compile.subnets.view import subnet_view, subnets_of_vpc
+from ovnbridge.compile.workloads.tenancy import is_excluded
 from ovnbridge.engine.feature import Fact
 from ovnbridge.engine.items import Item, Row
 from ovnbridge.engine.reader import Reader, Unit
@@ -43,10 +44,13 @@ def leftovers(reader: Reader, rule: Rule) -> list[Row]:
         kind, internal = "snat", (rule.status.v4_ip_cidr, rule.status.v6_ip_cidr)
     else:
         kind, internal = "dnat_and_snat", (rule.status.v4_ip, rule.status.v6_ip)
-    names = (
-        f"{status.vpc} {kind} {eip} {ip}" for eip in (status.v4_eip, status.v6_eip) for ip in internal if eip and ip
-    )
-    return [_obsolete_mark(key) for name in names if (key := reader.get(UNMARKED, name)) is not None]
+    marks = []
+    for eip in filter(None, (status.v4_eip, status.v6_eip)):
+        for ip in filter(None, internal):
+            key = reader.get(UNMARKED, f"{status.vpc} {kind} {eip} {ip}")
+            if key is not None:
+                marks.append(_obsolete_mark(key))
+    return marks
 
 
 def _obsolete_mark(key: tuple[str, ...]) -> Row:
@@ -56,26 +60,30 @@ def _obsolete_mark(key: tuple[str, ...]) -> Row:
 def _mark_stale_row(reader: Reader, name: str) -> Iterator[Item]:
     """Mark the row of a deleted pod, so that it does not apply to the next pod with that address."""
     key = reader.get(UNMARKED, name)
-    if key is None or address.host_family(host := key[-1]) is None or unknown(reader, "IP"):
+    if key is None:
+        return
+    host = key[-1]
+    if address.host_family(host) is None or unknown(reader, "IP"):
         return
     for subnet in reader.query(subnets_of_vpc, key[0]):
         view = reader.query(subnet_view, subnet)
         if view is None or not view.is_ovn or not address.contains(view.cidr_block, host):
             continue
-        number, spans = address.number_of(host), filter(None, map(address.span, view.exclude_ips))
-        excluded = any(version == address.host_family(host) and low <= number <= high for version, low, high in spans)
-        if not (
-            excluded
-            or reader.any(VIPS_BY_ADDRESS, f"{subnet}|{host}")
-            or host in reader.query(_leased_addresses, subnet)
-        ):
+        if is_excluded(view, host) or reader.any(VIPS_BY_ADDRESS, f"{subnet}|{host}"):
+            continue
+        if host not in reader.query(_leased_addresses, subnet):
             yield _obsolete_mark(key)
 
 
 def _leased_addresses(reader: Reader, subnet: str) -> frozenset[str]:
     """Return the addresses of a subnet's IP objects. Only unmarked rows need them. Memoised query."""
-    leases = (lease_value(ip) for name in reader.by(IPS_BY_SUBNET, subnet) if (ip := ip_object(reader, name)))
-    return frozenset(host for lease in leases for host in (lease.v4, lease.v6))
+    hosts: set[str] = set()
+    for name in reader.by(IPS_BY_SUBNET, subnet):
+        ip = ip_object(reader, name)
+        if ip is not None:
+            lease = lease_value(ip)
+            hosts.update((lease.v4, lease.v6))
+    return frozenset(hosts)
 
 
 def _unmarked(_uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, Any]:

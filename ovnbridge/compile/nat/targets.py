@@ -56,10 +56,12 @@ def target(reader: Reader, spec: RuleSpec) -> Target | Fault:
 
 
 def _of_addresses(reader: Reader, vpc: str, given: dict[str, str], *, ranges: bool) -> Target | Fault:
+    family_of = address.family if ranges else address.host_family
+    expected = "address or CIDR" if ranges else "address"
     texts = []
     for version, (field, text) in zip((4, 6), given.items()):
-        if text and (address.family(text) if ranges else address.host_family(text)) != version:
-            return Fault(f"spec.{field}", f"{field} {text!r} is not an IPv{version} address{' or CIDR' * ranges}")
+        if text and family_of(text) != version:
+            return Fault(f"spec.{field}", f"{field} {text!r} is not an IPv{version} {expected}")
         texts.append(address.normalise(text) if "/" in text else text)
     if not vpc:
         return Fault("spec.vpc", "set vpc to the VPC of the internal addresses")

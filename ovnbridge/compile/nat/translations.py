@@ -69,16 +69,16 @@ def snat_row(one: Translation) -> Row:
 
 def _gateway_port(link: Uplink | None) -> Ref | None:
     """Name the router port only where ovn-northd cannot infer it from the external address."""
-    needed = link is not None and link.exists and link.ports > 1 and not link.on_link
-    return Ref("Logical_Router_Port", link.port) if link is not None and needed else None
+    if link is None or not link.exists or link.ports <= 1 or link.on_link:
+        return None
+    return Ref("Logical_Router_Port", link.port)
 
 
 def egress(reader: Reader, one: Translation) -> Iterator[Item]:
     """Yield the policies for the source of a floating IP or SNAT."""
     if one.link is not None:
-        yield from uplinks.egress(
-            reader, one.link, one.internal, uplinks.RANGE if "/" in one.internal else uplinks.HOST
-        )
+        level = uplinks.RANGE if "/" in one.internal else uplinks.HOST
+        yield from uplinks.egress(reader, one.link, one.internal, level)
 
 
 def hairpin(
@@ -112,7 +112,9 @@ def forwarded(reader: Reader, name: str, translations: list[Translation], ports:
                 replies = f" && {ports.protocol}.src == {backend.port}"
                 yield from uplinks.egress(reader, translation.link, backend.address, uplinks.PORT, replies)
     # ovn-controller has one hairpin flow for a VIP, so the source must be the same as in the switches' load balancer.
-    values = {"hairpin_snat_ip": " ".join(HAIRPIN_SOURCES), **({"ct_flush": "true"} if ports.protocol == "udp" else {})}
+    values = {"hairpin_snat_ip": " ".join(HAIRPIN_SOURCES)}
+    if ports.protocol == "udp":
+        values["ct_flush"] = "true"
     yield rows.load_balancer(name, ports.protocol, values, {DNAT_MARK: vpc}, complete=False, vips=vips)
     yield Member("Logical_Router", vpc, "load_balancer", Ref("Load_Balancer", name))
 
@@ -126,7 +128,8 @@ def served_port(reader: Reader, one: Translation, ports: Forward) -> tuple[str, 
     """Return the key and port of the VPC's Service or SwitchLBRule that has the internal address and port."""
     keys = services_with_cluster_ip(reader, one.internal)
     for name in reader.by(_SWITCH_RULES, one.internal):
-        if (rule := reader.get(SwitchLBRule, name)) is not None:
+        rule = reader.get(SwitchLBRule, name)
+        if rule is not None:
             keys.append(f"{rule.spec.namespace or 'default'}/slr-{name}")
     for key in keys:
         service = reader.get(Service, key)
@@ -148,8 +151,11 @@ def _backends(
     if served is None:
         return [Backend(translation.internal, ports.internal)]
     key, port = served
-    slices = filter(None, (permitted_slice(reader, name) for name in reader.by(SLICES_BY_SERVICE, key)))
-    entries = [entry for endpoints in slices for entry in slice_ports(endpoints)]
+    entries = []
+    for name in reader.by(SLICES_BY_SERVICE, key):
+        endpoints = permitted_slice(reader, name)
+        if endpoints is not None:
+            entries += list(slice_ports(endpoints))
     return sorted(chosen(entries, address.host_family(translation.internal) or 4, port.name, port.protocol))
 
 

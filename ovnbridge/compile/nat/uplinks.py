@@ -58,7 +58,8 @@ class Uplink(msgspec.Struct, frozen=True, kw_only=True):
 
     def gateway(self, version: int) -> str:
         """Return the physical gateway of a family, or ""."""
-        return self.gateways[version == 6]
+        v4, v6 = self.gateways
+        return v6 if version == 6 else v4
 
 
 def uplink(reader: Reader, vpc: str, eip_subnet: str) -> Uplink | None:
@@ -82,11 +83,20 @@ def uplink(reader: Reader, vpc: str, eip_subnet: str) -> Uplink | None:
     )
 
 
-def _carrying_subnet(reader: Reader, attached: tuple[str, ...], eip_subnet: str) -> str:
+def _carrying_subnet(reader: Reader, attached: tuple[str, ...], eip_subnet: str) -> str | None:
     """Return the attached subnet on the same Vlan. An EIP subnet without a Vlan is routed to the first one."""
-    vlans = {name: found.spec.vlan for name in (*attached, eip_subnet) if (found := reader.query(described, name))}
+    vlans = {}
+    for name in (*attached, eip_subnet):
+        subnet = reader.query(described, name)
+        if subnet is not None:
+            vlans[name] = subnet.spec.vlan
     wanted = vlans.get(eip_subnet)
-    return next((name for name in attached if wanted == "" or (wanted and vlans.get(name) == wanted)), "")
+    if wanted is None:
+        return None
+    for name in attached:
+        if not wanted or vlans.get(name) == wanted:
+            return name
+    return None
 
 
 def reaches(reader: Reader, node: str, subnet: str) -> bool:
@@ -98,11 +108,9 @@ def reaches(reader: Reader, node: str, subnet: str) -> bool:
     if network is None:
         return resource.metadata.label(EXTERNAL_GATEWAY) == "true"
     selector = network.spec.node_selector
-    return (
-        node not in network.spec.exclude_nodes
-        if selector is None
-        else matches(selector, resource.metadata.all_labels())
-    )
+    if selector is None:
+        return node not in network.spec.exclude_nodes
+    return matches(selector, resource.metadata.all_labels())
 
 
 def egress(reader: Reader, link: Uplink, source: str, level: int, more: str = "") -> Iterator[Row]:
@@ -111,7 +119,9 @@ def egress(reader: Reader, link: Uplink, source: str, level: int, more: str = ""
     If a source has rules on several networks, the network of the default route wins, then the first one listed.
     """
     version = address.family(source) or 4
-    is_default, gateway = link.is_default[version == 6], link.gateway(version)
+    is_v4_default, is_v6_default = link.is_default
+    is_default = is_v6_default if version == 6 else is_v4_default
+    gateway = link.gateway(version)
     if not link.exists or not gateway or (is_default and link.ports == 1):
         return
     in_default_vpc = link.vpc == options(reader).cluster_router
@@ -151,9 +161,13 @@ def _routed_destinations(reader: Reader, name: str, version: int) -> str:
     vpc = reader.get(Vpc, name)
     if vpc is None:
         return ""
-    views = (reader.query(subnet_view, subnet) for subnet in reader.query(external.attached_subnets, name))
-    cidrs = [cidr for view in views if view is not None for cidr, _ in view.pairs()]
+    cidrs: list[str] = []
+    for subnet in reader.query(external.attached_subnets, name):
+        view = reader.query(subnet_view, subnet)
+        if view is not None:
+            cidrs += [cidr for cidr, _ in view.pairs()]
     cidrs += [route.cidr for route in vpc.spec.static_routes if route.policy != "policySrc"]
-    cidrs += [cidr.strip() for peering in vpc.spec.vpc_peerings for cidr in peering.local_connect_ip.split(",")]
+    for peering in vpc.spec.vpc_peerings:
+        cidrs += map(str.strip, peering.local_connect_ip.split(","))
     of_family = (cidr for cidr in cidrs if address.family(cidr) == version and not cidr.endswith("/0"))
     return ", ".join(sorted({address.normalise(cidr) if "/" in cidr else cidr for cidr in of_family}))
