@@ -90,18 +90,18 @@ def _rules(policy: Policy) -> Iterator[tuple[Way, int, Rule]]:
             yield way, number, rule
 
 
-def _pods(peer: Peer, port: str = "") -> Selection | None:
+def _selected_pods(peer: Peer, port: str = "") -> Selection | None:
     """Return the pods that a subject or peer selects, or None if it does not select pods."""
     narrowed = Narrowed(port=port)
     if peer.namespaces is not None:
         return selection((), namespaces=terms(peer.namespaces), narrowed=narrowed)
     if peer.pods is not None:
-        objects, spaces = terms(peer.pods.pod_selector), terms(peer.pods.namespace_selector)
-        return selection(objects, namespaces=spaces, narrowed=narrowed)
+        objects, namespaces = terms(peer.pods.pod_selector), terms(peer.pods.namespace_selector)
+        return selection(objects, namespaces=namespaces, narrowed=narrowed)
     return None
 
 
-def _names(rule: Rule) -> list[str]:
+def _named_ports(rule: Rule) -> list[str]:
     """Return a rule's named ports as `PROTOCOL/name`. A port name matches every protocol."""
     given = [port.named_port for port in rule.ports or () if port.named_port]
     given += [match.destination_named_port for match in rule.protocols or () if match.destination_named_port]
@@ -128,24 +128,24 @@ def _ports(rule: Rule) -> Iterator[Port]:
 
 
 def _targets(policy: Policy) -> Iterator[Selection]:
-    names = [name for way, _, rule in _rules(policy) if way is INGRESS for name in _names(rule)]
+    names = [name for way, _, rule in _rules(policy) if way is INGRESS for name in _named_ports(rule)]
     for name in dict.fromkeys(("", *names)):
-        if (selected := _pods(policy.spec.subject, name)) is not None:
+        if (selected := _selected_pods(policy.spec.subject, name)) is not None:
             yield selected
 
 
 def _peers(policy: Policy) -> Iterator[Selection]:
     for way, _, rule in _rules(policy):
-        for name in ("", *(_names(rule) if way is EGRESS else ())):
+        for name in ("", *(_named_ports(rule) if way is EGRESS else ())):
             for peer in (*(rule.sources or ()), *(rule.targets or ())):
-                if (selected := _pods(peer, name)) is not None:
+                if (selected := _selected_pods(peer, name)) is not None:
                     yield selected
 
 
 def _fault(reader: Reader, policy: Policy) -> Fault | None:
     """Return why a policy cannot be enforced, or None."""
     spec = policy.spec
-    if _pods(spec.subject) is None:
+    if _selected_pods(spec.subject) is None:
         return Fault("spec.subject", "subject selects neither namespaces nor pods")
     most = {AdminNetworkPolicy: 99, ClusterNetworkPolicy: 1000}.get(type(policy), 0)
     if not isinstance(policy, BaselineAdminNetworkPolicy) and not 0 <= spec.priority <= most:
@@ -179,12 +179,12 @@ def _rule_problem(reader: Reader, rule: Rule, peers: Iterable[Peer] | None) -> s
     return ""
 
 
-def _unknown(policy: Policy) -> str:
+def _unknown_peer(policy: Policy) -> str:
     """Return a message about the first peer of an unknown type, which a newer CRD may define, or ""."""
     for way, number, rule in _rules(policy):
         if Peer() in (*(rule.sources or ()), *(rule.targets or ())):
-            what = "no traffic" if _ACTIONS[rule.action] == "allow-related" else "all traffic and denies it"
-            return f"{'ingress' if way is INGRESS else 'egress'}[{number}]: unknown peer type; it matches {what}"
+            matched = "no traffic" if _ACTIONS[rule.action] == "allow-related" else "all traffic and denies it"
+            return f"{'ingress' if way is INGRESS else 'egress'}[{number}]: unknown peer type; it matches {matched}"
     return ""
 
 
@@ -200,12 +200,12 @@ def _unit(kind: type[Policy]) -> Unit:
         if fault is not None:
             yield warning(kind.__name__, name, "InvalidPolicy", fault)
         else:
-            yield from _ties(reader, kind.__name__, policy)
-            yield from _logging(kind.__name__, policy)
+            yield from _priority_ties(reader, kind.__name__, policy)
+            yield from _log_items(kind.__name__, policy)
             for place in reader.query(places, ""):
                 for way, number, rule in _rules(policy):
-                    yield from _rule(reader, policy, place, way, number, rule)
-        error = fault.message if fault is not None else _unknown(policy)
+                    yield from _rule_items(reader, policy, place, way, number, rule)
+        error = fault.message if fault is not None else _unknown_peer(policy)
         condition = MetaCondition(
             type="Ready",
             status="False" if error else "True",
@@ -218,7 +218,7 @@ def _unit(kind: type[Policy]) -> Unit:
     return Unit(f"policy-{kind.__name__}", kind.__name__, run)
 
 
-def _ties(reader: Reader, kind: str, policy: Policy) -> Iterator[Item]:
+def _priority_ties(reader: Reader, kind: str, policy: Policy) -> Iterator[Item]:
     """Warn about policies with equal priority. All are enforced, but their order is undefined."""
     others = [name for name in reader.by(f"{kind}-rank", _rank(policy)[0]) if name != policy.metadata.name]
     if others and not isinstance(policy, BaselineAdminNetworkPolicy):
@@ -230,7 +230,7 @@ def _log_words(policy: Policy) -> list[str]:
     return [word for part in policy.metadata.annotation(LOG_ACTIONS).split(",") if (word := part.strip().lower())]
 
 
-def _logging(kind: str, policy: Policy) -> Iterator[Item]:
+def _log_items(kind: str, policy: Policy) -> Iterator[Item]:
     """Yield the meter of a policy that logs, and a warning for an unknown action. The policy is enforced regardless."""
     words = _log_words(policy)
     if any(word in _LOG_WORDS for word in words):
@@ -245,45 +245,47 @@ def _rank(policy: Policy) -> tuple[str]:
     return (f"{policy.spec.tier}/{policy.spec.priority}",)
 
 
-def _rule(reader: Reader, policy: Policy, place: Place, way: Way, number: int, rule: Rule) -> Iterator[Item]:
+def _rule_items(reader: Reader, policy: Policy, place: Place, way: Way, number: int, rule: Rule) -> Iterator[Item]:
     """Yield the ACLs and sets of one rule in one VPC."""
-    subject = _pods(policy.spec.subject)
+    subject = _selected_pods(policy.spec.subject)
     assert subject is not None
     if NOTHING in (subject.objects, subject.namespaces):
         return
     peers = (rule.sources if way is INGRESS else rule.targets) or ()
-    names, numbers = _names(rule), list(_ports(rule))
+    names, numbers = _named_ports(rule), list(_ports(rule))
     group = set_of(subject, place.vpc)
     yield port_group(group, {"selects": subject.said})
     if Peer() in peers and _ACTIONS[rule.action] != "allow-related":  # The API requires failing closed.
-        yield _row(reader, policy, way, number, msgspec.structs.replace(rule, action="Deny"), group, "ip")
+        yield _rule_acl(reader, policy, way, number, msgspec.structs.replace(rule, action="Deny"), group, "ip")
         return
     items: list[Item] = []
     if numbers or not names:
-        for remote in _remotes(reader, policy, place, way, peers, items):
+        for remote in _peer_matches(reader, policy, place, way, peers, items):
             for port in port_matches(numbers) if numbers else [""]:
-                items.append(_row(reader, policy, way, number, rule, group, _all(remote, port)))
+                items.append(_rule_acl(reader, policy, way, number, rule, group, _conjunction(remote, port)))
     for name in names:
         field = f"{name.partition('/')[0].lower()}.dst"
-        narrowed = _pods(policy.spec.subject, name)
+        narrowed = _selected_pods(policy.spec.subject, name)
         assert narrowed is not None
         for port_number in port_numbers(reader, narrowed):
             port, holders = f"{field} == {port_number}", group
             if way is INGRESS:
                 holders = set_of(narrowed, place.vpc, port_number)
                 items.append(port_group(holders, {"selects": narrowed.said}))
-                remotes = _remotes(reader, policy, place, way, peers, items)
+                remotes = _peer_matches(reader, policy, place, way, peers, items)
             else:
-                remotes = _remotes(reader, policy, place, way, peers, items, name, port_number)
-            items += [_row(reader, policy, way, number, rule, holders, _all(remote, port)) for remote in remotes]
+                remotes = _peer_matches(reader, policy, place, way, peers, items, name, port_number)
+            items += [
+                _rule_acl(reader, policy, way, number, rule, holders, _conjunction(remote, port)) for remote in remotes
+            ]
     yield from items
 
 
-def _all(*parts: str) -> str:
+def _conjunction(*parts: str) -> str:
     return " && ".join(part for part in parts if part)
 
 
-def _row(reader: Reader, policy: Policy, way: Way, number: int, rule: Rule, group: str, match: str) -> Item:
+def _rule_acl(reader: Reader, policy: Policy, way: Way, number: int, rule: Rule, group: str, match: str) -> Item:
     rank, place = priority(policy, number), LAST if baseline(policy) else ADMIN
     logs = _ACTIONS[rule.action] in map(_LOG_WORDS.get, _log_words(policy))
     return acl(
@@ -302,7 +304,7 @@ def _row(reader: Reader, policy: Policy, way: Way, number: int, rule: Rule, grou
     )
 
 
-def _remotes(
+def _peer_matches(
     reader: Reader,
     policy: Policy,
     place: Place,
@@ -313,8 +315,10 @@ def _remotes(
     number: int = 0,
 ) -> list[str]:
     """Return one peer match per address family, and append the address sets that they use to `items`."""
-    selections = [found for peer in peers if (found := _pods(peer, port)) is not None and found.objects != NOTHING]
-    fixed = [cidr for peer in peers for cidr in _cidrs(reader, policy, peer, items)] if not port else []
+    selections = [
+        found for peer in peers if (found := _selected_pods(peer, port)) is not None and found.objects != NOTHING
+    ]
+    fixed = [cidr for peer in peers for cidr in _peer_cidrs(reader, policy, peer, items)] if not port else []
     remotes = []
     for version in place.families:
         sets = peer_sets(selections, place.vpc, version, items, number)
@@ -324,7 +328,7 @@ def _remotes(
     return remotes
 
 
-def _cidrs(reader: Reader, policy: Policy, peer: Peer, items: list[Item]) -> Iterator[str]:
+def _peer_cidrs(reader: Reader, policy: Policy, peer: Peer, items: list[Item]) -> Iterator[str]:
     """Yield the addresses of a peer's networks, nodes and domain names."""
     yield from (cidr for cidr in peer.networks or () if address.family(cidr) is not None)
     if peer.nodes is not None:
@@ -332,39 +336,39 @@ def _cidrs(reader: Reader, policy: Policy, peer: Peer, items: list[Item]) -> Ite
     for domain in peer.domain_names or ():
         name, wanted = _resolver(policy, domain)
         items.append(wanted)
-        found = reader.get(DNSNameResolver, name)
-        for resolved in found.status.resolved_names if found is not None else ():
+        resolver = reader.get(DNSNameResolver, name)
+        for resolved in resolver.status.resolved_names if resolver is not None else ():
             if not resolved.resolution_failures:
                 yield from (entry.ip for entry in resolved.resolved_addresses if address.host_family(entry.ip))
 
 
 def _node_addresses(reader: Reader, wanted: Terms) -> tuple[str, ...]:
     """Return the addresses of the nodes that match a selector. Memoised query."""
-    found: list[str] = []
+    hosts: list[str] = []
     for name in reader.query(node_names):
         node, view = reader.get(Node, name), reader.query(node_view, name)
         if node is not None and view is not None and satisfied(wanted, node.metadata.all_labels()):
-            found += view.addresses
-    return tuple(found)
+            hosts += view.addresses
+    return tuple(hosts)
 
 
 def _resolver(policy: Policy, domain: str) -> tuple[str, Item]:
     """Return the name and item of a domain's DNSNameResolver. The policy owns it, so it is deleted with the policy."""
-    own = policy.metadata.name
-    name = f"anp-{own}-{hashlib.sha256(domain.encode()).hexdigest()[:8]}"
+    policy_name = policy.metadata.name
+    name = f"anp-{policy_name}-{hashlib.sha256(domain.encode()).hexdigest()[:8]}"
     # The garbage collector needs a version that the cluster serves.
     version = policy.api_version if isinstance(policy, ClusterNetworkPolicy) else _RESOURCES[type(policy)].api_version
-    owner = {"apiVersion": version, "kind": type(policy).__name__, "name": own, "uid": policy.metadata.uid}
+    owner = {"apiVersion": version, "kind": type(policy).__name__, "name": policy_name, "uid": policy.metadata.uid}
     body = {
         "apiVersion": DNS_NAME_RESOLVER.api_version,
         "kind": DNS_NAME_RESOLVER.kind,
-        "metadata": {"name": name, "labels": {"anp": own}, "ownerReferences": [owner]},
+        "metadata": {"name": name, "labels": {"anp": policy_name}, "ownerReferences": [owner]},
         "spec": {"name": f"{domain.lower().removesuffix('.')}."},
     }
     return name, Object(DNS_NAME_RESOLVER.kind, name, body)
 
 
-def _last(policy: Policy) -> Iterator[int]:
+def _last_tier_priorities(policy: Policy) -> Iterator[int]:
     if baseline(policy):
         yield from (priority(policy, number) for _, number, _ in _rules(policy))
 
@@ -379,7 +383,7 @@ _RESOURCES: Final[Mapping[type[Policy], Resource]] = {
 def _indexes(kind: type[Policy]) -> Iterator[Index | Catalogue]:
     name = kind.__name__
     yield from (*catalogues(TARGETS, name, _targets), *catalogues(PEERS, name, _peers))
-    yield last_priorities(name, _last)
+    yield last_priorities(name, _last_tier_priorities)
     yield Index(f"{name}-rank", name, _rank)
 
 

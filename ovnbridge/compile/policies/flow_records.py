@@ -56,7 +56,9 @@ _COLLECTOR: Final = "OwnSampleCollector"
 """World table whose keys are the UUIDs of ovnbridge's Sample_Collector rows."""
 _SAMPLES: Final = Index("samples-by-collector", "ExistingSample", lambda collectors: collectors)
 _ANNOTATED: Final = Index(
-    "subnets-with-flow-annotations", "Subnet", lambda one: one.metadata.all_annotations().keys() & {MODE, SAMPLING}
+    "subnets-with-flow-annotations",
+    "Subnet",
+    lambda subnet: subnet.metadata.all_annotations().keys() & {MODE, SAMPLING},
 )
 
 
@@ -77,14 +79,14 @@ class FlowOptions(msgspec.Struct, frozen=True, kw_only=True):
 # -- Samples
 
 
-def _active(reader: Reader) -> bool:
+def _is_active(reader: Reader) -> bool:
     """Return whether ACLs are sampled. Memoised query."""
     return options_of(reader, FlowOptions).flow_records != NONE and has_column(reader, "ACL", "sample_new")
 
 
-def _left_over(reader: Reader) -> bool:
+def _has_left_over_samples(reader: Reader) -> bool:
     """Return whether records are off while ACLs still have ovnbridge's samples. Memoised query."""
-    return not reader.query(_active) and any(reader.any(_SAMPLES.name, uuid) for uuid in reader.keys(_COLLECTOR))
+    return not reader.query(_is_active) and any(reader.any(_SAMPLES.name, uuid) for uuid in reader.keys(_COLLECTOR))
 
 
 def number_of(row: Row) -> int | None:
@@ -120,9 +122,9 @@ def sampled(feature: Feature) -> Feature:
     def wrapped(unit: Unit) -> Unit:
         def run(reader: Reader, key: str) -> Iterable[Item]:
             items = unit.run(reader, key)
-            if not (reader.query(_active) or reader.query(_left_over)):
+            if not (reader.query(_is_active) or reader.query(_has_left_over_samples)):
                 return items
-            return _with_samples(items, active=reader.query(_active))
+            return _with_samples(items, active=reader.query(_is_active))
 
         return unit if unit.table == "Pod" else msgspec.structs.replace(unit, run=run)
 
@@ -131,7 +133,7 @@ def sampled(feature: Feature) -> Feature:
 
 def _collectors(reader: Reader, key: str) -> Iterator[Item]:
     """Yield the rows that all samples share. OVSDB deletes a collector only after the samples that refer to it."""
-    if reader.get("Options", key) is None or not (reader.query(_active) or reader.query(_left_over)):
+    if reader.get("Options", key) is None or not (reader.query(_is_active) or reader.query(_has_left_over_samples)):
         return
     yield Row(
         "Sampling_App", "acl-new", {"type": "acl-new", "id": APPLICATION, "external_ids": marked({_MARK: "true"})}
@@ -150,8 +152,8 @@ def _mode(reader: Reader, name: str) -> str:
     subnet, default = reader.get(Subnet, name), options_of(reader, FlowOptions).flow_records
     if subnet is None or default == NONE or not is_ovn(subnet.spec.provider) or name == options(reader).node_switch:
         return NONE
-    own = subnet.metadata.annotation(MODE)
-    return own if own in MODES else default
+    annotated = subnet.metadata.annotation(MODE)
+    return annotated if annotated in MODES else default
 
 
 def group_of(subnet: str) -> str:
@@ -180,7 +182,7 @@ def _subnet(reader: Reader, name: str) -> Iterator[Item]:
         if subnet.metadata.annotation(SAMPLING):
             yield Annotations("Subnet", name, {SAMPLING: None})
         return
-    if not reader.query(_active):
+    if not reader.query(_is_active):
         yield Annotations("Subnet", name, {SAMPLING: Sampling(mode=mode).text()})
         yield Event("Subnet", name, "Warning", "NoSampling", "flow records need OVN 24.09 or later: upgrade OVN")
         return
@@ -192,11 +194,11 @@ def _subnet(reader: Reader, name: str) -> Iterator[Item]:
 
 
 def _warnings(reader: Reader, subnet: Subnet) -> Iterator[Item]:
-    name, own = subnet.metadata.name, subnet.metadata.all_annotations().get(MODE)
-    if own is not None and own not in MODES:
-        fault = annotation_fault(MODE, f"{MODE}: {own!r} must be one of {', '.join(MODES)}")
+    name, annotated = subnet.metadata.name, subnet.metadata.all_annotations().get(MODE)
+    if annotated is not None and annotated not in MODES:
+        fault = annotation_fault(MODE, f"{MODE}: {annotated!r} must be one of {', '.join(MODES)}")
         yield warning("Subnet", name, "InvalidFlowRecords", fault)
-    elif own not in (None, NONE) and reader.query(_mode, name) == NONE:
+    elif annotated not in (None, NONE) and reader.query(_mode, name) == NONE:
         why = "OVN connects no pods to this subnet: remove the annotation"
         if options_of(reader, FlowOptions).flow_records == NONE:
             why = "flow records are off: set the chart value ovnbridge.flowRecords"
@@ -217,17 +219,17 @@ def _last_acls(subnet: str) -> Iterator[Item]:
 
 
 def _any_last_acls(reader: Reader) -> bool:
-    return reader.query(_active) and any(reader.query(_mode, name) == ALL for name in reader.keys("Subnet"))
+    return reader.query(_is_active) and any(reader.query(_mode, name) == ALL for name in reader.keys("Subnet"))
 
 
-def _pod(reader: Reader, key: str) -> Iterator[Item]:
+def _pod_memberships(reader: Reader, key: str) -> Iterator[Item]:
     pod = reader.get(Pod, key) if reader.query(_any_last_acls) else None
     if pod is None or pod.spec.host_network or not alive(pod):
         return
-    own, space = holder(reader, pod)[0], pod.metadata.namespace
+    holder_name, namespace = holder(reader, pod)[0], pod.metadata.namespace
     for net in pod_nets(reader, pod)[0]:
-        port = port_name(own, space, net.provider)
-        lease = own_lease(reader, port, space, own) if net.is_ovn else None
+        port = port_name(holder_name, namespace, net.provider)
+        lease = own_lease(reader, port, namespace, holder_name) if net.is_ovn else None
         if lease is not None and reader.query(_mode, lease.spec.subnet) == ALL:
             yield Member("Port_Group", group_of(lease.spec.subnet), "ports", Ref("Logical_Switch_Port", port))
 
@@ -251,7 +253,7 @@ FEATURE = sampled(
         units=(
             Unit("flow-collectors", "Options", _collectors),
             Unit(UNIT, "Subnet", _subnet, needed=_any_subnet),
-            Unit("pod-flow-records", "Pod", _pod, needed=_any_last_acls),
+            Unit("pod-flow-records", "Pod", _pod_memberships, needed=_any_last_acls),
         ),
         indexes=(_SAMPLES, _ANNOTATED),
         facts=(

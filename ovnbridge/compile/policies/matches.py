@@ -50,10 +50,10 @@ def port_matches(ports: Iterable[Port]) -> list[str]:
     wanted: dict[str, RangeSet] = {}
     for protocol, first, last in ports:
         wanted.setdefault(protocol.lower(), RangeSet()).add_range(first, last if first else 65535)
-    return [_numbers(protocol, list(ranges.ranges())) for protocol, ranges in sorted(wanted.items())]
+    return [_port_match(protocol, list(ranges.ranges())) for protocol, ranges in sorted(wanted.items())]
 
 
-def _numbers(protocol: str, ranges: Sequence[tuple[int, int]]) -> str:
+def _port_match(protocol: str, ranges: Sequence[tuple[int, int]]) -> str:
     if (0, 65535) in ranges or (1, 65535) in ranges:
         return protocol
     field = f"{protocol}.dst"
@@ -74,7 +74,7 @@ class Block(Protocol):
 
 def block_cidrs(blocks: Iterable[Block], version: int) -> tuple[str, ...]:
     """Return the fewest CIDRs that cover the blocks in one address family. A malformed block selects nothing."""
-    every = RangeSet()
+    covered = RangeSet()
     for block in blocks:
         span = address.span(block.cidr) if address.family(block.cidr) == version else None
         if span is None:
@@ -85,8 +85,8 @@ def block_cidrs(blocks: Iterable[Block], version: int) -> tuple[str, ...]:
             if taken is not None:
                 rest.discard_range(taken[1], taken[2])
         for low, high in rest.ranges():
-            every.add_range(low, high)
-    return tuple(cidr for low, high in every.ranges() for cidr in _cidrs(low, high, version))
+            covered.add_range(low, high)
+    return tuple(cidr for low, high in covered.ranges() for cidr in _cidrs(low, high, version))
 
 
 def _cidrs(low: int, high: int, version: int) -> list[str]:

@@ -86,22 +86,22 @@ def directions(policy: NetworkPolicy) -> tuple[tuple[Way, tuple[Rule, ...]], ...
     """Return the directions that a policy applies to, with their rules."""
     spec = policy.spec
     types = spec.policy_types or (("Ingress", "Egress") if spec.egress else ("Ingress",))
-    found: list[tuple[Way, tuple[Rule, ...]]] = []
+    applied: list[tuple[Way, tuple[Rule, ...]]] = []
     if "Ingress" in types:
-        found.append((INGRESS, spec.ingress or ()))
+        applied.append((INGRESS, spec.ingress or ()))
     if "Egress" in types:
-        found.append((EGRESS, spec.egress or ()))
-    return tuple(found)
+        applied.append((EGRESS, spec.egress or ()))
+    return tuple(applied)
 
 
 def target(policy: NetworkPolicy, port: str = "") -> Selection:
     """Return the pods that a policy applies to. With `port`, select only pods that have that named port."""
-    annotations, own = policy.metadata.all_annotations(), ""
+    annotations, owner = policy.metadata.all_annotations(), ""
     if annotations.get(LOG) == "true" or annotations.get(TRIAL) == "true":
-        own = policy.metadata.key
+        owner = policy.metadata.key
     objects = terms(policy.spec.pod_selector) if policy.spec.pod_selector is not None else ()
     return selection(
-        objects, policy.metadata.namespace, narrowed=Narrowed(_networks(annotations.get(NETWORKS)), port, own)
+        objects, policy.metadata.namespace, narrowed=Narrowed(_networks(annotations.get(NETWORKS)), port, owner)
     )
 
 
@@ -109,17 +109,17 @@ def _networks(text: str | None) -> tuple[str, ...]:
     """Return the providers in `network_policy_for`. If it has no valid entry, return a name that matches no network."""
     if text is None:
         return ()
-    found = set()
+    providers = set()
     for part in map(str.strip, text.split(",")):
         namespace, slash, name = part.partition("/")
         if part in (OVN_PROVIDER, "default"):
-            found.add(OVN_PROVIDER)
+            providers.add(OVN_PROVIDER)
         elif slash and namespace and name:
-            found.add(f"{name}.{namespace}.{OVN_PROVIDER}")
-    return tuple(sorted(found)) or ("-",)
+            providers.add(f"{name}.{namespace}.{OVN_PROVIDER}")
+    return tuple(sorted(providers)) or ("-",)
 
 
-def _peer(policy: NetworkPolicy, peer: NetworkPolicyPeer, port: str = "") -> Selection | None:
+def _selected_pods(policy: NetworkPolicy, peer: NetworkPolicyPeer, port: str = "") -> Selection | None:
     """Return the pods that a peer selects, or None for an ipBlock."""
     if peer.pod_selector is None and peer.namespace_selector is None:
         return None
@@ -129,7 +129,7 @@ def _peer(policy: NetworkPolicy, peer: NetworkPolicyPeer, port: str = "") -> Sel
     return selection(objects, namespaces=terms(peer.namespace_selector), narrowed=narrowed)
 
 
-def _name(port: NetworkPolicyPort) -> str:
+def _port_name(port: NetworkPolicyPort) -> str:
     """Return `PROTOCOL/name` for a named port, otherwise ""."""
     return f"{port.protocol or 'TCP'}/{port.port}" if isinstance(port.port, str) else ""
 
@@ -137,17 +137,17 @@ def _name(port: NetworkPolicyPort) -> str:
 def _targets(policy: NetworkPolicy) -> Iterator[Selection]:
     yield target(policy)
     for rule in policy.spec.ingress or ():
-        for name in filter(None, map(_name, rule.ports or ())):
+        for name in filter(None, map(_port_name, rule.ports or ())):
             yield target(policy, name)
 
 
 def _peers(policy: NetworkPolicy) -> Iterator[Selection]:
     for way, rules in directions(policy):
         for rule in rules:
-            names = [_name(port) for port in rule.ports or ()] if way is EGRESS else []
+            names = [_port_name(port) for port in rule.ports or ()] if way is EGRESS else []
             for name in dict.fromkeys(names or [""]):
                 for peer in rule.peers or ():
-                    if (selected := _peer(policy, peer, name)) is not None:
+                    if (selected := _selected_pods(policy, peer, name)) is not None:
                         yield selected
                 if name:
                     yield selection((), narrowed=Narrowed(port=name))
@@ -194,13 +194,13 @@ class _Policy(msgspec.Struct, frozen=True):
 
 
 def _policy(reader: Reader, key: str) -> Iterator[Item]:
-    for me in _everywhere(reader, key):
-        if me.log:
-            yield from meter(str(me.log["meter"]), me.rate)
-        yield from _at(reader, me)
+    for in_vpc in _in_each_vpc(reader, key):
+        if in_vpc.log:
+            yield from meter(str(in_vpc.log["meter"]), in_vpc.rate)
+        yield from _items_in_vpc(reader, in_vpc)
 
 
-def _everywhere(reader: Reader, key: str) -> Iterator[_Policy]:
+def _in_each_vpc(reader: Reader, key: str) -> Iterator[_Policy]:
     """Yield the policy once for each VPC in which its namespace has pods."""
     policy, opts = reader.get(NetworkPolicy, key), options(reader)
     if policy is None or not opts.enable_np:
@@ -227,10 +227,10 @@ def _everywhere(reader: Reader, key: str) -> Iterator[_Policy]:
 
 def deciding_rule(reader: Reader, key: str, row: Row) -> str:
     """Return the rule that produced an ACL, such as `ingress[0]`, or a message that no rule allows the packet."""
-    for me in _everywhere(reader, key):
-        for way, rules in directions(me.policy):
+    for in_vpc in _in_each_vpc(reader, key):
+        for way, rules in directions(in_vpc.policy):
             for number, rule in enumerate(rules):
-                if any(isinstance(item, Row) and item.key == row.key for item in rule_items(reader, me, way, rule)):
+                if any(isinstance(item, Row) and item.key == row.key for item in rule_items(reader, in_vpc, way, rule)):
                     return f"{'ingress' if way is INGRESS else 'egress'}[{number}]"
     return f"no {'ingress' if row.columns['direction'] == INGRESS.direction else 'egress'} rule allows it"
 
@@ -246,24 +246,24 @@ def log_rate(metadata: ObjectMeta) -> int:
     return int(text) if text.isdecimal() and 0 < int(text) < 2**32 else DEFAULT_RATE
 
 
-def _at(reader: Reader, me: _Policy) -> Iterator[Item]:
+def _items_in_vpc(reader: Reader, in_vpc: _Policy) -> Iterator[Item]:
     """Yield a policy's port group and ACLs in one VPC."""
-    selected = target(me.policy)
+    selected = target(in_vpc.policy)
     if selected.objects == NOTHING:
         return
-    group = set_of(selected, me.place.vpc)
+    group = set_of(selected, in_vpc.place.vpc)
     yield _group(selected, group)
-    for way, rules in directions(me.policy):
+    for way, rules in directions(in_vpc.policy):
         for rule in rules:
-            yield from rule_items(reader, me, way, rule)
-        if me.lax:
-            yield me.row(way, group, "(tcp || udp || sctp)", allow=False)
+            yield from rule_items(reader, in_vpc, way, rule)
+        if in_vpc.lax:
+            yield in_vpc.row(way, group, "(tcp || udp || sctp)", allow=False)
             first, second = ("src", "dst") if way is INGRESS else ("dst", "src")
             for version, server, client in ((4, 67, 68), (6, 547, 546)):
                 match = f"ip{version} && udp.{first} == {server} && udp.{second} == {client}"
-                yield me.row(way, group, match, allow=True)
+                yield in_vpc.row(way, group, match, allow=True)
         else:
-            yield me.row(way, group, "ip", allow=False)
+            yield in_vpc.row(way, group, "ip", allow=False)
 
 
 def _group(selected: Selection, name: str) -> Item:
@@ -274,13 +274,13 @@ def rule_items(reader: Reader, me: _Policy, way: Way, rule: Rule) -> Iterator[It
     """Yield the ACLs of one rule and the sets that they use."""
     selected = target(me.policy)
     group = set_of(selected, me.place.vpc)
-    numbers = [port for port in rule.ports or () if not _name(port)]
+    numbers = [port for port in rule.ports or () if not _port_name(port)]
     if numbers or not rule.ports:
         ports = port_matches(map(_port, numbers)) if rule.ports else [""]
-        matches, sets = _remotes(me, way, rule.peers)
+        matches, sets = _peer_matches(me, way, rule.peers)
         yield from sets
-        yield from (me.row(way, group, _all(remote, port), allow=True) for remote in matches for port in ports)
-    for name in dict.fromkeys(filter(None, map(_name, rule.ports or ()))):
+        yield from (me.row(way, group, _conjunction(remote, port), allow=True) for remote in matches for port in ports)
+    for name in dict.fromkeys(filter(None, map(_port_name, rule.ports or ()))):
         protocol = name.partition("/")[0].lower()
         if way is EGRESS:
             yield from _named_egress(reader, me, rule, name)
@@ -289,10 +289,10 @@ def rule_items(reader: Reader, me: _Policy, way: Way, rule: Rule) -> Iterator[It
         for number in port_numbers(reader, narrowed):
             holders = set_of(narrowed, me.place.vpc, number)
             yield _group(narrowed, holders)
-            matches, sets = _remotes(me, way, rule.peers)
+            matches, sets = _peer_matches(me, way, rule.peers)
             yield from sets
             for remote in matches:
-                yield me.row(way, holders, _all(remote, f"{protocol}.dst == {number}"), allow=True)
+                yield me.row(way, holders, _conjunction(remote, f"{protocol}.dst == {number}"), allow=True)
 
 
 def _port(port: NetworkPolicyPort) -> Port:
@@ -300,46 +300,52 @@ def _port(port: NetworkPolicyPort) -> Port:
     return Port(port.protocol or "TCP", first, max(first, port.end_port or 0))
 
 
-def _all(*parts: str) -> str:
+def _conjunction(*parts: str) -> str:
     return " && ".join(part for part in parts if part) or "ip"
 
 
-def _remotes(me: _Policy, way: Way, peers: Iterable[NetworkPolicyPeer] | None) -> tuple[list[str], list[Item]]:
+def _peer_matches(in_vpc: _Policy, way: Way, peers: Iterable[NetworkPolicyPeer] | None) -> tuple[list[str], list[Item]]:
     """Return the peer matches and the sets that they use. There is one match per family, or "" for any peer."""
     if not peers:
         return [""], []
     items: list[Item] = []
-    selections = [found for peer in peers if (found := _peer(me.policy, peer)) and found.objects != NOTHING]
+    selections = [
+        found for peer in peers if (found := _selected_pods(in_vpc.policy, peer)) and found.objects != NOTHING
+    ]
     blocks = [peer.ip_block for peer in peers if peer.ip_block is not None]
     matches = []
-    for version in me.place.families:
-        sets = peer_sets(selections, me.place.vpc, version, items)
+    for version in in_vpc.place.families:
+        sets = peer_sets(selections, in_vpc.place.vpc, version, items)
         match, row = remote_match(way, version, sets, block_cidrs(blocks, version))
         items += [row] if row is not None else []
         matches += [match] if match else []
     return matches, items
 
 
-def _named_egress(reader: Reader, me: _Policy, rule: Rule, name: str) -> Iterator[Item]:
+def _named_egress(reader: Reader, in_vpc: _Policy, rule: Rule, name: str) -> Iterator[Item]:
     """Yield the egress ACLs for a named port: for each number that the name has, allow the pods that define it."""
     protocol = name.partition("/")[0].lower()
-    group = set_of(target(me.policy), me.place.vpc)
+    group = set_of(target(in_vpc.policy), in_vpc.place.vpc)
     any_pod = selection((), narrowed=Narrowed(port=name))
-    peers = [_peer(me.policy, peer, name) for peer in rule.peers or ()]
+    peers = [_selected_pods(in_vpc.policy, peer, name) for peer in rule.peers or ()]
     selections = [peer for peer in peers if peer is not None and peer.objects != NOTHING] if peers else [any_pod]
     blocks = [peer.ip_block for peer in rule.peers or () if peer.ip_block is not None]
     items: list[Item] = []
     for number in port_numbers(reader, any_pod):
         port = f"{protocol}.dst == {number}"
-        for version in me.place.families:
-            match, _ = remote_match(EGRESS, version, peer_sets(selections, me.place.vpc, version, items, number), ())
+        for version in in_vpc.place.families:
+            match, _ = remote_match(
+                EGRESS, version, peer_sets(selections, in_vpc.place.vpc, version, items, number), ()
+            )
             if match:
-                items.append(me.row(EGRESS, group, _all(match, port), allow=True))
+                items.append(in_vpc.row(EGRESS, group, _conjunction(match, port), allow=True))
             if cidrs := block_cidrs(blocks, version):
                 within, row = remote_match(EGRESS, version, (), cidrs)
                 items += [row] if row is not None else []
-                pods, _ = remote_match(EGRESS, version, peer_sets([any_pod], me.place.vpc, version, items, number), ())
-                items.append(me.row(EGRESS, group, _all(within, pods, port), allow=True))
+                pods, _ = remote_match(
+                    EGRESS, version, peer_sets([any_pod], in_vpc.place.vpc, version, items, number), ()
+                )
+                items.append(in_vpc.row(EGRESS, group, _conjunction(within, pods, port), allow=True))
     yield from items
 
 
@@ -348,13 +354,13 @@ def _named_egress(reader: Reader, me: _Policy, rule: Rule, name: str) -> Iterato
 _MARKS: Final = ("selects", "cidrs", "np", "anp", "banp", "cnp")
 
 
-def _set(row: ActualRow) -> bool:
+def _is_policy_set(row: ActualRow) -> bool:
     """Return whether a group or set belongs to a policy. Node and subnet groups also have `np`, and are excluded."""
     others = external_id(row, "node") or external_id(row, "subnet")
     return ours(row) and not others and any(external_id(row, mark) for mark in _MARKS)
 
 
-def _acl(row: ActualRow) -> bool:
+def _is_group_acl(row: ActualRow) -> bool:
     """Return whether an ACL is on a port group and has the vendor mark: a policy, security group or node ACL."""
     return ours(row) and row.parent is not None and row.parent[0] == "Port_Group"
 
@@ -377,5 +383,5 @@ FEATURE = Feature(
         *catalogues(PEERS, NETWORK_POLICY.kind, _peers),
     ),
     facts=(network_policy_nodes.EXISTING,),
-    owns={"Port_Group": _set, "Address_Set": _set, "ACL": _acl, "Meter": ours},
+    owns={"Port_Group": _is_policy_set, "Address_Set": _is_policy_set, "ACL": _is_group_acl, "Meter": ours},
 )

@@ -61,7 +61,7 @@ def associated(name: str, version: int) -> str:
 
 def members(reader: Reader, pod: str, port: Ref, names: str, addresses: Iterable[str]) -> Iterator[Item]:
     """Yield a port's memberships in the security groups `names`. Each of `addresses` has the form `MAC address…`."""
-    own = [word for element in addresses for word in element.split()[1:]]
+    hosts = [word for element in addresses for word in element.split()[1:]]
     tiers = set()
     groups = {name: reader.get(SecurityGroup, name) for name in listed(names)}
     if missing := [name for name, group in groups.items() if group is None]:
@@ -71,7 +71,7 @@ def members(reader: Reader, pod: str, port: Ref, names: str, addresses: Iterable
             continue
         tiers.add(group.spec.tier)
         yield Member("Port_Group", group_name(name), "ports", port)
-        for text in own:
+        for text in hosts:
             if version := address.host_family(text):
                 yield Member("Address_Set", associated(name, version), "addresses", text)
     if tiers:
@@ -95,7 +95,7 @@ def _group(reader: Reader, name: str) -> Iterator[Item]:
         yield warning("SecurityGroup", name, INVALID, fault)
         yield Hold(acl_scope(group_name(name)))
     else:
-        yield from _rules(reader, name, spec)
+        yield from _rule_items(reader, name, spec)
     yield Status("SecurityGroup", name, _status(name, spec, fault is None))
 
 
@@ -113,24 +113,24 @@ def _status(name: str, spec: SecurityGroupSpec, valid: bool) -> SecurityGroupSta
     )
 
 
-def _rules(reader: Reader, name: str, spec: SecurityGroupSpec) -> Iterator[Item]:
+def _rule_items(reader: Reader, name: str, spec: SecurityGroupSpec) -> Iterator[Item]:
     group, place = group_name(name), LAST if spec.tier else MIDDLE
     remotes = {rule.remote_security_group for rule in (*spec.ingress_rules, *spec.egress_rules)} - {""}
     for remote in sorted(remotes):  # OVN ignores an ACL that refers to a missing set.
         for version in (4, 6):
             yield address_set(associated(remote, version), {"sg": remote})
     for way, rules in ((INGRESS, spec.ingress_rules), (EGRESS, spec.egress_rules)):
-        found: dict[tuple[int, str], str] = {}
+        actions: dict[tuple[int, str], str] = {}
         for rule in rules:
             action = {"allow": "allow-related", "pass": "pass"}.get(rule.policy, "drop")
             key = (GROUP_FIRST - rule.priority, _match(way, name, rule))
-            if found.get(key) != "drop":  # With equal priority and match, drop wins.
-                found[key] = action
+            if actions.get(key) != "drop":  # With equal priority and match, drop wins.
+                actions[key] = action
         if spec.allow_same_group_traffic:
             for version in (4, 6):
                 end = f"ip{version}.{way.remote}"
-                found[GROUP_INSIDE, f"ip{version} && {end} == ${associated(name, version)}"] = "allow-related"
-        for (priority, match), action in found.items():
+                actions[GROUP_INSIDE, f"ip{version} && {end} == ${associated(name, version)}"] = "allow-related"
+        for (priority, match), action in actions.items():
             rank = last_priority(reader, priority) if spec.tier else priority
             yield _acl(reader, group, way, rank, match, action, place)
 
@@ -204,7 +204,7 @@ def _fault(reader: Reader, spec: SecurityGroupSpec) -> Fault | None:
     return None
 
 
-def _rule_problem(rule: SecurityGroupRule, own_tier: int, tiers: bool) -> str:
+def _rule_problem(rule: SecurityGroupRule, group_tier: int, tiers: bool) -> str:
     version = {"ipv4": 4, "ipv6": 6}.get(rule.ip_version)
     if version is None:
         return f"ipVersion {rule.ip_version!r} must be ipv4 or ipv6"
@@ -226,12 +226,14 @@ def _rule_problem(rule: SecurityGroupRule, own_tier: int, tiers: bool) -> str:
             return "ports must be 1 to 65535, and the minimum must not exceed the maximum"
     if rule.policy not in ("", "allow", "drop", "deny", "pass"):
         return f"policy {rule.policy!r} must be allow, drop or pass"
-    if rule.policy == "pass" and (own_tier or not tiers):
-        return "policy pass is not allowed in the last tier" if own_tier else "policy pass needs an OVN with ACL tiers"
+    if rule.policy == "pass" and (group_tier or not tiers):
+        return (
+            "policy pass is not allowed in the last tier" if group_tier else "policy pass needs an OVN with ACL tiers"
+        )
     return ""
 
 
-def _last(group: SecurityGroup) -> Iterator[int]:
+def _last_tier_priorities(group: SecurityGroup) -> Iterator[int]:
     yield from (GROUP_ALWAYS, GROUP_ROUTERS, GROUP_INSIDE, GROUP_DROP)
     if group.spec.tier:
         yield from (GROUP_FIRST - rule.priority for rule in (*group.spec.ingress_rules, *group.spec.egress_rules))
@@ -241,6 +243,6 @@ FEATURE = Feature(
     name="security-group",
     kinds=(Kind(SECURITY_GROUP, SecurityGroup),),
     units=(Unit("security-group", SECURITY_GROUP.kind, _group),),
-    indexes=(last_priorities(SECURITY_GROUP.kind, _last),),
+    indexes=(last_priorities(SECURITY_GROUP.kind, _last_tier_priorities),),
     owns={"Port_Group": marked_with("sg"), "Address_Set": marked_with("sg")},
 )

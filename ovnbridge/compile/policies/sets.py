@@ -113,25 +113,25 @@ def places(reader: Reader, namespace: str) -> tuple[Place, ...]:
 
     The namespace's default subnet is always included, so that its policies exist before its first pod.
     """
-    found: dict[str, set[int]] = {}
-    coming = reader.query(namespace_subnets, namespace)[:1] if namespace else ()
-    for subnet in (*reader.by(SUBNETS_IN_USE_BY_NAMESPACE, namespace), *coming):
+    families_by_vpc: dict[str, set[int]] = {}
+    default_subnet = reader.query(namespace_subnets, namespace)[:1] if namespace else ()
+    for subnet in (*reader.by(SUBNETS_IN_USE_BY_NAMESPACE, namespace), *default_subnet):
         place = reader.query(subnet_place, subnet)
-        found.setdefault(place.vpc, set()).update(place.families)
-    return tuple(Place(vpc, tuple(sorted(families))) for vpc, families in sorted(found.items()))
+        families_by_vpc.setdefault(place.vpc, set()).update(place.families)
+    return tuple(Place(vpc, tuple(sorted(families))) for vpc, families in sorted(families_by_vpc.items()))
 
 
-def _subnets(ip: IP) -> tuple[tuple[str, str], ...]:
+def _subnet_by_namespace(ip: IP) -> tuple[tuple[str, str], ...]:
     if not ip.spec.namespace:
         return ()
     return (ip.spec.namespace, ip.spec.subnet), ("", ip.spec.subnet)
 
 
-def _audiences(reader: Reader, vpc: str) -> tuple[str, ...]:
+def _listing_vpcs(reader: Reader, vpc: str) -> tuple[str, ...]:
     """Return the VPCs whose address sets include this VPC's pods: itself and its peers. Memoised query."""
     default = options(reader).cluster_router
-    found = reader.get(Vpc, vpc or default)
-    others = [peering.remote_vpc for peering in found.spec.vpc_peerings] if found is not None else []
+    resource = reader.get(Vpc, vpc or default)
+    others = [peering.remote_vpc for peering in resource.spec.vpc_peerings] if resource is not None else []
     return tuple(dict.fromkeys((vpc, *("" if name == default else name for name in others))))
 
 
@@ -140,13 +140,13 @@ def _audiences(reader: Reader, vpc: str) -> tuple[str, ...]:
 
 def named_ports(spec: PodSpec) -> dict[str, int]:
     """Return a pod's port numbers by `PROTOCOL/name`. If a name is repeated, the first one wins."""
-    found: dict[str, int] = {}
-    lasting = [c for c in spec.init_containers or () if c.restart_policy == "Always"]
-    for container in (*(spec.containers or ()), *lasting):
+    numbers: dict[str, int] = {}
+    sidecars = [container for container in spec.init_containers or () if container.restart_policy == "Always"]
+    for container in (*(spec.containers or ()), *sidecars):
         for port in container.ports or ():
             if port.name:
-                found.setdefault(f"{port.protocol or 'TCP'}/{port.name}", port.container_port)
-    return found
+                numbers.setdefault(f"{port.protocol or 'TCP'}/{port.name}", port.container_port)
+    return numbers
 
 
 def _port_numbers(pod: Pod) -> tuple[tuple[str, int], ...]:
@@ -182,36 +182,36 @@ def pod_sets(reader: Reader, key: str) -> list[Item]:
     pod = reader.get(Pod, key)
     if pod is None or pod.spec.host_network or not alive(pod):
         return []
-    space, labels = pod.metadata.namespace, tuple(sorted(pod.metadata.all_labels().items()))
-    targets = reader.query(memberships, TARGETS, space, labels)
-    peers = reader.query(memberships, PEERS, space, labels)
+    namespace, labels = pod.metadata.namespace, tuple(sorted(pod.metadata.all_labels().items()))
+    targets = reader.query(memberships, TARGETS, namespace, labels)
+    peers = reader.query(memberships, PEERS, namespace, labels)
     if not (targets or peers):
         return []
     if targets and (is_egress_pod(reader, pod) or is_nat_pod(reader, pod)):
         # A policy would filter the packets that the pod forwards for others. It must ask for that by a label.
         targets = tuple(selected for selected in targets if not _is_namespace_default(selected))
     items: list[Item] = []
-    own, ports = holder(reader, pod)[0], named_ports(pod.spec)
+    holder_name, ports = holder(reader, pod)[0], named_ports(pod.spec)
     for net in pod_nets(reader, pod)[0]:
-        owner = port_name(own, space, net.provider)
-        lease = own_lease(reader, owner, space, own) if net.is_ovn else None
+        owner = port_name(holder_name, namespace, net.provider)
+        lease = own_lease(reader, owner, namespace, holder_name) if net.is_ovn else None
         if lease is None:
             continue
         place = reader.query(subnet_place, lease.spec.subnet)
         port = Ref("Logical_Switch_Port", owner)
-        for name in _names(targets, net, ports, (place.vpc,)):
+        for name in _set_names(targets, net, ports, (place.vpc,)):
             items.append(Member("Port_Group", name, "ports", port))
-        audiences = reader.query(_audiences, place.vpc)
+        audiences = reader.query(_listing_vpcs, place.vpc)
         for version, host in ((4, lease.spec.v4_ip_address), (6, lease.spec.v6_ip_address)):
             if not host:
                 continue
-            listing = _listing(reader, peers, lease.spec.subnet, host)
-            for name in _names(listing, net, ports, audiences):
+            listing = _listing_peers(reader, peers, lease.spec.subnet, host)
+            for name in _set_names(listing, net, ports, audiences):
                 items.append(Member("Address_Set", address_set_of(name, version), "addresses", host))
     return items
 
 
-def _listing(reader: Reader, peers: tuple[Selection, ...], subnet: str, host: str) -> tuple[Selection, ...]:
+def _listing_peers(reader: Reader, peers: tuple[Selection, ...], subnet: str, host: str) -> tuple[Selection, ...]:
     """Return the peers whose address sets must list a pod's address, because no CIDR there includes it."""
     if EVERY_POD in peers and is_in_cidrs(reader, subnet, host):
         return tuple(selected for selected in peers if selected != EVERY_POD)
@@ -228,7 +228,7 @@ def _subnet_sets(reader: Reader, subnet: str) -> Iterator[Item]:
     place = reader.query(subnet_place, subnet)
     for version in place.families:
         cidrs = cidrs_of_pods(reader, subnet, version)
-        for vpc in reader.query(_audiences, place.vpc):
+        for vpc in reader.query(_listing_vpcs, place.vpc):
             name = address_set_of(set_of(EVERY_POD, vpc), version)
             yield from (Member("Address_Set", name, "addresses", cidr) for cidr in cidrs)
 
@@ -238,7 +238,9 @@ def _is_namespace_default(selected: Selection) -> bool:
     return bool(selected.namespace) and not any(term.operator in ("In", "Exists") for term in selected.objects)
 
 
-def _names(selections: tuple[Selection, ...], net: Net, ports: dict[str, int], vpcs: tuple[str, ...]) -> Iterator[str]:
+def _set_names(
+    selections: tuple[Selection, ...], net: Net, ports: dict[str, int], vpcs: tuple[str, ...]
+) -> Iterator[str]:
     for selected in selections:
         number = 0
         if selected.narrowed:
@@ -254,6 +256,6 @@ def _names(selections: tuple[Selection, ...], net: Net, ports: dict[str, int], v
 
 
 INDEXES: Final = (
-    Catalogue(SUBNETS_IN_USE_BY_NAMESPACE, "IP", _subnets),
+    Catalogue(SUBNETS_IN_USE_BY_NAMESPACE, "IP", _subnet_by_namespace),
     Catalogue("policy-ports", "Pod", _port_numbers),
 )

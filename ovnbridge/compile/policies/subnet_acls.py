@@ -28,23 +28,23 @@ _TIER: Final = 2
 
 def rows(reader: Reader, view: SubnetView, spec: SubnetSpec) -> Iterator[Item]:
     """Yield all ACLs of the switch. If two have the same direction, priority and match, the first one wins."""
-    found: dict[tuple[str, int, str], Row] = {}
+    by_key: dict[tuple[str, int, str], Row] = {}
     tier = _TIER if has_column(reader, "ACL", "tier") else 0
     fault = acls_fault(reader, spec)
     if fault is not None:
         yield Hold(acl_scope(view.name))
         yield warning("Subnet", view.name, ACLS_FAILED, fault)
     entries = [
-        *(_private(reader, view, spec) if spec.private else ()),
-        *(() if fault is not None else _own(view, spec)),
+        *(_private_entries(reader, view, spec) if spec.private else ()),
+        *(() if fault is not None else _spec_entries(view, spec)),
     ]
     switch = Ref("Logical_Switch", view.name)
     for direction, priority, expression, action, ids, logged in entries:
         columns = {"name": None, "log": False, "severity": None, **logged}
         ids = {"parent": view.name, **ids}
         row = acl(switch, direction, priority, expression, action, tier=tier, ids=ids, **columns)
-        found.setdefault((direction, priority, expression), row)
-    yield from found.values()
+        by_key.setdefault((direction, priority, expression), row)
+    yield from by_key.values()
 
 
 def acls_fault(reader: Reader, spec: SubnetSpec) -> Fault | None:
@@ -75,7 +75,7 @@ _Entry = tuple[str, int, str, str, Mapping[str, str], Mapping[str, Value]]
 """Direction, priority, match, action, additional external_ids, and logging columns."""
 
 
-def _private(reader: Reader, view: SubnetView, spec: SubnetSpec) -> Iterator[_Entry]:
+def _private_entries(reader: Reader, view: SubnetView, spec: SubnetSpec) -> Iterator[_Entry]:
     opts = options(reader)
     join = reader.query(subnet_view, opts.node_switch)
     joins = (join.cidr_block if join is not None else opts.node_switch_cidr).split(",")
@@ -94,7 +94,7 @@ def _private(reader: Reader, view: SubnetView, spec: SubnetSpec) -> Iterator[_En
                 yield "to-lport", 1001, both, "allow-related", {}, {}
 
 
-def _own(view: SubnetView, spec: SubnetSpec) -> Iterator[_Entry]:
+def _spec_entries(view: SubnetView, spec: SubnetSpec) -> Iterator[_Entry]:
     ids = {"subnet": view.name}
     for given in spec.acls:
         yield given.direction, given.priority, given.match, given.action, ids, {}

@@ -113,13 +113,13 @@ def _group_name(subnet: str) -> str:
     return f"isolated.h{hashlib.blake2s(subnet.encode(), digest_size=8).hexdigest()}"
 
 
-def _destinations(subnet: str, version: int) -> str:
+def _destination_set(subnet: str, version: int) -> str:
     return f"{_group_name(subnet)}.destinations{version}"
 
 
 def routed_address(subnet: str, eip: str) -> Member:
     """Return the item that admits the packets of an EIP which is not in the external subnet's own CIDR."""
-    return Member("Address_Set", _destinations(subnet, address.family(eip) or 4), "addresses", eip)
+    return Member("Address_Set", _destination_set(subnet, address.family(eip) or 4), "addresses", eip)
 
 
 def _external_port(reader: Reader, vpc: str, subnet: str) -> Iterator[Item]:
@@ -136,7 +136,7 @@ def _external_port(reader: Reader, vpc: str, subnet: str) -> Iterator[Item]:
     to_router = f"outport == @{group.key}"
     from_router = f"inport == @{group.key}"
     for version in (4, 6):
-        externals = _destinations(subnet, version)
+        externals = _destination_set(subnet, version)
         yield rows.address_set(externals, {_MARK: subnet})
         yield _admit(reader, group, "to-lport", f"{to_router} && ip{version}.dst == ${externals}")
         yield _admit(reader, group, "from-lport", f"{from_router} && ip{version}.src == ${externals}")
@@ -169,12 +169,12 @@ def _subnet(reader: Reader, name: str) -> Iterator[Item]:
     yield _drop(reader, switch, "from-lport", f"{to_router} && ip")
     subnet = reader.query(described, name)
     if subnet is not None and subnet.metadata.annotation(ROUTER_NODES):
-        yield from _own_pods(reader, switch, to_router)
+        yield from _admit_subnet_pods(reader, switch, to_router)
     elif router_address := address.split(view.u2o_ip)[0]:
         yield _drop(reader, switch, "from-lport", f"{from_wire} && arp.op == 1 && arp.tpa == {router_address}")
 
 
-def _own_pods(reader: Reader, switch: Ref, to_router: str) -> Iterator[Item]:
+def _admit_subnet_pods(reader: Reader, switch: Ref, to_router: str) -> Iterator[Item]:
     """Admit the subnet's pods. They reach a router port that is bound to one node through the physical network."""
     subnet = str(switch.key)
     leases = [lease for name in reader.by(IPS_BY_SUBNET, subnet) if (lease := ip_object(reader, name)) is not None]

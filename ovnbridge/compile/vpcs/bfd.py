@@ -30,13 +30,13 @@ def bfd_nodes(reader: Reader, vpc: str) -> tuple[str, ...]:
 
     Only nodes with a chassis qualify. Nodes that are not ready are used only if none is ready. Memoised query.
     """
-    found = reader.get(Vpc, vpc)
-    if found is None or not _enabled(found):
+    resource = reader.get(Vpc, vpc)
+    if resource is None or not _enabled(resource):
         return ()
-    selector = found.spec.bfd_port.node_selector if found.spec.bfd_port is not None else None
+    selector = resource.spec.bfd_port.node_selector if resource.spec.bfd_port is not None else None
     names = [name for name in reader.query(_selected_nodes, vpc) if reader.query(chassis_of, name)]
     # The current hosts keep their order, so that the active one does not change.
-    hosting = [name for name in reader.query(_hosts, vpc) if name in names]
+    hosting = [name for name in reader.query(_current_hosts, vpc) if name in names]
     names = list(dict.fromkeys([*hosting, *names]))
     chosen = [name for name in names if reader.query(node_ready, name)] or names
     return tuple(chosen if selector is not None else chosen[:_MOST_NODES])
@@ -53,10 +53,10 @@ def _selected_nodes(reader: Reader, vpc: str) -> tuple[str, ...]:
     return tuple(node.metadata.name for node in nodes if matches(port.node_selector, node.metadata.all_labels()))
 
 
-def _hosts(reader: Reader, vpc: str) -> tuple[str, ...]:
+def _current_hosts(reader: Reader, vpc: str) -> tuple[str, ...]:
     """Return the nodes in the VPC's `status.bfdPort`. Memoised query."""
-    found = reader.get(Vpc, vpc)
-    return found.status.bfd_port.nodes if found is not None else ()
+    resource = reader.get(Vpc, vpc)
+    return resource.status.bfd_port.nodes if resource is not None else ()
 
 
 def _enabled(vpc: Vpc) -> bool:
@@ -79,7 +79,7 @@ def obstacles(reader: Reader, vpc: Vpc) -> list[Fault]:
     return [Fault("spec.bfdPort", "bfdPort: none of the selected nodes has a chassis", waits=True)]
 
 
-def _possible(reader: Reader, vpc: Vpc) -> bool:
+def _can_be_compiled(reader: Reader, vpc: Vpc) -> bool:
     """Return whether the port can be compiled. If the selector matches no node, the port is on none."""
     name = vpc.metadata.name
     waits_for_chassis = reader.query(_selected_nodes, name) and not reader.query(bfd_nodes, name)
@@ -97,7 +97,7 @@ def bfd_port(reader: Reader, vpc: Vpc) -> Iterator[Item]:
     router = vpc.metadata.name
     name = bfd_port_name(router)
     yield Hold(_sessions_scope(name))
-    if not _possible(reader, vpc):
+    if not _can_be_compiled(reader, vpc):
         yield Hold(port_scope(name))
         return
     columns: dict[str, Value] = {
@@ -107,16 +107,16 @@ def bfd_port(reader: Reader, vpc: Vpc) -> Iterator[Item]:
     }
     yield router_port(name, router, router_mac(reader, name), columns)
     chassis = [reader.query(chassis_of, node) for node in reader.query(bfd_nodes, router)]
-    yield from _group(name, chassis)
+    yield from _chassis_group(name, chassis)
 
 
-def _group(name: str, chassis: Sequence[str]) -> Iterator[Item]:
+def _chassis_group(name: str, chassis: Sequence[str]) -> Iterator[Item]:
     yield Row("HA_Chassis_Group", name, {"name": name, "external_ids": marked({"lrp": name})})
-    for index, one in enumerate(dict.fromkeys(chassis)):
+    for index, chassis_name in enumerate(dict.fromkeys(chassis)):
         yield Row(
             "HA_Chassis",
-            (name, one),
-            {"chassis_name": one, "priority": 100 - index, "external_ids": marked({"group": name})},
+            (name, chassis_name),
+            {"chassis_name": chassis_name, "priority": 100 - index, "external_ids": marked({"group": name})},
             parent=Ref("HA_Chassis_Group", name),
         )
 
@@ -153,7 +153,7 @@ def bfd_status(reader: Reader, vpc: Vpc) -> BfdPortStatus:
     """Return `status.bfdPort`. The previous value is kept while the port cannot be compiled."""
     if not _enabled(vpc) or vpc.spec.bfd_port is None:
         return BfdPortStatus()
-    if not _possible(reader, vpc):
+    if not _can_be_compiled(reader, vpc):
         return vpc.status.bfd_port
     name = vpc.metadata.name
     return BfdPortStatus(name=bfd_port_name(name), ip=vpc.spec.bfd_port.ip, nodes=reader.query(bfd_nodes, name))

@@ -55,12 +55,12 @@ def _gateway(reader: Reader, name: str) -> Iterator[Item]:
         return
     if view.gateway_type == DISTRIBUTED and not opts.gateways_by_node:
         for node in reader.query(node_names):
-            yield from _distributed(view, reader.query(node_view, node))
+            yield from _distributed_rows(view, reader.query(node_view, node))
     elif view.gateway_type == CENTRALIZED:
-        yield from _centralized(reader, view)
+        yield from _centralized_policies(reader, view)
 
 
-def _distributed(view: SubnetView, node: NodeView | None) -> Iterator[Item]:
+def _distributed_rows(view: SubnetView, node: NodeView | None) -> Iterator[Item]:
     if node is None:
         return
     group = subnet_node_group(view.name, node.name)
@@ -91,7 +91,7 @@ def _node_gateway(reader: Reader, name: str) -> Iterator[Item]:
             yield router_policy(opts.cluster_router, priorities.SUBNET_EGRESS, match, "reroute", {hop}, {"node": name})
 
 
-def _centralized(reader: Reader, view: SubnetView) -> Iterator[Item]:
+def _centralized_policies(reader: Reader, view: SubnetView) -> Iterator[Item]:
     active = reader.query(active_gateways, view.name)
     names = active or reader.query(_fallback_gateways, view.name)
     nodes = [v for n in names if (v := reader.query(node_view, n)) is not None]
@@ -119,7 +119,7 @@ def _fallback_gateways(reader: Reader, name: str) -> tuple[str, ...]:
     """Return the gateways to use while none is ready: the current ones, which may still forward. Memoised query."""
     nodes, view = reader.query(gateway_nodes, name), reader.query(subnet_view, name)
     current = reader.query(current_gateway, name)
-    return nodes if view is not None and view.enable_ecmp else tuple(n for n in nodes if n == current)
+    return nodes if view is not None and view.enable_ecmp else tuple(node for node in nodes if node == current)
 
 
 def _next_hops(uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, frozenset[str] | None]:

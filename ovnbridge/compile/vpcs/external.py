@@ -115,8 +115,8 @@ def gateways(reader: Reader, vpc: str, subnet: str) -> tuple[str, str]:
     config, view = _config(reader, vpc, subnet), reader.query(subnet_view, subnet)
     if config is not None and config.faults:
         return address.split(reader.get(_GATEWAYS, router_port_name(vpc, subnet)) or "")
-    found = reader.query(described, subnet)
-    text = view.gateway if view is not None else found.spec.gateway if found is not None else ""
+    resource = reader.query(described, subnet)
+    text = view.gateway if view is not None else resource.spec.gateway if resource is not None else ""
     v4, v6 = address.split(",".join(filter(address.host_family, text.split(","))))
     return (config.gateways[0] or v4, config.gateways[1] or v6) if config is not None else (v4, v6)
 
@@ -135,7 +135,7 @@ def attachment(reader: Reader, vpc: str, subnet: str) -> Attachment | str:
     if config is not None and config.networks:
         networks, mac = config.networks, config.mac
     else:
-        networks, mac = _addresses(reader.query(eip_addresses, name), view.cidr_block if view is not None else "")
+        networks, mac = _eip_networks(reader.query(eip_addresses, name), view.cidr_block if view is not None else "")
     if not networks:
         return f"OvnEip {name} has no address in external subnet {subnet}: see its conditions"
     chassis = reader.query(external_chassis)
@@ -157,16 +157,16 @@ def _subnet_problem(reader: Reader, vpc: str, subnet: str) -> str:
     return ""
 
 
-def _addresses(lease: Lease | None, cidr: str) -> tuple[tuple[str, ...], str]:
+def _eip_networks(lease: Lease | None, cidr: str) -> tuple[tuple[str, ...], str]:
     """Return an OvnEip's addresses, with prefix lengths, and its MAC address."""
     if lease is None or not cidr:
         return (), ""
-    found = []
+    networks = []
     for network in address.networks(cidr):
-        own = lease.v4 if network.version == 4 else lease.v6
-        if address.host_family(own) == network.version and address.contains(str(network), own):
-            found.append(f"{own}/{network.prefixlen}")
-    return tuple(found), lease.mac if address.valid_mac(lease.mac) else ""
+        host = lease.v4 if network.version == 4 else lease.v6
+        if address.host_family(host) == network.version and address.contains(str(network), host):
+            networks.append(f"{host}/{network.prefixlen}")
+    return tuple(networks), lease.mac if address.valid_mac(lease.mac) else ""
 
 
 def attachments(reader: Reader, vpc: Vpc, opts: Options) -> dict[str, Attachment | str]:
@@ -189,7 +189,7 @@ def port_networks(reader: Reader, vpc: str, subnet: str) -> tuple[str, ...]:
     return reader.get(_NETWORKS, router_port_name(vpc, subnet)) or ()
 
 
-class _Watched(msgspec.Struct, frozen=True):
+class _WatchedSession(msgspec.Struct, frozen=True):
     """The BFD session with which a VPC watches the gateway of the default external subnet."""
 
     row: Ref
@@ -197,7 +197,7 @@ class _Watched(msgspec.Struct, frozen=True):
     state: failover.Session
 
 
-def _watched(reader: Reader, name: str) -> _Watched | None:
+def _gateway_session_of(reader: Reader, name: str) -> _WatchedSession | None:
     """Return a VPC's session with the external gateway, if it has one. Memoised query."""
     vpc, opts = reader.get(Vpc, name), options(reader)
     subnet = opts.external_gateway_switch
@@ -208,12 +208,12 @@ def _watched(reader: Reader, name: str) -> _Watched | None:
         return None
     port = router_port_name(name, subnet)
     state = _gateway_session.next_state(reader, port, attached.gateway, attached.chassis)
-    return _Watched(Ref("BFD", (port, attached.gateway)), attached.gateway, state)
+    return _WatchedSession(Ref("BFD", (port, attached.gateway)), attached.gateway, state)
 
 
 def restarting_gateway(reader: Reader, vpc: str) -> str:
     """Return the next hop whose BFD session is being restarted, or "". No route may depend on the session then."""
-    watched = reader.query(_watched, vpc)
+    watched = reader.query(_gateway_session_of, vpc)
     return watched.gateway if watched is not None and watched.state.phase else ""
 
 
@@ -237,7 +237,9 @@ def default_subnet(reader: Reader, name: str, version: int) -> str:
 
 def _default_hops(vpc: Vpc, version: int) -> set[str]:
     routes = (route for route in vpc.spec.static_routes if route.policy != "policySrc" and not route.route_table)
-    return {r.next_hop_ip for r in routes if r.cidr.endswith("/0") and address.family(r.cidr) == version}
+    return {
+        route.next_hop_ip for route in routes if route.cidr.endswith("/0") and address.family(route.cidr) == version
+    }
 
 
 def default_next_hops(reader: Reader, vpc: Vpc, version: int) -> dict[str, Ref | None]:
@@ -265,15 +267,15 @@ def ecmp_nodes(reader: Reader, vpc: Vpc) -> tuple[str, ...]:
 
 def obstacles(reader: Reader, vpc: Vpc, opts: Options) -> Iterator[Fault]:
     """Yield the unmet dependencies of the external ports and their BFD sessions."""
-    made, name = attachments(reader, vpc, opts), vpc.metadata.name
+    ports, name = attachments(reader, vpc, opts), vpc.metadata.name
     named = vpc.spec.extra_external_subnets
-    for subnet, found in made.items():
-        if isinstance(found, str):
+    for subnet, port in ports.items():
+        if isinstance(port, str):
             field = f"extraExternalSubnets[{named.index(subnet)}]" if subnet in named else "enableExternal"
-            yield Fault(f"spec.{field}", found, waits=True)
+            yield Fault(f"spec.{field}", port, waits=True)
         elif (config := _config(reader, name, subnet)) is not None:
             yield from _config_obstacles(reader, config, router_port_name(name, subnet))
-    if _wants_bfd(vpc, opts) and opts.external_gateway_switch not in made:
+    if _wants_bfd(vpc, opts) and opts.external_gateway_switch not in ports:
         message = f"enableBfd needs the router to be attached to {opts.external_gateway_switch}"
         yield Fault("spec.enableBfd", message, waits=True)
     elif _wants_bfd(vpc, opts) and reader.query(next_hops.wants_ecmp, name):
@@ -324,17 +326,17 @@ def _wants_bfd(vpc: Vpc, opts: Options) -> bool:
 def external_ports(reader: Reader, vpc: Vpc) -> Iterator[Item]:
     """Yield the external ports that can be created, and hold the existing rows of the others."""
     router, opts = vpc.metadata.name, options(reader)
-    made = attachments(reader, vpc, opts)
-    for subnet, found in made.items():
+    ports = attachments(reader, vpc, opts)
+    for subnet, port in ports.items():
         name, config = router_port_name(router, subnet), _config(reader, router, subnet)
         allocates = reader.query(described, subnet) is not None and not reader.query(closing, subnet)
         if allocates and (config is None or not (config.networks or config.faults)):
-            yield Object("OvnEip", name, _eip(reader, name, router, subnet))
+            yield Object("OvnEip", name, _eip_body(reader, name, router, subnet))
         is_watched = subnet == opts.external_gateway_switch and _wants_bfd(vpc, opts)
-        watched = reader.query(_watched, router) if is_watched else None
-        if isinstance(found, Attachment):
+        watched = reader.query(_gateway_session_of, router) if is_watched else None
+        if isinstance(port, Attachment):
             lost_on = watched.state.lost_on if watched is not None else ()
-            yield from _port(reader, router, name, found, tuple(failover.ranked(found.chassis, lost_on)))
+            yield from _port(reader, router, name, port, tuple(failover.ranked(port.chassis, lost_on)))
         else:
             yield Hold(port_scope(name))
         if watched is not None:
@@ -347,11 +349,11 @@ def external_ports(reader: Reader, vpc: Vpc) -> Iterator[Item]:
 
 def external_status(reader: Reader, vpc: Vpc, opts: Options) -> dict[str, Any]:
     """Return the status fields `enableExternal`, `extraExternalSubnets` and `enableBfd` as they are in effect."""
-    made = [subnet for subnet, found in attachments(reader, vpc, opts).items() if isinstance(found, Attachment)]
+    attached = [subnet for subnet, port in attachments(reader, vpc, opts).items() if isinstance(port, Attachment)]
     return {
-        "enable_external": bool(made),
-        "extra_external_subnets": tuple(sorted(set(made).intersection(vpc.spec.extra_external_subnets))),
-        "enable_bfd": _wants_bfd(vpc, opts) and opts.external_gateway_switch in made,
+        "enable_external": bool(attached),
+        "extra_external_subnets": tuple(sorted(set(attached).intersection(vpc.spec.extra_external_subnets))),
+        "enable_bfd": _wants_bfd(vpc, opts) and opts.external_gateway_switch in attached,
     }
 
 
@@ -362,7 +364,7 @@ def conditions(reader: Reader, vpc: Vpc, opts: Options) -> tuple[Condition, ...]
         return others
     message = presentable("; ".join(fault.message for fault in obstacles(reader, vpc, opts)))
     status, reason = ("False", "VpcIncomplete") if message else ("True", "Attached")
-    watched = reader.query(_watched, vpc.metadata.name)
+    watched = reader.query(_gateway_session_of, vpc.metadata.name)
     if not message and watched is not None and failover.is_outage(watched.state):
         status, reason = "False", "GatewayUnreachable"
         message = (
@@ -372,7 +374,7 @@ def conditions(reader: Reader, vpc: Vpc, opts: Options) -> tuple[Condition, ...]
     return (Condition(type=CONDITION, status=status, reason=reason, message=message), *others)
 
 
-def _eip(reader: Reader, name: str, vpc: str, subnet: str) -> dict[str, Any]:
+def _eip_body(reader: Reader, name: str, vpc: str, subnet: str) -> dict[str, Any]:
     """Build the OvnEip of a port. An existing port keeps the addresses that are in the subnet."""
     metadata = {"name": name, "labels": {CREATED_FOR: label_value(vpc)}}
     spec, view = {"externalSubnet": subnet, "type": "lrp"}, reader.query(subnet_view, subnet)
@@ -382,28 +384,28 @@ def _eip(reader: Reader, name: str, vpc: str, subnet: str) -> dict[str, Any]:
     return {"apiVersion": "kubeovn.io/v1", "kind": "OvnEip", "metadata": metadata, "spec": spec}
 
 
-def _port(reader: Reader, router: str, name: str, found: Attachment, chassis_order: tuple[str, ...]) -> Iterator[Item]:
-    mtu = _mtu.smallest(reader, router, found.subnet)
+def _port(reader: Reader, router: str, name: str, port: Attachment, chassis_order: tuple[str, ...]) -> Iterator[Item]:
+    mtu = _mtu.smallest(reader, router, port.subnet)
     columns: dict[str, Value] = {
-        "networks": frozenset(found.networks),
+        "networks": frozenset(port.networks),
         "peer": None,
         "options": {"gateway_mtu": str(mtu)} if mtu else {},
         "ipv6_ra_configs": {},
     }
-    hops = address.join(*reader.query(gateways, router, found.subnet)) if _config(reader, router, found.subnet) else ""
-    mac, ids = router_mac(reader, name, found.mac), {"gateways": hops} if hops else {}
+    hops = address.join(*reader.query(gateways, router, port.subnet)) if _config(reader, router, port.subnet) else ""
+    mac, ids = router_mac(reader, name, port.mac), {"gateways": hops} if hops else {}
     yield router_port(name, router, mac, columns, ids, members=("gateway_chassis",))
     # With nat-addresses, the active chassis announces the EIPs with gratuitous ARP.
     peer = {"router-port": name, "nat-addresses": "router"}
     uplink: dict[str, Value] = {"type": "router", "addresses": frozenset({"router"}), "options": peer}
-    yield switch_port(switch_router_port_name(found.subnet, router), found.subnet, uplink)
+    yield switch_port(switch_router_port_name(port.subnet, router), port.subnet, uplink)
     yield from gateway_chassis(name, chassis_order)
     interval = options_of(reader, GatewayOptions).gateway_failover_interval
     # The two options apply to all gateways of the database, and Neutron sets them too.
     if len(chassis_order) > 1 and interval > 0 and not _shared_with_neutron(reader):
         yield from (Member("NB_Global", (), "options", key, str(interval)) for key in ("bfd-min-rx", "bfd-min-tx"))
-    if reader.query(_has_many_routers, found.subnet):
-        yield Member("Logical_Switch", found.subnet, "other_config", "broadcast-arps-to-all-routers", "false")
+    if reader.query(_has_many_routers, port.subnet):
+        yield Member("Logical_Switch", port.subnet, "other_config", "broadcast-arps-to-all-routers", "false")
 
 
 def _has_many_routers(reader: Reader, subnet: str) -> bool:

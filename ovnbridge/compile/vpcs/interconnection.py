@@ -79,24 +79,26 @@ def _blacklist(reader: Reader, remote: tuple[str, ...]) -> list[str]:
     These are the node addresses, the join subnet, subnets with `disableInterConnection`, and CIDRs that overlap with
     another cluster's.
     """
-    found: set[str] = set()
+    prefixes: set[str] = set()
     for key in reader.keys("Subnet"):
         subnet = reader.get(Subnet, key)
         if subnet is None:
             continue
         private = subnet.spec.disable_inter_connection or key == options(reader).node_switch
         for cidr in filter(None, split(subnet.spec.cidr_block)):
-            both = [other for other in remote if overlaps(cidr, other)]
-            if both or private:
-                found.update((cidr, *both))
+            overlapping = [other for other in remote if overlaps(cidr, other)]
+            if overlapping or private:
+                prefixes.update((cidr, *overlapping))
     for name in reader.query(node_names):
         node = reader.get(Node, name)
         addresses = node.status.addresses or () if node is not None else ()
-        found.update(_host(one.address) for one in addresses if one.type == "InternalIP" and family(one.address))
-    return sorted(found)
+        prefixes.update(
+            _host_prefix(one.address) for one in addresses if one.type == "InternalIP" and family(one.address)
+        )
+    return sorted(prefixes)
 
 
-def _host(address: str) -> str:
+def _host_prefix(address: str) -> str:
     return f"{address}/{32 if family(address) == 4 else 128}"
 
 
@@ -114,7 +116,7 @@ def _ports(reader: Reader, router: str, wanted: Interconnection) -> Iterator[Ite
         yield from gateway_chassis(port, chassis[first:] + chassis[:first])
 
 
-def _label(reader: Reader, name: str) -> Iterator[Item]:
+def _gateway_label(reader: Reader, name: str) -> Iterator[Item]:
     node, wanted = reader.get(Node, name), reader.query(interconnection)
     if node is None or wanted is None:
         return
@@ -140,7 +142,7 @@ def _transit_switch(_uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, 
     return str(key), True if (row.get("other_config") or {}).get("interconn-ts") else None
 
 
-def _learned(uuid: str, _key: Key, row: Mapping[str, Any]) -> tuple[str, LearnedRoute | None]:
+def _learned_route(uuid: str, _key: Key, row: Mapping[str, Any]) -> tuple[str, LearnedRoute | None]:
     if "ic-learned-route" not in (row.get("external_ids") or {}):
         return uuid, None
     return uuid, LearnedRoute(str(row["ip_prefix"]), (row.get("options") or {}).get("origin", ""))
@@ -168,12 +170,12 @@ FEATURE = Feature(
     kinds=(Kind(VPC, Vpc), Kind(NODE, Node), Kind(SUBNET, Subnet)),
     units=(
         Unit("interconnection", "Vpc", _cluster),
-        Unit("interconnection-gateway", "Node", _label),
+        Unit("interconnection-gateway", "Node", _gateway_label),
         Unit("interconnection-policy", _ROUTE, _policy),
     ),
     facts=(
         Fact("Logical_Switch", _SWITCH, _transit_switch),
-        Fact("Logical_Router_Static_Route", _ROUTE, _learned),
+        Fact("Logical_Router_Static_Route", _ROUTE, _learned_route),
     ),
     owns={
         "Logical_Switch_Port": _own_port,

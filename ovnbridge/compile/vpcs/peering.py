@@ -17,17 +17,17 @@ from ovnbridge.model.ovn import Value
 
 def peerings(reader: Reader, vpc: Vpc) -> dict[str, VpcPeering]:
     """Return the valid peerings of a VPC, by remote VPC name."""
-    found: dict[str, VpcPeering] = {}
+    valid: dict[str, VpcPeering] = {}
     for peering in vpc.spec.vpc_peerings:
-        if not _problem(reader, vpc, peering):
-            found.setdefault(peering.remote_vpc, peering)
-    return found
+        if not _peering_problem(reader, vpc, peering):
+            valid.setdefault(peering.remote_vpc, peering)
+    return valid
 
 
 def faults(reader: Reader, vpc: Vpc) -> Iterator[Fault]:
     """Yield the validation errors of `spec.vpcPeerings`."""
     for number, peering in enumerate(vpc.spec.vpc_peerings):
-        if error := _problem(reader, vpc, peering):
+        if error := _peering_problem(reader, vpc, peering):
             yield Fault(f"spec.vpcPeerings[{number}]", error)
     names = [peering.remote_vpc for peering in vpc.spec.vpc_peerings]
     for name in dict.fromkeys(names):
@@ -46,11 +46,13 @@ def obstacles(reader: Reader, vpc: Vpc) -> Iterator[Fault]:
 
 
 def _named_peers(reader: Reader, vpc: str) -> frozenset[str]:
-    found = reader.get(Vpc, vpc)
-    return frozenset(peering.remote_vpc for peering in found.spec.vpc_peerings) if found is not None else frozenset()
+    resource = reader.get(Vpc, vpc)
+    return (
+        frozenset(peering.remote_vpc for peering in resource.spec.vpc_peerings) if resource is not None else frozenset()
+    )
 
 
-def _problem(reader: Reader, vpc: Vpc, peering: VpcPeering) -> str:
+def _peering_problem(reader: Reader, vpc: Vpc, peering: VpcPeering) -> str:
     name, remote = vpc.metadata.name, peering.remote_vpc
     if not remote or remote == name:
         return f"remoteVpc {remote!r} in vpcPeerings is not another VPC"

@@ -42,9 +42,9 @@ def _vpc(reader: Reader, name: str) -> Iterator[Item]:
     opts = options(reader)
     subnets = [v for s in reader.query(subnets_of_vpc, name) if (v := reader.query(subnet_view, s)) is not None]
     broken = reader.query(broken_subnets, name)
-    users = sorted([*(s.name for s in subnets if s.is_ovn), *broken])
+    users = sorted([*(subnet.name for subnet in subnets if subnet.is_ovn), *broken])
     if reader.query(is_external, name):
-        yield from _mirror(reader, vpc, opts, users)
+        yield from _external_vpc(reader, vpc, opts, users)
         return
     if vpc.metadata.deleting and not users and name != opts.cluster_router:
         yield Finalizer("Vpc", name, FINALIZER, present=False)
@@ -52,10 +52,10 @@ def _vpc(reader: Reader, name: str) -> Iterator[Item]:
     yield Finalizer("Vpc", name, FINALIZER)
     if vpc.metadata.deleting:
         yield _deletion_blocked(vpc, opts, users)
-    error = [*vpc_routes.faults(vpc), *vpc_peering.faults(reader, vpc), *bfd.faults(vpc)]
-    if error:
+    faults = [*vpc_routes.faults(vpc), *vpc_peering.faults(reader, vpc), *bfd.faults(vpc)]
+    if faults:
         yield Hold(vpc_scope(name))
-        yield warning("Vpc", name, "ValidateVpcFailed", *error)
+        yield warning("Vpc", name, "ValidateVpcFailed", *faults)
     missing = [
         *vpc_routes.obstacles(reader, vpc),
         *vpc_peering.obstacles(reader, vpc),
@@ -80,7 +80,7 @@ def _vpc(reader: Reader, name: str) -> Iterator[Item]:
     yield _status(reader, vpc, opts, users, tuple(peered))
 
 
-def _mirror(reader: Reader, vpc: Vpc, opts: Options, users: list[str]) -> Iterator[Item]:
+def _external_vpc(reader: Reader, vpc: Vpc, opts: Options, users: list[str]) -> Iterator[Item]:
     """Yield the status of an external VPC, and the load balancers for its subnets. Another program owns the router."""
     name = vpc.metadata.name
     yield Hold(vpc_scope(name))

@@ -55,7 +55,7 @@ def _is_uuid(text: str) -> bool:
         return False
 
 
-def _waits(reader: Reader, route: StaticRoute) -> bool:
+def _waits_for_bfd(reader: Reader, route: StaticRoute) -> bool:
     """Return whether a route's BFD session does not exist.
 
     OVSDB would silently drop the weak reference, and the route would be used even while its next hop is down.
@@ -66,7 +66,7 @@ def _waits(reader: Reader, route: StaticRoute) -> bool:
 def obstacles(reader: Reader, vpc: Vpc) -> Iterator[Fault]:
     """Yield an error for each route whose BFD session does not exist yet."""
     for number, route in enumerate(vpc.spec.static_routes):
-        if not route_problem(route) and _waits(reader, route):
+        if not route_problem(route) and _waits_for_bfd(reader, route):
             message = f"no BFD session has the UUID {route.bfd_id}: the route to {route.cidr} is not installed yet"
             yield Fault(f"spec.staticRoutes[{number}].bfdId", message, waits=True)
 
@@ -132,7 +132,7 @@ def static_routes(reader: Reader, vpc: Vpc, opts: Options, subnets: list[SubnetV
         if given.policy == "policySrc" and given.bfd_id and given.next_hop_ip in nodes:
             continue  # Kube-OVN writes its ECMP routes into the spec. The default routes replace them.
         key = (given.route_table, _ROUTE_POLICY[given.policy], given.cidr, given.next_hop_ip)
-        if _waits(reader, given):
+        if _waits_for_bfd(reader, given):
             broken = True
             yield Hold(Ref("Logical_Router_Static_Route", (router, *key)))
             continue
@@ -142,7 +142,7 @@ def static_routes(reader: Reader, vpc: Vpc, opts: Options, subnets: list[SubnetV
     if router != opts.cluster_router and not by_source and not broken:
         # An invalid route keeps its previous row. An additional default route would take half of its traffic.
         wanted |= dict(_external_routes(reader, vpc, subnets, wanted))
-        wanted |= dict.fromkeys(_last_resorts(subnets, wanted), _PLAIN)
+        wanted |= dict.fromkeys(_last_resort_routes(subnets, wanted), _PLAIN)
     wanted |= dict.fromkeys(_neighbour_routes(reader, router, subnets, wanted), _PLAIN)
     paths = Counter(key[:3] for key in wanted)
     for (table, policy, prefix, nexthop), columns in wanted.items():
@@ -166,7 +166,7 @@ def _source_routes(opts: Options, subnets: list[SubnetView]) -> Iterator[tuple[s
     gateway address.
 
     Kube-OVN's patched OVN prefers all destination routes to source routes. Unpatched OVN compares prefix lengths, so a
-    source route hides default routes and subnets with a shorter prefix. `_last_resorts` is the replacement there.
+    source route hides default routes and subnets with a shorter prefix. `_last_resort_routes` is the replacement there.
     """
     for subnet in subnets if opts.vpc_source_routes else ():
         for cidr, gateway in subnet.pairs() if subnet.is_ovn else ():
@@ -179,11 +179,11 @@ def _external_routes(
     reader: Reader, vpc: Vpc, subnets: list[SubnetView], given: Collection[tuple[str, str, str, str]]
 ) -> Iterator[tuple[tuple[str, str, str, str], Columns]]:
     """Yield default routes to the external gateway, for each route table and address family that has none."""
-    found = {(table, family(cidr)) for table, policy, cidr, _ in given if policy == "dst-ip" and cidr.endswith("/0")}
+    covered = {(table, family(cidr)) for table, policy, cidr, _ in given if policy == "dst-ip" and cidr.endswith("/0")}
     for version in (4, 6):
         for hop, session in external.default_next_hops(reader, vpc, version).items():
             for table in dict.fromkeys(("", *(subnet.route_table for subnet in subnets))):
-                if (table, version) not in found:
+                if (table, version) not in covered:
                     yield (table, "dst-ip", _EVERYWHERE[version], hop), {"bfd": session, "options": {}}
 
 
@@ -205,7 +205,7 @@ def _neighbour_routes(
     return [("", "dst-ip", f"{gateway}/128", gateway) for gateway in sorted(unused)]
 
 
-def _last_resorts(
+def _last_resort_routes(
     subnets: list[SubnetView], given: Collection[tuple[str, str, str, str]]
 ) -> Iterator[tuple[str, str, str, str]]:
     """Yield a default route for each route table and address family that has none.
@@ -214,13 +214,13 @@ def _last_resorts(
     hop is a subnet's gateway address, so a packet that no policy reroutes is dropped.
     """
     whole = {(table, cidr) for table, policy, cidr, _ in given if policy == "dst-ip" and cidr.endswith("/0")}
-    found = {(table, _EVERYWHERE[family(cidr)]) for table, cidr in whole}
+    covered = {(table, _EVERYWHERE[family(cidr)]) for table, cidr in whole}
     for subnet in subnets:
         for cidr, gateway in subnet.pairs() if subnet.is_ovn and subnet.needs_router else ():
             prefix = _EVERYWHERE[family(cidr)]
             for table in dict.fromkeys(("", subnet.route_table)):
-                if (table, prefix) not in found:
-                    found.add((table, prefix))
+                if (table, prefix) not in covered:
+                    covered.add((table, prefix))
                     yield table, "dst-ip", prefix, gateway
 
 

@@ -52,7 +52,7 @@ def _own_cidrs(reader: Reader) -> tuple[tuple[str, str], ...]:
     )
 
 
-def _clash(reader: Reader, cidr: str) -> str:
+def _local_overlap(reader: Reader, cidr: str) -> str:
     """Return what a valid CIDR overlaps in this cluster, or ""."""
     return next((f"{what} ({own})" for own, what in reader.query(_own_cidrs) if address.overlaps(own, cidr)), "")
 
@@ -61,12 +61,12 @@ def _cidrs(endpoint: Endpoint) -> list[str]:
     return [address.normalise(cidr) for cidr in endpoint.spec.subnets or () if address.family(cidr)]
 
 
-def _gateway(reader: Reader, endpoint: Endpoint) -> NodeView | None:
+def _gateway_node(reader: Reader, endpoint: Endpoint) -> NodeView | None:
     """Return the node of an Endpoint of this cluster, or None for another cluster's.
 
     Host names and node addresses can repeat in other clusters, so the Endpoint must also list CIDRs of this one.
     """
-    if not any(_clash(reader, cidr) for cidr in _cidrs(endpoint)):
+    if not any(_local_overlap(reader, cidr) for cidr in _cidrs(endpoint)):
         return None
     nodes = [node for name in reader.query(node_names) if (node := reader.query(node_view, name))]
     written = (endpoint.spec.private_ip, *(endpoint.spec.private_ips or ()))
@@ -82,10 +82,10 @@ def _warning(endpoint: Endpoint, reason: str, message: str) -> Event:
 
 def _clusters(reader: Reader, _: str) -> Iterator[Item]:
     opts, namespace = options(reader), options_of(reader, SubmarinerOptions).submariner_namespace
-    endpoints = [one for one in reader.all(Endpoint) if one.metadata.namespace == namespace]
+    endpoints = [endpoint for endpoint in reader.all(Endpoint) if endpoint.metadata.namespace == namespace]
     # After a failover, the previous gateway's Endpoint can exist for a moment. The newest one is active.
-    endpoints.sort(key=lambda one: one.metadata.creation_timestamp, reverse=True)
-    local, gateway = next(((one, node) for one in endpoints if (node := _gateway(reader, one))), (None, None))
+    endpoints.sort(key=lambda endpoint: endpoint.metadata.creation_timestamp, reverse=True)
+    local, gateway = next(((one, node) for one in endpoints if (node := _gateway_node(reader, one))), (None, None))
     remote: set[str] = set()
     for endpoint in endpoints:
         if local is not None and endpoint.spec.cluster_id == local.spec.cluster_id:
@@ -93,12 +93,12 @@ def _clusters(reader: Reader, _: str) -> Iterator[Item]:
         for text in endpoint.spec.subnets or ():
             if not address.family(text):
                 yield _warning(endpoint, "InvalidCIDR", f"{text!r} in spec.subnets is not a CIDR, and is ignored")
-            elif clash := _clash(reader, address.normalise(text)):
+            elif clash := _local_overlap(reader, address.normalise(text)):
                 message = f"{text} overlaps {clash}, and is ignored: give each cluster its own CIDRs"
                 yield _warning(endpoint, "OverlappingCIDR", message)
             else:
                 remote.add(address.normalise(text))
-    published = reader.query(_published)
+    published = reader.query(_is_published)
     if published is not None and (remote or published):
         yield Annotations("Subnet", opts.node_switch, {REMOTE_CIDRS: ",".join(sorted(remote)) or None})
     if local is None or gateway is None or reader.get(Vpc, opts.cluster_router) is None:
@@ -114,7 +114,7 @@ def _clusters(reader: Reader, _: str) -> Iterator[Item]:
             yield router_policy(opts.cluster_router, priorities.SUBMARINER, match, "reroute", {hops[version]}, ids)
 
 
-def _published(reader: Reader) -> bool | None:
+def _is_published(reader: Reader) -> bool | None:
     """Return whether the join Subnet has the annotation, or None if there is no such Subnet. Memoised query."""
     join = reader.get(Subnet, options(reader).node_switch)
     return bool(join.metadata.annotation(REMOTE_CIDRS)) if join is not None else None

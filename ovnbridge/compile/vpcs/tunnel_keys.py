@@ -45,17 +45,17 @@ def port_keys_used(reader: Reader, usage: SubnetUsage) -> float:
     return (usage.using + _OTHER_PORTS) / (_VXLAN_PORTS if _uses_vxlan(reader) else _GENEVE_PORTS)
 
 
-def _level(used: int, limit: int) -> str:
+def _usage_level(used: int, limit: int) -> str:
     """Describe the usage without the count, so that each level causes one event."""
     return "all" if used >= limit else "at least 90%" if used >= _WARN_AT * limit else ""
 
 
-def _ports(reader: Reader, name: str) -> Iterator[Item]:
+def _port_warning(reader: Reader, name: str) -> Iterator[Item]:
     view, usage = reader.query(subnet_view, name), reader.get(SubnetUsage, name)
     if view is None or not view.is_ovn or usage is None:
         return
     encapsulation, limit = ("VXLAN", _VXLAN_PORTS) if _uses_vxlan(reader) else ("Geneve", _GENEVE_PORTS)
-    if level := _level(usage.using + _OTHER_PORTS, limit):
+    if level := _usage_level(usage.using + _OTHER_PORTS, limit):
         message = (
             f"the subnet uses {level} of the {limit} ports that a switch can have with {encapsulation}."
             " Pods beyond that limit get no network. Put new pods into another subnet."
@@ -63,8 +63,8 @@ def _ports(reader: Reader, name: str) -> Iterator[Item]:
         yield Event("Subnet", name, "Warning", REASON, message)
 
 
-def _large(usage: SubnetUsage) -> tuple[str, ...]:
-    return ("",) if _level(usage.using + _OTHER_PORTS, _VXLAN_PORTS) else ()
+def _index_if_large(usage: SubnetUsage) -> tuple[str, ...]:
+    return ("",) if _usage_level(usage.using + _OTHER_PORTS, _VXLAN_PORTS) else ()
 
 
 def _any_large(reader: Reader) -> bool:
@@ -76,14 +76,14 @@ def _has_switch(reader: Reader, name: str) -> bool:
     return view is not None and view.is_ovn
 
 
-def _datapaths(reader: Reader, _: str) -> Iterator[Item]:
+def _datapath_warning(reader: Reader, _: str) -> Iterator[Item]:
     if not _uses_vxlan(reader):  # Geneve has 16 million keys
         return
     limit = reader.get(_MAX_DATAPATHS, "") or _VXLAN_DATAPATHS
     routers, subnets = len(reader.keys("Vpc")), reader.keys("Subnet")
-    if not _level(routers + len(subnets), limit):
+    if not _usage_level(routers + len(subnets), limit):
         return
-    if level := _level(routers + sum(reader.query(_has_switch, name) for name in subnets), limit):
+    if level := _usage_level(routers + sum(reader.query(_has_switch, name) for name in subnets), limit):
         message = (
             f"Subnets and Vpcs use {level} of the {limit} switches and routers that OVN can have with VXLAN."
             " Those beyond that limit forward nothing. Delete unused ones, or change the tunnel type to Geneve."
@@ -93,7 +93,7 @@ def _datapaths(reader: Reader, _: str) -> Iterator[Item]:
 
 FEATURE = Feature(
     name="tunnel-keys",
-    units=(Unit("port-keys", "Subnet", _ports, _any_large), Unit("datapath-keys", "Options", _datapaths)),
-    indexes=(Index(_LARGE, "SubnetUsage", _large),),
+    units=(Unit("port-keys", "Subnet", _port_warning, _any_large), Unit("datapath-keys", "Options", _datapath_warning)),
+    indexes=(Index(_LARGE, "SubnetUsage", _index_if_large),),
     facts=(Fact("NB_Global", _MAX_DATAPATHS, _max_datapaths),),
 )
