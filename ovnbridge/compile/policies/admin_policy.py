@@ -15,7 +15,7 @@ import msgspec
 
 from ovnbridge.compile.nodes.node import node_names, node_view
 from ovnbridge.compile.options import options
-from ovnbridge.compile.policies.matches import EGRESS, INGRESS, Port, Way, port_matches, remote_match
+from ovnbridge.compile.policies.matches import EGRESS, INGRESS, Port, Way, _direction_name, port_matches, remote_match
 from ovnbridge.compile.policies.network_policy import LOG_ACTIONS, log_meter, log_rate
 from ovnbridge.compile.policies.sets import (
     PEERS,
@@ -62,7 +62,9 @@ Policy: TypeAlias = AdminNetworkPolicy | BaselineAdminNetworkPolicy | ClusterNet
 _FIRST: Final = 30000
 _BASELINE: Final = 1800
 _ACTIONS: Final = {"Allow": "allow-related", "Accept": "allow-related", "Deny": "drop", "Pass": "pass"}
-_LOG_WORDS: Final = {**{name.lower(): action for name, action in _ACTIONS.items()}, **{a: a for a in _ACTIONS.values()}}
+_LOG_WORDS: Final = {name.lower(): action for name, action in _ACTIONS.items()} | {
+    action: action for action in _ACTIONS.values()
+}
 """The ACL action for each word of `log_acl_actions`, which can name the actions of rules or those of OVN."""
 _PROTOCOLS: Final = ("TCP", "UDP", "SCTP")
 _AFTER_GROUPS: Final = 18485
@@ -81,7 +83,8 @@ def priority(policy: Policy, number: int) -> int:
     """Return the ACL priority of a policy's rule."""
     if isinstance(policy, BaselineAdminNetworkPolicy):
         return _BASELINE - number
-    return _FIRST - policy.spec.priority * (100 if isinstance(policy, AdminNetworkPolicy) else 25) - number
+    most_rules = 100 if isinstance(policy, AdminNetworkPolicy) else 25
+    return _FIRST - policy.spec.priority * most_rules - number
 
 
 def _rules(policy: Policy) -> Iterator[tuple[Way, int, Rule]]:
@@ -128,17 +131,24 @@ def _ports(rule: Rule) -> Iterator[Port]:
 
 
 def _targets(policy: Policy) -> Iterator[Selection]:
-    names = [name for way, _, rule in _rules(policy) if way is INGRESS for name in _named_ports(rule)]
-    for name in dict.fromkeys(("", *names)):
-        if (selected := _selected_pods(policy.spec.subject, name)) is not None:
+    names = [""]
+    for rule in policy.spec.ingress or ():
+        names += _named_ports(rule)
+    for name in dict.fromkeys(names):
+        selected = _selected_pods(policy.spec.subject, name)
+        if selected is not None:
             yield selected
 
 
 def _peers(policy: Policy) -> Iterator[Selection]:
     for way, _, rule in _rules(policy):
-        for name in ("", *(_named_ports(rule) if way is EGRESS else ())):
+        names = [""]
+        if way is EGRESS:
+            names += _named_ports(rule)
+        for name in names:
             for peer in (*(rule.sources or ()), *(rule.targets or ())):
-                if (selected := _selected_pods(peer, name)) is not None:
+                selected = _selected_pods(peer, name)
+                if selected is not None:
                     yield selected
 
 
@@ -158,13 +168,14 @@ def _fault(reader: Reader, policy: Policy) -> Fault | None:
     if not has_tiers(reader) and not baseline(policy) and priority(policy, longest) < _AFTER_GROUPS:
         return Fault("spec.priority", f"priority {spec.priority} needs an OVN with ACL tiers")
     for way, number, rule in _rules(policy):
-        name = f"{'ingress' if way is INGRESS else 'egress'}[{number}]"
-        if error := _rule_problem(reader, rule, rule.sources if way is INGRESS else rule.targets):
+        name = f"{_direction_name(way)}[{number}]"
+        peers = rule.sources if way is INGRESS else rule.targets
+        if error := _rule_problem(reader, rule, peers):
             return Fault(f"spec.{name}", f"{name}: {error}")
     return None
 
 
-def _rule_problem(reader: Reader, rule: Rule, peers: Iterable[Peer] | None) -> str:
+def _rule_problem(reader: Reader, rule: Rule, peers: Iterable[Peer] | None) -> str | None:
     if rule.action not in _ACTIONS:
         return f"action {rule.action!r} is not known"
     if rule.action == "Pass" and not has_tiers(reader):
@@ -176,16 +187,16 @@ def _rule_problem(reader: Reader, rule: Rule, peers: Iterable[Peer] | None) -> s
             return "domain names can only be allowed"
         if not options(reader).enable_dns_name_resolver:
             return "domain names need --enable-dns-name-resolver"
-    return ""
+    return None
 
 
-def _unknown_peer(policy: Policy) -> str:
-    """Return a message about the first peer of an unknown type, which a newer CRD may define, or ""."""
+def _unknown_peer(policy: Policy) -> str | None:
+    """Return a message about the first peer of an unknown type, which a newer CRD may define."""
     for way, number, rule in _rules(policy):
         if Peer() in (*(rule.sources or ()), *(rule.targets or ())):
             matched = "no traffic" if _ACTIONS[rule.action] == "allow-related" else "all traffic and denies it"
-            return f"{'ingress' if way is INGRESS else 'egress'}[{number}]: unknown peer type; it matches {matched}"
-    return ""
+            return f"{_direction_name(way)}[{number}]: unknown peer type; it matches {matched}"
+    return None
 
 
 # -- ACLs
@@ -227,7 +238,8 @@ def _priority_ties(reader: Reader, kind: str, policy: Policy) -> Iterator[Item]:
 
 
 def _log_words(policy: Policy) -> list[str]:
-    return [word for part in policy.metadata.annotation(LOG_ACTIONS).split(",") if (word := part.strip().lower())]
+    parts = policy.metadata.annotation(LOG_ACTIONS).split(",")
+    return [part.strip().lower() for part in parts if part.strip()]
 
 
 def _log_items(kind: str, policy: Policy) -> Iterator[Item]:
@@ -236,8 +248,9 @@ def _log_items(kind: str, policy: Policy) -> Iterator[Item]:
     if any(word in _LOG_WORDS for word in words):
         rate = log_rate(policy.metadata)
         yield from meter(log_meter(rate), rate)
-    if wrong := next((word for word in words if word not in _LOG_WORDS), ""):
-        message = f"annotation {LOG_ACTIONS} has the unknown action {wrong[:40]!r}: use allow, drop or pass"
+    unknown_words = [word for word in words if word not in _LOG_WORDS]
+    if unknown_words:
+        message = f"annotation {LOG_ACTIONS} has the unknown action {unknown_words[0][:40]!r}: use allow, drop or pass"
         yield warning(kind, policy.metadata.name, "InvalidLogAction", Fault("metadata.annotations", message))
 
 
@@ -260,8 +273,9 @@ def _rule_items(reader: Reader, policy: Policy, place: Place, way: Way, number: 
         return
     items: list[Item] = []
     if numbers or not names:
+        ports = port_matches(numbers) or [""]
         for remote in _peer_matches(reader, policy, place, way, peers, items):
-            for port in port_matches(numbers) if numbers else [""]:
+            for port in ports:
                 items.append(_rule_acl(reader, policy, way, number, rule, group, _conjunction(remote, port)))
     for name in names:
         field = f"{name.partition('/')[0].lower()}.dst"
@@ -297,7 +311,7 @@ def _rule_acl(reader: Reader, policy: Policy, way: Way, number: int, rule: Rule,
         tier=tier(reader, place),
         ids={"parent": group},
         options=way.options,
-        name=acl_name(f"{policy.metadata.name}/{'ingress' if way is INGRESS else 'egress'}/{rule.name or number}"),
+        name=acl_name(f"{policy.metadata.name}/{_direction_name(way)}/{rule.name or number}"),
         log=logs,
         severity="warning" if logs else None,
         meter=log_meter(log_rate(policy.metadata)) if logs else None,
@@ -315,16 +329,22 @@ def _peer_matches(
     number: int = 0,
 ) -> list[str]:
     """Return one peer match per address family, and append the address sets that they use to `items`."""
-    selections = [
-        found for peer in peers if (found := _selected_pods(peer, port)) is not None and found.objects != NOTHING
-    ]
-    fixed = [cidr for peer in peers for cidr in _peer_cidrs(reader, policy, peer, items)] if not port else []
+    selections = []
+    fixed: list[str] = []
+    for peer in peers:
+        selected = _selected_pods(peer, port)
+        if selected is not None and selected.objects != NOTHING:
+            selections.append(selected)
+        if not port:  # Only pods have named ports.
+            fixed += _peer_cidrs(reader, policy, peer, items)
     remotes = []
     for version in place.families:
         sets = peer_sets(selections, place.vpc, version, items, number)
         match, row = remote_match(way, version, sets, [cidr for cidr in fixed if address.family(cidr) == version])
-        items += [row] if row is not None else []
-        remotes += [match] if match else []
+        if row is not None:
+            items.append(row)
+        if match:
+            remotes.append(match)
     return remotes
 
 
@@ -337,7 +357,9 @@ def _peer_cidrs(reader: Reader, policy: Policy, peer: Peer, items: list[Item]) -
         name, wanted = _resolver(policy, domain)
         items.append(wanted)
         resolver = reader.get(DNSNameResolver, name)
-        for resolved in resolver.status.resolved_names if resolver is not None else ():
+        if resolver is None:
+            continue
+        for resolved in resolver.status.resolved_names:
             if not resolved.resolution_failures:
                 yield from (entry.ip for entry in resolved.resolved_addresses if address.host_family(entry.ip))
 
@@ -382,7 +404,8 @@ _RESOURCES: Final[Mapping[type[Policy], Resource]] = {
 
 def _indexes(kind: type[Policy]) -> Iterator[Index | Catalogue]:
     name = kind.__name__
-    yield from (*catalogues(TARGETS, name, _targets), *catalogues(PEERS, name, _peers))
+    yield from catalogues(TARGETS, name, _targets)
+    yield from catalogues(PEERS, name, _peers)
     yield last_priorities(name, _last_tier_priorities)
     yield Index(f"{name}-rank", name, _rank)
 

@@ -66,8 +66,10 @@ def rule_of(reader: Reader, owner: Owner, acl: Row) -> str:
     if policy is None:
         return ""
     way = "ingress" if acl.columns["direction"] == INGRESS.direction else "egress"
-    numbers = range(len(getattr(policy.spec, way) or ()))
-    return next((f"{way}[{n}]" for n in numbers if admin_policy.priority(policy, n) == acl.columns["priority"]), "")
+    for number, _ in enumerate(getattr(policy.spec, way) or ()):
+        if admin_policy.priority(policy, number) == acl.columns["priority"]:
+            return f"{way}[{number}]"
+    return ""
 
 
 def _of_subnet(subnet: Subnet | None, acl: Row) -> str:
@@ -79,4 +81,6 @@ def _of_subnet(subnet: Subnet | None, acl: Row) -> str:
             return f"acls[{number}]"
     if acl.columns["action"] == "allow":
         return "allowEWTraffic"
-    return "allowSubnets" if "||" in str(key[2]) and key[1] != PRIVATE_DROP else "private"
+    if "||" in str(acl.columns["match"]) and acl.columns["priority"] != PRIVATE_DROP:
+        return "allowSubnets"
+    return "private"

@@ -226,8 +226,10 @@ def _pod_memberships(reader: Reader, key: str) -> Iterator[Item]:
     pod = reader.get(Pod, key) if reader.query(_any_last_acls) else None
     if pod is None or pod.spec.host_network or not alive(pod):
         return
-    holder_name, namespace = holder(reader, pod)[0], pod.metadata.namespace
-    for net in pod_nets(reader, pod)[0]:
+    holder_name, _ = holder(reader, pod)
+    namespace = pod.metadata.namespace
+    nets, _ = pod_nets(reader, pod)
+    for net in nets:
         port = port_name(holder_name, namespace, net.provider)
         lease = own_lease(reader, port, namespace, holder_name) if net.is_ovn else None
         if lease is not None and reader.query(_mode, lease.spec.subnet) == ALL:

@@ -32,29 +32,33 @@ def _unresolved(reader: Reader, text: str, *, router: bool) -> Iterator[str]:
     for name in names.port_groups:
         if router:
             yield f"a router cannot match port group @{name}. Match its addresses with ${name}_ip4 or ${name}_ip6"
-        elif (has_ports := reader.get(_GROUPS, name)) is None:
+            continue
+        has_ports = reader.get(_GROUPS, name)
+        if has_ports is None:
             yield f"port group @{name} does not exist. Create it or correct the name"
         elif not has_ports:
             yield f"port group @{name} has no port. Give each group an ACL of its own"
 
 
 def _warning(reader: Reader, kind: str, name: str, field: str, matches: list[str]) -> Iterator[Item]:
-    faults = [
-        Fault(f"spec.{field}[{number}].match", f"OVN ignores {field}[{number}]: {problem}", waits=True)
-        for number, text in enumerate(matches)
-        for problem in _unresolved(reader, text, router=kind == "Vpc")
-    ]
+    faults = []
+    for number, text in enumerate(matches):
+        path = f"{field}[{number}]"
+        for problem in _unresolved(reader, text, router=kind == "Vpc"):
+            faults.append(Fault(f"spec.{path}.match", f"OVN ignores {path}: {problem}", waits=True))
     if faults:
         yield warning(kind, name, REASON, *faults)
 
 
 def _subnet(reader: Reader, name: str) -> Iterator[Item]:
-    if (subnet := reader.get(Subnet, name)) is not None:
+    subnet = reader.get(Subnet, name)
+    if subnet is not None:
         yield from _warning(reader, "Subnet", name, "acls", [acl.match for acl in subnet.spec.acls])
 
 
 def _vpc(reader: Reader, name: str) -> Iterator[Item]:
-    if (vpc := reader.get(Vpc, name)) is not None:
+    vpc = reader.get(Vpc, name)
+    if vpc is not None:
         yield from _warning(reader, "Vpc", name, "policyRoutes", [route.match for route in vpc.spec.policy_routes])
 
 

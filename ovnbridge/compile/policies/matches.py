@@ -37,6 +37,11 @@ INGRESS: Final = Way("to-lport", "outport", "src", {})
 EGRESS: Final = Way("from-lport", "inport", "dst", {"apply-after-lb": "true"})
 
 
+def _direction_name(way: Way) -> str:
+    """Return the name of a direction in Kubernetes objects."""
+    return "ingress" if way is INGRESS else "egress"
+
+
 class Port(NamedTuple):
     """The ports `first` to `last` of a protocol, or all ports if `first` is 0."""
 
@@ -58,9 +63,16 @@ def _port_match(protocol: str, ranges: Sequence[tuple[int, int]]) -> str:
         return protocol
     field = f"{protocol}.dst"
     single = [str(first) for first, last in ranges if first == last]
-    parts = [f"{field} == {single[0]}" if len(single) == 1 else f"{field} == {{{', '.join(single)}}}"] if single else []
+    parts = [_equals_any(field, single)] if single else []
     parts += [f"{first} <= {field} <= {last}" for first, last in ranges if first < last]
     return parts[0] if len(parts) == 1 else f"({' || '.join(parts)})"
+
+
+def _equals_any(field: str, values: Sequence[str]) -> str:
+    """Return the match for a field that has one of the values."""
+    if len(values) == 1:
+        return f"{field} == {values[0]}"
+    return f"{field} == {{{', '.join(values)}}}"
 
 
 class Block(Protocol):
@@ -76,17 +88,29 @@ def block_cidrs(blocks: Iterable[Block], version: int) -> tuple[str, ...]:
     """Return the fewest CIDRs that cover the blocks in one address family. A malformed block selects nothing."""
     covered = RangeSet()
     for block in blocks:
-        span = address.span(block.cidr) if address.family(block.cidr) == version else None
+        span = _span_in_family(block.cidr, version)
         if span is None:
             continue
-        rest = RangeSet([span[1:]])
+        rest = RangeSet([span])
         for text in block.excluded or ():
-            taken = address.span(text) if address.family(text) == version else None
-            if taken is not None:
-                rest.discard_range(taken[1], taken[2])
+            excluded = _span_in_family(text, version)
+            if excluded is not None:
+                rest.discard_range(*excluded)
         for low, high in rest.ranges():
             covered.add_range(low, high)
-    return tuple(cidr for low, high in covered.ranges() for cidr in _cidrs(low, high, version))
+    cidrs: list[str] = []
+    for low, high in covered.ranges():
+        cidrs += _cidrs(low, high, version)
+    return tuple(cidrs)
+
+
+def _span_in_family(cidr: str, version: int) -> tuple[int, int] | None:
+    """Return the first and the last address of a CIDR, or None if it is malformed or of the other family."""
+    span = address.span(cidr) if address.family(cidr) == version else None
+    if span is None:
+        return None
+    _, first, last = span
+    return first, last
 
 
 def _cidrs(low: int, high: int, version: int) -> list[str]:
@@ -97,14 +121,16 @@ def _cidrs(low: int, high: int, version: int) -> list[str]:
 
 def remote_match(way: Way, version: int, sets: Iterable[str], cidrs: Sequence[str]) -> tuple[str, Row | None]:
     """Return a match on the peer's address, and the address set that it needs for a long `cidrs` list, or None."""
-    field, row = f"ip{version}.{way.remote}", None
     if any(cidr.endswith("/0") for cidr in cidrs):
         return f"ip{version}", None
+    values = [f"${name}" for name in sets]
+    row = None
     if len(cidrs) > LONGEST_LIST:
         digest = hashlib.blake2s(",".join(cidrs).encode(), digest_size=12).hexdigest()
         row = address_set(f"cidrs{digest}", {"cidrs": f"v{version}"}, cidrs)
-        cidrs = ()
-    values = [*(f"${name}" for name in sets), *([f"${row.key}"] if row is not None else cidrs)]
+        values.append(f"${row.key}")
+    else:
+        values += cidrs
     if not values:
         return "", None
-    return f"{field} == {values[0]}" if len(values) == 1 else f"{field} == {{{', '.join(values)}}}", row
+    return _equals_any(f"ip{version}.{way.remote}", values), row

@@ -20,6 +20,7 @@ from ovnbridge.compile.policies.matches import (
     INGRESS,
     Port,
     Way,
+    _direction_name,
     block_cidrs,
     port_matches,
     remote_match,
@@ -100,9 +101,8 @@ def target(policy: NetworkPolicy, port: str = "") -> Selection:
     if annotations.get(LOG) == "true" or annotations.get(TRIAL) == "true":
         owner = policy.metadata.key
     objects = terms(policy.spec.pod_selector) if policy.spec.pod_selector is not None else ()
-    return selection(
-        objects, policy.metadata.namespace, narrowed=Narrowed(_networks(annotations.get(NETWORKS)), port, owner)
-    )
+    narrowed = Narrowed(_networks(annotations.get(NETWORKS)), port, owner)
+    return selection(objects, policy.metadata.namespace, narrowed=narrowed)
 
 
 def _networks(text: str | None) -> tuple[str, ...]:
@@ -129,9 +129,9 @@ def _selected_pods(policy: NetworkPolicy, peer: NetworkPolicyPeer, port: str = "
     return selection(objects, namespaces=terms(peer.namespace_selector), narrowed=narrowed)
 
 
-def _port_name(port: NetworkPolicyPort) -> str:
-    """Return `PROTOCOL/name` for a named port, otherwise ""."""
-    return f"{port.protocol or 'TCP'}/{port.port}" if isinstance(port.port, str) else ""
+def _port_name(port: NetworkPolicyPort) -> str | None:
+    """Return `PROTOCOL/name` for a named port."""
+    return f"{port.protocol or 'TCP'}/{port.port}" if isinstance(port.port, str) else None
 
 
 def _targets(policy: NetworkPolicy) -> Iterator[Selection]:
@@ -144,13 +144,21 @@ def _targets(policy: NetworkPolicy) -> Iterator[Selection]:
 def _peers(policy: NetworkPolicy) -> Iterator[Selection]:
     for way, rules in directions(policy):
         for rule in rules:
-            names = [_port_name(port) for port in rule.ports or ()] if way is EGRESS else []
-            for name in dict.fromkeys(names or [""]):
-                for peer in rule.peers or ():
-                    if (selected := _selected_pods(policy, peer, name)) is not None:
-                        yield selected
-                if name:
-                    yield selection((), narrowed=Narrowed(port=name))
+            yield from _peers_of_rule(policy, way, rule)
+
+
+def _peers_of_rule(policy: NetworkPolicy, way: Way, rule: Rule) -> Iterator[Selection]:
+    """Yield the pods that a rule's peers select. An egress rule selects them separately for each named port."""
+    names = [""]
+    if way is EGRESS and rule.ports:
+        names = [_port_name(port) or "" for port in rule.ports]
+    for name in dict.fromkeys(names):
+        for peer in rule.peers or ():
+            selected = _selected_pods(policy, peer, name)
+            if selected is not None:
+                yield selected
+        if name:
+            yield selection((), narrowed=Narrowed(port=name))
 
 
 # -- ACLs
@@ -173,12 +181,14 @@ class _Policy(msgspec.Struct, frozen=True):
 
     def row(self, way: Way, group: str, match: str, *, allow: bool) -> Item:
         """Return one allow or drop ACL of the policy."""
-        logs = bool(self.log) and (self.allows if allow else True)
+        logs = bool(self.log) and (self.allows or not allow)
+        action = "allow-related" if allow or self.trial else "drop"
         if self.trial:
-            priority, action = TRIAL_ALLOW if allow else TRIAL_LOG, "allow-related"
+            priority = TRIAL_ALLOW if allow else TRIAL_LOG
+        elif allow:
+            priority = POLICY_ALLOW
         else:
-            drop = POLICY_LOGGED_DROP if logs else POLICY_DROP
-            priority, action = (POLICY_ALLOW, "allow-related") if allow else (drop, "drop")
+            priority = POLICY_LOGGED_DROP if logs else POLICY_DROP
         columns = self.log if logs else {"name": self.log.get("name"), "log": False, "severity": None, "meter": None}
         return acl(
             Ref("Port_Group", group),
@@ -231,8 +241,9 @@ def deciding_rule(reader: Reader, key: str, row: Row) -> str:
         for way, rules in directions(in_vpc.policy):
             for number, rule in enumerate(rules):
                 if any(isinstance(item, Row) and item.key == row.key for item in rule_items(reader, in_vpc, way, rule)):
-                    return f"{'ingress' if way is INGRESS else 'egress'}[{number}]"
-    return f"no {'ingress' if row.columns['direction'] == INGRESS.direction else 'egress'} rule allows it"
+                    return f"{_direction_name(way)}[{number}]"
+    direction = "ingress" if row.columns["direction"] == INGRESS.direction else "egress"
+    return f"no {direction} rule allows it"
 
 
 def log_meter(rate: int) -> str:
@@ -279,7 +290,9 @@ def rule_items(reader: Reader, me: _Policy, way: Way, rule: Rule) -> Iterator[It
         ports = port_matches(map(_port, numbers)) if rule.ports else [""]
         matches, sets = _peer_matches(me, way, rule.peers)
         yield from sets
-        yield from (me.row(way, group, _conjunction(remote, port), allow=True) for remote in matches for port in ports)
+        for remote in matches:
+            for port in ports:
+                yield me.row(way, group, _conjunction(remote, port), allow=True)
     for name in dict.fromkeys(filter(None, map(_port_name, rule.ports or ()))):
         protocol = name.partition("/")[0].lower()
         if way is EGRESS:
@@ -309,16 +322,17 @@ def _peer_matches(in_vpc: _Policy, way: Way, peers: Iterable[NetworkPolicyPeer] 
     if not peers:
         return [""], []
     items: list[Item] = []
-    selections = [
-        found for peer in peers if (found := _selected_pods(in_vpc.policy, peer)) and found.objects != NOTHING
-    ]
+    selected = (_selected_pods(in_vpc.policy, peer) for peer in peers)
+    selections = [pods for pods in selected if pods is not None and pods.objects != NOTHING]
     blocks = [peer.ip_block for peer in peers if peer.ip_block is not None]
     matches = []
     for version in in_vpc.place.families:
         sets = peer_sets(selections, in_vpc.place.vpc, version, items)
         match, row = remote_match(way, version, sets, block_cidrs(blocks, version))
-        items += [row] if row is not None else []
-        matches += [match] if match else []
+        if row is not None:
+            items.append(row)
+        if match:
+            matches.append(match)
     return matches, items
 
 
@@ -327,25 +341,26 @@ def _named_egress(reader: Reader, in_vpc: _Policy, rule: Rule, name: str) -> Ite
     protocol = name.partition("/")[0].lower()
     group = set_of(target(in_vpc.policy), in_vpc.place.vpc)
     any_pod = selection((), narrowed=Narrowed(port=name))
-    peers = [_selected_pods(in_vpc.policy, peer, name) for peer in rule.peers or ()]
-    selections = [peer for peer in peers if peer is not None and peer.objects != NOTHING] if peers else [any_pod]
+    selections = [any_pod]
+    if rule.peers:
+        selected = (_selected_pods(in_vpc.policy, peer, name) for peer in rule.peers)
+        selections = [pods for pods in selected if pods is not None and pods.objects != NOTHING]
     blocks = [peer.ip_block for peer in rule.peers or () if peer.ip_block is not None]
     items: list[Item] = []
     for number in port_numbers(reader, any_pod):
         port = f"{protocol}.dst == {number}"
         for version in in_vpc.place.families:
-            match, _ = remote_match(
-                EGRESS, version, peer_sets(selections, in_vpc.place.vpc, version, items, number), ()
-            )
+            sets = peer_sets(selections, in_vpc.place.vpc, version, items, number)
+            match, _ = remote_match(EGRESS, version, sets, ())
             if match:
                 items.append(in_vpc.row(EGRESS, group, _conjunction(match, port), allow=True))
             if cidrs := block_cidrs(blocks, version):
                 within, row = remote_match(EGRESS, version, (), cidrs)
-                items += [row] if row is not None else []
-                pods, _ = remote_match(
-                    EGRESS, version, peer_sets([any_pod], in_vpc.place.vpc, version, items, number), ()
-                )
-                items.append(in_vpc.row(EGRESS, group, _conjunction(within, pods, port), allow=True))
+                if row is not None:
+                    items.append(row)
+                sets = peer_sets([any_pod], in_vpc.place.vpc, version, items, number)
+                has_port, _ = remote_match(EGRESS, version, sets, ())
+                items.append(in_vpc.row(EGRESS, group, _conjunction(within, has_port, port), allow=True))
     yield from items
 
 

@@ -14,7 +14,7 @@ import msgspec
 
 from ovnbridge.compile.bounds import listed
 from ovnbridge.compile.ownership import acl_scope, marked_with
-from ovnbridge.compile.policies.matches import EGRESS, INGRESS, Way
+from ovnbridge.compile.policies.matches import EGRESS, INGRESS, Way, _direction_name
 from ovnbridge.compile.policies.tiers import (
     GROUP_ALWAYS,
     GROUP_DROP,
@@ -61,10 +61,13 @@ def associated(name: str, version: int) -> str:
 
 def members(reader: Reader, pod: str, port: Ref, names: str, addresses: Iterable[str]) -> Iterator[Item]:
     """Yield a port's memberships in the security groups `names`. Each of `addresses` has the form `MAC address…`."""
-    hosts = [word for element in addresses for word in element.split()[1:]]
+    hosts: list[str] = []
+    for element in addresses:
+        hosts += element.split()[1:]
     tiers = set()
     groups = {name: reader.get(SecurityGroup, name) for name in listed(names)}
-    if missing := [name for name, group in groups.items() if group is None]:
+    missing = [name for name, group in groups.items() if group is None]
+    if missing:
         yield Event("Pod", pod, "Warning", MISSING, f"there is no SecurityGroup {', '.join(missing)}")
     for name, group in groups.items():
         if group is None:
@@ -141,11 +144,12 @@ def deciding_rule(reader: Reader, name: str, row: Row) -> str:
     if group is None:
         return ""
     way = INGRESS if row.columns["direction"] == INGRESS.direction else EGRESS
-    for number, rule in enumerate(group.spec.ingress_rules if way is INGRESS else group.spec.egress_rules):
+    rules = group.spec.ingress_rules if way is INGRESS else group.spec.egress_rules
+    for number, rule in enumerate(rules):
         same = rule.policy != "pass" and (rule.policy == "allow") == (row.columns["action"] != "drop")
         ranked = GROUP_FIRST - rule.priority == row.columns["priority"]
         if same and ranked and str(row.columns["match"]).endswith(_match(way, name, rule)):
-            return f"{'ingress' if way is INGRESS else 'egress'}Rules[{number}]"
+            return f"{_direction_name(way)}Rules[{number}]"
     return "allowSameGroupTraffic" if row.columns["priority"] == GROUP_INSIDE else ""
 
 
@@ -182,7 +186,8 @@ def _match(way: Way, name: str, rule: SecurityGroupRule) -> str:
 
 def _shared_acls(reader: Reader) -> Iterator[Item]:
     """Yield the groups and ACLs that all members share: allow DHCP and VRRP, and drop everything else."""
-    for group, places in ((DENY_ALL, (MIDDLE, LAST) if has_tiers(reader) else (MIDDLE,)), (DENY_LAST, (LAST,))):
+    deny_all_tiers = (MIDDLE, LAST) if has_tiers(reader) else (MIDDLE,)
+    for group, places in ((DENY_ALL, deny_all_tiers), (DENY_LAST, (LAST,))):
         yield port_group(group, {"type": "security_group", "sg": group.removeprefix("ovn.sg.")})
         for place in places:
             for way, first, second in ((INGRESS, "src", "dst"), (EGRESS, "dst", "src")):
@@ -204,12 +209,16 @@ def _fault(reader: Reader, spec: SecurityGroupSpec) -> Fault | None:
     return None
 
 
-def _rule_problem(rule: SecurityGroupRule, group_tier: int, tiers: bool) -> str:
+def _rule_problem(rule: SecurityGroupRule, group_tier: int, tiers: bool) -> str | None:
     version = {"ipv4": 4, "ipv6": 6}.get(rule.ip_version)
     if version is None:
         return f"ipVersion {rule.ip_version!r} must be ipv4 or ipv6"
     if not 1 <= rule.priority <= 16384:
         return f"priority {rule.priority} must be 1 to 16384"
+    return _address_problem(rule, version) or _protocol_problem(rule) or _policy_problem(rule, group_tier, tiers)
+
+
+def _address_problem(rule: SecurityGroupRule, version: int) -> str | None:
     if rule.remote_type == "address":
         if address.family(rule.remote_address) != version:
             return f"remoteAddress {rule.remote_address!r} is not an {rule.ip_version} address or CIDR"
@@ -217,20 +226,29 @@ def _rule_problem(rule: SecurityGroupRule, group_tier: int, tiers: bool) -> str:
         return "remoteType must be address, or securityGroup with remoteSecurityGroup"
     if rule.local_address and address.family(rule.local_address) != version:
         return f"localAddress {rule.local_address!r} is not an {rule.ip_version} address or CIDR"
+    return None
+
+
+def _protocol_problem(rule: SecurityGroupRule) -> str | None:
     if rule.protocol not in ("", "all", "icmp", "tcp", "udp"):
         return f"protocol {rule.protocol!r} must be all, icmp, tcp or udp"
     if rule.protocol in ("tcp", "udp"):
         ranges = [(rule.port_range_min, rule.port_range_max)]
-        ranges += [(rule.source_port_range_min, rule.source_port_range_max)] if rule.local_address else []
+        if rule.local_address:
+            ranges.append((rule.source_port_range_min, rule.source_port_range_max))
         if not all(1 <= first <= last <= 65535 for first, last in ranges):
             return "ports must be 1 to 65535, and the minimum must not exceed the maximum"
+    return None
+
+
+def _policy_problem(rule: SecurityGroupRule, group_tier: int, tiers: bool) -> str | None:
     if rule.policy not in ("", "allow", "drop", "deny", "pass"):
         return f"policy {rule.policy!r} must be allow, drop or pass"
-    if rule.policy == "pass" and (group_tier or not tiers):
-        return (
-            "policy pass is not allowed in the last tier" if group_tier else "policy pass needs an OVN with ACL tiers"
-        )
-    return ""
+    if rule.policy == "pass" and group_tier:
+        return "policy pass is not allowed in the last tier"
+    if rule.policy == "pass" and not tiers:
+        return "policy pass needs an OVN with ACL tiers"
+    return None
 
 
 def _last_tier_priorities(group: SecurityGroup) -> Iterator[int]:

@@ -105,7 +105,8 @@ def subnet_place(reader: Reader, name: str) -> Place:
     if subnet is None:
         return Place("", ())
     vpc = "" if subnet.spec.vpc == options(reader).cluster_router else subnet.spec.vpc
-    return Place(vpc, tuple(v for part in subnet.spec.cidr_block.split(",") if (v := address.family(part)) is not None))
+    families = map(address.family, subnet.spec.cidr_block.split(","))
+    return Place(vpc, tuple(filter(None, families)))
 
 
 def places(reader: Reader, namespace: str) -> tuple[Place, ...]:
@@ -131,8 +132,11 @@ def _listing_vpcs(reader: Reader, vpc: str) -> tuple[str, ...]:
     """Return the VPCs whose address sets include this VPC's pods: itself and its peers. Memoised query."""
     default = options(reader).cluster_router
     resource = reader.get(Vpc, vpc or default)
-    others = [peering.remote_vpc for peering in resource.spec.vpc_peerings] if resource is not None else []
-    return tuple(dict.fromkeys((vpc, *("" if name == default else name for name in others))))
+    vpcs = [vpc]
+    if resource is not None:
+        for peering in resource.spec.vpc_peerings:
+            vpcs.append("" if peering.remote_vpc == default else peering.remote_vpc)
+    return tuple(dict.fromkeys(vpcs))
 
 
 # -- named ports
@@ -159,7 +163,10 @@ def _template_ports(
     namespace: str, containers: tuple[Container, ...] | None, init_containers: tuple[Container, ...] | None
 ) -> tuple[tuple[str, int], ...]:
     ports = named_ports(PodSpec(containers=containers, init_containers=init_containers))
-    return tuple((f"{space};{name}", number) for name, number in ports.items() for space in ("", namespace))
+    entries: list[tuple[str, int]] = []
+    for name, number in ports.items():
+        entries += ((f";{name}", number), (f"{namespace};{name}", number))
+    return tuple(entries)
 
 
 def port_numbers(reader: Reader, selected: Selection) -> tuple[int, ...]:
@@ -190,9 +197,17 @@ def pod_sets(reader: Reader, key: str) -> list[Item]:
     if targets and (is_egress_pod(reader, pod) or is_nat_pod(reader, pod)):
         # A policy would filter the packets that the pod forwards for others. It must ask for that by a label.
         targets = tuple(selected for selected in targets if not _is_namespace_default(selected))
+    return _memberships(reader, pod, targets, peers)
+
+
+def _memberships(reader: Reader, pod: Pod, targets: tuple[Selection, ...], peers: tuple[Selection, ...]) -> list[Item]:
+    """Return the memberships of a pod's ports in the sets of `targets`, and of its addresses in those of `peers`."""
     items: list[Item] = []
-    holder_name, ports = holder(reader, pod)[0], named_ports(pod.spec)
-    for net in pod_nets(reader, pod)[0]:
+    namespace = pod.metadata.namespace
+    holder_name, _ = holder(reader, pod)
+    ports = named_ports(pod.spec)
+    nets, _ = pod_nets(reader, pod)
+    for net in nets:
         owner = port_name(holder_name, namespace, net.provider)
         lease = own_lease(reader, owner, namespace, holder_name) if net.is_ovn else None
         if lease is None:

@@ -34,10 +34,11 @@ def rows(reader: Reader, view: SubnetView, spec: SubnetSpec) -> Iterator[Item]:
     if fault is not None:
         yield Hold(acl_scope(view.name))
         yield warning("Subnet", view.name, ACLS_FAILED, fault)
-    entries = [
-        *(_private_entries(reader, view, spec) if spec.private else ()),
-        *(() if fault is not None else _spec_entries(view, spec)),
-    ]
+    entries: list[_Entry] = []
+    if spec.private:
+        entries += _private_entries(reader, view, spec)
+    if fault is None:
+        entries += _spec_entries(view, spec)
     switch = Ref("Logical_Switch", view.name)
     for direction, priority, expression, action, ids, logged in entries:
         columns = {"name": None, "log": False, "severity": None, **logged}
@@ -56,7 +57,7 @@ def acls_fault(reader: Reader, spec: SubnetSpec) -> Fault | None:
     return None
 
 
-def _acl_problem(given: Acl, name: str, *, tiers: bool) -> str:
+def _acl_problem(given: Acl, name: str, *, tiers: bool) -> str | None:
     if given.direction not in ("from-lport", "to-lport"):
         return f"direction {given.direction!r} in {name} must be from-lport or to-lport"
     if not 0 <= given.priority <= 32767:
@@ -68,7 +69,7 @@ def _acl_problem(given: Acl, name: str, *, tiers: bool) -> str:
     if not given.match.strip():
         return f"match in {name} is empty"
     error = match.problem(given.match)
-    return f"match in {name}: {error}" if error else ""
+    return f"match in {name}: {error}" if error else None
 
 
 _Entry = tuple[str, int, str, str, Mapping[str, str], Mapping[str, Value]]

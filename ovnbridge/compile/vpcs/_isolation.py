@@ -145,7 +145,12 @@ def _external_port(reader: Reader, vpc: str, subnet: str) -> Iterator[Item]:
 
 
 def _admit(reader: Reader, parent: Ref, direction: str, match: str) -> Row:
-    priority, action = (_ADMIT, "pass") if has_column(reader, "ACL", "tier") else (_UNTIERED_ADMIT, "allow")
+    if has_column(reader, "ACL", "tier"):
+        priority = _ADMIT
+        action = "pass"
+    else:
+        priority = _UNTIERED_ADMIT
+        action = "allow"
     return rows.acl(parent, direction, priority, match, action, ids={"parent": str(parent.key)})
 
 
@@ -170,14 +175,17 @@ def _subnet(reader: Reader, name: str) -> Iterator[Item]:
     subnet = reader.query(described, name)
     if subnet is not None and subnet.metadata.annotation(ROUTER_NODES):
         yield from _admit_subnet_pods(reader, switch, to_router)
-    elif router_address := address.split(view.u2o_ip)[0]:
+        return
+    router_address, _ = address.split(view.u2o_ip)
+    if router_address:
         yield _drop(reader, switch, "from-lport", f"{from_wire} && arp.op == 1 && arp.tpa == {router_address}")
 
 
 def _admit_subnet_pods(reader: Reader, switch: Ref, to_router: str) -> Iterator[Item]:
     """Admit the subnet's pods. They reach a router port that is bound to one node through the physical network."""
     subnet = str(switch.key)
-    leases = [lease for name in reader.by(IPS_BY_SUBNET, subnet) if (lease := ip_object(reader, name)) is not None]
+    ips = (ip_object(reader, name) for name in reader.by(IPS_BY_SUBNET, subnet))
+    leases = [ip for ip in ips if ip is not None]
     for version in (4, 6):
         sources = f"{_group_name(subnet)}.sources{version}"
         hosts = (lease.spec.v4_ip_address if version == 4 else lease.spec.v6_ip_address for lease in leases)

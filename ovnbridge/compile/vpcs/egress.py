@@ -67,11 +67,17 @@ def _distributed_rows(view: SubnetView, node: NodeView | None) -> Iterator[Item]
     yield port_group(group, {"subnet": view.name, "node": node.name, "np": f"{view.name}/{node.name}"})
     for cidr, _ in view.pairs():
         version = family(cidr) or 4
-        hop = split(node.join)[0 if version == 4 else 1]
+        hop = _join_address(node, version)
         if hop:
             match = f"ip{version}.src == ${set_name(group)}_ip{version}"
             ids = {"subnet": view.name, "node": node.name}
             yield router_policy(view.vpc, priorities.SUBNET_EGRESS, match, "reroute", {hop}, ids)
+
+
+def _join_address(node: NodeView, version: int) -> str:
+    """Return a node's join address of one family. It is empty if the node has none."""
+    v4, v6 = split(node.join)
+    return v4 if version == 4 else v6
 
 
 def _node_gateway(reader: Reader, name: str) -> Iterator[Item]:
@@ -94,10 +100,11 @@ def _node_gateway(reader: Reader, name: str) -> Iterator[Item]:
 def _centralized_policies(reader: Reader, view: SubnetView) -> Iterator[Item]:
     active = reader.query(active_gateways, view.name)
     names = active or reader.query(_fallback_gateways, view.name)
-    nodes = [v for n in names if (v := reader.query(node_view, n)) is not None]
+    views = (reader.query(node_view, name) for name in names)
+    nodes = [node for node in views if node is not None]
     for cidr, _ in view.pairs():
         version = family(cidr) or 4
-        hops = {n.name: hop for n in nodes if (hop := split(n.join)[0 if version == 4 else 1])}
+        hops = {node.name: _join_address(node, version) for node in nodes if _join_address(node, version)}
         if not hops:
             continue
         match = f"ip{version}.src == {cidr}"
@@ -119,13 +126,14 @@ def _fallback_gateways(reader: Reader, name: str) -> tuple[str, ...]:
     """Return the gateways to use while none is ready: the current ones, which may still forward. Memoised query."""
     nodes, view = reader.query(gateway_nodes, name), reader.query(subnet_view, name)
     current = reader.query(current_gateway, name)
-    return nodes if view is not None and view.enable_ecmp else tuple(node for node in nodes if node == current)
+    if view is not None and view.enable_ecmp:
+        return nodes
+    return tuple(node for node in nodes if node == current)
 
 
 def _next_hops(uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, frozenset[str] | None]:
-    if (
-        row.get("priority") != priorities.SUBNET_EGRESS or "/" not in row["match"]
-    ):  # Skip the per-node policies, which match no CIDR.
+    # Skip the per-node policies, which match no CIDR.
+    if row.get("priority") != priorities.SUBNET_EGRESS or "/" not in row["match"]:
         return "", None
     return f"{key[0]} {row['match']}", frozenset(row.get("nexthops") or ())
 

@@ -72,11 +72,9 @@ def external_subnets(vpc: Vpc, opts: Options) -> tuple[str, ...]:
 def attached_subnets(reader: Reader, name: str) -> tuple[str, ...]:
     """Return `external_subnets`, and for the default VPC also its own external switch. Memoised query."""
     vpc, opts = reader.get(Vpc, name), options(reader)
-    if (
-        vpc is None
-        or reader.query(is_external, name)
-        or (vpc.metadata.deleting and not reader.query(subnets_of_vpc, name))
-    ):
+    if vpc is None or reader.query(is_external, name):
+        return ()
+    if vpc.metadata.deleting and not reader.query(subnets_of_vpc, name):
         return ()
     named = external_subnets(vpc, opts)
     config = reader.query(gateway_config.gateway_config) if name == opts.cluster_router else None
@@ -97,7 +95,8 @@ def _keeps_default_subnet(reader: Reader, vpc: Vpc, named: tuple[str, ...]) -> b
     if subnet in named or not (reader.get(_NETWORKS, port) or reader.query(eip_addresses, port)):
         return False
     hops = [route.next_hop_ip for route in vpc.spec.static_routes]
-    hops += [hop.strip() for policy in vpc.spec.policy_routes for hop in policy.next_hop_ip.split(",")]
+    for policy in vpc.spec.policy_routes:
+        hops += map(str.strip, policy.next_hop_ip.split(","))
     network = reader.query(described, subnet)
     cidrs = network.spec.cidr_block if network is not None else ""
     routes_through_it = any(address.host_family(hop) and address.contains(cidrs, hop) for hop in hops)
@@ -116,9 +115,21 @@ def gateways(reader: Reader, vpc: str, subnet: str) -> tuple[str, str]:
     if config is not None and config.faults:
         return address.split(reader.get(_GATEWAYS, router_port_name(vpc, subnet)) or "")
     resource = reader.query(described, subnet)
-    text = view.gateway if view is not None else resource.spec.gateway if resource is not None else ""
+    text = ""
+    if view is not None:
+        text = view.gateway
+    elif resource is not None:
+        text = resource.spec.gateway
     v4, v6 = address.split(",".join(filter(address.host_family, text.split(","))))
-    return (config.gateways[0] or v4, config.gateways[1] or v6) if config is not None else (v4, v6)
+    if config is None:
+        return v4, v6
+    config_v4, config_v6 = config.gateways
+    return config_v4 or v4, config_v6 or v6
+
+
+def _gateway_of_family(reader: Reader, vpc: str, subnet: str, version: int) -> str:
+    v4, v6 = reader.query(gateways, vpc, subnet)
+    return v6 if version == 6 else v4
 
 
 def attachment(reader: Reader, vpc: str, subnet: str) -> Attachment | str:
@@ -141,10 +152,10 @@ def attachment(reader: Reader, vpc: str, subnet: str) -> Attachment | str:
     chassis = reader.query(external_chassis)
     if not chassis:
         return f"no node with label {EXTERNAL_GATEWAY}=true has a chassis: label the gateway nodes"
-    return Attachment(subnet, networks, mac, tuple(spread(vpc, chassis)), reader.query(gateways, vpc, subnet)[0])
+    return Attachment(subnet, networks, mac, tuple(spread(vpc, chassis)), _gateway_of_family(reader, vpc, subnet, 4))
 
 
-def _subnet_problem(reader: Reader, vpc: str, subnet: str) -> str:
+def _subnet_problem(reader: Reader, vpc: str, subnet: str) -> str | None:
     view = reader.query(subnet_view, subnet)
     if view is None:
         return f"external subnet {subnet} does not exist or is not valid"
@@ -154,7 +165,7 @@ def _subnet_problem(reader: Reader, vpc: str, subnet: str) -> str:
         return f"external subnet {subnet} has no switch: create its vpc {view.vpc}"
     if view.needs_router and view.vpc == vpc:
         return f"subnet {subnet} is already attached to the router as an internal subnet"
-    return ""
+    return None
 
 
 def _eip_networks(lease: Lease | None, cidr: str) -> tuple[tuple[str, ...], str]:
@@ -228,7 +239,7 @@ def default_subnet(reader: Reader, name: str, version: int) -> str:
     hops = _default_hops(vpc, version)
     for subnet in reader.query(attached_subnets, name):
         view = reader.query(subnet_view, subnet)
-        gateway = reader.query(gateways, name, subnet)[version == 6]
+        gateway = _gateway_of_family(reader, name, subnet, version)
         on_link = hops == {gateway} or (view is not None and address.contains(view.cidr_block, ",".join(hops)))
         if has_port(reader, name, subnet) and (on_link if hops else gateway):
             return subnet
@@ -245,10 +256,12 @@ def _default_hops(vpc: Vpc, version: int) -> set[str]:
 def default_next_hops(reader: Reader, vpc: Vpc, version: int) -> dict[str, Ref | None]:
     """Return the next hops for a custom VPC without a default route, each with the BFD session that guards it."""
     name, opts = vpc.metadata.name, options(reader)
-    subnet = reader.query(default_subnet, name, version) if not _default_hops(vpc, version) else ""
+    if _default_hops(vpc, version):
+        return {}
+    subnet = reader.query(default_subnet, name, version)
     if not subnet:
         return {}
-    gateway = reader.query(gateways, name, subnet)[version == 6]
+    gateway = _gateway_of_family(reader, name, subnet, version)
     if version == 6 or subnet != opts.external_gateway_switch or not _wants_bfd(vpc, opts):
         return {gateway: None}
     if gateway == restarting_gateway(reader, name) and not ecmp_nodes(reader, vpc):
@@ -273,7 +286,9 @@ def obstacles(reader: Reader, vpc: Vpc, opts: Options) -> Iterator[Fault]:
         if isinstance(port, str):
             field = f"extraExternalSubnets[{named.index(subnet)}]" if subnet in named else "enableExternal"
             yield Fault(f"spec.{field}", port, waits=True)
-        elif (config := _config(reader, name, subnet)) is not None:
+            continue
+        config = _config(reader, name, subnet)
+        if config is not None:
             yield from _config_obstacles(reader, config, router_port_name(name, subnet))
     if _wants_bfd(vpc, opts) and opts.external_gateway_switch not in ports:
         message = f"enableBfd needs the router to be attached to {opts.external_gateway_switch}"
@@ -308,15 +323,21 @@ def node_faults(reader: Reader) -> tuple[Fault, ...]:
         return ()
     messages = [f"external-gw-nodes lists {node}, which is no node" for node in config.nodes if node not in names]
     if config.interface and not has_provider_network(reader):
-        errors = ((node, reader.query(_bridge_error, node)) for node in names if reader.query(is_gateway, node))
-        messages += [f"node {node} has no external bridge: {error}" for node, error in errors if error]
+        for node in names:
+            if not reader.query(is_gateway, node):
+                continue
+            if error := reader.query(_bridge_error, node):
+                messages.append(f"node {node} has no external bridge: {error}")
     return tuple(Fault("data", message, waits=True) for message in messages)
 
 
-def _bridge_error(reader: Reader, name: str) -> str:
+def _bridge_error(reader: Reader, name: str) -> str | None:
     """Return what a node's agent reports about the bridge that the ConfigMap requests. Memoised query."""
-    node, network = reader.get(Node, name), options_of(reader, GatewayOptions).external_gateway_net
-    return node.metadata.annotation(f"{network}.provider-network.kubernetes.io/err_mesg") if node is not None else ""
+    node = reader.get(Node, name)
+    network = options_of(reader, GatewayOptions).external_gateway_net
+    if node is None:
+        return None
+    return node.metadata.annotation(f"{network}.provider-network.kubernetes.io/err_mesg") or None
 
 
 def _wants_bfd(vpc: Vpc, opts: Options) -> bool:
@@ -363,22 +384,26 @@ def conditions(reader: Reader, vpc: Vpc, opts: Options) -> tuple[Condition, ...]
     if not reader.query(attached_subnets, vpc.metadata.name):
         return others
     message = presentable("; ".join(fault.message for fault in obstacles(reader, vpc, opts)))
-    status, reason = ("False", "VpcIncomplete") if message else ("True", "Attached")
     watched = reader.query(_gateway_session_of, vpc.metadata.name)
-    if not message and watched is not None and failover.is_outage(watched.state):
-        status, reason = "False", "GatewayUnreachable"
+    if message:
+        condition = Condition(type=CONDITION, status="False", reason="VpcIncomplete", message=message)
+    elif watched is not None and failover.is_outage(watched.state):
         message = (
             f"the BFD session with {watched.gateway} is down, and the controller tries each gateway node in turn:"
             " check the nodes' uplinks, and that the gateway answers BFD"
         )
-    return (Condition(type=CONDITION, status=status, reason=reason, message=message), *others)
+        condition = Condition(type=CONDITION, status="False", reason="GatewayUnreachable", message=message)
+    else:
+        condition = Condition(type=CONDITION, status="True", reason="Attached", message=message)
+    return (condition, *others)
 
 
 def _eip_body(reader: Reader, name: str, vpc: str, subnet: str) -> dict[str, Any]:
     """Build the OvnEip of a port. An existing port keeps the addresses that are in the subnet."""
     metadata = {"name": name, "labels": {CREATED_FOR: label_value(vpc)}}
     spec, view = {"externalSubnet": subnet, "type": "lrp"}, reader.query(subnet_view, subnet)
-    for host in (network.partition("/")[0] for network in reader.get(_NETWORKS, name) or ()):
+    for network in reader.get(_NETWORKS, name) or ():
+        host = network.partition("/")[0]
         if view is not None and address.contains(view.cidr_block, host) and host not in view.gateway.split(","):
             spec[f"v{address.family(host)}Ip"] = host
     return {"apiVersion": "kubeovn.io/v1", "kind": "OvnEip", "metadata": metadata, "spec": spec}
@@ -403,7 +428,8 @@ def _port(reader: Reader, router: str, name: str, port: Attachment, chassis_orde
     interval = options_of(reader, GatewayOptions).gateway_failover_interval
     # The two options apply to all gateways of the database, and Neutron sets them too.
     if len(chassis_order) > 1 and interval > 0 and not _shared_with_neutron(reader):
-        yield from (Member("NB_Global", (), "options", key, str(interval)) for key in ("bfd-min-rx", "bfd-min-tx"))
+        for key in ("bfd-min-rx", "bfd-min-tx"):
+            yield Member("NB_Global", (), "options", key, str(interval))
     if reader.query(_has_many_routers, port.subnet):
         yield Member("Logical_Switch", port.subnet, "other_config", "broadcast-arps-to-all-routers", "false")
 

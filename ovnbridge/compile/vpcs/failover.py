@@ -86,10 +86,7 @@ def after(chassis: Sequence[str], found: Session, host: str = "", *, timed_out: 
     verifying = replace(trying, phase=VERIFY)
 
     if found.phase == RESET:
-        if has_moved or not timed_out:
-            return resetting
-        # Another status means that a row of another program still refers to the session.
-        return verifying if found.status == "admin_down" else trying
+        return _after_reset(trying, is_over=timed_out and not has_moved)
     if has_moved and (found.status == "up" or found.phase == VERIFY):
         return resetting
     if found.status == "up":
@@ -106,6 +103,14 @@ def after(chassis: Sequence[str], found: Session, host: str = "", *, timed_out: 
     if timed_out and given_up == found and len(chassis) > 1:
         return resetting  # The port has nowhere to go, and the chassis that had it before may have written `down`.
     return given_up if found.up_on or timed_out else trying
+
+
+def _after_reset(trying: Session, *, is_over: bool) -> Session:
+    """Return the next state of a session in the phase `RESET`. `trying` is its state without a phase."""
+    if not is_over:
+        return replace(trying, phase=RESET)
+    # Another status means that a row of another program still refers to the session.
+    return replace(trying, phase=VERIFY) if trying.status == "admin_down" else trying
 
 
 def timeout(state: Session, retry_seconds: float) -> float | None:

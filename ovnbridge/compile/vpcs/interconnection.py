@@ -91,10 +91,11 @@ def _blacklist(reader: Reader, remote: tuple[str, ...]) -> list[str]:
                 prefixes.update((cidr, *overlapping))
     for name in reader.query(node_names):
         node = reader.get(Node, name)
-        addresses = node.status.addresses or () if node is not None else ()
-        prefixes.update(
-            _host_prefix(one.address) for one in addresses if one.type == "InternalIP" and family(one.address)
-        )
+        if node is None:
+            continue
+        for entry in node.status.addresses or ():
+            if entry.type == "InternalIP" and family(entry.address):
+                prefixes.add(_host_prefix(entry.address))
     return sorted(prefixes)
 
 
@@ -104,7 +105,8 @@ def _host_prefix(address: str) -> str:
 
 def _ports(reader: Reader, router: str, wanted: Interconnection) -> Iterator[Item]:
     """Yield a router port and a switch port per transit switch, spreading the active gateways over the nodes."""
-    chassis = [found for node in wanted.gateways if (found := reader.query(chassis_of, node))]
+    reported = (reader.query(chassis_of, node) for node in wanted.gateways)
+    chassis = list(filter(None, reported))
     for index, (switch, addresses) in enumerate(sorted(wanted.switches.items())):
         if reader.get(_SWITCH, switch) is None or not chassis:
             continue
@@ -129,10 +131,8 @@ def _policy(reader: Reader, uuid: str) -> Iterator[Item]:
     """Yield a policy that exempts traffic to another cluster from the egress policies."""
     route = reader.get(LearnedRoute, uuid)
     if route is not None and reader.query(interconnection) is not None:
-        match = (
-            # ovn-ic writes a port's address with its prefix length.
-            f"ip{family(route.prefix)}.dst == {normalise(route.prefix)}"
-        )
+        # ovn-ic writes a port's address with its prefix length.
+        match = f"ip{family(route.prefix)}.dst == {normalise(route.prefix)}"
         yield router_policy(
             options(reader).cluster_router, priorities.INTERCONNECTION, match, "allow", (), {"origin": route.origin}
         )

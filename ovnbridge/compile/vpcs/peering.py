@@ -47,12 +47,12 @@ def obstacles(reader: Reader, vpc: Vpc) -> Iterator[Fault]:
 
 def _named_peers(reader: Reader, vpc: str) -> frozenset[str]:
     resource = reader.get(Vpc, vpc)
-    return (
-        frozenset(peering.remote_vpc for peering in resource.spec.vpc_peerings) if resource is not None else frozenset()
-    )
+    if resource is None:
+        return frozenset()
+    return frozenset(peering.remote_vpc for peering in resource.spec.vpc_peerings)
 
 
-def _peering_problem(reader: Reader, vpc: Vpc, peering: VpcPeering) -> str:
+def _peering_problem(reader: Reader, vpc: Vpc, peering: VpcPeering) -> str | None:
     name, remote = vpc.metadata.name, peering.remote_vpc
     if not remote or remote == name:
         return f"remoteVpc {remote!r} in vpcPeerings is not another VPC"
@@ -62,7 +62,7 @@ def _peering_problem(reader: Reader, vpc: Vpc, peering: VpcPeering) -> str:
     subnet = reader.get(Subnet, remote)
     if subnet is not None and subnet.spec.vpc == name:
         return f"the port to VPC {remote} would have the name of the port to subnet {remote}"
-    return ""
+    return None
 
 
 def _addresses(peering: VpcPeering) -> list[str]:

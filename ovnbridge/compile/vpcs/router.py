@@ -40,7 +40,8 @@ def _vpc(reader: Reader, name: str) -> Iterator[Item]:
     if vpc is None:
         return
     opts = options(reader)
-    subnets = [v for s in reader.query(subnets_of_vpc, name) if (v := reader.query(subnet_view, s)) is not None]
+    views = (reader.query(subnet_view, subnet) for subnet in reader.query(subnets_of_vpc, name))
+    subnets = [view for view in views if view is not None]
     broken = reader.query(broken_subnets, name)
     users = sorted([*(subnet.name for subnet in subnets if subnet.is_ovn), *broken])
     if reader.query(is_external, name):
@@ -124,25 +125,29 @@ def _overlay_cidrs(vpc: str, subnets: list[SubnetView], *, complete: bool) -> It
     The sets are created even when empty if policies of underlay subnets refer to them. A missing set would invalidate
     those policies.
     """
-    if not any(s.is_ovn and (not s.vlan or (s.u2o and s.overlay_only)) for s in subnets):
+    if not any(map(_needs_overlay_sets, subnets)):
         return
     for version in (4, 6):
         name = overlay_set(vpc, version)
         yield address_set(name, {"isU2OOverlayCIDRs": "true", "vpc": vpc}, complete=complete)
         for subnet in subnets:
-            cidr = split(subnet.cidr_block)[0 if version == 4 else 1]
+            v4, v6 = split(subnet.cidr_block)
+            cidr = v4 if version == 4 else v6
             if subnet.is_ovn and not subnet.vlan and cidr:
                 yield Member("Address_Set", name, "addresses", cidr)
 
 
+def _needs_overlay_sets(subnet: SubnetView) -> bool:
+    return subnet.is_ovn and (not subnet.vlan or (subnet.u2o and subnet.overlay_only))
+
+
 def _status(reader: Reader, vpc: Vpc, opts: Options, subnets: list[str], peered: tuple[str, ...]) -> Status:
     name = vpc.metadata.name
-    names: dict[str, Any] = {
-        f"{protocol}{'_session' if session else ''}_load_balancer": opts.load_balancer(name, protocol, session)
-        for protocol in PROTOCOLS
-        if opts.enable_lb
-        for session in (False, True)
-    }
+    names: dict[str, Any] = {}
+    if opts.enable_lb:
+        for protocol in PROTOCOLS:
+            names[f"{protocol}_load_balancer"] = opts.load_balancer(name, protocol, False)
+            names[f"{protocol}_session_load_balancer"] = opts.load_balancer(name, protocol, True)
     value = VpcStatus(
         conditions=with_condition(reader, vpc, vpc_external.conditions(reader, vpc, opts)),
         standby=True,

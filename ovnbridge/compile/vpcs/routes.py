@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import uuid
 from collections import Counter
-from collections.abc import Collection, Iterator
-from typing import Final
+from collections.abc import Collection, Iterable, Iterator
+from typing import Final, NamedTuple
 
 from ovnbridge.compile import ecmp, source_routes
 from ovnbridge.compile.options import Options
@@ -31,6 +31,15 @@ _SYMMETRIC: Final = "ecmp_symmetric_reply"
 _HIGHEST_PRIORITY: Final = 32767
 _EVERYWHERE: Final = {4: "0.0.0.0/0", 6: "::/0", None: ""}
 _PLAIN: Final[Columns] = {"bfd": None, "options": {}}
+
+
+class _RouteKey(NamedTuple):
+    """What identifies a static route of a router. `policy` is `dst-ip` or `src-ip`."""
+
+    table: str
+    policy: str
+    prefix: str
+    nexthop: str
 
 
 def route_problem(route: StaticRoute) -> str:
@@ -110,118 +119,157 @@ def _hops(route: PolicyRoute) -> tuple[str, ...]:
 def static_routes(reader: Reader, vpc: Vpc, opts: Options, subnets: list[SubnetView]) -> Iterator[Item]:
     """Yield the router's static routes. Several next hops for one prefix form an ECMP route."""
     router = vpc.metadata.name
-    wanted: dict[tuple[str, str, str, str], Columns] = {}
+    wanted: dict[_RouteKey, Columns] = {}
     # On unpatched OVN, source routes would hide the route to the external gateway.
-    by_source = opts.vpc_source_routes and not any(reader.query(external.default_subnet, router, v) for v in (4, 6))
+    by_source = opts.vpc_source_routes and not _uses_external_gateway(reader, router)
     if router == opts.cluster_router:
         wanted |= dict.fromkeys(_default_routes(reader, vpc, opts), _PLAIN)
     elif by_source:
-        specified = {(r.route_table, _ROUTE_POLICY.get(r.policy), r.cidr) for r in vpc.spec.static_routes}
-        wanted |= dict.fromkeys(
-            (route for route in _source_routes(opts, subnets) if route[:3] not in specified), _PLAIN
-        )
-    broken = False
-    as_policies, nodes = source_routes.replaced(reader, vpc), external.ecmp_nodes(reader, vpc)
+        wanted |= dict.fromkeys(_unspecified(vpc, _source_routes(subnets)), _PLAIN)
     yield from source_routes.policies(reader, vpc)
-    for given in vpc.spec.static_routes:
-        if route_problem(given):
-            broken = True
-            continue
-        if given.policy == "policySrc" and given.cidr in as_policies:
-            continue
-        if given.policy == "policySrc" and given.bfd_id and given.next_hop_ip in nodes:
-            continue  # Kube-OVN writes its ECMP routes into the spec. The default routes replace them.
-        key = (given.route_table, _ROUTE_POLICY[given.policy], given.cidr, given.next_hop_ip)
-        if _waits_for_bfd(reader, given):
-            broken = True
-            yield Hold(Ref("Logical_Router_Static_Route", (router, *key)))
-            continue
-        wanted[key] = {"bfd": given.bfd_id, "options": {_SYMMETRIC: "true"}} if given.bfd_id else _PLAIN
-        if given.bfd_id and given.next_hop_ip == external.restarting_gateway(reader, router):
-            wanted[key] = {**wanted[key], "bfd": None}
-    if router != opts.cluster_router and not by_source and not broken:
+    specified = _specified_routes(reader, vpc)
+    wanted |= specified.routes
+    yield from specified.holds
+    if router != opts.cluster_router and not by_source and specified.is_complete:
         # An invalid route keeps its previous row. An additional default route would take half of its traffic.
         wanted |= dict(_external_routes(reader, vpc, subnets, wanted))
         wanted |= dict.fromkeys(_last_resort_routes(subnets, wanted), _PLAIN)
     wanted |= dict.fromkeys(_neighbour_routes(reader, router, subnets, wanted), _PLAIN)
-    paths = Counter(key[:3] for key in wanted)
+    paths = Counter((key.table, key.policy, key.prefix) for key in wanted)
     for (table, policy, prefix, nexthop), columns in wanted.items():
         hashed = ecmp.route_columns(reader, nexthop, paths[table, policy, prefix])
         yield static_route(router, prefix, nexthop, policy=policy, table=table, ids=None, **columns, **hashed)
 
 
-def _default_routes(reader: Reader, vpc: Vpc, opts: Options) -> Iterator[tuple[str, str, str, str]]:
+def _uses_external_gateway(reader: Reader, router: str) -> bool:
+    return any(reader.query(external.default_subnet, router, version) for version in (4, 6))
+
+
+def _unspecified(vpc: Vpc, routes: Iterable[_RouteKey]) -> list[_RouteKey]:
+    """Return the generated routes for whose table and prefix the spec has no route."""
+    specified = {(route.route_table, _ROUTE_POLICY.get(route.policy), route.cidr) for route in vpc.spec.static_routes}
+    return [route for route in routes if (route.table, route.policy, route.prefix) not in specified]
+
+
+class _SpecifiedRoutes(NamedTuple):
+    """The result of `spec.staticRoutes`. It is not complete while a route is invalid or waits for its BFD session."""
+
+    routes: dict[_RouteKey, Columns]
+    holds: list[Hold]
+    is_complete: bool
+
+
+def _specified_routes(reader: Reader, vpc: Vpc) -> _SpecifiedRoutes:
+    router = vpc.metadata.name
+    as_policies = source_routes.replaced(reader, vpc)
+    nodes = external.ecmp_nodes(reader, vpc)
+    routes: dict[_RouteKey, Columns] = {}
+    holds = []
+    are_valid = True
+    for given in vpc.spec.static_routes:
+        if route_problem(given):
+            are_valid = False
+            continue
+        if given.policy == "policySrc" and given.cidr in as_policies:
+            continue
+        if given.policy == "policySrc" and given.bfd_id and given.next_hop_ip in nodes:
+            continue  # Kube-OVN writes its ECMP routes into the spec. The default routes replace them.
+        key = _RouteKey(given.route_table, _ROUTE_POLICY[given.policy], given.cidr, given.next_hop_ip)
+        if _waits_for_bfd(reader, given):
+            holds.append(Hold(Ref("Logical_Router_Static_Route", (router, *key))))
+        elif not given.bfd_id:
+            routes[key] = _PLAIN
+        else:
+            is_restarting = given.next_hop_ip == external.restarting_gateway(reader, router)
+            routes[key] = {"bfd": None if is_restarting else given.bfd_id, "options": {_SYMMETRIC: "true"}}
+    return _SpecifiedRoutes(routes, holds, is_complete=are_valid and not holds)
+
+
+def _default_routes(reader: Reader, vpc: Vpc, opts: Options) -> Iterator[_RouteKey]:
     """Yield the default VPC's default routes, for the main table and each table that its static routes name."""
     join = reader.query(subnet_view, opts.node_switch)
+    if join is None:
+        return
     tables = dict.fromkeys(["", *(route.route_table for route in vpc.spec.static_routes)])
-    for gateway in join.gateway.split(",") if join is not None else ():
+    for gateway in join.gateway.split(","):
         for table in tables:
-            yield table, "dst-ip", _EVERYWHERE[family(gateway)], gateway
+            yield _RouteKey(table, "dst-ip", _EVERYWHERE[family(gateway)], gateway)
 
 
-def _source_routes(opts: Options, subnets: list[SubnetView]) -> Iterator[tuple[str, str, str, str]]:
+def _source_routes(subnets: list[SubnetView]) -> Iterator[_RouteKey]:
     """Yield a custom VPC's source routes: one per subnet CIDR in the subnet's route table, and one in the main table.
 
     A user's route for the same prefix replaces the generated one. Otherwise ECMP would drop half of the traffic at the
     gateway address.
 
     Kube-OVN's patched OVN prefers all destination routes to source routes. Unpatched OVN compares prefix lengths, so a
-    source route hides default routes and subnets with a shorter prefix. `_last_resort_routes` is the replacement there.
+    source route hides default routes and subnets with a shorter prefix. `_last_resort_routes` replaces them there.
     """
-    for subnet in subnets if opts.vpc_source_routes else ():
-        for cidr, gateway in subnet.pairs() if subnet.is_ovn else ():
+    for subnet in subnets:
+        if not subnet.is_ovn:
+            continue
+        for cidr, gateway in subnet.pairs():
             if subnet.needs_router or subnet.u2o:
-                yield "", "src-ip", cidr, gateway
-            yield subnet.route_table, "src-ip", cidr, gateway
+                yield _RouteKey("", "src-ip", cidr, gateway)
+            yield _RouteKey(subnet.route_table, "src-ip", cidr, gateway)
+
+
+def _with_default_route(routes: Iterable[_RouteKey]) -> set[tuple[str, int | None]]:
+    """Return each route table and address family that has a default route."""
+    defaults = (route for route in routes if route.policy == "dst-ip" and route.prefix.endswith("/0"))
+    return {(route.table, family(route.prefix)) for route in defaults}
 
 
 def _external_routes(
-    reader: Reader, vpc: Vpc, subnets: list[SubnetView], given: Collection[tuple[str, str, str, str]]
-) -> Iterator[tuple[tuple[str, str, str, str], Columns]]:
+    reader: Reader, vpc: Vpc, subnets: list[SubnetView], given: Collection[_RouteKey]
+) -> Iterator[tuple[_RouteKey, Columns]]:
     """Yield default routes to the external gateway, for each route table and address family that has none."""
-    covered = {(table, family(cidr)) for table, policy, cidr, _ in given if policy == "dst-ip" and cidr.endswith("/0")}
+    covered = _with_default_route(given)
     for version in (4, 6):
         for hop, session in external.default_next_hops(reader, vpc, version).items():
             for table in dict.fromkeys(("", *(subnet.route_table for subnet in subnets))):
                 if (table, version) not in covered:
-                    yield (table, "dst-ip", _EVERYWHERE[version], hop), {"bfd": session, "options": {}}
+                    yield _RouteKey(table, "dst-ip", _EVERYWHERE[version], hop), {"bfd": session, "options": {}}
 
 
 def _neighbour_routes(
-    reader: Reader, router: str, subnets: list[SubnetView], given: Collection[tuple[str, str, str, str]]
-) -> list[tuple[str, str, str, str]]:
+    reader: Reader, router: str, subnets: list[SubnetView], given: Collection[_RouteKey]
+) -> list[_RouteKey]:
     """Return a host route to each physical IPv6 gateway that no route uses.
 
     OVN sends the neighbour solicitation for a next hop to the right multicast group only if a static route has that
     next hop. The policies of NAT rules and of U2O subnets need the gateway's MAC address too.
     """
-    attached = reader.query(external.attached_subnets, router)
-    with_port = (name for name in attached if external.has_port(reader, router, name))
-    gateways = {reader.query(external.gateways, router, name)[1] for name in with_port}
+    gateways = set()
+    for name in reader.query(external.attached_subnets, router):
+        if external.has_port(reader, router, name):
+            _, gateway = reader.query(external.gateways, router, name)
+            gateways.add(gateway)
     for subnet in subnets:
-        if subnet.is_ovn and not subnet.logical and split(subnet.u2o_ip)[1]:
-            gateways.add(split(subnet.gateway)[1])
-    unused = gateways - {"", *(key[3] for key in given)}
-    return [("", "dst-ip", f"{gateway}/128", gateway) for gateway in sorted(unused)]
+        _, router_address = split(subnet.u2o_ip)
+        if subnet.is_ovn and not subnet.logical and router_address:
+            _, gateway = split(subnet.gateway)
+            gateways.add(gateway)
+    unused = gateways - {"", *(route.nexthop for route in given)}
+    return [_RouteKey("", "dst-ip", f"{gateway}/128", gateway) for gateway in sorted(unused)]
 
 
-def _last_resort_routes(
-    subnets: list[SubnetView], given: Collection[tuple[str, str, str, str]]
-) -> Iterator[tuple[str, str, str, str]]:
+def _last_resort_routes(subnets: list[SubnetView], given: Collection[_RouteKey]) -> Iterator[_RouteKey]:
     """Yield a default route for each route table and address family that has none.
 
     These routes replace source routes: they let packets without a matching route reach the router's policies. The next
     hop is a subnet's gateway address, so a packet that no policy reroutes is dropped.
     """
-    whole = {(table, cidr) for table, policy, cidr, _ in given if policy == "dst-ip" and cidr.endswith("/0")}
-    covered = {(table, _EVERYWHERE[family(cidr)]) for table, cidr in whole}
+    covered = _with_default_route(given)
     for subnet in subnets:
-        for cidr, gateway in subnet.pairs() if subnet.is_ovn and subnet.needs_router else ():
-            prefix = _EVERYWHERE[family(cidr)]
+        if not (subnet.is_ovn and subnet.needs_router):
+            continue
+        for cidr, gateway in subnet.pairs():
+            version = family(cidr)
             for table in dict.fromkeys(("", subnet.route_table)):
-                if (table, prefix) not in covered:
-                    covered.add((table, prefix))
-                    yield table, "dst-ip", prefix, gateway
+                if (table, version) not in covered:
+                    covered.add((table, version))
+                    yield _RouteKey(table, "dst-ip", _EVERYWHERE[version], gateway)
 
 
 def policy_routes(vpc: Vpc) -> Iterator[Item]:

@@ -13,7 +13,7 @@ import msgspec
 
 from ovnbridge.compile import priorities
 from ovnbridge.compile.nodes.node import NodeView, node_addresses, node_names, node_view
-from ovnbridge.compile.options import options, options_of, service_cidrs
+from ovnbridge.compile.options import Options, options, options_of, service_cidrs
 from ovnbridge.compile.ownership import marked_with
 from ovnbridge.compile.rows import router_policy
 from ovnbridge.compile.subnets.view import subnet_view
@@ -39,22 +39,23 @@ class SubmarinerOptions(msgspec.Struct, frozen=True):
 
 def _own_cidrs(reader: Reader) -> tuple[tuple[str, str], ...]:
     """Return the CIDRs that this cluster routes itself, each with a description. Memoised query."""
-    views = (reader.query(subnet_view, name) for name in reader.keys("Subnet"))
     router = options(reader).cluster_router
-    return (
-        *(
-            (view.cidr_block, f"subnet {view.name}")
-            for view in views
-            if view and view.vpc == router and view.cidr_block
-        ),
-        *((cidr, "the Service CIDR") for cidr in reader.query(service_cidrs)),
-        *((host, "a node's address") for host in sorted(reader.query(node_addresses))),
-    )
+    cidrs = []
+    for name in reader.keys("Subnet"):
+        view = reader.query(subnet_view, name)
+        if view is not None and view.vpc == router and view.cidr_block:
+            cidrs.append((view.cidr_block, f"subnet {view.name}"))
+    cidrs += [(cidr, "the Service CIDR") for cidr in reader.query(service_cidrs)]
+    cidrs += [(host, "a node's address") for host in sorted(reader.query(node_addresses))]
+    return tuple(cidrs)
 
 
-def _local_overlap(reader: Reader, cidr: str) -> str:
-    """Return what a valid CIDR overlaps in this cluster, or ""."""
-    return next((f"{what} ({own})" for own, what in reader.query(_own_cidrs) if address.overlaps(own, cidr)), "")
+def _local_overlap(reader: Reader, cidr: str) -> str | None:
+    """Return what a valid CIDR overlaps in this cluster."""
+    for local_cidr, description in reader.query(_own_cidrs):
+        if address.overlaps(local_cidr, cidr):
+            return f"{description} ({local_cidr})"
+    return None
 
 
 def _cidrs(endpoint: Endpoint) -> list[str]:
@@ -68,7 +69,8 @@ def _gateway_node(reader: Reader, endpoint: Endpoint) -> NodeView | None:
     """
     if not any(_local_overlap(reader, cidr) for cidr in _cidrs(endpoint)):
         return None
-    nodes = [node for name in reader.query(node_names) if (node := reader.query(node_view, name))]
+    views = (reader.query(node_view, name) for name in reader.query(node_names))
+    nodes = [node for node in views if node is not None]
     written = (endpoint.spec.private_ip, *(endpoint.spec.private_ips or ()))
     hosts = {address.shortest(host) for host in written}
     by_address = (node for node in nodes if not hosts.isdisjoint(node.addresses))
@@ -85,7 +87,7 @@ def _clusters(reader: Reader, _: str) -> Iterator[Item]:
     endpoints = [endpoint for endpoint in reader.all(Endpoint) if endpoint.metadata.namespace == namespace]
     # After a failover, the previous gateway's Endpoint can exist for a moment. The newest one is active.
     endpoints.sort(key=lambda endpoint: endpoint.metadata.creation_timestamp, reverse=True)
-    local, gateway = next(((one, node) for one in endpoints if (node := _gateway_node(reader, one))), (None, None))
+    local, gateway = _active_gateway(reader, endpoints)
     remote: set[str] = set()
     for endpoint in endpoints:
         if local is not None and endpoint.spec.cluster_id == local.spec.cluster_id:
@@ -101,8 +103,21 @@ def _clusters(reader: Reader, _: str) -> Iterator[Item]:
     published = reader.query(_is_published)
     if published is not None and (remote or published):
         yield Annotations("Subnet", opts.node_switch, {REMOTE_CIDRS: ",".join(sorted(remote)) or None})
-    if local is None or gateway is None or reader.get(Vpc, opts.cluster_router) is None:
-        return
+    if local is not None and gateway is not None and reader.get(Vpc, opts.cluster_router) is not None:
+        yield from _reroute(opts, local, gateway, remote)
+
+
+def _active_gateway(reader: Reader, endpoints: list[Endpoint]) -> tuple[Endpoint, NodeView] | tuple[None, None]:
+    """Return the first Endpoint of this cluster, and its node."""
+    for endpoint in endpoints:
+        node = _gateway_node(reader, endpoint)
+        if node is not None:
+            return endpoint, node
+    return None, None
+
+
+def _reroute(opts: Options, local: Endpoint, gateway: NodeView, remote: set[str]) -> Iterator[Item]:
+    """Yield the policies that send the packets for the other clusters' CIDRs to the gateway node."""
     hops = dict(zip((4, 6), address.split(gateway.join)))
     if gateway.join and not any(address.overlaps(gateway.join, cidr) for cidr in _cidrs(local)):
         message = f"spec.subnets lacks the join subnet {opts.node_switch}, by which Submariner finds the interface ovn0"

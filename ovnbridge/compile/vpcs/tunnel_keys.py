@@ -37,7 +37,9 @@ def _max_datapaths(uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, in
 
 def _uses_vxlan(reader: Reader) -> bool:
     limit = reader.get(_MAX_DATAPATHS, "")
-    return options(reader).network_type == "vxlan" if limit is None else bool(limit <= _VXLAN_DATAPATHS)
+    if limit is None:
+        return options(reader).network_type == "vxlan"
+    return bool(limit <= _VXLAN_DATAPATHS)
 
 
 def port_keys_used(reader: Reader, usage: SubnetUsage) -> float:
@@ -45,9 +47,13 @@ def port_keys_used(reader: Reader, usage: SubnetUsage) -> float:
     return (usage.using + _OTHER_PORTS) / (_VXLAN_PORTS if _uses_vxlan(reader) else _GENEVE_PORTS)
 
 
-def _usage_level(used: int, limit: int) -> str:
-    """Describe the usage without the count, so that each level causes one event."""
-    return "all" if used >= limit else "at least 90%" if used >= _WARN_AT * limit else ""
+def _usage_level(used: int, limit: int) -> str | None:
+    """Describe a high usage without the count, so that each level causes one event."""
+    if used >= limit:
+        return "all"
+    if used >= _WARN_AT * limit:
+        return "at least 90%"
+    return None
 
 
 def _port_warning(reader: Reader, name: str) -> Iterator[Item]:
@@ -83,7 +89,8 @@ def _datapath_warning(reader: Reader, _: str) -> Iterator[Item]:
     routers, subnets = len(reader.keys("Vpc")), reader.keys("Subnet")
     if not _usage_level(routers + len(subnets), limit):
         return
-    if level := _usage_level(routers + sum(reader.query(_has_switch, name) for name in subnets), limit):
+    switches = [name for name in subnets if reader.query(_has_switch, name)]
+    if level := _usage_level(routers + len(switches), limit):
         message = (
             f"Subnets and Vpcs use {level} of the {limit} switches and routers that OVN can have with VXLAN."
             " Those beyond that limit forward nothing. Delete unused ones, or change the tunnel type to Geneve."
