@@ -217,7 +217,8 @@ class Deletions:
 
     def take_waiting(self) -> set[RowKey]:
         """Return the port groups whose deletion waits for ovn-northd. Compare them again when NB_Global changes."""
-        waiting, self._waiting = self._waiting, set()
+        waiting = self._waiting
+        self._waiting = set()
         return {("Port_Group", key) for key in waiting}
 
     def _recompute(self, nb_global: ActualRow) -> Iterator[Change]:

@@ -57,7 +57,8 @@ def workload(
     `spec` must contain `replicas`, `selector` and `template`. `owner` is an `owner_reference`. It is set only when the
     workload is created, so the feature must also delete orphans. The feature declares a `Write` for the kind.
     """
-    kind_name, present = kind.__name__, reader.get(kind.__name__, key)
+    kind_name = kind.__name__
+    present = reader.get(kind.__name__, key)
     hashes = {_HASH: _digest(spec["template"]), _LAYOUT: _layout_hash(spec)}
     if present is not None and not _can_patch(present.metadata, hashes[_LAYOUT]):
         yield Absent(kind_name, key)

@@ -72,7 +72,8 @@ def iptables_eip_owner(name: str) -> str:
 
 def iptables_eip_lease(eip: IptablesEIP) -> Lease | None:
     """Return the lease in an IptablesEIP's binding. For one that Kube-OVN allocated, read its status and spec."""
-    spec, label = eip.spec, eip.metadata.label(LABEL_SUBNET)
+    spec = eip.spec
+    label = eip.metadata.label(LABEL_SUBNET)
     mac = spec.mac_address if valid_mac(spec.mac_address) else ""
     if binding := binding_of(eip):
         return Lease(binding.subnet, *split(",".join(binding.hosts)), mac)
@@ -86,7 +87,9 @@ def iptables_eip_lease(eip: IptablesEIP) -> Lease | None:
 
 def eip_lease(eip: OvnEip) -> Lease | None:
     """Return the lease in an OvnEip's status. The label names the subnet, because the spec can be edited."""
-    status, given, label = eip.status, eip.spec.external_subnet, eip.metadata.label(LABEL_SUBNET)
+    status = eip.status
+    given = eip.spec.external_subnet
+    label = eip.metadata.label(LABEL_SUBNET)
     texts = [text for text in (status.v4_ip, status.v6_ip) if text]
     if not texts or not all(map(host_family, texts)):
         return None
@@ -184,7 +187,8 @@ def occupies(ip: IP) -> bool:
 
 def claimable(ip: IP) -> bool:
     """Return whether a unit could claim this IP object's name: for a pod's interface, a node, a subnet or a Service."""
-    name, spec = ip.metadata.name, ip.spec
+    name = ip.metadata.name
+    spec = ip.spec
     if name.startswith((U2O_PREFIX, MCAST_PREFIX)) or (spec.namespace and name == spec.pod_name):
         return True
     return of_pod(ip) if spec.namespace else name == node_port_name(spec.node_name)
@@ -192,7 +196,9 @@ def claimable(ip: IP) -> bool:
 
 def readable(ip: IP) -> bool:
     """Return whether an IP object's addresses are well formed and include a MAC, which only IPAM-only networks omit."""
-    v4, v6, mac = ip.spec.v4_ip_address, ip.spec.v6_ip_address, ip.spec.mac_address
+    v4 = ip.spec.v4_ip_address
+    v6 = ip.spec.v6_ip_address
+    mac = ip.spec.mac_address
     if (v4 and host_family(v4) != 4) or (v6 and host_family(v6) != 6) or (mac and not valid_mac(mac)):
         return False
     return bool(mac or ((v4 or v6) and _of_other_cni(ip)))
@@ -206,7 +212,8 @@ def _of_other_cni(ip: IP) -> bool:
 
 def of_pod(ip: IP) -> bool:
     """Return whether an IP object's name is a port name of the pod in its spec."""
-    owner, primary = ip.metadata.name, port_name(ip.spec.pod_name, ip.spec.namespace)
+    owner = ip.metadata.name
+    primary = port_name(ip.spec.pod_name, ip.spec.namespace)
     if not (ip.spec.namespace and ip.spec.pod_name):
         return False
     return owner == primary or owner.startswith(f"{primary}.")

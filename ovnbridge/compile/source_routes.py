@@ -75,7 +75,8 @@ def _convertible(vpc: Vpc) -> bool:
     They cannot if the VPC uses an external subnet, a route table, BFD on a source route, or a policy that would
     conflict with them.
     """
-    routes, given = vpc.spec.static_routes, vpc.spec.policy_routes
+    routes = vpc.spec.static_routes
+    given = vpc.spec.policy_routes
     return (
         not vpc.spec.enable_external
         and not any(route.route_table or (route.bfd_id and route.policy == "policySrc") for route in routes)
@@ -97,7 +98,8 @@ def replaced(reader: Reader, vpc: Vpc) -> set[str]:
 
 def policies(reader: Reader, vpc: Vpc) -> Iterator[Row]:
     """Yield the policies that replace routes. Their matches are disjoint: the longest source prefix wins."""
-    routes, router = _routes(reader, vpc), vpc.metadata.name
+    routes = _routes(reader, vpc)
+    router = vpc.metadata.name
     if not _convertible(vpc):
         return
     for source in routes.hiding():

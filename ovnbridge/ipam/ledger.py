@@ -262,7 +262,8 @@ class Ledger:
         self, valid: _ValidSubnet, owner: str, version: int, text: str, request: AddressRequest
     ) -> str | Refusal:
         subnet, config = valid
-        pool, value = subnet.pool(version), number_of(text)
+        pool = subnet.pool(version)
+        value = number_of(text)
         if not pool.inside(value):
             return Refusal(OUT_OF_RANGE, f"address {text} is not in subnet {config.name} {config.cidr_block}")
         if value == pool.gateway:

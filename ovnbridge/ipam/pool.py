@@ -97,7 +97,9 @@ class FamilyPool:
         """Set the subnet's network of this family, or None. After a change, allocation restarts at the beginning."""
         if (self.network, self.gateway, self.reserved) == (network, gateway, reserved):
             return
-        self.network, self.gateway, self.reserved = network, gateway, reserved
+        self.network = network
+        self.gateway = gateway
+        self.reserved = reserved
         self._range = RangeSet([usable(network)] if network is not None else ())
         self._walks = {}
         self.set_named(self._members)
@@ -109,7 +111,8 @@ class FamilyPool:
         its beginning.
         """
         self._members = members
-        rest, walks = self._range.copy(), {}
+        rest = self._range.copy()
+        walks = {}
         for name, wanted in members.items():
             exclusive = rest & wanted
             rest = rest - exclusive

@@ -63,7 +63,8 @@ class RangeSet:
         first = bisect_left(self._highs, low - 1)
         last = bisect_right(self._lows, high + 1)
         if first < last:
-            low, high = min(low, self._lows[first]), max(high, self._highs[last - 1])
+            low = min(low, self._lows[first])
+            high = max(high, self._highs[last - 1])
         self._lows[first:last] = [low]
         self._highs[first:last] = [high]
 
@@ -100,7 +101,8 @@ class RangeSet:
 
     def clip(self, low: int, high: int) -> RangeSet:
         """Return the part of the set within `low`..`high`."""
-        first, last = bisect_left(self._highs, low), bisect_right(self._lows, high)
+        first = bisect_left(self._highs, low)
+        last = bisect_right(self._lows, high)
         part = RangeSet()
         part._lows, part._highs = self._lows[first:last], self._highs[first:last]
         if part:
@@ -110,13 +112,15 @@ class RangeSet:
     def _without(self, low: int, high: int) -> RangeSet:
         """Return the integers in `low`..`high` that are not in the set."""
         inside = self.clip(low, high)
-        lows, highs = [low, *(value + 1 for value in inside._highs)], [*(value - 1 for value in inside._lows), high]
+        lows = [low, *(value + 1 for value in inside._highs)]
+        highs = [*(value - 1 for value in inside._lows), high]
         gaps = RangeSet()
         if inside and inside._lows[0] == low:
             del lows[0], highs[0]
         if inside and inside._highs[-1] == high:
             del lows[-1], highs[-1]
-        gaps._lows, gaps._highs = lows, highs
+        gaps._lows = lows
+        gaps._highs = highs
         return gaps
 
     def _append(self, other: RangeSet) -> None:
@@ -165,7 +169,8 @@ def union(*sets: RangeSet) -> Iterator[tuple[int, int]]:
     for first, last in spans:
         if first > high + 1:
             yield low, high
-            low, high = first, last
+            low = first
+            high = last
         else:
             high = max(high, last)
     if low <= high:

@@ -53,7 +53,8 @@ class Subnet:
             return
         nets: dict[int, Network] = {net.version: net for net in networks(facts.cidr_block)}
         for (version, pool), gateway in zip(self._families.items(), split(facts.gateway)):
-            net, before = nets.get(version), pool.reserved
+            net = nets.get(version)
+            before = pool.reserved
             reserved = RangeSet(exclude_ranges(facts.exclude_ips, net) if net is not None else ())
             pool.set_network(net, number_of(gateway) if host_family(gateway) else None, reserved)
             changed = (before - reserved) | (reserved - before)
@@ -128,6 +129,7 @@ class Subnet:
         """Return the counts and ranges for an IPPool's status."""
         texts: list[tuple[int, str, int, str]] = []
         for pool in self._families.values():
-            (count, ranges), used = pool.available(name), pool.used(name)
+            (count, ranges) = pool.available(name)
+            used = pool.used(name)
             texts.append((count, pool.text(ranges), used.count(), pool.text(used.ranges())))
         return PoolUsage(*texts[0], *texts[1])

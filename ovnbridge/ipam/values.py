@@ -102,7 +102,8 @@ class PoolFacts(msgspec.Struct, frozen=True, gc=False):
 
     def holds(self, text: str) -> bool:
         """Return whether an address is in the pool."""
-        version, value = host_family(text), number_of(text)
+        version = host_family(text)
+        value = number_of(text)
         return any(family == version and low <= value <= high for family, low, high in self.ranges)
 
 

@@ -23,7 +23,8 @@ def _address_fields(eip: Eip) -> tuple[str, str]:
 
 def spec_fault(reader: Reader, eip: Eip, subnet: str) -> Fault | None:
     """Validate the addresses that an EIP requests from a subnet."""
-    spec, view = eip.spec, reader.query(subnet_view, subnet)
+    spec = eip.spec
+    view = reader.query(subnet_view, subnet)
     if spec.mac_address and not address.valid_mac(spec.mac_address):
         return Fault("spec.macAddress", f"macAddress {spec.mac_address!r} is not a MAC address: correct or remove it")
     for field, text, version in zip(_address_fields(eip), (spec.v4_ip, spec.v6_ip), (4, 6), strict=True):

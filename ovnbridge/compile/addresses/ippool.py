@@ -61,7 +61,8 @@ def _parse_entry(item: str) -> _Span:
     version = address.host_family(low)
     if version is None or (dots and address.host_family(high) != version):
         raise ValueError(f"{item!r} is neither an address, a range first..last nor a CIDR")
-    first, last = address.number_of(low), address.number_of(high if dots else low)
+    first = address.number_of(low)
+    last = address.number_of(high if dots else low)
     if first > last:
         raise ValueError(f"{item} ends before it begins")
     return version, first, last
@@ -173,7 +174,8 @@ def _has_address_in(lease: Lease, spans: Sequence[_Span]) -> bool:
 
 
 def _ippool(reader: Reader, name: str) -> Iterator[Item]:
-    pool, checked = reader.get(IPPool, name), reader.query(_checked_pool, name)
+    pool = reader.get(IPPool, name)
+    checked = reader.query(_checked_pool, name)
     if pool is None or checked is None:
         return
     if reader.query(_can_be_removed, name):

@@ -133,7 +133,8 @@ def conditions(reader: Reader, gateway: crd.VpcEgressGateway) -> Iterator[Condit
     if not _has_metrics(gateway):
         return
     if unknown(reader, SERVICE_MONITOR.kind):
-        reason, message = "ServiceMonitorCRDNotInstalled", "install the Prometheus Operator, or scrape the Service"
+        reason = "ServiceMonitorCRDNotInstalled"
+        message = "install the Prometheus Operator, or scrape the Service"
         yield Condition(type="ServiceMonitorReady", status="False", reason=reason, message=message)
     elif not _owns_object(reader, gateway, SERVICE_MONITOR):
         yield _missing_condition("ServiceMonitorReady", gateway, SERVICE_MONITOR)

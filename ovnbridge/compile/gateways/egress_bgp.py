@@ -83,7 +83,8 @@ def report_evpn(reader: Reader, name: str) -> Iterator[Item]:
 
 def settings(reader: Reader, gateway: VpcEgressGatewaySpec) -> Bgp | Fault | None:
     """Return a gateway's BGP settings, without the parts that depend on its sources or on the pod."""
-    bgp, name = _sessions(reader, gateway.bgp_conf) if gateway.bgp_conf else None, gateway.evpn_conf
+    bgp = _sessions(reader, gateway.bgp_conf) if gateway.bgp_conf else None
+    name = gateway.evpn_conf
     if not name or isinstance(bgp, Fault):
         return bgp
     if bgp is None:

@@ -44,7 +44,8 @@ _TABLES: Final = ("Port_Group", "Address_Set", "Logical_Router_Policy", "Logical
 
 
 def _gateway(reader: Reader, key: str) -> list[Item]:
-    gateway, vpc = reader.get(VpcEgressGateway, key), reader.query(served_vpc, key)
+    gateway = reader.get(VpcEgressGateway, key)
+    vpc = reader.query(served_vpc, key)
     if gateway is None:
         return []
     if vpc is None:  # Kubernetes deletes the Deployment. Only Kube-OVN adds the finalizer.
@@ -91,7 +92,8 @@ def _next_hops(
         return next_hops
     static = frozenset(host for entry in gateway.spec.internal_ips for host in entry.split(","))
     for replica in all_replicas:
-        owner, subnet = replica.next_hop_owner, replica.internal.subnet
+        owner = replica.next_hop_owner
+        subnet = replica.internal.subnet
         request = AddressRequest(
             subnets=(subnet,), skip=static, mode=Mode.AMEND, pod=owner, namespace=gateway.metadata.namespace
         )

@@ -58,7 +58,8 @@ def _hosts(lease: Lease) -> tuple[str, ...]:
 
 
 def _side(lease: Lease, view: SubnetView) -> Side:
-    cidrs, gateways = tuple(cidr for cidr, _ in view.pairs()), tuple(gateway for _, gateway in view.pairs() if gateway)
+    cidrs = tuple(cidr for cidr, _ in view.pairs())
+    gateways = tuple(gateway for _, gateway in view.pairs() if gateway)
     return Side(addresses=_hosts(lease), cidrs=cidrs, gateways=gateways)
 
 

@@ -71,7 +71,8 @@ def replicas(reader: Reader, key: str) -> tuple[Replica, ...]:
 
 
 def _replica(reader: Reader, pod: Pod) -> Replica | None:
-    name, namespace = pod.metadata.name, pod.metadata.namespace
+    name = pod.metadata.name
+    namespace = pod.metadata.namespace
     nets, _ = pod_nets(reader, pod)
     ports = [port_name(name, namespace, net.provider) for net in nets[-2:]]
     ips = (own_lease(reader, port, namespace, name) for port in ports)
@@ -96,7 +97,8 @@ def _replica(reader: Reader, pod: Pod) -> Replica | None:
 
 def _in_vpc(reader: Reader, subnet: str, key: str) -> bool:
     """Return whether a subnet is in a gateway's VPC. Assume so while the subnet or the VPC is invalid."""
-    view, vpc = reader.query(subnet_view, subnet), reader.query(served_vpc, key)
+    view = reader.query(subnet_view, subnet)
+    vpc = reader.query(served_vpc, key)
     return view is None or not isinstance(vpc, str) or view.vpc == vpc
 
 

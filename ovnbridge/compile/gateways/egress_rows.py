@@ -62,13 +62,16 @@ def policies(
     reader: Reader, gateway: VpcEgressGateway, vpc: str, found: Sources, hops: Sequence[tuple[Replica, Lease]]
 ) -> Iterator[Row]:
     """Yield the sets and the policies. `hops` has each serving replica with its next-hop addresses."""
-    key, spec = gateway.metadata.key, gateway.spec
-    group, versions = group_name(key), families(reader, gateway, vpc, found)
+    key = gateway.metadata.key
+    spec = gateway.spec
+    group = group_name(key)
+    versions = families(reader, gateway, vpc, found)
     local = spec.traffic_policy == "Local" and vpc == options(reader).cluster_router
     if spec.selectors:
         yield port_group(group, {MARK: key, "af": str(max(versions, default=4))})
     for version in versions:
-        ids, source = {MARK: key, "af": str(version)}, f"ip{version}.src"
+        ids = {MARK: key, "af": str(version)}
+        source = f"ip{version}.src"
         yield address_set(f"{group}.ipv{version}", ids, (cidr for cidr in found.cidrs if family(cidr) == version))
         by_node: dict[str, list[str]] = {}
         for replica, lease in hops:

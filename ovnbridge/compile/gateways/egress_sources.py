@@ -50,7 +50,8 @@ def served_vpc(reader: Reader, key: str) -> str | Fault | None:
     gateway = reader.get(VpcEgressGateway, key)
     if gateway is None or gateway.metadata.deleting:
         return None
-    name, namespace = gateway.spec.vpc or options(reader).cluster_router, gateway.metadata.namespace
+    name = gateway.spec.vpc or options(reader).cluster_router
+    namespace = gateway.metadata.namespace
     if reader.get(Vpc, name) is None:
         return Fault("spec.vpc", f"Vpc {name} does not exist: create it, or name another one", waits=True)
     # The namespace's users control the gateway pods, which can send from any address.
@@ -68,7 +69,8 @@ def has_vpc_alone(reader: Reader, namespace: str, name: str) -> bool:
 
 def sources(reader: Reader, key: str) -> Sources | Fault | None:
     """Return a gateway's source CIDRs or their first error, or None if it serves no VPC. Memoised query."""
-    gateway, vpc = reader.get(VpcEgressGateway, key), reader.query(served_vpc, key)
+    gateway = reader.get(VpcEgressGateway, key)
+    vpc = reader.query(served_vpc, key)
     if gateway is None or not isinstance(vpc, str):
         return None
     cidrs: set[str] = set()
@@ -163,7 +165,8 @@ def pod_memberships(reader: Reader, key: str) -> Iterator[Item]:
     pod = reader.get(Pod, key) if reader.query(any_gateway) else None
     if pod is None or pod.spec.host_network or not alive(pod):
         return
-    namespace, labels = pod.metadata.namespace, tuple(sorted(pod.metadata.all_labels().items()))
+    namespace = pod.metadata.namespace
+    labels = tuple(sorted(pod.metadata.all_labels().items()))
     selecting = {str(selection.narrowed[0]) for selection in reader.query(memberships, _SELECTIONS, namespace, labels)}
     gateways = []
     for gateway in sorted(selecting, key=lambda gateway: reader.query(_age, gateway)):

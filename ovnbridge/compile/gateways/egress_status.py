@@ -37,7 +37,8 @@ class Outcome:
 
 def reported(reader: Reader, gateway: VpcEgressGateway, outcome: Outcome) -> Iterator[Item]:
     """Yield the status, and an event if the gateway has errors."""
-    key, serving = gateway.metadata.key, outcome.serving
+    key = gateway.metadata.key
+    serving = outcome.serving
     errors = "; ".join(fault.message for fault in outcome.faults)
     if errors:
         yield warning(KIND, key, "ValidateVpcEgressGatewayFailed", *outcome.faults)
@@ -74,7 +75,8 @@ def reported(reader: Reader, gateway: VpcEgressGateway, outcome: Outcome) -> Ite
 
 def _readiness(reader: Reader, gateway: VpcEgressGateway, outcome: Outcome) -> tuple[str, str]:
     """Return the reason and the message of the condition Ready."""
-    wanted, key = gateway.spec.replicas, deployment_key(gateway)
+    wanted = gateway.spec.replicas
+    key = deployment_key(gateway)
     deployment = reader.get(Deployment, key)
     if not wanted:
         return "ReconcileWorkloadFailed", "replicas is 0, so the router drops the packets of the sources: scale it up"

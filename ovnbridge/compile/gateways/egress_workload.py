@@ -63,7 +63,8 @@ def labels(gateway: VpcEgressGateway) -> dict[str, str]:
 
 def networks(reader: Reader, gateway: VpcEgressGateway, vpc: str) -> Networks | Fault:
     """Return a gateway's subnets, or the first reason why the controller cannot write its Deployment."""
-    spec, resource = gateway.spec, reader.get(Vpc, vpc)
+    spec = gateway.spec
+    resource = reader.get(Vpc, vpc)
     default = options(reader).default_ls if vpc == options(reader).cluster_router else ""
     name = spec.internal_subnet or default
     if not name and resource is not None:
@@ -98,8 +99,10 @@ def _checked_subnet(
     reader: Reader, gateway: VpcEgressGateway, side: str, name: str, ips: tuple[str, ...], pool: str
 ) -> SubnetView | Fault:
     """Validate the subnet and the addresses of one side, which is `internal` or `external`."""
-    namespace, view = gateway.metadata.namespace, reader.query(subnet_view, name)
-    field, limited = f"spec.{side}Subnet", reader.query(restricted, namespace)
+    namespace = gateway.metadata.namespace
+    view = reader.query(subnet_view, name)
+    field = f"spec.{side}Subnet"
+    limited = reader.query(restricted, namespace)
     if view is None or not view.cidr_block:
         return Fault(field, f"subnet {name} does not exist, is not valid or has no CIDR: create or fix it", waits=True)
     if limited:
@@ -149,7 +152,8 @@ def _static_fault(
 
 
 def _pod_faults(reader: Reader, gateway: VpcEgressGateway) -> Iterator[Fault]:
-    spec, key = gateway.spec, deployment_key(gateway)
+    spec = gateway.spec
+    key = deployment_key(gateway)
     for field, value in (("image", spec.image), ("bgpConf", spec.bgp_conf), ("evpnConf", spec.evpn_conf)):
         if value and reader.query(restricted, gateway.metadata.namespace):
             yield Fault(f"spec.{field}", f"{field} {ADMIN_ONLY}: remove the field")
@@ -209,7 +213,8 @@ def _template_hash(spec: VpcEgressGatewaySpec) -> str:
 
 def deployment(reader: Reader, gateway: VpcEgressGateway, nets: Networks) -> Iterator[Item]:
     """Yield the gateway's Deployment. Kube-OVN's keeps running until an edit needs other pods."""
-    spec, key = gateway.spec, deployment_key(gateway)
+    spec = gateway.spec
+    key = deployment_key(gateway)
     present = reader.get(Deployment, key)
     if _keeps_adopted_pods(reader, gateway):
         yield Annotations("Deployment", key, {_ADOPTED: _template_hash(spec)})
@@ -230,7 +235,8 @@ def _replaces_pods(item: Item) -> bool:
 
 
 def _workload(reader: Reader, gateway: VpcEgressGateway, nets: Networks, image: str) -> Iterator[Item]:
-    spec, pod_labels = gateway.spec, labels(gateway)
+    spec = gateway.spec
+    pod_labels = labels(gateway)
     fields = {
         "replicas": spec.replicas,
         "selector": {"matchLabels": pod_labels},

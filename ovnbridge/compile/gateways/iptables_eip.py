@@ -44,7 +44,8 @@ def placed(reader: Reader, name: str) -> Placed | None:
     eip = reader.get(IptablesEIP, name)
     if eip is None:
         return None
-    lease, gateway = iptables_eip_lease(eip), eip.metadata.label(GATEWAY)
+    lease = iptables_eip_lease(eip)
+    gateway = eip.metadata.label(GATEWAY)
     return Placed(gateway, lease.v4, lease.v6) if lease is not None and gateway else Placed()
 
 
@@ -84,7 +85,8 @@ def _eip(reader: Reader, name: str) -> Iterator[Item]:
 
 def _release(reader: Reader, eip: IptablesEIP) -> Iterator[Item]:
     """Take the address off the pod, and only then let the object go, so that two hosts never have the address."""
-    name, gateway = eip.metadata.name, eip.spec.nat_gw_dp
+    name = eip.metadata.name
+    gateway = eip.spec.nat_gw_dp
     if eip.metadata.label(GATEWAY):
         yield Labels(_KIND, name, {GATEWAY: None})
         return
@@ -98,7 +100,9 @@ def _release(reader: Reader, eip: IptablesEIP) -> Iterator[Item]:
 
 
 def _bind(reader: Reader, eip: IptablesEIP, lease: Lease, fault: Fault | None) -> Iterator[Item]:
-    name, current, qos = eip.metadata.name, eip.metadata.label(GATEWAY), policy.bound(reader, eip)
+    name = eip.metadata.name
+    current = eip.metadata.label(GATEWAY)
+    qos = policy.bound(reader, eip)
     misplaced = _gateway_fault(reader, eip, lease.subnet)
     gateway = current if misplaced else eip.spec.nat_gw_dp
     binding = _binding(reader, eip, lease, qos.limits)
@@ -128,7 +132,8 @@ def _bind(reader: Reader, eip: IptablesEIP, lease: Lease, fault: Fault | None) -
 
 
 def _binding(reader: Reader, eip: IptablesEIP, lease: Lease, limits: tuple[Limit, ...]) -> Binding:
-    view, announced = reader.query(subnet_view, lease.subnet), eip.metadata.annotation(BGP) == "true"
+    view = reader.query(subnet_view, lease.subnet)
+    announced = eip.metadata.annotation(BGP) == "true"
     if view is None:
         before = binding_of(eip)
         if before is not None:
@@ -168,7 +173,8 @@ def _requested_subnet(reader: Reader, eip: IptablesEIP) -> str:
 
 
 def _gateway_fault(reader: Reader, eip: IptablesEIP, subnet: str) -> Fault | None:
-    name, view = eip.spec.nat_gw_dp, reader.query(subnet_view, subnet)
+    name = eip.spec.nat_gw_dp
+    view = reader.query(subnet_view, subnet)
     if not name:
         return Fault("spec.natGwDp", "set natGwDp to the name of a VpcNatGateway")
     setup = reader.query(nat_setup.setup, name)

@@ -30,7 +30,8 @@ def _rule(kind: str, reader: Reader, name: str) -> Iterator[Item]:
     if rule.metadata.deleting:  # only Kube-OVN adds the finalizer
         yield Finalizer(kind, name, FINALIZER, present=False)
         return
-    accepted, fault = _accept(reader, rule), None
+    accepted = _accept(reader, rule)
+    fault = None
     if isinstance(accepted, Fault):
         fault = accepted
         accepted = _recorded_rule(reader, rule)
@@ -39,7 +40,8 @@ def _rule(kind: str, reader: Reader, name: str) -> Iterator[Item]:
         yield warning(kind, name, nat_progress.reason(kind, fault), fault)
     else:
         yield Annotations(kind, name, {annotation("vpc_eip"): rule.spec.eip})
-    status, gateway = accepted.status, accepted.status.nat_gw_dp
+    status = accepted.status
+    gateway = accepted.status.nat_gw_dp
     labels = {GATEWAY: gateway, **address_labels(status.v4_ip, status.v6_ip)}
     if isinstance(accepted, IptablesDnatRule):
         labels[annotation("vpc_dnat_eport")] = accepted.status.external_port
@@ -73,7 +75,8 @@ def _recorded_rule(reader: Reader, rule: Rule) -> Rule:
 
 def _accept(reader: Reader, rule: Rule) -> Rule | Fault:
     """Return the rule with the status that records its spec, or the spec's first error."""
-    fields, name = _status_fields(rule), rule.spec.eip
+    fields = _status_fields(rule)
+    name = rule.spec.eip
     if isinstance(fields, Fault):
         return fields
     if not name:

@@ -105,7 +105,8 @@ def _replies_through_ovn(reader: Reader, name: str, forward: Translation) -> Ite
 def _slots(rule: Rule) -> Iterator[tuple[str, User]]:
     if rule.metadata.deleting:
         return
-    user, eip = _user(rule), rule.spec.eip
+    user = _user(rule)
+    eip = rule.spec.eip
     yield f"named {eip} {KINDS[user.kind]}", user
     for translation in translations(rule):
         prefix = f"held {rule.status.nat_gw_dp} {translation.external}"

@@ -52,8 +52,10 @@ def _gateway(reader: Reader, name: str) -> Iterator[Item]:
     if unknown(reader, "StatefulSet") or nat_workload.is_left_to_kube_ovn(reader, gateway):
         yield from _keep_rows(reader, gateway)
         return
-    setup, qos = _accepted_setup(reader, gateway), policy.bound(reader, gateway)
-    status, plan = gateway.status, nat_workload.previous_plan(gateway)
+    setup = _accepted_setup(reader, gateway)
+    qos = policy.bound(reader, gateway)
+    status = gateway.status
+    plan = nat_workload.previous_plan(gateway)
     if isinstance(setup, Setup):
         if setup.replicas > 1:
             floating = nat_replicas.floating(reader, gateway, setup)
@@ -174,7 +176,8 @@ def _routes(reader: Reader, setup: Setup) -> tuple[Route, ...]:
             routes[cidr] = Route(cidr=cidr, via=address.canonical(gateway), inner=False)
     routers = {address.family(via): via for _, via in setup.inner.pairs()}
     for text in filter(address.family, inside):
-        cidr, via = str(address.network(text)), routers.get(address.family(text))
+        cidr = str(address.network(text))
+        via = routers.get(address.family(text))
         if via and not address.overlaps(cidr, setup.outer.cidr_block):
             routes[cidr] = Route(cidr=cidr, via=address.canonical(via))
     routes |= {route.cidr: route for route in setup.routes}

@@ -24,7 +24,8 @@ from ovnbridge.model.names import port_name
 from ovnbridge.model.nat_gateway import Failover, Plan, Replica, internals
 
 _KIND: Final = "VpcNatGateway"
-_INTERVAL, _MULTIPLIER = 250, 3
+_INTERVAL = 250
+_MULTIPLIER = 3
 """The timers without `spec.bfd`. The interval is in ms."""
 _SHORTEST_INTERVAL: Final = 10
 _PARTS: Final = {"lan": "lanIp", "hop": "the speaker's next hop"}
@@ -45,13 +46,15 @@ def _owner(workload: str, part: str) -> str:
 
 
 def _claim(reader: Reader, name: str, workload: str, part: str, request: AddressRequest) -> Claimed:
-    owner, namespace = _owner(workload, part), workload.partition("/")[0]
+    owner = _owner(workload, part)
+    namespace = workload.partition("/")[0]
     return claimed(reader, (_KIND, name), owner, replace(request, pod=owner, namespace=namespace), part=_PARTS[part])
 
 
 def floating(reader: Reader, gateway: VpcNatGateway, found: Setup) -> Floating:
     """Claim `lanIp` and a speaker's next hop. OVN binds the virtual ports of `lanIp` to the active replica."""
-    name, hosts = gateway.metadata.name, internals(gateway.spec.lan_ip, ranges=False)
+    name = gateway.metadata.name
+    hosts = internals(gateway.spec.lan_ip, ranges=False)
     static = (address.join(hosts.get(4, ""), hosts.get(6, "")),) if hosts else ()
     lan = _claim(reader, name, found.workload, "lan", AddressRequest(subnets=(found.inner.name,), addresses=static))
     outside = AddressRequest(subnets=(found.outer.name,), mode=Mode.AMEND)

@@ -27,7 +27,8 @@ _ALL: Final = "nat-gateways"
 
 def sources(reader: Reader, spec: VpcNatGatewaySpec) -> tuple[list[str], Fault | None]:
     """Return the valid source CIDRs, and the first error among the others."""
-    cidrs, faults = [], []
+    cidrs = []
+    faults = []
     for name in spec.internal_subnets:
         view = reader.query(subnet_view, name)
         if view is None or view.vpc != spec.vpc:

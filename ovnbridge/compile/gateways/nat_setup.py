@@ -24,7 +24,8 @@ from ovnbridge.model.nat_gateway import Route, internals
 from ovnbridge.model.resource import CONFIG_MAP
 
 DEFAULT_EXTERNAL_SUBNET: Final = "ovn-vpc-external-network"
-_SWITCH, _SETTINGS = "ovn-vpc-nat-gw-config", "ovn-vpc-nat-config"
+_SWITCH = "ovn-vpc-nat-gw-config"
+_SETTINGS = "ovn-vpc-nat-config"
 CONFIG_MAPS: Final = tuple(Kind(CONFIG_MAP, ConfigMap, fields=f"metadata.name={name}") for name in (_SWITCH, _SETTINGS))
 DISABLED: Final = f"NAT gateways are turned off: set enable-vpc-nat-gw to true in ConfigMap {_SWITCH}"
 _LONGEST_WORKLOAD: Final = 52
@@ -77,7 +78,8 @@ def setup(reader: Reader, name: str) -> Setup | Fault | None:
     selected = [_SELECTOR.fullmatch(text) for text in spec.selector]
     if None in selected:
         return Fault("spec.selector", f"{spec.selector[selected.index(None)]!r} is not a label: write `key: value`")
-    inner, outer = _inner_subnet(reader, spec), _outer_subnet(reader, spec)
+    inner = _inner_subnet(reader, spec)
+    outer = _outer_subnet(reader, spec)
     if isinstance(inner, Fault):
         return inner
     if isinstance(outer, Fault):
@@ -125,7 +127,8 @@ def _inner_subnet(reader: Reader, spec: VpcNatGatewaySpec) -> SubnetView | Fault
 
 
 def _outer_subnet(reader: Reader, spec: VpcNatGatewaySpec) -> SubnetView | Fault:
-    field, views = "spec.externalSubnets", []
+    field = "spec.externalSubnets"
+    views = []
     for name in spec.external_subnets or (DEFAULT_EXTERNAL_SUBNET,):
         view = reader.query(subnet_view, name)
         if view is None or not view.cidr_block:
@@ -160,7 +163,8 @@ def attachment_fault(reader: Reader, spec: VpcNatGatewaySpec, found: Setup) -> F
 def _routes(spec: VpcNatGatewaySpec, inner: SubnetView, outer: SubnetView) -> tuple[Route, ...] | Fault:
     routes = []
     for index, route in enumerate(spec.routes):
-        field, version = f"spec.routes[{index}]", address.family(route.cidr)
+        field = f"spec.routes[{index}]"
+        version = address.family(route.cidr)
         if version is None:
             return Fault(f"{field}.cidr", f"{route.cidr!r} is not a CIDR: correct or remove the route")
         via = route.next_hop_ip

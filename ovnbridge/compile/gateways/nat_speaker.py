@@ -36,7 +36,8 @@ def settings(spec: VpcNatGatewaySpec, cidr_block: str) -> Bgp | Fault | None:
 
 
 def _faults(spec: VpcNatGatewaySpec, cidr_block: str) -> Iterator[Fault]:
-    speaker, hold = spec.bgp_speaker, whole_seconds(spec.bgp_speaker.hold_time)
+    speaker = spec.bgp_speaker
+    hold = whole_seconds(spec.bgp_speaker.hold_time)
     if spec.no_default_eip:
         yield Fault(_FIELD, "a BGP session needs an own external address: remove noDefaultEIP")
     for field, number in (("asn", speaker.asn), ("remoteAsn", speaker.remote_asn)):

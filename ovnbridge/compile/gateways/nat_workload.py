@@ -61,7 +61,8 @@ def belongs_to(reader: Reader, found: StatefulSet, gateway: VpcNatGateway) -> bo
 
 def pods_of(reader: Reader, gateway: VpcNatGateway) -> tuple[Pod | None, ...]:
     """Return the pods of a gateway's StatefulSet by ordinal. Both owners are compared by UID."""
-    key, gateway_setup = workload_key(reader, gateway), reader.query(setup, gateway.metadata.name)
+    key = workload_key(reader, gateway)
+    gateway_setup = reader.query(setup, gateway.metadata.name)
     if isinstance(gateway_setup, Setup):
         count = gateway_setup.replicas
     else:
@@ -135,7 +136,8 @@ def _provider(gateway_setup: Setup) -> str:
 
 def items(reader: Reader, gateway: VpcNatGateway, found: Setup, lan: tuple[str, ...]) -> Iterator[Item]:
     """Yield the gateway's StatefulSet. One that Kube-OVN created stays unchanged until its pod must be replaced."""
-    key, template = found.workload, _template(reader, gateway, found)
+    key = found.workload
+    template = _template(reader, gateway, found)
     placement_parts = [fingerprint(msgspec.json.encode(template, order="sorted"))]
     adopted_parts = placement_parts.copy()
     if found.speaker:
@@ -144,7 +146,8 @@ def items(reader: Reader, gateway: VpcNatGateway, found: Setup, lan: tuple[str, 
         adopted_parts.append(fingerprint(gateway.spec.bgp_speaker))
     placement = digest(placement_parts)
     adopted = digest(adopted_parts)
-    present, address_key = reader.get(StatefulSet, key), annotation("ip_address", _provider(found))
+    present = reader.get(StatefulSet, key)
+    address_key = annotation("ip_address", _provider(found))
     if found.replicas > 1 and not lan:  # A single pod must first release lanIp, and no replica may get it.
         if present is not None and present.spec.replicas == 1:
             yield Absent("StatefulSet", key)
@@ -190,7 +193,8 @@ def _needs_new_address(
 
 def _template(reader: Reader, gateway: VpcNatGateway, gateway_setup: Setup) -> dict[str, Any]:
     """Return the parts of the pod template whose change replaces the pod."""
-    spec, inner = gateway.spec, attachment_of(gateway_setup.inner)
+    spec = gateway.spec
+    inner = attachment_of(gateway_setup.inner)
     annotations = {
         **spec.annotations,
         _NAME: gateway.metadata.name,
@@ -266,7 +270,8 @@ def orphan(reader: Reader, key: str) -> Iterator[Item]:
     name = stateful_set.spec.template.metadata.annotation(_NAME) if stateful_set is not None else ""
     if stateful_set is None or not name or unknown(reader, "VpcNatGateway"):
         return
-    gateway, meta = reader.get(VpcNatGateway, name), stateful_set.metadata
+    gateway = reader.get(VpcNatGateway, name)
+    meta = stateful_set.metadata
     if gateway is None or gateway.metadata.deleting:
         if is_owned(meta) or meta.annotation(_PLACEMENT):
             yield Absent("StatefulSet", key)

@@ -97,7 +97,8 @@ def _claimed_sources(reader: Reader, user: User) -> frozenset[tuple[Source, bool
 
 
 def _claims_of_spec(reader: Reader, user: User, spec: RuleSpec) -> Iterator[tuple[Source, bool]]:
-    inside, eip = target(reader, spec), reader.query(eip_addresses, spec.ovn_eip)
+    inside = target(reader, spec)
+    eip = reader.query(eip_addresses, spec.ovn_eip)
     if not isinstance(inside, Target) or eip is None:
         return
     if contention.conflict(reader, user, inside.vpc, contention.slots_of(spec), eip=spec.ovn_eip):

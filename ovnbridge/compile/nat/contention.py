@@ -162,7 +162,8 @@ def _contenders(reader: Reader, eip: str, host: str, slot: str) -> Iterator[User
 
 def may_use(reader: Reader, key: str, host: str) -> bool:
     """Return whether a pod's annotation can take effect. Otherwise it must not block another user."""
-    pod, opts = reader.get(Pod, key), options(reader)
+    pod = reader.get(Pod, key)
+    opts = options(reader)
     if pod is None or not opts.enable_eip_snat or not reader.query(granted, pod.metadata.namespace).may_take(host):
         return False
     subnet = reader.query(described, pod.metadata.annotation(_SUBNET))

@@ -175,7 +175,8 @@ def is_announced(reader: Reader, name: str) -> bool:
 
 def _announcement(reader: Reader, eip: OvnEip, lease: Lease) -> Iterator[Item]:
     """Yield the next hop that the speakers announce. An OvnEip has one while a VPC with an external port uses it."""
-    name, hops = eip.metadata.name, ""
+    name = eip.metadata.name
+    hops = ""
     yield from invalid_bgp_events(_KIND, name, eip.metadata.annotation(BGP))
     vpc = contention.vpc_of_eip(reader, name) if is_announced(reader, name) else ""
     link = reader.query(uplinks.uplink, vpc, lease.subnet) if vpc else None

@@ -32,8 +32,10 @@ _REASON: Final = "InvalidExternalGatewayConfig"
 def _switch(reader: Reader, key: str) -> Iterator[Item]:
     if reader.get(Options, key) is None:
         return
-    opts, gateway_options = options(reader), options_of(reader, GatewayOptions)
-    name, subnet = opts.external_gateway_switch, reader.query(described, opts.external_gateway_switch)
+    opts = options(reader)
+    gateway_options = options_of(reader, GatewayOptions)
+    name = opts.external_gateway_switch
+    subnet = reader.query(described, opts.external_gateway_switch)
     localnet = localnet_port_name(name)
     if enabled_config(reader) is None:
         if unknown(reader, "ConfigMap") or name in reader.query(external.attached_subnets, opts.cluster_router):
@@ -60,7 +62,8 @@ def _config_map_events(reader: Reader, key: str) -> Iterator[Item]:
     config_map = reader.get(ConfigMap, key)
     if config_map is None or config_map.metadata.name != gateway_config.NAME:
         return
-    config, ignored = reader.query(gateway_config.gateway_config), ""
+    config = reader.query(gateway_config.gateway_config)
+    ignored = ""
     if config is None or key != config.key:
         ignored = f"the controller reads {gateway_config.config_key(reader)}: see --external-gateway-config-ns"
     elif not options(reader).enable_eip_snat and (config_map.data or {}).get("enable-external-gw") != "false":
@@ -96,7 +99,8 @@ def _node_annotations(reader: Reader, name: str) -> Iterator[Item]:
 
 def _bridge(reader: Reader) -> ExternalBridge | None:
     """Return the bridge that each gateway node needs. Memoised query."""
-    config, gateway_options = enabled_config(reader), options_of(reader, GatewayOptions)
+    config = enabled_config(reader)
+    gateway_options = options_of(reader, GatewayOptions)
     if config is None or not config.interface or external.has_provider_network(reader):
         return None
     return ExternalBridge(

@@ -49,18 +49,21 @@ def ignored(reader: Reader, key: str, view: SubnetView) -> Iterator[Item]:
 
 def items(reader: Reader, pod: Pod, lease: IP, view: SubnetView) -> Iterator[Item]:
     """Yield the rows and events of a pod whose annotations take effect."""
-    spec, key = lease.spec, pod.metadata.key
+    spec = lease.spec
+    key = pod.metadata.key
     target = Target(view.vpc, spec.v4_ip_address, spec.v6_ip_address, lease.metadata.name, spec.mac_address)
     link = reader.query(uplinks.uplink, view.vpc, options(reader).external_gateway_switch)
     floating = contention.pod_addresses(pod, annotation("eip"))
     shared = contention.pod_addresses(pod, annotation("snat"))
-    problems, used = [], set()
+    problems = []
+    used = set()
     for version, internal in ((4, target.v4), (6, target.v6)):
         if not internal:
             continue
         host = next((host for host in (*floating, *shared) if address.host_family(host) == version), "")
         used.add(host)
-        match, ids = f"ip{version}.src == {internal}", {"subnet": view.name}
+        match = f"ip{version}.src == {internal}"
+        ids = {"subnet": view.name}
         if link is None and unknown(reader, "ConfigMap"):
             yield Hold(Ref("Logical_Router_Policy", (view.vpc, priorities.POD_EGRESS, match)))
             continue
@@ -110,7 +113,8 @@ def _egress_problem(
 
 
 def _floating_ip_rows(reader: Reader, translation: translations.Translation, node: str) -> Iterator[Item]:
-    config, subnet = enabled_config(reader), options(reader).external_gateway_switch
+    config = enabled_config(reader)
+    subnet = options(reader).external_gateway_switch
     distributed = (
         config is not None
         and config.distributed

@@ -36,7 +36,8 @@ def _rule(reader: Reader, name: str) -> Iterator[Item]:
     if rule is None or rule.metadata.deleting:
         return
     spec = rule.spec
-    key, lease = f"{spec.namespace or 'default'}/{_PREFIX}{name}", usable_eip(reader, spec.ovn_eip)
+    key = f"{spec.namespace or 'default'}/{_PREFIX}{name}"
+    lease = usable_eip(reader, spec.ovn_eip)
     if not spec.ovn_eip:  # Emptying the field detaches the rule, as in Kube-OVN.
         detached = Fault("spec.ovnEip", "the rule serves nothing until ovnEip names an OvnEip", waits=True)
         yield from lb_service.outcome(rule, "", (*lb_service.faults(spec), detached))

@@ -181,7 +181,8 @@ def _forward(spec: OvnDnatRuleSpec) -> Forward:
 
 def usable_eip(reader: Reader, name: str) -> Lease | Fault:
     """Return the addresses of the OvnEip that a rule names, or why the rule cannot use it."""
-    kind, lease = reader.query(eip_type, name), reader.query(eip_addresses, name)
+    kind = reader.query(eip_type, name)
+    lease = reader.query(eip_addresses, name)
     if not name:
         return Fault("spec.ovnEip", "set ovnEip to the name of an OvnEip")
     if not kind:
@@ -254,7 +255,9 @@ def _placement(reader: Reader, accepted: _Accepted) -> _Placement:
 
 
 def _reason_to_centralize(reader: Reader, accepted: _Accepted) -> str | None:
-    eip, inside, link = accepted.spec.ovn_eip, accepted.target, accepted.translations[0].link
+    eip = accepted.spec.ovn_eip
+    inside = accepted.target
+    link = accepted.translations[0].link
     if not inside.mac:
         return "the internal address is not a pod's"
     if reader.query(eip_type, eip) == "lrp" or reader.query(contention.in_use, eip, contention.SHARED):
@@ -345,7 +348,8 @@ def _status(rule: Rule, accepted: _Accepted | None, condition: Condition, mac: s
 
 def _check(reader: Reader, request: Request) -> Iterator[Denial]:
     """Reject a write that would take a slot from another rule: an edit, or a new rule of the same second."""
-    new, old = request.value, request.old
+    new = request.value
+    old = request.old
     if not request.changes_spec or new is None:
         return
     before: tuple[str, ...] = ()

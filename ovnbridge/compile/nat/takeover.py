@@ -35,15 +35,18 @@ _OBSOLETE: Final = "obsolete"
 
 def leftovers(reader: Reader, rule: Rule) -> list[Row]:
     """Return the rows that mark what Kube-OVN wrote for a rule, according to the rule's status."""
-    status, name = rule.status, rule.metadata.name
+    status = rule.status
+    name = rule.metadata.name
     if isinstance(rule, OvnDnatRule):
         if not status.vpc or reader.get(BALANCERS, name) != "":
             return []
         return [Row("Load_Balancer", name, {"external_ids": marked({DNAT_MARK: _OBSOLETE})})]
     if isinstance(rule, OvnSnatRule):
-        kind, internal = "snat", (rule.status.v4_ip_cidr, rule.status.v6_ip_cidr)
+        kind = "snat"
+        internal = (rule.status.v4_ip_cidr, rule.status.v6_ip_cidr)
     else:
-        kind, internal = "dnat_and_snat", (rule.status.v4_ip, rule.status.v6_ip)
+        kind = "dnat_and_snat"
+        internal = (rule.status.v4_ip, rule.status.v6_ip)
     marks = []
     for eip in filter(None, (status.v4_eip, status.v6_eip)):
         for ip in filter(None, internal):

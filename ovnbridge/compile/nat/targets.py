@@ -75,7 +75,8 @@ def _of_ip(reader: Reader, name: str) -> Target | Fault:
     if ip is None or ip.metadata.deleting:
         advice = "a pod's IP object is named POD.NAMESPACE; for a Vip, set ipType to vip"
         return Fault("spec.ipName", f"IP object {name} does not exist: {advice}", waits=True)
-    spec, vpc = ip.spec, reader.query(_routing_vpc, ip.spec.subnet, "spec.ipName")
+    spec = ip.spec
+    vpc = reader.query(_routing_vpc, ip.spec.subnet, "spec.ipName")
     if isinstance(vpc, Fault):
         return vpc
     return Target(vpc, spec.v4_ip_address, spec.v6_ip_address, name, spec.mac_address, spec.node_name)
@@ -91,7 +92,8 @@ def _of_vip(reader: Reader, name: str) -> Target | Fault:
 
 
 def _of_subnet(reader: Reader, name: str) -> Target | Fault:
-    vpc, subnet = reader.query(_routing_vpc, name, "spec.vpcSubnet"), reader.query(described, name)
+    vpc = reader.query(_routing_vpc, name, "spec.vpcSubnet")
+    subnet = reader.query(described, name)
     if isinstance(vpc, Fault):
         return vpc
     assert subnet is not None

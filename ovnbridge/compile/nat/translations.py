@@ -97,13 +97,12 @@ def hairpin(
 
 def forwarded(reader: Reader, name: str, translations: list[Translation], ports: Forward) -> Iterator[Item]:
     """Yield the load balancer of an OvnDnatRule, which has the rule's name and serves both families."""
-    vpc, vips = translations[0].target.vpc, {}
+    vpc = translations[0].target.vpc
+    vips = {}
     for translation in translations:
         served = served_port(reader, translation, ports)
-        vip, backends = (
-            str(Backend(translation.external, ports.external)),
-            _backends(reader, translation, ports, served),
-        )
+        vip = str(Backend(translation.external, ports.external))
+        backends = _backends(reader, translation, ports, served)
         vips[vip] = ",".join(map(str, backends))
         drains = ports.protocol == "tcp" and served is not None
         yield from hairpin(reader, translation, ports.protocol, vip, vips[vip], _EIPS_OF_SERVICES if drains else EIPS)

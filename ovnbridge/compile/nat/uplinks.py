@@ -101,7 +101,8 @@ def _carrying_subnet(reader: Reader, attached: tuple[str, ...], eip_subnet: str)
 
 def reaches(reader: Reader, node: str, subnet: str) -> bool:
     """Return whether a node is meant to have a bridge to an external subnet. Memoised query."""
-    resource, view = reader.get(Node, node), reader.query(subnet_view, subnet)
+    resource = reader.get(Node, node)
+    view = reader.query(subnet_view, subnet)
     if resource is None:
         return False
     network = reader.get(ProviderNetwork, view.network) if view is not None and view.vlan else None

@@ -50,7 +50,8 @@ def is_gateway(reader: Reader, name: str) -> bool:
     With `type: distributed`, the list counts only while no node has the label. Kube-OVN labels the listed nodes while
     the type is centralized, so they stay gateways when the type changes.
     """
-    node, config = reader.get(Node, name), enabled_config(reader)
+    node = reader.get(Node, name)
+    config = enabled_config(reader)
     if node is None:
         return False
     if _has_label(node):

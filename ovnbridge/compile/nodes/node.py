@@ -96,7 +96,8 @@ def _node(reader: Reader, name: str) -> Iterator[Item]:
         return
     opts = options(reader)
     join = reader.query(subnet_view, opts.node_switch)
-    group, port = node_group(name), node_port_name(name)
+    group = node_group(name)
+    port = node_port_name(name)
     yield from groups.rows(opts, group, name, {"node": name, "np": f"node/{name}"})
     joined = claimed(reader, ("Node", name), port, _join_request(node, join, opts))
     # Emit no warning while the join subnet does not exist, which is normal when a cluster starts.

@@ -25,7 +25,8 @@ _AMBIGUOUS: Final = ("logical_switch", "ip_address", "mac_address")
 
 def requests(pod: Pod, provider: str) -> dict[str, str]:
     """Return the annotation that lists which of the ambiguous annotations a user set. Most pods have none."""
-    meta, key = pod.metadata, _own_annotation(_REQUESTED, provider)
+    meta = pod.metadata
+    key = _own_annotation(_REQUESTED, provider)
     if is_allocated(pod, provider):
         suffixes = meta.annotation(key)
     else:

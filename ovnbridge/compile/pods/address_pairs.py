@@ -38,7 +38,8 @@ def extra_addresses(
     reader: Reader, pod: Pod, wished: Mapping[str, str], view: SubnetView
 ) -> tuple[tuple[str, ...], str]:
     """Return a port's additional addresses, and an error message or "". `wished` is from `requested_annotations`."""
-    pairs, given = pod.metadata.annotation(_PAIRS), listed(wished.get("port_vips", ""))
+    pairs = pod.metadata.annotation(_PAIRS)
+    given = listed(wished.get("port_vips", ""))
     if not (pairs or given):
         return (), ""
     namespace = pod.metadata.namespace

@@ -127,7 +127,8 @@ def _is_own(reader: Reader, request: Request, lease: IP) -> bool:
     assert isinstance(new, Pod)
     if _holder.holds(reader, new, lease):
         return True
-    spec, meta = lease.spec, new.metadata
+    spec = lease.spec
+    meta = new.metadata
     if not request.template or spec.pod_type == _holder.VIRTUAL_MACHINE:
         return False
     return spec.namespace == meta.namespace and spec.pod_name.startswith(f"{meta.name}-")

@@ -111,7 +111,8 @@ def port_options(reader: Reader, machine: str, provider: str, port: str) -> dict
     target = reader.query(chassis_of, node) if node else ""
     if target in ("", current):
         return {_REQUESTED: current}
-    both, existing = f"{current},{target}", reader.get(_TWO_CHASSIS, port)
+    both = f"{current},{target}"
+    existing = reader.get(_TWO_CHASSIS, port)
     if existing == f"{first.node},{node}":  # Kube-OVN began this migration. OVN also accepts host names.
         both = existing
     # OVN remembers an activated chassis until the port requests a single one. So that state precedes each new pair.

@@ -43,7 +43,8 @@ def of(cidr_block: str) -> frozenset[str]:
 
 def outgrown(told: Mapping[str, str], provider: str, cidr_block: str) -> dict[str, str]:
     """Return the `connected_cidr` annotation if the pod's CIDR and the subnet's differ in boundary addresses."""
-    before, key = told.get(annotation("cidr", provider), ""), annotation(CONNECTED_CIDR, provider)
+    before = told.get(annotation("cidr", provider), "")
+    key = annotation(CONNECTED_CIDR, provider)
     if before == cidr_block or key in told or told.get(annotation("allocated", provider)) != "true":
         return {}
     return {key: before} if of(before) - of(cidr_block) else {}

@@ -53,7 +53,9 @@ class Asked(msgspec.Struct, frozen=True):
 
 def annotation_faults(what: Asked) -> list[Fault]:
     """Return the validation errors of a pod's annotations for one network."""
-    net, requested, annotations = what.net, what.wishes, what.pod.metadata.all_annotations()
+    net = what.net
+    requested = what.wishes
+    annotations = what.pod.metadata.all_annotations()
     faults = _primary_faults(annotations, requested, what.lease) if net.primary else []
     if not requested:
         return faults
@@ -70,7 +72,8 @@ def annotation_faults(what: Asked) -> list[Fault]:
             message = f"{', '.join(other)} is not of the family {family} that annotation {name} requests"
             faults.append(annotation_fault(name, message))
     for suffix in ("ingress_rate", "egress_rate", "ingress_burst", "egress_burst"):
-        text, name = requested.get(suffix, ""), annotation(suffix, net.provider)
+        text = requested.get(suffix, "")
+        name = annotation(suffix, net.provider)
         if text and not (text.isascii() and text.isdigit()):
             faults.append(annotation_fault(name, f"{text!r} in annotation {name} must be a non-negative integer"))
     return faults
@@ -78,7 +81,8 @@ def annotation_faults(what: Asked) -> list[Fault]:
 
 def _primary_faults(annotations: Mapping[str, str], requested: Mapping[str, str], lease: IP | None) -> list[Fault]:
     """Return the validation errors of the primary network's address annotations."""
-    cidr, given = annotations.get(_CIDR, ""), annotations.get(_ADDRESS, "")
+    cidr = annotations.get(_CIDR, "")
+    given = annotations.get(_ADDRESS, "")
     mac = annotations.get(_MAC, "")
     faults = []
     # Skip values that the controller wrote.
@@ -86,11 +90,13 @@ def _primary_faults(annotations: Mapping[str, str], requested: Mapping[str, str]
         faults = _address_faults(given, cidr, mac)
     if not requested:
         return faults
-    gateway, name = requested.get("north_gateway", ""), annotation("north_gateway")
+    gateway = requested.get("north_gateway", "")
+    name = annotation("north_gateway")
     if gateway and address.host_family(gateway) is None:
         faults.append(annotation_fault(name, f"{gateway!r} in annotation {name} is not an IP address"))
     for suffix in ("eip", "snat"):
-        text, name = requested.get(suffix, ""), annotation(suffix)
+        text = requested.get(suffix, "")
+        name = annotation(suffix)
         families = [address.host_family(entry.strip()) for entry in text.split(",", 2)] if text else []
         if None in families or len(set(families)) < len(families):
             message = f"{text!r} in annotation {name} is not valid: write an IP address, or one of each family"
@@ -175,7 +181,9 @@ def address_request(reader: Reader, what: Asked) -> AddressRequest | str | None:
 
     A running pod keeps its addresses, even if its annotations or its subnet change. So does a migrating machine.
     """
-    pod, net, lease = what.pod, what.net, what.lease
+    pod = what.pod
+    net = what.net
+    lease = what.lease
     of_machine = what.pod_type == VIRTUAL_MACHINE
     if lease is not None and (what.runs or (of_machine and created_as_target(pod))):
         return _keep_request(what, lease)
@@ -228,7 +236,8 @@ def _changes_in_place(reader: Reader, lease: IP, request: AddressRequest) -> boo
     view = reader.query(subnet_view, lease.spec.subnet)
     if view is None or not lease.spec.pod_type or reserved(lease):
         return False
-    current, pool = lease_value(lease), reader.query(pool_facts, request.pool) if request.pool else None
+    current = lease_value(lease)
+    pool = reader.query(pool_facts, request.pool) if request.pool else None
     if answers(current, request, view.cidr_block, pool):
         return False
     rest = msgspec.structs.replace(request, mac="")
@@ -240,7 +249,8 @@ def _changes_in_place(reader: Reader, lease: IP, request: AddressRequest) -> boo
 
 def _keep_request(network: Asked, lease: IP) -> AddressRequest:
     """Return the request that keeps a running pod's current addresses."""
-    spec, pod = lease.spec, network.pod
+    spec = lease.spec
+    pod = network.pod
     addresses = address.join(spec.v4_ip_address, spec.v6_ip_address)
     return AddressRequest(
         subnets=(spec.subnet,),
@@ -288,7 +298,9 @@ def mac_problem(reader: Reader, subnets: Iterable[str], mac: str) -> str:
 
 def _subnets(reader: Reader, network: Asked, pool_name: str) -> tuple[str, ...]:
     """Return the candidate subnets in order of preference."""
-    net, lease, annotations = network.net, network.lease, network.pod.metadata.all_annotations()
+    net = network.net
+    lease = network.lease
+    annotations = network.pod.metadata.all_annotations()
     if net.is_ovn or not network.runs:
         given = annotations.get(annotation("logical_switch", net.provider))
         if given:
@@ -317,7 +329,8 @@ def _stays_in_subnet(reader: Reader, network: Asked, lease: IP) -> bool:
 
 def _static_value(network: Asked, suffix: str, requested: str) -> str:
     """Return a static IP or MAC address from the interface's annotation, the networks annotation or the provider's."""
-    annotations, net = network.pod.metadata.all_annotations(), network.net
+    annotations = network.pod.metadata.all_annotations()
+    net = network.net
     by_interface = annotation(f"{suffix}.{net.interface}", net.attachment) if net.interface else ""
     return annotations.get(by_interface, "") or requested or annotations.get(annotation(suffix, net.provider), "")
 

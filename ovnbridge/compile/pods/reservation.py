@@ -137,7 +137,8 @@ def _revert_edit(reader: Reader, owner: str) -> Iterator[Item]:
 
 def _check(reader: Reader, request: Request) -> Iterator[Denial]:
     """Reject an IP object whose addresses are invalid, in use or changed."""
-    new, old = request.value, request.old
+    new = request.value
+    old = request.old
     if not isinstance(new, IP):
         return
     spec = new.spec

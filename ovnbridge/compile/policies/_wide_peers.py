@@ -27,7 +27,8 @@ EVERY_POD: Final = Selection(objects=())
 
 def _subnet_of_pods(reader: Reader, name: str) -> SubnetView | None:
     """Return a subnet if CIDRs stand for its pods. An underlay subnet has hosts too, and the join subnet has nodes."""
-    opts, view = options(reader), reader.query(subnet_view, name)
+    opts = options(reader)
+    view = reader.query(subnet_view, name)
     if not opts.large or view is None or not view.is_ovn or view.vlan or name == opts.node_switch:
         return None
     return view

@@ -99,7 +99,8 @@ def _selected_pods(peer: Peer, port: str = "") -> Selection | None:
     if peer.namespaces is not None:
         return selection((), namespaces=terms(peer.namespaces), narrowed=narrowed)
     if peer.pods is not None:
-        objects, namespaces = terms(peer.pods.pod_selector), terms(peer.pods.namespace_selector)
+        objects = terms(peer.pods.pod_selector)
+        namespaces = terms(peer.pods.namespace_selector)
         return selection(objects, namespaces=namespaces, narrowed=narrowed)
     return None
 
@@ -265,7 +266,8 @@ def _rule_items(reader: Reader, policy: Policy, place: Place, way: Way, number: 
     if NOTHING in (subject.objects, subject.namespaces):
         return
     peers = (rule.sources if way is INGRESS else rule.targets) or ()
-    names, numbers = _named_ports(rule), list(_ports(rule))
+    names = _named_ports(rule)
+    numbers = list(_ports(rule))
     group = set_of(subject, place.vpc)
     yield port_group(group, {"selects": subject.said})
     if Peer() in peers and _ACTIONS[rule.action] != "allow-related":  # The API requires failing closed.
@@ -282,7 +284,8 @@ def _rule_items(reader: Reader, policy: Policy, place: Place, way: Way, number: 
         narrowed = _selected_pods(policy.spec.subject, name)
         assert narrowed is not None
         for port_number in port_numbers(reader, narrowed):
-            port, holders = f"{field} == {port_number}", group
+            port = f"{field} == {port_number}"
+            holders = group
             if way is INGRESS:
                 holders = set_of(narrowed, place.vpc, port_number)
                 items.append(port_group(holders, {"selects": narrowed.said}))
@@ -300,7 +303,8 @@ def _conjunction(*parts: str) -> str:
 
 
 def _rule_acl(reader: Reader, policy: Policy, way: Way, number: int, rule: Rule, group: str, match: str) -> Item:
-    rank, place = priority(policy, number), LAST if baseline(policy) else ADMIN
+    rank = priority(policy, number)
+    place = LAST if baseline(policy) else ADMIN
     logs = _ACTIONS[rule.action] in map(_LOG_WORDS.get, _log_words(policy))
     return acl(
         Ref("Port_Group", group),
@@ -368,7 +372,8 @@ def _node_addresses(reader: Reader, wanted: Terms) -> tuple[str, ...]:
     """Return the addresses of the nodes that match a selector. Memoised query."""
     hosts: list[str] = []
     for name in reader.query(node_names):
-        node, view = reader.get(Node, name), reader.query(node_view, name)
+        node = reader.get(Node, name)
+        view = reader.query(node_view, name)
         if node is not None and view is not None and satisfied(wanted, node.metadata.all_labels()):
             hosts += view.addresses
     return tuple(hosts)

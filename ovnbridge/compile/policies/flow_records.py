@@ -149,7 +149,8 @@ def _collectors(reader: Reader, key: str) -> Iterator[Item]:
 
 def _mode(reader: Reader, name: str) -> str:
     """Return what a subnet records. Memoised query."""
-    subnet, default = reader.get(Subnet, name), options_of(reader, FlowOptions).flow_records
+    subnet = reader.get(Subnet, name)
+    default = options_of(reader, FlowOptions).flow_records
     if subnet is None or default == NONE or not is_ovn(subnet.spec.provider) or name == options(reader).node_switch:
         return NONE
     annotated = subnet.metadata.annotation(MODE)
@@ -194,7 +195,8 @@ def _subnet(reader: Reader, name: str) -> Iterator[Item]:
 
 
 def _warnings(reader: Reader, subnet: Subnet) -> Iterator[Item]:
-    name, annotated = subnet.metadata.name, subnet.metadata.all_annotations().get(MODE)
+    name = subnet.metadata.name
+    annotated = subnet.metadata.all_annotations().get(MODE)
     if annotated is not None and annotated not in MODES:
         fault = annotation_fault(MODE, f"{MODE}: {annotated!r} must be one of {', '.join(MODES)}")
         yield warning("Subnet", name, "InvalidFlowRecords", fault)
@@ -210,7 +212,8 @@ def _last_acls(subnet: str) -> Iterator[Item]:
     group = group_of(subnet)
     yield port_group(group, {_MARK: subnet})
     for way in (INGRESS, EGRESS):
-        match, parent = f"{way.port} == @{group} && ip && !eth.mcast", Ref("Port_Group", group)
+        match = f"{way.port} == @{group} && ip && !eth.mcast"
+        parent = Ref("Port_Group", group)
         ids = {"parent": group}
         yield acl(parent, way.direction, RECORD_ONLY, match, "allow-related", tier=LAST, ids=ids, options=way.options)
 

@@ -97,7 +97,8 @@ def directions(policy: NetworkPolicy) -> tuple[tuple[Way, tuple[Rule, ...]], ...
 
 def target(policy: NetworkPolicy, port: str = "") -> Selection:
     """Return the pods that a policy applies to. With `port`, select only pods that have that named port."""
-    annotations, owner = policy.metadata.all_annotations(), ""
+    annotations = policy.metadata.all_annotations()
+    owner = ""
     if annotations.get(LOG) == "true" or annotations.get(TRIAL) == "true":
         owner = policy.metadata.key
     objects = terms(policy.spec.pod_selector) if policy.spec.pod_selector is not None else ()
@@ -123,7 +124,8 @@ def _selected_pods(policy: NetworkPolicy, peer: NetworkPolicyPeer, port: str = "
     """Return the pods that a peer selects, or None for an ipBlock."""
     if peer.pod_selector is None and peer.namespace_selector is None:
         return None
-    objects, narrowed = terms(peer.pod_selector) if peer.pod_selector is not None else (), Narrowed(port=port)
+    objects = terms(peer.pod_selector) if peer.pod_selector is not None else ()
+    narrowed = Narrowed(port=port)
     if peer.namespace_selector is None:
         return selection(objects, policy.metadata.namespace, narrowed=narrowed)
     return selection(objects, namespaces=terms(peer.namespace_selector), narrowed=narrowed)
@@ -212,11 +214,13 @@ def _policy(reader: Reader, key: str) -> Iterator[Item]:
 
 def _in_each_vpc(reader: Reader, key: str) -> Iterator[_Policy]:
     """Yield the policy once for each VPC in which its namespace has pods."""
-    policy, opts = reader.get(NetworkPolicy, key), options(reader)
+    policy = reader.get(NetworkPolicy, key)
+    opts = options(reader)
     if policy is None or not opts.enable_np:
         return
     annotations = policy.metadata.all_annotations()
-    trial, rate = annotations.get(TRIAL) == "true", log_rate(policy.metadata)
+    trial = annotations.get(TRIAL) == "true"
+    rate = log_rate(policy.metadata)
     rate = min(rate, most_log_lines(reader, policy.metadata.namespace))
     log: dict[str, Value] = {}
     if trial or annotations.get(LOG) == "true":

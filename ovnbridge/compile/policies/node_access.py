@@ -68,7 +68,8 @@ def node_access(reader: Reader, name: str) -> Iterator[Item]:
     node = reader.query(node_view, name)
     if node is None or not reader.query(any_acl):
         return
-    opts, group = options(reader), node_group(name)
+    opts = options(reader)
+    group = node_group(name)
     parent = _SWITCHES if opts.large else group
     if not opts.large:
         yield from _hairpin(reader, parent)
@@ -113,10 +114,13 @@ def shared_group(reader: Reader, key: str) -> Iterator[Item]:
 
 def switch_membership(reader: Reader, name: str) -> Iterator[Item]:
     """Add one port of a subnet's switch to the shared group. OVN applies a group's ACLs to every switch with a port."""
-    subnet, view, opts = reader.query(described, name), reader.query(subnet_view, name), options(reader)
+    subnet = reader.query(described, name)
+    view = reader.query(subnet_view, name)
+    opts = options(reader)
     if subnet is None or name == opts.node_switch or not reader.query(shares_group):
         return
-    uplink, localnet = switch_router_port_name(name, opts.cluster_router), localnet_port_name(name)
+    uplink = switch_router_port_name(name, opts.cluster_router)
+    localnet = localnet_port_name(name)
     if view is None:  # The switch of an invalid subnet stays as it is.
         yield _member(uplink, STANDS)
         yield _member(localnet, STANDS)

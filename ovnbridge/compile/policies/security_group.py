@@ -117,7 +117,8 @@ def _status(name: str, spec: SecurityGroupSpec, valid: bool) -> SecurityGroupSta
 
 
 def _rule_items(reader: Reader, name: str, spec: SecurityGroupSpec) -> Iterator[Item]:
-    group, place = group_name(name), LAST if spec.tier else MIDDLE
+    group = group_name(name)
+    place = LAST if spec.tier else MIDDLE
     remotes = {rule.remote_security_group for rule in (*spec.ingress_rules, *spec.egress_rules)} - {""}
     for remote in sorted(remotes):  # OVN ignores an ACL that refers to a missing set.
         for version in (4, 6):

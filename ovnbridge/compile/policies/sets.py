@@ -189,7 +189,8 @@ def pod_sets(reader: Reader, key: str) -> list[Item]:
     pod = reader.get(Pod, key)
     if pod is None or pod.spec.host_network or not alive(pod):
         return []
-    namespace, labels = pod.metadata.namespace, tuple(sorted(pod.metadata.all_labels().items()))
+    namespace = pod.metadata.namespace
+    labels = tuple(sorted(pod.metadata.all_labels().items()))
     targets = reader.query(memberships, TARGETS, namespace, labels)
     peers = reader.query(memberships, PEERS, namespace, labels)
     if not (targets or peers):

@@ -83,7 +83,8 @@ def _private_entries(reader: Reader, view: SubnetView, spec: SubnetSpec) -> Iter
     yield "to-lport", PRIVATE_DROP, "ip", "drop", {}, {"log": True, "severity": "warning", "name": view.name}
     for cidr, _ in view.pairs():
         version = family(cidr)
-        source, target = f"ip{version}.src", f"ip{version}.dst"
+        source = f"ip{version}.src"
+        target = f"ip{version}.dst"
         yield "to-lport", 1001, f"{source} == {cidr} && {target} == {cidr}", "allow-related", {}, {}
         for nodes in joins:
             if family(nodes) == version:

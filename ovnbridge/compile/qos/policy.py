@@ -24,10 +24,13 @@ from ovnbridge.model.resource import QOS_POLICY
 _KIND: Final = "QoSPolicy"
 _INVALID: Final = "ValidateQoSPolicyFailed"
 _USERS: Final = "qos-policy-users"
-_FOR_EIP, _FOR_GATEWAY = "EIP", "NATGW"
-_INNER, _OUTER = "eth0", "net1"
+_FOR_EIP = "EIP"
+_FOR_GATEWAY = "NATGW"
+_INNER = "eth0"
+_OUTER = "net1"
 _NUMBER: Final = re.compile(r"[0-9]{1,9}(\.[0-9]{1,18})?")
-_LEAST_RATE, _MOST_RATE = 0.001, 1_000_000
+_LEAST_RATE = 0.001
+_MOST_RATE = 1_000_000
 _MOST_BURST: Final = 4000
 """In MiB. The kernel stores a burst in 32 bits."""
 
@@ -53,7 +56,8 @@ def bound(reader: Reader, user: IptablesEIP | VpcNatGateway) -> Bound:
 def _usable_policy(reader: Reader, user: IptablesEIP | VpcNatGateway, name: str) -> Bound | str:
     if not name:
         return Bound()
-    policy, needed = reader.get(QoSPolicy, name), _FOR_EIP if isinstance(user, IptablesEIP) else _FOR_GATEWAY
+    policy = reader.get(QoSPolicy, name)
+    needed = _FOR_EIP if isinstance(user, IptablesEIP) else _FOR_GATEWAY
     if policy is None:
         return f"QoSPolicy {name} does not exist: create it, or name another one"
     if policy.spec.binding_type != needed:
@@ -149,7 +153,8 @@ def _policy(reader: Reader, name: str) -> Iterator[Item]:
 
 def _by_policy(user: IptablesEIP | VpcNatGateway) -> Iterator[tuple[str, tuple[bool, str, str, str]]]:
     """List an object under its policies. One that has the policy already sorts first, then the oldest."""
-    meta, current = user.metadata, user.status.qos_policy
+    meta = user.metadata
+    current = user.status.qos_policy
     for name in {user.spec.qos_policy, current} - {""}:
         yield name, (name != current, meta.creation_timestamp, type(user).__name__, meta.name)
 

@@ -90,7 +90,8 @@ def _demands(reader: Reader, name: str) -> Mapping[str, int]:
 
 def _shares(reader: Reader, group: str, direction: str, total: int) -> Mapping[str, int]:
     """Return the shares of a total rate by node. Nodes that are not ready get none. Memoised query."""
-    pool, nodes = f"{group}/{direction}", [node for node in reader.by(_NODES, group) if reader.query(node_ready, node)]
+    pool = f"{group}/{direction}"
+    nodes = [node for node in reader.by(_NODES, group) if reader.query(node_ready, node)]
     return shared_rate.divide(total, {node: reader.query(_demands, node).get(pool, 0) for node in nodes})
 
 

@@ -92,7 +92,8 @@ def _pod_addresses(reader: Reader, service: str, provider: str) -> list[str]:
     for key in reader.by(_INDEX, service):
         pod = reader.get(Pod, key)
         if pod is not None and pod.status.phase == "Running" and not pod.metadata.deleting:
-            name, namespace = pod.metadata.name, pod.metadata.namespace
+            name = pod.metadata.name
+            namespace = pod.metadata.namespace
             lease = own_lease(reader, port_name(name, namespace, provider), namespace, name)
             if lease is not None:
                 return [ip for ip in (lease.spec.v4_ip_address, lease.spec.v6_ip_address) if ip]

@@ -119,7 +119,8 @@ def rule_addresses(reader: Reader) -> Mapping[str, tuple[str, ...]]:
 
 def _annotation_problems(reader: Reader, service: Service) -> Iterator[tuple[str, str]]:
     """Yield each annotation that selects an address, VPC or subnet that the namespace may not use, with the reason."""
-    annotations, namespace = service.metadata.all_annotations(), service.metadata.namespace
+    annotations = service.metadata.all_annotations()
+    namespace = service.metadata.namespace
     for name, kind in _RULES.items():
         if annotations.get(name):
             yield name, f"annotation {name} has no effect in namespace {namespace}: ask an administrator for a {kind}"
@@ -174,7 +175,8 @@ def _denied_endpoints(reader: Reader, key: str) -> tuple[tuple[int, str], ...]:
 
 
 def _endpoint_problems(reader: Reader, endpoint_slice: EndpointSlice, *, stored: bool) -> Iterator[tuple[int, str]]:
-    namespace, services = endpoint_slice.metadata.namespace, service_of(endpoint_slice)
+    namespace = endpoint_slice.metadata.namespace
+    services = service_of(endpoint_slice)
     if not services or services[0] == _API_SERVICE:
         return
     # Kubernetes rewrites the slices that have its label if the Service has a selector, so their addresses need no
@@ -272,7 +274,8 @@ def _check_service(reader: Reader, request: Request) -> Iterator[Denial]:
 
 def _check_slice(reader: Reader, request: Request) -> Iterator[Denial]:
     """Reject a write that adds a forbidden endpoint. Nodes and kube-proxy would serve any stored endpoint."""
-    new, old = request.value, request.old
+    new = request.value
+    old = request.old
     if isinstance(new, EndpointSlice) and _is_restricted(reader, request.key):
         before = {text for _, text in _endpoint_problems(reader, old, stored=False)} if old is not None else set()
         for index, problem in _endpoint_problems(reader, new, stored=False):

@@ -67,10 +67,12 @@ def reported(reader: Reader, service: Service) -> Iterator[Item]:
 
 def placement(reader: Reader, key: str) -> Placement:
     """Return the VPC placement of a Service. Memoised query."""
-    service, default = permitted_service(reader, key), options(reader).cluster_router
+    service = permitted_service(reader, key)
+    default = options(reader).cluster_router
     if service is None or key == _API_SERVER:
         return Placement(default)
-    meta, given = service.metadata, of_rule(service)
+    meta = service.metadata
+    given = of_rule(service)
     # Only a cluster IP is unique across VPCs, so a rule's address does not fall back to the default VPC.
     otherwise = "" if given else default
     router = meta.annotation(ROUTER_NOTE)

@@ -72,7 +72,8 @@ def outcome(rule: SwitchLBRule | RouterLBRule, service: str, faults: Sequence[Fa
     `service` is the key of its Service. It is "" if the rule is invalid, and the status then keeps describing the
     existing Service.
     """
-    kind, name = type(rule).__name__, rule.metadata.name
+    kind = type(rule).__name__
+    name = rule.metadata.name
     reason = "Reconciled"
     if faults:
         reason = f"{kind}Incomplete" if all(fault.waits for fault in faults) else f"Validate{kind}Failed"
@@ -173,7 +174,8 @@ def _slices(reader: Reader, key: str, spec: RuleSpec) -> Iterator[Item]:
 
 def _endpoints(reader: Reader, key: str, spec: RuleSpec) -> Iterator[Item]:
     """Yield an Endpoints object for clients that do not read slices. An outdated one is deleted first."""
-    service, present = reader.get(Service, key), reader.get(Endpoints, key)
+    service = reader.get(Service, key)
+    present = reader.get(Endpoints, key)
     if service is None or unknown(reader, ENDPOINTS.kind):
         return
     present_digest = present.metadata.annotation(_HASH) if present is not None else None

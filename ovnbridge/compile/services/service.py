@@ -192,7 +192,8 @@ def _per_node_balancers(reader: Reader, key: str) -> frozenset[vpc_lb.NearBalanc
 
 def _node_port_balancers(reader: Reader, key: str) -> frozenset[vpc_lb.OtherBalancer]:
     """Return the load balancers for a Service's NodePorts on node addresses. Memoised query."""
-    service, vpc = _balanced_service(reader, key), options(reader).cluster_router
+    service = _balanced_service(reader, key)
+    vpc = options(reader).cluster_router
     if service is None or not by_asked_node(service) or vpc_of_service(reader, key) != vpc:
         return frozenset()
     protocols = {port.protocol.lower() for port in service.spec.ports or () if port.node_port} & {*PROTOCOLS}
@@ -205,7 +206,8 @@ def _timed_balancers(reader: Reader, key: str) -> frozenset[vpc_lb.OtherBalancer
     service = _balanced_service(reader, key)
     if service is None or options(reader).session_affinity != TIMEOUT or not _has_own_timeout(service):
         return frozenset()
-    vpc, seconds = vpc_of_service(reader, key), affinity_seconds(service)
+    vpc = vpc_of_service(reader, key)
+    seconds = affinity_seconds(service)
     protocols = _protocols(service)
     return frozenset(
         vpc_lb.OtherBalancer(vpc, vpc_lb.AFFINITY, protocol, session=True, seconds=seconds) for protocol in protocols

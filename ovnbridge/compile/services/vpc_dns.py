@@ -114,7 +114,8 @@ def _switch_lb_rule(name: str, vip: str, namespace: str) -> Iterator[Item]:
 
 
 def _template(reader: Reader, dns: VpcDns, config: Mapping[str, str], opts: Options) -> dict[str, Any]:
-    name, provider = f"{PREFIX}{dns.metadata.name}", config["nad-provider"]
+    name = f"{PREFIX}{dns.metadata.name}"
+    provider = config["nad-provider"]
     host = config.get("k8s-service-host") or opts.kubernetes_service_host
     default = reader.query(subnet_view, opts.default_ls)
     gateways = {host_family(gateway): gateway for gateway in split(default.gateway if default else "") if gateway}

@@ -44,7 +44,8 @@ def _annotated_vpc(reader: Reader, name: str) -> Vpc | None:
 
 
 def _vpc(reader: Reader, name: str) -> Iterator[Item]:
-    vpc, opts = _annotated_vpc(reader, name), options(reader)
+    vpc = _annotated_vpc(reader, name)
+    opts = options(reader)
     if vpc is None:
         return
     deployment_name = f"vpc-{name}-lb"
@@ -74,7 +75,8 @@ def _vpc(reader: Reader, name: str) -> Iterator[Item]:
         "spec": {"containers": [container], "terminationGracePeriodSeconds": 0, "automountServiceAccountToken": False},
     }
     spec = {"replicas": 1, "selector": {"matchLabels": labels}, "template": template, "strategy": {"type": "Recreate"}}
-    key, owner = f"{opts.namespace}/{deployment_name}", owner_reference(VPC, vpc.metadata)
+    key = f"{opts.namespace}/{deployment_name}"
+    owner = owner_reference(VPC, vpc.metadata)
     yield from workload(reader, Deployment, key, spec, owner=owner, labels={NOTE: "true"})
 
 

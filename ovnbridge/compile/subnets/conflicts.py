@@ -136,7 +136,8 @@ def _node_addresses(reader: Reader) -> tuple[tuple[int, int, str, str], ...]:
 
 def _prefixes(vpc: str, vlan: str, net: address.Network) -> list[str]:
     """Return the index keys of a network's supernets, from /0 to the network itself."""
-    value, bits = int(net.network_address), net.max_prefixlen
+    value = int(net.network_address)
+    bits = net.max_prefixlen
     where = f"{vpc}|{vlan}|{net.version}"
     return [f"{where}|{value >> (bits - length):x}/{length}" for length in range(net.prefixlen + 1)]
 

@@ -49,7 +49,8 @@ class ForeignPort(msgspec.Struct, frozen=True):
 
 def is_external(reader: Reader, name: str) -> bool:
     """Return whether a Vpc stands for another program's router. One of Neutron's needs no label. Memoised query."""
-    vpc, router = reader.get(Vpc, name), reader.get(ExistingRouter, name)
+    vpc = reader.get(Vpc, name)
+    router = reader.get(ExistingRouter, name)
     if vpc is None:
         return False
     return vpc.metadata.label(EXTERNAL_VPC) == "true" or (router is not None and router.of_neutron)

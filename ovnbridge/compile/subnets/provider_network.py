@@ -141,7 +141,8 @@ def _apply_node_annotations(reader: Reader, name: str, spec: ProviderNetworkSpec
     """Copy the requests in node annotations into the spec, and remove each annotation once the spec has it."""
     excluded = list(spec.exclude_nodes)
     custom = {entry.interface: list(entry.nodes) for entry in spec.custom_interfaces}
-    exclude, interface = f"{name}{_SUFFIX}exclude", f"{name}{_SUFFIX}interface"
+    exclude = f"{name}{_SUFFIX}exclude"
+    interface = f"{name}{_SUFFIX}interface"
     served: list[str] = []
     for key in reader.by("node-provider-networks", name):
         node = reader.get(Node, key)

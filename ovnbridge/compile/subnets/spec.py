@@ -188,7 +188,8 @@ def _border_gateway_faults(spec: SubnetSpec) -> Iterator[Fault]:
 
 
 def _egress_gateway_faults(spec: SubnetSpec) -> Iterator[Fault]:
-    name, given = "externalEgressGateway", spec.external_egress_gateway
+    name = "externalEgressGateway"
+    given = spec.external_egress_gateway
     if not given:
         return
     if spec.nat_outgoing:

@@ -220,7 +220,8 @@ def broken_subnets(reader: Reader, vpc: str) -> tuple[str, ...]:
 
     This includes invalid subnets that now name another VPC, but are still in this Vpc's status.
     """
-    names, resource = _subnet_names(reader, vpc), reader.get(Vpc, vpc)
+    names = _subnet_names(reader, vpc)
+    resource = reader.get(Vpc, vpc)
     if resource is None:
         return tuple(names)
     return tuple(name for name in sorted({*names, *resource.status.subnets}) if reader.query(_is_broken, name))
@@ -228,7 +229,8 @@ def broken_subnets(reader: Reader, vpc: str) -> tuple[str, ...]:
 
 def _is_broken(reader: Reader, name: str) -> bool:
     """Return whether an OVN subnet is invalid, is waiting, or names a missing VPC. Memoised query."""
-    subnet, result = reader.query(described, name), reader.query(checked, name)
+    subnet = reader.query(described, name)
+    result = reader.query(checked, name)
     if subnet is None or not is_ovn(subnet.spec.provider):
         return False
     if isinstance(result, SubnetProblem | Waiting):
@@ -244,7 +246,8 @@ def connects_underlay(reader: Reader, vpc: str) -> bool:
 
 def _uses_u2o(reader: Reader, name: str) -> bool:
     """Return whether a subnet uses U2O, or did when it was last compiled. Memoised query."""
-    view, subnet = reader.query(subnet_view, name), reader.get(Subnet, name)
+    view = reader.query(subnet_view, name)
+    subnet = reader.get(Subnet, name)
     if view is not None:
         return view.u2o and bool(view.vlan)
     return subnet is not None and bool(subnet.status.u2o_interconnection_ip)
@@ -275,7 +278,8 @@ def gateway_nodes(reader: Reader, name: str) -> tuple[str, ...]:
     """Return a centralized subnet's gateway nodes: those in `gatewayNode`, then those selected by label. Memoised
     query.
     """
-    view, subnet = reader.query(subnet_view, name), reader.query(described, name)
+    view = reader.query(subnet_view, name)
+    subnet = reader.query(described, name)
     if view is None or subnet is None or view.gateway_type != CENTRALIZED or not has_gateways(view, options(reader)):
         return ()
     listed = (entry.partition(":")[0].strip() for entry in view.gateway_node.split(","))

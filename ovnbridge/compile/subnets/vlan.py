@@ -43,7 +43,8 @@ def vlan_view(reader: Reader, name: str) -> VlanView | None:
     vlan = reader.get(Vlan, name)
     if vlan is None:
         return None
-    tag, network = _tag(vlan), _network(vlan)
+    tag = _tag(vlan)
+    network = _network(vlan)
     rank = (vlan.metadata.creation_timestamp, name)
     if not tag:  # Untagged Vlans can share a network.
         return VlanView(name, tag, network, "")
@@ -88,7 +89,8 @@ def _created(reader: Reader, name: str) -> str:
 
 
 def _vlan(reader: Reader, name: str) -> Iterator[Item]:
-    vlan, view = reader.get(Vlan, name), reader.query(vlan_view, name)
+    vlan = reader.get(Vlan, name)
+    view = reader.query(vlan_view, name)
     if vlan is None or view is None:
         return
     if vlan.spec.vlan_id or vlan.spec.provider_interface_name:

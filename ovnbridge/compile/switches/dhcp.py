@@ -35,14 +35,16 @@ def parsed(text: str) -> dict[str, str]:
     options: dict[str, str] = {}
     for part in _split_outside_braces(text):
         name, equals, value = part.partition("=")
-        name, value = name.strip(), value.strip()
+        name = name.strip()
+        value = value.strip()
         if equals and name:
             options[name] = value.replace(";", ",") if name == "dns_server" else value
     return options
 
 
 def _split_outside_braces(text: str) -> Iterator[str]:
-    depth, start = 0, 0
+    depth = 0
+    start = 0
     for position, character in enumerate(text):
         if character == "{":
             depth += 1

@@ -58,12 +58,14 @@ def _virtual_parents(reader: Reader, subnet: str, vip: str) -> tuple[str, ...]:
     """Return the sorted ports in a subnet whose pods list an address in `port_vips`, or its Vip in `aaps`. Memoised
     query.
     """
-    ports, view = set(), reader.query(subnet_view, subnet)
+    ports = set()
+    view = reader.query(subnet_view, subnet)
     for key in sorted({*reader.by("pod-port-vips", vip), *_pods_with_address_pair(reader, subnet, vip)}):
         pod = reader.get(Pod, key)
         if pod is None:
             continue
-        given, namespace = dict(_port_vips(pod)), pod.metadata.namespace
+        given = dict(_port_vips(pod))
+        namespace = pod.metadata.namespace
         holder_name, _ = holder(reader, pod)
         pairs = allowed_pairs(reader, pod.metadata.annotation(annotation("aaps")), namespace, subnet)
         is_permitted = view is not None and not extra_address_problem(reader, namespace, view, (vip,))

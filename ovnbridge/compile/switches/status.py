@@ -62,7 +62,8 @@ def _subnet_status(reader: Reader, name: str) -> Iterator[Item]:
     subnet = reader.get(Subnet, name)
     if subnet is None or reader.query(leaving, name):
         return  # The switch is being removed, so the status must not report Ready.
-    view, spec = reader.query(checked, name), reader.query(accepted_spec, name)
+    view = reader.query(checked, name)
+    spec = reader.query(accepted_spec, name)
     problem = _deletion_blocked(reader, name)
     if problem is None:
         if view is None or isinstance(view, Waiting):
@@ -83,7 +84,8 @@ def _subnet_status(reader: Reader, name: str) -> Iterator[Item]:
     if isinstance(view, SubnetView) and isinstance(spec, SubnetSpec):
         status = _with_counts(reader, view, status)
         status = _with_gateway(reader, view, status)
-        before, after = subnet.status.activate_gateway, status.activate_gateway
+        before = subnet.status.activate_gateway
+        after = status.activate_gateway
         if before and after and before != after:
             message = f"gateway node changes from {before} to {after}"
             yield Event("Subnet", name, "Normal", "SubnetGatewayNodeChanged", message)
@@ -162,7 +164,8 @@ def _available_count(view: SubnetView, usage: SubnetUsage, cidr: str) -> int:
 def _with_gateway(reader: Reader, view: SubnetView, status: SubnetStatus) -> SubnetStatus:
     if view.enable_ecmp:
         return msgspec.structs.replace(status, activate_gateway="")
-    nodes, active = reader.query(gateway_nodes, view.name), reader.query(active_gateways, view.name)
+    nodes = reader.query(gateway_nodes, view.name)
+    active = reader.query(active_gateways, view.name)
     previous = status.activate_gateway if status.activate_gateway in nodes else ""
     return msgspec.structs.replace(status, activate_gateway=active[0] if active else previous)
 
@@ -208,7 +211,8 @@ def _conditions(problem: SubnetProblem | None, reason: str, subnet: Subnet) -> t
         # Only an error in the subnet's own spec makes it invalid.
         validated = "False" if problem.reason == INVALID else "True"
         states = (("Validated", validated), ("Ready", "False"), ("Error", "True"))
-        message, generation = problem.fault.message, max(1, subnet.metadata.generation)
+        message = problem.fault.message
+        generation = max(1, subnet.metadata.generation)
         return tuple(
             Condition(type=kind, status=state, reason=problem.reason, message=message, observed_generation=generation)
             for kind, state in states

@@ -98,7 +98,8 @@ def _keep_rows(name: str, vpc: str) -> Iterator[Hold]:
 def _write_defaults(name: str, subnet: Subnet, opts: Options) -> Iterator[Item]:
     wanted = default_spec(name, subnet.spec, opts)
     if wanted != subnet.spec:
-        before, after = msgspec.to_builtins(subnet.spec), msgspec.to_builtins(wanted)
+        before = msgspec.to_builtins(subnet.spec)
+        after = msgspec.to_builtins(wanted)
         untouched = applied_fields(subnet.metadata) & _APPLIED_IN_MEMORY
         fields = sorted({*before, *after} - untouched)
         changed = {field: after.get(field) for field in fields if before.get(field) != after.get(field)}
@@ -133,7 +134,8 @@ def _switch(reader: Reader, view: SubnetView, spec: SubnetSpec, opts: Options) -
 
 def _uplink(reader: Reader, view: SubnetView, spec: SubnetSpec, opts: Options) -> Iterator[Item]:
     """Yield the ports that connect the switch and the router, and the policies that allow traffic to the subnet."""
-    lrp, lsp = router_port_name(view.vpc, view.name), switch_router_port_name(view.name, view.vpc)
+    lrp = router_port_name(view.vpc, view.name)
+    lsp = switch_router_port_name(view.name, view.vpc)
     yield router_port(
         lrp,
         view.vpc,

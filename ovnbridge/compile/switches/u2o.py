@@ -29,7 +29,8 @@ from ovnbridge.model.resource import SUBNET
 
 def _u2o(reader: Reader, name: str) -> Iterator[Item]:
     view = reader.query(subnet_view, name)
-    subnet, spec = reader.query(described, name), reader.query(accepted_spec, name)
+    subnet = reader.query(described, name)
+    spec = reader.query(accepted_spec, name)
     if view is None or not view.u2o or not view.is_ovn or not isinstance(spec, SubnetSpec):
         return
     if reader.get(Vpc, view.vpc) is None or subnet is None:
@@ -95,7 +96,8 @@ def _policies(view: SubnetView, opts: Options) -> Iterator[Item]:
         version = family(cidr) or 4
         if version not in map(family, view.u2o_ip.split(",")):
             continue
-        source, target = f"ip{version}.src == {cidr}", f"ip{version}.dst == {cidr}"
+        source = f"ip{version}.src == {cidr}"
+        target = f"ip{version}.dst == {cidr}"
         overlay = overlay_set(view.vpc, version)
         if in_default_vpc or view.overlay_only:
             nodes = f"ip{version}.dst == ${_exclude_set(view, version)} && {source}"

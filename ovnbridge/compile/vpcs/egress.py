@@ -82,7 +82,8 @@ def _join_address(node: NodeView, version: int) -> str:
 
 def _node_gateway(reader: Reader, name: str) -> Iterator[Item]:
     """Yield the group and policies that a node shares among all distributed subnets."""
-    opts, node = options(reader), reader.query(node_view, name)
+    opts = options(reader)
+    node = reader.query(node_view, name)
     if node is None:
         return
     if reader.query(broken_subnets, opts.cluster_router):
@@ -124,7 +125,8 @@ def _centralized_policies(reader: Reader, view: SubnetView) -> Iterator[Item]:
 
 def _fallback_gateways(reader: Reader, name: str) -> tuple[str, ...]:
     """Return the gateways to use while none is ready: the current ones, which may still forward. Memoised query."""
-    nodes, view = reader.query(gateway_nodes, name), reader.query(subnet_view, name)
+    nodes = reader.query(gateway_nodes, name)
+    view = reader.query(subnet_view, name)
     current = reader.query(current_gateway, name)
     if view is not None and view.enable_ecmp:
         return nodes

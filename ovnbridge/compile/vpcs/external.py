@@ -71,7 +71,8 @@ def external_subnets(vpc: Vpc, opts: Options) -> tuple[str, ...]:
 
 def attached_subnets(reader: Reader, name: str) -> tuple[str, ...]:
     """Return `external_subnets`, and for the default VPC also its own external switch. Memoised query."""
-    vpc, opts = reader.get(Vpc, name), options(reader)
+    vpc = reader.get(Vpc, name)
+    opts = options(reader)
     if vpc is None or reader.query(is_external, name):
         return ()
     if vpc.metadata.deleting and not reader.query(subnets_of_vpc, name):
@@ -90,7 +91,8 @@ def _keeps_default_subnet(reader: Reader, vpc: Vpc, named: tuple[str, ...]) -> b
 
     Kube-OVN never removes that port when `extraExternalSubnets` is set, so users add a network with this edit.
     """
-    name, subnet = vpc.metadata.name, options(reader).external_gateway_switch
+    name = vpc.metadata.name
+    subnet = options(reader).external_gateway_switch
     port = router_port_name(name, subnet)
     if subnet in named or not (reader.get(_NETWORKS, port) or reader.query(eip_addresses, port)):
         return False
@@ -111,7 +113,8 @@ def _config(reader: Reader, vpc: str, subnet: str) -> GatewayConfig | None:
 
 def gateways(reader: Reader, vpc: str, subnet: str) -> tuple[str, str]:
     """Return the physical gateways of a port, as (IPv4, IPv6). An invalid edit keeps them. Memoised query."""
-    config, view = _config(reader, vpc, subnet), reader.query(subnet_view, subnet)
+    config = _config(reader, vpc, subnet)
+    view = reader.query(subnet_view, subnet)
     if config is not None and config.faults:
         return address.split(reader.get(_GATEWAYS, router_port_name(vpc, subnet)) or "")
     resource = reader.query(described, subnet)
@@ -134,7 +137,8 @@ def _gateway_of_family(reader: Reader, vpc: str, subnet: str, version: int) -> s
 
 def attachment(reader: Reader, vpc: str, subnet: str) -> Attachment | str:
     """Return the settings of a port on an external switch, or the reason why it cannot be created. Memoised query."""
-    config, view = _config(reader, vpc, subnet), reader.query(subnet_view, subnet)
+    config = _config(reader, vpc, subnet)
+    view = reader.query(subnet_view, subnet)
     if config is not None and config.faults:
         return config.faults[0].message
     if config is not None and reader.query(described, subnet) is None:
@@ -144,7 +148,8 @@ def attachment(reader: Reader, vpc: str, subnet: str) -> Attachment | str:
         return problem
     name = router_port_name(vpc, subnet)
     if config is not None and config.networks:
-        networks, mac = config.networks, config.mac
+        networks = config.networks
+        mac = config.mac
     else:
         networks, mac = _eip_networks(reader.query(eip_addresses, name), view.cidr_block if view is not None else "")
     if not networks:
@@ -210,7 +215,8 @@ class _WatchedSession(msgspec.Struct, frozen=True):
 
 def _gateway_session_of(reader: Reader, name: str) -> _WatchedSession | None:
     """Return a VPC's session with the external gateway, if it has one. Memoised query."""
-    vpc, opts = reader.get(Vpc, name), options(reader)
+    vpc = reader.get(Vpc, name)
+    opts = options(reader)
     subnet = opts.external_gateway_switch
     if vpc is None or not _wants_bfd(vpc, opts) or subnet not in reader.query(attached_subnets, name):
         return None
@@ -255,7 +261,8 @@ def _default_hops(vpc: Vpc, version: int) -> set[str]:
 
 def default_next_hops(reader: Reader, vpc: Vpc, version: int) -> dict[str, Ref | None]:
     """Return the next hops for a custom VPC without a default route, each with the BFD session that guards it."""
-    name, opts = vpc.metadata.name, options(reader)
+    name = vpc.metadata.name
+    opts = options(reader)
     if _default_hops(vpc, version):
         return {}
     subnet = reader.query(default_subnet, name, version)
@@ -280,7 +287,8 @@ def ecmp_nodes(reader: Reader, vpc: Vpc) -> tuple[str, ...]:
 
 def obstacles(reader: Reader, vpc: Vpc, opts: Options) -> Iterator[Fault]:
     """Yield the unmet dependencies of the external ports and their BFD sessions."""
-    ports, name = attachments(reader, vpc, opts), vpc.metadata.name
+    ports = attachments(reader, vpc, opts)
+    name = vpc.metadata.name
     named = vpc.spec.extra_external_subnets
     for subnet, port in ports.items():
         if isinstance(port, str):
@@ -318,7 +326,8 @@ def has_provider_network(reader: Reader) -> bool:
 
 def node_faults(reader: Reader) -> tuple[Fault, ...]:
     """Return the problems of the ConfigMap's gateway nodes. Memoised query."""
-    config, names = enabled_config(reader), reader.query(node_names)
+    config = enabled_config(reader)
+    names = reader.query(node_names)
     if config is None:
         return ()
     messages = [f"external-gw-nodes lists {node}, which is no node" for node in config.nodes if node not in names]
@@ -346,10 +355,12 @@ def _wants_bfd(vpc: Vpc, opts: Options) -> bool:
 
 def external_ports(reader: Reader, vpc: Vpc) -> Iterator[Item]:
     """Yield the external ports that can be created, and hold the existing rows of the others."""
-    router, opts = vpc.metadata.name, options(reader)
+    router = vpc.metadata.name
+    opts = options(reader)
     ports = attachments(reader, vpc, opts)
     for subnet, port in ports.items():
-        name, config = router_port_name(router, subnet), _config(reader, router, subnet)
+        name = router_port_name(router, subnet)
+        config = _config(reader, router, subnet)
         allocates = reader.query(described, subnet) is not None and not reader.query(closing, subnet)
         if allocates and (config is None or not (config.networks or config.faults)):
             yield Object("OvnEip", name, _eip_body(reader, name, router, subnet))
@@ -401,7 +412,8 @@ def conditions(reader: Reader, vpc: Vpc, opts: Options) -> tuple[Condition, ...]
 def _eip_body(reader: Reader, name: str, vpc: str, subnet: str) -> dict[str, Any]:
     """Build the OvnEip of a port. An existing port keeps the addresses that are in the subnet."""
     metadata = {"name": name, "labels": {CREATED_FOR: label_value(vpc)}}
-    spec, view = {"externalSubnet": subnet, "type": "lrp"}, reader.query(subnet_view, subnet)
+    spec = {"externalSubnet": subnet, "type": "lrp"}
+    view = reader.query(subnet_view, subnet)
     for network in reader.get(_NETWORKS, name) or ():
         host = network.partition("/")[0]
         if view is not None and address.contains(view.cidr_block, host) and host not in view.gateway.split(","):
@@ -418,7 +430,8 @@ def _port(reader: Reader, router: str, name: str, port: Attachment, chassis_orde
         "ipv6_ra_configs": {},
     }
     hops = address.join(*reader.query(gateways, router, port.subnet)) if _config(reader, router, port.subnet) else ""
-    mac, ids = router_mac(reader, name, port.mac), {"gateways": hops} if hops else {}
+    mac = router_mac(reader, name, port.mac)
+    ids = {"gateways": hops} if hops else {}
     yield router_port(name, router, mac, columns, ids, members=("gateway_chassis",))
     # With nat-addresses, the active chassis announces the EIPs with gratuitous ARP.
     peer = {"router-port": name, "nat-addresses": "router"}

@@ -119,7 +119,8 @@ def _ports(reader: Reader, router: str, wanted: Interconnection) -> Iterator[Ite
 
 
 def _gateway_label(reader: Reader, name: str) -> Iterator[Item]:
-    node, wanted = reader.get(Node, name), reader.query(interconnection)
+    node = reader.get(Node, name)
+    wanted = reader.query(interconnection)
     if node is None or wanted is None:
         return
     gateway = bool(wanted.zone) and name in wanted.gateways

@@ -32,7 +32,8 @@ def of_node(reader: Reader, name: str) -> NextHop | str | None:
     lease = reader.query(eip_addresses, name)
     if lease is None or name not in reader.by(EIPS_BY_TYPE, f"{lease.subnet} lsp"):
         return None
-    view, opts = reader.query(subnet_view, lease.subnet), options(reader)
+    view = reader.query(subnet_view, lease.subnet)
+    opts = options(reader)
     hosts = address.join(lease.v4, lease.v6)
     if view is None or not address.contains(view.cidr_block, hosts):
         return f"subnet {lease.subnet} is not valid, or does not contain {hosts}"
@@ -75,7 +76,8 @@ def _addresses(reader: Reader, subnet: str, kind: str) -> tuple[str, ...]:
 
 
 def _by_type(eip: OvnEip) -> tuple[str, ...]:
-    lease, kind = eip_lease(eip), eip.status.type or eip.spec.type
+    lease = eip_lease(eip)
+    kind = eip.status.type or eip.spec.type
     return (f"{lease.subnet} {kind}",) if lease is not None and kind in ("lrp", "lsp") else ()
 
 

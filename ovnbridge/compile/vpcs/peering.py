@@ -53,7 +53,8 @@ def _named_peers(reader: Reader, vpc: str) -> frozenset[str]:
 
 
 def _peering_problem(reader: Reader, vpc: Vpc, peering: VpcPeering) -> str | None:
-    name, remote = vpc.metadata.name, peering.remote_vpc
+    name = vpc.metadata.name
+    remote = peering.remote_vpc
     if not remote or remote == name:
         return f"remoteVpc {remote!r} in vpcPeerings is not another VPC"
     parts = _addresses(peering)

@@ -206,7 +206,8 @@ def _check(reader: Reader, request: Request) -> Iterator[Denial]:
 
 def _own_port(row: ActualRow) -> bool:
     """Return whether this feature owns a router port: subnet, peering and BFD ports, but not OVN-IC ports."""
-    name, router = name_of(row), external_id(row, "lr")
+    name = name_of(row)
+    router = external_id(row, "lr")
     return ours(row) and (name.startswith(router_port_name(router, "")) or name == bfd_port_name(router))
 
 

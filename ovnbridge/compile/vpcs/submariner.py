@@ -83,7 +83,8 @@ def _warning(endpoint: Endpoint, reason: str, message: str) -> Event:
 
 
 def _clusters(reader: Reader, _: str) -> Iterator[Item]:
-    opts, namespace = options(reader), options_of(reader, SubmarinerOptions).submariner_namespace
+    opts = options(reader)
+    namespace = options_of(reader, SubmarinerOptions).submariner_namespace
     endpoints = [endpoint for endpoint in reader.all(Endpoint) if endpoint.metadata.namespace == namespace]
     # After a failover, the previous gateway's Endpoint can exist for a moment. The newest one is active.
     endpoints.sort(key=lambda endpoint: endpoint.metadata.creation_timestamp, reverse=True)
@@ -125,7 +126,8 @@ def _reroute(opts: Options, local: Endpoint, gateway: NodeView, remote: set[str]
     for cidr in sorted(remote):
         version = address.family(cidr) or 4
         if hops[version]:
-            match, ids = f"ip{version}.dst == {cidr}", {_MARK: "true"}
+            match = f"ip{version}.dst == {cidr}"
+            ids = {_MARK: "true"}
             yield router_policy(opts.cluster_router, priorities.SUBMARINER, match, "reroute", {hops[version]}, ids)
 
 

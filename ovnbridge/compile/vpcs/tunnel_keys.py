@@ -57,7 +57,8 @@ def _usage_level(used: int, limit: int) -> str | None:
 
 
 def _port_warning(reader: Reader, name: str) -> Iterator[Item]:
-    view, usage = reader.query(subnet_view, name), reader.get(SubnetUsage, name)
+    view = reader.query(subnet_view, name)
+    usage = reader.get(SubnetUsage, name)
     if view is None or not view.is_ovn or usage is None:
         return
     encapsulation, limit = ("VXLAN", _VXLAN_PORTS) if _uses_vxlan(reader) else ("Geneve", _GENEVE_PORTS)
@@ -86,7 +87,8 @@ def _datapath_warning(reader: Reader, _: str) -> Iterator[Item]:
     if not _uses_vxlan(reader):  # Geneve has 16 million keys
         return
     limit = reader.get(_MAX_DATAPATHS, "") or _VXLAN_DATAPATHS
-    routers, subnets = len(reader.keys("Vpc")), reader.keys("Subnet")
+    routers = len(reader.keys("Vpc"))
+    subnets = reader.keys("Subnet")
     if not _usage_level(routers + len(subnets), limit):
         return
     switches = [name for name in subnets if reader.query(_has_switch, name)]

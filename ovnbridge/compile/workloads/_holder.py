@@ -107,7 +107,8 @@ def _of_machine(reader: Reader, lease: IP) -> bool:
     """
     if lease.spec.pod_type:
         return lease.spec.pod_type == VIRTUAL_MACHINE
-    key, provider = f"{lease.spec.namespace}/{lease.spec.pod_name}", provider_of(lease.metadata.name, lease)
+    key = f"{lease.spec.namespace}/{lease.spec.pod_name}"
+    provider = provider_of(lease.metadata.name, lease)
     pod = reader.get(Pod, key)
     if pod is not None and (pod.spec.host_network or not alive(pod)):
         pod = None

@@ -275,7 +275,8 @@ def _renamed_requests(pod: Pod, net: Net, nets: Iterable[Net]) -> dict[str, str]
         return {}
     on_attachment = [other for other in nets if other.attachment == net.attachment]
     usual = net.subnet_provider if len(on_attachment) == 1 else f"{net.subnet_provider}.{net.interface}"
-    annotations, prefix = pod.metadata.all_annotations(), annotation("", usual)
+    annotations = pod.metadata.all_annotations()
+    prefix = annotation("", usual)
     if usual == net.provider or is_allocated(pod, usual):
         return {}
     renamed = {
@@ -333,7 +334,8 @@ def _written(provider: str) -> frozenset[str]:
 
 def requested_annotations(notes: Mapping[str, str], provider: str) -> dict[str, str]:
     """Return the annotations for one provider that only users write, by suffix. Most pods have none."""
-    written, prefix = _written(provider), annotation("", provider)
+    written = _written(provider)
+    prefix = annotation("", provider)
     return {key[len(prefix) :]: notes[key] for key in notes if key not in written and key.startswith(prefix)}
 
 

@@ -71,7 +71,8 @@ def _stateful_set_keeps(reader: Reader, owner: str, lease: IP) -> bool:
 
 def _still_fits(reader: Reader, owner: str, lease: IP, annotations: Mapping[str, str]) -> bool:
     """Return whether a new pod with these annotations could get the subnet and the addresses of an IP object."""
-    spec, provider = lease.spec, provider_of(owner, lease)
+    spec = lease.spec
+    provider = provider_of(owner, lease)
     wanted = annotations.get(annotation("logical_switch", provider), "")
     if wanted:
         if wanted != spec.subnet:
@@ -127,7 +128,8 @@ def _kept_address(reader: Reader, owner: str) -> Iterator[Item]:
     lease = lease_of(reader, owner)
     if lease is None or lease.metadata.deleting or not reader.query(keeps_address, owner):
         return
-    spec, pods = lease.spec, users(reader, lease)
+    spec = lease.spec
+    pods = users(reader, lease)
     if pods and not any(_is_attached(reader, pod, provider_of(owner, lease)) for pod in pods):
         return  # The network was detached from the pod, so release its address.
     yield Claim(

@@ -187,7 +187,8 @@ def static_problem(reader: Reader, namespace: str, subnet: str, host: str, *, of
         advice = f"an administrator can list it in annotation {EXTERNAL_IPS} of Namespace {namespace}"
         return f"{host} is in excludeIps of subnet {subnet}: {advice}"
     for name in reader.by(IPPOOLS_BY_SUBNET, subnet):
-        pool, config = reader.get(IPPool, name), reader.query(pool_facts, name)
+        pool = reader.get(IPPool, name)
+        config = reader.query(pool_facts, name)
         is_foreign = pool is not None and pool.spec.namespaces and namespace not in pool.spec.namespaces
         if is_foreign and config is not None and config.holds(host):
             return f"{host} is in ippool {name}, which is reserved for other namespaces: request another address"
@@ -196,7 +197,8 @@ def static_problem(reader: Reader, namespace: str, subnet: str, host: str, *, of
 
 def balancer_fault(reader: Reader, service: Service, subnet: str, pool: str) -> Fault | None:
     """Return why a Service of type LoadBalancer may not get its address from this subnet or IPPool."""
-    namespace, wanted = service.metadata.namespace, service.spec.load_balancer_ip
+    namespace = service.metadata.namespace
+    wanted = service.spec.load_balancer_ip
     if not reader.query(restricted, namespace):
         return None
     if (pool or subnet) != options(reader).service_address_pool:  # All namespaces may use the flag's pool.
@@ -211,7 +213,8 @@ def balancer_fault(reader: Reader, service: Service, subnet: str, pool: str) -> 
 
 def is_excluded(view: SubnetView, host: str) -> bool:
     """Return whether an address is in a subnet's `excludeIps`."""
-    version, number = address.host_family(host), address.number_of(host)
+    version = address.host_family(host)
+    number = address.number_of(host)
     spans = filter(None, map(address.span, view.exclude_ips))
     return any(family == version and low <= number <= high for family, low, high in spans)
 
@@ -243,7 +246,8 @@ def subnet_problem(reader: Reader, namespace: str, name: str) -> str:
     namespace_object = reader.get(Namespace, namespace)
     if namespace_object is not None and _lists_name(namespace_object.metadata.annotation(SUBNETS), name):
         return ""
-    spec, view = subnet.spec, reader.query(subnet_view, name)
+    spec = subnet.spec
+    view = reader.query(subnet_view, name)
     bound = spec.namespaces or spec.namespace_selectors or spec.private
     denied = f"namespace {namespace} may not use subnet {name}"
     advice = f"an administrator can list it in annotation {NAMESPACES}"
@@ -256,7 +260,8 @@ def subnet_problem(reader: Reader, namespace: str, name: str) -> str:
 
 def pool_problem(reader: Reader, namespace: str, name: str) -> str:
     """Return why a namespace may not use an IPPool, or "". A value that names no pool, such as a list, passes."""
-    pool, config = reader.get(IPPool, name), reader.query(pool_facts, name)
+    pool = reader.get(IPPool, name)
+    config = reader.query(pool_facts, name)
     if pool is None or config is None:
         return ""
     if pool.spec.namespaces and namespace not in pool.spec.namespaces:
