@@ -107,7 +107,9 @@ def _layout_hash(spec: Mapping[str, Any]) -> str:
 
 
 def _key_tree(value: Any) -> Any:
-    return {name: _key_tree(inner) for name, inner in value.items()} if isinstance(value, Mapping) else None
+    if not isinstance(value, Mapping):
+        return None
+    return {name: _key_tree(inner) for name, inner in value.items()}
 
 
 def _digest(value: Any) -> str:

@@ -10,6 +10,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from ovnbridge.compile.indexes import _filtered_index
 from ovnbridge.compile.options import STRICT, options
 from ovnbridge.compile.services.permissions import rule_addresses
 from ovnbridge.compile.subnets.spec import described
@@ -18,7 +19,6 @@ from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.grants import INDEX
 from ovnbridge.engine.items import Annotations, Event, Item, annotation_fault, warning
 from ovnbridge.engine.reader import Reader, Unit
-from ovnbridge.engine.world import Index
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.grants import NETWORK_ADMIN, NOTHING, PUBLISHED, Grants, grants_of, to_text, unreadable
 from ovnbridge.model.kube import Namespace, NetworkPolicy
@@ -88,5 +88,5 @@ FEATURE: Final = Feature(
         Unit("namespace-grants", "Namespace", _report_invalid_grants),
         Unit("policy-grants", "NetworkPolicy", _report_log_rate),
     ),
-    indexes=(INDEX, Index(_GRANTED, "Namespace", lambda namespace: ("",) if grants_of(namespace) != NOTHING else ())),
+    indexes=(INDEX, _filtered_index(_GRANTED, "Namespace", lambda namespace: grants_of(namespace) != NOTHING)),
 )

@@ -5,7 +5,10 @@ The names are here because some readers are in a lower layer than the module tha
 
 from __future__ import annotations
 
-from typing import Final
+from collections.abc import Callable
+from typing import Any, Final
+
+from ovnbridge.engine.world import Index
 
 IPS_BY_SUBNET: Final = "ip-subnet"
 """IP objects by subnet name, except the subnet's own U2O and multicast addresses."""
@@ -41,3 +44,12 @@ TOPOLOGY_SERVICES: Final = "near-services"
 """Services that request per-node backends, all under the empty key."""
 LOCAL_NODE_PORT_SERVICES: Final = "near-node-ports"
 """Services whose NodePorts use only the backends of the destination node, all under the empty key."""
+
+
+def _filtered_index(name: str, table: str, applies: Callable[[Any], object]) -> Index:
+    """Return an index that lists the objects for which `applies` is true, all under the empty key."""
+
+    def keys(value: Any) -> tuple[str, ...]:
+        return ("",) if applies(value) else ()
+
+    return Index(name, table, keys)

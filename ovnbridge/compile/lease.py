@@ -153,7 +153,9 @@ def others_lease(reader: Reader, owner: str, namespace: str, name: str) -> str:
     ip = reader.get("IP", owner)  # An `Ended` lease still occupies the name.
     if ip is None or (ip.spec.namespace, ip.spec.pod_name) == (namespace, name):
         return ""
-    other = f"pod {ip.spec.namespace}/{ip.spec.pod_name}" if ip.spec.namespace else f"node {ip.spec.pod_name}"
+    other = f"node {ip.spec.pod_name}"
+    if ip.spec.namespace:
+        other = f"pod {ip.spec.namespace}/{ip.spec.pod_name}"
     return f"the port name {owner} is already used by {other}: rename one of them"
 
 

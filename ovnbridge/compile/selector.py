@@ -57,7 +57,9 @@ class Selection(NamedTuple):
     @property
     def scope(self) -> str:
         """The namespace or namespace selector as text."""
-        return f"namespace {self.namespace}" if self.namespace else f"namespaces {text(self.namespaces)}"
+        if self.namespace:
+            return f"namespace {self.namespace}"
+        return f"namespaces {text(self.namespaces)}"
 
 
 def catalogues(name: str, table: str, selections: Callable[[Any], Iterable[Selection]]) -> tuple[Catalogue, ...]:

@@ -69,7 +69,8 @@ class _Walk:
     def next(self, skip: Container[int]) -> int | None:
         value = self.free.first(skip)
         if value is None and self.released:
-            self.free, self.released = self.free | self.released, RangeSet()
+            self.free = self.free | self.released
+            self.released = RangeSet()
             value = self.free.first(skip)
         return value
 

@@ -49,7 +49,8 @@ class RangeSet:
     def copy(self) -> RangeSet:
         """Return an independent copy."""
         twin = RangeSet()
-        twin._lows, twin._highs = self._lows.copy(), self._highs.copy()
+        twin._lows = self._lows.copy()
+        twin._highs = self._highs.copy()
         return twin
 
     def add(self, value: int) -> None:

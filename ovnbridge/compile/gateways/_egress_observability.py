@@ -43,7 +43,9 @@ def settings(gateway: crd.VpcEgressGateway) -> Observer | None:
         flow_metrics=conntrack.metrics is not None and conntrack.metrics.enabled,
         flow_log=conntrack.log if conntrack.log is not None and conntrack.log.enabled else None,
     )
-    return observer if observer.interface_metrics or observer.flow_metrics or observer.flow_log else None
+    if observer.interface_metrics or observer.flow_metrics or observer.flow_log:
+        return observer
+    return None
 
 
 def for_pod(gateway: crd.VpcEgressGateway, replica: Replica) -> Observer | None:

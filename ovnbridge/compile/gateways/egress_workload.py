@@ -178,7 +178,9 @@ def _attachment(view: SubnetView) -> str:
 
 
 def _limits(spec: VpcEgressGatewaySpec) -> dict[str, int | str]:
-    given = {"ingress": spec.bandwidth.ingress, "egress": spec.bandwidth.egress} if spec.bandwidth else {}
+    if not spec.bandwidth:
+        return {}
+    given = {"ingress": spec.bandwidth.ingress, "egress": spec.bandwidth.egress}
     return {name: limit for name, limit in given.items() if limit is not None}
 
 

@@ -58,7 +58,9 @@ def floating(reader: Reader, gateway: VpcNatGateway, found: Setup) -> Floating:
     static = (address.join(hosts.get(4, ""), hosts.get(6, "")),) if hosts else ()
     lan = _claim(reader, name, found.workload, "lan", AddressRequest(subnets=(found.inner.name,), addresses=static))
     outside = AddressRequest(subnets=(found.outer.name,), mode=Mode.AMEND)
-    hop = _claim(reader, name, found.workload, "hop", outside) if found.speaker else Claimed(None, ())
+    hop = Claimed(None, ())
+    if found.speaker:
+        hop = _claim(reader, name, found.workload, "hop", outside)
     items = (*lan.items, *hop.items, *_virtual_ports(name, found, lan.lease))
     return Floating(nat_workload.hosts(lan.lease), nat_workload.hosts(hop.lease), items)
 

@@ -53,7 +53,8 @@ def policies(reader: Reader, gateway: VpcNatGateway, cidrs: list[str], lan: tupl
             continue
         hops = [host for host in lan if address.family(host) == version]
         ids = {MARK: gateway.metadata.name, "af": str(version)}
-        row = router_policy(gateway.spec.vpc, priorities.NAT_GATEWAY, match, "reroute" if hops else "drop", hops, ids)
+        action = "reroute" if hops else "drop"
+        row = router_policy(gateway.spec.vpc, priorities.NAT_GATEWAY, match, action, hops, ids)
         if has_column(reader, row.table, "bfd_sessions"):  # Kube-OVN's sessions never come up on unpatched OVN.
             row = replace(row, columns={**row.columns, "bfd_sessions": frozenset()})
         yield row

@@ -163,8 +163,10 @@ def items(reader: Reader, gateway: VpcNatGateway, found: Setup, lan: tuple[str, 
     template["metadata"]["labels"] = selector = {**labels, _PLACEMENT: placement}
     if gateway.spec.lan_ip and found.replicas == 1:
         template["metadata"]["annotations"][address_key] = gateway.spec.lan_ip
-    runs_program = found.replicas > 1 or found.speaker
-    template["spec"]["containers"] = [_runtime_container(reader, found) if runs_program else _idle_container(reader)]
+    if found.replicas > 1 or found.speaker:
+        template["spec"]["containers"] = [_runtime_container(reader, found)]
+    else:
+        template["spec"]["containers"] = [_idle_container(reader)]
     spec = {
         "replicas": found.replicas,
         "serviceName": labels["app"],

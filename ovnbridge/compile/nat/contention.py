@@ -218,7 +218,9 @@ def _slots_of_rule(rule: Rule) -> Iterable[tuple[str, User]]:
 
 def _slots_of_balancer(rule: RouterLBRule) -> Iterable[tuple[str, User]]:
     slots = (port_slot(port.protocol, port.port) for port in rule.spec.ports)
-    return () if rule.metadata.deleting else _slot_entries(user_of(rule), rule.spec.ovn_eip, slots, "lb")
+    if rule.metadata.deleting:
+        return ()
+    return _slot_entries(user_of(rule), rule.spec.ovn_eip, slots, "lb")
 
 
 def requests_nat(pod: Pod) -> bool:

@@ -79,12 +79,16 @@ def _eip(reader: Reader, name: str) -> Iterator[Item]:
             yield Finalizer(_KIND, name, FINALIZER, present=False)
             return
         yield deletion.waits(_KIND, name, in_use)
-    elif eip.metadata.label(external.CREATED_FOR):
-        if _blocked_deletion(reader, name) is None and not _is_of_attached_router(reader, name, subnet):
-            yield Absent(_KIND, name)
-            return
+    elif eip.metadata.label(external.CREATED_FOR) and _is_unused(reader, name, subnet):
+        yield Absent(_KIND, name)
+        return
     yield Finalizer(_KIND, name, FINALIZER)
     yield from _allocate(reader, eip, kind, subnet, recorded)
+
+
+def _is_unused(reader: Reader, name: str, subnet: str) -> bool:
+    """Return whether neither a rule nor a router port needs an OvnEip."""
+    return _blocked_deletion(reader, name) is None and not _is_of_attached_router(reader, name, subnet)
 
 
 def _allocate(reader: Reader, eip: OvnEip, kind: str, subnet: str, recorded: Lease | None) -> Iterator[Item]:

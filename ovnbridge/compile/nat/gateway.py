@@ -46,13 +46,12 @@ def _switch(reader: Reader, key: str) -> Iterator[Item]:
     if subnet is None:
         yield Row("Logical_Switch", name, {"name": name, "external_ids": marked()})
     if subnet is None or not subnet.spec.vlan:
+        vlan = gateway_options.external_gateway_vlanid
         columns: dict[str, Value] = {
             "type": "localnet",
             "addresses": frozenset({"unknown"}),
             "options": {"network_name": gateway_options.external_gateway_net},
-            "tag": gateway_options.external_gateway_vlanid
-            if 0 < gateway_options.external_gateway_vlanid < 4096
-            else None,
+            "tag": vlan if 0 < vlan < 4096 else None,
         }
         yield switch_port(localnet, name, columns)
 

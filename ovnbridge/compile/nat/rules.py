@@ -112,7 +112,8 @@ def _rule(kind: str, reader: Reader, name: str) -> list[Item]:
     items += [*built, Annotations(kind, name, applied), Labels(kind, name, _labels(accepted))]
     remarks = (_untranslated_remark(accepted), accepted.lost_family, placement.remark)
     condition = _condition(kind, fault, "; ".join(filter(None, remarks)))
-    return [*items, _status(rule, accepted, condition, accepted.target.mac if placement.distributed else "")]
+    mac = accepted.target.mac if placement.distributed else ""
+    return [*items, _status(rule, accepted, condition, mac)]
 
 
 def _accept(reader: Reader, rule: Rule, spec: RuleSpec) -> _Accepted | Fault:
@@ -138,7 +139,8 @@ def _accept(reader: Reader, rule: Rule, spec: RuleSpec) -> _Accepted | Fault:
     kept: list[Translation] = []
     lost = None
     for outer, inner in pairs:
-        source = _sources.source_of(inside.vpc, link.subnet if link is not None else eip.subnet, inner)
+        external_subnet = link.subnet if link is not None else eip.subnet
+        source = _sources.source_of(inside.vpc, external_subnet, inner)
         if conflict := _source_conflict(reader, rule, spec, source):
             lost = conflict
         else:

@@ -37,8 +37,10 @@ class Target(msgspec.Struct, frozen=True):
 def target(reader: Reader, spec: RuleSpec) -> Target | Fault:
     """Return what a rule translates, or why that is not known. The fields have Kube-OVN's order of precedence."""
     if not isinstance(spec, OvnSnatRuleSpec):
+        if spec.ip_name and spec.ip_type == "vip":
+            return _of_vip(reader, spec.ip_name)
         if spec.ip_name:
-            return _of_vip(reader, spec.ip_name) if spec.ip_type == "vip" else _of_ip(reader, spec.ip_name)
+            return _of_ip(reader, spec.ip_name)
         if spec.v4_ip or spec.v6_ip:
             return _of_addresses(reader, spec.vpc, {"v4Ip": spec.v4_ip, "v6Ip": spec.v6_ip}, ranges=False)
         return Fault("spec.ipName", "the rule has no internal address: set ipName, or vpc with v4Ip or v6Ip")

@@ -105,7 +105,8 @@ def forwarded(reader: Reader, name: str, translations: list[Translation], ports:
         backends = _backends(reader, translation, ports, served)
         vips[vip] = ",".join(map(str, backends))
         drains = ports.protocol == "tcp" and served is not None
-        yield from hairpin(reader, translation, ports.protocol, vip, vips[vip], _EIPS_OF_SERVICES if drains else EIPS)
+        purpose = _EIPS_OF_SERVICES if drains else EIPS
+        yield from hairpin(reader, translation, ports.protocol, vip, vips[vip], purpose)
         if translation.link is not None:
             for backend in backends:
                 replies = f" && {ports.protocol}.src == {backend.port}"

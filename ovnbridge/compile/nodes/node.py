@@ -51,7 +51,9 @@ def node_view(reader: Reader, name: str) -> NodeView | None:
     if node is None:
         return None
     lease = own_lease(reader, node_port_name(name), "", name)
-    join = address.join(lease.spec.v4_ip_address, lease.spec.v6_ip_address) if lease is not None else ""
+    join = ""
+    if lease is not None:
+        join = address.join(lease.spec.v4_ip_address, lease.spec.v6_ip_address)
     return NodeView(name, _first_internal_ips(node), join, _addresses(node, "InternalIP", "ExternalIP"))
 
 

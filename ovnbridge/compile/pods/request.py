@@ -97,7 +97,9 @@ def _primary_faults(annotations: Mapping[str, str], requested: Mapping[str, str]
     for suffix in ("eip", "snat"):
         text = requested.get(suffix, "")
         name = annotation(suffix)
-        families = [address.host_family(entry.strip()) for entry in text.split(",", 2)] if text else []
+        if not text:
+            continue
+        families = [address.host_family(entry.strip()) for entry in text.split(",", 2)]
         if None in families or len(set(families)) < len(families):
             message = f"{text!r} in annotation {name} is not valid: write an IP address, or one of each family"
             faults.append(annotation_fault(name, message))

@@ -62,8 +62,9 @@ Policy: TypeAlias = AdminNetworkPolicy | BaselineAdminNetworkPolicy | ClusterNet
 _FIRST: Final = 30000
 _BASELINE: Final = 1800
 _ACTIONS: Final = {"Allow": "allow-related", "Accept": "allow-related", "Deny": "drop", "Pass": "pass"}
-_LOG_WORDS: Final = {name.lower(): action for name, action in _ACTIONS.items()} | {
-    action: action for action in _ACTIONS.values()
+_LOG_WORDS: Final = {
+    **{name.lower(): action for name, action in _ACTIONS.items()},
+    **{action: action for action in _ACTIONS.values()},
 }
 """The ACL action for each word of `log_acl_actions`, which can name the actions of rules or those of OVN."""
 _PROTOCOLS: Final = ("TCP", "UDP", "SCTP")

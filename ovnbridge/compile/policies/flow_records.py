@@ -100,7 +100,9 @@ def number_of(row: Row) -> int | None:
     verdict: Verdict = "dropped" if columns["action"] in ("drop", "reject") else "allowed"
     if (columns["tier"], columns["priority"]) == (LAST, TRIAL_LOG) and verdict == "allowed":
         verdict = "would-drop"
-    return rule_number(verdict, "ingress" if columns["direction"] == INGRESS.direction else "egress", repr(row.key))
+    if columns["direction"] == INGRESS.direction:
+        return rule_number(verdict, "ingress", repr(row.key))
+    return rule_number(verdict, "egress", repr(row.key))
 
 
 def _with_samples(items: Iterable[Item], *, active: bool) -> Iterator[Item]:
@@ -112,7 +114,8 @@ def _with_samples(items: Iterable[Item], *, active: bool) -> Iterator[Item]:
         sample = None if number is None else Ref("Sample", str(number))
         yield msgspec.structs.replace(item, columns={**item.columns, "sample_new": sample})
         if number is not None:
-            collector = Ref("Sample_Collector", str(_DROPS if verdict_of(number) == "dropped" else _CONNECTIONS))
+            collector_id = _DROPS if verdict_of(number) == "dropped" else _CONNECTIONS
+            collector = Ref("Sample_Collector", str(collector_id))
             yield Row("Sample", str(number), {"metadata": number, "collectors": frozenset({collector})})
 
 

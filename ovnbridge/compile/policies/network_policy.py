@@ -191,7 +191,9 @@ class _Policy(msgspec.Struct, frozen=True):
             priority = POLICY_ALLOW
         else:
             priority = POLICY_LOGGED_DROP if logs else POLICY_DROP
-        columns = self.log if logs else {"name": self.log.get("name"), "log": False, "severity": None, "meter": None}
+        columns = self.log
+        if not logs:
+            columns = {"name": self.log.get("name"), "log": False, "severity": None, "meter": None}
         return acl(
             Ref("Port_Group", group),
             way.direction,

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
-from ovnbridge.compile.indexes import SUBNETS_IN_USE_BY_NAMESPACE
+from ovnbridge.compile.indexes import SUBNETS_IN_USE_BY_NAMESPACE, _filtered_index
 from ovnbridge.compile.nodes.groups import on_node
 from ovnbridge.compile.nodes.node import node_view
 from ovnbridge.compile.options import options, service_cidrs
@@ -25,14 +25,13 @@ from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.feature import Fact
 from ovnbridge.engine.items import STANDS, Item, Member
-from ovnbridge.engine.world import Index
 from ovnbridge.model import address
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.names import localnet_port_name, node_group, switch_router_port_name
 from ovnbridge.model.ovn import Key, Ref
 
-SUBNETS_WITH_ACLS: Final = Index(
-    "subnets-with-acls", "Subnet", lambda subnet: ("",) if subnet.spec.private or subnet.spec.acls else ()
+SUBNETS_WITH_ACLS: Final = _filtered_index(
+    "subnets-with-acls", "Subnet", lambda subnet: subnet.spec.private or subnet.spec.acls
 )
 _SWITCHES: Final = "node_access"
 """The port group that has the ACLs of all nodes in the large layout, in which a node has no port group."""

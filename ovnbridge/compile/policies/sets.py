@@ -155,7 +155,9 @@ def named_ports(spec: PodSpec) -> dict[str, int]:
 
 def _port_numbers(pod: Pod) -> tuple[tuple[str, int], ...]:
     spec = pod.spec
-    return () if spec.host_network else _template_ports(pod.metadata.namespace, spec.containers, spec.init_containers)
+    if spec.host_network:
+        return ()
+    return _template_ports(pod.metadata.namespace, spec.containers, spec.init_containers)
 
 
 @lru_cache(maxsize=1024)  # Pods of one template are adjacent in a list.

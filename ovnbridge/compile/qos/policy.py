@@ -50,7 +50,9 @@ def bound(reader: Reader, user: IptablesEIP | VpcNatGateway) -> Bound:
         return wanted
     before = _usable_policy(reader, user, user.status.qos_policy)
     fault = Fault("spec.qosPolicy", wanted, waits=True)
-    return Bound(fault=fault) if isinstance(before, str) else msgspec.structs.replace(before, fault=fault)
+    if isinstance(before, str):
+        return Bound(fault=fault)
+    return msgspec.structs.replace(before, fault=fault)
 
 
 def _usable_policy(reader: Reader, user: IptablesEIP | VpcNatGateway, name: str) -> Bound | str:

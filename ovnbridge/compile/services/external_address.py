@@ -71,7 +71,9 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
     request = _request(reader, service)
     if isinstance(request, Fault):
         yield warning("Service", key, REFUSED, request)
-        request = AddressRequest(subnets=(lease.spec.subnet,), mode=Mode.KEEP) if lease is not None else None
+        if lease is None:
+            return
+        request = AddressRequest(subnets=(lease.spec.subnet,), mode=Mode.KEEP)
     if request is None:
         return
     claim = claimed(reader, ("Service", key), owner, replace(request, pod=owner, namespace=meta.namespace))

@@ -161,7 +161,9 @@ def _orphan(reader: Reader, key: str) -> Iterator[Item]:
 def _by_service(pod: Pod) -> tuple[str, ...]:
     labels = pod.metadata.all_labels()
     name = labels.get("service", "")
-    return (f"{pod.metadata.namespace}/{name}",) if name and labels.get("app") == f"{PREFIX}{name}" else ()
+    if not name or labels.get("app") != f"{PREFIX}{name}":
+        return ()
+    return (f"{pod.metadata.namespace}/{name}",)
 
 
 FEATURE = Feature(

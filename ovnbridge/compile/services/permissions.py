@@ -171,7 +171,9 @@ def permitted_slice(reader: Reader, key: str) -> EndpointSlice | None:
 def _denied_endpoints(reader: Reader, key: str) -> tuple[tuple[int, str], ...]:
     """Return the index and reason of each denied endpoint in a slice. Memoised query."""
     endpoint_slice = reader.get(EndpointSlice, key)
-    return tuple(_endpoint_problems(reader, endpoint_slice, stored=True)) if endpoint_slice is not None else ()
+    if endpoint_slice is None:
+        return ()
+    return tuple(_endpoint_problems(reader, endpoint_slice, stored=True))
 
 
 def _endpoint_problems(reader: Reader, endpoint_slice: EndpointSlice, *, stored: bool) -> Iterator[tuple[int, str]]:
@@ -277,7 +279,9 @@ def _check_slice(reader: Reader, request: Request) -> Iterator[Denial]:
     new = request.value
     old = request.old
     if isinstance(new, EndpointSlice) and _is_restricted(reader, request.key):
-        before = {text for _, text in _endpoint_problems(reader, old, stored=False)} if old is not None else set()
+        before: set[str] = set()
+        if old is not None:
+            before = {text for _, text in _endpoint_problems(reader, old, stored=False)}
         for index, problem in _endpoint_problems(reader, new, stored=False):
             if problem not in before:
                 fault = _endpoint_fault(request.key, index, problem)

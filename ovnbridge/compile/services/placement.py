@@ -104,7 +104,9 @@ def _annotated_placement(reader: Reader, service: Service, otherwise: str) -> Pl
     if not subnet:
         return None
     view = reader.query(subnet_view, subnet)
-    return Placement(view.vpc) if view is not None else _missing_object(SWITCH_NOTE, f"Subnet {subnet!r}", otherwise)
+    if view is None:
+        return _missing_object(SWITCH_NOTE, f"Subnet {subnet!r}", otherwise)
+    return Placement(view.vpc)
 
 
 def _in_named_vpc(reader: Reader, key: str, vpc: str, otherwise: str) -> Placement:

@@ -85,7 +85,9 @@ def outcome(rule: SwitchLBRule | RouterLBRule, service: str, faults: Sequence[Fa
         message=presentable("; ".join(fault.message for fault in faults)),
         observed_generation=rule.metadata.generation,
     )
-    ports = ",".join(f"{port.port}/{_protocol(port)}" for port in rule.spec.ports) if service else rule.status.ports
+    ports = rule.status.ports
+    if service:
+        ports = ",".join(f"{port.port}/{_protocol(port)}" for port in rule.spec.ports)
     status = LBRuleStatus(conditions=(ready,), ports=ports, service=service or rule.status.service)
     yield Status(kind, name, status, after_commit=bool(service))
 
@@ -95,7 +97,9 @@ def items(
 ) -> Iterator[Item]:
     """Yield a rule's Service with these annotations, and the EndpointSlices and Endpoints for its listed addresses."""
     namespace, _, name = key.partition("/")
-    selector = dict(label.strip().split(":", 1) for label in spec.selector) if not spec.endpoints else {}
+    selector: dict[str, str] = {}
+    if not spec.endpoints:
+        selector = dict(label.strip().split(":", 1) for label in spec.selector)
     fields: dict[str, Any] = {
         "ports": [
             {

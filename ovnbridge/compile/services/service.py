@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
-from ovnbridge.compile.indexes import LOCAL_NODE_PORT_SERVICES, SLICES_BY_SERVICE, TOPOLOGY_SERVICES
+from ovnbridge.compile.indexes import LOCAL_NODE_PORT_SERVICES, SLICES_BY_SERVICE, TOPOLOGY_SERVICES, _filtered_index
 from ovnbridge.compile.options import PROTOCOLS, TIMEOUT, Options, options, unknown
 from ovnbridge.compile.services import health_checks as lb_health
 from ovnbridge.compile.services import topology as service_topology
@@ -58,7 +58,7 @@ class _Served(NamedTuple):
     key: str
     service: Service
     vpc: str
-    vips: dict[str, int]
+    vips: Mapping[str, int]
     cluster_ips: set[str]
     slices: list[SlicePort]
     by_node: dict[str, bool]
@@ -88,9 +88,8 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
     outer = reader.query(_outer_balancers, key)
     for balancer in node_ports | timed | outer:
         yield balancer.row(reader)
-    shared = _Served(
-        key, service, vpc, vips, set(cluster_addresses(service)), slices, by_node, node_ports, timed, outer
-    )
+    cluster_ips = set(cluster_addresses(service))
+    shared = _Served(key, service, vpc, vips, cluster_ips, slices, by_node, node_ports, timed, outer)
     for port in service.spec.ports or ():
         if port.protocol.lower() in PROTOCOLS:
             yield from _port_items(reader, opts, shared, port)
@@ -316,8 +315,8 @@ FEATURE = Feature(
     owns={lb_health.CHECKS: lb_health.own},
     indexes=(
         Index(SLICES_BY_SERVICE, "EndpointSlice", service_of),
-        Index("outer-services", "Service", lambda service: ("",) if any(outer_addresses(service)) else ()),
-        Index("timed-services", "Service", lambda service: ("",) if _has_own_timeout(service) else ()),
+        _filtered_index("outer-services", "Service", lambda service: any(outer_addresses(service))),
+        _filtered_index("timed-services", "Service", _has_own_timeout),
     ),
     writes=(Write(SERVICE, ("patch",)),),
 )

@@ -14,7 +14,7 @@ import hashlib
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
-from ovnbridge.compile.indexes import LOCAL_NODE_PORT_SERVICES, SLICES_BY_SERVICE, TOPOLOGY_SERVICES
+from ovnbridge.compile.indexes import LOCAL_NODE_PORT_SERVICES, SLICES_BY_SERVICE, TOPOLOGY_SERVICES, _filtered_index
 from ovnbridge.compile.nodes.chassis import CHASSIS, chassis_of
 from ovnbridge.compile.nodes.node import node_names, node_view
 from ovnbridge.compile.options import TOPOLOGY_ALL, TOPOLOGY_OFF, has_column, options, ours
@@ -67,7 +67,9 @@ def vips(reader: Reader, service: Service, addresses: Iterable[str]) -> dict[str
     if mode == TOPOLOGY_OFF:
         return {}
     spreads = mode == TOPOLOGY_ALL and _wants_near_backends(service)
-    local = {*cluster_addresses(service)} if service.spec.internal_traffic_policy == "Local" else set()
+    local: set[str] = set()
+    if service.spec.internal_traffic_policy == "Local":
+        local.update(cluster_addresses(service))
     return {vip: vip in local for vip in addresses if vip in local or spreads}
 
 
@@ -259,8 +261,8 @@ FEATURE = Feature(
     facts=(Fact(VARIABLES, _PRESENT, _present),),
     indexes=(
         Index("node-chassis", "Node", lambda node: (node.metadata.annotation(annotation("chassis")),)),
-        Index(TOPOLOGY_SERVICES, "Service", lambda service: ("",) if _wants_topology(service) else ()),
-        Index(LOCAL_NODE_PORT_SERVICES, "Service", lambda service: ("",) if by_asked_node(service) else ()),
+        _filtered_index(TOPOLOGY_SERVICES, "Service", _wants_topology),
+        _filtered_index(LOCAL_NODE_PORT_SERVICES, "Service", by_asked_node),
     ),
     owns={VARIABLES: ours},
 )

@@ -118,7 +118,8 @@ def _template(reader: Reader, dns: VpcDns, config: Mapping[str, str], opts: Opti
     provider = config["nad-provider"]
     host = config.get("k8s-service-host") or opts.kubernetes_service_host
     default = reader.query(subnet_view, opts.default_ls)
-    gateways = {host_family(gateway): gateway for gateway in split(default.gateway if default else "") if gateway}
+    default_gateway = default.gateway if default else ""
+    gateways = {host_family(gateway): gateway for gateway in split(default_gateway) if gateway}
     version = host_family(host)
     annotations = {
         "k8s.v1.cni.cncf.io/networks": f"default/{config['nad-name']}",

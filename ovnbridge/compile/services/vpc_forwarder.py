@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from ovnbridge.compile.deployment import KIND as DEPLOYMENTS
 from ovnbridge.compile.deployment import owner_reference, workload
-from ovnbridge.compile.indexes import SUBNETS_BY_PROVIDER
+from ovnbridge.compile.indexes import SUBNETS_BY_PROVIDER, _filtered_index
 from ovnbridge.compile.options import options, service_cidrs
 from ovnbridge.compile.services.lb_pod import forwarding
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view
@@ -21,7 +21,6 @@ from ovnbridge.compile.workloads.tenancy import restricted, subnet_problem
 from ovnbridge.engine.feature import Feature, Kind, Write
 from ovnbridge.engine.items import Absent, Fault, Item, warning
 from ovnbridge.engine.reader import Reader, Unit
-from ovnbridge.engine.world import Index
 from ovnbridge.model.address import family
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.vpc import Vpc
@@ -144,6 +143,6 @@ FEATURE: Final = Feature(
         Unit("vpc-forwarder", "Vpc", _vpc, lambda reader: reader.any(_INDEX, "")),
         Unit("vpc-forwarder-deployment", "Deployment", _orphan),
     ),
-    indexes=(Index(_INDEX, "Vpc", lambda vpc: ("",) if vpc.metadata.annotation(NOTE) else ()),),
+    indexes=(_filtered_index(_INDEX, "Vpc", lambda vpc: vpc.metadata.annotation(NOTE)),),
     writes=(Write(DEPLOYMENT, ("create", "patch", "delete")),),
 )

@@ -159,7 +159,9 @@ def _by_supernet(subnet: Subnet) -> Iterable[str]:
 
 
 def _by_egress_table(subnet: Subnet) -> Iterable[str]:
-    return (str(subnet.spec.policy_routing_table_id),) if subnet.spec.external_egress_gateway else ()
+    if not subnet.spec.external_egress_gateway:
+        return ()
+    return (str(subnet.spec.policy_routing_table_id),)
 
 
 INDEXES = (

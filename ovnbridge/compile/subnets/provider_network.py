@@ -84,10 +84,12 @@ def _labels(reader: Reader, name: str) -> dict[str, str]:
     return dict(node.metadata.all_labels()) if node is not None else {}
 
 
-def _agent_error(reader: Reader, node: str, network: str) -> str:
-    """Return the error that a node's agent reports for its provider bridge, or "". Memoised query."""
-    value = reader.get(Node, node)
-    return value.metadata.annotation(f"{network}{_SUFFIX}err_mesg") if value is not None else ""
+def _agent_error(reader: Reader, node: str, network: str) -> str | None:
+    """Return the error that a node's agent reports for its provider bridge. Memoised query."""
+    resource = reader.get(Node, node)
+    if resource is None:
+        return None
+    return resource.metadata.annotation(f"{network}{_SUFFIX}err_mesg") or None
 
 
 def _has_agent(reader: Reader, name: str) -> bool:

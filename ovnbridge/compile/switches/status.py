@@ -172,7 +172,9 @@ def _with_gateway(reader: Reader, view: SubnetView, status: SubnetStatus) -> Sub
 
 def _with_own_addresses(reader: Reader, view: SubnetView, spec: SubnetSpec, status: SubnetStatus) -> SubnetStatus:
     """Return the status with the U2O and querier addresses and the UUIDs of the DHCP_Options rows."""
-    querier = querier_lease(reader, view.name) if spec.enable_multicast_snoop and view.is_ovn else None
+    querier = None
+    if spec.enable_multicast_snoop and view.is_ovn:
+        querier = querier_lease(reader, view.name)
     uuids = {4: "", 6: ""}
     if spec.enable_dhcp and view.is_ovn:
         for version in uuids:

@@ -15,7 +15,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from ovnbridge.compile import rows
-from ovnbridge.compile.indexes import IPS_BY_SUBNET, VLANS_BY_NETWORK
+from ovnbridge.compile.indexes import IPS_BY_SUBNET, VLANS_BY_NETWORK, _filtered_index
 from ovnbridge.compile.lease import ip_object
 from ovnbridge.compile.options import has_column, options, router_mac
 from ovnbridge.compile.ownership import marked_with
@@ -25,7 +25,6 @@ from ovnbridge.compile.vpcs import _nat_users, external
 from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.items import Item, Member, Row, annotation_fault, warning
 from ovnbridge.engine.reader import Reader, Unit
-from ovnbridge.engine.world import Index
 from ovnbridge.model import address
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.names import (
@@ -39,8 +38,8 @@ from ovnbridge.model.names import (
 from ovnbridge.model.ovn import Ref
 
 _MARK: Final = "isolates"
-_EXTERNAL_VPCS: Final = Index("vpcs-with-external", "Vpc", lambda vpc: ("",) if vpc.spec.enable_external else ())
-_U2O_SUBNETS: Final = Index("u2o-subnets", "Subnet", lambda subnet: ("",) if subnet.spec.u2o_interconnection else ())
+_EXTERNAL_VPCS: Final = _filtered_index("vpcs-with-external", "Vpc", lambda vpc: vpc.spec.enable_external)
+_U2O_SUBNETS: Final = _filtered_index("u2o-subnets", "Subnet", lambda subnet: subnet.spec.u2o_interconnection)
 _ADMIT: Final = 32767
 _DROP: Final = 32766
 """The priorities in tier 0, which comes before the ACLs of every object."""

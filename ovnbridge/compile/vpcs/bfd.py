@@ -142,7 +142,9 @@ def own_session(row: ActualRow) -> bool:
 def session_scopes(row: ActualRow) -> tuple[str, ...]:
     """Return the hold scopes that protect a session on a BFD port."""
     port = str(row.columns.get("logical_port", ""))
-    return (_sessions_scope(port), vpc_scope(port.removeprefix(bfd_port_name("")))) if own_session(row) else ()
+    if not own_session(row):
+        return ()
+    return _sessions_scope(port), vpc_scope(port.removeprefix(bfd_port_name("")))
 
 
 def _sessions_scope(port: str) -> str:

@@ -110,13 +110,17 @@ def _centralized_policies(reader: Reader, view: SubnetView) -> Iterator[Item]:
             continue
         match = f"ip{version}.src == {cidr}"
         # If no gateway is ready, keep the last next hops. They are read from NB, so they survive a restart.
-        last = reader.get(_NEXT_HOPS, f"{view.vpc} {match}") if view.enable_ecmp and not active else None
+        last = None
+        if view.enable_ecmp and not active:
+            last = reader.get(_NEXT_HOPS, f"{view.vpc} {match}")
         hops = {node: hop for node, hop in hops.items() if hop in (last or ())} or hops
         row = router_policy(
             view.vpc, priorities.SUBNET_EGRESS, match, "reroute", hops.values(), {"subnet": view.name, **hops}
         )
         # Do not write back a value read from NB: that could undo a transaction in flight.
-        yield replace(row, initial=("nexthops", "external_ids")) if last == row.columns["nexthops"] else row
+        if last == row.columns["nexthops"]:
+            row = replace(row, initial=("nexthops", "external_ids"))
+        yield row
         if len(hops) > 1:
             yield from ecmp.policies(
                 view.vpc, priorities.ECMP_EGRESS, match, hops.values(), {"subnet": view.name}, cidr
@@ -146,7 +150,9 @@ def _node_scope(node: str) -> str:
 
 
 def _group_scopes(row: ActualRow, _: Key) -> tuple[str, ...]:
-    return () if subnet_of(row) or external_id(row, "np") else (_node_scope(external_id(row, "node")),)
+    if subnet_of(row) or external_id(row, "np"):
+        return ()
+    return (_node_scope(external_id(row, "node")),)
 
 
 def _policy_scopes(row: ActualRow, _: Key) -> tuple[str, ...]:

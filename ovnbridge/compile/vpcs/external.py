@@ -108,7 +108,9 @@ def _keeps_default_subnet(reader: Reader, vpc: Vpc, named: tuple[str, ...]) -> b
 def _config(reader: Reader, vpc: str, subnet: str) -> GatewayConfig | None:
     """Return the ConfigMap if it describes this port."""
     opts = options(reader)
-    return enabled_config(reader) if (vpc, subnet) == (opts.cluster_router, opts.external_gateway_switch) else None
+    if vpc != opts.cluster_router or subnet != opts.external_gateway_switch:
+        return None
+    return enabled_config(reader)
 
 
 def gateways(reader: Reader, vpc: str, subnet: str) -> tuple[str, str]:
@@ -151,7 +153,8 @@ def attachment(reader: Reader, vpc: str, subnet: str) -> Attachment | str:
         networks = config.networks
         mac = config.mac
     else:
-        networks, mac = _eip_networks(reader.query(eip_addresses, name), view.cidr_block if view is not None else "")
+        cidr_block = view.cidr_block if view is not None else ""
+        networks, mac = _eip_networks(reader.query(eip_addresses, name), cidr_block)
     if not networks:
         return f"OvnEip {name} has no address in external subnet {subnet}: see its conditions"
     chassis = reader.query(external_chassis)
@@ -429,7 +432,9 @@ def _port(reader: Reader, router: str, name: str, port: Attachment, chassis_orde
         "options": {"gateway_mtu": str(mtu)} if mtu else {},
         "ipv6_ra_configs": {},
     }
-    hops = address.join(*reader.query(gateways, router, port.subnet)) if _config(reader, router, port.subnet) else ""
+    hops = ""
+    if _config(reader, router, port.subnet):
+        hops = address.join(*reader.query(gateways, router, port.subnet))
     mac = router_mac(reader, name, port.mac)
     ids = {"gateways": hops} if hops else {}
     yield router_port(name, router, mac, columns, ids, members=("gateway_chassis",))
@@ -457,7 +462,9 @@ def _session(port: str, peer: str, opts: Options, ids: dict[str, str]) -> Row:
 
 
 def _networks(_uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, Any]:
-    return str(key), tuple(sorted(row.get("networks") or ())) if row.get("gateway_chassis") else None
+    if not row.get("gateway_chassis"):
+        return str(key), None
+    return str(key), tuple(sorted(row.get("networks") or ()))
 
 
 def _gateways(_uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, Any]:

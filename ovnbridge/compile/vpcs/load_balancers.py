@@ -93,7 +93,7 @@ class OtherBalancer(NamedTuple):
     def name(self) -> str:
         """The name of the Load_Balancer row."""
         purpose = f"{self.purpose}-{self.seconds}" if self.seconds else self.purpose
-        return f"vpc-{self.vpc}-{purpose}-{self.protocol}-{'sess-load' if self.session else 'load'}"
+        return f"vpc-{self.vpc}-{purpose}-{_name_suffix(self.protocol, self.session)}"
 
     def row(self, reader: Reader) -> Row:
         """Return the Load_Balancer row, without VIPs."""
@@ -127,7 +127,7 @@ class NearBalancer(NamedTuple):
     @property
     def name(self) -> str:
         """The name of the Load_Balancer row."""
-        return f"vpc-{self.vpc}-near{self.version}-{self.protocol}-{'sess-load' if self.session else 'load'}"
+        return f"vpc-{self.vpc}-near{self.version}-{_name_suffix(self.protocol, self.session)}"
 
     def row(self, reader: Reader) -> Row:
         """Return the Load_Balancer row, without VIPs."""
@@ -148,12 +148,16 @@ class LocalBalancer(NamedTuple):
     @property
     def name(self) -> str:
         """The name of the Load_Balancer row."""
-        return f"vpc-{self.vpc}-local-{self.service}-{self.protocol}-{'sess-load' if self.session else 'load'}"
+        return f"vpc-{self.vpc}-local-{self.service}-{_name_suffix(self.protocol, self.session)}"
 
     def row(self, reader: Reader) -> Row:
         """Return the Load_Balancer row, without VIPs."""
         more = {**_HAIRPIN, "distributed": "true"}
         return _row(reader, self.vpc, self.name, self.protocol, more, session=self.session)
+
+
+def _name_suffix(protocol: str, session: bool) -> str:
+    return f"{protocol}-sess-load" if session else f"{protocol}-load"
 
 
 def _row(

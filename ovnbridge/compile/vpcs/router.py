@@ -166,7 +166,9 @@ def _status(reader: Reader, vpc: Vpc, opts: Options, subnets: list[str], peered:
 def preferred_subnet(reader: Reader, name: str) -> str:
     """Return a custom VPC's `spec.defaultSubnet`, or "" for the default VPC. Memoised query."""
     vpc = reader.get(Vpc, name)
-    return vpc.spec.default_subnet if vpc is not None and name != options(reader).cluster_router else ""
+    if vpc is None or name == options(reader).cluster_router:
+        return ""
+    return vpc.spec.default_subnet
 
 
 def default_switch(reader: Reader, vpc: str) -> str:
@@ -218,7 +220,9 @@ def _own_load_balancer(row: ActualRow) -> bool:
 def _port_scopes(row: ActualRow, _: Key) -> tuple[str, ...]:
     """Put BFD and peering ports in the VPC's scope. Ports to subnets are in their subnet's scope instead."""
     router = external_id(row, "lr")
-    return (vpc_scope(router),) if name_of(row) == bfd_port_name(router) or row.columns.get("peer") else ()
+    if name_of(row) == bfd_port_name(router) or row.columns.get("peer"):
+        return (vpc_scope(router),)
+    return ()
 
 
 def _group_scopes(row: ActualRow, _: Key) -> tuple[str, ...]:

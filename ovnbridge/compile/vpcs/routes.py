@@ -113,7 +113,9 @@ def faults(vpc: Vpc) -> Iterator[Fault]:
 
 def _hops(route: PolicyRoute) -> tuple[str, ...]:
     """Return the next hops of a `reroute` policy. Other actions have none."""
-    return tuple(hop.strip() for hop in route.next_hop_ip.split(",")) if route.action == "reroute" else ()
+    if route.action != "reroute":
+        return ()
+    return tuple(hop.strip() for hop in route.next_hop_ip.split(","))
 
 
 def static_routes(reader: Reader, vpc: Vpc, opts: Options, subnets: list[SubnetView]) -> Iterator[Item]:

@@ -56,7 +56,9 @@ class Net(msgspec.Struct, frozen=True):
     @property
     def subnet_provider(self) -> str:
         """The `spec.provider` of the network's subnets. Unlike `provider`, it never includes an interface name."""
-        return f"{self.attachment}.{OVN_PROVIDER}" if self.attachment and self.is_ovn else self.provider
+        if self.attachment and self.is_ovn:
+            return f"{self.attachment}.{OVN_PROVIDER}"
+        return self.provider
 
 
 _PRIMARY: Final = (Net(OVN_PROVIDER),)
