@@ -179,28 +179,37 @@ def _unique(table: str, row: Mapping[str, Any]) -> str:
 def _text(table: str, row: Mapping[str, Any], parent: Any, names: Mapping[str, tuple[str, str]], services: bool) -> str:
     kept: dict[str, Any] = {"@": ":".join(parent)} if parent else {}
     for column, value in row.items():
-        if column in IGNORED or (table, column) in CHILDREN or (column == "vips" and not services):
+        if not _is_compared(table, row, column, services):
             continue
-        if column == "ipv6_prefix" or (table, column, (row.get("name") or "")[:5]) == ("Port_Group", "ports", "node."):
-            continue  # chance in Kube-OVN, corrected here (docs/reference/differences.md)
-        if column == "addresses" and row.get("options", {}).get("arp_proxy") == "true":
-            continue  # the port towards the router answers for load balancers' addresses: differences.md
-        if column == "options" and "router-port" in value:
-            value = {k: v for k, v in value.items() if k != "arp_proxy"}
-        if table == "NB_Global":
-            if column not in ("options", "ipsec"):
-                continue
-            value = {k: v for k, v in value.items() if k not in NORTHD} if column == "options" else value
-        if column == "ipv6_prefix":
-            value = bool(value)  # whatever Kube-OVN put there
-        if column == "options" and table == "Logical_Switch_Port" and "activation-strategy" not in value:
-            value = {k: v for k, v in value.items() if k != "requested-chassis"}  # new ports have it: differences.md
-        if column == "options" and "virtual-parents" in value:
-            value = {**value, "virtual-parents": sorted(value["virtual-parents"].split(","))}
-        value = _referring(value, names)
+        value = _referring(_compared_value(table, column, value), names)
         if value not in (None, "", [], {}, False, 0):
             kept[column] = value
     return f"{table} {json.dumps(kept, sort_keys=True)}"
+
+
+def _is_compared(table: str, row: Mapping[str, Any], column: str, services: bool) -> bool:
+    if column in IGNORED or (table, column) in CHILDREN or (column == "vips" and not services):
+        return False
+    if column == "ipv6_prefix" or (table, column, (row.get("name") or "")[:5]) == ("Port_Group", "ports", "node."):
+        return False  # chance in Kube-OVN, corrected here (docs/reference/differences.md)
+    if column == "addresses" and row.get("options", {}).get("arp_proxy") == "true":
+        return False  # the port towards the router answers for load balancers' addresses: differences.md
+    return table != "NB_Global" or column in ("options", "ipsec")
+
+
+def _compared_value(table: str, column: str, value: Any) -> Any:
+    """Return a column's value without the options that may differ."""
+    if column != "options":
+        return value
+    if "router-port" in value:
+        value = {k: v for k, v in value.items() if k != "arp_proxy"}
+    if table == "NB_Global":
+        value = {k: v for k, v in value.items() if k not in NORTHD}
+    if table == "Logical_Switch_Port" and "activation-strategy" not in value:
+        value = {k: v for k, v in value.items() if k != "requested-chassis"}  # new ports have it: differences.md
+    if "virtual-parents" in value:
+        value = {**value, "virtual-parents": sorted(value["virtual-parents"].split(","))}
+    return value
 
 
 def _referring(value: Any, names: Mapping[str, tuple[str, str]]) -> Any:

@@ -31,14 +31,18 @@ def age(world: World, rng: random.Random) -> None:
         if rng.random() < 0.5:
             network["status"] |= _ready(network, world)
     for subnet in world.of("subnets"):
-        if subnets.centralized(subnet, world.flags) and rng.random() < 0.3:
-            for condition in subnet["status"]["conditions"][:2]:
-                condition["reason"] = "ReconcileCentralizedGatewaySuccess"
-        if rng.random() < 0.1:  # repaired since; Kube-OVN never takes it back
-            subnet["status"]["conditions"][2] |= {"status": "True", "reason": "NoReadyGateway", "message": "once"}
+        _age_conditions(subnet, world, rng)
     for vip in world.of("vips"):
         if rng.random() < 0.5:
             vip["status"].pop("selector", None)
+
+
+def _age_conditions(subnet: Json, world: World, rng: random.Random) -> None:
+    if subnets.centralized(subnet, world.flags) and rng.random() < 0.3:
+        for condition in subnet["status"]["conditions"][:2]:
+            condition["reason"] = "ReconcileCentralizedGatewaySuccess"
+    if rng.random() < 0.1:  # repaired since; Kube-OVN never takes it back
+        subnet["status"]["conditions"][2] |= {"status": "True", "reason": "NoReadyGateway", "message": "once"}
 
 
 def _ready(network: Json, world: World) -> Json:

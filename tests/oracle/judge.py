@@ -110,16 +110,22 @@ def _leases(users: World, mine: Drawn, before: Drawn) -> Iterator[str]:
             if lease != mine.leases[claim.same]:
                 yield f"{key} has {lease}, not that of {claim.same}"
             continue
-        for version, address in ((4, lease.v4), (6, lease.v6)):
-            wrong = _wrong(claim, version, address)
-            if wrong:
-                yield f"{key} has {address!r}: {wrong}"
-            if address and (other := taken.setdefault((name(claim.subnet), address), key)) != key:
-                yield f"{key} and {other} have {address}"
-        if claim.mac is not None and lease.mac != claim.mac:
-            yield f"{key} has {lease.mac!r}, not {claim.mac!r}"
-        if claim.mac is None and not int(lease.mac[:2], 16) & 2:
-            yield f"{key} has {lease.mac!r}"
+        yield from _new_lease_problems(claim, lease, taken)
+
+
+def _new_lease_problems(claim: ledger.Claim, lease: Lease, taken: dict[tuple[str, str], str]) -> Iterator[str]:
+    """Yield what is wrong with a new lease. `taken` collects the holder of each address of each subnet."""
+    key = claim.key
+    for version, address in ((4, lease.v4), (6, lease.v6)):
+        wrong = _wrong(claim, version, address)
+        if wrong:
+            yield f"{key} has {address!r}: {wrong}"
+        if address and (other := taken.setdefault((name(claim.subnet), address), key)) != key:
+            yield f"{key} and {other} have {address}"
+    if claim.mac is not None and lease.mac != claim.mac:
+        yield f"{key} has {lease.mac!r}, not {claim.mac!r}"
+    if claim.mac is None and not int(lease.mac[:2], 16) & 2:
+        yield f"{key} has {lease.mac!r}"
 
 
 def _wrong(claim: ledger.Claim, version: int, address: str) -> str:

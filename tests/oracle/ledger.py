@@ -37,7 +37,26 @@ def claims(world: World) -> list[Claim]:
 
 def draw(world: World, rng: random.Random, *, lowest: bool = False) -> Drawn:
     """Everything that is drawn, for a world whose objects are complete."""
-    drawn, used = Drawn(), {name(s): set[str]() for s in world.of("subnets")}
+    drawn = Drawn()
+    _draw_leases(drawn, world, rng, lowest)
+    _draw_router_ports(drawn, world, rng, lowest)
+    for vip in world.of("vips"):
+        if spec(vip).get("type") == "switch_lb_vip":
+            subnet = world.subnet(spec(vip)["subnet"])
+            key = f"vip/{name(vip)}"
+            drawn.leases[key] = drawn.leases[key]._replace(
+                mac=drawn.router_macs[f"{spec(subnet)['vpc']}-{name(subnet)}"]
+            )
+    drawn.leases |= {claim.key: drawn.leases[claim.same] for claim in claims(world) if claim.same}
+    for subnet in world.of("subnets"):
+        if subnets.centralized(subnet, world.flags) and not spec(subnet).get("enableEcmp"):
+            able = subnets.gateway_nodes(subnet, world)
+            drawn.active[name(subnet)] = able[0] if lowest else rng.choice(able)
+    return drawn
+
+
+def _draw_leases(drawn: Drawn, world: World, rng: random.Random, lowest: bool) -> None:
+    used = {name(subnet): set[str]() for subnet in world.of("subnets")}
     for eip in world.of("ovn-eips"):
         told = status(eip)
         drawn.leases[f"eip/{name(eip)}"] = Lease(told.get("v4Ip", ""), told.get("v6Ip", ""), told.get("macAddress", ""))
@@ -52,6 +71,10 @@ def draw(world: World, rng: random.Random, *, lowest: bool = False) -> Drawn:
             used[name(claim.subnet)].add(given[version])
         own = mac(rng) if claim.mac is None else claim.mac
         drawn.leases[claim.key] = Lease(given.get(4, ""), given.get(6, ""), own)
+
+
+def _draw_router_ports(drawn: Drawn, world: World, rng: random.Random, lowest: bool) -> None:
+    """Draw the MAC addresses of the router ports, and the nodes of the BFD ports."""
     for subnet in filter(subnets.routed, world.of("subnets")):
         key = f"u2o-interconnection.{spec(subnet)['vpc']}.{name(subnet)}"
         held = drawn.leases[key].mac if subnets.u2o(subnet) else mac(rng)
@@ -62,19 +85,6 @@ def draw(world: World, rng: random.Random, *, lowest: bool = False) -> Drawn:
         drawn.router_macs[f"bfd@{name(vpc)}"] = mac(rng)
         able, count = vpcs.bfd_nodes(vpc, world)
         drawn.bfd[name(vpc)] = able[:count] if lowest else rng.sample(able, count)
-    for vip in world.of("vips"):
-        if spec(vip).get("type") == "switch_lb_vip":
-            subnet = world.subnet(spec(vip)["subnet"])
-            key = f"vip/{name(vip)}"
-            drawn.leases[key] = drawn.leases[key]._replace(
-                mac=drawn.router_macs[f"{spec(subnet)['vpc']}-{name(subnet)}"]
-            )
-    drawn.leases |= {claim.key: drawn.leases[claim.same] for claim in claims(world) if claim.same}
-    for subnet in world.of("subnets"):
-        if subnets.centralized(subnet, world.flags) and not spec(subnet).get("enableEcmp"):
-            able = subnets.gateway_nodes(subnet, world)
-            drawn.active[name(subnet)] = able[0] if lowest else rng.choice(able)
-    return drawn
 
 
 def mac(rng: random.Random) -> str:
@@ -162,11 +172,7 @@ def _pod(pod: Json, net: pods.Net, key: str, world: World, listed: set[str]) -> 
     vip = world.one("vips", told.get(f"{OVN}/vip", "")) if net.provider == "ovn" else None
     if vip is not None:
         return Claim(key, subnet, {}, same=f"vip/{name(vip)}")
-    allowed = _anything(subnet, world)
-    if allowed.get(4) and subnets.overlay(subnet) and subnets.in_default_vpc(subnet, world.flags):
-        allowed = _without_nodes(allowed, world)
-    if wanted := told.get(net.note("ip_family")):
-        allowed = {v: r for v, r in allowed.items() if f"ipv{v}" == wanted}
+    allowed = _allowed_for_pod(pod, net, world)
     by_hand = world.one("ips", key)
     if by_hand is not None and _by_hand(by_hand):
         return Claim(key, subnet, allowed, _by_hand(by_hand), spec(by_hand).get("macAddress") or own_mac)
@@ -183,6 +189,17 @@ def _pod(pod: Json, net: pods.Net, key: str, world: World, listed: set[str]) -> 
         allowed = {addresses.family(c): _of_pool(pool, subnet, c) for c in subnets.cidrs(subnet)}
         allowed = {version: ranges for version, ranges in allowed.items() if ranges}
     return Claim(key, subnet, allowed, {}, own_mac)
+
+
+def _allowed_for_pod(pod: Json, net: pods.Net, world: World) -> dict[int, list[Range]]:
+    """Return the ranges of each family that a pod can get an address from, unless a pool applies."""
+    subnet = net.subnet
+    allowed = _anything(subnet, world)
+    if allowed.get(4) and subnets.overlay(subnet) and subnets.in_default_vpc(subnet, world.flags):
+        allowed = _without_nodes(allowed, world)
+    if wanted := notes(pod).get(net.note("ip_family")):
+        allowed = {version: ranges for version, ranges in allowed.items() if f"ipv{version}" == wanted}
+    return allowed
 
 
 def _of_pool(pool: Json, subnet: Json, cidr: str) -> list[Range]:

@@ -75,19 +75,25 @@ def leave(world: World, drawn: Drawn) -> World:
         subnet["status"] = _subnet_status(subnet, drawn, world)
     for pool in world.of("ippools"):
         _pool(pool, drawn, world)
-    for vlan in world.of("vlans"):
-        own = sorted(name(s) for s in world.of("subnets") if spec(s).get("vlan") == name(vlan))
-        if own:
-            vlan["status"] = {**status(vlan), "subnets": own}
-    for network in world.of("provider-networks"):
-        own = sorted(name(v) for v in world.of("vlans") if spec(v)["provider"] == name(network))
-        network["status"] = {"ready": False, **status(network), **({"vlans": own} if own else {})}
+    _underlay_statuses(world)
     for namespace in world.of("namespaces"):
         _namespace(namespace, world)
     for vpc in world.of("vpcs"):
         vpc["metadata"]["finalizers"] = [FINALIZER]
         vpc["status"] = _vpc_status(vpc, drawn, world)
     return world
+
+
+def _underlay_statuses(world: World) -> None:
+    for vlan in world.of("vlans"):
+        users = sorted(name(subnet) for subnet in world.of("subnets") if spec(subnet).get("vlan") == name(vlan))
+        if users:
+            vlan["status"] = {**status(vlan), "subnets": users}
+    for network in world.of("provider-networks"):
+        vlans = sorted(name(vlan) for vlan in world.of("vlans") if spec(vlan)["provider"] == name(network))
+        network["status"] = {"ready": False, **status(network)}
+        if vlans:
+            network["status"]["vlans"] = vlans
 
 
 def _node(node: Json, lease: Lease, world: World) -> None:

@@ -24,14 +24,7 @@ def port(pod: Json, net: pods.Net, drawn: Drawn, world: World) -> Iterator[Row]:
         columns["addresses"].append("unknown")
     if told.get(net.note("port_security")) == "true":
         columns["port_security"] = [" ".join([address, *vips])]
-    ids = {"pod": f"{pod['metadata']['namespace']}/{pods.holder(pod, world)}"}
-    groups = parts(told.get(net.note("security_groups"), ""))
-    if groups:
-        ids |= {"security_groups": "/".join(groups), **{f"associated_sg_{g}": "true" for g in groups}}
-    if spec(subnet)["vpc"] != "ovn-cluster" and "default-securitygroup" not in groups:
-        ids["associated_sg_default-securitygroup"] = "false"
-    if vips:
-        ids |= {"vips": ",".join(vips), "attach-vips": "true"}
+    ids = _external_ids(pod, net, vips, world)
     given = {v: told.get(net.note(f"dhcp-v{v}-options"), "") for v in (4, 6)}
     for cidr in cidrs(subnet):
         version, protocol = family(cidr), f"IPv{family(cidr)}"
@@ -45,6 +38,18 @@ def port(pod: Json, net: pods.Net, drawn: Drawn, world: World) -> Iterator[Row]:
             columns[f"dhcpv{version}_options"] = Ref("DHCP_Options", dhcp_label(name(subnet), protocol))
     yield switch_port(name(subnet), called, ids, **columns)
     yield from north(pod, net, lease.joined(), world)
+
+
+def _external_ids(pod: Json, net: pods.Net, vips: list[str], world: World) -> dict[str, str]:
+    ids = {"pod": f"{pod['metadata']['namespace']}/{pods.holder(pod, world)}"}
+    groups = parts(notes(pod).get(net.note("security_groups"), ""))
+    if groups:
+        ids |= {"security_groups": "/".join(groups), **{f"associated_sg_{group}": "true" for group in groups}}
+    if spec(net.subnet)["vpc"] != "ovn-cluster" and "default-securitygroup" not in groups:
+        ids["associated_sg_default-securitygroup"] = "false"
+    if vips:
+        ids |= {"vips": ",".join(vips), "attach-vips": "true"}
+    return ids
 
 
 def vip(vip: Json, world: World) -> Iterator[Row]:

@@ -44,10 +44,7 @@ def static_routes(vpc: Json, world: World) -> list[Row]:
     elif vpcs.external_subnets(vpc) and not any(key[:3] == ("", "dst-ip", "0.0.0.0/0") for key in wanted):
         wanted |= dict.fromkeys(_default_routes(vpc, world, wanted))
     else:
-        for subnet in subnets.of_vpc(world, name(vpc)):
-            for cidr in cidrs(subnet):
-                tables = [spec(subnet).get("routeTable", ""), *([""] if subnets.routed(subnet) else [])]
-                wanted |= {(table, "src-ip", cidr, gateway(subnet, cidr)): None for table in tables}
+        wanted |= dict.fromkeys(_source_routes(vpc, world))
     # Kube-OVN has no route to the IPv6 gateway of a U2O subnet: docs/reference/differences.md
     for subnet in filter(subnets.u2o, subnets.of_vpc(world, name(vpc))):
         for hop in (gateway(subnet, cidr) for cidr in cidrs(subnet) if family(cidr) == 6):
@@ -58,6 +55,16 @@ def static_routes(vpc: Json, world: World) -> list[Row]:
         row("Logical_Router_Static_Route", place, route_table=table, policy=policy, ip_prefix=prefix, nexthop=hop)
         for table, policy, prefix, hop in wanted
     ]
+
+
+def _source_routes(vpc: Json, world: World) -> list[tuple[str, str, str, str]]:
+    routes = []
+    for subnet in subnets.of_vpc(world, name(vpc)):
+        for cidr in cidrs(subnet):
+            routes.append((spec(subnet).get("routeTable", ""), "src-ip", cidr, gateway(subnet, cidr)))
+            if subnets.routed(subnet):
+                routes.append(("", "src-ip", cidr, gateway(subnet, cidr)))
+    return routes
 
 
 def _default_routes(vpc: Json, world: World, given: Any) -> Iterator[tuple[str, str, str, str]]:

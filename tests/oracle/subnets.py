@@ -11,13 +11,7 @@ from tests.oracle.world import Flags, Json, World, labels, name, ready, selected
 def complete(subnet: Json, flags: Flags) -> None:
     """Fill in what every reconcile fills in first, in place."""
     body = subnet["spec"]
-    if block := body.get("cidrBlock", ""):
-        block = body["cidrBlock"] = ",".join(str(addresses.network(part)) for part in addresses.parts(block))
-        body["gateway"] = _gateways(body.get("gateway", ""), block)
-        body["excludeIps"] = _excludes(body.get("excludeIps") or [], body["gateway"], block)
-        body["protocol"] = addresses.protocol(block)
-    elif body.get("vlan"):
-        body["protocol"] = "Mac"
+    _complete_addresses(body)
     body["provider"] = body.get("provider") or "ovn"
     if is_ovn(subnet):
         body["vpc"] = body.get("vpc") or flags.cluster_router
@@ -41,6 +35,16 @@ def complete(subnet: Json, flags: Flags) -> None:
         body.setdefault(field, False)
     body.setdefault("gatewayNode", "")
     body.setdefault("u2oFeatures", {})
+
+
+def _complete_addresses(body: Json) -> None:
+    if block := body.get("cidrBlock", ""):
+        block = body["cidrBlock"] = ",".join(str(addresses.network(part)) for part in addresses.parts(block))
+        body["gateway"] = _gateways(body.get("gateway", ""), block)
+        body["excludeIps"] = _excludes(body.get("excludeIps") or [], body["gateway"], block)
+        body["protocol"] = addresses.protocol(block)
+    elif body.get("vlan"):
+        body["protocol"] = "Mac"
 
 
 def _gateways(given: str, block: str) -> str:

@@ -488,12 +488,16 @@ class Memory:
             results = self.database.transact(transaction.operations)
             for key in transaction.stale(results, self.database.rows):
                 dirty.add(key, urgent=False)
-            for key, missing_rows in list(waiting.items()):
-                if any(self.find(*row) is not None for row in missing_rows):
-                    del waiting[key]
-                    dirty.add(key, urgent=False)
+            self._wake_waiting(dirty)
             each()
         return done
+
+    def _wake_waiting(self, dirty: DirtyKeys) -> None:
+        """Queue the keys that wait for a row which now exists."""
+        for key, missing_rows in list(self._waiting.items()):
+            if any(self.find(*row) is not None for row in missing_rows):
+                del self._waiting[key]
+                dirty.add(key, urgent=False)
 
     # -- for tests
 

@@ -102,19 +102,24 @@ def _text(table: str, row: Mapping[str, Any]) -> str:
             and row.get("options", {}).get("arp_proxy") == "true"
         ):
             continue  # docs/reference/differences.md: the port towards the router answers for load balancers' addresses
-        if column == "options" and row.get("name") == "cluster-udp-loadbalancer":
-            value = {k: v for k, v in value.items() if k != "ct_flush"}  # docs/reference/differences.md
-        if column == "options" and "router-port" in value:
-            value = {k: v for k, v in value.items() if k != "arp_proxy"}
-        if isinstance(value, dict):
-            value = {k: v for k, v in value.items() if k not in NOT_OURS.get(table, ()) and k != "kube-ovn-version"}
-        if isinstance(value, list) and len(value) == 1:
-            value = value[0]
-        elif isinstance(value, list):
-            value = sorted(value, key=str)
+        value = _compared_value(table, row, column)
         if value != {}:
             kept[column] = value
     return MAC.sub("MAC", json.dumps(kept, sort_keys=True, default=str))
+
+
+def _compared_value(table: str, row: Mapping[str, Any], column: str) -> Any:
+    """Return a column's value without the keys that may differ, and with its elements in order."""
+    value = row[column]
+    if column == "options" and row.get("name") == "cluster-udp-loadbalancer":
+        value = {k: v for k, v in value.items() if k != "ct_flush"}  # docs/reference/differences.md
+    if column == "options" and "router-port" in value:
+        value = {k: v for k, v in value.items() if k != "arp_proxy"}
+    if isinstance(value, dict):
+        return {k: v for k, v in value.items() if k not in NOT_OURS.get(table, ()) and k != "kube-ovn-version"}
+    if isinstance(value, list):
+        return value[0] if len(value) == 1 else sorted(value, key=str)
+    return value
 
 
 def compare(actual: Mapping[str, list[str]], expected: Mapping[str, list[str]]) -> None:
