@@ -258,6 +258,11 @@ class _Packet:
             is_on_switch = subnet.u2o and isinstance(cluster[eip.holder], Attachment)
             if is_on_switch or not subnet.underlay:
                 return self._hairpin(start, eip, pod)
+        return self._leaving_vpc(start, pod)
+
+    def _leaving_vpc(self, start, pod):
+        cluster = self.cluster
+        subnet = cluster.subnet_of(pod)
         ways = [way for way in ways_out(cluster, pod, self.family) if way.sources]
         if self._is_on_attached_network(subnet) and _nat_gateway_of(cluster, pod):
             # The route to the router's own network is more specific than the one to the gateway.

@@ -379,6 +379,12 @@ class _Generator:
                 self._put(replace(item, app=self._choose([app for app in _APPS if app != item.app])))
             case Pod():
                 self._put(replace(item, security_group=None))
+            case _:
+                self._change_gateway_or_policy(item)
+
+    def _change_gateway_or_policy(self, item):
+        cluster = self._cluster
+        match item:
             case GatewayNodes():
                 self._choose_gateway_nodes()
             case Attachment():

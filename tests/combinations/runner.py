@@ -77,9 +77,7 @@ class Runner:
                 failure = Failure(violation, number, self._deployment.cluster)
                 if failures.setdefault(identity(violation), failure) is failure:
                     log.info("step %d: %s: %s", number + 1, violation.signature, violation.detail)
-                if self._hold_at and self._hold_at in violation.signature:
-                    log.warning("lab %s stays up until you interrupt: %s", self._lab.name, violation.detail)
-                    await asyncio.Event().wait()
+                await self._hold_if_asked(violation)
 
         number = 0
         try:
@@ -93,6 +91,11 @@ class Runner:
             await self._stop_lab()
             raise
         return list(failures.values())
+
+    async def _hold_if_asked(self, violation):
+        if self._hold_at and self._hold_at in violation.signature:
+            log.warning("lab %s stays up until you interrupt: %s", self._lab.name, violation.detail)
+            await asyncio.Event().wait()
 
     async def _start_lab(self):
         self._lab_stack = stack = contextlib.AsyncExitStack()

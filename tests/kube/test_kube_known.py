@@ -53,6 +53,21 @@ class History:
         return state
 
 
+def deliver(event, known, sink):
+    kind, name, version, pod = event
+    if kind == "DELETED":
+        if known.deleted(name, version, pod.metadata.uid):
+            del sink[name]
+    elif not known.echo(name, version) and known.changed(name, version, pod):
+        sink[name] = known.objects[name]
+
+
+def observe(reply, known, sink):
+    _, name, version, pod = reply
+    if known.observe(name, version, pod):
+        sink[name] = known.objects[name]
+
+
 @settings(max_examples=500, deadline=None)
 @given(st.lists(st.integers(0, 11), max_size=12), st.data())
 def test_any_interleaving_ends_with_the_servers_state(choices: list[int], data: st.DataObject) -> None:
@@ -75,18 +90,14 @@ def test_any_interleaving_ends_with_the_servers_state(choices: list[int], data: 
     while not finished:
         step = data.draw(st.sampled_from(["watch", "observe", "relist"]), label="step")
         if step == "observe" and replies:
-            _, name, version, pod = data.draw(st.sampled_from(replies))
-            if known.observe(name, version, pod):
-                sink[name] = known.objects[name]
+            observe(data.draw(st.sampled_from(replies)), known, sink)
         elif step == "relist":
             # Replies that come while the list is read may be newer than the list.
             known.begin_list()
             listed = data.draw(st.integers(known.position, history.version), label="relist")
             fresh = [r for r in replies if r[2] > listed]
             if fresh:
-                _, name, version, pod = data.draw(st.sampled_from(fresh))
-                if known.observe(name, version, pod):
-                    sink[name] = known.objects[name]
+                observe(data.draw(st.sampled_from(fresh)), known, sink)
             relist(listed)
             pending = iter([e for e in history.events if e[2] > listed])
         else:
@@ -94,12 +105,7 @@ def test_any_interleaving_ends_with_the_servers_state(choices: list[int], data: 
             if event is None:
                 finished = True
                 continue
-            kind, name, version, pod = event
-            if kind == "DELETED":
-                if known.deleted(name, version, pod.metadata.uid):
-                    del sink[name]
-            elif not known.echo(name, version) and known.changed(name, version, pod):
-                sink[name] = known.objects[name]
+            deliver(event, known, sink)
         assert sink == known.objects
     for _, name, version, pod in replies:  # late ones change nothing
         assert not known.observe(name, version, pod)

@@ -170,6 +170,14 @@ async def candidate(elect: Elector, name: str, referee: Referee, winding_down: f
         await elect.run(lambda leadership: referee.lead(name, leadership, winding_down))
 
 
+async def cancel_all(tasks):
+    for task in tasks:
+        task.cancel()
+    for task in tasks:
+        with suppress(asyncio.CancelledError):
+            await task
+
+
 @given(seed=st.integers(0, 2**32), badness=st.sampled_from([0.0, 0.05, 0.3]), winding_down=st.sampled_from([0.0, 4.0]))
 def test_never_two_leaders(seed: int, badness: float, winding_down: float) -> None:
     chance = random.Random(seed)
@@ -191,25 +199,17 @@ def test_never_two_leaders(seed: int, badness: float, winding_down: float) -> No
                 if task.done():
                     task.result()
             name = chance.choice("abc")
-            what = chance.choice(["restart", "cut", "mend", "nothing"])
-            if what == "cut":
-                links[name].down = True
-            elif what == "mend":
-                links[name].down = False
-            elif what == "restart":
-                tasks[name].cancel()
-                with suppress(asyncio.CancelledError):
-                    await tasks[name]
+            action = chance.choice(["restart", "disconnect", "connect", "nothing"])
+            if action in ("disconnect", "connect"):
+                links[name].down = action == "disconnect"
+            elif action == "restart":
+                await cancel_all([tasks[name]])
                 tasks[name] = begin(name)
         for link in links.values():
             link.down, link.badness = False, 0.0
         await asyncio.sleep(200)
         assert len(referee.leaders) == 1
-        for task in tasks.values():
-            task.cancel()
-        for task in tasks.values():
-            with suppress(asyncio.CancelledError):
-                await task
+        await cancel_all(tasks.values())
         assert not referee.leaders
         # An epoch comes again only where its holder took its own lease back before anybody else had it.
         epochs = [epoch for epoch, _ in itertools.groupby(referee.terms)]

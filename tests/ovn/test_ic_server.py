@@ -27,13 +27,27 @@ def test_an_invalid_number_of_switches_stops_the_container(tmp_path: Path) -> No
     assert (done.returncode, "TS_NUM 'many' must be 1 to" in done.stderr) == (1, True)
 
 
-@pytest.mark.slow
-def test_three_members_with_tls_keep_the_transit_switches(tmp_path: Path) -> None:
+def joined(member: Member) -> bool:
+    status = ("cluster/status", "OVN_IC_Southbound"), ("cluster/status", "OVN_IC_Northbound")
+    controls = (member.directory / f"ovn_ic_{kind}_db.ctl" for kind in ("sb", "nb"))
+    asked = (
+        subprocess.run(["ovs-appctl", "-T2", "-t", c, *s], capture_output=True, check=False)
+        for c, s in zip(controls, status, strict=True)
+    )
+    return all(b"Status: cluster member" in done.stdout for done in asked)
+
+
+def write_certificates(tmp_path):
     authority = make_authority()
     for place in ("server", "other-cluster"):  # Each cluster has its own certificate of the shared CA.
         (tmp_path / place).mkdir()
         for name, content in make_certificate(authority).items():
             (tmp_path / place / name).write_bytes(content)
+
+
+@pytest.mark.slow
+def test_three_members_with_tls_keep_the_transit_switches(tmp_path: Path) -> None:
+    write_certificates(tmp_path)
     files = {"private-key": "key", "certificate": "cert", "ca-cert": "cacert"}
     login = [f"--{option}={tmp_path}/other-cluster/{name}" for option, name in files.items()]
 
@@ -49,15 +63,6 @@ def test_three_members_with_tls_keep_the_transit_switches(tmp_path: Path) -> Non
         member.settings = {"TS_NUM": str(count), "ENABLE_SSL": "true", "OVN_TLS_DIR": str(tmp_path / "server")}
         for kind in ("nb", "sb"):
             member.start("ic-db", kind)
-
-    def joined(member: Member) -> bool:
-        status = ("cluster/status", "OVN_IC_Southbound"), ("cluster/status", "OVN_IC_Northbound")
-        controls = (member.directory / f"ovn_ic_{kind}_db.ctl" for kind in ("sb", "nb"))
-        asked = (
-            subprocess.run(["ovs-appctl", "-T2", "-t", c, *s], capture_output=True, check=False)
-            for c, s in zip(controls, status, strict=True)
-        )
-        return all(b"Status: cluster member" in done.stdout for done in asked)
 
     members = [Member(tmp_path / address, address, ADDRESSES) for address in ADDRESSES]
     try:
