@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from ovnbridge_lab.api.errors import ApiError
 from ovnbridge_lab.api.lifecycle import Lifecycle
 from ovnbridge_lab.api.objects import Objects, WriteOptions
-from ovnbridge_lab.api.resources import Registry, Resource
+from ovnbridge_lab.api.resources import Registry
 from ovnbridge_lab.api.services import ServiceAllocator
 from ovnbridge_lab.api.store import Store
 from ovnbridge_lab.api.tables import render
@@ -160,19 +160,12 @@ def is_refusal(refusal: ApiError) -> None:
     assert msgspec.json.encode(refusal.status())
 
 
-def unwritten(machine: Machine, resource: Resource, key: tuple[str, str]) -> None:
-    if key in resource.collection.objects:
-        resource.collection.remove(key)
-
-
 @pytest.mark.parametrize("name", SEEDS, ids=lambda name: name[2])
-def test_the_seeds_are_accepted(machine: Machine, name: tuple[str, str, str]) -> None:
+def test_the_seeds_are_accepted(name: tuple[str, str, str]) -> None:
+    machine = Machine()  # Other tests leave the seeds in the module's one.
     resource = machine.registry.get(*name)
     made = msgspec.json.decode(machine.create(*name, copy.deepcopy(SEEDS[name])))
-    key = (made["metadata"].get("namespace", ""), made["metadata"]["name"])
     assert render(resource, [made], None, "Object")["rows"]
-    if resource.plural != "customresourcedefinitions":
-        unwritten(machine, resource, key)
 
 
 @pytest.mark.parametrize("name", SEEDS, ids=lambda name: name[2])

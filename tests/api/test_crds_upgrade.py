@@ -30,6 +30,7 @@ SHARED = Path(os.environ.get("OVNBRIDGE_SHARED", ROOT.parent / "shared"))
 REFERENCE = SHARED / "reference" / "kube-ovn-crds.yaml"
 PARITY = sorted(RECORDINGS.glob("*/k8s.json"))
 CRDS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
+COPY = "copy-of-"
 ANY_KIND = pytest.mark.parametrize("info", KINDS.values(), ids=KINDS)
 
 pytestmark = [
@@ -208,7 +209,13 @@ class Upgraded:
         self.stored: dict[tuple[str, str], dict[str, Any]] = {}
         self.invalid: list[tuple[KindInfo, str]] = []
 
-    async def store(self, item: dict[str, Any]) -> None:
+    async def store_with_copy(self, item: dict[str, Any]) -> None:
+        """Store an object, and a copy of it for the test that deletes objects."""
+        name = item["metadata"]["name"]
+        self.stored[item["kind"], name] = await self.store(item)
+        await self.store({**item, "metadata": {**item["metadata"], "name": COPY + name}})
+
+    async def store(self, item: dict[str, Any]) -> dict[str, Any]:
         """As a controller does it: the object, then its status."""
         info = KINDS[item["kind"]]
         made = await self.api.post(collection(info), item)
@@ -218,7 +225,7 @@ class Upgraded:
             made = await self.api.patch(f"{collection(info)}/{item['metadata']['name']}/status", MERGE, body)
             assert made.code == 200, made.body
         assert parts_of(made.body).keys() == parts_of(item).keys()
-        self.stored[item["kind"], item["metadata"]["name"]] = made.body
+        return made.body
 
     async def store_invalid(self) -> None:
         """What our schemas refuse and Kube-OVN's do not; some of it only under the name that the table means."""
@@ -282,9 +289,9 @@ async def upgraded(backend: Backend) -> AsyncIterator[Upgraded]:
         for info in KINDS.values():
             await served(api, info)
             for item in cluster.examples(info):
-                await cluster.store(item)
+                await cluster.store_with_copy(item)
         for item in parity_objects():
-            await cluster.store(item)
+            await cluster.store_with_copy(item)
         if backend.real:  # the embedded server does not tell a change from what was there before
             await cluster.store_invalid()
         for path in sorted((ROOT / "manifests" / "crds").glob("*.yaml")):
@@ -372,9 +379,8 @@ async def test_what_is_invalid_is_not_stuck(upgraded: Upgraded) -> None:
 
 @ANY_KIND
 async def test_finalizers_can_go(upgraded: Upgraded, info: KindInfo) -> None:
-    """Last, because it ends the objects."""
     for item in stored(upgraded, info):
-        path = f"{collection(info)}/{item['metadata']['name']}"
+        path = f"{collection(info)}/{COPY}{item['metadata']['name']}"
         assert (await upgraded.api.delete(path)).code == 200
         done = await upgraded.api.patch(path, MERGE, {"metadata": {"finalizers": None}})
         assert done.code in (200, 404), done.body

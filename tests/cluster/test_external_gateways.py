@@ -250,3 +250,6 @@ async def test_rules_balance_inside_and_outside(outside: Cluster) -> None:
             return await answers(who, address) == {found["web1"], found["web2"]}
 
         await until(balanced, timeout=90, what=f"{who} reaches both living backends at {address}")
+
+    # A VPC with NAT is isolated, and the other tests route without NAT.
+    await outside.lab.kubectl("delete", "router-lb-rules/web", "ovn-eips/web")

@@ -214,6 +214,7 @@ WITHOUT_RESULT = {
     "ovn dpdk-switch",
     *(f"ovn {container}" for container in ("central", "node")),
     *(f"lab {verb}" for verb in ("up", "down", "run", "load", "exec", "logs", "node", "outside", "kubectl")),
+    "lab examples",
     "lab kubevirt",
     "lab console",
     "console",

@@ -7,6 +7,7 @@ from importlib.metadata import entry_points
 from pathlib import Path
 
 import pytest
+import yaml
 
 from ovnbridge.settings import parse
 from tests.support.chart import Chart, needs_helm
@@ -19,7 +20,9 @@ IMAGE = {"global": {"registry": {"address": "registry.example/network"}}}
 @pytest.mark.parametrize("defaults", RELEASES, ids=lambda path: path.stem)
 def test_the_defaults_of_a_release_render_what_todays_defaults_do(defaults, tmp_path):
     chart = Chart(tmp_path)
-    expected = chart.render(IMAGE).objects
+    # A release that names its layout keeps it. Today's default decides at the controller's start.
+    layout = yaml.safe_load(defaults.read_text())["ovnbridge"].get("nbLayout", "auto")
+    expected = chart.render(IMAGE | {"ovnbridge": {"nbLayout": layout}}).objects
     shutil.copy(defaults, chart.path / "values.yaml")
     rendered = chart.render(IMAGE)
     assert rendered.objects == expected

@@ -59,9 +59,10 @@ def planned(*source: str | Path) -> dict[str, Any]:
 def assert_adopted(*source: str | Path) -> None:
     """A later release may add or correct rows, but no pod may lose its address, port, switch or router."""
     plan = planned(*source)
-    for one in plan["operations"]:
-        assert one["table"] not in ("IP", "Pod", "Node", "Logical_Switch_Port"), one
-        assert one["table"] not in ("Logical_Switch", "Logical_Router") or one["operation"] != "delete", one
+    for operation in plan["operations"]:
+        changed = operation["kind"] if operation["target"] == "kubernetes" else operation["table"]
+        assert changed not in ("IP", "Pod", "Node", "Logical_Switch_Port"), operation
+        assert changed not in ("Logical_Switch", "Logical_Router") or operation["operation"] != "delete", operation
     assert not plan["summary"]["problems"]
     assert not plan["summary"]["northbound"]["foreign"]
     assert plan["summary"]["owners"]["pod first-light/fixed"]["adopt"]

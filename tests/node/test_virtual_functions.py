@@ -173,7 +173,7 @@ async def test_an_unusable_device_is_explained_and_stays_unchanged(switch, sandb
 
 
 async def test_doctor_counts_the_datapath_flows_only_with_offload(switch):
-    assert await _offload_summary(switch.remote) == ""
+    assert await _offload_summary(switch.remote) is None
     switch.vsctl("set", "Open_vSwitch", ".", "other_config:hw-offload=true")
     assert (await _offload_summary(switch.remote)).startswith("the NIC forwards 0 of ")
 
