@@ -25,7 +25,8 @@ RUN sed -i 's/^Suites: trixie trixie-updates$/& sid/' /etc/apt/sources.list.d/de
     && apt-get update \
     && packages=$(sh "/tmp/choose-${VARIANT:+$VARIANT-}packages" /tmp/packages) \
     && apt-get install -y --no-install-recommends $packages \
-    && rm -rf /var/lib/apt/lists /var/cache/apt /tmp/*packages /usr/share/doc /usr/share/man /etc/openvswitch/conf.db
+    && rm -rf /var/lib/apt/lists /var/cache/apt /tmp/*packages /usr/share/man /etc/openvswitch/conf.db \
+    && find /usr/share/doc -type f ! -name copyright -delete
 COPY --from=plugins /plugins /usr/lib/cni
 COPY --from=build /site /usr/lib/python3/dist-packages
 COPY --chmod=755 image/files /

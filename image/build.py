@@ -266,8 +266,15 @@ def link(path: Path, target: str) -> None:
 
 
 def slim(root: Path) -> None:
-    """Remove documentation, locales and other files that a container does not need."""
-    for folder in ("doc", "man", "locale", "info", "i18n", "lintian", "bug", "perl", "perl5", "bash-completion"):
+    """Remove documentation, locales and other files that a container does not need. The licences stay."""
+    for path in list((root / "usr/share/doc").glob("*/*")):
+        if path.name == "copyright":
+            continue
+        if path.is_dir() and not path.is_symlink():
+            shutil.rmtree(path)
+        else:
+            path.unlink(missing_ok=True)  # Several packages share one folder through links.
+    for folder in ("man", "locale", "info", "i18n", "lintian", "bug", "perl", "perl5", "bash-completion"):
         shutil.rmtree(root / "usr/share" / folder, ignore_errors=True)
     for path in (*(root / "usr/lib").glob("*-linux-gnu/gconv"), *(root / "usr/lib").glob("*-linux-gnu/perl*")):
         shutil.rmtree(path)
