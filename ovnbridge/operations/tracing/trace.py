@@ -236,13 +236,17 @@ class Tracer:
         """
         switch = rest[0].datapath if rest else ""
         if switch in self.topology.localnets:
-            *before, router = leg.places
+            *before, last = leg.places
             if not leg.flow.reply:
-                flow, note = self._nat.leave(router.name, switch, leg.flow)
+                flow, note = self._nat.leave(last.name, switch, leg.flow)
                 if note:
-                    leg = replace(leg, flow=flow, places=(*before, replace(router, notes=(*router.notes, note))))
+                    leg = replace(leg, flow=flow, places=(*before, replace(last, notes=(*last.notes, note))))
             place = Place("subnet", switch, (f"the router asks the physical network for the MAC address of {host}",))
             return replace(leg, port=self.topology.localnets[switch], places=(*leg.places, place))
+        router = leg.places[-1].name
+        if any(port.router == router and port.has(host) for port in self.topology.router_ports.values()):
+            # A custom VPC's last resort is a route to its own address.
+            return replace(leg, verdict="unanswered", text=f"vpc {router} has no route to {leg.flow.target}")
         text = no_port(host, switch) if switch else f"no port has the address {host}"
         return replace(leg, verdict="unanswered", text=text)
 

@@ -125,6 +125,7 @@ def test_both_commands(world: tuple[ControllerState, Run], ends: str, port: int,
     [
         (f"app/open 10.16.0.6 {mac_of('ovn-default/client')} udp 53", "DELIVERED to pod app/client"),
         (f"app/open 10.16.0.6 {NOBODY} icmp", "DROPPED in ovn-default: no port has the destination MAC"),
+        ("green/far 198.51.100.1", "UNANSWERED: vpc green has no route to 198.51.100.1"),
         ("app/client 10.16.0.1", "DELIVERED to the router of vpc ovn-cluster"),
         ("app/client 10.16.0.1 arp", "DELIVERED to OVN, which answers for the router"),
         ("app/client 10.16.0.99 arp request", "UNANSWERED: no port has the address 10.16.0.99"),
