@@ -123,3 +123,4 @@ nav:
       - CONTRIBUTING.md
       - CNI plug-in: cni-shim/README.md
       - Benchmarks: bench/README.md
+      - bench/results.md

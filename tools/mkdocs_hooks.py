@@ -16,6 +16,7 @@ PUBLISHED = (
     "CONTRIBUTING.md",
     "SECURITY.md",
     "bench/README.md",
+    "bench/results.md",
     "charts/ovnbridge/examples/*.yaml",
     "cni-shim/README.md",
     "examples/*.yaml",
