@@ -68,6 +68,8 @@ def _subnet_status(reader: Reader, name: str) -> Iterator[Item]:
     if problem is None:
         if view is None or isinstance(view, Waiting):
             return  # A subnet that waits for its Vlan keeps its conditions.
+        if isinstance(view, SubnetView) and _waits_for_default_vpc(reader, view):
+            return
         problem = view if isinstance(view, SubnetProblem) else _not_ready(reader, name, view, spec)
     if problem is None and isinstance(view, SubnetView) and not _is_complete(reader, view, spec):
         return
@@ -92,6 +94,11 @@ def _subnet_status(reader: Reader, name: str) -> Iterator[Item]:
         status = _with_own_addresses(reader, view, spec, status)
         status = msgspec.structs.replace(status, nat_outgoing_policy_rules=_nat_rules(name, spec))
     yield Status("Subnet", name, status, after_commit=problem is None)
+
+
+def _waits_for_default_vpc(reader: Reader, view: SubnetView) -> bool:
+    """Return whether the subnet's Vpc is missing, but no error: the controller is about to create it."""
+    return view.is_ovn and view.vpc == options(reader).cluster_router and reader.get(Vpc, view.vpc) is None
 
 
 def _is_complete(reader: Reader, view: SubnetView, spec: object) -> bool:

@@ -7,6 +7,7 @@ import json
 import pytest
 
 from ovnbridge.engine.items import Event
+from tests.support.addresses import events
 from tests.support.admission import judge, review, warned
 from tests.support.cluster import Cluster, Json, namespace, node, pod, settled, subnet
 from tests.support.everything import attachment, everything, made, noted
@@ -106,3 +107,13 @@ def test_a_provider_without_a_subnet_is_named_and_gets_no_address(config: str, p
     cluster = settled(*BASE, attachment("app/lan", config), noted(pod("app/p", "n-1"), {NETWORKS: "lan"}))
     assert f"provider {provider} is not bound to any subnet" in told(cluster, "app/p")
     assert ("IP", f"p.app.{provider}") not in cluster.api.objects
+
+
+def test_a_subnet_that_is_seen_before_the_default_vpc_gets_no_warning() -> None:
+    """The controller creates both at its first start, and their watches have no order."""
+    cluster = Cluster().apply(subnet("early", cidrBlock="10.70.0.0/24"))
+    cluster.hear()
+    assert events(cluster, "Subnet", "early") == []
+    cluster.run()
+    conditions = cluster.get("Subnet", "early")["status"]["conditions"]
+    assert {condition["type"]: condition["status"] for condition in conditions}["Ready"] == "True"
