@@ -158,7 +158,11 @@ async def test_a_filter_offers_recorded_values_and_explains_a_wrong_one(page):
     await show(page, "flows", ".flows tbody tr")
     await expect(page.locator("#choices-pod option[value='boutique/redis-cart']")).to_have_count(1)
     await page.get_by_label("Pod or workload").fill("boutique/redis-cart")
-    await expect(page.locator(".flows tbody tr")).to_have_count(2)
+    rows = page.locator(".flows tbody tr")
+    await expect(rows.filter(has_not_text="boutique/redis-cart-")).to_have_count(0)
+    # A node's readiness probe from before the policies can add a third row.
+    for client in ("boutique/cartservice-", "boutique/adservice-"):
+        await expect(rows.filter(has_text=client)).to_have_count(1)
     await expect(page.locator(".command code")).to_contain_text("--pod=boutique/redis-cart")
     await page.get_by_label("Port").fill("http")
     await expect(page.get_by_role("alert")).to_have_text("Invalid filter: port http: give a number from 1 to 65535.")
