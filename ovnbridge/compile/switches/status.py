@@ -66,10 +66,8 @@ def _subnet_status(reader: Reader, name: str) -> Iterator[Item]:
     spec = reader.query(accepted_spec, name)
     problem = _deletion_blocked(reader, name)
     if problem is None:
-        if view is None or isinstance(view, Waiting):
-            return  # A subnet that waits for its Vlan keeps its conditions.
-        if isinstance(view, SubnetView) and _waits_for_default_vpc(reader, view):
-            return
+        if view is None or isinstance(view, Waiting) or _waits_for_default_vpc(reader, view):
+            return  # A subnet that waits for its Vlan or for the default Vpc keeps its conditions.
         problem = view if isinstance(view, SubnetProblem) else _not_ready(reader, name, view, spec)
     if problem is None and isinstance(view, SubnetView) and not _is_complete(reader, view, spec):
         return
@@ -96,9 +94,11 @@ def _subnet_status(reader: Reader, name: str) -> Iterator[Item]:
     yield Status("Subnet", name, status, after_commit=problem is None)
 
 
-def _waits_for_default_vpc(reader: Reader, view: SubnetView) -> bool:
-    """Return whether the subnet's Vpc is missing, but no error: the controller is about to create it."""
-    return view.is_ovn and view.vpc == options(reader).cluster_router and reader.get(Vpc, view.vpc) is None
+def _waits_for_default_vpc(reader: Reader, view: SubnetView | SubnetProblem) -> bool:
+    """Return whether a subnet is in the default Vpc, which the controller has yet to create."""
+    if isinstance(view, SubnetProblem) or not view.is_ovn:
+        return False
+    return view.vpc == options(reader).cluster_router and reader.get(Vpc, view.vpc) is None
 
 
 def _is_complete(reader: Reader, view: SubnetView, spec: object) -> bool:
