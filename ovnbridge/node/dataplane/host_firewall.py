@@ -45,7 +45,9 @@ class HostFirewall:
             else:
                 accepted = await _rules(*map(str, key)) if key in existing else None
             if accepted is not None:
-                rows[HOST_CHAIN, key] = {"accepted": frozenset(accepted) & row.columns["accepted"]}  # type: ignore[operator]
+                desired_rules = row.columns["accepted"]
+                assert isinstance(desired_rules, frozenset)
+                rows[HOST_CHAIN, key] = {"accepted": desired_rules.intersection(accepted)}
         return rows
 
     async def write(self, changes: Sequence[Change], desired: DesiredStore) -> Mapping[RowKey, str]:
