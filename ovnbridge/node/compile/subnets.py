@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ipaddress
 from collections.abc import Iterable, Iterator
 
 import msgspec
@@ -10,6 +9,7 @@ import msgspec
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.model._prefixes import prefixes as prefixes
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.names import is_ovn
 from ovnbridge.model.resource import SUBNET
@@ -58,17 +58,6 @@ def ranges_of(reader: Reader, name: str) -> tuple[Range, ...]:
     if spec.vlan and not spec.logical_gateway:
         return ()
     return tuple(Range(name, cidr, spec.nat_outgoing, bool(spec.enable_lb)) for cidr in prefixes(spec.cidr_block))
-
-
-def prefixes(text: str) -> tuple[str, ...]:
-    """Parse a comma-separated list of addresses and CIDRs into canonical CIDRs, skipping invalid entries."""
-    cidrs = []
-    for part in text.split(","):
-        try:
-            cidrs.append(str(ipaddress.ip_network(part.strip(), strict=False)))
-        except ValueError:
-            continue
-    return tuple(cidrs)
 
 
 def interval_sets(name: str, cidrs: Iterable[str], more: str = "") -> Iterator[Item]:

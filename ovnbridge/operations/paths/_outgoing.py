@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-import ipaddress
-
 from ovnbridge.compile.options import options
 from ovnbridge.engine.reader import Reader
+from ovnbridge.model import address
+from ovnbridge.model._prefixes import prefixes
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.submariner import REMOTE_CIDRS
 from ovnbridge.operations.paths.path import Flow
@@ -30,13 +30,6 @@ def is_forwarded(reader: Reader, subnet_name: str, flow: Flow) -> bool:
     return False
 
 
-def _covers(prefixes: str, host: str) -> bool:
-    """Return whether a comma-separated list of addresses and CIDRs has an address. Invalid entries match nothing."""
-    for prefix in prefixes.split(","):
-        try:
-            network = ipaddress.ip_network(prefix.strip(), strict=False)
-        except ValueError:
-            continue
-        if ipaddress.ip_address(host) in network:
-            return True
-    return False
+def _covers(text: str, host: str) -> bool:
+    """Return whether a comma-separated list of addresses and CIDRs has an address."""
+    return any(address.contains(cidr, host) for cidr in prefixes(text))
