@@ -151,7 +151,7 @@ class ControllerState:
             self.reactor.wake()
         if not self.reactor.writing:  # All rows are compared when this controller starts writing.
             return
-        if "NB_Global" in changes:
+        if "NB_Global" in changes or "Address_Set" in changes:  # A new address set can replace a waiting port group.
             whole |= self._deletions.take_waiting()
         for table, rows in changes.items():
             for uuid, change in rows.items():
@@ -222,6 +222,8 @@ class ControllerState:
                 members = self.memberships.there(members)
             changes = self.compare(table, key, members)
             changes = self._record_comparison(table, key, members, list(self.memberships.without_coming(changes)))
+            if _layout.is_replaced(self.engine.desired, table, key):
+                return changes
             return self._deletions.rewritten(changes)
         changes = self.diff(table, key)
         if not changes:
@@ -285,6 +287,8 @@ class ControllerState:
 
     def _owns(self, table: str, row: ActualRow, held: Callable[[str | Ref], bool]) -> bool:
         key = self.replica.key_of(table, row.uuid)
+        if key is not None and _layout.is_replaced(self.engine.desired, table, key):
+            return FEATURES.own(table, row)
         if key is not None and held(Ref(table, key)):
             return False
         parent = self.replica.key_of(*row.parent) if row.parent is not None else None

@@ -141,7 +141,7 @@ print(made, failed)
 """Opens connections until stdin closes. The timeout is shorter than TCP's first retransmission."""
 
 
-@pytest.mark.slow
+@pytest.mark.features
 async def test_no_connection_fails_while_the_layout_changes(cluster: Cluster) -> None:
     lab, central = cluster.lab, cluster.lab.options.central_addresses[0]
     await lab.apply(ROOT / "examples/flow-records.yaml")

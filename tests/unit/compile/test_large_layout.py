@@ -48,7 +48,7 @@ def keys(cluster: Cluster, table: str) -> set:
 
 
 def address_sets(cluster: Cluster) -> dict[str, set[str]]:
-    """The address sets in SB: ovn-nb(5) derives two from each port group, and an Address_Set takes precedence."""
+    """The address sets in SB: ovn-nb(5) derives two from each port group."""
     found, rows = {}, {key: row for key, (row,) in cluster.memory.snapshot().items()}
     for group in keys(cluster, "Port_Group"):
         ports = (rows[port]["addresses"] for port in rows["Port_Group", group]["ports"])
@@ -102,6 +102,25 @@ def test_a_change_of_layout_keeps_each_set_and_leaves_no_row(old: str, new: str,
     assert cluster.run(batch=batch, each=unchanged)
     changed, fresh = cluster.memory.snapshot(), cluster_of(new).memory.snapshot()
     assert {key for key in changed.keys() | fresh.keys() if changed.get(key) != fresh.get(key)} <= {("NB_Global", ())}
+
+
+@needs_ovn
+@pytest.mark.parametrize(("old", "new"), [(STANDARD, LARGE), (LARGE, STANDARD)])
+@pytest.mark.parametrize("cidr", ["10.22.0.0/24", "10.22.0.0"], ids=["valid subnets", "an invalid subnet"])
+def test_northd_writes_to_sb_after_a_change_of_layout(old: str, new: str, cidr: str) -> None:
+    """SB rejects northd's transactions while a port group and an address set have the same name there."""
+    with northd() as ovn:
+        ovn.known += ["transaction error"]
+        cluster = Cluster(options=options(old), database=ovn.database, as_committer=True)
+        cluster.apply(*OBJECTS).run()
+        cluster.apply(subnet("second", cidrBlock=cidr)).run()
+        ovn.sync()
+
+        cluster.options = options(new)
+        cluster.start()
+        cluster.apply(pod("app/later", "n-2", phase="Running")).run()
+
+        assert ovn.trace("later.app", "198.51.100.1").reaches("node-n-2")
 
 
 @pytest.mark.parametrize(("given", "expected"), [({}, "200"), ({BACKOFF: "0"}, "0")])
