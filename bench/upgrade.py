@@ -31,6 +31,8 @@ _WORK: Final = _ROOT / "build" / "upgrade"
 _PRODUCT: Final = _WORK / "product"
 """A symbolic link to the tree from which a starting process imports ovnbridge."""
 _TRAFFIC: Final = Path(__file__).with_name("upgrade_traffic.py")
+_CONTROLLER_FLAGS: Final = ("--tenancy=strict", "--port-security=true")
+"""The defaults of the earlier release's chart. Its controller does not know those of today's."""
 _PATIENCE: Final = 60 * SLOWDOWN
 _FLOW_EXPIRY_SECONDS: Final = 30
 """Longer than the 10 s for which ovs-vswitchd leaves an unused flow in the kernel."""
@@ -110,7 +112,7 @@ async def _restart_switch(lab: Lab, client: _Client, node: str) -> None:
 async def measure() -> dict[str, dict[str, float]]:
     """Return the longest waits and the broken connections of each step."""
     figures = {}
-    async with Lab(nodes=2, datapath="kernel", chart_defaults=True, webhook=False) as lab:
+    async with Lab(nodes=2, datapath="kernel", controller_args=_CONTROLLER_FLAGS) as lab:
         busy, idle = await _create_pods(lab)
         async with (
             _traffic(lab, "busy", "server") as busy_server,
