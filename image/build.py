@@ -41,7 +41,7 @@ PREFERENCES: Final = SOURCE / "image" / "apt-preferences"
 PACKAGES: Final = SOURCE / "image" / "packages"
 CHOOSE_PACKAGES: Final = SOURCE / "image" / "choose-packages"
 CHOOSE_DPDK_PACKAGES: Final = SOURCE / "image" / "choose-dpdk-packages"
-SWITCH_MODULES: Final = ("node.py", "flows.py", "reboot.py", "supervise.py")
+SWITCH_MODULES: Final = ("node.py", "_local_ovs.py", "flows.py", "reboot.py", "supervise.py")
 """The modules that configure and supervise the daemons of the DaemonSet ovs-ovn."""
 
 

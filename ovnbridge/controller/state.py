@@ -182,12 +182,12 @@ class ControllerState:
         row = self.engine.desired.row(table, key)
         if row is None or not all(c in row.members and isinstance(d, SetDelta) for c, d in old.items()):
             return None
-        found: set[tuple[str, Atom]] = set()
+        members: set[tuple[str, Atom]] = set()
         for column, delta in old.items():
             target = REFERENCES.get((table, column))
             for value in delta.added | delta.removed:
                 if target is None:
-                    found.add((column, value))
+                    members.add((column, value))
                     continue
                 named = self.replica.key_of(target, value)
                 if named is None:
@@ -197,8 +197,8 @@ class ControllerState:
                 # Our insert brings its memberships, but one may have been withdrawn while it was in flight.
                 is_desired = member in self.engine.desired.members(table, key).get(column, ())
                 if not (is_desired and self._own(target, named, value)):
-                    found.add((column, member))
-        return found
+                    members.add((column, member))
+        return members
 
     def diff(self, table: str, key: Key) -> list[Change]:
         """Return the changes for one row, and record what differs to narrow the next comparison."""
@@ -265,15 +265,15 @@ class ControllerState:
         self, members: set[tuple[str, Atom]] | None, changes: Iterable[Change]
     ) -> set[tuple[str, Atom]] | None:
         """Return the members that the changes affect, or None if they affect anything else."""
-        found: set[tuple[str, Atom]] = set()
+        different: set[tuple[str, Atom]] = set()
         for change in changes:
             if members is None or not isinstance(change, Mutate) or isinstance(change.add, Mapping):
                 return None
             for column, value in members:
                 atom = self.replica.uuid_of(value) if isinstance(value, Ref) else value
                 if column == change.column and (value in change.add or atom in change.remove):
-                    found.add((column, value))
-        return found
+                    different.add((column, value))
+        return different
 
     def owns(self, table: str, row: ActualRow) -> bool:
         """Return whether the controller may delete this row when no unit desires it."""

@@ -111,15 +111,19 @@ class LeaderLabel:
             threading.Thread(target=self._run, name=self._label, daemon=True).start()
 
     def _run(self) -> None:
-        published, due, last_error = None, -math.inf, ""
+        published = None
+        due = -math.inf
+        last_error = ""
         while True:
             time.sleep(_POLL_SECONDS)
             try:
                 view = self._view()
                 if view != published or time.monotonic() >= due:
                     self.publish(view)
-                    published, last_error = view, ""
-                    due = time.monotonic() + (_RESYNC_SECONDS if view.role is Role.LEADER else _FOLLOWER_RESYNC_SECONDS)
+                    published = view
+                    last_error = ""
+                    leads = view.role is Role.LEADER
+                    due = time.monotonic() + (_RESYNC_SECONDS if leads else _FOLLOWER_RESYNC_SECONDS)
             except TimeoutError:  # a busy daemon keeps its role, and a successor would remove the label
                 continue
             except blocking.RequestError as error:
@@ -132,15 +136,15 @@ class LeaderLabel:
         """Make the pods' labels agree with the local daemon's view. Raises RequestError."""
         obj = blocking.request(f"{self._pods_path}/{self._own_name}")
         self._app = (obj["metadata"].get("labels") or {}).get("app", "")
-        own = self._pod(obj)
+        own_pod = self._pod(obj)
         if view.role is Role.LEADER:
             try:
-                self._promote(own, self._others())
+                self._promote(own_pod, self._others())
             except blocking.RequestError:
-                self._set(own, "true")  # also without the permission to find or change the others
+                self._set(own_pod, "true")  # also without the permission to find or change the others
                 raise
             return
-        self._set(own, "false")
+        self._set(own_pod, "false")
         if not view.leader:
             return
         others = self._others()

@@ -91,7 +91,8 @@ def run_node() -> None:
     _exit_on_signals()
     directory = node.run_directory()
     directory.mkdir(parents=True, exist_ok=True)
-    owner, token = directory / "ovnbridge-owner", secrets.token_hex(8)
+    owner = directory / "ovnbridge-owner"
+    token = secrets.token_hex(8)
     owner.unlink(missing_ok=True)
     owner.write_text(token)
     _stop_kube_ovn(directory)

@@ -99,7 +99,8 @@ class DatabaseServer:
         if store.has_left(database.file):
             return True
         status = raft.status(database)
-        led, self._leads = self._leads, status.member and status.role == "leader"
+        led = self._leads
+        self._leads = status.member and status.role == "leader"
         if status.state == "failed":
             return self._can_write_again()
         if not status.member:
@@ -140,21 +141,17 @@ class DatabaseServer:
 
     def _outside(self, status: raft.Status) -> bool:
         """Handle a server without a leader. Return True to restart it, but only if it cannot recover by itself."""
-        database, now = self._database, time.monotonic()
+        database = self._database
+        now = time.monotonic()
         self._outside_since = self._outside_since or now
         self._members = latest(self._members)
-        others = raft.ask(database, [one for one in self._members if one != self._own])
-        if any(one.connected for one in others):
-            if status.joining:
-                another = status.cluster and status.cluster not in {one.cluster for one in others if one.connected}
-                over = bool(another) or now - self._outside_since > _JOINING * raft.patience()
-            else:
-                leader = raft.leader(others)
-                over = bool(leader) and presence.listed(database, leader, self._own, status.own) is False
-            if over:
-                log_line(f"{database.name}: {status.state}, but not a member of the current cluster; joining again")
-                store.put_aside(database.file, "outside")
-            return over
+        others = raft.ask(database, [address for address in self._members if address != self._own])
+        if any(other.connected for other in others):
+            if not self._is_excluded(status, others, seconds_outside=now - self._outside_since):
+                return False
+            log_line(f"{database.name}: {status.state}, but not a member of the current cluster; joining again")
+            store.put_aside(database.file, "outside")
+            return True
         if not last_with_data(status, others, self._members, self._own):
             self._alone_since = None
             return False
@@ -165,6 +162,18 @@ class DatabaseServer:
         log_line(f"{database.name}: too many members have lost their data for a quorum; starting recovery")
         store.recovery_asked(database).touch()
         return True
+
+    def _is_excluded(self, status: raft.Status, others: Sequence[raft.Other], seconds_outside: float) -> bool:
+        """Return whether the other members have a quorum that this server's file cannot be part of."""
+        if status.joining:
+            working_clusters = {other.cluster for other in others if other.connected}
+            if status.cluster and status.cluster not in working_clusters:
+                return True
+            return seconds_outside > _JOINING * raft.patience()
+        leader = raft.leader(others)
+        if not leader:
+            return False
+        return presence.listed(self._database, leader, self._own, status.own) is False
 
 
 class Relay:
@@ -201,7 +210,8 @@ class Relay:
         """Return whether the SB cluster ID changed. A relay would treat the new cluster as stale. Raises ToolError."""
         if not SOUTHBOUND.file.exists() or not store.clustered(SOUTHBOUND.file):
             return False
-        before, self._cluster = self._cluster, run("ovsdb-tool", "db-cid", SOUTHBOUND.file)
+        before = self._cluster
+        self._cluster = run("ovsdb-tool", "db-cid", SOUTHBOUND.file)
         return before not in ("", self._cluster)
 
 
@@ -211,20 +221,21 @@ def last_with_data(status: raft.Status, others: Sequence[raft.Other], members: S
     That requires that all members reply, that too few have data for a quorum, and that this is the first of those that
     do.
     """
-    if status.joining or not all(one.answers for one in others):
+    if status.joining or not all(other.answers for other in others):
         return False
-    holders = [own, *(one.address for one in others if one.cluster)]
+    holders = [own, *(other.address for other in others if other.cluster)]
     return 2 * len(holders) <= len(members) and own == min(holders, key=members.index)
 
 
 def superfluous(status: raft.Status, members: Sequence[str]) -> list[raft.Server]:
-    """Return the members that will not return: replaced at the same address, or on a node that is no longer a
-    member.
-    """
-    heard = {server.address for server in status.servers if server.silent <= status.election}
-    replaced = [one for one in status.servers if one.silent > status.election and one.address in heard]
-    silent = [one for one in status.servers if one.silent > raft.patience()]
-    return replaced + [one for one in silent if members and raft.host(one.address) not in members]
+    """Return the members that will not return: those that were replaced, and those on nodes that were removed."""
+    silent = [server for server in status.servers if server.silent > status.election]
+    active_addresses = {server.address for server in status.servers if server.silent <= status.election}
+    replaced = [server for server in silent if server.address in active_addresses]
+    if not members:
+        return replaced
+    lost = [server for server in status.servers if server.silent > raft.patience()]
+    return replaced + [server for server in lost if raft.host(server.address) not in members]
 
 
 def listen_addresses() -> tuple[str, ...]:
@@ -308,7 +319,8 @@ class Northd:
 
     def look_after(self) -> bool:
         """Return whether the members changed, which requires a restart of northd. Raises ToolError."""
-        before, self._members = self._members, latest(self._members)
+        before = self._members
+        self._members = latest(before)
         if before != self._members:
             return True
         for kind in DATABASES:

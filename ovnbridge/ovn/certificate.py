@@ -80,8 +80,8 @@ class NodeCertificate:
 
     def _write(self, chain: str) -> None:
         """Write a signed chain: the node's certificate first, then the CA bundle that verifies the databases."""
-        own, *authorities = openssl.each(chain)
-        for name, content in (("cacert", "".join(authorities)), ("cert", own)):
+        certificate, *authorities = openssl.each(chain)
+        for name, content in (("cacert", "".join(authorities)), ("cert", certificate)):
             new = self._directory / f".{name}"
             new.write_text(content)
             new.replace(self._directory / name)

@@ -44,7 +44,7 @@ NODES_PORT: Final = 16642
 """The SB port for nodes that have their own certificate (`ovnbridge ovn relay`)."""
 NORTHBOUND: Final = Database("nb", "OVN_Northbound", 6641)
 SOUTHBOUND: Final = Database("sb", "OVN_Southbound", 6642)
-DATABASES: Final = {one.kind: one for one in (NORTHBOUND, SOUTHBOUND)}
+DATABASES: Final = {database.kind: database for database in (NORTHBOUND, SOUTHBOUND)}
 IC_NORTHBOUND: Final = Database("ic-nb", "OVN_IC_Northbound", 6645)
 IC_DATABASES: Final = {"nb": IC_NORTHBOUND, "sb": Database("ic-sb", "OVN_IC_Southbound", 6646)}
 

@@ -47,10 +47,10 @@ def members_at_start(own: str = "", seconds: float = math.inf) -> tuple[str, ...
     """
 
     def discover() -> tuple[str, ...]:
-        found = member_addresses()
-        if own and own not in found and not _listed() and os.environ.get("OVN_DB_NODES"):
+        addresses = member_addresses()
+        if own and own not in addresses and not _listed() and os.environ.get("OVN_DB_NODES"):
             raise ToolError(f"{own} is not the address of a node with {os.environ['OVN_DB_NODES']}")
-        return found
+        return addresses
 
     return wait_for("the members of the databases", discover, 1.0, seconds)
 
@@ -72,5 +72,8 @@ def own_address() -> str:
 def address(node: dict[str, Any]) -> str:
     """Return the address of a node's hostNetwork pods: its first InternalIP, else its first ExternalIP."""
     addresses = node["status"].get("addresses") or ()
-    found = (one["address"] for kind in ("InternalIP", "ExternalIP") for one in addresses if one["type"] == kind)
-    return str(next(found, ""))
+    for kind in ("InternalIP", "ExternalIP"):
+        for entry in addresses:
+            if entry["type"] == kind:
+                return str(entry["address"])
+    return ""

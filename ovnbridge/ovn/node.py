@@ -16,9 +16,13 @@ import urllib.parse
 import uuid
 from collections.abc import Iterable, Sequence
 from pathlib import Path
-from typing import IO, Final
+from typing import IO, Any, Final
 
 from ovnbridge.ovn import versions
+from ovnbridge.ovn._dpdk import standby
+from ovnbridge.ovn._local_ovs import database_directory as database_directory
+from ovnbridge.ovn._local_ovs import database_remote, dpdk_record, vsctl
+from ovnbridge.ovn._local_ovs import run_directory as run_directory
 from ovnbridge.ovn._sockets import kube_ovn_sockets, listens
 from ovnbridge.ovn.central import QUIET
 from ovnbridge.ovn.certificate import NodeCertificate
@@ -40,35 +44,12 @@ _DPDK_SECONDS: Final = 2.0
 _RESTORING: Final = "flow-restore-wait"
 
 
-def run_directory() -> Path:
-    """Return the directory of the OVS sockets. It is a host path, shared with the node agent and administrators."""
-    return Path(os.environ.get("OVS_RUNDIR", "/run/openvswitch"))
-
-
-def database_directory() -> Path:
-    """Return the persistent directory of the OVS database and the system-id."""
-    return Path(os.environ.get("OVS_DBDIR", "/etc/openvswitch"))
-
-
-def _dpdk_record() -> Path:
-    """Return the file that exists while the pod of `ovs-ovn-dpdk` has this node (`_dpdk/record.py`)."""
-    return database_directory() / "dpdk.json"
-
-
-def _remote() -> str:
-    return f"unix:{run_directory() / 'db.sock'}"
-
-
-def _vsctl(*words: str) -> str:
-    return run("ovs-vsctl", f"--db={_remote()}", "--timeout=20", *words)
-
-
 def _set_or_remove(column: str, key: str, value: str) -> None:
     """Set an entry of a map in the Open_vSwitch row. An empty value removes it."""
     if value:
-        _vsctl("--no-wait", "set", "Open_vSwitch", ".", f"{column}:{key}={json.dumps(value)}")
+        vsctl("--no-wait", "set", "Open_vSwitch", ".", f"{column}:{key}={json.dumps(value)}")
     else:
-        _vsctl("--no-wait", "remove", "Open_vSwitch", ".", column, key)
+        vsctl("--no-wait", "remove", "Open_vSwitch", ".", column, key)
 
 
 def _version(control: Path) -> str:
@@ -95,7 +76,10 @@ def database_command() -> Sequence[str]:
         run("ovsdb-tool", "create", file, SCHEMA)
     elif run("ovsdb-tool", "needs-conversion", file, SCHEMA) == "yes":
         run("ovsdb-tool", "convert", file, SCHEMA)
-    remotes = [f"--remote=punix:{run_directory() / 'db.sock'}", "--remote=db:Open_vSwitch,Open_vSwitch,manager_options"]
+    remotes = [
+        f"--remote=punix:{run_directory() / 'db.sock'}",
+        "--remote=db:Open_vSwitch,Open_vSwitch,manager_options",
+    ]
     return [*_daemon_command("ovsdb-server"), *remotes, os.fspath(file)]
 
 
@@ -105,11 +89,14 @@ def switch_command() -> Sequence[str]:
     _write_identity(userspace=userspace)
     if userspace and (interface := os.environ.get("TUNNEL_IFACE", "")):
         tunnel_bridge(interface)
-    return [*_daemon_command("ovs-vswitchd"), *(["--disable-system"] if userspace else []), _remote()]
+    command = _daemon_command("ovs-vswitchd")
+    if userspace:
+        command.append("--disable-system")
+    return [*command, database_remote()]
 
 
 def _write_identity(*, userspace: bool) -> None:
-    wait_for("Open vSwitch's database", lambda: _vsctl("--no-wait", "init"))
+    wait_for("Open vSwitch's database", lambda: vsctl("--no-wait", "init"))
     settings = {
         "system-id": system_id(),
         "hostname": os.environ.get("NODE_NAME") or os.uname().nodename,
@@ -122,9 +109,9 @@ def _write_identity(*, userspace: bool) -> None:
         settings["ovn-bridge-datapath-type"] = "netdev"
     else:
         load_module()
-        remove_stale_bridges(_vsctl)
+        remove_stale_bridges(vsctl)
     offload = os.environ.get("HW_OFFLOAD", "false").lower()
-    _vsctl("--no-wait", "set", "Open_vSwitch", ".", f"other_config:hw-offload={offload}", *_external(settings))
+    vsctl("--no-wait", "set", "Open_vSwitch", ".", f"other_config:hw-offload={offload}", *_external(settings))
 
 
 def load_module() -> None:
@@ -143,8 +130,10 @@ def tunnel_bridge(interface: str) -> None:
 
     Do not use the node's primary interface: it would be cut off whenever ovs-vswitchd is down.
     """
-    bridge = ["--may-exist", "add-br", "br-phy", "--", "set", "bridge", "br-phy", "datapath_type=netdev"]
-    _vsctl("--no-wait", *bridge, "fail_mode=standalone", "--", "--may-exist", "add-port", "br-phy", interface)
+    add_bridge = ["--may-exist", "add-br", "br-phy"]
+    configure = ["set", "bridge", "br-phy", "datapath_type=netdev", "fail_mode=standalone"]
+    add_port = ["--may-exist", "add-port", "br-phy", interface]
+    vsctl("--no-wait", *add_bridge, "--", *configure, "--", *add_port)
 
 
 def _external(settings: dict[str, str]) -> list[str]:
@@ -169,7 +158,8 @@ class Switch:
 
     def run(self) -> int:
         """Run ovs-vswitchd and return its exit status."""
-        return Supervisor(self.command, _dpdk_record().exists, started=self.started, stopping=self.stopping).run()
+        must_stop = dpdk_record().exists
+        return Supervisor(self.command, must_stop, started=self.started, stopping=self.stopping).run()
 
     def command(self) -> Sequence[str]:
         """Prepare the database and return the command line. Raises ToolError."""
@@ -186,10 +176,8 @@ class Switch:
     def _have_node(self) -> None:
         """Take the lock that keeps the supervisor of DPDK out. Raises ToolError while the node uses DPDK."""
         self._take_lock(fcntl.LOCK_SH)  # this blocks as long as that supervisor runs
-        if not _dpdk_record().exists():
+        if not dpdk_record().exists():
             return
-        from ovnbridge.ovn._dpdk import standby  # only DPDK nodes need it
-
         try:
             standby.take_back()
         except ToolError:
@@ -264,7 +252,7 @@ class OvnController:
         """Wait for ovs-vswitchd, the certificate and the SB address, and return ovn-controller's command line."""
         self._release = versions.release(run("ovn-controller", "--version"))
         wait_for("ovs-vswitchd", self._have_switch, 0.5)
-        _vsctl("--no-wait", "set", "Open_vSwitch", ".", *_external(_controller_settings()))
+        vsctl("--no-wait", "set", "Open_vSwitch", ".", *_external(_controller_settings()))
         if tls.of_node():
             self._certificate = NodeCertificate(system_id())
             wait_for("this node's certificate, which ovnbridge's controller signs", self._certificate.have, 1.0)
@@ -274,7 +262,7 @@ class OvnController:
         except ToolError:  # start anyway, but hold back the rollout
             self._publish("ovn-controller has not reached the southbound database to compare its version")
         pid_file = os.environ.get("OVN_CONTROLLER_PIDFILE", "")
-        return [*_daemon_command("ovn-controller", pid_file), *tls.options(), _remote()]
+        return [*_daemon_command("ovn-controller", pid_file), *tls.options(), database_remote()]
 
     def look_after(self) -> bool:
         """Update the remotes, the certificate and the version check. No restart is ever needed. Raises ToolError."""
@@ -300,7 +288,7 @@ class OvnController:
         if not (listens(directory / "ovn-controller.ctl") or kube_ovn_sockets("ovs-vswitchd", directory)):
             _version(directory / "ovs-vswitchd.ctl")
             # The setting alone says nothing: on a gateway node, ovn-controller 26.03 keeps it for the next boot.
-            waits = _vsctl("--if-exists", "get", "Open_vSwitch", ".", f"other_config:{_RESTORING}")
+            waits = vsctl("--if-exists", "get", "Open_vSwitch", ".", f"other_config:{_RESTORING}")
             if waits and SavedFlows(directory).usable():
                 raise ToolError("it is restoring its flows")
             return
@@ -338,7 +326,7 @@ class OvnController:
         addresses = southbound_addresses()
         if not self._members.issuperset(addresses):
             remotes = ",".join(_southbound_remotes(addresses))
-            _vsctl("--no-wait", "set", "Open_vSwitch", ".", *_external({"ovn-remote": remotes}))
+            vsctl("--no-wait", "set", "Open_vSwitch", ".", *_external({"ovn-remote": remotes}))
             log_line(f"the southbound database is at {remotes}")
             self._members = frozenset(addresses)
 
@@ -368,10 +356,17 @@ def southbound_addresses() -> tuple[str, ...]:
         except ToolError as error:
             log_line(f"endpoints of ovn-central: {error}")
         else:
-            endpoints = [one for part in slices for one in part.get("endpoints") or ()]
-            if found := sorted({address for one in endpoints for address in one["addresses"]}):
-                return tuple(found)
+            if addresses := _endpoint_addresses(slices):
+                return addresses
     return (service,) if service else member_addresses()
+
+
+def _endpoint_addresses(slices: Iterable[dict[str, Any]]) -> tuple[str, ...]:
+    addresses: set[str] = set()
+    for endpoint_slice in slices:
+        for endpoint in endpoint_slice.get("endpoints") or ():
+            addresses.update(endpoint["addresses"])
+    return tuple(sorted(addresses))
 
 
 def move_addresses(source: str, target: str) -> None:

@@ -50,14 +50,14 @@ class Recovering:
 
 def status() -> Result[list[ServerState]]:
     """Report the state of each database server and its cluster. The exit status is 1 if any is unhealthy."""
-    found = [_status(database) for database in DATABASES.values()]
-    return Result(found, _status_lines, 0 if all(one.healthy for one in found) else 1)
+    states = [_status(database) for database in DATABASES.values()]
+    return Result(states, _status_lines, 0 if all(state.healthy for state in states) else 1)
 
 
-def _status_lines(found: list[ServerState]) -> Iterator[str]:
-    for one in found:
-        yield f"{one.database}: {one.state}"
-        yield from (f"  {address:<15} {text}" for address, text in one.members.items())
+def _status_lines(states: list[ServerState]) -> Iterator[str]:
+    for server in states:
+        yield f"{server.database}: {server.state}"
+        yield from (f"  {address:<15} {text}" for address, text in server.members.items())
 
 
 def show_status() -> int:
@@ -72,10 +72,11 @@ def _status(database: Database) -> ServerState:
         return ServerState(
             database.name, True, f"one server, {database.file.stat().st_size >> 10} KiB in {database.file}"
         )
-    found = raft.status(database)
-    members = {raft.host(server.address): _member_state(server, found) for server in found.servers}
+    cluster = raft.status(database)
+    members = {raft.host(server.address): _member_state(server, cluster) for server in cluster.servers}
     missing = {address: "has not joined" for address in latest(()) if address not in members}
-    return ServerState(database.name, found.member and not missing, f"{found.state}, {found.role}", members | missing)
+    healthy = cluster.member and not missing
+    return ServerState(database.name, healthy, f"{cluster.state}, {cluster.role}", members | missing)
 
 
 def _member_state(server: raft.Server, status: raft.Status) -> str:
@@ -110,8 +111,8 @@ def restore(database: Database, file: Path) -> Result[Copied]:
     remote = f"unix:{database.socket}"
     with file.open("rb") as content:
         _transfer(["ovsdb-client", f"--timeout={_SECONDS}", "--force", "restore", remote, database.name], stdin=content)
-    found = _count(database, list(wanted), lambda query: run("ovsdb-client", "query", remote, query))
-    wrong = [table for table, rows in wanted.items() if rows != found[table] and table not in _NOT_COMPARED]
+    restored = _count(database, list(wanted), lambda query: run("ovsdb-client", "query", remote, query))
+    wrong = [table for table, rows in wanted.items() if rows != restored[table] and table not in _NOT_COMPARED]
     if wrong:
         raise ToolError(f"{', '.join(wrong)} differ from the backup already: ovnbridge or northd has written since")
     copied = Copied(database.name, str(file), sum(wanted.values()))
@@ -145,7 +146,7 @@ def recover(database: Database) -> Result[Recovering]:
     """Make this member bootstrap a new cluster from its data. Returning members join it. Raises ToolError."""
     if not store.clustered(database.file):
         raise ToolError(f"{database.file} does not belong to a Raft cluster: there is nothing to recover")
-    if any(one.connected for one in raft.ask(database, [own_address()])):
+    if any(server.connected for server in raft.ask(database, [own_address()])):
         raise ToolError("this member is part of a quorum: the cluster works")
     store.recovery_asked(database).touch()
     hint = "its server restarts within seconds; see `ovnbridge ovn status`"

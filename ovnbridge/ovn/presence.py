@@ -49,12 +49,13 @@ def attend(database: Database, status: raft.Status) -> None:
         server, _, answer = request.partition(" ")
         if answer:
             continue
-        before = [one for one in status.servers if raft.host(one.address) == address and one.id != server]
-        if not before:
+        at_address = [member for member in status.servers if raft.host(member.address) == address]
+        stale = next((member for member in at_address if member.id != server), None)
+        if stale is None:
             _write(remote, address, f"{server} {_LISTED if _has(status.servers, server) else _UNKNOWN}")
-        elif before[0].silent > status.election:
-            log_line(f"{database.name}: {before[0].id} at {address} has lost its data; removing it from the cluster")
-            raft.kick(database, before[0])
+        elif stale.silent > status.election:
+            log_line(f"{database.name}: {stale.id} at {address} has lost its data; removing it from the cluster")
+            raft.kick(database, stale)
             return  # one at a time, because each removal needs a quorum
 
 
@@ -64,7 +65,7 @@ def forget(database: Database) -> None:
 
 
 def _has(servers: Iterable[raft.Server], id: str) -> bool:
-    return any(one.id == id for one in servers)
+    return any(server.id == id for server in servers)
 
 
 def _requests(remote: str) -> dict[str, str]:

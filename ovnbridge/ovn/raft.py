@@ -63,7 +63,7 @@ def _query(database: Database, address: str) -> Other:
 
 def leader(others: Iterable[Other]) -> str:
     """Return the leader's address, or "" unless exactly one server claims to lead."""
-    leading = [one.address for one in others if one.leads]
+    leading = [other.address for other in others if other.leads]
     return leading[0] if len(leading) == 1 else ""
 
 
@@ -110,8 +110,8 @@ def parse_status(text: str) -> Status:
     """Parse the output of `cluster/status`."""
 
     def value(name: str) -> str:
-        found = re.search(rf"^{name}: (.*)$", text, re.MULTILINE)
-        return found[1] if found else ""
+        line = re.search(rf"^{name}: (.*)$", text, re.MULTILINE)
+        return line[1] if line else ""
 
     def silent(rest: str) -> float:
         if "(self)" in rest:
@@ -120,13 +120,14 @@ def parse_status(text: str) -> Status:
         return int(last[1]) / 1000 if last else float("inf")
 
     identity = re.compile(r"\(([0-9a-f-]{36})\)")
-    cluster, own = identity.search(value("Cluster ID")), identity.search(value("Server ID"))
+    cluster = identity.search(value("Cluster ID"))
+    server = identity.search(value("Server ID"))
     servers = tuple(Server(id, address, silent(rest)) for id, address, rest in _SERVER.findall(text))
     return Status(
         value("Status"),
         value("Role"),
         cluster[1] if cluster else "",
-        own[1][:4] if own else "",
+        server[1][:4] if server else "",
         value("Leader") != "unknown",
         servers,
         int(value("Election timer") or 0) / 1000,

@@ -83,7 +83,7 @@ def _members_at_start() -> tuple[str, ...]:
 async def follow_members(databases: Iterable[Database]) -> None:
     """Update the clients' remotes when the nodes that `OVN_DB_NODES` selects change, until cancelled."""
     clients = list(databases)
-    ports = {one.name: one.port for one in DATABASES.values()}
+    ports = {database.name: database.port for database in DATABASES.values()}
     known = frozenset(_members_at_start()) if os.environ.get("OVN_DB_NODES") else frozenset()
     while known:
         await asyncio.sleep(_POLL_SECONDS)

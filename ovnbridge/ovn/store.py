@@ -106,10 +106,11 @@ def join_or_bootstrap(
     if own not in members:
         raise ToolError(f"{own or 'this host'} is not among the members {', '.join(members)}")
     others = [address for address in members if address != own]
-    since, logged = time.monotonic(), 0.0
+    since = time.monotonic()
+    logged = 0.0
     while True:
         answers = ask(database, others)
-        holders = [one for one in answers if one.cluster]
+        holders = [other for other in answers if other.cluster]
         if holders or own != members[0]:
             if holders:
                 holders = _announce(database, own, others, pause) or holders
@@ -120,14 +121,14 @@ def join_or_bootstrap(
             return
         if time.monotonic() - logged > patience():
             logged = time.monotonic()
-            silent = ", ".join(one.address for one in answers if not one.answers)
+            silent = ", ".join(other.address for other in answers if not other.answers)
             log_line(f"{database.name}: waiting for {silent}, which may have the cluster's data")
         pause(1.0)
 
 
 def may_bootstrap(answers: Sequence[Other], waited: float) -> bool:
     """Return whether the first member may bootstrap: all members are empty or, after a timeout, a majority is."""
-    empty = 1 + sum(one.answers and not one.cluster for one in answers)
+    empty = 1 + sum(other.answers and not other.cluster for other in answers)
     total = len(answers) + 1
     return empty == total or (waited > patience() and 2 * empty > total)
 
@@ -142,7 +143,7 @@ def _announce(database: Database, own: str, others: Sequence[str], pause: Callab
     end = led + patience()  # a leader of an older version does not know the handshake
     while True:
         answers = ask(database, others)
-        holders = [one for one in answers if one.cluster]
+        holders = [other for other in answers if other.cluster]
         if leading := leader(answers):
             led = time.monotonic()
             with suppress(ToolError):  # the leader has just stopped
@@ -155,8 +156,8 @@ def _announce(database: Database, own: str, others: Sequence[str], pause: Callab
 
 def _join(database: Database, own: str, holders: Sequence[Other], first_member: str) -> None:
     """Create a file that joins the cluster with a quorum or, if there is none, any member that has data."""
-    known = next((one.cluster for one in holders if one.connected), "")
-    addresses = [one.address for one in holders if one.cluster == known or not known] or [first_member]
+    known = next((holder.cluster for holder in holders if holder.connected), "")
+    addresses = [holder.address for holder in holders if holder.cluster == known or not known] or [first_member]
     name = [f"--cid={known}"] if known else []
     remotes = [tls.remote(address, database.raft_port) for address in addresses]
     own_remote = tls.remote(own, database.raft_port)
@@ -166,7 +167,8 @@ def _join(database: Database, own: str, holders: Sequence[Other], first_member: 
 
 def _bootstrap(database: Database, own: str) -> None:
     """Bootstrap a cluster, with the data of the standalone file if there is one."""
-    file, new = database.file, database.file.with_suffix(".new")
+    file = database.file
+    new = file.with_suffix(".new")
     new.unlink(missing_ok=True)
     contents = file if file.exists() else database.schema
     election = os.environ.get("OVN_ELECTION_TIMER", "5000")  # the default of 1 s is too short for a busy disk

@@ -8,8 +8,8 @@ from typing import Final
 
 from ovnbridge.ovn._dpdk.configuration import Configuration
 from ovnbridge.ovn._dpdk.record import Record
+from ovnbridge.ovn._local_ovs import vsctl
 from ovnbridge.ovn.flows import BRIDGE
-from ovnbridge.ovn.node import _vsctl
 from ovnbridge.ovn.tools import run
 
 PORT: Final = "dpdk0"
@@ -40,7 +40,7 @@ def configure(configuration: Configuration, former: Record | None) -> None:
     elif former is not None and former.address != configuration.address:
         run("ip", "address", "del", former.address, "dev", bridge, check=False)
     # A node with the plain userspace datapath has a kernel interface in this bridge.
-    present = _vsctl("list-ports", bridge).split() if bridge in _names("Bridge") else []
+    present = vsctl("list-ports", bridge).split() if bridge in _names("Bridge") else []
     replaced = {PORT, *_names("Interface", 'type=""')}
     commands += [["del-port", bridge, port] for port in present if port in replaced]
     commands.append(["--may-exist", "add-br", bridge])
@@ -83,11 +83,11 @@ def _undo_settings(record: Record) -> list[list[str]]:
 
 
 def _names(table: str, *conditions: str) -> list[str]:
-    return _vsctl("--bare", "--columns=name", "find", table, *conditions).split()
+    return vsctl("--bare", "--columns=name", "find", table, *conditions).split()
 
 
 def _transact(commands: Iterable[list[str]]) -> None:
-    _vsctl("--no-wait", *(word for command in commands for word in ("--", *command)))
+    vsctl("--no-wait", *(word for command in commands for word in ("--", *command)))
 
 
 def _delete_links(names: Iterable[str]) -> None:

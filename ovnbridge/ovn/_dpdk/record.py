@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from typing import NamedTuple
 
-from ovnbridge.ovn.node import _dpdk_record
+from ovnbridge.ovn._local_ovs import dpdk_record
 
 
 class Record(NamedTuple):
@@ -24,18 +24,18 @@ class Record(NamedTuple):
 def read() -> Record | None:
     """Return the record, or None on an ordinary node."""
     try:
-        return Record(**json.loads(_dpdk_record().read_text()))
+        return Record(**json.loads(dpdk_record().read_text()))
     except FileNotFoundError:
         return None
 
 
 def write(record: Record) -> None:
     """Replace the record atomically."""
-    new = _dpdk_record().with_suffix(".new")
+    new = dpdk_record().with_suffix(".new")
     new.write_text(json.dumps(record._asdict()))
-    new.replace(_dpdk_record())
+    new.replace(dpdk_record())
 
 
 def remove() -> None:
     """Remove the record."""
-    _dpdk_record().unlink(missing_ok=True)
+    dpdk_record().unlink(missing_ok=True)

@@ -34,15 +34,15 @@ def hugepage_problems(settings: Mapping[str, str], sysfs: Path = SYSFS) -> Itera
         )
 
 
-def device_problem(device: str, sysfs: Path = SYSFS) -> str:
-    """Return why DPDK cannot open a device of DPDK_DEV, or "". Only ovs-vswitchd can judge other kinds of devices."""
+def device_problem(device: str, sysfs: Path = SYSFS) -> str | None:
+    """Return why DPDK cannot open a device of DPDK_DEV, or None. Only ovs-vswitchd can judge other kinds of devices."""
     name, *arguments = device.split(",")
     for argument in arguments:
         key, _, interface = argument.partition("=")
         if key == "iface" and not (sysfs / "class/net" / interface).exists():
             return f"the node has no interface {interface}. Correct DPDK_DEV"
     if not _PCI_ADDRESS.fullmatch(name.lower()):
-        return ""
+        return None
     address = name.lower() if name.count(":") == 2 else f"0000:{name.lower()}"
     directory = sysfs / "bus/pci/devices" / address
     if not directory.exists():
@@ -51,7 +51,7 @@ def device_problem(device: str, sysfs: Path = SYSFS) -> str:
     driver = link.readlink().name if link.is_symlink() else "no driver"
     if driver not in _DRIVERS:
         return f"{address} is bound to {driver}. If the node can spare it: driverctl set-override {address} vfio-pci"
-    return ""
+    return None
 
 
 def address_problems(configuration: Configuration) -> Iterator[str]:

@@ -26,6 +26,6 @@ def take_back() -> None:
 
 
 def _has_label() -> bool:
-    own = f"metadata.name={os.environ.get('NODE_NAME') or os.uname().nodename}"
-    query = urllib.parse.urlencode({"labelSelector": _LABEL, "fieldSelector": own, "resourceVersion": "0"})
+    this_node = f"metadata.name={os.environ.get('NODE_NAME') or os.uname().nodename}"
+    query = urllib.parse.urlencode({"labelSelector": _LABEL, "fieldSelector": this_node, "resourceVersion": "0"})
     return bool(get(f"/api/v1/nodes?{query}")["items"])

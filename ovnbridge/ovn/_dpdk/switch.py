@@ -13,6 +13,7 @@ from typing import Final
 from ovnbridge.ovn import node
 from ovnbridge.ovn._dpdk import bridges, configuration, record, requirements
 from ovnbridge.ovn._dpdk.record import Record
+from ovnbridge.ovn._local_ovs import database_remote, vsctl
 from ovnbridge.ovn._sockets import kube_ovn_sockets, listens
 from ovnbridge.ovn.supervise import Supervisor, wait_for
 from ovnbridge.ovn.tools import ToolError, log_line, run
@@ -80,7 +81,7 @@ class DpdkSwitch(node.Switch):
         if problems:
             raise ToolError(f"DPDK cannot start, and the node is unchanged: {'; '.join(problems)}")
 
-    def _decisive(self, problem_by_device: Sequence[str]) -> list[str]:
+    def _decisive(self, problem_by_device: Sequence[str | None]) -> list[str]:
         """Return the problems that prevent a start. A bond that has worked before needs only one of its devices."""
         problems = [problem for problem in problem_by_device if problem]
         if self._is_first_start or len(problems) == len(problem_by_device):
@@ -111,7 +112,7 @@ class DpdkSwitch(node.Switch):
         node._write_identity(userspace=True)
         bridges.configure(self._configuration, self._former)
         _, *arguments = node._daemon_command("ovs-vswitchd")
-        return [os.fspath(PROGRAM), *arguments, "--disable-system", node._remote()]
+        return [os.fspath(PROGRAM), *arguments, "--disable-system", database_remote()]
 
     def _restore_address(self) -> None:
         """Do nothing: `_check_devices` sets the address when the bridge exists."""
@@ -121,12 +122,13 @@ class DpdkSwitch(node.Switch):
         if self._works:
             return False
         wanted = self._configuration
-        problems = []
+        problems: list[str | None] = []
         for name, device in zip(bridges.interface_names(wanted), wanted.devices, strict=True):
-            number, error = node._vsctl("get", "Interface", name, "ofport", "error").splitlines()
+            number, error = vsctl("get", "Interface", name, "ofport", "error").splitlines()
             if number == "[]":
                 return False
-            problems.append(f"DPDK cannot open {device}: {error}. Correct DPDK_DEV" if number == "-1" else "")
+            problem = f"DPDK cannot open {device}: {error}. Correct DPDK_DEV"
+            problems.append(problem if number == "-1" else None)
         self._failure = "; ".join(self._decisive(problems))
         if self._failure:
             return True

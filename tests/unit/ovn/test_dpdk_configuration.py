@@ -88,7 +88,7 @@ def test_a_device_must_exist_and_have_a_driver_for_dpdk(tmp_path):
         device = tmp_path / "bus/pci/devices" / address
         device.mkdir(parents=True)
         (device / "driver").symlink_to(f"../../../bus/pci/drivers/{driver}")
-    assert requirements.device_problem("3B:00.0,rx_vec_en=1", tmp_path) == ""
+    assert requirements.device_problem("3B:00.0,rx_vec_en=1", tmp_path) is None
     assert "driverctl set-override 0000:3b:00.1 vfio-pci" in requirements.device_problem("0000:3b:00.1", tmp_path)
     assert "no PCI device 0000:3b:00.2" in requirements.device_problem("0000:3b:00.2", tmp_path)
     assert "no interface eth9" in requirements.device_problem("net_af_xdp0,iface=eth9", tmp_path)
