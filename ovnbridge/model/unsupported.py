@@ -105,7 +105,8 @@ def has_replicas_of_kube_ovn(gateway: Any) -> bool:
 def _has_unused_nat_settings(config: Any, context: Any) -> bool:
     if config.metadata.name != "ovn-vpc-nat-config":
         return False
-    unused = {key: value for key, value in (config.data or {}).items() if key != "natGwNamePrefix"}
+    used = ("natGwNamePrefix", "nodeSelector")
+    unused = {key: value for key, value in (config.data or {}).items() if key not in used}
     return unused not in ({}, {"image": context.image()})
 
 
@@ -152,7 +153,7 @@ SETTINGS: Final = (
     Setting(
         "ConfigMap",
         "ovn-vpc-nat-config",
-        "only natGwNamePrefix is used; gateway pods run the image of --image, and load balancer pods run on any node",
+        "only natGwNamePrefix and nodeSelector are used; gateway pods run the image of --image",
         "Remove the other keys",
         _has_unused_nat_settings,
     ),

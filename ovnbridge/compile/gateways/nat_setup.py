@@ -7,31 +7,26 @@ from typing import Final
 
 import msgspec
 
+from ovnbridge.compile import _nat_config
 from ovnbridge.compile.addresses.holders import place_problem
 from ovnbridge.compile.gateways import nat_speaker
 from ovnbridge.compile.options import options
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view
 from ovnbridge.compile.workloads.networks import attachment_kind
-from ovnbridge.engine.feature import Kind
 from ovnbridge.engine.items import Fault
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model import address
 from ovnbridge.model.crd.nat_gateway import VpcNatGateway, VpcNatGatewaySpec
 from ovnbridge.model.egress_plan import Bgp
-from ovnbridge.model.kube import ConfigMap
 from ovnbridge.model.names import OVN_PROVIDER
 from ovnbridge.model.nat_gateway import Route, internals
-from ovnbridge.model.resource import CONFIG_MAP
 
 DEFAULT_EXTERNAL_SUBNET: Final = "ovn-vpc-external-network"
-_SWITCH = "ovn-vpc-nat-gw-config"
-_SETTINGS = "ovn-vpc-nat-config"
-CONFIG_MAPS: Final = tuple(Kind(CONFIG_MAP, ConfigMap, fields=f"metadata.name={name}") for name in (_SWITCH, _SETTINGS))
-DISABLED: Final = f"NAT gateways are turned off: set enable-vpc-nat-gw to true in ConfigMap {_SWITCH}"
+CONFIG_MAPS: Final = _nat_config.KINDS
+DISABLED: Final = f"NAT gateways are turned off: set enable-vpc-nat-gw to true in ConfigMap {_nat_config.SWITCH}"
 _LONGEST_WORKLOAD: Final = 52
 """Kubernetes appends 11 characters to a StatefulSet's name in a label."""
 _DNS_LABEL: Final = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?")
-_SELECTOR: Final = re.compile(r"\s*([\w./-]+)\s*:\s*([\w.-]*)\s*", re.ASCII)
 
 
 class Setup(msgspec.Struct, frozen=True, kw_only=True):
@@ -47,14 +42,9 @@ class Setup(msgspec.Struct, frozen=True, kw_only=True):
     speaker: Bgp | None
 
 
-def _setting(reader: Reader, name: str, key: str) -> str:
-    config_map = reader.get(ConfigMap, f"{options(reader).namespace}/{name}")
-    return (config_map.data or {}).get(key, "") if config_map is not None else ""
-
-
 def enabled(reader: Reader) -> bool:
     """Return whether gateways may run. They may unless the ConfigMap turns them off."""
-    return _setting(reader, _SWITCH, "enable-vpc-nat-gw") != "false"
+    return _nat_config.setting(reader, _nat_config.SWITCH, "enable-vpc-nat-gw") != "false"
 
 
 def attachment_of(view: SubnetView) -> str:
@@ -69,13 +59,14 @@ def setup(reader: Reader, name: str) -> Setup | Fault | None:
     if gateway is None or gateway.metadata.deleting:
         return None
     spec = gateway.spec
-    workload_name = f"{_setting(reader, _SETTINGS, 'natGwNamePrefix') or 'vpc-nat-gw'}-{name}"
+    prefix = _nat_config.setting(reader, _nat_config.SETTINGS, "natGwNamePrefix") or "vpc-nat-gw"
+    workload_name = f"{prefix}-{name}"
     if len(workload_name) > _LONGEST_WORKLOAD or not _DNS_LABEL.fullmatch(workload_name):
         advice = f"use a name without dots that gives at most {_LONGEST_WORKLOAD} characters"
         return Fault("metadata.name", f"{workload_name} cannot be the name of a StatefulSet: {advice}")
     if spec.namespace and not _DNS_LABEL.fullmatch(spec.namespace):
         return Fault("spec.namespace", f"{spec.namespace!r} is not the name of a namespace: correct or remove it")
-    selected = [_SELECTOR.fullmatch(text) for text in spec.selector]
+    selected = [_nat_config.NODE_LABEL.fullmatch(text) for text in spec.selector]
     if None in selected:
         return Fault("spec.selector", f"{spec.selector[selected.index(None)]!r} is not a label: write `key: value`")
     inner = _inner_subnet(reader, spec)

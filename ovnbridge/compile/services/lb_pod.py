@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Final
 
+from ovnbridge.compile import _nat_config
 from ovnbridge.compile.deployment import KIND as DEPLOYMENTS
 from ovnbridge.compile.deployment import is_owned, owner_reference, workload
 from ovnbridge.compile.indexes import SUBNETS_BY_PROVIDER
@@ -78,6 +79,11 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
         "metadata": {"labels": labels, "annotations": annotations},
         "spec": {"containers": [container], "terminationGracePeriodSeconds": 0},
     }
+    node_selector, fault = _node_selector(reader)
+    if fault is not None:
+        yield warning("Service", key, "InvalidNodeSelector", fault)
+    if node_selector:
+        template["spec"]["nodeSelector"] = node_selector
     # Two pods cannot share the address, so the old pod must terminate first.
     deployment_key = f"{meta.namespace}/{PREFIX}{meta.name}"
     spec = {"replicas": 1, "selector": {"matchLabels": labels}, "template": template, "strategy": {"type": "Recreate"}}
@@ -85,6 +91,19 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
     if addresses := _pod_addresses(reader, key, provider):
         ingress = tuple(LoadBalancerIngress(ip=ip, ip_mode="VIP") for ip in addresses)
         yield Status("Service", key, ServiceStatus(load_balancer=LoadBalancerStatus(ingress=ingress)))
+
+
+def _node_selector(reader: Reader) -> tuple[dict[str, str], Fault | None]:
+    """Return the node labels that the pods require, and the error of an ignored line."""
+    labels = {}
+    fault = None
+    for line in _nat_config.setting(reader, _nat_config.SETTINGS, "nodeSelector").splitlines():
+        if label := _nat_config.NODE_LABEL.fullmatch(line):
+            labels[label[1]] = label[2]
+        elif line.strip():
+            where = f"nodeSelector of ConfigMap {_nat_config.SETTINGS}"
+            fault = Fault("", f"the line {line!r} in {where} is ignored: write `key: value`, without quotes")
+    return labels, fault
 
 
 def _pod_addresses(reader: Reader, service: str, provider: str) -> list[str]:
@@ -168,7 +187,7 @@ def _by_service(pod: Pod) -> tuple[str, ...]:
 
 FEATURE = Feature(
     name="service-pod",
-    kinds=(Kind(SERVICE, Service), Kind(POD, Pod), Kind(SUBNET, Subnet), DEPLOYMENTS),
+    kinds=(Kind(SERVICE, Service), Kind(POD, Pod), Kind(SUBNET, Subnet), DEPLOYMENTS, *_nat_config.KINDS),
     units=(Unit("service-pod", "Service", _service), Unit("service-pod-deployment", "Deployment", _orphan)),
     indexes=(Index(_INDEX, "Pod", _by_service),),
     writes=(Write(SERVICE, status=True), Write(DEPLOYMENTS.resource, ("create", "patch", "delete"))),

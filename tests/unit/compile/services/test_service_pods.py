@@ -9,6 +9,7 @@ from tests.support.cluster import Cluster, Json, subnet
 from tests.support.everything import attachment
 from tests.support.scenarios.nodes import ready
 from tests.support.scenarios.services import service
+from tests.support.scenarios.tenancy import told
 
 NOTE = "ovn.kubernetes.io/attachmentprovider"
 BY_POD = Options(enable_lb_svc=True, image="example/ovnbridge:1", service_address_pool="outside")
@@ -57,6 +58,22 @@ def test_a_service_has_the_address_of_its_pod() -> None:
     assert ingress(cluster) == ["192.0.2.50"]
     cluster.delete("Service", "app/web").run()
     assert MADE not in cluster.api.objects
+
+
+def test_the_config_map_selects_the_nodes_of_the_pod() -> None:
+    def with_selector(text: str) -> Json:
+        metadata = {"name": "ovn-vpc-nat-config", "namespace": "kube-system"}
+        return {"kind": "ConfigMap", "metadata": metadata, "data": {"nodeSelector": text}}
+
+    def pod_spec() -> Json:
+        return cluster.api.objects[MADE]["spec"]["template"]["spec"]
+
+    cluster = ready(PLACE, balanced(), with_selector("kubernetes.io/os: linux\n uplink : a\n\n"), options=BY_POD)
+    assert pod_spec()["nodeSelector"] == {"kubernetes.io/os": "linux", "uplink": "a"}
+
+    cluster.apply(with_selector("uplink=a")).run()
+    assert "nodeSelector" not in pod_spec()
+    assert "the line 'uplink=a' in nodeSelector" in told(cluster, "app/web", "Service")
 
 
 @pytest.mark.parametrize(
