@@ -34,8 +34,8 @@ _TRAFFIC: Final = Path(__file__).with_name("upgrade_traffic.py")
 _CONTROLLER_FLAGS: Final = ("--tenancy=strict", "--port-security=true")
 """The defaults of the earlier release's chart. Its controller does not know those of today's."""
 _PATIENCE: Final = 60 * SLOWDOWN
-_FLOW_EXPIRY_SECONDS: Final = 30
-"""Longer than the 10 s for which ovs-vswitchd leaves an unused flow in the kernel."""
+_SERVERS: Final = ("busy", "idle-0", "idle-1", "idle-2")
+"""The client first contacts an idle server in a measured step, so the kernel cannot have a datapath flow for it."""
 
 
 def _unpack(commit: str) -> None:
@@ -89,52 +89,51 @@ async def _start_pod(lab: Lab, name: str, node: str) -> None:
     await lab.wait_pods(timeout=_PATIENCE)
 
 
-async def _create_pods(lab: Lab) -> tuple[str, str]:
-    """Return the addresses of the busy server and of the idle one."""
-    for name, node in (("client", "node1"), ("busy", "node2"), ("idle", "node2")):
-        await _start_pod(lab, name, node)
-    busy, idle = (await lab.kubectl("get", "pod", "busy", "idle", "-o", "jsonpath={..status.podIP}")).split()
-    return busy, idle
+async def _start_server(lab: Lab, stack: contextlib.AsyncExitStack, name: str) -> str:
+    """Start a pod that echoes, and return its address."""
+    await _start_pod(lab, name, "node2")
+    server = await stack.enter_async_context(_traffic(lab, name, "server"))
+    await server.ask("ready")
+    return await lab.kubectl("get", "pod", name, "-o", "jsonpath={.status.podIP}")
 
 
 async def _restart(lab: Lab, *names: str) -> None:
     await asyncio.gather(*(lab.component(name).restart() for name in names))
 
 
-async def _restart_switch(lab: Lab, client: _Client, node: str) -> None:
-    """Restart both containers of an `ovs-ovn` pod, and connect to the idle server while they are down."""
-    await asyncio.sleep(_FLOW_EXPIRY_SECONDS)
+async def _restart_switch(lab: Lab, client: _Client, node: str, idle_server: str) -> None:
+    """Restart both containers of an `ovs-ovn` pod, and connect to an idle server while they are down."""
     containers = [lab.component(f"{daemon}-{node}") for daemon in ("vswitchd", "ovsdb")]
     await asyncio.gather(*(container.stop() for container in containers))
-    await asyncio.gather(client.ask("first"), *(container.start() for container in containers))
+    control = lab.remote.paths.node(node) / "run" / "ovs-vswitchd.ctl"
+    assert not control.exists(), "ovs-vswitchd has outlived its supervisor"
+    starts = [container.start() for container in containers]
+    await asyncio.gather(client.ask(f"first {idle_server}"), *starts)
 
 
 async def measure() -> dict[str, dict[str, float]]:
     """Return the longest waits and the broken connections of each step."""
     figures = {}
-    async with Lab(nodes=2, datapath="kernel", controller_args=_CONTROLLER_FLAGS) as lab:
-        busy, idle = await _create_pods(lab)
-        async with (
-            _traffic(lab, "busy", "server") as busy_server,
-            _traffic(lab, "idle", "server") as idle_server,
-        ):
-            await asyncio.gather(busy_server.ask("ready"), idle_server.ask("ready"))
-            async with _traffic(lab, "client", "client", busy, idle) as client:
-                steps: dict[str, Callable[[], Awaitable[object]]] = {
-                    "no restart": partial(client.ask, "first"),
-                    "ovs-ovn of the client": partial(_restart_switch, lab, client, "node1"),
-                    "ovs-ovn of the server": partial(_restart_switch, lab, client, "node2"),
-                    "ovn-central": partial(_restart, lab, "nb", "sb", "northd"),
-                    "ovn-controller": partial(_restart, lab, "ovn-controller-node1", "ovn-controller-node2"),
-                    "controller and agents": partial(_restart, lab, "controller", "cni-node1", "cni-node2"),
-                }
-                await client.ask("figures")
-                _use(_ROOT)
-                for number, (name, step) in enumerate(steps.items()):
-                    await step()
-                    await _start_pod(lab, f"after-{number}", f"node{number % 2 + 1}")
-                    figures[name] = await client.ask("figures")
-                    print(name, figures[name], flush=True)
+    lab = Lab(nodes=2, datapath="kernel", controller_args=_CONTROLLER_FLAGS)
+    async with lab, contextlib.AsyncExitStack() as stack:
+        busy, *idle = [await _start_server(lab, stack, name) for name in _SERVERS]
+        await _start_pod(lab, "client", "node1")
+        client = await stack.enter_async_context(_traffic(lab, "client", "client", busy))
+        steps: dict[str, Callable[[], Awaitable[object]]] = {
+            "no restart": partial(client.ask, f"first {idle[0]}"),
+            "ovs-ovn of the client": partial(_restart_switch, lab, client, "node1", idle[1]),
+            "ovs-ovn of the server": partial(_restart_switch, lab, client, "node2", idle[2]),
+            "ovn-central": partial(_restart, lab, "nb", "sb", "northd"),
+            "ovn-controller": partial(_restart, lab, "ovn-controller-node1", "ovn-controller-node2"),
+            "controller and agents": partial(_restart, lab, "controller", "cni-node1", "cni-node2"),
+        }
+        await client.ask("figures")
+        _use(_ROOT)
+        for number, (name, step) in enumerate(steps.items()):
+            await step()
+            await _start_pod(lab, f"after-{number}", f"node{number % 2 + 1}")
+            figures[name] = await client.ask("figures")
+            print(name, figures[name], flush=True)
     return figures
 
 

@@ -1,7 +1,7 @@
 """The TCP server and client that `upgrade.py` runs in pods. Each answers a line of its input with a line of JSON.
 
-`server` echoes. `client BUSY IDLE` keeps one connection to the busy server in use, and keeps opening new ones to it.
-The request `first` makes it connect to the idle server, for which the kernel has no datapath flow.
+`server` echoes. `client BUSY` keeps one connection to the busy server in use, and keeps opening new ones to it.
+The request `first ADDRESS` makes it connect to another server, for which the kernel has no datapath flow.
 """
 
 from __future__ import annotations
@@ -80,18 +80,19 @@ def serve() -> None:
         print("{}", flush=True)
 
 
-def measure(busy: str, idle: str) -> None:
+def measure(busy: str) -> None:
     """Answer `figures` with the figures since the previous such request, and `first` once it has connected."""
     client = Client()
     client.connect(busy, "new_connection_s")
     for loop in (client.keep_connecting, client.keep_talking):
         threading.Thread(target=loop, args=(busy,), daemon=True).start()
     for request in sys.stdin:
-        if request.strip() == "first":
-            client.connect(idle, "first_connection_s")
+        if request.startswith("first "):
+            client.connect(request.split()[1], "first_connection_s")
             print("{}", flush=True)
         else:
-            figures, client.figures = client.figures, defaultdict(float)
+            figures = client.figures
+            client.figures = defaultdict(float)
             print(json.dumps({"broken_connections": 0, **figures}), flush=True)
 
 
@@ -99,4 +100,4 @@ if __name__ == "__main__":
     if sys.argv[1] == "server":
         serve()
     else:
-        measure(*sys.argv[2:])
+        measure(sys.argv[2])
