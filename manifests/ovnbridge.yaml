@@ -7106,7 +7106,7 @@ spec:
           securityContext: {privileged: true}
           env:
             - {name: OVN_ENABLE_LFLOW_CACHE, value: "false"}
-            - {name: OVN_MONITOR_ALL, value: "false"}
+            - {name: OVN_MONITOR_ALL, value: "true"}
             - {name: OVN_TRIM_TIMEOUT_MS, value: "30000"}
             - name: POD_NAME
               valueFrom: {fieldRef: {fieldPath: metadata.name}}

@@ -48,8 +48,7 @@ async def run(settings: Settings, directory: Path) -> list[Figure]:
         if settings.reference:
             command = _reference(settings.reference, _made(directory / f"{pods}-source"))
             command += f"{_PATIENT_FLAGS} {settings.reference_flags}"
-            # Releases up to 0.2.0 leave the cache on.
-            measured = await _run_cluster(settings, pods, command, directory / f"{pods}-reference", flow_cache=True)
+            measured = await _run_cluster(settings, pods, command, directory / f"{pods}-reference", tuned=False)
             baselines = {figure.name: figure.value for figure in measured}
         for figure in await _run_cluster(settings, pods, controller_command(settings), directory / str(pods)):
             name = f"cluster_{pods // 1000}k_{figure.name}"
@@ -84,12 +83,12 @@ def _made(directory: Path) -> Path:
 
 
 async def _run_cluster(
-    settings: Settings, pods: int, command: str, directory: Path, *, flow_cache: bool = False
+    settings: Settings, pods: int, command: str, directory: Path, *, tuned: bool = True
 ) -> list[Figure]:
     cluster = generated(settings, pods)
-    async with site(cluster, _made(directory), flow_cache=flow_cache) as running, running.controller(command):
+    async with site(cluster, _made(directory), tuned=tuned) as running, running.controller(command):
         await running.workload.start()
-        async with southbound_clients.connected(running.lab):
+        async with southbound_clients.connected(running.lab, monitor_all=tuned):
             return await _measure(running, pods, seconds=5 if settings.small else 30)
 
 

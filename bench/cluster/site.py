@@ -70,8 +70,11 @@ class Site:
 
 
 @contextlib.asynccontextmanager
-async def site(cluster: Cluster, directory: Path, *, flow_cache: bool = False) -> AsyncIterator[Site]:
-    """Start everything but the controller. The agents leave Services to kube-proxy, which does not run."""
+async def site(cluster: Cluster, directory: Path, *, tuned: bool = True) -> AsyncIterator[Site]:
+    """Start everything but the controller. The agents leave Services to kube-proxy, which does not run.
+
+    With `tuned`, ovn-controller has the chart's settings. Otherwise it has OVN's defaults, as up to release 0.2.0.
+    """
     deadline = 120 + cluster.pods / 50
     async with contextlib.AsyncExitStack() as stack:
         lab = await stack.enter_async_context(Lab(nodes=2, cni_args=("--kube-proxy-replacement=false",)))
@@ -79,9 +82,10 @@ async def site(cluster: Cluster, directory: Path, *, flow_cache: bool = False) -
         for name in ("controller", "cni-node1", "cni-node2", "api"):
             await lab.component(name).stop()
         await _make_patient(lab)
-        cache_setting = f"external_ids:ovn-enable-lflow-cache={str(flow_cache).lower()}"
-        for node in lab.node_names:
-            await lab.vsctl(node, "set", "Open_vSwitch", ".", cache_setting)
+        if not tuned:
+            removal = ("remove", "Open_vSwitch", ".", "external_ids", "ovn-enable-lflow-cache", "ovn-monitor-all")
+            for node in lab.node_names:
+                await lab.vsctl(node, *removal)
         network = f"/proc/{lab.component('nb').pid}/ns/net"
         api = await stack.enter_async_context(api_server("embedded", directory, network))
         await api.seed(cluster)

@@ -160,7 +160,7 @@ ovnbridge:
   nbLayout: auto
   ovnController:
     logicalFlowCache: false  # ovn-controller caches parsed logical flows. The cache takes a third of its memory.
-    monitorAll: false  # ovn-controller reads all of SB. That relieves SB if nearly all pods are in one VPC.
+    monitorAll: true  # ovn-controller reads all of SB, which relieves SB. Without it, a node reads only the VPCs of its pods.
     trimTimeoutSeconds: 30  # With the cache, the idle time after which ovn-controller returns free memory.
   nodeRestriction: true  # An agent can update only its own Node, and a database member only the leader labels.
   # The agent implements Services on its node, in place of kube-proxy. It needs `apiServer.host`.

@@ -235,6 +235,7 @@ class Daemons:
             "ovn-openflow-probe-interval": "180",
             "ovn-match-northd-version": "true",
             "ovn-enable-lflow-cache": "false",
+            "ovn-monitor-all": "true",
             "ovn-encap-type": self._options.tunnel,
         }
         if self._options.datapath == "userspace":

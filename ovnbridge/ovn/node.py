@@ -226,7 +226,7 @@ def _controller_settings() -> dict[str, str]:
     """Return the settings that only ovn-controller reads. A change of them does not restart ovs-vswitchd."""
     return {
         "ovn-enable-lflow-cache": os.environ.get("OVN_ENABLE_LFLOW_CACHE", "false"),
-        "ovn-monitor-all": os.environ.get("OVN_MONITOR_ALL", "false"),
+        "ovn-monitor-all": os.environ.get("OVN_MONITOR_ALL", "true"),
         "ovn-trim-timeout-ms": os.environ.get("OVN_TRIM_TIMEOUT_MS", "30000"),
     }
 
