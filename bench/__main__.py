@@ -86,6 +86,7 @@ def main() -> int:
     parser.add_argument("--reference", default="", help="a commit whose controller `cluster` measures first")
     parser.add_argument("--reference-flags", default="", help="more flags for the controller of --reference")
     parser.add_argument("--wide-peers", action="store_true", help="`cluster` has policies that admit all namespaces")
+    parser.add_argument("--at-rest", action="store_true", help="`cluster` measures only memory and OpenFlow rules")
     parser.add_argument("--subnets", type=int, default=10, help="subnets of `cluster`, and of a large `restart`")
     parser.add_argument("--ready-marker", default=None, help="text that the controller logs when it starts to write")
     parser.add_argument("--profile", type=Path, help="sample our controller's stacks into this file (see bench.hook)")
@@ -113,6 +114,7 @@ def main() -> int:
         reference_flags=arguments.reference_flags,
         subnets=arguments.subnets,
         wide_peers=arguments.wide_peers,
+        at_rest=arguments.at_rest,
     )
     names = arguments.names or [name for name in SCENARIOS if name not in _ONLY_BY_NAME]
     return asyncio.run(_run(settings, names, keep=arguments.keep))

@@ -26,6 +26,7 @@ class Settings:
     reference_flags: str = ""
     subnets: int = 10
     wide_peers: bool = False
+    at_rest: bool = False
 
     @property
     def apis(self) -> tuple[str, ...]:
@@ -66,6 +67,8 @@ class Settings:
             parts.append(f"--reference-flags={shlex.quote(self.reference_flags)}")
         if self.wide_peers:
             parts.append("--wide-peers")
+        if self.at_rest:
+            parts.append("--at-rest")
         if self.command != DEFAULT_COMMAND:
             parts.append("--controller-command " + shlex.quote(self.command).replace("{", "{{").replace("}", "}}"))
         return " ".join(parts)

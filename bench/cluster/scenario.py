@@ -89,7 +89,10 @@ async def _run_cluster(
     async with site(cluster, _made(directory), tuned=tuned) as running, running.controller(command):
         await running.workload.start()
         async with southbound_clients.connected(running.lab, monitor_all=tuned):
-            return await _measure(running, pods, seconds=5 if settings.small else 30)
+            figures = await _at_rest(running)
+            if not settings.at_rest:
+                figures += await _changes(running, pods, seconds=5 if settings.small else 30)
+            return figures
 
 
 def _reference(commit: str, directory: Path) -> str:
@@ -99,14 +102,18 @@ def _reference(commit: str, directory: Path) -> str:
     return f"env -C {shlex.quote(str(directory))} PYTHONPATH= {DEFAULT_COMMAND}"
 
 
-async def _measure(running: Site, pods: int, seconds: int) -> list[Figure]:
+async def _at_rest(running: Site) -> list[Figure]:
     await running.meter.idle()
     figures = [Figure(name="openflow_rules", value=await running.openflow_rules())]
     memory = running.meter.memory()
     memory["node"] = memory["ovn_controller"] + memory["vswitchd"]
     figures += [Figure(name=f"{name}_mib", value=round(size), unit="MiB") for name, size in memory.items()]
+    return figures
+
+
+async def _changes(running: Site, pods: int, seconds: int) -> list[Figure]:
     rounds = 5 if pods < 50_000 else 2
-    figures += await _stages(running, rounds)
+    figures = await _stages(running, rounds)
     figures += await _single_changes(running, rounds)
     figures += await _churn(running, seconds, _FIRST_PACKET_TARGETS.get(pods))
     return figures + await _local_policy(running)
