@@ -6,6 +6,8 @@ from collections.abc import Callable
 
 from ovnbridge.observe.metrics import Metrics
 
+_BUCKETS = tuple(0.001 * 2**n for n in range(14))
+
 
 def request_observer(metrics: Metrics) -> Callable[[str, int, float], None]:
     """Return a callback for `Connection.open(on_request=…)` that counts and times requests. Code 0 means no response.
@@ -23,8 +25,7 @@ def request_observer(metrics: Metrics) -> Callable[[str, int, float], None]:
         labels = {"method": method, "code": str(status)}
         metrics.count(total, about, labels)
         doc = "Latency of requests to the Kubernetes API server"
-        buckets = tuple(0.001 * 2**n for n in range(14))
-        metrics.observe("rest_client_request_latency_seconds", doc, seconds, {"verb": method}, buckets)
+        metrics.observe("rest_client_request_latency_seconds", doc, seconds, {"verb": method}, _BUCKETS)
         metrics.count("ovnbridge_kubernetes_requests_total", about, {"method": method, "status": str(status)})
         metrics.observe("ovnbridge_kubernetes_request_seconds", doc, seconds, {"method": method})
 
