@@ -34,7 +34,7 @@ _TRAFFIC: Final = Path(__file__).with_name("upgrade_traffic.py")
 _CONTROLLER_FLAGS: Final = ("--tenancy=strict", "--port-security=true")
 """The defaults of the earlier release's chart. Its controller does not know those of today's."""
 _PATIENCE: Final = 60 * SLOWDOWN
-_SERVERS: Final = ("busy", "idle-0", "idle-1", "idle-2")
+_SERVERS: Final = ("busy", "idle-0", "idle-1", "idle-2", "idle-3")
 """The client first contacts an idle server in a measured step, so the kernel cannot have a datapath flow for it."""
 
 
@@ -101,14 +101,17 @@ async def _restart(lab: Lab, *names: str) -> None:
     await asyncio.gather(*(lab.component(name).restart() for name in names))
 
 
-async def _restart_switch(lab: Lab, client: _Client, node: str, idle_server: str) -> None:
-    """Restart both containers of an `ovs-ovn` pod, and connect to an idle server while they are down."""
-    containers = [lab.component(f"{daemon}-{node}") for daemon in ("vswitchd", "ovsdb")]
-    await asyncio.gather(*(container.stop() for container in containers))
-    control = lab.remote.paths.node(node) / "run" / "ovs-vswitchd.ctl"
-    assert not control.exists(), "ovs-vswitchd has outlived its supervisor"
-    starts = [container.start() for container in containers]
-    await asyncio.gather(client.ask(f"first {idle_server}"), *starts)
+async def _restart_switch(lab: Lab, client: _Client, node: str, idle_server: str, *, in_order: bool) -> None:
+    """Restart both containers of an `ovs-ovn` pod, and connect to an idle server while they are down.
+
+    In this tree's pod, the database stops after ovs-vswitchd. In that of release 0.2.0, it stops at once.
+    """
+    switch = lab.component(f"vswitchd-{node}")
+    database = lab.component(f"ovsdb-{node}")
+    if in_order:
+        await switch.stop()
+    await asyncio.gather(switch.stop(), database.stop())
+    await asyncio.gather(client.ask(f"first {idle_server}"), switch.start(), database.start())
 
 
 async def measure() -> dict[str, dict[str, float]]:
@@ -119,13 +122,15 @@ async def measure() -> dict[str, dict[str, float]]:
         busy, *idle = [await _start_server(lab, stack, name) for name in _SERVERS]
         await _start_pod(lab, "client", "node1")
         client = await stack.enter_async_context(_traffic(lab, "client", "client", busy))
+        restart_switch = partial(_restart_switch, lab, client)
         steps: dict[str, Callable[[], Awaitable[object]]] = {
             "no restart": partial(client.ask, f"first {idle[0]}"),
-            "ovs-ovn of the client": partial(_restart_switch, lab, client, "node1", idle[1]),
-            "ovs-ovn of the server": partial(_restart_switch, lab, client, "node2", idle[2]),
+            "earlier ovs-ovn of the client": partial(restart_switch, "node1", idle[1], in_order=False),
+            "earlier ovs-ovn of the server": partial(restart_switch, "node2", idle[2], in_order=False),
             "ovn-central": partial(_restart, lab, "nb", "sb", "northd"),
             "ovn-controller": partial(_restart, lab, "ovn-controller-node1", "ovn-controller-node2"),
             "controller and agents": partial(_restart, lab, "controller", "cni-node1", "cni-node2"),
+            "this tree's ovs-ovn": partial(restart_switch, "node1", idle[3], in_order=True),
         }
         await client.ask("figures")
         _use(_ROOT)

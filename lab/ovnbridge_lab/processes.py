@@ -107,7 +107,8 @@ class Component:
             async with asyncio.timeout(_STOP_GRACE):
                 await process.wait()
         except TimeoutError:
-            process.kill()
+            with contextlib.suppress(ProcessLookupError):
+                os.killpg(process.pid, signal.SIGKILL)  # as in a container, a daemon ends with its supervisor
             await process.wait()
 
     async def wait(self) -> str:

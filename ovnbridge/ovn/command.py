@@ -16,7 +16,6 @@ from ovnbridge import output
 from ovnbridge.ovn import _one_container, central, node, operate
 from ovnbridge.ovn.databases import DATABASES, IC_DATABASES
 from ovnbridge.ovn.ic_server import SharedDatabaseServer
-from ovnbridge.ovn.supervise import Supervisor
 from ovnbridge.ovn.tools import ToolError
 
 
@@ -59,7 +58,7 @@ def _fill(parser: argparse.ArgumentParser) -> None:
     add_database(add("ic-db", text, lambda v: SharedDatabaseServer(IC_DATABASES[v.database]).run()))
     add("relay", "run the southbound relay for nodes", lambda _: central.Relay().run())
     add("northd", "run northd", lambda _: central.Northd().run())
-    add("switch-db", "run Open vSwitch's database", lambda _: Supervisor(node.database_command).run())
+    add("switch-db", "run Open vSwitch's database", lambda _: node._run_database())
     add("switch", "run ovs-vswitchd", lambda _: node.Switch().run())
     add("dpdk-switch", "run ovs-vswitchd with DPDK", _run_dpdk_switch)
     add("controller", "run ovn-controller", lambda _: node.OvnController().run())

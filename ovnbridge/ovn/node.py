@@ -40,6 +40,8 @@ _CHECK_SECONDS: Final = 10.0
 _COMPARE_SECONDS: Final = 60.0
 """The seconds between version comparisons while the versions match. Each opens a connection to SB."""
 _RESTORE_SECONDS: Final = 60.0
+_OUTLIVE_SECONDS: Final = 45.0
+"""The longest time for which a stopping database waits for ovs-vswitchd. The pod's grace period is 60 s."""
 _DPDK_SECONDS: Final = 2.0
 _RESTORING: Final = "flow-restore-wait"
 
@@ -81,6 +83,23 @@ def database_command() -> Sequence[str]:
         "--remote=db:Open_vSwitch,Open_vSwitch,manager_options",
     ]
     return [*_daemon_command("ovsdb-server"), *remotes, os.fspath(file)]
+
+
+def _run_database() -> int:
+    """Run ovsdb-server and return its exit status."""
+    return Supervisor(database_command, stopping=_outlive_switch).run()
+
+
+def _outlive_switch() -> None:
+    """Wait until ovs-vswitchd has stopped. The kubelet signals both containers of the pod at the same moment.
+
+    Without its database, ovs-vswitchd answers no OpenFlow request, so its supervisor could not save the flows.
+    """
+    if dpdk_record().exists():  # that ovs-vswitchd belongs to another pod
+        return
+    deadline = time.monotonic() + _OUTLIVE_SECONDS
+    while listens(run_directory() / "ovs-vswitchd.ctl") and time.monotonic() < deadline:
+        time.sleep(0.05)
 
 
 def switch_command() -> Sequence[str]:
@@ -215,11 +234,15 @@ class Switch:
 
     def stopping(self) -> None:
         """Save the flows for the next ovs-vswitchd."""
-        if not self._restoring:
-            try:
-                log_line(f"saved {self._flows.save()} flows of {BRIDGE}")
-            except (ToolError, OSError) as error:
-                log_line(f"cannot save the flows of {BRIDGE}: {error}")
+        if self._restoring:
+            return
+        if not listens(run_directory() / "db.sock"):
+            log_line(f"cannot save the flows of {BRIDGE}: without its database, ovs-vswitchd does not answer")
+            return
+        try:
+            log_line(f"saved {self._flows.save()} flows of {BRIDGE}")
+        except (ToolError, OSError) as error:
+            log_line(f"cannot save the flows of {BRIDGE}: {error}")
 
 
 def _controller_settings() -> dict[str, str]:

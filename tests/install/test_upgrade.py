@@ -136,6 +136,19 @@ async def test_helm_upgrade_from_an_earlier_release(release):
         await on_the_new_version(lab)
         await pods_reach_each_other(lab, "new", "10.16.")
 
+        async with pinging(lab, "replacement of one ovs-ovn pod", "default", "old-node1", before["old-node2"][0]):
+            log = await replace_switch_pod(lab, "node2")
+        assert "restored the flows of br-int" in log
+
+
+async def replace_switch_pod(lab, node):
+    """Delete a node's pod of ovs-ovn, and return the log of its successor's ovs-vswitchd."""
+    selection = ("-l", "app=ovs", f"--field-selector=spec.nodeName={node}")
+    await lab.kubectl(*SYSTEM, "delete", "pod", *selection, timeout=120)
+    await lab.kubectl(*SYSTEM, "rollout", "status", "ds/ovs-ovn", "--timeout=200s", timeout=210)
+    pod = await lab.kubectl(*SYSTEM, "get", "pod", *selection, "-o", "name")
+    return await lab.kubectl(*SYSTEM, "logs", pod.strip(), "-c", "switch")
+
 
 def recorded(objects, plural, kind, version, *names):
     """Recorded objects, without what belongs to the API server that they were read from."""

@@ -106,7 +106,7 @@ def node():
         node = Node(Path(directory))
         if "--unixctl" not in node.run("ovn-controller", "--help"):
             node.emulate_unixctl()
-        node.container("switch-db", "prlimit", "--nofile=256:")
+        node.database = node.container("switch-db", "prlimit", "--nofile=256:")
         node.vsctl("--no-wait", "init")
         yield node
         for process in node.processes:
@@ -125,6 +125,26 @@ def test_a_restart_restores_flows_groups_meters_and_tunnel_options(node):
     node.container("switch")
     until("the bridge has its pipeline again", lambda: node.pipeline() == before, 60)
     until("ovs-vswitchd forwards", lambda: not node.setting("other_config:flow-restore-wait"))
+
+
+def test_the_flows_outlive_the_pod_although_both_containers_get_sigterm_together(node):
+    switch = node.container("switch")
+    before = node.add_pipeline()
+    node.database.terminate()
+    switch.terminate()
+    assert (switch.wait(60), node.database.wait(60)) == (0, 0)
+    node.container("switch-db")
+    node.container("switch")
+    until("the bridge has its pipeline again", lambda: node.pipeline() == before, 60)
+
+
+def test_a_switch_without_its_database_stops_within_the_grace_period(node):
+    switch = node.container("switch")
+    node.add_pipeline()
+    os.kill(int((node.directory / "ovsdb-server.pid").read_text()), signal.SIGKILL)
+    node.database.wait(60)
+    switch.terminate()
+    assert switch.wait(60) == 0
 
 
 def test_a_switch_without_saved_flows_does_not_wait_for_them(node):
