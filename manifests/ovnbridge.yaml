@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (c33c4ee3b0f8f491) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (8f287ff162164add) by `make manifests`; do not edit.
 ---
 apiVersion: v1
 kind: ServiceAccount
