@@ -1,7 +1,7 @@
-"""`python -m bench`: measures the controller's cost, each value next to a baseline ("floor") from the same run.
+"""`python -m bench`: measures the controller's cost, each value next to a baseline from the same run.
 
 `stack` starts an API server, an OVN NB database and the controller as separate processes. `generate` builds synthetic
-clusters from a seed. `floor` measures what the bare API server and ovsdb-server allow. The scenarios (`burst`,
+clusters from a seed. `baseline` measures what the bare API server and ovsdb-server allow. The scenarios (`burst`,
 `restart`, `change`, `committer` and others) measure, and `report` prints the table and writes `build/bench.json`.
 
 The controller is observed only from outside, through /proc, its database, its API server and its /metrics.

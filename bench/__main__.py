@@ -16,8 +16,8 @@ from bench import burst, change, cni, committer, gateways, hosts, restart, rollo
 from bench.cluster import ovn_settings
 from bench.cluster import scenario as cluster
 from bench.processes import BenchError, calibrate
-from bench.report import Figure, Report
-from bench.rest import Refused
+from bench.report import Measurement, Report
+from bench.rest import RequestRejected
 from bench.settings import Settings, profiled
 from bench.stack import DEFAULT_COMMAND
 
@@ -26,32 +26,37 @@ LONGEST = 7200.0
 HEADLINES = ("ratio", "cpu_ms_per_pod", "p50_share", "loop_lag_p99_ms")
 
 
-async def _burst(settings: Settings, directory: Path) -> list[Figure]:
-    figures: list[Figure] = []
+async def _burst(settings: Settings, directory: Path) -> list[Measurement]:
+    measurements: list[Measurement] = []
     for kind in settings.apis:
         place = directory / kind
         place.mkdir()
-        figures += await burst.run(settings, place, kind)
+        measurements += await burst.run(settings, place, kind)
     # Names without the API kind refer to the real API server, if it was measured.
-    prefixes = {figure.name.partition(f"_{settings.apis[-1]}_")[0] for figure in figures}
+    prefixes = {measurement.name.partition(f"_{settings.apis[-1]}_")[0] for measurement in measurements}
     headlines = [
-        _renamed(figure, f"{prefix}_{what}")
-        for figure in figures
+        _renamed(measurement, f"{prefix}_{what}")
+        for measurement in measurements
         for prefix in sorted(prefixes)
         for what in HEADLINES
-        if figure.name == f"{prefix}_{settings.apis[-1]}_{what}"
+        if measurement.name == f"{prefix}_{settings.apis[-1]}_{what}"
     ]
-    lags = [figure for figure in headlines if figure.name.endswith("_loop_lag_p99_ms")]
-    return figures + headlines + [_renamed(lag, "loop_lag_p99_ms") for lag in lags[-1:]]
+    lags = [measurement for measurement in headlines if measurement.name.endswith("_loop_lag_p99_ms")]
+    return measurements + headlines + [_renamed(lag, "loop_lag_p99_ms") for lag in lags[-1:]]
 
 
-def _renamed(figure: Figure, name: str) -> Figure:
-    return Figure(
-        name=name, value=figure.value, unit=figure.unit, floor=figure.floor, most=figure.most, least=figure.least
+def _renamed(measurement: Measurement, name: str) -> Measurement:
+    return Measurement(
+        name=name,
+        value=measurement.value,
+        unit=measurement.unit,
+        baseline=measurement.baseline,
+        most=measurement.most,
+        least=measurement.least,
     )
 
 
-SCENARIOS: dict[str, Callable[[Settings, Path], Awaitable[list[Figure]]]] = {
+SCENARIOS: dict[str, Callable[[Settings, Path], Awaitable[list[Measurement]]]] = {
     "committer": committer.run,
     "burst": _burst,
     "restart": restart.run,
@@ -133,17 +138,17 @@ async def _run(settings: Settings, names: list[str], *, keep: bool) -> int:
             try:
                 async with asyncio.timeout(LONGEST):
                     report.add(name, await SCENARIOS[name](settings, place))
-            except* (BenchError, Refused, OSError) as errors:  # a time-out is an OSError
+            except* (BenchError, RequestRejected, OSError) as errors:  # a time-out is an OSError
                 failed = True
                 print(f"\n== {name} FAILED after {time.monotonic() - began:.0f} s", *errors.exceptions, sep="\n   ")
             speed.append(calibrate())
-        report.add("machine", [Figure(name="calibration_ms", value=max(speed), unit="ms", floor=min(speed))])
+        report.add("machine", [Measurement(name="calibration_ms", value=max(speed), unit="ms", baseline=min(speed))])
         report.write(settings.output)
         print(f"\nfigures in {settings.output}; missed: {', '.join(f.name for f in report.missed()) or 'none'}")
     finally:
         if not (keep or failed):
             shutil.rmtree(directory, ignore_errors=True)
-    return int(failed or any(name.endswith("_failed") for name in report.figures))
+    return int(failed or any(name.endswith("_failed") for name in report.measurements))
 
 
 if __name__ == "__main__":

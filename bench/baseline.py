@@ -1,6 +1,6 @@
-"""The baselines ("floors") for the controller's measurements: what the bare servers allow.
+"""The baselines for the controller's measurements: what the bare servers allow.
 
-`python -m bench.floor KUBECONFIG CONCURRENCY` makes only the unavoidable writes. For each new pod it creates one IP
+`python -m bench.baseline KUBECONFIG CONCURRENCY` makes only the unavoidable writes. For each new pod it creates one IP
 object and patches the pod, and for each deleted pod it deletes the IP object. It has no network logic, database or
 state, and a minimal HTTP client. The same driver measures it in place of the controller. `read_everything` is the
 baseline of a restart: it reads all objects and rows once.
@@ -110,7 +110,7 @@ async def read_everything(address: Address, nb: Ovsdb) -> Reading:
                     break
     async with connect(nb) as raw:
         wanted = {"Logical_Switch_Port": {"columns": COLUMNS}, "Port_Group": {"columns": ["name", "ports"]}}
-        await raw.send("monitor", msgspec.json.encode(["OVN_Northbound", "floor", wanted]))
+        await raw.send("monitor", msgspec.json.encode(["OVN_Northbound", "baseline", wanted]))
         size += raw.received
     return Reading(time.monotonic() - started, time.process_time() - cpu, size)
 
@@ -129,7 +129,7 @@ async def insert_rate(
     async with connect(nb) as raw:
         if monitor:
             wanted = {"Logical_Switch_Port": {"columns": COLUMNS}}
-            await raw.send("monitor", msgspec.json.encode(["OVN_Northbound", "floor", wanted]))
+            await raw.send("monitor", msgspec.json.encode(["OVN_Northbound", "baseline", wanted]))
         started = time.monotonic()
         flying: deque[asyncio.Future[list[Any]]] = deque()
         for text in texts:
@@ -143,7 +143,7 @@ async def insert_rate(
 
 async def reading(kubeconfig: Path, nb: Ovsdb) -> Reading:
     """Run `read_everything` in a separate process. In the bench's own heap it takes up to 50 % longer."""
-    command = (sys.executable, "-m", "bench.floor", kubeconfig, nb.file.parent)
+    command = (sys.executable, "-m", "bench.baseline", kubeconfig, nb.file.parent)
     return Reading(*msgspec.json.decode(await asyncio.to_thread(subprocess.check_output, command)))
 
 

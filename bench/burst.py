@@ -23,7 +23,7 @@ from bench import rest
 from bench.generate import ALLOCATED, Cluster, namespace_name, new_pod, owner, pod_name
 from bench.ovsdb import Ports, connect
 from bench.processes import BenchError, Machine, until
-from bench.report import Figure
+from bench.report import Measurement
 from bench.rest import Address, Rest
 from bench.settings import Settings
 from bench.stack import Api, Controller, api_server, create_base, databases, quantile
@@ -180,17 +180,19 @@ class Driver:
         return outcome
 
 
-async def run(settings: Settings, directory: Path, kind: str) -> list[Figure]:
+async def run(settings: Settings, directory: Path, kind: str) -> list[Measurement]:
     """Measure the creation and deletion bursts on one kind of API server."""
     counts = settings.counts
     cluster = Cluster(pods=3 * sum(counts), nodes=10, namespaces=20, seed=settings.seed)
     async with api_server(kind, directory) as api, databases(directory, settings.command) as (nb, sb):
         await create_base(api, cluster)
         bare = Controller(
-            f"{sys.executable} -m bench.floor {{kubeconfig}} {CONCURRENCY}", directory,
-            kubeconfig=api.kubeconfig, nb=nb.remote,
-        )  # fmt: skip
-        floors = await _measure(api, bare, cluster, 0, counts, None)
+            f"{sys.executable} -m bench.baseline {{kubeconfig}} {CONCURRENCY}",
+            directory,
+            kubeconfig=api.kubeconfig,
+            nb=nb.remote,
+        )
+        baselines = await _measure(api, bare, cluster, 0, counts, None)
         async with connect(nb) as raw:
             ports = Ports()
             await ports.watch(raw)
@@ -199,11 +201,11 @@ async def run(settings: Settings, directory: Path, kind: str) -> list[Figure]:
             )
             found = await _measure(api, controller, cluster, sum(counts), counts, ports)
         again = await _measure(api, bare, cluster, 2 * sum(counts), counts, None)
-    figures: list[Figure] = []
-    for count, (created, deleted), before, after in zip(counts, found, floors, again):
-        figures += _figures(f"burst_{_short(count)}_{kind}", created, before[0] + after[0])
-        figures += _deletion(f"delete_{_short(count)}_{kind}", deleted, before[1] + after[1])
-    return figures
+    measurements: list[Measurement] = []
+    for count, (created, deleted), before, after in zip(counts, found, baselines, again):
+        measurements += _measurements(f"burst_{_short(count)}_{kind}", created, before[0] + after[0])
+        measurements += _deletion(f"delete_{_short(count)}_{kind}", deleted, before[1] + after[1])
+    return measurements
 
 
 async def _measure(
@@ -233,32 +235,40 @@ def _short(count: int) -> str:
     return f"{count // 1000}k" if count >= 1000 else str(count)
 
 
-def _figures(name: str, outcome: Outcome, floor: Outcome) -> list[Figure]:
+def _measurements(name: str, outcome: Outcome, baseline: Outcome) -> list[Measurement]:
     middle = outcome.latency(0.5)
     lag = quantile(*outcome.lag, 0.99)
     return [
-        Figure(name=f"{name}_pods_per_s", value=outcome.rate, unit="pods/s", floor=floor.rate),
-        Figure(name=f"{name}_ratio", value=outcome.rate / floor.rate, unit="of bare client", least=0.75),
-        Figure(name=f"{name}_p50_s", value=middle, unit="s", floor=floor.latency(0.5)),
-        Figure(name=f"{name}_p99_s", value=outcome.latency(0.99), unit="s", floor=floor.latency(0.99)),
-        Figure(name=f"{name}_p50_share", value=middle / outcome.seconds, unit="of total", most=0.55),
-        Figure(name=f"{name}_ports_s", value=outcome.ports_seconds, unit="s", floor=outcome.seconds),
-        Figure(
-            name=f"{name}_cpu_ms_per_pod", value=1000 * outcome.cpu / outcome.count, unit="ms", most=2,
-            floor=1000 * floor.cpu / floor.count,
+        Measurement(name=f"{name}_pods_per_s", value=outcome.rate, unit="pods/s", baseline=baseline.rate),
+        Measurement(name=f"{name}_ratio", value=outcome.rate / baseline.rate, unit="of bare client", least=0.75),
+        Measurement(name=f"{name}_p50_s", value=middle, unit="s", baseline=baseline.latency(0.5)),
+        Measurement(name=f"{name}_p99_s", value=outcome.latency(0.99), unit="s", baseline=baseline.latency(0.99)),
+        Measurement(name=f"{name}_p50_share", value=middle / outcome.seconds, unit="of total", most=0.55),
+        Measurement(name=f"{name}_ports_s", value=outcome.ports_seconds, unit="s", baseline=outcome.seconds),
+        Measurement(
+            name=f"{name}_cpu_ms_per_pod",
+            value=1000 * outcome.cpu / outcome.count,
+            unit="ms",
+            most=2,
+            baseline=1000 * baseline.cpu / baseline.count,
         ),
-        Figure(name=f"{name}_kube_writes_per_pod", value=outcome.kube_writes / outcome.count, floor=2),
-        Figure(name=f"{name}_loop_lag_p99_ms", value=None if lag is None else lag * 1000, unit="ms", most=50),
-        Figure(name=f"{name}_foreign_cpu", value=outcome.foreign, unit="of machine", floor=floor.foreign),
-    ]  # fmt: skip
+        Measurement(name=f"{name}_kube_writes_per_pod", value=outcome.kube_writes / outcome.count, baseline=2),
+        Measurement(name=f"{name}_loop_lag_p99_ms", value=None if lag is None else lag * 1000, unit="ms", most=50),
+        Measurement(name=f"{name}_foreign_cpu", value=outcome.foreign, unit="of machine", baseline=baseline.foreign),
+    ]
 
 
-def _deletion(name: str, outcome: Outcome, floor: Outcome) -> list[Figure]:
+def _deletion(name: str, outcome: Outcome, baseline: Outcome) -> list[Measurement]:
     seconds = max(outcome.seconds, outcome.ports_seconds or 0.0)
+    rate = outcome.count / seconds
     return [
-        Figure(name=f"{name}_per_s", value=outcome.count / seconds, unit="pods/s", floor=floor.rate),
-        Figure(name=f"{name}_ratio", value=outcome.count / seconds / floor.rate, unit="of bare client", least=0.75),
-        Figure(name=f"{name}_cpu_ms_per_pod", value=1000 * outcome.cpu / outcome.count, unit="ms",
-               floor=1000 * floor.cpu / floor.count),
-        Figure(name=f"{name}_foreign_cpu", value=outcome.foreign, unit="of machine", floor=floor.foreign),
-    ]  # fmt: skip
+        Measurement(name=f"{name}_per_s", value=rate, unit="pods/s", baseline=baseline.rate),
+        Measurement(name=f"{name}_ratio", value=rate / baseline.rate, unit="of bare client", least=0.75),
+        Measurement(
+            name=f"{name}_cpu_ms_per_pod",
+            value=1000 * outcome.cpu / outcome.count,
+            unit="ms",
+            baseline=1000 * baseline.cpu / baseline.count,
+        ),
+        Measurement(name=f"{name}_foreign_cpu", value=outcome.foreign, unit="of machine", baseline=baseline.foreign),
+    ]

@@ -20,7 +20,7 @@ import msgspec
 from bench import rest
 from bench.generate import ALLOCATED, Cluster, namespace_name, new_pod, pod_name, policy, posted
 from bench.processes import Machine
-from bench.report import Figure
+from bench.report import Measurement
 from bench.rest import MERGE, Rest
 from bench.restart import World, start, world
 from bench.settings import Settings
@@ -158,41 +158,43 @@ def worst_lag(before: Counter[str], after: Counter[str]) -> float | None:
     return None if worst is None else 1000 * worst
 
 
-async def run(settings: Settings, directory: Path) -> list[Figure]:
+async def run(settings: Settings, directory: Path) -> list[Measurement]:
     """Measure both cluster sizes, and the growth between them."""
     small, large = (200, 1000) if settings.small else (1000, 50_000)
     if settings.sizes_wanted:
         small, large = min(settings.sizes_wanted), max(settings.sizes_wanted)
     found: dict[int, dict[str, Cost]] = {}
-    figures: list[Figure] = []
+    measurements: list[Measurement] = []
     for pods in (small, large):
         place = directory / str(pods)
         place.mkdir()
         found[pods], foreign, lag = await _measure(settings, place, pods)
         for change, cost in found[pods].items():
-            figures += _figures(f"{change}_{pods}", cost, found[small][change])
-        figures.append(Figure(name=f"change_{pods}_foreign_cpu", value=foreign, unit="of machine"))
-        figures.append(Figure(name=f"change_{pods}_loop_lag_worst_ms", value=lag, unit="ms", most=50))
+            measurements += _measurements(f"{change}_{pods}", cost, found[small][change])
+        measurements.append(Measurement(name=f"change_{pods}_foreign_cpu", value=foreign, unit="of machine"))
+        measurements.append(Measurement(name=f"change_{pods}_loop_lag_worst_ms", value=lag, unit="ms", most=50))
     for change in found[small]:
         before, after = found[small][change], found[large][change]
         most = GROWTH if change == "pod_add" else None
         growth = after.cpu_ms / before.cpu_ms if min(before.cpu_ms, after.cpu_ms) > 0.5 else None
-        figures.append(Figure(name=f"{change}_growth", value=growth, unit=f"x, {small} to {large}", most=most))
+        measurements.append(
+            Measurement(name=f"{change}_growth", value=growth, unit=f"x, {small} to {large}", most=most)
+        )
     for pods, costs in found.items():
         one, more = costs["policy_add"], costs["same_policy_add"]
         share = more.cpu_ms / one.cpu_ms if one.cpu_ms > 0.5 else None
-        figures.append(Figure(name=f"same_policy_{pods}_share", value=share, unit="of the first one's CPU"))
-    return figures
+        measurements.append(Measurement(name=f"same_policy_{pods}_share", value=share, unit="of the first one's CPU"))
+    return measurements
 
 
-def _figures(name: str, cost: Cost, floor: Cost) -> list[Figure]:
+def _measurements(name: str, cost: Cost, baseline: Cost) -> list[Measurement]:
     units = {"cpu_ms": "ms", "nb_bytes": "B", "kube_bytes": "B", "latency_ms": "ms"}
     return [
-        Figure(
+        Measurement(
             name=f"{name}_{field.name}",
             value=value,
             unit=units.get(field.name, ""),
-            floor=getattr(floor, field.name) if floor is not cost else None,
+            baseline=getattr(baseline, field.name) if baseline is not cost else None,
         )
         for field in dataclasses.fields(Cost)
         if (value := getattr(cost, field.name)) is not None

@@ -15,7 +15,7 @@ from ovnbridge_lab import Lab
 from ovnbridge_lab.processes import complete
 
 from bench.processes import BenchError
-from bench.report import Figure
+from bench.report import Measurement
 from bench.settings import Settings
 from ovnbridge.node.names import port_name
 
@@ -27,7 +27,7 @@ POD = {
 }
 
 
-async def run(settings: Settings, directory: Path) -> list[Figure]:
+async def run(settings: Settings, directory: Path) -> list[Measurement]:
     """Measure 200 ADDs and DELs with each method (50 at small scale)."""
     rounds = 50 if settings.small else 200
     async with Lab(nodes=1) as lab:
@@ -60,11 +60,11 @@ async def run(settings: Settings, directory: Path) -> list[Figure]:
         raise BenchError(done.stderr[-2000:])
     seconds: dict[str, list[float]] = json.loads(done.stdout)
     return [
-        Figure(
+        Measurement(
             name=f"cni_{what}_p{share}_ms",
             value=_share(seconds[what], share),
             unit="ms",
-            floor=_share(seconds[f"{what}_bare"], share),
+            baseline=_share(seconds[f"{what}_bare"], share),
         )
         for what in ("add", "del")
         for share in (50, 99)

@@ -12,11 +12,11 @@ import asyncio
 import time
 from pathlib import Path
 
-from bench import floor
+from bench import baseline
 from bench.generate import SUBNET, Cluster, address, mac, owner
 from bench.ovsdb import Ovsdb, connect
 from bench.processes import Machine
-from bench.report import Figure
+from bench.report import Measurement
 from bench.settings import Settings
 from ovnbridge.engine.desired import DesiredStore, UnitKey
 from ovnbridge.engine.diff import Differ
@@ -34,18 +34,18 @@ ROUNDS = 4
 Port = tuple[str, str, str]
 
 
-async def run(settings: Settings, directory: Path) -> list[Figure]:
+async def run(settings: Settings, directory: Path) -> list[Measurement]:
     """Measure all switch sizes."""
     sizes = settings.sizes_wanted or ((1000,) if settings.small else (10_000, 50_000))
-    figures: list[Figure] = []
+    measurements: list[Measurement] = []
     for existing in sizes:
         place = directory / str(existing)
         place.mkdir()
-        figures += await _compare(place, existing, 2000 if settings.small else 10_000, settings.seed)
-    return figures
+        measurements += await _compare(place, existing, 2000 if settings.small else 10_000, settings.seed)
+    return measurements
 
 
-async def _compare(directory: Path, existing: int, fresh: int, seed: int) -> list[Figure]:
+async def _compare(directory: Path, existing: int, fresh: int, seed: int) -> list[Measurement]:
     cluster = Cluster(pods=existing + fresh, seed=seed)
     ports = [(owner(cluster, index), mac(cluster, index), address(index)) for index in range(existing + fresh)]
     base, added = ports[:existing], ports[existing:]
@@ -54,14 +54,14 @@ async def _compare(directory: Path, existing: int, fresh: int, seed: int) -> lis
         async with connect(nb) as raw:
             await raw.transact({"op": "insert", "table": "Logical_Switch", "row": {"name": SUBNET}})
         for begin in range(0, existing, 2000):
-            await floor.insert_rate(nb, SUBNET, base[begin : begin + 2000], 1000, 1)
+            await baseline.insert_rate(nb, SUBNET, base[begin : begin + 2000], 1000, 1)
         ceilings: list[float] = []
         monitored: list[float] = []
         rates: list[float] = []
         costs: list[float] = []
         for _ in range(ROUNDS):
             for found, monitor in ((ceilings, False), (monitored, True)):
-                found.append(await floor.insert_rate(nb, SUBNET, added, BATCH, WINDOW, monitor=monitor))
+                found.append(await baseline.insert_rate(nb, SUBNET, added, BATCH, WINDOW, monitor=monitor))
                 await _remove(nb, added)
             rate, cost = await _committed(nb, base, added)
             rates.append(rate)
@@ -70,16 +70,16 @@ async def _compare(directory: Path, existing: int, fresh: int, seed: int) -> lis
     name = f"committer_{existing // 1000}k"
     ceiling, rate = max(ceilings), max(rates)
     return [
-        Figure(name=f"{name}_ports_per_s", value=rate, unit="ports/s", floor=ceiling),
-        Figure(
+        Measurement(name=f"{name}_ports_per_s", value=rate, unit="ports/s", baseline=ceiling),
+        Measurement(
             name=f"committer_ratio_{existing // 1000}k",
             value=rate / ceiling,
             unit="of raw",
             least=TARGETS.get(existing),
         ),
-        Figure(name=f"{name}_monitored_ratio", value=rate / max(monitored), unit="of raw with a monitor"),
-        Figure(name=f"{name}_cpu_us_per_port", value=min(costs), unit="us"),
-        Figure(name=f"{name}_foreign_cpu", value=machine.foreign(), unit="of machine"),
+        Measurement(name=f"{name}_monitored_ratio", value=rate / max(monitored), unit="of raw with a monitor"),
+        Measurement(name=f"{name}_cpu_us_per_port", value=min(costs), unit="us"),
+        Measurement(name=f"{name}_foreign_cpu", value=machine.foreign(), unit="of machine"),
     ]
 
 

@@ -1,6 +1,6 @@
 """Measures the console on a large cluster: `python -m bench.console [PODS]`. It needs Debian's Chromium.
 
-The cluster is a directory of manifests: 200 subnets in 20 VPCs, with 10,000 pods in workloads of five. The figures are
+The cluster is a directory of manifests: 200 subnets in 20 VPCs, with 10,000 pods in workloads of five. The results are
 the seconds until the page shows each result, as headless Chromium sees it on the same host.
 """
 
@@ -75,7 +75,7 @@ async def _browse(address: str) -> None:
 
 
 async def main(pods: int) -> None:
-    """Start a console on the manifests, and print the figures."""
+    """Start a console on the manifests, and print the measurements."""
     with tempfile.TemporaryDirectory() as directory:
         Path(directory, "objects.json").write_text(json.dumps(list(objects(pods))))
         command = (sys.executable, "-m", "ovnbridge", "console", "--port=0", f"--from-dir={directory}")

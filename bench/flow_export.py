@@ -48,7 +48,7 @@ _NO_EGRESS = {
 
 
 class _Bench:
-    """Runs the command of the lab's agent with further flags. The lab's own agent must be stopped."""
+    """Runs the command of the lab's agent with more flags. The lab's own agent must be stopped."""
 
     def __init__(self, lab: Lab, directory: Path, prefix: Sequence[str]) -> None:
         process = Path(f"/proc/{lab.component('cni-node1').pid}")

@@ -102,7 +102,7 @@ def _run(words: Sequence[str], pipe: Path, records: int) -> dict[str, float]:
 
 
 def main(records: int, names: Sequence[str]) -> None:
-    """Print the figures of the named commands, or of all."""
+    """Print the measurements of the named commands, or of all."""
     with tempfile.TemporaryDirectory() as place:
         objects, deny, pipe = Path(place, "objects.json"), Path(place, "deny.json"), Path(place, "flows.jsonl")
         objects.write_text(json.dumps(list(_manifests())))

@@ -1,6 +1,6 @@
 """Measures how long a VPC's egress is out after random faults of its three gateway nodes (target: at most 10 s).
 
-Each step gives one gateway node another condition. If a working gateway node exists afterwards, the figure is the time
+Each step gives one gateway node another condition. If a working gateway node exists afterwards, the outage is the time
 from the step to the end of the last gap in a ping from a pod on a fourth node.
 """
 

@@ -10,7 +10,7 @@ import time
 from pathlib import Path
 from typing import Any
 
-from bench.report import Figure
+from bench.report import Measurement
 from bench.settings import Settings
 from ovnbridge.compile.options import PER_NODE, PER_SUBNET, Options
 from ovnbridge.engine.engine import Engine
@@ -25,18 +25,18 @@ from ovnbridge.model.kube import Node
 TABLES = ("Port_Group", "Logical_Router_Policy")
 
 
-async def run(settings: Settings, directory: Path) -> list[Figure]:
+async def run(settings: Settings, directory: Path) -> list[Measurement]:
     """Measure 100 subnets on 500 nodes (10 on 50 at small scale)."""
     nodes, subnets = (50, 10) if settings.small else (500, 100)
     before, after = _measure(PER_SUBNET, nodes, subnets), _measure(PER_NODE, nodes, subnets)
     units = {"rows": "rows"}
     return [
         *(
-            Figure(name=f"gateways_subnet_{name}", value=value, unit=units.get(name, "ms"))
+            Measurement(name=f"gateways_subnet_{name}", value=value, unit=units.get(name, "ms"))
             for name, value in before.items()
         ),
         *(
-            Figure(name=f"gateways_node_{name}", value=value, unit=units.get(name, "ms"), floor=before[name])
+            Measurement(name=f"gateways_node_{name}", value=value, unit=units.get(name, "ms"), baseline=before[name])
             for name, value in after.items()
         ),
     ]
@@ -51,13 +51,13 @@ def _measure(form: str, nodes: int, subnets: int) -> dict[str, float]:
     for number in range(subnets):
         _put_subnet(engine, number)
     engine.world.put("Options", "", Options(gateway_groups=form))
-    figures: dict[str, float] = {"compile_cpu": _settled(engine)}
-    figures["rows"] = sum(table in TABLES for table, _ in engine.desired.row_keys())
+    measurements: dict[str, float] = {"compile_cpu": _settled(engine)}
+    measurements["rows"] = sum(table in TABLES for table, _ in engine.desired.row_keys())
     _put_node(engine, nodes)
-    figures["next_node_cpu"] = _settled(engine)
+    measurements["next_node_cpu"] = _settled(engine)
     _put_subnet(engine, subnets)
-    figures["next_subnet_cpu"] = _settled(engine)
-    return figures
+    measurements["next_subnet_cpu"] = _settled(engine)
+    return measurements
 
 
 def _settled(engine: Engine) -> float:

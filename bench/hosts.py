@@ -25,7 +25,7 @@ from ovnbridge_lab.kubernetes import find_binaries
 from bench import rest
 from bench.ovsdb import Ovsdb
 from bench.processes import BenchError, Child, Machine
-from bench.report import Figure
+from bench.report import Measurement
 from bench.rest import MERGE, Address, Rest
 from bench.settings import Settings
 from bench.stack import api_server
@@ -47,7 +47,7 @@ _NODE = {
 """The annotations that the controller sets on a node. The agent waits for them."""
 
 
-async def run(settings: Settings, directory: Path) -> list[Figure]:
+async def run(settings: Settings, directory: Path) -> list[Measurement]:
     """Measure 5,000 Services with 10 endpoints each (500 at small scale)."""
     count = 500 if settings.small else 5000
     machine = Machine()
@@ -63,11 +63,11 @@ async def run(settings: Settings, directory: Path) -> list[Figure]:
             raise BenchError(f"{who} was not measured: see {place}")
         found[who] = json.loads(output)
     theirs = found.get(PROXY, {})
-    figures = [
-        Figure(name=f"hosts_{what}", value=value, unit=what.rpartition("_")[2], floor=theirs.get(what))
+    measurements = [
+        Measurement(name=f"hosts_{what}", value=value, unit=what.rpartition("_")[2], baseline=theirs.get(what))
         for what, value in found[AGENT].items()
     ]
-    return [*figures, Figure(name="hosts_foreign_cpu", value=machine.foreign(), unit="of machine")]
+    return [*measurements, Measurement(name="hosts_foreign_cpu", value=machine.foreign(), unit="of machine")]
 
 
 async def _measure(who: str, directory: Path, count: int) -> dict[str, float]:

@@ -16,7 +16,7 @@ import tomllib
 from pathlib import Path
 
 from bench.processes import resident
-from bench.report import Figure, table
+from bench.report import Measurement, table
 from bench.stack import ROOT
 
 _ROLES = ("controller", "cni")
@@ -76,7 +76,11 @@ def main() -> None:
         _unpack(reference, Path(directory))
         baselines = _measure(Path(directory))
     sizes = _measure(ROOT, "--chart-defaults")
-    print(table(Figure(name=f"{role}_mib", value=sizes[role], unit="MiB", floor=baselines[role]) for role in _ROLES))
+    print(
+        table(
+            Measurement(name=f"{role}_mib", value=sizes[role], unit="MiB", baseline=baselines[role]) for role in _ROLES
+        )
+    )
 
 
 if __name__ == "__main__":

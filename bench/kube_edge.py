@@ -357,13 +357,13 @@ async def run(sizes: Sequence[int], writes: int, rounds: int) -> None:
     for size in sizes:
         print(json.dumps({"list": _rounded(await measure_list(size))}), flush=True)
     for _ in range(rounds):
-        bare, ours = await measure_bare(writes), await measure_writer(writes)
-        ratio = ours["pods_per_second"] / bare["pods_per_second"]
-        print(json.dumps({"bare": _rounded(bare), "writer": _rounded(ours), "ratio": round(ratio, 2)}), flush=True)
+        bare, writer = await measure_bare(writes), await measure_writer(writes)
+        ratio = writer["pods_per_second"] / bare["pods_per_second"]
+        print(json.dumps({"bare": _rounded(bare), "writer": _rounded(writer), "ratio": round(ratio, 2)}), flush=True)
 
 
-def _rounded(figures: dict[str, float]) -> dict[str, float]:
-    return {name: round(value, 3) for name, value in figures.items()}
+def _rounded(measurements: dict[str, float]) -> dict[str, float]:
+    return {name: round(value, 3) for name, value in measurements.items()}
 
 
 def main() -> None:

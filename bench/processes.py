@@ -128,13 +128,13 @@ class Machine:
     def __init__(self) -> None:
         self._busy = _busy_seconds()
         self._time = time.monotonic()
-        self._ours = _ours()
+        self._own_seconds = _own_seconds()
 
     def foreign(self) -> float:
         """Return the fraction of the host's CPUs that other processes used since this object was created."""
         elapsed = max(time.monotonic() - self._time, 1e-3) * (os.cpu_count() or 1)
-        ours = _ours() - self._ours
-        return max(0.0, (_busy_seconds() - self._busy - ours) / elapsed)
+        own = _own_seconds() - self._own_seconds
+        return max(0.0, (_busy_seconds() - self._busy - own) / elapsed)
 
 
 def _busy_seconds() -> float:
@@ -142,7 +142,7 @@ def _busy_seconds() -> float:
     return (sum(fields) - fields[3] - fields[4]) / _TICKS
 
 
-def _ours() -> float:
+def _own_seconds() -> float:
     """Return the CPU seconds of this process and all its descendants, including reaped ones."""
     parents: dict[int, int] = {}
     used: dict[int, float] = {}

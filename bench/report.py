@@ -1,7 +1,7 @@
-"""Measurement results: a value, its baseline (floor), its target, and the command that repeats it.
+"""Measurement results: a value, its baseline, its target, and the command that repeats it.
 
-`build/bench.json` is one flat object. `NAME` is the value, and `NAME.floor`, `NAME.ratio`, `NAME.target`, `NAME.met`,
-`NAME.unit` and `NAME.command` describe it.
+`build/bench.json` is one flat object. `NAME` is the value, and `NAME.floor` (the baseline), `NAME.ratio`,
+`NAME.target`, `NAME.met`, `NAME.unit` and `NAME.command` describe it.
 """
 
 from __future__ import annotations
@@ -18,22 +18,22 @@ Number: TypeAlias = int | float | None
 
 
 @dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
-class Figure:
-    """One measurement. `most` and `least` are targets; `floor` is the same operation with bare servers and clients."""
+class Measurement:
+    """One value. `most` and `least` are targets; `baseline` is the same operation with bare servers and clients."""
 
     name: str
     value: Number
     unit: str = ""
-    floor: Number = None
+    baseline: Number = None
     most: Number = None
     least: Number = None
 
     @property
     def ratio(self) -> Number:
-        """The value divided by the floor."""
-        if self.value is None or not self.floor:
+        """The value divided by the baseline."""
+        if self.value is None or not self.baseline:
             return None
-        return self.value / self.floor
+        return self.value / self.baseline
 
     @property
     def met(self) -> bool | None:
@@ -55,21 +55,21 @@ class Report:
 
     def __init__(self, command: str) -> None:
         self.command = command
-        self.figures: dict[str, Figure] = {}
+        self.measurements: dict[str, Measurement] = {}
         self.commands: dict[str, str] = {}
 
-    def add(self, scenario: str, figures: Iterable[Figure]) -> None:
+    def add(self, scenario: str, measurements: Iterable[Measurement]) -> None:
         """Record and print the measurements of a scenario."""
-        fresh = list(figures)
-        for figure in fresh:
-            self.figures[figure.name] = figure
-            self.commands[figure.name] = self.command.format(scenario=scenario)
+        fresh = list(measurements)
+        for measurement in fresh:
+            self.measurements[measurement.name] = measurement
+            self.commands[measurement.name] = self.command.format(scenario=scenario)
         print(f"\n== {scenario}: {self.command.format(scenario=scenario)}")
         print(table(fresh), flush=True)
 
-    def missed(self) -> list[Figure]:
+    def missed(self) -> list[Measurement]:
         """The measurements that miss their targets."""
-        return [figure for figure in self.figures.values() if figure.met is False]
+        return [measurement for measurement in self.measurements.values() if measurement.met is False]
 
     def flat(self) -> dict[str, str | Number | bool]:
         """Return the measurements as a flat JSON object."""
@@ -77,16 +77,16 @@ class Report:
             "machine": f"{platform.machine()}, {os.cpu_count()} CPUs, Linux {platform.release()}",
             "python": platform.python_version(),
         }
-        for name, figure in self.figures.items():
+        for name, measurement in self.measurements.items():
             more = {
-                "floor": figure.floor,
-                "ratio": rounded(figure.ratio),
-                "target": figure.target or None,
-                "met": figure.met,
-                "unit": figure.unit or None,
+                "floor": measurement.baseline,
+                "ratio": rounded(measurement.ratio),
+                "target": measurement.target or None,
+                "met": measurement.met,
+                "unit": measurement.unit or None,
                 "command": self.commands[name],
             }
-            found[name] = rounded(figure.value)
+            found[name] = rounded(measurement.value)
             found |= {f"{name}.{what}": value for what, value in more.items() if value is not None}
         return found
 
@@ -100,7 +100,7 @@ class Report:
             except ValueError:
                 before = {}
         fresh = self.flat()
-        kept = {key: value for key, value in before.items() if key.partition(".")[0] not in self.figures}
+        kept = {key: value for key, value in before.items() if key.partition(".")[0] not in self.measurements}
         file.write_text(json.dumps({**kept, **fresh}, indent=1) + "\n")
 
 
@@ -111,15 +111,15 @@ def rounded(value: Number) -> Number:
     return float(f"{value:.4g}")
 
 
-def table(figures: Iterable[Figure]) -> str:
+def table(measurements: Iterable[Measurement]) -> str:
     """Format measurements as a table."""
-    rows = [("figure", "value", "floor", "ratio", "target", "")]
-    for figure in figures:
-        value = "none" if figure.value is None else f"{rounded(figure.value):,} {figure.unit}".strip()
-        floor = "" if figure.floor is None else f"{rounded(figure.floor):,}"
-        ratio = "" if figure.ratio is None else f"{figure.ratio:.2f}"
-        verdict = {True: "met", False: "MISSED", None: ""}[figure.met]
-        rows.append((figure.name, value, floor, ratio, figure.target, verdict))
+    rows = [("measurement", "value", "baseline", "ratio", "target", "")]
+    for measurement in measurements:
+        value = "none" if measurement.value is None else f"{rounded(measurement.value):,} {measurement.unit}".strip()
+        baseline = "" if measurement.baseline is None else f"{rounded(measurement.baseline):,}"
+        ratio = "" if measurement.ratio is None else f"{measurement.ratio:.2f}"
+        verdict = {True: "met", False: "MISSED", None: ""}[measurement.met]
+        rows.append((measurement.name, value, baseline, ratio, measurement.target, verdict))
     widths = [max(len(row[column]) for row in rows) for column in range(6)]
     lines = []
     for row in rows:

@@ -1,6 +1,6 @@
 """A minimal HTTP/1.1 Kubernetes client, so that a baseline measures the server and not the client.
 
-The load driver and `floor` use it. A `Rest` is one connection with one request at a time, and `pool` runs several.
+The load driver and `baseline` use it. A `Rest` is one connection with one request at a time, and `pool` runs several.
 `Address` reads a kubeconfig for plain HTTP, or for TLS with embedded certificates.
 """
 
@@ -23,7 +23,7 @@ MERGE = "application/merge-patch+json"
 LIMIT = 64 << 20
 
 
-class Refused(RuntimeError):
+class RequestRejected(RuntimeError):
     """The response status was not 2xx."""
 
     def __init__(self, code: int, text: bytes) -> None:
@@ -58,7 +58,7 @@ class Rest:
         self._streams: tuple[asyncio.StreamReader, asyncio.StreamWriter] | None = None
 
     async def request(self, method: str, path: str, body: bytes = b"", content_type: str = "application/json") -> bytes:
-        """Send a request and return the response body. Raises Refused unless the status is 2xx."""
+        """Send a request and return the response body. Raises RequestRejected unless the status is 2xx."""
         reader = await self._send(method, path, body, content_type)
         code, headers = await _head(reader)
         if b"chunked" in headers.get(b"transfer-encoding", b""):
@@ -66,7 +66,7 @@ class Rest:
         else:
             reply = await reader.readexactly(int(headers.get(b"content-length", b"0")))
         if not 200 <= code < 300:
-            raise Refused(code, reply)
+            raise RequestRejected(code, reply)
         return reply
 
     async def lines(self, path: str) -> AsyncIterator[bytes]:
@@ -74,7 +74,7 @@ class Rest:
         reader = await self._send("GET", path, b"", "application/json")
         code, _ = await _head(reader)
         if code != 200:
-            raise Refused(code, b"watch refused")
+            raise RequestRejected(code, b"watch rejected")
         rest = b""
         async for chunk in _chunks(reader):
             *lines, rest = (rest + chunk).split(b"\n")
@@ -154,7 +154,7 @@ async def watch(address: Address, where: str, since: str) -> AsyncIterator[tuple
             async for line in rest.lines(f"{where}?watch=1&resourceVersion={since}&timeoutSeconds=3000"):
                 event = msgspec.json.decode(line)
                 if event["type"] == "ERROR":
-                    raise Refused(event["object"].get("code", 0), line)
+                    raise RequestRejected(event["object"].get("code", 0), line)
                 since = event["object"]["metadata"]["resourceVersion"]
                 yield event["type"], event["object"]
 
@@ -171,7 +171,7 @@ async def create(rest: Rest, group: str, version: str, plural: str, obj: Any) ->
     where = path(group, version, plural, obj["metadata"].get("namespace", ""))
     try:
         return await rest.request("POST", where, msgspec.json.encode(obj))
-    except Refused as refusal:
+    except RequestRejected as refusal:
         if refusal.code != 409:
             raise
         return b""

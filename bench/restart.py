@@ -19,11 +19,11 @@ from typing import Any
 import msgspec
 import yaml
 
-from bench import floor, rest
+from bench import baseline, rest
 from bench.generate import ALLOCATED, CIDR, Cluster, namespace_name, new_pod, pod_name
 from bench.ovsdb import Ovsdb
 from bench.processes import BenchError, Machine, until
-from bench.report import Figure
+from bench.report import Measurement
 from bench.rest import Address
 from bench.settings import Settings
 from bench.stack import Api, Controller, api_server, databases, quantile
@@ -152,9 +152,9 @@ async def first_pod(found: World, deadline: float) -> tuple[float, float]:
         return await ready, taken
 
 
-async def run(settings: Settings, directory: Path) -> list[Figure]:
+async def run(settings: Settings, directory: Path) -> list[Measurement]:
     """Measure all cluster sizes."""
-    figures: list[Figure] = []
+    measurements: list[Measurement] = []
     for pods in settings.sizes:
         place = directory / str(pods)
         place.mkdir()
@@ -162,19 +162,19 @@ async def run(settings: Settings, directory: Path) -> list[Figure]:
         subnets = settings.subnets if pods > CIDR.num_addresses - 100 else 1
         try:
             async with world(settings, place, Cluster(pods=pods, seed=settings.seed, subnets=subnets)) as found:
-                figures += await _restarts(found, size, small=settings.small)
+                measurements += await _restarts(found, size, small=settings.small)
         except* BenchError as errors:  # continue with the other sizes
             print(f"\n   {pods} pods: FAILED", *errors.exceptions, sep="\n   ")
-            figures.append(Figure(name=f"restart_{size}_cpu_s", value=None, most=TARGETS.get(size)))
-            figures.append(Figure(name=f"restart_{size}_failed", value=1, most=0))
-    return figures
+            measurements.append(Measurement(name=f"restart_{size}_cpu_s", value=None, most=TARGETS.get(size)))
+            measurements.append(Measurement(name=f"restart_{size}_failed", value=1, most=0))
+    return measurements
 
 
-async def _restarts(found: World, size: str, *, small: bool) -> list[Figure]:
+async def _restarts(found: World, size: str, *, small: bool) -> list[Measurement]:
     deadline = 60 + found.cluster.pods / 400
     rebuild = await start(found, deadline)
     await found.controller.stop()
-    read = await floor.reading(found.api.kubeconfig, found.nb)
+    read = await baseline.reading(found.api.kubeconfig, found.nb)
     again = await start(found, deadline)
     idle = await idle_cpu(found.controller, IDLE_SECONDS[small])
     await found.controller.stop()
@@ -183,9 +183,9 @@ async def _restarts(found: World, size: str, *, small: bool) -> list[Figure]:
     for what, count in sorted({**_kube("rebuild", rebuild), **_kube("restart", again)}.items()):
         print(f"   {size} pods, {what}: {count}")
     return [
-        *_figures(size, rebuild, again, read),
-        Figure(name=f"idle_{size}_cpu_s_per_min", value=idle, unit="s", most=0.5),
-        Figure(name=f"restart_{size}_first_pod_s", value=taken, unit="s", floor=ready, most=1.5 * ready + 0.5),
+        *_measurements(size, rebuild, again, read),
+        Measurement(name=f"idle_{size}_cpu_s_per_min", value=idle, unit="s", most=0.5),
+        Measurement(name=f"restart_{size}_first_pod_s", value=taken, unit="s", baseline=ready, most=1.5 * ready + 0.5),
     ]
 
 
@@ -193,7 +193,7 @@ def _kube(what: str, begun: Start) -> dict[str, int]:
     return {f"{what} {name}": count for name, count in begun.kube_writes.items()}
 
 
-def _figures(size: str, rebuild: Start, again: Start, read: floor.Reading) -> list[Figure]:
+def _measurements(size: str, rebuild: Start, again: Start, read: baseline.Reading) -> list[Measurement]:
     name = f"restart_{size}"
     lag, worst = quantile({}, again.lag, 0.99), quantile({}, again.lag, 1.0)
     values: list[tuple[str, Any, str, Any, Any]] = [
@@ -211,8 +211,8 @@ def _figures(size: str, rebuild: Start, again: Start, read: floor.Reading) -> li
         ("foreign_cpu", again.foreign, "of machine", None, None),
     ]
     return [
-        *(Figure(name=f"{name}_{what}", value=v, unit=u, floor=f, most=m) for what, v, u, f, m in values),
-        Figure(name=f"rebuild_{size}_quiet_s", value=rebuild.quiet, unit="s", floor=read.seconds),
-        Figure(name=f"rebuild_{size}_cpu_s", value=rebuild.cpu, unit="s", floor=read.cpu),
-        Figure(name=f"rebuild_{size}_kube_writes", value=rebuild.kube_writes.total()),
+        *(Measurement(name=f"{name}_{what}", value=v, unit=u, baseline=f, most=m) for what, v, u, f, m in values),
+        Measurement(name=f"rebuild_{size}_quiet_s", value=rebuild.quiet, unit="s", baseline=read.seconds),
+        Measurement(name=f"rebuild_{size}_cpu_s", value=rebuild.cpu, unit="s", baseline=read.cpu),
+        Measurement(name=f"rebuild_{size}_kube_writes", value=rebuild.kube_writes.total()),
     ]

@@ -19,7 +19,7 @@ from bench import rest
 from bench.generate import ADDRESS, Cluster, address, namespace_name, new_pod, pod_name
 from bench.ovsdb import connect
 from bench.processes import BenchError, Machine
-from bench.report import Figure
+from bench.report import Measurement
 from bench.rest import MERGE, Rest
 from bench.restart import World, start, world
 from bench.settings import Settings
@@ -29,7 +29,7 @@ PORT, TARGET = 80, 8080
 LONGEST = 60.0
 
 
-async def run(settings: Settings, directory: Path) -> list[Figure]:
+async def run(settings: Settings, directory: Path) -> list[Measurement]:
     """Measure 50 Services with 10 pods each (10 Services at small scale)."""
     services = 10 if settings.small else 50
     cluster = Cluster(pods=services * REPLICAS, namespaces=1, seed=settings.seed)
@@ -48,7 +48,7 @@ async def run(settings: Settings, directory: Path) -> list[Figure]:
         taken = time.monotonic() - began
         await found.controller.quiet()
         written = found.nb.written(mark)
-        ours = _without_the_driver(await found.api.writes() - before)
+        controller_writes = _without_the_driver(await found.api.writes() - before)
         cpu = found.controller.child.cpu() - cpu
         foreign = machine.foreign()
     pods = services * REPLICAS
@@ -57,11 +57,13 @@ async def run(settings: Settings, directory: Path) -> list[Figure]:
         ("last_vip_ms", 1000 * max(late), "ms", None),
         ("nb_transactions", written["transactions"], "", None),
         ("vip_writes", written["Load_Balancer"], "", pods),
-        ("kube_writes_per_pod", ours.total() / pods, "", None),
+        ("kube_writes_per_pod", controller_writes.total() / pods, "", None),
         ("cpu_ms_per_pod", 1000 * cpu / pods, "ms", None),
         ("foreign_cpu", foreign, "of machine", None),
     ]
-    return [Figure(name=f"rollout_{name}", value=value, unit=unit, most=most) for name, value, unit, most in values]
+    return [
+        Measurement(name=f"rollout_{name}", value=value, unit=unit, most=most) for name, value, unit, most in values
+    ]
 
 
 class Vips:

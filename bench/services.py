@@ -10,7 +10,7 @@ import time
 from pathlib import Path
 from typing import Any
 
-from bench.report import Figure
+from bench.report import Measurement
 from bench.settings import Settings
 from ovnbridge.compile.options import Options
 from ovnbridge.engine.engine import Engine
@@ -31,24 +31,26 @@ SLICE = 100
 COMPILE_SECONDS = 5.0
 
 
-async def run(settings: Settings, directory: Path) -> list[Figure]:
+async def run(settings: Settings, directory: Path) -> list[Measurement]:
     """Measure 5,000 Services with 10 endpoints each (500 at small scale), and one with 5,000."""
     count = 500 if settings.small else 5000
-    figures: list[Figure] = []
+    measurements: list[Measurement] = []
     for place, features in (("controller", FEATURES), ("node", WITHOUT_KUBE_PROXY)):
         engine = _engine(features, count)
         compiled = _settled(engine) / 1000
         touched = engine.desired.take_touched()
-        figures += [
-            Figure(name=f"services_{place}_compile_cpu", value=round(compiled, 2), unit="s", most=COMPILE_SECONDS),
-            Figure(name=f"services_{place}_entries", value=_entries(touched), unit="entries"),
+        measurements += [
+            Measurement(name=f"services_{place}_compile_cpu", value=round(compiled, 2), unit="s", most=COMPILE_SECONDS),
+            Measurement(name=f"services_{place}_entries", value=_entries(touched), unit="entries"),
         ]
         for name, service, size in (("small", 1, ENDPOINTS), ("large", count, LARGE)):
             _put_slice(engine, service, 0, min(size, SLICE), gone=1)
-            figures.append(Figure(name=f"services_{place}_{name}_change_cpu", value=_settled(engine), unit="ms"))
+            measurements.append(
+                Measurement(name=f"services_{place}_{name}_change_cpu", value=_settled(engine), unit="ms")
+            )
             changed = _entries(engine.desired.take_touched())
-            figures.append(Figure(name=f"services_{place}_{name}_change_entries", value=changed, most=1))
-    return figures
+            measurements.append(Measurement(name=f"services_{place}_{name}_change_entries", value=changed, most=1))
+    return measurements
 
 
 def _entries(touched: Any) -> int:

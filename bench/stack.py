@@ -166,7 +166,7 @@ async def _install_crds(api: Api) -> None:
             async def served(where: str = where) -> bool:
                 try:
                     await client.request("GET", f"{where}?limit=1")
-                except rest.Refused:
+                except rest.RequestRejected:
                     return False
                 return True
 

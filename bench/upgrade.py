@@ -116,7 +116,7 @@ async def _restart_switch(lab: Lab, client: _Client, node: str, idle_server: str
 
 async def measure() -> dict[str, dict[str, float]]:
     """Return the longest waits and the broken connections of each step."""
-    figures = {}
+    measurements = {}
     lab = Lab(nodes=2, datapath="kernel", controller_args=_CONTROLLER_FLAGS)
     async with lab, contextlib.AsyncExitStack() as stack:
         busy, *idle = [await _start_server(lab, stack, name) for name in _SERVERS]
@@ -132,14 +132,14 @@ async def measure() -> dict[str, dict[str, float]]:
             "controller and agents": partial(_restart, lab, "controller", "cni-node1", "cni-node2"),
             "this tree's ovs-ovn": partial(restart_switch, "node1", idle[3], in_order=True),
         }
-        await client.ask("figures")
+        await client.ask("measurements")
         _use(_ROOT)
         for number, (name, step) in enumerate(steps.items()):
             await step()
             await _start_pod(lab, f"after-{number}", f"node{number % 2 + 1}")
-            figures[name] = await client.ask("figures")
-            print(name, figures[name], flush=True)
-    return figures
+            measurements[name] = await client.ask("measurements")
+            print(name, measurements[name], flush=True)
+    return measurements
 
 
 def _supervisor_start_seconds() -> float:
@@ -150,7 +150,7 @@ def _supervisor_start_seconds() -> float:
 
 
 def main() -> None:
-    """Print the figures of each step. Use an emulated host if this one lacks the module openvswitch."""
+    """Print the measurements of each step. Use an emulated host if this one lacks the module openvswitch."""
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--commit", default="e32779c2", help="the release to start with")
     parser.add_argument("--unpacked", action="store_true", help=argparse.SUPPRESS)

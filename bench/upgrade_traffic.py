@@ -36,13 +36,13 @@ class Client:
     """Records the longest wait of each kind of connection."""
 
     def __init__(self) -> None:
-        self.figures: dict[str, float] = defaultdict(float)
+        self.measurements: dict[str, float] = defaultdict(float)
 
     @contextlib.contextmanager
     def _timed(self, name: str) -> Iterator[None]:
         began = time.monotonic()
         yield
-        self.figures[name] = max(self.figures[name], round(time.monotonic() - began, 2))
+        self.measurements[name] = max(self.measurements[name], round(time.monotonic() - began, 2))
 
     def connect(self, host: str, name: str) -> None:
         """Open one connection, and record the wait under a name."""
@@ -63,7 +63,7 @@ class Client:
             with contextlib.suppress(OSError), socket.create_connection((host, PORT)) as connection:
                 while self._round_trip(connection):
                     time.sleep(PAUSE_SECONDS)
-            self.figures["broken_connections"] += 1
+            self.measurements["broken_connections"] += 1
 
     def _round_trip(self, connection: socket.socket) -> bool:
         with self._timed("open_connection_s"):
@@ -81,7 +81,7 @@ def serve() -> None:
 
 
 def measure(busy: str) -> None:
-    """Answer `figures` with the figures since the previous such request, and `first` once it has connected."""
+    """Answer `measurements` with those since the previous such request, and `first` once it has connected."""
     client = Client()
     client.connect(busy, "new_connection_s")
     for loop in (client.keep_connecting, client.keep_talking):
@@ -91,9 +91,9 @@ def measure(busy: str) -> None:
             client.connect(request.split()[1], "first_connection_s")
             print("{}", flush=True)
         else:
-            figures = client.figures
-            client.figures = defaultdict(float)
-            print(json.dumps({"broken_connections": 0, **figures}), flush=True)
+            measurements = client.measurements
+            client.measurements = defaultdict(float)
+            print(json.dumps({"broken_connections": 0, **measurements}), flush=True)
 
 
 if __name__ == "__main__":

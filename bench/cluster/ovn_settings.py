@@ -10,7 +10,7 @@ from bench.cluster import southbound_clients
 from bench.cluster.scenario import controller_command, generated
 from bench.cluster.site import Site, site
 from bench.processes import cpu_seconds, resident
-from bench.report import Figure
+from bench.report import Measurement
 from bench.settings import Settings
 
 _TRIM_SECONDS = 5
@@ -25,22 +25,22 @@ _VARIANTS = {
 _PODS = 5
 
 
-async def run(settings: Settings, directory: Path) -> list[Figure]:
+async def run(settings: Settings, directory: Path) -> list[Measurement]:
     """Measure the first size that was asked for, or else 10,000 pods."""
     (pods, *_) = settings.sizes_wanted or (1000 if settings.small else 10_000,)
-    figures = []
+    measurements = []
     async with site(generated(settings, pods), directory) as running, running.controller(controller_command(settings)):
         await running.workload.start()
         for name, variant in _VARIANTS.items():
-            figures += await _ovn_controller(running, name, variant)
-        figures.append(await _southbound(running, "conditional", monitor_all=False))
-        figures.append(await _southbound(running, "monitor_all", monitor_all=True))
+            measurements += await _ovn_controller(running, name, variant)
+        measurements.append(await _southbound(running, "conditional", monitor_all=False))
+        measurements.append(await _southbound(running, "monitor_all", monitor_all=True))
         for threads in (1, 2):
-            figures += await _northd(running, threads)
-    return figures
+            measurements += await _northd(running, threads)
+    return measurements
 
 
-async def _ovn_controller(running: Site, name: str, variant: Mapping[str, str]) -> list[Figure]:
+async def _ovn_controller(running: Site, name: str, variant: Mapping[str, str]) -> list[Measurement]:
     """Start one node's ovn-controller with some settings, and measure it."""
     lab, meter = running.lab, running.meter
     component = lab.component("ovn-controller-node1")
@@ -54,28 +54,30 @@ async def _ovn_controller(running: Site, name: str, variant: Mapping[str, str]) 
     new_pods = await meter.cost(_add_pods(running))
     await asyncio.sleep(_TRIM_SECONDS + 1)
     return [
-        Figure(name=f"ovn_controller_{name}_mib", value=round(resident(pid)), unit="MiB"),
-        Figure(name=f"ovn_controller_{name}_start_s", value=start_seconds, unit="s"),
-        Figure(name=f"ovn_controller_{name}_recompute_s", value=recompute.cpu["ovn_controller"], unit="s"),
-        Figure(name=f"ovn_controller_{name}_pod_ms", value=1000 * new_pods.cpu["ovn_controller"] / _PODS, unit="ms"),
+        Measurement(name=f"ovn_controller_{name}_mib", value=round(resident(pid)), unit="MiB"),
+        Measurement(name=f"ovn_controller_{name}_start_s", value=start_seconds, unit="s"),
+        Measurement(name=f"ovn_controller_{name}_recompute_s", value=recompute.cpu["ovn_controller"], unit="s"),
+        Measurement(
+            name=f"ovn_controller_{name}_pod_ms", value=1000 * new_pods.cpu["ovn_controller"] / _PODS, unit="ms"
+        ),
     ]
 
 
-async def _southbound(running: Site, name: str, *, monitor_all: bool) -> Figure:
+async def _southbound(running: Site, name: str, *, monitor_all: bool) -> Measurement:
     async with southbound_clients.connected(running.lab, monitor_all=monitor_all):
         await running.meter.idle()
         cost = await running.meter.cost(_add_pods(running))
-    return Figure(name=f"sb_{name}_pod_ms", value=1000 * cost.cpu["sb"] / _PODS, unit="ms")
+    return Measurement(name=f"sb_{name}_pod_ms", value=1000 * cost.cpu["sb"] / _PODS, unit="ms")
 
 
-async def _northd(running: Site, threads: int) -> list[Figure]:
+async def _northd(running: Site, threads: int) -> list[Measurement]:
     lab, meter = running.lab, running.meter
     await lab.appctl("central", "ovn-northd", "parallel-build/set-n-threads", str(threads))
     recompute = await meter.cost(lab.appctl("central", "ovn-northd", "inc-engine/recompute"))
     building = sum(seconds for cause, seconds in recompute.recompute_seconds.items() if cause.startswith("lflow:"))
     return [
-        Figure(name=f"northd_{threads}_threads_recompute_cpu_s", value=recompute.cpu["northd"], unit="s"),
-        Figure(name=f"northd_{threads}_threads_logical_flows_s", value=building, unit="s"),
+        Measurement(name=f"northd_{threads}_threads_recompute_cpu_s", value=recompute.cpu["northd"], unit="s"),
+        Measurement(name=f"northd_{threads}_threads_logical_flows_s", value=building, unit="s"),
     ]
 
 

@@ -1,6 +1,6 @@
 """Measures a cluster of each size: single changes, the latencies under churn, and a Service with a local policy.
 
-With `--reference`, that commit's controller first runs in a cluster of its own, and its figures are the baselines.
+With `--reference`, that commit's controller first runs in a cluster of its own, and its measurements are the baselines.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ from bench.cluster.meter import Cost
 from bench.cluster.site import Site, site
 from bench.generate import Cluster
 from bench.processes import BenchError
-from bench.report import Figure
+from bench.report import Measurement
 from bench.settings import Settings
 from bench.stack import DEFAULT_COMMAND, ROOT
 
@@ -40,20 +40,20 @@ _SHOWN_SHARE = 0.02
 """The share of northd's CPU from which a cause of recomputes is listed."""
 
 
-async def run(settings: Settings, directory: Path) -> list[Figure]:
+async def run(settings: Settings, directory: Path) -> list[Measurement]:
     """Measure all cluster sizes."""
-    figures: list[Figure] = []
+    measurements: list[Measurement] = []
     for pods in settings.sizes_wanted or ((1000,) if settings.small else (1000, 10_000, 100_000)):
         baselines = {}
         if settings.reference:
             command = _reference(settings.reference, _made(directory / f"{pods}-source"))
             command += f"{_PATIENT_FLAGS} {settings.reference_flags}"
             measured = await _run_cluster(settings, pods, command, directory / f"{pods}-reference", tuned=False)
-            baselines = {figure.name: figure.value for figure in measured}
-        for figure in await _run_cluster(settings, pods, controller_command(settings), directory / str(pods)):
-            name = f"cluster_{pods // 1000}k_{figure.name}"
-            figures.append(dataclasses.replace(figure, name=name, floor=baselines.get(figure.name)))
-    return figures
+            baselines = {measurement.name: measurement.value for measurement in measured}
+        for measurement in await _run_cluster(settings, pods, controller_command(settings), directory / str(pods)):
+            name = f"cluster_{pods // 1000}k_{measurement.name}"
+            measurements.append(dataclasses.replace(measurement, name=name, baseline=baselines.get(measurement.name)))
+    return measurements
 
 
 def generated(settings: Settings, pods: int) -> Cluster:
@@ -72,7 +72,7 @@ def generated(settings: Settings, pods: int) -> Cluster:
 
 
 def controller_command(settings: Settings) -> str:
-    """Return the command of the measured controller. Ours gets the layout of a new installation."""
+    """Return the command of the measured controller. That of this tree gets the layout of a new installation."""
     layout = LARGE_CLUSTER_FLAGS if settings.command == DEFAULT_COMMAND else ""
     return settings.command + _PATIENT_FLAGS + layout
 
@@ -84,15 +84,15 @@ def _made(directory: Path) -> Path:
 
 async def _run_cluster(
     settings: Settings, pods: int, command: str, directory: Path, *, tuned: bool = True
-) -> list[Figure]:
+) -> list[Measurement]:
     cluster = generated(settings, pods)
     async with site(cluster, _made(directory), tuned=tuned) as running, running.controller(command):
         await running.workload.start()
         async with southbound_clients.connected(running.lab, monitor_all=tuned):
-            figures = await _at_rest(running)
+            measurements = await _at_rest(running)
             if not settings.at_rest:
-                figures += await _changes(running, pods, seconds=5 if settings.small else 30)
-            return figures
+                measurements += await _changes(running, pods, seconds=5 if settings.small else 30)
+            return measurements
 
 
 def _reference(commit: str, directory: Path) -> str:
@@ -102,24 +102,24 @@ def _reference(commit: str, directory: Path) -> str:
     return f"env -C {shlex.quote(str(directory))} PYTHONPATH= {DEFAULT_COMMAND}"
 
 
-async def _at_rest(running: Site) -> list[Figure]:
+async def _at_rest(running: Site) -> list[Measurement]:
     await running.meter.idle()
-    figures = [Figure(name="openflow_rules", value=await running.openflow_rules())]
+    measurements = [Measurement(name="openflow_rules", value=await running.openflow_rules())]
     memory = running.meter.memory()
     memory["node"] = memory["ovn_controller"] + memory["vswitchd"]
-    figures += [Figure(name=f"{name}_mib", value=round(size), unit="MiB") for name, size in memory.items()]
-    return figures
+    measurements += [Measurement(name=f"{name}_mib", value=round(size), unit="MiB") for name, size in memory.items()]
+    return measurements
 
 
-async def _changes(running: Site, pods: int, seconds: int) -> list[Figure]:
+async def _changes(running: Site, pods: int, seconds: int) -> list[Measurement]:
     rounds = 5 if pods < 50_000 else 2
-    figures = await _stages(running, rounds)
-    figures += await _single_changes(running, rounds)
-    figures += await _churn(running, seconds, _FIRST_PACKET_TARGETS.get(pods))
-    return figures + await _local_policy(running)
+    measurements = await _stages(running, rounds)
+    measurements += await _single_changes(running, rounds)
+    measurements += await _churn(running, seconds, _FIRST_PACKET_TARGETS.get(pods))
+    return measurements + await _local_policy(running)
 
 
-async def _stages(running: Site, rounds: int) -> list[Figure]:
+async def _stages(running: Site, rounds: int) -> list[Measurement]:
     """Measure each process's CPU from a pod's creation to its first answered packet, in an idle cluster."""
     await running.workload.probes.prepare(rounds)
     samples = []
@@ -132,12 +132,14 @@ async def _stages(running: Site, rounds: int) -> list[Figure]:
     await running.meter.cost(running.workload.delete_started())
     medians = {stage: statistics.median(sample[stage] for sample in samples) for stage in _STAGES}
     medians["sum"] = sum(medians.values())
-    return [Figure(name=f"stage_{stage}_ms", value=1000 * seconds, unit="ms") for stage, seconds in medians.items()]
+    return [
+        Measurement(name=f"stage_{stage}_ms", value=1000 * seconds, unit="ms") for stage, seconds in medians.items()
+    ]
 
 
-async def _single_changes(running: Site, rounds: int) -> list[Figure]:
+async def _single_changes(running: Site, rounds: int) -> list[Measurement]:
     """Measure each kind of change in an idle cluster."""
-    work, figures = running.workload, list[Figure]()
+    work, measurements = running.workload, list[Measurement]()
     services = [work.next_service() for _ in range(rounds)]
 
     async def each(change: Callable[[int], Awaitable[object]]) -> None:
@@ -161,17 +163,17 @@ async def _single_changes(running: Site, rounds: int) -> list[Figure]:
         "label": work.relabel,
     }
     for name, change in changes.items():
-        figures += _cpu(name, await running.meter.cost(each(change)), rounds)
+        measurements += _cpu(name, await running.meter.cost(each(change)), rounds)
     waits = []
     for _ in range(rounds):
         await work.close_policy()
         await running.meter.idle()
         waits.append(await work.open_policy())
         await running.meter.idle()
-    return [*figures, *_percentiles("policy_effect", waits, (50,))]
+    return [*measurements, *_percentiles("policy_effect", waits, (50,))]
 
 
-async def _churn(running: Site, seconds: int, target: float | None) -> list[Figure]:
+async def _churn(running: Site, seconds: int, target: float | None) -> list[Measurement]:
     """Create `RATE` pods a second. Every third is on a real node, and each other one replaces a pod of a Service."""
     work, count = running.workload, seconds * RATE
     await work.probes.prepare(count // 3 + 1)
@@ -204,7 +206,7 @@ async def _churn(running: Site, seconds: int, target: float | None) -> list[Figu
     ]
 
 
-async def _local_policy(running: Site) -> list[Figure]:
+async def _local_policy(running: Site) -> list[Measurement]:
     """Compare northd's CPU for five endpoint changes a second, with and without `internalTrafficPolicy: Local`."""
     work, used = running.workload, {}
     service = work.next_service()
@@ -214,13 +216,13 @@ async def _local_policy(running: Site) -> list[Figure]:
         used[policy] = 1000 * cost.cpu["northd"] / _ROLLOUT_STEPS
     # The Service stays local. Release 0.1.0 would delete its template variables, and ovn-controller abort at the next.
     return [
-        Figure(name="rollout_northd_ms", value=used["Cluster"], unit="ms"),
-        Figure(name="local_rollout_northd_ms", value=used["Local"], unit="ms"),
-        Figure(name="local_rollout_ratio", value=used["Local"] / used["Cluster"], most=2),
+        Measurement(name="rollout_northd_ms", value=used["Cluster"], unit="ms"),
+        Measurement(name="local_rollout_northd_ms", value=used["Local"], unit="ms"),
+        Measurement(name="local_rollout_ratio", value=used["Local"] / used["Cluster"], most=2),
     ]
 
 
-def _cpu(name: str, cost: Cost, count: int) -> Iterator[Figure]:
+def _cpu(name: str, cost: Cost, count: int) -> Iterator[Measurement]:
     """Yield each process's CPU for one change, and print the causes of northd's recomputes."""
     print(f"   {name}: recomputes of northd for each change")
     for cause, seconds in sorted(cost.recompute_seconds.items(), key=lambda item: -item[1]):
@@ -231,15 +233,17 @@ def _cpu(name: str, cost: Cost, count: int) -> Iterator[Figure]:
             )
     for process, seconds in cost.cpu.items():
         if not process.startswith("other_"):
-            yield Figure(name=f"{name}_{process}_ms", value=1000 * seconds / count, unit="ms")
+            yield Measurement(name=f"{name}_{process}_ms", value=1000 * seconds / count, unit="ms")
     full = sum(number for cause, number in cost.recomputes.items() if cause.startswith("lflow:"))
-    yield Figure(name=f"{name}_full_recomputes", value=full / count, most=0)
+    yield Measurement(name=f"{name}_full_recomputes", value=full / count, most=0)
 
 
-def _percentiles(name: str, waits: list[float], shares: tuple[int, ...], target: float | None = None) -> list[Figure]:
+def _percentiles(
+    name: str, waits: list[float], shares: tuple[int, ...], target: float | None = None
+) -> list[Measurement]:
     waits = sorted(waits)
     return [
-        Figure(
+        Measurement(
             name=f"{name}_p{share}_s",
             value=waits[len(waits) * share // 100],
             unit="s",

@@ -12,7 +12,7 @@ import pytest
 from bench.generate import Cluster, address, everything, mac, new_pod, owner, pod, pod_name
 from bench.ovsdb import Ports, insert_ports, log_counts
 from bench.processes import BenchError
-from bench.report import Figure, Report, rounded, table
+from bench.report import Measurement, Report, rounded, table
 from bench.settings import Settings
 from bench.stack import quantile
 from bench.tap import Tap
@@ -63,20 +63,22 @@ class TestGenerate:
 
 class TestReport:
     def test_target_and_ratio(self) -> None:
-        slow = Figure(name="x", value=9.0, most=8, floor=3.0)
+        slow = Measurement(name="x", value=9.0, most=8, baseline=3.0)
         assert slow.met is False
         assert slow.ratio == 3.0
-        assert Figure(name="x", value=0.8, least=0.75).met is True
-        assert Figure(name="x", value=0, most=0).met is True
-        assert Figure(name="x", value=None, most=1).met is None
-        assert Figure(name="x", value=5.0).met is None
+        assert Measurement(name="x", value=0.8, least=0.75).met is True
+        assert Measurement(name="x", value=0, most=0).met is True
+        assert Measurement(name="x", value=None, most=1).met is None
+        assert Measurement(name="x", value=5.0).met is None
 
     def test_json_is_flat_and_keeps_other_figures(self, tmp_path: Path) -> None:
         file = tmp_path / "bench.json"
         first, second = Report("bench {scenario}"), Report("bench {scenario}")
-        first.add("a", [Figure(name="one", value=1.23456, unit="s", floor=2.0), Figure(name="two", value=2)])
+        first.add(
+            "a", [Measurement(name="one", value=1.23456, unit="s", baseline=2.0), Measurement(name="two", value=2)]
+        )
         first.write(file)
-        second.add("b", [Figure(name="two", value=3), Figure(name="three", value=None)])
+        second.add("b", [Measurement(name="two", value=3), Measurement(name="three", value=None)])
         second.write(file)
         found = json.loads(file.read_text())
         assert not any(isinstance(value, dict | list) for value in found.values())
@@ -87,7 +89,7 @@ class TestReport:
     def test_counts_are_not_rounded(self) -> None:
         assert rounded(123_456) == 123_456
         assert rounded(123_456.0) == 123_500.0
-        assert "MISSED" in table([Figure(name="x", value=2.0, most=1)])
+        assert "MISSED" in table([Measurement(name="x", value=2.0, most=1)])
 
 
 class TestCounting:
