@@ -144,7 +144,7 @@ async def _run(settings: Settings, names: list[str], *, keep: bool) -> int:
             speed.append(calibrate())
         report.add("machine", [Measurement(name="calibration_ms", value=max(speed), unit="ms", baseline=min(speed))])
         report.write(settings.output)
-        print(f"\nfigures in {settings.output}; missed: {', '.join(f.name for f in report.missed()) or 'none'}")
+        print(f"\nresults in {settings.output}; missed: {', '.join(f.name for f in report.missed()) or 'none'}")
     finally:
         if not (keep or failed):
             shutil.rmtree(directory, ignore_errors=True)

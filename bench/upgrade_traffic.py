@@ -36,13 +36,23 @@ class Client:
     """Records the longest wait of each kind of connection."""
 
     def __init__(self) -> None:
-        self.measurements: dict[str, float] = defaultdict(float)
+        self._measurements: dict[str, float] = defaultdict(float)
+        self._lock = threading.Lock()
+
+    def take_measurements(self) -> dict[str, float]:
+        """Return the measurements since the previous call."""
+        with self._lock:
+            taken = {"broken_connections": 0, **self._measurements}
+            self._measurements.clear()
+        return taken
 
     @contextlib.contextmanager
     def _timed(self, name: str) -> Iterator[None]:
         began = time.monotonic()
         yield
-        self.measurements[name] = max(self.measurements[name], round(time.monotonic() - began, 2))
+        seconds = round(time.monotonic() - began, 2)
+        with self._lock:
+            self._measurements[name] = max(self._measurements[name], seconds)
 
     def connect(self, host: str, name: str) -> None:
         """Open one connection, and record the wait under a name."""
@@ -63,7 +73,8 @@ class Client:
             with contextlib.suppress(OSError), socket.create_connection((host, PORT)) as connection:
                 while self._round_trip(connection):
                     time.sleep(PAUSE_SECONDS)
-            self.measurements["broken_connections"] += 1
+            with self._lock:
+                self._measurements["broken_connections"] += 1
 
     def _round_trip(self, connection: socket.socket) -> bool:
         with self._timed("open_connection_s"):
@@ -91,9 +102,7 @@ def measure(busy: str) -> None:
             client.connect(request.split()[1], "first_connection_s")
             print("{}", flush=True)
         else:
-            measurements = client.measurements
-            client.measurements = defaultdict(float)
-            print(json.dumps({"broken_connections": 0, **measurements}), flush=True)
+            print(json.dumps(client.take_measurements()), flush=True)
 
 
 if __name__ == "__main__":

@@ -40,6 +40,8 @@ _CHECK_SECONDS: Final = 10.0
 _COMPARE_SECONDS: Final = 60.0
 """The seconds between version comparisons while the versions match. Each opens a connection to SB."""
 _RESTORE_SECONDS: Final = 60.0
+_REINSTALL_SECONDS: Final = 20.0
+"""The longest wait for ovn-controller's flows. It reconnects within 8 s, and no bridge gets a new flow meanwhile."""
 _OUTLIVE_SECONDS: Final = 45.0
 """The longest time for which a stopping database waits for ovs-vswitchd. The pod's grace period is 60 s."""
 _DPDK_SECONDS: Final = 2.0
@@ -173,6 +175,7 @@ class Switch:
     def __init__(self) -> None:
         self._flows = SavedFlows(run_directory())
         self._restoring = False
+        self._awaits_controller = False
         self._lock: IO[str] | None = None
 
     def run(self) -> int:
@@ -184,9 +187,16 @@ class Switch:
         """Prepare the database and return the command line. Raises ToolError."""
         command = self._prepare()
         self._restoring = self._flows.usable()
+        self._awaits_controller = not self._restoring and self._controller_can_reinstall()
         # With flow-restore-wait, ovs-vswitchd leaves the kernel's cached flows alone and accepts no controller.
-        _set_or_remove("other_config", _RESTORING, "true" if self._restoring else "")
+        _set_or_remove("other_config", _RESTORING, "true" if self._restoring or self._awaits_controller else "")
         return command
+
+    def _controller_can_reinstall(self) -> bool:
+        """Return whether the kernel may still forward, and a running ovn-controller has the flows of the bridge."""
+        if _userspace() or dpdk_record().exists():
+            return False
+        return any(listens(control) for control in run_directory().glob("ovn-controller*.ctl"))
 
     def _prepare(self) -> Sequence[str]:
         wait_for("DPDK to leave this node", self._have_node, _DPDK_SECONDS)
@@ -225,7 +235,23 @@ class Switch:
             self._flows.discard()
             wait_for("Open vSwitch's database", lambda: _set_or_remove("other_config", _RESTORING, ""))
             self._restoring = False
+        elif self._awaits_controller:
+            self._await_controller()
         self._restore_address()
+
+    def _await_controller(self) -> None:
+        """Keep the kernel's cached flows until ovn-controller has installed the flows that were not saved."""
+        try:
+            wait_for("ovn-controller's flows", self._have_flows, 0.2, seconds=_REINSTALL_SECONDS)
+            log_line(f"ovn-controller has installed the flows of {BRIDGE}")
+        except ToolError as error:
+            log_line(f"continuing without ovn-controller's flows: {error}")
+        wait_for("Open vSwitch's database", lambda: _set_or_remove("other_config", _RESTORING, ""))
+        self._awaits_controller = False
+
+    def _have_flows(self) -> None:
+        if self._flows.bridge_is_empty():
+            raise ToolError(f"{BRIDGE} has no flows")
 
     def _restore_address(self) -> None:
         if _userspace() and (interface := os.environ.get("TUNNEL_IFACE", "")):

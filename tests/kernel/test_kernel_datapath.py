@@ -182,6 +182,28 @@ async def test_a_restart_of_vswitchd_restores_the_flows(lab):
         await controller.kill(signal.SIGCONT)
 
 
+async def test_without_saved_flows_the_kernel_forwards_until_ovn_controller_has_installed_them(lab):
+    """As after a crash of ovs-vswitchd, or the end of a pod of release 0.2.0."""
+    target = await pod_ip(lab, "s2")
+    controller, switch = lab.component("ovn-controller-node1"), lab.component("vswitchd-node1")
+    log = lab.directory / "logs" / "vswitchd-node1.log"
+    await until(lambda: pings(lab, "client", target), "the kernel has flows for the ping", PATIENCE)
+    await controller.kill(signal.SIGSTOP)
+    try:
+        assert await pings(lab, "client", target)
+        await lab.appctl("node1", "ovs-vswitchd", "exit")
+        await until(lambda: switch.pid is None, "the supervisor has ended", PATIENCE)
+        log.write_text("")
+        await switch.start()
+        await until(lambda: "bridge br-int: using datapath ID" in log.read_text(), "ovs-vswitchd runs", PATIENCE)
+        await asyncio.sleep(3)  # a revalidator would have deleted the kernel's flows by now
+        assert await pings(lab, "client", target)
+    finally:
+        await controller.kill(signal.SIGCONT)
+    await lab.appctl("node1", "ovs-vswitchd", "revalidator/purge")
+    assert (await answered(lab, "client", target))[0] == "s2"
+
+
 async def holder_of(lab, node):
     """The links that have the node's IPv4 address."""
     return re.findall(
