@@ -15,7 +15,8 @@ LIFETIME: Final = 600
 async def request_token(connection: Connection, namespace: str, account: str, audience: str, timeout: float) -> str:
     """Return a token of a service account for one audience. Raises ApiError."""
     spec = {"audiences": [audience], "expirationSeconds": LIFETIME}
-    body = msgspec.json.encode({"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": spec})
+    token_request = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenRequest", "spec": spec}
+    body = msgspec.json.encode(token_request)
     path = f"/api/v1/namespaces/{namespace}/serviceaccounts/{account}/token"
     reply = await connection.request("POST", path, body=body, timeout=timeout)
     return str(msgspec.json.decode(reply)["status"]["token"])

@@ -303,7 +303,8 @@ class Connection:
     ) -> dict[str, Any]:
         """Create an object. Raises 409 AlreadyExists if it exists."""
         params = {"dryRun": "All"} if dry_run else None
-        return _object(await self.request("POST", resource.path(namespace), params=params, body=encode(body)))
+        path = resource.path(namespace)
+        return _object(await self.request("POST", path, params=params, body=encode(body)))
 
     async def replace(
         self, resource: Resource, namespace: str, name: str, body: Mapping[str, Any], *, subresource: str = ""

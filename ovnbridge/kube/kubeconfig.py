@@ -105,7 +105,8 @@ def read(paths: str, context: str = "") -> tuple[Cluster, User]:
 
     The first entry with a name wins, and missing files are skipped. Raises CredentialsError.
     """
-    existing = [path for part in paths.split(os.pathsep) if part and (path := Path(part).expanduser()).is_file()]
+    listed = (Path(part).expanduser() for part in paths.split(os.pathsep) if part)
+    existing = [path for path in listed if path.is_file()]
     if not existing:
         raise CredentialsError(f"no such kubeconfig: {paths}")
     import yaml  # imported late: it takes 1 MiB, and a pod does not need it

@@ -296,7 +296,8 @@ class Elector:
             async with asyncio.timeout(RELEASE_SECONDS):
                 lease = released[1] or decode(_leases, await self._request("GET"))
                 if lease.spec.holder_identity == self._identity:
-                    body = self._body(lease.metadata, lease.spec.lease_transitions or 0, lease.spec.acquire_time)
+                    transitions = lease.spec.lease_transitions or 0
+                    body = self._body(lease.metadata, transitions, lease.spec.acquire_time)
                     body["spec"] |= {"holderIdentity": "", "leaseDurationSeconds": 1}
                     await self._request("PUT", body)
         except (ApiError, TimeoutError, *UNREADABLE) as error:

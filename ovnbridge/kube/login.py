@@ -118,7 +118,8 @@ def _user_entry(cluster: Cluster, user: User) -> dict[str, Any]:
     if user.username:
         return {"username": user.username, "password": user.password}
     if user.auth_provider is not None:
-        return {"auth-provider": {"name": user.auth_provider.name, "config": dict(user.auth_provider.config)}}
+        provider = {"name": user.auth_provider.name, "config": dict(user.auth_provider.config)}
+        return {"auth-provider": provider}
     return {}
 
 
@@ -134,7 +135,8 @@ def _plugin_entry(cluster: Cluster, plugin: Plugin) -> dict[str, Any]:
             "certificate-authority-data": base64.b64encode(authority).decode(),
         }
         spec = {"interactive": False, "cluster": described}
-        info = msgspec.json.encode({"apiVersion": plugin.api_version, "kind": "ExecCredential", "spec": spec})
+        exec_credential = {"apiVersion": plugin.api_version, "kind": "ExecCredential", "spec": spec}
+        info = msgspec.json.encode(exec_credential)
         command = ["env", f"KUBERNETES_EXEC_INFO={info.decode()}", *command]
     variables = [{"name": each.name, "value": each.value} for each in plugin.env]
     return {"apiVersion": plugin.api_version, "command": command[0], "args": command[1:], "env": variables}
@@ -143,7 +145,8 @@ def _plugin_entry(cluster: Cluster, plugin: Plugin) -> dict[str, Any]:
 @functools.cache
 def _private_directory() -> str:
     """Create the directory where the library writes a plug-in's key pair: mode 0700, in memory if possible."""
-    directory = tempfile.mkdtemp(prefix="ovnbridge-", dir="/dev/shm" if os.access("/dev/shm", os.W_OK) else None)
+    tmpfs = "/dev/shm" if os.access("/dev/shm", os.W_OK) else None
+    directory = tempfile.mkdtemp(prefix="ovnbridge-", dir=tmpfs)
     atexit.register(shutil.rmtree, directory, ignore_errors=True)
     return directory
 

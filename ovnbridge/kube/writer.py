@@ -389,7 +389,8 @@ class Writer:
         namespace, _, name = key.rpartition("/")
         self.stats.requests[("get", kind)] += 1
         try:
-            reply = await self._connection.request("GET", object_path(self._resources[kind], namespace, name))
+            path = object_path(self._resources[kind], namespace, name)
+            reply = await self._connection.request("GET", path)
         except ApiError as error:
             if error.status == 404:
                 raise _Gone from error

@@ -74,7 +74,8 @@ def recorded_elsewhere(reader: Reader, pod: Pod, net: Net) -> bool:
 def without_records(reader: Reader, pod: Pod) -> Pod:
     """Return a pod that is being created, with only its requests."""
     annotations = pod.metadata.all_annotations()
-    removed = {key for provider in allocated_providers(annotations) for key in records(reader, pod, provider)}
+    providers = allocated_providers(annotations)
+    removed = {key for provider in providers for key in records(reader, pod, provider)}
     if not removed:
         return pod
     kept = {key: value for key, value in annotations.items() if key not in removed}

@@ -74,7 +74,9 @@ def _candidate_subnets(reader: Reader, new: Pod) -> list[SubnetView]:
     without_lease = msgspec.structs.replace(with_lease, lease=None)
     pool = new.metadata.annotation(annotation("ip_pool")).strip()
     pool_name = "" if is_list(pool) else pool
-    names = dict.fromkeys(_subnets(reader, with_lease, pool_name) + _subnets(reader, without_lease, pool_name))
+    leased_subnets = _subnets(reader, with_lease, pool_name)
+    other_subnets = _subnets(reader, without_lease, pool_name)
+    names = dict.fromkeys(leased_subnets + other_subnets)
     views = (reader.query(subnet_view, name) for name in names)
     return [view for view in views if view is not None and view.cidr_block]
 

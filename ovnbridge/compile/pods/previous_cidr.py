@@ -29,7 +29,8 @@ def borders(reader: Reader, subnet: str) -> frozenset[str]:
     if view is None:
         return frozenset()
     boundaries = frozenset[str]().union(*map(of, reader.by("pod-cidr", subnet)))
-    return frozenset(text for text in boundaries if address.contains(view.cidr_block, text)) - of(view.cidr_block)
+    inside = frozenset(text for text in boundaries if address.contains(view.cidr_block, text))
+    return inside - of(view.cidr_block)
 
 
 @lru_cache(maxsize=1024)

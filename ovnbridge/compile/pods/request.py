@@ -275,7 +275,8 @@ def skipped(reader: Reader, subnets: Iterable[str]) -> frozenset[str]:
     """
     views = [reader.query(subnet_view, name) for name in subnets]
     router = options(reader).cluster_router
-    boundaries = frozenset[str]().union(*(reader.query(borders, view.name) for view in views if view is not None))
+    subnet_borders = (reader.query(borders, view.name) for view in views if view is not None)
+    boundaries = frozenset[str]().union(*subnet_borders)
     if any(view is not None and view.vpc == router and not view.vlan for view in views):
         nodes = reader.query(node_addresses)
         return nodes | boundaries if boundaries else nodes
@@ -359,7 +360,8 @@ def _static_addresses(network: Asked, pool: str) -> tuple[str, ...] | str:
     if number is None:
         return entries
     if number >= len(entries):
-        return f"annotation {annotation('ip_pool', network.net.provider)} has no address for ordinal {number}"
+        pool_annotation = annotation("ip_pool", network.net.provider)
+        return f"annotation {pool_annotation} has no address for ordinal {number}"
     return (entries[number],)
 
 
