@@ -59,8 +59,8 @@ class NodeCertificate:
                 self._discarded = time.monotonic()
                 return
 
-    def _handshake_error(self, remote: tuple[str, int]) -> str:
-        """Return the TLS error of a connection to `remote`, or "" if it succeeds or the server is unreachable."""
+    def _handshake_error(self, remote: tuple[str, int]) -> str | None:
+        """Return the TLS error of a connection to `remote`, or None if it succeeds or the server is unreachable."""
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname = False
         try:
@@ -72,7 +72,7 @@ class NodeCertificate:
             return error.reason or str(error)
         except OSError:
             pass
-        return ""
+        return None
 
     def _valid(self, seconds: int) -> bool:
         file = self._directory / "cert"

@@ -92,10 +92,10 @@ class ControllerClient:
         return urls
 
 
-def _url_of(pod: dict[str, Any]) -> str:
-    """Return the address that a pod's readiness probe uses, or ""."""
+def _url_of(pod: dict[str, Any]) -> str | None:
+    """Return the address that a pod's readiness probe uses, or None."""
     address = pod.get("status", {}).get("podIP")
     probe = pod["spec"]["containers"][0].get("readinessProbe", {}).get("httpGet")
     if not address or not probe:
-        return ""
+        return None
     return f"{probe.get('scheme', 'HTTP').lower()}://{host_port(address, probe['port'])}"
