@@ -91,7 +91,8 @@ def router_policy(
         "nexthops": frozenset(nexthops),
         "external_ids": marked(ids),
     }
-    return Row("Logical_Router_Policy", (router, priority, match), columns, parent=Ref("Logical_Router", router))
+    parent = Ref("Logical_Router", router)
+    return Row("Logical_Router_Policy", (router, priority, match), columns, parent=parent)
 
 
 def static_route(
@@ -130,7 +131,8 @@ def switch_port(
 ) -> Row:
     """Return a Logical_Switch_Port. `columns` can set type, addresses, port_security, options, tag and so on."""
     given = {"name": name, **columns, "external_ids": marked({"ls": switch, **(ids or {})})}
-    return Row("Logical_Switch_Port", name, given, parent=Ref("Logical_Switch", switch), initial=initial)
+    parent = Ref("Logical_Switch", switch)
+    return Row("Logical_Switch_Port", name, given, parent=parent, initial=initial)
 
 
 def uplink_port(name: str, switch: str, towards: str, answers_for: tuple[str, ...] = ()) -> Row:
@@ -153,7 +155,8 @@ def router_port(
 ) -> Row:
     """Return a Logical_Router_Port. Get `mac` from `options.router_mac`. `columns` can set networks and options."""
     given = {"name": name, "mac": mac, **columns, "external_ids": marked({"lr": router, **(ids or {})})}
-    return Row("Logical_Router_Port", name, given, parent=Ref("Logical_Router", router), members=members)
+    parent = Ref("Logical_Router", router)
+    return Row("Logical_Router_Port", name, given, parent=parent, members=members)
 
 
 def gateway_chassis(port: str, chassis: Iterable[str]) -> Iterator[Row | Member]:

@@ -43,7 +43,8 @@ class SelfChecks:
     def __init__(self, health: HealthServer, check: Callable[[], Awaitable[Checked]], *, remote: bool) -> None:
         self._metrics = health.metrics
         self._check = check
-        health.action("self-check", self._handle_request, refusal="" if remote else _LOCAL_ONLY, rests=5.0)
+        refusal = "" if remote else _LOCAL_ONLY
+        health.action("self-check", self._handle_request, refusal=refusal, rests=5.0)
 
     async def every(self, interval: float) -> None:
         """Run a check every `interval` seconds until cancelled. An interval of 0 disables this."""

@@ -221,7 +221,8 @@ class ControllerState:
             if members is not None:
                 members = self.memberships.there(members)
             changes = self.compare(table, key, members)
-            changes = self._record_comparison(table, key, members, list(self.memberships.without_coming(changes)))
+            present = list(self.memberships.without_coming(changes))
+            changes = self._record_comparison(table, key, members, present)
             if _layout.is_replaced(self.engine.desired, table, key):
                 return changes
             return self._deletions.rewritten(changes)

@@ -89,7 +89,8 @@ class EventPoster:
             if not self._allowed((resource.kind, key)):
                 self.dropped += 1
                 continue
-            self._enqueue(_Occurrence(resource, event, actual.metadata.uid if actual is not None else ""))
+            uid = actual.metadata.uid if actual is not None else ""
+            self._enqueue(_Occurrence(resource, event, uid))
 
     def baseline(self, kind: str, key: str, items: Iterable[Event]) -> None:
         """Mark these events as already posted by a previous process."""

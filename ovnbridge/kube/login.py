@@ -90,7 +90,8 @@ class Login:
         """Add the kubeconfig's own key pair. It is not passed to the library, which would write it to disk."""
         user = self._user
         certificate = content(user.client_certificate_data, user.client_certificate)
-        return Identity(authorization, certificate, content(user.client_key_data, user.client_key), seconds)
+        client_key = content(user.client_key_data, user.client_key)
+        return Identity(authorization, certificate, client_key, seconds)
 
     def _stored_token(self, error: Exception) -> Identity:
         """After a failure, use the id-token that kubectl has stored, if any. Raises CredentialsError otherwise."""

@@ -17,7 +17,8 @@ def figures(cache: Cache, writer: Writer | None = None) -> Iterator[Figure]:
     yield from _watch_states(cache)
     for kind_name, group in groupby(cache.reflectors(), lambda reflector: reflector.resource.kind):
         kind, watches = {"kind": kind_name}, list(group)
-        yield Figure(f"{_PREFIX}_objects", "Objects in the cache", sum(len(one.objects) for one in watches), kind)
+        cached = sum(len(one.objects) for one in watches)
+        yield Figure(f"{_PREFIX}_objects", "Objects in the cache", cached, kind)
         for name, doc, counts in (
             (
                 "lists",

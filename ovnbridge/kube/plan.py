@@ -112,7 +112,8 @@ def plan_writes(
         patch["spec"] = spec
     present = getattr(getattr(actual, "status", None), "conditions", None) or ()
     acknowledges = add_generations or any(getattr(one, "observed_generation", 0) for one in present)
-    status = _status_patch(items, actual, blocked, now, actual.metadata.generation if acknowledges else 0)
+    generation = actual.metadata.generation if acknowledges else 0
+    status = _status_patch(items, actual, blocked, now, generation)
     if status and status_with_object and acknowledges and actual.metadata.generation:
         # Without a status subresource, this write itself increments the generation.
         status = _status_patch(items, actual, blocked, now, actual.metadata.generation + 1)

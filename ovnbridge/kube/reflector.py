@@ -175,7 +175,8 @@ class Reflector(Generic[T]):
                 except (_Relist, Rewound) as reason:
                     # The connection has logged an unreachable server, once for all kinds.
                     logged = isinstance(reason.__cause__, ApiError) and reason.__cause__.unreachable
-                    log.log(logging.DEBUG if logged else logging.INFO, "relist", resource=self._name, reason=reason)
+                    level = logging.DEBUG if logged else logging.INFO
+                    log.log(level, "relist", resource=self._name, reason=reason)
                     await self._sleep(self._backoff.next())
         finally:
             self.connected = False
@@ -354,7 +355,8 @@ class Reflector(Generic[T]):
         """
         params: dict[str, str | int] = {**self._selectors, "limit": 1}
         try:
-            body = await self._connection.request("GET", self.resource.path(self.namespace), params=params)
+            path = self.resource.path(self.namespace)
+            body = await self._connection.request("GET", path, params=params)
             page = decode(pages, body)
         except ApiError as error:
             if not error.unreachable and error.status < 500:

@@ -296,7 +296,8 @@ class Agent:
             self._metrics.count(name, f"Seconds that CNI requests waited for: {kind}", self._node, by=seconds)
         if phase := _PHASES.get(kind):
             doc = "Duration of each phase of a CNI ADD"
-            self._metrics.observe("ovnbridge_cni_phase_seconds", doc, seconds, {**self._node, "phase": phase})
+            phase_labels = {**self._node, "phase": phase}
+            self._metrics.observe("ovnbridge_cni_phase_seconds", doc, seconds, phase_labels)
 
     def _observe(self, path: str, status: int, seconds: float) -> None:
         labels = {**self._node, "method": path, "status_code": str(status)}

@@ -141,7 +141,8 @@ class Reporter:
 
     async def mark_node(self, *, labels: Mapping[str, str | None], annotations: Mapping[str, str | None]) -> bool:
         """Set labels and annotations of this Node; None removes one. Return False on failure."""
-        return await self._patch_node({"metadata": {"labels": dict(labels), "annotations": dict(annotations)}})
+        metadata = {"labels": dict(labels), "annotations": dict(annotations)}
+        return await self._patch_node({"metadata": metadata})
 
     async def node_condition(self, node: Node, *, available: bool, reason: str, message: str) -> bool:
         """Set the NetworkUnavailable condition. Return False on failure."""
@@ -157,7 +158,8 @@ class Reporter:
         known = {condition.type: condition.status for condition in node.status.conditions or ()}
         if known.get("NetworkUnavailable") != status:
             condition["lastTransitionTime"] = now
-        return await self._patch_node({"status": {"conditions": [condition]}}, subresource="status", kind="strategic")
+        patch = {"status": {"conditions": [condition]}}
+        return await self._patch_node(patch, subresource="status", kind="strategic")
 
     async def _patch_node(self, patch: Any, *, subresource: str = "", kind: str = "merge") -> bool:
         try:

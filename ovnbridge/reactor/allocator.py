@@ -115,9 +115,11 @@ class Allocator:
         found = self._unedited(owner, ip) if isinstance(ip, IP) else None
         if found is None:
             self._world.put(EDITED, owner, None)
-        self._world.put(STICKY, owner, found.spec.pod_type if found is not None and found.spec.pod_type else None)
+        pod_type = found.spec.pod_type if found is not None and found.spec.pod_type else None
+        self._world.put(STICKY, owner, pod_type)
         self._world.put(RESERVATION, owner, True if found is not None and by_hand(found) else None)
-        self._observe(owner, lease_value(found) if found is not None and occupies(found) else None, found is None)
+        occupied = lease_value(found) if found is not None and occupies(found) else None
+        self._observe(owner, occupied, found is None)
         return ip
 
     def _unedited(self, owner: str, ip: IP) -> IP:

@@ -209,7 +209,8 @@ def _status(reader: Reader, name: str) -> Iterator[Item]:
     if pool is None or reader.query(_can_be_removed, name):
         return
     if pool.metadata.deleting:
-        yield deletion.waits("IPPool", name, deletion.in_use(f"ippool {name}", "ip", reader.query(_users, name)))
+        in_use = deletion.in_use(f"ippool {name}", "ip", reader.query(_users, name))
+        yield deletion.waits("IPPool", name, in_use)
     checked = reader.query(_checked_pool, name)
     if isinstance(checked, Fault):
         failed = (

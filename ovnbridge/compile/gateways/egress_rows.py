@@ -111,4 +111,5 @@ def virtual_ports(key: str, replica: Replica, next_hop: Lease, everyone: Sequenc
         if host := address_of(next_hop, version):
             columns = {"virtual-ip": host, "virtual-parents": parents}
             name = f"{replica.next_hop_owner}:ipv{version}"  # No pod's port has a colon in its name.
-            yield switch_port(name, next_hop.subnet, {"type": "virtual", "options": columns}, {MARK: key})
+            virtual = {"type": "virtual", "options": columns}
+            yield switch_port(name, next_hop.subnet, virtual, {MARK: key})

@@ -96,7 +96,8 @@ def _release(reader: Reader, eip: IptablesEIP) -> Iterator[Item]:
         return
     message = f"the deletion finishes when the address is off the pod of VpcNatGateway {gateway}: see its events"
     ready = nat_progress.ready_condition(_KIND, None, message)
-    yield Status(_KIND, name, msgspec.structs.replace(eip.status, ready=False, conditions=(ready,)), after_commit=False)
+    not_ready = msgspec.structs.replace(eip.status, ready=False, conditions=(ready,))
+    yield Status(_KIND, name, not_ready, after_commit=False)
 
 
 def _bind(reader: Reader, eip: IptablesEIP, lease: Lease, fault: Fault | None) -> Iterator[Item]:

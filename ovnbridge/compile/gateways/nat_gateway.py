@@ -60,7 +60,8 @@ def _gateway(reader: Reader, name: str) -> Iterator[Item]:
         if setup.replicas > 1:
             floating = nat_replicas.floating(reader, gateway, setup)
         else:
-            floating = nat_replicas.Floating(nat_workload.hosts(nat_workload.inner_lease(reader, setup, 0)), (), ())
+            inner_addresses = nat_workload.hosts(nat_workload.inner_lease(reader, setup, 0))
+            floating = nat_replicas.Floating(inner_addresses, (), ())
         lan = floating.lan
         sources, wrong_source = nat_routes.sources(reader, gateway.spec)
         yield from floating.items

@@ -57,7 +57,8 @@ def leftovers(reader: Reader, rule: Rule) -> list[Row]:
 
 
 def _obsolete_mark(key: tuple[str, ...]) -> Row:
-    return Row("NAT", key, {"external_ids": marked({_OBSOLETE: "true"})}, parent=Ref("Logical_Router", key[0]))
+    columns = {"external_ids": marked({_OBSOLETE: "true"})}
+    return Row("NAT", key, columns, parent=Ref("Logical_Router", key[0]))
 
 
 def _mark_stale_row(reader: Reader, name: str) -> Iterator[Item]:

@@ -42,7 +42,8 @@ def target(reader: Reader, spec: RuleSpec) -> Target | Fault:
         if spec.ip_name:
             return _of_ip(reader, spec.ip_name)
         if spec.v4_ip or spec.v6_ip:
-            return _of_addresses(reader, spec.vpc, {"v4Ip": spec.v4_ip, "v6Ip": spec.v6_ip}, ranges=False)
+            ip_fields = {"v4Ip": spec.v4_ip, "v6Ip": spec.v6_ip}
+            return _of_addresses(reader, spec.vpc, ip_fields, ranges=False)
         return Fault("spec.ipName", "the rule has no internal address: set ipName, or vpc with v4Ip or v6Ip")
     named: Target | Fault | None = None
     if spec.vpc_subnet:
@@ -53,7 +54,8 @@ def target(reader: Reader, spec: RuleSpec) -> Target | Fault:
         vpc = spec.vpc or (named.vpc if isinstance(named, Target) else "")
         if not vpc and isinstance(named, Fault):
             return named
-        return _of_addresses(reader, vpc, {"v4IpCidr": spec.v4_ip_cidr, "v6IpCidr": spec.v6_ip_cidr}, ranges=True)
+        cidr_fields = {"v4IpCidr": spec.v4_ip_cidr, "v6IpCidr": spec.v6_ip_cidr}
+        return _of_addresses(reader, vpc, cidr_fields, ranges=True)
     return named or Fault("spec", "the rule has no source: set vpcSubnet, ipName, or vpc with v4IpCidr or v6IpCidr")
 
 

@@ -56,7 +56,8 @@ def pod_subnet(reader: Reader, subnet: str, provider: str, is_ovn: bool) -> Usab
     if vlan is not None:
         values["vlan_id"] = str(vlan.spec.id)
         values["provider_network"] = vlan.spec.provider
-    return UsableSubnet(view, {annotation(suffix, provider): value for suffix, value in values.items()})
+    by_annotation = {annotation(suffix, provider): value for suffix, value in values.items()}
+    return UsableSubnet(view, by_annotation)
 
 
 def network_annotations(context: PodContext, network: Asked, lease: IP, subnet: UsableSubnet) -> dict[str, str | None]:

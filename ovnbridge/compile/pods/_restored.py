@@ -79,4 +79,5 @@ def without_records(reader: Reader, pod: Pod) -> Pod:
     if not removed:
         return pod
     kept = {key: value for key, value in annotations.items() if key not in removed}
-    return msgspec.structs.replace(pod, metadata=msgspec.structs.replace(pod.metadata, annotations=kept))
+    metadata = msgspec.structs.replace(pod.metadata, annotations=kept)
+    return msgspec.structs.replace(pod, metadata=metadata)

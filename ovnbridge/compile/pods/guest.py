@@ -93,7 +93,8 @@ def _warnings(reader: Reader, key: str) -> Iterator[Item]:
 
 def _network_warnings(reader: Reader, instance: VirtualMachineInstance, net: Net) -> Iterator[Event]:
     meta = instance.metadata
-    lease = own_lease(reader, port_name(meta.name, meta.namespace, net.provider), meta.namespace, meta.name)
+    port = port_name(meta.name, meta.namespace, net.provider)
+    lease = own_lease(reader, port, meta.namespace, meta.name)
     if lease is None:
         return
     mac = reader.query(_mac_in, meta.key, net)

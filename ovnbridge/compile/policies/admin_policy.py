@@ -253,7 +253,8 @@ def _log_items(kind: str, policy: Policy) -> Iterator[Item]:
     unknown_words = [word for word in words if word not in _LOG_WORDS]
     if unknown_words:
         message = f"annotation {LOG_ACTIONS} has the unknown action {unknown_words[0][:40]!r}: use allow, drop or pass"
-        yield warning(kind, policy.metadata.name, "InvalidLogAction", Fault("metadata.annotations", message))
+        fault = Fault("metadata.annotations", message)
+        yield warning(kind, policy.metadata.name, "InvalidLogAction", fault)
 
 
 def _rank(policy: Policy) -> tuple[str]:
@@ -272,14 +273,16 @@ def _rule_items(reader: Reader, policy: Policy, place: Place, way: Way, number: 
     group = set_of(subject, place.vpc)
     yield port_group(group, {"selects": subject.said})
     if Peer() in peers and _ACTIONS[rule.action] != "allow-related":  # The API requires failing closed.
-        yield _rule_acl(reader, policy, way, number, msgspec.structs.replace(rule, action="Deny"), group, "ip")
+        deny_rule = msgspec.structs.replace(rule, action="Deny")
+        yield _rule_acl(reader, policy, way, number, deny_rule, group, "ip")
         return
     items: list[Item] = []
     if numbers or not names:
         ports = port_matches(numbers) or [""]
         for remote in _peer_matches(reader, policy, place, way, peers, items):
             for port in ports:
-                items.append(_rule_acl(reader, policy, way, number, rule, group, _conjunction(remote, port)))
+                port_match = _conjunction(remote, port)
+                items.append(_rule_acl(reader, policy, way, number, rule, group, port_match))
     for name in names:
         field = f"{name.partition('/')[0].lower()}.dst"
         narrowed = _selected_pods(policy.spec.subject, name)
@@ -345,7 +348,8 @@ def _peer_matches(
     remotes = []
     for version in place.families:
         sets = peer_sets(selections, place.vpc, version, items, number)
-        match, row = remote_match(way, version, sets, [cidr for cidr in fixed if address.family(cidr) == version])
+        family_cidrs = [cidr for cidr in fixed if address.family(cidr) == version]
+        match, row = remote_match(way, version, sets, family_cidrs)
         if row is not None:
             items.append(row)
         if match:

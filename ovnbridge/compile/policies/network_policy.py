@@ -311,7 +311,8 @@ def rule_items(reader: Reader, me: _Policy, way: Way, rule: Rule) -> Iterator[It
             matches, sets = _peer_matches(me, way, rule.peers)
             yield from sets
             for remote in matches:
-                yield me.row(way, holders, _conjunction(remote, f"{protocol}.dst == {number}"), allow=True)
+                port_match = _conjunction(remote, f"{protocol}.dst == {number}")
+                yield me.row(way, holders, port_match, allow=True)
 
 
 def _port(port: NetworkPolicyPort) -> Port:
@@ -366,7 +367,8 @@ def _named_egress(reader: Reader, in_vpc: _Policy, rule: Rule, name: str) -> Ite
                     items.append(row)
                 sets = peer_sets([any_pod], in_vpc.place.vpc, version, items, number)
                 has_port, _ = remote_match(EGRESS, version, sets, ())
-                items.append(in_vpc.row(EGRESS, group, _conjunction(within, has_port, port), allow=True))
+                port_match = _conjunction(within, has_port, port)
+                items.append(in_vpc.row(EGRESS, group, port_match, allow=True))
     yield from items
 
 

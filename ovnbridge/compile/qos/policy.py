@@ -124,7 +124,8 @@ def _limit(rule: BandwidthLimit, binding: str) -> Limit | Fault:
     side, _, cidr = rule.match_value.partition(" ")
     if rule.match_type != "ip" or side not in ("src", "dst") or address.family(cidr) is None:
         return Fault("matchValue", "set matchType to ip, and matchValue to src or dst, a space and a CIDR")
-    return msgspec.structs.replace(limit, side="saddr" if side == "src" else "daddr", cidr=str(address.network(cidr)))
+    network = str(address.network(cidr))
+    return msgspec.structs.replace(limit, side="saddr" if side == "src" else "daddr", cidr=network)
 
 
 def _policy(reader: Reader, name: str) -> Iterator[Item]:

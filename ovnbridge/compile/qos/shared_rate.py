@@ -92,7 +92,8 @@ def _shares(reader: Reader, group: str, direction: str, total: int) -> Mapping[s
     """Return the shares of a total rate by node. Nodes that are not ready get none. Memoised query."""
     pool = f"{group}/{direction}"
     nodes = [node for node in reader.by(_NODES, group) if reader.query(node_ready, node)]
-    return shared_rate.divide(total, {node: reader.query(_demands, node).get(pool, 0) for node in nodes})
+    demands = {node: reader.query(_demands, node).get(pool, 0) for node in nodes}
+    return shared_rate.divide(total, demands)
 
 
 def _node(reader: Reader, name: str) -> Iterator[Item]:

@@ -76,14 +76,16 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
         request = AddressRequest(subnets=(lease.spec.subnet,), mode=Mode.KEEP)
     if request is None:
         return
-    claim = claimed(reader, ("Service", key), owner, replace(request, pod=owner, namespace=meta.namespace))
+    owned_request = replace(request, pod=owner, namespace=meta.namespace)
+    claim = claimed(reader, ("Service", key), owner, owned_request)
     yield from claim.items
     if claim.lease is None:
         return
     assigned = [host for host in (claim.lease.v4, claim.lease.v6) if host]
     # The previous addresses stay in the annotation until they have left the status.
     recorded = ",".join(sorted({*assigned, *_in_status(service)}))
-    yield Annotations("Service", key, {_ASSIGNED_NOTE: recorded, ANNOUNCED_BY: _announcer(reader, service) or None})
+    announcer = _announcer(reader, service) or None
+    yield Annotations("Service", key, {_ASSIGNED_NOTE: recorded, ANNOUNCED_BY: announcer})
     if set(assigned) <= _assigned_addresses(service):
         ingress = tuple(LoadBalancerIngress(ip=host, ip_mode="VIP") for host in assigned)
         yield Status("Service", key, ServiceStatus(load_balancer=LoadBalancerStatus(ingress=ingress)))

@@ -60,7 +60,8 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
     view = reader.query(subnet_view, subnet) if subnet is not None else None
     if view is None:
         message = f"no valid subnet has provider {providers[0]}, which the annotation {NOTE} names as NAME.NAMESPACE"
-        yield warning("Service", key, "NoAttachment", Fault("metadata.annotations", message, waits=True))
+        no_attachment = Fault("metadata.annotations", message, waits=True)
+        yield warning("Service", key, "NoAttachment", no_attachment)
         return
     provider = provider_by_subnet[view.name]
     meta = service.metadata

@@ -165,7 +165,8 @@ def permitted_slice(reader: Reader, key: str) -> EndpointSlice | None:
     if not denied:
         return endpoint_slice
     numbered = enumerate(endpoint_slice.endpoints or ())
-    return replace(endpoint_slice, endpoints=tuple(endpoint for index, endpoint in numbered if index not in denied))
+    permitted = tuple(endpoint for index, endpoint in numbered if index not in denied)
+    return replace(endpoint_slice, endpoints=permitted)
 
 
 def _denied_endpoints(reader: Reader, key: str) -> tuple[tuple[int, str], ...]:

@@ -161,7 +161,8 @@ def node_ports(reader: Reader, service: Service, port: ServicePort, balancer: st
             for vip in view.internal.split(","):
                 if host_family(vip) == version:
                     value = ",".join(sorted(map(str, backends)))
-                    yield Member("Load_Balancer", balancer, "vips", str(Backend(vip, port.node_port)), entry=value)
+                    node_port_vip = str(Backend(vip, port.node_port))
+                    yield Member("Load_Balancer", balancer, "vips", node_port_vip, entry=value)
 
 
 def _variable(service: Service, port: ServicePort, version: int, *, local: bool) -> str:
@@ -247,7 +248,8 @@ def _keep_variables(reader: Reader, chassis: str) -> Iterator[Item]:
 
 
 def _row(chassis: str) -> Row:
-    return Row(VARIABLES, chassis, {"chassis": chassis, "external_ids": marked()}, members=("variables",))
+    columns = {"chassis": chassis, "external_ids": marked()}
+    return Row(VARIABLES, chassis, columns, members=("variables",))
 
 
 def _present(_uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, bool | None]:

@@ -74,7 +74,8 @@ def _bridge_state(reader: Reader, name: str, spec: ProviderNetworkSpec, node: st
     for key in reader.by("node-agent", node):
         agent = reader.get(Pod, key)
         if agent is not None and agent.metadata.namespace == options(reader).namespace:  # Any user can set the label.
-            return _BridgeState(node, ready=False, message=agent.metadata.annotation(f"{name}{_SUFFIX}err_mesg"))
+            agent_error = agent.metadata.annotation(f"{name}{_SUFFIX}err_mesg")
+            return _BridgeState(node, ready=False, message=agent_error)
     return _BridgeState(node, ready=None, message=f"no {_AGENT} on the node")
 
 

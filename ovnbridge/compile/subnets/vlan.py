@@ -58,7 +58,8 @@ def vlan_problem(reader: Reader, name: str) -> SubnetProblem | Waiting | None:
     """Return why a subnet cannot use a Vlan or must wait for it, or None. Memoised query."""
     view = reader.query(vlan_view, name)
     if view is None:
-        return SubnetProblem(VLAN_FAILED, Fault("spec.vlan", f"vlan {name} does not exist", waits=True))
+        missing = Fault("spec.vlan", f"vlan {name} does not exist", waits=True)
+        return SubnetProblem(VLAN_FAILED, missing)
     if not view.network:
         return Waiting(f"vlan {name} gets the default provider network")  # `_vlan` writes that default.
     if view.conflict:

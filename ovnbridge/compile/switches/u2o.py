@@ -129,7 +129,8 @@ def _without_load_balancer(reader: Reader, view: SubnetView, node: NodeView) -> 
         if version in families and hop:
             match = f"ip{version}.src == ${group}_ip{version} && ip{version}.dst == {service}"
             more = {"isU2ORoutePolicy": "true", "isU2ONoLBRoutePolicy": "true", "node": node.name, "svcCidr": service}
-            yield _policy(view, priorities.UNDERLAY_TO_SERVICE, match, hop, {"subnet": view.name, **more})
+            external_ids = {"subnet": view.name, **more}
+            yield _policy(view, priorities.UNDERLAY_TO_SERVICE, match, hop, external_ids)
 
 
 FEATURE = Feature(

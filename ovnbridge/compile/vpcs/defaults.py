@@ -43,8 +43,10 @@ def _objects(opts: Options) -> Iterator[Item]:
     if opts.large:
         annotations[_layout.ANNOTATION] = opts.nb_layout
     metadata = {"name": opts.cluster_router, "annotations": annotations}
-    yield Object("Vpc", opts.cluster_router, {**_body("Vpc", opts.cluster_router, {}), "metadata": metadata})
-    yield Annotations("Vpc", opts.cluster_router, {_layout.ANNOTATION: annotations.get(_layout.ANNOTATION)})
+    vpc_body = {**_body("Vpc", opts.cluster_router, {}), "metadata": metadata}
+    yield Object("Vpc", opts.cluster_router, vpc_body)
+    layout = {_layout.ANNOTATION: annotations.get(_layout.ANNOTATION)}
+    yield Annotations("Vpc", opts.cluster_router, layout)
     gateway = default_gateway(opts.node_switch_cidr, opts.node_switch_gateway)
     yield Object(
         "Subnet",

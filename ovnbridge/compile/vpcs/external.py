@@ -458,7 +458,8 @@ def _has_many_routers(reader: Reader, subnet: str) -> bool:
 
 def _session(port: str, peer: str, opts: Options, ids: dict[str, str]) -> Row:
     timers = {"min_tx": opts.bfd_min_tx, "min_rx": opts.bfd_min_rx, "detect_mult": opts.detect_mult}
-    return Row("BFD", (port, peer), {"logical_port": port, "dst_ip": peer, **timers, "external_ids": marked(ids)})
+    columns = {"logical_port": port, "dst_ip": peer, **timers, "external_ids": marked(ids)}
+    return Row("BFD", (port, peer), columns)
 
 
 def _networks(_uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, Any]:

@@ -46,7 +46,8 @@ def load_balancers(reader: Reader, vpc: str, opts: Options) -> Iterator[Item]:
     """Yield the six standard load balancers of a VPC and those for its EIPs, without VIPs."""
     for protocol in PROTOCOLS:
         for session in (False, True):
-            yield _row(reader, vpc, opts.load_balancer(vpc, protocol, session), protocol, session=session)
+            balancer_name = opts.load_balancer(vpc, protocol, session)
+            yield _row(reader, vpc, balancer_name, protocol, session=session)
     for balancer in eip_balancers(reader, vpc):
         yield balancer.row(reader)
     for name in shards(vpc, opts):

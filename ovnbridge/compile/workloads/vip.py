@@ -93,7 +93,8 @@ def _vip(reader: Reader, name: str) -> Iterator[Item]:
     yield from claim.items
     if lease is None and claim.refusal:
         failed = Condition(type="Ready", status="False", reason=REFUSED, message=presentable(claim.refusal))
-        yield Status("Vip", name, VipStatus(conditions=(failed,), type=vip.spec.type), after_commit=False)
+        failed_status = VipStatus(conditions=(failed,), type=vip.spec.type)
+        yield Status("Vip", name, failed_status, after_commit=False)
     granted = claim.lease
     if granted is None:
         return

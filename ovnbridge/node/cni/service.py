@@ -370,7 +370,8 @@ class CniService:
         if error.code == INTERRUPTED or not (request.pod and request.namespace):
             return
         message = f"stage={error.stage or 'configure-nic'} error={self._redact(request, text)}"
-        self._pod_event(request, pod.metadata.uid if pod else request.pod_uid, "Warning", reason, message)
+        pod_uid = pod.metadata.uid if pod else request.pod_uid
+        self._pod_event(request, pod_uid, "Warning", reason, message)
 
     @staticmethod
     def _redact(request: Request, text: str) -> str:

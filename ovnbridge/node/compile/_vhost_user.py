@@ -25,7 +25,8 @@ def rows(name: str, ids: Mapping[str, str], recorded_limits: str) -> Iterator[Ro
     if rate := limits.own_rate(settings, "ingress"):
         qos = Ref("QoS", (name, _POLICER))
         bucket = {"cir": str(rate), "cbs": str(_burst(settings, "ingress"))}
-        yield Row(qos.table, qos.key, {"type": _POLICER, "external_ids": {"pod": name}, "other_config": bucket})
+        policer = {"type": _POLICER, "external_ids": {"pod": name}, "other_config": bucket}
+        yield Row(qos.table, qos.key, policer)
     yield from port(
         name,
         ids,

@@ -50,7 +50,8 @@ def _rules(reader: Reader, _: str) -> Iterator[Item]:
     balanced = [subnet_range.cidr for subnet_range in reader.query(ranges) if subnet_range.balanced]
     yield from interval_sets(_BALANCED, balanced)
     node = this_node(reader)
-    yield chain("node-ports-asked", _host_rules(plan.internal_ips(node) if node else {}), hook="route output -150")
+    host_rules = _host_rules(plan.internal_ips(node) if node else {})
+    yield chain("node-ports-asked", host_rules, hook="route output -150")
     keep_source = f"ct mark & {_KEEP_SOURCE:#x} != 0 meta mark set meta mark & {ALL_BITS ^ MASQUERADE_MARK:#x}"
     # The kernel datapath copies the mark to the outer tunnel packet, which the ip rule would route into OVN again.
     routed = f'oifname "{NODE_INTERFACE}" meta mark set meta mark & {ALL_BITS ^ _THROUGH_OVN:#x}'

@@ -64,7 +64,8 @@ def _in_custom_vpc(reader: Reader, pod: Pod, addresses: tuple[str, ...]) -> bool
     annotated = pod.metadata.all_annotations()
     for name, text in annotated.items():
         if name.endswith(_ADDRESSES) and {*addresses} <= {*text.split(",")}:
-            subnet = reader.get(Subnet, annotated.get(name.replace("/ip_address", "/logical_switch"), ""))
+            subnet_name = annotated.get(name.replace("/ip_address", "/logical_switch"), "")
+            subnet = reader.get(Subnet, subnet_name)
             return subnet is not None and subnet.spec.vpc not in ("", options(reader).cluster_router)
     return False
 

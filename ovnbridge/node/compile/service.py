@@ -182,7 +182,8 @@ class _Port:
             yield chain(outside, self._from_outside(any_backend, near))
         yield from self._entries(outer, outside)
         if node_port:
-            yield entry(f"node-ports{self._number}", element(self._protocol, node_port), f"goto {outside}")
+            port_key = element(self._protocol, node_port)
+            yield entry(f"node-ports{self._number}", port_key, f"goto {outside}")
         if balancer and spec.load_balancer_source_ranges:
             guard = f"guard.{self._name}"
             yield chain(guard, self._source_range_rules(spec.load_balancer_source_ranges, outside))

@@ -135,7 +135,8 @@ def _tunnel_address(reader: Reader, ids: Mapping[str, str]) -> str | None:
     pod = reader.get(Pod, pod_of(ids))
     if pod is None:
         return ids.get(ENCAPSULATION, usual.ip)
-    subnet = reader.get(Subnet, pod.metadata.annotation(annotation("logical_switch", provider_of(ids))))
+    subnet_name = pod.metadata.annotation(annotation("logical_switch", provider_of(ids)))
+    subnet = reader.get(Subnet, subnet_name)
     return networks.get(subnet.spec.node_network if subnet is not None else "", usual.ip)
 
 

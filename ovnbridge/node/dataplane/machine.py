@@ -149,7 +149,8 @@ class Machine:
         for table in ("Mirror", "Flow_Sample_Collector_Set"):  # from before a restart
             self.switch.touch([(table, key) for key in self.switch.replica.keys(table)])
         ports = self.switch.replica.keys("Port")
-        self.switch.touch([("Port", name) for name in ports if str(name).startswith(NEXT_HOP_INTERFACE)])
+        next_hop_ports = [("Port", name) for name in ports if str(name).startswith(NEXT_HOP_INTERFACE)]
+        self.switch.touch(next_hop_ports)
         with (
             socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, _NETFILTER) as monitor,
             snapshot.watching(sysctls.of_node, self.settings.look, sysctls.NOTIFICATIONS),

@@ -34,7 +34,8 @@ async def answer(recorder: Recorder, guard: Guard, body: bytes) -> tuple[int, by
         return _error(400, f"invalid request: {request.cidr!r} is no CIDR")
     status = await guard(f"Bearer {request.token}", f"/{PATH}", "get")
     if status != 200:
-        return _error(status, _REFUSALS.get(status, "the agent cannot verify the token with the API server"))
+        message = _REFUSALS.get(status, "the agent cannot verify the token with the API server")
+        return _error(status, message)
     return 200, msgspec.json.encode(_answer(recorder, request))
 
 

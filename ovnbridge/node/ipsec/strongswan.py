@@ -91,7 +91,8 @@ def tunnels(interfaces: Iterable[Mapping[str, Any]]) -> Iterator[Tunnel]:
     for row in interfaces:
         options = row["options"]
         if row["type"] in _PORTS and options.get("remote_name"):
-            yield Tunnel(options["remote_name"], options["remote_ip"], options.get("local_ip", "%any"), row["type"])
+            local_ip = options.get("local_ip", "%any")
+            yield Tunnel(options["remote_name"], options["remote_ip"], local_ip, row["type"])
 
 
 def configuration(chassis: str, wanted: Iterable[Tunnel]) -> str:

@@ -64,7 +64,8 @@ def set_floating(interface: Interface, addresses: Set[str]) -> None:
     requests = [netlink.delete_address(interface.ifindex, text) for text in sorted(interface.floating - addresses)]
     for text in sorted(addresses - interface.floating):
         is_ipv6 = ":" in text
-        request = netlink.new_address(interface.ifindex, text, flags=netlink.IFA_F_NODAD if is_ipv6 else 0)
+        flags = netlink.IFA_F_NODAD if is_ipv6 else 0
+        request = netlink.new_address(interface.ifindex, text, flags=flags)
         request["attrs"].append(("IFA_RT_PRIORITY", FLOATING_METRIC))
         if is_ipv6:  # Linux does not choose a deprecated address as the source of a connection.
             request["attrs"].append(("IFA_CACHEINFO", _DEPRECATED))

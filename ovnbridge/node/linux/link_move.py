@@ -210,7 +210,8 @@ def _route_subnets(sock: Netlink, bridge: int, subnets: Collection[_Network]) ->
     have = {_destination(route): route for route in routes if route[5] == _COPY_PROTOCOL and _leads_to(route, bridge)}
     _remove(sock, [(RTM_NEWROUTE, _route(route, 0, 0)) for subnet, route in have.items() if subnet not in subnets])
     missing = (_subnet_route(subnet, bridge) for subnet in subnets if subnet not in have)
-    sock.apply([_Message(RTM_NEWROUTE, route, flags=NLM_F_CREATE) for route in missing], tolerate=(errno.EEXIST,))
+    additions = [_Message(RTM_NEWROUTE, route, flags=NLM_F_CREATE) for route in missing]
+    sock.apply(additions, tolerate=(errno.EEXIST,))
 
 
 def _subnet_route(subnet: _Network, link: int) -> bytes:
@@ -237,7 +238,8 @@ def _destination(route: bytes) -> _Network:
 
 
 def _remove(sock: Netlink, things: Things) -> None:
-    sock.apply([_Message(_REMOVAL[kind], payload) for kind, payload in reversed(things)], tolerate=_GONE)
+    removals = [_Message(_REMOVAL[kind], payload) for kind, payload in reversed(things)]
+    sock.apply(removals, tolerate=_GONE)
 
 
 def _create(sock: Netlink, things: Things) -> None:

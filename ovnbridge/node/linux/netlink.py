@@ -227,14 +227,16 @@ def new_veth(host: str, *, peer: str, netns_fd: int, mac: str, mtu: int, queue_l
         outside.append(("IFLA_MTU", mtu))
     data = {"attrs": [("VETH_INFO_PEER", {"attrs": inside})]}
     outside.append(("IFLA_LINKINFO", {"attrs": [("IFLA_INFO_KIND", "veth"), ("IFLA_INFO_DATA", data)]}))
-    return _message(ifinfmsg, RTM_NEWLINK, NLM_F_CREATE | NLM_F_EXCL, {"flags": IFF_UP, "change": IFF_UP}, outside)
+    header = {"flags": IFF_UP, "change": IFF_UP}
+    return _message(ifinfmsg, RTM_NEWLINK, NLM_F_CREATE | NLM_F_EXCL, header, outside)
 
 
 def new_vlan(name: str, *, lower: int, tag: int) -> Any:
     """Build a request that creates a VLAN interface and sets it up."""
     info = {"attrs": [("IFLA_INFO_KIND", "vlan"), ("IFLA_INFO_DATA", {"attrs": [("IFLA_VLAN_ID", tag)]})]}
     attrs = [("IFLA_IFNAME", name), ("IFLA_LINK", lower), ("IFLA_LINKINFO", info)]
-    return _message(ifinfmsg, RTM_NEWLINK, NLM_F_CREATE | NLM_F_EXCL, {"flags": IFF_UP, "change": IFF_UP}, attrs)
+    header = {"flags": IFF_UP, "change": IFF_UP}
+    return _message(ifinfmsg, RTM_NEWLINK, NLM_F_CREATE | NLM_F_EXCL, header, attrs)
 
 
 def change_link(index: int, *, up: bool = False, down: bool = False, **attributes: Any) -> Any:
@@ -353,7 +355,8 @@ def local_route(index: int, destination: str, *, protocol: int) -> Any:
 def delete_route(index: int, destination: str, *, gateway: str = "", table: int = MAIN_TABLE) -> Any:
     """Build a request that deletes a route of a link, or of any link if `index` is 0."""
     attrs: list[Any] = [("RTA_GATEWAY", gateway)] if gateway else []
-    return _route(RTM_DELROUTE, 0, index, destination, {"scope": 255, "type": 0, "table": table}, attrs)
+    header = {"scope": 255, "type": 0, "table": table}
+    return _route(RTM_DELROUTE, 0, index, destination, header, attrs)
 
 
 def get_rules(family_: int) -> Any:
@@ -395,7 +398,8 @@ def use_neighbour(index: int, ip: str) -> Any:
 
 def forget_neighbour(index: int, ip: str) -> Any:
     """Build a request that deletes a neighbour entry, including a failed or incomplete one."""
-    return _message(ndmsg, RTM_DELNEIGH, 0, {"family": family(ip), "ifindex": index}, [("NDA_DST", ip)])
+    header = {"family": family(ip), "ifindex": index}
+    return _message(ndmsg, RTM_DELNEIGH, 0, header, [("NDA_DST", ip)])
 
 
 def answer_for(index: int, ip: str, *, answer: bool = True) -> Any:

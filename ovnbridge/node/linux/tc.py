@@ -89,7 +89,8 @@ def shape(host: str, path: str, wanted: Shape) -> None:
     """Configure the qdiscs on both ends of a veth pair. Raises NamespaceGone, NetlinkError, NetemUnavailable."""
     with Netlink(sequence=_OWN) as outside:
         link = _host_end(outside, host)
-        _set(outside, link.index, [_bucket(link.index, wanted.ingress, link.mtu)] if wanted.ingress else [])
+        ingress_qdiscs = [_bucket(link.index, wanted.ingress, link.mtu)] if wanted.ingress else []
+        _set(outside, link.index, ingress_qdiscs)
         with netns.entered(path), Netlink(sequence=_OWN) as inside:
             index = link.peer_index
             bucket = [_bucket(index, wanted.egress, link.mtu)] if wanted.egress else []

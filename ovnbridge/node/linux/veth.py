@@ -75,7 +75,8 @@ def build(wanted: Interface, path: str, on_pair: Callable[[], None] = lambda: No
 
 def _as_made(wanted: Interface) -> HostLink:
     """Describe the pod's end of a new pair without reading it. Decoding would delay the event loop's OVS work."""
-    return HostLink(name=wanted.name, index=socket.if_nametoindex(wanted.name), mac=wanted.mac, mtu=wanted.mtu)
+    ifindex = socket.if_nametoindex(wanted.name)
+    return HostLink(name=wanted.name, index=ifindex, mac=wanted.mac, mtu=wanted.mtu)
 
 
 def _make_pair(outside: Netlink, inside: Netlink, wanted: Interface, target: int) -> bool:

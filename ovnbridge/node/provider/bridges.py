@@ -265,7 +265,8 @@ class Underlay:
         if moved := await self._move(uplink, interface, bridge, joined):
             log.info("moved to the bridge", interface=uplink.interface, bridge=uplink.bridge, things=moved)
         floating = await self._kernel.run(link_move.leased, interface.index)
-        await self._take_leases(uplink, interface, [address for address in dynamic if address not in floating], joined)
+        leased = [address for address in dynamic if address not in floating]
+        await self._take_leases(uplink, interface, leased, joined)
         if moved or self._announced.get(uplink.network) != bridge.index:
             self._announced[uplink.network] = bridge.index
             self._kernel.later(_announce, bridge)

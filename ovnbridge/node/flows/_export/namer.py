@@ -57,7 +57,8 @@ class Namer:
             return self._cached(keys)
         except KeyError:
             pass
-        unnamed = await self._learn({key: record for key, record in zip(keys, records) if key not in self._names})
+        unknown = {key: record for key, record in zip(keys, records) if key not in self._names}
+        unnamed = await self._learn(unknown)
         self.unnamed += sum(key in unnamed for key in keys)
         templates = self._cached(keys)
         self._forget(unnamed)

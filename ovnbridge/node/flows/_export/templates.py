@@ -127,7 +127,8 @@ def template_of(form: Format, record: Record, names: Names, node: str) -> Templa
     )
 
     def to_port(port: int) -> bytes:
-        destination = names.frontends.destination(flow.source, flow.destination, port_label(flow.protocol, port))
+        label = port_label(flow.protocol, port)
+        destination = names.frontends.destination(flow.source, flow.destination, label)
         return form.format_string(replace(flow, destination=destination))
 
     return {port: to_port(port) for port in _forwarded_ports(names, flow.protocol)}, to_port(0)
