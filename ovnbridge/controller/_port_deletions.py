@@ -77,6 +77,7 @@ class PortDeletions:
         return int(usage.using) if usage is not None else 0
 
     def _wait(self, key: Key, seconds: float) -> None:
+        """Defer a port. All waiting ports share one timer, so `seconds` counts only if none is running."""
         self._waiting.add(key)
         if not self._has_timer:
             self._has_timer = True

@@ -56,6 +56,7 @@ async def publish(metrics: Metrics, state: ControllerState) -> None:
 
 
 def _validated(state: ControllerState, name: str) -> Subnet | None:
+    """Return a Subnet only if its condition `Validated` is true."""
     subnet = state.world.get("Subnet", name)
     if not isinstance(subnet, Subnet):
         return None

@@ -37,6 +37,7 @@ async def publish(metrics: Metrics, desired: DesiredStore, samples: Iterable[Key
 
 
 def _rules(desired: DesiredStore, samples: Iterable[Key]) -> Iterator[tuple[str, ...]]:
+    """Yield (sample number, *owner) for the sampled rules whose verdict is not `allowed`."""
     for number in (int(str(key)) for key in samples):
         if is_rule_number(number) and verdict_of(number) != "allowed":
             owners = {owner_of(unit, acl) for unit, acl in acls_numbered(desired, number)}

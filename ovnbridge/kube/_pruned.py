@@ -56,6 +56,7 @@ class PrunedFields:
 
 
 def _dropped(sent: Any, stored: Any, path: str) -> Iterator[str]:
+    """Yield the paths of the fields that were sent but not stored. A null field does not count."""
     if isinstance(sent, dict) and isinstance(stored, dict):
         for name, value in sent.items():
             field = f"{path}.{name}".removeprefix(".")

@@ -242,6 +242,7 @@ class Connection:
                 self._on_request(method, status, time.perf_counter() - started)
 
     def _client_timeout(self, seconds: float) -> aiohttp.ClientTimeout:
+        """Reuse timeout objects. The cache is bounded, because callers may pass any duration."""
         known = self._timeouts.get(seconds)
         if known is None:
             known = aiohttp.ClientTimeout(total=seconds, sock_connect=CONNECT_SECONDS)
@@ -278,6 +279,7 @@ class Connection:
     # ---- reachability, logged once for all callers
 
     def _not_answered(self, error: ApiError) -> ApiError:
+        """Log only the first failure of an outage, and return `error` for the caller to raise."""
         if self._silent_since is None:
             self._silent_since = time.monotonic()
             log.warning("no answer from the API server", server=self.url, error=error.message)
@@ -380,6 +382,7 @@ def _plain(value: Any) -> Any:
 
 
 def _object(reply: bytes) -> dict[str, Any]:
+    """Decode a reply. Anything but a JSON object raises ApiError, as an unreachable server does."""
     try:
         value = msgspec.json.decode(reply)
     except (ValueError, RecursionError) as error:

@@ -71,6 +71,7 @@ class Credentials:
         return True
 
     async def _refresh(self) -> None:
+        """Renew the token. A failure is only logged, and the old token stays in use."""
         assert self._renew is not None
         self._renewed = self._clock()  # concurrent requests use the old token meanwhile
         try:

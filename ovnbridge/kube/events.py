@@ -130,6 +130,7 @@ class EventPoster:
             await self._wake.wait()
 
     def _enqueue(self, occurrence: _Occurrence) -> None:
+        """Queue an event. In a full queue, a warning displaces the newest other event; others are dropped."""
         warning = occurrence.event.type == "Warning"
         if self.queued >= QUEUE:
             self.dropped += 1
@@ -146,6 +147,7 @@ class EventPoster:
             self._present[kind].pop(key, None)
 
     def _allowed(self, place: tuple[str, str]) -> bool:
+        """Take a token from the bucket of `place`. The least recently used bucket is forgotten first."""
         now = self._now().timestamp()
         tokens, at = self._spent.pop(place, (float(BURST), now))
         tokens = min(float(BURST), tokens + max(now - at, 0.0) / REFILL_SECONDS)

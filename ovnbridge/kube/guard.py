@@ -57,6 +57,7 @@ class Guard:
         return status
 
     async def _review(self, token: str, path: str, verb: str) -> int:
+        """Authenticate a token, then authorize its user. Return UNKNOWN, FORBIDDEN or ALLOWED."""
         user = await authenticated(self._connection, token, self._audience)
         if user is None:
             return UNKNOWN

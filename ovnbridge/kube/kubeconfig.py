@@ -160,6 +160,7 @@ def content(data: str, path: str) -> bytes:
 
 
 def _named(known: Mapping[str, _Value], what: str, name: str) -> _Value:
+    """Look up an entry. Raises CredentialsError, which lists the names that exist."""
     if name not in known:
         there = f"there are {', '.join(known)}" if known else "there is none"
         raise CredentialsError(f"unusable configuration: no {what} {name!r} ({there})")

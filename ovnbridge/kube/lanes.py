@@ -70,6 +70,7 @@ class Lanes:
         return True
 
     def _queue(self, entry: Entry, *, front: bool = False) -> None:
+        """Put an entry in the lane of its urgency. A change of lane does not restart its waiting time."""
         lane = URGENT if entry.urgent else NORMAL
         if entry.lane == lane:
             return
@@ -149,6 +150,7 @@ class Lanes:
             self._queue(entry)
 
     def _delay(self, entry: Entry, now: float, fresh: Backoff, least: float) -> float:
+        """Schedule a retry and return its delay in seconds. `fresh` applies only if the entry has no backoff."""
         if entry.backoff is None:
             entry.backoff = fresh
         delay = max(entry.backoff.next(), least)

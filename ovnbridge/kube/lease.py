@@ -209,6 +209,7 @@ class Elector:
                 await asyncio.sleep(self._retry * self._random.uniform(0.8, 1.2))
 
     def _see(self, spec: _Spec) -> None:
+        """Record when the Lease last changed, by the local clock, and log a new holder."""
         if spec != self._seen:
             holder = spec.holder_identity
             if holder and holder != self._identity and (self._seen is None or holder != self._seen.holder_identity):
@@ -273,6 +274,7 @@ class Elector:
         return True
 
     async def _read(self) -> _Lease | None:
+        """Fetch the Lease and record its spec. Return None if it does not exist."""
         try:
             lease = decode(_leases, await self._request("GET"))
         except ApiError as error:
@@ -283,6 +285,7 @@ class Elector:
         return lease
 
     def _take(self, reply: bytes, started: float) -> None:
+        """Record a successful write. The renewal counts from `started`, not from the reply's arrival."""
         self._mine = decode(_leases, reply)
         self._transitions = self._mine.spec.lease_transitions or 0
         self._renewed = started
@@ -306,6 +309,7 @@ class Elector:
     # ---- requests
 
     async def _request(self, method: str, body: dict[str, Any] | None = None) -> bytes:
+        """Send a request that times out after one retry period. A reply that is no Lease raises ApiError."""
         path = LEASE.path(self._namespace) if method == "POST" else object_path(LEASE, self._namespace, self._name)
         reply = await self._connection.request(
             method, path, body=None if body is None else msgspec.json.encode(body), timeout=self._retry

@@ -136,6 +136,7 @@ def _identified(patch: dict[str, Any], uid: str) -> dict[str, Any]:
 
 
 def _removal(meta: Any, own_finalizers: frozenset[str]) -> tuple[Write, ...]:
+    """Return the writes that remove our finalizers and then delete the object, where still needed."""
     before = meta.finalizers or ()
     after = [name for name in before if name not in own_finalizers]
     writes = []
@@ -266,6 +267,7 @@ def _aspect(condition: Any) -> tuple[str, str]:
 
 
 def _stamped(condition: Any, before: Any | None, now: str) -> Any:
+    """Set a condition's timestamps. The transition time changes only with the status."""
     updates = hasattr(condition, "last_update_time")
     times = {"last_transition_time": now, **({"last_update_time": now} if updates else {})}
     if before is not None:

@@ -373,6 +373,7 @@ class Reflector(Generic[T]):
             raise Rewound(f"the server is at version {current}, and was at {self._known.position}")
 
     async def _read_events(self, params: dict[str, str | int], idle_timeout: float) -> None:
+        """Read one watch, which counts as connected once it has lasted STABLE_SECONDS."""
         # A watch of a kind that rarely changes delivers no line for a long time.
         stable = asyncio.get_running_loop().call_later(STABLE_SECONDS, setattr, self, "connected", True)
         try:

@@ -208,6 +208,7 @@ class Writer:
         self._check_settled()
 
     def _check_settled(self) -> None:
+        """Wake the callers that wait for the writer to become idle, if it is."""
         if self._settled and self.idle():
             waiting, self._settled = self._settled, []
             for future in waiting:
@@ -379,6 +380,7 @@ class Writer:
         return {**write.body, "metadata": {**metadata, "resourceVersion": version}}
 
     def _accept(self, kind: str, reply: bytes) -> None:
+        """Handle the reply to a successful write, which also ends an outage."""
         if self._outage.failures:
             log.info("writes resumed")
             self._outage.reset()

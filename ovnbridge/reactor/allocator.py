@@ -307,6 +307,7 @@ class Allocator:
         return claim.request if claim is not None and isinstance(claim.request, AddressRequest) else None
 
     def _record_failure(self, owner: str, request: AddressRequest, error: Refusal) -> None:
+        """Publish a failure and queue its owner in each subnet. The same failure again keeps its place."""
         self._world.put("Refusal", owner, error)
         reason = ""
         if error.reason == NO_ADDRESS:
@@ -323,6 +324,7 @@ class Allocator:
         self._leave(owner)
 
     def _leave(self, owner: str) -> None:
+        """Remove an owner from the queues of failed requests, and drop the queues that become empty."""
         for subnet, reason in self._queues.pop(owner, ()):
             reasons = self._failed[subnet]
             del reasons[reason][owner]
@@ -378,6 +380,7 @@ class Allocator:
         return isinstance(claim.request, AddressRequest) and not self.ledger.fits(lease_value(ip), claim.request)
 
     def _owner_exists(self, ip: IP) -> bool:
+        """Check for the Subnet, Pod or Node that an IP object belongs to."""
         if _of_subnet(ip.metadata.name):
             return self._world.get("Subnet", ip.spec.subnet) is not None
         if ip.spec.namespace:

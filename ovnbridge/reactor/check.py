@@ -110,6 +110,7 @@ class SelfCheck:
         return found
 
     def _drift(self) -> Iterator[tuple[RowKey, Sequence[Any]] | None]:
+        """Yield once for each row: its changes, or None if it has none or a write to it is under way."""
         if self.compare is not None:
             for row in self._reactor.all_rows():
                 changes = () if self._reactor.under_way(row) else self.compare(*row)
@@ -138,6 +139,7 @@ class SelfCheck:
             yield count, found
 
     def _log_difference(self, found: Difference, number: int) -> None:
+        """Log only the first LOGGED differences. `number` is the position of this one."""
         if number <= LOGGED:
             log.error(
                 "self-check repaired a cached value",

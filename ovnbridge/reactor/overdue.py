@@ -139,6 +139,7 @@ class Overdue:
         return min(times) - self._now() if times else None
 
     def _update_visibility(self, key: str, pod: Pod, node: object) -> None:
+        """Hide a terminating pod from the World while its node is lost, and restore it otherwise."""
         gone = lost(node)
         if self._world.put("Pod", key, None if gone else pod):
             if gone:

@@ -364,6 +364,7 @@ class Reactor:
             self._touch_object(kind, key)
 
     def _hand_over(self, rows: Mapping[RowKey, set[tuple[str, Atom]] | None]) -> None:
+        """Pass changed rows on to be written. A value of None means the whole row, not only some members."""
         whole = [row for row, members in rows.items() if members is None]
         if self._rows is not None and any(table in TRAFFIC_RULES for table, _ in whole):
             self._rows.touch([row for row in rows if row[0] in TRAFFIC_RULES], together=True)
@@ -386,6 +387,7 @@ class Reactor:
             self._objects.touch(kind, key, urgent=kind == "Pod")
 
     def _usage_changed(self) -> None:
+        """Schedule one usage update after USAGE_INTERVAL. Does nothing without a running event loop."""
         if self._usage_due is None:
             try:
                 self._usage_due = asyncio.get_running_loop().time() + USAGE_INTERVAL

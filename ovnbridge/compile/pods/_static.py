@@ -17,6 +17,7 @@ from ovnbridge.model.kube import Pod
 
 
 def _awaited(reader: Reader, owner: str) -> Iterator[Item]:
+    """Keep the address of an awaited owner claimed while its pod does not exist."""
     lease = lease_of(reader, owner) if reader.get(_AWAITED, owner) else None
     if lease is None:
         return

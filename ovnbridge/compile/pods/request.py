@@ -155,6 +155,7 @@ def _duplicate_family(group: str, name: str) -> list[Fault]:
 
 
 def _is_in_cidr(cidr: str, text: str) -> bool:
+    """Ignore a prefix length in `text`. A malformed address is in no CIDR."""
     try:
         return address.contains(cidr, text.partition("/")[0])
     except ValueError:

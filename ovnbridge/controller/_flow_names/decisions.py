@@ -67,6 +67,7 @@ class Decisions:
         return self._isolating[key]
 
     def _policy_acls(self, end: Endpoint) -> Iterator[Acl]:
+        """Yield the NetworkPolicy ACLs on an endpoint's port groups, ordered by unit key."""
         desired, groups = self._engine.desired, self._groups(end)
         units = {unit for group in groups for unit in desired.units_of_row("Port_Group", group)}
         for unit in sorted(units, key=lambda unit: unit.key):

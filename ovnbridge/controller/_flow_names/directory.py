@@ -87,6 +87,7 @@ class Directory:
         )
 
     def _subnet_of(self, vpc: str, text: str) -> str:
+        """Find an address's subnet in a VPC, then in its peers. Misses are cached too."""
         if (vpc, text) not in self._subnets:
             found = self._world.get("Vpc", vpc)
             peers = [one.remote_vpc for one in found.spec.vpc_peerings] if isinstance(found, Vpc) else []

@@ -254,6 +254,7 @@ def _family_match(gateway: str, addresses: Iterable[Address]) -> tuple[str, ...]
 
 
 def _with_gateways(addresses: tuple[Address, ...], gateways: tuple[str, ...]) -> tuple[Address, ...]:
+    """Give each address the gateway of its family, or none if that family has no gateway."""
     by_family = {_version(gateway): gateway for gateway in gateways}
     return tuple(
         Address(ip=address.ip, cidr=address.cidr, gateway=by_family.get(address.version, "")) for address in addresses
@@ -261,6 +262,7 @@ def _with_gateways(addresses: tuple[Address, ...], gateways: tuple[str, ...]) ->
 
 
 def _mac(text: str) -> str:
+    """Return a MAC address in lower case. Raises ValueError unless it is six colon-separated octets."""
     octets = text.lower().split(":")
     is_hexadecimal = all(digit in "0123456789abcdef" for digit in "".join(octets))
     if len(octets) != 6 or any(len(octet) != 2 for octet in octets) or not is_hexadecimal:
@@ -288,6 +290,7 @@ def _routes(text: str, request: Request) -> tuple[tuple[Route, ...], tuple[str, 
 
 
 def _provider_network_mtu(node: Node | None, provider_network: str) -> int:
+    """Read the MTU from the Node's label. Raises CniError unless it is a positive integer."""
     text = node.metadata.label(f"{provider_network}.provider-network.kubernetes.io/mtu") if node else ""
     if not text.isascii() or not text.isdigit() or int(text) <= 0:
         raise CniError(

@@ -148,6 +148,7 @@ class Connector:
 
     @contextmanager
     def _timed(self, phase: str) -> Iterator[None]:
+        """Report the seconds that a phase takes, also if it fails."""
         started = time.monotonic()
         try:
             yield
@@ -313,6 +314,7 @@ class Connector:
                 continue
 
     async def _remove(self, host: str) -> None:
+        """Remove the OVS port and the link. Failures are only logged, and the first does not stop the second."""
         try:
             await self._ports.remove(host)
         except SwitchError as error:

@@ -133,6 +133,7 @@ class Collector:
         return (not path or netns.exists(path)) and await self._may_run(pod_of(row["external_ids"]))
 
     async def _remove(self, name: str) -> None:
+        """Remove the OVS port, then the link. If the port cannot be removed, the link stays."""
         try:
             await self._ports.remove(name)
             await self._kernel.run(_remove_link, name)

@@ -248,6 +248,7 @@ def from_legacy(command: str, body: bytes) -> Request:
 
 
 def _decode(decoder: Any, body: bytes, subject: str) -> Any:
+    """Decode a body. CNI has one error code for invalid fields and another for unreadable JSON."""
     try:
         return decoder(body)
     except msgspec.ValidationError as error:

@@ -131,6 +131,7 @@ def _routes(result: Result) -> tuple[Route, ...]:
 
 
 def _route(route: Route) -> dict[str, str]:
+    """Format a route for a CNI result. Without a destination, it is the default route of its gateway's family."""
     destination = route.dst
     if not destination:
         destination = "::/0" if ":" in route.gw else "0.0.0.0/0"
