@@ -122,7 +122,8 @@ class KubernetesAccess:
 
     async def _is_allowed(self, user: Mapping[str, Any], namespace: str) -> bool:
         async with self._room:
-            return await allowed(self._connection, user, {"resourceAttributes": {**PERMISSION, "namespace": namespace}})
+            attributes = {"resourceAttributes": {**PERMISSION, "namespace": namespace}}
+            return await allowed(self._connection, user, attributes)
 
 
 class _Session(msgspec.Struct, frozen=True):

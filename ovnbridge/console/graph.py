@@ -227,7 +227,8 @@ def _ovn_eips(topology: Topology, facts: Facts) -> Iterator[Item]:
         rules = (("Translation", text) for text in of_object(topology.state, "OvnEip", name)[:_MOST_RULES])
         parent = f"Vpc {vpcs[name]}" if vpcs.get(name) else f"Subnet {eip.spec.external_subnet}"
         details = ("Type", eip.spec.type), ("External subnet", eip.spec.external_subnet), *rules
-        yield _item("OvnEip", name, *details, parent=parent, summary=_comma_list(eip.status.v4_ip, eip.status.v6_ip))
+        eip_addresses = _comma_list(eip.status.v4_ip, eip.status.v6_ip)
+        yield _item("OvnEip", name, *details, parent=parent, summary=eip_addresses)
 
 
 def _iptables_eips(facts: Facts) -> Iterator[Item]:
@@ -257,7 +258,8 @@ def _workloads(topology: Topology, facts: Facts) -> Iterator[Item]:
             place = (f"{pod.metadata.namespace}/{name}", kind, port.switch)
             pods.setdefault(place, []).append(Replica(pod.metadata.name, port.addresses, port.node))
     for (key, kind, subnet), replicas in sorted(pods.items()):
-        item = _item(kind, key, parent=f"Subnet {subnet}", pods=tuple(sorted(replicas, key=lambda pod: pod.name)))
+        pods_by_name = tuple(sorted(replicas, key=lambda pod: pod.name))
+        item = _item(kind, key, parent=f"Subnet {subnet}", pods=pods_by_name)
         yield replace(item, id=f"{item.id} in {subnet}")
 
 

@@ -80,7 +80,8 @@ async def take(values: argparse.Namespace) -> Snapshot:
     facts, notes, findings = await doctor.look(values, read_state)
     state, _, settings = read[0]
     if notes.nb_problem and not any(finding.check == "database-unreachable" for finding in findings):
-        findings.append(Finding("database-unreachable", "error", (), notes.nb_problem, _CHECK_DATABASE))
+        unreachable = Finding("database-unreachable", "error", (), notes.nb_problem, _CHECK_DATABASE)
+        findings.append(unreachable)
     findings.sort(key=lambda finding: ("error", "warning", "note").index(finding.severity))
     daemons: list[status.Daemon] = []
     warnings: list[status.Happened] = []

@@ -133,7 +133,8 @@ def _with_present_pods(topology: Topology, question: Question) -> Question:
         return next((pod.metadata.key for pod in pods if pod is not None and workload_of(pod)[1] == workload), key)
 
     source = present(question.source, question.source_workload)
-    return replace(question, source=source, target=present(question.target, question.target_workload))
+    present_target = present(question.target, question.target_workload)
+    return replace(question, source=source, target=present_target)
 
 
 def _replacements(asked: Question, traced: Question) -> list[tuple[str, str]]:

@@ -474,7 +474,8 @@ class _Parser:
 
 
 def _constant_of(token: _Token) -> Constant:
-    return Constant(token.kind, token.value[1:-1] if token.kind == "text" else token.value, token.number, token.mask)
+    unquoted = token.value[1:-1] if token.kind == "text" else token.value
+    return Constant(token.kind, unquoted, token.number, token.mask)
 
 
 def _kind(value: _Token) -> str:

@@ -26,7 +26,8 @@ def request_observer(metrics: Metrics) -> Callable[[str, int, float], None]:
         metrics.count(total, about, labels)
         doc = "Latency of requests to the Kubernetes API server"
         metrics.observe("rest_client_request_latency_seconds", doc, seconds, {"verb": method}, _BUCKETS)
-        metrics.count("ovnbridge_kubernetes_requests_total", about, {"method": method, "status": str(status)})
+        request_labels = {"method": method, "status": str(status)}
+        metrics.count("ovnbridge_kubernetes_requests_total", about, request_labels)
         metrics.observe("ovnbridge_kubernetes_request_seconds", doc, seconds, {"method": method})
 
     return observe

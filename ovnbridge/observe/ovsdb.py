@@ -45,7 +45,8 @@ def connection_observer(metrics: Metrics, database: str) -> Callable[[str, str, 
     def observe(state: str, remote: str, reason: str) -> None:
         if state in ("disconnected", "failed"):
             doc = "Connections lost, refused or failed, by cause"
-            metrics.count("ovnbridge_ovsdb_disconnects_total", doc, {**labels, "cause": cause(state, reason)})
+            with_cause = {**labels, "cause": cause(state, reason)}
+            metrics.count("ovnbridge_ovsdb_disconnects_total", doc, with_cause)
         elif state == "synced":
             doc = "Synchronisations: full (loaded) or from the last transaction (resumed)"
             metrics.count("ovnbridge_ovsdb_syncs_total", doc, {**labels, "kind": reason})

@@ -170,7 +170,8 @@ async def _plan(values: argparse.Namespace) -> Result[Any]:
 
 async def _explain(values: argparse.Namespace) -> Result[Any]:
     if values.node is not None:
-        return Result(node_report.explained(await _node_rows(values), values.what, values.name), _explanation_lines)
+        node_rows = await _node_rows(values)
+        return Result(node_report.explained(node_rows, values.what, values.name), _explanation_lines)
     return Result(await _explanations(values), _explanation_lines)
 
 
@@ -221,7 +222,8 @@ async def _trace(values: argparse.Namespace) -> Result[Any]:
     request = trace_command.parse(values.source, values.target, [*values.words, *words])
     state, _, settings = await loading.read_state(values)
     await dry_run(state, compile_options(settings))
-    run = functools.partial(ovn_trace.run, southbound_remotes(values.sb or settings.ovn_sb_addr), tls_files(settings))
+    sb_remotes = southbound_remotes(values.sb or settings.ovn_sb_addr)
+    run = functools.partial(ovn_trace.run, sb_remotes, tls_files(settings))
     return trace_command.trace(state, request, run, texts=values.ovn_trace, openflow=values.openflow)
 
 

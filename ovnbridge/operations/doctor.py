@@ -107,7 +107,8 @@ async def look(values: argparse.Namespace, read: Read) -> tuple[Facts, Notes, li
         connection = await open_connection(values.kubeconfig)
         try:
             namespace = getattr(values, "namespace", "") or settings.pod_namespace
-            facts = await observers.observed(facts, connection, namespace, getattr(values, "agent_port", AGENT_PORT))
+            agent_port = getattr(values, "agent_port", AGENT_PORT)
+            facts = await observers.observed(facts, connection, namespace, agent_port)
         finally:
             await connection.close()
     has_nb = values.nb or (values.from_dir is None and northbound_remotes(settings.ovn_nb_addr))
@@ -317,7 +318,8 @@ async def _database_state(name: str, remote: str, tls: TlsFiles | None = None) -
         async with loaded(database, [remote]):
             row = next((row for row in database.rows["Database"].values() if row["name"] == name), None)
     except Unreadable as error:
-        return DatabaseState(name, remote, reached=False, reason=str(error).removeprefix(f"{remote}: "))
+        failure = str(error).removeprefix(f"{remote}: ")
+        return DatabaseState(name, remote, reached=False, reason=failure)
     if row is None:
         return DatabaseState(name, remote, reached=False, reason=f"the server has no database {name}")
     clustered = row["model"] == "clustered"

@@ -108,7 +108,8 @@ def daemon(pod: Mapping[str, Any]) -> Daemon:
     problem = ""
     if not ready:
         problem = "; ".join(waiting) or f"{status.get('phase', 'Pending')}, not ready"
-    return Daemon(pod["metadata"]["labels"]["app"], pod["metadata"]["name"], pod["spec"].get("nodeName", ""), problem)
+    node_name = pod["spec"].get("nodeName", "")
+    return Daemon(pod["metadata"]["labels"]["app"], pod["metadata"]["name"], node_name, problem)
 
 
 async def read(connection: Connection, namespace: str) -> tuple[list[Daemon], list[Happened]]:

@@ -207,7 +207,8 @@ class _Collector:
             items = [{**named, **scrubbed(kind, entry)} for entry in page["items"]]
             document = {"apiVersion": resource.api_version, "kind": f"{resource.kind}List", "items": items}
             name = f"{resource.plural}.{resource.group or 'core'}-{next(numbers)}.json"
-            self._write(f"{OBJECTS}/{name}", msgspec.json.format(msgspec.json.encode(document), indent=2))
+            indented = msgspec.json.format(msgspec.json.encode(document), indent=2)
+            self._write(f"{OBJECTS}/{name}", indented)
             if not (more := page["metadata"].get("continue")):
                 return
             params["continue"] = more

@@ -296,7 +296,8 @@ class Uninstaller:
         for kind, name in objects:
             place = self._namespace if namespace is None else namespace
             try:
-                await self._connection.delete(kind, place if kind.namespaced else "", name, propagation=propagation)
+                delete_namespace = place if kind.namespaced else ""
+                await self._connection.delete(kind, delete_namespace, name, propagation=propagation)
             except ApiError as error:
                 if error.status != 404:
                     raise
@@ -430,7 +431,8 @@ def _run(values: argparse.Namespace) -> int:
 
 async def _other_namespace(connection: Connection, namespace: str) -> str | None:
     """Return a namespace that has the node agents, if this one has none. Raises ApiError."""
-    agents = await connection.list(DAEMON_SET, params={"fieldSelector": "metadata.name=kube-ovn-cni"})
+    by_name = {"fieldSelector": "metadata.name=kube-ovn-cni"}
+    agents = await connection.list(DAEMON_SET, params=by_name)
     namespaces = {agent["metadata"]["namespace"] for agent in agents["items"]}
     return None if namespace in namespaces else min(namespaces, default=None)
 

@@ -163,7 +163,8 @@ class LeaderLabel:
         if pod.label == value:
             return
         try:
-            blocking.patch(f"{self._pods_path}/{pod.name}", {"metadata": {"labels": {self._label: value}}})
+            label_patch = {"metadata": {"labels": {self._label: value}}}
+            blocking.patch(f"{self._pods_path}/{pod.name}", label_patch)
         except blocking.RequestError as error:
             if error.status != 404:
                 raise
@@ -172,7 +173,8 @@ class LeaderLabel:
 
     def _pod(self, obj: dict[str, Any]) -> _Pod:
         labels = obj["metadata"].get("labels") or {}
-        return _Pod(obj["metadata"]["name"], obj.get("status", {}).get("podIP", ""), labels.get(self._label, ""))
+        pod_ip = obj.get("status", {}).get("podIP", "")
+        return _Pod(obj["metadata"]["name"], pod_ip, labels.get(self._label, ""))
 
     def _others(self) -> list[_Pod]:
         """Return the other pods of this workload. Kube-OVN's RBAC allows only those that the Service selects."""

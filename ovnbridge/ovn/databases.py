@@ -37,7 +37,8 @@ class Database(NamedTuple):
 
     @property
     def schema(self) -> Path:
-        return Path(os.environ.get("OVN_PKGDATADIR", "/usr/share/ovn"), f"ovn-{self.kind}.ovsschema")
+        data_directory = os.environ.get("OVN_PKGDATADIR", "/usr/share/ovn")
+        return Path(data_directory, f"ovn-{self.kind}.ovsschema")
 
 
 NODES_PORT: Final = 16642

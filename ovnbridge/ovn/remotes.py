@@ -96,7 +96,8 @@ async def follow_members(databases: Iterable[Database]) -> None:
             known = members
             log.info("OVN database members changed", members=sorted(members))
             for database in clients:
-                database.use([tls.remote(address, ports[database.name]) for address in sorted(members)])
+                member_remotes = [tls.remote(address, ports[database.name]) for address in sorted(members)]
+                database.use(member_remotes)
 
 
 def remote_problems(remotes: Iterable[str]) -> Iterator[str]:

@@ -83,7 +83,8 @@ class CniRole:
             return
         check_kernel()
         node_name = settings.node_name or socket.gethostname().lower()
-        cluster = ClusterView(node_name, WITHOUT_KUBE_PROXY if settings.kube_proxy_replacement else FEATURES)
+        features = WITHOUT_KUBE_PROXY if settings.kube_proxy_replacement else FEATURES
+        cluster = ClusterView(node_name, features)
         database = Database(
             name="Open_vSwitch", remotes=[ovs_remote(settings.ovs_socket)], columns=COLUMNS, leader_only=False
         )

@@ -107,7 +107,8 @@ class Controller:
     def __init__(self, settings: argparse.Namespace, shared: Shared) -> None:
         self._settings = settings
         self._shared = shared
-        self.database = self._database("OVN_Northbound", northbound_remotes(settings.ovn_nb_addr), NB_COLUMNS)
+        nb_remotes = northbound_remotes(settings.ovn_nb_addr)
+        self.database = self._database("OVN_Northbound", nb_remotes, NB_COLUMNS)
         remotes = southbound_remotes(settings.ovn_sb_addr)
         self.southbound = self._database("OVN_Southbound", remotes, SB_COLUMNS) if remotes else None
         self.state = ControllerState(self.database, self.southbound, now=time.time)

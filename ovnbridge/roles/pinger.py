@@ -216,7 +216,8 @@ class Pinger:
 async def _has_southbound(directory: Path, seconds: float) -> bool:
     """Return whether ovn-controller is connected to OVN SB."""
     try:
-        status = await ask(control_socket(directory, "ovn-controller"), "connection-status", seconds=seconds)
+        controller_socket = control_socket(directory, "ovn-controller")
+        status = await ask(controller_socket, "connection-status", seconds=seconds)
     except ControlError:
         return False
     return status.strip() == "connected"

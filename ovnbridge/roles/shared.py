@@ -93,7 +93,8 @@ class Shared:
         if self._cache is None:
             self._cache = Cache(connection=connection, sink=self.objects, on_malformed=_malformed)
             self._reading = asyncio.create_task(self._cache.run(), name="informer cache")
-            self.health.before_scrape(expose(self.health.metrics, partial(_watch_states, self._cache)))
+            watch_states = partial(_watch_states, self._cache)
+            self.health.before_scrape(expose(self.health.metrics, watch_states))
         return self._cache
 
     async def close(self) -> None:

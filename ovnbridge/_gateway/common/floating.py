@@ -31,7 +31,8 @@ def hold(interface: Interface, addresses: Set[str], announced: Collection[str]) 
     """Make `addresses` the only floating ones of an interface. Blocking. Raises OSError."""
     if announced:  # This comes first: the network is slower to react than the kernel is to add the addresses.
         try:
-            packets.announce("", interface.name, interface.mac, [text.partition("/")[0] for text in announced])
+            hosts = [text.partition("/")[0] for text in announced]
+            packets.announce("", interface.name, interface.mac, hosts)
         except OSError as error:
             log.warning("cannot announce addresses", interface=interface.name, error=error)
     _interfaces.set_floating(interface, addresses)

@@ -121,7 +121,8 @@ class EgressFailover:
         self._sessions.follow(failover)
         self._sessions.withdraw(withdrawn=not self.healthy)
         next_hops, announces = assign(failover, self._sessions.states, healthy=self.healthy)
-        await self._addresses.follow({self._inner: host_prefixes(next_hops)}, moved=True, silent=not announces)
+        prefixes = {self._inner: host_prefixes(next_hops)}
+        await self._addresses.follow(prefixes, moved=True, silent=not announces)
         log.info("holding next hops", addresses=",".join(sorted(next_hops)), announced=announces)
 
     def _leave(self) -> None:

@@ -129,7 +129,8 @@ class NatGateways:
                 if self._dirty or has_program or not reported:
                     await wait_for_event(self._wake, _RETRY_SECONDS)
                 else:
-                    await wait_for_event(self._wake, next_repair - time.monotonic() if self._gateways else math.inf)
+                    until_repair = next_repair - time.monotonic() if self._gateways else math.inf
+                    await wait_for_event(self._wake, until_repair)
 
     async def _program_has_changed(self, gateway: _Gateway) -> bool:
         if gateway.sandbox is None or not gateway.plan.has_program:

@@ -64,7 +64,8 @@ class Conntrackd:
         while True:
             with tempfile.TemporaryDirectory(prefix="conntrackd-") as directory:
                 self._file = Path(directory, "conntrackd.conf")
-                self._file.write_text(configuration(Path(directory), link, own, peer), encoding="ascii")
+                content = configuration(Path(directory), link, own, peer)
+                self._file.write_text(content, encoding="ascii")
                 try:
                     self.problem = f"conntrackd exited with status {await self._serve(self._file)}"
                 except OSError as error:

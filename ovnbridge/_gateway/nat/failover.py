@@ -177,7 +177,8 @@ class NatFailover:
             self._sync.follow(Role.ACTIVE if self._own.active else role, resync=view != previous_view)
             previous_view = view
             until_timeout = until_late if until_late > 0 else self._heartbeats.expiry(self._detection_seconds)
-            await wait_for_event(self._input_changed, min(until_timeout, next_heartbeat - time.monotonic()))
+            wait_seconds = min(until_timeout, next_heartbeat - time.monotonic())
+            await wait_for_event(self._input_changed, wait_seconds)
 
     def _decide(self, heard: list[Heartbeat]) -> Heartbeat:
         has_uplink = time.monotonic() - self._uplink_lost_at > _RECOVERY_SECONDS
@@ -188,7 +189,8 @@ class NatFailover:
     async def _hold_addresses(self, *, moved: bool) -> None:
         if self._own.active:
             await wait_for_event(self._sync.committed, _COMMIT_SECONDS)
-        await self._addresses.follow(held_addresses(self._config, active=self._own.active), moved=moved)
+        to_hold = held_addresses(self._config, active=self._own.active)
+        await self._addresses.follow(to_hold, moved=moved)
 
 
 def held_addresses(config: ReplicaConfig, *, active: bool) -> dict[str, set[str]]:

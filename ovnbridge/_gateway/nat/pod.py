@@ -88,7 +88,8 @@ def bgp_of(config: ReplicaConfig, own: tuple[str, ...]) -> Bgp | None:
     v4, v6 = address.split(",".join(own))
     id_from_v6 = ".".join(str(1 + byte % 223) for byte in hashlib.sha256(v6.encode()).digest()[:4])
     router_id = config.plan.speaker.router_id or v4 or id_from_v6
-    bgp = replace(config.plan.speaker, router_id=router_id, prefixes=tuple(sorted(host_prefixes(config.announced))))
+    prefixes = tuple(sorted(host_prefixes(config.announced)))
+    bgp = replace(config.plan.speaker, router_id=router_id, prefixes=prefixes)
     bgp.validate()
     return bgp
 

@@ -66,7 +66,8 @@ def build(wanted: Wanted, interfaces: Interfaces) -> Ruleset:
         "source": _source(wanted, interfaces.inner, interfaces.outer),
         "leaving": _departure_rules(wanted.classes(), interfaces),
     }
-    return Ruleset({name: list(rules) for name, rules in chains.items()}, _elements(wanted, targets))
+    chain_rules = {name: list(rules) for name, rules in chains.items()}
+    return Ruleset(chain_rules, _elements(wanted, targets))
 
 
 def _ip(text: str) -> str:

@@ -60,7 +60,8 @@ class Sandbox:
         """Repair whatever differs. The rules come first, so that no packet meets an EIP without its rules."""
         with netns.entered(self.path):
             links = _interfaces.read()
-            names = find_interfaces({name: link.own for name, link in links.items()}, wanted.plan.own.lan, outer)
+            link_addresses = {name: link.own for name, link in links.items()}
+            names = find_interfaces(link_addresses, wanted.plan.own.lan, outer)
             self._write_rules(wanted, names)
             _interfaces.set_sysctls(sysctls(names, failover=wanted.plan.failover is not None))
             if wanted.plan.failover is None:  # Otherwise the program of the active replica holds the EIPs.

@@ -140,7 +140,8 @@ def _duplicate_chassis(facts: Facts) -> Iterator[Finding]:
             "if a machine was renamed, delete its former Node; on a clone, delete system-id.conf in OPENVSWITCH_DIR "
             "(/etc/origin/openvswitch), and then its pods ovs-ovn and ovn-controller"
         )
-        yield Finding("duplicate-chassis", "error", tuple(f"Node {name}" for name in nodes), message, action)
+        node_names = tuple(f"Node {name}" for name in nodes)
+        yield Finding("duplicate-chassis", "error", node_names, message, action)
 
 
 def version_mismatches(facts: Facts) -> Iterator[Finding]:
@@ -300,7 +301,8 @@ def databases(facts: Facts) -> Iterator[Finding]:
             yield Finding("database-unreachable", "error", where, server.reason or "no answer", _START)
         elif not server.connected:
             message = "the server is not connected to its cluster (no leader, or it was removed)"
-            yield Finding("database-disconnected", "error", where, message, _raft_status_command(server.name))
+            status_command = _raft_status_command(server.name)
+            yield Finding("database-disconnected", "error", where, message, status_command)
     for name in sorted({server.name for server in facts.databases if server.clustered}):
         members = [server for server in facts.databases if server.name == name and server.clustered and server.reached]
         leaders = [server.remote for server in members if server.leader]

@@ -54,7 +54,8 @@ class Agents:
         self._namespace = namespace
         self._direct = direct
         timeout = aiohttp.ClientTimeout(total=SECONDS, sock_connect=_CONNECT_SECONDS)
-        self._session = aiohttp.ClientSession(timeout=timeout, connector=aiohttp.TCPConnector(limit=0))
+        connector = aiohttp.TCPConnector(limit=0)
+        self._session = aiohttp.ClientSession(timeout=timeout, connector=connector)
         self._room = asyncio.Semaphore(_AT_ONCE)
         self._schemes: dict[str, str] = {}
         self._token: str | NoAnswer = ""

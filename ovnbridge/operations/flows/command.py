@@ -55,7 +55,8 @@ def add_command(subparsers: argparse._SubParsersAction[argparse.ArgumentParser],
         if values.flows and values.from_dir is not None:
             raise InputError("--flows and --from-dir both name flows: remove one of them")
         loading.controller_settings(values)  # rejects unknown arguments
-        return Stream(_exported_flows(values, wanted) if values.flows else _flows(values, wanted), flow_line)
+        flow_source = _exported_flows(values, wanted) if values.flows else _flows(values, wanted)
+        return Stream(flow_source, flow_line)
 
     parser.set_defaults(run=runner(run), takes_rest=True)
 
@@ -128,7 +129,8 @@ async def _flows(values: argparse.Namespace, wanted: FlowFilter) -> AsyncGenerat
     # An agent knows no names. It filters by address, so some of its records may be of other pods that had the address.
     backlog = 10 * values.last if wanted.namespace or wanted.pod else values.last
     reader_filters = bool(wanted.policy or wanted.service or wanted.family)
-    scope = Scope(only=wanted, backlog=backlog, keep=MOST_RECORDS, shared_backlog=MOST_RECORDS if reader_filters else 0)
+    shared_backlog = MOST_RECORDS if reader_filters else 0
+    scope = Scope(only=wanted, backlog=backlog, keep=MOST_RECORDS, shared_backlog=shared_backlog)
     async with opened(values, scope) as reader:
         page = await reader.read(0, wanted, values.last)
         messages = _describe(page, wanted)

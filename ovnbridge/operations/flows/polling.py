@@ -145,7 +145,8 @@ class ClusterFlows:
             return
         await self._rules.settle(time.monotonic())
         request = await self._first_request(agents) if first else self._request(_PER_POLL)
-        backlog = min(max(self._scope.backlog, self._scope.shared_backlog // max(len(agents), 1)), MOST_RECORDS)
+        agent_share = self._scope.shared_backlog // max(len(agents), 1)
+        backlog = min(max(self._scope.backlog, agent_share), MOST_RECORDS)
         for name, node in self._nodes.items():
             if node.asking is None and time.monotonic() >= node.retry_at:
                 cursor = {key: getattr(node.cursor, key) for key in ("run", "after", "changes")}

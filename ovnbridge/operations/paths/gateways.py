@@ -129,14 +129,16 @@ class _NatGateway:
 
     def _leads_inside(self, host: str) -> bool:
         cidrs = (cidr for cidr in self._inside if address.contains(cidr, host))
-        return self._inside.get(max(cidrs, key=lambda cidr: address.network(cidr).prefixlen, default=""), False)
+        longest_prefix = max(cidrs, key=lambda cidr: address.network(cidr).prefixlen, default="")
+        return self._inside.get(longest_prefix, False)
 
     def _side(self, host: str) -> Literal["vpc", "outside"]:
         return "vpc" if self._leads_inside(host) else "outside"
 
     def _through_gateway(self, before: Path, flow: Flow | None = None, *notes: str) -> Path:
         pod = (f"pod {self._pod.key} on node {self._pod.node}",) if self._pod.node else ()
-        return before.via(Place("VpcNatGateway", self.name, (*pod, *notes)), flow=flow or before.flow)
+        gateway_place = Place("VpcNatGateway", self.name, (*pod, *notes))
+        return before.via(gateway_place, flow=flow or before.flow)
 
 
 class Gateways:

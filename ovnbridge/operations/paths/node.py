@@ -102,7 +102,8 @@ class Kernel:
         note = f"{name}: one of {backend_names(self._topology, backends, self._topology.default_vpc)}"
         for backend in backends:
             masquerade = not keeps_source or self._has_gateway_elsewhere(backend.address)
-            yield self._route(replace(path, flow=flow.to(backend)), origin, (note,), masquerade=masquerade)
+            to_backend = replace(path, flow=flow.to(backend))
+            yield self._route(to_backend, origin, (note,), masquerade=masquerade)
 
     def _has_gateway_elsewhere(self, host: str) -> bool:
         """Return whether a pod's replies to an outside client would leave through another node."""

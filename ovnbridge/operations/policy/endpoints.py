@@ -79,7 +79,8 @@ class Ends:
         return [Target(end, *ports[0])]
 
     def _end_in_vpc_of(self, host: str, source: End | None) -> End:
-        port = self._topology.holder(host, self._topology.vpc(source.switch if source is not None else ""))
+        source_vpc = self._topology.vpc(source.switch if source is not None else "")
+        port = self._topology.holder(host, source_vpc)
         if port is None or port.kind != "pod":
             return End(host, (host,))
         return End(port.owner, (host,), port.name, port.switch, node=port.node)

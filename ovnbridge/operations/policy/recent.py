@@ -60,7 +60,8 @@ async def read(values: argparse.Namespace) -> Recent:
 
 def _wanted(values: argparse.Namespace) -> FlowFilter:
     """Return the filter of the application's traffic that the options select. Raises InputError."""
-    return parse_filter({name: getattr(values, name, "") for name in ("namespace", "since", "until")}, "--")
+    filter_flags = {name: getattr(values, name, "") for name in ("namespace", "since", "until")}
+    return parse_filter(filter_flags, "--")
 
 
 async def _read_into(take: Callable[[Flow], None], values: argparse.Namespace, world: World) -> list[str]:

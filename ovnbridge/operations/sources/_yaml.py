@@ -114,7 +114,8 @@ class _Dumper(yaml.SafeDumper):
     """Also quotes the strings that only kubectl would read as another type."""
 
     def represent_str(self, data: str) -> yaml.ScalarNode:
-        return self.represent_scalar(_TAG + "str", data, style=None if _type_of(data) == "str" else "'")
+        quote_style = None if _type_of(data) == "str" else "'"
+        return self.represent_scalar(_TAG + "str", data, style=quote_style)
 
 
 _Dumper.add_representer(str, _Dumper.represent_str)

@@ -254,7 +254,8 @@ def feed_objects(state: ControllerState, objects: Iterable[Json]) -> list[Malfor
         try:
             value = convert(manifest, kind)
         except msgspec.ValidationError as error:
-            problems.append(Malformed(f"{resource.kind} {manifest['metadata']['name']}", str(error)))
+            malformed = Malformed(f"{resource.kind} {manifest['metadata']['name']}", str(error))
+            problems.append(malformed)
             continue
         known = tables[resource.kind].get(value.metadata.key)
         if known is None or value.metadata.uid or not known.metadata.uid:
@@ -318,7 +319,8 @@ def _accepted(objects: Iterable[Json], notes: Notes) -> Iterator[Json]:
         needs_check = metadata is not None and (not metadata.get("uid") or candidate["kind"] == "NetworkPolicy")
         reason = _validation.rejection(candidate) if needs_check else None
         if reason:
-            notes.problems.append(Malformed(f"{candidate['kind']} {candidate['metadata']['name']}", reason))
+            malformed = Malformed(f"{candidate['kind']} {candidate['metadata']['name']}", reason)
+            notes.problems.append(malformed)
             notes.rejected = True
         else:
             yield candidate

@@ -111,7 +111,8 @@ def trace(
     if not source.port and (request.mac or request.protocol == "arp"):
         # Inject the frame on ovn0, regardless of the node's routes.
         entry = first_port(topology, source)
-        source = End(source.name, entry.addresses if request.protocol == "arp" else source.addresses, entry.name)
+        source_addresses = entry.addresses if request.protocol == "arp" else source.addresses
+        source = End(source.name, source_addresses, entry.name)
     flow = replace(first_flow(source, target, request.protocol, request.port), reply=request.reply)
     if request.protocol == "arp":
         paths = [tracer.arp(first_port(topology, source), flow)]

@@ -68,7 +68,8 @@ class Tracer:
 
     def lines(self, packet: Packet, hops: Sequence[Hop]) -> tuple[list[str], bool]:
         """Format one run of ovn-trace. Returns the verdict and hops as lines, and whether the packet is delivered."""
-        leg = self._leg(Flow(packet.source, packet.target, packet.protocol, packet.target_port), hops)
+        packet_flow = Flow(packet.source, packet.target, packet.protocol, packet.target_port)
+        leg = self._leg(packet_flow, hops)
         path = Path(flow=leg.flow, verdict=leg.verdict, text=leg.text or f"to {leg.port}", places=leg.places)
         return list(path_lines(str(self.topology.ports.get(packet.port, packet.port)), path)), path.arrives
 
@@ -151,7 +152,8 @@ class Tracer:
         if not any(key[:2] == (leg.port.switch, "from-lport") for key in self._state.replica.keys("ACL")):
             return leg
         routed = replace(packet, switch=leg.port.switch, port=gateway.uplink.name)
-        return self._leg(leg.flow, self._hops(replace(routed, source_mac=gateway.mac, target_mac=leg.port.mac)))
+        from_gateway = replace(routed, source_mac=gateway.mac, target_mac=leg.port.mac)
+        return self._leg(leg.flow, self._hops(from_gateway))
 
     def _to_backends(
         self, entry: Port, packet: Packet, flow: Flow, backends: Iterable[Backend], first: Leg | None, *, only: bool
@@ -263,7 +265,8 @@ class Tracer:
         return self.topology.ports.get(name) or Port(name, switch, "port")
 
     def _place(self, hop: Hop) -> Place:
-        rules = tuple(dict.fromkeys(filter(None, (self._rule_text(hop, step) for step in hop.steps))))
+        rule_texts = filter(None, (self._rule_text(hop, step) for step in hop.steps))
+        rules = tuple(dict.fromkeys(rule_texts))
         is_router = hop.steps and hop.steps[0].stage.startswith("lr_")
         return Place("vpc" if is_router else "subnet", hop.datapath, rules)
 

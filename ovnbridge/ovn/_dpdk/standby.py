@@ -27,5 +27,6 @@ def take_back() -> None:
 
 def _has_label() -> bool:
     this_node = f"metadata.name={os.environ.get('NODE_NAME') or os.uname().nodename}"
-    query = urllib.parse.urlencode({"labelSelector": _LABEL, "fieldSelector": this_node, "resourceVersion": "0"})
+    list_options = {"labelSelector": _LABEL, "fieldSelector": this_node, "resourceVersion": "0"}
+    query = urllib.parse.urlencode(list_options)
     return bool(get(f"/api/v1/nodes?{query}")["items"])

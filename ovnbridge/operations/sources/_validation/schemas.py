@@ -124,7 +124,8 @@ def _strict(schema: _Schema, *, complete: bool) -> _Schema:
             strict[keyword] = _strict(strict[keyword], complete=complete)
     if "properties" in strict:
         strict["properties"] = {name: _strict(field, complete=complete) for name, field in strict["properties"].items()}
-        strict.setdefault("additionalProperties", bool(strict.get("x-kubernetes-preserve-unknown-fields")))
+        preserves_unknown = bool(strict.get("x-kubernetes-preserve-unknown-fields"))
+        strict.setdefault("additionalProperties", preserves_unknown)
     return strict
 
 
