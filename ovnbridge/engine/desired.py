@@ -166,6 +166,7 @@ class DesiredStore:
             objects.setdefault(_about(item), [])
 
     def _remove_row(self, unit: UnitKey, row: Row) -> None:
+        """Withdraw one unit's row. The key is touched only if the winning row changes."""
         key = (row.table, row.key)
         wanted = self._rows.first(key)
         self._rows.discard(key, unit)
@@ -184,6 +185,7 @@ class DesiredStore:
         self._touch_member(key, member)
 
     def _remove_hold(self, unit: UnitKey, hold: Hold) -> None:
+        """Withdraw one unit's hold. A named scope is released only with its last hold."""
         self._holds.discard(hold.scope, unit)
         if isinstance(hold.scope, Ref):
             self._touched.rows[hold.scope.table, hold.scope.key] = None

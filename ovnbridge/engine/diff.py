@@ -284,6 +284,7 @@ def same(desired: Any, actual: Any) -> bool:
 
 
 def _as_set(value: Any) -> Set[Any]:
+    """View an optional, scalar or set value as a set. A set is returned without a copy."""
     if value is None:
         return frozenset()
     if isinstance(value, frozenset | set):

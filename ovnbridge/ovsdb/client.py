@@ -324,6 +324,7 @@ class Database:
         self._publish(changes)
 
     async def _resynchronise(self, decoder: Tables, updates: dict[str, Any]) -> Changes:
+        """Load a full snapshot into the replica, and return only what differs from the previous rows."""
         collecting = gc.isenabled()
         gc.disable()  # a load creates many containers and no garbage
         try:
@@ -388,6 +389,7 @@ class Database:
 
 
 def _schema(document: Any) -> DatabaseSchema:
+    """Parse a schema from the server. A document of the wrong shape raises ProtocolError."""
     try:
         return DatabaseSchema.from_json(document)
     except (AttributeError, KeyError, TypeError) as error:

@@ -98,6 +98,7 @@ class Framer:
         return self._split(text, depth, in_literal)
 
     def _complete_escapes(self, chunk: bytes) -> bytes:
+        """Carry a trailing, unpaired backslash over to the next chunk, so that no escape is split."""
         text = self._carry + chunk if self._carry else chunk
         if text[-1:] == b"\\" and (len(text) - len(text.rstrip(b"\\"))) % 2:
             self._carry = b"\\"

@@ -148,6 +148,7 @@ def _difference(before: Any, change: Any) -> Any:
 
 
 def _atoms(value: Any) -> list[Any]:
+    """Return the elements of an OVSDB set. A set of one element may be written as the bare atom."""
     if value is None:
         return []
     if isinstance(value, list) and value and value[0] == "set":

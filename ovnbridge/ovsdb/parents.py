@@ -67,6 +67,7 @@ class Parents:
         return touched
 
     def _link(self, child: str, parent: Parent) -> None:
+        """Record a parent. The first one stays the child's parent, and later ones wait in order."""
         known = self._parent.setdefault(child, parent)
         if known != parent:
             others = self._others.setdefault(child, [])
@@ -74,6 +75,7 @@ class Parents:
                 others.append(parent)
 
     def _unlink(self, child: str, parent: Parent) -> None:
+        """Forget a parent. If it was the child's current one, the next in order takes its place."""
         others = self._others.get(child, [])
         if self._parent.get(child) == parent:
             if others:

@@ -218,6 +218,7 @@ class Replica:
             self._extra.setdefault((table, key), []).append(uuid)
 
     def _remove(self, table: str, key: Key, uuid: str) -> None:
+        """Remove a row from the index. If another row has the same key, that one takes its place."""
         extra = self._extra.get((table, key))
         if self._index[table].get(key) == uuid:
             if extra:

@@ -81,6 +81,7 @@ class _Codec:
                 row[name] = new
 
     def _modify_set(self, row: RowValues, name: str, wire: Any) -> SetDelta:
+        """Apply a set difference in place. Each element of `wire` toggles its membership."""
         current = row[name]
         elements = set(atoms(wire, self.atoms[name]))
         removed = frozenset(elements & current)
@@ -94,6 +95,7 @@ class _Codec:
 
 
 def _modified_map(before: dict[Any, Any], difference: dict[Any, Any]) -> dict[Any, Any]:
+    """Apply a map difference to a copy: a pair that is already present is a removal."""
     after = before.copy()
     for key, value in difference.items():
         if after.get(key, _ABSENT) == value:

@@ -205,6 +205,7 @@ class Committer:
         return self._database.rows.get(self._fence.table, {}) if self._fence is not None else {}
 
     def _may_launch(self) -> bool:
+        """Only one transaction may be in flight while the fence is unclaimed or a loss is being traced."""
         window = self._window if self._fence is None or self._fence.claimed else 1
         if self._losses.searching:
             window = 1
@@ -429,6 +430,7 @@ class Committer:
         self._wake.set()
 
     def _hold(self, key: RowKey, reason: str) -> None:
+        """Defer a row that the database rejected, and report the reason."""
         self.stats.bad_rows += 1
         delay = self._deferred.hold(key, reason)
         fields = {"table": key[0], "key": key[1], "reason": reason, "retry_seconds": delay}
@@ -451,6 +453,7 @@ class Committer:
         self._wake.set()
 
     def _ended(self, task: asyncio.Task[None]) -> None:
+        """Free a transaction's place in the window. If its task raised, no further transaction starts."""
         del self._in_flight[task]
         if not task.cancelled() and (failure := task.exception()) is not None:
             self._failure = failure

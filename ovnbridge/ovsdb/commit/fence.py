@@ -70,6 +70,7 @@ class Fence:
         ]
 
     def _wait(self, where: list[Any], rows: list[Any], until: str, column: str = "_uuid") -> dict[str, Any]:
+        """Build a `wait` operation. With timeout 0, it aborts the transaction at once if its condition fails."""
         return {
             "op": "wait",
             "timeout": 0,

@@ -173,6 +173,7 @@ class Transaction:
     # -- references
 
     def _resolve(self, ref: Ref) -> str | None:
+        """Return a reference's UUID, preferring rows of this transaction. Record it in `missing` if it has none."""
         uuid = self.inserted.get((ref.table, ref.key)) or self._replica.existing(ref)
         if uuid is None:
             self.missing.setdefault(self._key, []).append(ref)
@@ -220,6 +221,7 @@ class Transaction:
         self.owners.append(owners)
 
     def _row(self, key: RowKey, change: Insert | Update) -> dict[str, Any]:
+        """Encode a change's columns. Those without an encoder entry are left out."""
         self._key = key
         encoders, resolve = self._encoders.table(change.table), self._resolve
         return {
@@ -346,6 +348,7 @@ class Transaction:
                 self._append(operation, *row.owners)
 
     def _claim(self, fence: Fence, rows: Mapping[str, Mapping[str, Any]]) -> None:
+        """Add the operations that claim the fence, after an insert of its row if the table is empty."""
         uuid = next(iter(rows), None) or self.inserted.get((fence.table, ()))
         if uuid is None:
             uuid = self._replica.derived(fence.table, ())
