@@ -17,7 +17,7 @@ from ovnbridge_lab.client import ApiError
 
 from ovnbridge.model.resource import POD
 from tests.support import manifests
-from tests.support.army import NETWORKS, NOTES, STRINGS
+from tests.support.hostile_objects import NETWORKS, NOTES, STRINGS
 from tests.support.labs import chart_lab
 from tests.support.manifests import apply, ovn
 from tests.support.waiting import until

@@ -15,8 +15,8 @@ from typing import Any
 
 from ovnbridge_lab.api import ApiServer
 
+from tests.faults.fork_server import GUARD, ROOT
 from tests.faults.harness import Harness
-from tests.faults.nursery import GUARD, ROOT
 from tests.support.ovsdb import eventually
 from tests.support.relay import Proxy
 

@@ -7,8 +7,8 @@ import json
 import sys
 from typing import Any
 
+from tests.faults.fork_server import ROOT
 from tests.faults.harness import Harness
-from tests.faults.nursery import ROOT
 
 
 async def command(harness: Harness, *arguments: str, nb: str = "") -> tuple[int, Any, str]:

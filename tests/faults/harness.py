@@ -1,4 +1,4 @@
-"""The real controller between a real ovsdb-server and the embedded API; what goes wrong around it is in `trouble.py`.
+"""The real controller between a real ovsdb-server and the embedded API; `fault_injection.py` adds the faults.
 
 A script is a list of actions, each a tuple of a name and plain values (`Harness` has a method for each), so that any
 line of a failure's log can be pasted into `test_replays.py`. `scripts.draw` draws endless ones from a seed.
@@ -31,9 +31,9 @@ from ovnbridge_lab.api.objects import WriteOptions
 from ovnbridge_lab.api.store import Change, Collection
 
 from ovnbridge.model.names import node_group
-from tests.faults.nursery import GUARD, ROOT, Born, Nursery
+from tests.faults.fault_injection import FaultInjection
+from tests.faults.fork_server import GUARD, ROOT, ForkedProcess, ForkServer
 from tests.faults.observer import Observer
-from tests.faults.trouble import Trouble
 from tests.support.ovsdb import Cluster, Server, free_port
 from tests.support.relay import Proxy
 
@@ -70,7 +70,7 @@ class Patience:
         return self._left < 0
 
 
-class Harness(Trouble):
+class Harness(FaultInjection):
     """One cluster without kubelets: an API server in this process, NB and the controller as children."""
 
     def __init__(self, *, raft: bool = False, listens: bool = False, flags: tuple[str, ...] = ()) -> None:
@@ -86,8 +86,8 @@ class Harness(Trouble):
         self.directory = Path(tempfile.mkdtemp(prefix="fault-", dir="/tmp"))
         self._raft = raft
         self._stack = contextlib.AsyncExitStack()
-        self._controller: Born | subprocess.Popen[bytes] | None = None
-        self._stopping: Born | subprocess.Popen[bytes] | None = None
+        self._controller: ForkedProcess | subprocess.Popen[bytes] | None = None
+        self._stopping: ForkedProcess | subprocess.Popen[bytes] | None = None
         self._controller_log = self.directory / "controller.log"
         self._log_from = 0
 
@@ -114,8 +114,8 @@ class Harness(Trouble):
         for number, server in enumerate(self.servers):
             proxy = Proxy(self.directory / f"p{number}.sock", server.socket, records=False)
             self.proxies.append(await self._stack.enter_async_context(proxy))
-        self._nursery = Nursery(self.directory / "nursery.log")
-        self._stack.callback(self._nursery.close)
+        self._fork_server = ForkServer(self.directory / "fork-server.log")
+        self._stack.callback(self._fork_server.close)
         self._stack.callback(self._end_controller)
         self._stack.callback(self._resume)
         self.start(exactly=True)
@@ -178,7 +178,7 @@ class Harness(Trouble):
         ]
         environment = {"POD_NAME": f"controller-{self.successions}", "POD_NAMESPACE": "kube-system"}
         if not exactly:
-            self._controller = self._nursery.fork(arguments, environment, self._controller_log)
+            self._controller = self._fork_server.fork(arguments, environment, self._controller_log)
             return
         with self._controller_log.open("ab") as output:
             self._controller = subprocess.Popen(

@@ -8,8 +8,8 @@ import time
 
 import pytest
 
-from tests.faults.estate import SETS, Estate
-from tests.faults.estate_scripts import change
+from tests.faults.full_cluster import SETS, FullCluster
+from tests.faults.full_cluster_scripts import change
 from tests.faults.harness import Harness
 from tests.faults.scripts import draw
 
@@ -21,7 +21,7 @@ def _seed(usual: int | None = None) -> int:
 async def _run(seed: int, kills: int, *, raft: bool = False, everything: bool = False) -> None:
     print(f"OVNBRIDGE_SEED={seed}")
     started = time.monotonic()
-    async with (Estate if everything else Harness)(raft=raft) as harness:
+    async with (FullCluster if everything else Harness)(raft=raft) as harness:
         await harness.run(draw(seed, kills, raft=raft, more=change if everything else None))
         if not raft:
             await _compare_with_rebuilt(harness)
@@ -31,7 +31,7 @@ async def _run(seed: int, kills: int, *, raft: bool = False, everything: bool = 
 
 async def _compare_with_rebuilt(harness: Harness) -> None:
     """What many half-done runs have left is what one makes from nothing."""
-    if isinstance(harness, Estate):
+    if isinstance(harness, FullCluster):
         # Nothing could make these anew: the DHCP options that a set's port keeps of its last pod until the next one
         # comes, and the rows of a subnet whose VPC is gone.
         await harness.run([("put", "subnets", SETS, {"enableDHCP": False})])

@@ -17,8 +17,8 @@ import pytest
 import pytest_asyncio
 
 from ovnbridge.model.ovn import NORTHBOUND
-from tests.faults.estate import Estate
-from tests.faults.estate_scripts import NETWORKS
+from tests.faults.full_cluster import FullCluster
+from tests.faults.full_cluster_scripts import NETWORKS
 from tests.faults.harness import NODES, NOTE, Action, Harness
 from tests.support.ovsdb import NB_SCHEMA, create
 
@@ -63,10 +63,10 @@ EVERYTHING: list[Action] = [
 
 
 @pytest_asyncio.fixture
-async def estate() -> AsyncIterator[Estate]:
-    async with Estate() as estate:
-        await estate.run(EVERYTHING)
-        yield estate
+async def full_cluster() -> AsyncIterator[FullCluster]:
+    async with FullCluster() as full_cluster:
+        await full_cluster.run(EVERYTHING)
+        yield full_cluster
 
 
 async def dump(harness: Harness) -> dict[str, list[str]]:
@@ -100,7 +100,7 @@ def _text(table: str, row: Mapping[str, Any], names: Mapping[str, str]) -> str:
     return json.dumps(kept, sort_keys=True)
 
 
-async def statement(harness: Estate) -> dict[str, Any]:
+async def statement(harness: FullCluster) -> dict[str, Any]:
     """What Kubernetes says of addresses and subnets."""
     kinds = ("ips", "subnets", "vips", "ippools", "vpcs")
     return {
@@ -109,22 +109,22 @@ async def statement(harness: Estate) -> dict[str, Any]:
     }
 
 
-async def test_an_emptied_database_is_rebuilt_from_kubernetes_alone(estate: Estate) -> None:
-    before, said, pid = await dump(estate), await statement(estate), estate.controller_pid
+async def test_an_emptied_database_is_rebuilt_from_kubernetes_alone(full_cluster: FullCluster) -> None:
+    before, said, pid = await dump(full_cluster), await statement(full_cluster), full_cluster.controller_pid
     for table in ("Logical_Router_Port", "Logical_Router_Static_Route", "Logical_Router_Policy", "DHCP_Options", "ACL",
                   "Address_Set", "Port_Group", "Gateway_Chassis", "Load_Balancer"):  # fmt: skip
         assert before[table] or table == "Gateway_Chassis", f"the test holds no {table}"
-    await estate.run([("empty_nb",), ("settle",)])
-    assert await dump(estate) == before
-    assert await statement(estate) == said
-    assert estate.controller_pid == pid, "the controller was restarted"
+    await full_cluster.run([("empty_nb",), ("settle",)])
+    assert await dump(full_cluster) == before
+    assert await statement(full_cluster) == said
+    assert full_cluster.controller_pid == pid, "the controller was restarted"
 
 
 @pytest.mark.slow
-async def test_an_older_backup_is_brought_up_to_date(estate: Estate) -> None:
+async def test_an_older_backup_is_brought_up_to_date(full_cluster: FullCluster) -> None:
     """What came after the backup is made again, what went after it is removed again."""
-    pid = estate.controller_pid
-    await estate.run([
+    pid = full_cluster.controller_pid
+    await full_cluster.run([
         ("backup_nb",),
         ("delete", "c", "q0"),
         ("noted", "c", "q6", "node-2", {f"{NOTE}ip_pool": "pool1"}),
@@ -138,11 +138,11 @@ async def test_an_older_backup_is_brought_up_to_date(estate: Estate) -> None:
         ("remove_node", "node-4"),
         ("settle",),
     ])  # fmt: skip
-    before, said = await dump(estate), await statement(estate)
-    await estate.run([("restore_nb",), ("settle",)])
-    assert await dump(estate) == before
-    assert await statement(estate) == said
-    assert estate.controller_pid == pid, "the controller was restarted"
+    before, said = await dump(full_cluster), await statement(full_cluster)
+    await full_cluster.run([("restore_nb",), ("settle",)])
+    assert await dump(full_cluster) == before
+    assert await statement(full_cluster) == said
+    assert full_cluster.controller_pid == pid, "the controller was restarted"
 
 
 async def test_the_schema_is_upgraded_under_the_running_controller(tmp_path: Path) -> None:
@@ -155,23 +155,23 @@ async def test_the_schema_is_upgraded_under_the_running_controller(tmp_path: Pat
     for name, schema in (("older", older), ("newer", newer)):
         (tmp_path / name).write_text(json.dumps(schema))
 
-    async with Estate() as estate:
-        estate._replace_nb(lambda file: create(file, tmp_path / "older"))
-        await estate.run(EVERYTHING)
-        pid = estate.controller_pid
+    async with FullCluster() as full_cluster:
+        full_cluster._replace_nb(lambda file: create(file, tmp_path / "older"))
+        await full_cluster.run(EVERYTHING)
+        pid = full_cluster.controller_pid
         converted = asyncio.create_task(
             asyncio.to_thread(
                 subprocess.run,
-                ["ovsdb-client", "convert", estate.servers[0].remote, str(tmp_path / "newer")],
+                ["ovsdb-client", "convert", full_cluster.servers[0].remote, str(tmp_path / "newer")],
                 check=True,
             )
         )
-        await estate.run([("pod", "a", "during", "node-1"), ("noted", "c", "q7", "node-1", {NETWORKS: "c/net"})])
+        await full_cluster.run([("pod", "a", "during", "node-1"), ("noted", "c", "q7", "node-1", {NETWORKS: "c/net"})])
         await converted
-        await estate.run([("settle",)])
-        assert estate.controller_pid == pid, "the controller was restarted"
-        upgraded = await dump(estate)
-        await estate.run([("empty_nb",), ("settle",)])  # made with the newer schema: the same
-        assert await dump(estate) == upgraded
+        await full_cluster.run([("settle",)])
+        assert full_cluster.controller_pid == pid, "the controller was restarted"
+        upgraded = await dump(full_cluster)
+        await full_cluster.run([("empty_nb",), ("settle",)])  # made with the newer schema: the same
+        assert await dump(full_cluster) == upgraded
         for row in map(json.loads, upgraded["Load_Balancer"]):
             assert row["options"], "a column of the newer schema was not written"

@@ -9,8 +9,8 @@ import pytest
 from tests.faults.commands import command
 from tests.faults.harness import Object
 from tests.faults.hostile_harness import Stand
-from tests.support.army import army
 from tests.support.cluster import Json, subnet, vpc
+from tests.support.hostile_objects import hostile_objects
 
 COUNT = 240
 
@@ -52,7 +52,7 @@ async def test_the_controller_stands_hostile_objects(seed: int) -> None:
         await at.eventually(missing, "healthy pods")
         await settled(at)
         before = await at.snapshot()
-        taken = [obj for obj in army(seed, COUNT) if at.write(obj)]
+        taken = [obj for obj in hostile_objects(seed, COUNT) if at.write(obj)]
         assert len(taken) > COUNT // 2, "most of it is well-formed"
         at.pod("a", "canary", "node-1")
         own.add("canary.a")

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.faults.estate import Estate
+from tests.faults.full_cluster import FullCluster
 from tests.faults.harness import NODES, NOTE, SMALL_CAPACITY, Violation
 
 ROUNDS, PODS, REFUSED = 20, 1000, 60
@@ -22,7 +22,7 @@ The highest ones are compared: now and then the collector looks at everything (`
 """
 
 
-class Memory(Estate):
+class Memory(FullCluster):
     async def round(self, number: int, leases: int) -> None:
         """Create all pods, wait until they have what they can have, delete them and wait until all is gone."""
         pods = [("b" if n < REFUSED else "a", f"r{number}-{n}") for n in range(PODS)]

@@ -34,8 +34,8 @@ def _say_nothing(field: Field, leader: Recorded) -> None:
     leader.kubernetes.deliver_replies = False
 
 
-@pytest.mark.parametrize("trouble", [_fail_renewals, _say_nothing])
-async def test_a_leader_that_cannot_renew_stops_writing_within_the_lease(field: Field, trouble: object) -> None:
+@pytest.mark.parametrize("inject_fault", [_fail_renewals, _say_nothing])
+async def test_a_leader_that_cannot_renew_stops_writing_within_the_lease(field: Field, inject_fault: object) -> None:
     leader = await field.candidate("first", lease=LEASE)
     await leader.leading()
     field.pod("a", "before", "node-1")
@@ -44,7 +44,7 @@ async def test_a_leader_that_cannot_renew_stops_writing_within_the_lease(field: 
     disturbing = asyncio.create_task(_disturb(field, stop))
     begun = len(leader.written())
     await eventually(lambda: len(leader.written()) > begun + 20, "writing")
-    trouble(field, leader)  # type: ignore[operator]
+    inject_fault(field, leader)  # type: ignore[operator]
     lost = time.monotonic()
     assert await leader.ended() == 3
     # There was work until the end, and longer: 1 s is a third of what is left of the lease then.
@@ -62,7 +62,7 @@ async def test_a_leader_that_cannot_renew_stops_writing_within_the_lease(field: 
     leader.spawn()
     field.pod("a", "meanwhile", "node-2")
     # It has read all it can get and asks for the lease, or waits for the first reply.
-    asked = b"/leases/" if trouble is _fail_renewals else b"/pods"
+    asked = b"/leases/" if inject_fault is _fail_renewals else b"/pods"
     await eventually(lambda: asked in leader.kubernetes.requests, "an attempt", 60)
     assert leader.written()[-1] < again
     leader.kubernetes.deliver_replies = True

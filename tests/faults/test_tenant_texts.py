@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from tests.faults.hostile_harness import Stand
-from tests.support.army import NOTES
+from tests.support.hostile_objects import NOTES
 
 TEXTS = {"nul": "a\0b", "escape": "\x1b[31mred", "half": "💥"[:1], "huge": "sg," * 60_000, "long": "x" * 200_000}
 PROVIDERS = ("ovn", "nad-0.a.ovn")

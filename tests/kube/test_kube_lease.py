@@ -109,15 +109,15 @@ class Link:
         self.requests += 1
         try:
             async with asyncio.timeout(timeout):
-                await self._trouble()
+                await self._inject_fault()
                 reply = self.store.apply(method, None if body is None else msgspec.json.decode(body))
-                await self._trouble()  # it landed, and nobody knows
+                await self._inject_fault()  # it landed, and nobody knows
                 await asyncio.sleep(self.slow)
                 return reply
         except TimeoutError as error:
             raise ApiError(0, "Unreachable", "timeout") from error
 
-    async def _trouble(self) -> None:
+    async def _inject_fault(self) -> None:
         if self.down:
             await asyncio.sleep(1e9)
         if self.chance.random() < self.badness:

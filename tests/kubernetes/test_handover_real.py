@@ -21,7 +21,7 @@ from ovnbridge_lab.kubernetes_configuration import API_SERVER, ETCD
 from ovnbridge.kube.connection import Connection
 from ovnbridge.model.resource import CUSTOM_RESOURCE_DEFINITION, IP, LEASE, NODE, POD
 from tests.faults.candidates import Candidate
-from tests.faults.nursery import ROOT
+from tests.faults.fork_server import ROOT
 from tests.support.ovsdb import Server, directory, dump, eventually
 
 pytestmark = [

@@ -4,7 +4,7 @@ It knows nothing of `ovnbridge.compile`. Given the objects that users wrote, and
 random or by order of events (`drawn.Drawn`: addresses, MAC addresses, active gateways), it says what a correct,
 quiescent Kube-OVN leaves behind:
 
-    world.World ──▶ left.leave ──▶ objects as Kube-OVN left them ──▶ northbound.rows ──▶ database.*
+    world.World ──▶ kube_ovn_objects.reconciled ──▶ objects as Kube-OVN left them ──▶ northbound.rows ──▶ database.*
 
 It is checked against what the real Kube-OVN wrote (`test_oracle_parity.py`), and then judges ours for random worlds
 (`generate.py`, `test_oracle_worlds.py`). Dicts in, rows out; the shortest clear form; nothing incremental.

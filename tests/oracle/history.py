@@ -9,7 +9,7 @@ import random
 from collections.abc import Iterator
 from typing import Any
 
-from tests.oracle import pods, subnets, ways
+from tests.oracle import egress, pods, subnets
 from tests.oracle.rows import Ref, Row
 from tests.oracle.world import Json, World, chassis, name, spec, status
 
@@ -114,4 +114,4 @@ def _routed(node: str, world: World) -> list[str]:
 
 
 def _probed(node: str, world: World) -> list[str]:
-    return [port for pod, _, port in _on(node, world) if ways.probed(pod, world)]
+    return [port for pod, _, port in _on(node, world) if egress.probed(pod, world)]

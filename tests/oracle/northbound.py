@@ -1,6 +1,6 @@
 """The rows that Kube-OVN writes to OVN NB for a set of objects.
 
-`switches`, `ways`, `ports` and `routers` produce the rows of each subject, and this module the global ones. Values have
+`switches`, `egress`, `ports` and `routers` produce the rows of each subject, this module the global ones. Values have
 the form of `nb.json`: strings, numbers, maps, and lists for sets.
 """
 
@@ -9,13 +9,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from tests.oracle import pods, ports, routers, subnets, switches, vpcs, ways
+from tests.oracle import egress, pods, ports, routers, subnets, switches, vpcs
 from tests.oracle.rows import Row, row
 from tests.oracle.world import Drawn, World, name
 
 
 def rows(world: World, drawn: Drawn) -> list[Row]:
-    """All rows, for a world that `left.leave` made."""
+    """All rows, for a world that `kube_ovn_objects.reconciled` made."""
     found: list[Row] = [*_global(world), *_balancers(world)]
     for vpc in world.of("vpcs"):
         found += [
@@ -42,9 +42,13 @@ def rows(world: World, drawn: Drawn) -> list[Row]:
             *switches.virtual(subnet, world),
             *switches.querier(subnet),
         ]
-        found += [*ways.allow(subnet, world), *ways.u2o(subnet, world), *ways.u2o_without_balancers(subnet, world)]
-        found += [*ways.distributed(subnet, world), *ways.centralized(subnet, world)]
-    found += ways.further(world)
+        found += [
+            *egress.allow(subnet, world),
+            *egress.u2o(subnet, world),
+            *egress.u2o_without_balancers(subnet, world),
+        ]
+        found += [*egress.distributed(subnet, world), *egress.centralized(subnet, world)]
+    found += egress.further(world)
     for node in world.nodes():
         found += [*ports.node(node, world)]
     for pod in [*pods.served(world), *world.gone]:

@@ -7,10 +7,10 @@ from typing import Any
 
 from tests.oracle import addresses, pods
 from tests.oracle.addresses import family, parts
+from tests.oracle.egress import join_address, members, north, policy
 from tests.oracle.rows import Ref, Row, dotted, row
 from tests.oracle.subnets import cidrs
 from tests.oracle.switches import dhcp_row, switch_port
-from tests.oracle.ways import join_address, members, north, policy
 from tests.oracle.world import OVN, Drawn, Json, World, dhcp_label, internal_ip, labels, name, notes, spec
 
 

@@ -8,10 +8,10 @@ from typing import Any
 
 from tests.oracle import subnets, vpcs
 from tests.oracle.addresses import family, parts
+from tests.oracle.egress import policy
 from tests.oracle.rows import Ref, Row, dotted, row
 from tests.oracle.subnets import cidrs, gateway
 from tests.oracle.switches import router_port, uplink_pair
-from tests.oracle.ways import policy
 from tests.oracle.world import OVN, Drawn, Json, World, chassis, labels, name, spec, status
 
 

@@ -10,9 +10,9 @@ from typing import Any
 import pytest
 import yaml
 
-from tests.oracle import database, left
+from tests.oracle import database, kube_ovn_objects
+from tests.oracle.normalize import comparable_object
 from tests.oracle.northbound import rows
-from tests.oracle.statement import statement
 from tests.oracle.world import OVN, PLURALS, Drawn, Json, Lease, World, name, spec, status
 from tests.support.parity import PARITY, SCENARIOS
 
@@ -53,13 +53,13 @@ def test_the_real_kube_ovn_agrees(scenario: str) -> None:
     known: dict[str, list[Json]] = json.loads((PARITY / scenario / "k8s.json").read_text())
     tables = database.read(PARITY / scenario / "nb.db")
     drawing = drawn(known, tables)
-    world = left.leave(left.complete(users(scenario, known)), drawing)
+    world = kube_ovn_objects.reconciled(kube_ovn_objects.complete(users(scenario, known)), drawing)
     for plural, objects in known.items():
         for obj in objects if plural in world.objects else ():
             meta = obj["metadata"]
             ours = world.one(plural, meta["name"], meta.get("namespace", ""))
             assert ours is not None
-            assert statement(plural, ours) == statement(plural, obj)
+            assert comparable_object(plural, ours) == comparable_object(plural, obj)
         assert {name(o) for o in world.of(plural)} <= {name(o) for o in objects}
     told = database.texts(tables, services=False)
     ours = {own for t, rows in tables.items() for own, row in rows.items() if not _of_a_policy(t, row)}

@@ -13,7 +13,7 @@ import pytest
 
 from ovnbridge.cli import main
 from ovnbridge.model.names import DEFAULT_ISOLATION
-from tests.oracle import added_acls, database, ecmp, edits, history, judge, ledger, left, others
+from tests.oracle import added_acls, comparison, database, ecmp, edits, history, kube_ovn_objects, ledger, others
 from tests.oracle.generate import world
 from tests.oracle.northbound import rows
 from tests.oracle.rows import Row
@@ -30,7 +30,7 @@ def test_a_fresh_cluster(seed: int) -> None:
     """The users' objects alone, in any order; workloads come to networks that are there."""
     rng, users = random.Random(f"fresh {seed}"), world(seed)
     users.gone = []
-    cluster = Cluster(options=judge.options(users.flags))
+    cluster = Cluster(options=comparison.options(users.flags))
     cluster.memory.put("NB_Global")
     kinds = {kind: [o for o in users.all() if o["kind"] == kind] for kind in ("Node", "Namespace", "Pod")}
     rest = [o for o in users.all() if o["kind"] not in kinds]
@@ -45,17 +45,17 @@ def test_a_fresh_cluster(seed: int) -> None:
             cluster.run()
     cluster.run()
     cluster.apply(*kinds["Pod"]).run()
-    assert judge.problems(cluster, left.complete(users), untouched=True) == []
+    assert comparison.problems(cluster, kube_ovn_objects.complete(users), untouched=True) == []
 
 
 def left_behind(seed: int, *, eips: bool = False) -> tuple[World, list[Row], Drawn]:
     """A cluster as Kube-OVN left it."""
-    rng, users = random.Random(f"takeover {seed}"), left.complete(world(seed))
+    rng, users = random.Random(f"takeover {seed}"), kube_ovn_objects.complete(world(seed))
     if eips:
         others.eips(users, rng)
     history.shuffle_namespaces(users, rng)
     drawn = ledger.draw(users, rng)
-    found = left.leave(users, drawn)
+    found = kube_ovn_objects.reconciled(users, drawn)
     made = history.group(history.weather(rows(found, drawn), found, rng), found, rng)
     history.age(found, rng)
     return found, made, drawn
@@ -91,7 +91,7 @@ def written(tables: database.Content, directory: Path, *, readable: bool) -> Pat
 def test_a_takeover_needs_nothing(seed: int, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     found, made, _ = left_behind(seed)
     nb = written(database.content(made), tmp_path, readable=seed % 4 == 0)
-    report = plan(left.dumped(found), nb, found.flags.arguments(), capsys)
+    report = plan(kube_ovn_objects.dumped(found), nb, found.flags.arguments(), capsys)
     assert report["operations"] == []
     assert report["summary"]["northbound"]["foreign"] == {}
 
@@ -114,7 +114,7 @@ def test_a_takeover_leaves_other_features_alone(seed: int, tmp_path: Path, capsy
     found, made, _ = left_behind(seed, eips=True)
     site = others.mixed_in(found, made, random.Random(f"others {seed}"))
     nb = written(database.content([*site.rows, *site.added]), tmp_path, readable=seed % 4 == 1)
-    report = plan(left.dumped(found), nb, found.flags.arguments(), capsys)
+    report = plan(kube_ovn_objects.dumped(found), nb, found.flags.arguments(), capsys)
     assert report["operations"] == []
     assert Counter(row.table for row in site.added) == Counter(report["summary"]["northbound"]["foreign"])
 
@@ -123,7 +123,7 @@ def taken_over(found: World, made: list[Row]) -> Cluster:
     """A cluster of ours on what Kube-OVN left; it has nothing to write."""
     memory = MemoryDatabase()
     database.load(database.content(made), memory)
-    cluster = Cluster(options=judge.options(found.flags), database=memory)
+    cluster = Cluster(options=comparison.options(found.flags), database=memory)
     for obj in found.all():
         cluster.api._store(*key_of(obj), obj)
     cluster.start()
@@ -134,10 +134,10 @@ def taken_over(found: World, made: list[Row]) -> Cluster:
 @pytest.mark.parametrize("edit", range(2))
 @seeds
 def test_an_edit_changes_what_depends_on_it(seed: int, edit: int) -> None:
-    rng, users = random.Random(f"edit {seed} {edit}"), left.complete(world(seed))
+    rng, users = random.Random(f"edit {seed} {edit}"), kube_ovn_objects.complete(world(seed))
     before = ledger.draw(users, rng)
-    found = left.leave(users, before)
-    found.objects = left.dumped(found)
+    found = kube_ovn_objects.reconciled(users, before)
+    found.objects = kube_ovn_objects.dumped(found)
     cluster = taken_over(found, rows(found, before))
     old = database.texts(cluster.database.content)
     told = ""
@@ -155,7 +155,7 @@ def test_an_edit_changes_what_depends_on_it(seed: int, edit: int) -> None:
             cluster.apply(obj)
     cluster.run()
     after.objects["ips"] = [ip for ip in after.of("ips") if labels(ip)[f"{OVN}/ip_reserved"] == "true"]
-    assert judge.problems(cluster, left.complete(after), before=before) == []
+    assert comparison.problems(cluster, kube_ovn_objects.complete(after), before=before) == []
     new = database.texts(cluster.database.content)
     kept = Counter(old.values()) & Counter(new.values())
     if chosen is not edits.underlay_mode:  # whose new router may have to wait for its address

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 
 from ovnbridge.engine.items import LONGEST_MESSAGE, Event, Status, presentable
-from tests.support.army import SPECS, army
 from tests.support.cluster import Cluster, Json, key_of, namespace, node, pod, subnet, vpc
+from tests.support.hostile_objects import SPECS, hostile_objects
 
 
 def healthy() -> Cluster:
@@ -37,7 +37,7 @@ def rows(cluster: Cluster) -> dict[Any, Any]:
 def test_two_hundred_hostile_objects(seed: int) -> None:
     cluster = healthy()
     before = rows(cluster)
-    for obj in army(seed, 200):
+    for obj in hostile_objects(seed, 200):
         cluster.apply(obj)
         cluster.run()
     after = rows(cluster)
@@ -45,7 +45,7 @@ def test_two_hundred_hostile_objects(seed: int) -> None:
     assert cluster.engine.desired.snapshot() == cluster.engine.recompute().snapshot()
     # Two nodes that say the same address want one policy for it; no other row is wanted twice.
     assert [units for _, units in cluster.engine.desired.clashes() if {u.unit for u in units} != {"node"}] == []
-    for obj in army(seed, 200):
+    for obj in hostile_objects(seed, 200):
         assert answered(cluster, *key_of(obj)), f"nothing is said about {obj}"
     cluster.start()
     assert cluster.run() == [], "a restart finds nothing to do"
@@ -83,7 +83,7 @@ def test_the_army_is_hostile_in_every_way() -> None:
     cluster = healthy()
     told: Counter[str] = Counter()
     seen: Counter[str] = Counter()
-    for obj in army(1, 400):
+    for obj in hostile_objects(1, 400):
         cluster.apply(obj).run()
         kind, key = key_of(obj)
         seen[kind] += 1
@@ -96,10 +96,10 @@ def test_the_army_is_hostile_in_every_way() -> None:
 def test_the_hostile_objects_leave_nothing() -> None:
     cluster = healthy()
     before = cluster.memory.snapshot()
-    for obj in army(7, 200):
+    for obj in hostile_objects(7, 200):
         cluster.apply(obj)
     cluster.run()
-    for obj in army(7, 200):
+    for obj in hostile_objects(7, 200):
         cluster.delete(*key_of(obj))
     cluster.run()
     assert cluster.memory.snapshot() == before

@@ -14,7 +14,7 @@ from ovnbridge.observe.http import Observation
 from ovnbridge.operations.checks.cluster import examine
 from ovnbridge.operations.findings import Binding, Check, DatabaseState, Entries, Observer, Planned
 from tests.support.cluster import Json, ip, merged, node, pod, subnet, vpc
-from tests.support.plant import Plant, port, running
+from tests.support.doctor_cluster import DoctorCluster, port, running
 
 
 def condition(**said: str) -> Json:
@@ -24,57 +24,57 @@ def condition(**said: str) -> Json:
 DYING = {"metadata": {"deletionTimestamp": "2026-01-01T00:00:00Z", "finalizers": ["kubeovn.io/kube-ovn-controller"]}}
 
 
-def two_leases(at: Plant) -> None:
+def two_leases(at: DoctorCluster) -> None:
     at.edit("IP", "b.app", {"spec": {"v4IpAddress": "10.20.0.5"}})
 
 
-def two_pods(at: Plant) -> None:
+def two_pods(at: DoctorCluster) -> None:
     at.edit("Pod", "app/b", {"metadata": {"annotations": {"ovn.kubernetes.io/ip_address": "10.20.0.5"}}})
 
 
-def two_ports(at: Plant) -> None:
+def two_ports(at: DoctorCluster) -> None:
     at.ports["b.app"] = port("app/b", "10.20.0.5")
 
 
-def vip_and_lease(at: Plant) -> None:
+def vip_and_lease(at: DoctorCluster) -> None:
     at.add({"kind": "Vip", "metadata": {"name": "v"}, "spec": {"subnet": "s", "v4ip": "10.20.0.5"}})
 
 
-def started_before(at: Plant) -> None:
+def started_before(at: DoctorCluster) -> None:
     at.edit("Pod", "app/b", {"metadata": {"annotations": {"ovn.kubernetes.io/connected_cidr": "10.20.0.0/29"}}})
 
 
-def lease_without_mac(at: Plant) -> None:
+def lease_without_mac(at: DoctorCluster) -> None:
     """For a printer, as people write it."""
     spec = {"subnet": "s", "podType": "VirtualMachine", "ipAddress": "10.20.0.5"}
     at.add({"kind": "IP", "metadata": {"name": "printer"}, "spec": spec})
 
 
-def other_annotation(at: Plant) -> None:
+def other_annotation(at: DoctorCluster) -> None:
     at.edit("Pod", "app/a", {"metadata": {"annotations": {"ovn.kubernetes.io/ip_address": "10.20.0.99"}}})
     at.planned.append(Planned("patch", "Pod", "app/a"))
 
 
-def other_port(at: Plant) -> None:
+def other_port(at: DoctorCluster) -> None:
     at.ports["a.app"] = port("app/a", "10.20.0.99")
     at.planned.append(Planned("update", "Logical_Switch_Port", "a.app"))
 
 
-def other_address(at: Plant) -> None:
+def other_address(at: DoctorCluster) -> None:
     at.edit("Pod", "app/a", {"status": {"podIP": "10.20.0.99", "podIPs": [{"ip": "10.20.0.99"}]}})
 
 
-def no_lease_and_why(at: Plant) -> None:
+def no_lease_and_why(at: DoctorCluster) -> None:
     at.drop("IP", "a.app")
     at.warnings["Pod", "app/a"] = ("AcquireAddressFailed: NoAvailableAddress: none in subnet s",)
 
 
-def refused(at: Plant) -> None:
+def refused(at: DoctorCluster) -> None:
     at.add(vpc("bad"))
     at.warnings["Vpc", "bad"] = ("ValidateVpcFailed: nextHopIP 'x' in policyRoutes is not a list of addresses",)
 
 
-def told_by_condition_and_event(at: Plant) -> None:
+def told_by_condition_and_event(at: DoctorCluster) -> None:
     conditions = [
         {"type": name, "status": status, "reason": "ValidateLogicalSwitchFailed", "message": "why"}
         for name, status in (("Validated", "False"), ("Ready", "False"), ("Error", "True"))
@@ -83,41 +83,41 @@ def told_by_condition_and_event(at: Plant) -> None:
     at.warnings["Subnet", "s"] = ("ValidateLogicalSwitchFailed: why",)
 
 
-def patched_beside(at: Plant) -> None:
+def patched_beside(at: DoctorCluster) -> None:
     """The port comes back; that the pod's annotations are not right is another matter."""
     del at.ports["a.app"]
     at.planned += [Planned("insert", "Logical_Switch_Port", "a.app"), Planned("patch", "Pod", "app/a", "x: 1 → 2")]
 
 
-def made_anew(at: Plant) -> None:
+def made_anew(at: DoctorCluster) -> None:
     at.planned += [Planned("delete", "IP", "a.app"), Planned("create", "IP", "a.app")]
 
 
-def unlooked_at(at: Plant) -> None:
+def unlooked_at(at: DoctorCluster) -> None:
     at.unread["NAT"] = 3
 
 
-def vips(at: Plant) -> None:
+def vips(at: DoctorCluster) -> None:
     at.entries.append(Entries("Load_Balancer", "lb", "vips", ("10.96.0.1:443", "10.96.0.10:53")))
 
 
-def nameless_chassis(at: Plant) -> None:
+def nameless_chassis(at: DoctorCluster) -> None:
     at.chassis["c-9"] = ""
 
 
-def wrong_database(at: Plant) -> None:
+def wrong_database(at: DoctorCluster) -> None:
     at.databases[2] = DatabaseState(
         "OVN_Northbound", "tcp:3", False, reason="the server has no database OVN_Northbound"
     )
 
 
-def lease_of_no_pod(at: Plant) -> None:
+def lease_of_no_pod(at: DoctorCluster) -> None:
     at.drop("Pod", "app/a")
     del at.ports["a.app"]
     at.planned.append(Planned("delete", "IP", "a.app"))
 
 
-def lease_of_no_node(at: Plant) -> None:
+def lease_of_no_node(at: DoctorCluster) -> None:
     at.drop("Node", "n-2")
     del at.chassis["c-2"], at.ports["node-n-2"]
     at.drop("Pod", "app/b")
@@ -125,147 +125,147 @@ def lease_of_no_node(at: Plant) -> None:
     del at.ports["b.app"]
 
 
-def no_lease(at: Plant) -> None:
+def no_lease(at: DoctorCluster) -> None:
     at.drop("IP", "a.app")
     at.planned.append(Planned("create", "IP", "a.app"))
 
 
-def no_port(at: Plant) -> None:
+def no_port(at: DoctorCluster) -> None:
     del at.ports["a.app"]
     at.planned.append(Planned("insert", "Logical_Switch_Port", "a.app"))
 
 
-def port_of_no_pod(at: Plant) -> None:
+def port_of_no_pod(at: DoctorCluster) -> None:
     at.ports["gone.app"] = port("app/gone", "10.20.0.9")
     at.planned.append(Planned("delete", "Logical_Switch_Port", "gone.app"))
 
 
-def port_of_no_node(at: Plant) -> None:
+def port_of_no_node(at: DoctorCluster) -> None:
     at.ports["node-x"] = port(address="100.64.0.9", switch="join")
     at.wanted.add(("Logical_Switch_Port", "node-x"))
 
 
-def foreign(at: Plant) -> None:
+def foreign(at: DoctorCluster) -> None:
     at.other["ACL"] = {("pg", "x"): {"external_ids": {}}}
 
 
-def foreign_but_marked(at: Plant) -> None:
+def foreign_but_marked(at: DoctorCluster) -> None:
     at.other["Port_Group"] = {"pg": {"external_ids": {"vendor": "kube-ovn"}}}
 
 
-def unwanted_port_of_a_running_pod(at: Plant) -> None:
+def unwanted_port_of_a_running_pod(at: DoctorCluster) -> None:
     at.wanted.remove(("Logical_Switch_Port", "a.app"))
 
 
-def drifted(at: Plant) -> None:
+def drifted(at: DoctorCluster) -> None:
     at.planned.append(Planned("update", "Logical_Switch", "s"))
 
 
-def chassis_of_no_node(at: Plant) -> None:
+def chassis_of_no_node(at: DoctorCluster) -> None:
     at.chassis["c-9"] = "n-9"
 
 
-def node_of_no_chassis(at: Plant) -> None:
+def node_of_no_chassis(at: DoctorCluster) -> None:
     at.add(node("n-3", "192.168.0.3", ip_address="100.64.0.4"), ip("n-3", "join", "100.64.0.4"))
 
 
-def unbound(at: Plant) -> None:
+def unbound(at: DoctorCluster) -> None:
     at.bindings["a.app"] = Binding()
 
 
-def elsewhere(at: Plant) -> None:
+def elsewhere(at: DoctorCluster) -> None:
     at.bindings["a.app"] = Binding("c-2", True)
 
 
-def down(at: Plant) -> None:
+def down(at: DoctorCluster) -> None:
     at.bindings["a.app"] = Binding("c-1", False)
 
 
-def full(at: Plant) -> None:
+def full(at: DoctorCluster) -> None:
     at.usage["s"] = SubnetUsage(228, 25, "", "", 0, "", "")
 
 
-def not_ready(at: Plant) -> None:
+def not_ready(at: DoctorCluster) -> None:
     at.edit("Subnet", "s", condition(type="Ready", status="False", reason="ValidateLogicalSwitchFailed", message="why"))
 
 
-def erroneous(at: Plant) -> None:
+def erroneous(at: DoctorCluster) -> None:
     at.edit("Subnet", "s", condition(type="Error", status="True", reason="x"))
 
 
-def node_not_ready(at: Plant) -> None:
+def node_not_ready(at: DoctorCluster) -> None:
     at.edit("Node", "n-2", condition(type="Ready", status="False"))
 
 
-def no_join(at: Plant) -> None:
+def no_join(at: DoctorCluster) -> None:
     at.drop("IP", "node-n-2")
 
 
-def other_join(at: Plant) -> None:
+def other_join(at: DoctorCluster) -> None:
     at.edit("Node", "n-2", {"metadata": {"annotations": {"ovn.kubernetes.io/ip_address": "100.64.9.9"}}})
 
 
-def subnet_waits(at: Plant) -> None:
+def subnet_waits(at: DoctorCluster) -> None:
     at.edit("Subnet", "s", DYING)
 
 
-def vpc_waits(at: Plant) -> None:
+def vpc_waits(at: DoctorCluster) -> None:
     at.add(merged(vpc("old"), DYING))
     at.planned.append(Planned("patch", "Vpc", "old"))
 
 
-def silent(at: Plant) -> None:
+def silent(at: DoctorCluster) -> None:
     at.databases[2] = DatabaseState("OVN_Northbound", "tcp:3", False)
 
 
-def cut_off(at: Plant) -> None:
+def cut_off(at: DoctorCluster) -> None:
     at.databases[2] = DatabaseState("OVN_Northbound", "tcp:3", True, True, False, False)
 
 
-def two_leaders(at: Plant) -> None:
+def two_leaders(at: DoctorCluster) -> None:
     at.databases[2] = DatabaseState("OVN_Northbound", "tcp:3", True, True, True, True)
 
 
-def vip_keeps_subnet(at: Plant) -> None:
+def vip_keeps_subnet(at: DoctorCluster) -> None:
     at.add(merged(subnet("old", cidrBlock="10.30.0.0/24"), DYING))
     at.add({"kind": "Vip", "metadata": {"name": "v"}, "spec": {"subnet": "old"}})
 
 
-def not_translated(at: Plant) -> None:
+def not_translated(at: DoctorCluster) -> None:
     del at.bindings["a.app"]
 
 
-def node_port_down(at: Plant) -> None:
+def node_port_down(at: DoctorCluster) -> None:
     at.bindings["node-n-1"] = Binding()
 
 
-def lags(at: Plant) -> None:
+def lags(at: DoctorCluster) -> None:
     at.progress = {"c-1": 7, "c-2": 6}
 
 
-def dead_controller(at: Plant) -> None:
+def dead_controller(at: DoctorCluster) -> None:
     at.observers = [Observer("agent", "n-2", "", (Observation("ovn-controller", "it does not answer"),))]
 
 
-def dead_agent(at: Plant) -> None:
+def dead_agent(at: DoctorCluster) -> None:
     at.observers = [Observer("agent", "n-2", "192.168.0.2:10665", refused=True)]
 
 
-def filtered_agent(at: Plant) -> None:
+def filtered_agent(at: DoctorCluster) -> None:
     at.observers = [Observer("agent", "n-2", "192.168.0.2:10665", unknown="no answer")]
 
 
-def lost_pings(at: Plant) -> None:
+def lost_pings(at: DoctorCluster) -> None:
     at.observers = [Observer("pinger", "n-1", "", (Observation("cluster", "node n-2 answered 0 of 3 pings"),))]
 
 
-def no_sandbox(at: Plant) -> None:
+def no_sandbox(at: DoctorCluster) -> None:
     at.edit("Pod", "app/a", {"status": {"phase": "Pending"}})
     at.pod_warnings = {"app/a": "PodNetworkWaiting: no answer from gateway", "app/b": "of before it ran"}
 
 
 A, B = "Pod app/a", "Pod app/b"
-DEFECTS: list[tuple[Callable[[Plant], None], str, tuple[str, ...], str]] = [
+DEFECTS: list[tuple[Callable[[DoctorCluster], None], str, tuple[str, ...], str]] = [
     (vip_keeps_subnet, "stuck-deletion", ("Subnet old", "Vip v"), "waits for Vip v"),
     (not_translated, "northd-behind", ("Logical_Switch_Port a.app",), "no binding in SB"),
     (node_port_down, "port-down", ("Node n-1", "Port_Binding node-n-1"), "ovn0 is not up"),
@@ -364,14 +364,14 @@ def test_every_finding_is_documented() -> None:
 
 
 def test_a_healthy_cluster_has_no_finding() -> None:
-    assert examine(Plant().facts()) == []
+    assert examine(DoctorCluster().facts()) == []
 
 
 @pytest.mark.parametrize(("damage", "check", "objects", "words"), DEFECTS, ids=[d.__name__ for d, *_ in DEFECTS])
 def test_a_defect_has_exactly_its_finding(
-    damage: Callable[[Plant], None], check: str, objects: tuple[str, ...], words: str
+    damage: Callable[[DoctorCluster], None], check: str, objects: tuple[str, ...], words: str
 ) -> None:
-    at = Plant()
+    at = DoctorCluster()
     damage(at)
     (found,) = examine(at.facts())
     assert (found.check, found.objects) == (check, objects)
@@ -380,7 +380,7 @@ def test_a_defect_has_exactly_its_finding(
 
 
 LEASE, PORT = "IP {}.app", "Logical_Switch_Port {}.app"
-BOTH: list[tuple[Callable[[Plant], None], set[tuple[str, tuple[str, ...]]]]] = [
+BOTH: list[tuple[Callable[[DoctorCluster], None], set[tuple[str, tuple[str, ...]]]]] = [
     (
         two_leases,
         {
@@ -404,15 +404,15 @@ BOTH: list[tuple[Callable[[Plant], None], set[tuple[str, tuple[str, ...]]]]] = [
 
 @pytest.mark.parametrize(("damage", "expected"), BOTH, ids=[d.__name__ for d, _ in BOTH])
 def test_what_is_wrong_in_two_ways_is_told_in_two(
-    damage: Callable[[Plant], None], expected: set[tuple[str, tuple[str, ...]]]
+    damage: Callable[[DoctorCluster], None], expected: set[tuple[str, tuple[str, ...]]]
 ) -> None:
-    at = Plant()
+    at = DoctorCluster()
     damage(at)
     assert {(f.check, f.objects) for f in examine(at.facts())} == expected
 
 
 def test_a_default_network_from_multus_is_checked_by_its_own_lease() -> None:
-    at = Plant()
+    at = DoctorCluster()
     attached = pod("app/c", on="n-1", phase="Running")
     notes = {"net.app.ovn.kubernetes.io/allocated": "true", "v1.multus-cni.io/default-network": "app/net"}
     at.add(merged(attached, {"metadata": {"annotations": notes}}))
@@ -423,7 +423,7 @@ def test_a_default_network_from_multus_is_checked_by_its_own_lease() -> None:
 
 def test_a_network_that_is_not_ours_is_nobody_s_loss() -> None:
     """A pod whose default interface is another network's has neither lease nor port here."""
-    at = Plant()
+    at = DoctorCluster()
     at.edit("Pod", "app/a", {"metadata": {"annotations": {"v1.multus-cni.io/default-network": "x/y"}}})
     at.drop("IP", "a.app")
     del at.ports["a.app"]
@@ -441,14 +441,14 @@ def test_a_network_that_is_not_ours_is_nobody_s_loss() -> None:
     ],
 )
 def test_leases_that_are_kept_on_purpose(spec: Json) -> None:
-    at = Plant()
+    at = DoctorCluster()
     at.add(merged(ip("app/gone", "s", "10.20.0.77"), spec))
     assert examine(at.facts()) == []
 
 
 def test_what_shares_an_address_on_purpose() -> None:
     """A pod that takes over a Vip, a live migration, the same address in another subnet, a pod that has ended."""
-    at = Plant()
+    at = DoctorCluster()
     at.add({"kind": "Vip", "metadata": {"name": "v"}, "spec": {"subnet": "s", "v4ip": "10.20.0.5"}})
     at.edit("Pod", "app/a", {"metadata": {"annotations": {"ovn.kubernetes.io/vip": "v"}}})
     at.add(
@@ -464,7 +464,7 @@ def test_what_shares_an_address_on_purpose() -> None:
 
 def test_a_wish_and_a_kept_vip_double_nothing() -> None:
     """An IP object that cannot be answered holds nothing; a StatefulSet keeps a Vip's address without its pod."""
-    at = Plant()
+    at = DoctorCluster()
     at.add({"kind": "IP", "metadata": {"name": "w.app"}, "spec": {"podName": "w", "namespace": "app", "subnet": "s"}})
     at.edit("IP", "w.app", {"spec": {"v4IpAddress": "10.20.0.5"}})
     at.add(merged(ip("app/web-0", "s", "10.20.0.77"), {"spec": {"podType": "StatefulSet"}}))
@@ -474,7 +474,7 @@ def test_a_wish_and_a_kept_vip_double_nothing() -> None:
 
 
 def test_a_chassis_is_known_by_the_nodes_annotation_too() -> None:
-    at = Plant()
+    at = DoctorCluster()
     at.chassis["c-1"] = "n-1.example.com"
     at.edit("Node", "n-1", {"metadata": {"annotations": {"ovn.kubernetes.io/chassis": "c-1"}}})
     assert examine(at.facts()) == []
@@ -484,7 +484,7 @@ def test_a_chassis_is_known_by_the_nodes_annotation_too() -> None:
 
 
 def test_nodes_with_one_chassis_are_named_with_the_remedy() -> None:
-    at = Plant()
+    at = DoctorCluster()
     for name in ("n-1", "n-2"):
         at.edit("Node", name, {"metadata": {"annotations": {"ovn.kubernetes.io/chassis": "c-1"}}})
     first, *others = examine(at.facts())
@@ -495,7 +495,7 @@ def test_nodes_with_one_chassis_are_named_with_the_remedy() -> None:
 
 
 def test_a_virtual_machines_lease_bears_its_name() -> None:
-    at = Plant()
+    at = DoctorCluster()
     launcher = merged(
         running("app/virt-launcher-vm-x", "10.20.0.8"),
         {
@@ -512,7 +512,7 @@ def test_a_virtual_machines_lease_bears_its_name() -> None:
 
 
 def test_full_counts_each_family() -> None:
-    at = Plant()
+    at = DoctorCluster()
     at.edit("Subnet", "s", {"spec": {"cidrBlock": "10.20.0.0/24,fd00::/64"}})
     at.usage["s"] = SubnetUsage(240, 13, "", "", 1 << 60, "", "")
     (found,) = examine(at.facts())

@@ -15,14 +15,14 @@ from ovnbridge.operations.checks.node import NodeFacts, Port
 from ovnbridge.operations.checks.node_facts import ports_of
 from ovnbridge.operations.findings import Facts
 from tests.support.cluster import Json, subnet
-from tests.support.plant import Plant
+from tests.support.doctor_cluster import DoctorCluster
 
 MAC = "00:00:00:00:00:01"
 
 
-def cluster(**notes: str) -> Plant:
+def cluster(**notes: str) -> DoctorCluster:
     """A cluster whose node n-1 knows all of its join address; subnet s is routed through it."""
-    at = Plant()
+    at = DoctorCluster()
     said = {"mac_address": MAC, "cidr": "100.64.0.0/16", "gateway": "100.64.0.1", "chassis": "c-1", **notes}
     at.edit("Node", "n-1", {"metadata": {"annotations": {f"ovn.kubernetes.io/{k}": v for k, v in said.items()}}})
     at.edit("Subnet", "s", {"status": {"conditions": [{"type": "Validated", "status": "True"}]}})

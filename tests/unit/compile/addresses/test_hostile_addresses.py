@@ -103,7 +103,7 @@ def an_attachment(rng: random.Random) -> Json:
     return attachment(rng.choice(("a/net", "a/mv")), rng.choice(CONFIGS))
 
 
-def army(seed: int, count: int) -> Iterator[Json]:
+def hostile_objects(seed: int, count: int) -> Iterator[Json]:
     rng = random.Random(seed)
     makers = (an_ip, an_ip, a_pod, a_pod, a_pod, a_vip, a_set, an_eip, a_pool, an_attachment)
     for _ in range(count):
@@ -126,7 +126,7 @@ def test_nothing_breaks_and_nobody_is_harmed(seed: int) -> None:
     # Not its groups, which others join.
     before = {k: v for k, v in cluster.memory.snapshot().items() if k[0] == "Logical_Switch_Port" and "sane" in str(k)}
     assert len(before) == 2
-    for number, obj in enumerate(army(seed, 120)):
+    for number, obj in enumerate(hostile_objects(seed, 120)):
         cluster.apply(obj)
         if number % 3:
             cluster.run()

@@ -13,7 +13,7 @@ from ovnbridge.operations.paths.reachability import Reach
 from ovnbridge.operations.plans.report import PlanReport
 from ovnbridge.operations.sources.files import from_files
 from tests.support.parity import RECORDINGS
-from tests.support.policy_judge import Judge
+from tests.support.policy_oracle import PolicyOracle
 
 PARITY = RECORDINGS
 RULES = {"ACL", "Port_Group", "Address_Set", "Meter", "Meter_Band"}
@@ -31,7 +31,7 @@ async def test_policies_are_replaced_and_say_what_kubernetes_says(scenario: str)
     assert gone == {g["name"] for g in theirs if "node" not in g["external_ids"]}, "groups of policies alone"
 
     found = json.loads((folder / "k8s.json").read_text())
-    judge = Judge(found["networkpolicies"], found["namespaces"])
+    judge = PolicyOracle(found["networkpolicies"], found["namespaces"])
     pods = {f"{p['metadata']['namespace']}/{p['metadata']['name']}": p for p in found["pods"]}
     reach, seen = Reach(state.engine), set()
     for source, one in pods.items():

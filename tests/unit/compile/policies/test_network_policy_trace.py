@@ -13,7 +13,7 @@ import msgspec
 import pytest
 
 from tests.support.cluster import Cluster, Json, namespace, subnet
-from tests.support.policy_judge import Judge
+from tests.support.policy_oracle import PolicyOracle
 from tests.support.scenarios.dhcp import discover, solicit
 from tests.support.scenarios.policies import admin, cluster_policy, group, network_policy, policy
 from tests.support.trace import UNPATCHED, Ovn, at, cluster_of, needs_ovn, northd
@@ -105,7 +105,7 @@ CASES: dict[str, list[Json]] = {
 def test_packets_go_where_kubernetes_lets_them(ovn: Ovn, clean: Cluster, case: str) -> None:
     made = [policy(f"q{number}", "app", spec) for number, spec in enumerate(CASES[case])]
     clean.apply(*made).run()
-    judge = Judge(made, [namespace("app", team="a"), namespace("there", team="b")])
+    judge = PolicyOracle(made, [namespace("app", team="a"), namespace("there", team="b")])
     pods = {pod["metadata"]["name"]: pod for pod in PODS}
     seen = set()
     for source, target in (("client", "web"), ("other", "web"), ("far", "web"), ("client", "other"), ("web", "client")):

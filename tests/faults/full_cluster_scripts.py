@@ -1,11 +1,11 @@
-"""Random changes of everything that `Estate` holds: the same seed gives the same actions."""
+"""Random changes of everything that `FullCluster` holds: the same seed gives the same actions."""
 
 from __future__ import annotations
 
 import random
 from typing import Any
 
-from tests.faults.estate import ALL_NODES, ATTACHED, EXTRA_NODES, FIXED, SETS, UNDERLAY
+from tests.faults.full_cluster import ALL_NODES, ATTACHED, EXTRA_NODES, FIXED, SETS, UNDERLAY
 from tests.faults.harness import NODES, NOTE, Action
 
 NETWORKS = "k8s.v1.cni.cncf.io/networks"
@@ -26,7 +26,7 @@ _POOLS = (["10.198.0.20..10.198.0.29"], ["10.198.0.24..10.198.0.33"], ["10.198.0
 
 
 def change(rng: random.Random) -> Action:
-    """One change of the estate; each makes sense whatever came before."""
+    """One change of the cluster; each makes sense whatever came before."""
     draw = rng.choices(
         [_pod, _gone, _member, _member_gone, _vpc, _vpc_gone, _subnet, _subnet_gone, _options, _underlay, _pool, _vip,
          _vip_gone, _set, _node],

@@ -15,7 +15,7 @@ from ovnbridge_lab.workloads import selectors
 Json = dict[str, Any]
 
 
-class Judge:
+class PolicyOracle:
     """Verdicts for a set of policies and namespaces."""
 
     def __init__(self, policies: Iterable[Json], namespaces: Iterable[Json]) -> None:

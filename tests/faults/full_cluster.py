@@ -46,7 +46,7 @@ _FOREIGN = re.compile(
 _SET_LEASE = re.compile(r"(.+)-(\d+)\.d")
 
 
-class Estate(Harness):
+class FullCluster(Harness):
     """A cluster in which all kinds of objects come, change and go."""
 
     def __init__(self, *, raft: bool = False) -> None:

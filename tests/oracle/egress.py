@@ -100,11 +100,11 @@ def further(world: World) -> Iterator[Row]:
     """
     nodes, found = {name(node): node for node in world.nodes()}, set[str]()
     for subnet in sorted(world.of("subnets"), key=name):
-        ways = _further(subnet, nodes, world) if subnets.distributed(subnet, world.flags) else {}
-        for address in sorted(ways.keys() - found):
+        next_hops = _further(subnet, nodes, world) if subnets.distributed(subnet, world.flags) else {}
+        for address in sorted(next_hops.keys() - found):
             match = f"ip{family(address)}.src == {address}"
-            yield policy(spec(subnet)["vpc"], 28900, match, ways[address], subnet=name(subnet))
-        found |= ways.keys()
+            yield policy(spec(subnet)["vpc"], 28900, match, next_hops[address], subnet=name(subnet))
+        found |= next_hops.keys()
 
 
 def _further(subnet: Json, nodes: dict[str, Json], world: World) -> dict[str, set[str]]:

@@ -1,6 +1,6 @@
 """NetworkPolicies: what our ACLs let through is what Kubernetes' definition says, for all pairs of generated clusters.
 
-`tests/support/policy_judge.py` reads the objects, `ovnbridge.operations.paths.reachability` the rows that are wanted;
+`tests/support/policy_oracle.py` reads the objects, `ovnbridge.operations.paths.reachability` the rows that are wanted;
 `test_network_policy_trace.py` asks OVN itself about a part.
 """
 
@@ -14,7 +14,7 @@ from hypothesis import strategies as st
 from ovnbridge.compile.options import Options
 from ovnbridge.operations.paths.reachability import End, Reach
 from tests.support.cluster import Cluster, Json, ip, namespace, node, pod
-from tests.support.policy_judge import Judge
+from tests.support.policy_oracle import PolicyOracle
 from tests.support.scenarios.policies import policy
 
 SPACES = ("red", "blue")
@@ -104,7 +104,7 @@ def disagreements(cluster: Cluster, objects: list[Json]) -> list[tuple[Any, ...]
     ends = {key: reach.pod(key) for key in every}
     every |= {text: text for text in OUTSIDE}
     ends |= {text: End(text, (text,)) for text in OUTSIDE}
-    judge = Judge(of("NetworkPolicy", objects), of("Namespace", objects))
+    judge = PolicyOracle(of("NetworkPolicy", objects), of("Namespace", objects))
     found = []
     for source, one in ends.items():
         for target, other in ends.items():

@@ -10,7 +10,7 @@ OTHERS = ("nodes", "namespaces", "pods")
 """Kinds whose spec and status are not Kube-OVN's."""
 
 
-def statement(plural: str, obj: Json) -> Json:
+def comparable_object(plural: str, obj: Json) -> Json:
     """Annotations, labels, finalizers; of Kube-OVN's own kinds also spec and status."""
     found: Json = {"annotations": {k: v for k, v in notes(obj).items() if ".kubernetes.io/" in k}}
     found |= {"labels": labels(obj), "finalizers": obj["metadata"].get("finalizers") or []}

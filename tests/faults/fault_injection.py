@@ -17,7 +17,7 @@ from tests.support.ovsdb import NB_SCHEMA, Cluster, Server, create
 from tests.support.relay import Proxy
 
 
-class Trouble:
+class FaultInjection:
     """A part of `Harness`. Whatever lasts ends with the next `settle`."""
 
     api: ApiServer

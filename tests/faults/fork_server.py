@@ -22,7 +22,7 @@ GUARD = ("setpriv", "--pdeathsig", "KILL")
 _DEATH_SIGNAL = 1
 
 
-class Nursery:
+class ForkServer:
     """The harness's end."""
 
     def __init__(self, log: Path) -> None:
@@ -35,9 +35,9 @@ class Nursery:
                 env={**os.environ, "PYTHONPATH": str(ROOT)},
             )
 
-    def fork(self, argv: list[str], environment: dict[str, str], log: Path) -> Born:
+    def fork(self, argv: list[str], environment: dict[str, str], log: Path) -> ForkedProcess:
         pid = self.ask({"argv": argv, "environment": environment, "log": str(log)})
-        return Born(self, pid)
+        return ForkedProcess(self, pid)
 
     def ask(self, request: dict[str, Any]) -> Any:
         assert self._process.stdin is not None
@@ -52,17 +52,17 @@ class Nursery:
         self._process.communicate()
 
 
-class Born:
+class ForkedProcess:
     """A forked controller, with what the harness uses of Popen."""
 
-    def __init__(self, nursery: Nursery, pid: int) -> None:
+    def __init__(self, fork_server: ForkServer, pid: int) -> None:
         self.pid = pid
         self.returncode: int | None = None
-        self._nursery = nursery
+        self._fork_server = fork_server
 
     def poll(self) -> int | None:
         if self.returncode is None:
-            self.returncode = self._nursery.ask({"wait": self.pid, "block": False})
+            self.returncode = self._fork_server.ask({"wait": self.pid, "block": False})
         return self.returncode
 
     def send_signal(self, number: int) -> None:
@@ -71,7 +71,7 @@ class Born:
 
     def wait(self) -> int:
         if self.returncode is None:
-            self.returncode = self._nursery.ask({"wait": self.pid, "block": True})
+            self.returncode = self._fork_server.ask({"wait": self.pid, "block": True})
         assert self.returncode is not None
         return self.returncode
 

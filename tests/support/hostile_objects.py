@@ -139,7 +139,7 @@ def _custom(rng: random.Random, kind: str, name: str, number: int) -> Json:
     return {"kind": kind, "metadata": _meta(rng, name), "spec": spec}
 
 
-def army(seed: int, count: int) -> Iterator[Json]:
+def hostile_objects(seed: int, count: int) -> Iterator[Json]:
     """Yield `count` objects, determined by the seed.
 
     They refer to each other, to healthy objects and to missing ones.

@@ -9,9 +9,9 @@ from dataclasses import replace
 from ovnbridge.compile.options import Options
 from ovnbridge.roles.controller_flags import FLAGS, compile_options
 from ovnbridge.settings import parse
-from tests.oracle import added_acls, addresses, database, ecmp, ledger, left, pods, subnets, vpcs
+from tests.oracle import added_acls, addresses, database, ecmp, kube_ovn_objects, ledger, pods, subnets, vpcs
+from tests.oracle.normalize import comparable_object
 from tests.oracle.northbound import rows
-from tests.oracle.statement import statement
 from tests.oracle.world import OVN, PLURALS, Drawn, Flags, Json, Lease, World, name, notes, spec, status
 from tests.support.cluster import Cluster, key_of
 
@@ -56,7 +56,7 @@ def problems(cluster: Cluster, users: World, *, untouched: bool = False, before:
     found = [*_leases(users, mine, before or Drawn()), *_actives(users, mine)]
     if found:
         return found
-    expected = left.leave(users, mine)
+    expected = kube_ovn_objects.reconciled(users, mine)
     found += _objects(cluster, expected)
     want = database.texts(_without_flush(database.content(rows(expected, mine))))
     have = database.texts(_without_flush(added_acls.without(ecmp.folded(cluster.database.content))))
@@ -188,7 +188,7 @@ def _told(kind: str, obj: Json) -> Json:
     if kind == "Vpc":  # what stands for the default is as good as the default
         obj = copy.deepcopy(obj)
         vpcs.complete(obj)
-    told = copy.deepcopy(statement(PLURALS[kind], obj))
+    told = copy.deepcopy(comparable_object(PLURALS[kind], obj))
     if kind == "IP":
         told.pop("finalizers")  # docs/reference/differences.md
         # Its node as far as it is known when the address is given; of one made by hand nobody's business.

@@ -24,8 +24,8 @@ from ovnbridge.ovn.remotes import northbound_remotes, southbound_remotes, tls_fi
 from ovnbridge.roles.controller import Controller, LeadershipLost
 from ovnbridge.roles.controller_flags import FLAGS
 from ovnbridge.settings import parse
+from tests.faults.fork_server import ROOT
 from tests.faults.harness import Harness
-from tests.faults.nursery import ROOT
 from tests.support.ovsdb import free_port
 
 

@@ -28,7 +28,7 @@ def port(owner: str = "", address: str = "", switch: str = "s", **more: Any) -> 
     return {"type": "", "addresses": frozenset({f"00:00:00:00:00:01 {address}"}), "external_ids": ids, **more}
 
 
-class Plant:
+class DoctorCluster:
     """A healthy cluster of two nodes and two pods, to be damaged."""
 
     def __init__(self) -> None:

@@ -59,7 +59,7 @@ def _create(world: World, kind: str, called: str, body: Json) -> None:
         world.add(obj)
 
 
-def leave(world: World, drawn: Drawn) -> World:
+def reconciled(world: World, drawn: Drawn) -> World:
     """All objects, for a world whose objects are complete."""
     world = world.copy()
     for vip in world.of("vips"):
