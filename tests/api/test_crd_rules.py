@@ -35,7 +35,7 @@ BEYOND = {
 
 
 @pytest.mark.parametrize("case", CONTROLLERS, ids=lambda case: f"{case.kind}-{case.field}")
-def test_the_controller_says_the_same(case: Case) -> None:
+def test_the_controller_validates_as_the_crd_does(case: Case) -> None:
     """Of objects that were stored before there was a rule, or are in a cluster that does not know CEL."""
     cluster = Cluster().apply(*worlds.BASE, *underlay("v"), subnet("s", cidrBlock="10.9.0.0/16,fd09::/64"))
     cluster.apply(made(case.kind, "object", case.spec)).run()

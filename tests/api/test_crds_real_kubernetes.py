@@ -135,7 +135,7 @@ async def test_counts_beyond_64_bits_come_back_equal(plane: RealControlPlane, co
 
 
 @pytest.mark.parametrize("case", CASES, ids=lambda case: f"{case.kind}-{case.field}")
-async def test_refused_and_accepted(api: Client, case: Case) -> None:
+async def test_rejected_and_accepted(api: Client, case: Case) -> None:
     """The refusal names the field; what differs only as it should is accepted."""
     wrong = await api.post(path_of(case.kind), made(case.kind, "object", case.spec), dryRun="All")
     assert wrong.code == 422, wrong.body

@@ -348,7 +348,7 @@ async def test_a_status_can_be_written_as_kube_ovn_writes_it(upgraded: Upgraded,
 
 
 @ANY_KIND
-async def test_the_same_can_be_made_anew(upgraded: Upgraded, info: KindInfo) -> None:
+async def test_a_stored_object_can_be_created_again(upgraded: Upgraded, info: KindInfo) -> None:
     """What Kube-OVN's schema took is also taken by ours, whole, without the mercy for what is stored already."""
     for item in stored(upgraded, info):
         fresh = copy.deepcopy({name: item[name] for name in ("apiVersion", "kind", "spec", "status") if name in item})

@@ -193,7 +193,7 @@ async def test_bookmarks_come_on_a_quiet_watch() -> None:
         await server.stop()
 
 
-async def test_a_slow_watcher_is_cut_and_holds_up_nobody(server: ApiServer, client: Client) -> None:
+async def test_a_slow_watcher_is_disconnected_and_blocks_no_other_client(server: ApiServer, client: Client) -> None:
     """A client that reads nothing loses its connection; the others get every event."""
     version = await version_of(client, MAPS)
     host, port = server.url.removeprefix("http://").split(":")
@@ -230,7 +230,7 @@ async def test_a_bug_is_a_500_and_not_the_end(
     assert (await client.post(MAPS, config_map("one"))).code == 201
 
 
-async def test_protobuf_is_refused_with_advice(client: Client) -> None:
+async def test_protobuf_is_rejected_with_advice(client: Client) -> None:
     answer = await client.request("POST", MAPS, b"k8s\0", kind="application/vnd.kubernetes.protobuf")
     assert (answer.code, answer.reason) == (415, "UnsupportedMediaType")
     assert "--dry-run=client" in answer.message

@@ -96,7 +96,7 @@ async def test_clusters_that_cannot_be_read(server: ApiServer, northbound: ovsdb
     assert ".kubeovn.io: install the CRDs" in said
 
 
-async def test_a_missing_right_is_said_at_once(northbound: ovsdb.Server, tmp_path: Path) -> None:
+async def test_a_missing_permission_is_reported_at_once(northbound: ovsdb.Server, tmp_path: Path) -> None:
     """As kube-apiserver answers whom no role allows to read pods."""
 
     async def answer(request: web.Request) -> web.Response:

@@ -87,7 +87,7 @@ def test_json_patch_of_the_rfc(live: Any, patch: Any, expected: Any) -> None:
 
 
 @pytest.mark.parametrize(("live", "patch"), REFUSED)
-def test_json_patch_refusals_of_the_rfc(live: Any, patch: Any) -> None:
+def test_json_patch_errors_of_the_rfc(live: Any, patch: Any) -> None:
     with pytest.raises(ApiError):
         json_patch(copy.deepcopy(live), patch)
 

@@ -256,7 +256,7 @@ async def test_certificates_from_files(
             assert reply.status == 404
 
 
-async def test_nothing_is_judged_before_everything_is_known(
+async def test_nothing_is_validated_before_all_objects_are_loaded(
     server: ApiServer, kubeconfig: Path, http: aiohttp.ClientSession, tmp_path: Path
 ) -> None:
     """Without the CRDs the lists do not complete: 503, so that the failurePolicy decides, and not ready."""

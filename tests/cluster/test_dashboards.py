@@ -156,7 +156,7 @@ def pinger(lab: Lab, pod: dict[str, Any]) -> tuple[str, ...]:
 
 @pytest.mark.slow
 @pytest.mark.skipif(not SHARED.is_dir(), reason="no shared/reference/dashboards beside the checkout")
-async def test_prometheus_has_data_for_every_panel_and_tells_of_a_node_that_is_cut_off(tmp_path: Path) -> None:
+async def test_prometheus_has_data_for_every_panel_and_alerts_on_a_disconnected_node(tmp_path: Path) -> None:
     async with chart_lab(nodes=2, ovn="raft3") as lab:
         await watch(lab, tmp_path)
 

@@ -37,7 +37,7 @@ async def lab() -> AsyncIterator[Lab]:
 
 
 @pytest.mark.features
-async def test_the_way_out_follows_the_label(lab: Lab) -> None:
+async def test_egress_follows_the_label(lab: Lab) -> None:
     await lab.kubectl("label", "node", "node1", f"{LABEL}=true")
     await grant(lab, subnets="inside")
     way_out = {"cidr": "0.0.0.0/0", "nextHopIP": WIRE, "policy": "policyDst"}

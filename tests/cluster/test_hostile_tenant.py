@@ -136,7 +136,7 @@ async def echoes(prefix: tuple[str, ...]) -> int:
 
 
 @pytest.mark.packets("port-security")
-async def test_a_further_address_answers_clients_outside(secure: Cluster) -> None:
+async def test_a_secondary_address_answers_external_clients(secure: Cluster) -> None:
     front = {"cidrBlock": "192.0.2.0/26", "excludeIps": ["192.0.2.10"], "namespaces": ["good"]}
     await apply(
         secure.lab,

@@ -103,7 +103,7 @@ async def slow_pod(lab: Lab) -> None:
     await lab.kubectl("wait", "--for=condition=Ready", "pod/slow")
 
 
-async def test_what_is_lost_while_the_agent_is_away_is_told_and_comes_back(lab: Lab) -> None:
+async def test_what_is_lost_while_the_agent_is_down_is_reported_and_restored(lab: Lab) -> None:
     """The agent speaks TLS, is bound to its node's address as in the chart, and has flags that add rules."""
     await slow_pod(lab)
     assert "0 errors" in await on_node1(lab, "doctor", "--node", "node1")
@@ -136,7 +136,7 @@ async def test_a_pod_that_lifts_its_limit_gets_it_back(lab: Lab, edit: str) -> N
 
 
 @pytest.mark.features
-async def test_plan_and_explain_tell_about_a_node(lab: Lab) -> None:
+async def test_plan_and_explain_describe_a_node(lab: Lab) -> None:
     async def nothing_to_write() -> bool:
         return (await on_node1(lab, "plan", "--node")).startswith("Node: 0 to write, ")
 

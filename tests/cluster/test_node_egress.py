@@ -182,7 +182,7 @@ print(server.accept()[0].getsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG))
 
 
 @FAMILIES
-async def test_a_way_out_with_a_smaller_mtu(out: Cluster, family: int) -> None:
+async def test_an_egress_path_with_a_smaller_mtu(out: Cluster, family: int) -> None:
     """The host outside is told of it by the first packet, and a pod when it sends too much at once."""
     route = ("ip", "route", "change", "default", "via", ROUTER[family])
     await out.lab.node_exec("node1", *route, "mtu", "lock", "1300")

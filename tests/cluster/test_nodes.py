@@ -43,7 +43,7 @@ async def become(cluster: Cluster, wanted: dict[str, tuple[str, str]]) -> None:
 
 
 @pytest.mark.features
-async def test_a_machine_that_is_installed_anew(cluster: Cluster) -> None:
+async def test_a_reinstalled_host(cluster: Cluster) -> None:
     """It comes with another system-id and the same address, and the old chassis has the tunnel."""
     pods = [
         {

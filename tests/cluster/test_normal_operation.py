@@ -30,7 +30,7 @@ async def doctor(cluster: Cluster, machine: str, *arguments: str) -> str:
 
 
 @pytest.mark.slow
-async def test_nobody_is_warned_of_what_happens_every_day(cluster: Cluster) -> None:
+async def test_routine_operations_cause_no_warnings(cluster: Cluster) -> None:
     """Pods come, and their namespace goes while some of them still start."""
     lab = cluster.lab
     await lab.apply(ROOT / "examples/first-light.yaml")

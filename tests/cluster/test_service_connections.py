@@ -237,7 +237,7 @@ async def test_senders_that_began_before_the_service_get_answers(lab):
             await answers(ask, "one", path)
 
 
-async def test_a_refused_sender_gets_answers_when_the_asked_node_has_an_endpoint(lab):
+async def test_a_rejected_sender_gets_replies_once_the_destination_node_has_an_endpoint(lab):
     await manifests.apply(lab, service("asked", "10.96.0.67", "UDP", 30067, externalTrafficPolicy="Local"))
     await label(lab, "two", "asked=yes")
     await reaches(lab, "two", "client", NODE2, 30067, "UDP")

@@ -130,7 +130,7 @@ def node(cluster: Cluster, number: int) -> str:
 
 @pytest.mark.packets("services")
 @pytest.mark.oldest_ovn
-async def test_everybody_reaches_every_address(cluster: Cluster, addresses: dict[str, str]) -> None:
+async def test_every_client_reaches_every_address(cluster: Cluster, addresses: dict[str, str]) -> None:
     servers = {addresses["s1"], addresses["s2"]}
     for who in ("client", "s1", "node1", "node3"):
         for address, port in (
@@ -186,7 +186,7 @@ async def test_the_policy_local_works_beside_a_centralized_gateway(cluster: Clus
 
 
 @pytest.mark.oldest_ovn
-async def test_no_endpoints_is_a_refusal(cluster: Cluster, addresses: dict[str, str]) -> None:
+async def test_a_service_without_endpoints_rejects_connections(cluster: Cluster, addresses: dict[str, str]) -> None:
     for who in ("client", "node1"):
         assert (await ask(cluster, who, addresses["nobody"]))[0] == "ConnectionRefusedError"
     assert (await ask(cluster, "client", node(cluster, 2), LONELY_PORT))[0] == "ConnectionRefusedError"

@@ -72,7 +72,7 @@ def texts(archive: Path) -> dict[str, str]:
         return {name: file.read().decode() for name, file in files.items() if file is not None}
 
 
-async def test_an_archive_answers_for_the_cluster_and_tells_no_secret(cluster: Cluster, tmp_path: Path) -> None:
+async def test_an_archive_answers_for_the_cluster_and_contains_no_secret(cluster: Cluster, tmp_path: Path) -> None:
     await cluster.lab.apply(WORKLOAD)
     await cluster.lab.wait_pods("default")
     await cluster.quiet()

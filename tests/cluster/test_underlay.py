@@ -421,7 +421,7 @@ async def test_a_rejected_move_leaves_the_interface_as_it_was(lab: Lab) -> None:
     await lab.node_exec("node1", "ip", "address", "del", "2001:db8:7::11/64", "dev", "eth1")
 
 
-async def test_an_interface_that_cannot_be_lent(lab: Lab) -> None:
+async def test_an_interface_that_cannot_be_attached_to_the_bridge(lab: Lab) -> None:
     await apply(lab, made("ProviderNetwork", "net2", defaultInterface="eth0", excludeNodes=["node2"]))
 
     async def told() -> bool:

@@ -212,7 +212,7 @@ def test_a_seed_always_gives_the_same_valid_scenario(seed):
     assert expectations_of(cluster)
 
 
-def test_each_feature_stands_alone_in_some_scenario():
+def test_each_feature_is_the_only_one_in_some_scenario():
     drawn = {generator.features_of(seed) for seed in range(300)}
     assert drawn >= {(feature,) for feature in generator.Feature}
 

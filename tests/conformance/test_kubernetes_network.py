@@ -25,7 +25,7 @@ REPORT = """<testsuites><testsuite>
 </testsuite></testsuites>"""
 
 
-def test_the_table_tells_what_must_pass_from_what_is_not_built(tmp_path: Path) -> None:
+def test_the_table_separates_required_tests_from_unimplemented_features(tmp_path: Path) -> None:
     (tmp_path / "junit.xml").write_text(REPORT)
     found = list(results(tmp_path / "junit.xml"))
     assert [(result.name, result.outcome) for result in found] == [
@@ -46,7 +46,7 @@ def test_the_table_tells_what_must_pass_from_what_is_not_built(tmp_path: Path) -
     assert path.read_text() == f"{name}\n"
 
 
-def test_a_crash_beside_the_tests_is_told(tmp_path: Path) -> None:
+def test_a_daemon_crash_during_the_tests_is_reported(tmp_path: Path) -> None:
     """Open vSwitch 3.1.0 with its userspace datapath crashed four times in one run, and nothing said so."""
     said = "../lib/conntrack.c:1063: assertion conn->conn_type == CT_CONN_TYPE_DEFAULT failed in conn_update_state()"
     lines = f"2026-12-18T00:06:04.1Z|00079|bridge|INFO|added\n2026-12-18T00:06:04.2Z|00080|util|EMER|{said}\n"

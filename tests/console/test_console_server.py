@@ -213,7 +213,7 @@ async def test_a_what_if_checks_connections_from_the_selected_pods(ask):
 
 
 @pytest.mark.parametrize(("limit", "value", "checked"), [("MOST_CHECKS", 3, 3), ("SECONDS", -1, 1)])
-async def test_a_what_if_says_when_a_limit_ends_it(ask, monkeypatch, limit, value, checked):
+async def test_a_what_if_reports_when_a_limit_ends_it(ask, monkeypatch, limit, value, checked):
     monkeypatch.setattr(what_if, limit, value)
     outcome = await ask("operator", "what-if", manifest=yaml.safe_dump(policy("shop/closed", "api")))
     assert (outcome["checked"], outcome["complete"]) == (checked, False)

@@ -183,7 +183,7 @@ class _Role:
         (RuntimeError("bug"), 1),
     ],
 )
-async def test_a_role_that_ends_takes_the_others_along_and_says_why(end: Exception, status: int) -> None:
+async def test_a_role_that_exits_stops_the_others_and_logs_why(end: Exception, status: int) -> None:
     other = _Role("other", None)
     assert await _serve([_Role("controller", end), other], {"controller": None, "other": None}, "") == status  # type: ignore[dict-item]
     assert other.told
@@ -201,7 +201,7 @@ _API = "--kubeconfig={kubeconfig}"
         ([_NB, _API, "--pprof-port={taken}"], "cannot be served on 0.0.0.0:"),
     ],
 )
-def test_what_cannot_be_used_is_told_in_one_line(tmp_path: Path, arguments: list[str], told: str) -> None:
+def test_unusable_arguments_are_reported_in_one_line(tmp_path: Path, arguments: list[str], told: str) -> None:
     (tmp_path / "kubeconfig").write_text(json.dumps(ApiServer().kubeconfig("http://127.0.0.1:1")))
     (tmp_path / "broken").write_text("clusters: 5")
     environment = {k: v for k, v in os.environ.items() if not k.startswith(("OVN_", "KUBE"))}
@@ -262,7 +262,7 @@ async def test_a_pod_that_should_have_ended_lets_its_address_go() -> None:
         (("--leader-elect-lease-duration=20s",), ("--leader-elect-lease-duration must be longer than",)),
     ],
 )
-def test_flags_that_cannot_be_are_said_in_words(
+def test_invalid_flags_get_a_readable_error(
     flags: tuple[str, ...], words: tuple[str, ...], capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The process does not start, and its error names what to change."""

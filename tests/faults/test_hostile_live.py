@@ -34,7 +34,7 @@ def silent(obj: Json, now: Object, warned: set[tuple[str, str, str]], ports: set
 
 
 @pytest.mark.parametrize("seed", [1, *(pytest.param(s, marks=pytest.mark.slow) for s in range(2, 8))])
-async def test_the_controller_stands_hostile_objects(seed: int) -> None:
+async def test_the_controller_survives_hostile_objects(seed: int) -> None:
     async with Stand() as at:
         healthy = [
             vpc("sane"),

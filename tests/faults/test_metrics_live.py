@@ -18,7 +18,7 @@ def values(page: str) -> dict[tuple[str, tuple[tuple[str, str], ...]], float]:
     }
 
 
-async def test_the_page_tells_of_the_kubernetes_edge() -> None:
+async def test_the_page_has_metrics_of_the_kubernetes_client() -> None:
     async with Harness(listens=True) as harness:
         harness.pod("a", "web", "node-1")
         await harness.settle()
@@ -41,7 +41,7 @@ async def test_the_page_tells_of_the_kubernetes_edge() -> None:
         }
 
 
-async def test_rows_that_somebody_else_changes_are_counted_and_own_ones_are_not() -> None:
+async def test_only_row_changes_by_other_clients_are_counted() -> None:
     async with Harness(listens=True) as harness, aiohttp.ClientSession() as session:
         address = f"http://127.0.0.1:{harness.health_port}/metrics"
 

@@ -24,7 +24,7 @@ class Strict(Harness):
         return [e for e in self.objects("", "events") if e["reason"] == "OVNTransactionFailed"]
 
 
-async def test_a_refused_row_is_told_on_its_object(tmp_path: Path) -> None:
+async def test_a_rejected_row_is_reported_on_its_object(tmp_path: Path) -> None:
     strict = json.loads(NB_SCHEMA.read_text())
     name = {"key": {"type": "string", "maxLength": 20}}
     strict["tables"]["Logical_Switch"]["columns"]["name"]["type"] = name

@@ -97,7 +97,7 @@ async def test_metrics_are_for_whom_kubernetes_lets_read_them() -> None:
         (["--secure-serving", "--tls-min-version=VersionTLS12"], ""),
     ],
 )
-def test_what_cannot_be_done_is_refused(role: Any, flags: list[str], message: str) -> None:
+def test_unsupported_values_are_rejected(role: Any, flags: list[str], message: str) -> None:
     values, _ = parse(role.flags, [*flags, "--ovn-nb-addr=tcp:192.0.2.1:6641"], prog="test")
     said = "; ".join(role.problems(values))
     assert message in said if message else not said

@@ -30,7 +30,7 @@ def test_no_role_binding_has_the_name_of_one_of_kube_ovn() -> None:
 
 @pytest.mark.real_kubernetes
 @pytest.mark.parametrize("key", ["networking.ENABLE_SLL=true", "func.ENABLE_OVN_IPSEK=true", "ipv4.POD_CIDR=10.16.0.0"])
-def test_values_that_would_be_ignored_are_refused(key: str) -> None:
+def test_values_that_would_be_ignored_are_rejected(key: str) -> None:
     refused = render("--set", key)
     assert refused.returncode != 0
     assert "values don't meet the specifications" in refused.stderr

@@ -138,7 +138,9 @@ async def test_the_issuer_signs_and_changes_its_ca(scene: Scene) -> None:
 
 
 @pytest.mark.parametrize("condition", [("Denied", "True", "policy"), ("Ready", "False", "Failed")])
-async def test_the_node_learns_why_the_issuer_refused(scene: Scene, condition: tuple[str, str, str]) -> None:
+async def test_the_node_learns_why_the_issuer_rejected_its_request(
+    scene: Scene, condition: tuple[str, str, str]
+) -> None:
     await scene.trust(make_authority())
     keys, said = scene.keys("company"), dict(zip(("type", "status", "reason"), condition, strict=True))
     await scene.conclude(await scene.forward(keys), conditions=[{**said, "message": "too long"}])

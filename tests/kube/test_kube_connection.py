@@ -192,7 +192,7 @@ async def test_a_token_a_password_and_nothing() -> None:
     assert seen == ["Bearer secret", "Basic " + base64.b64encode(b"u:p").decode(), None]
 
 
-async def test_a_token_file_is_read_again_after_a_refusal(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_token_file_is_read_again_after_a_rejection(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     token = tmp_path / "token"
     token.write_text("old\n")
     seen: list[str] = []
@@ -211,7 +211,7 @@ async def test_a_token_file_is_read_again_after_a_refusal(tmp_path: Path, monkey
     assert len(seen) == 2
 
 
-async def test_an_exec_plugin_is_asked_again_when_its_token_is_refused(
+async def test_an_exec_plugin_runs_again_when_its_token_is_rejected(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     plugin = tmp_path / "plugin"
@@ -244,7 +244,7 @@ async def test_an_exec_plugin_is_asked_again_when_its_token_is_refused(
     assert tokens == ["Bearer t1", "Bearer t2", "Bearer t2"]
 
 
-async def test_a_refused_constant_token_is_not_tried_twice() -> None:
+async def test_a_rejected_constant_token_is_not_tried_twice() -> None:
     count = 0
 
     def handler(request: web.Request) -> web.Response:
@@ -326,7 +326,9 @@ async def test_kubeconfig_files_contexts_and_errors(
         (("users", 0, "user"), {"auth-provider": {"name": "gcp"}}, "auth-provider gcp has no id-token"),
     ],
 )
-async def test_an_unusable_kubeconfig_says_what_is_wrong(place: tuple[Any, ...], value: Any, words: str) -> None:
+async def test_an_unusable_kubeconfig_gets_an_error_with_the_cause(
+    place: tuple[Any, ...], value: Any, words: str
+) -> None:
     value_of = at = config("https://127.0.0.1:1")
     for step in place[:-1]:
         at = at[step]

@@ -102,7 +102,7 @@ async def test_an_event_that_comes_again_is_counted(connection: Connection, star
         assert counted["lastTimestamp"] == "2024-05-01T13:00:00Z"
 
 
-async def test_an_event_that_expired_is_posted_anew(connection: Connection, start: Any) -> None:
+async def test_an_expired_event_is_posted_again(connection: Connection, start: Any) -> None:
     await create_pods(connection, "a")
     async with start() as rig:
         await rig.set("Pod", POD_A, warning())

@@ -96,7 +96,7 @@ def test_urgent_first_also_when_it_becomes_urgent_later() -> None:
     assert lanes.take(0.0) is None
 
 
-def test_a_refused_object_touched_often_costs_one_retry() -> None:
+def test_a_rejected_object_touched_often_costs_one_retry() -> None:
     lanes = Lanes()
     lanes.touch(("Pod", "a"), urgent=False)
     entry = lanes.take(0.0)

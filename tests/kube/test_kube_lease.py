@@ -473,7 +473,7 @@ async def until_virtual(condition: Callable[[], object]) -> None:
 
 
 @pytest.mark.parametrize(("duration", "renew_deadline", "retry"), [(10, 10, 2), (30, 5, 6), (30, 20, 0), (5, 20, 2)])
-def test_times_that_cannot_work_are_refused(duration: float, renew_deadline: float, retry: float) -> None:
+def test_unworkable_durations_are_rejected(duration: float, renew_deadline: float, retry: float) -> None:
     with pytest.raises(ValueError, match="lease duration"):
         Elector(None, "n", "l", "i", duration=duration, renew_deadline=renew_deadline, retry=retry)  # type: ignore[arg-type]
     with pytest.raises(ValueError, match="identity"):

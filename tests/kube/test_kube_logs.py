@@ -96,7 +96,7 @@ async def test_a_kind_that_cannot_be_listed(lines: Lines) -> None:
     ]
 
 
-async def test_a_candidate_says_who_leads_and_once_that_it_cannot_ask(
+async def test_a_candidate_logs_the_leader_and_logs_failed_requests_once(
     server: ApiServer, connection: Connection, lines: Lines
 ) -> None:
     async def lead(leadership: Leadership) -> None:
@@ -141,7 +141,7 @@ async def test_writes_that_wait_for_the_server(server: ApiServer, connection: Co
     assert [line.split(" seconds=")[0] for line in lines] == ["writes paused", "writes resumed"]
 
 
-async def test_a_request_that_is_refused_is_an_answer(server: ApiServer, connection: Connection, lines: Lines) -> None:
+async def test_a_rejected_request_counts_as_a_response(server: ApiServer, connection: Connection, lines: Lines) -> None:
     server.faults.fail(500, None)
     for _ in range(3):
         with pytest.raises(ApiError):

@@ -219,7 +219,7 @@ def test_a_transition_moves_both_times() -> None:
     assert (after["lastTransitionTime"], after["lastUpdateTime"]) == (NOW, NOW)
 
 
-def test_conditions_of_several_nodes_are_told_apart() -> None:
+def test_conditions_of_several_nodes_are_kept_separate() -> None:
     """Those of a ProviderNetwork are about one node each; others it would be written for ever."""
     ready = [NodeNetworkCondition(type="Ready", status="True", node=node, last_update_time=OLD) for node in "ab"]
     actual = ProviderNetwork(

@@ -128,7 +128,7 @@ async def test_selectors_and_transform_narrow(connection: Connection) -> None:
         assert table.names() == {"default/a"}
 
 
-async def test_events_that_change_nothing_we_keep_are_not_told(connection: Connection) -> None:
+async def test_events_that_change_no_cached_field_are_not_delivered(connection: Connection) -> None:
     await create_pods(connection, "a", "b")
     table = Table()
     reflector = reflect(connection, table)

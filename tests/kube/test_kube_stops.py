@@ -21,7 +21,7 @@ DURATION, DEADLINE, RETRY = 3.0, 2.0, 0.2
 KEY = "default/a"
 
 
-async def test_a_lost_lease_stops_all_writes_before_anybody_else_may_lead(
+async def test_a_lost_lease_stops_all_writes_before_another_candidate_may_lead(
     server: ApiServer, connection: Connection
 ) -> None:
     await create_pods(connection, "a")

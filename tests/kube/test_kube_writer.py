@@ -106,7 +106,9 @@ async def test_one_patch_and_then_none(server: ApiServer, connection: Connection
         assert rig.table.tables["Pod"][POD_A].metadata.annotations == {"x": "1"}
 
 
-async def test_what_others_change_is_put_right_and_the_rest_left_alone(connection: Connection, start: Start) -> None:
+async def test_drift_in_owned_fields_is_repaired_and_other_fields_are_kept(
+    connection: Connection, start: Start
+) -> None:
     await create_pods(connection, "a")
     async with start() as rig:
         rig.want(annotate(x="1"))
@@ -129,9 +131,7 @@ async def test_touched_before_it_runs(connection: Connection) -> None:
     assert await annotations(connection) == {"x": "1"}
 
 
-async def test_a_finalizer_of_somebody_else_survives_a_race(
-    server: ApiServer, connection: Connection, start: Start
-) -> None:
+async def test_a_foreign_finalizer_survives_a_race(server: ApiServer, connection: Connection, start: Start) -> None:
     await create_pods(connection, "a")
     async with start() as rig:
         server.faults.delay(0.3, r"PATCH .*/pods/a")
@@ -257,7 +257,7 @@ async def test_a_server_error_is_retried(server: ApiServer, connection: Connecti
         assert rig.writer.stats.retries == 2
 
 
-async def test_too_many_requests_holds_everybody(server: ApiServer, connection: Connection, start: Start) -> None:
+async def test_too_many_requests_pauses_all_writes(server: ApiServer, connection: Connection, start: Start) -> None:
     names = [f"p{i}" for i in range(20)]
     await create_pods(connection, *names)
     async with start(concurrency=2) as rig:
@@ -288,7 +288,7 @@ async def test_an_outage_loses_nothing(server: ApiServer, connection: Connection
         assert [await annotations(connection, name) for name in names] == [{"x": "1"}] * 50
 
 
-async def test_a_request_that_is_never_answered_holds_up_nobody_else(
+async def test_an_unanswered_request_blocks_no_other_write(
     server: ApiServer, connection: Connection, start: Start
 ) -> None:
     await create_pods(connection, "a", "b", "c")
@@ -308,7 +308,7 @@ async def test_a_request_that_is_never_answered_holds_up_nobody_else(
     await slow.close()
 
 
-async def test_a_refusal_is_reported_and_waits_for_other_content(
+async def test_a_rejected_write_is_reported_and_waits_for_other_content(
     server: ApiServer, connection: Connection, start: Start
 ) -> None:
     await create_pods(connection, "a", "b")
@@ -416,7 +416,7 @@ async def test_a_lease_is_created_and_deleted(custom: Connection, server: ApiSer
         assert server.requests["DELETE", "kubeovn.io/ips"] == 1
 
 
-async def test_a_lease_that_somebody_else_created_first_is_read_and_left(
+async def test_a_lease_that_another_client_created_first_is_read_and_kept(
     custom: Connection, server: ApiServer, start: Start
 ) -> None:
     async with start((IPS, IP)) as rig:
@@ -504,7 +504,7 @@ async def test_an_object_of_a_kind_that_is_not_cached_is_created_once(
         assert not rig.errors
 
 
-async def test_a_create_in_a_missing_namespace_is_a_refusal(connection: Connection, start: Start) -> None:
+async def test_a_create_in_a_missing_namespace_is_a_rejection(connection: Connection, start: Start) -> None:
     async with start() as rig:
         rig.want(Object("ConfigMap", "nowhere/c", {"metadata": {"name": "c", "namespace": "nowhere"}}))
         await rig.settled()
@@ -512,7 +512,7 @@ async def test_a_create_in_a_missing_namespace_is_a_refusal(connection: Connecti
 
 
 @pytest.mark.parametrize("key", ["../../nodes/n", "default/a?x=1", "default/..", "", "a"])
-async def test_keys_that_are_no_names_reach_nobody(
+async def test_keys_that_are_invalid_names_cause_no_request(
     server: ApiServer, connection: Connection, start: Start, key: str
 ) -> None:
     async with start() as rig:

@@ -59,7 +59,7 @@ def test_build_and_find_binaries_mean_the_same_folder(tmp_path: Path, monkeypatc
     assert find_binaries(names=ALL) == Path(printed)
 
 
-def test_build_says_that_go_is_missing(tmp_path: Path) -> None:
+def test_build_reports_that_go_is_missing(tmp_path: Path) -> None:
     tools = tmp_path / "tools"
     tools.mkdir()
     for name in ("awk", "cat", "date", "dirname", "flock", "grep", "head", "mkdir", "sed", "sh", "sort"):

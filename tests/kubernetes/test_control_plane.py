@@ -155,7 +155,7 @@ async def test_a_pod_may_name_a_service_account_made_just_before(plane: RealCont
     await plane.kubectl("delete", "namespace", "fresh", "--wait=true", f"--timeout={DEADLINE:g}s")
 
 
-async def test_a_service_account_token_has_only_the_rights_that_a_role_gives(plane: RealControlPlane) -> None:
+async def test_a_service_account_token_has_only_the_permissions_of_its_role(plane: RealControlPlane) -> None:
     await plane.kubectl("create", "serviceaccount", "reader")
     await plane.kubectl("create", "clusterrole", "pod-reader", "--verb=get,list", "--resource=pods")
     await plane.kubectl(
@@ -321,7 +321,7 @@ async def test_without_a_controller_manager_pods_need_no_service_account(tmp_pat
             await plane.restart(SCHEDULER)
 
 
-async def test_a_failed_start_says_why_and_leaves_nothing(tmp_path: Path) -> None:
+async def test_a_failed_start_reports_why_and_leaves_nothing(tmp_path: Path) -> None:
     plane = RealControlPlane(directory=tmp_path, api_flags=("--no-such-flag",))
     with pytest.raises(ControlPlaneError, match=r"kube-apiserver ended[^$]*unknown flag: --no-such-flag"):
         await plane.start()

@@ -24,7 +24,7 @@ CASES = [
 
 
 @pytest.mark.parametrize(("typed", "own", "command"), CASES, ids=[typed for typed, *_ in CASES])
-def test_what_is_ours_and_what_is_the_command(typed: str, own: dict[str, object], command: str) -> None:
+def test_lab_arguments_are_separated_from_the_command(typed: str, own: dict[str, object], command: str) -> None:
     parser = argparse.ArgumentParser()
     add_commands(parser.add_subparsers())
     values = parser.parse_args(["lab", *typed.split()])

@@ -90,7 +90,7 @@ def test_open_tenancy_leaves_out_the_same_webhooks_as_in_the_chart(tmp_path):
         {"controller_args": ["--port-security", "false"]},
     ],
 )
-def test_a_test_must_say_why_it_departs_from_the_chart(options):
+def test_a_test_must_give_a_reason_to_depart_from_the_chart(options):
     with pytest.raises(ValueError, match="reason"):
         chart_lab(**options)
 

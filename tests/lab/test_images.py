@@ -74,7 +74,7 @@ def test_an_archive_in_oci_layout(tmp_path: Path, annotations: dict[str, str]) -
     assert manifest_of(layout, "docker.io/library/web:1") == {"schemaVersion": 2, "layers": []}
 
 
-def test_what_is_no_archive_of_named_images_is_refused_in_words(tmp_path: Path) -> None:
+def test_a_file_that_is_no_archive_of_named_images_is_rejected_with_a_message(tmp_path: Path) -> None:
     (tmp_path / "text").write_text("no archive")
     for path in (tmp_path / "text", tmp_path / "absent", archive(tmp_path / "empty.tar", {"a": b""})):
         with pytest.raises(LabError, match="not an archive of container images"):

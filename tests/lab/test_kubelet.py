@@ -43,7 +43,7 @@ def condition(value: dict[str, Any], kind: str) -> str:
     return str(next(entry["status"] for entry in value["status"]["conditions"] if entry["type"] == kind))
 
 
-async def test_a_pod_gets_what_the_plug_in_says_and_answers_by_name(lab: Lab) -> None:
+async def test_a_pod_gets_the_plug_ins_result_and_answers_by_name(lab: Lab) -> None:
     await lab.apply(pod("a", container={"ports": [{"containerPort": 80}, {"containerPort": 53, "protocol": "UDP"}]}))
     await lab.apply(pod("b", container={"ports": [{"containerPort": 80}]}))
     await lab.wait_pods(timeout=20)
@@ -362,7 +362,7 @@ async def on_node(lab: Lab, name: str, node: str) -> bool:
     return value is not None and value["spec"].get("nodeName") == node
 
 
-async def test_a_pod_without_sandbox_is_said_so(lab: Lab) -> None:
+async def test_a_pod_without_a_sandbox_is_reported(lab: Lab) -> None:
     with pytest.raises(LabError, match="default/nobody has no sandbox"):
         await lab.exec("nobody", "true")
 

@@ -226,7 +226,7 @@ async def test_the_same_name_again_and_again_at_once() -> None:
     await assert_nothing_left(name)
 
 
-async def test_a_lab_that_cannot_come_up_says_why_and_leaves_nothing(tmp_path: Path) -> None:
+async def test_a_lab_that_cannot_start_reports_why_and_leaves_nothing(tmp_path: Path) -> None:
     lab = bare_lab(ovs_root=tmp_path)
     with pytest.raises(LabError, match="ovsdb-tool is not there"):
         await lab.start()

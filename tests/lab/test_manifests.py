@@ -32,7 +32,7 @@ async def real_lab() -> AsyncIterator[Lab]:
 
 @pytest.mark.slow
 @pytest.mark.skipif(not BOUTIQUE.exists(), reason="the reference manifests are not here")
-async def test_online_boutique_becomes_available_and_what_is_missing_is_said(
+async def test_online_boutique_becomes_available_and_what_is_missing_is_reported(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
     async with chart_lab(controller=False, cni=False) as lab:

@@ -100,7 +100,7 @@ WEB = {"selector": {"app": "web"}, "ports": [{"port": 80}]}
 @pytest.mark.slow
 @pytest.mark.timeout(900)
 @pytest.mark.parametrize(("mode", "silence"), [("iptables", 65), ("nftables", 600)])
-async def test_the_way_out_and_in_beside_kube_proxy(mode: str, silence: int) -> None:
+async def test_egress_and_ingress_beside_kube_proxy(mode: str, silence: int) -> None:
     """With Docker's firewall policy. The agent writes nothing for `silence` seconds."""
     spec = {**WEB, "type": "NodePort", "ports": [{"port": 80, "nodePort": 30080}]}
     async with real_lab(kube_proxy=mode) as lab:

@@ -112,7 +112,7 @@ def test_virtual_machine_owns_the_port() -> None:
 
 
 @pytest.mark.parametrize(("value", "expected"), [("true", 1), ("false", 0), ("nonsense", 0)])
-def test_default_route_annotation_on_a_further_interface(value: str, expected: int) -> None:
+def test_default_route_annotation_on_a_secondary_interface(value: str, expected: int) -> None:
     found = decided(pod(default_route=value), interface="net1")
     assert len(found.gateways) == expected
     assert bool(found.addresses[0].gateway) == bool(expected)

@@ -96,7 +96,7 @@ def test_strongswan_takes_the_tunnels(daemon: tuple[StrongSwan, int]) -> None:
 @pytest.mark.parametrize(
     ("userspace", "problem"), [(True, "IPsec needs the kernel datapath"), (False, "this kernel cannot encrypt packets")]
 )
-async def test_a_node_that_cannot_encrypt_says_so(
+async def test_a_node_that_cannot_encrypt_reports_it(
     switch: Switch, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, userspace: bool, problem: str
 ) -> None:
     if not userspace:

@@ -21,7 +21,7 @@ from ovnbridge.node.shaping import requests as wishes
         ("yes", None, None),
     ],
 )
-def test_an_annotation_names_a_machine_or_is_refused(text: str, remote: str | None, key: str | None) -> None:
+def test_an_annotation_names_a_host_or_is_rejected(text: str, remote: str | None, key: str | None) -> None:
     found = tunnel(text) or {}
     assert (found.get("remote_ip"), found.get("key")) == (remote, key)
     _, problems = wishes.values({"ovn.kubernetes.io/mirror": text}, "ovn", {})

@@ -133,7 +133,7 @@ def test_tunnel_interface(
         ({"iface": "lo"}, "no usable address"),
     ],
 )
-def test_no_tunnel_interface_says_why(options: dict[str, str], message: str) -> None:
+def test_a_missing_tunnel_interface_is_reported_with_the_cause(options: dict[str, str], message: str) -> None:
     with pytest.raises(PlanError, match=message):
         plan.encapsulation(node(), LINKS, ADDRESSES, **options)  # type: ignore[arg-type]
 
@@ -143,7 +143,7 @@ def test_of_several_addresses_the_nodes_own() -> None:
     assert plan.encapsulation(node(), LINKS, more, iface="ens3").ip == "192.0.2.1"
 
 
-def test_a_node_without_its_address_says_so() -> None:
+def test_a_node_without_its_address_reports_it() -> None:
     with pytest.raises(PlanError, match=r"203\.0\.113\.7 or 192\.0\.2\.1 or fd00:1::1"):
         plan.encapsulation(node(), LINKS, (), pod_ip="203.0.113.7")
 

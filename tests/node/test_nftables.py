@@ -120,7 +120,9 @@ async def test_a_changed_definition_and_a_bad_row(namespace: str) -> None:
         assert "accept" in listed("chain", "good"), "what is right is written"
 
 
-async def test_nobody_is_fought_with(namespace: str, caplog: pytest.LogCaptureFixture) -> None:
+async def test_repairs_back_off_when_another_process_keeps_undoing_them(
+    namespace: str, caplog: pytest.LogCaptureFixture
+) -> None:
     """Somebody empties a set whenever it is filled: after some repetitions we wait before the next time."""
     async with Kept() as kept:
         await kept.want(*WANTED)

@@ -273,7 +273,7 @@ async def test_address_only(switch: Switch, sandboxes: New) -> None:
 # ---- failures
 
 
-async def test_no_address_says_why(switch: Switch, sandboxes: New) -> None:
+async def test_a_missing_address_is_reported_with_the_cause(switch: Switch, sandboxes: New) -> None:
     async with Rig(switch, limits=Limits(pod=0.2, address=0.3)) as rig:
         sandbox = sandboxes()
         rig.set_pod(pod_object("p"))
@@ -329,7 +329,7 @@ async def test_annotations_that_the_ledger_does_not_confirm(
         assert [a.ip for a in (await adding).addresses] == ["10.16.0.31"]
 
 
-async def test_a_sandbox_that_is_made_anew_while_the_api_server_is_away(switch: Switch, sandboxes: New) -> None:
+async def test_a_sandbox_that_is_recreated_while_the_api_server_is_down(switch: Switch, sandboxes: New) -> None:
     async with Rig(switch, limits=Limits(pod=0.2, address=0.5)) as rig:
         rig.set_pod(pod_object("p", annotations=address_annotations(34)))
         await rig.service.add(rig.request(sandboxes(), "p"))
@@ -422,7 +422,7 @@ async def test_foreign_interface_in_the_sandbox_stays(switch: Switch, sandboxes:
         assert rig.leftovers() == ([], [])
 
 
-async def test_silent_gateway_is_no_matter_when_the_subnet_says_so(switch: Switch, sandboxes: New) -> None:
+async def test_a_silent_gateway_is_ignored_when_the_subnet_disables_the_check(switch: Switch, sandboxes: New) -> None:
     async with Rig(switch) as rig:
         rig.cluster.apply(SUBNET, "ovn-default", subnet_object(disable_gateway_check=True))
         sandbox = sandboxes()

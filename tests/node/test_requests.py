@@ -216,14 +216,14 @@ def outcome(decode: Callable[[], Request]) -> str | int:
     body=BODIES,
     headers=st.dictionaries(st.sampled_from(sorted(HEADERS)), st.text(max_size=40), max_size=6),
 )
-def test_shim_requests_are_decoded_or_refused(body: bytes, headers: dict[str, str]) -> None:
+def test_shim_requests_are_decoded_or_rejected(body: bytes, headers: dict[str, str]) -> None:
     answer = outcome(lambda: from_shim(HEADERS | headers, body))
     assert answer in (*cni.COMMANDS, 1, 4, 6, 7)
     assert cni.cni_version_of(body) in cni.VERSIONS
 
 
 @given(body=BODIES)
-def test_legacy_requests_are_decoded_or_refused(body: bytes) -> None:
+def test_legacy_requests_are_decoded_or_rejected(body: bytes) -> None:
     assert outcome(lambda: from_legacy("ADD", body)) in ("ADD", 4, 6, 7)
 
 

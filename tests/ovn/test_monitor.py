@@ -43,7 +43,7 @@ def page(port: int) -> str:
         return ""
 
 
-def test_every_member_is_told_of_whoever_leads() -> None:
+def test_every_member_is_reported_whichever_one_leads() -> None:
     """Kube-OVN's monitor speaks for the member beside it, and its Service finds the leader's only (kube-ovn#4870)."""
     with directory() as path:
         members, south = Cluster(path), Server.standalone(path, SB_SCHEMA)

@@ -159,7 +159,7 @@ def test_a_member_that_does_not_know_itself(tmp_path: Path) -> None:
 
 
 @pytest.mark.slow
-def test_northd_takes_a_cluster_that_begins_anew(tmp_path: Path) -> None:
+def test_northd_accepts_a_cluster_that_is_bootstrapped_again(tmp_path: Path) -> None:
     """It remembers how much the databases had, and takes less for a member that lags behind."""
     with cluster(tmp_path, 1, "91.24") as made:
         databases, northd = made[0], Member(tmp_path / "northd", made[0].address, made.addresses)

@@ -33,7 +33,7 @@ def told(caplog: pytest.LogCaptureFixture, level: int = logging.INFO) -> list[tu
 # -- what is logged
 
 
-async def test_a_failure_is_told_once_as_long_as_it_stays_the_same(
+async def test_an_unchanged_failure_is_logged_once(
     nb: Server, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Four tries, two remotes: a line for each remote, not for each try; a recovery, and then it is told again."""
@@ -60,7 +60,7 @@ async def test_a_failure_is_told_once_as_long_as_it_stays_the_same(
     assert states == ["failed", "failed", "synced", "disconnected", "failed", "failed"]
 
 
-async def test_a_failure_that_goes_on_is_told_again(
+async def test_a_lasting_failure_is_logged_again(
     nb: Server, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr("ovnbridge.ovsdb.client._LAST_DELAY", 0.01)
@@ -231,7 +231,7 @@ async def test_nonsense_ends_the_connection_and_not_the_process(
             assert heard == db.rows["Logical_Switch"]
 
 
-async def test_a_reply_to_a_transaction_that_is_nonsense_says_nothing_about_it(nb: Server, short_tmp: Path) -> None:
+async def test_a_malformed_reply_leaves_the_transactions_outcome_unknown(nb: Server, short_tmp: Path) -> None:
     async with Meddler(nb, short_tmp / "between").serve() as between:
         db: Database = database(between.remote)
         async with running(db.run()):

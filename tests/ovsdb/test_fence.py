@@ -66,7 +66,7 @@ async def test_a_leader_learns_that_it_was_replaced(nb: Server) -> None:
             assert epoch(nb) == "new"
 
 
-async def test_the_database_refuses_a_deposed_leader_that_does_not_know_it(nb: Server, short_tmp: Path) -> None:
+async def test_the_database_rejects_a_deposed_leader_that_does_not_know_it(nb: Server, short_tmp: Path) -> None:
     """Its replica is frozen: only the wait operation stands between it and the database."""
     nbctl(nb, "init")
     async with Proxy(short_tmp / "proxy", nb.socket) as proxy:

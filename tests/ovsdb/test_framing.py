@@ -59,7 +59,7 @@ def test_a_document_is_given_as_soon_as_its_last_byte_is_there(documents: list[A
 
 
 @pytest.mark.parametrize("garbage", [b"x", b"[1]", b'"{"', b"}", b"{}}", b"{}[]{}", b"{a}", b'{} , {"a":1}', b"\xff{}"])
-def test_what_is_not_a_sequence_of_objects_is_refused(garbage: bytes) -> None:
+def test_input_that_is_not_a_sequence_of_objects_is_rejected(garbage: bytes) -> None:
     with pytest.raises(FramingError):
         Framer().feed(garbage)
 

@@ -71,7 +71,7 @@ async def test_probes_of_both_sides_survive_a_load_over_a_slow_link(nb: Server, 
 
 
 @pytest.mark.slow
-async def test_a_server_that_stands_still_is_sent_no_more_than_the_window(nb: Server, short_tmp: Path) -> None:
+async def test_a_stalled_server_is_sent_no_more_than_the_window(nb: Server, short_tmp: Path) -> None:
     """20,000 rows wait as keys, not as bytes; a loop that has other things to do is not held."""
     async with Proxy(short_tmp / "proxy", nb.socket) as proxy:
         world = World([proxy.remote], deadline=60.0, database={"probe_interval": 0})

@@ -245,7 +245,7 @@ async def test_status_without_an_agent_is_not_available(plugin: Path, socket_pat
     assert outcome.error()["code"] == 50
 
 
-async def test_nobody_listens(plugin: Path, socket_path: str) -> None:
+async def test_no_daemon_listens(plugin: Path, socket_path: str) -> None:
     with socket.socket(socket.AF_UNIX) as listener:
         listener.bind(socket_path)
     (await run(plugin, ADD, config(socket_path))).rpc_failed(f"connect to {socket_path}: connection refused")
@@ -399,7 +399,7 @@ async def test_a_non_blocking_stdout_that_is_full(plugin: Path, socket_path: str
         assert await process.wait() == 0
 
 
-async def test_nobody_reads_stdout(plugin: Path, socket_path: str) -> None:
+async def test_stdout_has_no_reader(plugin: Path, socket_path: str) -> None:
     read_end, write_end = os.pipe()
     os.close(read_end)
     async with FakeDaemon(socket_path):

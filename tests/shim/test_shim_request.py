@@ -136,7 +136,7 @@ async def test_the_longest_path(plugin: Path, socket_path: str) -> None:
     assert outcome.status == 0
 
 
-async def test_an_unsupported_version_is_the_daemons_to_refuse(plugin: Path, socket_path: str) -> None:
+async def test_an_unsupported_version_is_left_for_the_daemon_to_reject(plugin: Path, socket_path: str) -> None:
     error = b'{"cniVersion":"9.9.9","code":1,"msg":"incompatible CNI version"}'
     for version in ("9.9.9", 7, None, "x" * 200):
         async with FakeDaemon(socket_path, reply=reply("400 Bad Request", error)) as daemon:

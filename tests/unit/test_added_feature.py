@@ -82,7 +82,7 @@ def environment(tmp_path: Path) -> dict[str, str]:
     return {**os.environ, "PYTHONPATH": os.pathsep.join((str(tmp_path), os.environ.get("PYTHONPATH", "")))}
 
 
-def test_everybody_knows_it(tmp_path: Path, environment: dict[str, str]) -> None:
+def test_the_feature_is_registered_everywhere(tmp_path: Path, environment: dict[str, str]) -> None:
     lamps = [{"apiVersion": "example.org/v1", "kind": "Lamp", "metadata": {"name": "hall"}, "spec": {"colour": "red"}}]
     objects = tmp_path / "objects"
     objects.mkdir()
@@ -115,7 +115,7 @@ def python(environment: dict[str, str], *arguments: str) -> str:
     ("operation", "colour", "allowed"),
     [("CREATE", "red", True), ("CREATE", "", False), ("DELETE", "blue", True), ("DELETE", "red", False)],
 )
-def test_the_webhook_refuses_what_it_calls_wrong(
+def test_the_webhook_rejects_what_the_feature_finds_invalid(
     environment: dict[str, str], operation: str, colour: str, allowed: bool
 ) -> None:
     response = json.loads(python(environment, REVIEW, operation, colour))

@@ -71,7 +71,7 @@ class TestReport:
         assert Measurement(name="x", value=None, most=1).met is None
         assert Measurement(name="x", value=5.0).met is None
 
-    def test_json_is_flat_and_keeps_other_figures(self, tmp_path: Path) -> None:
+    def test_json_is_flat_and_keeps_other_measurements(self, tmp_path: Path) -> None:
         file = tmp_path / "bench.json"
         first, second = Report("bench {scenario}"), Report("bench {scenario}")
         first.add(
@@ -126,7 +126,7 @@ class TestCounting:
         assert ports.names == {"b"}
 
 
-def test_the_command_of_a_figure_can_be_run_again() -> None:
+def test_the_command_of_a_measurement_can_be_run_again() -> None:
     settings = Settings(small=True, seed=3, command="other --kubeconfig={kubeconfig} --nb {nb}", marker="")
     line = settings.command_line.format(scenario="burst")
     assert line.startswith("python -m bench burst --scale small --seed 3")

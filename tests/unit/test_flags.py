@@ -35,7 +35,7 @@ BY_PATTERN = re.compile(r"cluster-.*-loadbalancer")
 @pytest.mark.parametrize(
     ("role", "flags"), [("controller", controller_flags.FLAGS), ("cni", cni_flags.FLAGS), ("any", KLOG_FLAGS[2:])]
 )
-def test_flags_without_effect_say_so(role: str, flags: tuple[Flag, ...]) -> None:
+def test_flags_without_effect_are_documented_as_such(role: str, flags: tuple[Flag, ...]) -> None:
     read = read_by(role)
     if role == "controller":
         declared = (field for struct in (Options, *FEATURES.options) for field in option_fields(struct))
@@ -44,7 +44,7 @@ def test_flags_without_effect_say_so(role: str, flags: tuple[Flag, ...]) -> None
     assert {flag.name for flag in flags if flag.inert} == unread, "give such a flag `inert`, or take that away"
 
 
-def test_help_says_a_word_on_every_flag(capsys: pytest.CaptureFixture[str]) -> None:
+def test_help_describes_every_flag(capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit) as ended:
         cli.main(["--role=controller", "--help"])
     assert ended.value.code == 0

@@ -127,7 +127,7 @@ def test_what_is_sent_to_the_webhook() -> None:
 
 
 @pytest.mark.parametrize("flag", ["--enable-anp=", "--enable-dns-name-resolver="])
-def test_the_webhook_judges_policies_by_the_flags_of_the_controller(flag: str) -> None:
+def test_the_webhook_validates_policies_with_the_controllers_flags(flag: str) -> None:
     pods = {d["metadata"]["name"]: d["spec"]["template"]["spec"] for d in documents() if d["kind"] == "Deployment"}
     (given,) = (word for word in pods["kube-ovn-controller"]["containers"][0]["args"] if word.startswith(flag))
     assert given in pods["kube-ovn-webhook"]["containers"][0]["args"]

@@ -95,7 +95,7 @@ def test_what_is_announced(speaker: Speaker, objects: list[Json], expected: set[
     assert announcements.prefixes() == set()
 
 
-def test_addresses_on_further_networks_are_announced_too() -> None:
+def test_addresses_on_secondary_networks_are_announced_too() -> None:
     """A pod's status knows its primary network only (kube-ovn#6344)."""
     announcements = Announcements(NODE)
     second = ip("a/p-5", "other", "10.2.0.5")
@@ -114,7 +114,7 @@ def test_addresses_on_further_networks_are_announced_too() -> None:
         (noted(pod("app/p", "n-1"), "local"), ""),
     ],
 )
-def test_an_annotation_that_nobody_can_follow_is_told_to_its_owner(obj: Json, wrong: str) -> None:
+def test_an_invalid_annotation_is_reported_on_its_object(obj: Json, wrong: str) -> None:
     cluster = ready(obj)
     events = [item for item in cluster.state.reactor.items(*key_of(obj)) if isinstance(item, Event)]
     told = [event.message for event in events if event.reason == "BgpPolicyInvalid"]

@@ -340,7 +340,7 @@ def test_a_vpc_that_is_gone_leaves_its_subnets_connected(name: str) -> None:
 
 @pytest.mark.parametrize("restart", [False, True])
 @pytest.mark.parametrize("broken", [False, True])
-def test_a_subnet_is_deleted_only_when_nobody_uses_it(restart: bool, broken: bool) -> None:
+def test_a_subnet_is_deleted_only_when_it_is_unused(restart: bool, broken: bool) -> None:
     cluster = ready(subnet("s1", cidrBlock="10.21.0.0/24", namespaces=["a"]), pod("a/p1", "n-1", phase="Running"))
     if broken:
         cluster.apply(subnet("s1", cidrBlock="10.21.0.0", namespaces=["a"])).run()

@@ -619,7 +619,7 @@ def test_defaults_are_written_back_and_nothing_else() -> None:
         ({"cidrBlock": "10.1.0.0/16,10.2.0.0/16"}, "one IPv4 and one IPv6"),
     ],
 )
-def test_refused(spec: Json, words: str) -> None:
+def test_an_invalid_subnet_is_rejected(spec: Json, words: str) -> None:
     cluster = ready(subnet("s1", **spec))
     assert "s1" not in names(cluster, "Logical_Switch")
     found = {c["type"]: c for c in cluster.get("Subnet", "s1")["status"]["conditions"]}
@@ -747,7 +747,7 @@ def test_custom_vpcs_have_no_gateways() -> None:
 
 
 @pytest.mark.parametrize("name", ["eip", "snat", "north_gateway"])
-def test_pods_with_their_own_way_out(name: str) -> None:
+def test_pods_with_their_own_egress_gateway(name: str) -> None:
     cluster = ready(pod("app/p", "n-1", **{name: "10.99.0.1"}))
     assert ports(cluster, "node.n.1") == {"p.app"}
     assert ports(cluster, "ovn.default.n.1") == set()
@@ -904,7 +904,7 @@ def test_annotations_of_a_node() -> None:
     }
 
 
-def test_a_node_that_says_its_address_keeps_it() -> None:
+def test_a_node_annotated_with_an_address_keeps_it() -> None:
     """Take-over from annotations, when the IP object is lost."""
     said = {"allocated": "true", "ip_address": "100.64.0.77", "mac_address": "02:00:00:00:00:77"}
     cluster = Cluster()

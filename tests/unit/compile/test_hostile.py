@@ -78,7 +78,7 @@ def answered(cluster: Cluster, kind: str, key: str) -> bool:
     return True
 
 
-def test_the_army_is_hostile_in_every_way() -> None:
+def test_the_generated_objects_are_hostile_in_every_way() -> None:
     """Each kind comes, most are refused and some are not: an army that is always refused at the door tries nothing."""
     cluster = healthy()
     told: Counter[str] = Counter()

@@ -64,7 +64,7 @@ class TestTerms:
             assert all(oracle.matches(one, found) == oracle.matches(other, found) for found in EVERY)
 
     @given(selectors)
-    def test_nothing_is_said_in_one_way(self, selector: Any) -> None:
+    def test_an_unsatisfiable_selector_has_one_canonical_form(self, selector: Any) -> None:
         values = {*VALUES, "x", "y", "z", "w"}  # NotIn all of the small domain is not nothing
         every = [
             {key: value for key, value in zip(KEYS, (a, b, c)) if value}

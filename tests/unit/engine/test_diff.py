@@ -293,7 +293,7 @@ def test_members_that_stand_where_they_are() -> None:
     assert held() == set()
 
 
-def test_members_of_rows_that_nobody_desires() -> None:
+def test_members_of_undesired_rows() -> None:
     bench = Bench(switch("s"), port("p", "s"), member("theirs", "p"))
     bench.memory.put("Port_Group", name="theirs")
     bench.commit()
@@ -358,7 +358,7 @@ def test_the_schema_in_memory_is_the_real_one(source: str) -> None:
     assert unique & set(known.tables) == set(memory._UNIQUE) & set(known.tables)
 
 
-def test_the_database_in_memory_refuses_what_ovsdb_refuses() -> None:
+def test_the_database_in_memory_rejects_what_ovsdb_rejects() -> None:
     bench = Bench(switch("s"), port("p", "s"))
     bench.commit()
     before = bench.memory.snapshot()

@@ -153,7 +153,7 @@ def test_order_and_duplication_of_events_do_not_matter(
 
 
 @given(steps)
-def test_touched_tells_every_difference(script: list[tuple[str, object, object]]) -> None:
+def test_touched_reports_every_difference(script: list[tuple[str, object, object]]) -> None:
     engine = Engine(World(INDEXES), UNITS)
     seen: dict[object, object] = {}
     for table, key, value in script:
@@ -263,7 +263,7 @@ def test_a_change_that_concerns_many_spreads_in_steps() -> None:
     assert engine.desired.snapshot() == engine.recompute().snapshot()
 
 
-def test_answers_that_nobody_asks_for_are_kept_for_a_while_and_current() -> None:
+def test_unused_query_results_are_kept_for_a_while_and_stay_current() -> None:
     world = World(INDEXES)
     engine = Engine(world, UNITS)
     world.put("Group", "x", Group("p-"))

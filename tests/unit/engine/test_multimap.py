@@ -63,7 +63,7 @@ class Counted(UnitKey):
         return tuple.__lt__(self, other)  # type: ignore[operator]
 
 
-def test_what_everybody_wants_costs_each_the_same() -> None:
+def test_a_shared_item_costs_each_unit_the_same() -> None:
     """While a subnet cannot be compiled each of its pods holds it: who counts is not looked for each time."""
     owners: Owners[str, UnitKey, None] = Owners()
     for number in range(1000):

@@ -134,7 +134,7 @@ async def test_what_is_corrupted_is_found_and_repaired(
     assert not again.drift
 
 
-async def test_what_was_written_meanwhile_is_put_right(cluster: Cluster) -> None:
+async def test_what_was_written_meanwhile_is_repaired(cluster: Cluster) -> None:
     rows = cluster.memory.snapshot()
     row_changed(cluster)
     cluster.state.reactor.rows_changed([("Logical_Switch_Port", PORT)])
@@ -179,7 +179,7 @@ async def test_a_healthy_controller_is_left_alone(cluster: Cluster, caplog: pyte
     assert not caplog.records
 
 
-async def test_drift_that_nobody_notified_is_counted_apart_and_written(cluster: Cluster) -> None:
+async def test_drift_without_a_notification_is_counted_separately_and_repaired(cluster: Cluster) -> None:
     rows = cluster.memory.snapshot()
     uuid = cluster.state.replica.find("Logical_Switch_Port", PORT).uuid  # type: ignore[union-attr]
     listeners, cluster.database._listeners = cluster.database._listeners, cluster.database._listeners[:1]

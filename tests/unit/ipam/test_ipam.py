@@ -92,7 +92,7 @@ def test_dual_stack_and_single_family() -> None:
     assert refused(ledger().allocate("a", request(family="IPv6"))) == "InvalidIPFamily"
 
 
-def test_a_refusal_takes_nothing() -> None:
+def test_a_rejected_request_allocates_nothing() -> None:
     book = ledger("10.0.0.0/24,fd00::/126", "10.0.0.1,fd00::1")
     assert taken(book.allocate("a", request())).v6 == "fd00::2"
     assert refused(book.allocate("b", request())) == "NoAvailableAddress", "no IPv6 address is left"
@@ -190,7 +190,7 @@ class LedgerMachine(RuleBasedStateMachine):
 TestLedger = LedgerMachine.TestCase
 
 
-def test_a_clash_of_two_leases_is_told_and_frees_nothing_of_the_other() -> None:
+def test_a_clash_of_two_leases_is_reported_and_frees_nothing_of_the_other() -> None:
     book = ledger()
     assert book.restore("a", Lease("s", "10.0.0.2", "", "02:00:00:00:00:01")) is None
     assert book.restore("b", Lease("s", "10.0.0.2", "", "02:00:00:00:00:02")) == "a"

@@ -145,7 +145,7 @@ def test_an_address_is_shared_with_one_only() -> None:
         ("fe80::1%eth0", OUT_OF_RANGE),
     ],
 )
-def test_static_refusals(wanted: str, reason: str) -> None:
+def test_rejected_static_requests(wanted: str, reason: str) -> None:
     book = ledger()
     book.restore("holder", Lease("s", "10.0.0.2"))
     assert refusal(book.allocate("p", ask(wanted))) == reason
@@ -179,7 +179,7 @@ def test_dual_takes_both_or_none() -> None:
     assert lease(book.allocate("r", ask(family="IPv4"))).v4 == "10.0.0.3", "the v4 address of the refused one is free"
 
 
-def test_one_static_family_and_the_other_by_chance() -> None:
+def test_one_family_static_and_the_other_dynamic() -> None:
     book = ledger(facts(DUAL))
     got = lease(book.allocate("p", ask("fd00::5")))
     assert (got.v4, got.v6) == ("10.0.0.2", "fd00::5")

@@ -225,7 +225,7 @@ def test_excludes_as_written_back(items: list[str], gateways: list[str], result:
 @pytest.mark.parametrize(
     "item", ["x", "10.0.0.9..10.0.0.3", "10.0.0.1..", "10.0.0.0/28", "10.0.0.1..fd00::1", "FD00::1", ""]
 )
-def test_excludes_that_are_refused(item: str) -> None:
+def test_excludes_that_are_rejected(item: str) -> None:
     assert item in address.exclude_problem(["10.0.0.1", item])
 
 
@@ -268,7 +268,7 @@ def test_normalise(given_: str, normal: str) -> None:
 
 
 @pytest.mark.parametrize("cidr", ["10.0.0.0/33", "x", "fd00::%1/64", "10.0.0/8"])
-def test_normalise_refuses(cidr: str) -> None:
+def test_normalise_rejects_invalid_input(cidr: str) -> None:
     with pytest.raises(ValueError):
         address.normalise(cidr)
 
@@ -348,7 +348,7 @@ OCTETS = st.one_of(
 
 
 @given(st.lists(OCTETS, min_size=1, max_size=6).map(".".join))
-def test_ipv4_addresses_are_what_the_standard_library_says(text: str) -> None:
+def test_ipv4_addresses_match_the_standard_library(text: str) -> None:
     try:
         expected = ipaddress.ip_address(text)
     except ValueError:
@@ -362,7 +362,7 @@ def test_ipv4_addresses_are_what_the_standard_library_says(text: str) -> None:
 
 
 @given(st.integers(0, 2**32 - 1), st.integers(0, 30), st.integers(0, 2**32 - 1))
-def test_containment_is_what_the_standard_library_says(base: int, prefix: int, other: int) -> None:
+def test_containment_matches_the_standard_library(base: int, prefix: int, other: int) -> None:
     net = ipaddress.ip_network((base, prefix), strict=False)
     near = int(net.network_address) + other % (2 * net.num_addresses)
     for value in (other, near % 2**32):

@@ -92,7 +92,7 @@ def test_upper_case_is_normalised_unless_kube_ovn_rejects_it(struct, field):
     assert getattr(convert({field.encode_name: given}, struct), field.name) in (expected, (expected,))
 
 
-def test_nodes_say_addresses_in_any_form() -> None:
+def test_nodes_report_addresses_in_any_form() -> None:
     (found,) = convert(node("n", LONG), Node).status.addresses or ()
     assert found.address == SHORT
 
@@ -120,7 +120,7 @@ def test_what_was_asked_for_is_what_is_held() -> None:
     assert address(cluster, "p.b").endswith("fd22::9")
 
 
-def test_further_addresses_and_next_hops_of_a_pod() -> None:
+def test_secondary_addresses_and_next_hops_of_a_pod() -> None:
     cluster = ready(pod("b/p", "n-1", port_vips="fd22:0::30, fd22::30", north_gateway="fd22:0::40"))
     assert cluster.row("Logical_Switch_Port", "p.b")["external_ids"]["vips"] == "fd22::30"
     (policy,) = [

@@ -145,7 +145,7 @@ def test_every_field_of_a_namespaced_kind_is_listed() -> None:
         assert listed <= decoded, name
 
 
-def test_every_entry_of_a_namespaced_kind_says_who_may_set_it() -> None:
+def test_every_entry_of_a_namespaced_kind_specifies_who_may_set_it() -> None:
     unwatched = {"Secret": True, "CertificateSigningRequest": False}
     for entry in (*ANNOTATIONS, *LABELS, *FIELDS):
         namespaced = KINDS[entry.kind].resource.namespaced if entry.kind in KINDS else unwatched[entry.kind]

@@ -137,7 +137,7 @@ def unreadable(matches: Iterable[str]) -> dict[str, str]:
 
 @needs_ovn
 @pytest.mark.parametrize("seed", [1, *(pytest.param(s, marks=pytest.mark.slow) for s in range(2, 12))])
-def test_ovn_says_the_same(seed: int) -> None:
+def test_ovn_agrees_with_the_parser(seed: int) -> None:
     pick = random.Random(seed)
     matches = [comparison(pick) for _ in range(1500)] + [expression(pick) for _ in range(1000)]
     matches += [damaged(pick, text) for text in pick.choices(matches, k=1000)]
@@ -168,7 +168,7 @@ def test_ovn_says_the_same(seed: int) -> None:
         ("1 || " * 20_000 + "1", "the match is longer than 65536 characters, at character 65537"),
     ],
 )
-def test_the_message_says_what_and_where(text: str, message: str) -> None:
+def test_the_message_names_the_error_and_its_position(text: str, message: str) -> None:
     assert match.problem(text) == message
 
 
@@ -192,7 +192,7 @@ def test_what_a_match_refers_to() -> None:
 
 
 @pytest.mark.parametrize("wrong", ["ip4.dst = 192.0.2.32/28", "ip4.dst == 192.0.2.32/28 // all"])
-def test_rules_that_ovn_cannot_read_are_refused(wrong: str) -> None:
+def test_rules_that_ovn_cannot_parse_are_rejected(wrong: str) -> None:
     """A rule that was to drop would let everything pass; what was there before it stays."""
     right: Json = {"direction": "to-lport", "priority": 2000, "match": "ip4.dst == 192.0.2.32/28", "action": "drop"}
     route = {"priority": 10, "match": "ip4.src == 192.0.2.0/24", "action": "drop"}

@@ -117,7 +117,7 @@ def test_a_namespace_limited_inside_a_limited_subnet() -> None:
     assert (used["a"] / MEGABIT, used["b"] / MEGABIT) == (pytest.approx(10, rel=0.02), pytest.approx(90, rel=0.02))
 
 
-def test_only_nodes_with_such_pods_are_told() -> None:
+def test_only_nodes_with_such_pods_are_annotated() -> None:
     at = cluster()
     assert not any(note(at, f"n-{n}", SHARES) for n in range(1, 5))
     at.apply(limited("Namespace", "team", egress="100", ingress="0")).run()

@@ -22,7 +22,7 @@ class Clock:
         return self.now
 
 
-def test_a_flood_is_cut_and_says_so() -> None:
+def test_a_flood_is_truncated_with_a_notice() -> None:
     clock = Clock()
     bounded = Bounded(clock)
     told = [bounded.filter(line("row refused key=%s", n)) for n in range(BURST + 40)]

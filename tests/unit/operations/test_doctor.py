@@ -403,7 +403,7 @@ BOTH: list[tuple[Callable[[DoctorCluster], None], set[tuple[str, tuple[str, ...]
 
 
 @pytest.mark.parametrize(("damage", "expected"), BOTH, ids=[d.__name__ for d, _ in BOTH])
-def test_what_is_wrong_in_two_ways_is_told_in_two(
+def test_a_defect_with_two_effects_has_two_findings(
     damage: Callable[[DoctorCluster], None], expected: set[tuple[str, tuple[str, ...]]]
 ) -> None:
     at = DoctorCluster()
@@ -421,7 +421,7 @@ def test_a_default_network_from_multus_is_checked_by_its_own_lease() -> None:
     ]
 
 
-def test_a_network_that_is_not_ours_is_nobody_s_loss() -> None:
+def test_a_network_of_another_plug_in_is_not_reported_as_lost() -> None:
     """A pod whose default interface is another network's has neither lease nor port here."""
     at = DoctorCluster()
     at.edit("Pod", "app/a", {"metadata": {"annotations": {"v1.multus-cni.io/default-network": "x/y"}}})
@@ -462,7 +462,7 @@ def test_what_shares_an_address_on_purpose() -> None:
     assert examine(at.facts()) == []
 
 
-def test_a_wish_and_a_kept_vip_double_nothing() -> None:
+def test_a_reservation_and_a_kept_vip_are_not_duplicates() -> None:
     """An IP object that cannot be answered holds nothing; a StatefulSet keeps a Vip's address without its pod."""
     at = DoctorCluster()
     at.add({"kind": "IP", "metadata": {"name": "w.app"}, "spec": {"podName": "w", "namespace": "app", "subnet": "s"}})

@@ -185,7 +185,7 @@ def test_suggest_has_rules_only_for_connections_that_passed_and_need_one(suggest
         (flow(replace(KUBELET, address="100.64.0.2", subnet="join"), WEB), 0, "the join address of node node1"),
     ],
 )
-def test_suggest_says_what_it_cannot_express(suggest, recorded, status, words):
+def test_suggest_reports_what_it_cannot_express(suggest, recorded, status, words):
     exit_status, _, messages = suggest(recorded)
     assert exit_status == status
     assert words in messages

@@ -14,7 +14,7 @@ from ovnbridge.pki import requests as signing
 
 
 @pytest.mark.parametrize(("status", "requests"), [(404, 2), (503, 1)])
-def test_the_status_says_whether_a_request_is_gone(
+def test_the_status_shows_whether_a_request_is_gone(
     status: int, requests: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     posted: list[Any] = []

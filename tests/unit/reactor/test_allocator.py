@@ -73,7 +73,7 @@ def test_a_pod_costs_two_writes() -> None:
     assert told == []
 
 
-def test_the_object_says_what_spec_c10_says() -> None:
+def test_the_ip_object_has_kube_ovns_fields() -> None:
     cluster = ready(pod("a/p1", "n-1"))
     made = cluster.get("IP", "p1.a")
     assert made["metadata"]["labels"] == {
@@ -166,7 +166,7 @@ def test_a_pod_of_the_same_name_while_the_object_goes(finalizer: bool, heard: bo
     assert [text.split()[1] for text in row["addresses"]] == ["10.21.0.6"]
 
 
-def test_a_pod_recreated_before_anybody_noticed_keeps_the_lease() -> None:
+def test_a_pod_recreated_before_the_next_reconcile_keeps_the_lease() -> None:
     cluster = ready(pod("a/p1", "n-1", phase="Running"))
     before = cluster.get("IP", "p1.a")
     cluster.delete("Pod", "a/p1")
@@ -247,7 +247,7 @@ class Asked:
         cluster.state.reactor.allocator.ledger.allocate = counting  # type: ignore[method-assign]
 
 
-def test_the_refused_are_answered_in_their_order_and_no_others_are_asked() -> None:
+def test_rejected_claims_are_retried_in_order_and_no_others_are() -> None:
     cluster = ready(*(pod(f"a/p{i}") for i in range(5)))
     for i in range(300):
         cluster.apply(pod(f"a/late{299 - i:03}"))
@@ -295,7 +295,7 @@ def test_a_static_address_that_becomes_free() -> None:
     assert "NoAvailableAddress" in refused(cluster, "a/q4")
 
 
-def test_whoever_wants_less_is_not_held_up_by_who_wants_more() -> None:
+def test_a_smaller_request_is_not_blocked_by_a_larger_one() -> None:
     cluster = ready(*(pod(f"b/p{i}") for i in range(3)), pod("b/both"), pod("b/six", ip_family="ipv6"))
     assert "NoAvailableAddress" in refused(cluster, "b/both")
     assert address(cluster, "six.b") == "fd22::5"
@@ -306,7 +306,7 @@ def test_whoever_wants_less_is_not_held_up_by_who_wants_more() -> None:
     assert "NoAvailableAddress" in refused(cluster, "b/both")
 
 
-def test_nobody_is_warned_before_the_controller_has_made_its_own_subnets() -> None:
+def test_no_warning_before_the_controller_has_created_its_own_subnets() -> None:
     cluster = Cluster()
     cluster.apply(*BASE, pod("a/p")).hear()
     assert [refused(cluster, "a/p"), events(cluster, "Node", "n-1")] == ["", []]
@@ -321,7 +321,7 @@ def test_a_subnet_that_comes_late() -> None:
     assert address(cluster, "p1.a") == "10.40.0.2"
 
 
-def test_a_refused_pod_that_goes_is_forgotten() -> None:
+def test_a_rejected_pod_that_is_deleted_is_forgotten() -> None:
     cluster = ready(*(pod(f"a/p{i}") for i in range(8)))
     for i in range(8):
         cluster.delete("Pod", f"a/p{i}")
@@ -388,7 +388,7 @@ def test_a_reservation_that_is_not_what_the_pod_asks_for() -> None:
     assert "ovn.kubernetes.io/allocated" not in cluster.get("Pod", "a/vm")["metadata"]["annotations"]
 
 
-def test_a_lease_that_somebody_deletes_is_let_go() -> None:
+def test_a_deleted_lease_is_released() -> None:
     cluster = ready()
     cluster.apply(merged(reserved({}), {"metadata": {"finalizers": ["kubeovn.io/kube-ovn-controller"]}})).run()
     cluster.delete("IP", "vm.a").run()

@@ -163,7 +163,7 @@ def made(due: float) -> Json:
     return merged(pod("a/p"), {"metadata": meta})
 
 
-async def test_somebody_waits_for_the_time() -> None:
+async def test_the_deadline_is_scheduled() -> None:
     """By the clock alone: nothing else happens meanwhile."""
     loop = asyncio.get_running_loop()
     world, woken = World(()), asyncio.Event()

@@ -75,7 +75,7 @@ def agree(cluster: Cluster, operation: str, new: Json, old: Json | None) -> None
 
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("rounds", [40, pytest.param(150, marks=pytest.mark.slow)])
-def test_both_say_the_same(kind: str, rounds: int) -> None:
+def test_the_webhook_and_the_controller_agree(kind: str, rounds: int) -> None:
     cluster = stage()
     cluster.run()
     pick = random.Random(f"{kind} {rounds}")

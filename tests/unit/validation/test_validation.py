@@ -44,7 +44,7 @@ BAD_SUBNETS: list[tuple[dict[str, Any], str, tuple[str, ...]]] = [
 
 
 @pytest.mark.parametrize(("spec", "field", "words"), BAD_SUBNETS, ids=[json.dumps(s) for s, _, _ in BAD_SUBNETS])
-def test_bad_subnets_are_refused(spec: dict[str, Any], field: str, words: tuple[str, ...]) -> None:
+def test_invalid_subnets_are_rejected(spec: dict[str, Any], field: str, words: tuple[str, ...]) -> None:
     refused(review(judge(), "CREATE", subnet("s", **spec)), field, *words)
     good = subnet("s", cidrBlock="10.99.0.0/24")
     accepted(review(judge(), "CREATE", good))
@@ -119,7 +119,7 @@ class TestSubnetChanges:
         macs = subnet("s", vlan="v1")
         refused(review(judge(macs), "UPDATE", self.changed(vlan="v1"), macs), "spec.cidrBlock")
 
-    def test_status_metadata_and_objects_on_their_way_out_pass(self) -> None:
+    def test_status_metadata_and_objects_in_deletion_pass(self) -> None:
         broken = subnet("s", cidrBlock="10.16.0.0/24")
         labelled = merged(broken, {"metadata": {"labels": {"a": "b"}}, "status": {"v4usingIPs": 3}})
         accepted(review(judge(broken), "UPDATE", labelled, broken))
@@ -395,7 +395,7 @@ def test_other_kinds_subresources_and_connects_pass() -> None:
 
 
 @pytest.mark.parametrize("body", [b"", b"{", b"[]", b"{}", b'{"request": {}}', b'{"request": {"uid": "x"}}', b"\xff"])
-def test_what_is_no_review_is_said_so(body: bytes) -> None:
+def test_a_body_that_is_no_review_gets_an_error(body: bytes) -> None:
     with pytest.raises(MalformedReview):
         answer(judge(), body)
 
@@ -412,7 +412,7 @@ def test_hostile_objects_get_an_answer(seed: int) -> None:
                 assert response["status"]["code"] in {403, 409, 422}
 
 
-def test_of_several_subnets_the_most_telling_refusal_is_told() -> None:
+def test_the_most_specific_rejection_of_several_subnets_is_reported() -> None:
     pair = [subnet(f"pair-{s}", cidrBlock=f"10.{n}.0.0/28", namespaces=["app"]) for s, n in (("a", 24), ("b", 25))]
     at = judge(*pair, ip("app/q", "pair-a", "10.24.0.2"))
     response = review(at, "CREATE", pod("app/p", ip_address="10.24.0.2"))
@@ -440,7 +440,7 @@ ACL = {"direction": "to-lport", "priority": 1, "match": "ip", "action": "pass"}
         ("RouterLBRule", {"vpc": "later", "ovnEip": "later", "ports": [{"port": 80}]}, "ports", []),
     ],
 )
-def test_rules_are_refused_for_their_own_faults_only(kind: str, spec: Json, field: str, wrong: object) -> None:
+def test_rules_are_rejected_for_their_own_errors_only(kind: str, spec: Json, field: str, wrong: object) -> None:
     """Not for what the webhook cannot know: `pass` needs ACL tiers, and it does not see OVN's schema."""
     at, obj = judge(), {"kind": kind, "metadata": {"name": "x"}, "spec": spec}
     at.world.put("Options", "", Options(enable_anp=True))

@@ -68,7 +68,7 @@ def test_without_an_uplink_a_replica_hands_over_unless_no_other_has_one():
     ],
     ids=str,
 )
-def test_a_plan_with_commands_in_its_text_is_refused(edit):
+def test_a_plan_with_commands_in_its_text_is_rejected(edit):
     plan = Plan(internal=SIDE, external=SIDE, bgp=BGP)
     assert decode(encode(plan).encode()) == plan
     with pytest.raises(ValueError, match=r"is not|has no"):

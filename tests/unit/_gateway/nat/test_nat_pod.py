@@ -57,7 +57,7 @@ def test_pods_without_ipv4_have_different_unicast_router_ids():
     assert all(0 < one.packed[0] < 224 for one in ids)
 
 
-def test_a_password_with_a_command_is_refused():
+def test_a_password_with_a_command_is_rejected():
     with pytest.raises(ValueError, match="password"):
         bgp_of(speaking(password="a\nno router bgp"), ("198.51.100.2",))
 

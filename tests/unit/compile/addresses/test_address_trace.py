@@ -117,7 +117,7 @@ def test_pods_take_a_vip(ovn: Ovn) -> None:
     assert bound not in claims(ovn, "p1.app", "10.17.0.50").text
 
 
-def test_nobody_claims_a_vip_of_two_families(ovn: Ovn) -> None:
+def test_no_port_claims_a_dual_stack_vip(ovn: Ovn) -> None:
     """`virtual-ip` with two addresses is what Kube-OVN writes; the original OVN understands one address."""
     four = vip("v", "s1", namespace="app", v4ip="10.17.0.50")
     cluster = cluster_of(ovn, subnet("s1", **DUAL), four, at("p", "s1", "10.17.0.21,fd17::21", aaps="v"))
@@ -170,7 +170,7 @@ def test_port_security(ovn: Ovn) -> None:
     assert sends(ovn, "p.app", "10.17.0.99").reaches("b.app")
 
 
-def test_a_pod_with_addresses_that_nobody_knows(ovn: Ovn) -> None:
+def test_a_pod_with_unknown_addresses(ovn: Ovn) -> None:
     cluster = cluster_of(ovn, subnet("s1", **S1), at("bridge", "s1", "10.17.0.21", layer2_forward="true"), *FOUR)
     stranger = "02:aa:aa:aa:aa:aa"
     packet = f"eth.src == {ovn.mac('a.app')} && eth.dst == {stranger} && ip4.src == 10.17.0.11 && ip4.dst == 10.9.9.9"

@@ -121,7 +121,7 @@ def healthy() -> Cluster:
 
 
 @pytest.mark.parametrize("seed", range(6))
-def test_nothing_breaks_and_nobody_is_harmed(seed: int) -> None:
+def test_nothing_breaks_and_healthy_objects_are_unaffected(seed: int) -> None:
     cluster = healthy()
     # Not its groups, which others join.
     before = {k: v for k, v in cluster.memory.snapshot().items() if k[0] == "Logical_Switch_Port" and "sane" in str(k)}

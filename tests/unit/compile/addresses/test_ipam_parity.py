@@ -22,7 +22,7 @@ def plan(directory: Path, nb: Path, capsys: pytest.CaptureFixture[str]) -> dict[
 
 
 @pytest.mark.parametrize("scenario", SCENARIOS)
-def test_the_rows_of_addresses_are_ours(scenario: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_rows_of_addresses_are_owned(scenario: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """Built into an empty database from the objects, they are what Kube-OVN wrote; not merely left alone."""
     text = (PARITY / scenario / "nb.db").read_bytes().split(b"\n")
     (tmp_path / "empty.db").write_bytes(b"\n".join(text[:2]) + b"\n")

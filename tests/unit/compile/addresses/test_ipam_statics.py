@@ -108,7 +108,7 @@ Fix = Callable[[Cluster], object]
     ],
     ids=["pod", "vip", "reservation", "mac", "range", "gateway", "subnet"],
 )
-def test_a_refusal_names_the_cause_and_ends_with_it(other: Json, wish: dict[str, str], said: str, fix: Fix) -> None:
+def test_a_rejection_names_the_cause_and_ends_with_it(other: Json, wish: dict[str, str], said: str, fix: Fix) -> None:
     cluster = ready(other)
     cluster.apply(pod("a/p", "n-1", **wish)).run()
     assert not address(cluster, "p.a")
@@ -143,7 +143,7 @@ def test_what_cannot_be_meant(wish: dict[str, str]) -> None:
     assert port(cluster, "p.a") is None
 
 
-def test_all_that_is_wrong_is_said_at_once() -> None:
+def test_all_errors_are_reported_at_once() -> None:
     cluster = ready(pod("a/p", "n-1", ip_address="x", mac_address="y", ip_family="z"))
     (message,) = events(cluster, "Pod", "a/p", "ValidatePodNetworkFailed")
     assert all(f"'{letter}'" in message for letter in "xyz")
@@ -270,7 +270,7 @@ def test_from_the_pods_when_the_ip_objects_are_lost() -> None:
 
 
 @pytest.mark.parametrize("restart", [False, True])
-def test_an_ip_object_that_somebody_deletes_while_the_pod_lives(restart: bool) -> None:
+def test_an_ip_object_that_is_deleted_while_the_pod_runs(restart: bool) -> None:
     cluster = ready(pod("a/p", "n-1"), pod("a/q", "n-1"))
     before, mac = address(cluster, "p.a"), cluster.get("IP", "p.a")["spec"]["macAddress"]
     cluster.delete("IP", "p.a")
@@ -344,7 +344,7 @@ def test_external_addresses_matter_with_their_flag_only(enabled: bool) -> None:
     assert ("Logical_Switch_Port", "p.a") in cluster.row("Port_Group", "node.n.1")["ports"]
 
 
-def test_further_addresses_that_are_none() -> None:
+def test_invalid_secondary_addresses() -> None:
     cluster = ready(pod("a/p", "n-1", port_vips="10.21.0.90, nonsense,10.21.0.91,10.21.0.90"))
     found = port(cluster, "p.a")
     assert found is not None
@@ -445,7 +445,7 @@ def test_a_pool_in_a_subnet_that_changes() -> None:
     ids=str,
 )
 @pytest.mark.parametrize("owner", ["p.a", "res.a"])
-def test_what_somebody_edits_in_a_lease_is_put_back(edit: dict[str, str], owner: str) -> None:
+def test_an_edit_of_a_lease_is_reverted(edit: dict[str, str], owner: str) -> None:
     """Subnet, podName, podType, MAC and addresses do not change."""
     cluster = ready(pod("a/p", "n-1"))
     cluster.apply(pod("a/q", "n-1"), ip("a/res", "s1", "10.21.0.50", labels={})).run()
@@ -480,7 +480,7 @@ PAIR = (
     ],
     ids=str,
 )
-def test_of_several_subnets_the_most_telling_refusal(wish: dict[str, str], said: list[str]) -> None:
+def test_the_most_specific_rejection_of_several_subnets_is_chosen(wish: dict[str, str], said: list[str]) -> None:
     """A taken address of one subnet is not "not in" the other one."""
     cluster = ready(namespace("pair"), *PAIR)
     cluster.apply(pod("pair/one", "n-1", logical_switch="pair-a")).run()

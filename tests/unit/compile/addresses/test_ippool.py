@@ -77,7 +77,7 @@ def test_entries(entries: list[str], first: str, available: tuple[int, str]) -> 
         (ippool("p", "gone", "10.21.0.9"), "gone"),
     ],
 )
-def test_bad_pools_say_so_and_give_nothing(spec: Json, said: str) -> None:
+def test_invalid_pools_report_it_and_allocate_nothing(spec: Json, said: str) -> None:
     cluster = ready(spec, pod("a/one", "n-1", ip_pool="p"))
     assert conditions(cluster, "p") == {"Ready": ("False", "UpdateIPAMFailed"), "Error": ("True", "UpdateIPAMFailed")}
     assert any(said in message for message in events(cluster, "IPPool", "p", "UpdateIPAMFailed"))
@@ -115,7 +115,7 @@ def test_others_do_not_get_the_pools_addresses() -> None:
     assert counts(cluster, "p") == (3, "10.21.0.2,10.21.0.4-10.21.0.5", 1, "10.21.0.3")
 
 
-def test_an_empty_pool_refuses_until_an_address_is_free() -> None:
+def test_an_empty_pool_rejects_requests_until_an_address_is_free() -> None:
     cluster = ready(ippool("p", "s1", "10.21.0.9"), pod("a/one", "n-1", ip_pool="p"), pod("a/two", "n-1", ip_pool="p"))
     assert sorted(address(cluster, n) for n in ("one.a", "two.a")) == ["", "10.21.0.9"]
     first, second = ("one", "two") if address(cluster, "one.a") else ("two", "one")

@@ -102,7 +102,7 @@ def test_an_address_that_is_taken_changes_nothing() -> None:
     assert ready_reason(cluster)[0] == "True"
 
 
-def test_what_is_given_up_is_nobodys_before_the_object_says_so() -> None:
+def test_a_released_address_is_not_reused_before_the_object_is_updated() -> None:
     cluster = ready(connected(cidrBlock="10.17.0.0/29", enableMulticastSnoop=False))
     cluster.apply(*(pod(f"app/p{i}", "n-1", logical_switch="s") for i in range(4))).run()
     assert sorted(_addresses(cluster)) == [f"10.17.0.{n}" for n in range(2, 7)], "no address is left"

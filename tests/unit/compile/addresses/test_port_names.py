@@ -33,7 +33,7 @@ def holder(cluster: Cluster, name: str) -> tuple[str, str]:
 
 @pytest.mark.parametrize("swapped", [False, True], ids=["", "the other way round"])
 @pytest.mark.parametrize("name", SAME)
-def test_the_newcomer_is_refused(name: str, swapped: bool) -> None:
+def test_the_newer_object_is_rejected(name: str, swapped: bool) -> None:
     """And told so, and served when the other one goes."""
     first, second = reversed(SAME[name]) if swapped else SAME[name]
     cluster = ready(*PLACES, first)

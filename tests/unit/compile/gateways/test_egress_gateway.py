@@ -178,7 +178,7 @@ def test_with_bfd_the_next_hops_are_virtual_ports_of_all_replicas():
     assert [key for kind, key in cluster.api.objects if kind == "IP" and "next-hop" in key] == []
 
 
-def test_dual_stack_inside_and_ipv4_outside_drops_ipv6_and_says_so():
+def test_dual_stack_inside_and_ipv4_outside_drops_ipv6_and_reports_it():
     cluster = cluster_with(
         subnet("inner", vpc="v1", cidrBlock="10.70.0.0/24,fd70::/112", namespaces=["app"]), gateway()
     )
@@ -285,7 +285,7 @@ SHARED = subnet("shared", vpc="v1", cidrBlock="10.72.0.0/24")
     ],
     ids=str,
 )
-def test_strict_tenancy_refuses_what_only_a_network_admin_may_do(edit, field):
+def test_strict_tenancy_rejects_what_only_a_network_admin_may_do(edit, field):
     theirs = subnet("theirs", provider="wire.app", cidrBlock="172.29.0.0/24", namespaces=["other"])
     cluster = settled(*BASE, SHARED, theirs, BGP, gateway(**edit), options=Options(**OPTIONS, tenancy=STRICT))
     events = [item for item in cluster.state.reactor.items(KIND, KEY) if isinstance(item, Event)]

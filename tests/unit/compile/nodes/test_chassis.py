@@ -58,7 +58,7 @@ def test_the_chassis_of_a_node_that_is_gone_goes(restart: bool) -> None:
 
 @pytest.mark.parametrize("marked", [True, False])
 @pytest.mark.parametrize("annotated", [True, False])
-def test_a_machine_that_is_installed_anew(annotated: bool, marked: bool) -> None:
+def test_a_reinstalled_host(annotated: bool, marked: bool) -> None:
     """Its old chassis has its tunnel address, so the new one cannot register before the old one has gone."""
     old = {"hostname": "n-1", "external_ids": MARK if marked else {}}
     at = cluster(node("n-1", **({"chassis": "old"} if annotated else {})), old=old)

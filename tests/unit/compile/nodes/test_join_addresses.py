@@ -56,7 +56,7 @@ def test_another_writer_gives_a_node_its_neighbours_address() -> None:
     assert announced(cluster) == [], "no ovn0 has changed its address meanwhile"
 
 
-def test_annotations_that_say_another_address_than_the_lease() -> None:
+def test_annotations_with_another_address_than_the_lease() -> None:
     """Each was written as the other said, for ever."""
     cluster = ready()
     cluster.api.patch("Node", "n-1", {"metadata": {"annotations": {NOTE: "100.64.0.77"}}})
@@ -64,7 +64,7 @@ def test_annotations_that_say_another_address_than_the_lease() -> None:
     assert addresses(cluster) == HELD
 
 
-def test_two_nodes_that_say_the_same_address() -> None:
+def test_two_nodes_annotated_with_the_same_address() -> None:
     """One of them has to take another; it was refused for ever, and went on with what its neighbour had."""
     cluster = Cluster()
     said = {"allocated": "true", "ip_address": "100.64.0.4"}
@@ -76,7 +76,7 @@ def test_two_nodes_that_say_the_same_address() -> None:
 
 @pytest.mark.parametrize("order", [NAMES, NAMES[::-1]])
 @pytest.mark.parametrize("heard", [False, True])
-def test_somebody_deletes_all_leases_of_nodes(order: tuple[str, ...], heard: bool) -> None:
+def test_all_leases_of_nodes_are_deleted(order: tuple[str, ...], heard: bool) -> None:
     cluster = ready()
     for name in order:
         cluster.delete("IP", f"node-{name}")

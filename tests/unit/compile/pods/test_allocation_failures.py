@@ -355,7 +355,7 @@ CASES = {
 
 @pytest.mark.parametrize("restart", [False, True], ids=["", "restart"])
 @pytest.mark.parametrize("case", CASES.values(), ids=CASES.keys())
-def test_refusals(case: Case, restart: bool) -> None:
+def test_a_failure_is_reported_and_ends_with_its_cause(case: Case, restart: bool) -> None:
     cluster = ready(*case.before)
     key, owner = f"{case.space}/p", f"p.{case.space}"
     made = with_notes(pod(key, "n-1"), {k if "/" in k else f"ovn.kubernetes.io/{k}": v for k, v in case.wish.items()})

@@ -106,7 +106,7 @@ def test_a_pod_is_there_first() -> None:
     assert held(cluster)["v4IpAddress"] == "10.21.0.2"
 
 
-def test_one_that_says_that_it_is_not_reserved() -> None:
+def test_one_that_is_labelled_as_not_reserved() -> None:
     """ "unless already `false`": filled in for the pod, and deleted with it."""
     cluster = ready(merged(wish(), {"metadata": {"labels": {RESERVED: "false"}}}), pod("a/p", "n-1"))
     assert held(cluster)["v4IpAddress"] == "10.21.0.2"
@@ -129,7 +129,7 @@ def test_for_an_attached_network_of_another_cni() -> None:
     assert notes(cluster, "Pod", "a/p", "mv.a")["ip_address"] == "10.28.0.9"
 
 
-def test_node_addresses_are_not_given_by_chance() -> None:
+def test_node_addresses_are_not_allocated_dynamically() -> None:
     inside = subnet("s3", cidrBlock="172.30.0.0/29", excludeIps=["172.30.0.1"])
     cluster = ready(inside)
     cluster.apply(node("n-9", "172.30.0.2")).run()  # a node that joins does not break a subnet (differences.md)
@@ -183,7 +183,7 @@ REFUSALS: dict[str, tuple[Json, str, Fix]] = {
 
 
 @pytest.mark.parametrize(("made", "said", "fix"), REFUSALS.values(), ids=REFUSALS.keys())
-def test_a_refusal_is_told_on_the_object_and_on_the_pod_and_ends_with_its_cause(
+def test_a_rejection_is_reported_on_the_object_and_on_the_pod_and_ends_with_its_cause(
     made: Json, said: str, fix: Fix
 ) -> None:
     cluster = ready(pod("a/q", "n-1", mac_address=MAC), vip("v", "s1", v4ip="10.21.0.50"))
@@ -229,7 +229,7 @@ def test_one_that_goes_before_it_is_answered() -> None:
 
 
 @pytest.mark.parametrize("crash", [False, True])
-def test_somebody_asks_for_the_same_at_the_same_time(crash: bool) -> None:
+def test_concurrent_requests_for_the_same_address(crash: bool) -> None:
     cluster = ready()
     cluster.apply(wish(v4IpAddress="10.21.0.77"), pod("a/thief", "n-1", ip_address="10.21.0.77"))
     cluster.hear(1)
@@ -311,7 +311,7 @@ def test_a_lease_without_a_mac(mark: str) -> None:
     assert row["addresses"] == {f"{given['macAddress']} {given['v4IpAddress']}"}
 
 
-def test_the_subnet_of_a_refused_reservation_is_mended() -> None:
+def test_the_subnet_of_a_rejected_reservation_is_fixed() -> None:
     cluster = ready(subnet("s1", cidrBlock="nonsense", namespaces=["a"]))
     cluster.apply(wish(v4IpAddress="10.21.0.77")).run()
     assert events(cluster, "IP", "p.a") or address(cluster, "p.a") == "10.21.0.77"

@@ -124,7 +124,7 @@ def test_pass_goes_on_to_network_policies() -> None:
     assert not passes(made, "a", "b")
 
 
-def test_policies_of_one_priority_are_both_enforced_and_say_so() -> None:
+def test_policies_of_one_priority_are_both_enforced_and_report_it() -> None:
     made = cluster()
     for name, peer, port in (("one", A, 80), ("two", A, 81)):
         ports = [{"portNumber": {"port": port}}]

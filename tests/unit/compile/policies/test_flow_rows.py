@@ -161,7 +161,7 @@ def test_the_samples_of_another_program_stay_while_records_are_off():
     assert cluster.run() == []
 
 
-def test_an_ovn_without_sampling_gets_no_rows_and_the_subnet_says_why():
+def test_an_ovn_without_sampling_gets_no_rows_and_the_subnet_reports_why():
     cluster = cluster_with("all", policy("p", "web"), sampling=False)
     assert cluster.memory.snapshot() == cluster_with("none", policy("p", "web"), sampling=False).memory.snapshot()
     assert "OVN 24.09" in warnings(cluster)["NoSampling"].message

@@ -127,7 +127,7 @@ def of(kind: str, objects: list[Json]) -> list[Json]:
 
 
 @given(pods, st.lists(st.tuples(st.sampled_from(SPACES), policies), min_size=1, max_size=5), labels)
-def test_rows_say_what_kubernetes_says(
+def test_rows_match_the_kubernetes_definition(
     made: list[tuple[str, dict[str, str], list[Json]]], wanted: list[tuple[str, Json]], known: dict[str, str]
 ) -> None:
     objects = [namespace("red", **known), namespace("blue", app="b")]

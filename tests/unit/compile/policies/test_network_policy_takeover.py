@@ -20,7 +20,7 @@ RULES = {"ACL", "Port_Group", "Address_Set", "Meter", "Meter_Band"}
 
 
 @pytest.mark.parametrize("scenario", ["01-basics", "04-networkpolicy"])
-async def test_policies_are_replaced_and_say_what_kubernetes_says(scenario: str) -> None:
+async def test_policies_are_replaced_and_match_the_kubernetes_definition(scenario: str) -> None:
     folder = PARITY / scenario
     state, notes = await from_files(folder, folder / "nb.db")
     run = await dry_run(state, Options())

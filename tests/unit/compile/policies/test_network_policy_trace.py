@@ -142,7 +142,7 @@ def test_a_dry_run_logs_and_drops_nothing(ovn: Ovn, clean: Cluster) -> None:
     assert "meter=" in verdict.text
 
 
-def test_nobody_else_comes_from_the_address_of_a_service(ovn: Ovn, clean: Cluster) -> None:
+def test_no_other_traffic_has_a_services_address_as_its_source(ovn: Ovn, clean: Cluster) -> None:
     """Packets that load balancing turns back have it; `tests/cluster/test_policies.py` sends one."""
     clean.apply(policy("q", "app", {"podSelector": WEB})).run()
     macs = f"eth.src == {ovn.mac('other.app')} && eth.dst == {ovn.mac('web.app')}"

@@ -157,7 +157,7 @@ def test_another_vpc_is_left_alone() -> None:
         ({"vip": "10.20.0.200"}, "reserve it with a Vip of type switch_lb_vip"),
     ],
 )
-def test_what_is_wrong_is_said_on_the_rule(spec: Json, said: str) -> None:
+def test_errors_are_reported_on_the_rule(spec: Json, said: str) -> None:
     cluster = ready(*TENANT, rule("r", **spec))
     state, message = condition(cluster, "SwitchLBRule", "r")
     assert state == "False"

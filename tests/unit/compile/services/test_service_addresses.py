@@ -50,7 +50,7 @@ def test_where_the_address_comes_from(flag: str, made: Json, expected: str) -> N
     assert given(ready(POOL, IPPOOL, made, options=Options(service_address_pool=flag))) == expected
 
 
-def test_an_address_is_nobody_elses_and_is_free_afterwards() -> None:
+def test_an_address_is_exclusive_and_is_free_afterwards() -> None:
     cluster = ready(POOL, balanced(loadBalancerIP="192.0.2.50"), options=BY_DEFAULT)
     cluster.apply(balanced("late", clusterIP="10.96.0.11", loadBalancerIP="192.0.2.50")).run()
     assert (given(cluster), given(cluster, "late")) == ("192.0.2.50", "")
@@ -76,7 +76,7 @@ def test_an_address_in_use_stays_whatever_becomes_of_its_pool(flag: str) -> None
     assert (given(cluster), given(cluster, "late")) == ("192.0.2.80", "192.0.2.81")
 
 
-def test_an_address_of_another_load_balancer_stands() -> None:
+def test_an_address_of_another_load_balancer_is_preserved() -> None:
     """Kube-OVN notes the subnet around it on Services that MetalLB serves."""
     theirs = balanced(notes={"ovn.kubernetes.io/service_external_ip_from_subnet": "public"})
     theirs["status"] = {"loadBalancer": {"ingress": [{"ip": "192.0.2.200"}]}}

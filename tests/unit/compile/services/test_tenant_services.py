@@ -172,7 +172,7 @@ def test_speakers_follow_the_annotation_only_with_a_grant(space: Json, allowed: 
     assert ("ovnbridge.io/allow-bgp" in told(found, "mine/web")) != allowed
 
 
-def test_the_service_of_a_rule_has_the_rules_address_whatever_its_annotation_says() -> None:
+def test_the_service_of_a_rule_has_the_rules_address_regardless_of_its_annotation() -> None:
     spec = {"namespace": "mine", "vip": "192.0.2.9", "ports": PORTS, "endpoints": [NEIGHBOUR]}
     found = running({"kind": "SwitchLBRule", "metadata": {"name": "r"}, "spec": spec})
     served = {"cluster-tcp-loadbalancer": {"192.0.2.9:80": f"{NEIGHBOUR}:80"}}

@@ -39,7 +39,7 @@ def test_the_deployment_replaces_that_of_kube_ovn_and_goes_with_the_annotation()
         ([INNER, OUTER], "strict", "namespace kube-system may not use subnet inner"),
     ],
 )
-def test_the_vpc_says_what_is_missing(objects: list[Json], tenancy: str, message: str) -> None:
+def test_the_vpc_reports_what_is_missing(objects: list[Json], tenancy: str, message: str) -> None:
     cluster = ready(ON, *objects, options=Options(tenancy=tenancy))
     assert any(message in getattr(item, "message", "") for item in cluster.state.reactor.items("Vpc", "v1"))
     assert MADE not in cluster.api.objects

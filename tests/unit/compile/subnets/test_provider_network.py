@@ -73,7 +73,7 @@ def test_which_nodes_are_part_of_it(spec: Json, part: set[str]) -> None:
     assert status(cluster)["ready"] is True
 
 
-def test_what_is_not_known_stands() -> None:
+def test_what_is_unknown_is_preserved() -> None:
     """While no node says anything: in a cluster that has no agents yet, or in a dump."""
     said = {
         "ready": True,

@@ -13,7 +13,7 @@ def conditions(cluster: Cluster, name: str) -> dict[str, tuple[str, str, str]]:
     return {c["type"]: (c["status"], c["reason"], c.get("message", "")) for c in found}
 
 
-def test_a_subnet_in_deletion_says_who_holds_it_and_takes_nobody_new() -> None:
+def test_a_subnet_in_deletion_reports_its_users_and_accepts_no_new_ones() -> None:
     cluster = ready(vip("v", "s1"), pod("a/p", "n-1"), stateful_set("a/web", 1), set_pod("a/web-0"))
     cluster.delete("Subnet", "s1").run()
     status, reason, message = conditions(cluster, "s1")["Ready"]
@@ -35,7 +35,7 @@ def test_a_subnet_in_deletion_says_who_holds_it_and_takes_nobody_new() -> None:
     assert address(cluster, "new.a").startswith("10.16."), "from the default subnet now"
 
 
-def test_an_invalid_one_says_so_too() -> None:
+def test_an_invalid_one_reports_it_too() -> None:
     cluster = ready(pod("a/p", "n-1"))
     cluster.apply(subnet("s1", cidrBlock="10.21.0.0", namespaces=["a"])).run()
     cluster.delete("Subnet", "s1").run()

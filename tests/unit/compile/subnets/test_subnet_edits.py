@@ -70,7 +70,7 @@ def test_pods_without_addresses_do_not_keep_a_subnet_from_staying_without() -> N
     assert conditions(cluster, "s1")["Ready"][0] == "True"
 
 
-def test_a_vip_where_there_are_no_addresses_says_so() -> None:
+def test_a_vip_where_there_are_no_addresses_reports_it() -> None:
     """It was given one without addresses, and changed its mind for ever when the subnet became invalid."""
     vip = {"kind": "Vip", "metadata": {"name": "shared"}, "spec": {"subnet": "s1", "namespace": "app"}}
     cluster = ready(subnet("s1", vlan="v"), vip)

@@ -37,7 +37,7 @@ def condition(kind: str, status: str, reason: str, message: str = "") -> Json:
 # -- conditions
 
 
-def test_what_kube_ovn_said_of_a_subnet_that_works_becomes_true() -> None:
+def test_kube_ovns_status_of_a_working_subnet_becomes_true() -> None:
     """It never clears an Error, and has several reasons for a success (`differences.md`: corrected once)."""
     cluster = ready(subnet("s1", **S1))
     past = condition("Error", "True", "ValidateLogicalSwitchFailed", "something was wrong once")
@@ -71,7 +71,7 @@ def test_the_global_flag_for_ecmp() -> None:
     assert "enableEcmp" not in cluster.get("Subnet", "s2")["spec"]
 
 
-def test_a_subnet_whose_rows_the_database_refuses_is_not_ready() -> None:
+def test_a_subnet_whose_rows_the_database_rejects_is_not_ready() -> None:
     """The row's error comes into the World (`roles/controller.py`); what was ready before is not any more."""
     cluster = ready(subnet("s1", **S1))
     assert conditions(cluster, "s1")["Ready"][0] == "True"
@@ -88,7 +88,7 @@ def test_a_subnet_whose_rows_the_database_refuses_is_not_ready() -> None:
     assert conditions(cluster, "s1")["Ready"] == ("True", "ResetLogicalSwitchAclSuccess")
 
 
-def test_what_is_wrong_is_said_while_rows_wait() -> None:
+def test_errors_are_reported_while_rows_are_pending() -> None:
     """Ready waits for the commit; its contrary does not."""
     cluster = ready(subnet("s1", **S1))
     cluster.apply(subnet("s1", **{**S1, "gatewayType": "centralized"}))
@@ -174,7 +174,7 @@ def test_untagged_vlans_of_one_network_are_not_in_conflict() -> None:
 # -- VPCs
 
 
-def test_the_order_of_the_nodes_that_host_a_bfd_port_stands() -> None:
+def test_the_order_of_the_nodes_that_host_a_bfd_port_is_preserved() -> None:
     nodes = [node(f"m{i}", f"192.168.1.{i}", chassis=f"c{i}") for i in range(1, 6)]
     cluster = ready(*nodes, vpc("v1", bfdPort={"enabled": True, "ip": "10.9.9.9"}))
     assert cluster.get("Vpc", "v1")["status"]["bfdPort"]["nodes"] == ["m1", "m2", "m3"]

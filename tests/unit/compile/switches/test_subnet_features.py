@@ -250,7 +250,7 @@ def test_u2o_with_a_given_address_then_another_then_none() -> None:
     assert status(cluster, "s1")["u2oInterconnectionIP"] == ""
 
 
-def test_u2o_with_a_taken_address_says_so() -> None:
+def test_u2o_with_a_taken_address_reports_it() -> None:
     taken = ip("app/p", "s1", "10.17.0.50")
     cluster = ready(taken, pod("app/p", "n-1", logical_switch="s1", ip_address="10.17.0.50"), *underlay())
     cluster.apply(subnet("s1", **U2O, u2oInterconnectionIP="10.17.0.50")).run()
@@ -624,7 +624,7 @@ VALID: Json = {**DUAL, "gateway": "10.17.0.1,fd17::1"}
         ({"cidrBlock": "", "vlan": "v", "natOutgoingPolicyRules": [{"match": {"srcIPs": "x"}}]}, "natOutgoingPolicy"),
     ],
 )
-def test_refused(spec: Json, named: str) -> None:
+def test_an_invalid_spec_is_rejected(spec: Json, named: str) -> None:
     given = {**VALID, **spec} if "gateway" in spec or "cidrBlock" not in spec else {**spec}
     cluster = ready(*underlay(), subnet("s1", **given))
     assert conditions(cluster, "s1")["Validated"] == ("False", "ValidateLogicalSwitchFailed")
@@ -814,7 +814,7 @@ def test_every_transition_ends_like_a_fresh_start(first: int, fresh: list[dict[A
         assert rows_of(cluster) == fresh[first], (FIELDS[then], FIELDS[first])
 
 
-def test_a_subnet_that_ends_before_its_switch_was_made_never_says_ready() -> None:
+def test_a_subnet_deleted_before_its_switch_exists_never_reports_ready() -> None:
     """Found by tests/faults: with a finalizer of others, Ready was written of a switch that nobody made any more."""
     cluster = ready()
     own = "kubeovn.io/kube-ovn-controller"

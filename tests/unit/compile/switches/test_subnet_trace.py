@@ -138,7 +138,7 @@ def test_acls_of_the_user_on_a_private_subnet(ovn: Ovn) -> None:
 
 
 @pytest.mark.parametrize("form", [PER_SUBNET, PER_NODE])
-def test_ways_out(ovn: Ovn, form: str) -> None:
+def test_egress_policies(ovn: Ovn, form: str) -> None:
     cluster = cluster_of(
         ovn,
         subnet("spread", **S1),
@@ -162,7 +162,7 @@ def test_ways_out(ovn: Ovn, form: str) -> None:
 
 
 @pytest.mark.parametrize("name", ["1st", "10-17-0-0", "s.1"])
-def test_ways_out_of_a_subnet_whatever_its_name(ovn: Ovn, name: str) -> None:
+def test_egress_policies_of_a_subnet_with_any_name(ovn: Ovn, name: str) -> None:
     """OVN wants no digit first in the name of a group, which Kubernetes allows."""
     cluster_of(ovn, subnet(name, **S1), at("a", name, "10.17.0.11"), at("b", name, "10.17.0.12", "n-2"))
     assert ovn.trace("a.app", OUTSIDE).reaches("node-n-1")
@@ -187,7 +187,7 @@ def test_underlay_and_vpc_whatever_their_names(ovn: Ovn, name: str) -> None:
 
 
 @pytest.mark.parametrize("form", [PER_SUBNET, PER_NODE])
-def test_ways_out_of_a_dual_stack_cluster(ovn: Ovn, form: str) -> None:
+def test_egress_policies_of_a_dual_stack_cluster(ovn: Ovn, form: str) -> None:
     options = msgspec.structs.replace(
         UNPATCHED,
         gateway_groups=form,

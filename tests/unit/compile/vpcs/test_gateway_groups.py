@@ -144,7 +144,7 @@ def test_switch_over_makes_before_it_breaks(old: str, new: str, batch: int) -> N
     assert cluster.memory.snapshot() == before
 
 
-def test_a_subnet_that_is_broken_keeps_its_way_out_over_a_switch() -> None:
+def test_a_broken_subnet_keeps_its_egress_through_a_switch() -> None:
     for old, new in ((PER_SUBNET, PER_NODE), (PER_NODE, PER_SUBNET)):
         cluster = cluster_of(*PODS, groups=old)
         cluster.apply(subnet("s1", cidrBlock="10.21.0.0"))

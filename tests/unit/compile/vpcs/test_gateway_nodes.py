@@ -124,7 +124,7 @@ def test_no_gateway_is_the_active_one_with_ecmp() -> None:
     assert cluster.get("Subnet", "s1")["status"]["activateGateway"] == ""
 
 
-def test_a_gateway_that_moves_is_told_of() -> None:
+def test_a_gateway_that_moves_is_reported() -> None:
     cluster = ready(subnet("s1", **CENTRAL))
 
     def told() -> list[str]:

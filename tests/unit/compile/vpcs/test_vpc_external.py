@@ -73,7 +73,7 @@ def test_an_external_subnet_without_a_switch(spec: Json, told: str) -> None:
     assert not status(cluster, "v1")["enableExternal"]
 
 
-def test_an_address_that_the_user_gives_a_port_is_nobody_elses() -> None:
+def test_an_address_that_the_user_gives_a_port_is_exclusive() -> None:
     """The first one that a pod in the subnet would get."""
     given = {"externalSubnet": "external", "type": "lrp", "v4Ip": "172.16.0.2"}
     mine = {"kind": "OvnEip", "metadata": {"name": "v1-external"}, "spec": given}

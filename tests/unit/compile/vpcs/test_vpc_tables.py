@@ -119,7 +119,7 @@ def test_routes_by_source_of_a_custom_vpc() -> None:
     }
 
 
-def test_a_route_by_source_that_the_user_gives_stands_alone() -> None:
+def test_a_source_route_that_the_user_gives_is_the_only_one() -> None:
     """Beside the subnet's own one it would be an ECMP route, and half of the connections would end at the gateway."""
     given = {"cidr": "10.17.0.0/24", "nextHopIP": "10.17.0.9", "policy": "policySrc"}
     place = subnet("s1", vpc="v1", cidrBlock="10.17.0.0/24,fd17::/64", routeTable="t")
@@ -136,7 +136,7 @@ def test_a_route_by_source_that_the_user_gives_stands_alone() -> None:
     assert {key[1:] for key in keys(cluster, ROUTE, "v1")} == {*others, table, own}
 
 
-def test_only_routes_with_our_mark_are_ours() -> None:
+def test_only_marked_routes_are_owned() -> None:
     cluster = ready(vpc("v1"))
     router = Ref("Logical_Router", "v1")
     put = cluster.memory.put
@@ -173,7 +173,7 @@ def test_only_routes_with_our_mark_are_ours() -> None:
         ({"bfdPort": {"enabled": True, "ip": "x"}}, "ip 'x' in bfdPort"),
     ],
 )
-def test_refused_and_what_is_there_stays(spec: Json, words: str) -> None:
+def test_an_invalid_spec_is_rejected_and_existing_rows_stay(spec: Json, words: str) -> None:
     good = {
         "staticRoutes": [{"cidr": "10.9.0.0/16", **HOP}],
         "policyRoutes": [{"priority": 7, "match": "ip4.dst == 10.9.0.9", "action": "drop"}],

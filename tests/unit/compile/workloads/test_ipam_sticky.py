@@ -43,7 +43,7 @@ def web(replicas: int = 2, **options: str) -> Cluster:
     return ready(stateful_set("a/web", replicas, **options), set_pod("a/web-0", "n-1"), set_pod("a/web-1", "n-2"))
 
 
-def test_the_object_says_what_it_is_for() -> None:
+def test_the_object_records_what_it_is_for() -> None:
     assert web().get("IP", "web-0.a")["spec"]["podType"] == "StatefulSet"
 
 
@@ -142,7 +142,7 @@ def test_a_scaled_down_address_is_free_for_others() -> None:
     assert address(cluster, "late.a") == "10.40.0.6"
 
 
-def test_a_moved_pod_that_is_back_before_anybody_looked() -> None:
+def test_a_moved_pod_that_is_back_before_the_next_reconcile() -> None:
     """Deletion and recreation come as one: what does not stay is exchanged, what stays is kept."""
     cluster = web()
     cluster.apply(stateful_set("a/web", 2, logical_switch="s2")).run()
@@ -244,7 +244,7 @@ def test_a_trace_from_a_machines_pod_begins_at_its_port(kept: bool, port: str) -
     assert Tracer(cluster.state).packet("a/launcher-1", "a/other", "icmp", 0).port == port
 
 
-def test_a_machine_keeps_its_address_while_nobody_knows_machines() -> None:
+def test_a_vm_keeps_its_address_while_the_vm_kinds_are_not_served() -> None:
     """The kinds are not served for a while: that says nothing about the machine."""
     cluster = ready(machine("a/vm"), machine_pod("a/launcher", "vm"))
     cluster.delete("Pod", "a/launcher").run()

@@ -168,7 +168,7 @@ def test_the_same_network_twice() -> None:
         {"plugins": [{"type": "bridge"}, {"type": "portmap"}]},
     ],
 )
-def test_networks_that_are_none_of_ours(config: object) -> None:
+def test_networks_of_other_plug_ins(config: object) -> None:
     cluster = ready(*SETUP, attachment("a/else", config), networked("a/p", "else"))
     assert [key for kind, key in cluster.api.objects if kind == "IP" and key.startswith("p.")] == ["p.a"]
     assert not events(cluster, "Pod", "a/p")
@@ -326,7 +326,7 @@ def test_a_family_and_rates_are_checked_for_every_network() -> None:
 
 
 @pytest.mark.parametrize("note", ["eip", "snat", "north_gateway"])
-def test_no_port_of_a_pod_with_its_own_way_out_leaves_through_its_node(note: str) -> None:
+def test_no_port_of_a_pod_with_its_own_egress_leaves_through_its_node(note: str) -> None:
     """The pod is not in `<subnet>.<node>` groups, whatever network it is."""
     attached = subnet("s9", cidrBlock="10.29.0.0/24", provider="net.a.ovn")
     here = networked("a/p", "net", **{f"ovn.kubernetes.io__{note}": "10.21.0.9"})

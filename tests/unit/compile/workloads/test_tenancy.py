@@ -130,7 +130,7 @@ def test_port_security_is_widened_only_where_entitled(place: str, notes: dict[st
 
 @needs_ovn
 @pytest.mark.parametrize("groups", ["subnet", "node"])
-def test_answers_from_a_further_address_leave_by_the_pods_node(ovn: Ovn, groups: str) -> None:
+def test_replies_from_a_secondary_address_leave_by_the_pods_node(ovn: Ovn, groups: str) -> None:
     options = msgspec.structs.replace(UNPATCHED, gateway_groups=groups)
     front = subnet("front", cidrBlock="192.0.2.0/28", excludeIps=["192.0.2.10"])
     holder = at("holder", "front", "192.0.2.5", "n-2", port_vips="192.0.2.10,192.0.2.6", port_security="true")
@@ -150,7 +150,7 @@ def test_answers_from_a_further_address_leave_by_the_pods_node(ovn: Ovn, groups:
 
 
 @pytest.mark.parametrize("tenancy", [OPEN, STRICT])
-def test_the_webhook_says_the_same(tenancy: str) -> None:
+def test_the_webhook_agrees_with_the_controller(tenancy: str) -> None:
     at = judge(namespace("mine"), namespace("victim"), subnet("theirs", **VICTIM))
     at.world.put("Options", "", Options(tenancy=tenancy))
     for place, right in (("theirs", tenancy == OPEN), ("join", tenancy == OPEN), ("ovn-default", True)):

@@ -73,7 +73,7 @@ def test_a_pod_that_names_another_namespaces_vip_does_not_block_it() -> None:
     assert found.get("IP", "p.victim")["spec"]["v4IpAddress"] == "10.32.0.78"
 
 
-def test_a_refused_further_address_makes_the_port_no_virtual_parent() -> None:
+def test_a_rejected_secondary_address_makes_the_port_no_virtual_parent() -> None:
     office = subnet("office", cidrBlock="10.32.0.0/24", vips=["10.32.0.200"])
     found = started(STRICT, office, logical_switch="office", port_vips="10.32.0.200")
     assert found.row("Logical_Switch_Port", "office-vip-10.32.0.200")["options"] == {"virtual-ip": "10.32.0.200"}

@@ -121,7 +121,7 @@ def test_the_mac_of_a_router_port_that_is_older_than_we_are() -> None:
         (vip("v", "s1", macAddress="nonsense"), "nonsense"),
     ],
 )
-def test_refusals_end_when_the_cause_ends(spec: Json, said: str) -> None:
+def test_rejections_end_when_the_cause_ends(spec: Json, said: str) -> None:
     cluster = ready(pod("a/q", "n-1", ip_address="10.21.0.9"))
     cluster.apply(spec).run()
     assert any(said in message for message in events(cluster, "Vip", "v")), events(cluster, "Vip", "v")
@@ -139,7 +139,7 @@ def test_refusals_end_when_the_cause_ends(spec: Json, said: str) -> None:
     assert not events(cluster, "Vip", "v")
 
 
-def test_a_pod_is_told_that_a_vip_holds_the_address() -> None:
+def test_a_pod_gets_an_event_when_a_vip_holds_the_address() -> None:
     cluster = ready(vip("v", "s1", v4ip="10.21.0.50"), pod("a/p", "n-1", ip_address="10.21.0.50"))
     assert "vip/v" in events(cluster, "Pod", "a/p", "AcquireAddressFailed")[0]
     cluster.delete("Vip", "v").run()
@@ -157,7 +157,7 @@ def test_the_address_does_not_change() -> None:
 
 
 @pytest.mark.parametrize("text", ["nonsense", "10.21.0.50/24", "fe80::1%eth0"])
-def test_a_status_that_somebody_breaks_is_written_anew(text: str) -> None:
+def test_a_damaged_status_is_written_again(text: str) -> None:
     """It is no subresource: `kubectl edit vip` reaches it."""
     cluster = ready(vip("v", "s1", v4ip="10.21.0.50", type="switch_lb_vip"), pod("a/p", "n-1"))
     before, row = status(cluster, "v"), port(cluster, "v.")
@@ -262,7 +262,7 @@ def test_a_stateful_set_keeps_a_vips_address(restart: bool) -> None:
 
 @pytest.mark.parametrize("kinds", [("IP", "Vip"), ("Vip", "IP")])
 @pytest.mark.parametrize(("owner", "errors"), [("p.a", 0), ("other.a", 1)])
-def test_a_start_tells_a_vips_pod_from_a_second_holder(
+def test_a_start_distinguishes_a_vips_pod_from_a_second_holder(
     kinds: tuple[str, str], owner: str, errors: int, caplog: pytest.LogCaptureFixture
 ) -> None:
     """Either list may come first."""

@@ -178,7 +178,7 @@ async def test_the_controller_is_asked_again_only_when_the_local_pod_changes(mon
     assert [question.local.labels for question in export.controller.questions] == [{}, {"role": "primary"}]
 
 
-async def test_coverage_lines_follow_each_other_and_count_what_the_destination_refused():
+async def test_coverage_lines_are_contiguous_and_count_what_the_destination_rejected():
     class Picky(Memory):
         def write(self, batch):
             if b"10.0.0.66" in batch:

@@ -157,7 +157,7 @@ async def test_probes_overwrite_no_application_traffic_and_do_not_shorten_its_pe
         assert (answer.since, answer.overwritten, list(answer.incomplete)) == (before.since, 0, ["other"])
 
 
-async def test_a_limit_for_each_ring_keeps_old_drops_and_says_where_the_rest_begins():
+async def test_a_limit_for_each_ring_keeps_old_drops_and_reports_where_the_rest_begins():
     async with recording() as node:
         await node.record(tcp_record(DROPPED), *[tcp_record(ALLOWED)] * 3)
         every = (await node.answer()).records

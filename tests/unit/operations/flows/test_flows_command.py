@@ -161,7 +161,7 @@ async def test_an_agent_gets_only_a_token_of_its_audience(errors, scheme):
         ({"livez": (503, "refused")}, "unreachable", "does not answer: refused"),
     ],
 )
-async def test_a_failure_says_what_to_do(errors, state, words):
+async def test_a_failure_names_the_fix(errors, state, words):
     with pytest.raises(NoAnswer, match=words) as failure:
         await ask_twice(ApiServer(**errors))
     assert failure.value.state == state

@@ -45,7 +45,7 @@ SUBNET_TABLES = ("Logical_Switch", "Logical_Router_Port", "Logical_Switch_Port",
 
 
 @pytest.mark.parametrize("scenario", ["01-basics", "06-addresses", "07-underlay"])
-def test_the_rows_of_subnets_are_ours(scenario: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_rows_of_subnets_are_owned(scenario: str, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """Built into an empty database, they are what Kube-OVN wrote; not merely left alone."""
     text = (PARITY / scenario / "nb.db").read_bytes().split(b"\n")
     (tmp_path / "empty.db").write_bytes(b"\n".join(text[:2]) + b"\n")
@@ -118,7 +118,7 @@ def test_services_are_taken_over(tmp_path: Path, capsys: pytest.CaptureFixture[s
     }
 
 
-def test_entries_of_others_in_rows_of_ours_are_foreign(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_entries_of_others_in_owned_rows_are_foreign(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """What the engine leaves in a map that it fills in part: an option of OVN's own, the mark of a local VIP."""
     basics = PARITY / "01-basics"
     database = json.loads((basics / "nb.json").read_text())
@@ -136,7 +136,7 @@ def test_entries_of_others_in_rows_of_ours_are_foreign(tmp_path: Path, capsys: p
     assert ("cluster-udp-loadbalancer", "external_ids", "kube-ovn.io/local-external-vip/192.0.2.9:53") in found
 
 
-def test_a_lease_that_is_lost_is_made_anew(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_lost_lease_is_recreated(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """A lease is gone, and a stranger's that nobody claims has its address: the outcome is told, not the way there."""
     objects = json.loads((PARITY / "01-basics" / "k8s.json").read_text())
     (lost,) = [ip for ip in objects["ips"] if ip["metadata"]["name"] == "web1.dist"]
@@ -153,7 +153,7 @@ def test_a_lease_that_is_lost_is_made_anew(tmp_path: Path, capsys: pytest.Captur
     assert ("delete", "IP", "stranger.dist") in writes
 
 
-def test_the_text_says_what_differs(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_text_shows_what_differs(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     objects = json.loads((PARITY / "01-basics" / "k8s.json").read_text())
     (pod,) = [p for p in objects["pods"] if p["metadata"]["name"] == "web1"]
     pod["metadata"]["annotations"]["ovn.kubernetes.io/cidr"] = "10.99.0.0/24"
@@ -190,7 +190,7 @@ def test_an_empty_database_is_built_completely(tmp_path: Path, capsys: pytest.Ca
     assert report["summary"]["kubernetes"] == 0
 
 
-def test_counts_are_numbers_that_everybody_reads(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_counts_are_numbers_that_every_client_can_parse(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """A /64 has more addresses than a JSON number is sure to hold (RFC 8259, section 6)."""
     wide = {"apiVersion": "kubeovn.io/v1", "kind": "Subnet", "metadata": {"name": "wide", "uid": "u"}}
     objects = json.loads((PARITY / "01-basics" / "k8s.json").read_text())
@@ -202,7 +202,7 @@ def test_counts_are_numbers_that_everybody_reads(tmp_path: Path, capsys: pytest.
     assert any(body.get("status", {}).get("v6availableIPs") == 2**53 - 1 for body in written)
 
 
-def test_unreadable_inputs_are_said_in_words(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_unreadable_inputs_get_a_readable_error(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(plan(tmp_path, PARITY / "01-basics" / "nb.db")) == 1
     assert "no YAML or JSON files" in capsys.readouterr().err
     (tmp_path / "broken.yaml").write_text("a: [")
