@@ -10,7 +10,7 @@ from typing import Any, NamedTuple
 
 
 class Case(NamedTuple):
-    """An object that is refused, where and with which words, and what would be right instead."""
+    """An object that is rejected, the expected field and message, and a correction that is accepted."""
 
     kind: str
     spec: dict[str, Any]
@@ -19,7 +19,7 @@ class Case(NamedTuple):
     right: dict[str, Any]
 
 
-# The least that each kind must say.
+# The required fields of each kind.
 LEAST: dict[str, dict[str, Any]] = {
     "Subnet": {"cidrBlock": "10.0.0.0/16"},
     "IPPool": {"subnet": "s", "ips": ["10.0.0.1"]},
@@ -32,7 +32,7 @@ LEAST: dict[str, dict[str, Any]] = {
 
 
 def made(kind: str, name: str, spec: dict[str, Any]) -> dict[str, Any]:
-    """An object that says the least and this."""
+    """Return an object with the required fields and this spec."""
     spec = LEAST.get(kind, {}) | spec
     return {"apiVersion": "kubeovn.io/v1", "kind": kind, "metadata": {"name": name}, "spec": spec}
 
@@ -558,7 +558,7 @@ CASES = [*SUBNET, *VPC, *ADDRESSES, *SECURITY, *QOS, *OTHERS]
 
 
 class Change(NamedTuple):
-    """A stored object, a change of its spec that is refused, and one that is not."""
+    """A stored object, a change of its spec that is rejected, and one that is accepted."""
 
     kind: str
     before: dict[str, Any]

@@ -1,4 +1,4 @@
-"""Malformed objects: whatever a client sends, the answer is a refusal or an object, never a bug."""
+"""Malformed objects: whatever a client sends, the response is a rejection or an object, never an internal error."""
 
 from __future__ import annotations
 

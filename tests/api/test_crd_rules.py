@@ -1,4 +1,4 @@
-"""The table of what our CRDs refuse, without a server: it is complete, and the controller's own rules agree with it."""
+"""The table of what the CRDs reject, without a server: it is complete, and the controller's rules agree with it."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.support import worlds
 from tests.support.addresses import events
 from tests.support.cluster import Cluster, subnet, underlay
 
-# What the controller makes right, or leaves to somebody else.
+# What the controller corrects, or leaves to another component.
 LENIENT = [
     {"cidrBlock": "10.0.0.0/16,"},
     {"vpcPeerings": [{"remoteVpc": "b", "localConnectIP": "10.0.0.1/30, fd00::1/64"}]},

@@ -1,4 +1,4 @@
-"""The CRD manifests on a real kube-apiserver: accepted, as strict as they say, and shown by kubectl as Kube-OVN's."""
+"""The CRD manifests on a real kube-apiserver: accepted, as strict as documented, and shown by kubectl as Kube-OVN's."""
 
 from __future__ import annotations
 
@@ -136,7 +136,7 @@ async def test_counts_beyond_64_bits_come_back_equal(plane: RealControlPlane, co
 
 @pytest.mark.parametrize("case", CASES, ids=lambda case: f"{case.kind}-{case.field}")
 async def test_rejected_and_accepted(api: Client, case: Case) -> None:
-    """The refusal names the field; what differs only as it should is accepted."""
+    """The rejection names the field, and the corrected object is accepted."""
     wrong = await api.post(path_of(case.kind), made(case.kind, "object", case.spec), dryRun="All")
     assert wrong.code == 422, wrong.body
     assert any(
@@ -151,7 +151,7 @@ async def test_rejected_and_accepted(api: Client, case: Case) -> None:
 @given(item=worlds.subnets() | worlds.vpcs())
 async def test_what_the_controller_takes_the_server_takes(api: Client, item: Json) -> None:
     """As the user wrote it, and as the controller writes it back."""
-    assume("sideways" not in str(item))  # an ACL of a subnet that is not OVN's concerns nobody but the schema
+    assume("sideways" not in str(item))  # only the schema checks the ACLs of a subnet that is not OVN's
     kind, name = item["kind"], item["metadata"]["name"]
     nets = (*underlay("vlan1", 10), *underlay("vlan2", 0, "net2"), worlds.node("n-3", "192.168.0.13"))
     cluster = Cluster().apply(*worlds.BASE, *nets, item)
@@ -204,7 +204,7 @@ async def test_explain_shows_every_field_and_its_description(plane: RealControlP
     plural = f"{info.resource.plural}.kubeovn.io"
 
     async def explained() -> str:
-        """What kubectl says once the server publishes the schema, which it does after it serves the kind."""
+        """Return kubectl's output once the server publishes the schema, which it does after it serves the kind."""
         try:
             return await plane.kubectl("explain", plural)
         except ControlPlaneError:

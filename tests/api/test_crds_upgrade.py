@@ -38,7 +38,7 @@ pytestmark = [
     pytest.mark.skipif(not REFERENCE.exists(), reason=f"no {REFERENCE}: set OVNBRIDGE_SHARED"),
 ]
 
-# What a field may hold, where its type alone does not say it; paths without the kind hold for all kinds.
+# Valid values for fields whose type alone does not define them; paths without the kind apply to all kinds.
 VALUES: dict[str, Any] = {
     "Subnet.spec.cidrBlock": "10.0.0.0/16,fd00::/64",
     "Subnet.spec.gateway": "10.0.0.1,fd00::1",
@@ -101,7 +101,7 @@ VALUES: dict[str, Any] = {
     "VpcEgressGateway.spec.internalIPPool": "",
     "VpcEgressGateway.spec.externalIPPool": "",
 }
-# What even an empty object must say.
+# The fields that even an empty object must have.
 NEEDED: dict[str, dict[str, Any]] = {
     "Subnet": {"cidrBlock": "10.0.0.0/16"},
     "IPPool": {"subnet": "s", "ips": ["10.0.0.1"]},
@@ -112,7 +112,7 @@ NEEDED: dict[str, dict[str, Any]] = {
     "DNSNameResolver": {"name": "www.example.com."},
     "VpcEgressGateway": {"externalSubnet": "e", "policies": [{"ipBlocks": ["10.0.0.0/8"]}]},
 }
-# What Kube-OVN's schema accepts and ours does not, also without CEL: tells which of them is in force.
+# Accepted by Kube-OVN's schema and not by ovnbridge's, even without CEL: shows which of them is in force.
 ONLY_THEIRS: dict[str, dict[str, Any]] = {
     "Subnet": {"gatewayType": "x"},
     "Vpc": {"policyRoutes": [{"action": "x"}]},
@@ -228,7 +228,7 @@ class Upgraded:
         return made.body
 
     async def store_invalid(self) -> None:
-        """What our schemas refuse and Kube-OVN's do not; some of it only under the name that the table means."""
+        """What ovnbridge's schemas reject and Kube-OVN's accept; some of it only under the name that the table uses."""
         for number, case in enumerate(CASES):
             info = KINDS[case.kind]
             name = "object" if "object" in case.spec.values() else f"invalid-{number}"
@@ -292,7 +292,7 @@ async def upgraded(backend: Backend) -> AsyncIterator[Upgraded]:
                 await cluster.store_with_copy(item)
         for item in parity_objects():
             await cluster.store_with_copy(item)
-        if backend.real:  # the embedded server does not tell a change from what was there before
+        if backend.real:  # the embedded server does not distinguish changed fields from stored ones
             await cluster.store_invalid()
         for path in sorted((ROOT / "manifests" / "crds").glob("*.yaml")):
             crd = yaml.safe_load(path.read_text())
@@ -318,7 +318,7 @@ async def test_there_are_objects_of_kube_ovn(upgraded: Upgraded) -> None:
 
 @ANY_KIND
 async def test_nothing_is_lost(upgraded: Upgraded, info: KindInfo) -> None:
-    """Neither when it is read, nor when somebody writes it back with another label, nor by our own decoder."""
+    """Neither when it is read, nor when a client writes it back with another label, nor by ovnbridge's decoder."""
     for item in stored(upgraded, info):
         path = f"{collection(info)}/{item['metadata']['name']}"
         again = await upgraded.api.get(path)
@@ -349,7 +349,7 @@ async def test_a_status_can_be_written_as_kube_ovn_writes_it(upgraded: Upgraded,
 
 @ANY_KIND
 async def test_a_stored_object_can_be_created_again(upgraded: Upgraded, info: KindInfo) -> None:
-    """What Kube-OVN's schema took is also taken by ours, whole, without the mercy for what is stored already."""
+    """What Kube-OVN's schema accepted is also accepted by ovnbridge's, whole, without validation ratcheting."""
     for item in stored(upgraded, info):
         fresh = copy.deepcopy({name: item[name] for name in ("apiVersion", "kind", "spec", "status") if name in item})
         fresh["metadata"] = {"name": f"anew-{item['metadata']['name']}"}
@@ -360,7 +360,7 @@ async def test_a_stored_object_can_be_created_again(upgraded: Upgraded, info: Ki
 
 
 async def test_what_is_invalid_is_not_stuck(upgraded: Upgraded) -> None:
-    """What was stored although our rules refuse it gets statuses and labels, and can be deleted."""
+    """A stored object that ovnbridge's rules would reject still gets statuses and labels, and can be deleted."""
     if not upgraded.api.backend.real:
         pytest.skip("the embedded server has no CEL")
     assert len(upgraded.invalid) > 100

@@ -91,7 +91,7 @@ async def test_doctor_and_fix(
     finally:
         process.terminate()
         await asyncio.to_thread(process.wait, 20)
-    # While nobody leads, damage stays, and --fix says that nobody can do it.
+    # Without a leader the damage stays, and --fix reports that no controller can repair it.
     ovsdb.nbctl(northbound, "lsp-del", "node-n-1")
     stray = ["lsp-add", "join", "gone.app", "--", "set", "logical_switch_port", "gone.app"]
     ovsdb.nbctl(northbound, *stray, "external_ids:vendor=kube-ovn", "external_ids:ls=join", "external_ids:pod=app/gone")

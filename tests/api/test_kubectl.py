@@ -259,7 +259,7 @@ def test_create_and_replace(kubectl: Kubectl) -> None:
 
 
 def test_create_by_kind(kubectl: Kubectl) -> None:
-    """From 1.32 on this is a protobuf body, which is refused with the way round it."""
+    """From 1.32 on this is a protobuf body, which is rejected with a workaround."""
     done = kubectl.run("create", "configmap", "made", "--from-literal=a=b", check=False)
     if kubectl.minor >= 32:
         assert "--dry-run=client" in done.stderr

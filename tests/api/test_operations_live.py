@@ -1,4 +1,4 @@
-"""`plan` and `doctor` against servers that are there, not there, refuse, or are others than was said."""
+"""`plan` and `doctor` against servers that work, are absent, reject requests, or are of the wrong kind."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ async def run(*arguments: str, kubeconfig: Path | str, nb: str) -> tuple[int, st
 
 
 async def refused(*arguments: str, kubeconfig: Path | str, nb: str) -> str:
-    """The one line that a command which cannot look says."""
+    """Return the one-line error of a command that cannot read its inputs."""
     status, out, err = await run(*arguments, kubeconfig=kubeconfig, nb=nb)
     assert (status, out) == (1, "")
     (line,) = err.splitlines()
@@ -130,7 +130,7 @@ async def test_a_missing_permission_is_reported_at_once(northbound: ovsdb.Server
 
 
 async def test_rows_of_tables_that_are_not_looked_at(cluster: Path, northbound: ovsdb.Server) -> None:
-    """Meters, and an entry that somebody else has in a load balancer of ours; a plan that hid them would mislead."""
+    """Meters, and a foreign entry in an owned load balancer; a plan that hid them would mislead."""
     ovsdb.nbctl(northbound, "lr-add", "r", "--", "meter-add", "m", "drop", "10", "kbps")
     ovsdb.nbctl(northbound, "lb-add", "cluster-tcp-loadbalancer", "10.96.0.1:443", "192.0.2.7:6443")
     ovsdb.nbctl(northbound, "set", "Load_Balancer", "cluster-tcp-loadbalancer", "external_ids:theirs=1")
@@ -219,7 +219,7 @@ async def test_what_would_be_written_to_southbound(
 
 @pytest.mark.slow
 async def test_a_plan_without_southbound(cluster: Path, northbound: ovsdb.Server) -> None:
-    """It is made all the same, and says what it has not looked at; a remote that cannot be one is a mistake."""
+    """The plan is still made, and lists what it has not read; a malformed remote is an error."""
     nowhere = f"tcp:127.0.0.1:{ovsdb.free_port()}"
     arguments = ("plan", f"--sb={nowhere}")
     status, out, err = await run(*arguments, kubeconfig=cluster, nb=northbound.remote)

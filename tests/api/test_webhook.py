@@ -167,7 +167,7 @@ async def test_reviews_over_https_follow_the_cluster(
 async def test_hostile_objects_over_https(
     api: ApiServer, kubeconfig: Path, http: aiohttp.ClientSession, tmp_path: Path
 ) -> None:
-    """200 objects: each is accepted, or refused in words; none makes the webhook fail."""
+    """200 objects: each is accepted, or rejected with a message; none makes the webhook fail."""
     groups = {"Pod": "v1", "Deployment": "apps/v1", "CronJob": "batch/v1"}
     port = free_port()
     pair = await make_key_pair(("localhost",))
@@ -516,7 +516,7 @@ DELETIONS = [
     find_binaries(names=(KUBECTL, ETCD, API_SERVER)) is None, reason="the real control plane is not built: `make kube`"
 )
 async def test_every_rule_of_the_spec_on_a_real_api_server(tmp_path: Path) -> None:
-    """By the schema or by the webhook: refused, with the field and, where there is one, the other object. Through the
+    """By the schema or by the webhook: rejected, with the field and, where there is one, the other object. Through the
     manifests as they are shipped, but that a webhook which fails would be seen (failurePolicy Fail)."""
     port = free_port()
     async with RealControlPlane(directory=tmp_path / "plane", scheduler=False, controller_manager=False) as plane:

@@ -89,7 +89,7 @@ class Cluster:
         await until(still, timeout=60, what="nothing being written")
 
     async def versions(self) -> dict[str, str]:
-        """resourceVersion of every object that the product writes to: nobody wrote when it stays the same."""
+        """Return the resourceVersion of every object that the product writes. Equal versions mean no writes."""
         kinds = "nodes,namespaces,pods,events,vpcs,subnets,ips"
         found = (await self.get(kinds, "--all-namespaces"))["items"]
         return {
@@ -141,7 +141,7 @@ def tell(process: asyncio.subprocess.Process, number: signal.Signals) -> None:
 
 
 async def leading(cluster: Cluster) -> None:
-    """Wait until the controller is ready and leads: only who does has a committer, whose figures are shown."""
+    """Wait until the controller is ready and leads: only the leader has a committer and exports its metrics."""
 
     async def leads() -> bool:
         pages = ("http://127.0.0.1:10660/readyz", "http://127.0.0.1:10660/metrics")

@@ -1,4 +1,4 @@
-"""Virtual machines in a lab that stands in for KubeVirt."""
+"""Virtual machines in a lab that simulates KubeVirt."""
 
 from __future__ import annotations
 

@@ -9,7 +9,7 @@ from typing import NamedTuple
 ROOT = Path(__file__).parents[2]
 PAGES = sorted(page for page in (ROOT / "docs").rglob("*.md") if "```console" in page.read_text())
 OMISSION = "…"
-"""Stands for any text in a line, or for any lines."""
+"""Matches any text in a line, or any lines."""
 
 VARIABLE_PARTS = {
     r"\d{4}-\d\d-\d\d": "DATE",

@@ -1,4 +1,4 @@
-"""Pods with two networks of ours, or one beside another CNI's: packets on both interfaces, default route, own routes.
+"""Pods with two OVN networks, or one beside another CNI's: packets on both interfaces, default route, own routes.
 
 There is no Multus here. What it does for a pod is done by hand: the plug-in gets the definition's configuration, the
 pod's namespace and the interface's name (Multus' delegates).
@@ -146,7 +146,7 @@ async def test_two_networks(lab: Lab) -> None:
 
 
 async def test_the_default_route_and_own_routes(lab: Lab) -> None:
-    """`default_route` gives the second network the way out, `routes` leads a network to a pod that knows it."""
+    """`default_route` moves egress to the second network, and `routes` routes a prefix through a pod."""
     # Port security would drop the router's packets from other addresses.
     await lab.kubectl("label", "namespace", "default", "ovnbridge.io/network-admin=true")
     await apply(lab, pod("router", "node2", **{f"{PROVIDER}.kubernetes.io__layer2_forward": "true"}))
@@ -173,7 +173,7 @@ async def test_the_default_route_and_own_routes(lab: Lab) -> None:
 
 @pytest.mark.features
 async def test_beside_another_cni() -> None:
-    """Non-primary mode: `eth0` is the other CNI's, and stays so; `net1` is ours."""
+    """Non-primary mode: `eth0` stays with the other CNI, and ovnbridge configures `net1`."""
     async with chart_lab(nodes=2, controller_args=(NON_PRIMARY,), cni_args=(NON_PRIMARY,)) as lab:
         for node in lab.node_names:
             configuration, binaries = lab.cni_directories(node)

@@ -1,4 +1,4 @@
-"""A manifest that nobody wrote for us: the Online Boutique becomes available and reachable, on both APIs."""
+"""A third-party manifest: the Online Boutique becomes available and reachable, on both APIs."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ BOUTIQUE = SHARED / "reference" / "apps" / "online-boutique.yaml"
 @pytest.mark.parametrize("kubernetes", ["embedded", pytest.param("real", marks=pytest.mark.real_kubernetes)])
 @pytest.mark.slow
 async def test_online_boutique(kubernetes: str) -> None:
-    """As a user does it: one command, which says what it could not stand in for."""
+    """As a user does it: one command, which reports what it could not simulate."""
     process = await asyncio.create_subprocess_exec(
         *(sys.executable, "-m", "ovnbridge", "lab", "run", "--name", f"boutique-{kubernetes[:4]}"),
         *("--kubernetes", kubernetes, str(BOUTIQUE)),

@@ -1,4 +1,4 @@
-"""Dashboards (Kube-OVN's and ours) and alert rules, by a Prometheus that scrapes a lab with all roles."""
+"""Dashboards (Kube-OVN's and ovnbridge's) and alert rules, by a Prometheus that scrapes a lab with all roles."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from tests.support.waiting import until
 SHARED = Path(os.environ.get("OVNBRIDGE_SHARED", ROOT.parent / "shared")) / "reference" / "dashboards"
 MONITORING = ROOT / "manifests" / "monitoring"
 ELSEWHERE = {"node_namespace_pod_container:": "rules of the kube-prometheus stack on what cAdvisor measures"}
-"""What begins the names of metrics that are not ours, and whose they are."""
+"""The name prefixes of other programs' metrics, and the program that exports each."""
 WORKLOAD = """
 apiVersion: apps/v1
 kind: DaemonSet
@@ -202,7 +202,7 @@ async def watch(lab: Lab, directory: Path) -> None:
 
 
 def test_every_alert_has_its_section() -> None:
-    """With the command to begin with; a link that leads nowhere is worse than none at night."""
+    """With the first command to run; for the person on call, a broken link is worse than none."""
     rules = [
         rule for group in yaml.safe_load((MONITORING / "alerts.yaml").read_text())["groups"] for rule in group["rules"]
     ]

@@ -265,7 +265,7 @@ def is_leak(answers: list[str], verdict: Json) -> bool:
 
 
 def agrees(question: Question, answers: list[str], said: Json) -> bool:
-    """Whether all, some or none of the attempts succeed as the paths say, and only pods that they name answer."""
+    """Whether all, some or none of the attempts succeed as the paths predict, and only pods on the paths reply."""
     arriving = [path for path in said["paths"] if path["verdict"] == "delivered"]
     if (said["status"] == 0, bool(arriving)) != (all(answers), any(answers)):
         return False

@@ -1,6 +1,6 @@
 """NB is lost, or put back from an older backup, while everything runs: it is rebuilt from Kubernetes alone.
 
-Nothing is restarted, every pod keeps its address, traffic returns. The time is printed, not judged: it is mostly the
+Nothing is restarted, every pod keeps its address, traffic returns. The time is only printed: it is mostly the
 time in which the nodes' ovn-controllers follow.
 """
 

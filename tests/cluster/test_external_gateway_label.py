@@ -1,6 +1,6 @@
 """Nodes with the label `ovn.kubernetes.io/external-gw` lead a custom VPC to the outside; the label may move.
 
-The provider network follows the label too, so that only these nodes lend their interface.
+The provider network follows the label too, so that only these nodes attach their interface to its bridge.
 """
 
 from __future__ import annotations

@@ -37,7 +37,7 @@ def vpc(**spec: Any) -> Json:
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def outside(cluster: Cluster) -> Cluster:
-    """A VPC with a port on the outside, where two machines hold one address and know the way back."""
+    """A VPC with an external port, beyond which two hosts share one address and have a return route."""
     lab = cluster.lab
     await lab.kubectl("label", "node", "node1", "node2", "ovn.kubernetes.io/external-gw=true")
     for node in lab.node_names:
@@ -217,7 +217,7 @@ async def _is(cluster: Cluster, chassis: str) -> bool:
 async def test_rules_balance_inside_and_outside(outside: Cluster) -> None:
     """A SwitchLBRule on an address of the clients' own subnet, a RouterLBRule on an OvnEip, for machines outside.
 
-    One of the three backends listens to nobody: its health check takes it out.
+    One of the three backends does not listen: its health check removes it.
     """
     pods = [server("web1", "node1"), server("web2", "node2"), pod("mute", "node1", "sleep", "infinity", app="server")]
     for item in pods:

@@ -93,7 +93,7 @@ async def test_kubectl_shows_what_users_know(cluster: Cluster) -> None:
     pod = (await cluster.get("pods", "-n", "first-light"))["items"][0]["metadata"]["name"]
     described = await cluster.lab.kubectl("describe", "pod", "-n", "first-light", pod)
     assert "ovn.kubernetes.io/ip_address: 10.16." in described
-    assert "PodNetwork" not in described  # events tell what a person should know
+    assert "PodNetwork" not in described  # events report only what a user needs to know
 
 
 async def test_ovn_nbctl_show(cluster: Cluster) -> None:

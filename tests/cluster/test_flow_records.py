@@ -186,7 +186,7 @@ while connection.recv(1):
 
 @pytest.mark.features
 async def test_an_open_connection_is_recorded_as_midstream_and_an_unanswered_one_as_such() -> None:
-    """Both ports of the open connection are ephemeral, so only the TCP flags can tell."""
+    """Both ports of the open connection are ephemeral, so only the TCP flags show its direction."""
     async with contextlib.AsyncExitStack() as stack, chart_lab(nodes=1, controller_args=["--flow-records=all"]) as lab:
 
         async def start(pod: str, *arguments: str) -> asyncio.subprocess.Process:

@@ -1,6 +1,6 @@
 """A gateway node that Kubernetes calls ready and whose data path is dead is no next hop, with ECMP and without.
 
-The node's agent asks the join gateway through its own switch and says NetworkUnavailable, which counts
+The node's agent probes the join gateway through its own switch and reports NetworkUnavailable, which counts
 as not ready; see docs/reference/differences.md on Kube-OVN's pings.
 """
 

@@ -1,6 +1,6 @@
 """A centralized gateway whose node fails, or is removed: its pods' pings go on within 5 s, in both families.
 
-The node is not only said to be away: its agent, its ovn-controller and its switch are killed first.
+The node is not only marked as not ready: its agent, its ovn-controller and its switch are killed first.
 """
 
 from __future__ import annotations
@@ -114,7 +114,7 @@ async def kill(cluster: Cluster, node: str) -> None:
 
 
 async def ready(cluster: Cluster, node: str, *, state: bool) -> None:
-    """What the node lifecycle controller says when a kubelet is silent, or back."""
+    """Write the status that the node lifecycle controller sets when a kubelet stops or resumes reporting."""
     status = "True" if state else "Unknown"
     condition = {"type": "Ready", "status": status, "reason": "NodeStatusUnknown", "message": "said by the test"}
     patch = json.dumps({"status": {"conditions": [condition]}})
@@ -137,7 +137,7 @@ async def node_fails(central: Cluster) -> None:
 
 
 async def node_returns_while_the_controller_restarts(central: Cluster) -> None:
-    """The gateway stays where it is, and nobody loses a packet."""
+    """The gateway does not move, and no packet is lost."""
     async with Pings(central) as pings:
         controller = central.lab.component("controller")
         await controller.kill(signal.SIGKILL)

@@ -69,8 +69,8 @@ async def lost(cluster: Cluster, of: str, space: str, to: str) -> list[int]:
 async def undisturbed(cluster: Cluster) -> bool:
     """Whether a tenant's pings between nodes all have answers, when those between the nodes themselves have.
 
-    These pass the same links and switches, but neither OVN nor anything of ours: what they lose is the busy machine's
-    fault, and a round in which they lose some says nothing. A round may still be bad luck; three before three good ones
+    These pass the same links and switches, but neither OVN nor ovnbridge: what they lose is the busy host's
+    fault, and a round in which they lose some is void. A round may still be bad luck; three before three good ones
     are not.
     """
     node, rounds = (await cluster.get("node", "node2"))["status"]["addresses"][0]["address"], {True: 0, False: 0}
@@ -205,7 +205,7 @@ async def test_a_namespace_with_a_grant_reaches_the_client_ports_of_databases(se
 
 
 def hostile(seed: int, count: int) -> list[dict[str, Any]]:
-    """Pods with annotations that nobody should write."""
+    """Pods with hostile annotations."""
     pick, found = random.Random(seed), []
     providers = ("ovn", "ovn", "ovn", "nad.bad.ovn", "x.y")
     for number in range(count):
@@ -240,8 +240,8 @@ async def lost_while(cluster: Cluster, crowd: list[dict[str, Any]], names: list[
 async def test_a_few_hundred_hostile_pods(secure: Cluster) -> None:
     """The well-behaved tenant's pods start in time, keep their addresses and lose no ping by what is hostile."""
     before = {p["metadata"]["name"]: p["status"]["podIP"] for p in (await secure.get("pods", "-n", "good"))["items"]}
-    # The lab's switch runs in userspace and drops packets while a port is added, whoever adds it: as many pods without
-    # annotations tell how many. Those that are refused get no port, so hostile ones should disturb less.
+    # The lab's switch runs in userspace and drops packets while any port is added: the same number of pods without
+    # annotations gives the baseline. Rejected pods get no port, so hostile ones should cause less loss.
     missed = {"harmless": 0, "hostile": 0}
     for start in range(0, HOSTILE, 50):
         plain = [pod(f"n{start}-{number}", "bad", f"node{number % 2 + 1}") for number in range(50)]
@@ -251,7 +251,7 @@ async def test_a_few_hundred_hostile_pods(secure: Cluster) -> None:
         missed["hostile"] += await lost_while(secure, hostile(start, 50), [f"fresh{start}", f"fresh{start + 1}"])
     assert len((await secure.get("pods", "-n", "bad"))["items"]) > HOSTILE // 2
     assert missed["hostile"] <= missed["harmless"] + 10, missed
-    # From now on the kubelet tries again and again to start those that are refused.
+    # From now on the kubelet keeps trying to start the rejected pods.
     assert await undisturbed(secure)
     after = {p["metadata"]["name"]: p["status"]["podIP"] for p in (await secure.get("pods", "-n", "good"))["items"]}
     assert {name: after[name] for name in before} == before

@@ -1,4 +1,4 @@
-"""Virtual machines stop, start and change behind the webhook. The lab stands in for KubeVirt.
+"""Virtual machines stop, start and change behind the webhook. The lab simulates KubeVirt.
 
 The first seven cases check what Kube-OVN's end-to-end suite `kubevirt` requires, and then send packets.
 """

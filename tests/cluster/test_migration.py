@@ -1,4 +1,4 @@
-"""A guest migrates between nodes under a ping and a busy TCP connection. The lab stands in for KubeVirt."""
+"""A guest migrates between nodes under a ping and a busy TCP connection. The lab simulates KubeVirt."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the node agent does for pods beyond connecting them, with packets, and what it tells an operator."""
+"""What the node agent does for pods beyond connecting them, with packets, and what it reports to an operator."""
 
 from __future__ import annotations
 
@@ -149,7 +149,7 @@ async def test_plan_and_explain_describe_a_node(lab: Lab) -> None:
     assert "this host is node node1" in await on_node1(lab, "plan", "--node", "node2")
     assert "tables: Bridge, " in await on_node1(lab, "explain", "Logical_Switch", "join", "--node")
 
-    # Nobody but this process may change the table: the agent's accept is refused, and stays in the plan.
+    # Only this process may change the table: the agent's accept rule is rejected, and stays in the plan.
     table = "table inet firewalld { flags owner; chain filter_FORWARD { type filter hook forward priority 10; }; }"
     prefix = await lab.remote.in_machine("node1")
     owner = await asyncio.create_subprocess_exec(*prefix, "nft", "-i", stdin=asyncio.subprocess.PIPE)

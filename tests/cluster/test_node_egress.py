@@ -141,7 +141,7 @@ async def test_all_connections_of_a_pod_use_one_ecmp_gateway(out: Cluster, famil
 
 @FAMILIES
 async def test_with_its_own_address(out: Cluster, family: int) -> None:
-    """Without natOutgoing, and by a rule: the answer needs a way back that the outside does not have by itself."""
+    """Without natOutgoing, and by a rule: the reply needs a return route that the outside lacks by default."""
     for name in ("plain", "choosy-forward"):
         address = await address_of(out, name, family)
         assert await seen(out, name, URLS[family]) == ""
@@ -183,7 +183,7 @@ print(server.accept()[0].getsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG))
 
 @FAMILIES
 async def test_an_egress_path_with_a_smaller_mtu(out: Cluster, family: int) -> None:
-    """The host outside is told of it by the first packet, and a pod when it sends too much at once."""
+    """The external host learns it from the first packet, and a pod when it sends too large a packet."""
     route = ("ip", "route", "change", "default", "via", ROUTER[family])
     await out.lab.node_exec("node1", *route, "mtu", "lock", "1300")
     prefix = await out.lab.remote.in_machine("outside")
@@ -279,7 +279,7 @@ FIREWALLS = {
 
 @pytest.mark.parametrize("firewall", FIREWALLS)
 async def test_a_firewall_that_drops_by_default(out: Cluster, firewall: str) -> None:
-    """An accept in a table of ours does not help there: it must stand in theirs."""
+    """An accept rule in ovnbridge's table does not help there: it must be in the firewall's table."""
     begin, end = FIREWALLS[firewall]
     await out.lab.node_exec("node1", "sh", "-c", begin)
     for family, url in enumerate(URLS):
@@ -330,7 +330,7 @@ for line in sys.stdin:
 
 
 async def test_connections_survive_the_agent(out: Cluster) -> None:
-    """A connection that began before a restart of the agent goes on, and no rule is written anew."""
+    """A connection that began before a restart of the agent continues, and no rule is rewritten."""
 
     async def talker(prefix: tuple[str, ...], role: str) -> asyncio.subprocess.Process:
         pipe = asyncio.subprocess.PIPE
@@ -339,7 +339,7 @@ async def test_connections_survive_the_agent(out: Cluster) -> None:
         )
 
     async def exchange(word: bytes) -> None:
-        """Both sides say a word and hear the other one's."""
+        """Each side sends a word and receives the other's."""
         for process in ends:
             assert process.stdin is not None
             process.stdin.write(word + b"\n")

@@ -32,7 +32,7 @@ async def lab() -> AsyncIterator[Lab]:
 
 
 async def lead(lab: Lab, addresses: dict[str, str]) -> None:
-    """Give each node an address in the network `storage`, and say so."""
+    """Give each node an address in the network `storage`, and declare it."""
     for node, address in addresses.items():
         await add_external_bridge(lab, node)
         await lab.node_exec(node, "ip", "address", "flush", "dev", "br-ex", "scope", "global")

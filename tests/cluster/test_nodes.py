@@ -1,4 +1,4 @@
-"""Nodes that come anew, and go: their chassis in OVN SB, with packets."""
+"""Nodes that are reinstalled or removed: their chassis in OVN SB, with packets."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ async def cluster(request: pytest.FixtureRequest) -> AsyncIterator[Cluster]:
 
 
 async def chassis(cluster: Cluster) -> dict[str, tuple[str, str]]:
-    """Name → the mark and the node that it says."""
+    """Name → the mark and the node that it names."""
     shown = json.loads(await cluster.lab.sbctl("-f", "json", "--columns=name,external_ids", "list", "Chassis"))
     ids = {name: dict(external_ids[1]) for name, external_ids in shown["data"]}
     return {name: (found.get("vendor", ""), found.get("node", "")) for name, found in ids.items()}
@@ -62,7 +62,7 @@ async def test_a_reinstalled_host(cluster: Cluster) -> None:
 
     await until(reached, what="p1 → p3")
     controller = cluster.lab.component("ovn-controller-node3")
-    await controller.kill(signal.SIGKILL)  # as a machine that is wiped: nothing says good-bye
+    await controller.kill(signal.SIGKILL)  # like a host that is wiped: nothing shuts down cleanly
 
     async def ended() -> bool:
         return controller.pid is None

@@ -1,4 +1,4 @@
-"""A day in which nothing goes wrong: nobody is warned, and the doctor finds nothing."""
+"""Normal operation without failures: there are no warnings, and the doctor finds nothing."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.support.waiting import until
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
 HEALTHY = r"(?m)^0 errors, 0 warnings"
-EXPECTED = ("cni plug-ins are not installed",)  # a lab has no portmap, and says so
+EXPECTED = ("cni plug-ins are not installed",)  # a lab has no portmap, and reports that
 
 
 async def doctor(cluster: Cluster, machine: str, *arguments: str) -> str:

@@ -163,7 +163,7 @@ async def test_each_packet_is_copied_once(pair: Cluster) -> None:
 
 @pytest.mark.features
 async def test_copies_for_a_machine_elsewhere(pair: Cluster) -> None:
-    """Both directions arrive in a GRE tunnel with the key that the annotation says, as long as it says so."""
+    """Both directions arrive in a GRE tunnel with the annotation's key, for as long as the annotation is set."""
     target, outside = await address(pair, "far"), pair.lab.options.outside_addresses[0]
     await annotate(pair, mirror=f"gre://{outside}/99")
 

@@ -47,7 +47,7 @@ while time.time() < ends:
 print(made, failed)
 """
 """Connections one after the other. With a `control`, which no policy is about, a failure counts only if the connection
-to the control that began at the same moment was made: a machine that stands still drops nothing."""
+to the control that began at the same moment was made: a stalled host drops nothing."""
 AT_ONCE = """
 import socket, sys, time
 def reached(address):

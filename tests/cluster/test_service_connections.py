@@ -1,6 +1,6 @@
 """Hairpin connections, open TCP connections and steady UDP senders, with packets.
 
-The expected behaviour is kube-proxy's: it refuses only new connections (`pkg/proxy/nftables/proxier.go`), and deletes
+The expected behaviour is kube-proxy's: it rejects only new connections (`pkg/proxy/nftables/proxier.go`), and deletes
 the UDP entries that lead to no serving endpoint (`pkg/proxy/conntrack/cleanup.go`).
 """
 

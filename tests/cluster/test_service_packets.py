@@ -38,7 +38,7 @@ ELSEWHERE = {
     "metadata": {"name": "elsewhere"},
     "spec": {"podSelector": {"matchLabels": {"app": "elsewhere"}}},
 }
-"""A policy that is about nobody here: the first one of a cluster must not cut others off from Services."""
+"""A policy that selects no pod here: the first one of a cluster must not cut others off from Services."""
 
 
 def service(name: str, selector: dict[str, str], node_port: int = 0, **spec: Any) -> dict[str, Any]:
@@ -203,7 +203,7 @@ async def test_affinity(cluster: Cluster, addresses: dict[str, str]) -> None:
 
 @pytest.mark.slow
 async def test_hosts_keep_their_backend_when_another_comes(cluster: Cluster, addresses: dict[str, str]) -> None:
-    """And for no longer than the Service says."""
+    """And for no longer than the Service specifies."""
     few = {"sessionAffinityConfig": {"clientIP": {"timeoutSeconds": 1}}}
     items = [
         server("kept-1", "node1", kept="yes"),
@@ -219,7 +219,7 @@ async def test_hosts_keep_their_backend_when_another_comes(cluster: Cluster, add
     seen: set[str] = set()
 
     async def all_answer(count: int) -> bool:
-        """The clients of `short` are asked for anew after a second without a word."""
+        """The clients of `short` are balanced again after an idle second."""
         await asyncio.sleep(1.2)
         seen.add((await ask(cluster, "node3", found["short"]))[0])
         return len({text for text in seen if "." in text}) == count
@@ -317,7 +317,7 @@ while True:
 
 
 async def test_a_vpc_dns_is_ready_while_its_address_resolves(cluster: Cluster) -> None:
-    """In a VPC that nobody outside reaches. The servers here are ours: a lab does not run what an image decides."""
+    """In a VPC that is unreachable from outside. The test provides the servers: a lab does not run images."""
     settings = {"coredns-vip": "10.96.0.3", "nad-name": "api", "nad-provider": "api.default.ovn"}
     meta = {"name": "vpc-dns-config", "namespace": "kube-system"}
     inside = {"vpc": "tenant", "cidrBlock": "10.77.0.0/24"}
@@ -381,7 +381,7 @@ print("new" if new == 100 else "old")
 
 
 def deployment(version: str) -> dict[str, Any]:
-    """Servers that answer for some seconds after they were told to end, as programs behind a Service should."""
+    """Servers that answer for some seconds after the signal to terminate, as programs behind a Service should."""
     template = pod("", "", "/usr/bin/python3", "-c", GRACEFUL, app="rolling")
     del template["spec"]["nodeName"]
     (container,) = template["spec"]["containers"]

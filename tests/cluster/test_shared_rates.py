@@ -106,7 +106,7 @@ async def limited_now(cluster: Cluster) -> bool:
     ids=lambda of: of[0],
 )
 async def test_pods_share_a_rate(cluster: Cluster, limited: tuple[str, str]) -> None:
-    """All together get what the annotation says in each direction, one alone gets all of it; no limit without it."""
+    """All together get the annotated rate in each direction, one alone gets all of it; no limit without it."""
     rates = {"egress": EGRESS, "ingress": INGRESS}
     await cluster.lab.kubectl(
         "annotate", *limited, *(f"ovnbridge.io/total-{way}-rate={to}" for way, to in rates.items())

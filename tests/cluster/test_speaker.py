@@ -99,7 +99,7 @@ async def router(lab: Lab, machine: str) -> AsyncIterator[None]:
 
 
 async def learned(lab: Lab, machine: str, question: str) -> dict[str, Any]:
-    """What a router says of its table of BGP."""
+    """Return a router's view of its BGP table."""
     command = ("vtysh", "--vty_socket", str(lab.directory / f"frr-{machine}"), "-c", f"show bgp {question} json")
     answer = await lab.node_exec(machine, *command, check=False)
     found: dict[str, Any] = json.loads(answer.stdout) if answer.stdout.startswith("{") else {}
@@ -183,7 +183,7 @@ async def test_every_kind_of_session(lab: Lab) -> None:
         assert path["community"]["string"] == "64512:7"
 
         async def counts() -> dict[str, list[float]]:
-            """What the speaker tells about BFD, by neighbour."""
+            """Return the speaker's BFD metrics, by neighbour."""
             page = await lab.node_exec("node1", "curl", "-sS", "http://172.30.0.101:10667/metrics")
             found: dict[str, list[float]] = {}
             for name, value in re.findall(r"^kube_ovn_speaker_bfd_(\w+)\{.*\} (\S+)$", page.stdout, re.M):

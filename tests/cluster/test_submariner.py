@@ -27,7 +27,7 @@ NODES = ("node1", "node2")
 
 @dataclass
 class Cluster:
-    """A lab, and the node that is Submariner's active gateway. `number` tells its addresses from the other lab's."""
+    """A lab, and the node that is Submariner's active gateway. `number` makes its addresses unique among the labs."""
 
     number: int
     lab: Lab

@@ -1,4 +1,4 @@
-"""`ovnbridge sysdump` of a lab: it answers offline what the cluster would, and tells no secret."""
+"""`ovnbridge sysdump` of a lab: it answers offline what the cluster would, and contains no secret."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ spec:
 
 
 async def ovnbridge(cluster: Cluster, *arguments: str) -> str:
-    """What it prints beside the controller, where the environment says what the controller's flags are."""
+    """Return its output beside the controller, where the environment has the controller's flags."""
     lab = ("-m", "ovnbridge_lab", "node", "--name", cluster.lab.name, "central", "--")
     return await said(sys.executable, *lab, sys.executable, "-m", "ovnbridge", *arguments)
 

@@ -169,7 +169,7 @@ async def _listening(lab: Lab) -> bool:
 
 
 async def test_the_bridge_has_the_interfaces_name(lab: Lab) -> None:
-    """`exchangeLinkName`: who knows the host's interface by its name finds the address there, and nobody is cut off."""
+    """`exchangeLinkName`: the address stays under the host interface's name, and no connection is interrupted."""
 
     async def kinds() -> dict[str, str]:
         links = json.loads((await lab.node_exec("node1", "ip", "-j", "-d", "link")).stdout)
@@ -193,7 +193,7 @@ async def test_the_bridge_has_the_interfaces_name(lab: Lab) -> None:
 
 
 async def test_an_agent_that_starts_announces_the_address(lab: Lab) -> None:
-    """The one before it may have been killed after it had moved the address and before it had told the neighbours."""
+    """The previous agent may have been killed after it moved the address and before it notified the neighbours."""
     await apply(lab, NETWORK)
     await until(lambda: ready(lab), what="the network ready on both nodes")
     agent, address = lab.component("cni-node1"), HOSTS["node1"]

@@ -203,7 +203,7 @@ async def test_dual_stack_and_ipv6_only_peers(cluster: Cluster) -> None:
 
 @pytest.mark.packets("routes")
 async def test_routes_redirect(cluster: Cluster) -> None:
-    """A static route and a policy route of each family lead to a pod that holds addresses which nobody else knows."""
+    """A static route and a policy route of each family lead to a pod that has otherwise unknown addresses."""
     spec = {"namespaces": ["routed"]}
     await apply(
         cluster.lab,

@@ -1,4 +1,4 @@
-"""Run on a lab's central machine: what `policy check` and `trace` say of many connections, from one read of the state.
+"""Run on a lab's central host: the verdicts of `policy check` and `trace` for many connections, from one state.
 
 The argument is a JSON list of [source, address, protocol, port]. For each, the output has both commands' paths.
 """

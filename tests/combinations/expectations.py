@@ -146,7 +146,7 @@ def losing_rules(cluster):
 
 
 def overridden_rules(cluster):
-    """Return the names of the rules that a floating IP overrides. Their status may say either."""
+    """Return the names of the rules that a floating IP overrides. Their status may be either."""
     names = set()
     for rule in cluster.all(Snat):
         if forwarding.floating_ip_of(cluster, cluster.holder_of(rule), rule.internal):
@@ -271,6 +271,6 @@ def _pod_verdicts(cluster, pod, direction, remote, protocol):
     elif cluster.vpc_of(pod) == DEFAULT_VPC:
         exemptions = (True,)
     else:
-        # Nodes belong to the default VPC. The manual does not say whether a pod of another VPC has an own node.
+        # Nodes belong to the default VPC. The manual does not specify whether a pod of another VPC has an own node.
         exemptions = (False, True)
     return {firewall.passes(cluster, pod, direction, remote, protocol, own_node=exempt) for exempt in exemptions}

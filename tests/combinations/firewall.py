@@ -1,6 +1,6 @@
 """Whether subnet ACLs, security groups, NetworkPolicies and private subnets let a connection pass.
 
-The order is that of docs/reference/policies.md. Replies always pass, so only the first packet is judged.
+The order is that of docs/reference/policies.md. Replies always pass, so only the first packet is evaluated.
 """
 
 from __future__ import annotations

@@ -55,7 +55,7 @@ class Hop(enum.StrEnum):
 
 @dataclass(frozen=True)
 class Route:
-    """One way that a packet may take. A way out of the cluster has no receiver yet."""
+    """One path that a packet may take. An egress path has no receiver yet."""
 
     hops: tuple[Hop, ...]
     sources: tuple
@@ -396,7 +396,7 @@ class _Packet:
         server = cluster[rule.internal]
         ways_back = {way.hops[0] for way in ways_out(cluster, server, self.family)}
         if isinstance(holder, Attachment):
-            # Replies follow the server's way out, so a gateway pod may take them.
+            # Replies follow the server's egress path, so a gateway pod may take them.
             arrival = _through_ovn(cluster, route, rule, receiver=server.name)
             replies_return = ways_back.isdisjoint({Hop.NAT_GATEWAY, Hop.EGRESS_GATEWAY})
             may_be_dropped = _may_exceed_recirculations(cluster, route, rule)

@@ -31,7 +31,7 @@ async def check_losing_rules(lab, cluster):
 async def check_traces(commands, cluster, expected, answered, draw):
     violations = []
     for probe in _probes_to_trace(cluster, expected, draw):
-        # A probe that fails is reported as that, and says nothing about the trace.
+        # A failed probe is reported separately, and proves nothing about the trace.
         if answered[probe] == expected[probe].required:
             violations += await _check_trace(commands, cluster, probe, expected[probe], answered[probe])
     return violations

@@ -1,4 +1,4 @@
-"""What the console says about flows, for an operator and for a tenant. Verdicts follow from the NetworkPolicy API."""
+"""What the console shows about flows, to an operator and to a tenant. Verdicts follow from the NetworkPolicy API."""
 
 from __future__ import annotations
 

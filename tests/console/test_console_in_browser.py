@@ -200,7 +200,7 @@ async def test_in_the_cluster_each_token_sees_its_namespaces(lab, beside_the_rol
 
 
 async def test_a_name_like_a_tag_in_a_sysdump_is_shown_as_text(lab, browser, tmp_path):
-    """An API server accepts no such name, but a sysdump comes from somebody else."""
+    """An API server accepts no such name, but a sysdump is untrusted input."""
     await connect(lab, "web", "db", 5432)
     archive = lab.directory / "dump.tar.gz"
     await command(lab, "sysdump", "-o", str(archive))

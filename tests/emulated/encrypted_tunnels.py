@@ -1,7 +1,7 @@
 """Two nodes that encrypt their tunnel, on a kernel with Open vSwitch's datapath and ESP.
 
 The first process is the administrator, who makes the nodes' networks; each node is a process of its own with the
-agent's code, strongSwan as its pod runs it, and Open vSwitch. What ovn-controller does when NB says `ipsec` is done by
+agent's code, strongSwan as its pod runs it, and Open vSwitch. What ovn-controller does when NB sets `ipsec` is done by
 hand: it names the other end of each tunnel. The controller's code signs certificates, without an API server between.
 """
 
@@ -127,7 +127,7 @@ def be_node(node: int) -> None:
 
 
 def on(node: int, command: str) -> str:
-    """What a command says in a node."""
+    """Run a command in a node, and return its output."""
     process = (HOME / f"process{node}").read_text()
     enter = ["nsenter", "-t", process, "-m", "-n", "-r", "-w", "sh", "-ec", command]
     done = subprocess.run(enter, text=True, capture_output=True, check=False)

@@ -1,6 +1,6 @@
 """An egress gateway's program joins the EVPN of an FRR peer, on a kernel with VRFs.
 
-Runs as root in a machine of its own (`tools/emulated`); says what is wrong by an AssertionError. Network namespaces:
+Runs as root in an emulated host (`tools/emulated`), and fails with an AssertionError. Network namespaces:
 
     client - router (the VPC's) - gateway - spine - leaf (FRR, a VTEP) - server (in the VPN)
 """

@@ -1,6 +1,6 @@
-"""Interfaces of a host that are lent to a provider network, on a kernel with Open vSwitch's datapath, VLANs and bonds.
+"""Host interfaces that are attached to a provider bridge, on a kernel with Open vSwitch's datapath, VLANs and bonds.
 
-Runs as root in a machine of its own (`tools/emulated`); says what is wrong by an AssertionError.
+Runs as root in an emulated host (`tools/emulated`), and fails with an AssertionError.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """Runs all of the chart's containers in a lab of two nodes with a real control plane, and Prometheus beside them.
 
 The lab's own OVN daemons and roles are replaced by the chart's commands: the supervisors of `ovnbridge.ovn`, with TLS,
-node certificates and Raft clusters of one member. The pingers run in pods, behind the switch. This module stands in for
+node certificates and Raft clusters of one member. The pingers run in pods, behind the switch. This module simulates
 the kubelet: it restarts containers, reports their readiness in Pod objects, and mounts the Secret of the databases.
 """
 
@@ -71,7 +71,7 @@ class Installation:
         self.mounted = directory / "mounted"
         self.refreshes_mount = True
         self._pods = {}
-        """For each Pod that stands for containers in the host network: its machine, and their names."""
+        """For each Pod that represents containers in the host network: its host, and their names."""
         self._kubelet = None
 
     async def __aenter__(self):

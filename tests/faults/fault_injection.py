@@ -60,7 +60,7 @@ class FaultInjection:
         self.api_proxy.cut()
 
     def lose_api(self, what: str, seconds: float) -> None:
-        """Requests or replies get lost for a while, then the connections end: a write has landed and nobody knows."""
+        """Drop requests or replies for a while, then close the connections: a write is applied but unconfirmed."""
         self._lose([self.api_proxy], what, seconds)
 
     # -- actions: faults of NB -------------------------------------------------------------------------------------
@@ -75,7 +75,7 @@ class FaultInjection:
         self._lose(self.proxies, what, seconds)
 
     def pause_nb(self, seconds: float) -> None:
-        """The server stands still for a while."""
+        """Stall the server for a while."""
         for server in self.servers:
             server.pause()
         self._later(seconds, self._unpause)

@@ -110,7 +110,7 @@ def _live(main: Any, request: dict[str, Any]) -> None:
         status = main(request["argv"])
     except SystemExit as end:
         status = int(end.code or 0)
-    except BaseException:  # noqa: BLE001 - the process ends here, and says why
+    except BaseException:  # noqa: BLE001 - the process ends here, and prints why
         traceback.print_exc()
     finally:
         os._exit(status)

@@ -74,7 +74,7 @@ class Harness(FaultInjection):
     """One cluster without kubelets: an API server in this process, NB and the controller as children."""
 
     def __init__(self, *, raft: bool = False, listens: bool = False, flags: tuple[str, ...] = ()) -> None:
-        """`listens`: the controller serves HTTP at `health_port`. `flags` are further ones of it."""
+        """`listens`: the controller serves HTTP at `health_port`. `flags` are its additional flags."""
         super().__init__()
         self.health_port = free_port() if listens else 0
         self._flags = flags
@@ -141,7 +141,7 @@ class Harness(FaultInjection):
     # -- running scripts -------------------------------------------------------------------------------------------
 
     async def run(self, actions: Iterable[Action]) -> None:
-        """Do a script; what goes wrong is told with everything needed to repeat it."""
+        """Run a script; a failure is reported with everything needed to repeat it."""
         for action in actions:
             self.log.append(action)
             try:
@@ -237,7 +237,7 @@ class Harness(FaultInjection):
         self._controller = self._stopping = None
 
     def _check_alive(self) -> None:
-        """A controller that has ended says that leadership is lost; like a kubelet, start it again then."""
+        """A controller that has exited reports that leadership is lost; restart it then, as a kubelet does."""
         if self._controller is not None and self._controller.poll() is not None:
             output = self._output()
             if "LeadershipLost" not in output and "Deposed" not in output:
@@ -386,7 +386,7 @@ class Harness(FaultInjection):
         return names
 
     async def snapshot(self) -> dict[str, list[str]]:
-        """Everything of ours in NB, comparable."""
+        """Return all owned rows of NB in a comparable form."""
         found = await self.rows(*COMPARED)
         for router in found["Logical_Router"]:
             del router["_uuid"]  # It derives from that of NB_Global, so that it differs between clusters.

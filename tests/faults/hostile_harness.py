@@ -26,10 +26,10 @@ class Stand(Harness):
         self.create("apiextensions.k8s.io", "v1", "customresourcedefinitions", copy.deepcopy(ATTACHMENTS))
 
     def _observe(self, collection: Collection, change: Change) -> None:
-        """Not watched: hostile objects may well say that two pods have one address."""
+        """Not watched: hostile objects may well claim that two pods have one address."""
 
     def write(self, obj: Json) -> bool:
-        """Create an object of any kind; whether the API server takes it. It must say why not."""
+        """Create an object of any kind, and return whether the API server accepts it. A rejection needs a message."""
         resource = RESOURCES[obj["kind"]]
         body = json.loads(json.dumps(obj)) | {"apiVersion": resource.api_version}
         if obj["kind"] == "Pod":
@@ -54,7 +54,7 @@ class Stand(Harness):
         return entry.decode() if entry is not None else None
 
     def warned(self) -> set[tuple[str, str, str]]:
-        """Kind, namespace and name of what has a warning of ours that says something."""
+        """Return kind, namespace and name of each object that has a non-empty warning from ovnbridge."""
         return {
             (about["kind"], about.get("namespace", ""), about["name"])
             for event in self.objects("", "events")

@@ -228,7 +228,7 @@ def test_unusable_arguments_are_reported_in_one_line(tmp_path: Path, arguments: 
 
 @pytest.mark.slow
 async def test_a_pod_that_should_have_ended_lets_its_address_go() -> None:
-    """Its node is gone, so nobody ends it; the process looks at its clock, and the pod's object stays."""
+    """Its node is gone, so no kubelet ends it; the process uses a timer, and the pod's object stays."""
     async with Harness() as harness:
         harness.node("node-9")
         harness.pod("a", "web", "node-9")

@@ -32,7 +32,7 @@ async def _run(seed: int, kills: int, *, raft: bool = False, everything: bool = 
 async def _compare_with_rebuilt(harness: Harness) -> None:
     """What many half-done runs have left is what one makes from nothing."""
     if isinstance(harness, FullCluster):
-        # Nothing could make these anew: the DHCP options that a set's port keeps of its last pod until the next one
+        # Nothing could recreate these: the DHCP options that a set's port keeps of its last pod until the next one
         # comes, and the rows of a subnet whose VPC is gone.
         await harness.run([("put", "subnets", SETS, {"enableDHCP": False})])
         await harness.run([*(("put", "vpcs", f"v{number}", {}) for number in (1, 2, 3)), ("settle",)])
@@ -63,7 +63,7 @@ async def test_kills_with_raft(everything: bool) -> None:
 
 
 async def test_emptied_database_is_rebuilt() -> None:
-    """NB is lost while the controller runs: the same rows come back, with nobody restarting anything."""
+    """NB is lost while the controller runs: the same rows come back without any restart."""
     async with Harness() as harness:
         await harness.run([("pod", ns, f"p{n}", f"node-{n % 3 + 1}") for ns in "ab" for n in range(10)])
         await harness.run([("settle",)])

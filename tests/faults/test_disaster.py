@@ -101,7 +101,7 @@ def _text(table: str, row: Mapping[str, Any], names: Mapping[str, str]) -> str:
 
 
 async def statement(harness: FullCluster) -> dict[str, Any]:
-    """What Kubernetes says of addresses and subnets."""
+    """Return the state of addresses and subnets in Kubernetes."""
     kinds = ("ips", "subnets", "vips", "ippools", "vpcs")
     return {
         kind: {o["metadata"]["name"]: (o.get("spec"), o.get("status")) for o in harness.objects("kubeovn.io", kind)}
@@ -146,7 +146,7 @@ async def test_an_older_backup_is_brought_up_to_date(full_cluster: FullCluster) 
 
 
 async def test_the_schema_is_upgraded_under_the_running_controller(tmp_path: Path) -> None:
-    """An older schema lacks columns that are written as soon as the server has them; nobody restarts anything."""
+    """An older schema lacks columns, which are written as soon as the server has them, without any restart."""
     newer = json.loads(NB_SCHEMA.read_text())
     older = json.loads(json.dumps(newer))
     older["version"] = "5.0.0"

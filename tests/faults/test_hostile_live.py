@@ -1,4 +1,4 @@
-"""The running controller, a real NB server and the embedded API against objects that nobody should write."""
+"""The running controller, a real NB server and the embedded API against hostile objects."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ COUNT = 240
 
 
 def silent(obj: Json, now: Object, warned: set[tuple[str, str, str]], ports: set[str], routers: set[str]) -> bool:
-    """Whether an object neither works nor has a word said about it."""
+    """Whether an object neither works nor has an error reported on it."""
     kind, meta, status = obj["kind"], obj["metadata"], now.get("status") or {}
     said = {c["type"]: c["status"] for c in status.get("conditions") or ()} if kind != "Node" else {}
     if (kind, meta.get("namespace", ""), meta["name"]) in warned or said.get("Ready") == "False":

@@ -28,7 +28,7 @@ async def test_live() -> None:
         assert "Logical_Switch_Port web.a" in found[0]["units"][0]["rows"]
         assert await harness.snapshot() == before
 
-        # Without its controller the cluster drifts, and the plan says so.
+        # Without its controller the cluster drifts, and the plan shows it.
         harness._end_controller()
         harness.pod("a", "new", "node-2")
         status, report, err = await command(harness, "plan")

@@ -12,7 +12,7 @@ from tests.faults.full_cluster import FullCluster
 from tests.faults.harness import NODES, NOTE, SMALL_CAPACITY, Violation
 
 ROUNDS, PODS, REFUSED = 20, 1000, 60
-"""Of each round's pods `REFUSED` ask for addresses in a subnet that has only a few: each gets events."""
+"""Of each round's pods `REFUSED` request addresses in a subnet that has only a few: each gets events."""
 WARM = 12
 """Rounds until the caches of fixed size are full."""
 GROWTH = 1 << 20

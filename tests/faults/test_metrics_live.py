@@ -49,7 +49,7 @@ async def test_only_row_changes_by_other_clients_are_counted() -> None:
             async with session.get(address) as reply:
                 found = values(await reply.text())
             tables = {dict(labels).get("table", ""): n for (name, labels), n in found.items() if "drift_rep" in name}
-            # northd once writes all options of NB_Global as it has read them, before ours were there.
+            # northd once writes all options of NB_Global as it has read them, before ovnbridge's were there.
             return {table: number for table, number in tables.items() if number and table != "NB_Global"}
 
         for number in range(20):

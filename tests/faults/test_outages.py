@@ -72,7 +72,7 @@ async def test_a_leader_that_cannot_renew_stops_writing_within_the_lease(field: 
 
 
 async def test_nb_is_away_for_longer_than_the_lease(field: Field) -> None:
-    """The leader goes on leading, addresses are given; what waits for NB says so, and is written when NB is back."""
+    """The leader keeps leading and allocating; what waits for NB reports it, and is written when NB is back."""
     leader = await field.candidate("first", lease=LEASE)
     await leader.leading()
     field.pod("a", "before", "node-1")
@@ -96,7 +96,7 @@ async def test_nb_is_away_for_longer_than_the_lease(field: Field) -> None:
 
 async def test_a_backup_that_another_leader_wrote(field: Field) -> None:
     """Its epoch is not the leader's, who therefore ends as if deposed; the kubelet starts it again, and it brings the
-    database up to date: somebody has to put the backup in place, nobody has to do more."""
+    database up to date: an administrator only has to put the backup in place."""
     first, second = await field.pair(lease=LEASE)
     field.backup_nb()
     first.process.terminate()

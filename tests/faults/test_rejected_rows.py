@@ -1,4 +1,4 @@
-"""NB refuses a row: the person who made the object is told on it, the object does not say Ready, all else goes on."""
+"""NB rejects a row: the error is reported on its object, which is not Ready, and everything else continues."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ async def test_a_rejected_row_is_reported_on_its_object(tmp_path: Path) -> None:
         harness.pod("a", "later", "node-2")
         await harness.settle()
 
-        # Whoever repairs the database need not do anything else.
+        # Repairing the database is the only step needed.
         subprocess.run(["ovsdb-client", "convert", harness.servers[0].remote, str(NB_SCHEMA)], check=True)
         await eventually(lambda: harness.conditions().get("Ready") == "True", "Ready", 90)
         names = {row["name"] for row in (await harness.rows("Logical_Switch"))["Logical_Switch"]}

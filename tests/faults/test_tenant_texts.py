@@ -1,4 +1,4 @@
-"""Whatever texts a tenant writes to his pods: the others' pods get their ports, and his are told what is wrong."""
+"""Whatever text a tenant writes on its pods, other pods get their ports, and the tenant's report the error."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ PROVIDERS = ("ovn", "nad-0.a.ovn")
 
 async def test_no_text_stops_the_network_programming() -> None:
     async with Stand() as at:
-        hostile = {}  # while the controller is still starting: who waits is told all the same
+        hostile = {}  # while the controller is still starting: a waiting pod still gets its event
         for number, note in enumerate(NOTES):
             for kind, text in TEXTS.items():
                 name = f"{kind}-{number}"

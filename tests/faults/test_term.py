@@ -16,7 +16,7 @@ from ovnbridge.ovsdb.errors import Deposed
 
 
 class Sent:
-    """Stands for the process's connection."""
+    """Replaces the process's connection."""
 
     def __init__(self) -> None:
         self.methods: list[str] = []

@@ -78,7 +78,7 @@ async def test_open_vswitch_keeps_its_image_until_it_changes(tmp_path: Path) -> 
 
         async def switch(image, build=f"{release}/4.0.0-1/a", **values):
             values["ovnbridge"] = {"image": image, "switchBuild": build}
-            # Helm refuses to render over objects that another owner created.
+            # Helm does not render over objects that another owner created.
             arguments = ("--dry-run=server", "--take-ownership", "--kubeconfig", plane.kubeconfig_path)
             return (await asyncio.to_thread(chart.render, values, *arguments)).find("ovs-ovn")
 

@@ -109,7 +109,7 @@ async def test_a_node_changes_to_dpdk_and_back_and_errors_leave_its_network():
         assert await vsctl(lab, "get", "Bridge", "br-phy", "_uuid", "ports") == bridge
         await still_reach_each_other(lab)
 
-        # Only DPDK itself can tell that it has no such driver.
+        # Only DPDK itself can detect that it has no such driver.
         await configure(lab, ["DPDK_DEV=net_unknown0", TUNNEL], SHARED_CPU)
         await pod_reports(lab, "DPDK cannot open net_unknown0")
         await until(lambda: has_ordinary_bridge(lab), "the ordinary switch is back", timeout=120)

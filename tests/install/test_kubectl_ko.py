@@ -132,7 +132,7 @@ async def test_what_is_taken_home(cluster: Lab, tmp_path: Path) -> None:
     with tarfile.open(archive) as packed:
         names = [name.partition("/")[2] for name in packed.getnames()]
     assert "nb.db" in names
-    assert "MISSING.txt" not in names  # the rights of the controller's account are enough
+    assert "MISSING.txt" not in names  # the permissions of the controller's account are enough
     assert [name for name in names if name.startswith("logs/node2/ovs-ovn")]
     await ko(cluster, "log", "all", str(folder))
     for place in ("node1/kube-ovn", "node1/ovn", "node2/openvswitch", "node2/linux/nftables", "nb.db", "doctor.txt"):

@@ -86,7 +86,7 @@ class Installed:
 
 
 async def refusal(request: Awaitable[object]) -> str:
-    """What the API server says against it, "" when it does what is asked."""
+    """Return the API server's rejection message, or "" if it accepts the request."""
     try:
         await request
     except ApiError as error:
@@ -162,7 +162,7 @@ async def test_an_agent_writes_to_what_is_its_own(installed: Installed) -> None:
 async def test_a_node_gets_a_certificate_for_its_own_chassis(
     installed: Installed, northbound: Server, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The node's side as its container runs it, and a controller with the rights that the chart gives it."""
+    """The node's side as its container runs it, and a controller with the permissions that the chart gives it."""
     for name, value in {"ENABLE_SSL": "true", "OVN_TLS_DIR": str(tmp_path / "node")}.items():
         monkeypatch.setenv(name, value)
     monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "127.0.0.1")
@@ -215,7 +215,7 @@ async def test_a_node_gets_a_certificate_for_its_own_chassis(
 
 
 async def refused(step: Callable[[], object]) -> bool:
-    """Whether a step of a container's command says that it has to wait."""
+    """Whether a step of a container's command reports that it has to wait."""
     try:
         await asyncio.to_thread(step)
     except ToolError:
@@ -239,7 +239,7 @@ ROLES = {
 
 @contextlib.contextmanager
 def running(command: Sequence[str], directory: Path) -> Iterator[Callable[[], str]]:
-    """A role's process; yields what it has said when it has ended, "" before."""
+    """A role's process; yields its output once it has exited, and "" before."""
     environment = {**os.environ, "NODE_NAME": "n1", "POD_IP": "127.0.0.1", "ENABLE_BIND_LOCAL_IP": "true"}
     log = directory / "log"
     with log.open("wb") as file:

@@ -1,6 +1,6 @@
 """What the tests of the Kubernetes edge share: a recording sink, a desired store by hand, and a scripted server.
 
-The scripted server answers lists and watches byte for byte as a test says, for faults that a well-behaved server does
+The scripted server answers lists and watches with a test's exact bytes, for faults that a well-behaved server does
 not have; everything else runs against the embedded API server.
 """
 
@@ -148,7 +148,7 @@ def _reply(value: Any) -> web.Response:
 
 
 class Scripted:
-    """A server of pods that does what the scripts say: one call of a script for each request."""
+    """A server of pods that follows scripts: one call of a script for each request."""
 
     def __init__(self) -> None:
         self.lists: list[Callable[[web.Request], Any]] = []

@@ -1,4 +1,4 @@
-"""`events`: posted once, counted when they come again, and never in anybody's way."""
+"""`events`: posted once, counted when they repeat, and never blocking other writes."""
 
 from __future__ import annotations
 
@@ -185,7 +185,7 @@ async def test_events_wait_for_the_server_but_not_for_ever(
 async def test_a_namespace_that_ends_is_nothing_to_warn_of(
     connection: Connection, start: Any, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """Its pods' last events are refused with 403, in every cluster, every day."""
+    """Its pods' last events are rejected with 403, which is routine in every cluster."""
     body = {"metadata": {"name": "going"}, "spec": {"finalizers": ["kubernetes"]}}
     await connection.create(NAMESPACE, "", body)
     meta = {"name": "a", "finalizers": ["example.org/held"]}

@@ -43,7 +43,7 @@ class _InstantSelector(selectors.SelectSelector):
 
 
 class VirtualLoop(asyncio.SelectorEventLoop):
-    """Time passes only when everybody waits."""
+    """Time passes only when all tasks wait."""
 
     def __init__(self) -> None:
         self.instant = _InstantSelector()
@@ -95,7 +95,7 @@ class Store:
 
 
 class Link:
-    """One candidate's way to the store, with faults drawn at random. Stands in for a Connection."""
+    """One candidate's path to the store, with random faults. Replaces a Connection."""
 
     def __init__(self, store: Store, chance: random.Random, badness: float = 0.0) -> None:
         self.store = store
@@ -111,7 +111,7 @@ class Link:
             async with asyncio.timeout(timeout):
                 await self._inject_fault()
                 reply = self.store.apply(method, None if body is None else msgspec.json.decode(body))
-                await self._inject_fault()  # it landed, and nobody knows
+                await self._inject_fault()  # applied, but unconfirmed
                 await asyncio.sleep(self.slow)
                 return reply
         except TimeoutError as error:
@@ -211,7 +211,7 @@ def test_never_two_leaders(seed: int, badness: float, winding_down: float) -> No
         assert len(referee.leaders) == 1
         await cancel_all(tasks.values())
         assert not referee.leaders
-        # An epoch comes again only where its holder took its own lease back before anybody else had it.
+        # An epoch repeats only where its holder reacquired its Lease before another candidate held it.
         epochs = [epoch for epoch, _ in itertools.groupby(referee.terms)]
         assert len(set(epochs)) == len(epochs)
 
@@ -362,7 +362,7 @@ def test_the_lease_is_watched_without_a_gap() -> None:
 
 
 def test_a_failing_watch_does_not_prolong_a_rivals_lease() -> None:
-    """An ERROR event says nothing about the lease: what was seen of it before still counts."""
+    """An ERROR event has no information about the Lease: its last observed state still counts."""
 
     async def scenario() -> None:
         loop = asyncio.get_running_loop()

@@ -1,4 +1,4 @@
-"""What is logged of a server that is away, refuses, or lets another one lead: each change of state once."""
+"""What is logged when a server is down, rejects requests, or has another leader: each change of state once."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _STANDARD = {*vars(logging.makeLogRecord({})), "message"}
 
 @pytest.fixture
 def lines(caplog: pytest.LogCaptureFixture) -> Iterator[Lines]:
-    """What anybody sees who does not debug; grows."""
+    """The lines that are logged above the debug level; grows."""
     found: Lines = []
 
     class Handler(logging.Handler):
@@ -68,7 +68,7 @@ async def test_a_server_that_goes_and_comes_back(
 
 
 async def test_a_kind_that_cannot_be_listed(lines: Lines) -> None:
-    """Told once, and again after it has worked, also when no event has come in between."""
+    """Logged once, and again after it has worked, even if no event has come in between."""
     script = Scripted()
     script.lists = [
         *[refuse(403, "Forbidden")] * 3,

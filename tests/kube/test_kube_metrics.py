@@ -1,4 +1,4 @@
-"""`figures`, `observe.figures` and `observe.kubernetes`: what a page of metrics says about the Kubernetes edge."""
+"""The metrics of the Kubernetes client, as they appear on the metrics page."""
 
 from __future__ import annotations
 

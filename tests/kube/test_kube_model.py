@@ -1,4 +1,4 @@
-"""What the World keeps of built-in objects: what is equal is kept once, what nobody reads is not kept."""
+"""What the World keeps of built-in objects: equal values are shared, and unused fields are dropped."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ def test_the_copy_of_the_object_that_kubectl_leaves_is_not_kept() -> None:
 def test_owners_that_keep_addresses_are_kept() -> None:
     kinds = ("ReplicaSet", "StatefulSet")
     owners = [{"apiVersion": "apps/v1", "kind": kind, "name": "o", "uid": "u"} for kind in kinds]
-    # Of owners that keep no addresses nobody asks which one it is, only whether there is one.
+    # For owners that keep no addresses, only their presence matters, not their identity.
     stateful = OwnerReference(api_version="apps/v1", kind="StatefulSet", name="o", uid="u")
     expected = (OwnerReference(kind="ReplicaSet"), stateful)
     assert pod("a", ownerReferences=owners).metadata.owner_references == expected

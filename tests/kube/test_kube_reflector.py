@@ -49,7 +49,7 @@ from ovnbridge.reactor.sources import KubeSource
 
 
 class Sleeps:
-    """Stands in for asyncio.sleep: records how long it was asked for, and returns soon."""
+    """Replaces asyncio.sleep: records the requested duration, and returns soon."""
 
     def __init__(self) -> None:
         self.seconds: list[float] = []

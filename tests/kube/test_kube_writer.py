@@ -1,4 +1,4 @@
-"""`writer`: the server ends up as desired through conflicts, refusals and outages, with no request too many."""
+"""`writer`: the server ends up as desired through conflicts, rejections and outages, with no request too many."""
 
 from __future__ import annotations
 
@@ -137,7 +137,7 @@ async def test_a_foreign_finalizer_survives_a_race(server: ApiServer, connection
         server.faults.delay(0.3, r"PATCH .*/pods/a")
         rig.want(Finalizer("Pod", POD_A, OURS))
         await until(lambda: patches(server))
-        # Lands while ours is under way.
+        # Applied while the writer's request is in flight.
         server.faults.clear()
         await connection.patch(POD, "default", "a", {"metadata": {"finalizers": ["example.com/theirs"]}})
         await rig.settled()
@@ -421,7 +421,7 @@ async def test_a_lease_that_another_client_created_first_is_read_and_kept(
 ) -> None:
     async with start((IPS, IP)) as rig:
         await until(lambda: server.faults.open_watches)
-        server.faults.fail(503, None, r"GET /apis/kubeovn.io/v1/ips$")  # the watch tells nothing
+        server.faults.fail(503, None, r"GET /apis/kubeovn.io/v1/ips$")  # the watch delivers nothing
         server.faults.drop_watches()
         await custom.create(IPS, "", {"apiVersion": "kubeovn.io/v1", "kind": "IP", **ip_body("a", "10.9.9.9")})
         rig.wanted.bodies["IP", "a"] = ip_body("a")

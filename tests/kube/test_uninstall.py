@@ -1,4 +1,4 @@
-"""`ovnbridge uninstall`: objects go although nobody removes their finalizers, and objects of others lose our marks."""
+"""`ovnbridge uninstall`: objects go although no controller removes their finalizers; foreign ones lose our marks."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def workload(name: str, app: str) -> dict[str, Any]:
 
 
 async def clean_when_asked(connection: Connection) -> str:
-    """In place of the cleaner's pods: says that they are ready, and which image they were to run."""
+    """Replaces the cleaner's pods: reports them as ready, and records which image they were to run."""
     while True:
         try:
             found = await connection.get(DAEMON_SET, SYSTEM, CLEANER)
@@ -102,7 +102,7 @@ async def test_the_cleaner_uses_the_directories_of_the_installation(custom: Conn
 
 @pytest.mark.parametrize("image", ["registry/ovnbridge:1", "kubeovn/kube-ovn:v1.13.0"])
 async def test_who_comes_next_finds_pods_and_addresses(custom: Connection, image: str) -> None:
-    """With --keep-pods: nobody writes any more, the pods of Open vSwitch run on, and no object is gone."""
+    """With --keep-pods: all writers stop, the pods of Open vSwitch keep running, and no object is deleted."""
     connection = custom
     subnet = {
         "metadata": {"name": "s"},

@@ -140,7 +140,7 @@ async def test_a_deployment_becomes_pods_on_ready_nodes(plane: RealControlPlane)
 
 async def test_a_pod_may_name_a_service_account_made_just_before(plane: RealControlPlane) -> None:
     metadata = {"name": "fresh", "namespace": "fresh"}
-    # A pod on a node without a kubelet would not go away when it is deleted: nobody confirms that it has ended.
+    # A pod on a node without a kubelet would not go away when it is deleted: nothing confirms that it has ended.
     worker = pod("worker", serviceAccountName="fresh", nodeSelector={"no": "node"})
     worker["metadata"]["namespace"] = "fresh"
     await apply(
@@ -370,7 +370,7 @@ async def test_it_runs_inside_a_network_namespace(tmp_path: Path, namespace: str
         outside = tmp_path / "outside"
         outside.write_text(json.dumps(plane.kubeconfig("https://192.0.2.10:6443")))
         await plane.kubectl("get", "nodes", f"--kubeconfig={outside}")
-        # The port is the namespace's, not ours, and the Service leads to the address that the certificate names.
+        # The port is in the namespace, not the test's, and the Service leads to the address that the certificate names.
         assert not listeners(plane.processes.values())
         slices = await read(plane, "endpointslices", "kubernetes")
         assert slices["endpoints"][0]["addresses"] == ["192.0.2.10"]

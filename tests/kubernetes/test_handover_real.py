@@ -66,7 +66,7 @@ class Field:
         await self.connection.create(POD, "default", body)
 
     async def programmed(self, name: str) -> None:
-        """Wait until the pod has its port in NB, with the address that its annotations and its lease say."""
+        """Wait until the pod has its port in NB, with the address of its annotations and its lease."""
 
         async def done() -> bool:
             notes = (await self.connection.get(POD, "default", name))["metadata"].get("annotations", {})

@@ -192,7 +192,7 @@ async def test_a_detached_lab_that_was_killed_is_cleaned_by_the_next_down() -> N
     shell = parent_of(lab.remote.supervisor)
     lab.detach()
     await lab.close()
-    os.kill(shell, signal.SIGKILL)  # nobody is left who could tidy up
+    os.kill(shell, signal.SIGKILL)  # no process is left that could clean up
     paths = LabPaths(lab.name)
     await until(lambda: supervisor_pid(paths) is None, "the supervisor is gone")
     assert paths.directory.exists()
@@ -324,7 +324,7 @@ async def test_the_embedded_api_takes_faults_and_keeps_its_objects_over_a_stop()
             await lab.kubectl("get", "--raw", "/api/v1/nodes")
         await api.start()
         assert "kept" in await lab.kubectl("get", "namespaces")
-        # The stand-ins have found their way back too: the new namespace got its service account, as the next one does.
+        # The stand-ins have reconnected too: the new namespace got its service account, as the next one does.
         await lab.kubectl(
             "create", "-f", "-", input='{"apiVersion":"v1","kind":"Namespace","metadata":{"name":"later"}}'
         )

@@ -1,4 +1,4 @@
-"""The host beyond the nodes answers who has an address of the nodes, and nobody else."""
+"""The external host replies only to clients that have a node's address."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ async def test_only_addresses_of_nodes_are_answered() -> None:
             rules = f"table {family} t {{ chain c {{ type nat hook postrouting priority 100; masquerade; }}; }}"
             await lab.node_exec("node1", "nft", rules)
             assert (await lab.node_exec("node1", *ask)).stdout == f"{node}\n"
-            # The C library's resolver judges the answers.
+            # The C library's resolver checks the replies.
             resolved = await lab.node_exec("node1", "unshare", "-m", "sh", "-c", RESOLVE, "sh", server.strip("[]"))
             assert {line.split()[0] for line in resolved.stdout.splitlines()} == set(lab.options.outside_addresses)
         ping = command("outside", "--name", lab.name, "--", "ping", "-c1", "-W2", "172.30.0.101")

@@ -56,7 +56,7 @@ async def test_kubelets_register_nodes_and_leave_the_computer_as_it_is() -> None
         for node in nodes.values():
             assert node["status"]["nodeInfo"]["containerRuntimeVersion"].startswith("containerd://2")
         assert parameters() == before
-        # A second one beside it, without OVN: its nodes are there and wait for somebody's network.
+        # A second one beside it, without OVN: its nodes exist and wait for a CNI plug-in.
         async with real_lab(ovn="none", nodes=1) as bare:
             conditions = (await bare.items(NODE))[0]["status"]["conditions"]
             (ready,) = [found for found in conditions if found["type"] == "Ready"]
@@ -68,7 +68,7 @@ async def test_kubelets_register_nodes_and_leave_the_computer_as_it_is() -> None
 
 
 async def test_pods_run_talk_and_are_reached_by_the_labs_commands(lab: Lab) -> None:
-    """Programs run where the image has them; a server stands in for the others, on their ports."""
+    """Programs run where the image has them; a server replaces the others, on their ports."""
     shell = {"image": "alpine:3", "command": ["sh", "-c", "echo it runs; exec sleep 1d"]}
     await lab.apply(
         pod("shell", container=shell, nodeName="node1")
@@ -84,13 +84,13 @@ async def test_pods_run_talk_and_are_reached_by_the_labs_commands(lab: Lab) -> N
     web = await get_pod(lab, "web")
     assert web is not None
     assert (await lab.exec("shell", "curl", "-s", web["status"]["podIP"])).stdout.split()[0] == "web"
-    # Inside the container, with the cluster's DNS. A Service refuses until Kubernetes has listed its ready pod.
+    # Inside the container, with the cluster's DNS. A Service rejects connections until its ready pod is listed.
     ask = ("wget", "-nv", "-O-", "--retry-connrefused", "--tries=5", "http://web.default.svc.cluster.local")
     inside = await lab.kubectl("exec", "shell", "--", *ask)
     assert inside.split()[0] == "web"
     assert command("logs", "--name", lab.name, "shell").stdout == "it runs\n"
     assert command("exec", "--name", lab.name, "shell", "--", "ip", "-br", "addr", "show", "eth0").returncode == 0
-    # It has ended with status 0; the kubelet tells so a moment later.
+    # It has exited with status 0; the kubelet reports that a moment later.
     await lab.kubectl("wait", "--for=jsonpath={.status.phase}=Succeeded", "pod/batch", "--timeout=60s")
 
 
@@ -137,7 +137,7 @@ async def test_the_api_server_of_bare_nodes_reaches_a_cluster_ip() -> None:
 
 
 async def test_an_address_is_free_when_its_pod_has_ended_not_when_it_should_have(lab: Lab) -> None:
-    """A kubelet gives a container longer than its grace period says."""
+    """A kubelet gives a container longer than its grace period."""
     stubborn = ["sh", "-c", "trap '' TERM; while :; do sleep 1; done"]
 
     def holder(name: str, node: str) -> str:

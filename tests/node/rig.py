@@ -215,7 +215,7 @@ class FakeApi:
     async def list(
         self, resource: Resource, namespace: str = "", *, params: Mapping[str, str | int] | None = None
     ) -> dict[str, Any]:
-        """Events that somebody else posted."""
+        """Events that another component posted."""
         return {"items": self.known_events}
 
     async def patch(
@@ -231,7 +231,7 @@ class FakeApi:
 
 
 class Controller:
-    """Sets `ovn-installed` as ovn-controller does; can be told not to."""
+    """Sets `ovn-installed` as ovn-controller does; a test can turn that off."""
 
     def __init__(self, database: Database) -> None:
         self.database = database
@@ -397,7 +397,7 @@ class Rig:
         self.cluster.apply(POD, pod.metadata.key, pod)
 
     def drop_pod(self, name: str) -> None:
-        """The watch says that a pod is gone."""
+        """Deliver a pod's deletion through the watch."""
         self.cluster.apply(POD, f"ns/{name}", None)
 
     def request(self, sandbox: Sandbox, name: str, command: str = "ADD", **fields: Any) -> Request:

@@ -1,4 +1,4 @@
-"""strongSwan takes what the agent writes, and a node whose kernel cannot encrypt says so.
+"""strongSwan accepts what the agent writes, and a node whose kernel cannot encrypt reports it.
 
 That packets are encrypted needs another kernel: tests/emulated/encrypted_tunnels.py.
 """

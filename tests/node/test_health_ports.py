@@ -1,4 +1,4 @@
-"""What load balancers outside are told, in kube-proxy's words (pkg/proxy/healthcheck of Kubernetes)."""
+"""The responses to external load balancers, in kube-proxy's format (pkg/proxy/healthcheck of Kubernetes)."""
 
 from __future__ import annotations
 

@@ -280,7 +280,7 @@ def test_configuration_is_installed_once(tmp_path: Path) -> None:
 
 
 def test_a_chained_plugin_that_is_not_installed_is_left_out(tmp_path: Path, caplog: pytest.LogCaptureFixture) -> None:
-    """On a bare node the runtime would refuse every pod for want of `portmap`."""
+    """On a bare node the runtime would reject every pod because `portmap` is missing."""
     binaries, absent = tmp_path / "bin", tmp_path / "absent"
     binaries.mkdir()
     told = []

@@ -1,4 +1,4 @@
-"""The agent comes before a new node's Open vSwitch was told who it is: on a first installation, now and then."""
+"""The agent starts before a new node's Open vSwitch has its identity, as sometimes on a first installation."""
 
 from __future__ import annotations
 

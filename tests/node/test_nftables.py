@@ -123,7 +123,7 @@ async def test_a_changed_definition_and_a_bad_row(namespace: str) -> None:
 async def test_repairs_back_off_when_another_process_keeps_undoing_them(
     namespace: str, caplog: pytest.LogCaptureFixture
 ) -> None:
-    """Somebody empties a set whenever it is filled: after some repetitions we wait before the next time."""
+    """Another process empties a set whenever it is filled: after some repetitions the agent backs off."""
     async with Kept() as kept:
         await kept.want(*WANTED)
         before = kept.nftables.transactions

@@ -69,7 +69,7 @@ async def test_add_check_del(switch: Switch, sandboxes: New) -> None:
 async def test_an_ipv4_pod_needs_no_ipv6_socket(
     switch: Switch, sandboxes: New, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """A kernel with `ipv6.disable=1` refuses them."""
+    """A kernel with `ipv6.disable=1` rejects them."""
     create = socket.socket.__init__
 
     def refuse_ipv6(self, family=-1, *arguments, **keywords):
@@ -158,7 +158,7 @@ async def test_repeated_add_changes_nothing(switch: Switch, sandboxes: New) -> N
 
 
 async def test_add_repairs_what_is_left_of_another(switch: Switch, sandboxes: New) -> None:
-    """A half-made pair of ours is replaced; wrong addresses and a wrong MAC are corrected."""
+    """A half-configured veth pair of the agent is replaced; wrong addresses and a wrong MAC are corrected."""
     async with Rig(switch) as rig:
         sandbox = sandboxes()
         host, _ = nic_names(sandbox.container_id, "eth0")

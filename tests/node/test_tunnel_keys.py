@@ -52,7 +52,7 @@ def cluster(monkeypatch: pytest.MonkeyPatch) -> Cluster:
 
 
 def believed(directory: Path, authority: dict[str, bytes]) -> bool:
-    """Whether another node that trusts this authority believes the certificate: says openssl."""
+    """Whether openssl verifies the certificate, as another node that trusts this CA would."""
     (directory / "other").write_bytes(authority["cacert"])
     command = ["openssl", "verify", "-CAfile", directory / "other", directory / "x509" / "tunnels.pem"]
     return subprocess.run(command, capture_output=True, check=False).returncode == 0

@@ -1,4 +1,4 @@
-"""Pods with SR-IOV virtual functions. A veth pair stands in for a function and its representor, and files for sysfs."""
+"""Pods with SR-IOV virtual functions. A veth pair simulates a function and its representor; files are sysfs."""
 
 from __future__ import annotations
 

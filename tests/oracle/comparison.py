@@ -1,4 +1,4 @@
-"""A cluster of ours, judged: what it drew must be allowed, and everything else must be what the oracle says."""
+"""Compares a cluster with the oracle: its random choices must be allowed, and everything else must be equal."""
 
 from __future__ import annotations
 
@@ -48,8 +48,8 @@ def drawn(cluster: Cluster) -> Drawn:
 
 def problems(cluster: Cluster, users: World, *, untouched: bool = False, before: Drawn | None = None) -> list[str]:
     """Everything in which a settled cluster differs from the oracle; `users` is what users wrote, completed.
-    `untouched`: nothing was ever deleted, so that the draw of addresses can be told. `before`: what was drawn earlier
-    and stands while anybody has it."""
+    `untouched`: nothing was ever deleted, so that the addresses are predictable. `before`: what was drawn earlier
+    and is preserved while it is in use."""
     mine = drawn(cluster)
     spaces = {key: obj for (kind, key), obj in cluster.api.objects.items() if kind == "Namespace"}
     users = replace(users, orders={key: _switches(obj) for key, obj in spaces.items()})
@@ -185,13 +185,13 @@ def _objects(cluster: Cluster, expected: World) -> Iterator[str]:
 
 
 def _told(kind: str, obj: Json) -> Json:
-    if kind == "Vpc":  # what stands for the default is as good as the default
+    if kind == "Vpc":  # a value that means the default equals the default
         obj = copy.deepcopy(obj)
         vpcs.complete(obj)
     told = copy.deepcopy(comparable_object(PLURALS[kind], obj))
     if kind == "IP":
         told.pop("finalizers")  # docs/reference/differences.md
-        # Its node as far as it is known when the address is given; of one made by hand nobody's business.
+        # Its node, if known when the address is allocated; not compared for a manually created one.
         told["labels"].pop(f"{OVN}/node-name", None)
         told["spec"].pop("nodeName", None)
     if kind == "Vip":  # the parity data has none, the specification has no rule

@@ -1,7 +1,7 @@
 """Edits of one field or object, of every kind that rows depend on.
 
-An edit changes a world whose objects are as Kube-OVN left them, in place, and says what it did; "" when there is
-nothing that it could be done to. No edit leaves a cluster that complains: errors are not what is judged here.
+An edit changes a world whose objects are as Kube-OVN left them, in place, and returns what it did; "" when there is
+nothing that it could be done to. No edit leaves an invalid cluster: errors are not tested here.
 """
 
 from __future__ import annotations
@@ -232,7 +232,7 @@ def pod_of_a_set_goes(world: World, rng: random.Random) -> str:
 
 
 def a_set_shrinks(world: World, rng: random.Random) -> str:
-    """Nobody keeps the addresses of pods beyond the replicas, of those that are gone at least."""
+    """The addresses of pods beyond the replica count are not kept, at least once those pods are gone."""
     for chosen in world.of("statefulsets"):
         first = (spec(chosen).get("ordinals") or {}).get("start", 0)
         chosen["spec"]["replicas"] = 0

@@ -108,7 +108,7 @@ def further(world: World) -> Iterator[Row]:
 
 
 def _further(subnet: Json, nodes: dict[str, Json], world: World) -> dict[str, set[str]]:
-    """Further addresses of a subnet's pods, with the next hops of each."""
+    """Secondary addresses of a subnet's pods, with the next hops of each."""
     found: dict[str, set[str]] = {}
     for pod in pods.served(world):
         for net in pods.nets(pod, world) if spec(pod).get("nodeName") in nodes else ():

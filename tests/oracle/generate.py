@@ -426,7 +426,7 @@ class _Maker:
         self.world.add({"kind": "Vip", "metadata": {"name": called}, "spec": body})
 
     def high(self, subnet: Json, cidr: str) -> str:
-        """An address that nobody draws and nobody else has."""
+        """Return an address that is neither allocated dynamically nor in use."""
         self._high[cidr] = self._high.get(cidr, 160) + 1
         return self.at(cidr, self._high[cidr])
 

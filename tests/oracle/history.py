@@ -1,6 +1,6 @@
 """What differs from one Kube-OVN to another with the same objects: order of events, age, the parts of others.
 
-None of it is a difference to whoever takes over. Each function changes what the oracle says, in place.
+None of it matters to a takeover. Each function changes the oracle's result in place.
 """
 
 from __future__ import annotations

@@ -164,7 +164,7 @@ def _pod(pod: Json, drawn: Drawn, world: World) -> None:
     for net in pods.nets(pod, world):
         key, own = pods.port_name(pod, net, world), spec(net.subnet)
         if key not in drawn.leases:
-            continue  # completed, and nobody remembers its address
+            continue  # completed, and its address is not recorded
         lease = drawn.leases[key]
         net_told = {"allocated": "true", "ip_address": lease.joined(), "cidr": own.get("cidrBlock", "")}
         net_told |= {"gateway": own.get("gateway", ""), "mac_address": lease.mac}
@@ -218,7 +218,7 @@ def _namespace(namespace: Json, world: World) -> None:
 
 
 def leases_in(subnet: Json, drawn: Drawn, world: World) -> list[Lease]:
-    """All addresses that somebody has in a subnet."""
+    """Return all addresses that are in use in a subnet."""
     found = {drawn.leases[name(ip)] for ip in world.of("ips") if spec(ip)["subnet"] == name(subnet)}
     found |= {drawn.leases[f"vip/{name(v)}"] for v in world.of("vips") if spec(v)["subnet"] == name(subnet)}
     found |= {drawn.leases[f"eip/{name(e)}"] for e in world.of("ovn-eips") if spec(e)["externalSubnet"] == name(subnet)}

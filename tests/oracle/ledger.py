@@ -12,7 +12,7 @@ from tests.oracle.world import OVN, Drawn, Json, Lease, World, internal_ip, name
 
 
 class Claim(NamedTuple):
-    """One holder's wish. `allowed`: by family, what a draw may give; `fixed`: what must be given."""
+    """One holder's request. `allowed`: by family, what a draw may give; `fixed`: what must be given."""
 
     key: str
     subnet: Json

@@ -1,4 +1,4 @@
-"""What Kube-OVN says of an object, comparable: without identity, times, and what Go programs write for nothing."""
+"""Normalizes what Kube-OVN writes on an object: removes identity, timestamps and Go's zero values."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def comparable_object(plural: str, obj: Json) -> Json:
 
 
 def without_zeros(value: Any) -> Any:
-    """Without what stands for nothing."""
+    """Remove zero values."""
     if isinstance(value, dict):
         kept = {k: without_zeros(v) for k, v in value.items()}
         return {k: v for k, v in kept.items() if v not in (None, "", [], {}, 0, False)}

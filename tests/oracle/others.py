@@ -1,7 +1,7 @@
 """What Kube-OVN writes for features that are not compiled here, and what others write.
 
-Each function adds to a `Site` the objects, rows and column values of one feature, as the specification says that they
-look. Whoever takes over must leave all of it alone.
+Each function adds to a `Site` the objects, rows and column values of one feature, as the specification describes
+them. A takeover must leave all of it unchanged.
 """
 
 from __future__ import annotations

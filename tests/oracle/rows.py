@@ -10,7 +10,7 @@ VENDOR = {"vendor": "kube-ovn"}
 
 
 LABELS = ("name", "match", "ip_prefix", "external_ip", "cidr", "vip", "dst_ip", "chassis_name")
-"""Columns that tell rows apart for people, the first that a row has."""
+"""Columns that identify a row for a reader; the first that a row has is used."""
 
 
 class Ref(NamedTuple):

@@ -1,4 +1,4 @@
-"""Ours against the oracle, for random worlds: a fresh cluster, and the takeover of one that Kube-OVN served."""
+"""ovnbridge against the oracle, for random worlds: a fresh cluster, and the takeover of one that Kube-OVN served."""
 
 from __future__ import annotations
 
@@ -120,7 +120,7 @@ def test_a_takeover_leaves_other_features_alone(seed: int, tmp_path: Path, capsy
 
 
 def taken_over(found: World, made: list[Row]) -> Cluster:
-    """A cluster of ours on what Kube-OVN left; it has nothing to write."""
+    """Start ovnbridge on what Kube-OVN left; it has nothing to write."""
     memory = MemoryDatabase()
     database.load(database.content(made), memory)
     cluster = Cluster(options=comparison.options(found.flags), database=memory)

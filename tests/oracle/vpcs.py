@@ -1,4 +1,4 @@
-"""VPCs: what a spec stands for, names of balancers, nodes of BFD ports."""
+"""VPCs: the meaning of a spec, names of load balancers, nodes of BFD ports."""
 
 from __future__ import annotations
 

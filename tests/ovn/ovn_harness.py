@@ -91,7 +91,7 @@ class Member:
 
 
 class Cluster:
-    """Members, and a client that talks to whoever leads."""
+    """Members, and a client that connects to the current leader."""
 
     def __init__(self, directory: Path, count: int, network: str) -> None:
         self._directory = directory

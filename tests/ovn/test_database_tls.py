@@ -1,4 +1,4 @@
-"""TLS between members and clients: only who has a certificate of ours gets in, and writes no more than he should."""
+"""TLS between members and clients: only a certificate of the cluster's CA is accepted, and writes are restricted."""
 
 from __future__ import annotations
 

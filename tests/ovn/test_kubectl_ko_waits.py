@@ -104,7 +104,7 @@ def test_it_waits_for_a_leader_and_skips_pods_that_do_not_run(ko: Plugin, short:
         leader = made.leader()
         leader.cut_power()
         assert "(kept)" in ko("nbctl", "ls-list")
-        # Nobody can lead any more.
+        # No member can lead any more.
         made.leader().cut_power()
         until("no quorum", lambda: not any(member.is_member() for member in made.members.values()))
         ko.program("sleep", "#!/bin/sh\n")  # the outcome of ten tries is the same

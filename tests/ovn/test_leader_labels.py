@@ -1,4 +1,4 @@
-"""The leader labels, from the views of real Raft members. A dictionary stands in for the pods of the API server."""
+"""The leader labels, from the views of real Raft members. A dictionary replaces the pods of the API server."""
 
 from __future__ import annotations
 

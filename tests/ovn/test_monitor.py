@@ -1,4 +1,4 @@
-"""The monitor: metrics of every member of a database, and memory that does not grow with what it has told."""
+"""The monitor: metrics of every member of a database, and memory that does not grow with what it has exported."""
 
 from __future__ import annotations
 

@@ -53,7 +53,7 @@ def test_a_lost_disk_and_a_replaced_node(tmp_path: Path) -> None:
 @pytest.mark.parametrize("times", [5, 20])
 @pytest.mark.slow
 def test_a_disk_lost_again_and_again_takes_no_quorum(tmp_path: Path, times: int) -> None:
-    """A dead entry for each lost disk would soon outvote the living; and nobody else restarts (kube-ovn#7138)."""
+    """A dead entry for each lost disk would soon outvote the live members; and no other restarts (kube-ovn#7138)."""
     with cluster(tmp_path, 3, "91.21", OVN_RAFT_PATIENCE="60") as made:
         made.nbctl("ls-add", "kept")
         unlucky = next(member for member in made.members.values() if member is not made.leader())
@@ -122,7 +122,7 @@ def test_quorum_lost_for_good_is_recovered_by_one_command(tmp_path: Path) -> Non
 
 @pytest.mark.parametrize("seed", [1, pytest.param(2, marks=pytest.mark.slow), pytest.param(3, marks=pytest.mark.slow)])
 def test_power_cut_of_all_with_files_cut_anywhere(tmp_path: Path, seed: int) -> None:
-    """Nobody does anything: there is one working cluster again, with the rows if any member still has them."""
+    """Without intervention there is one working cluster again, with the rows if any member still has them."""
     chance = random.Random(seed)
     with cluster(tmp_path, 3, f"91.{10 + seed}") as made:
         for number in range(5):

@@ -1,4 +1,4 @@
-"""The stock python-ovs IDL as an independent judge of what a database holds."""
+"""The stock python-ovs IDL as an independent oracle for the content of a database."""
 
 from __future__ import annotations
 

@@ -86,7 +86,7 @@ async def test_leadership_is_followed_and_only_the_difference_comes(cluster: Clu
 
 @pytest.mark.slow
 async def test_a_cluster_that_has_lost_the_end_of_its_files(cluster: Cluster) -> None:
-    """After a power cut nobody has what was known; at first that looks like members that lag behind."""
+    """After a power cut no member has the known state; at first that looks like members that lag behind."""
     db = database(cluster)
     async with running(db.run()):
         await db.synced.wait()

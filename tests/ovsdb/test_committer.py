@@ -1,4 +1,4 @@
-"""The committer against a real ovsdb-server; ovn-nbctl and ovsdb-client are the judges."""
+"""The committer against a real ovsdb-server; ovn-nbctl and ovsdb-client are the oracles."""
 
 from __future__ import annotations
 
@@ -193,7 +193,7 @@ async def test_moving_to_a_switch_that_does_not_exist_yet(nb: Server) -> None:
 
 
 async def test_of_rows_with_the_same_key_one_stays(nb: Server) -> None:
-    """OVN allows switches of the same name; ours that are too many go, the one that stays is unharmed."""
+    """OVN allows switches of the same name; owned duplicates are deleted, and the remaining one is unchanged."""
     for _ in range(3):
         nbctl(nb, "create", "Logical_Switch", "name=ls1", "external_ids:vendor=kube-ovn")
     async with World([nb.remote]).up() as world:

@@ -36,7 +36,7 @@ def told(caplog: pytest.LogCaptureFixture, level: int = logging.INFO) -> list[tu
 async def test_an_unchanged_failure_is_logged_once(
     nb: Server, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Four tries, two remotes: a line for each remote, not for each try; a recovery, and then it is told again."""
+    """Four tries, two remotes: a line for each remote, not for each try; after a recovery it is logged again."""
     monkeypatch.setattr("ovnbridge.ovsdb.client._LAST_DELAY", 0.01)
     caplog.set_level(logging.DEBUG, "ovnbridge.ovsdb")
     nb.stop()

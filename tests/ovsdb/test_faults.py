@@ -1,6 +1,6 @@
 """The committer when things go wrong: lost replies, stopped servers, restarts, other writers, in any order.
 
-The end is always judged by ovsdb-client: exactly the desired rows, foreign rows untouched.
+ovsdb-client always checks the final state: exactly the desired rows, foreign rows untouched.
 """
 
 from __future__ import annotations
@@ -93,7 +93,7 @@ async def test_a_stopped_server_delays_but_loses_nothing(nb: Server) -> None:
 
 
 async def test_a_full_disk_blames_no_row(nb: Server) -> None:
-    """ovsdb-server may not write any more (file size limit): "I/O error" says nothing about a row."""
+    """ovsdb-server may not write any more (file size limit): "I/O error" is not caused by a row."""
     async with World([nb.remote]).up() as world:
         world.want("ls", switch("ls1"))
         await settled(world)
@@ -116,7 +116,7 @@ def limit(pid: int, size: int | None) -> None:
 
 
 async def test_two_keys_that_exclude_each_other(nb: Server) -> None:
-    """Fine alone, refused together (unique port names cannot be wished twice, so: the same address set by two keys)."""
+    """Valid alone, rejected together (a port name cannot be desired twice, so: one address set under two keys)."""
     from ovnbridge.engine.items import Row
 
     nbctl(nb, "create", "Address_Set", "name=taken")
@@ -317,6 +317,6 @@ async def test_a_row_that_ends_the_connection_is_found(
             world.want("later", port("later", "ls1"))
             await settled(world, 90)
             assert "later" in {row["name"] for row in rows(nb, "Logical_Switch_Port")}
-            world.want("p9", port("p9", "ls1"))  # put right by its owner
+            world.want("p9", port("p9", "ls1"))  # repaired by its owner
             await settled(world, 90)
             assert len(rows(nb, "Logical_Switch_Port")) == 21

@@ -67,7 +67,7 @@ async def test_a_leader_learns_that_it_was_replaced(nb: Server) -> None:
 
 
 async def test_the_database_rejects_a_deposed_leader_that_does_not_know_it(nb: Server, short_tmp: Path) -> None:
-    """Its replica is frozen: only the wait operation stands between it and the database."""
+    """Its replica is frozen: only the wait operation keeps it from writing to the database."""
     nbctl(nb, "init")
     async with Proxy(short_tmp / "proxy", nb.socket) as proxy:
         old = World([proxy.remote], fence=Fence("old"), deadline=0.5)

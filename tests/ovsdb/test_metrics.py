@@ -47,13 +47,13 @@ async def test_what_a_role_exposes(nb: Server) -> None:
         assert found["ovnbridge_committer_bad_rows_total{}"] == 1
         assert found["ovnbridge_committer_bisects_total{}"] >= 1
         committed = found["ovnbridge_committer_batch_rows_count{}"]
-        # Ports that follow their switch's refused transaction meet no parent. Each is a conflict, and is sent again.
+        # Ports that follow their switch's rejected transaction have no parent. Each is a conflict, and is sent again.
         assert found["ovnbridge_committer_batch_rows_sum{}"] == 40 + world.committer.stats.conflicts
         assert found["ovnbridge_committer_commit_seconds_count{}"] == committed
         # All rows were touched before anything was sent.
         assert found["ovnbridge_convergence_seconds_count{}"] == committed
         assert found["ovnbridge_convergence_seconds_sum{}"] > found["ovnbridge_committer_commit_seconds_sum{}"]
-        assert found["ovnbridge_committer_transactions_total{}"] > committed  # some were refused
+        assert found["ovnbridge_committer_transactions_total{}"] > committed  # some were rejected
         nb.stop()
         await eventually(lambda: not world.database.connected)
         refresh()

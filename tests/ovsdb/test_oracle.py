@@ -148,7 +148,7 @@ scripts = st.lists(st.lists(operations, min_size=1, max_size=5) | st.just("resta
 
 
 class Shadow:
-    """What a listener knows that only adds up the changes it is told."""
+    """The state of a listener that only accumulates the changes that it receives."""
 
     def __init__(self, database: Database) -> None:
         self.rows: dict[str, dict[str, dict[str, Any]]] = {table: {} for table in database.rows}

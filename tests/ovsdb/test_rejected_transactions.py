@@ -1,4 +1,4 @@
-"""Rows and transactions that a server refuses, each in its own way: the bad row is named, all others land."""
+"""Rows and transactions that a server rejects, each in its own way: the bad row is named, all others are written."""
 
 from __future__ import annotations
 
@@ -104,7 +104,7 @@ async def test_a_table_that_goes_and_comes_back_with_the_schema(nb: Server, shor
 
 
 async def test_a_server_that_may_not_write_blames_no_row(nb: Server, short_tmp: Path) -> None:
-    """A backup of another server (active-backup) answers "not allowed" until it is told to be active."""
+    """A backup of another server (active-backup) answers "not allowed" until it is made active."""
     other = short_tmp / "other"
     other.mkdir()
     active = Server.standalone(other)

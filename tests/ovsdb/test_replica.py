@@ -1,4 +1,4 @@
-"""Natural keys and parents of a changing database against what ovsdb-client's dump says about it."""
+"""Natural keys and parents of a changing database, compared with ovsdb-client's dump."""
 
 from __future__ import annotations
 
@@ -129,7 +129,7 @@ async def _follow(nb: Server, script: list[Any]) -> None:
                 found = replica.key_of("ACL", own)
                 assert found == key or (key is None and found is not None)
                 assert {parent for _, parent in replica.parents_of(own)} == held[own]
-            # a replica that starts from nothing is the judge of one that has followed every step
+            # a freshly started replica is the oracle for one that has followed every step
         other = Database(name="OVN_Northbound", remotes=[nb.remote], columns=monitored_columns(NORTHBOUND))
         again = Replica(other, NORTHBOUND)
         async with running(other.run()):

@@ -18,7 +18,7 @@ PORTS = 20_000
 
 
 class SlowLink(Proxy):
-    """Passes on what the server says at so many bytes a second."""
+    """Forwards the server's output at a given number of bytes a second."""
 
     rate = 0
 

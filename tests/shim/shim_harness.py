@@ -1,4 +1,4 @@
-"""What the tests of the CNI plug-in share: running it as a container runtime does, and a daemon that does as told."""
+"""Helpers for the tests of the CNI plug-in: running it as a container runtime does, and a scripted daemon."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the plug-in refuses by itself, before a socket is opened."""
+"""What the plug-in rejects by itself, before a socket is opened."""
 
 from __future__ import annotations
 

@@ -350,7 +350,7 @@ async def stop_and_continue(process: asyncio.subprocess.Process) -> None:
 async def test_a_full_backlog_is_waited_for_and_interrupts_are_survived(
     plugin: Path, socket_path: str, tmp_path: Path
 ) -> None:
-    """A burst of pods must not be refused only because the daemon is busy."""
+    """A burst of pods must not be rejected only because the daemon is busy."""
     conf = tmp_path / "conf"
     conf.write_bytes(config(socket_path))
     loop = asyncio.get_running_loop()

@@ -70,7 +70,7 @@ def column(table: str, key: Any, name: str, entry: str = "") -> Look:
 
 
 def field(kind: str, key: str, path: str) -> Look:
-    """Return a reader for an object's field by dotted path; `@` stands for `ovn.kubernetes.io/`.
+    """Return a reader for an object's field by dotted path; `@` abbreviates `ovn.kubernetes.io/`.
 
     It may give `ABSENT`.
     """

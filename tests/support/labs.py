@@ -12,7 +12,7 @@ from ovnbridge_lab.processes import run
 def chart_lab(name=None, *, reason="", **options):
     """Return a Lab with strict tenancy, port security and the webhook. It takes the arguments of `Lab`.
 
-    `reason` says why a test turns one of them off: with `controller_args`, `webhook=False` or `chart_defaults=False`.
+    `reason` is why a test turns one of them off: with `controller_args`, `webhook=False` or `chart_defaults=False`.
     """
     # Without the controller, a test installs the chart itself, or it is about the lab and not about ovnbridge.
     runs_controller = options.get("controller", True) and options.get("ovn") != "none"

@@ -1,7 +1,7 @@
 """An OVN NB database in memory: OVSDB transactions on the part of the schema that we write, and their application.
 
 `MemoryDatabase` executes the operations that `ovsdb.commit` makes, atomically and by OVSDB's rules: weak
-references to rows that are gone vanish, rows of non-root tables that nobody refers to vanish, strong references must
+references to rows that are gone vanish, unreferenced rows of non-root tables vanish, strong references must
 hold, indexes must be unique. `Memory` puts the real `Replica` and `Transaction` on it and commits the differences of
 natural keys in batches, as `ovsdb.commit` does.
 """

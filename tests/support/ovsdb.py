@@ -132,7 +132,7 @@ def create(file: Path, schema: Path) -> None:
 
 
 class Cluster:
-    """A raft cluster on unix sockets; `extra(number)` are further options of a member's server."""
+    """A raft cluster on unix sockets; `extra(number)` are additional options of a member's server."""
 
     def __init__(
         self,

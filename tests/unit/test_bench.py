@@ -1,4 +1,4 @@
-"""The pure parts of the bench: synthetic clusters by seed, figures, logs, quantiles, counting of operations."""
+"""The pure parts of the bench: synthetic clusters by seed, measurements, logs, quantiles, counting of operations."""
 
 from __future__ import annotations
 

@@ -10,7 +10,7 @@ from tests.support.cluster import Cluster, Json
 
 
 def test_a_security_group_that_denies() -> None:
-    """`policy: deny` is what its page on security groups says; the controller drops what is neither allow nor pass."""
+    """`policy: deny` is from its page on security groups; the controller drops what is neither allow nor pass."""
     rule = {"ipVersion": "ipv4", "policy": "deny", "priority": 1, "protocol": "icmp"}
     rule |= {"remoteType": "address", "remoteAddress": "10.16.0.14"}
     group: Json = {"kind": "SecurityGroup", "metadata": {"name": "sg-example"}, "spec": {"ingressRules": [rule]}}

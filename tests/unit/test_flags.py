@@ -1,4 +1,4 @@
-"""What `--help` says of a flag is true: one that nothing reads is called so, and says why."""
+"""`--help` is accurate: a flag that nothing reads is marked as such, with the reason."""
 
 from __future__ import annotations
 

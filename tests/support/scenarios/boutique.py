@@ -1,4 +1,4 @@
-"""Online Boutique in a lab. Its manifest's environment variables say which workload calls which Service."""
+"""Online Boutique in a lab. Its manifest's environment variables specify which workload calls which Service."""
 
 from __future__ import annotations
 

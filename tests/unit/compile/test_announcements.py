@@ -1,4 +1,4 @@
-"""What a speaker announces, and what the owner of an annotation is told that nobody can follow."""
+"""What a speaker announces, and the event that an object with an invalid annotation gets."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Whatever a tenant makes long: one event says so, and nothing else comes of it."""
+"""Whatever a tenant makes too long: one event reports it, and it has no other effect."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def test_a_long_annotation(note: str, text: str, runs: bool) -> None:
         at.apply(own).run()
     own["metadata"]["annotations"] = {**(at.get("Pod", "a/p")["metadata"]["annotations"] if runs else {}), note: text}
     at.apply(own).run()
-    if runs and note.endswith("ip_address"):  # which the controller writes, and puts right
+    if runs and note.endswith("ip_address"):  # which the controller writes, and repairs
         assert at.get("Pod", "a/p")["metadata"]["annotations"][note] == "10.16.0.2"
         return
     items = at.engine.desired.items("Pod", "a/p")

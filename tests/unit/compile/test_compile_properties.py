@@ -111,7 +111,7 @@ def drawn(cluster: Cluster) -> dict[Any, Any]:
 
 
 def scopes(cluster: Cluster, key: Any) -> tuple[str | Ref, ...]:
-    """What holds a row that nobody desires; nothing for desired ones."""
+    """Return the holds on an undesired row; none for desired ones."""
     table, name = key
     if cluster.engine.desired.row(table, name) is not None:
         return ()
@@ -266,10 +266,10 @@ def test_a_bad_edit_of_a_subnet_removes_nothing(name: str, data: st.DataObject, 
     assume({("IP", "p0.a"), ("IP", "p1.a")} <= set(leases))
     bad = data.draw(worlds.bad_subnets(name), label="bad")
     spec = {**bad["spec"], "vpc": of_vpc, "provider": "ovn"}
-    spec.pop("vlan", None)  # there is none, and that would be told in place of what else is wrong
+    spec.pop("vlan", None)  # there is none, and that error would hide the others
     if spec.get("namespaces") != worlds.NOBODYS:
         spec["namespaces"] = ["a"]
-    assume(of_vpc == "v1" or spec["namespaces"] == ["a"])  # bad only where the VPC says which namespaces are its own
+    assume(of_vpc == "v1" or spec["namespaces"] == ["a"])  # invalid only where the VPC lists its namespaces
     cluster.apply({**bad, "spec": spec})
     if restart:
         cluster.start()

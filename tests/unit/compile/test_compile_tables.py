@@ -378,7 +378,7 @@ def test_nb_global(options: Options, expected: dict[str, str]) -> None:
 
 
 def test_tunnels_are_encrypted_when_all_nodes_can() -> None:
-    """NB_Global.ipsec is the flag; ours waits, so that no node is cut off meanwhile."""
+    """NB_Global.ipsec is the flag; ovnbridge sets it later, so that no node is cut off meanwhile."""
 
     def named(name: str, *, able: bool) -> Json:
         return node(name, chassis=f"chassis-{name}", **({"encrypts_tunnels": "true"} if able else {}))
@@ -592,7 +592,7 @@ def test_defaults_are_written_back_and_nothing_else() -> None:
     assert cluster.get("Subnet", "s1")["metadata"]["finalizers"] == ["kubeovn.io/kube-ovn-controller"]
 
 
-# -- what is refused
+# -- what is rejected
 
 
 @pytest.mark.parametrize(

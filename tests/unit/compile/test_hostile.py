@@ -1,4 +1,4 @@
-"""200 hostile objects: each is accepted whole or refused with a message on it, and what is healthy does not notice."""
+"""200 hostile objects: each is accepted whole or rejected with a message on it, and healthy ones are unaffected."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def test_two_hundred_hostile_objects(seed: int) -> None:
     after = rows(cluster)
     assert {key: after.get(key) for key in before} == before, "what is healthy is as it was"
     assert cluster.engine.desired.snapshot() == cluster.engine.recompute().snapshot()
-    # Two nodes that say the same address want one policy for it; no other row is wanted twice.
+    # Two nodes that report the same address desire one policy for it; no other row is desired twice.
     assert [units for _, units in cluster.engine.desired.clashes() if {u.unit for u in units} != {"node"}] == []
     for obj in hostile_objects(seed, 200):
         assert answered(cluster, *key_of(obj)), f"nothing is said about {obj}"
@@ -52,7 +52,7 @@ def test_two_hundred_hostile_objects(seed: int) -> None:
 
 
 def answered(cluster: Cluster, kind: str, key: str) -> bool:
-    """Accepted whole, or refused with words and without rows."""
+    """Accepted whole, or rejected with a message and without rows."""
     items = cluster.engine.desired.items(kind, key)
     warnings = [i for i in items if isinstance(i, Event) and i.type == "Warning"]
     assert all(w.reason.isalnum() and 5 < len(w.message) <= LONGEST_MESSAGE for w in warnings)
@@ -79,7 +79,7 @@ def answered(cluster: Cluster, kind: str, key: str) -> bool:
 
 
 def test_the_generated_objects_are_hostile_in_every_way() -> None:
-    """Each kind comes, most are refused and some are not: an army that is always refused at the door tries nothing."""
+    """Every kind occurs, and most but not all are rejected: objects that validation always rejects test little."""
     cluster = healthy()
     told: Counter[str] = Counter()
     seen: Counter[str] = Counter()
@@ -128,7 +128,7 @@ HUGE: dict[str, Json] = {
 
 @pytest.mark.parametrize("name", HUGE)
 def test_huge_lists_and_texts(name: str) -> None:
-    """Carried out, or refused in a message that can be posted; one event says all that is wrong with an object."""
+    """Applied, or rejected with a message that can be posted; one event reports all errors of an object."""
     cluster = healthy()
     before = rows(cluster)
     kind, key = key_of(HUGE[name])

@@ -248,7 +248,7 @@ def _fresh(obj: Json) -> Json:
 
 
 def _joins(cluster: Cluster, known: Mapping[tuple[str, str], Json]) -> dict[str, str]:
-    """Kube-OVN's join address of each node → ours."""
+    """Kube-OVN's join address of each node → ovnbridge's."""
     found = {}
     for (kind, key), obj in known.items():
         if kind == "IP" and key.startswith("node-"):
@@ -269,7 +269,7 @@ def _exchanged_outside(kept: re.Pattern[str], text: str, joins: Mapping[str, str
 
 
 def _statement(obj: Json, joins: Mapping[str, str]) -> Any:
-    """What the controller says of an object, comparable."""
+    """Return what the controller writes on an object, in a comparable form."""
     meta = obj.get("metadata", {})
     said = {
         "annotations": {
@@ -298,7 +298,7 @@ def _statement(obj: Json, joins: Mapping[str, str]) -> Any:
 
 
 def _without_zeros(value: Any) -> Any:
-    """What Go programs write for fields that nobody set."""
+    """Remove the zero values that Go programs write for unset fields."""
     if isinstance(value, dict):
         kept = {k: _without_zeros(v) for k, v in value.items()}
         return {k: v for k, v in kept.items() if v not in (None, "", [], {}, 0, False)}

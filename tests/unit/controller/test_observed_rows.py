@@ -1,4 +1,4 @@
-"""What the World is told of rows that exist: BFD sessions, DHCP rows, router ports' MACs."""
+"""What the World receives about existing rows: BFD sessions, DHCP rows, router ports' MACs."""
 
 from __future__ import annotations
 

@@ -269,7 +269,7 @@ def test_owned_map_members() -> None:
 
 
 def test_members_that_stand_where_they_are() -> None:
-    """Neither added, nor removed while somebody says that they stand; with other members they do not interfere."""
+    """Neither added, nor removed while a unit marks them as keep-only; they do not interfere with other members."""
     ports = [switch("s"), *(port(name, "s") for name in "abc")]
     bench = Bench(*ports, group("g"), member("g", "a"))
     stands = Member("Port_Group", "g", "ports", Ref("Logical_Switch_Port", "b"), STANDS)

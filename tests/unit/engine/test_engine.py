@@ -58,7 +58,7 @@ def group(reader: Reader, key: str) -> Iterator[Item]:
 
 
 def painted(reader: Reader) -> bool:
-    """Whether anybody wants to know the colours."""
+    """Whether any unit reads the colours."""
     return reader.get("Group", "x") is not None
 
 
@@ -270,7 +270,7 @@ def test_unused_query_results_are_kept_for_a_while_and_stay_current() -> None:
     world.put("Thing", "a", Thing("y", "red"))
     world.put("Group", "y", Group("k-"))
     engine.settle()
-    world.put("Thing", "a", Thing("x", "red"))  # nobody asks for y's prefix but y's group
+    world.put("Thing", "a", Thing("x", "red"))  # only y's group reads y's prefix
     world.put("Group", "y", None)
     engine.settle()
     world.put("Group", "y", Group("l-"))

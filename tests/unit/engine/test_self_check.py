@@ -146,7 +146,7 @@ async def test_what_was_written_meanwhile_is_repaired(cluster: Cluster) -> None:
 
 
 async def test_a_lost_dependency_is_repaired_for_good(cluster: Cluster) -> None:
-    """The most likely bug: a unit is not told of a change."""
+    """The most likely bug: a unit is not notified of a change."""
     cell = Cell("Pod", "shop/web")
     cluster.engine._readers._of.pop(cell)
     cluster.engine._readers._of.pop(Cell("IP", PORT))

@@ -96,7 +96,7 @@ LEASES = st.builds(
 
 
 def plain(lease: Lease, like: Lease) -> Lease:
-    """With "?" for a MAC that was made, where the model says so."""
+    """With "?" for a generated MAC, where the model has one."""
     return Lease(lease.subnet, lease.v4, lease.v6, "?" if like.mac == "?" else lease.mac)
 
 
@@ -165,7 +165,7 @@ class Histories(RuleBasedStateMachine):
 
     @rule(owner=st.sampled_from(OWNERS), lease=LEASES)
     def found(self, owner: str, lease: Lease) -> None:
-        """An object says so, whatever it is: also what somebody else has (a clash, a migration), or outside."""
+        """An object may record any address: also one that is in use (a clash, a migration), or outside."""
         if self.model.leases().get(owner) == lease:
             return
         self.book.restore(owner, lease)

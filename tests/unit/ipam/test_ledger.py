@@ -282,7 +282,7 @@ def test_a_subnet_that_was_unknown_for_a_while_goes_on() -> None:
 
 
 def test_a_pool_goes_on_when_another_one_changes() -> None:
-    """The changed pool and the default one begin anew, no others."""
+    """The changed pool and the default one restart their search, no others."""
     book = ledger(facts("10.0.0.0/24"))
     start = int(ipaddress.ip_address("10.0.0.100"))
     book.set_pool("one", PoolFacts("one", "s", ((4, start, start + 9),)))
@@ -345,7 +345,7 @@ def test_leases_with_strange_addresses_do_no_harm(text: str) -> None:
     assert book.usage("s") is not None
 
 
-# -- figures
+# -- usage counts
 
 
 def test_usage() -> None:
@@ -426,7 +426,7 @@ REQUESTS = st.builds(
 
 
 class History(RuleBasedStateMachine):
-    """`leases` is what IP objects say: the truth that survives a crash."""
+    """`leases` is what IP objects record: the state that survives a crash."""
 
     owners = Bundle("owners")
 

@@ -1,4 +1,4 @@
-"""An address means the same however it is written: users write IPv6 in any form, OVN and kernels are told one."""
+"""An address means the same however it is written: users write IPv6 in any form, OVN and kernels receive one."""
 
 from __future__ import annotations
 
@@ -62,7 +62,7 @@ _IPV4 = re.compile(r"(?i)^v4|^attach|localnetwork")
 
 
 def _fields() -> list[Any]:
-    """Fields of specs whose names say that they hold addresses."""
+    """Fields of specs whose names indicate that they hold addresses."""
     found = []
     for struct in dict.fromkeys(s for info in KINDS.values() for s in _structs(info.type)):
         for field in msgspec.structs.fields(struct):

@@ -95,7 +95,7 @@ def cluster() -> Cluster:
 
 
 class Watched(dict[str, str]):
-    """Annotations that note the keys that somebody looks up."""
+    """Annotations that record which keys are looked up."""
 
     seen: set[str]
 

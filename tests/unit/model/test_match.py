@@ -1,4 +1,4 @@
-"""OVN's match language, judged by OVN: what `parse` takes is what ovn-trace can read in a logical flow."""
+"""OVN's match language, with OVN as the oracle: `parse` accepts what ovn-trace can read in a logical flow."""
 
 from __future__ import annotations
 
@@ -145,7 +145,7 @@ def test_ovn_agrees_with_the_parser(seed: int) -> None:
     theirs = unreadable(matches)
     if len(theirs) < 100 and northd_version() > (23, 3):
         pytest.skip("this ovn-trace limits the rate of its warnings")
-    # Names that nobody has are no matter of the language.
+    # Undefined names are not syntax errors.
     missing = {text for text, reason in theirs.items() if "set name" in reason or "port group name" in reason}
     ours = {text: match.problem(text) for text in matches}
     wrong = [(t, ours[t], theirs.get(t)) for t in matches if t not in missing and bool(ours[t]) != (t in theirs)]

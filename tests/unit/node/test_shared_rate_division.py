@@ -1,4 +1,4 @@
-"""One rate for all pods of a Namespace or Subnet: how nodes and pods divide it, and what administrators are told."""
+"""One rate for all pods of a Namespace or Subnet: how nodes and pods divide it, and what administrators see."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""How often lines of one kind are told."""
+"""How often lines of one kind are logged."""
 
 from __future__ import annotations
 

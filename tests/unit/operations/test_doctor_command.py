@@ -99,7 +99,7 @@ class TestOffline:
         assert "--fix needs a running cluster" in capsys.readouterr().err
 
     def test_a_machine_that_is_no_node(self, capsys: pytest.CaptureFixture[str]) -> None:
-        """Judged as a node it would seem that all its pods are gone."""
+        """If it were checked as a node, all its pods would seem to be gone."""
         assert main(["doctor", *self.inputs("01-basics"), "--node", "laptop"]) == 1
         assert "'laptop'" in capsys.readouterr().err
 
@@ -163,7 +163,7 @@ class TestFix:
         ("status", "body", "wanted"), [(200, {"rows": 3, "differences": {}}, None), (0, {}, "http://")]
     )
     async def test_it_asks_the_controller(self, status: int, body: Json, wanted: str | None) -> None:
-        """--fix is one POST to the controller; when there is none, that is said."""
+        """--fix is one POST to the controller; if there is none, the command reports that."""
         import argparse
 
         from ovnbridge.observe.http import HealthServer

@@ -1,4 +1,4 @@
-"""Claims → leases → IP objects, against an API server whose events and replies come when the test says so."""
+"""Claims → leases → IP objects, against an API server whose events and replies the test releases."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def address(cluster: Cluster, name: str) -> str:
 
 
 def refused(cluster: Cluster, pod_key: str) -> str:
-    """Reason and message of the event that says why a pod has no address."""
+    """Return reason and message of the event that reports why a pod has no address."""
     events = [i for i in cluster.state.reactor.items("Pod", pod_key) if type(i).__name__ == "Event"]
     return " ".join(str(e.message) for e in events if e.reason == "AcquireAddressFailed")  # type: ignore[union-attr]
 
@@ -56,7 +56,7 @@ def test_a_lease_is_written_ahead() -> None:
 
 
 def test_a_pod_costs_two_writes() -> None:
-    """Its lease and its annotations. An event says what a person should know, and not that all went well."""
+    """Its lease and its annotations. Events report what a user needs to know, and not that all went well."""
     cluster = ready()
     cluster.written.clear()
     cluster.apply(pod("a/p", "n-1"))
@@ -115,7 +115,7 @@ def test_names_that_are_no_label_names() -> None:
 
 
 def test_a_pod_that_goes_while_its_object_is_on_its_way() -> None:
-    """The create has been sent and may land: the address is nobody else's until it has come and gone."""
+    """The create has been sent and may succeed: the address stays reserved until the object has come and gone."""
     cluster = ready(*(pod(f"a/q{i}") for i in range(4)))
     cluster.apply(pod("a/p1"))
     cluster.hear()
@@ -230,7 +230,7 @@ def test_a_static_ipv6_address_in_capitals() -> None:
     assert address(cluster, "p1.b") == "10.22.0.4,fd22::5"
 
 
-# -- refusals
+# -- rejections
 
 
 class Asked:
@@ -334,7 +334,7 @@ def test_a_rejected_pod_that_is_deleted_is_forgotten() -> None:
     assert list(leases(cluster)) == ["node-n-1"]
 
 
-# -- what is not ours
+# -- foreign objects
 
 
 def reserved(labels: dict[str, str]) -> Json:

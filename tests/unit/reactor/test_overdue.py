@@ -40,7 +40,7 @@ def not_ready(cluster: Cluster) -> None:
 
 
 def terminating(cluster: Cluster, name: str) -> None:
-    """Somebody deleted it: the server sets the time at which its grace period is over."""
+    """Delete it: the server sets the time at which its grace period is over."""
     times = {"deletionTimestamp": "2026-01-01T00:00:30Z", "deletionGracePeriodSeconds": GRACE}
     assert NOW == "2026-01-01T00:00:00Z"
     meta = {"finalizers": ["example.com/the-kubelet"], **times}
@@ -50,7 +50,7 @@ def terminating(cluster: Cluster, name: str) -> None:
 @pytest.mark.parametrize("happens", [None, not_ready])
 def test_a_pod_that_takes_longer_than_its_grace(happens: Callable[[Cluster], None] | None) -> None:
     """kubelet gives each container 2 s at least, and only then takes the sandbox down: until then the pod sends and
-    receives with its address, and nobody else may."""
+    receives with its address, and no other pod may."""
     cluster = ready(pod("a/p", "n-1", ip_address="10.21.0.9"))
     cluster.apply(pod("a/next", "n-2", ip_address="10.21.0.9")).run()
     terminating(cluster, "a/p")
@@ -78,7 +78,7 @@ def test_the_update_just_before_a_pod_is_removed(more: Json, changes: bool) -> N
 
 
 def test_a_node_that_is_found_again() -> None:
-    """The pod works on, and ends as its kubelet says."""
+    """The pod keeps working, and ends when its kubelet ends it."""
     cluster = ready(pod("a/p", "n-1"))
     terminating(cluster, "a/p")
     cluster.pass_time(61).run()

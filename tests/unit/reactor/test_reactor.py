@@ -1,4 +1,4 @@
-"""The pump: what the sinks are told to compare."""
+"""The reconcile loop: what the sinks are asked to compare."""
 
 from __future__ import annotations
 

@@ -66,7 +66,7 @@ def test_what_is_there_is_not_compared_again_while_others_come(watched: Watched)
     watched.new_pod("x")
     rows = list(watched.cluster.touched.rows)
     watched.cluster.touched.rows.clear()
-    # Committed, and touched again before the committer could say so.
+    # Committed, and touched again before the committer could report that.
     watched.cluster.memory.commit(watched.cluster.state.diff, rows)
     watched.new_pod("y")
     assert watched.compare() == {"y.team"}

@@ -1,6 +1,6 @@
-"""The webhook and the controller say the same: what is admitted is carried out, what is refused would not have been.
+"""The webhook and the controller agree: what is admitted is applied, and what is rejected would not have been.
 
-Random objects are shown to the judge, then written all the same, and the controller's warnings about them are compared
+Random objects are validated, then written regardless, and the controller's warnings about them are compared
 with the verdict. What may differ is named here, with where it comes from.
 """
 
@@ -23,7 +23,7 @@ MAY_PASS = re.compile(
     r"(subnet|vpc|vlan|vip|ippool|namespace) '?\S*'? (does not exist|is not valid)"  # may be the next in the manifest
     r"|^NoReadyGateway: |NoAvailableAddress|MAC \S+ .* used"  # changes with the cluster
 )
-"""Warnings that do not say that the object is wrong."""
+"""Warnings that do not mean that the object is invalid."""
 ONLY_BEFORE = re.compile(
     r"the name is already used"
     r"|cannot change its vpc|the gateway cannot change|cannot be added to or removed from"
@@ -33,7 +33,7 @@ ONLY_BEFORE = re.compile(
 
 
 def follower(cluster: Cluster) -> Judge:
-    """A judge that knows what the API server has."""
+    """Return a validator that knows the API server's objects."""
     found = Judge(Options())
     for (kind, key), obj in cluster.api.objects.items():
         if kind in TYPES:

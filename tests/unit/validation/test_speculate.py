@@ -1,4 +1,4 @@
-"""A speculation says what a World with the change in it says; the World itself does not notice."""
+"""A speculation gives the same result as a World with the change in it, and leaves the World unchanged."""
 
 from __future__ import annotations
 

@@ -402,7 +402,7 @@ def test_a_body_that_is_no_review_gets_an_error(body: bytes) -> None:
 
 @pytest.mark.parametrize("seed", range(40))
 def test_hostile_objects_get_an_answer(seed: int) -> None:
-    """400 of them: accepted, or refused with a message that names the field or what cannot be read."""
+    """400 of them: accepted, or rejected with a message that names the field or what cannot be read."""
     at = judge(subnet("b", cidrBlock="nonsense"), ip("other/p", "ovn-default", "10.16.0.5"))
     for obj in hostile(seed):
         for operation, old in (("CREATE", None), ("UPDATE", obj), ("DELETE", obj)):

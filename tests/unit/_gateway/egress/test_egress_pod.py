@@ -1,4 +1,4 @@
-"""The pure parts of the egress gateway's pod: who holds which next hop, and which plans it refuses."""
+"""The pure parts of the egress gateway's pod: who holds which next hop, and which plans it rejects."""
 
 from __future__ import annotations
 

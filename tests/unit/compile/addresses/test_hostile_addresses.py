@@ -1,4 +1,4 @@
-"""Objects of address management with junk in every field, where they meet others: nothing breaks, nobody is harmed."""
+"""IPAM objects with junk in every field, beside healthy ones: nothing breaks, and the healthy ones are unaffected."""
 
 from __future__ import annotations
 

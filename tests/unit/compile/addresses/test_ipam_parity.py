@@ -50,7 +50,7 @@ def test_the_rows_of_addresses_are_owned(scenario: str, tmp_path: Path, capsys: 
 
 
 def as_list(value: Any) -> Any:
-    """A set of the report or of the dump, where one value stands for itself and none may be left out."""
+    """A set of the report or of the dump, where a single value is a set of one and an empty set may be omitted."""
     if isinstance(value, dict):
         return value
     return sorted(value) if isinstance(value, list) else [value] if value else []

@@ -187,7 +187,7 @@ def held(cluster: Cluster) -> dict[str, Lease]:
     found = {}
     for (kind, key), obj in cluster.api.objects.items():
         spec, labels = obj.get("spec", {}), obj["metadata"].get("labels") or {}
-        # One without this mark is somebody's wish.
+        # One without this mark is a user's reservation.
         marked = "ovn.kubernetes.io/ip_reserved" in labels
         if kind == "IP" and marked and (spec.get("v4IpAddress") or spec.get("v6IpAddress")):
             addresses = (spec.get(field, "") for field in ("v4IpAddress", "v6IpAddress", "macAddress"))
@@ -268,7 +268,7 @@ class Late(RuleBasedStateMachine):
 
     @invariant()
     def nothing_twice(self) -> None:
-        """At no moment, whatever people wish."""
+        """At no moment, whatever users request."""
         assert doubles(self.cluster) == []
 
     def teardown(self) -> None:

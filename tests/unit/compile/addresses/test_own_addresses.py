@@ -1,6 +1,6 @@
 """Addresses of nodes, routers and queriers follow their subnet: exchanged in place, only what does not fit.
 
-Kube-OVN's rules say what must be there in the end; on the way no router port may be without its address.
+Kube-OVN's rules define the final state; on the way no router port may be without its address.
 """
 
 from __future__ import annotations
@@ -169,7 +169,7 @@ def test_a_node_keeps_what_fits_of_its_address() -> None:
 
 @pytest.mark.parametrize("restart", [False, True])
 def test_an_address_of_a_vpc_that_the_subnet_has_left_goes(restart: bool) -> None:
-    """Found by the transition property: it stayed when the way went over a spec that is refused."""
+    """Found by the transition property: it stayed after an intermediate spec that is rejected."""
     cluster = ready(connected())
     edit(cluster, {"vpc": "s"})
     assert ("IP", ROUTER) in cluster.api.objects

@@ -34,7 +34,7 @@ def holder(cluster: Cluster, name: str) -> tuple[str, str]:
 @pytest.mark.parametrize("swapped", [False, True], ids=["", "the other way round"])
 @pytest.mark.parametrize("name", SAME)
 def test_the_newer_object_is_rejected(name: str, swapped: bool) -> None:
-    """And told so, and served when the other one goes."""
+    """It gets an event, and is served when the other one is deleted."""
     first, second = reversed(SAME[name]) if swapped else SAME[name]
     cluster = ready(*PLACES, first)
     held, port = cluster.get("IP", name)["spec"], cluster.row("Logical_Switch_Port", name)
@@ -58,7 +58,7 @@ OBJECTS = [obj for pair in SAME.values() for obj in pair]
 
 @given(st.lists(st.tuples(st.integers(0, len(OBJECTS) - 1), st.booleans(), st.booleans()), max_size=14))
 def test_whatever_comes_and_goes(steps: list[tuple[int, bool, bool]]) -> None:
-    """While an object is there, nobody takes a lease that it holds; each name's port has its lease's address."""
+    """While an object exists, no other takes a lease that it holds; each name's port has its lease's address."""
     cluster = ready(*PLACES)
     for number, there, settled in steps:
         obj = OBJECTS[number]
@@ -87,7 +87,7 @@ def test_whatever_comes_and_goes(steps: list[tuple[int, bool, bool]]) -> None:
 
 
 def _as_holder(obj: Json, name: str) -> tuple[str, str]:
-    """What an IP object says of this holder."""
+    """What an IP object records about this holder."""
     if obj["kind"] == "Subnet":
         return "default", name
     return obj["metadata"].get("namespace", ""), obj["metadata"]["name"]

@@ -1,4 +1,4 @@
-"""IptablesEIP, the three kinds of rules, and QoSPolicy: what the node agent is told, and what users see."""
+"""IptablesEIP, the three kinds of rules, and QoSPolicy: what the node agent receives, and what users see."""
 
 from __future__ import annotations
 

@@ -89,7 +89,7 @@ def test_a_mark_of_kube_ovn_without_annotation_stays() -> None:
 
 
 def test_a_node_under_another_name() -> None:
-    """Rows whose hostname is not that node's name; the mark says which node they were."""
+    """Rows whose hostname is not that node's name; the mark records which node they were."""
     at = cluster(node("n-1", chassis="id"), id={"hostname": "n-1"})
     at.delete("Node", "n-1").apply(node("n-2", chassis="id")).run()
     assert chassis(at) == {"id": {**MARK, "node": "n-2"}}

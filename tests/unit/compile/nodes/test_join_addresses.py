@@ -1,6 +1,6 @@
-"""A node keeps its address of the join subnet, and has it alone, whoever else writes or deletes IP objects.
+"""A node keeps its address of the join subnet, and has it alone, even if other clients write or delete IP objects.
 
-Its ovn0 has what its annotations say, so these are looked at after every write, not only in the end.
+Its ovn0 has the address of its annotations, so these are checked after every write, not only in the end.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ def addresses(cluster: Cluster) -> dict[str, str]:
 
 
 def announced(cluster: Cluster) -> list[object]:
-    """What nodes were told to change."""
+    """The changes that were written to nodes."""
     return [write.body for (kind, _), write in cluster.written if kind == "Node"]
 
 
@@ -57,7 +57,7 @@ def test_another_writer_gives_a_node_its_neighbours_address() -> None:
 
 
 def test_annotations_with_another_address_than_the_lease() -> None:
-    """Each was written as the other said, for ever."""
+    """Each was overwritten with the other's value, in an endless loop."""
     cluster = ready()
     cluster.api.patch("Node", "n-1", {"metadata": {"annotations": {NOTE: "100.64.0.77"}}})
     cluster.run()
@@ -65,7 +65,7 @@ def test_annotations_with_another_address_than_the_lease() -> None:
 
 
 def test_two_nodes_annotated_with_the_same_address() -> None:
-    """One of them has to take another; it was refused for ever, and went on with what its neighbour had."""
+    """One of them has to take another; it used to be rejected for ever, and kept using its neighbour's address."""
     cluster = Cluster()
     said = {"allocated": "true", "ip_address": "100.64.0.4"}
     cluster.apply(*(node(name, f"192.168.0.1{number}", **said) for number, name in enumerate(NAMES, 1))).run()

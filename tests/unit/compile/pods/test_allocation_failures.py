@@ -1,6 +1,6 @@
-"""Every way in which a pod can be refused an address: what it is told, and that the end of the cause is enough.
+"""Every way in which a pod's address request can fail: the event that it gets, and recovery when the cause ends.
 
-After the cause has ended nobody touches the pod and no time passes: what happens, happens because of events.
+After the cause has ended the pod is not touched and no time passes: only events drive the recovery.
 """
 
 from __future__ import annotations
@@ -45,7 +45,7 @@ class Case(NamedTuple):
     reason: str = "AcquireAddressFailed"
     space: str = "a"
     network: str = ""
-    """Provider of the network that is refused; the pod has its address in the other ones."""
+    """Provider of the network that is rejected; the pod has its address in the other ones."""
 
 
 def put(*objects: Json) -> Callable[[Cluster], object]:
@@ -287,7 +287,7 @@ CASES = {
     "no rate": Case(
         (), {"egress_rate": "x"}, "'x'", annotated(egress_rate="5"), "10.21.0.2", "ValidatePodNetworkFailed"
     ),
-    # further networks
+    # secondary networks
     "network missing": Case(
         (subnet("s9", cidrBlock="10.29.0.0/24", provider="net.a.ovn"),),
         {NETWORKS: "net"},
@@ -376,7 +376,7 @@ def test_a_failure_is_reported_and_ends_with_its_cause(case: Case, restart: bool
     assert events(cluster, "Pod", key) == []
     assert notes(cluster, "Pod", key, case.network or "ovn")["ip_address"] == case.given
     assert cluster.world.size("Refusal") == 0
-    # Nobody was given anything twice on the way.
+    # Nothing was allocated twice on the way.
     held = [obj["spec"]["ipAddress"] for (kind, _), obj in cluster.api.objects.items() if kind == "IP"]
     assert len(held) == len(set(held))
 

@@ -1,4 +1,4 @@
-"""IP objects that people make for pods to come: answered like any request, or told what is wrong."""
+"""IP objects that users create for future pods: allocated like any request, or rejected with the cause."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ FINALIZER = "kubeovn.io/kube-ovn-controller"
 
 
 def wish(name: str = "p.a", /, **spec: Any) -> Json:
-    """What somebody writes, as in Kube-OVN's documentation: what is not said is left out."""
+    """Return an IP object as a user writes it, following Kube-OVN's documentation: unset fields are omitted."""
     own, _, space = name.partition(".")
     return {
         "kind": "IP",
@@ -147,7 +147,7 @@ def test_a_stateful_sets_pod() -> None:
     assert address(cluster, "web-0.a") == "10.21.0.77", "reserved, whatever becomes of the set"
 
 
-# -- refusals
+# -- rejections
 
 
 Fix = Callable[[Cluster], object]
@@ -240,7 +240,7 @@ def test_concurrent_requests_for_the_same_address(crash: bool) -> None:
     assert "p.a" in events(cluster, "Pod", "a/thief", "AcquireAddressFailed")[0]
 
 
-# -- what older Kube-OVN versions wrote, and what somebody breaks
+# -- what older Kube-OVN versions wrote, and damaged objects
 
 
 @pytest.mark.parametrize("kind", ["pod", "node"])
@@ -285,7 +285,7 @@ def test_the_finalizer_under_its_old_name(kind: str, deleted: bool) -> None:
 @pytest.mark.parametrize("mark", ["true", "false"])
 @pytest.mark.parametrize("text", ["nonsense", "10.21.0.9/24", "fe80::1%eth0"])
 def test_a_lease_that_cannot_be_read(mark: str, text: str) -> None:
-    """Written by somebody around the controller: its pod gets another one, or hears of it; nobody else suffers."""
+    """Written past the controller: its pod gets another one, or an event; no other pod is affected."""
     broken = wish(v4IpAddress=text, ipAddress=text, macAddress=MAC)
     broken["metadata"]["labels"] = {RESERVED: mark, "ovn.kubernetes.io/subnet": "s1"}
     cluster = ready(broken, pod("a/p", "n-1"), pod("a/q", "n-1"))

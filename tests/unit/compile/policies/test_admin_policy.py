@@ -162,7 +162,7 @@ def test_conditions_are_true(tiers: bool, spec: Json, said: str) -> None:
 
 @pytest.mark.parametrize("action", ["Deny", "Pass", "Allow"])
 def test_a_peer_of_a_newer_definition_fails_closed(action: str) -> None:
-    """Deny and Pass rules then deny everybody, as the definition says, and Allow rules match nobody."""
+    """Deny and Pass rules then deny all traffic, as the API specifies, and Allow rules match nothing."""
     made = cluster()
     made.apply(policy("AdminNetworkPolicy", "q", priority=1, ingress=[{"action": action, "from": [{"new": 1}]}])).run()
     assert passes(made, "a", "b") is (action == "Allow")

@@ -1,4 +1,4 @@
-"""NetworkPolicies: what our ACLs let through is what Kubernetes' definition says, for all pairs of generated clusters.
+"""NetworkPolicies: the ACLs allow exactly what Kubernetes defines, for all pairs of generated clusters.
 
 `tests/support/policy_oracle.py` reads the objects, `ovnbridge.operations.paths.reachability` the rows that are wanted;
 `test_network_policy_trace.py` asks OVN itself about a part.
@@ -96,7 +96,7 @@ def running(name: str, known: dict[str, str], address: str, container_ports: lis
 
 
 def disagreements(cluster: Cluster, objects: list[Json]) -> list[tuple[Any, ...]]:
-    """Connections about which the rows say something else than Kubernetes."""
+    """Return the connections for which the rows disagree with Kubernetes' definition."""
     reach = Reach(cluster.engine)
     every: dict[str, Json | str] = {
         f"{p['metadata']['namespace']}/{p['metadata']['name']}": p for p in of("Pod", objects)

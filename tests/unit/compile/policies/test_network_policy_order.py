@@ -1,6 +1,6 @@
 """In which order those who decide about a packet are asked (`docs/reference/policies.md`), with and without ACL tiers.
 
-A pair of rules about the same packet, one that allows and one that denies: whoever comes first has its way. OVN itself
+A pair of rules about the same packet, one that allows and one that denies: the first one decides. OVN itself
 is asked by `test_network_policy_trace.py`.
 """
 

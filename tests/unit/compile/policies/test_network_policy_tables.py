@@ -25,7 +25,7 @@ def labelled(made: Json, **labels: str) -> Json:
 
 
 def acls(made: Cluster) -> set[tuple[Any, ...]]:
-    """Direction, priority and what a match says beyond its group, of all but the nodes'."""
+    """Direction, priority and the part of a match beyond its group, of all but the nodes'."""
     keys = [key for table, key in made.memory.row_keys() if table == "ACL" and not str(key[0]).startswith("node")]
     return {(key[1], key[2], str(key[3]).partition(" && ")[2]) for key in keys}
 
@@ -86,7 +86,7 @@ def test_a_policy_is_for_the_networks_that_it_names(narrowed: str | None, ports:
 
 @pytest.mark.parametrize("peered", [False, True])
 def test_the_address_of_another_vpcs_pod_is_no_peer_unless_they_are_peered(peered: bool) -> None:
-    """In a VPC that is not connected, the same address may be anybody's."""
+    """In a VPC that is not connected, the same address may belong to any pod."""
     ends = [{"remoteVpc": name, "localConnectIP": f"169.254.0.{n}/30"} for name, n in (("v2", 1), ("v1", 2))]
     vpcs = [vpc(name, **({"vpcPeerings": [end]} if peered else {})) for name, end in zip(("v1", "v2"), ends)]
     places = [subnet(f"s{n}", vpc=f"v{n}", cidrBlock=f"10.6{n}.0.0/24") for n in (1, 2)]

@@ -1,6 +1,6 @@
 """What OVN does with packets under policies: `ovn-trace` on a real database, against Kubernetes' definition.
 
-One table for each family of cases. With another OVN first in PATH and its schemas in OVN_SCHEMAS the same tests say
+One table for each family of cases. With another OVN first in PATH and its schemas in OVN_SCHEMAS the same tests show
 whether the order of `docs/reference/policies.md` holds there too.
 """
 
@@ -128,7 +128,7 @@ def test_nothing_is_tracked_without_policies(ovn: Ovn, clean: Cluster) -> None:
 
 
 def test_a_dry_run_logs_and_drops_nothing(ovn: Ovn, clean: Cluster) -> None:
-    """Unless somebody else decides; a real policy's log names it as well."""
+    """Unless another policy decides; a real policy's log names it as well."""
     trial = policy("q", "app", {"podSelector": WEB, "ingress": [{"from": [{"podSelector": CLIENT}]}]}, dry_run="true")
     clean.apply(trial).run()
     for source, logged in (("client", False), ("other", True)):

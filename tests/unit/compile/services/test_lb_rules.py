@@ -60,7 +60,7 @@ def test_a_rule_is_not_ready_while_load_balancers_are_off():
 
 
 def test_health_checks() -> None:
-    """OVN asks from an address that nobody else has; mappings go with their VIP (kube-ovn#6181, #7458, #3017)."""
+    """OVN probes from a dedicated address; mappings go with their VIP (kube-ovn#6181, #7458, #3017)."""
     cluster = ready(*TENANT, rule("r", vip="192.0.2.9", selector=["app:web"]))
     cluster.apply(found_by_kubernetes("slr-r", "10.20.0.5", "p")).run()
     asking = cluster.get("Vip", "b-1")["status"]["v4ip"]
@@ -173,7 +173,7 @@ def eip(name: str, *, kind: str = "nat", address: str = "172.31.0.50") -> Json:
 
 
 def test_a_rule_of_the_router() -> None:
-    """The router balances the rule's VIP and no other; conditions say what is missing, and who was first."""
+    """The router balances the rule's VIP and no other; conditions report what is missing, and which rule was first."""
     gateway = node("gw", "192.168.0.77", labels={"ovn.kubernetes.io/external-gw": "true"}, chassis="gw")
     cluster = ready(*TENANT, gateway, subnet("ext", cidrBlock="172.31.0.0/16"))
     cluster.api.patch("Vpc", "b", {"spec": {"enableExternal": True, "extraExternalSubnets": ["ext"]}})

@@ -61,7 +61,7 @@ def test_an_address_is_exclusive_and_is_free_afterwards() -> None:
 
 @pytest.mark.parametrize("flag", ["", "few"])
 def test_an_address_in_use_stays_whatever_becomes_of_its_pool(flag: str) -> None:
-    """Who comes later is told what is missing, and gets an address once it is there."""
+    """A later Service gets an event about what is missing, and an address once there is one."""
     notes = None if flag else {"ovn.kubernetes.io/ip_pool": "few"}
     cluster = ready(POOL, IPPOOL, balanced(notes=notes), options=Options(service_address_pool=flag))
     invalid = {**IPPOOL, "spec": {"subnet": "public", "ips": ["nonsense"]}}

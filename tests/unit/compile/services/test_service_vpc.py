@@ -1,4 +1,4 @@
-"""Which VPC a Service belongs to. VPCs have separate address spaces, so an address says nothing."""
+"""Which VPC a Service belongs to. VPCs have separate address spaces, so an address does not identify one."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Services × endpoints → VIPs; which backends: what Kubernetes says of its Service proxies."""
+"""Services × endpoints → VIPs; backends are chosen as Kubernetes specifies for its Service proxies."""
 
 from __future__ import annotations
 
@@ -164,7 +164,7 @@ def test_one_changed_endpoint_of_5000_writes_one_vip() -> None:
     [("", None, None), ("", "10800", "10800"), (HASH, "10800", None), (TIMEOUT, None, "10800")],
 )
 def test_affinity_timeout(flag: str, found: str | None, expected: str | None) -> None:
-    """OVN's own memory of clients stands where Kube-OVN has written it, until a flag says what is wanted."""
+    """OVN's own session affinity is preserved where Kube-OVN has written it, until a flag selects a mode."""
     cluster = Cluster(options=Options(session_affinity=flag))
     if found:
         options = {"affinity_timeout": found, "prefer_local_backend": "false"}

@@ -32,7 +32,7 @@ def dns(name: str = "d", **spec: Any) -> Json:
 
 
 def answering() -> Json:
-    """What Kubernetes says once a server is ready."""
+    """Write what Kubernetes reports once a server is ready."""
     server = {"kind": "Pod", "namespace": "kube-system", "name": "vpc-dns-d-1"}
     return {
         "kind": "EndpointSlice",
@@ -57,7 +57,7 @@ PLACE = (vpc("b"), subnet("b-1", vpc="b", cidrBlock="10.20.0.0/24"))
 
 
 def test_a_server_is_ready_while_it_resolves() -> None:
-    """kube-ovn#4239, #2720, #2822: it has a way to the API server, and says the truth."""
+    """kube-ovn#4239, #2720, #2822: it can reach the API server, and its status is accurate."""
     cluster = ready(*PLACE, config(), dns())
     made = cluster.api.objects[DEPLOYMENT]
     template = made["spec"]["template"]

@@ -74,7 +74,7 @@ def test_which_nodes_are_part_of_it(spec: Json, part: set[str]) -> None:
 
 
 def test_what_is_unknown_is_preserved() -> None:
-    """While no node says anything: in a cluster that has no agents yet, or in a dump."""
+    """While no node reports anything: in a cluster that has no agents yet, or in a dump."""
     said = {
         "ready": True,
         "readyNodes": ["n-1", "n-2"],

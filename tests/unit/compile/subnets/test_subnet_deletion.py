@@ -24,7 +24,7 @@ def test_a_subnet_in_deletion_reports_its_users_and_accepts_no_new_ones() -> Non
     assert "s1 is being deleted" in events(cluster, "Pod", "a/new")[0]
     assert "s1 is being deleted" in events(cluster, "Vip", "w")[0]
     assert not address(cluster, "new.a")
-    # A StatefulSet's pod that moves is nobody new.
+    # A StatefulSet's pod that moves is not a new user.
     cluster.delete("Pod", "a/web-0").run()
     cluster.apply(set_pod("a/web-0", "n-2")).run()
     assert notes(cluster, "Pod", "a/web-0")["ip_address"] == address(cluster, "web-0.a")

@@ -50,7 +50,7 @@ def test_a_bad_edit_that_names_another_vpc_tears_nothing_down(of_vpc: str, bad: 
 
 
 def test_a_network_cannot_go_while_its_addresses_are_in_use() -> None:
-    """Converting a CIDR to none is refused."""
+    """Removing the CIDR is rejected."""
     cluster = ready(subnet("s1", **S1, vlan="v"), pod("app/p", "n-1", phase="Running", logical_switch="s1"))
     before = cluster.memory.snapshot()
     cluster.apply(subnet("s1", vlan="v")).run()
@@ -95,7 +95,7 @@ def test_a_vip_where_there_are_no_addresses_reports_it() -> None:
 )
 @pytest.mark.parametrize("before", [S1, {**S1, "vlan": "v"}])
 def test_annotations_of_pods_follow_their_subnet(before: Json, spec: Json, notes: dict[str, str]) -> None:
-    """The node's agent believes them when it makes a sandbox anew."""
+    """The node's agent uses them when it recreates a sandbox."""
     cluster = ready(subnet("s1", **before), pod("app/p", "n-1", phase="Running", logical_switch="s1"))
     cluster.apply(subnet("s1", **spec)).run()
     found = cluster.get("Pod", "app/p")["metadata"]["annotations"]
@@ -104,7 +104,7 @@ def test_annotations_of_pods_follow_their_subnet(before: Json, spec: Json, notes
 
 
 def test_the_borders_of_a_cidr_that_grows() -> None:
-    """Pods from before take 10.17.0.3 for their broadcast address: nobody they should reach may have it."""
+    """Older pods take 10.17.0.3 for their broadcast address: no pod that they should reach may have it."""
     cluster = ready(subnet("s1", cidrBlock="10.17.0.0/30"), pod("app/old", "n-1", logical_switch="s1"))
     cluster.apply(subnet("s1", cidrBlock="10.17.0.0/29", gateway="10.17.0.1"))
     cluster.apply(*(pod(f"app/new{i}", "n-1", logical_switch="s1") for i in range(4))).run()

@@ -188,7 +188,7 @@ def test_the_order_of_the_nodes_that_host_a_bfd_port_is_preserved() -> None:
 
 
 def test_parents_of_a_virtual_port_by_allowed_address_pairs() -> None:
-    """Ports whose external_ids say attach-vips and whose vips have the address: by `aaps` as by `port_vips`."""
+    """Ports whose external_ids have attach-vips and whose vips have the address: by `aaps` as by `port_vips`."""
     labels = {"ovn.kubernetes.io/subnet": "s1", "ovn.kubernetes.io/ip_reserved": ""}
     shared = {
         "kind": "Vip",

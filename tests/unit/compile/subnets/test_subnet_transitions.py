@@ -1,9 +1,9 @@
 """Every field of a Subnet, Vlan and ProviderNetwork, from each kind of value to each other: whatever the history, the
-rows, the objects and the leases are those of a fresh start on the final objects (`tests/support/fresh.py` says what
+rows, the objects and the leases are those of a fresh start on the final objects (`tests/support/fresh.py` lists what
 cannot be the same, and why).
 
 The lists of fields come from the types, so that a new field cannot be forgotten. A subnet that is edited has pods, a
-Vip and an IPPool in it. While a spec is refused, what is in OVN stays as it is.
+Vip and an IPPool in it. While a spec is rejected, what is in OVN stays as it is.
 """
 
 from __future__ import annotations
@@ -115,7 +115,7 @@ class Player:
         self.cluster.delete(kind, key).run()
 
     def patch(self, kind: str, name: str, patch: Json) -> None:
-        """`kubectl patch` of a spec: what the controller filled in stays where the patch says nothing of it."""
+        """`kubectl patch` of a spec: what the controller filled in stays unless the patch sets it."""
         before, held, apart = self.cluster.memory.snapshot(), self.held(), self.apart()
         self.cluster.api.patch(kind, name, {"spec": patch})
         self.cluster.run()

@@ -363,7 +363,7 @@ def test_acls_of_the_user(tiers: bool) -> None:
 
 @pytest.mark.parametrize("tiers", [True, False])
 def test_an_acl_that_only_newer_servers_have(tiers: bool) -> None:
-    """`pass` came with tiers; an older server refuses the row."""
+    """`pass` came with tiers; an older server rejects the row."""
     database = MemoryDatabase(schema(() if tiers else ("ACL.tier",)))
     cluster = ready(subnet("s1", **S1, acls=[{**ACL_SPEC, "action": "pass"}]), database=database)
     assert len(acls(cluster, "s1")) == (1 if tiers else 0)
@@ -497,7 +497,7 @@ def test_dhcp_options_of_a_port(of_subnet: Json, notes: dict[str, str], v4: str 
 
 
 def test_dhcp_of_an_interconnected_underlay_leads_to_the_router() -> None:
-    """As in Kube-OVN; the specification says "the gateway" only, which is the router's address where u2o is active."""
+    """As in Kube-OVN; the specification has only "the gateway", which is the router's address where u2o is active."""
     here = pod("app/p", "n-1", logical_switch="s1", **{"dhcp-v4-options": "lease_time=7"})
     cluster = ready(*underlay(), subnet("s1", **U2O, enableDHCP=True), here)
     for port in ("", "p.app"):
@@ -661,7 +661,7 @@ def aged(obj: Json, created: str) -> Json:
 )
 @pytest.mark.parametrize("order", [1, -1])
 def test_overlapping_subnets(first: Json, second: Json, refused: bool, order: int) -> None:
-    """The newer of two subnets of one VPC and one vlan is refused, in whatever order they are heard of."""
+    """The newer of two subnets of one VPC and one vlan is rejected, in whatever order their events arrive."""
     older, newer = (
         aged(subnet("z", **first), "2026-01-01T00:00:00Z"),
         aged(subnet("a", **second), "2026-01-02T00:00:00Z"),
@@ -738,7 +738,7 @@ def test_the_next_subnet_costs_what_the_first_does() -> None:
 
 
 def test_a_crowd_of_subnets_compiles_within_a_bound_of_runs() -> None:
-    """Every unit of 2,000 subnets in 100 VPCs runs a bounded number of times; the figure in seconds is the bench's."""
+    """Every unit of 2,000 subnets in 100 VPCs runs a bounded number of times; the bench measures the seconds."""
     engine = Engine(World(FEATURES.indexes), FEATURES.units)
     engine.world.put("Options", "", Options())
     for obj in subnets.objects(2000, 100, 50):
@@ -815,7 +815,7 @@ def test_every_transition_ends_like_a_fresh_start(first: int, fresh: list[dict[A
 
 
 def test_a_subnet_deleted_before_its_switch_exists_never_reports_ready() -> None:
-    """Found by tests/faults: with a finalizer of others, Ready was written of a switch that nobody made any more."""
+    """Found by tests/faults: with a foreign finalizer, Ready was written for a switch that was no longer desired."""
     cluster = ready()
     own = "kubeovn.io/kube-ovn-controller"
     ending = subnet("s1", cidrBlock="10.21.0.0/24")

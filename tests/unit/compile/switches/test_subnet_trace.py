@@ -134,7 +134,7 @@ def test_acls_of_the_user_on_a_private_subnet(ovn: Ovn) -> None:
     assert ovn.trace("friend.app", "10.17.0.11").dropped, "below the drop of priority 1000"
 
 
-# -- ways out
+# -- egress
 
 
 @pytest.mark.parametrize("form", [PER_SUBNET, PER_NODE])
@@ -280,11 +280,11 @@ def connected(**spec: Any) -> tuple[Json, ...]:
 
 
 def through(ovn: Ovn, port: str, router_port: str, to: str, match: str = "") -> Verdict:
-    """A packet that the sender gives to the VPC's router, as its routes say, and not to the physical gateway."""
+    """A packet that the sender routes to the VPC's router, and not to the physical gateway."""
     return ovn.trace(port, to, by=ovn.router_mac(router_port), match=match)
 
 
-# In a custom VPC it is the subnet's route by source, or what stands for it, that lets packets come to the policies.
+# In a custom VPC it is the subnet's source route, or its replacement, that lets packets reach the policies.
 ROUTERS = [("ovn-cluster", UNPATCHED), ("v1", Options()), ("v1", UNPATCHED)]
 
 

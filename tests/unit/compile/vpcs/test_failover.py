@@ -1,6 +1,6 @@
 """The gateway port of a VPC with `enableBfd` ends on a chassis that reaches the gateway, from every state.
 
-`Ovn` stands in for ovn-northd and ovn-controller. As they do, it writes a session's status only when the state of the
+`Ovn` simulates ovn-northd and ovn-controller. As they do, it writes a session's status only when the state of the
 chassis that has the port changes.
 """
 

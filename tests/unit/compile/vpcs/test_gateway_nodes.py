@@ -46,7 +46,7 @@ def test_node_local_dns() -> None:
 
 
 def test_no_node_local_dns_for_a_family_of_which_the_node_has_no_address() -> None:
-    """As Kube-OVN does; the specification says nothing."""
+    """As Kube-OVN does; the specification leaves it open."""
     cluster = ready(node("n-2", "192.168.0.12"), node_local_dns_ip="169.254.20.10,fd00::53")
     made = {match for match in policies(cluster, 30000) if "src" in match and "n.2" in match}
     assert made == {"ip4.src == $node.n.2_ip4 && ip4.dst == 169.254.20.10"}

@@ -163,7 +163,7 @@ def test_bfd_with_the_external_gateway() -> None:
         "min_tx": 100,
         "min_rx": 100,
         "detect_mult": 3,
-        "status": None,  # OVN's to say
+        "status": None,  # OVN writes it
         "external_ids": VENDOR,
     }
     assert status(cluster, "v1")["enableBfd"] is True
@@ -173,7 +173,7 @@ def test_bfd_with_the_external_gateway() -> None:
 
 
 def says(cluster: Cluster, status: str) -> None:
-    """OVN says what has become of the only BFD session."""
+    """Write the status of the only BFD session, as OVN does."""
 
     def change(content: Any) -> None:
         for row in content["BFD"].values():

@@ -41,8 +41,8 @@ def play(cluster: Cluster, script: list[worlds.Edit], batch: int) -> None:
 
 
 def rows(cluster: Cluster) -> dict[Any, Any]:
-    """All rows, without what stands once it is there (MAC addresses of router ports), and without what is held although
-    nobody desires it: rows, which their parents still refer to, and members of sets that are not completely known while
+    """All rows, without what is preserved once it exists (MAC addresses of router ports), and without what is held but
+    not desired: rows, which their parents still refer to, and members of sets that are not completely known while
     a subnet is broken."""
     desired = cluster.engine.desired
     children = {column for facts in NORTHBOUND.values() for _, column in facts.parents}
@@ -51,7 +51,7 @@ def rows(cluster: Cluster) -> dict[Any, Any]:
         row = desired.row(*key)
         if row is not None:
             hidden = children | ({"addresses", "ports"} - {*row.members, *row.columns})
-            hidden |= {"mac"}  # stands once it is there
+            hidden |= {"mac"}  # preserved once it exists
             found[key] = [{column: value for column, value in one.items() if column not in hidden} for one in same]
     return found
 

@@ -146,7 +146,7 @@ def test_only_marked_routes_are_owned() -> None:
     assert keys(cluster, ROUTE, "v1") == {("v1", "", "dst-ip", "10.1.0.0/16", "10.1.1.1")}
 
 
-# -- what is refused
+# -- what is rejected
 
 
 @pytest.mark.parametrize(

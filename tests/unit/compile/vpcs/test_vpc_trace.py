@@ -136,7 +136,7 @@ def test_subnets_of_different_sizes(ovn: Ovn, options: Options) -> None:
 
 
 def test_policies_take_what_no_route_takes(ovn: Ovn) -> None:
-    """In Kube-OVN's OVN by the subnets' routes by source; each route table and family has what stands for them."""
+    """In Kube-OVN's OVN by the subnets' source routes; each route table and family has a replacement for them."""
     spec = {
         "policyRoutes": [
             {"priority": 30000, "match": f"ip4.dst == {OUTSIDE}", "action": "reroute", "nextHopIP": "10.30.0.254"},
@@ -186,7 +186,7 @@ def test_static_routes_by_destination_and_source(ovn: Ovn) -> None:
 
 
 def test_a_route_is_used_while_its_bfd_session_is_up(ovn: Ovn) -> None:
-    """Two next hops, each with a session that somebody made; ovn-controller's part is played here."""
+    """Two next hops, each with a session that a user created; the test simulates ovn-controller."""
     hops = {"10.30.0.254": "gw.app", "10.31.0.12": "a2.app"}
     sessions = {hop: f"0000000{number}-0000-4000-8000-000000000000" for number, hop in enumerate(hops)}
     cluster = cluster_of(ovn, *tenants({}, {}))  # ovn-northd 26.03.1 crashes on a session whose port does not exist

@@ -22,7 +22,7 @@ from ovnbridge.model.crd.vpc import BfdPort, PolicyRoute, StaticRoute, VpcPeerin
 from tests.support.cluster import Cluster, Json, ip, namespace, node, pod, subnet, underlay, vpc
 
 SESSION = "00000001-0000-4000-8000-000000000000"
-"""UUID of the BFD session that somebody made."""
+"""UUID of the BFD session that a user created."""
 
 BAD_UUID = "00000000-0000-4000-8000-00000000dead"
 Values = dict[str, tuple[Any, ...]]
@@ -152,7 +152,7 @@ def cluster_with(router: str, spec: Json) -> Cluster:
 
 
 def outcome(cluster: Cluster, router: str) -> Any:
-    """Everything that is said in either direction of the VPC, and everything that is in the database."""
+    """Everything that is written on the VPC or read from it, and everything that is in the database."""
     items = cluster.state.reactor.items("Vpc", router)
     told = sorted(f"{item.reason} {item.message}" for item in items if getattr(item, "reason", ""))
     status = {**cluster.get("Vpc", router)["status"], "bfdPort": {}}

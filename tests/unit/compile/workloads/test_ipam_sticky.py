@@ -245,7 +245,7 @@ def test_a_trace_from_a_machines_pod_begins_at_its_port(kept: bool, port: str) -
 
 
 def test_a_vm_keeps_its_address_while_the_vm_kinds_are_not_served() -> None:
-    """The kinds are not served for a while: that says nothing about the machine."""
+    """The kinds are not served for a while: that does not mean that the virtual machine is gone."""
     cluster = ready(machine("a/vm"), machine_pod("a/launcher", "vm"))
     cluster.delete("Pod", "a/launcher").run()
     for resource in (VIRTUAL_MACHINE, VIRTUAL_MACHINE_INSTANCE):

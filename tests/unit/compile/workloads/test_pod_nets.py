@@ -176,7 +176,7 @@ def test_networks_of_other_plug_ins(config: object) -> None:
 
 @pytest.mark.parametrize("config", ["{", "[]", "7", "null", '{"plugins": 7}', '{"plugins": [7, null]}', '{"ipam": []}'])
 def test_definitions_of_junk(config: str) -> None:
-    """Anybody may write one in a namespace of their own."""
+    """Any tenant may create one in its own namespace."""
     cluster = ready(*SETUP, attachment("a/junk", config), networked("a/p", "junk,net"))
     assert address(cluster, "p.a") == "10.21.0.2"
     assert address(cluster, "p.a.net.a.ovn") == "10.29.0.2"
@@ -193,7 +193,7 @@ def test_a_list_of_plugins() -> None:
 
 
 def test_no_subnet_of_the_provider() -> None:
-    """An attachment has no addresses without a subnet. The node agent refuses it too."""
+    """An attachment has no addresses without a subnet. The node agent rejects it too."""
     cluster = ready(NET, MACVLAN, networked("a/p", "net,mv"))
     assert address(cluster, "p.a") == "10.21.0.2"
     assert not address(cluster, "p.a.net.a.ovn")

@@ -1,4 +1,4 @@
-"""What the pods of a namespace may choose (`--tenancy`, `--port-security`), and the way out of further addresses."""
+"""What the pods of a namespace may choose (`--tenancy`, `--port-security`), and egress of secondary addresses."""
 
 from __future__ import annotations
 

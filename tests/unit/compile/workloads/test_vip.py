@@ -201,7 +201,7 @@ def test_virtual_parents() -> None:
 
 
 def test_no_namespace_no_pair() -> None:
-    """tests/data/kube-ovn/06-addresses, q2: a Vip without a namespace belongs to nobody's pods."""
+    """tests/data/kube-ovn/06-addresses, q2: a Vip without a namespace belongs to no pods."""
     cluster = ready(vip("v", "s1", v4ip="10.21.0.50"), pod("a/q2", "n-2", aaps="v", port_security="true"))
     row = port(cluster, "q2.a")
     assert row is not None
@@ -317,7 +317,7 @@ def test_a_vip_that_goes_before_its_address_is_written() -> None:
 
 
 def test_a_router_port_with_another_mac() -> None:
-    """A database that is built anew may have another one: the status follows it."""
+    """A rebuilt database may have another one: the status follows it."""
     cluster = ready(vip("v", "s1", type="switch_lb_vip", v4ip="10.21.0.50"))
 
     def drawn(content: dict[str, dict[str, dict[str, Any]]]) -> None:
@@ -345,7 +345,7 @@ def test_a_pod_that_runs_with_another_address_takes_nothing_over() -> None:
 
 
 def test_addresses_of_ovn_eips_are_used() -> None:
-    """They count, and nobody else is given them."""
+    """They are counted, and are not allocated again."""
     eip = {
         "kind": "OvnEip",
         "metadata": {"name": "e", "labels": {"ovn.kubernetes.io/subnet": "s1"}},
@@ -400,7 +400,7 @@ def test_counts_of_excluded_addresses(taken: bool) -> None:
 
 
 def test_counts_of_a_dual_stack_subnet() -> None:
-    """The same number of users for both families, whoever has addresses of one only."""
+    """The same number of users for both families, even if some have an address of only one."""
     cluster = ready(pod("b/one", "n-1", ip_family="ipv4"), pod("b/two", "n-1"))
     found = cluster.get("Subnet", "s2")["status"]
     assert (found["v4usingIPs"], found["v6usingIPs"]) == (2, 2)

@@ -65,7 +65,7 @@ class TestCodec:
 
     @ANY_KIND
     def test_a_new_object_is_valid(self, info: KindInfo) -> None:
-        """Except for what the user must say."""
+        """Except for the required fields."""
         bare = to_object(info.type(metadata=ObjectMeta(name="x")))
         errors = list(jsonschema.Draft202012Validator(object_schema(info.type)).iter_errors(bare))
         assert {error.validator for error in errors} <= {"required"}
@@ -229,7 +229,7 @@ def instances(schema: dict[str, Any]) -> st.SearchStrategy[Any]:
 
 
 def lost(ours: Any, theirs: Any, schema: dict[str, Any]) -> bool:
-    """Whether something of `theirs` is not in `ours`, empties and schema defaults aside."""
+    """Whether something of `theirs` is not in `actual`, apart from empty values and schema defaults."""
     if isinstance(theirs, dict):
         children = schema.get("properties")
         return any(

@@ -86,7 +86,7 @@ VPC: dict[str, Effect] = {
             ("routeTable", "blue", ("blue", "dst-ip", "10.9.0.0/16", "10.17.0.9")),
         )
     },
-    # No such session: the route waits, which the object says (docs/reference/differences.md).
+    # No such session: the route waits, which the object reports (docs/reference/differences.md).
     "staticRoutes.bfdId": Effect(
         (made(V1, staticRoutes=[ROUTE]),), {"staticRoutes": [{**ROUTE, "bfdId": "b"}]}, warned("Vpc", "v1"), False, True
     ),
@@ -481,7 +481,7 @@ def test_effect(kind: str, row: Effect) -> None:
     assert row.look(cluster) == row.after
 
 
-# An object that is made with and without what the field says: an IP object does not change.
+# An object that is created with and without the field: an IP object does not change.
 HOLDER = ip("app/p", "s2", "10.18.0.7")
 KEPT = merged(ip("app/web-0", "s2", "10.18.0.7"), {"spec": {"podName": "web-0"}})
 SET: Final = {"kind": "StatefulSet", "metadata": {"name": "web", "namespace": "app"}, "spec": {"replicas": 1}}

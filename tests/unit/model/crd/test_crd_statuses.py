@@ -36,7 +36,7 @@ from tests.support.fields import (
 
 
 class Said(NamedTuple):
-    """What the status of the last of these objects says."""
+    """The expected status of the last of these objects."""
 
     objects: tuple[Json, ...]
     expected: Any

@@ -214,7 +214,7 @@ class TestManifests:
 
     @ANY_KIND
     def test_descriptions_are_our_own(self, info: KindInfo, reference: dict[str, Any]) -> None:
-        """A description copied by chance must at least be short."""
+        """A description that happens to be identical must at least be short."""
         theirs = dict(nodes(version_of(reference[info.resource.kind])["schema"]["openAPIV3Schema"], ""))
         for path, schema in nodes(root_schema(info), ""):
             text = schema.get("description", "")

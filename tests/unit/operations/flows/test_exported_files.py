@@ -21,7 +21,7 @@ WEB, DB = pod_end("store/web", "10.0.0.1"), pod_end("store/db", "10.0.0.2", 5432
 
 
 def line(second, node="node1"):
-    """The flow's packet count is its second, so that a test can tell the flows apart."""
+    """The flow's packet count is its second, so that a test can distinguish the flows."""
     return flow(WEB, DB, second=second, packets=second, node=node).to_json() + b"\n"
 
 

@@ -1,4 +1,4 @@
-"""What `explain` says first: where a pod is, or what it waits for."""
+"""What `explain` prints first: where a pod is, or what it waits for."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`plan` tells what it corrects once, and only in a takeover, from what a takeover must not change."""
+"""`plan` separates what it corrects once, and only in a takeover, from what a takeover must not change."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def test_a_recorded_takeover(tmp_path: Path, capsys: pytest.CaptureFixture[str])
         corrections.ORDER: 1,
         corrections.UNSUPPORTED: 2,
     }
-    # A database that a controller of ours has written is to be right: the same difference is drift there.
+    # A database that ovnbridge has written must be correct: there the same difference is drift.
     database = json.loads((UNDERLAY / "nb.json").read_text())
     database["NB_Global"][0].setdefault("external_ids", {})["ovnbridge-epoch"] = "7"
     (tmp_path / "nb.json").write_text(json.dumps(database))

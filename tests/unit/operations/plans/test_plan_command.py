@@ -137,7 +137,7 @@ def test_entries_of_others_in_owned_rows_are_foreign(tmp_path: Path, capsys: pyt
 
 
 def test_a_lost_lease_is_recreated(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """A lease is gone, and a stranger's that nobody claims has its address: the outcome is told, not the way there."""
+    """A lease is gone, and an unclaimed one has its address: the plan shows the outcome, not the steps."""
     objects = json.loads((PARITY / "01-basics" / "k8s.json").read_text())
     (lost,) = [ip for ip in objects["ips"] if ip["metadata"]["name"] == "web1.dist"]
     lost["metadata"] |= {"name": "stranger.dist", "uid": "stranger"}
@@ -249,7 +249,7 @@ async def test_every_row_and_object_can_be_explained(scenario: str) -> None:
         for name in state.world.keys(resource.kind):
             found = explain_object(state, resource.kind, object_key(state, resource.kind, name))
             assert found["exists"]
-            assert found["units"] or resource.kind == "IP", name  # another feature's lease is nobody's
+            assert found["units"] or resource.kind == "IP", name  # another feature's lease is unclaimed
 
 
 def explained(capsys: pytest.CaptureFixture[str], *what: str) -> tuple[int, list[dict[str, Any]], str]:
@@ -355,7 +355,7 @@ def test_the_verdict_on_a_row(tmp_path: Path, capsys: pytest.CaptureFixture[str]
 
 
 def test_what_tenants_wrote_stays_in_its_line(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """Neither a command to the terminal of who reads it, nor a line that nobody here wrote."""
+    """Neither an escape sequence for the reader's terminal, nor a forged line."""
     basics = PARITY / "01-basics"
     objects = json.loads((basics / "k8s.json").read_text())
     (web,) = [p for p in objects["pods"] if p["metadata"]["name"] == "web1"]

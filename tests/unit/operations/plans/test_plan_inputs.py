@@ -39,7 +39,7 @@ class Plan:
         return status
 
     def of(self, directory: Path, nb: Path) -> dict[str, Any]:
-        """The report without what is said about the files themselves."""
+        """Return the report without the remarks about the files themselves."""
         self(directory, nb)
         assert self.report, self.err
         return {**self.report, "summary": {k: v for k, v in self.report["summary"].items() if k != "warnings"}}

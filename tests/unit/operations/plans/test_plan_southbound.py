@@ -15,7 +15,7 @@ from tests.support.ovsdb import SB_SCHEMA, Server, sbctl
 from tests.support.parity import PARITY
 
 BASICS = PARITY / "01-basics"
-"""Nodes node1…3, whose annotations say chassis-node1…3."""
+"""Nodes node1…3, annotated with chassis-node1…3."""
 
 MARK = {"vendor": "kube-ovn"}
 ROWS: dict[str, dict[str, Any]] = {

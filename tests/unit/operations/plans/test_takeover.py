@@ -98,7 +98,7 @@ def test_rows_of_other_features_stay(
     report = json.loads(out)
     counted = [o for o in report["operations"] if o["target"] == "kubernetes" and o["subresource"] == "status"]
     assert [o for o in report["operations"] if o not in counted] == []
-    assert status == (2 if counted else 0)  # further IP objects are counted in their subnet's status
+    assert status == (2 if counted else 0)  # additional IP objects are counted in their subnet's status
     named = json.dumps([(r["table"], r["key"]) for r in report["summary"]["foreign_rows"]])
     unread = {"Meter", "BFD", "NAT", "QoS", "Gateway_Chassis", "Load_Balancer_Health_Check"}
     for table, label in site.added:

@@ -276,7 +276,7 @@ def attachments(site: Written) -> None:
 
 
 def stateful_sets(site: Written) -> None:
-    """One pod runs; the other one is gone, its port stays with all that it said, without groups."""
+    """One pod runs; the other one is gone, and its port stays with all its columns, without groups."""
     owner = owned_by("StatefulSet", "db", "apps/v1")
     site.serve("db-0", "10.17.0.30", kind="StatefulSet", owner=owner)
     mac = site.mac()
@@ -476,7 +476,7 @@ def ways_out(site: Written) -> None:
 
 
 def notes_of_the_port(site: Written) -> None:
-    """Everything that a port's external_ids and port_security may say."""
+    """Everything that a port's external_ids and port_security may contain."""
     ids = {"security_groups": "a/b", "associated_sg_a": "true", "associated_sg_b": "true"}
     ids |= {"vips": "10.17.0.98,10.17.0.99", "attach-vips": "true"}
     notes = {"security_groups": "a,b", "port_vips": "10.17.0.98,10.17.0.99", "port_security": "true"}
@@ -536,7 +536,7 @@ def test_nothing_goes_when_its_owners_are_not_in_the_dump(
     tmp_path: Path,
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    """A kind that is absent as a whole says nothing; an empty list says that there are none."""
+    """A kind that is absent from the input is unknown; an empty list means that there are none."""
     site = Written()
     case(site)
     for kind in kinds:

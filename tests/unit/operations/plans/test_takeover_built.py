@@ -36,7 +36,7 @@ class Built(Site):
     def subnet(
         self, name: str, pairs: list[tuple[str, str]], *, vpc: str = DEFAULT, status: Json | None = None, **spec: Any
     ) -> Json:
-        """`pairs`: (CIDR, gateway) of each family. `status` without counts is that of a subnet that nobody uses."""
+        """`pairs`: (CIDR, gateway) of each family. `status` without counts is that of an unused subnet."""
         cidr, gateway = (",".join(parts) for parts in zip(*pairs))
         default = vpc == DEFAULT
         body = {
