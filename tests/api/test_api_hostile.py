@@ -154,10 +154,10 @@ def spoilt(obj: Object, data: st.DataObject) -> Object:
     return changed
 
 
-def is_refusal(refusal: ApiError) -> None:
+def is_refusal(rejection: ApiError) -> None:
     """The one 500 is the real server's own: a resource version on a create."""
-    assert 400 <= refusal.code < 500 or "resourceVersion" in refusal.message
-    assert msgspec.json.encode(refusal.status())
+    assert 400 <= rejection.code < 500 or "resourceVersion" in rejection.message
+    assert msgspec.json.encode(rejection.status())
 
 
 @pytest.mark.parametrize("name", SEEDS, ids=lambda name: name[2])
@@ -178,8 +178,8 @@ def test_spoilt_objects(machine: Machine, name: tuple[str, str, str], data: st.D
     obj = spoilt(SEEDS[name], data)
     try:
         made = machine.objects.create(resource, namespace, obj, dry)
-    except ApiError as refusal:
-        is_refusal(refusal)
+    except ApiError as rejection:
+        is_refusal(rejection)
     else:
         render(resource, [msgspec.json.decode(made)], None, "Object")
 
@@ -205,8 +205,8 @@ def test_spoilt_patches(machine: Machine, name: tuple[str, str, str], kind: str,
     dry = WriteOptions(manager="test", dry_run=True)
     try:
         code, made = machine.objects.patch(resource, key, kind, patch, dry, sub)
-    except ApiError as refusal:
-        is_refusal(refusal)
+    except ApiError as rejection:
+        is_refusal(rejection)
     else:
         assert code == 200
         render(resource, [msgspec.json.decode(made)], None, "Object")

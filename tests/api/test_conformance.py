@@ -341,8 +341,8 @@ async def test_json_patch(api: Client, ns: str) -> None:
         {"op": "replace", "path": "/data/a", "value": "2"},
         {"op": "add", "path": "/metadata/labels", "value": {"x~y/z": "1"}},
     ]
-    refused = await api.patch(maps(ns, "one"), JSON_PATCH, operations)
-    assert refused.code == 422  # the label's name is not valid
+    rejected = await api.patch(maps(ns, "one"), JSON_PATCH, operations)
+    assert rejected.code == 422  # the label's name is not valid
     operations[2]["value"] = {"x.y/z": "1"}
     answer = await api.patch(maps(ns, "one"), JSON_PATCH, operations)
     assert answer.body["metadata"]["labels"] == {"x.y/z": "1"}
@@ -1430,9 +1430,9 @@ async def test_namespace_deletion(api: Client) -> None:
     await made(api, services(name), service("free"))
     deleted = await api.delete(f"/api/v1/namespaces/{name}")
     assert (deleted.code, deleted.body["status"]["phase"]) == (200, "Terminating")
-    refused = await api.post(maps(name), config_map("late"))
-    assert (refused.code, refused.reason) == (403, "Forbidden")
-    assert refused.body["details"]["causes"][0]["reason"] == "NamespaceTerminating"
+    rejected = await api.post(maps(name), config_map("late"))
+    assert (rejected.code, rejected.reason) == (403, "Forbidden")
+    assert rejected.body["details"]["causes"][0]["reason"] == "NamespaceTerminating"
     await gone(api, services(name, "free"))
     assert (await api.get(f"/api/v1/namespaces/{name}")).code == 200
     await api.patch(maps(name, "held"), MERGE, {"metadata": {"finalizers": None}})

@@ -104,10 +104,12 @@ async def test_our_objects_and_statuses_are_accepted(plane: RealControlPlane, in
     }
 
 
-def defaults_left_out(theirs: Any, ours: Any) -> Any:
+def defaults_left_out(theirs: Any, actual: Any) -> Any:
     """The server's value, without what it filled in by itself."""
     if isinstance(theirs, dict):
-        return {name: defaults_left_out(value, ours[name]) for name, value in theirs.items() if name in (ours or {})}
+        return {
+            name: defaults_left_out(value, actual[name]) for name, value in theirs.items() if name in (actual or {})
+        }
     return theirs
 
 

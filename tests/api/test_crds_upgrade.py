@@ -368,9 +368,9 @@ async def test_what_is_invalid_is_not_stuck(upgraded: Upgraded) -> None:
         labelled = await upgraded.api.patch(path, MERGE, {"metadata": {"labels": {"a": "b"}}})
         assert labelled.code == 200, labelled.message
         if info.status_subresource:
-            told = {"status": {"conditions": [{"type": "Ready", "status": "False", "reason": "Invalid"}]}}
-            told = told if info.resource.kind not in ("SecurityGroup", "VpcEgressGateway") else {"status": None}
-            written = await upgraded.api.patch(f"{path}/status", MERGE, told)
+            reported = {"status": {"conditions": [{"type": "Ready", "status": "False", "reason": "Invalid"}]}}
+            reported = reported if info.resource.kind not in ("SecurityGroup", "VpcEgressGateway") else {"status": None}
+            written = await upgraded.api.patch(f"{path}/status", MERGE, reported)
             assert written.code == 200, written.message
         assert (await upgraded.api.delete(path)).code == 200
         done = await upgraded.api.patch(path, MERGE, {"metadata": {"finalizers": None}})

@@ -100,9 +100,9 @@ async def test_names_types_and_enumerations(api, kind):
     disagreements = []
     for mistake in mistakes(sample):
         if isinstance(mistake, dict):
-            theirs, ours = await servers_rejection(api, fixed | mistake), rejection(fixed | mistake)
-            if (ours and not theirs) or (FORM_ERROR.search(theirs) and not ours):
-                disagreements.append((theirs, ours))
+            theirs, actual = await servers_rejection(api, fixed | mistake), rejection(fixed | mistake)
+            if (actual and not theirs) or (FORM_ERROR.search(theirs) and not actual):
+                disagreements.append((theirs, actual))
     assert disagreements == []
 
 

@@ -57,7 +57,7 @@ async def run(*arguments: str, kubeconfig: Path | str, nb: str) -> tuple[int, st
     return process.returncode or 0, out.decode(), err.decode()
 
 
-async def refused(*arguments: str, kubeconfig: Path | str, nb: str) -> str:
+async def error_line(*arguments: str, kubeconfig: Path | str, nb: str) -> str:
     """Return the one-line error of a command that cannot read its inputs."""
     status, out, err = await run(*arguments, kubeconfig=kubeconfig, nb=nb)
     assert (status, out) == (1, "")
@@ -69,14 +69,14 @@ async def test_databases_that_cannot_be_read(
     cluster: Path, northbound: ovsdb.Server, southbound: ovsdb.Server, short: Path
 ) -> None:
     nowhere = f"tcp:127.0.0.1:{ovsdb.free_port()}"
-    said = await refused("plan", kubeconfig=cluster, nb=southbound.remote)
-    assert f"OVN NB cannot be read: {southbound.remote}: database not served here" in said
-    said = await refused("plan", kubeconfig=cluster, nb=f"{nowhere},unix:{short}/none")
-    assert f"{nowhere}: ConnectionRefusedError" in said
-    assert f"unix:{short}/none: FileNotFoundError" in said
+    output = await error_line("plan", kubeconfig=cluster, nb=southbound.remote)
+    assert f"OVN NB cannot be read: {southbound.remote}: database not served here" in output
+    output = await error_line("plan", kubeconfig=cluster, nb=f"{nowhere},unix:{short}/none")
+    assert f"{nowhere}: ConnectionRefusedError" in output
+    assert f"unix:{short}/none: FileNotFoundError" in output
     files = [f"--ovn-db-{name}={short}/{name}" for name in ("private-key", "certificate", "ca-cert")]
-    said = await refused("plan", *files, kubeconfig=cluster, nb="ssl:127.0.0.1:1")
-    assert f"{short}/ca-cert" in said
+    output = await error_line("plan", *files, kubeconfig=cluster, nb="ssl:127.0.0.1:1")
+    assert f"{short}/ca-cert" in output
     # One of several that works will do.
     status, _, err = await run("plan", kubeconfig=cluster, nb=f"{nowhere},{northbound.remote}")
     assert (status, err) == (2, "")
@@ -85,15 +85,17 @@ async def test_databases_that_cannot_be_read(
 async def test_clusters_that_cannot_be_read(server: ApiServer, northbound: ovsdb.Server, tmp_path: Path) -> None:
     nobody = tmp_path / "nobody"
     nobody.write_text(json.dumps(server.kubeconfig()).replace(server.url, f"http://127.0.0.1:{ovsdb.free_port()}"))
-    said = await refused("plan", kubeconfig=nobody, nb=northbound.remote)
-    assert "the Kubernetes API does not answer: GET /" in said
+    output = await error_line("plan", kubeconfig=nobody, nb=northbound.remote)
+    assert "the Kubernetes API does not answer: GET /" in output
     broken = tmp_path / "broken"
     broken.write_text("garbage")
-    assert "no Kubernetes API: unusable configuration" in await refused("plan", kubeconfig=broken, nb=northbound.remote)
+    assert "no Kubernetes API: unusable configuration" in await error_line(
+        "plan", kubeconfig=broken, nb=northbound.remote
+    )
     bare = tmp_path / "bare"
     bare.write_text(json.dumps(server.kubeconfig()))
-    said = await refused("plan", kubeconfig=bare, nb=northbound.remote)
-    assert ".kubeovn.io: install the CRDs" in said
+    output = await error_line("plan", kubeconfig=bare, nb=northbound.remote)
+    assert ".kubeovn.io: install the CRDs" in output
 
 
 async def test_a_missing_permission_is_reported_at_once(northbound: ovsdb.Server, tmp_path: Path) -> None:
@@ -123,8 +125,8 @@ async def test_a_missing_permission_is_reported_at_once(northbound: ovsdb.Server
     }
     (tmp_path / "kubeconfig").write_text(json.dumps(kubeconfig))
     try:
-        said = await refused("doctor", kubeconfig=tmp_path / "kubeconfig", nb=northbound.remote)
-        assert 'no permission to read pods: pods is forbidden: User "dev" cannot list' in said
+        output = await error_line("doctor", kubeconfig=tmp_path / "kubeconfig", nb=northbound.remote)
+        assert 'no permission to read pods: pods is forbidden: User "dev" cannot list' in output
     finally:
         await runner.cleanup()
 
@@ -203,9 +205,9 @@ async def test_what_would_be_written_to_southbound(
     assert summary["not_examined"] == {}
     sb = f"--sb={southbound.remote}"
     _, out, err = await run("doctor", sb, "--output=json", kubeconfig=cluster, nb=northbound.remote)
-    told = {f["objects"][0]: (f["check"], f["action"]) for f in json.loads(out)["findings"]}
-    assert told["Chassis id-1"] == ("drift", "the controller will change it"), err
-    assert told["Chassis id-9"] == ("chassis-without-node", "the controller will delete it")
+    reported = {f["objects"][0]: (f["check"], f["action"]) for f in json.loads(out)["findings"]}
+    assert reported["Chassis id-1"] == ("drift", "the controller will change it"), err
+    assert reported["Chassis id-9"] == ("chassis-without-node", "the controller will delete it")
     ovsdb.sbctl(southbound, "set", "Chassis", "id-1", "external_ids:vendor=kube-ovn", "external_ids:node=n-1")
     ovsdb.sbctl(southbound, "chassis-del", "id-9")
     assert "id-9" not in ovsdb.sbctl(southbound, "--bare", "--columns=name", "list", "Chassis_Private")
@@ -229,9 +231,9 @@ async def test_a_plan_without_southbound(cluster: Path, northbound: ovsdb.Server
     summary = json.loads(out)["summary"]
     assert summary["southbound"] is None
     assert summary["not_examined"]["southbound"].startswith(f"{nowhere}: ConnectionRefusedError")
-    said = await refused("plan", "--sb=nonsense", kubeconfig=cluster, nb=northbound.remote)
-    assert "OVN SB: " in said
-    assert "nonsense" in said
+    output = await error_line("plan", "--sb=nonsense", kubeconfig=cluster, nb=northbound.remote)
+    assert "OVN SB: " in output
+    assert "nonsense" in output
     status, out, err = await run("explain", "node", "n-1", f"--sb={nowhere}", kubeconfig=cluster, nb=northbound.remote)
     assert (status, out != "") == (0, True)
     assert err.startswith(f"ovnbridge: not examined: OVN SB ({nowhere}: ConnectionRefusedError")

@@ -152,12 +152,12 @@ async def test_reviews_over_https_follow_the_cluster(
         ) as made:
             assert made.status == 201, await made.text()
 
-        async def refused() -> Any:
+        async def rejected() -> Any:
             code, answer = await post(http, port, trusted, review("CREATE", subnet("a", cidrBlock="10.1.0.0/16")))
             assert code == 200
             return answer["response"].get("status")
 
-        status = await eventually(refused, "the watch brings subnet b")
+        status = await eventually(rejected, "the watch brings subnet b")
         assert "spec.cidrBlock" in status["message"]
         assert "subnet b" in status["message"]
         for junk in (b"", b"{}", b"[1]", b"\xff\x00", json.dumps({"request": {"uid": 1}}).encode()):
@@ -173,7 +173,7 @@ async def test_hostile_objects_over_https(
     pair = await make_key_pair(("localhost",))
     (tmp_path / "tls.crt").write_bytes(pair.certificate)
     (tmp_path / "tls.key").write_bytes(pair.key)
-    refusals = 0
+    rejections = 0
     async with serving(kubeconfig, tmp_path, port):
         for seed in range(1000, 1020):
             for obj in hostile(seed):
@@ -181,9 +181,9 @@ async def test_hostile_objects_over_https(
                 code, answer = await post(http, port, pair.certificate, asked)
                 assert code == 200, (answer, obj)
                 if not answer["response"]["allowed"]:
-                    refusals += 1
+                    rejections += 1
                     assert len(answer["response"]["status"]["message"]) > 10
-    assert 50 < refusals < 200
+    assert 50 < rejections < 200
 
 
 async def test_a_deletion_is_not_rejected_for_a_user_that_the_cache_still_has(api, kubeconfig, http, tmp_path):
@@ -327,8 +327,8 @@ async def test_a_real_api_server_asks_and_obeys(tmp_path: Path) -> None:
             await eventually(known, "the overlap is refused")
             assert "spec.gateway" in await apply(subnet("c", cidrBlock="10.2.0.0/24", gateway="10.9.0.1"))
             rule = {"vip": "10.9.0.9", "ports": [{"name": "web", "port": 80}], "selector": ["app"]}
-            said = await apply(subnet("rule", **rule) | {"kind": "SwitchLBRule"})
-            assert "spec.selector: selector 'app' is not key:value" in said
+            output = await apply(subnet("rule", **rule) | {"kind": "SwitchLBRule"})
+            assert "spec.selector: selector 'app' is not key:value" in output
             lease = {"subnet": "a", "podName": "p", "namespace": "default", "v4IpAddress": "10.1.0.5"}
             ip = {"apiVersion": "kubeovn.io/v1", "kind": "IP", "metadata": {"name": "p.default"}, "spec": lease}
             assert await apply(ip) == ""
@@ -544,15 +544,15 @@ async def test_every_rule_of_the_spec_on_a_real_api_server(tmp_path: Path) -> No
 
             await eventually(asked, "the server asks the webhook")
             for obj, words in RULES:
-                said = await kubectl("create", "--dry-run=server", "-f", "-", obj=obj)
-                assert all(word in said for word in words), (obj, words, said)
+                output = await kubectl("create", "--dry-run=server", "-f", "-", obj=obj)
+                assert all(word in output for word in words), (obj, words, output)
             for kind, name, spec, words in EDITS:
                 patch = json.dumps({"spec": spec})
-                said = await kubectl("patch", kind, name, "--type=merge", "--dry-run=server", "-p", patch)
-                assert all(word in said for word in words), (kind, name, spec, said)
+                output = await kubectl("patch", kind, name, "--type=merge", "--dry-run=server", "-p", patch)
+                assert all(word in output for word in words), (kind, name, spec, output)
             for kind, name, user in DELETIONS:
-                said = await kubectl("delete", kind, name, "--dry-run=server")
-                assert user in said, (kind, name, said)
+                output = await kubectl("delete", kind, name, "--dry-run=server")
+                assert user in output, (kind, name, output)
             for obj in (crd("Subnet", "n", **C), annotated("Pod", "n", ip_address="10.1.0.9"), annotated("Job", "n")):
                 assert await kubectl("create", "--dry-run=server", "-f", "-", obj=obj) == ""
 

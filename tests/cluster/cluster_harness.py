@@ -50,8 +50,8 @@ async def running(lab: Lab, machine: str, *command: str) -> AsyncIterator[None]:
                 child.kill()
             await child.wait()
             output.seek(0)
-            said = output.read().decode()[-3000:]
-        assert ended is None, said
+            reported = output.read().decode()[-3000:]
+        assert ended is None, reported
 
 
 class Cluster:
@@ -133,7 +133,7 @@ async def discover_crds(lab: Lab) -> None:
     await until(lambda: _webhook.is_called(client), "the webhook reviews again", timeout=60)
 
 
-def tell(process: asyncio.subprocess.Process, number: signal.Signals) -> None:
+def send_signal(process: asyncio.subprocess.Process, number: signal.Signals) -> None:
     """A signal for what nsenter runs; it may have forked."""
     children = Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text().split()
     for pid in map(int, children or [process.pid]):

@@ -264,10 +264,10 @@ def is_leak(answers: list[str], verdict: Json) -> bool:
     return any(answers) and not any(path["verdict"] == "delivered" for path in verdict["paths"])
 
 
-def agrees(question: Question, answers: list[str], said: Json) -> bool:
+def agrees(question: Question, answers: list[str], output: Json) -> bool:
     """Whether all, some or none of the attempts succeed as the paths predict, and only pods on the paths reply."""
-    arriving = [path for path in said["paths"] if path["verdict"] == "delivered"]
-    if (said["status"] == 0, bool(arriving)) != (all(answers), any(answers)):
+    arriving = [path for path in output["paths"] if path["verdict"] == "delivered"]
+    if (output["status"] == 0, bool(arriving)) != (all(answers), any(answers)):
         return False
     receivers = {path["receiver"].replace("node node1", f"pod {HOST_POD}") for path in arriving}
     return question.protocol == "icmp" or all(
@@ -299,10 +299,10 @@ async def test_open_vswitch_forwards_the_flow_that_trace_gives(lab: Lab, line: s
     given = json.loads(done.stdout)["openflow"]
     interface = ("find", "interface", f'external_ids:iface-id="{given["port"]}"')
     number = (await lab.vsctl(given["node"], "--bare", "--columns=ofport", *interface)).strip()
-    said = await lab.appctl(
+    output = await lab.appctl(
         given["node"], "ovs-vswitchd", "ofproto/trace", "br-int", f"in_port={number},{given['flow']}"
     )
-    assert said.rpartition("Datapath actions: ")[2].strip() not in ("drop", said.strip()), said
+    assert output.rpartition("Datapath actions: ")[2].strip() not in ("drop", output.strip()), output
 
 
 @pytest.mark.usefixtures("restored")
@@ -317,17 +317,17 @@ async def test_verdicts_are_those_of_packets(lab: Lab, u2o: bool, seed: int) -> 
     await settle(lab)
     for _ in range(3):  # a packet may be lost, and attempts may miss a backend
         await settled(lab)
-        said, answers = await verdicts(lab, wrong), await packets(lab, wrong, outside)
+        output, answers = await verdicts(lab, wrong), await packets(lab, wrong, outside)
         seen |= answers
-        wrong = [one for one in wrong if not all(agrees(one, answers[one], tool) for tool in said[one].values())]
-        has_leak = any(is_leak(answers[question], tool) for question in wrong for tool in said[question].values())
+        wrong = [one for one in wrong if not all(agrees(one, answers[one], tool) for tool in output[one].values())]
+        has_leak = any(is_leak(answers[question], tool) for question in wrong for tool in output[question].values())
         if has_leak or not wrong:
             break
     lines = [
         f"{' '.join(map(str, one))}: {sum(map(bool, answers[one]))} of {len(answers[one])} answered; {name} says "
         + "; ".join(f"{path['verdict']} {path['text']} {path['because']}" for path in tool["paths"])
         for one in wrong
-        for name, tool in said[one].items()
+        for name, tool in output[one].items()
         if not agrees(one, answers[one], tool)
     ]
     assert not lines, "\n".join([*lines, *(json.dumps({one["metadata"]["name"]: one["spec"]}) for one in objects)])

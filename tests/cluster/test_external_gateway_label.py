@@ -15,6 +15,7 @@ from cluster_harness import grant
 from ovnbridge_lab import Lab
 
 from tests.support.labs import chart_lab
+from tests.support.manifests import custom_resource
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
@@ -22,10 +23,6 @@ pytestmark = pytest.mark.asyncio(loop_scope="module")
 Json = dict[str, Any]
 LABEL = "ovn.kubernetes.io/external-gw"
 WIRE, OUTSIDE, PORT, INSIDE = "172.31.0.1", "198.51.100.1", "172.31.0.9", "10.71.0.0/24"
-
-
-def made(kind: str, name: str, **spec: Any) -> Json:
-    return {"apiVersion": "kubeovn.io/v1", "kind": kind, "metadata": {"name": name}, "spec": spec}
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
@@ -40,7 +37,7 @@ async def lab() -> AsyncIterator[Lab]:
 async def test_egress_follows_the_label(lab: Lab) -> None:
     await lab.kubectl("label", "node", "node1", f"{LABEL}=true")
     await grant(lab, subnets="inside")
-    way_out = {"cidr": "0.0.0.0/0", "nextHopIP": WIRE, "policy": "policyDst"}
+    default_route = {"cidr": "0.0.0.0/0", "nextHopIP": WIRE, "policy": "policyDst"}
     pod = {
         "apiVersion": "v1",
         "kind": "Pod",
@@ -48,18 +45,20 @@ async def test_egress_follows_the_label(lab: Lab) -> None:
         "spec": {"nodeName": "node3", "containers": [{"name": "c", "image": "x"}]},
     }
     objects = [
-        made("ProviderNetwork", "net1", defaultInterface="eth1", nodeSelector={"matchLabels": {LABEL: "true"}}),
-        made("Vlan", "v0", id=0, provider="net1"),
-        made("Subnet", "external", cidrBlock="172.31.0.0/24", gateway=WIRE, vlan="v0"),
-        made("OvnEip", "v1-external", externalSubnet="external", type="lrp", v4Ip=PORT),
-        made("Vpc", "v1", enableExternal=True, staticRoutes=[way_out]),
-        made("Subnet", "inside", cidrBlock=INSIDE, vpc="v1"),
+        custom_resource(
+            "ProviderNetwork", "net1", defaultInterface="eth1", nodeSelector={"matchLabels": {LABEL: "true"}}
+        ),
+        custom_resource("Vlan", "v0", id=0, provider="net1"),
+        custom_resource("Subnet", "external", cidrBlock="172.31.0.0/24", gateway=WIRE, vlan="v0"),
+        custom_resource("OvnEip", "v1-external", externalSubnet="external", type="lrp", v4Ip=PORT),
+        custom_resource("Vpc", "v1", enableExternal=True, staticRoutes=[default_route]),
+        custom_resource("Subnet", "inside", cidrBlock=INSIDE, vpc="v1"),
         pod,
     ]
     await lab.apply(json.dumps({"apiVersion": "v1", "kind": "List", "items": objects}))
     await lab.wait_pods("default")
 
-    async def lent() -> list[str]:
+    async def attached() -> list[str]:
         return [node for node in lab.node_names if "br-net1" in (await lab.vsctl(node, "list-br")).split()]
 
     async def answered() -> bool:
@@ -67,7 +66,7 @@ async def test_egress_follows_the_label(lab: Lab) -> None:
 
     async def through(node: str) -> bool:
         chassis = (await lab.nbctl("lrp-get-gateway-chassis", "v1-external")).split()
-        return chassis[:1] == [f"v1-external-{node}"] and await lent() == [node] and await answered()
+        return chassis[:1] == [f"v1-external-{node}"] and await attached() == [node] and await answered()
 
     await until(lambda: through("node1"), what="the way out through node1")
     await lab.kubectl("label", "node", "node2", f"{LABEL}=true")

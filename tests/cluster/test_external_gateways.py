@@ -14,10 +14,10 @@ from typing import Any
 import pytest
 import pytest_asyncio
 from address_servers import ASK, pod, server
-from cluster_harness import ROOT, Cluster, settle, tell
+from cluster_harness import ROOT, Cluster, send_signal, settle
 
 from tests.support.bridges import add_external_bridge
-from tests.support.manifests import apply
+from tests.support.manifests import apply, custom_resource
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
@@ -27,12 +27,8 @@ FABRIC, NODE3, INSIDE, OUTSIDE = "172.31.0.254", "172.31.0.253", "10.71.0.0/24",
 PORT = "172.31.0.9"
 
 
-def made(kind: str, name: str, **spec: Any) -> Json:
-    return {"apiVersion": "kubeovn.io/v1", "kind": kind, "metadata": {"name": name}, "spec": spec}
-
-
 def vpc(**spec: Any) -> Json:
-    return made("Vpc", "v1", namespaces=["inside"], enableExternal=True, **spec)
+    return custom_resource("Vpc", "v1", namespaces=["inside"], enableExternal=True, **spec)
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
@@ -50,12 +46,12 @@ async def outside(cluster: Cluster) -> Cluster:
     await apply(
         cluster.lab,
         {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "inside"}},
-        made("ProviderNetwork", "net1", defaultInterface="eth1"),
-        made("Vlan", "v0", id=0, provider="net1"),
-        made("Subnet", "external", cidrBlock="172.31.0.0/24", gateway=FABRIC, vlan="v0", excludeIps=[NODE3]),
-        made("OvnEip", "v1-external", externalSubnet="external", type="lrp", v4Ip=PORT),
+        custom_resource("ProviderNetwork", "net1", defaultInterface="eth1"),
+        custom_resource("Vlan", "v0", id=0, provider="net1"),
+        custom_resource("Subnet", "external", cidrBlock="172.31.0.0/24", gateway=FABRIC, vlan="v0", excludeIps=[NODE3]),
+        custom_resource("OvnEip", "v1-external", externalSubnet="external", type="lrp", v4Ip=PORT),
         vpc(),
-        made("Subnet", "inside", cidrBlock=INSIDE, vpc="v1", namespaces=["inside"]),
+        custom_resource("Subnet", "inside", cidrBlock=INSIDE, vpc="v1", namespaces=["inside"]),
     )
 
     async def bound() -> bool:
@@ -87,7 +83,7 @@ class Peer:
 
     async def stop(self) -> None:
         assert self._process is not None
-        tell(self._process, signal.SIGKILL)
+        send_signal(self._process, signal.SIGKILL)
         await self._process.wait()
 
     async def serves(self, verb: str) -> None:
@@ -228,10 +224,10 @@ async def test_rules_balance_inside_and_outside(outside: Cluster) -> None:
     await apply(
         outside.lab,
         *pods,
-        made("Vip", "web", subnet="inside", type="switch_lb_vip", v4ip=switch),
-        made("SwitchLBRule", "web", vip=switch, **rule),
-        made("OvnEip", "web", externalSubnet="external", type="nat", v4Ip=router),
-        made("RouterLBRule", "web", vpc="v1", ovnEip="web", **rule),
+        custom_resource("Vip", "web", subnet="inside", type="switch_lb_vip", v4ip=switch),
+        custom_resource("SwitchLBRule", "web", vip=switch, **rule),
+        custom_resource("OvnEip", "web", externalSubnet="external", type="nat", v4Ip=router),
+        custom_resource("RouterLBRule", "web", vpc="v1", ovnEip="web", **rule),
     )
     await outside.lab.wait_pods("inside")
     found = {o["metadata"]["name"]: o["status"]["podIP"] for o in (await outside.get("pods", "-ninside"))["items"]}

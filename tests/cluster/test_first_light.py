@@ -188,15 +188,15 @@ async def test_where_a_packet_goes(cluster: Cluster) -> None:
         ((service["spec"]["clusterIP"], "tcp", "80"), "DELIVERED to pod first-light/web-"),
         (("203.0.113.10",), f"DELIVERED to node {api['spec']['nodeName']}, which forwards it\n"),
     ):
-        said = await ovnbridge(cluster, "trace", source, *target)
-        assert said.stdout.startswith(verdict)
+        output = await ovnbridge(cluster, "trace", source, *target)
+        assert output.stdout.startswith(verdict)
 
 
 @pytest.mark.oldest_ovn
 async def test_one_screen(cluster: Cluster) -> None:
-    said = await ovnbridge(cluster, "status", "--wait=30")
-    assert said.stdout.startswith("all is well\n")
-    assert "ovn-default" in said.stdout
+    output = await ovnbridge(cluster, "status", "--wait=30")
+    assert output.stdout.startswith("all is well\n")
+    assert "ovn-default" in output.stdout
 
 
 EVERY_COMMAND = """

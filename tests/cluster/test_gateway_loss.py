@@ -14,7 +14,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 import pytest_asyncio
-from cluster_harness import Cluster, leading, tell
+from cluster_harness import Cluster, leading, send_signal
 from ovnbridge_lab.options import Network
 
 from tests.support.labs import chart_lab
@@ -89,13 +89,13 @@ class Pings:
     async def __aexit__(self, *_: object) -> None:
         for process in self._running:
             if process.returncode is None:
-                tell(process, signal.SIGKILL)
+                send_signal(process, signal.SIGKILL)
 
     async def silences(self) -> list[float]:
         """Ends them; seconds of each."""
         found = []
         for process in self._running:
-            tell(process, signal.SIGINT)
+            send_signal(process, signal.SIGINT)
             output = (await process.communicate())[0].decode()
             numbers = [int(number) for number in re.findall(r"icmp_seq=(\d+) (?:ttl|hlim)", output)]
             sent = int(re.findall(r"(\d+) packets transmitted", output)[0])

@@ -14,7 +14,7 @@ from contextlib import asynccontextmanager
 import msgspec
 import pytest
 import pytest_asyncio
-from cluster_harness import ROOT, Cluster, tell
+from cluster_harness import ROOT, Cluster, send_signal
 from ovnbridge_lab.role_processes import controller
 
 from tests.support.labs import chart_lab
@@ -79,7 +79,7 @@ async def other_controller(cluster: Cluster, *flags: str) -> AsyncIterator[None]
     try:
         yield
     finally:
-        tell(process, signal.SIGTERM)
+        send_signal(process, signal.SIGTERM)
         await process.wait()
         await lab.component("controller").start()
 
@@ -119,7 +119,7 @@ async def test_no_packet_is_lost(cluster: Cluster) -> None:
     await until(lambda: form(cluster, per_node=False), timeout=60, what="Kube-OVN's form again")
     await asyncio.sleep(0.5)
     for ping in pings:
-        tell(ping, signal.SIGINT)
+        send_signal(ping, signal.SIGINT)
         output = (await ping.communicate())[0].decode()
         sent, received = map(int, re.findall(r"(\d+) packets transmitted, (\d+) received", output)[0])
         assert sent > 30

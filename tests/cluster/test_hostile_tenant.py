@@ -91,8 +91,8 @@ async def test_a_pod_with_its_neighbours_address(secure: Cluster) -> None:
     controller = secure.lab.component("controller")
     await controller.kill(signal.SIGKILL)
     await apply(secure.lab, pod("thief", "bad", "node2", **notes))
-    told = await until(lambda: said(secure, "thief", "bad", "PodNetworkWaiting"), what="an event that says why")
-    assert "IP object thief.bad" in told
+    reported = await until(lambda: said(secure, "thief", "bad", "PodNetworkWaiting"), what="an event that says why")
+    assert "IP object thief.bad" in reported
     assert (await secure.get("pod", "thief", "-n", "bad"))["status"].get("podIP") is None
     await controller.start()
     await leading(secure)

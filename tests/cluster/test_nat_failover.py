@@ -109,11 +109,11 @@ async def test_trace_and_status_name_the_active_replica(lab: Lab) -> None:
     active, standby = await nodes(lab)
     for family, host in enumerate(lab.options.outside_addresses):
         seen = await source_of(lab, "web", family)
-        said = await ovnbridge(lab, "trace", "web", host)
-        assert f"pod kube-system/{await pod_on(lab, active)} on node {active}" in said
-        assert f"SNAT by IptablesSnatRule shop: the source becomes {seen}\n" in said
-    said = await ovnbridge(lab, "status")
-    assert f"VpcNatGateway shop: ready, active on {active}, standby on {standby}" in said
+        output = await ovnbridge(lab, "trace", "web", host)
+        assert f"pod kube-system/{await pod_on(lab, active)} on node {active}" in output
+        assert f"SNAT by IptablesSnatRule shop: the source becomes {seen}\n" in output
+    output = await ovnbridge(lab, "status")
+    assert f"VpcNatGateway shop: ready, active on {active}, standby on {standby}" in output
 
 
 async def test_connections_survive_a_lost_node_without_the_controller_and_the_agents(lab: Lab) -> None:

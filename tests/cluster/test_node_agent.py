@@ -16,7 +16,7 @@ from ovnbridge_lab.processes import complete
 
 from tests.support import manifests
 from tests.support.labs import chart_lab
-from tests.support.manifests import apply
+from tests.support.manifests import apply, custom_resource
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
@@ -28,10 +28,6 @@ Json = dict[str, Any]
 async def lab() -> AsyncIterator[Lab]:
     async with chart_lab(nodes=2, cni_args=("--enable-tproxy", "--secure-serving")) as lab:
         yield lab
-
-
-def made(kind: str, name: str, **spec: Any) -> Json:
-    return {"apiVersion": "kubeovn.io/v1", "kind": kind, "metadata": {"name": name}, "spec": spec}
 
 
 async def test_probes_into_a_custom_vpc(lab: Lab) -> None:
@@ -46,8 +42,10 @@ async def test_probes_into_a_custom_vpc(lab: Lab) -> None:
     await grant(lab, subnets="inner")
     await apply(
         lab,
-        made("Vpc", "tenant"),
-        made("Subnet", "inner", vpc="tenant", cidrBlock="10.90.0.0/24,fd00:90::/120", gateway="10.90.0.1,fd00:90::1"),
+        custom_resource("Vpc", "tenant"),
+        custom_resource(
+            "Subnet", "inner", vpc="tenant", cidrBlock="10.90.0.0/24,fd00:90::/120", gateway="10.90.0.1,fd00:90::1"
+        ),
         *(
             {
                 "apiVersion": "v1",
@@ -82,11 +80,11 @@ async def test_probes_into_a_custom_vpc(lab: Lab) -> None:
 
     await until(answered, what="probes that pass")
 
-    async def refused() -> bool:
+    async def rejected() -> bool:
         events = json.loads(await lab.kubectl("get", "events", "-o", "json"))["items"]
         return {"closed", "missing"} <= {e["involvedObject"]["name"] for e in events if e["reason"] == "Unhealthy"}
 
-    await until(refused, what="probes that fail")
+    await until(rejected, what="probes that fail")
     assert await ready() == {"http": True, "open": True, "closed": False, "missing": False}
     await lab.kubectl("delete", "pods", *probes, "--grace-period=1")
 
@@ -111,9 +109,9 @@ async def test_what_is_lost_while_the_agent_is_down_is_reported_and_restored(lab
     await lab.component("cni-node1").stop()
     await lab.exec("slow", "tc", "qdisc", "del", "dev", "eth0", "root")
     await lab.node_exec("node1", "ip", "link", "set", "ovn0", "txqueuelen", "5")
-    said = await on_node1(lab, "doctor", "--node", "node1")
-    assert "would update Qdisc" in said
-    assert "would update Link ovn0" in said
+    output = await on_node1(lab, "doctor", "--node", "node1")
+    assert "would update Qdisc" in output
+    assert "would update Link ovn0" in output
     await lab.component("cni-node1").start()
 
     async def back() -> bool:
@@ -156,12 +154,14 @@ async def test_plan_and_explain_describe_a_node(lab: Lab) -> None:
     assert owner.stdin is not None
     owner.stdin.write(f"{table}\n".encode())
 
-    async def refused() -> bool:
-        said = await on_node1(lab, "plan", "--node")
-        return said.startswith("update HostChain inet | firewalld | filter_FORWARD; wanted by forwarding\n  rejected: ")
+    async def rejected() -> bool:
+        output = await on_node1(lab, "plan", "--node")
+        return output.startswith(
+            "update HostChain inet | firewalld | filter_FORWARD; wanted by forwarding\n  rejected: "
+        )
 
     try:
-        await until(refused, what="a refused row in the plan")
+        await until(rejected, what="a refused row in the plan")
     finally:
         owner.stdin.close()
         await owner.wait()

@@ -12,7 +12,7 @@ from typing import Any
 
 import pytest
 import pytest_asyncio
-from cluster_harness import Cluster, settle, tell
+from cluster_harness import Cluster, send_signal, settle
 from echo import ECHO_PORT, echoing, megabyte
 from ovnbridge_lab import Network
 
@@ -372,5 +372,5 @@ async def test_connections_survive_the_agent(out: Cluster) -> None:
     await exchange(b"after")
     assert await rules() == before, "the same rules, with the same handles"
     for process in ends:
-        tell(process, signal.SIGKILL)
+        send_signal(process, signal.SIGKILL)
         await process.wait()

@@ -9,7 +9,7 @@ import time
 
 import pytest
 import pytest_asyncio
-from cluster_harness import tell
+from cluster_harness import send_signal
 from ovnbridge_lab import Network
 
 from tests.support.labs import chart_lab
@@ -48,28 +48,31 @@ kind: ProviderNetwork
 metadata: {name: net1}
 spec: {defaultInterface: eth1}
 """
-OURS = "inet ovnbridge"
+OWN_TABLE = "inet ovnbridge"
 VSCTL = "ovs-vsctl --db=$DB"
 POD_PORT = f"{VSCTL} --bare --columns=name find Interface external_ids:pod_name=spread"
 REPAIRS = {
     "route": ("ip route del 10.61.0.0/24", "ip route | grep 10.61.0.0/24"),
     "ip rule": ("ip rule del priority 1002", "ip rule | grep ^1002"),
     "route table": ("ip route flush table 1002", "ip route show table 1002 | grep default"),
-    "rules of a chain": (f"nft flush chain {OURS} outgoing", f"nft list chain {OURS} outgoing | grep exceptions6"),
-    "chain": (f"nft delete chain {OURS} outgoing", f"nft list chain {OURS} outgoing | grep exceptions6"),
+    "rules of a chain": (
+        f"nft flush chain {OWN_TABLE} outgoing",
+        f"nft list chain {OWN_TABLE} outgoing | grep exceptions6",
+    ),
+    "chain": (f"nft delete chain {OWN_TABLE} outgoing", f"nft list chain {OWN_TABLE} outgoing | grep exceptions6"),
     "set": (
-        f"nft 'flush chain {OURS} passing; delete set {OURS} leaving4'",
-        f"nft list set {OURS} leaving4 | grep 10.61.0.0",
+        f"nft 'flush chain {OWN_TABLE} passing; delete set {OWN_TABLE} leaving4'",
+        f"nft list set {OWN_TABLE} leaving4 | grep 10.61.0.0",
     ),
     "element of a set": (
-        f"nft delete element {OURS} translated4 {{ 10.61.0.0/24 }}",
-        f"nft list set {OURS} translated4 | grep 10.61.0.0",
+        f"nft delete element {OWN_TABLE} translated4 {{ 10.61.0.0/24 }}",
+        f"nft list set {OWN_TABLE} translated4 | grep 10.61.0.0",
     ),
     "somebody's rule": (
-        f"nft insert rule {OURS} outgoing accept",
-        f"! nft list chain {OURS} outgoing | grep -w accept$",
+        f"nft insert rule {OWN_TABLE} outgoing accept",
+        f"! nft list chain {OWN_TABLE} outgoing | grep -w accept$",
     ),
-    "all rules": ("nft flush ruleset", f"nft list chain {OURS} outgoing | grep exceptions6"),
+    "all rules": ("nft flush ruleset", f"nft list chain {OWN_TABLE} outgoing | grep exceptions6"),
     "forwarding": ("sysctl -w net.ipv4.ip_forward=0", "sysctl -n net.ipv4.ip_forward | grep 1"),
     "forwarding of IPv6": ("sysctl -w net.ipv6.conf.all.forwarding=0", "sysctl net.ipv6.conf.all.forwarding | grep 1"),
     "address of ovn0": ("ip address flush dev ovn0", "ip address show dev ovn0 | grep 100.64.0"),
@@ -116,7 +119,7 @@ async def lab():
         command = (*await lab.pod_prefix("spread"), "ping", "-qi0.02", OUTSIDE)
         ping = await asyncio.create_subprocess_exec(*command, stdout=asyncio.subprocess.PIPE)
         yield lab
-        tell(ping, signal.SIGINT)
+        send_signal(ping, signal.SIGINT)
         received = int(re.findall(rb"(\d+) received", (await ping.communicate())[0])[0])
         assert received > 0
 

@@ -56,10 +56,10 @@ async def reported(lab: Lab, finding: str) -> str:
         done = await command(lab, "status", machine="node1")
         return done.stdout if done.returncode == 2 and finding in done.stdout else ""
 
-    said: str = await until(screen, timeout=45, what=finding)
+    output: str = await until(screen, timeout=45, what=finding)
     done = await command(lab, "doctor", machine="node1")
     assert (done.returncode, finding in done.stdout) == (2, True), done.stdout
-    return said
+    return output
 
 
 @pytest.mark.parametrize(
@@ -98,10 +98,10 @@ async def test_a_pod_that_cannot_start(lab: Lab) -> None:
     await lab.apply(SILENT_GATEWAY)
     await lab.apply(pod("stuck", "node1", annotations={"ovn.kubernetes.io/logical_switch": "unwired"}))
     try:
-        said = await reported(lab, "pod-not-started: Pod default/stuck")
+        output = await reported(lab, "pod-not-started: Pod default/stuck")
     finally:
         await lab.kubectl("delete", "pod", "stuck")
-    assert "1 of 2 have their network: not default/stuck" in said
+    assert "1 of 2 have their network: not default/stuck" in output
     await well(lab)
 
 
@@ -128,10 +128,10 @@ async def test_what_a_pinger_cannot_reach(lab: Lab) -> None:
     prefix = await lab.pod_prefix("pinger", "kube-system")
     pinger = await asyncio.create_subprocess_exec(*prefix, "setpriv", "--pdeathsig", "TERM", *role, *flags)
     try:
-        said = await reported(lab, "warning: probe-failed: Node node1: node node2 (172.30.0.102) answered 0 of")
+        output = await reported(lab, "warning: probe-failed: Node node1: node node2 (172.30.0.102) answered 0 of")
     finally:
         pinger.kill()
         await pinger.wait()
         await lab.kubectl("delete", "pod", "pinger", "-n", "kube-system")
         await lab.node_exec("node2", "sh", "-c", "echo 0 > /proc/sys/net/ipv4/icmp_echo_ignore_all")
-    assert "notes\n  Node node1: tcp 127.0.0.1 1 does not answer" in said
+    assert "notes\n  Node node1: tcp 127.0.0.1 1 does not answer" in output

@@ -77,11 +77,11 @@ async def test_a_job_names_what_fails_and_ends_with_its_status() -> None:
             return await job(*good) == (0, ["all is well"])
 
         await until(well, timeout=60)
-        status, said = await job(
+        status, output = await job(
             "--internal-dns=nobody.invalid", "--external-dns=nowhere.invalid", f"--external-address={nobody}",
             f"--target-ip-ports=tcp-{web}-81,udp-{nobody}-53",
         )  # fmt: skip
-        assert (status, said) == (
+        assert (status, output) == (
             7,
             [
                 "FAILED the name nobody.invalid does not answer",
@@ -107,8 +107,8 @@ async def test_a_job_names_what_fails_and_ends_with_its_status() -> None:
             "lost",
             "external_ids:iface-id=lost",
         )
-        status, said = await job()
-        assert (status, said) == (
+        status, output = await job()
+        assert (status, output) == (
             7,
             [
                 "FAILED ovn-controller does not answer",

@@ -124,11 +124,11 @@ async def answers(ask, wanted, what):
 async def reaches(lab, wanted, who, *target):
     """Waits until a new socket gets this answer."""
 
-    async def anew():
+    async def rebalanced():
         async with socket_of(lab, who, *target) as ask:
             return await ask()
 
-    await answers(anew, wanted, f"{who} at {target}")
+    await answers(rebalanced, wanted, f"{who} at {target}")
 
 
 async def is_unanswered(lab, who, *target):

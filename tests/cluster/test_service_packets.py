@@ -339,18 +339,18 @@ async def test_a_vpc_dns_is_ready_while_its_address_resolves(cluster: Cluster) -
         made["metadata"] |= {"namespace": "kube-system", "annotations": notes}
         return json.dumps(made)
 
-    async def said(status: str, message: str) -> bool:
+    async def output(status: str, message: str) -> bool:
         found = (await cluster.get("vpc-dns", "dns")).get("status", {}).get("conditions") or [{}]
         return found[0].get("status") == status and message in found[0].get("message", "")
 
     await cluster.lab.apply(json.dumps({"apiVersion": "v1", "kind": "List", "items": items}))
     await grant(cluster.lab, "kube-system", subnets="tenant-1")
-    await until(lambda: said("False", "no pod of Deployment"), what="there is no server")
+    await until(lambda: output("False", "no pod of Deployment"), what="there is no server")
     await cluster.lab.apply(name_server("fails", 2))
-    await until(lambda: said("False", "10.96.0.3 does not resolve"), timeout=60, what="the server fails")
+    await until(lambda: output("False", "10.96.0.3 does not resolve"), timeout=60, what="the server fails")
     await cluster.lab.kubectl("delete", "pod", "fails", "-n", "kube-system", "--grace-period=1")
     await cluster.lab.apply(name_server("answers", 0))
-    await until(lambda: said("True", ""), timeout=60, what="names are resolved")
+    await until(lambda: output("True", ""), timeout=60, what="names are resolved")
     await cluster.lab.kubectl("delete", "vpc-dns", "dns")
 
 

@@ -194,8 +194,8 @@ async def test_every_kind_of_session(lab: Lab) -> None:
             return (await counts()).get("peer_up") == [1, 1, 1]
 
         await until(watched, timeout=30)
-        told = await counts()
-        assert told["server_received_packets"] == [sum(told["peer_received_packets"])]
+        reported = await counts()
+        assert reported["server_received_packets"] == [sum(reported["peer_received_packets"])]
         # Without BFD the router would believe in the node for 90 s.
         await lab.node_exec("node1", "ip", "link", "set", "eth0", "down")
         await until(known(lab, "fabric", "ipv4", set(), ""), timeout=20)

@@ -10,7 +10,6 @@ import re
 import signal
 import sys
 from collections.abc import AsyncIterator, Awaitable, Callable
-from typing import Any
 
 import pytest
 import pytest_asyncio
@@ -18,7 +17,7 @@ from echo import echoing, megabyte
 from ovnbridge_lab import Lab
 
 from tests.support.labs import chart_lab
-from tests.support.manifests import apply, pod
+from tests.support.manifests import apply, custom_resource, pod
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
@@ -41,11 +40,7 @@ wire.sendto(bytes.fromhex("ff" * 6 + sys.argv[2] + "88b5") + bytes(46), (sys.arg
 """
 
 
-def made(kind: str, name: str, **spec: Any) -> dict[str, Any]:
-    return {"apiVersion": "kubeovn.io/v1", "kind": kind, "metadata": {"name": name}, "spec": spec}
-
-
-NETWORK = made("ProviderNetwork", "net1", defaultInterface="eth1")
+NETWORK = custom_resource("ProviderNetwork", "net1", defaultInterface="eth1")
 
 
 @contextlib.asynccontextmanager
@@ -124,7 +119,12 @@ async def test_pods_on_the_wire_and_the_host_as_before(lab: Lab) -> None:
 async def _there_and_back(lab: Lab, connected: Callable[[bytes], Awaitable[bool]]) -> None:
     pipe = asyncio.subprocess.PIPE
     assert await connected(b"before\n")
-    await apply(lab, NETWORK, made("Vlan", "v0", id=0, provider="net1"), made("Vlan", "v100", id=100, provider="net1"))
+    await apply(
+        lab,
+        NETWORK,
+        custom_resource("Vlan", "v0", id=0, provider="net1"),
+        custom_resource("Vlan", "v100", id=100, provider="net1"),
+    )
     await moved(lab, "br-net1")
     assert await connected(b"during\n")
     await until(lambda: ready(lab), what="the network ready on both nodes")
@@ -135,8 +135,10 @@ async def _there_and_back(lab: Lab, connected: Callable[[bytes], Awaitable[bool]
     await lab.node_exec("node2", "ip", "link", "set", "host100", "up")
     await apply(
         lab,
-        made("Subnet", "flat", cidrBlock="172.31.0.0/24", gateway=WIRE, vlan="v0", excludeIps=list(HOSTS.values())),
-        made("Subnet", "tagged", cidrBlock="172.32.0.0/24", gateway="172.32.0.1", vlan="v100"),
+        custom_resource(
+            "Subnet", "flat", cidrBlock="172.31.0.0/24", gateway=WIRE, vlan="v0", excludeIps=list(HOSTS.values())
+        ),
+        custom_resource("Subnet", "tagged", cidrBlock="172.32.0.0/24", gateway="172.32.0.1", vlan="v100"),
         pod("flat", "node1", subnet="flat"),
         pod("tagged", "node1", subnet="tagged"),
     )
@@ -184,7 +186,7 @@ async def test_the_bridge_has_the_interfaces_name(lab: Lab) -> None:
         return found.get("eth1") == "veth" and "br-net1" not in found and await holds(lab, "node1", "eth1")
 
     async with talking(lab) as connected:
-        await apply(lab, made("ProviderNetwork", "net1", defaultInterface="eth1", exchangeLinkName=True))
+        await apply(lab, custom_resource("ProviderNetwork", "net1", defaultInterface="eth1", exchangeLinkName=True))
         await until(exchanged, what="names exchanged")
         assert await connected(b"during\n")
         await lab.kubectl("delete", "provider-network", "net1")
@@ -241,9 +243,11 @@ async def test_the_address_outlives_the_bridge_and_the_agent(lab: Lab) -> None:
 async def interconnected_pods(lab: Lab) -> dict[str, str]:
     """Start an overlay pod and a pod of a subnet with `u2oInterconnection` on each node; returns their addresses."""
     apart = {"vlan": "v0", "excludeIps": [WIRE, *HOSTS.values()]}
-    subnet = made("Subnet", "flat", cidrBlock="172.31.0.0/24", gateway=WIRE, u2oInterconnection=True, **apart)
+    subnet = custom_resource(
+        "Subnet", "flat", cidrBlock="172.31.0.0/24", gateway=WIRE, u2oInterconnection=True, **apart
+    )
     pods = [pod(f"{subnet}-{node}", node, subnet=subnet) for subnet in ("flat", "ovn-default") for node in HOSTS]
-    await apply(lab, NETWORK, made("Vlan", "v0", id=0, provider="net1"), subnet, *pods)
+    await apply(lab, NETWORK, custom_resource("Vlan", "v0", id=0, provider="net1"), subnet, *pods)
     return {p["metadata"]["name"]: p["status"]["podIP"] for p in await lab.wait_pods("default")}
 
 
@@ -256,10 +260,10 @@ async def test_overlay_and_underlay_reach_each_other(lab: Lab) -> None:
     ping = ("ping", "-c5", "-i0.1", "-W2")
     for source in addresses:
         for target, ip in addresses.items():
-            said = (await lab.exec(source, *ping, ip, check=False)).stdout
-            assert "5 received, 0%" in said, f"{source} to {target}: {said}"
-    said = (await lab.node_exec("fabric", *ping, addresses["ovn-default-node1"], check=False)).stdout
-    assert " 0 received" in said, "a new cluster is isolated"
+            output = (await lab.exec(source, *ping, ip, check=False)).stdout
+            assert "5 received, 0%" in output, f"{source} to {target}: {output}"
+    output = (await lab.node_exec("fabric", *ping, addresses["ovn-default-node1"], check=False)).stdout
+    assert " 0 received" in output, "a new cluster is isolated"
     await lab.kubectl("annotate", "vpc", "ovn-cluster", "ovnbridge.io/isolation=false")
 
     async def isolation_ended() -> bool:
@@ -269,8 +273,8 @@ async def test_overlay_and_underlay_reach_each_other(lab: Lab) -> None:
     await lab.nbctl("--wait=hv", "sync")
     await lab.node_exec("fabric", "ip", "neighbour", "flush", "to", router, "nud", "all")
     for target, ip in addresses.items():
-        said = (await lab.node_exec("fabric", *ping, ip, check=False)).stdout
-        assert "5 received, 0%" in said, f"the wire to {target}: {said}"
+        output = (await lab.node_exec("fabric", *ping, ip, check=False)).stdout
+        assert "5 received, 0%" in output, f"the wire to {target}: {output}"
     # A bridge sees frames of the router come from the wire whenever another node routes to a pod here.
     mac = await lab.kubectl("get", "subnet", "flat", "-o", "jsonpath={.status.u2oInterconnectionMAC}")
     for node in HOSTS:
@@ -336,9 +340,11 @@ async def test_a_router_port_on_one_node_uses_its_mac_address_on_one_switch_port
 async def test_pods_start_on_a_switch_that_reflects_frames(lab: Lab) -> None:
     """With hairpin mode, the bridge sees its own pods' broadcasts arrive from the wire."""
     await lab.node_exec("fabric", "bridge", "link", "set", "dev", "x-node1", "hairpin", "on")
-    subnet = made("Subnet", "flat", cidrBlock="172.31.0.0/24", gateway=WIRE, vlan="v0", excludeIps=[*HOSTS.values()])
+    subnet = custom_resource(
+        "Subnet", "flat", cidrBlock="172.31.0.0/24", gateway=WIRE, vlan="v0", excludeIps=[*HOSTS.values()]
+    )
     pods = [pod(node, node, subnet="flat") for node in HOSTS]
-    await apply(lab, NETWORK, made("Vlan", "v0", id=0, provider="net1"), subnet, *pods)
+    await apply(lab, NETWORK, custom_resource("Vlan", "v0", id=0, provider="net1"), subnet, *pods)
     found = {p["metadata"]["name"]: p["status"]["podIP"] for p in await lab.wait_pods("default")}
     for target in (WIRE, found["node2"]):
         await lab.exec("node1", "ping", "-c2", "-i0.2", "-w5", target)
@@ -404,13 +410,13 @@ async def test_a_rejected_move_leaves_the_interface_as_it_was(lab: Lab) -> None:
             (await lab.node_exec("node1", "ip", flag, "route", "show", "dev", "eth1")).stdout for flag in ("-4", "-6")
         ]
 
-    async def told() -> bool:
+    async def reported() -> bool:
         status = json.loads(await lab.kubectl("get", "provider-network", "net1", "-o", "json")).get("status", {})
         return any("The interface is unchanged" in c.get("message", "") for c in status.get("conditions", ()))
 
     before = await routes()
     await apply(lab, NETWORK)
-    await until(told, what="the reason in the status")
+    await until(reported, what="the reason in the status")
     assert await routes() == before
     assert "br-net1" not in await lab.vsctl("node1", "list-br")
     await lab.node_exec("node1", "ip", "route", "del", "10.99.0.0/16")
@@ -422,14 +428,14 @@ async def test_a_rejected_move_leaves_the_interface_as_it_was(lab: Lab) -> None:
 
 
 async def test_an_interface_that_cannot_be_attached_to_the_bridge(lab: Lab) -> None:
-    await apply(lab, made("ProviderNetwork", "net2", defaultInterface="eth0", excludeNodes=["node2"]))
+    await apply(lab, custom_resource("ProviderNetwork", "net2", defaultInterface="eth0", excludeNodes=["node2"]))
 
-    async def told() -> bool:
+    async def reported() -> bool:
         status = json.loads(await lab.kubectl("get", "provider-network", "net2", "-o", "json")).get("status", {})
         found = {c["node"]: c.get("message") for c in status.get("conditions", ())}
         return found == {"node1": "interface eth0 is a port of the OVS bridge br-phy"}
 
-    await until(told, what="the reason in the status")
+    await until(reported, what="the reason in the status")
     await lab.kubectl("delete", "provider-network", "net2")
 
 
@@ -448,6 +454,6 @@ async def test_uninstalling_returns_the_interface(own_lab: Lab) -> None:
         await lab.component(daemon).stop()
     (database,) = lab.directory.glob("node1/**/conf.db")
     script = f"import pathlib, ovnbridge.node.uninstall as u; print(*u.return_interfaces(pathlib.Path('{database}')))"
-    said = (await lab.node_exec("node1", sys.executable, "-c", script)).stdout
-    assert said == "br-net1: addresses and routes moved back to eth1\n"
+    output = (await lab.node_exec("node1", sys.executable, "-c", script)).stdout
+    assert output == "br-net1: addresses and routes moved back to eth1\n"
     assert await holds(lab, "node1", "eth1")

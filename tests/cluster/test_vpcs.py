@@ -142,11 +142,11 @@ async def test_peering_connects_and_ends(cluster: Cluster) -> None:
     await reaches(cluster, "east/e", addresses["west"])
     await reaches(cluster, "west/w", addresses["east"])
 
-    async def told() -> bool:
+    async def reported() -> bool:
         status = (await cluster.get("vpc", "vpc-east"))["status"]
         return bool(status["vpcPeerings"] == ["vpc-west"])
 
-    await until(told, what="status.vpcPeerings")
+    await until(reported, what="status.vpcPeerings")
     controller = cluster.lab.component("controller")  # it is away while the peering ends
     await controller.kill(signal.SIGKILL)
     for side in ("east", "west"):

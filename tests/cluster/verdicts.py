@@ -35,11 +35,11 @@ async def main(questions: list[tuple[str, str, str, int]]) -> None:
         asked = f"{protocol}/{port}" if port else protocol
         start = checker.ends.end(source)
         paths = [path for one in checker.ends.targets(target, asked, start) for path in checker.paths(start, one)]
-        said = {"policy": {"status": check(checker, source, target, asked).status, "paths": paths}}
+        output = {"policy": {"status": check(checker, source, target, asked).status, "paths": paths}}
         if start.node:  # trace does not begin outside the cluster
             traced = trace_command.trace(state, trace_command.Request(source, target, "", protocol, port), run)
-            said["trace"] = {"status": traced.status, "paths": traced.value.paths}
-        answers.append(said)
+            output["trace"] = {"status": traced.status, "paths": traced.value.paths}
+        answers.append(output)
     sys.stdout.buffer.write(msgspec.json.encode(answers))
 
 

@@ -56,16 +56,16 @@ async def _check_trace(commands, cluster, probe, expectation, answered):
     sender = f"{prefix}/{probe.sender}"
     report = await commands.run("trace", sender, str(probe.address), str(probe.protocol), str(probe.port))
     if "error" in report:
-        said = report["error"]
+        output = report["error"]
     else:
         path = report["paths"][0]
         # What happens on the physical network is beyond a trace.
         ends_outside = report["arrives"] and not path["receiver"]
         if report["arrives"] == answered or ends_outside:
             return []
-        said = f"{path['verdict']} {path['text']}"
+        output = f"{path['verdict']} {path['text']}"
     subject = subject_of(probe, (*expectation.routes, *expectation.denied))
-    detail = f"{probe} is {'answered' if answered else 'not answered'}; trace says: {said}"
+    detail = f"{probe} is {'answered' if answered else 'not answered'}; trace says: {output}"
     return [Violation(Symptom.TRACE_DISAGREES, subject, detail, probe)]
 
 
@@ -82,10 +82,10 @@ async def check_tenant_pod(lab, request):
         if (await client.get(*key))["status"].get("podIP"):
             return Symptom.TENANT_POD_CONNECTED
         events = await lab.items(EVENT, request.namespace)
-        refusals = [
+        rejections = [
             event for event in events if event["type"] == "Warning" and event["involvedObject"].get("uid") == uid
         ]
-        return Symptom.TENANT_POD_ADMITTED if refusals else None
+        return Symptom.TENANT_POD_ADMITTED if rejections else None
 
     async def is_gone():
         return not await convergence.stored_objects(lab, [key])

@@ -48,10 +48,10 @@ def test_the_table_separates_required_tests_from_unimplemented_features(tmp_path
 
 def test_a_daemon_crash_during_the_tests_is_reported(tmp_path: Path) -> None:
     """Open vSwitch 3.1.0 with its userspace datapath crashed four times in one run, and nothing reported it."""
-    said = "../lib/conntrack.c:1063: assertion conn->conn_type == CT_CONN_TYPE_DEFAULT failed in conn_update_state()"
-    lines = f"2026-12-18T00:06:04.1Z|00079|bridge|INFO|added\n2026-12-18T00:06:04.2Z|00080|util|EMER|{said}\n"
-    (tmp_path / "vswitchd-node2.log").write_text(f"{lines}ovs-vswitchd: {said}\n")
-    assert list(crashes(tmp_path)) == [f"vswitchd-node2 crashed at 2026-12-18T00:06:04.2Z: {said}"]
+    output = "../lib/conntrack.c:1063: assertion conn->conn_type == CT_CONN_TYPE_DEFAULT failed in conn_update_state()"
+    lines = f"2026-12-18T00:06:04.1Z|00079|bridge|INFO|added\n2026-12-18T00:06:04.2Z|00080|util|EMER|{output}\n"
+    (tmp_path / "vswitchd-node2.log").write_text(f"{lines}ovs-vswitchd: {output}\n")
+    assert list(crashes(tmp_path)) == [f"vswitchd-node2 crashed at 2026-12-18T00:06:04.2Z: {output}"]
 
 
 @pytest.mark.real_nodes

@@ -59,7 +59,8 @@ async def opened(browser: Browser, address: str, **options) -> AsyncIterator[Pag
     page.on("dialog", lambda dialog: problems.append(f"dialog: {dialog.message}"))
     # Chromium logs violations of the content security policy as errors, and also each rejected request.
     page.on(
-        "console", lambda said: said.type == "error" and "status of 4" not in said.text and problems.append(said.text)
+        "console",
+        lambda output: output.type == "error" and "status of 4" not in output.text and problems.append(output.text),
     )
     page.on("request", lambda sent: urlsplit(sent.url).netloc != urlsplit(address).netloc and problems.append(sent.url))
     await page.goto(address)

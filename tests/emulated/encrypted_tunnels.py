@@ -140,8 +140,10 @@ def reached() -> bool:
 
 def seen() -> set[str]:
     """What kinds of packets carry pings over the wire."""
-    said = on(1, "ping -qi0.2 10.0.0.2 > /dev/null & timeout 60 tcpdump -nn -c9 -i wire esp or udp port 6081; kill $!")
-    return {next((kind for kind in ("ESP", "Geneve") if kind in line), line) for line in said.splitlines()}
+    output = on(
+        1, "ping -qi0.2 10.0.0.2 > /dev/null & timeout 60 tcpdump -nn -c9 -i wire esp or udp port 6081; kill $!"
+    )
+    return {next((kind for kind in ("ESP", "Geneve") if kind in line), line) for line in output.splitlines()}
 
 
 def swanctl(node: int, words: str) -> str:
@@ -158,8 +160,8 @@ def connected() -> bool:
 
 
 def pings() -> str:
-    said = (HOME / "pings").read_text()
-    return said if "received" in said else ""
+    output = (HOME / "pings").read_text()
+    return output if "received" in output else ""
 
 
 def certificates() -> list[str]:

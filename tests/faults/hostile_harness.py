@@ -37,10 +37,10 @@ class Stand(Harness):
         try:
             self.create(resource.group, resource.version, resource.plural, body)
         except ApiError as error:
-            refusal = error.message
+            rejection = error.message
         else:
             return True
-        assert len(refusal) > 10
+        assert len(rejection) > 10
         return False
 
     def remove(self, obj: Json) -> None:

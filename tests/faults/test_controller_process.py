@@ -194,14 +194,14 @@ _API = "--kubeconfig={kubeconfig}"
 
 
 @pytest.mark.parametrize(
-    ("arguments", "told"),
+    ("arguments", "reported"),
     [
         ([_NB, "--kubeconfig=/nowhere"], "no such kubeconfig: /nowhere"),
         ([_NB, "--kubeconfig={broken}"], "unusable configuration"),
         ([_NB, _API, "--pprof-port={taken}"], "cannot be served on 0.0.0.0:"),
     ],
 )
-def test_unusable_arguments_are_reported_in_one_line(tmp_path: Path, arguments: list[str], told: str) -> None:
+def test_unusable_arguments_are_reported_in_one_line(tmp_path: Path, arguments: list[str], reported: str) -> None:
     (tmp_path / "kubeconfig").write_text(json.dumps(ApiServer().kubeconfig("http://127.0.0.1:1")))
     (tmp_path / "broken").write_text("clusters: 5")
     environment = {k: v for k, v in os.environ.items() if not k.startswith(("OVN_", "KUBE"))}
@@ -220,7 +220,7 @@ def test_unusable_arguments_are_reported_in_one_line(tmp_path: Path, arguments: 
             check=False,
         )
     assert done.returncode == 1
-    (line,) = [line for line in done.stderr.splitlines() if told in line]
+    (line,) = [line for line in done.stderr.splitlines() if reported in line]
     assert "role ended" in line
     assert "role=controller" in line
     assert "Traceback" not in done.stderr
@@ -270,6 +270,6 @@ def test_invalid_flags_get_a_readable_error(
         monkeypatch.delenv(name)
     remote = () if not flags or "--ovn-nb-addr" in flags[0] else ("--ovn-nb-addr=tcp:127.0.0.1:1",)
     assert main(["--role=controller", "--pprof-port=0", *remote, *flags]) == 2
-    said = capsys.readouterr().err
-    assert all(part in said for part in words)
-    assert len(said.splitlines()) == 1
+    output = capsys.readouterr().err
+    assert all(part in output for part in words)
+    assert len(output.splitlines()) == 1

@@ -110,13 +110,13 @@ async def statement(harness: FullCluster) -> dict[str, Any]:
 
 
 async def test_an_emptied_database_is_rebuilt_from_kubernetes_alone(full_cluster: FullCluster) -> None:
-    before, said, pid = await dump(full_cluster), await statement(full_cluster), full_cluster.controller_pid
+    before, output, pid = await dump(full_cluster), await statement(full_cluster), full_cluster.controller_pid
     for table in ("Logical_Router_Port", "Logical_Router_Static_Route", "Logical_Router_Policy", "DHCP_Options", "ACL",
                   "Address_Set", "Port_Group", "Gateway_Chassis", "Load_Balancer"):  # fmt: skip
         assert before[table] or table == "Gateway_Chassis", f"the test holds no {table}"
     await full_cluster.run([("empty_nb",), ("settle",)])
     assert await dump(full_cluster) == before
-    assert await statement(full_cluster) == said
+    assert await statement(full_cluster) == output
     assert full_cluster.controller_pid == pid, "the controller was restarted"
 
 
@@ -138,10 +138,10 @@ async def test_an_older_backup_is_brought_up_to_date(full_cluster: FullCluster) 
         ("remove_node", "node-4"),
         ("settle",),
     ])  # fmt: skip
-    before, said = await dump(full_cluster), await statement(full_cluster)
+    before, output = await dump(full_cluster), await statement(full_cluster)
     await full_cluster.run([("restore_nb",), ("settle",)])
     assert await dump(full_cluster) == before
-    assert await statement(full_cluster) == said
+    assert await statement(full_cluster) == output
     assert full_cluster.controller_pid == pid, "the controller was restarted"
 
 

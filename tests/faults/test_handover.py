@@ -52,7 +52,7 @@ async def test_a_leader_that_slept_through_its_lease_writes_nothing(field: Field
     taken = standby.first_write(paused)
     field.delete("a", "during-0")
     await field.settle()
-    refused = leader.refused
+    rejected = leader.refused
     woken = time.monotonic()
     leader.process.send_signal(signal.SIGCONT)
     status = await leader.ended()
@@ -61,7 +61,7 @@ async def test_a_leader_that_slept_through_its_lease_writes_nothing(field: Field
     assert leader.says("LeadershipLost")
     assert [write for t, write in leader.kubernetes.writes if t >= woken] == []
     sent = [t for t in leader.transactions if t >= woken]
-    assert len(sent) == leader.refused - refused, "NB took a write of the sleeper"
+    assert len(sent) == leader.refused - rejected, "NB took a write of the sleeper"
     ((row,),) = (await field.rows("NB_Global")).values()
     assert dict(row["external_ids"][1])["ovnbridge-epoch"].endswith("-second")
     field.pod("a", "later", "node-3")

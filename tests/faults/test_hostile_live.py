@@ -18,13 +18,13 @@ COUNT = 240
 def silent(obj: Json, now: Object, warned: set[tuple[str, str, str]], ports: set[str], routers: set[str]) -> bool:
     """Whether an object neither works nor has an error reported on it."""
     kind, meta, status = obj["kind"], obj["metadata"], now.get("status") or {}
-    said = {c["type"]: c["status"] for c in status.get("conditions") or ()} if kind != "Node" else {}
-    if (kind, meta.get("namespace", ""), meta["name"]) in warned or said.get("Ready") == "False":
+    output = {c["type"]: c["status"] for c in status.get("conditions") or ()} if kind != "Node" else {}
+    if (kind, meta.get("namespace", ""), meta["name"]) in warned or output.get("Ready") == "False":
         return False
     if kind == "Pod":
         return f"{meta['name']}.{meta['namespace']}" not in ports
     if kind in ("Subnet", "IPPool"):
-        return said.get("Ready") != "True"
+        return output.get("Ready") != "True"
     if kind == "Vpc":
         image = meta.get("labels", {}).get("ovn.kubernetes.io/vpc_external") == "true"
         return not image and meta["name"] not in routers

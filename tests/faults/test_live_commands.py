@@ -33,9 +33,9 @@ async def test_live() -> None:
         harness.pod("a", "new", "node-2")
         status, report, err = await command(harness, "plan")
         assert status == 2, err
-        told = {(o["operation"], o.get("table", o.get("kind")), str(o["key"])) for o in report["operations"]}
-        assert ("insert", "Logical_Switch_Port", "new.a") in told
-        assert ("create", "IP", "new.a") in told
+        reported = {(o["operation"], o.get("table", o.get("kind")), str(o["key"])) for o in report["operations"]}
+        assert ("insert", "Logical_Switch_Port", "new.a") in reported
+        assert ("create", "IP", "new.a") in reported
         status, report, err = await command(harness, "plan", nb="nonsense")
         assert (status, report) == (1, None)
         assert "nonsense" in err

@@ -99,8 +99,8 @@ async def test_metrics_are_for_whom_kubernetes_lets_read_them() -> None:
 )
 def test_unsupported_values_are_rejected(role: Any, flags: list[str], message: str) -> None:
     values, _ = parse(role.flags, [*flags, "--ovn-nb-addr=tcp:192.0.2.1:6641"], prog="test")
-    said = "; ".join(role.problems(values))
-    assert message in said if message else not said
+    output = "; ".join(role.problems(values))
+    assert message in output if message else not output
 
 
 async def test_without_a_token_doctor_learns_what_fails_and_no_details() -> None:

@@ -35,9 +35,11 @@ async def test_no_text_stops_the_network_programming() -> None:
 
         await at.eventually(silent, "pods of which nothing is said")
         number = NOTES.index("security_groups")
-        said = {e["involvedObject"]["name"]: e["message"] for e in at.objects("", "events") if e["type"] == "Warning"}
+        reported = {
+            e["involvedObject"]["name"]: e["message"] for e in at.objects("", "events") if e["type"] == "Warning"
+        }
         for kind in ("nul", "escape", "huge", "long"):
-            assert "annotation ovn.kubernetes.io/security_groups" in said[f"{kind}-{number}"]
+            assert "annotation ovn.kubernetes.io/security_groups" in reported[f"{kind}-{number}"]
         output = at._output().partition(" leading ")[2]
         assert "disconnected" not in output, "the connection to NB stands"
         assert "Traceback" not in output

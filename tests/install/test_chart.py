@@ -31,9 +31,9 @@ def test_no_role_binding_has_the_name_of_one_of_kube_ovn() -> None:
 @pytest.mark.real_kubernetes
 @pytest.mark.parametrize("key", ["networking.ENABLE_SLL=true", "func.ENABLE_OVN_IPSEK=true", "ipv4.POD_CIDR=10.16.0.0"])
 def test_values_that_would_be_ignored_are_rejected(key: str) -> None:
-    refused = render("--set", key)
-    assert refused.returncode != 0
-    assert "values don't meet the specifications" in refused.stderr
+    rejected = render("--set", key)
+    assert rejected.returncode != 0
+    assert "values don't meet the specifications" in rejected.stderr
 
 
 @pytest.mark.real_kubernetes
@@ -50,5 +50,7 @@ async def test_a_real_api_server_takes_every_object(tmp_path: Path) -> None:
         for values in (None, *EXAMPLES):
             rendered = render(*(["-f", values] if values else []))
             assert rendered.returncode == 0, rendered.stderr
-            said = await plane.kubectl("apply", "--server-side", "--force-conflicts", "-f", "-", stdin=rendered.stdout)
-            assert said.count("serverside-applied") == rendered.stdout.count("\nkind: "), values
+            output = await plane.kubectl(
+                "apply", "--server-side", "--force-conflicts", "-f", "-", stdin=rendered.stdout
+            )
+            assert output.count("serverside-applied") == rendered.stdout.count("\nkind: "), values

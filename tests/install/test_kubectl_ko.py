@@ -92,8 +92,8 @@ async def test_what_is_in_ovn_and_open_vswitch(cluster: Lab) -> None:
         "help": "KUBE_OVN_NS",
     }.items():
         assert expected in await ko(cluster, *words.split()), words
-    said = await ko(cluster, "vsctl", "nowhere", "show", status=1)
-    assert said.startswith("kubectl ko: no pod with label app=ovs runs on node nowhere")
+    output = await ko(cluster, "vsctl", "nowhere", "show", status=1)
+    assert output.startswith("kubectl ko: no pod with label app=ovs runs on node nowhere")
 
 
 async def test_where_packets_go(cluster: Lab) -> None:
@@ -117,8 +117,8 @@ async def test_probes_and_measurements(cluster: Lab) -> None:
     assert (await ko(cluster, "diagnose", "all")).count("all is well") == 2
     assert (await ko(cluster, "diagnose", "node", "node2")).splitlines() == ["== node2", "all is well"]
     assert (await ko(cluster, "diagnose", "subnet", "ovn-default")).count("all is well") == 2
-    said = await ko(cluster, "diagnose", "IPPorts", "tcp-172.30.0.10-6443,tcp-172.30.0.10-1")
-    assert said.count("FAILED tcp 172.30.0.10 1 does not answer\n1 problem\n") == 2
+    output = await ko(cluster, "diagnose", "IPPorts", "tcp-172.30.0.10-6443,tcp-172.30.0.10-1")
+    assert output.count("FAILED tcp 172.30.0.10 1 does not answer\n1 problem\n") == 2
     measured = await ko(cluster, "perf", "--delete-leaders", PERF_SECONDS="1", PERF_SIZES="64")
     assert len(re.findall(r"^64 +[\d.]+.?s +[\d.]+Mbits/sec +[\d.]+.?s ", measured, re.MULTILINE)) == 3
     assert len(re.findall(r"^64 +[\d.]+ms +[\d.]+% +[\d.]+Mbits/sec$", measured, re.MULTILINE)) == 2, measured

@@ -85,7 +85,7 @@ class Installed:
         return path
 
 
-async def refusal(request: Awaitable[object]) -> str:
+async def rejection(request: Awaitable[object]) -> str:
     """Return the API server's rejection message, or "" if it accepts the request."""
     try:
         await request
@@ -128,7 +128,7 @@ async def test_an_agent_writes_to_what_is_its_own(installed: Installed) -> None:
         return {**body, "involvedObject": about, "reason": "R", "source": {"host": host}}
 
     async def patch(kind: Resource, name: str, change: dict[str, Any], part: str = "") -> str:
-        return await refusal(agent.patch(kind, "", name, change, subresource=part))
+        return await rejection(agent.patch(kind, "", name, change, subresource=part))
 
     async with asyncio.timeout(60):  # the API server follows policies by a watch
         while not await patch(NODE, "n2", mark):
@@ -137,8 +137,8 @@ async def test_an_agent_writes_to_what_is_its_own(installed: Installed) -> None:
     assert await patch(NODE, "n1", ready, "status") == ""
     assert "the agent of node n1 may write to its own Node only" in await patch(NODE, "n2", mark)
     assert "its own Node only" in await patch(NODE, "n2", ready, "status")
-    assert await refusal(agent.create(EVENT, "default", event("n1"))) == ""
-    assert "must say so in source.host" in await refusal(agent.create(EVENT, "default", event("n2")))
+    assert await rejection(agent.create(EVENT, "default", event("n1"))) == ""
+    assert "must say so in source.host" in await rejection(agent.create(EVENT, "default", event("n2")))
 
     here = {"nodeName": "n1", "attachIps": [], "attachSubnets": [], "attachMacs": []}
     wrong = {"ipAddress": "10.16.0.6", "v4IpAddress": "10.16.0.6", "macAddress": "x", "podName": "x", "namespace": "x"}
@@ -152,9 +152,9 @@ async def test_an_agent_writes_to_what_is_its_own(installed: Installed) -> None:
 
     token = await installed.plane.kubectl("create", "token", "kube-ovn-cni", "-n", SPACE)
     unbound = await Connection.open(kubeconfig=str(installed.config("unbound", token)))
-    assert "not bound to a pod" in await refusal(unbound.patch(NODE, "", "n1", mark))
+    assert "not bound to a pod" in await rejection(unbound.patch(NODE, "", "n1", mark))
     controller = await Connection.open(kubeconfig=str(await installed.account("ovn", "n1")))
-    assert await refusal(controller.patch(NODE, "", "n2", mark)) == ""
+    assert await rejection(controller.patch(NODE, "", "n2", mark)) == ""
     for connection in (agent, unbound, controller):
         await connection.close()
 
@@ -199,9 +199,9 @@ async def test_a_node_gets_a_certificate_for_its_own_chassis(
                 (wanted["metadata"]["name"], "chassis chassis-2 belongs to node n2, not to n1"),
                 ("by-hand", "kubernetes-admin is not the service account of the node daemons"),
             ):
-                while not (said := (await requests.get(REQUEST, "", name))["status"].get("conditions")):
+                while not (output := (await requests.get(REQUEST, "", name))["status"].get("conditions")):
                     await asyncio.sleep(0.1)
-                assert [(one["type"], one["message"]) for one in said] == [("Denied", reason)]
+                assert [(one["type"], one["message"]) for one in output] == [("Denied", reason)]
 
             # The node's agent gets another one, for its tunnels.
             keys = TunnelKeys(tmp_path / "keys", "n1", 86400)
@@ -302,12 +302,12 @@ async def test_a_database_member_may_only_set_leader_labels(installed: Installed
     await installed.plane.kubectl("-n", SPACE, "label", "pod", "ovn-central-n1", "app=ovn-central")
     leads = {"metadata": {"labels": {"ovn-nb-leader": "true"}}}
     try:
-        assert not await refusal(connection.patch(POD, SPACE, "ovn-central-n1", leads))
+        assert not await rejection(connection.patch(POD, SPACE, "ovn-central-n1", leads))
         for name, change in (
             ("ovn-n1", leads),
             ("ovn-central-n1", {"metadata": {"labels": {"app": "kube-ovn-webhook"}}}),
             ("ovn-central-n1", {"spec": {"activeDeadlineSeconds": 1}}),
         ):
-            assert "may only set the leader labels" in await refusal(connection.patch(POD, SPACE, name, change))
+            assert "may only set the leader labels" in await rejection(connection.patch(POD, SPACE, name, change))
     finally:
         await connection.close()

@@ -164,8 +164,8 @@ class Scripted:
         if request.query.get("watch"):
             self.counts["watch"] += 1
             if self.watch_refusals:
-                refusal = self.watch_refusals.pop(0)
-                return web.json_response(refusal, status=refusal["code"])
+                rejection = self.watch_refusals.pop(0)
+                return web.json_response(rejection, status=rejection["code"])
             script = self.watches.pop(0) if len(self.watches) > 1 else self.watches[0]
             return await self._stream(request, script)
         if request.query.get("limit") == "1":  # the reflector asks for the version before it resumes a watch
@@ -219,7 +219,7 @@ def page(version: int, *pods: dict[str, Any], token: str = "") -> Callable[[web.
     return lambda request: {"kind": "PodList", "apiVersion": "v1", "metadata": meta, "items": list(pods)}
 
 
-def refuse(code: int, reason: str, **more: Any) -> Callable[[web.Request], Any]:
+def reject(code: int, reason: str, **more: Any) -> Callable[[web.Request], Any]:
     return lambda request: status(code, reason, **more)
 
 

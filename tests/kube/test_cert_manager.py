@@ -142,8 +142,8 @@ async def test_the_node_learns_why_the_issuer_rejected_its_request(
     scene: Scene, condition: tuple[str, str, str]
 ) -> None:
     await scene.trust(make_authority())
-    keys, said = scene.keys("company"), dict(zip(("type", "status", "reason"), condition, strict=True))
-    await scene.conclude(await scene.forward(keys), conditions=[{**said, "message": "too long"}])
+    keys, output = scene.keys("company"), dict(zip(("type", "status", "reason"), condition, strict=True))
+    await scene.conclude(await scene.forward(keys), conditions=[{**output, "message": "too long"}])
     with pytest.raises(ToolError, match="ClusterIssuer company: too long"):
         keys.look("chassis-1")
 

@@ -34,7 +34,7 @@ async def test_made_once_shared_and_renewed(
     container = {"name": "nb", "image": "ovnbridge"}
     await connection.create(POD, "kube-system", {**member, "spec": {"containers": [container]}})
 
-    async def told() -> str:
+    async def reported() -> str:
         pod = await connection.get(POD, "kube-system", "ovn-central-x")
         secret = await connection.get(SECRET, "kube-system", "kube-ovn-tls")
         assert pod["metadata"]["annotations"]["ovnbridge.io/certificate"] == secret["metadata"]["resourceVersion"]
@@ -45,21 +45,21 @@ async def test_made_once_shared_and_renewed(
     await asyncio.gather(*(controller.ensure() for controller in controllers))
     first = {(one / "cert").read_bytes() for one in directories}
     assert len(first) == 1
-    version = await told()
+    version = await reported()
     assert tls_context(files(directories[0])).verify_mode == ssl.CERT_REQUIRED
     authority = (directories[0] / "cacert").read_bytes()
 
     monkeypatch.setenv("KUBE_OVN_TLS_ROTATION_INTERVAL", "1ms")
     await DatabaseCertificates(connection, "kube-system", files(directories[0])).ensure()
     monkeypatch.delenv("KUBE_OVN_TLS_ROTATION_INTERVAL")
-    assert await told() != version, "a kubelet looks at a mounted Secret at once when the pod changes"
+    assert await reported() != version, "a kubelet looks at a mounted Secret at once when the pod changes"
     await controllers[1].ensure()
     assert (directories[0] / "cert").read_bytes() == (directories[1] / "cert").read_bytes() not in first
     assert (directories[1] / "cacert").read_bytes() == authority, "certificates of before and after trust each other"
 
     await connection.delete(SECRET, "kube-system", "ovnbridge-node-ca")
     await controllers[0].ensure()
-    await told()
+    await reported()
     nodes = await controllers[0].nodes_authority()
     secret = await connection.get(SECRET, "kube-system", "kube-ovn-tls")
     assert base64.b64decode(secret["data"]["nodes"]) == nodes["cacert"], "the databases know who signs from now on"
@@ -67,9 +67,9 @@ async def test_made_once_shared_and_renewed(
 
 async def test_nothing_is_made_where_databases_speak_clear_text(connection: Connection, tmp_path: Path) -> None:
     await DatabaseCertificates(connection, "kube-system", files(tmp_path)).ensure()
-    with pytest.raises(ApiError) as refused:
+    with pytest.raises(ApiError) as rejected:
         await connection.get(SECRET, "kube-system", "kube-ovn-tls")
-    assert refused.value.status == 404
+    assert rejected.value.status == 404
 
 
 YEAR = 365 * 86400

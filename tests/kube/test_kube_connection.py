@@ -23,7 +23,7 @@ from ovnbridge.kube.connection import ApiError, Connection, encode
 from ovnbridge.model.resource import NODE, POD
 
 
-async def refusal(connection: Connection, **options: Any) -> ApiError:
+async def rejection(connection: Connection, **options: Any) -> ApiError:
     with pytest.raises(ApiError) as caught:
         await connection.request("GET", "/x", **options)
     return caught.value
@@ -86,7 +86,7 @@ async def test_names_with_colons_are_names(connection: Connection) -> None:
 async def test_a_status_becomes_an_error() -> None:
     body = status(429, "TooManyRequests", message="slow down", details={"retryAfterSeconds": 3})
     async with connected(answer(429, body)) as connection:
-        error = await refusal(connection)
+        error = await rejection(connection)
         assert (error.status, error.reason, error.message, error.retry_after) == (
             429,
             "TooManyRequests",
@@ -94,16 +94,16 @@ async def test_a_status_becomes_an_error() -> None:
             3,
         )
     async with connected(answer(429, body, Retry_After="9")) as connection:
-        assert (await refusal(connection)).retry_after == 9
+        assert (await rejection(connection)).retry_after == 9
     async with connected(answer(503, body, Retry_After="Wed, 21 Oct 2030 07:28:00 GMT")) as connection:
-        error = await refusal(connection)
+        error = await rejection(connection)
         assert (error.status, error.retry_after) == (503, 3)
 
 
 @pytest.mark.parametrize("body", [b"", b"<html>Bad Gateway</html>", b"\xff\xfe", b"[1]", b'{"kind":"Pod"}'])
 async def test_a_proxys_page_becomes_an_error(body: bytes) -> None:
     async with connected(answer(502, body)) as connection:
-        error = await refusal(connection)
+        error = await rejection(connection)
         assert (error.status, error.reason) == (502, "BadGateway")
 
 
@@ -117,12 +117,12 @@ async def test_a_reply_that_is_no_object_is_no_answer(body: bytes) -> None:
 
 async def test_redirects_are_not_followed() -> None:
     async with connected(answer(302, b"", Location="http://elsewhere/")) as connection:
-        assert (await refusal(connection)).status == 302
+        assert (await rejection(connection)).status == 302
 
 
 async def test_no_server_slow_server_and_cut_connection_are_unreachable() -> None:
     connection = await Connection.open(server="http://127.0.0.1:1", kubeconfig=config("http://127.0.0.1:1"))
-    assert (await refusal(connection)).reason == "Unreachable"
+    assert (await rejection(connection)).reason == "Unreachable"
     await connection.close()
 
     async def slow(request: web.Request) -> web.Response:
@@ -130,8 +130,8 @@ async def test_no_server_slow_server_and_cut_connection_are_unreachable() -> Non
         return web.Response()
 
     async with connected(slow, timeout=0.1) as connection:
-        assert (await refusal(connection)).unreachable
-        assert (await refusal(connection, timeout=0.05)).unreachable
+        assert (await rejection(connection)).unreachable
+        assert (await rejection(connection, timeout=0.05)).unreachable
 
     async def cut(request: web.Request) -> web.Response:
         assert request.transport is not None
@@ -139,7 +139,7 @@ async def test_no_server_slow_server_and_cut_connection_are_unreachable() -> Non
         return web.Response()
 
     async with connected(cut) as connection:
-        assert (await refusal(connection)).unreachable
+        assert (await rejection(connection)).unreachable
 
 
 async def test_a_silent_stream_ends_at_its_idle_time() -> None:
@@ -165,7 +165,7 @@ async def test_requests_are_reported_for_metrics() -> None:
         connection = await Connection.open(
             kubeconfig=config(url), on_request=lambda method, code, seconds: seen.append((method, code))
         )
-        await refusal(connection)
+        await rejection(connection)
         await connection.close()
     assert seen == [("GET", 404)]
 
@@ -253,7 +253,7 @@ async def test_a_rejected_constant_token_is_not_tried_twice() -> None:
         return web.json_response(status(401, "Unauthorized"), status=401)
 
     async with connected(handler, {"token": "bad"}) as connection:
-        assert (await refusal(connection)).status == 401
+        assert (await rejection(connection)).status == 401
     assert count == 1
 
 
@@ -411,7 +411,7 @@ async def test_client_certificates_and_server_names(
         await connection.close()
         del kubeconfig["clusters"][0]["cluster"]["tls-server-name"]
         connection = await Connection.open(kubeconfig=kubeconfig)
-        assert (await refusal(connection)).unreachable  # the certificate is for another name
+        assert (await rejection(connection)).unreachable  # the certificate is for another name
         await connection.close()
 
         kubeconfig["clusters"][0]["cluster"] = {

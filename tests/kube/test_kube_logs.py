@@ -7,7 +7,7 @@ import logging
 from collections.abc import Iterator
 
 import pytest
-from kube_harness import NOON, Scripted, Table, Wanted, create_pods, event, page, pod_at, refuse, running, until, watch
+from kube_harness import NOON, Scripted, Table, Wanted, create_pods, event, page, pod_at, reject, running, until, watch
 from ovnbridge_lab.api import ApiServer
 
 from ovnbridge.engine.items import Annotations
@@ -71,9 +71,9 @@ async def test_a_kind_that_cannot_be_listed(lines: Lines) -> None:
     """Logged once, and again after it has worked, even if no event has come in between."""
     script = Scripted()
     script.lists = [
-        *[refuse(403, "Forbidden")] * 3,
+        *[reject(403, "Forbidden")] * 3,
         page(10),
-        *[refuse(403, "Forbidden")] * 2,
+        *[reject(403, "Forbidden")] * 2,
         page(20, pod_at("a", 15)),
     ]
     script.watches = [watch(event("ERROR", {"kind": "Status", "code": 410, "reason": "Expired"})), watch()]
@@ -86,8 +86,8 @@ async def test_a_kind_that_cannot_be_listed(lines: Lines) -> None:
         reflector = Reflector(connection=connection, resource=POD, decoder=Pod, sink=table, sleep=soon)
         async with running(reflector.run()):
             await until(lambda: table.names())
-    told = [line.split(" error=")[0] for line in lines if "failed" in line or "works" in line]
-    assert told == [
+    reported = [line.split(" error=")[0] for line in lines if "failed" in line or "works" in line]
+    assert reported == [
         "list failed resource=pods",
         "works again resource=pods after=list_403_Forbidden",
         "watch failed resource=pods",

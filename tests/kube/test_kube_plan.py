@@ -20,7 +20,7 @@ from ovnbridge.model.meta import ObjectMeta
 
 NOW = "2024-05-01T12:00:00Z"
 OLD = "2023-01-01T00:00:00Z"
-OURS = "kubeovn.io/kube-ovn-controller"
+OWN_FINALIZER = "kubeovn.io/kube-ovn-controller"
 
 
 def subnet(status: SubnetStatus | None = None, spec: SubnetSpec | None = None, **meta: Any) -> Subnet:
@@ -30,7 +30,7 @@ def subnet(status: SubnetStatus | None = None, spec: SubnetSpec | None = None, *
 
 
 def plan(actual: Any, *items: ObjectItem, **options: Any) -> tuple[Write, ...]:
-    return plan_writes(items, actual, now=NOW, own_finalizers=frozenset({OURS}), **options)
+    return plan_writes(items, actual, now=NOW, own_finalizers=frozenset({OWN_FINALIZER}), **options)
 
 
 def annotate(**values: str | None) -> Annotations:
@@ -46,11 +46,11 @@ def condition(**fields: Any) -> Condition:
 
 
 def test_nothing_for_what_is_as_desired() -> None:
-    actual = subnet(annotations={"a": "1", "theirs": "x"}, labels={"l": "2"}, finalizers=(OURS,))
+    actual = subnet(annotations={"a": "1", "theirs": "x"}, labels={"l": "2"}, finalizers=(OWN_FINALIZER,))
     items = (
         annotate(a="1", gone=None),
         Labels("Subnet", "s", {"l": "2"}),
-        Finalizer("Subnet", "s", OURS),
+        Finalizer("Subnet", "s", OWN_FINALIZER),
         Finalizer("Subnet", "s", "other", present=False),
         Spec("Subnet", "s", {"private": False, "excludeIps": []}),
         with_status(),
@@ -63,14 +63,14 @@ def test_one_patch_for_metadata_and_spec() -> None:
     items = (
         annotate(a="1", old=None),
         Labels("Subnet", "s", {"l": "2"}),
-        Finalizer("Subnet", "s", OURS),
+        Finalizer("Subnet", "s", OWN_FINALIZER),
         Spec("Subnet", "s", {"private": True, "gateway": ""}),
     )
     metadata = {
         "uid": "u1",
         "annotations": {"a": "1", "old": None},
         "labels": {"l": "2"},
-        "finalizers": ["theirs", OURS],
+        "finalizers": ["theirs", OWN_FINALIZER],
     }
     assert plan(actual, *items) == (Write("patch", {"metadata": metadata, "spec": {"private": True}}, guarded=True),)
 
@@ -85,8 +85,11 @@ def test_only_finalizers_and_statuses_need_the_version() -> None:
 
 
 def test_no_finalizer_is_added_to_what_is_being_deleted() -> None:
-    assert plan(subnet(deletion_timestamp=NOW), Finalizer("Subnet", "s", OURS)) == ()
-    (write,) = plan(subnet(deletion_timestamp=NOW, finalizers=(OURS,)), Finalizer("Subnet", "s", OURS, present=False))
+    assert plan(subnet(deletion_timestamp=NOW), Finalizer("Subnet", "s", OWN_FINALIZER)) == ()
+    (write,) = plan(
+        subnet(deletion_timestamp=NOW, finalizers=(OWN_FINALIZER,)),
+        Finalizer("Subnet", "s", OWN_FINALIZER, present=False),
+    )
     assert write.body["metadata"]["finalizers"] == []
 
 
@@ -251,13 +254,13 @@ def test_a_missing_object_is_created_only_when_it_must_exist() -> None:
 
 
 def test_an_unwanted_object_loses_our_finalizer_and_is_deleted() -> None:
-    writes = plan(subnet(finalizers=("theirs", OURS)), unwanted=True)
+    writes = plan(subnet(finalizers=("theirs", OWN_FINALIZER)), unwanted=True)
     patch = {"metadata": {"uid": "u1", "finalizers": ["theirs"]}}
     assert writes == (Write("patch", patch, guarded=True), Write("delete"))
     assert plan(subnet(), unwanted=True) == (Write("delete"),)
 
 
 def test_an_unwanted_object_that_is_being_deleted_only_loses_our_finalizer() -> None:
-    writes = plan(subnet(finalizers=(OURS,), deletion_timestamp=NOW), unwanted=True)
+    writes = plan(subnet(finalizers=(OWN_FINALIZER,), deletion_timestamp=NOW), unwanted=True)
     assert [write.verb for write in writes] == ["patch"]
     assert plan(subnet(finalizers=("theirs",), deletion_timestamp=NOW), unwanted=True) == ()

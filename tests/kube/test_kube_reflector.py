@@ -21,7 +21,7 @@ from kube_harness import (
     pod_at,
     pod_body,
     pod_value,
-    refuse,
+    reject,
     running,
     status,
     until,
@@ -342,7 +342,7 @@ async def test_an_expired_continue_token_starts_the_list_over() -> None:
     script = Scripted()
     script.lists = [
         page(5, pod_at("old", 1), token="t"),
-        refuse(410, "Expired"),
+        reject(410, "Expired"),
         page(9, pod_at("a", 2), token="u"),
         page(9, pod_at("b", 3)),
     ]
@@ -390,7 +390,7 @@ async def test_lost_continuity_relists(fault: Any) -> None:
 
 
 @pytest.mark.parametrize("end", [Cut, 0.0], ids=["reset", "closed"])
-@pytest.mark.parametrize("current", [page(20), refuse(503, "ServiceUnavailable")], ids=["behind", "unavailable"])
+@pytest.mark.parametrize("current", [page(20), reject(503, "ServiceUnavailable")], ids=["behind", "unavailable"])
 async def test_a_server_that_may_be_restored_is_listed_again(end: Any, current: Any) -> None:
     """As after a restore of etcd, the second watch is accepted and delivers nothing."""
     scripted, table = Scripted(), Table()
@@ -560,8 +560,8 @@ async def test_null_items_are_no_items() -> None:
 async def test_a_failing_list_is_tried_again_with_growing_delays() -> None:
     script = Scripted()
     script.lists = [
-        *[refuse(500, "InternalError")] * 4,
-        refuse(429, "TooManyRequests", details={"retryAfterSeconds": 7}),
+        *[reject(500, "InternalError")] * 4,
+        reject(429, "TooManyRequests", details={"retryAfterSeconds": 7}),
         page(5, pod_at("a", 1)),
     ]
     script.watches = [watch()]
@@ -610,7 +610,7 @@ async def test_the_loop_is_not_held_by_a_large_list(monkeypatch: pytest.MonkeyPa
 
 async def test_a_relist_from_the_cache_is_not_older_than_what_was_seen() -> None:
     script = Scripted()
-    script.lists = [page(5, pod_at("a", 1)), refuse(504, "Timeout"), page(4, pod_at("b", 3))]
+    script.lists = [page(5, pod_at("a", 1)), reject(504, "Timeout"), page(4, pod_at("b", 3))]
     script.watches = [watch(bookmark(12) + event("ERROR", status(410, "Expired"))), watch()]
     await scripted(script, "b", consistent=False)
     lists = [request for request in script.requests if "watch" not in request]

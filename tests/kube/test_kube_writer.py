@@ -24,7 +24,7 @@ from ovnbridge.model.meta import ObjectMeta
 from ovnbridge.model.resource import CONFIG_MAP, NODE, POD
 
 IPS, VIPS, SUBNETS = (KINDS[kind].resource for kind in ("IP", "Vip", "Subnet"))
-OURS = "kubeovn.io/kube-ovn-controller"
+OWN_FINALIZER = "kubeovn.io/kube-ovn-controller"
 POD_A = "default/a"
 
 
@@ -94,11 +94,11 @@ async def annotations(connection: Connection, name: str = "a") -> dict[str, str]
 async def test_one_patch_and_then_none(server: ApiServer, connection: Connection, start: Start) -> None:
     await create_pods(connection, "a")
     async with start() as rig:
-        rig.want(annotate(x="1"), Labels("Pod", POD_A, {"l": "2"}), Finalizer("Pod", POD_A, OURS))
+        rig.want(annotate(x="1"), Labels("Pod", POD_A, {"l": "2"}), Finalizer("Pod", POD_A, OWN_FINALIZER))
         await rig.settled()
         assert patches(server) == 1
         meta = (await connection.get(POD, "default", "a"))["metadata"]
-        assert (meta["annotations"], meta["labels"], meta["finalizers"]) == ({"x": "1"}, {"l": "2"}, [OURS])
+        assert (meta["annotations"], meta["labels"], meta["finalizers"]) == ({"x": "1"}, {"l": "2"}, [OWN_FINALIZER])
         for _ in range(5):
             rig.writer.touch("Pod", POD_A)
             await rig.settled()
@@ -135,14 +135,14 @@ async def test_a_foreign_finalizer_survives_a_race(server: ApiServer, connection
     await create_pods(connection, "a")
     async with start() as rig:
         server.faults.delay(0.3, r"PATCH .*/pods/a")
-        rig.want(Finalizer("Pod", POD_A, OURS))
+        rig.want(Finalizer("Pod", POD_A, OWN_FINALIZER))
         await until(lambda: patches(server))
         # Applied while the writer's request is in flight.
         server.faults.clear()
         await connection.patch(POD, "default", "a", {"metadata": {"finalizers": ["example.com/theirs"]}})
         await rig.settled()
         finalizers = (await connection.get(POD, "default", "a"))["metadata"]["finalizers"]
-        assert sorted(finalizers) == ["example.com/theirs", OURS]
+        assert sorted(finalizers) == ["example.com/theirs", OWN_FINALIZER]
         assert rig.writer.stats.conflicts >= 1
 
 
@@ -151,9 +151,9 @@ async def test_guarded_without_known_versions_reads_first(
 ) -> None:
     await create_pods(connection, "a")
     async with start(versions=False) as rig:
-        rig.want(Finalizer("Pod", POD_A, OURS))
+        rig.want(Finalizer("Pod", POD_A, OWN_FINALIZER))
         await rig.settled()
-        assert (await connection.get(POD, "default", "a"))["metadata"]["finalizers"] == [OURS]
+        assert (await connection.get(POD, "default", "a"))["metadata"]["finalizers"] == [OWN_FINALIZER]
         assert rig.writer.stats.requests["get", "Pod"] == 1
 
 
@@ -394,7 +394,7 @@ async def test_concurrency_is_bounded(server: ApiServer, connection: Connection,
 
 def ip_body(name: str, address: str = "10.0.0.2") -> dict[str, Any]:
     return {
-        "metadata": {"name": name, "finalizers": [OURS], "labels": {"ovn.kubernetes.io/subnet": "s"}},
+        "metadata": {"name": name, "finalizers": [OWN_FINALIZER], "labels": {"ovn.kubernetes.io/subnet": "s"}},
         "spec": {"podName": name, "namespace": "default", "subnet": "s", "v4IpAddress": address, "ipAddress": address},
     }
 
@@ -573,10 +573,10 @@ async def test_metadata_and_status_are_two_requests_and_vips_one(
     )
     async with start((SUBNETS, Subnet), (VIPS, Vip)) as rig:
         rig.want(
-            Finalizer("Subnet", "s", OURS),
+            Finalizer("Subnet", "s", OWN_FINALIZER),
             Spec("Subnet", "s", {"gateway": "10.0.0.1"}),
             Status("Subnet", "s", SubnetStatus(v4_using_ips=7)),
-            Finalizer("Vip", "v", OURS),
+            Finalizer("Vip", "v", OWN_FINALIZER),
             Status("Vip", "v", VipStatus(mac="00:00:00:00:00:01")),
         )
         await rig.settled()
@@ -585,16 +585,16 @@ async def test_metadata_and_status_are_two_requests_and_vips_one(
         assert patches(server, "kubeovn.io/vips") == 1
         vip = await custom.get(VIPS, "", "v")
         assert vip["status"]["mac"] == "00:00:00:00:00:01"
-        assert vip["metadata"]["finalizers"] == [OURS]
+        assert vip["metadata"]["finalizers"] == [OWN_FINALIZER]
 
 
 async def test_a_deletion_ends_when_our_finalizer_goes(connection: Connection, start: Start) -> None:
-    body = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n", "finalizers": [OURS]}}
+    body = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": "n", "finalizers": [OWN_FINALIZER]}}
     await connection.create(NODE, "", body)
     async with start((NODE, Node)) as rig:
         await connection.delete(NODE, "", "n")
         await until(lambda: rig.table.tables["Node"]["n"].metadata.deleting)
-        rig.want(Finalizer("Node", "n", OURS, present=False))
+        rig.want(Finalizer("Node", "n", OWN_FINALIZER, present=False))
         await until(lambda: not rig.table.tables["Node"])
         await rig.settled()
         assert await absent(connection, NODE, "", "n")

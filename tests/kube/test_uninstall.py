@@ -64,11 +64,11 @@ async def test_nothing_is_left(custom: Connection, left: str) -> None:
     await connection.create(DEPLOYMENT, SYSTEM, workload("kube-ovn-controller", "kube-ovn-controller"))
     await connection.create(DAEMON_SET, SYSTEM, workload(left, left))
 
-    told: list[str] = []
+    reported: list[str] = []
     pods = asyncio.create_task(clean_when_asked(connection))
-    await Uninstaller(connection, SYSTEM, told.append).run()
+    await Uninstaller(connection, SYSTEM, reported.append).run()
     assert await asyncio.wait_for(pods, 5) == "registry/ovnbridge:1"
-    ended = [line for line in told if line.startswith("stopping")]
+    ended = [line for line in reported if line.startswith("stopping")]
     assert "kube-ovn-pinger" in ended[0]  # its pods could not end without the agents
     assert "kube-ovn-cni" not in ended[0]
     for kind, namespace in ((CUSTOM_RESOURCE_DEFINITION, ""), (DEPLOYMENT, SYSTEM), (DAEMON_SET, SYSTEM)):
@@ -77,7 +77,7 @@ async def test_nothing_is_left(custom: Connection, left: str) -> None:
     assert not (await connection.get(NODE, "", "n"))["metadata"].get("labels")
     with pytest.raises(ApiError):
         await connection.get(SERVICE_ACCOUNT, SYSTEM, "ovn")
-    await Uninstaller(connection, SYSTEM, told.append).run()  # a second run finds nothing to do
+    await Uninstaller(connection, SYSTEM, reported.append).run()  # a second run finds nothing to do
 
 
 async def test_the_cleaner_uses_the_directories_of_the_installation(custom: Connection) -> None:
@@ -133,7 +133,7 @@ async def test_who_comes_next_finds_pods_and_addresses(custom: Connection, image
 
 
 @pytest.mark.parametrize(
-    ("key", "ours"),
+    ("key", "owned"),
     [
         ("ovn.kubernetes.io/ip_address", True),
         ("net.ns.ovn.kubernetes.io/mac_address", True),
@@ -142,8 +142,8 @@ async def test_who_comes_next_finds_pods_and_addresses(custom: Connection, image
         ("covn.example/ovn.kubernetes.io", False),
     ],
 )
-def test_marks(key: str, ours: bool) -> None:
-    assert is_mark(key) is ours
+def test_marks(key: str, owned: bool) -> None:
+    assert is_mark(key) is owned
 
 
 def test_the_cleaner_reaches_nodes_that_are_not_ready() -> None:

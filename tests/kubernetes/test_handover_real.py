@@ -137,11 +137,11 @@ async def test_a_leader_that_slept_through_its_lease_writes_nothing(field: Field
     await field.connection.delete(POD, "default", "during-0", grace=0)
     assert second.transactions
     before = {json.dumps(row, sort_keys=True) for row in dump(field.nb.remote, "OVN_Northbound", PORTS)}
-    refused, woken = first.refused, time.monotonic()
+    rejected, woken = first.refused, time.monotonic()
     first.process.send_signal(signal.SIGCONT)
     assert await first.ended() == 3
     sent = [moment for moment in first.transactions if moment >= woken]
-    assert len(sent) == first.refused - refused, "NB took a write of the sleeper"
+    assert len(sent) == first.refused - rejected, "NB took a write of the sleeper"
     after = {json.dumps(row, sort_keys=True) for row in dump(field.nb.remote, "OVN_Northbound", PORTS)}
     assert after <= before, "a port has come, or changed"
     found = await field.connection.list(IP)

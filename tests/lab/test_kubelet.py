@@ -89,10 +89,10 @@ async def test_a_failing_plug_in_is_retried_and_its_error_is_an_event(lab: Lab) 
     (state / "fail").write_text("no addresses left")
     await lab.apply(pod("a", nodeName="node1"))
 
-    async def told() -> bool:
+    async def reported() -> bool:
         return any("no addresses left: on purpose (code 11)" in text for text in await events(lab, "a"))
 
-    await until(told, "an event with the plug-in's words")
+    await until(reported, "an event with the plug-in's words")
     a = await get_pod(lab, "a")
     assert a is not None
     assert a["status"]["phase"] == "Pending"
@@ -130,10 +130,10 @@ async def test_pods_wait_for_the_network_configuration() -> None:
     async with chart_lab(nodes=1, controller=False, cni=False) as lab:
         await lab.apply(pod("a"))
 
-        async def told() -> bool:
+        async def reported() -> bool:
             return any("network not ready" in text for text in await events(lab, "a"))
 
-        await until(told, "the event")
+        await until(reported, "the event")
         install_fake_network(lab)
         await lab.wait_pods(timeout=20)
 

@@ -217,9 +217,9 @@ async def test_the_same_name_again_and_again_at_once() -> None:
     for _ in range(4):
         labs = [bare_lab(name, nodes=1) for _ in range(3)]
         results = await asyncio.gather(*(lab.start() for lab in labs), return_exceptions=True)
-        refused = [result for result in results if isinstance(result, LabError)]
-        assert len(refused) == 2
-        assert all("already up" in str(result) for result in refused)
+        rejected = [result for result in results if isinstance(result, LabError)]
+        assert len(rejected) == 2
+        assert all("already up" in str(result) for result in rejected)
         (up,) = [lab for lab, result in zip(labs, results, strict=True) if result is None]
         ends = await asyncio.gather(end(name), up.stop(), end(name), return_exceptions=True)
         assert all(not isinstance(result, BaseException) or isinstance(result, LabError) for result in ends)

@@ -42,7 +42,7 @@ async def test_online_boutique_becomes_available_and_what_is_missing_is_reported
         assert len(deployments) == 12
         assert all(value["status"]["availableReplicas"] == 1 for value in deployments)
         assert (await lab.status())["failures"] == []
-    told = capsys.readouterr().out
+    reported = capsys.readouterr().out
     for words in (
         "everything is available",
         "0 of 180 without answer",
@@ -52,7 +52,7 @@ async def test_online_boutique_becomes_available_and_what_is_missing_is_reported
         "volumes are not mounted: redis-data",
         "no load balancer outside the cluster gives this Service an address (frontend-external)",
     ):
-        assert words in told
+        assert words in reported
 
 
 @pytest.mark.real_kubernetes

@@ -188,22 +188,22 @@ class FakeApi:
         notes = pod.metadata.all_annotations()
         for provider in [key.partition(".kubernetes.io/")[0] for key in notes if key.endswith("/mac_address")]:
 
-            def said(name: str, provider: str = provider) -> str:
+            def output(name: str, provider: str = provider) -> str:
                 return notes.get(f"{provider}.kubernetes.io/{name}", "")
 
-            owner = said("virtualmachine") or pod.metadata.name
-            addresses = said("ip_address").split(",")
+            owner = output("virtualmachine") or pod.metadata.name
+            addresses = output("ip_address").split(",")
             name = f"{owner}.{pod.metadata.namespace}" + ("" if provider == "ovn" else f".{provider}")
             self.leases[name] = {
                 "metadata": {"name": name},
                 "spec": {
                     "podName": owner,
                     "namespace": pod.metadata.namespace,
-                    "subnet": said("logical_switch"),
+                    "subnet": output("logical_switch"),
                     "nodeName": "elsewhere",
                     "v4IpAddress": next((ip for ip in addresses if "." in ip), ""),
                     "v6IpAddress": next((ip for ip in addresses if ":" in ip), ""),
-                    "macAddress": said("mac_address"),
+                    "macAddress": output("mac_address"),
                 },
             }
 

@@ -63,8 +63,8 @@ def daemon(tmp_path: Path) -> Iterator[tuple[StrongSwan, int]]:
 
 def encrypted(process: int) -> set[str]:
     """What the kernel lets pass encrypted only."""
-    said = run("nsenter", "-t", str(process), "-n", "ip", "xfrm", "policy")
-    return {line.strip() for line in said.splitlines() if " proto " in line and line.startswith("src")}
+    output = run("nsenter", "-t", str(process), "-n", "ip", "xfrm", "policy")
+    return {line.strip() for line in output.splitlines() if " proto " in line and line.startswith("src")}
 
 
 def test_strongswan_takes_the_tunnels(daemon: tuple[StrongSwan, int]) -> None:
@@ -121,9 +121,9 @@ def test_turning_encryption_off_keeps_the_policies_of_another_vpn(daemon: tuple[
     template = "dir out tmpl src 192.0.2.1 dst 192.0.2.9 proto esp reqid 77 mode tunnel"
     run(*enter, "ip", "xfrm", "policy", "add", *other.split(), *template.split())
     assert len(encrypted(process)) == 9
-    ours = re.findall(r"dst 192.0.2.2/32 .* reqid (\d+)", run(*enter, "ip", "-oneline", "xfrm", "policy"))[0]
+    owned = re.findall(r"dst 192.0.2.2/32 .* reqid (\d+)", run(*enter, "ip", "-oneline", "xfrm", "policy"))[0]
     for peer, mode in (("192.0.2.2", "transport"), ("192.0.2.9", "tunnel")):  # states that need no ESP module
-        state = f"allocspi src 192.0.2.1 dst {peer} proto esp reqid {ours} mode {mode}"
+        state = f"allocspi src 192.0.2.1 dst {peer} proto esp reqid {owned} mode {mode}"
         run(*enter, "ip", "xfrm", "state", *state.split())
     with netns.entered(f"/proc/{process}/ns/net"):
         strongswan.forget()

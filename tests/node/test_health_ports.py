@@ -43,14 +43,14 @@ async def test_load_balancers_learn_who_has_endpoints() -> None:
             running = asyncio.create_task(reconciler.run())
             await want(health_port(port, "shop/web", 2), health_port(later, "", 1))
             service = {"namespace": "shop", "name": "web"}
-            told = {"service": service, "localEndpoints": 2, "serviceProxyHealthy": True}
-            assert await answer(session, port) == (200, "2", told)
+            reported = {"service": service, "localEndpoints": 2, "serviceProxyHealthy": True}
+            assert await answer(session, port) == (200, "2", reported)
             assert list(reconciler.problems) == [("HealthPort", str(later))], "somebody else has it"
             taken.close()
             while (await answer(session, later, "/healthz"))[0] != 200:
                 await asyncio.sleep(0.05)
             await want(health_port(port, "shop/web", 0), health_port(later, "", 0))
-            assert await answer(session, port) == (503, "0", told | {"localEndpoints": 0})
+            assert await answer(session, port) == (503, "0", reported | {"localEndpoints": 0})
             assert [(await answer(session, later, path))[0] for path in ("/healthz", "/livez")] == [503, 200]
             await want()
             assert [(await answer(session, gone))[0] for gone in (port, later)] == [0, 0]

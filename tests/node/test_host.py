@@ -283,11 +283,11 @@ def test_a_chained_plugin_that_is_not_installed_is_left_out(tmp_path: Path, capl
     """On a bare node the runtime would reject every pod because `portmap` is missing."""
     binaries, absent = tmp_path / "bin", tmp_path / "absent"
     binaries.mkdir()
-    told = []
+    reported = []
     for name, expected in (("bare", ["kube-ovn"]), ("complete", ["kube-ovn", "portmap"])):
         target = tmp_path / name
         install.install_configuration(absent, target, socket="/run/x.sock", binaries=binaries)
         assert [plugin["type"] for plugin in json.loads(target.read_bytes())["plugins"]] == expected
-        told.append(len(caplog.records))
+        reported.append(len(caplog.records))
         (binaries / "portmap").write_text("")
-    assert told == [1, 1]
+    assert reported == [1, 1]

@@ -27,15 +27,15 @@ async def test_the_agent_waits_for_a_new_switch_and_then_goes_on(tmp_path: Path)
     try:
         async with asyncio.timeout(30):
             await database.synced.wait()
-            told = asyncio.create_task(switch.synced())
+            reported = asyncio.create_task(switch.synced())
             with pytest.raises(SwitchError):
                 await switch.expect(lambda: True, "anything")
-            assert not told.done()
+            assert not reported.done()
             identity = ("set", "Open_vSwitch", ".", "external_ids:system-id=n1")
             await asyncio.to_thread(
                 subprocess.run, ["ovs-vsctl", f"--db={remote}", "--no-wait", "init", "--", *identity], check=True
             )
-            await told
+            await reported
             await switch.expect(lambda: True, "anything")
     finally:
         running.cancel()

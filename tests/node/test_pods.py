@@ -87,9 +87,9 @@ async def test_an_ipv4_pod_needs_no_ipv6_socket(
             run("ip", "netns", "exec", sandbox.name, "ping", "-c1", "-w10", "10.16.0.1")
             await rig.service.delete(rig.request(sandbox, "p", "DEL"))
             rig.set_pod(pod_object("q", annotations=address_annotations(6, families="46")))
-            with pytest.raises(CniError) as refused:
+            with pytest.raises(CniError) as rejected:
                 await rig.service.add(rig.request(sandboxes(), "q"))
-            assert "remove ipv6.disable=1" in refused.value.details
+            assert "remove ipv6.disable=1" in rejected.value.details
     finally:
         kernel_has_ipv6.cache_clear()
 

@@ -26,17 +26,19 @@ def drawn(cluster: Cluster) -> Drawn:
     """What the cluster chose where the objects leave a choice."""
     found = Drawn()
     for (kind, key), obj in cluster.api.objects.items():
-        told = status(obj)
+        fields = status(obj)
         if kind == "IP":
             found.leases[key] = Lease(*(spec(obj).get(f, "") for f in ("v4IpAddress", "v6IpAddress", "macAddress")))
         elif kind == "Vip":
-            found.leases[f"vip/{key}"] = Lease(*(told[f] for f in ("v4ip", "v6ip", "mac")))
+            found.leases[f"vip/{key}"] = Lease(*(fields[f] for f in ("v4ip", "v6ip", "mac")))
         elif kind == "OvnEip":
-            found.leases[f"eip/{key}"] = Lease(told.get("v4Ip", ""), told.get("v6Ip", ""), told.get("macAddress", ""))
+            found.leases[f"eip/{key}"] = Lease(
+                fields.get("v4Ip", ""), fields.get("v6Ip", ""), fields.get("macAddress", "")
+            )
         elif kind == "Vpc":
-            found.bfd[key] = (told.get("bfdPort") or {}).get("nodes") or []
-        elif kind == "Subnet" and told.get("activateGateway"):
-            found.active[key] = told["activateGateway"]
+            found.bfd[key] = (fields.get("bfdPort") or {}).get("nodes") or []
+        elif kind == "Subnet" and fields.get("activateGateway"):
+            found.active[key] = fields["activateGateway"]
     content = cluster.database.content
     found.router_macs = {row["name"]: row["mac"] for row in content["Logical_Router_Port"].values()}
     for row in content["DHCP_Options"].values():
@@ -179,29 +181,29 @@ def _objects(cluster: Cluster, expected: World) -> Iterator[str]:
     for kind, key in sorted(want.keys() & have.keys()):
         if kind == "Pod" and not pods.alive(want[(kind, key)]):
             continue
-        ours, theirs = (_told(kind, objects[(kind, key)]) for objects in (have, want))
-        for part in sorted(ours.keys() | theirs.keys()):
-            yield from _different(f"{kind} {key} {part}", ours.get(part), theirs.get(part))
+        actual, theirs = (_told(kind, objects[(kind, key)]) for objects in (have, want))
+        for part in sorted(actual.keys() | theirs.keys()):
+            yield from _different(f"{kind} {key} {part}", actual.get(part), theirs.get(part))
 
 
 def _told(kind: str, obj: Json) -> Json:
     if kind == "Vpc":  # a value that means the default equals the default
         obj = copy.deepcopy(obj)
         vpcs.complete(obj)
-    told = copy.deepcopy(comparable_object(PLURALS[kind], obj))
+    fields = copy.deepcopy(comparable_object(PLURALS[kind], obj))
     if kind == "IP":
-        told.pop("finalizers")  # docs/reference/differences.md
+        fields.pop("finalizers")  # docs/reference/differences.md
         # Its node, if known when the address is allocated; not compared for a manually created one.
-        told["labels"].pop(f"{OVN}/node-name", None)
-        told["spec"].pop("nodeName", None)
+        fields["labels"].pop(f"{OVN}/node-name", None)
+        fields["spec"].pop("nodeName", None)
     if kind == "Vip":  # the parity data has none, the specification has no rule
-        told["status"].pop("selector", None)
-    return told
+        fields["status"].pop("selector", None)
+    return fields
 
 
-def _different(where: str, ours: object, theirs: object) -> Iterator[str]:
-    if isinstance(ours, dict) and isinstance(theirs, dict):
-        for key in sorted(ours.keys() | theirs.keys()):
-            yield from _different(f"{where}.{key}", ours.get(key), theirs.get(key))
-    elif ours != theirs:
-        yield f"{where}: {ours!r}, not {theirs!r}"
+def _different(where: str, actual: object, theirs: object) -> Iterator[str]:
+    if isinstance(actual, dict) and isinstance(theirs, dict):
+        for key in sorted(actual.keys() | theirs.keys()):
+            yield from _different(f"{where}.{key}", actual.get(key), theirs.get(key))
+    elif actual != theirs:
+        yield f"{where}: {actual!r}, not {theirs!r}"

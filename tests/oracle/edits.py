@@ -168,8 +168,8 @@ def node_new(world: World, rng: random.Random) -> str:
     condition = {"type": "Ready", "status": "True"}
     address = {"type": "InternalIP", "address": "192.168.0.77"}
     meta = {"name": "n-new", "labels": {"zone": "a"}, "annotations": {f"{OVN}/chassis": "chassis-new"}}
-    told = {"addresses": [address], "conditions": [condition]}
-    world.add({"kind": "Node", "metadata": meta, "spec": {}, "status": told})
+    fields = {"addresses": [address], "conditions": [condition]}
+    world.add({"kind": "Node", "metadata": meta, "spec": {}, "status": fields})
     return "a new node"
 
 

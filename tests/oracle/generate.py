@@ -93,11 +93,11 @@ class _Maker:
             own = self.rng.choice([(v4,), (v4,), (v4, v6), (v6,), ()])
             marks = {"zone": self.rng.choice("ab"), **({f"{OVN}/external-gw": "true"} if self.chance(0.5) else {})}
             able = number == 11 or self.chance(0.8)
-            told = {f"{OVN}/chassis": f"chassis-{called}"} if number == 11 or self.chance(0.9) else {}
+            fields = {f"{OVN}/chassis": f"chassis-{called}"} if number == 11 or self.chance(0.9) else {}
             self.world.add(
                 {
                     "kind": "Node",
-                    "metadata": {"name": called, "labels": marks, "annotations": told},
+                    "metadata": {"name": called, "labels": marks, "annotations": fields},
                     "spec": {},
                     "status": {
                         "addresses": [{"type": "InternalIP", "address": a} for a in own],
@@ -357,12 +357,12 @@ class _Maker:
             vpc = self.world.one("vpcs", called)
             assert vpc is not None
             vpc["spec"] |= {"enableExternal": True, "extraExternalSubnets": ["ext-1"]}
-            told = {"v4Ip": f"10.240.0.{number}", "macAddress": f"02:00:00:00:00:{number:02x}", "type": "lrp"}
-            marks = {f"{OVN}/subnet": "ext-1", f"{OVN}/ovn_eip_type": "lrp", f"{OVN}/eip_v4_ip": told["v4Ip"]}
+            fields = {"v4Ip": f"10.240.0.{number}", "macAddress": f"02:00:00:00:00:{number:02x}", "type": "lrp"}
+            marks = {f"{OVN}/subnet": "ext-1", f"{OVN}/ovn_eip_type": "lrp", f"{OVN}/eip_v4_ip": fields["v4Ip"]}
             marks[f"{OVN}/eip_v6_ip"] = ""
             meta = {"name": f"{called}-ext-1", "labels": marks, "finalizers": ["kubeovn.io/kube-ovn-controller"]}
-            eip = {"kind": "OvnEip", "metadata": meta, "spec": {**told, "externalSubnet": "ext-1"}}
-            self.world.add({**eip, "status": {**told, "ready": True}})
+            eip = {"kind": "OvnEip", "metadata": meta, "spec": {**fields, "externalSubnet": "ext-1"}}
+            self.world.add({**eip, "status": {**fields, "ready": True}})
 
     def _attachments(self) -> None:
         """Networks that pods may be attached to: one with a switch, one that only hands out addresses."""
@@ -471,7 +471,7 @@ class _Maker:
     def _pod(self, called: str) -> None:
         rng = self.rng
         pod = self.pod(called, rng.choice([name(n) for n in self.world.of("namespaces")]), [])
-        told = pod["metadata"]["annotations"]
+        fields = pod["metadata"]["annotations"]
         state = rng.choice(["", "", "", "", "host", "done", "failed", "waiting"])
         if state == "host":
             pod["spec"]["hostNetwork"] = True
@@ -486,40 +486,40 @@ class _Maker:
             return
         own = [p for p in self.world.of("ippools") if pod["metadata"]["namespace"] in spec(p).get("namespaces", ())]
         if own:  # nothing but its pools is for a namespace that has any
-            told |= {f"{OVN}/logical_switch": spec(own[0])["subnet"]} if self.chance(0.5) else {}
+            fields |= {f"{OVN}/logical_switch": spec(own[0])["subnet"]} if self.chance(0.5) else {}
         elif self.usual() and self.chance(0.7):
             subnet = rng.choice(self.usual())
-            told[f"{OVN}/logical_switch"] = name(subnet)
+            fields[f"{OVN}/logical_switch"] = name(subnet)
             if state in ("", "waiting"):
                 self._address(pod, subnet)
-        self._settings(told)
-        self._attach(told)
+        self._settings(fields)
+        self._attach(fields)
 
     def _address(self, pod: Json, subnet: Json) -> None:
-        told, space = pod["metadata"]["annotations"], pod["metadata"]["namespace"]
+        fields, space = pod["metadata"]["annotations"], pod["metadata"]["namespace"]
         blocks = sorted(addresses.parts(spec(subnet)["cidrBlock"]), key=addresses.family)
         vips = [v for v in self.world.of("vips") if spec(v)["subnet"] == name(subnet)]
         pools = [p for p in self.world.of("ippools") if spec(p)["subnet"] == name(subnet)]
         kind = self.rng.choice(["", "", "static", "mac", "list", "family", "pool", "vip", "aaps", "aaps"])
         if kind == "static":
-            told[f"{OVN}/ip_address"] = ",".join(self.high(subnet, c) for c in blocks)
+            fields[f"{OVN}/ip_address"] = ",".join(self.high(subnet, c) for c in blocks)
         elif kind == "mac":
-            told[f"{OVN}/mac_address"] = f"00:00:00:00:02:{len(self.world.of('pods')):02x}"
+            fields[f"{OVN}/mac_address"] = f"00:00:00:00:02:{len(self.world.of('pods')):02x}"
         elif kind == "list":
             entries = [",".join(self.high(subnet, c) for c in blocks) for _ in range(2)]
-            told[f"{OVN}/ip_pool"] = (";" if len(blocks) == 2 else ",").join(entries)
+            fields[f"{OVN}/ip_pool"] = (";" if len(blocks) == 2 else ",").join(entries)
         elif kind == "family" and len(blocks) == 2:
-            told[f"{OVN}/ip_family"] = self.rng.choice(["ipv4", "ipv6"])
+            fields[f"{OVN}/ip_family"] = self.rng.choice(["ipv4", "ipv6"])
         elif kind == "pool" and pools:
-            told[f"{OVN}/ip_pool"] = name(pools[0])
+            fields[f"{OVN}/ip_pool"] = name(pools[0])
         elif kind == "aaps" and vips:
-            told[f"{OVN}/aaps"] = ",".join(name(v) for v in vips)
+            fields[f"{OVN}/aaps"] = ",".join(name(v) for v in vips)
         elif kind == "vip":
             used = {notes(p).get(f"{OVN}/vip") for p in self.world.of("pods")}
             free = [v for v in vips if name(v) not in used and not spec(v).get("type")]
             own = [v for v in free if spec(v).get("namespace", space) == space]
             if own:
-                told[f"{OVN}/vip"] = name(own[0])
+                fields[f"{OVN}/vip"] = name(own[0])
 
     def _reservations(self) -> None:
         """IP objects by hand, for a pod that is there and for one to come."""
@@ -539,7 +539,7 @@ class _Maker:
             pod["metadata"]["annotations"] = {f"{OVN}/logical_switch": name(subnet)}
             self.world.add(pod)
 
-    def _settings(self, told: dict[str, str]) -> None:
+    def _settings(self, fields: dict[str, str]) -> None:
         settings = [
             {"port_security": "true"},
             {"port_vips": "10.9.8.7"},
@@ -562,21 +562,21 @@ class _Maker:
         ]
         for setting in settings:
             if self.chance(0.08):
-                told |= {f"{OVN}/{key}": value for key, value in setting.items()}
+                fields |= {f"{OVN}/{key}": value for key, value in setting.items()}
 
-    def _attach(self, told: dict[str, str]) -> None:
+    def _attach(self, fields: dict[str, str]) -> None:
         definitions = self.world.of("network-attachment-definitions")
         if definitions and self.chance(0.4):
             chosen = self.rng.sample(definitions, self.rng.randint(1, len(definitions)))
             listed = [{"name": name(d), "namespace": "ns-0"} for d in chosen]
             short = ",".join(f"ns-0/{name(d)}@net{i}" for i, d in enumerate(chosen, 1))
-            told["k8s.v1.cni.cncf.io/networks"] = self.rng.choice([json.dumps(listed), short])
+            fields["k8s.v1.cni.cncf.io/networks"] = self.rng.choice([json.dumps(listed), short])
             for definition in chosen:
                 provider = f"{name(definition)}.ns-0" + (".ovn" if name(definition) == "net" else "")
                 if self.chance(0.3):
-                    told |= self._of_attachment(provider)
+                    fields |= self._of_attachment(provider)
             if "net" in map(name, chosen) and self.chance(0.2):  # twice the same network
-                told["k8s.v1.cni.cncf.io/networks"] = "ns-0/net@net1,ns-0/net@net2"
+                fields["k8s.v1.cni.cncf.io/networks"] = "ns-0/net@net1,ns-0/net@net2"
 
     def _of_attachment(self, provider: str) -> dict[str, str]:
         subnet = next(s for s in self.world.of("subnets") if spec(s).get("provider") == provider)

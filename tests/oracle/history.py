@@ -53,8 +53,8 @@ def _ready(network: Json, world: World) -> Json:
         node["metadata"]["labels"] |= {f"{prefix}/{key}": value for key, value in own.items()}
     nodes = [name(node) for node in world.nodes() if name(node) not in excluded]
     when = {"lastTransitionTime": "2026-11-24T00:00:00Z", "lastUpdateTime": "2026-11-24T00:00:00Z"}
-    told = {**when, "reason": "InitOVSBridgeSucceeded", "status": "True", "type": "Ready"}
-    return {"ready": True, "readyNodes": nodes, "conditions": [{**told, "node": node} for node in nodes]}
+    fields = {**when, "reason": "InitOVSBridgeSucceeded", "status": "True", "type": "Ready"}
+    return {"ready": True, "readyNodes": nodes, "conditions": [{**fields, "node": node} for node in nodes]}
 
 
 def weather(rows: list[Row], world: World, rng: random.Random) -> list[Row]:

@@ -98,7 +98,7 @@ def _underlay_statuses(world: World) -> None:
 
 def _node(node: Json, lease: Lease, world: World) -> None:
     join = world.subnet(world.flags.node_switch)
-    told = {
+    fields = {
         "allocated": "true",
         "ip_address": lease.joined(),
         "mac_address": lease.mac,
@@ -107,11 +107,11 @@ def _node(node: Json, lease: Lease, world: World) -> None:
         "logical_switch": name(join),
         "port_name": f"node-{name(node)}",
     }
-    _annotate(node, {f"{OVN}/{key}": value for key, value in told.items()})
+    _annotate(node, {f"{OVN}/{key}": value for key, value in fields.items()})
 
 
-def _annotate(obj: Json, told: dict[str, str]) -> None:
-    obj["metadata"]["annotations"] = {**notes(obj), **told}
+def _annotate(obj: Json, fields: dict[str, str]) -> None:
+    obj["metadata"]["annotations"] = {**notes(obj), **fields}
 
 
 def _ips(world: World, drawn: Drawn) -> list[Json]:
@@ -160,7 +160,7 @@ def _ip(key: str, subnet: str, lease: Lease, holder: dict[str, str], owner: Json
 
 
 def _pod(pod: Json, drawn: Drawn, world: World) -> None:
-    told: dict[str, str] = {}
+    fields: dict[str, str] = {}
     for net in pods.nets(pod, world):
         key, own = pods.port_name(pod, net, world), spec(net.subnet)
         if key not in drawn.leases:
@@ -180,9 +180,9 @@ def _pod(pod: Json, drawn: Drawn, world: World) -> None:
             net_told["virtualmachine"] = pods.holder(pod, world)
         if spec(pod).get("nodeName"):
             net_told["routed"] = "true"
-        told |= {net.note(k): v for k, v in net_told.items() if v}
+        fields |= {net.note(k): v for k, v in net_told.items() if v}
         pod["metadata"]["annotations"] = {k: v for k, v in notes(pod).items() if k != net.note("logical_switch")}
-    _annotate(pod, told)
+    _annotate(pod, fields)
 
 
 def _vip(vip: Json, lease: Lease, world: World) -> None:
@@ -207,14 +207,14 @@ def _user_of(vip: Json, world: World) -> str:
 
 def _namespace(namespace: Json, world: World) -> None:
     own = [world.subnet(called) for called in pods.namespace_subnets(namespace, world)]
-    told = {
+    fields = {
         f"{OVN}/logical_switch": ",".join(map(name, own)),
         f"{OVN}/cidr": ";".join(spec(s).get("cidrBlock", "") for s in own),
         f"{OVN}/exclude_ips": ";".join(",".join(spec(s).get("excludeIps") or ()) for s in own),
     }
     if chosen := pods.namespace_pools(name(namespace), world):
-        told[f"{OVN}/ip_pool"] = ",".join(map(name, chosen))
-    _annotate(namespace, told)
+        fields[f"{OVN}/ip_pool"] = ",".join(map(name, chosen))
+    _annotate(namespace, fields)
 
 
 def leases_in(subnet: Json, drawn: Drawn, world: World) -> list[Lease]:

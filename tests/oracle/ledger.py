@@ -58,9 +58,11 @@ def draw(world: World, rng: random.Random, *, lowest: bool = False) -> Drawn:
 def _draw_leases(drawn: Drawn, world: World, rng: random.Random, lowest: bool) -> None:
     used = {name(subnet): set[str]() for subnet in world.of("subnets")}
     for eip in world.of("ovn-eips"):
-        told = status(eip)
-        drawn.leases[f"eip/{name(eip)}"] = Lease(told.get("v4Ip", ""), told.get("v6Ip", ""), told.get("macAddress", ""))
-        used[spec(eip)["externalSubnet"]] |= {told.get("v4Ip", ""), told.get("v6Ip", "")}
+        fields = status(eip)
+        drawn.leases[f"eip/{name(eip)}"] = Lease(
+            fields.get("v4Ip", ""), fields.get("v6Ip", ""), fields.get("macAddress", "")
+        )
+        used[spec(eip)["externalSubnet"]] |= {fields.get("v4Ip", ""), fields.get("v6Ip", "")}
     everyone = [claim for claim in claims(world) if not claim.same]
     for claim in everyone:
         used[name(claim.subnet)] |= set(claim.fixed.values())
@@ -163,23 +165,23 @@ def _by_hand(ip: Json) -> dict[int, str]:
 
 
 def _pod(pod: Json, net: pods.Net, key: str, world: World, listed: set[str]) -> Claim:
-    told, subnet = notes(pod), net.subnet
-    own_mac: str | None = told.get(net.note("mac_address"))
+    fields, subnet = notes(pod), net.subnet
+    own_mac: str | None = fields.get(net.note("mac_address"))
     if not subnets.is_ovn(subnet):
         own_mac = ""
     if not subnets.cidrs(subnet):
         return Claim(key, subnet, {}, {}, own_mac)
-    vip = world.one("vips", told.get(f"{OVN}/vip", "")) if net.provider == "ovn" else None
+    vip = world.one("vips", fields.get(f"{OVN}/vip", "")) if net.provider == "ovn" else None
     if vip is not None:
         return Claim(key, subnet, {}, same=f"vip/{name(vip)}")
     allowed = _allowed_for_pod(pod, net, world)
     by_hand = world.one("ips", key)
     if by_hand is not None and _by_hand(by_hand):
         return Claim(key, subnet, allowed, _by_hand(by_hand), spec(by_hand).get("macAddress") or own_mac)
-    if given := told.get(net.note("ip_address")):
+    if given := fields.get(net.note("ip_address")):
         fixed = {addresses.family(a): a for a in addresses.parts(given)}
         return Claim(key, subnet, allowed, fixed, own_mac)
-    pool, given = pods.named_pool(pod, net, world), told.get(net.note("ip_pool"), "")
+    pool, given = pods.named_pool(pod, net, world), fields.get(net.note("ip_pool"), "")
     if pool is None and given:
         return Claim(key, subnet, allowed, _listed(pod, given, listed), own_mac)
     if pool is None and net.provider == "ovn":

@@ -15,18 +15,18 @@ def comparable_object(plural: str, obj: Json) -> Json:
     found: Json = {"annotations": {k: v for k, v in notes(obj).items() if ".kubernetes.io/" in k}}
     found |= {"labels": labels(obj), "finalizers": obj["metadata"].get("finalizers") or []}
     if plural not in OTHERS:
-        told = dict(status(obj))
+        values = dict(status(obj))
         # Kube-OVN has no conditions Supported and ExternalGateway: docs/reference/unsupported.md
-        conditions = [c for c in told.get("conditions") or () if c["type"] not in ("Supported", "ExternalGateway")]
+        conditions = [c for c in values.get("conditions") or () if c["type"] not in ("Supported", "ExternalGateway")]
         conditions = [] if plural == "ovn-eips" else conditions  # nor one on an OvnEip
         fields = ("type", "status", "reason", "message")
-        told["conditions"] = sorted([c.get(f, "") for f in fields] for c in conditions)
+        values["conditions"] = sorted([c.get(f, "") for f in fields] for c in conditions)
         for uuid in ("dhcpV4OptionsUUID", "dhcpV6OptionsUUID"):
-            told[uuid] = bool(told.get(uuid))
+            values[uuid] = bool(values.get(uuid))
         for appended in ("vlans", "subnets"):  # in the order of events
-            if appended in told:
-                told[appended] = sorted(told[appended] or ())
-        found |= {"spec": without_zeros(spec(obj)), "status": without_zeros(told)}
+            if appended in values:
+                values[appended] = sorted(values[appended] or ())
+        found |= {"spec": without_zeros(spec(obj)), "status": without_zeros(values)}
     return found
 
 

@@ -125,9 +125,9 @@ def interconnection(site: Site) -> None:
     ids = {"ic-learned-route": "11111111-2222-3333-4444-555555555555"}
     place = ("Logical_Router", router, "static_routes")
     site.add("Logical_Router_Static_Route", place, vendor=False, ids=ids, **learned)
-    told = {"ic-route-adv": "true", "ic-route-learn": "true", "ic-route-blacklist": "100.64.0.0/16"}
+    fields = {"ic-route-adv": "true", "ic-route-learn": "true", "ic-route-blacklist": "100.64.0.0/16"}
     columns = next(r.columns for r in site.rows if r.table == "NB_Global")
-    columns["options"] = {**columns["options"], **told}
+    columns["options"] = {**columns["options"], **fields}
 
 
 def somebody_elses(site: Site) -> None:
@@ -171,10 +171,10 @@ def eips(world: World, rng: random.Random) -> None:
     """OvnEips of NAT rules, which have addresses of a subnet; before anything is made of it."""
     places = [s for s in world.of("subnets") if name(s) == "ext-1"]
     for number in range(rng.randint(0, 3)) if places else ():
-        told = {"v4Ip": f"10.240.0.{100 + number}", "macAddress": f"02:00:00:00:05:{number:02x}"}
-        told["type"] = "nat"
-        marks = {f"{OVN}/subnet": "ext-1", f"{OVN}/ovn_eip_type": told["type"], f"{OVN}/eip_v4_ip": told["v4Ip"]}
+        fields = {"v4Ip": f"10.240.0.{100 + number}", "macAddress": f"02:00:00:00:05:{number:02x}"}
+        fields["type"] = "nat"
+        marks = {f"{OVN}/subnet": "ext-1", f"{OVN}/ovn_eip_type": fields["type"], f"{OVN}/eip_v4_ip": fields["v4Ip"]}
         marks[f"{OVN}/eip_v6_ip"] = ""
         meta = {"name": f"eip-{number}", "labels": marks, "finalizers": ["kubeovn.io/kube-ovn-controller"]}
-        eip = {"kind": "OvnEip", "metadata": meta, "spec": {**told, "externalSubnet": "ext-1"}}
-        world.add({**eip, "status": {**told, "ready": True}})
+        eip = {"kind": "OvnEip", "metadata": meta, "spec": {**fields, "externalSubnet": "ext-1"}}
+        world.add({**eip, "status": {**fields, "ready": True}})

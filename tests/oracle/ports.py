@@ -16,16 +16,16 @@ from tests.oracle.world import OVN, Drawn, Json, World, dhcp_label, internal_ip,
 
 def port(pod: Json, net: pods.Net, drawn: Drawn, world: World) -> Iterator[Row]:
     called, subnet = pods.port_name(pod, net, world), net.subnet
-    lease, told = drawn.leases[called], notes(pod)
+    lease, fields = drawn.leases[called], notes(pod)
     vips = pods.virtual_addresses(pod, net, world)
     address = " ".join(filter(None, (lease.mac, lease.v4, lease.v6)))
     columns: dict[str, Any] = {"addresses": [address]}
-    if told.get(net.note("layer2_forward")) == "true":
+    if fields.get(net.note("layer2_forward")) == "true":
         columns["addresses"].append("unknown")
-    if told.get(net.note("port_security")) == "true":
+    if fields.get(net.note("port_security")) == "true":
         columns["port_security"] = [" ".join([address, *vips])]
     ids = _external_ids(pod, net, vips, world)
-    given = {v: told.get(net.note(f"dhcp-v{v}-options"), "") for v in (4, 6)}
+    given = {v: fields.get(net.note(f"dhcp-v{v}-options"), "") for v in (4, 6)}
     for cidr in cidrs(subnet):
         version, protocol = family(cidr), f"IPv{family(cidr)}"
         if given[version]:

@@ -118,14 +118,14 @@ def externals(vpc: Json, world: World) -> Iterator[Row]:
         port, subnet = f"{name(vpc)}-{external}", world.subnet(external)
         eip = world.one("ovn-eips", port)
         assert eip is not None
-        told = status(eip)
+        fields = status(eip)
         masks = {family(c): c.partition("/")[2] for c in cidrs(subnet)}
-        networks = [f"{told[k]}/{masks[v]}" for v, k in ((4, "v4Ip"), (6, "v6Ip")) if told.get(k)]
+        networks = [f"{fields[k]}/{masks[v]}" for v, k in ((4, "v4Ip"), (6, "v6Ip")) if fields.get(k)]
         # Kube-OVN sets neither gateway_mtu nor nat-addresses: docs/reference/differences.md
         routed = (subnet, *filter(subnets.routed, subnets.of_vpc(world, name(vpc))))
         mtus = [spec(one)["mtu"] for one in routed if spec(one).get("mtu")]
         options = {"gateway_mtu": str(min(mtus))} if mtus else {}
-        inner, outer = uplink_pair(external, name(vpc), told["macAddress"], networks, options=options)
+        inner, outer = uplink_pair(external, name(vpc), fields["macAddress"], networks, options=options)
         outer.columns["options"]["nat-addresses"] = "router"
         yield from (inner, outer)
         able = gateway_chassis(world)

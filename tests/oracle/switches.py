@@ -26,9 +26,9 @@ def switch(subnet: Json, world: World) -> Iterator[Row]:
         names += vpcs.eip_balancers(spec(subnet)["vpc"], world) if subnets.logical(subnet) else ()
         columns["load_balancer"] = [Ref("Load_Balancer", called) for called in names]
     if spec(subnet).get("enableMulticastSnoop"):
-        told = status(subnet)
-        config = {"mcast_snoop": "true", "mcast_querier": "true", "mcast_eth_src": told["mcastQuerierMAC"]}
-        if own := addresses.of_family(told["mcastQuerierIP"], 4):  # differences.md: Kube-OVN's may be `v4,v6`
+        fields = status(subnet)
+        config = {"mcast_snoop": "true", "mcast_querier": "true", "mcast_eth_src": fields["mcastQuerierMAC"]}
+        if own := addresses.of_family(fields["mcastQuerierIP"], 4):  # differences.md: Kube-OVN's may be `v4,v6`
             config["mcast_ip4_src"] = own
         columns["other_config"] = config
     yield row("Logical_Switch", name=name(subnet), **columns)
@@ -59,8 +59,8 @@ def uplink(subnet: Json, drawn: Drawn) -> Iterator[Row]:
     if not subnets.routed(subnet):
         return
     vpc, columns = spec(subnet)["vpc"], dict[str, Any]()
-    told = status(subnet)
-    own = told["u2oInterconnectionIP"] if subnets.u2o(subnet) else spec(subnet)["gateway"]
+    fields = status(subnet)
+    own = fields["u2oInterconnectionIP"] if subnets.u2o(subnet) else spec(subnet)["gateway"]
     networks = [f"{addresses.of_family(own, family(c))}/{c.partition('/')[2]}" for c in cidrs(subnet)]
     if spec(subnet).get("routeTable"):
         columns["options"] = {"route_table": spec(subnet)["routeTable"]}
@@ -71,7 +71,7 @@ def uplink(subnet: Json, drawn: Drawn) -> Iterator[Row]:
         )
         columns["ipv6_ra_configs"] = _options(given)
         columns["ipv6_prefix"] = [c.partition("/")[2] for c in v6]
-    mac = told["u2oInterconnectionMAC"] if subnets.u2o(subnet) else drawn.router_macs[f"{vpc}-{name(subnet)}"]
+    mac = fields["u2oInterconnectionMAC"] if subnets.u2o(subnet) else drawn.router_macs[f"{vpc}-{name(subnet)}"]
     yield from uplink_pair(name(subnet), vpc, mac, networks, **columns)
 
 
@@ -173,6 +173,6 @@ def attached(world: World) -> Iterator[tuple[str, str, list[str]]]:
 
 def querier(subnet: Json) -> Iterator[Row]:
     if spec(subnet).get("enableMulticastSnoop"):
-        told, called = status(subnet), f"mcast-querier.{name(subnet)}"
-        address = " ".join([told["mcastQuerierMAC"], *parts(told["mcastQuerierIP"])])
+        fields, called = status(subnet), f"mcast-querier.{name(subnet)}"
+        address = " ".join([fields["mcastQuerierMAC"], *parts(fields["mcastQuerierIP"])])
         yield switch_port(name(subnet), called, {"pod": f"default/{called}"}, addresses=[address])

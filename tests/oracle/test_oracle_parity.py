@@ -33,8 +33,8 @@ def users(scenario: str, known: dict[str, list[Json]]) -> World:
 
 def _fresh(obj: Json) -> Json:
     meta = {k: v for k, v in obj["metadata"].items() if k in ("name", "labels", "uid")}
-    told = {k: v for k, v in (obj["metadata"].get("annotations") or {}).items() if k == f"{OVN}/chassis"}
-    return {**obj, "metadata": {**meta, "annotations": told}}
+    fields = {k: v for k, v in (obj["metadata"].get("annotations") or {}).items() if k == f"{OVN}/chassis"}
+    return {**obj, "metadata": {**meta, "annotations": fields}}
 
 
 def drawn(known: dict[str, list[Json]], tables: database.Content) -> Drawn:
@@ -57,13 +57,13 @@ def test_the_real_kube_ovn_agrees(scenario: str) -> None:
     for plural, objects in known.items():
         for obj in objects if plural in world.objects else ():
             meta = obj["metadata"]
-            ours = world.one(plural, meta["name"], meta.get("namespace", ""))
-            assert ours is not None
-            assert comparable_object(plural, ours) == comparable_object(plural, obj)
+            actual = world.one(plural, meta["name"], meta.get("namespace", ""))
+            assert actual is not None
+            assert comparable_object(plural, actual) == comparable_object(plural, obj)
         assert {name(o) for o in world.of(plural)} <= {name(o) for o in objects}
-    told = database.texts(tables, services=False)
-    ours = {own for t, rows in tables.items() for own, row in rows.items() if not _of_a_policy(t, row)}
-    real = [text for own, text in told.items() if own in ours]
+    fields = database.texts(tables, services=False)
+    actual = {own for t, rows in tables.items() for own, row in rows.items() if not _of_a_policy(t, row)}
+    real = [text for own, text in fields.items() if own in actual]
     assert database.differences(database.texts(database.content(rows(world, drawing))).values(), real) == []
 
 

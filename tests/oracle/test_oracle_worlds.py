@@ -140,11 +140,11 @@ def test_an_edit_changes_what_depends_on_it(seed: int, edit: int) -> None:
     found.objects = kube_ovn_objects.dumped(found)
     cluster = taken_over(found, rows(found, before))
     old = database.texts(cluster.database.content)
-    told = ""
-    while not told:
+    fields = ""
+    while not fields:
         after, chosen = found.copy(), rng.choice(edits.EDITS)
-        told = chosen(after, rng)
-    print(told)
+        fields = chosen(after, rng)
+    print(fields)
     present = {key_of(obj): obj for obj in after.all()}
     for kind, key in cluster.api.objects.keys() - present.keys():
         cluster.delete(kind, key)

@@ -173,8 +173,8 @@ def status(obj: Json) -> Json:
 
 def ready(node: Json) -> bool:
     """Ready=True and NetworkUnavailable≠True."""
-    told = {c["type"]: c["status"] for c in status(node).get("conditions") or ()}
-    return told.get("Ready") == "True" and told.get("NetworkUnavailable") != "True"
+    fields = {c["type"]: c["status"] for c in status(node).get("conditions") or ()}
+    return fields.get("Ready") == "True" and fields.get("NetworkUnavailable") != "True"
 
 
 def internal_ip(node: Json, version: int) -> str:

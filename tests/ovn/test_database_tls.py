@@ -174,8 +174,8 @@ def test_a_node_writes_its_own_chassis_and_nothing_else(tmp_path: Path, monkeypa
             ("set", "SB_Global", ".", "nb_cfg=7"),
             ("--all", "destroy", "Logical_Flow"),
         ):
-            refused = sbctl(mine, *words)
-            assert "RBAC rules for client" in refused.stderr, words
+            rejected = sbctl(mine, *words)
+            assert "RBAC rules for client" in rejected.stderr, words
         assert sbctl(mine, "show", port=6642).returncode != 0, "the database's own port is not for nodes"
         assert list_switches(f"ssl:{address}:6641", mine).returncode != 0
         assert sbctl(files, "show").returncode != 0, "nor is the nodes' port for others"

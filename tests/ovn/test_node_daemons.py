@@ -240,10 +240,10 @@ def test_a_node_without_flows_does_not_wait_for_an_older_northd(node, northd, wo
     def registered():
         return bool(node.run("ovn-sbctl", "--db=tcp:127.0.0.1:6642", "--bare", "--columns=name", "list", "Chassis"))
 
-    def refused():
+    def rejected():
         return "mismatch with northd version - 99" in (node.directory / "log").read_text()
 
-    until("ovn-controller registers its chassis, or refuses to", lambda: registered() or refused())
+    until("ovn-controller registers its chassis, or refuses to", lambda: registered() or rejected())
     assert registered() == works
     assert northd.partition("-")[0] in node.setting("external_ids:ovn-version-mismatch")
 

@@ -102,9 +102,9 @@ def test_quorum_lost_for_good_is_recovered_by_one_command(tmp_path: Path) -> Non
             lambda: all(b"kept" in member.file.read_bytes() for member in made.members.values()),
         )
         survivor, *lost = made.members.values()
-        refused = survivor.ovn("recover", "nb")
-        assert refused.returncode == 1
-        assert "the cluster works" in refused.stderr
+        rejected = survivor.ovn("recover", "nb")
+        assert rejected.returncode == 1
+        assert "the cluster works" in rejected.stderr
         for member in lost:
             member.cut_power()
             member.wipe()

@@ -84,17 +84,17 @@ async def test_transaction_errors_name_the_operation(nb: Server) -> None:
         await db.transact(add("x"), timeout=1)
     async with running(db.run()):
         await db.synced.wait()
-        with pytest.raises(TransactionError) as refused:
+        with pytest.raises(TransactionError) as rejected:
             await db.transact([*add("a"), *add("b"), {"op": "abort"}], timeout=5)
-        assert (refused.value.error, refused.value.index) == ("aborted", 2)
+        assert (rejected.value.error, rejected.value.index) == ("aborted", 2)
         port = {"op": "insert", "table": "Port_Group", "row": {"name": "same"}}
-        with pytest.raises(TransactionError) as refused:
+        with pytest.raises(TransactionError) as rejected:
             await db.transact([port, port], timeout=5)
-        assert (refused.value.error, refused.value.index) == ("constraint violation", None)
+        assert (rejected.value.error, rejected.value.index) == ("constraint violation", None)
         for unreadable in (object(), "\ud800", "a\0b"):
-            with pytest.raises(TransactionError) as refused:
+            with pytest.raises(TransactionError) as rejected:
                 await db.transact([*add("c"), {"op": "comment", "comment": unreadable}], timeout=5)
-            assert (refused.value.error, refused.value.index) == ("not JSON", len(add("c")))
+            assert (rejected.value.error, rejected.value.index) == ("not JSON", len(add("c")))
         assert await db.transact([{"op": "comment", "comment": "\\u0000"}], timeout=5), "a backslash, and no NUL"
         assert db.generation == 1, "the connection stands"
         assert names(db) == []

@@ -123,8 +123,8 @@ async def test_a_schema_upgrade_of_a_cluster(cluster: Cluster, short_tmp: Path) 
 async def test_a_cluster_by_tls_whose_certificates_are_exchanged(short_tmp: Path) -> None:
     """The new files change nothing for the connection that there is; the next one, to another member, uses them."""
     old, new = (make_certificates(short_tmp / name, name=name) for name in ("old", "new"))
-    theirs, ours = short_tmp / "theirs", short_tmp / "ours"
-    for used in (theirs, ours):
+    theirs, actual = short_tmp / "theirs", short_tmp / "ours"
+    for used in (theirs, actual):
         shutil.copytree(short_tmp / "old", used)
     ports = [free_port() for _ in range(3)]
     files = {name: path.name for name, path in old.items()}
@@ -135,7 +135,7 @@ async def test_a_cluster_by_tls_whose_certificates_are_exchanged(short_tmp: Path
     ]
     cluster = Cluster(short_tmp, extra=lambda number: [f"--remote=pssl:{ports[number]}:127.0.0.1", *options])
     remotes = [f"ssl:127.0.0.1:{port}" for port in ports]
-    tls = TlsFiles(**{name: str(ours / file) for name, file in files.items()})
+    tls = TlsFiles(**{name: str(actual / file) for name, file in files.items()})
     db = Database(name=cluster.name, remotes=remotes, columns=COLUMNS, tls=tls)
     states: list[tuple[str, str]] = []
     db.on_state(lambda state, remote, reason: states.append((state, reason)))
@@ -144,7 +144,7 @@ async def test_a_cluster_by_tls_whose_certificates_are_exchanged(short_tmp: Path
             async with asyncio.timeout(30):
                 await db.synced.wait()
             await db.transact([row for number in range(50) for row in add(f"s{number}")], timeout=10)
-            for used in (theirs, ours):
+            for used in (theirs, actual):
                 for path in new.values():
                     shutil.copy(path, used / path.name)
             await db.transact(add("with the new files in place"), timeout=10)

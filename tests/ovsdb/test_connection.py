@@ -24,7 +24,7 @@ from tests.support.relay import Proxy
 Message = dict[str, Any]
 
 
-def told(caplog: pytest.LogCaptureFixture, level: int = logging.INFO) -> list[tuple[str, str]]:
+def logged(caplog: pytest.LogCaptureFixture, level: int = logging.INFO) -> list[tuple[str, str]]:
     """State and reason of every line about a connection that is at least so loud."""
     lines = [r for r in caplog.records if r.message == "database connection" and r.levelno >= level]
     return [(line.state, line.reason) for line in lines]  # type: ignore[attr-defined]
@@ -50,13 +50,13 @@ async def test_an_unchanged_failure_is_logged_once(
 
     async with running(db.run()):
         await four_tries()
-        assert [state for state, _ in told(caplog)] == ["failed"] * 2
+        assert [state for state, _ in logged(caplog)] == ["failed"] * 2
         nb.start()
         await eventually(db.synced.is_set)
         nb.stop()
         await eventually(lambda: not db.synced.is_set())
         await four_tries()
-    states = [state for state, _ in told(caplog)]
+    states = [state for state, _ in logged(caplog)]
     assert states == ["failed", "failed", "synced", "disconnected", "failed", "failed"]
 
 
@@ -67,17 +67,17 @@ async def test_a_lasting_failure_is_logged_again(
     monkeypatch.setattr("ovnbridge.ovsdb.client._WARN_AGAIN", 0.1)
     nb.stop()
     async with running(database(nb.remote).run()):
-        await eventually(lambda: len(told(caplog, logging.WARNING)) >= 3)
+        await eventually(lambda: len(logged(caplog, logging.WARNING)) >= 3)
 
 
 async def test_a_wrong_database_is_named(short_tmp: Path, caplog: pytest.LogCaptureFixture) -> None:
     server = Server.standalone(short_tmp, SB_SCHEMA)
     try:
         async with running(database(server.remote).run()):
-            await eventually(lambda: told(caplog, logging.WARNING))
+            await eventually(lambda: logged(caplog, logging.WARNING))
     finally:
         server.kill()
-    assert told(caplog) == [("disconnected", "database not served here, but OVN_Southbound")]
+    assert logged(caplog) == [("disconnected", "database not served here, but OVN_Southbound")]
 
 
 @pytest.mark.parametrize("missing", ["private_key", "certificate", "ca_certificate"])
@@ -87,8 +87,8 @@ async def test_the_tls_file_that_is_missing_is_named(
     files = {name: str(path) for name, path in make_certificates(short_tmp / "tls").items()}
     Path(files[missing]).unlink()
     async with running(database(f"ssl:127.0.0.1:{free_port()}", tls=TlsFiles(**files)).run()):
-        await eventually(lambda: told(caplog, logging.WARNING))
-    ((state, reason),) = told(caplog)
+        await eventually(lambda: logged(caplog, logging.WARNING))
+    ((state, reason),) = logged(caplog)
     assert state == "failed"
     assert files[missing] in reason
     assert "No such file" in reason
@@ -103,8 +103,8 @@ async def test_an_encrypted_key_is_an_error_and_no_question(short_tmp: Path, cap
     subprocess.run(command, check=True, capture_output=True)
     tls = TlsFiles(encrypted, files["certificate"], files["ca_certificate"])
     async with running(database(f"ssl:127.0.0.1:{free_port()}", tls=tls).run()):
-        await eventually(lambda: told(caplog, logging.WARNING))
-    assert encrypted in told(caplog)[0][1]
+        await eventually(lambda: logged(caplog, logging.WARNING))
+    assert encrypted in logged(caplog)[0][1]
 
 
 # -- how often it is tried again

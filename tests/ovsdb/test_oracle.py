@@ -232,19 +232,19 @@ def test_the_replica_equals_the_stock_idl(everything: Server, script: list[Any])
 
 async def _compare(server: Server, script: list[Any]) -> None:
     columns = {name: tuple(table["columns"]) for name, table in SCHEMA["tables"].items()}
-    ours = Database(name="Everything", remotes=[server.remote], columns=columns)
+    actual = Database(name="Everything", remotes=[server.remote], columns=columns)
     writer = Database(name="Everything", remotes=[server.remote], columns={"Step": ("number",)})
     oracle = Oracle(server.remote, SCHEMA)
-    shadow = Shadow(ours)
+    shadow = Shadow(actual)
     try:
-        async with running(ours.run(), writer.run()):
-            await asyncio.gather(ours.synced.wait(), writer.synced.wait())
+        async with running(actual.run(), writer.run()):
+            await asyncio.gather(actual.synced.wait(), writer.synced.wait())
             for transaction in [[{"op": "delete", "table": "Root", "where": []}], _everyone(), *script]:
                 if transaction == "restart":
                     server.stop()
-                    generations = ours.generation, writer.generation
+                    generations = actual.generation, writer.generation
                     server.start()
-                    while (ours.generation, writer.generation) <= generations or not writer.synced.is_set():
+                    while (actual.generation, writer.generation) <= generations or not writer.synced.is_set():
                         await asyncio.sleep(0.005)
                     transaction = []
                 number = next(counter)
@@ -254,12 +254,12 @@ async def _compare(server: Server, script: list[Any]) -> None:
                     await writer.transact(_step(number), timeout=10)
                 oracle.run_until(lambda tables, n=number: _steps(tables) == [n])
                 async with asyncio.timeout(10):
-                    while _steps(ours.rows) != [number]:
+                    while _steps(actual.rows) != [number]:
                         await asyncio.sleep(0.001)
-                mine = {t: {u: plain(r) for u, r in rows.items()} for t, rows in ours.rows.items()}
+                mine = {t: {u: plain(r) for u, r in rows.items()} for t, rows in actual.rows.items()}
                 assert mine == oracle.tables()
                 assert shadow.rows == mine
-                for table, rows in ours.rows.items():
+                for table, rows in actual.rows.items():
                     for row in rows.values():
                         for column, held in row.items():
                             _check_type(SCHEMA["tables"][table]["columns"][column]["type"], held)

@@ -68,10 +68,10 @@ async def test_exactly_the_bad_rows_are_left_out(old_nb: Server, kinds: list[str
         assert {row["name"] for row in rows(old_nb, "Logical_Switch_Port")} == {f"p{n}" for n in range(60)}
         assert {row["priority"] for row in rows(old_nb, "ACL")} == set(range(60))
         assert {row["name"] for row in rows(old_nb, "Logical_Switch")} == {"ls1"}
-        told = {(table, key): text for table, key, text in world.errors}
-        assert told.keys() == {(BAD[kind].table, BAD[kind].key) for kind in kinds}
+        reported = {(table, key): text for table, key, text in world.errors}
+        assert reported.keys() == {(BAD[kind].table, BAD[kind].key) for kind in kinds}
         for kind in kinds:
-            assert (kind if kind != "unknown table" else "no table BFD") in told[BAD[kind].table, BAD[kind].key]
+            assert (kind if kind != "unknown table" else "no table BFD") in reported[BAD[kind].table, BAD[kind].key]
 
 
 async def test_a_table_that_goes_and_comes_back_with_the_schema(nb: Server, short_tmp: Path) -> None:

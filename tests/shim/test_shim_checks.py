@@ -225,7 +225,7 @@ async def test_nothing_is_sent_when_a_check_fails(plugin: Path, socket_path: str
 
 
 @pytest.mark.parametrize(
-    ("version", "told"),
+    ("version", "reported"),
     [
         ("0.4.0", "0.4.0"),
         ("", "0.3.1"),
@@ -235,5 +235,5 @@ async def test_nothing_is_sent_when_a_check_fails(plugin: Path, socket_path: str
         ('"\\\n\x7fé', '"\\\n\x7fé'),
     ],
 )
-async def test_an_error_carries_the_configs_version(plugin: Path, version: object, told: str) -> None:
-    (await run(plugin, ADD, config(NOWHERE, cniVersion=version))).rpc_failed(version=told)
+async def test_an_error_carries_the_configs_version(plugin: Path, version: object, reported: str) -> None:
+    (await run(plugin, ADD, config(NOWHERE, cniVersion=version))).rpc_failed(version=reported)

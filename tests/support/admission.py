@@ -54,7 +54,7 @@ def review(at: Judge, operation: str, obj: Json | None = None, old: Json | None 
     return response
 
 
-def refused(response: dict[str, Any], field: str, *words: str) -> None:
+def rejected(response: dict[str, Any], field: str, *words: str) -> None:
     """Assert that the write is rejected because of this field or a part of it, with these words in the message."""
     assert not response["allowed"]
     status = response["status"]

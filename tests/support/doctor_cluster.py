@@ -19,8 +19,8 @@ TYPES = {
 
 
 def running(name: str, address: str, on: str = "n-1", **notes: str) -> Json:
-    said = {"allocated": "true", "routed": "true", "ip_address": address, "logical_switch": "s", **notes}
-    return pod(name, on=on, phase="Running", **said)
+    fields = {"allocated": "true", "routed": "true", "ip_address": address, "logical_switch": "s", **notes}
+    return pod(name, on=on, phase="Running", **fields)
 
 
 def port(owner: str = "", address: str = "", switch: str = "s", **more: Any) -> dict[str, Any]:

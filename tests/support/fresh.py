@@ -150,8 +150,8 @@ def _plain(value: Any, texts: Mapping[str, str]) -> Any:
 def differences(cluster: Cluster, fresh: Cluster, kept: Collection[Any] = ()) -> list[str]:
     """Describe the differences between the rows and objects of two clusters. Keys in `kept` may differ."""
     found = []
-    for ours, theirs in (rows(cluster, fresh), (statements(cluster), statements(fresh))):
-        for key in sorted({*ours, *theirs}, key=str):
-            if key not in kept and ours.get(key) != theirs.get(key):
-                found += [f"{key}", f"   runs:  {ours.get(key)}", f"   fresh: {theirs.get(key)}"]
+    for actual, theirs in (rows(cluster, fresh), (statements(cluster), statements(fresh))):
+        for key in sorted({*actual, *theirs}, key=str):
+            if key not in kept and actual.get(key) != theirs.get(key):
+                found += [f"{key}", f"   runs:  {actual.get(key)}", f"   fresh: {theirs.get(key)}"]
     return found

@@ -17,7 +17,7 @@ DEFAULT = ""
 """The default pool has name "" and always exists."""
 
 
-class Refused(Exception):
+class Rejected(Exception):
     """An allocation error."""
 
 
@@ -77,22 +77,22 @@ class FamilyModel:
 
     def random(self, pool: str, skip: set[Address]) -> Address:
         if pool not in self.pools:
-            raise Refused("NoAvailableAddress")
+            raise Rejected("NoAvailableAddress")
         found = self.pools[pool]
         # Take the lowest free address; when none is left, Released becomes Free. Skipped addresses do not count (a
         # difference), so a pod is not rejected while another address is left.
         if not found.free - skip and found.released:
             found.free, found.released = found.free | found.released, set()
         if not found.free - skip:
-            raise Refused("NoAvailableAddress")
+            raise Rejected("NoAvailableAddress")
         return min(found.free - skip, key=int)
 
     def static(self, text: str, owner: str, shares: str) -> Address:
         address = ipaddress.ip_address(text)
         if address not in self.range:
-            raise Refused("AddressOutOfRange")
+            raise Rejected("AddressOutOfRange")
         if address in self.gateways() or set(self.holders.get(address, ())) - {owner, shares}:
-            raise Refused("AddressConflict")
+            raise Rejected("AddressConflict")
         return address
 
     def take(self, address: Address, owner: str) -> None:
@@ -199,8 +199,8 @@ class Model:
             for group in request.addresses or ("",):
                 try:
                     return self.attempt(name, pool, owner, request, group)
-                except Refused as refused:
-                    errors.append(str(refused))
+                except Rejected as rejected:
+                    errors.append(str(rejected))
         # Prefer the most specific error: AddressOutOfRange only means that the address belongs elsewhere.
         precedence = ("AddressConflict", "NoAvailableAddress", "NoSubnet", "InvalidIPFamily", "AddressOutOfRange")
         return min(errors, key=precedence.index, default="NoAvailableAddress" if request.subnets else "NoSubnet")
@@ -210,10 +210,10 @@ class Model:
         present = [v for v, family in subnet.families.items() if family.cidr]
         versions = [v for v in present if request.family in ("", f"IPv{v}")]
         if present and not versions:
-            raise Refused("InvalidIPFamily")
+            raise Rejected("InvalidIPFamily")
         static = {ipaddress.ip_address(text).version: text for text in group.split(",") if text}
         if set(static) - set(versions):
-            raise Refused("AddressOutOfRange")
+            raise Rejected("AddressOutOfRange")
         chosen = {4: "", 6: ""}
         for version in versions:
             family = subnet.families[version]
@@ -227,7 +227,7 @@ class Model:
         if request.want_mac and request.mac:
             mac = request.mac.lower()
             if mac in subnet.macs(owner, request.shares):
-                raise Refused("AddressConflict")
+                raise Rejected("AddressConflict")
         return Lease(name, chosen[4], chosen[6], mac)
 
     # -- usage

@@ -34,3 +34,8 @@ def pod(
 def ovn(**notes: str) -> dict[str, str]:
     """Annotations by their short names."""
     return {f"ovn.kubernetes.io/{name}": value for name, value in notes.items()}
+
+
+def custom_resource(kind: str, name: str, **spec: Any) -> dict[str, Any]:
+    """Return a cluster-scoped object of the group kubeovn.io."""
+    return {"apiVersion": "kubeovn.io/v1", "kind": kind, "metadata": {"name": name}, "spec": spec}

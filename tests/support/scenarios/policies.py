@@ -8,11 +8,11 @@ from tests.support.cluster import Json
 
 
 def policy(name: str, space: str, spec: Json, **notes: str) -> Json:
-    told = {f"ovn.kubernetes.io/{key}": value for key, value in notes.items()}
+    fields = {f"ovn.kubernetes.io/{key}": value for key, value in notes.items()}
     return {
         "apiVersion": "networking.k8s.io/v1",
         "kind": "NetworkPolicy",
-        "metadata": {"name": name, "namespace": space, "annotations": told},
+        "metadata": {"name": name, "namespace": space, "annotations": fields},
         "spec": spec,
     }
 

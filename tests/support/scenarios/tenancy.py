@@ -44,6 +44,6 @@ def cluster(tenancy: str, *more: Json, **options: Any) -> Cluster:
     return found.apply(*more) if more else found
 
 
-def told(at: Cluster, name: str, kind: str = "Pod") -> str:
+def reported(at: Cluster, name: str, kind: str = "Pod") -> str:
     items = at.engine.desired.items(kind, name)
     return "; ".join(i.message for i in items if isinstance(i, Event) and i.type == "Warning")

@@ -117,5 +117,5 @@ def test_addresses_on_secondary_networks_are_announced_too() -> None:
 def test_an_invalid_annotation_is_reported_on_its_object(obj: Json, wrong: str) -> None:
     cluster = ready(obj)
     events = [item for item in cluster.state.reactor.items(*key_of(obj)) if isinstance(item, Event)]
-    told = [event.message for event in events if event.reason == "BgpPolicyInvalid"]
-    assert [f"not {wrong}: " in message for message in told] == ([True] if wrong else [])
+    reported = [event.message for event in events if event.reason == "BgpPolicyInvalid"]
+    assert [f"not {wrong}: " in message for message in reported] == ([True] if wrong else [])

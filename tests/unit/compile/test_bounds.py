@@ -46,9 +46,9 @@ def test_a_long_annotation(note: str, text: str, runs: bool) -> None:
         assert at.get("Pod", "a/p")["metadata"]["annotations"][note] == "10.16.0.2"
         return
     items = at.engine.desired.items("Pod", "a/p")
-    told = [item.message for item in items if isinstance(item, Event) and item.type == "Warning"]
-    assert len(told) <= 2, "that it is long, and at most that there are no such groups"
-    assert any("networks" in message or f"annotation {note}" in message for message in told)
+    reported = [item.message for item in items if isinstance(item, Event) and item.type == "Warning"]
+    assert len(reported) <= 2, "that it is long, and at most that there are no such groups"
+    assert any("networks" in message or f"annotation {note}" in message for message in reported)
     ports = [row for (table, _), row in at.memory.snapshot().items() if table == "Logical_Switch_Port"]
     assert len(ports) < 50
     assert max(len(str(port)) for port in ports) < 10_000

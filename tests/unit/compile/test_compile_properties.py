@@ -222,7 +222,7 @@ def test_cost_of_a_pod_does_not_depend_on_how_many_there_are() -> None:
         small, large = cost(few, change), cost(many, change)
         assert large == small, name
         # The unit at most a few times (lease, annotations, usage), its port and two groups, one or two transactions.
-        assert all(figure <= 16 for figure in large), (name, large)
+        assert all(sample <= 16 for sample in large), (name, large)
 
 
 def test_cost_of_a_node_does_not_depend_on_the_pods() -> None:

@@ -906,9 +906,9 @@ def test_annotations_of_a_node() -> None:
 
 def test_a_node_annotated_with_an_address_keeps_it() -> None:
     """Take-over from annotations, when the IP object is lost."""
-    said = {"allocated": "true", "ip_address": "100.64.0.77", "mac_address": "02:00:00:00:00:77"}
+    fields = {"allocated": "true", "ip_address": "100.64.0.77", "mac_address": "02:00:00:00:00:77"}
     cluster = Cluster()
-    cluster.apply(node("n-1", "192.168.0.11", **said)).run()
+    cluster.apply(node("n-1", "192.168.0.11", **fields)).run()
     assert cluster.row("Logical_Switch_Port", "node-n-1")["addresses"] == {"02:00:00:00:00:77 100.64.0.77"}
 
 

@@ -12,7 +12,7 @@ from ovnbridge.node import plan
 from tests.support.admission import accepted, judge, review, warned
 from tests.support.cluster import Cluster, key_of, namespace, node, pod, settled, subnet, vpc
 from tests.support.everything import made
-from tests.support.scenarios.tenancy import told
+from tests.support.scenarios.tenancy import reported
 
 BASE = (namespace("app"), node("n-1", "192.168.0.11"))
 NETWORKS = (
@@ -40,7 +40,7 @@ def test_networks_that_are_deleted_first_work_until_their_pods_are_gone(seed: in
     for kind, key in keys:
         warned(review(judge(*cluster.api.objects.values()), "DELETE", old=cluster.get(kind, key)), "is in use by")
         cluster.delete(kind, key).run()
-        assert told(cluster, key, kind), f"{kind} {key} says what it waits for"
+        assert reported(cluster, key, kind), f"{kind} {key} says what it waits for"
     assert cluster.memory.snapshot() == rows
     cluster.delete("Pod", "app/a").delete("Pod", "app/b").run()
     empty = settled(*BASE)
@@ -51,7 +51,7 @@ def test_networks_that_are_deleted_first_work_until_their_pods_are_gone(seed: in
 def test_a_pool_that_is_being_deleted_gives_no_new_address() -> None:
     cluster = running()
     cluster.delete("IPPool", "pool").apply(pod("app/c", "n-1", ip_pool="pool")).run()
-    assert "ippool pool is being deleted" in told(cluster, "app/c")
+    assert "ippool pool is being deleted" in reported(cluster, "app/c")
     assert ("IP", "c.app") not in cluster.api.objects
 
 
@@ -71,6 +71,6 @@ def test_a_vip_that_pods_only_list_as_an_address_pair_is_deleted_at_once() -> No
 
 
 def test_a_vip_may_be_created_before_its_subnet() -> None:
-    wish = made("Vip", "v", subnet="s")
-    warned(review(judge(), "CREATE", wish), "spec.subnet", "subnet s does not exist")
-    accepted(review(judge(subnet("s", cidrBlock="10.22.0.0/24")), "CREATE", wish))
+    requested = made("Vip", "v", subnet="s")
+    warned(review(judge(), "CREATE", requested), "spec.subnet", "subnet s does not exist")
+    accepted(review(judge(subnet("s", cidrBlock="10.22.0.0/24")), "CREATE", requested))

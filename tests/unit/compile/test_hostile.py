@@ -60,19 +60,19 @@ def answered(cluster: Cluster, kind: str, key: str) -> bool:
     status = next((i.value for i in items if isinstance(i, Status)), None)
     conditions = getattr(status, "conditions", None) or ()
     assert all(len(c.message) <= LONGEST_MESSAGE and c.message.isprintable() for c in conditions)
-    said = {c.type: c.status for c in conditions}
+    text = {c.type: c.status for c in conditions}
     desired, spec = cluster.engine.desired, getattr(cluster.world.get(kind, key), "spec", None)
     if kind == "Subnet":
         if desired.row("Logical_Switch", key) is not None:
-            return said.get("Ready") == "True" or bool(warnings)
-        return said.get("Ready") != "True" or not getattr(spec, "provider", "").endswith("ovn")
+            return text.get("Ready") == "True" or bool(warnings)
+        return text.get("Ready") != "True" or not getattr(spec, "provider", "").endswith("ovn")
     if kind == "Pod":
         return desired.row("Logical_Switch_Port", key.partition("/")[2] + ".a") is not None or bool(warnings)
     if kind == "Vpc":
         image = cluster.get(kind, key)["metadata"].get("labels", {}).get("ovn.kubernetes.io/vpc_external") == "true"
         return image or desired.row("Logical_Router", key) is not None or bool(warnings)
     if kind == "IPPool":
-        return (said.get("Ready") == "True") != bool(warnings)
+        return (text.get("Ready") == "True") != bool(warnings)
     if kind == "Vip":
         return bool(warnings) or desired.claim(f"vip/{key}") is not None
     return True
@@ -81,16 +81,18 @@ def answered(cluster: Cluster, kind: str, key: str) -> bool:
 def test_the_generated_objects_are_hostile_in_every_way() -> None:
     """Every kind occurs, and most but not all are rejected: objects that validation always rejects test little."""
     cluster = healthy()
-    told: Counter[str] = Counter()
+    reported: Counter[str] = Counter()
     seen: Counter[str] = Counter()
     for obj in hostile_objects(1, 400):
         cluster.apply(obj).run()
         kind, key = key_of(obj)
         seen[kind] += 1
-        told[kind] += any(isinstance(i, Event) and i.type == "Warning" for i in cluster.engine.desired.items(kind, key))
+        reported[kind] += any(
+            isinstance(i, Event) and i.type == "Warning" for i in cluster.engine.desired.items(kind, key)
+        )
     assert {*SPECS, "Pod", "Namespace", "NetworkAttachmentDefinition", "Node"} == set(seen)
     for kind in ("Subnet", "Vpc", "Pod", "Vip", "IPPool"):
-        assert 0 < told[kind] < seen[kind], (kind, told, seen)
+        assert 0 < reported[kind] < seen[kind], (kind, reported, seen)
 
 
 def test_the_hostile_objects_leave_nothing() -> None:

@@ -271,7 +271,7 @@ def _exchanged_outside(kept: re.Pattern[str], text: str, joins: Mapping[str, str
 def _statement(obj: Json, joins: Mapping[str, str]) -> Any:
     """Return what the controller writes on an object, in a comparable form."""
     meta = obj.get("metadata", {})
-    said = {
+    fields = {
         "annotations": {
             k: v
             for k, v in (meta.get("annotations") or {}).items()
@@ -291,8 +291,8 @@ def _statement(obj: Json, joins: Mapping[str, str]) -> Any:
             status[name] = bool(status.get(name))
         if "vlans" in status:
             status["vlans"] = sorted(status["vlans"])  # docs/reference/differences.md
-        said |= {"spec": _without_zeros(obj.get("spec")), "status": _without_zeros(status)}
-    text = MAC.sub("MAC", json.dumps(said, sort_keys=True))
+        fields |= {"spec": _without_zeros(obj.get("spec")), "status": _without_zeros(status)}
+    text = MAC.sub("MAC", json.dumps(fields, sort_keys=True))
     ranges = re.compile(r'"v[46]\w+IPrange": "[^"]*"')  # of all nodes together: whose is which does not matter
     return json.loads(_exchanged_outside(ranges, text, joins))
 

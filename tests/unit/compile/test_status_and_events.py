@@ -11,7 +11,7 @@ from tests.support.addresses import events
 from tests.support.admission import judge, review, warned
 from tests.support.cluster import Cluster, Json, namespace, node, pod, settled, subnet
 from tests.support.everything import attachment, everything, made, noted
-from tests.support.scenarios.tenancy import told
+from tests.support.scenarios.tenancy import reported
 
 BASE = (namespace("app"), node("n-1", "192.168.0.11"), node("n-2", "192.168.0.12"))
 NETWORKS = "k8s.v1.cni.cncf.io/networks"
@@ -93,10 +93,10 @@ def test_a_macvlan_attachment_has_its_requested_mac_in_the_annotation_only(notes
 
 
 def test_a_family_that_the_subnet_lacks_is_admitted_and_named() -> None:
-    wish = pod("app/p", "n-1", ip_family="ipv6")
-    warned(review(judge(), "CREATE", wish), "no ipv6 addresses in subnet ovn-default")
-    cluster = settled(*BASE, wish)
-    assert "requested ip family IPv6 does not match subnet ovn-default protocol IPv4" in told(cluster, "app/p")
+    requested = pod("app/p", "n-1", ip_family="ipv6")
+    warned(review(judge(), "CREATE", requested), "no ipv6 addresses in subnet ovn-default")
+    cluster = settled(*BASE, requested)
+    assert "requested ip family IPv6 does not match subnet ovn-default protocol IPv4" in reported(cluster, "app/p")
 
 
 @pytest.mark.parametrize(
@@ -105,7 +105,7 @@ def test_a_family_that_the_subnet_lacks_is_admitted_and_named() -> None:
 )
 def test_a_provider_without_a_subnet_is_named_and_gets_no_address(config: str, provider: str) -> None:
     cluster = settled(*BASE, attachment("app/lan", config), noted(pod("app/p", "n-1"), {NETWORKS: "lan"}))
-    assert f"provider {provider} is not bound to any subnet" in told(cluster, "app/p")
+    assert f"provider {provider} is not bound to any subnet" in reported(cluster, "app/p")
     assert ("IP", f"p.app.{provider}") not in cluster.api.objects
 
 

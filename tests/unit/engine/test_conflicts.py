@@ -63,7 +63,7 @@ async def test_the_controller_logs_a_conflict_once_and_counts_it_while_it_lasts(
 
     async def counted() -> list[float]:
         await watch.once()
-        return [figure.value for figure in watch.figures() if figure.name == "ovnbridge_conflicts"]
+        return [sample.value for sample in watch.figures() if sample.name == "ovnbridge_conflicts"]
 
     assert [await counted() for _ in range(3)] == [[0], [1], [1]]
     assert len([record for record in caplog.records if "units conflict" in record.getMessage()]) == 1

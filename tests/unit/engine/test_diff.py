@@ -21,7 +21,7 @@ from tests.support import memory
 from tests.support.memory import Memory, MemoryDatabase
 from tests.support.parity import RECORDINGS
 
-OURS = {"vendor": "kube-ovn"}
+OWNED = {"vendor": "kube-ovn"}
 
 
 def owns(table: str, row: ActualRow) -> bool:
@@ -51,16 +51,16 @@ class Bench:
 
 
 def switch(name: str, **columns: Any) -> Row:
-    return Row("Logical_Switch", name, {"name": name, "external_ids": OURS, **columns})
+    return Row("Logical_Switch", name, {"name": name, "external_ids": OWNED, **columns})
 
 
 def port(name: str, on: str, **columns: Any) -> Row:
-    ids = {**OURS, "ls": on}
+    ids = {**OWNED, "ls": on}
     return Row("Logical_Switch_Port", name, {"name": name, "external_ids": ids, **columns}, Ref("Logical_Switch", on))
 
 
 def group(name: str, **columns: Any) -> Row:
-    return Row("Port_Group", name, {"name": name, "external_ids": OURS, **columns}, members=("ports",))
+    return Row("Port_Group", name, {"name": name, "external_ids": OWNED, **columns}, members=("ports",))
 
 
 def member(of: str, name: str) -> Member:
@@ -68,13 +68,13 @@ def member(of: str, name: str) -> Member:
 
 
 def policy(router: str, priority: int, match: str, action: str = "allow") -> Row:
-    columns = {"priority": priority, "match": match, "action": action, "external_ids": OURS}
+    columns = {"priority": priority, "match": match, "action": action, "external_ids": OWNED}
     key = (router, priority, match)
     return Row("Logical_Router_Policy", key, columns, Ref("Logical_Router", router))
 
 
 def router(name: str) -> Row:
-    return Row("Logical_Router", name, {"name": name, "external_ids": OURS})
+    return Row("Logical_Router", name, {"name": name, "external_ids": OWNED})
 
 
 # -- random states
@@ -87,7 +87,7 @@ rows = st.one_of(
     st.builds(switch, names),
     st.builds(port, names, names, addresses=st.sampled_from([frozenset(), frozenset({"x"}), frozenset({"x", "y"})])),
     st.builds(group, names),
-    st.builds(lambda n: Row("Address_Set", n, {"name": n, "external_ids": OURS}, members=("addresses",)), names),
+    st.builds(lambda n: Row("Address_Set", n, {"name": n, "external_ids": OWNED}, members=("addresses",)), names),
     st.builds(router, names),
     st.builds(policy, names, st.integers(1, 2), st.sampled_from(["ip4", "ip6"]), st.sampled_from(["allow", "drop"])),
 )
@@ -182,7 +182,7 @@ def test_a_new_row_comes_with_its_members_and_its_parent() -> None:
 
 def test_only_named_columns_are_compared() -> None:
     bench = Bench(switch("s"))
-    bench.memory.put("Logical_Switch", name="s", external_ids=OURS, other_config={"subnet": "10.0.0.0/8"})
+    bench.memory.put("Logical_Switch", name="s", external_ids=OWNED, other_config={"subnet": "10.0.0.0/8"})
     assert bench.diff() == []
     bench.want(switch("s", other_config={"mcast_snoop": "true"}))
     (change,) = bench.commit()
@@ -198,7 +198,7 @@ def test_columns_that_the_server_lacks_are_left_out() -> None:
     acl = Row(
         "ACL",
         ("g", "to-lport", 1, "ip", 0),
-        {"direction": "to-lport", "priority": 1, "match": "ip", "action": "drop", "tier": 0, "external_ids": OURS},
+        {"direction": "to-lport", "priority": 1, "match": "ip", "action": "drop", "tier": 0, "external_ids": OWNED},
         Ref("Port_Group", "g"),
     )
     bench = Bench(group("g"), acl, without=["ACL.tier"])
@@ -225,7 +225,7 @@ def test_a_port_that_moves() -> None:
 def test_duplicates_of_a_natural_key_go() -> None:
     bench = Bench(router("r"))
     bench.commit()
-    columns = {"priority": 1, "match": "ip4", "external_ids": OURS}
+    columns = {"priority": 1, "match": "ip4", "external_ids": OWNED}
     for action in ("allow", "drop", "drop"):
         bench.memory.put("Logical_Router_Policy", Ref("Logical_Router", "r"), "policies", action=action, **columns)
     bench.want(router("r"), policy("r", 1, "ip4", "drop"))
@@ -252,7 +252,7 @@ def test_map_members() -> None:
 
 
 def test_owned_map_members() -> None:
-    balancer = Row("Load_Balancer", "lb", {"name": "lb", "external_ids": OURS}, members=("vips",))
+    balancer = Row("Load_Balancer", "lb", {"name": "lb", "external_ids": OWNED}, members=("vips",))
 
     def vip(name: str, backends: str) -> Member:
         return Member("Load_Balancer", "lb", "vips", name, entry=backends)
@@ -303,14 +303,14 @@ def test_members_of_undesired_rows() -> None:
 
 
 def test_two_units_that_want_one_row() -> None:
-    bench = Bench(switch("s", external_ids={**OURS, "a": "1"}))
-    bench.want(switch("s", external_ids={**OURS, "b": "2"}), unit="another")
+    bench = Bench(switch("s", external_ids={**OWNED, "a": "1"}))
+    bench.want(switch("s", external_ids={**OWNED, "b": "2"}), unit="another")
     bench.commit()
-    assert bench.memory.snapshot()["Logical_Switch", "s"][0]["external_ids"] == {**OURS, "b": "2"}
+    assert bench.memory.snapshot()["Logical_Switch", "s"][0]["external_ids"] == {**OWNED, "b": "2"}
     assert bench.desired.clashes() == [(("Logical_Switch", "s"), [UnitKey("another", ""), UnitKey("unit", "")])]
     bench.want(unit="another")
     bench.commit()
-    assert bench.memory.snapshot()["Logical_Switch", "s"][0]["external_ids"] == {**OURS, "a": "1"}
+    assert bench.memory.snapshot()["Logical_Switch", "s"][0]["external_ids"] == {**OWNED, "a": "1"}
 
 
 @pytest.mark.parametrize(

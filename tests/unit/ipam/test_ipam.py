@@ -21,23 +21,23 @@ def test_range_set_is_a_set(
 ) -> None:
     built: list[tuple[RangeSet, set[int]]] = []
     for script in (first, second):
-        ours, model = RangeSet(), set[int]()
+        actual, model = RangeSet(), set[int]()
         for action, (low, high) in script:
             if action == "add":
-                ours.add_range(low, high)
+                actual.add_range(low, high)
                 model |= set(range(low, high + 1))
             else:
-                ours.discard_range(low, high)
+                actual.discard_range(low, high)
                 model -= set(range(low, high + 1))
-        assert {v for low, high in ours.ranges() for v in range(low, high + 1)} == model
-        assert ours.count() == len(model)
-        assert ours.first() == (min(model) if model else None)
-        spans = list(ours.ranges())
+        assert {v for low, high in actual.ranges() for v in range(low, high + 1)} == model
+        assert actual.count() == len(model)
+        assert actual.first() == (min(model) if model else None)
+        spans = list(actual.ranges())
         assert all(high + 1 < low for (_, high), (low, _) in pairwise(spans)), "disjoint, merged"
-        built.append((ours, model))
+        built.append((actual, model))
     (a, model_a), (b, model_b) = built
-    for ours, model in ((a - b, model_a - model_b), (a & b, model_a & model_b), (a | b, model_a | model_b)):
-        assert {v for low, high in ours.ranges() for v in range(low, high + 1)} == model
+    for actual, model in ((a - b, model_a - model_b), (a & b, model_a & model_b), (a | b, model_a | model_b)):
+        assert {v for low, high in actual.ranges() for v in range(low, high + 1)} == model
 
 
 def ledger(cidr: str = "10.0.0.0/29", gateway: str = "10.0.0.1", exclude: tuple[str, ...] = ()) -> Ledger:
@@ -55,7 +55,7 @@ def taken(answer: object) -> Lease:
     return answer
 
 
-def refused(answer: object) -> str:
+def rejection(answer: object) -> str:
     assert isinstance(answer, Refusal), answer
     return answer.reason
 
@@ -67,16 +67,16 @@ def test_walks_forward_and_reuses_only_after_the_whole_range() -> None:
     book.release("a")
     assert [taken(book.allocate(o, request())).v4 for o in "de"] == ["10.0.0.5", "10.0.0.6"]
     assert taken(book.allocate("f", request())).v4 == "10.0.0.2"
-    assert refused(book.allocate("g", request())) == "NoAvailableAddress"
+    assert rejection(book.allocate("g", request())) == "NoAvailableAddress"
 
 
 def test_static_addresses() -> None:
     book = ledger(exclude=("10.0.0.3",))
     assert taken(book.allocate("a", request("10.0.0.3"))).v4 == "10.0.0.3", "excluded ones may be asked for"
-    assert refused(book.allocate("b", request("10.0.0.3"))) == "AddressConflict"
-    assert refused(book.allocate("b", request("10.0.0.1"))) == "AddressConflict", "the gateway"
-    assert refused(book.allocate("b", request("10.9.0.1"))) == "AddressOutOfRange"
-    assert refused(book.allocate("b", request("fd00::1"))) == "AddressOutOfRange"
+    assert rejection(book.allocate("b", request("10.0.0.3"))) == "AddressConflict"
+    assert rejection(book.allocate("b", request("10.0.0.1"))) == "AddressConflict", "the gateway"
+    assert rejection(book.allocate("b", request("10.9.0.1"))) == "AddressOutOfRange"
+    assert rejection(book.allocate("b", request("fd00::1"))) == "AddressOutOfRange"
     assert taken(book.allocate("b", request("10.0.0.3", "10.0.0.5"))).v4 == "10.0.0.5", "the first that is free"
     assert [taken(book.allocate(o, request())).v4 for o in "cde"] == ["10.0.0.2", "10.0.0.4", "10.0.0.6"]
 
@@ -89,13 +89,13 @@ def test_dual_stack_and_single_family() -> None:
     assert (six.v4, six.v6) == ("", "fd00::3")
     mixed = taken(book.allocate("c", request("10.0.0.5")))
     assert (mixed.v4, mixed.v6) == ("10.0.0.5", "fd00::4"), "the other family comes from the range"
-    assert refused(ledger().allocate("a", request(family="IPv6"))) == "InvalidIPFamily"
+    assert rejection(ledger().allocate("a", request(family="IPv6"))) == "InvalidIPFamily"
 
 
 def test_a_rejected_request_allocates_nothing() -> None:
     book = ledger("10.0.0.0/24,fd00::/126", "10.0.0.1,fd00::1")
     assert taken(book.allocate("a", request())).v6 == "fd00::2"
-    assert refused(book.allocate("b", request())) == "NoAvailableAddress", "no IPv6 address is left"
+    assert rejection(book.allocate("b", request())) == "NoAvailableAddress", "no IPv6 address is left"
     assert taken(book.allocate("c", request(family="IPv4"))).v4 == "10.0.0.3", "b's IPv4 address was not kept"
 
 
@@ -112,7 +112,7 @@ def test_macs_are_unique_local_and_stable() -> None:
     assert len(set(macs)) == 500
     assert all(int(mac[:2], 16) & 0x03 == 0x02 for mac in macs), "locally administered unicast"
     assert taken(again.allocate("o0", request())).mac == macs[0]
-    assert refused(book.allocate("x", request(mac=macs[3]))) == "AddressConflict"
+    assert rejection(book.allocate("x", request(mac=macs[3]))) == "AddressConflict"
     assert taken(book.allocate("y", request(mac="02:00:00:00:00:01"))).mac == "02:00:00:00:00:01"
     assert taken(book.allocate("z", request(want_mac=False))).mac == ""
 
@@ -195,4 +195,4 @@ def test_a_clash_of_two_leases_is_reported_and_frees_nothing_of_the_other() -> N
     assert book.restore("a", Lease("s", "10.0.0.2", "", "02:00:00:00:00:01")) is None
     assert book.restore("b", Lease("s", "10.0.0.2", "", "02:00:00:00:00:02")) == "a"
     book.release("b")
-    assert refused(book.allocate("c", request("10.0.0.2"))) == "AddressConflict"
+    assert rejection(book.allocate("c", request("10.0.0.2"))) == "AddressConflict"

@@ -69,16 +69,16 @@ def test_steps_do_not_grow_with_the_leases(where: tuple[str, str]) -> None:
 
 
 def test_steps_do_not_grow_with_the_size_of_the_subnet_or_its_pools() -> None:
-    figures = []
+    samples = []
     for prefix in (24, 16, 8):
         ledger = Ledger()
         ledger.set_subnet("s", SubnetFacts("s", f"10.0.0.0/{prefix}", "10.0.0.1", ("10.0.0.1",)))
         start = number_of("10.0.0.100")
         for number in range(50):
             ledger.set_pool(f"p{number}", PoolFacts(f"p{number}", "s", ((4, start + number, start + number),)))
-        figures.append(steps(lambda at=ledger: at.allocate("a", AddressRequest(subnets=("s",)))))  # type: ignore[misc]
-        figures.append(steps(lambda at=ledger: at.allocate("b", AddressRequest(subnets=("s",), pool="p7"))))  # type: ignore[misc]
-    assert max(figures) - min(figures) <= 10, figures
+        samples.append(steps(lambda at=ledger: at.allocate("a", AddressRequest(subnets=("s",)))))  # type: ignore[misc]
+        samples.append(steps(lambda at=ledger: at.allocate("b", AddressRequest(subnets=("s",), pool="p7"))))  # type: ignore[misc]
+    assert max(samples) - min(samples) <= 10, samples
 
 
 def in_a_row(cidr: str, gateway: str, leases: int) -> Ledger:
@@ -121,14 +121,14 @@ def test_changes_of_subnets_and_pools_cost_ranges_not_leases(where: tuple[str, s
 
 
 def test_excluding_used_addresses_costs_as_many_steps_as_are_used_there() -> None:
-    excluding, figures = SubnetFacts("s", *V8, (V8[1], "10.0.0.10..10.0.0.29")), []
+    excluding, samples = SubnetFacts("s", *V8, (V8[1], "10.0.0.10..10.0.0.29")), []
     for leases in (100, 20_000):
         ledger = in_a_row(*V8, leases)
-        figures.append(steps(lambda at=ledger: at.set_subnet("s", excluding)))  # type: ignore[misc]
+        samples.append(steps(lambda at=ledger: at.set_subnet("s", excluding)))  # type: ignore[misc]
         usage = ledger.usage("s")
         assert usage is not None
         assert usage.using == leases - 20
-    assert figures[1] <= figures[0] + 20, figures
+    assert samples[1] <= samples[0] + 20, samples
 
 
 @pytest.mark.parametrize("where", [V8, V64], ids=["/8", "/64"])

@@ -148,9 +148,11 @@ class Histories(RuleBasedStateMachine):
         """A pod takes the address of a Vip; another one that tries as well does not."""
         lease = self.book.lease("vip/v1")
         if lease is not None and (lease.v4 or lease.v6):
-            wish = AddressRequest((lease.subnet,), (",".join(filter(None, (lease.v4, lease.v6))),), shares="vip/v1")
+            requested = AddressRequest(
+                (lease.subnet,), (",".join(filter(None, (lease.v4, lease.v6))),), shares="vip/v1"
+            )
             for owner in owners[:2]:
-                self.allocate(owner, wish)
+                self.allocate(owner, requested)
 
     @rule(excludes=EXCLUDES)
     def change_excludes(self, excludes: tuple[str, ...]) -> None:

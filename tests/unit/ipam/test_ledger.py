@@ -39,7 +39,7 @@ def lease(decision: Decision) -> Lease:
     return decision
 
 
-def refusal(decision: Decision) -> str:
+def rejection(decision: Decision) -> str:
     assert isinstance(decision, Refusal), decision
     return decision.reason
 
@@ -57,7 +57,7 @@ def test_lowest_first_and_freed_ones_only_after_the_walk() -> None:
     assert lease(book.allocate("p4", ask())).v4 == "10.0.0.6"
     assert lease(book.allocate("p5", ask())).v4 == "10.0.0.2"
     assert lease(book.allocate("p6", ask())).v4 == "10.0.0.3"
-    assert refusal(book.allocate("p7", ask())) == NO_ADDRESS
+    assert rejection(book.allocate("p7", ask())) == NO_ADDRESS
 
 
 def test_a_lease_that_exists_is_returned_again() -> None:
@@ -68,7 +68,7 @@ def test_a_lease_that_exists_is_returned_again() -> None:
     moved = lease(book.allocate("p", ask("10.0.0.6")))
     assert moved.v4 == "10.0.0.6"
     assert lease(book.allocate("q", ask("10.0.0.2"))).v4 == "10.0.0.2", "the old address is free"
-    assert refusal(book.allocate("p", ask("10.0.0.2"))) == CONFLICT
+    assert rejection(book.allocate("p", ask("10.0.0.2"))) == CONFLICT
     assert book.lease("p") == moved, "nothing is lost by a refusal"
 
 
@@ -79,10 +79,10 @@ def test_gateway_and_excludes_are_never_handed_out_but_excludes_may_be_asked_for
         taken.append(decision.v4)
     assert taken == ["10.0.0.2", "10.0.0.5", "10.0.0.6"]
     assert lease(book.allocate("static", ask("10.0.0.3"))).v4 == "10.0.0.3"
-    assert refusal(book.allocate("other", ask("10.0.0.3"))) == CONFLICT
-    assert refusal(book.allocate("other", ask("10.0.0.1"))) == CONFLICT
+    assert rejection(book.allocate("other", ask("10.0.0.3"))) == CONFLICT
+    assert rejection(book.allocate("other", ask("10.0.0.1"))) == CONFLICT
     book.release("static")
-    assert refusal(book.allocate("late", ask())) == NO_ADDRESS, "a freed exclude is not free for all"
+    assert rejection(book.allocate("late", ask())) == NO_ADDRESS, "a freed exclude is not free for all"
 
 
 def test_a_gateway_outside_the_excludes_is_not_handed_out_either() -> None:
@@ -91,7 +91,7 @@ def test_a_gateway_outside_the_excludes_is_not_handed_out_either() -> None:
     assert taken == ["10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.0.5", "10.0.0.6"]
     book.restore("odd", Lease("s", "10.0.0.4"))
     book.release("odd")
-    assert refusal(book.allocate("p5", ask())) == NO_ADDRESS
+    assert rejection(book.allocate("p5", ask())) == NO_ADDRESS
 
 
 def test_skipped_addresses() -> None:
@@ -120,11 +120,11 @@ def test_an_address_is_shared_with_one_only() -> None:
     """A pod may have a Vip's address; not while another pod has it."""
     book = ledger()
     book.restore("vip/v", Lease("s", "10.0.0.5", mac="02:00:00:00:00:01"))
-    wish = ask("10.0.0.5", shares="vip/v", mac="02:00:00:00:00:01")
-    assert lease(book.allocate("p", wish)).v4 == "10.0.0.5"
-    assert refusal(book.allocate("q", wish)) == CONFLICT
+    requested = ask("10.0.0.5", shares="vip/v", mac="02:00:00:00:00:01")
+    assert lease(book.allocate("p", requested)).v4 == "10.0.0.5"
+    assert rejection(book.allocate("q", requested)) == CONFLICT
     book.release("p")
-    assert lease(book.allocate("q", wish)).v4 == "10.0.0.5"
+    assert lease(book.allocate("q", requested)).v4 == "10.0.0.5"
 
 
 # -- static
@@ -148,7 +148,7 @@ def test_an_address_is_shared_with_one_only() -> None:
 def test_rejected_static_requests(wanted: str, reason: str) -> None:
     book = ledger()
     book.restore("holder", Lease("s", "10.0.0.2"))
-    assert refusal(book.allocate("p", ask(wanted))) == reason
+    assert rejection(book.allocate("p", ask(wanted))) == reason
     assert book.lease("p") is None
 
 
@@ -157,8 +157,8 @@ def test_static_groups_and_subnets_are_tried_in_order() -> None:
     book.restore("holder", Lease("s", "10.0.0.2"))
     assert lease(book.allocate("p", ask("10.0.0.2", "10.0.0.5"))).v4 == "10.0.0.5"
     assert lease(book.allocate("q", ask("10.1.0.3", subnets=("gone", "s", "t")))).subnet == "t"
-    assert refusal(book.allocate("r", ask(subnets=("gone",)))) == NO_SUBNET
-    assert refusal(book.allocate("r", ask(subnets=()))) == NO_SUBNET
+    assert rejection(book.allocate("r", ask(subnets=("gone",)))) == NO_SUBNET
+    assert rejection(book.allocate("r", ask(subnets=()))) == NO_SUBNET
 
 
 def test_any_spelling_of_an_address() -> None:
@@ -175,7 +175,7 @@ def test_any_spelling_of_an_address() -> None:
 def test_dual_takes_both_or_none() -> None:
     book = ledger(facts(DUAL, "10.0.0.1", "fd00::1", "fd00::3..fd00::6"))
     assert lease(book.allocate("p", ask())) == Lease("s", "10.0.0.2", "fd00::2", lease(book.allocate("p", ask())).mac)
-    assert refusal(book.allocate("q", ask())) == NO_ADDRESS
+    assert rejection(book.allocate("q", ask())) == NO_ADDRESS
     assert lease(book.allocate("r", ask(family="IPv4"))).v4 == "10.0.0.3", "the v4 address of the refused one is free"
 
 
@@ -191,8 +191,8 @@ def test_family_requests() -> None:
     book = ledger(facts(DUAL), facts("10.1.0.0/29", name="v4"), facts("", name="mac"))
     six = lease(book.allocate("p", ask(family="IPv6")))
     assert (six.v4, six.v6) == ("", "fd00::2")
-    assert refusal(book.allocate("q", ask(family="IPv6", subnets=("v4",)))) == INVALID_FAMILY
-    assert refusal(book.allocate("q", ask("10.0.0.3", family="IPv6"))) == OUT_OF_RANGE
+    assert rejection(book.allocate("q", ask(family="IPv6", subnets=("v4",)))) == INVALID_FAMILY
+    assert rejection(book.allocate("q", ask("10.0.0.3", family="IPv6"))) == OUT_OF_RANGE
     bare = lease(book.allocate("r", ask(subnets=("mac",))))
     assert (bare.v4, bare.v6, bool(bare.mac)) == ("", "", True)
 
@@ -213,7 +213,7 @@ def test_macs_are_unique_local_and_stable() -> None:
 def test_static_macs() -> None:
     book = ledger()
     assert lease(book.allocate("p", ask(mac="00:00:00:AA:BB:CC"))).mac == "00:00:00:aa:bb:cc"
-    assert refusal(book.allocate("q", ask(mac="00:00:00:aa:bb:CC"))) == CONFLICT
+    assert rejection(book.allocate("q", ask(mac="00:00:00:aa:bb:CC"))) == CONFLICT
     book.release("p")
     assert lease(book.allocate("q", ask(mac="00:00:00:aa:bb:CC"))).v4 == "10.0.0.3"
 
@@ -255,7 +255,7 @@ def test_changed_excludes() -> None:
     book.set_subnet("s", facts(V4, "10.0.0.1..10.0.0.5"))
     assert book.fits(got, ask())
     assert lease(book.allocate("q", ask())).v4 == "10.0.0.6"
-    assert refusal(book.allocate("r", ask())) == NO_ADDRESS
+    assert rejection(book.allocate("r", ask())) == NO_ADDRESS
     book.set_subnet("s", facts())
     assert lease(book.allocate("r", ask())).v4 == "10.0.0.3"
 
@@ -303,7 +303,7 @@ def test_an_unknown_subnet_keeps_its_leases() -> None:
     assert book.lease("p") == got
     assert book.fits(got, ask("10.0.0.6")), "a bad edit takes no addresses away"
     assert book.usage("s") is None
-    assert refusal(book.allocate("q", ask())) == NO_SUBNET
+    assert rejection(book.allocate("q", ask())) == NO_SUBNET
     book.restore("late", Lease("s", "10.0.0.3"))
     book.set_subnet("s", facts())
     assert lease(book.allocate("q", ask())).v4 == "10.0.0.4"
@@ -319,7 +319,7 @@ def test_release_frees_only_its_own() -> None:
     assert book.restore("three", Lease("s", "10.0.0.2")) == "one"
     for owner in ("two", "one"):
         book.release(owner)
-        assert refusal(book.allocate("p", ask("10.0.0.2"))) == CONFLICT, "three still has it"
+        assert rejection(book.allocate("p", ask("10.0.0.2"))) == CONFLICT, "three still has it"
     book.release("three")
     assert lease(book.allocate("p", ask("10.0.0.2"))).v4 == "10.0.0.2"
     assert book.release("p") is not None
@@ -332,7 +332,7 @@ def test_a_clash_outlives_the_subnet() -> None:
     book.restore("two", Lease("s", "10.0.0.2"))
     book.set_subnet("s", facts("10.0.0.0/28"))
     book.release("one")
-    assert refusal(book.allocate("p", ask("10.0.0.2"))) == CONFLICT
+    assert rejection(book.allocate("p", ask("10.0.0.2"))) == CONFLICT
 
 
 @pytest.mark.parametrize("text", ["", "x", "10.0.0.2/29", "fe80::1%eth0", "10.0.0.999", "10.0.0.2 ", "fd00::2"])
@@ -512,4 +512,4 @@ def test_a_full_subnet_is_used_to_the_last_address(churn: list[str]) -> None:
     for owner in list(book.owners()):
         book.release(owner)
     assert all(isinstance(book.allocate(f"q{i}", ask()), Lease) for i in range(5))
-    assert refusal(book.allocate("q5", ask())) == NO_ADDRESS
+    assert rejection(book.allocate("q5", ask())) == NO_ADDRESS

@@ -124,11 +124,11 @@ def unreadable(matches: Iterable[str]) -> dict[str, str]:
                 transact(*flows[start : start + 200])
             packet = 'inport == "p" && eth.src == 00:00:00:00:00:01'
             command = ["ovn-trace", f"--db={server.remote}", "-vconsole:warn", "s", packet]
-            told = subprocess.run(command, capture_output=True, text=True, check=True).stderr
+            reported = subprocess.run(command, capture_output=True, text=True, check=True).stderr
         finally:
             server.kill()
     found = {}
-    for line in told.splitlines():
+    for line in reported.splitlines():
         text, failed, reason = line.partition("|WARN|")[2].partition("): parsing expression failed ")
         if failed:
             found[text[1:]] = reason
@@ -147,8 +147,8 @@ def test_ovn_agrees_with_the_parser(seed: int) -> None:
         pytest.skip("this ovn-trace limits the rate of its warnings")
     # Undefined names are not syntax errors.
     missing = {text for text, reason in theirs.items() if "set name" in reason or "port group name" in reason}
-    ours = {text: match.problem(text) for text in matches}
-    wrong = [(t, ours[t], theirs.get(t)) for t in matches if t not in missing and bool(ours[t]) != (t in theirs)]
+    actual = {text: match.problem(text) for text in matches}
+    wrong = [(t, actual[t], theirs.get(t)) for t in matches if t not in missing and bool(actual[t]) != (t in theirs)]
     assert wrong == []
     assert len(matches) - len(theirs) > 200, "much of it is right"
 
@@ -202,12 +202,12 @@ def test_rules_that_ovn_cannot_parse_are_rejected(wrong: str) -> None:
     cluster.apply(vpc("v", policyRoutes=[route | {"match": wrong}]))
     cluster.apply(subnet("wall", cidrBlock="192.0.2.32/28", acls=[right | {"match": wrong}])).run()
     assert cluster.memory.snapshot() == before
-    told = {
+    reported = {
         item.reason: item.message
         for kind, name in (("Subnet", "wall"), ("Vpc", "v"))
         for item in cluster.engine.desired.items(kind, name)
         if isinstance(item, Event) and item.type == "Warning"
     }
-    assert len(told) == 2
-    assert "match in acls[0]: " in told[ACLS_FAILED]
-    assert all("at character" in message for message in told.values())
+    assert len(reported) == 2
+    assert "match in acls[0]: " in reported[ACLS_FAILED]
+    assert all("at character" in message for message in reported.values())

@@ -25,8 +25,8 @@ class Clock:
 def test_a_flood_is_truncated_with_a_notice() -> None:
     clock = Clock()
     bounded = Bounded(clock)
-    told = [bounded.filter(line("row refused key=%s", n)) for n in range(BURST + 40)]
-    assert told == [True] * BURST + [False] * 40
+    reported = [bounded.filter(line("row refused key=%s", n)) for n in range(BURST + 40)]
+    assert reported == [True] * BURST + [False] * 40
     assert bounded.filter(line("another kind"))
     clock.now += REFILL
     first, second = line("row refused key=%s", 1), line("row refused key=%s", 2)

@@ -17,8 +17,8 @@ from tests.support.cluster import Json, ip, merged, node, pod, subnet, vpc
 from tests.support.doctor_cluster import DoctorCluster, port, running
 
 
-def condition(**said: str) -> Json:
-    return {"status": {"conditions": [said]}}
+def condition(**text: str) -> Json:
+    return {"status": {"conditions": [text]}}
 
 
 DYING = {"metadata": {"deletionTimestamp": "2026-01-01T00:00:00Z", "finalizers": ["kubeovn.io/kube-ovn-controller"]}}

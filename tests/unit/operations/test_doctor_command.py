@@ -75,11 +75,11 @@ class TestOffline:
         next(s for s in objects["subnets"] if s["metadata"]["name"] == "sub-dist")["spec"]["cidrBlock"] = "10.17.0.0/99"
         (tmp_path / "objects.json").write_text(json.dumps(objects))
         _, document = run(capsys, "--from-dir", str(tmp_path), "--nb", str(PARITY / "01-basics" / "nb.db"))
-        told = {name: f for f in document["findings"] for name in f["objects"]}
+        reported = {name: f for f in document["findings"] for name in f["objects"]}
         for name in ("Logical_Switch_Port web1.dist", "Logical_Switch sub-dist"):
-            assert told[name]["check"] == "held-rows"
-            assert "do not delete" in told[name]["action"]
-        assert "10.17.0.0/99" in told["Subnet sub-dist"]["message"]
+            assert reported[name]["check"] == "held-rows"
+            assert "do not delete" in reported[name]["action"]
+        assert "10.17.0.0/99" in reported["Subnet sub-dist"]["message"]
 
     def test_text_and_unreadable_objects(self, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
         objects = json.loads((PARITY / "01-basics" / "k8s.json").read_text())

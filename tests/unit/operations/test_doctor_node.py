@@ -23,8 +23,8 @@ MAC = "00:00:00:00:00:01"
 def cluster(**notes: str) -> DoctorCluster:
     """A cluster whose node n-1 knows all of its join address; subnet s is routed through it."""
     at = DoctorCluster()
-    said = {"mac_address": MAC, "cidr": "100.64.0.0/16", "gateway": "100.64.0.1", "chassis": "c-1", **notes}
-    at.edit("Node", "n-1", {"metadata": {"annotations": {f"ovn.kubernetes.io/{k}": v for k, v in said.items()}}})
+    fields = {"mac_address": MAC, "cidr": "100.64.0.0/16", "gateway": "100.64.0.1", "chassis": "c-1", **notes}
+    at.edit("Node", "n-1", {"metadata": {"annotations": {f"ovn.kubernetes.io/{k}": v for k, v in fields.items()}}})
     at.edit("Subnet", "s", {"status": {"conditions": [{"type": "Validated", "status": "True"}]}})
     return at
 

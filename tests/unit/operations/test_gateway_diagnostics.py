@@ -79,8 +79,8 @@ def test_trace_and_policy_check_follow_the_gateways(world: World, question: str,
     start = checker.ends.end(source)
     checked = checker.paths(start, *checker.ends.targets(target, port, start))
     for (path,) in (traced, checked):
-        said = "\n".join(path_lines(source, path))
-        assert (said.startswith(verdict), step in said) == (True, True), said
+        text = "\n".join(path_lines(source, path))
+        assert (text.startswith(verdict), step in text) == (True, True), text
     assert traced[0].flow == checked[0].flow
 
 
@@ -91,9 +91,9 @@ def screen(cluster: Cluster) -> str:
 
 def test_status_and_doctor_name_a_missing_replica() -> None:
     assert "VpcNatGateway g: ready, active on n-1\n" in screen(nat.running())
-    said = screen(nat.start_pod(nat.created(nat.gateway(replicas=2))))
-    assert "VpcNatGateway g: not ready" in said
-    assert "gateway-not-ready: VpcNatGateway g: pod kube-system/vpc-nat-gw-g-1 is not running" in said
+    text = screen(nat.start_pod(nat.created(nat.gateway(replicas=2))))
+    assert "VpcNatGateway g: not ready" in text
+    assert "gateway-not-ready: VpcNatGateway g: pod kube-system/vpc-nat-gw-g-1 is not running" in text
 
 
 @needs_ovn

@@ -55,7 +55,7 @@ def shop(tmp_path: Path) -> list[str]:
 
 
 @pytest.mark.parametrize(
-    ("asked", "status", "said"),
+    ("asked", "status", "text"),
     [
         ("client web-v2 http", 0, "allowed: shop/client → shop/web-v2 tcp/8080"),
         ("client web-v2 80", 2, "NetworkPolicy shop/web, no ingress rule allows it"),
@@ -72,10 +72,10 @@ def shop(tmp_path: Path) -> list[str]:
         ("client db 70000", 1, "1 to 65535"),
     ],
 )
-def test_check(asked: str, status: int, said: str, shop: list[str], capsys: pytest.CaptureFixture[str]) -> None:
+def test_check(asked: str, status: int, text: str, shop: list[str], capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["policy", "check", *asked.split(), *shop]) == status
     output = capsys.readouterr()
-    assert said in (output.err if status == 1 else output.out)
+    assert text in (output.err if status == 1 else output.out)
 
 
 def test_matrix_and_diff(shop: list[str], tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

@@ -67,7 +67,7 @@ def test_the_matrix_has_all_workloads(repository: Path, space: str, capsys: pyte
 
 
 @pytest.mark.parametrize(
-    ("command", "status", "said"),
+    ("command", "status", "text"),
     [
         ("policy check jobs/report web 80", 0, "allowed: jobs/report → Service default/web → default/web tcp/8080"),
         ("policy check db web 80", 2, "NetworkPolicy default/web, no ingress rule allows it"),
@@ -78,10 +78,10 @@ def test_the_matrix_has_all_workloads(repository: Path, space: str, capsys: pyte
     ],
 )
 def test_each_command(
-    repository: Path, command: str, status: int, said: str, capsys: pytest.CaptureFixture[str]
+    repository: Path, command: str, status: int, text: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     assert main([*command.format(repository).split(), f"--from-dir={repository}"]) == status
-    assert said in capsys.readouterr().out
+    assert text in capsys.readouterr().out
 
 
 def test_a_pod_that_gets_no_port_is_named(repository: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -94,7 +94,7 @@ def test_a_pod_that_gets_no_port_is_named(repository: Path, capsys: pytest.Captu
 
 
 @pytest.mark.parametrize(
-    ("place", "flags", "policy", "said"),
+    ("place", "flags", "policy", "text"),
     [
         ("deploy/base/policy.yaml", "", POLICY, "two pods or workloads with a port are required"),
         ("deploy/base/web.yaml", "--port=http", POLICY, "no container has a port called http"),
@@ -105,9 +105,9 @@ def test_a_pod_that_gets_no_port_is_named(repository: Path, capsys: pytest.Captu
     ids=["no pods", "no such port", "only templates", "a policy is no YAML", "a policy is malformed"],
 )
 def test_no_result_is_an_error(
-    repository: Path, place: str, flags: str, policy: str, said: str, capsys: pytest.CaptureFixture[str]
+    repository: Path, place: str, flags: str, policy: str, text: str, capsys: pytest.CaptureFixture[str]
 ) -> None:
     (repository / "deploy/base/policy.yaml").write_text(policy)
     assert main(["policy", "matrix", f"--from-dir={repository / place}", *flags.split()]) == 1
     out, err = capsys.readouterr()
-    assert (out, said in err) == ("", True), err
+    assert (out, text in err) == ("", True), err

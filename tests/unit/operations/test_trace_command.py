@@ -113,11 +113,11 @@ def traced(world: tuple[ControllerState, Run], line: str) -> tuple[int, str]:
 )
 def test_both_commands(world: tuple[ControllerState, Run], ends: str, port: int, traces: str, checks: str) -> None:
     expected = 0 if traces.startswith("DELIVERED") else 2
-    status, said = traced(world, f"{ends} tcp {port}")
-    assert (status, traces in said) == (expected, True), said
+    status, text = traced(world, f"{ends} tcp {port}")
+    assert (status, traces in text) == (expected, True), text
     result = check(Checker(world[0]), *ends.split(), str(port))
-    said = "\n".join(result.lines(result.value))
-    assert (result.status, checks in said) == (expected, True), said
+    text = "\n".join(result.lines(result.value))
+    assert (result.status, checks in text) == (expected, True), text
 
 
 @pytest.mark.parametrize(
@@ -137,12 +137,12 @@ def test_both_commands(world: tuple[ControllerState, Run], ends: str, port: int,
     ],
 )
 def test_forms(world: tuple[ControllerState, Run], line: str, begins: str) -> None:
-    status, said = traced(world, line)
-    assert (status, said[: len(begins)]) == (0 if begins.startswith("DELIVERED") else 2, begins), said
+    status, text = traced(world, line)
+    assert (status, text[: len(begins)]) == (0 if begins.startswith("DELIVERED") else 2, begins), text
 
 
 @pytest.mark.parametrize(
-    ("line", "said"),
+    ("line", "text"),
     [
         ("app/client 10.16.0.5 tcp", "tcp needs a port"),
         ("app/client 10.16.0.5 udp 65536", "1 to 65535"),
@@ -155,8 +155,8 @@ def test_forms(world: tuple[ControllerState, Run], line: str, begins: str) -> No
         ("node//nobody 10.16.0.5", "there is no such node"),
     ],
 )
-def test_bad_input(world: tuple[ControllerState, Run], line: str, said: str) -> None:
-    with pytest.raises(InputError, match=said):
+def test_bad_input(world: tuple[ControllerState, Run], line: str, text: str) -> None:
+    with pytest.raises(InputError, match=text):
         traced(world, line)
 
 

@@ -31,7 +31,7 @@ def address(cluster: Cluster, name: str) -> str:
     return str(cluster.get("IP", name)["spec"]["ipAddress"])
 
 
-def refused(cluster: Cluster, pod_key: str) -> str:
+def rejection(cluster: Cluster, pod_key: str) -> str:
     """Return reason and message of the event that reports why a pod has no address."""
     events = [i for i in cluster.state.reactor.items("Pod", pod_key) if type(i).__name__ == "Event"]
     return " ".join(str(e.message) for e in events if e.reason == "AcquireAddressFailed")  # type: ignore[union-attr]
@@ -60,17 +60,17 @@ def test_a_pod_costs_two_writes() -> None:
     cluster = ready()
     cluster.written.clear()
     cluster.apply(pod("a/p", "n-1"))
-    told = []
+    reported = []
     while cluster.api.events or cluster.touched.rows or cluster.touched.objects:
         cluster.hear()
-        told += [item for item in cluster.state.reactor.items("Pod", "a/p") if isinstance(item, Event)]
+        reported += [item for item in cluster.state.reactor.items("Pod", "a/p") if isinstance(item, Event)]
         cluster.commit()
         for key in list(cluster.touched.objects):
             del cluster.touched.objects[key]
             cluster.write(*key)
     writes = [(key, write.verb) for key, write in cluster.written if key[0] in ("IP", "Pod")]
     assert writes == [(("IP", "p.a"), "create"), (("Pod", "a/p"), "patch")]
-    assert told == []
+    assert reported == []
 
 
 def test_the_ip_object_has_kube_ovns_fields() -> None:
@@ -253,7 +253,7 @@ def test_rejected_claims_are_retried_in_order_and_no_others_are() -> None:
         cluster.apply(pod(f"a/late{299 - i:03}"))
         cluster.hear()
     cluster.run()
-    assert "NoAvailableAddress" in refused(cluster, "a/late000")
+    assert "NoAvailableAddress" in rejection(cluster, "a/late000")
     asked = Asked(cluster)
     cluster.delete("Pod", "a/p3").run()
     assert asked.owners == ["late299.a", "late298.a"], "the first in the queue, and one who finds it full again"
@@ -265,17 +265,17 @@ def test_rejected_claims_are_retried_in_order_and_no_others_are() -> None:
     assert asked.owners == ["late297.a", "late296.a", "late295.a"]
     cluster.apply(subnet("s1", cidrBlock="10.21.0.0/22", namespaces=["a"])).run()
     assert len(leases(cluster)) == 1 + 2 + 299
-    assert refused(cluster, "a/late000") == ""
+    assert rejection(cluster, "a/late000") == ""
 
 
 @pytest.mark.parametrize("by", ["pod", "namespace"])
 def test_those_who_wait_for_a_pool_are_answered_in_their_order(by: str) -> None:
     spec = {"subnet": "s1", "ips": ["10.21.0.3..10.21.0.4"], "namespaces": ["a"] if by == "namespace" else []}
-    wish = {"ip_pool": "p"} if by == "pod" else {}
+    requested = {"ip_pool": "p"} if by == "pod" else {}
     cluster = ready({"kind": "IPPool", "metadata": {"name": "p"}, "spec": spec})
     for i in range(50):
-        cluster.apply(pod(f"a/q{i:02}", **wish)).run()
-    assert "ippool p" in refused(cluster, "a/q49")
+        cluster.apply(pod(f"a/q{i:02}", **requested)).run()
+    assert "ippool p" in rejection(cluster, "a/q49")
     asked = Asked(cluster)
     cluster.delete("Pod", "a/q00").run()
     assert asked.owners == ["q02.a", "q03.a"], "the first in the queue, and one who finds it empty again"
@@ -289,34 +289,34 @@ def test_those_who_wait_for_a_pool_are_answered_in_their_order(by: str) -> None:
 
 def test_a_static_address_that_becomes_free() -> None:
     cluster = ready(pod("a/p1"), pod("a/p2", ip_address="10.21.0.2"), *(pod(f"a/q{i}") for i in range(5)))
-    assert "AddressConflict" in refused(cluster, "a/p2")
+    assert "AddressConflict" in rejection(cluster, "a/p2")
     cluster.delete("Pod", "a/p1").run()
     assert address(cluster, "p2.a") == "10.21.0.2"
-    assert "NoAvailableAddress" in refused(cluster, "a/q4")
+    assert "NoAvailableAddress" in rejection(cluster, "a/q4")
 
 
 def test_a_smaller_request_is_not_blocked_by_a_larger_one() -> None:
     cluster = ready(*(pod(f"b/p{i}") for i in range(3)), pod("b/both"), pod("b/six", ip_family="ipv6"))
-    assert "NoAvailableAddress" in refused(cluster, "b/both")
+    assert "NoAvailableAddress" in rejection(cluster, "b/both")
     assert address(cluster, "six.b") == "fd22::5"
     cluster.apply(pod("b/s2", ip_family="ipv6"), pod("b/s3", ip_family="ipv6")).run()
-    assert "NoAvailableAddress" in refused(cluster, "b/s3")
+    assert "NoAvailableAddress" in rejection(cluster, "b/s3")
     cluster.delete("Pod", "b/six").run()
     assert address(cluster, "s3.b") == "fd22::5"
-    assert "NoAvailableAddress" in refused(cluster, "b/both")
+    assert "NoAvailableAddress" in rejection(cluster, "b/both")
 
 
 def test_no_warning_before_the_controller_has_created_its_own_subnets() -> None:
     cluster = Cluster()
     cluster.apply(*BASE, pod("a/p")).hear()
-    assert [refused(cluster, "a/p"), events(cluster, "Node", "n-1")] == ["", []]
+    assert [rejection(cluster, "a/p"), events(cluster, "Node", "n-1")] == ["", []]
     cluster.run()
     assert (address(cluster, "p.a"), cluster.get("IP", "p.a")["spec"]["subnet"]) == ("10.16.0.2", "ovn-default")
 
 
 def test_a_subnet_that_comes_late() -> None:
     cluster = ready(pod("a/p1", logical_switch="later"))
-    assert "NoSubnet" in refused(cluster, "a/p1")
+    assert "NoSubnet" in rejection(cluster, "a/p1")
     cluster.apply(subnet("later", cidrBlock="10.40.0.0/24")).run()
     assert address(cluster, "p1.a") == "10.40.0.2"
 
@@ -357,7 +357,7 @@ def test_other_leases_are_never_deleted_and_never_given_away(foreign: Json) -> N
     assert {obj["spec"]["ipAddress"] for obj in leases(cluster).values() if obj["spec"]["subnet"] == "s1"} == {
         f"10.21.0.{i}" for i in range(2, 7)
     }
-    assert [i for i in range(5) if refused(cluster, f"a/p{i}")] == [4]
+    assert [i for i in range(5) if rejection(cluster, f"a/p{i}")] == [4]
 
 
 def test_a_reservation_waits_for_its_pod() -> None:
@@ -384,7 +384,7 @@ def test_a_reservation_without_an_address_is_given_one() -> None:
 def test_a_reservation_that_is_not_what_the_pod_asks_for() -> None:
     cluster = ready(reserved({"ovn.kubernetes.io/ip_reserved": "true"}), pod("a/vm", "n-1", ip_address="10.21.0.4"))
     assert address(cluster, "vm.a") == "10.21.0.6"
-    assert "reservation" in refused(cluster, "a/vm")
+    assert "reservation" in rejection(cluster, "a/vm")
     assert "ovn.kubernetes.io/allocated" not in cluster.get("Pod", "a/vm")["metadata"]["annotations"]
 
 
@@ -445,15 +445,15 @@ class Histories(RuleBasedStateMachine):
 
     @rule(data=st.data())
     def somebody_deletes_a_lease(self, data: st.DataObject) -> None:
-        ours = sorted(set(leases(self.cluster)) - {"vm.a", "node-n-1"})
-        if ours:
-            self.cluster.delete("IP", data.draw(st.sampled_from(ours)))
+        owned = sorted(set(leases(self.cluster)) - {"vm.a", "node-n-1"})
+        if owned:
+            self.cluster.delete("IP", data.draw(st.sampled_from(owned)))
 
     @rule(data=st.data())
     def a_finalizer_of_before(self, data: st.DataObject) -> None:
-        ours = [name for name, obj in leases(self.cluster).items() if not obj["metadata"].get("deletionTimestamp")]
+        owned = [name for name, obj in leases(self.cluster).items() if not obj["metadata"].get("deletionTimestamp")]
         if self.finalizers:
-            name = data.draw(st.sampled_from(sorted(ours)))
+            name = data.draw(st.sampled_from(sorted(owned)))
             self.cluster.api.patch("IP", name, {"metadata": {"finalizers": ["kubeovn.io/kube-ovn-controller"]}})
 
     @rule(
@@ -494,7 +494,7 @@ class Histories(RuleBasedStateMachine):
             if _runs(pods[f"{space}/{name}"])
         }
         found = leases(cluster)
-        waiting = {f"{n}.{s}" for s, _, n in (key.partition("/") for key in pods) if refused(cluster, f"{s}/{n}")}
+        waiting = {f"{n}.{s}" for s, _, n in (key.partition("/") for key in pods) if rejection(cluster, f"{s}/{n}")}
         assert found.keys() - {"vm.a", "node-n-1"} == alive - waiting
         ledger = cluster.state.reactor.allocator.ledger
         spec_of = {name: obj["spec"] for name, obj in found.items()}
@@ -506,12 +506,12 @@ class Histories(RuleBasedStateMachine):
             taken = notes.get("ovn.kubernetes.io/ip_address") == "10.21.0.3"
             full = ledger.usage("s2")
             assert full is not None
-            assert taken or full.v4_available == 0, (name, refused(cluster, "/".join(reversed(name.split(".")))))
+            assert taken or full.v4_available == 0, (name, rejection(cluster, "/".join(reversed(name.split(".")))))
         for key, obj in pods.items():
-            said = obj["metadata"]["annotations"].get("ovn.kubernetes.io/ip_address")
+            text = obj["metadata"]["annotations"].get("ovn.kubernetes.io/ip_address")
             name = "{1}.{0}".format(*key.split("/"))
             if name in found and _runs(obj):
-                assert said == found[name]["spec"]["ipAddress"]
+                assert text == found[name]["spec"]["ipAddress"]
         assert not cluster.state.reactor.allocator._pending
 
 

@@ -65,12 +65,12 @@ def agree(cluster: Cluster, operation: str, new: Json, old: Json | None) -> None
     if old is None:
         cluster.api.patch(kind, key, {"metadata": {"creationTimestamp": LATER}})
     cluster.run()
-    told = list(filter(lasts, warnings(cluster, kind, key)))
-    said = "" if verdict["allowed"] else verdict["status"]["message"]
+    reported = list(filter(lasts, warnings(cluster, kind, key)))
+    text = "" if verdict["allowed"] else verdict["status"]["message"]
     if verdict["allowed"]:
-        assert not told or verdict.get("warnings"), f"admitted without a warning: {operation} {new}"
-    elif not ONLY_BEFORE.search(said):
-        assert warnings(cluster, kind, key), f"refused, though it works: {said}: {operation} {new}"
+        assert not reported or verdict.get("warnings"), f"admitted without a warning: {operation} {new}"
+    elif not ONLY_BEFORE.search(text):
+        assert warnings(cluster, kind, key), f"refused, though it works: {text}: {operation} {new}"
 
 
 @pytest.mark.parametrize("kind", KINDS)

@@ -14,7 +14,7 @@ import pytest
 from ovnbridge.compile.options import Options
 from ovnbridge.model.crd.codec import convert
 from ovnbridge.validation import MalformedReview, answer
-from tests.support.admission import TYPES, accepted, judge, refused, review, warned
+from tests.support.admission import TYPES, accepted, judge, rejected, review, warned
 from tests.support.cluster import Json, ip, merged, pod, subnet, underlay, vpc
 from tests.support.hostile import hostile, pool, vip, workload
 
@@ -45,10 +45,10 @@ BAD_SUBNETS: list[tuple[dict[str, Any], str, tuple[str, ...]]] = [
 
 @pytest.mark.parametrize(("spec", "field", "words"), BAD_SUBNETS, ids=[json.dumps(s) for s, _, _ in BAD_SUBNETS])
 def test_invalid_subnets_are_rejected(spec: dict[str, Any], field: str, words: tuple[str, ...]) -> None:
-    refused(review(judge(), "CREATE", subnet("s", **spec)), field, *words)
+    rejected(review(judge(), "CREATE", subnet("s", **spec)), field, *words)
     good = subnet("s", cidrBlock="10.99.0.0/24")
     accepted(review(judge(), "CREATE", good))
-    refused(review(judge(good), "UPDATE", subnet("s", **spec), good), field, *words)
+    rejected(review(judge(good), "UPDATE", subnet("s", **spec), good), field, *words)
 
 
 GOOD_SUBNETS: list[dict[str, Any]] = [
@@ -79,11 +79,11 @@ def test_a_review_changes_nothing() -> None:
     accepted(review(at, "CREATE", new))
     accepted(review(at, "CREATE", subnet("t", cidrBlock="10.20.0.0/24")))
     at.world.put("Subnet", "s", convert(new, TYPES["Subnet"]))
-    refused(review(at, "CREATE", subnet("t", cidrBlock="10.20.0.0/24")), "spec.cidrBlock", "subnet s")
+    rejected(review(at, "CREATE", subnet("t", cidrBlock="10.20.0.0/24")), "spec.cidrBlock", "subnet s")
     moved = subnet("s", cidrBlock="10.30.0.0/24")
     at.world.put("Subnet", "s", convert(moved, TYPES["Subnet"]))
     accepted(review(at, "CREATE", subnet("t", cidrBlock="10.20.0.0/24")))
-    refused(review(at, "CREATE", subnet("t", cidrBlock="10.30.0.0/24")), "spec.cidrBlock", "subnet s")
+    rejected(review(at, "CREATE", subnet("t", cidrBlock="10.30.0.0/24")), "spec.cidrBlock", "subnet s")
 
 
 def test_many_subnets_are_not_asked_again() -> None:
@@ -94,7 +94,7 @@ def test_many_subnets_are_not_asked_again() -> None:
     accepted(review(at, "CREATE", subnet("s", cidrBlock="10.20.0.0/24")))
     before = at.evaluations
     accepted(review(at, "CREATE", subnet("t", cidrBlock="10.21.0.0/24")))
-    refused(review(at, "CREATE", subnet("t", cidrBlock="10.100.7.0/24")), "spec.cidrBlock", "subnet s7")
+    rejected(review(at, "CREATE", subnet("t", cidrBlock="10.100.7.0/24")), "spec.cidrBlock", "subnet s7")
     assert at.evaluations == before
 
 
@@ -106,7 +106,7 @@ class TestSubnetChanges:
 
     def test_gateway_stays_while_addresses_are_used(self) -> None:
         used = judge(self.old, ip("app/p", "s", "10.20.0.5"))
-        refused(review(used, "UPDATE", self.changed(gateway="10.20.0.2"), self.old), "spec.gateway", "p.app")
+        rejected(review(used, "UPDATE", self.changed(gateway="10.20.0.2"), self.old), "spec.gateway", "p.app")
         accepted(review(judge(self.old), "UPDATE", self.changed(gateway="10.20.0.2"), self.old))
 
     def test_the_controllers_own_defaults_pass(self) -> None:
@@ -115,9 +115,9 @@ class TestSubnetChanges:
         accepted(review(used, "UPDATE", self.old, bare))
 
     def test_vpc_and_kind_of_addresses_stay(self) -> None:
-        refused(review(judge(self.old), "UPDATE", self.changed(vpc="other"), self.old), "spec.vpc", "ovn-cluster")
+        rejected(review(judge(self.old), "UPDATE", self.changed(vpc="other"), self.old), "spec.vpc", "ovn-cluster")
         macs = subnet("s", vlan="v1")
-        refused(review(judge(macs), "UPDATE", self.changed(vlan="v1"), macs), "spec.cidrBlock")
+        rejected(review(judge(macs), "UPDATE", self.changed(vlan="v1"), macs), "spec.cidrBlock")
 
     def test_status_metadata_and_objects_in_deletion_pass(self) -> None:
         broken = subnet("s", cidrBlock="10.16.0.0/24")
@@ -127,14 +127,14 @@ class TestSubnetChanges:
         accepted(review(judge(broken), "UPDATE", dying, broken))
 
     def test_names(self) -> None:
-        refused(review(judge(vpc("v")), "CREATE", subnet("v", **CIDR)), "metadata.name", "vpc v")
-        refused(review(judge(subnet("v", **CIDR)), "CREATE", vpc("v")), "metadata.name", "subnet v")
+        rejected(review(judge(vpc("v")), "CREATE", subnet("v", **CIDR)), "metadata.name", "vpc v")
+        rejected(review(judge(subnet("v", **CIDR)), "CREATE", vpc("v")), "metadata.name", "subnet v")
 
     def test_namespaces_of_the_vpc(self) -> None:
         at = judge(vpc("v", namespaces=["a", "b"]))
         accepted(review(at, "CREATE", subnet("s", vpc="v", namespaces=["a"], **CIDR)))
         wrong = subnet("s", vpc="v", namespaces=["a", "c"], **CIDR)
-        refused(review(at, "CREATE", wrong), "spec", "c", "vpc v")
+        rejected(review(at, "CREATE", wrong), "spec", "c", "vpc v")
 
 
 class TestDeletion:
@@ -144,22 +144,22 @@ class TestDeletion:
         warned(review(judge(old, *leases), "DELETE", old=old), "p2.app, p3.app, p4.app and 2 more")
         accepted(review(judge(old), "DELETE", old=old))
         for name in ("join", "ovn-default"):
-            refused(review(judge(), "DELETE", old=subnet(name, **CIDR)), "", "the cluster requires")
+            rejected(review(judge(), "DELETE", old=subnet(name, **CIDR)), "", "the cluster requires")
 
     def test_vpc_with_subnets(self) -> None:
         old = vpc("v")
         warned(review(judge(old, subnet("s", vpc="v", **CIDR)), "DELETE", old=old), "subnet s")
         broken = subnet("b", vpc="v", cidrBlock="nonsense")
         warned(review(judge(old, broken), "DELETE", old=old), "subnet b")
-        refused(review(judge(), "DELETE", old=vpc("ovn-cluster")), "", "subnet join")
+        rejected(review(judge(), "DELETE", old=vpc("ovn-cluster")), "", "subnet join")
         accepted(review(judge(old, subnet("s", **CIDR)), "DELETE", old=old))
 
     def test_vlan_and_provider_network(self) -> None:
         network = {"kind": "ProviderNetwork", "metadata": {"name": "pn"}, "spec": {"defaultInterface": "eth1"}}
         vlan = {"kind": "Vlan", "metadata": {"name": "v100"}, "spec": {"id": 100, "provider": "pn"}}
         at = judge(network, vlan, subnet("s", vlan="v100", **CIDR))
-        refused(review(at, "DELETE", old=vlan), "", "subnet s")
-        refused(review(at, "DELETE", old=network), "", "vlan v100")
+        rejected(review(at, "DELETE", old=vlan), "", "subnet s")
+        rejected(review(at, "DELETE", old=network), "", "vlan v100")
         accepted(review(judge(network, vlan), "DELETE", old=vlan))
         accepted(review(judge(network), "DELETE", old=network))
 
@@ -192,7 +192,7 @@ class TestVpc:
         ],
     )  # fmt: skip
     def test_bad_routes(self, spec: dict[str, Any], field: str, word: str) -> None:
-        refused(review(judge(), "CREATE", vpc("v", **spec)), field, word)
+        rejected(review(judge(), "CREATE", vpc("v", **spec)), field, word)
 
     def test_good_routes(self) -> None:
         spec = {
@@ -241,14 +241,14 @@ class TestLedger:
     )
     def test_bad_ips(self, spec: dict[str, Any], field: str, word: str) -> None:
         at = judge(self.s, self.held, vip("v", "s", v4ip="10.20.0.77"))
-        refused(review(at, "CREATE", self.lease(**spec)), field, word)
+        rejected(review(at, "CREATE", self.lease(**spec)), field, word)
 
     def test_good_ip_and_its_immutable_fields(self) -> None:
         at = judge(self.s, self.held)
         accepted(review(at, "CREATE", self.lease()))
         accepted(review(at, "UPDATE", self.lease(nodeName="n-2"), self.lease()))
         for field, value in (("v4IpAddress", "10.20.0.7"), ("macAddress", "00:00:00:00:00:09"), ("podName", "z")):
-            refused(
+            rejected(
                 review(at, "UPDATE", self.lease(**{field: value}), self.lease()), f"spec.{field}", "cannot be changed"
             )
 
@@ -263,13 +263,13 @@ class TestLedger:
         ],
     )
     def test_bad_vips(self, spec: dict[str, Any], field: str, word: str) -> None:
-        wish = merged(vip("v", "s"), {"spec": spec})
-        refused(review(judge(self.s, self.held), "CREATE", wish), field, word)
+        requested = merged(vip("v", "s"), {"spec": spec})
+        rejected(review(judge(self.s, self.held), "CREATE", requested), field, word)
 
     def test_the_last_address_of_an_ipv6_network_is_not_given(self) -> None:
         """The last usable one is before it; that a gateway may have it is another matter."""
         at = judge(subnet("d", cidrBlock="10.21.0.0/24,fd21::/112"))
-        refused(review(at, "CREATE", vip("v", "d", v6ip="fd21::ffff")), "spec.v6ip", "broadcast")
+        rejected(review(at, "CREATE", vip("v", "d", v6ip="fd21::ffff")), "spec.v6ip", "broadcast")
         accepted(review(at, "CREATE", vip("v", "d", v6ip="fd21::fffe")))
 
     def test_a_vlan_whose_tag_is_taken(self) -> None:
@@ -282,7 +282,7 @@ class TestLedger:
     def test_an_assigned_vip_stays(self) -> None:
         old = merged(vip("v", "s", v4ip="10.20.0.9"), {"status": {"v4ip": "10.20.0.9"}})
         new = merged(old, {"spec": {"v4ip": "10.20.0.10"}})
-        refused(review(judge(self.s, old), "UPDATE", new, old), "spec.v4ip", "assigned")
+        rejected(review(judge(self.s, old), "UPDATE", new, old), "spec.v4ip", "assigned")
         accepted(review(judge(self.s, old), "UPDATE", merged(old, {"spec": {"selector": ["a:b"]}}), old))
 
     def test_the_controller_fills_in_what_it_assigned(self) -> None:
@@ -302,7 +302,7 @@ class TestLedger:
     )
     def test_bad_pools(self, ips: list[str], field: str, word: str) -> None:
         at = judge(self.s, pool("other", "s", "10.20.0.10..10.20.0.19"))
-        refused(review(at, "CREATE", pool("p", "s", *ips)), field, word)
+        rejected(review(at, "CREATE", pool("p", "s", *ips)), field, word)
 
     def test_good_pool(self) -> None:
         at = judge(self.s, pool("other", "s", "10.20.0.10..10.20.0.19"), pool("far", "t", "10.20.0.20"))
@@ -329,7 +329,7 @@ class TestWorkloads:
         at = judge(ip("other/p", "ovn-default", "10.16.0.5"))
         subject = pod("app/web", **notes) if kind == "Pod" else workload(kind, **notes)
         where = {"Pod": "", "CronJob": "spec.jobTemplate.spec.template."}.get(kind, "spec.template.")
-        refused(review(at, "CREATE", subject), f"{where}metadata.annotations[ovn.kubernetes.io/{name}]", word)
+        rejected(review(at, "CREATE", subject), f"{where}metadata.annotations[ovn.kubernetes.io/{name}]", word)
 
     @pytest.mark.parametrize(
         "notes",
@@ -362,7 +362,7 @@ class TestWorkloads:
         owned = {"metadata": {"ownerReferences": [{"kind": "ReplicaSet", "name": "web", "uid": "1"}]}}
         accepted(review(at, "CREATE", merged(pod("app/web-2", ip_pool="10.16.0.5,10.16.0.7"), owned)))
         full = merged(pod("app/web-2", ip_pool="10.16.0.5,10.16.0.6"), owned)
-        refused(review(at, "CREATE", full), "metadata.annotations[ovn.kubernetes.io/ip_pool]", "web-1.app", "q.other")
+        rejected(review(at, "CREATE", full), "metadata.annotations[ovn.kubernetes.io/ip_pool]", "web-1.app", "q.other")
 
     def test_a_pod_needs_one_free_address_of_a_list_and_a_workload_all(self) -> None:
         """The pod would take the free one; a workload's pods would all need one."""
@@ -372,13 +372,15 @@ class TestWorkloads:
             notes = {"ip_pool": text}
             accepted(review(at, "CREATE", pod("app/w", **notes)))
             for kind in ("Deployment", "StatefulSet", "DaemonSet", "Job"):
-                refused(review(at, "CREATE", workload(kind, **notes)), "spec.template.metadata.annotations", word)
-        refused(review(at, "CREATE", pod("app/w", ip_pool="10.16.0.6,10.17.0.8")), "metadata.annotations", "q.other")
+                rejected(review(at, "CREATE", workload(kind, **notes)), "spec.template.metadata.annotations", word)
+        rejected(review(at, "CREATE", pod("app/w", ip_pool="10.16.0.6,10.17.0.8")), "metadata.annotations", "q.other")
 
     def test_a_pod_that_takes_over_a_vip_has_its_address(self) -> None:
         at = judge(merged(vip("v", "ovn-default", v4ip="10.16.0.9"), {"status": {"v4ip": "10.16.0.9"}}))
         accepted(review(at, "CREATE", pod("app/w", vip="v", ip_address="10.99.0.1", ip_pool="nobody")))
-        refused(review(at, "CREATE", pod("app/w", vip="none", ip_address="10.99.0.1")), "metadata.annotations", "10.99")
+        rejected(
+            review(at, "CREATE", pod("app/w", vip="none", ip_address="10.99.0.1")), "metadata.annotations", "10.99"
+        )
 
     def test_host_network_and_live_migration_pass(self) -> None:
         at = judge(ip("other/p", "ovn-default", "10.16.0.5"))
@@ -416,7 +418,7 @@ def test_the_most_specific_rejection_of_several_subnets_is_reported() -> None:
     pair = [subnet(f"pair-{s}", cidrBlock=f"10.{n}.0.0/28", namespaces=["app"]) for s, n in (("a", 24), ("b", 25))]
     at = judge(*pair, ip("app/q", "pair-a", "10.24.0.2"))
     response = review(at, "CREATE", pod("app/p", ip_address="10.24.0.2"))
-    refused(response, "metadata.annotations", "held by ip q.app")
+    rejected(response, "metadata.annotations", "held by ip q.app")
     assert "pair-b" not in response["status"]["message"]
 
 
@@ -445,4 +447,4 @@ def test_rules_are_rejected_for_their_own_errors_only(kind: str, spec: Json, fie
     at, obj = judge(), {"kind": kind, "metadata": {"name": "x"}, "spec": spec}
     at.world.put("Options", "", Options(enable_anp=True))
     accepted(review(at, "CREATE", obj))
-    refused(review(at, "UPDATE", obj | {"spec": spec | {field: wrong}}, obj), f"spec.{field}")
+    rejected(review(at, "UPDATE", obj | {"spec": spec | {field: wrong}}, obj), f"spec.{field}")

@@ -25,7 +25,7 @@ from tests.support.addresses import (
     stateful_set,
     with_notes,
 )
-from tests.support.admission import TYPES, accepted, refused, review, warned
+from tests.support.admission import TYPES, accepted, rejected, review, warned
 from tests.support.cluster import Cluster, key_of, merged, namespace, pod, subnet
 
 STATIC = "10.21.0.50"
@@ -131,14 +131,14 @@ def test_a_machine_with_a_static_address_migrates():
 def test_neither_gives_a_stopped_machines_address_to_another_workload(other):
     cluster = ready(machine_with(), launcher(0, ip_address=STATIC))
     cluster.delete("Pod", "a/virt-launcher-db-0").run()
-    refused(verdict(cluster, other), "metadata.annotations", "held by ip db.a")
+    rejected(verdict(cluster, other), "metadata.annotations", "held by ip db.a")
     cluster.apply(other).run()
     assert address_of(cluster, key_of(other)[1]) == ""
 
 
 def test_a_pod_does_not_own_the_address_of_a_pod_with_a_longer_name():
     cluster = ready(pod("a/web-1", "n-1", ip_address=STATIC))
-    refused(verdict(cluster, pod("a/web", "n-1", ip_address=STATIC)), "metadata.annotations", "held by ip web-1.a")
+    rejected(verdict(cluster, pod("a/web", "n-1", ip_address=STATIC)), "metadata.annotations", "held by ip web-1.a")
 
 
 def test_a_static_address_in_the_subnet_of_a_named_pool_is_admitted():
@@ -154,7 +154,7 @@ def test_a_stopped_machine_is_renamed_with_a_second_ip_object():
     reservation = {"kind": "IP", "metadata": {"name": "renamed.a", "labels": labels}, "spec": spec}
     warned(verdict(cluster, reservation), "held by ip db.a")
     elsewhere = merged(reservation, {"metadata": {"name": "renamed.b"}, "spec": {"namespace": "b"}})
-    refused(verdict(cluster, elsewhere), "spec.v4IpAddress", "held by ip db.a")
+    rejected(verdict(cluster, elsewhere), "spec.v4IpAddress", "held by ip db.a")
     cluster.apply(reservation).run()
     cluster.delete("IP", "db.a").delete("VirtualMachine", "a/db").apply(machine("a/renamed")).run()
     assert create(cluster, machine_pod("a/new", "renamed", ip_address=spec["ipAddress"])) == spec["ipAddress"]
@@ -332,7 +332,7 @@ def test_a_copy_keeps_the_originals_requests():
     cluster = ready(pod("a/fixed", "n-1", ip_address=STATIC), pod("a/placed", "n-1", logical_switch="s2"))
     assert create(cluster, restored(cluster, "a/placed", "a/placed-copy")) == "10.22.0.3,fd22::3"
     fixed = restored(cluster, "a/fixed", "a/fixed-copy")
-    refused(verdict(cluster, fixed), "metadata.annotations", "held by ip fixed.a")
+    rejected(verdict(cluster, fixed), "metadata.annotations", "held by ip fixed.a")
     cluster.apply(fixed).run()
     assert "fixed.a" in events(cluster, "Pod", "a/fixed-copy", "AcquireAddressFailed")[0]
     cluster.delete("Pod", "a/fixed").run()

@@ -97,8 +97,8 @@ def test_router_advertisements(ovn: Ovn, given: Json, actions: tuple[str, ...]) 
 def claims(ovn: Ovn, port: str, address: str) -> Verdict:
     """A gratuitous ARP: the sender takes the address over."""
     mac = ovn.mac(port)
-    said = f"arp.op == 1 && arp.sha == {mac} && arp.spa == {address} && arp.tpa == {address}"
-    return ovn.inject(port, f"eth.src == {mac} && eth.dst == ff:ff:ff:ff:ff:ff && {said}")
+    text = f"arp.op == 1 && arp.sha == {mac} && arp.spa == {address} && arp.tpa == {address}"
+    return ovn.inject(port, f"eth.src == {mac} && eth.dst == ff:ff:ff:ff:ff:ff && {text}")
 
 
 def test_pods_take_a_vip(ovn: Ovn) -> None:

@@ -37,9 +37,9 @@ def test_the_rows_of_addresses_are_owned(scenario: str, tmp_path: Path, capsys: 
             if not of_address:
                 continue
             name, match = row.get("name"), row.get("match")
-            (ours,) = [c for t, c in made if t == table and (c.get("name"), c.get("match")) == (name, match)]
+            (actual,) = [c for t, c in made if t == table and (c.get("name"), c.get("match")) == (name, match)]
             for column in ("addresses", "port_security", "external_ids", "options", "action", "nexthops"):
-                mine, wanted = as_list(ours.get(column)), as_list(row.get(column))
+                mine, wanted = as_list(actual.get(column)), as_list(row.get(column))
                 if column == "options" and mine:
                     mine = {k: v for k, v in mine.items() if k != "requested-chassis"} or []  # differences.md
                 if column == "addresses" and "arp_proxy" in options:  # the router's port answers: differences.md

@@ -62,7 +62,7 @@ Fix = Callable[[Cluster], object]
 
 
 @pytest.mark.parametrize(
-    ("other", "wish", "said", "fix"),
+    ("other", "requested", "text", "fix"),
     [
         (
             pod("a/q", "n-1", ip_address="10.21.0.9"),
@@ -108,21 +108,23 @@ Fix = Callable[[Cluster], object]
     ],
     ids=["pod", "vip", "reservation", "mac", "range", "gateway", "subnet"],
 )
-def test_a_rejection_names_the_cause_and_ends_with_it(other: Json, wish: dict[str, str], said: str, fix: Fix) -> None:
+def test_a_rejection_names_the_cause_and_ends_with_it(
+    other: Json, requested: dict[str, str], text: str, fix: Fix
+) -> None:
     cluster = ready(other)
-    cluster.apply(pod("a/p", "n-1", **wish)).run()
+    cluster.apply(pod("a/p", "n-1", **requested)).run()
     assert not address(cluster, "p.a")
     (message,) = events(cluster, "Pod", "a/p", "AcquireAddressFailed")
-    assert said in message
-    assert wish.get("mac_address", wish["ip_address"]) in message or said == "NoSubnet"
+    assert text in message
+    assert requested.get("mac_address", requested["ip_address"]) in message or text == "NoSubnet"
     fix(cluster)
     cluster.run()
-    assert address(cluster, "p.a") == wish["ip_address"]
+    assert address(cluster, "p.a") == requested["ip_address"]
     assert not events(cluster, "Pod", "a/p")
 
 
 @pytest.mark.parametrize(
-    "wish",
+    "requested",
     [
         {"ip_address": "nonsense"},
         {"ip_address": "10.21.0.9", "cidr": "10.99.0.0/16"},
@@ -135,10 +137,10 @@ def test_a_rejection_names_the_cause_and_ends_with_it(other: Json, wish: dict[st
     ],
     ids=str,
 )
-def test_what_cannot_be_meant(wish: dict[str, str]) -> None:
-    cluster = ready(pod("a/p", "n-1", **wish))
+def test_what_cannot_be_meant(requested: dict[str, str]) -> None:
+    cluster = ready(pod("a/p", "n-1", **requested))
     (message,) = events(cluster, "Pod", "a/p", "ValidatePodNetworkFailed")
-    assert all(f"ovn.kubernetes.io/{name}" in message or value in message for name, value in wish.items())
+    assert all(f"ovn.kubernetes.io/{name}" in message or value in message for name, value in requested.items())
     assert not address(cluster, "p.a")
     assert port(cluster, "p.a") is None
 
@@ -469,7 +471,7 @@ PAIR = (
 
 
 @pytest.mark.parametrize(
-    ("wish", "said"),
+    ("requested", "text"),
     [
         ({"ip_address": "10.24.0.2"}, ["AddressConflict", "10.24.0.2", "already used by one.pair"]),
         ({"ip_address": "10.25.0.2"}, ["AddressConflict", "10.25.0.2", "already used by two.pair"]),
@@ -480,11 +482,11 @@ PAIR = (
     ],
     ids=str,
 )
-def test_the_most_specific_rejection_of_several_subnets_is_chosen(wish: dict[str, str], said: list[str]) -> None:
+def test_the_most_specific_rejection_of_several_subnets_is_chosen(requested: dict[str, str], text: list[str]) -> None:
     """A taken address of one subnet is not "not in" the other one."""
     cluster = ready(namespace("pair"), *PAIR)
     cluster.apply(pod("pair/one", "n-1", logical_switch="pair-a")).run()
     cluster.apply(pod("pair/two", "n-1", logical_switch="pair-b")).run()
-    cluster.apply(pod("pair/late", "n-1", **wish)).run()
+    cluster.apply(pod("pair/late", "n-1", **requested)).run()
     (message,) = events(cluster, "Pod", "pair/late")
-    assert [word for word in said if word not in message] == []
+    assert [word for word in text if word not in message] == []

@@ -221,13 +221,13 @@ def test_any_history_settles_and_a_restart_changes_nothing(first: list[Any], the
         assert cluster.engine.desired.snapshot() == cluster.engine.recompute().snapshot()
         assert cluster.engine.desired.clashes() == []
     before, leases, written = cluster.memory.snapshot(), held(cluster), len(cluster.written)
-    figures = {n: cluster.state.reactor.allocator.ledger.usage(n) for n in ("s1", "s2", "s8", "s9")}
+    samples = {n: cluster.state.reactor.allocator.ledger.usage(n) for n in ("s1", "s2", "s8", "s9")}
     cluster.start()
     assert cluster.run() == []
     assert cluster.memory.snapshot() == before
     assert cluster.written[written:] == []
     assert held(cluster) == leases
-    assert {n: cluster.state.reactor.allocator.ledger.usage(n) for n in figures} == figures
+    assert {n: cluster.state.reactor.allocator.ledger.usage(n) for n in samples} == samples
 
 
 class Late(RuleBasedStateMachine):

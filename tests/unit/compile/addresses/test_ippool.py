@@ -67,7 +67,7 @@ def test_entries(entries: list[str], first: str, available: tuple[int, str]) -> 
 
 
 @pytest.mark.parametrize(
-    ("spec", "said"),
+    ("spec", "text"),
     [
         (ippool("p", "s1", "10.99.0.1"), "10.99.0.1"),
         (ippool("p", "s1", "10.21.0.9..10.21.0.3"), "10.21.0.9..10.21.0.3"),
@@ -77,10 +77,10 @@ def test_entries(entries: list[str], first: str, available: tuple[int, str]) -> 
         (ippool("p", "gone", "10.21.0.9"), "gone"),
     ],
 )
-def test_invalid_pools_report_it_and_allocate_nothing(spec: Json, said: str) -> None:
+def test_invalid_pools_report_it_and_allocate_nothing(spec: Json, text: str) -> None:
     cluster = ready(spec, pod("a/one", "n-1", ip_pool="p"))
     assert conditions(cluster, "p") == {"Ready": ("False", "UpdateIPAMFailed"), "Error": ("True", "UpdateIPAMFailed")}
-    assert any(said in message for message in events(cluster, "IPPool", "p", "UpdateIPAMFailed"))
+    assert any(text in message for message in events(cluster, "IPPool", "p", "UpdateIPAMFailed"))
     assert any("ippool p" in message for message in events(cluster, "Pod", "a/one", "AcquireAddressFailed"))
     assert not address(cluster, "one.a")
     cluster.apply(ippool("p", "s1", "10.21.0.9")).run()  # the cause ends: the pod is served without being touched

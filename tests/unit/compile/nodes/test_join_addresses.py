@@ -67,8 +67,8 @@ def test_annotations_with_another_address_than_the_lease() -> None:
 def test_two_nodes_annotated_with_the_same_address() -> None:
     """One of them has to take another; it used to be rejected for ever, and kept using its neighbour's address."""
     cluster = Cluster()
-    said = {"allocated": "true", "ip_address": "100.64.0.4"}
-    cluster.apply(*(node(name, f"192.168.0.1{number}", **said) for number, name in enumerate(NAMES, 1))).run()
+    fields = {"allocated": "true", "ip_address": "100.64.0.4"}
+    cluster.apply(*(node(name, f"192.168.0.1{number}", **fields) for number, name in enumerate(NAMES, 1))).run()
     found = addresses(cluster).values()
     assert len(set(found)) == len(NAMES)
     assert "100.64.0.4" in found

@@ -363,13 +363,13 @@ def test_a_failure_is_reported_and_ends_with_its_cause(case: Case, restart: bool
     owner = f"{owner}.{case.network}" if case.network else owner
     assert not address(cluster, owner)
     assert port(cluster, owner) is None
-    (said,) = events(cluster, "Pod", key)
-    assert case.said in said
-    assert events(cluster, "Pod", key, case.reason) == [said]
+    (text,) = events(cluster, "Pod", key)
+    assert case.said in text
+    assert events(cluster, "Pod", key, case.reason) == [text]
     if restart:
         cluster.start()
         cluster.run()
-        assert events(cluster, "Pod", key) == [said]
+        assert events(cluster, "Pod", key) == [text]
     case.ends(cluster)
     cluster.run()
     assert address(cluster, owner) == case.given
@@ -392,8 +392,8 @@ def test_an_ordinal_beyond_the_list() -> None:
     """A pod whose index is beyond the list gets no address; a new pod with a longer list does."""
     cluster = ready(stateful_set("a/web", 2))
     cluster.apply(*(set_pod(f"a/web-{n}", ip_pool="10.21.0.70") for n in (0, 1))).run()
-    (said,) = events(cluster, "Pod", "a/web-1", "AcquireAddressFailed")
-    assert "no address for ordinal 1" in said
+    (text,) = events(cluster, "Pod", "a/web-1", "AcquireAddressFailed")
+    assert "no address for ordinal 1" in text
     cluster.delete("Pod", "a/web-1").apply(set_pod("a/web-1", ip_pool="10.21.0.70,10.21.0.71")).run()
     assert address(cluster, "web-1.a") == "10.21.0.71"
 

@@ -27,7 +27,7 @@ RESERVED = "ovn.kubernetes.io/ip_reserved"
 FINALIZER = "kubeovn.io/kube-ovn-controller"
 
 
-def wish(name: str = "p.a", /, **spec: Any) -> Json:
+def reservation(name: str = "p.a", /, **spec: Any) -> Json:
     """Return an IP object as a user writes it, following Kube-OVN's documentation: unset fields are omitted."""
     own, _, space = name.partition(".")
     return {
@@ -72,7 +72,7 @@ def labels(cluster: Cluster, name: str = "p.a") -> dict[str, str]:
 def test_what_is_asked_for_is_given(
     spec: dict[str, str], v4: str, v6: str, mac: str, marks: dict[str, str], first: str
 ) -> None:
-    made = merged(wish(**spec), {"metadata": {"labels": marks}})
+    made = merged(reservation(**spec), {"metadata": {"labels": marks}})
     cluster = ready(made)
     given = held(cluster)
     if len(marks) == 2 and spec.keys() == {"macAddress"}:  # looks like an answer of a subnet without addresses
@@ -108,7 +108,7 @@ def test_a_pod_is_there_first() -> None:
 
 def test_one_that_is_labelled_as_not_reserved() -> None:
     """ "unless already `false`": filled in for the pod, and deleted with it."""
-    cluster = ready(merged(wish(), {"metadata": {"labels": {RESERVED: "false"}}}), pod("a/p", "n-1"))
+    cluster = ready(merged(reservation(), {"metadata": {"labels": {RESERVED: "false"}}}), pod("a/p", "n-1"))
     assert held(cluster)["v4IpAddress"] == "10.21.0.2"
     assert notes(cluster, "Pod", "a/p")["ip_address"] == "10.21.0.2"
     assert labels(cluster)[RESERVED] == "false"
@@ -122,7 +122,7 @@ def test_for_an_attached_network_of_another_cni() -> None:
     cluster = ready(
         macvlan,
         subnet("s8", cidrBlock="10.28.0.0/24", provider="mv.a"),
-        wish("p.a.mv.a", subnet="s8", v4IpAddress="10.28.0.9"),
+        reservation("p.a.mv.a", subnet="s8", v4IpAddress="10.28.0.9"),
         with_notes(pod("a/p", "n-1"), {"k8s.v1.cni.cncf.io/networks": "mv"}),
     )
     assert (held(cluster, "p.a.mv.a")["v4IpAddress"], held(cluster, "p.a.mv.a")["macAddress"]) == ("10.28.0.9", "")
@@ -133,14 +133,14 @@ def test_node_addresses_are_not_allocated_dynamically() -> None:
     inside = subnet("s3", cidrBlock="172.30.0.0/29", excludeIps=["172.30.0.1"])
     cluster = ready(inside)
     cluster.apply(node("n-9", "172.30.0.2")).run()  # a node that joins does not break a subnet (differences.md)
-    cluster.apply(wish(subnet="s3")).run()
+    cluster.apply(reservation(subnet="s3")).run()
     assert held(cluster)["v4IpAddress"] == "172.30.0.3"
-    cluster.apply(wish("q.a", subnet="s3", v4IpAddress="172.30.0.2")).run()
+    cluster.apply(reservation("q.a", subnet="s3", v4IpAddress="172.30.0.2")).run()
     assert held(cluster, "q.a")["v4IpAddress"] == "172.30.0.2", "asked for, not by chance"
 
 
 def test_a_stateful_sets_pod() -> None:
-    cluster = ready(stateful_set("a/web", 1), wish("web-0.a", v4IpAddress="10.21.0.77", podType="StatefulSet"))
+    cluster = ready(stateful_set("a/web", 1), reservation("web-0.a", v4IpAddress="10.21.0.77", podType="StatefulSet"))
     cluster.apply(set_pod("a/web-0")).run()
     assert notes(cluster, "Pod", "a/web-0")["ip_address"] == "10.21.0.77"
     cluster.delete("Pod", "a/web-0").delete("StatefulSet", "a/web").run()
@@ -158,41 +158,49 @@ def edited(**spec: Any) -> Fix:
 
 
 REFUSALS: dict[str, tuple[Json, str, Fix]] = {
-    "taken by a pod": (wish(v4IpAddress="10.21.0.2"), "already used by q.a", lambda c: c.delete("Pod", "a/q")),
-    "taken by a vip": (wish(v4IpAddress="10.21.0.50"), "already used by vip/v", lambda c: c.delete("Vip", "v")),
+    "taken by a pod": (reservation(v4IpAddress="10.21.0.2"), "already used by q.a", lambda c: c.delete("Pod", "a/q")),
+    "taken by a vip": (reservation(v4IpAddress="10.21.0.50"), "already used by vip/v", lambda c: c.delete("Vip", "v")),
     "taken mac": (
-        wish(v4IpAddress="10.21.0.77", macAddress=MAC),
+        reservation(v4IpAddress="10.21.0.77", macAddress=MAC),
         f"MAC {MAC} in subnet s1 is already used by q.a",
         lambda c: c.delete("Pod", "a/q"),
     ),
-    "out of range": (wish(v4IpAddress="10.99.0.9"), "10.99.0.9 is not in subnet s1", edited(v4IpAddress="10.21.0.9")),
-    "the gateway": (wish(v4IpAddress="10.21.0.1"), "is the gateway of subnet s1", edited(v4IpAddress="10.21.0.9")),
-    "no address": (wish(v4IpAddress="nonsense"), "v4IpAddress", edited(v4IpAddress="10.21.0.9")),
-    "with a mask": (wish(v4IpAddress="10.21.0.9/24"), "v4IpAddress", edited(v4IpAddress="10.21.0.9")),
-    "the other family": (wish(v4IpAddress="fd22::9"), "v4IpAddress", edited(v4IpAddress="10.21.0.9")),
-    "a family that is not there": (wish(v6IpAddress="fd22::9"), "is not in subnet s1", edited(v6IpAddress="")),
-    "no mac": (wish(macAddress="nonsense"), "macAddress", edited(macAddress="")),
+    "out of range": (
+        reservation(v4IpAddress="10.99.0.9"),
+        "10.99.0.9 is not in subnet s1",
+        edited(v4IpAddress="10.21.0.9"),
+    ),
+    "the gateway": (
+        reservation(v4IpAddress="10.21.0.1"),
+        "is the gateway of subnet s1",
+        edited(v4IpAddress="10.21.0.9"),
+    ),
+    "no address": (reservation(v4IpAddress="nonsense"), "v4IpAddress", edited(v4IpAddress="10.21.0.9")),
+    "with a mask": (reservation(v4IpAddress="10.21.0.9/24"), "v4IpAddress", edited(v4IpAddress="10.21.0.9")),
+    "the other family": (reservation(v4IpAddress="fd22::9"), "v4IpAddress", edited(v4IpAddress="10.21.0.9")),
+    "a family that is not there": (reservation(v6IpAddress="fd22::9"), "is not in subnet s1", edited(v6IpAddress="")),
+    "no mac": (reservation(macAddress="nonsense"), "macAddress", edited(macAddress="")),
     "no such subnet": (
-        wish(subnet="gone", v4IpAddress="10.27.0.9"),
+        reservation(subnet="gone", v4IpAddress="10.27.0.9"),
         "subnet gone does not exist",
         lambda c: c.apply(subnet("gone", cidrBlock="10.27.0.0/24")),
     ),
-    "no subnet": (wish(subnet=""), "spec.subnet is required", edited(subnet="s1")),
-    "no such kind of pod": (wish(podType="Deployment"), "podType", edited(podType="")),
+    "no subnet": (reservation(subnet=""), "spec.subnet is required", edited(subnet="s1")),
+    "no such kind of pod": (reservation(podType="Deployment"), "podType", edited(podType="")),
 }
 
 
-@pytest.mark.parametrize(("made", "said", "fix"), REFUSALS.values(), ids=REFUSALS.keys())
+@pytest.mark.parametrize(("made", "text", "fix"), REFUSALS.values(), ids=REFUSALS.keys())
 def test_a_rejection_is_reported_on_the_object_and_on_the_pod_and_ends_with_its_cause(
-    made: Json, said: str, fix: Fix
+    made: Json, text: str, fix: Fix
 ) -> None:
     cluster = ready(pod("a/q", "n-1", mac_address=MAC), vip("v", "s1", v4ip="10.21.0.50"))
     mine = cluster.memory.snapshot()
     cluster.apply(made, pod("a/p", "n-1", logical_switch=made["spec"]["subnet"])).run()
     (message,) = events(cluster, "IP", "p.a", "AcquireAddressFailed")
-    assert said in message
+    assert text in message
     (message,) = events(cluster, "Pod", "a/p", "AcquireAddressFailed")
-    assert said in message
+    assert text in message
     assert cluster.memory.snapshot() == mine, "nothing is made for it"
     assert labels(cluster) == {}
     assert address(cluster, "q.a") == "10.21.0.2"
@@ -210,7 +218,7 @@ def test_a_rejection_is_reported_on_the_object_and_on_the_pod_and_ends_with_its_
 
 @pytest.mark.parametrize("name", ["other", "p.b", "p"])
 def test_one_with_another_name_than_its_pods_port(name: str) -> None:
-    made = merged(wish(v4IpAddress="10.21.0.77"), {"metadata": {"name": name}})
+    made = merged(reservation(v4IpAddress="10.21.0.77"), {"metadata": {"name": name}})
     cluster = ready(made, pod("a/p", "n-1"))
     (message,) = events(cluster, "IP", name)
     assert "p.a" in message
@@ -221,7 +229,7 @@ def test_one_with_another_name_than_its_pods_port(name: str) -> None:
 
 def test_one_that_goes_before_it_is_answered() -> None:
     cluster = ready(pod("a/q", "n-1"))
-    cluster.apply(wish(v4IpAddress="10.21.0.2")).run()
+    cluster.apply(reservation(v4IpAddress="10.21.0.2")).run()
     cluster.delete("IP", "p.a").run()
     cluster.apply(pod("a/p", "n-1")).run()
     assert address(cluster, "p.a") == "10.21.0.3"
@@ -231,7 +239,7 @@ def test_one_that_goes_before_it_is_answered() -> None:
 @pytest.mark.parametrize("crash", [False, True])
 def test_concurrent_requests_for_the_same_address(crash: bool) -> None:
     cluster = ready()
-    cluster.apply(wish(v4IpAddress="10.21.0.77"), pod("a/thief", "n-1", ip_address="10.21.0.77"))
+    cluster.apply(reservation(v4IpAddress="10.21.0.77"), pod("a/thief", "n-1", ip_address="10.21.0.77"))
     cluster.hear(1)
     if crash:
         cluster.start()
@@ -264,7 +272,7 @@ def test_leases_without_the_mark(kind: str) -> None:
 def test_the_finalizer_under_its_old_name(kind: str, deleted: bool) -> None:
     """`kube-ovn-controller`; it is replaced, and keeps nothing that goes."""
     objects = {
-        "IP": wish(v4IpAddress="10.21.0.77"),
+        "IP": reservation(v4IpAddress="10.21.0.77"),
         "IPPool": ippool("p", "s1", "10.21.0.50"),
         "Vip": vip("v", "s1"),
         "Subnet": subnet("s5", cidrBlock="10.25.0.0/24"),
@@ -275,8 +283,8 @@ def test_the_finalizer_under_its_old_name(kind: str, deleted: bool) -> None:
     if deleted:
         cluster.delete(kind, key)
     cluster.run()
-    ours = [FINALIZER] if kind != "IP" and not deleted else ["kube-ovn-controller"] if not deleted else []
-    assert cluster.get(kind, key)["metadata"]["finalizers"] == ["example.com/other", *ours]
+    owned = [FINALIZER] if kind != "IP" and not deleted else ["kube-ovn-controller"] if not deleted else []
+    assert cluster.get(kind, key)["metadata"]["finalizers"] == ["example.com/other", *owned]
     if not deleted:
         cluster.delete(kind, key).run()
         assert cluster.get(kind, key)["metadata"]["finalizers"] == ["example.com/other"]
@@ -286,7 +294,7 @@ def test_the_finalizer_under_its_old_name(kind: str, deleted: bool) -> None:
 @pytest.mark.parametrize("text", ["nonsense", "10.21.0.9/24", "fe80::1%eth0"])
 def test_a_lease_that_cannot_be_read(mark: str, text: str) -> None:
     """Written past the controller: its pod gets another one, or an event; no other pod is affected."""
-    broken = wish(v4IpAddress=text, ipAddress=text, macAddress=MAC)
+    broken = reservation(v4IpAddress=text, ipAddress=text, macAddress=MAC)
     broken["metadata"]["labels"] = {RESERVED: mark, "ovn.kubernetes.io/subnet": "s1"}
     cluster = ready(broken, pod("a/p", "n-1"), pod("a/q", "n-1"))
     assert address(cluster, "q.a").startswith("10.21.0.")
@@ -301,7 +309,7 @@ def test_a_lease_that_cannot_be_read(mark: str, text: str) -> None:
 @pytest.mark.parametrize("mark", ["true", "false"])
 def test_a_lease_without_a_mac(mark: str) -> None:
     """With all that an answered one has: a port of OVN cannot be without."""
-    made = wish(v4IpAddress="10.21.0.77", ipAddress="10.21.0.77")
+    made = reservation(v4IpAddress="10.21.0.77", ipAddress="10.21.0.77")
     made["metadata"]["labels"] = {RESERVED: mark, "ovn.kubernetes.io/subnet": "s1", "s1": ""}
     cluster = ready(made, pod("a/p", "n-1"))
     given = held(cluster)
@@ -313,7 +321,7 @@ def test_a_lease_without_a_mac(mark: str) -> None:
 
 def test_the_subnet_of_a_rejected_reservation_is_fixed() -> None:
     cluster = ready(subnet("s1", cidrBlock="nonsense", namespaces=["a"]))
-    cluster.apply(wish(v4IpAddress="10.21.0.77")).run()
+    cluster.apply(reservation(v4IpAddress="10.21.0.77")).run()
     assert events(cluster, "IP", "p.a") or address(cluster, "p.a") == "10.21.0.77"
     cluster.apply(S1).run()
     assert held(cluster)["v4IpAddress"] == "10.21.0.77"
@@ -321,7 +329,7 @@ def test_the_subnet_of_a_rejected_reservation_is_fixed() -> None:
 
 
 @pytest.mark.parametrize(
-    "said",
+    "text",
     [
         {"v4IpAddress": "10.21.0.2", "podType": ""},
         {"ipAddress": "10.21.0.2", "v4IpAddress": "10.21.0.2"},
@@ -332,14 +340,14 @@ def test_the_subnet_of_a_rejected_reservation_is_fixed() -> None:
     ],
     ids=str,
 )
-def test_an_address_for_something_outside_the_cluster(said: dict[str, str]) -> None:
+def test_an_address_for_something_outside_the_cluster(text: dict[str, str]) -> None:
     """A printer in an office's subnet: its IP object has no pod's name, and usually no MAC. Kube-OVN's start takes it
     for a lease."""
     marks = {RESERVED: "true", "ovn.kubernetes.io/subnet": "s1", "s1": ""}
     printer = {
         "kind": "IP",
         "metadata": {"name": "printer", "labels": marks},
-        "spec": {"subnet": "s1", "podType": "VirtualMachine", **said},
+        "spec": {"subnet": "s1", "podType": "VirtualMachine", **text},
     }
     cluster = ready(printer)
     cluster.apply(pod("a/p"), pod("a/thief", ip_address="10.21.0.2")).run()

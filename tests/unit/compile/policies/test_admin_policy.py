@@ -133,12 +133,12 @@ def test_policies_of_one_priority_are_both_enforced_and_report_it() -> None:
         )
     made.run()
     assert [passes(made, "a", "b", port) for port in (80, 81, 82)] == [False, False, True]
-    said = [item.message for item in made.state.reactor.items("AdminNetworkPolicy", "one") if hasattr(item, "message")]
-    assert said == ["two has the same priority 5: their order is undefined"]
+    text = [item.message for item in made.state.reactor.items("AdminNetworkPolicy", "one") if hasattr(item, "message")]
+    assert text == ["two has the same priority 5: their order is undefined"]
 
 
 @pytest.mark.parametrize(
-    ("tiers", "spec", "said"),
+    ("tiers", "spec", "text"),
     [
         (True, {"priority": 1, "ingress": [{"action": "Deny", "from": [A]}]}, "all its rules are in OVN"),
         (True, {"priority": 100}, "priority 100 must be 0 to 99"),
@@ -151,12 +151,12 @@ def test_policies_of_one_priority_are_both_enforced_and_report_it() -> None:
         (False, {"priority": 1, "ingress": [{"action": "Pass", "from": [A]}]}, "needs an OVN with ACL tiers"),
     ],
 )
-def test_conditions_are_true(tiers: bool, spec: Json, said: str) -> None:
+def test_conditions_are_true(tiers: bool, spec: Json, text: str) -> None:
     made = cluster(tiers=tiers)
     made.apply(policy("AdminNetworkPolicy", "q", **spec)).run()
     status, message, generation = condition(made, "AdminNetworkPolicy", "q")
-    assert said in message
-    assert (status, generation) == ("True" if "all its" in said else "False", 4)
+    assert text in message
+    assert (status, generation) == ("True" if "all its" in text else "False", 4)
     assert passes(made, "a", "b") is (status == "False")
 
 

@@ -104,7 +104,7 @@ def disagreements(cluster: Cluster, objects: list[Json]) -> list[tuple[Any, ...]
     ends = {key: reach.pod(key) for key in every}
     every |= {text: text for text in OUTSIDE}
     ends |= {text: End(text, (text,)) for text in OUTSIDE}
-    judge = PolicyOracle(of("NetworkPolicy", objects), of("Namespace", objects))
+    oracle = PolicyOracle(of("NetworkPolicy", objects), of("Namespace", objects))
     found = []
     for source, one in ends.items():
         for target, other in ends.items():
@@ -113,7 +113,7 @@ def disagreements(cluster: Cluster, objects: list[Json]) -> list[tuple[Any, ...]
             assert one is not None
             assert other is not None
             for protocol, port in PORTS:
-                right = judge.allows(every[source], every[target], protocol, port)
+                right = oracle.allows(every[source], every[target], protocol, port)
                 verdict = reach.verdict(one, other, protocol.lower(), port)
                 if verdict.allowed != right:
                     found.append(

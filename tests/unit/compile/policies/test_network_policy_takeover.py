@@ -31,7 +31,7 @@ async def test_policies_are_replaced_and_match_the_kubernetes_definition(scenari
     assert gone == {g["name"] for g in theirs if "node" not in g["external_ids"]}, "groups of policies alone"
 
     found = json.loads((folder / "k8s.json").read_text())
-    judge = PolicyOracle(found["networkpolicies"], found["namespaces"])
+    oracle = PolicyOracle(found["networkpolicies"], found["namespaces"])
     pods = {f"{p['metadata']['namespace']}/{p['metadata']['name']}": p for p in found["pods"]}
     reach, seen = Reach(state.engine), set()
     for source, one in pods.items():
@@ -40,7 +40,7 @@ async def test_policies_are_replaced_and_match_the_kubernetes_definition(scenari
             if source == target or ends[0] is None or ends[1] is None:
                 continue
             for protocol, port in (("TCP", 80), ("TCP", 9005), ("UDP", 53), ("SCTP", 7)):
-                right = judge.allows(one, other, protocol, port)
+                right = oracle.allows(one, other, protocol, port)
                 assert reach.verdict(*ends, protocol.lower(), port).allowed is right, (source, target, protocol, port)
                 seen.add(right)
     assert seen == {True, False}

@@ -105,14 +105,14 @@ CASES: dict[str, list[Json]] = {
 def test_packets_go_where_kubernetes_lets_them(ovn: Ovn, clean: Cluster, case: str) -> None:
     made = [policy(f"q{number}", "app", spec) for number, spec in enumerate(CASES[case])]
     clean.apply(*made).run()
-    judge = PolicyOracle(made, [namespace("app", team="a"), namespace("there", team="b")])
+    oracle = PolicyOracle(made, [namespace("app", team="a"), namespace("there", team="b")])
     pods = {pod["metadata"]["name"]: pod for pod in PODS}
     seen = set()
     for source, target in (("client", "web"), ("other", "web"), ("far", "web"), ("client", "other"), ("web", "client")):
         for port, form in ((80, "10.30.0.{}"), (8080, "10.30.0.{}"), (80, "fd30::{}")):
             own = {**pods[source], "status": {"podIPs": [{"ip": form.format(ADDRESS[source])}]}}
             other = {**pods[target], "status": {"podIPs": [{"ip": form.format(ADDRESS[target])}]}}
-            right = judge.allows(own, other, "TCP", port)
+            right = oracle.allows(own, other, "TCP", port)
             spaces = {name: pods[name]["metadata"]["namespace"] for name in (source, target)}
             verdict = ovn.trace(f"{source}.{spaces[source]}", form.format(ADDRESS[target]), match=f"tcp.dst == {port}")
             assert verdict.reaches(f"{target}.{spaces[target]}") is right, (source, target, port, form, verdict.text)

@@ -148,7 +148,7 @@ def test_another_vpc_is_left_alone() -> None:
 
 
 @pytest.mark.parametrize(
-    ("spec", "said"),
+    ("spec", "text"),
     [
         ({"vip": "nonsense"}, "vip 'nonsense' is not an address"),
         ({"vip": "192.0.2.9", "ports": []}, "at least one port is required"),
@@ -157,11 +157,11 @@ def test_another_vpc_is_left_alone() -> None:
         ({"vip": "10.20.0.200"}, "reserve it with a Vip of type switch_lb_vip"),
     ],
 )
-def test_errors_are_reported_on_the_rule(spec: Json, said: str) -> None:
+def test_errors_are_reported_on_the_rule(spec: Json, text: str) -> None:
     cluster = ready(*TENANT, rule("r", **spec))
     state, message = condition(cluster, "SwitchLBRule", "r")
     assert state == "False"
-    assert said in message
+    assert text in message
 
 
 def eip(name: str, *, kind: str = "nat", address: str = "172.31.0.50") -> Json:

@@ -70,8 +70,8 @@ def test_an_address_in_use_stays_whatever_becomes_of_its_pool(flag: str) -> None
         assert given(cluster) == "192.0.2.80"
         assert cluster.get("IP", "lb.web.app")["spec"]["v4IpAddress"] == "192.0.2.80"
     cluster.apply(balanced("late", notes=notes, clusterIP="10.96.0.11")).run()
-    (said,) = (item for item in cluster.state.reactor.items("Service", "app/late") if isinstance(item, Event))
-    assert (said.faults[0].waits, said.message) == (True, "IPPool 'few' does not exist or is not valid")
+    (text,) = (item for item in cluster.state.reactor.items("Service", "app/late") if isinstance(item, Event))
+    assert (text.faults[0].waits, text.message) == (True, "IPPool 'few' does not exist or is not valid")
     cluster.apply(IPPOOL).run()
     assert (given(cluster), given(cluster, "late")) == ("192.0.2.80", "192.0.2.81")
 

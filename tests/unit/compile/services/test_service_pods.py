@@ -9,7 +9,7 @@ from tests.support.cluster import Cluster, Json, subnet
 from tests.support.everything import attachment
 from tests.support.scenarios.nodes import ready
 from tests.support.scenarios.services import service
-from tests.support.scenarios.tenancy import told
+from tests.support.scenarios.tenancy import reported
 
 NOTE = "ovn.kubernetes.io/attachmentprovider"
 BY_POD = Options(enable_lb_svc=True, image="example/ovnbridge:1", service_address_pool="outside")
@@ -73,7 +73,7 @@ def test_the_config_map_selects_the_nodes_of_the_pod() -> None:
 
     cluster.apply(with_selector("uplink=a")).run()
     assert "nodeSelector" not in pod_spec()
-    assert "the line 'uplink=a' in nodeSelector" in told(cluster, "app/web", "Service")
+    assert "the line 'uplink=a' in nodeSelector" in reported(cluster, "app/web", "Service")
 
 
 @pytest.mark.parametrize(

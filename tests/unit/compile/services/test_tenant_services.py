@@ -14,10 +14,10 @@ from ovnbridge.engine.world import World
 from ovnbridge.model.crd.codec import convert
 from ovnbridge.node.compile import WITHOUT_KUBE_PROXY
 from ovnbridge.node.compile.options import OPTIONS, NodeOptions
-from tests.support.admission import accepted, judge, refused, review
+from tests.support.admission import accepted, judge, rejected, review
 from tests.support.cluster import Cluster, Json, ip, namespace, pod, subnet
 from tests.support.scenarios.services import vips
-from tests.support.scenarios.tenancy import cluster, listing, told
+from tests.support.scenarios.tenancy import cluster, listing, reported
 
 OWN, NEIGHBOUR, OUTSIDE = "10.32.0.5", "10.32.0.6", "203.0.113.10"
 PODS = (
@@ -60,11 +60,11 @@ def running(*objects: Json, tenancy: str = STRICT, **options: Any) -> Cluster:
 
 
 def warned(found: Cluster, key: str = "mine/web") -> str:
-    return told(found, key, "Service")
+    return reported(found, key, "Service")
 
 
 @pytest.mark.parametrize(
-    ("wish", "message"),
+    ("requested", "message"),
     [
         (service(notes={"switch_lb_vip": NEIGHBOUR}), "ask an administrator for a SwitchLBRule"),
         (service(notes={"router_lb_vip": NEIGHBOUR}), "ask an administrator for a RouterLBRule"),
@@ -76,15 +76,15 @@ def warned(found: Cluster, key: str = "mine/web") -> str:
         (service(notes={"bgp": "true"}), "ovnbridge.io/allow-bgp"),
     ],
 )
-def test_a_service_keeps_its_cluster_ip_and_takes_nothing_else(wish: Json, message: str) -> None:
-    found = running(wish, endpoints(OWN, target="mine/web"))
+def test_a_service_keeps_its_cluster_ip_and_takes_nothing_else(requested: Json, message: str) -> None:
+    found = running(requested, endpoints(OWN, target="mine/web"))
     assert vips(found) == SERVED
     assert message in warned(found)
     at = judge(*found.api.objects.values())
     at.world.put("Options", "", Options(tenancy=STRICT))
-    refused(review(at, "CREATE", wish), "", message)
-    refused(review(at, "UPDATE", wish, service()), "", message)
-    accepted(review(at, "UPDATE", wish | {"spec": wish["spec"] | {"sessionAffinity": "ClientIP"}}, wish))
+    rejected(review(at, "CREATE", requested), "", message)
+    rejected(review(at, "UPDATE", requested, service()), "", message)
+    accepted(review(at, "UPDATE", requested | {"spec": requested["spec"] | {"sessionAffinity": "ClientIP"}}, requested))
 
 
 def test_a_service_that_is_being_deleted_gains_no_external_ip() -> None:
@@ -92,7 +92,7 @@ def test_a_service_that_is_being_deleted_gains_no_external_ip() -> None:
     at.world.put("Options", "", Options(tenancy=STRICT))
     old, new = service(externalIPs=[OUTSIDE, "203.0.113.11"]), service(externalIPs=[OUTSIDE, "203.0.113.12"])
     new["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
-    refused(review(at, "UPDATE", new, old), "spec.externalIPs")
+    rejected(review(at, "UPDATE", new, old), "spec.externalIPs")
     accepted(review(at, "UPDATE", service(externalIPs=[OUTSIDE]), old))
 
 
@@ -151,7 +151,7 @@ def test_nodes_learn_that_tenancy_is_open_again() -> None:
 
 def test_a_grant_that_cannot_be_read_is_reported() -> None:
     found = running(listing(namespace("mine"), "external-ips", "203.0.113.0/33"), service(externalIPs=[OUTSIDE]))
-    assert "'203.0.113.0/33' in annotation ovnbridge.io/external-ips" in told(found, "mine", "Namespace")
+    assert "'203.0.113.0/33' in annotation ovnbridge.io/external-ips" in reported(found, "mine", "Namespace")
     assert "may not use" in warned(found)
 
 
@@ -169,7 +169,7 @@ def test_speakers_follow_the_annotation_only_with_a_grant(space: Json, allowed: 
         if kind in types:
             speaker.world.put(kind, key, convert(obj, types[kind]))
     assert speaker.prefixes() == ({f"{OWN}/32", "10.96.0.9/32"} if allowed else set())
-    assert ("ovnbridge.io/allow-bgp" in told(found, "mine/web")) != allowed
+    assert ("ovnbridge.io/allow-bgp" in reported(found, "mine/web")) != allowed
 
 
 def test_the_service_of_a_rule_has_the_rules_address_regardless_of_its_annotation() -> None:
@@ -231,18 +231,18 @@ RESERVED: Json = {
     ],
 )
 def test_a_load_balancer_gets_only_an_address_for_its_namespace(notes: Json, wanted: str, message: str) -> None:
-    wish = service(notes=notes, type="LoadBalancer", loadBalancerIP=wanted)
-    found = running(PUBLIC, RESERVED, wish, service_address_pool="public")
+    requested = service(notes=notes, type="LoadBalancer", loadBalancerIP=wanted)
+    found = running(PUBLIC, RESERVED, requested, service_address_pool="public")
     assert message in warned(found)
     assert ("status" in found.get("Service", "mine/web")) != bool(message)
 
 
 def test_a_pods_annotation_does_not_become_the_address_of_a_load_balancer() -> None:
-    wish = service(notes={"attachmentprovider": "lan.mine"}, type="LoadBalancer")
+    requested = service(notes={"attachmentprovider": "lan.mine"}, type="LoadBalancer")
     forged = pod("mine/forged", "n-1", phase="Running")
     forged["metadata"]["labels"] = {"app": "lb-svc-web", "service": "web"}
     forged["metadata"]["annotations"] = {"lan.mine.kubernetes.io/ip_address": OUTSIDE}
     lan = subnet("lan", cidrBlock="10.35.0.0/24", provider="lan.mine")
-    found = running(lan, wish, forged, enable_lb_svc=True, image="ovnbridge")
+    found = running(lan, requested, forged, enable_lb_svc=True, image="ovnbridge")
     assert ("Deployment", "mine/lb-svc-web") in found.api.objects
     assert "status" not in found.get("Service", "mine/web")

@@ -97,7 +97,7 @@ def test_edits_and_deletion() -> None:
 
 
 @pytest.mark.parametrize(
-    ("objects", "said"),
+    ("objects", "text"),
     [
         ((dns(),), "ConfigMap vpc-dns-config must contain"),
         ((config(**{"nad-name": ""}), dns()), "lacks nad-name"),
@@ -105,9 +105,9 @@ def test_edits_and_deletion() -> None:
         ((config(), dns("c"), dns()), "VpcDns c already serves Vpc b"),
     ],
 )
-def test_why_there_is_no_server(objects: tuple[Json, ...], said: str) -> None:
+def test_why_there_is_no_server(objects: tuple[Json, ...], text: str) -> None:
     cluster = ready(*PLACE, *objects)
     active, status, message = state(cluster)
     assert (active, status) == (False, "False")
-    assert said in message
+    assert text in message
     assert DEPLOYMENT not in cluster.api.objects

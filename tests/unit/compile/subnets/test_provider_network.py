@@ -75,7 +75,7 @@ def test_which_nodes_are_part_of_it(spec: Json, part: set[str]) -> None:
 
 def test_what_is_unknown_is_preserved() -> None:
     """While no node reports anything: in a cluster that has no agents yet, or in a dump."""
-    said = {
+    fields = {
         "ready": True,
         "readyNodes": ["n-1", "n-2"],
         "conditions": [{"node": "n-2", "type": "Ready", "status": "True", "reason": "InitOVSBridgeSucceeded",
@@ -83,8 +83,8 @@ def test_what_is_unknown_is_preserved() -> None:
         "vlans": ["v"],
     }  # fmt: skip
     cluster = settled(*underlay())
-    cluster.apply({**network(), "status": said}, node("n-1"), node("n-2"), agent("n-1", app="other")).run()
-    assert {k: v for k, v in status(cluster).items() if v} == said
+    cluster.apply({**network(), "status": fields}, node("n-1"), node("n-2"), agent("n-1", app="other")).run()
+    assert {k: v for k, v in status(cluster).items() if v} == fields
     cluster.delete("Node", "n-2").run()
     assert (status(cluster)["ready"], status(cluster)["readyNodes"], states(cluster)) == (True, ["n-1"], {})
     cluster.apply(node("n-2"), agent("n-1")).run()

@@ -99,8 +99,8 @@ def test_annotations_of_pods_follow_their_subnet(before: Json, spec: Json, notes
     cluster = ready(subnet("s1", **before), pod("app/p", "n-1", phase="Running", logical_switch="s1"))
     cluster.apply(subnet("s1", **spec)).run()
     found = cluster.get("Pod", "app/p")["metadata"]["annotations"]
-    told = ("logical_router", "vlan_id", "provider_network")
-    assert {name: found[key] for name in told if (key := f"ovn.kubernetes.io/{name}") in found} == notes
+    reported = ("logical_router", "vlan_id", "provider_network")
+    assert {name: found[key] for name in reported if (key := f"ovn.kubernetes.io/{name}") in found} == notes
 
 
 def test_the_borders_of_a_cidr_that_grows() -> None:

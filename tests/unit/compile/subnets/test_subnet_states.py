@@ -81,8 +81,8 @@ def test_a_subnet_whose_rows_the_database_rejects_is_not_ready() -> None:
     states = {"Validated": ("True", reason), "Ready": ("False", reason), "Error": ("True", reason)}
     assert conditions(cluster, "s1") == states
     assert "constraint violation" in cluster.get("Subnet", "s1")["status"]["conditions"][0]["message"]
-    told = [i for i in cluster.state.reactor.items("Subnet", "s1") if getattr(i, "reason", "") == reason]
-    assert len(told) == 1
+    reported = [i for i in cluster.state.reactor.items("Subnet", "s1") if getattr(i, "reason", "") == reason]
+    assert len(reported) == 1
     cluster.world.put("RowProblem", "Subnet s1", None)
     cluster.run()
     assert conditions(cluster, "s1")["Ready"] == ("True", "ResetLogicalSwitchAclSuccess")

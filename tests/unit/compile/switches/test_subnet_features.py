@@ -645,7 +645,7 @@ def aged(obj: Json, created: str) -> Json:
 
 
 @pytest.mark.parametrize(
-    ("first", "second", "refused"),
+    ("first", "second", "rejected"),
     [
         ({"cidrBlock": "10.17.0.0/16"}, {"cidrBlock": "10.17.9.0/24"}, True),
         ({"cidrBlock": "10.17.9.0/24"}, {"cidrBlock": "10.17.0.0/16"}, True),
@@ -660,7 +660,7 @@ def aged(obj: Json, created: str) -> Json:
     ],
 )
 @pytest.mark.parametrize("order", [1, -1])
-def test_overlapping_subnets(first: Json, second: Json, refused: bool, order: int) -> None:
+def test_overlapping_subnets(first: Json, second: Json, rejected: bool, order: int) -> None:
     """The newer of two subnets of one VPC and one vlan is rejected, in whatever order their events arrive."""
     older, newer = (
         aged(subnet("z", **first), "2026-01-01T00:00:00Z"),
@@ -675,8 +675,8 @@ def test_overlapping_subnets(first: Json, second: Json, refused: bool, order: in
     cluster.start()
     cluster.run()
     assert conditions(cluster, "z")["Ready"][0] == "True"
-    assert conditions(cluster, "a")["Ready"][0] == ("False" if refused else "True")
-    if refused:
+    assert conditions(cluster, "a")["Ready"][0] == ("False" if rejected else "True")
+    if rejected:
         assert "subnet z" in message(cluster, "a")
         cluster.delete("Subnet", "z").run()
         assert conditions(cluster, "a")["Ready"][0] == "True"

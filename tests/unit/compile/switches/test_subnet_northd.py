@@ -90,9 +90,9 @@ def test_dhcp_and_router_advertisements(ovn: Ovn) -> None:
     assert own
     assert all("lease_time = 7" in action for action in own)
     assert any("put_dhcpv6_opts" in f["actions"] and "fd17::11" in f["actions"] for f in ovn.flows("s"))
-    told = [f["actions"] for f in ovn.flows("ovn-cluster") if "put_nd_ra_opts" in f["actions"]]
-    assert told
-    assert all('addr_mode = "slaac"' in action and "prefix = fd17::/64" in action for action in told)
+    reported = [f["actions"] for f in ovn.flows("ovn-cluster") if "put_nd_ra_opts" in f["actions"]]
+    assert reported
+    assert all('addr_mode = "slaac"' in action and "prefix = fd17::/64" in action for action in reported)
     cluster.apply(subnet("s", cidrBlock=spec["cidrBlock"])).run()
     assert not any("put_dhcp" in f["actions"] and '"a.app"' in f["match"] for f in ovn.flows("s"))
     assert any("put_dhcp" in f["actions"] and '"own.app"' in f["match"] for f in ovn.flows("s")), "the pod's own stay"

@@ -42,8 +42,8 @@ def test_a_dual_stack_subnet(ovn: Ovn, router: str) -> None:
     assert answer.reaches("a.app")
     assert ovn.router_mac(f"{router}-s1") in answer.changes
     assert ovn.asks("a.app", "10.17.0.12").reaches("a.app"), "the switch answers for its ports"
-    told = [f for f in ovn.flows(router) if "nd.target == fd17::1" in f["match"] and f'"{router}-s1"' in f["match"]]
-    assert any("nd_na_router" in flow["actions"] for flow in told)
+    reported = [f for f in ovn.flows(router) if "nd.target == fd17::1" in f["match"] and f'"{router}-s1"' in f["match"]]
+    assert any("nd_na_router" in flow["actions"] for flow in reported)
 
 
 def test_a_subnet_with_ipv6_only(ovn: Ovn) -> None:

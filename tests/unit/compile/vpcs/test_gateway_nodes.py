@@ -127,16 +127,16 @@ def test_no_gateway_is_the_active_one_with_ecmp() -> None:
 def test_a_gateway_that_moves_is_reported() -> None:
     cluster = ready(subnet("s1", **CENTRAL))
 
-    def told() -> list[str]:
+    def reported() -> list[str]:
         found = cluster.state.reactor.items("Subnet", "s1")
         return [i.message for i in found if isinstance(i, Event) and i.reason == "SubnetGatewayNodeChanged"]
 
-    assert told() == []
+    assert reported() == []
     cluster.apply(merged(N2, {"status": {"conditions": [{"type": "Ready", "status": "False"}]}}))
     cluster.hear()
-    assert told() == ["gateway node changes from n-2 to n-1"]
+    assert reported() == ["gateway node changes from n-2 to n-1"]
     cluster.run()
-    assert told() == [], "so that it is told again the next time"
+    assert reported() == [], "so that it is told again the next time"
 
 
 @pytest.mark.parametrize(

@@ -60,9 +60,9 @@ def test_of_two_that_take_one_address_the_second_by_name_moves() -> None:
 
 @pytest.mark.parametrize(("remote", "more"), [("10.99.0.1/16", []), ("10.17.3.1/16", ["10.17.0.0/24", "10.17.3.1/16"])])
 def test_what_two_clusters_have_both_is_neither_learned_nor_announced(remote: str, more: list[str]) -> None:
-    said = {"zone": "az1", "gateways": ["n1"], "routes": True, "remote": [remote]}
+    fields = {"zone": "az1", "gateways": ["n1"], "routes": True, "remote": [remote]}
     default = vpc("ovn-cluster")
-    default["metadata"]["annotations"] = {"ovn.kubernetes.io/interconnection": json.dumps(said)}
+    default["metadata"]["annotations"] = {"ovn.kubernetes.io/interconnection": json.dumps(fields)}
     cluster = Cluster()
     cluster.memory.put("NB_Global", options={})
     hidden = subnet("hidden", cidrBlock="10.18.0.0/24", disableInterConnection=True)

@@ -64,12 +64,14 @@ def test_external_port() -> None:
     assert keys(cluster, "Gateway_Chassis") == {"v2-external-chassis-2"}
 
 
-@pytest.mark.parametrize(("spec", "told"), [({"provider": "macvlan.a"}, "macvlan.a"), ({"vpc": "absent"}, "absent")])
-def test_an_external_subnet_without_a_switch(spec: Json, told: str) -> None:
+@pytest.mark.parametrize(
+    ("spec", "reported"), [({"provider": "macvlan.a"}, "macvlan.a"), ({"vpc": "absent"}, "absent")]
+)
+def test_an_external_subnet_without_a_switch(spec: Json, reported: str) -> None:
     external = subnet("external", cidrBlock="172.16.0.0/16", **spec)
     cluster = ready(G1, external, eip("v1-external"), vpc("v1", enableExternal=True))
     assert "v1-external" not in keys(cluster, "Logical_Router_Port")
-    assert told in warnings(cluster, "v1")[0]
+    assert reported in warnings(cluster, "v1")[0]
     assert not status(cluster, "v1")["enableExternal"]
 
 

@@ -154,11 +154,11 @@ def cluster_with(router: str, spec: Json) -> Cluster:
 def outcome(cluster: Cluster, router: str) -> Any:
     """Everything that is written on the VPC or read from it, and everything that is in the database."""
     items = cluster.state.reactor.items("Vpc", router)
-    told = sorted(f"{item.reason} {item.message}" for item in items if getattr(item, "reason", ""))
+    reported = sorted(f"{item.reason} {item.message}" for item in items if getattr(item, "reason", ""))
     status = {**cluster.get("Vpc", router)["status"], "bfdPort": {}}
     notes = {space: cluster.get("Namespace", space)["metadata"].get("annotations") for space in ("a", "b", "else")}
     rows = {key: row for key, row in cluster.memory.snapshot().items() if key[0] != "HA_Chassis"}
-    return told, status, notes, rows
+    return reported, status, notes, rows
 
 
 def hosts(cluster: Cluster, router: str) -> list[str]:

@@ -180,8 +180,8 @@ def test_definitions_of_junk(config: str) -> None:
     cluster = ready(*SETUP, attachment("a/junk", config), networked("a/p", "junk,net"))
     assert address(cluster, "p.a") == "10.21.0.2"
     assert address(cluster, "p.a.net.a.ovn") == "10.29.0.2"
-    said = events(cluster, "Pod", "a/p", "ValidatePodNetworkFailed")
-    assert [("a/junk" in text) for text in said] == ([] if config.startswith('{"') else [True])
+    reported = events(cluster, "Pod", "a/p", "ValidatePodNetworkFailed")
+    assert [("a/junk" in text) for text in reported] == ([] if config.startswith('{"') else [True])
 
 
 def test_a_list_of_plugins() -> None:
@@ -319,8 +319,8 @@ def test_a_family_and_rates_are_checked_for_every_network() -> None:
     rate = networked("a/q", "net", **{"net.a.ovn.kubernetes.io__ingress_rate": "-1"})
     cluster = ready(*SETUP, bad, rate)
     for name in ("p", "q"):
-        (said,) = events(cluster, "Pod", f"a/{name}", "ValidatePodNetworkFailed")
-        assert "net.a.ovn.kubernetes.io/" in said
+        (text,) = events(cluster, "Pod", f"a/{name}", "ValidatePodNetworkFailed")
+        assert "net.a.ovn.kubernetes.io/" in text
         assert address(cluster, f"{name}.a")
         assert not address(cluster, f"{name}.a.net.a.ovn")
 

@@ -9,7 +9,7 @@ from ovnbridge.compile.options import OPEN, STRICT, Options
 from tests.support.admission import judge, review
 from tests.support.cluster import Json, mac_of, namespace, pod, subnet
 from tests.support.everything import everything
-from tests.support.scenarios.tenancy import VICTIM, cluster, listing, told, vip
+from tests.support.scenarios.tenancy import VICTIM, cluster, listing, reported, vip
 from tests.support.trace import OUTSIDE, UNPATCHED, Ovn, at, cluster_of, needs_ovn
 
 CHOICES = {
@@ -31,10 +31,10 @@ def test_what_a_pod_may_not_choose(notes: dict[str, str], message: str) -> None:
     for found in (strict, free):
         found.run()
         found.apply(pod("mine/p", "n-1", **notes)).run()
-    assert message in told(strict, "mine/p")
+    assert message in reported(strict, "mine/p")
     assert strict.engine.desired.row("Logical_Switch_Port", "p.mine") is None
     assert strict.engine.desired.claim("p.mine") is None
-    assert "may not" not in told(free, "mine/p"), "as in Kube-OVN"
+    assert "may not" not in reported(free, "mine/p"), "as in Kube-OVN"
 
 
 @pytest.mark.parametrize(
@@ -67,7 +67,7 @@ def test_what_a_pod_may_choose(space: str, notes: dict[str, str], more: tuple[Js
     found = cluster(STRICT, *more)
     found.run()
     found.apply(pod(f"{space}/p", "n-1", **notes)).run()
-    assert told(found, f"{space}/p") == ""
+    assert reported(found, f"{space}/p") == ""
     assert found.get("IP", f"p.{space}")["spec"]["subnet"] == where
 
 
@@ -125,7 +125,7 @@ def test_port_security_is_widened_only_where_entitled(place: str, notes: dict[st
     (own,), (secured,) = row["addresses"], row["port_security"]
     assert secured.startswith(own), "whatever the pod's annotation says"
     assert (secured != own) == allowed
-    assert bool(told(strict, "mine/p")) == (not allowed and "port_vips" in notes)
+    assert bool(reported(strict, "mine/p")) == (not allowed and "port_vips" in notes)
 
 
 @needs_ovn

@@ -15,7 +15,7 @@ from ovnbridge.node.compile.options import OPTIONS, NodeOptions
 from ovnbridge.node.compile.switch import PodPort
 from tests.support.cluster import Cluster, Json, namespace, pod, subnet, underlay
 from tests.support.everything import made
-from tests.support.scenarios.tenancy import cluster, listing, told
+from tests.support.scenarios.tenancy import cluster, listing, reported
 
 GROUP: Json = {"kind": "SecurityGroup", "metadata": {"name": "trusted"}, "spec": {"allowSameGroupTraffic": True}}
 EDITS = {"security_groups": "trusted", "north_gateway": "10.30.0.9", "layer2_forward": "true"}
@@ -45,7 +45,7 @@ def test_an_edit_of_a_running_pod_changes_no_row(suffix: str, text: str) -> None
     before = effective(found)
     annotate(found, suffix, text)
     assert effective(found) == before
-    assert "ovnbridge.io/" in told(found, "mine/p")
+    assert "ovnbridge.io/" in reported(found, "mine/p")
 
 
 @pytest.mark.parametrize(("suffix", "text"), EDITS.items())
@@ -56,7 +56,7 @@ def test_a_running_pod_keeps_its_rows_when_tenancy_becomes_strict(suffix: str, t
     found.start()
     found.run()
     assert found.memory.snapshot() == before
-    assert "ovnbridge.io/" in told(found, "mine/p")
+    assert "ovnbridge.io/" in reported(found, "mine/p")
 
 
 @pytest.mark.parametrize(("listed", "joins"), [("", False), ("victim", False), ("victim,mine", True), ("*", True)])
@@ -64,7 +64,7 @@ def test_a_security_group_names_the_namespaces_that_may_join(listed: str, joins:
     found = started(STRICT, listing(GROUP, "namespaces", listed), security_groups="trusted")
     assert bool(found.row("Address_Set", "ovn.sg.trusted.associated.v4")["addresses"]) == joins
     assert (("IP", "p.mine") in found.api.objects) == joins
-    assert ("may not use security group trusted" in told(found, "mine/p")) != joins
+    assert ("may not use security group trusted" in reported(found, "mine/p")) != joins
 
 
 def test_a_pod_that_names_another_namespaces_vip_does_not_block_it() -> None:
@@ -100,7 +100,7 @@ POOL: Json = {
 def test_a_static_address_is_no_other_machines(notes: dict[str, str], granted: str, message: str) -> None:
     space = listing(namespace("mine"), "external-ips", granted)
     found = started(STRICT, *LAN, POOL, space, logical_switch="lan", **notes)
-    assert message in told(found, "mine/p")
+    assert message in reported(found, "mine/p")
     assert (("IP", "p.mine") in found.api.objects) != bool(message)
 
 
@@ -111,7 +111,7 @@ def test_a_static_address_is_no_other_machines(notes: dict[str, str], granted: s
 def test_a_node_mirrors_only_to_granted_targets(tenancy: str, targets: str, mirrored: bool) -> None:
     found = started(tenancy, listing(namespace("mine"), "mirror-targets", targets))
     annotate(found, "mirror", "gre://192.0.2.9/7")
-    assert ("may not mirror packets to 192.0.2.9" in told(found, "mine/p")) != mirrored
+    assert ("may not mirror packets to 192.0.2.9" in reported(found, "mine/p")) != mirrored
     world = World(FEATURES.indexes)
     world.put(OPTIONS, "", NodeOptions(node_name="n-1"))
     world.put("Subnet", "join", convert(found.get("Subnet", "join"), Subnet))
@@ -131,4 +131,4 @@ def test_a_policy_logs_at_a_bounded_rate(tenancy: str, rate: int) -> None:
     notes = {"ovn.kubernetes.io/enable_log": "true", "ovn.kubernetes.io/acl_log_meter_rate": "500000"}
     found = started(tenancy, made("NetworkPolicy", "mine/deny", notes, podSelector={}))
     assert [row["rate"] for row in found.database.rows["Meter_Band"].values()] == [rate]
-    assert ("limited to 1000" in told(found, "mine/deny", "NetworkPolicy")) == (tenancy == STRICT)
+    assert ("limited to 1000" in reported(found, "mine/deny", "NetworkPolicy")) == (tenancy == STRICT)

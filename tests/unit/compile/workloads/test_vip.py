@@ -109,7 +109,7 @@ def test_the_mac_of_a_router_port_that_is_older_than_we_are() -> None:
 
 
 @pytest.mark.parametrize(
-    ("spec", "said"),
+    ("spec", "text"),
     [
         (vip("v", ""), "subnet is required"),
         (vip("v", "gone"), "gone"),
@@ -121,16 +121,16 @@ def test_the_mac_of_a_router_port_that_is_older_than_we_are() -> None:
         (vip("v", "s1", macAddress="nonsense"), "nonsense"),
     ],
 )
-def test_rejections_end_when_the_cause_ends(spec: Json, said: str) -> None:
+def test_rejections_end_when_the_cause_ends(spec: Json, text: str) -> None:
     cluster = ready(pod("a/q", "n-1", ip_address="10.21.0.9"))
     cluster.apply(spec).run()
-    assert any(said in message for message in events(cluster, "Vip", "v")), events(cluster, "Vip", "v")
+    assert any(text in message for message in events(cluster, "Vip", "v")), events(cluster, "Vip", "v")
     ready_condition = {c["type"]: c["status"] for c in status(cluster, "v")["conditions"]}
     assert ready_condition["Ready"] == "False"
     assert not status(cluster, "v").get("v4ip")
-    if said == "q.a":
+    if text == "q.a":
         cluster.delete("Pod", "a/q").run()
-    elif said == "gone":
+    elif text == "gone":
         cluster.apply(subnet("gone", cidrBlock="10.27.0.0/24", vpc="x"), vpc("x")).run()
     else:
         cluster.apply(vip("v", "s1", v4ip="10.21.0.77", macAddress="", v6ip="")).run()
@@ -370,8 +370,12 @@ def test_addresses_of_iptables_eips_are_used() -> None:
         "spec": {"externalSubnet": "s1", "natGwDp": "gw", "v4ip": "10.21.0.2", "macAddress": "00:00:00:00:00:09"},
         "status": {"ip": "10.21.0.2", "ready": True},
     }
-    wished = {"kind": "IptablesEIP", "metadata": {"name": "w"}, "spec": {"externalSubnet": "s1", "v4ip": "10.21.0.4"}}
-    cluster = ready(eip, wished, pod("a/thief", "n-1", ip_address="10.21.0.2"), pod("a/p", "n-1"))
+    requested = {
+        "kind": "IptablesEIP",
+        "metadata": {"name": "w"},
+        "spec": {"externalSubnet": "s1", "v4ip": "10.21.0.4"},
+    }
+    cluster = ready(eip, requested, pod("a/thief", "n-1", ip_address="10.21.0.2"), pod("a/p", "n-1"))
     assert address(cluster, "p.a") == "10.21.0.3"
     assert "already used by iptables-eip/e" in events(cluster, "Pod", "a/thief", "AcquireAddressFailed")[0]
     found = cluster.get("Subnet", "s1")["status"]
@@ -412,6 +416,6 @@ def test_a_load_balancers_address_waits_for_the_router_of_an_interconnected_unde
     """It answers with the router's MAC, which is drawn with the router's address."""
     place = subnet("u1", cidrBlock="10.60.0.0/24", vlan="v", u2oInterconnection=True)
     cluster = ready(vip("lb", "u1", type="switch_lb_vip"), *underlay(), place)
-    told = cluster.get("Vip", "lb")
-    macs = {told["spec"]["macAddress"], told["status"]["mac"]}
+    reported = cluster.get("Vip", "lb")
+    macs = {reported["spec"]["macAddress"], reported["status"]["mac"]}
     assert macs == {cluster.row("Logical_Router_Port", "ovn-cluster-u1")["mac"]}

@@ -81,9 +81,9 @@ class TestCodec:
         again = to_object(Decoder(info.type).decode(json.dumps(item)))
         item = json.loads(json.dumps(item, ensure_ascii=False).replace("\\u0000", "\ufffd"))
         for part in ("spec", "status"):
-            ours, theirs = again.get(part, {}), item.get(part, {})
+            actual, theirs = again.get(part, {}), item.get(part, {})
             assert not lost(
-                json.loads(msgspec.json.encode(ours)), theirs, object_schema(info.type)["properties"].get(part, {})
+                json.loads(msgspec.json.encode(actual)), theirs, object_schema(info.type)["properties"].get(part, {})
             )
 
     @ANY_KIND
@@ -228,20 +228,22 @@ def instances(schema: dict[str, Any]) -> st.SearchStrategy[Any]:
             return st.integers(0, 9) | st.text(max_size=5)
 
 
-def lost(ours: Any, theirs: Any, schema: dict[str, Any]) -> bool:
+def lost(actual: Any, theirs: Any, schema: dict[str, Any]) -> bool:
     """Whether something of `theirs` is not in `actual`, apart from empty values and schema defaults."""
     if isinstance(theirs, dict):
         children = schema.get("properties")
         return any(
-            lost((ours or {}).get(name), value, children[name] if children else schema.get("additionalProperties", {}))
+            lost(
+                (actual or {}).get(name), value, children[name] if children else schema.get("additionalProperties", {})
+            )
             for name, value in theirs.items()
         )
     if isinstance(theirs, list):
-        items = ours or []
+        items = actual or []
         return len(items) != len(theirs) or any(
             lost(mine, value, schema["items"]) for mine, value in zip(items, theirs, strict=True)
         )
-    return ours != theirs and (ours is not None or theirs not in (schema.get("default"), "", 0, False))
+    return actual != theirs and (actual is not None or theirs not in (schema.get("default"), "", 0, False))
 
 
 class TestMemory:

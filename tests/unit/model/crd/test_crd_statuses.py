@@ -35,7 +35,7 @@ from tests.support.fields import (
 )
 
 
-class Said(NamedTuple):
+class StatusCase(NamedTuple):
     """The expected status of the last of these objects."""
 
     objects: tuple[Json, ...]
@@ -73,74 +73,80 @@ FULL_VIP = (
 # fd18::/64 has more than a JSON number is sure to hold (RFC 8259, section 6); kubectl would print 1.8e+19.
 _MANY_V6 = 2**53 - 1
 
-STATUS: dict[str, dict[str, Said]] = {
+STATUS: dict[str, dict[str, StatusCase]] = {
     "Vpc": {
-        "standby": Said((V1,), True),
-        "default": Said((vpc("ovn-cluster"),), True),
-        "defaultLogicalSwitch": Said((made(S1, default=True), V1), "s1"),
-        "router": Said((V1,), "v1"),
+        "standby": StatusCase((V1,), True),
+        "default": StatusCase((vpc("ovn-cluster"),), True),
+        "defaultLogicalSwitch": StatusCase((made(S1, default=True), V1), "s1"),
+        "router": StatusCase((V1,), "v1"),
         **{
-            f"{protocol}{session and 'Session'}LoadBalancer": Said((V1,), f"vpc-v1-{protocol}{session}-load")
+            f"{protocol}{session and 'Session'}LoadBalancer": StatusCase((V1,), f"vpc-v1-{protocol}{session}-load")
             for protocol in ("tcp", "udp", "sctp")
             for session in ("", "-sess")
         },
-        "subnets": Said((S1, V1), ["s1"]),
-        "vpcPeerings": Said(PEERED, ["v2"]),
-        "enableExternal": Said(OUTSIDE, True),
-        "extraExternalSubnets": Said((*EXTERNAL, made(V1, enableExternal=True, extraExternalSubnets=["e2"])), ["e2"]),
-        "enableBfd": Said(OUTSIDE, True),
-        "bfdPort": Said((made(V1, bfdPort=BFD),), {"ip": "10.255.255.255", "name": "bfd@v1", "nodes": ["n-1", "n-2"]}),
+        "subnets": StatusCase((S1, V1), ["s1"]),
+        "vpcPeerings": StatusCase(PEERED, ["v2"]),
+        "enableExternal": StatusCase(OUTSIDE, True),
+        "extraExternalSubnets": StatusCase(
+            (*EXTERNAL, made(V1, enableExternal=True, extraExternalSubnets=["e2"])), ["e2"]
+        ),
+        "enableBfd": StatusCase(OUTSIDE, True),
+        "bfdPort": StatusCase(
+            (made(V1, bfdPort=BFD),), {"ip": "10.255.255.255", "name": "bfd@v1", "nodes": ["n-1", "n-2"]}
+        ),
     },
     "Subnet": {
-        "v4availableIPs": Said(USED, 252),
-        "v4availableIPrange": Said(USED, "10.18.0.2-10.18.0.6,10.18.0.8-10.18.0.254"),
-        "v4usingIPs": Said(USED, 1),
-        "v4usingIPrange": Said(USED, "10.18.0.7"),
-        "v6availableIPs": Said(USED, _MANY_V6),
-        "v6availableIPrange": Said(USED, "fd18::2-fd18::6,fd18::8-fd18::ffff:ffff:ffff:fffe"),
-        "v6usingIPs": Said(USED, 1),
-        "v6usingIPrange": Said(USED, "fd18::7"),
-        "activateGateway": Said((CENTRAL,), "n-1"),
-        "dhcpV4OptionsUUID": Said((made(DUAL, enableDHCP=True),), lambda c: uuid_of(c, "IPv4")),
-        "dhcpV6OptionsUUID": Said((made(DUAL, enableDHCP=True),), lambda c: uuid_of(c, "IPv6")),
-        "u2oInterconnectionIP": Said((U2O,), "10.18.0.2"),
-        "u2oInterconnectionMAC": Said((U2O,), field("IP", "u2o-interconnection.ovn-cluster.s2", "spec.macAddress")),
-        "u2oInterconnectionVPC": Said((U2O,), "ovn-cluster"),
-        "natOutgoingPolicyRules": Said((NAT,), [{**NAT_RULE, "ruleID": _RULE_ID}]),
-        "mcastQuerierIP": Said((made(S2, enableMulticastSnoop=True),), "10.18.0.2"),
-        "mcastQuerierMAC": Said(
+        "v4availableIPs": StatusCase(USED, 252),
+        "v4availableIPrange": StatusCase(USED, "10.18.0.2-10.18.0.6,10.18.0.8-10.18.0.254"),
+        "v4usingIPs": StatusCase(USED, 1),
+        "v4usingIPrange": StatusCase(USED, "10.18.0.7"),
+        "v6availableIPs": StatusCase(USED, _MANY_V6),
+        "v6availableIPrange": StatusCase(USED, "fd18::2-fd18::6,fd18::8-fd18::ffff:ffff:ffff:fffe"),
+        "v6usingIPs": StatusCase(USED, 1),
+        "v6usingIPrange": StatusCase(USED, "fd18::7"),
+        "activateGateway": StatusCase((CENTRAL,), "n-1"),
+        "dhcpV4OptionsUUID": StatusCase((made(DUAL, enableDHCP=True),), lambda c: uuid_of(c, "IPv4")),
+        "dhcpV6OptionsUUID": StatusCase((made(DUAL, enableDHCP=True),), lambda c: uuid_of(c, "IPv6")),
+        "u2oInterconnectionIP": StatusCase((U2O,), "10.18.0.2"),
+        "u2oInterconnectionMAC": StatusCase(
+            (U2O,), field("IP", "u2o-interconnection.ovn-cluster.s2", "spec.macAddress")
+        ),
+        "u2oInterconnectionVPC": StatusCase((U2O,), "ovn-cluster"),
+        "natOutgoingPolicyRules": StatusCase((NAT,), [{**NAT_RULE, "ruleID": _RULE_ID}]),
+        "mcastQuerierIP": StatusCase((made(S2, enableMulticastSnoop=True),), "10.18.0.2"),
+        "mcastQuerierMAC": StatusCase(
             (made(S2, enableMulticastSnoop=True),), field("IP", "mcast-querier.s2", "spec.macAddress")
         ),
-        "conditions": Said((S2,), {("Validated", "True"), ("Ready", "True"), ("Error", "Unknown")}),
+        "conditions": StatusCase((S2,), {("Validated", "True"), ("Ready", "True"), ("Error", "Unknown")}),
     },
     "IPPool": {
-        "v4AvailableIPs": Said(POOLED, 3),
-        "v4AvailableIPRange": Said(POOLED, "10.18.0.33-10.18.0.35"),
-        "v4UsingIPs": Said(POOLED, 1),
-        "v4UsingIPRange": Said(POOLED, "10.18.0.32"),
-        "v6AvailableIPs": Said(POOLED, 3),
-        "v6AvailableIPRange": Said(POOLED, "fd18::21-fd18::23"),
-        "v6UsingIPs": Said(POOLED, 1),
-        "v6UsingIPRange": Said(POOLED, "fd18::20"),
-        "conditions": Said(POOLED, {("Ready", "True")}),
+        "v4AvailableIPs": StatusCase(POOLED, 3),
+        "v4AvailableIPRange": StatusCase(POOLED, "10.18.0.33-10.18.0.35"),
+        "v4UsingIPs": StatusCase(POOLED, 1),
+        "v4UsingIPRange": StatusCase(POOLED, "10.18.0.32"),
+        "v6AvailableIPs": StatusCase(POOLED, 3),
+        "v6AvailableIPRange": StatusCase(POOLED, "fd18::21-fd18::23"),
+        "v6UsingIPs": StatusCase(POOLED, 1),
+        "v6UsingIPRange": StatusCase(POOLED, "fd18::20"),
+        "conditions": StatusCase(POOLED, {("Ready", "True")}),
     },
     "Vip": {
-        "type": Said(FULL_VIP, "kube_host_vm_vip"),
-        "v4ip": Said(FULL_VIP, "10.18.0.50"),
-        "v6ip": Said(FULL_VIP, "fd18::2"),
-        "mac": Said(FULL_VIP, "00:00:00:00:00:09"),
-        "selector": Said(FULL_VIP, ["a:b"]),
-        "conditions": Said((merged(VIP, {"spec": {"subnet": "gone"}}),), {("Ready", "False")}),
+        "type": StatusCase(FULL_VIP, "kube_host_vm_vip"),
+        "v4ip": StatusCase(FULL_VIP, "10.18.0.50"),
+        "v6ip": StatusCase(FULL_VIP, "fd18::2"),
+        "mac": StatusCase(FULL_VIP, "00:00:00:00:00:09"),
+        "selector": StatusCase(FULL_VIP, ["a:b"]),
+        "conditions": StatusCase((merged(VIP, {"spec": {"subnet": "gone"}}),), {("Ready", "False")}),
     },
     "Vlan": {
-        "subnets": Said((made(S2, vlan="v10"), underlay("v10", 10)[1]), ["s2"]),
-        "conflict": Said((merged(underlay("a10", 10)[1], {}), underlay("v10", 10)[1]), True),
+        "subnets": StatusCase((made(S2, vlan="v10"), underlay("v10", 10)[1]), ["s2"]),
+        "conflict": StatusCase((merged(underlay("a10", 10)[1], {}), underlay("v10", 10)[1]), True),
     },
     "ProviderNetwork": {
-        "vlans": Said((underlay("v10", 10)[0],), ["v10"]),
+        "vlans": StatusCase((underlay("v10", 10)[0],), ["v10"]),
     },
 }
-SAID = [
+STATUS_CASES = [
     pytest.param(kind, path, said, id=f"{kind}.{path}") for kind, rows in STATUS.items() for path, said in rows.items()
 ]
 
@@ -155,14 +161,14 @@ def uuid_of(cluster: Cluster, protocol: str) -> str:
     return str(found)
 
 
-@pytest.mark.parametrize(("kind", "path", "said"), SAID)
-def test_status(kind: str, path: str, said: Said) -> None:
-    cluster = Cluster().apply(*BASE, *said.objects)
+@pytest.mark.parametrize(("kind", "path", "text"), STATUS_CASES)
+def test_status(kind: str, path: str, text: StatusCase) -> None:
+    cluster = Cluster().apply(*BASE, *text.objects)
     cluster.run()
-    value = field(kind, said.objects[-1]["metadata"]["name"], f"status.{path}")(cluster)
+    value = field(kind, text.objects[-1]["metadata"]["name"], f"status.{path}")(cluster)
     if path == "conditions":
         value = {(condition["type"], condition["status"]) for condition in value}
-    assert value == (said.expected(cluster) if callable(said.expected) else said.expected)
+    assert value == (text.expected(cluster) if callable(text.expected) else text.expected)
 
 
 ELSEWHERE: dict[str, str] = {

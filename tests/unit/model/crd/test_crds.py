@@ -170,15 +170,15 @@ class TestManifests:
 
     @ANY_KIND
     def test_names_scope_and_subresources(self, info: KindInfo, reference: dict[str, Any]) -> None:
-        ours, theirs = definition(info), reference[info.resource.kind]
-        assert ours["metadata"]["name"] == theirs["metadata"]["name"]
-        assert ours["spec"].keys() == theirs["spec"].keys()
-        for part in ours["spec"].keys() - {"versions"}:
-            assert ours["spec"][part] == theirs["spec"][part]
-        assert version_of(ours).keys() | {"subresources"} == version_of(theirs).keys() | {"subresources"}
+        actual, theirs = definition(info), reference[info.resource.kind]
+        assert actual["metadata"]["name"] == theirs["metadata"]["name"]
+        assert actual["spec"].keys() == theirs["spec"].keys()
+        for part in actual["spec"].keys() - {"versions"}:
+            assert actual["spec"][part] == theirs["spec"][part]
+        assert version_of(actual).keys() | {"subresources"} == version_of(theirs).keys() | {"subresources"}
         for part in ("name", "served", "storage"):
-            assert version_of(ours)[part] == version_of(theirs)[part]
-        assert version_of(ours)["subresources"] == version_of(theirs).get("subresources", {})
+            assert version_of(actual)[part] == version_of(theirs)[part]
+        assert version_of(actual)["subresources"] == version_of(theirs).get("subresources", {})
 
     @ANY_KIND
     def test_printer_columns(self, info: KindInfo, reference: dict[str, Any]) -> None:
@@ -191,10 +191,10 @@ class TestManifests:
         kind = info.resource.kind
         assert not [path for path in STRICTER if path.partition(".")[0] == kind and ".status" in path]
         theirs = dict(nodes(version_of(reference[kind])["schema"]["openAPIV3Schema"], kind))
-        ours = dict(nodes(root_schema(info), kind))
-        assert set(ours) == set(theirs)
+        actual = dict(nodes(root_schema(info), kind))
+        assert set(actual) == set(theirs)
         for path, schema in theirs.items():
-            expected, found = keywords(schema), keywords(ours[path])
+            expected, found = keywords(schema), keywords(actual[path])
             rules, expected_rules = found.pop(RULES, []), expected.pop(RULES, [])
             assert all(rule in rules for rule in expected_rules), path
             more = dict(STRICTER.get(path, {}))

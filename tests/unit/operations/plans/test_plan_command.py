@@ -95,9 +95,9 @@ def test_a_changed_object_is_reported_with_its_owner(tmp_path: Path, capsys: pyt
     (tmp_path / "objects.json").write_text(json.dumps(objects))
     assert main(plan(tmp_path, PARITY / "01-basics" / "nb.db")) == 2
     report = json.loads(capsys.readouterr().out)
-    told = {(o["operation"], o.get("table", o.get("kind")), str(o["key"])) for o in report["operations"]}
-    assert ("delete", "Logical_Switch_Port", "c2.cent") in told
-    assert ("delete", "IP", "c2.cent") in told
+    reported = {(o["operation"], o.get("table", o.get("kind")), str(o["key"])) for o in report["operations"]}
+    assert ("delete", "Logical_Switch_Port", "c2.cent") in reported
+    assert ("delete", "IP", "c2.cent") in reported
 
 
 def test_services_are_taken_over(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -144,9 +144,9 @@ def test_a_lost_lease_is_recreated(tmp_path: Path, capsys: pytest.CaptureFixture
     lost["spec"]["podName"] = "stranger"
     (tmp_path / "objects.json").write_text(json.dumps(objects))
     assert main(plan(tmp_path, PARITY / "01-basics" / "nb.db")) == 2
-    told = json.loads(capsys.readouterr().out)["operations"]
-    rows = [operation for operation in told if operation["target"] == "northbound"]
-    writes = {(o["operation"], o["kind"], o["key"]): o["body"] for o in told if o["target"] == "kubernetes"}
+    reported = json.loads(capsys.readouterr().out)["operations"]
+    rows = [operation for operation in reported if operation["target"] == "northbound"]
+    writes = {(o["operation"], o["kind"], o["key"]): o["body"] for o in reported if o["target"] == "kubernetes"}
     assert rows == [], "the pod has its address again, so its port is as it should be"
     made = writes["create", "IP", "web1.dist"]["spec"]
     assert (made["v4IpAddress"], made["macAddress"]) == ("10.17.0.11", "00:00:00:11:00:11")
@@ -278,7 +278,7 @@ def test_natural_keys_may_be_named_by_their_parts(
 
 
 @pytest.mark.parametrize(
-    ("what", "said"),
+    ("what", "text"),
     [
         (("Logical_Switch_Prot", "x"), "did you mean 'Logical_Switch_Port'"),
         (("subnt", "x"), "did you mean 'Subnet'"),
@@ -290,10 +290,10 @@ def test_natural_keys_may_be_named_by_their_parts(
         (("Nonsense", "x"), "neither a table nor a kind"),
     ],
 )
-def test_unknown_names_get_suggestions(what: tuple[str, str], said: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_unknown_names_get_suggestions(what: tuple[str, str], text: str, capsys: pytest.CaptureFixture[str]) -> None:
     status, _, err = explained(capsys, *what)
     assert status == 1
-    assert said in err
+    assert text in err
 
 
 def test_short_names_of_objects(capsys: pytest.CaptureFixture[str]) -> None:
@@ -338,14 +338,14 @@ def test_the_verdict_on_a_row(tmp_path: Path, capsys: pytest.CaptureFixture[str]
             name.replace(":web1.dist", ":other.dist") for name in ([held] if isinstance(held, str) else held)
         ]
     (tmp_path / "nb.json").write_text(json.dumps(database))
-    said = {}
+    text = {}
     for name in ("web1.dist", "web2.dist", "c2.cent", "other.dist", "c1.cent"):
         inputs = ["--from-dir", str(tmp_path), "--nb", str(tmp_path / "nb.json")]
         assert main(["explain", "Logical_Switch_Port", name, *inputs]) == 0
         table, key, verdict = capsys.readouterr().out.splitlines()[:3]
         assert (table, key) == ("table: Logical_Switch_Port", f"key: {name}")
-        said[name] = verdict.removeprefix("verdict: ")
-    assert said == {
+        text[name] = verdict.removeprefix("verdict: ")
+    assert text == {
         "web1.dist": "is missing, and will be added",
         "web2.dist": "differs from the desired row, and will be changed",
         "c2.cent": "no object needs it: it will be deleted",

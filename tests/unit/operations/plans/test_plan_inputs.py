@@ -176,7 +176,7 @@ def test_entries_that_a_new_raft_leader_replaced_do_not_count() -> None:
 
 
 @pytest.mark.parametrize(
-    ("content", "said"),
+    ("content", "text"),
     [
         (b"hello", "neither a database file"),
         (b"", "the file is empty"),
@@ -192,10 +192,10 @@ def test_entries_that_a_new_raft_leader_replaced_do_not_count() -> None:
         (logged(b"CLUSTER", b'{"server_id":"s"}\n'), "just joined"),
     ],
 )
-def test_no_database(content: bytes, said: str, plan: Plan, tmp_path: Path) -> None:
+def test_no_database(content: bytes, text: str, plan: Plan, tmp_path: Path) -> None:
     (tmp_path / "nb").write_bytes(content)
     assert plan(BASICS, tmp_path / "nb") == 1
-    assert said in plan.err
+    assert text in plan.err
     assert plan.report == {}
 
 

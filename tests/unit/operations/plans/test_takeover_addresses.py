@@ -132,14 +132,14 @@ class Written(Site):
     def vip(self, name: str, v4: str, *, mac: str = "", taken: str = "", **spec: Any) -> None:
         """A Vip in sub-dist with its address."""
         mac = mac or self.mac()
-        said = {"type": spec.get("type", ""), "v4ip": v4, "v6ip": "", "mac": mac}
+        fields = {"type": spec.get("type", ""), "v4ip": v4, "v6ip": "", "mac": mac}
         if "selector" in spec:
-            said["selector"] = spec["selector"]
+            fields["selector"] = spec["selector"]
         labels = {"ovn.kubernetes.io/subnet": "sub-dist", "ovn.kubernetes.io/ip_reserved": taken}
         own = {"subnet": "sub-dist", "v4ip": v4, "v6ip": "", "macAddress": mac, "namespace": "", "type": "", **spec}
         meta = {**META, "name": name, "uid": name, "labels": labels}
         self.objects["vips"].append(
-            {"apiVersion": "kubeovn.io/v1", "kind": "Vip", "metadata": meta, "spec": own, "status": said}
+            {"apiVersion": "kubeovn.io/v1", "kind": "Vip", "metadata": meta, "spec": own, "status": fields}
         )
 
     def finish(self, directory: Path) -> tuple[str, str]:

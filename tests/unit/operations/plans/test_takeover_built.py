@@ -232,9 +232,9 @@ def dhcp_and_router_advertisements(site: Built) -> None:
 def nat_outgoing_rules(site: Built) -> None:
     rule = {"match": {"srcIPs": "10.70.0.4", "dstIPs": "10.99.0.0/24"}, "action": "forward"}
     text = 'nr0{"match":{"srcIPs":"10.70.0.4","dstIPs":"10.99.0.0/24"},"action":"forward"}'
-    told = {**rule, "ruleID": hashlib.sha256(text.encode()).hexdigest()[:12]}
+    fields = {**rule, "ruleID": hashlib.sha256(text.encode()).hexdigest()[:12]}
     spec = {"natOutgoing": True, "natOutgoingPolicyRules": [rule]}
-    site.subnet("nr", [V4], status={"natOutgoingPolicyRules": [told]}, **spec)
+    site.subnet("nr", [V4], status={"natOutgoingPolicyRules": [fields]}, **spec)
     site.uplink("nr", ["10.70.0.1/24"])
     site.rule(31000, ALLOW4, subnet="nr")
     site.distributed("nr", joins=ONLY_V4)
@@ -259,8 +259,8 @@ def _u2o(site: Built, name: str, vpc: str = DEFAULT, **spec: Any) -> None:
     """The subnet with the router's address .2, its localnet port and its pair of ports."""
     status = {"v4usingIPs": 1, "v4availableIPs": 252, "v4usingIPrange": "10.70.0.2"}
     status["v4availableIPrange"] = "10.70.0.3-10.70.0.254"
-    told = {"IP": "10.70.0.2", "MAC": MAC.format(5), "VPC": vpc}
-    status |= {f"u2oInterconnection{field}": value for field, value in told.items()}
+    fields = {"IP": "10.70.0.2", "MAC": MAC.format(5), "VPC": vpc}
+    status |= {f"u2oInterconnection{field}": value for field, value in fields.items()}
     _underlay(site, name)
     site.subnet(name, [V4], vpc=vpc, status=status, vlan="v10", u2oInterconnection=True, **spec)
     site.lease(f"u2o-interconnection.{vpc}.{name}", name, "10.70.0.2", MAC.format(5))
@@ -316,13 +316,13 @@ def custom_vpc_with_externals(site: Built) -> None:
     vpc = site.one("vpcs", "vpc1")
     vpc["spec"] |= {"enableExternal": True, "extraExternalSubnets": ["ext"]}
     vpc["status"] |= {"enableExternal": True, "extraExternalSubnets": ["ext"]}
-    told = {"v4Ip": "10.70.0.9", "macAddress": MAC.format(9), "type": "lrp"}
+    fields = {"v4Ip": "10.70.0.9", "macAddress": MAC.format(9), "type": "lrp"}
     labels = {"ovn.kubernetes.io/subnet": "ext", "ovn.kubernetes.io/ovn_eip_type": "lrp"}
-    labels |= {"ovn.kubernetes.io/eip_v4_ip": told["v4Ip"], "ovn.kubernetes.io/eip_v6_ip": ""}
+    labels |= {"ovn.kubernetes.io/eip_v4_ip": fields["v4Ip"], "ovn.kubernetes.io/eip_v6_ip": ""}
     meta = {"name": "vpc1-ext", "labels": labels, "finalizers": ["kubeovn.io/kube-ovn-controller"]}
     eip = {"apiVersion": "kubeovn.io/v1", "kind": "OvnEip", "metadata": meta}
     site.objects["ovn-eips"].append(
-        {**eip, "spec": {**told, "externalSubnet": "ext"}, "status": {**told, "ready": True}}
+        {**eip, "spec": {**fields, "externalSubnet": "ext"}, "status": {**fields, "ready": True}}
     )
     for node in ("node1", "node2"):
         site.one("nodes", node)["metadata"]["labels"]["ovn.kubernetes.io/external-gw"] = "true"
