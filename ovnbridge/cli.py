@@ -49,7 +49,8 @@ def main(argv: Sequence[str] | None = None) -> int:
         description="Joins Kubernetes to OVN. Run roles with --role=controller,cni,…; or one of the commands.",
     )
     parser.add_argument("--version", action="version", version=f"ovnbridge {__version__}")
-    parser.add_argument("--role", metavar="NAME[,NAME…]", help=f"roles to run: {', '.join(sorted(_roles()))}")
+    role_names = ", ".join(sorted(_roles()))
+    parser.add_argument("--role", metavar="NAME[,NAME…]", help=f"roles to run: {role_names}")
     commands = parser.add_subparsers(dest="command", metavar="COMMAND")
     points = {point.name: point for point in entry_points(group="ovnbridge.commands")}
     if find_spec("ovnbridge_lab") is None:
@@ -92,7 +93,8 @@ def _run_roles(names: tuple[str, ...], arguments: list[str]) -> int:
     known = _roles()
     unknown = [name for name in names if name not in known]
     if unknown:
-        print(f"ovnbridge: unknown role {', '.join(unknown)}; known: {', '.join(sorted(known))}", file=sys.stderr)
+        complaint = f"unknown role {', '.join(unknown)}; known: {', '.join(sorted(known))}"
+        print(f"ovnbridge: {complaint}", file=sys.stderr)
         return 2
     roles: list[Role] = [known[name].load() for name in names]
     settings: dict[str, argparse.Namespace] = {}

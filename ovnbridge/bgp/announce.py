@@ -79,7 +79,8 @@ def _subnet(reader: Reader, name: str) -> Iterator[Item]:
         condition.type == "Validated" and condition.status == "True" for condition in subnet.status.conditions
     )
     if validated and reader.query(subnet_policy, name) == CLUSTER:
-        yield from _announcements(*(str(network) for network in address.networks(subnet.spec.cidr_block)))
+        subnet_networks = address.networks(subnet.spec.cidr_block)
+        yield from _announcements(*map(str, subnet_networks))
 
 
 def _pod(reader: Reader, key: str) -> Iterator[Item]:
@@ -115,7 +116,8 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
     if speaker.cluster_ips:
         yield from _announcements(*_hosts(service.spec.cluster_ips or (service.spec.cluster_ip,)))
     if service.spec.type == "LoadBalancer":
-        yield from _announcements(*_hosts(entry.ip for entry in service.status.load_balancer.ingress or ()))
+        ingress_entries = service.status.load_balancer.ingress or ()
+        yield from _announcements(*_hosts(entry.ip for entry in ingress_entries))
 
 
 def _eip(reader: Reader, name: str) -> Iterator[Item]:

@@ -125,7 +125,9 @@ def networks(settings: Settings, have: Iterable[str], want: Iterable[str]) -> li
 
 def configured_networks(running_config: str) -> set[str]:
     """Return the entries for `networks` that the output of `show running-config` contains."""
-    entries = (line.removeprefix("  network ") for line in running_config.splitlines() if line.startswith("  network "))
+    start = "  network "
+    lines = running_config.splitlines()
+    entries = (line.removeprefix(start) for line in lines if line.startswith(start))
     return {entry.strip().replace(_OWN_MAP, VIA) for entry in entries}
 
 

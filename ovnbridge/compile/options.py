@@ -241,7 +241,8 @@ def options(reader: Reader) -> Options:
 
 def options_of(reader: Reader, struct: type[_Own]) -> _Own:
     """Return the values of a feature's own flags (`Feature.options`), or their defaults."""
-    return next((values for values in options(reader).features if type(values) is struct), None) or struct()
+    configured = (values for values in options(reader).features if type(values) is struct)
+    return next(configured, None) or struct()
 
 
 def service_cidrs(reader: Reader) -> tuple[str, ...]:

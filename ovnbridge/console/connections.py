@@ -120,7 +120,8 @@ class Connections:
     async def table(self, viewer: Viewer, wanted: FlowFilter) -> Table:
         """Return the table and the map. The filter sees only what the viewer sees, so it reveals no hidden name."""
         await self._poll()
-        rows = sorted(self._visible(viewer, wanted), key=lambda row: (_ORDER[row.flow.verdict], -row.first.timestamp()))
+        rows = list(self._visible(viewer, wanted))
+        rows.sort(key=lambda row: (_ORDER[row.flow.verdict], -row.first.timestamp()))
         edges = edges_of([row.flow for row in rows])
         nodes = tuple(node for node in self._nodes_of_rows(viewer) if wanted.node in ("", node.node))
         return Table(
@@ -224,7 +225,8 @@ class Connections:
         return tuple(policy for policy in policies if viewer.sees(policy.namespace))
 
     def _find(self, key: _Key) -> Row | None:
-        kept = self._rows["allowed" if key.verdict == "allowed" else "dropped"].get(key) or self._rows["other"].get(key)
+        same_verdict = self._rows["allowed" if key.verdict == "allowed" else "dropped"]
+        kept = same_verdict.get(key) or self._rows["other"].get(key)
         return kept.row() if kept is not None else None
 
 

@@ -95,7 +95,8 @@ def graph(topology: Topology, facts: Facts, findings: Sequence[Finding]) -> Grap
         if item.parent and item.parent not in known:
             items[index] = replace(item, parent="")
     links = (link for link in _links(topology, facts, subnets, roots) if link.source != link.target)
-    drawn = tuple(dict.fromkeys(link for link in links if link.source in known and link.target in known))
+    between_known = (link for link in links if link.source in known and link.target in known)
+    drawn = tuple(dict.fromkeys(between_known))
     return _with_findings(items, drawn, findings, list(_services_and_policies(facts, items)))
 
 

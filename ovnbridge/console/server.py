@@ -178,7 +178,8 @@ class Console:
     async def _trace(self, request: web.Request) -> web.Response:
         viewer = await self._viewer(request)
         question = await _body(request, tracing.Question)
-        seen = viewer.is_tenant and any(_repeats(question, row.flow) for row in await self._connections.recent(viewer))
+        recent_rows = await self._connections.recent(viewer) if viewer.is_tenant else []
+        seen = any(_repeats(question, row.flow) for row in recent_rows)
         work = functools.partial(tracing.trace, question=question, viewer=viewer, seen=seen)
         return _json(await self._snapshots.compute(viewer, work))
 

@@ -288,7 +288,8 @@ def _of_flows(recent: Iterable[Flow]) -> Iterator[_Check]:
         seen = Seen(
             source=source, destination=target, protocol=flow.protocol, nodes=frozenset(), count=1, last=flow.time
         )
-        yield _Check(Change(workload_text(source), workload_text(target), seen.port, False, max(flow.packets, 1)), seen)
+        ends = (workload_text(source), workload_text(target))
+        yield _Check(Change(*ends, seen.port, False, max(flow.packets, 1)), seen)
 
 
 def _of_pairs(checker: Checker, viewer: Viewer, subjects: Set[str]) -> Iterator[_Check]:

@@ -51,7 +51,9 @@ class Memberships:
         if table != "Logical_Switch_Port" or (first := next(iter(self._of(table, key)), None)) is None:
             return ()
         values = self._engine.desired.members(first.table, first.key)[first.column]
-        return ((v.table, v.key) for v in list(values) if isinstance(v, Ref)) if len(values) <= most else ()
+        if len(values) > most:
+            return ()
+        return ((value.table, value.key) for value in list(values) if isinstance(value, Ref))
 
     def there(self, members: set[tuple[str, Atom]]) -> set[tuple[str, Atom]]:
         """Return a port group's members, as (column, value), without the ports that are not inserted yet."""

@@ -23,7 +23,8 @@ _Sample: TypeAlias = tuple[tuple[str, ...], float]
 
 async def publish(metrics: Metrics, state: ControllerState) -> None:
     """Replace the samples of all subnet metrics."""
-    subnets = [subnet for name in sorted(state.world.keys("Subnet")) if (subnet := _validated(state, name)) is not None]
+    validated = (_validated(state, name) for name in sorted(state.world.keys("Subnet")))
+    subnets = [subnet for subnet in validated if subnet is not None]
     counts = ("subnet_name", "protocol", "subnet_cidr")
     await metrics.family(
         "subnet_available_ip_count", "Available addresses in a subnet", counts, map(_available, subnets)
@@ -60,7 +61,10 @@ def _validated(state: ControllerState, name: str) -> Subnet | None:
     subnet = state.world.get("Subnet", name)
     if not isinstance(subnet, Subnet):
         return None
-    return subnet if any(c.type == "Validated" and c.status == "True" for c in subnet.status.conditions) else None
+    for condition in subnet.status.conditions:
+        if condition.type == "Validated" and condition.status == "True":
+            return subnet
+    return None
 
 
 def _place(subnet: Subnet) -> tuple[str, ...]:

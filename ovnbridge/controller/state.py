@@ -293,7 +293,9 @@ class ControllerState:
         if key is not None and held(Ref(table, key)):
             return False
         parent = self.replica.key_of(*row.parent) if row.parent is not None else None
-        return FEATURES.own(table, row) and not any(map(held, FEATURES.scopes(table, row, parent or "")))
+        if not FEATURES.own(table, row):
+            return False
+        return not any(map(held, FEATURES.scopes(table, row, parent or "")))
 
     def owned_rows(self) -> Iterable[tuple[str, Key]]:
         """Return the keys of all existing rows in the tables where features own rows."""

@@ -67,7 +67,8 @@ class Check:
                 wrong[query] = Difference("Query", f"{name}{query.arguments}", kept, right)
             yield []
         # The World may have changed since the comparison, so store freshly computed results.
-        self._engine.mend_queries({query: self.ask(query) for query in wrong if self._engine.answer(query)[0]})
+        answers = {query: self.ask(query) for query in wrong if self._engine.answer(query)[0]}
+        self._engine.mend_queries(answers)
         yield list(wrong.values())
 
     def _unit(self, unit: UnitKey) -> list[Difference]:

@@ -206,7 +206,8 @@ class DesiredStore:
 
     def rules_touched(self) -> bool:
         """Return whether an ACL, port group or address set changed in more than its members."""
-        return any(members is None and key[0] in TRAFFIC_RULES for key, members in self._touched.rows.items())
+        touched_rows = self._touched.rows.items()
+        return any(members is None and key[0] in TRAFFIC_RULES for key, members in touched_rows)
 
     def early(self, table: str, key: Key) -> bool:
         """Return whether a port's insertion must wait, because its policies are not compiled for its VPC yet."""

@@ -220,7 +220,8 @@ class Differ:
         present: Mapping[str, str] = actual.columns.get(column) or {}
         add = {name: entry for name, entry in wanted.items() if present.get(name) != entry}
         remove = {name for name in own if name in present and name not in wanted}
-        return Mutate(table, key, actual.uuid, column, add, frozenset(remove | (add.keys() & present.keys())))
+        overwritten = add.keys() & present.keys()
+        return Mutate(table, key, actual.uuid, column, add, frozenset(remove | overwritten))
 
     def _some_members(
         self, table: str, key: Key, row: Row | None, actual: ActualRow, members: Set[tuple[str, Atom]]

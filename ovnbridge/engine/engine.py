@@ -134,7 +134,8 @@ class Engine:
 
     def causes(self, unit: UnitKey) -> list[Cell]:
         """Return the World cells that a unit depends on, directly or through queries."""
-        return [node for node in self._reachable([unit], lambda n: self._reads.get(n, ())) if isinstance(node, Cell)]
+        dependencies = self._reachable([unit], lambda reader: self._reads.get(reader, ()))
+        return [node for node in dependencies if isinstance(node, Cell)]
 
     def dependants(self, cell: Cell) -> list[UnitKey]:
         """Return the units that depend on a cell, directly or through queries."""

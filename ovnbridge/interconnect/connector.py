@@ -54,7 +54,8 @@ class Interconnector:
 
     def _configuration(self) -> Configuration | None:
         config_map = self._world.get("ConfigMap", f"{self._settings.namespace}/{CONFIG}")
-        secure = any(remote.startswith("ssl:") for remote in northbound_remotes(self._settings.ovn_nb_addr))
+        nb_remotes = northbound_remotes(self._settings.ovn_nb_addr)
+        secure = any(remote.startswith("ssl:") for remote in nb_remotes)
         data = None if config_map is None else config_map.data or {}
         config = configuration(data, "ssl" if secure else "tcp")
         if isinstance(config, str) and config != self._last_problem:

@@ -76,7 +76,8 @@ def wanted(asked: Configuration, north: Rows, south: Rows, before: Interconnecti
 def twins(zone: str, south: Rows) -> list[str]:
     """Return the other zones whose router has the UUID of this zone's. ovn-ic ignores their routes."""
     zones = {uuid: row["name"] for uuid, row in south["Availability_Zone"].items()}
-    routers = {(_zone(row, zones), (row["external_ids"] or {}).get("lr-id")) for row in south["Route"].values()}
+    route_rows = south["Route"].values()
+    routers = {(_zone(row, zones), (row["external_ids"] or {}).get("lr-id")) for row in route_rows}
     return sorted({other for other, router in routers if router and other != zone and (zone, router) in routers})
 
 

@@ -187,7 +187,8 @@ class Ledger:
             candidates = tuple(group for group in candidates if _matches(group, current)) or candidates
         for group in candidates:
             static = dict(zip(_FAMILIES, split(group)))
-            wanted = ",".join(filter(None, (static[version] or kept.get(version, "") for version in _FAMILIES)))
+            by_family = (static[version] or kept.get(version, "") for version in _FAMILIES)
+            wanted = ",".join(filter(None, by_family))
             decision = self._choose_lease(valid, owner, request, wanted, "")
             if isinstance(decision, Lease):
                 self.release(owner)

@@ -167,7 +167,8 @@ def answers(lease: Lease, request: AddressRequest, cidr_block: str | None, pool:
 
 def _matches(group: str, lease: Lease) -> bool:
     """Return whether each address of a static request equals the lease's address of that family."""
-    return all(not text or _same(text, leased) for text, leased in zip(split(group), (lease.v4, lease.v6)))
+    pairs = zip(split(group), (lease.v4, lease.v6))
+    return all(not text or _same(text, leased) for text, leased in pairs)
 
 
 def _same(text: str, other: str) -> bool:

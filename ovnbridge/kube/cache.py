@@ -108,7 +108,8 @@ class Cache:
             selections = [*interest.selections, selection]
             names = {one.name for one in selections}
             by_name = "" not in names and len(names) == len(selections)
-            interest.selections = selections if by_name or all(one.by_labels for one in selections) else [_Selection()]
+            is_selective = by_name or all(selection.by_labels for selection in selections)
+            interest.selections = selections if is_selective else [_Selection()]
         interest.consistent |= consistent
         interest.optional &= optional
         if self._tasks is not None and resource.kind not in self._reflectors:
@@ -180,4 +181,7 @@ class Cache:
 
     def version(self, kind: str, key: str) -> str:
         """Return an object's resourceVersion, or "" if it is unknown."""
-        return next((str(one.versions[key]) for one in self._reflectors.get(kind, ()) if key in one.versions), "")
+        for reflector in self._reflectors.get(kind, ()):
+            if key in reflector.versions:
+                return str(reflector.versions[key])
+        return ""

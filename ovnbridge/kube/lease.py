@@ -169,7 +169,8 @@ class Elector:
                             return
                     backoff.reset()
                     self._problem = ""
-                    wait = min(self._retry * self._random.uniform(0.8, 1.2), self._rival_until() - self._clock())
+                    jittered = self._retry * self._random.uniform(0.8, 1.2)
+                    wait = min(jittered, self._rival_until() - self._clock())
                 except (ApiError, TimeoutError) as error:
                     level = logging.DEBUG if repr(error) == self._problem else logging.WARNING
                     self._problem = repr(error)
@@ -262,7 +263,9 @@ class Elector:
             mine = before.holder_identity == self._identity
             if leading and not mine:
                 return False
-            transitions = 0 if before == _Spec() else (before.lease_transitions or 0) + (0 if mine else 1)
+            transitions = before.lease_transitions or 0
+            if before != _Spec() and not mine:
+                transitions += 1
             body = self._body(metadata, transitions, before.acquire_time if mine else None)
             started = self._clock()
             self._take(await self._request(method, body), started)

@@ -100,7 +100,9 @@ def plan_writes(
     - Without `add_generations`, a status is not written only to add `observedGeneration` to its conditions.
     """
     if actual is None:
-        wanted = body if body is not None else next((i.body for i in items if isinstance(i, Object)), None)
+        wanted = body
+        if wanted is None:
+            wanted = next((item.body for item in items if isinstance(item, Object)), None)
         return () if wanted is None else (Write("create", dict(wanted)),)
     items = tuple(items)
     if unwanted or any(isinstance(item, Absent) for item in items):

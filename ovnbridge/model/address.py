@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import hashlib
 import ipaddress
+import itertools
 import re
 from collections.abc import Iterable, Sequence
 from functools import lru_cache
@@ -304,7 +305,8 @@ def _spans(cidr_block: str) -> dict[int, tuple[int, int]]:
 
 def overlaps(first: str, second: str) -> bool:
     """Return whether two `cidrBlock` values share an address."""
-    return any(a.version == b.version and a.overlaps(b) for a in networks(first) for b in networks(second))
+    pairs = itertools.product(networks(first), networks(second))
+    return any(a.version == b.version and a.overlaps(b) for a, b in pairs)
 
 
 def special_range(cidr_block: str) -> str:

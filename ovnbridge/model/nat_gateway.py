@@ -215,7 +215,8 @@ def binding_of(eip: IptablesEIP) -> Binding | None:
 
 def port_number(text: str) -> int:
     """Return a port number, or 0 if the text is not one."""
-    return int(text) if text.isascii() and text.isdecimal() and len(text) <= 5 and int(text) < 2**16 else 0
+    is_short_number = text.isascii() and text.isdecimal() and len(text) <= 5
+    return int(text) if is_short_number and int(text) < 2**16 else 0
 
 
 def internals(text: str, *, ranges: bool) -> dict[int, str]:
@@ -239,7 +240,8 @@ def translations(rule: Rule) -> tuple[Translation, ...]:
     else:
         status = rule.status
         kind, inside = DNAT, internals(status.internal_ip, ranges=False)
-        ports = (status.protocol.lower() or "tcp", port_number(status.external_port), port_number(status.internal_port))
+        protocol = status.protocol.lower() or "tcp"
+        ports = (protocol, port_number(status.external_port), port_number(status.internal_port))
         if ports[0] not in PROTOCOLS or 0 in ports:
             return ()
     return tuple(
@@ -253,7 +255,9 @@ def entries(obj: IptablesEIP | Rule) -> tuple[Binding | Translation, ...]:
     """Return what the gateway in an object's label must have for it."""
     if isinstance(obj, IptablesEIP):
         return (found,) if (found := binding_of(obj)) else ()
-    return () if obj.metadata.deleting or obj.status.nat_gw_dp != obj.metadata.label(GATEWAY) else translations(obj)
+    if obj.metadata.deleting or obj.status.nat_gw_dp != obj.metadata.label(GATEWAY):
+        return ()
+    return translations(obj)
 
 
 def fingerprint(value: object) -> int:

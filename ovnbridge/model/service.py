@@ -140,7 +140,9 @@ def affinity_seconds(service: Service) -> int:
 
 def by_asked_node(service: Service) -> bool:
     """Return whether a Service has a NodePort with `externalTrafficPolicy: Local`."""
-    return service.spec.external_traffic_policy == "Local" and any(port.node_port for port in service.spec.ports or ())
+    if service.spec.external_traffic_policy != "Local":
+        return False
+    return any(port.node_port for port in service.spec.ports or ())
 
 
 def service_of(found: EndpointSlice) -> tuple[str, ...]:

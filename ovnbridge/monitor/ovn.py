@@ -44,7 +44,9 @@ class ClusterStatus(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def ids(self) -> tuple[str, str]:
         """Short ids of the server and its cluster."""
-        return self.fields.get("Server ID", "").partition(" ")[0], self.fields.get("Cluster ID", "").partition(" ")[0]
+        server_id = self.fields.get("Server ID", "").partition(" ")[0]
+        cluster_id = self.fields.get("Cluster ID", "").partition(" ")[0]
+        return server_id, cluster_id
 
     def figures(self) -> dict[str, float]:
         """Return the metric values, by name without the prefix."""

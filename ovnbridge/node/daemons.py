@@ -22,7 +22,9 @@ _COMMANDS: Final = {"ovs-vswitchd": "version", "ovsdb-server": "version", "ovn-c
 
 def run_directories(remote: str) -> tuple[Path, ...]:
     """Return the directories of control sockets: that of the OVS database socket, and OVN's run directory."""
-    beside = Path(remote.removeprefix("unix:")).parent if remote.startswith("unix:") else Path("/run/openvswitch")
+    beside = Path("/run/openvswitch")
+    if remote.startswith("unix:"):
+        beside = Path(remote.removeprefix("unix:")).parent
     return beside, Path(os.environ.get("OVN_RUNDIR", "/run/ovn"))
 
 
@@ -52,7 +54,8 @@ async def _publish(directories: Sequence[Path], metrics: Metrics, node: str) -> 
 
 
 async def _ask_all(directories: Sequence[Path]) -> dict[str, str | None]:
-    replies = await asyncio.gather(*(_ask(directories, daemon, command) for daemon, command in _COMMANDS.items()))
+    requests = (_ask(directories, daemon, command) for daemon, command in _COMMANDS.items())
+    replies = await asyncio.gather(*requests)
     return dict(zip(_COMMANDS, replies, strict=True))
 
 

@@ -285,7 +285,8 @@ def host_routes(cidrs: Iterable[str], port: NodePort, node: Node, *, local_ips: 
     """Return the desired routes on `ovn0`."""
     node_ips = internal_ips(node)
     local = frozenset(local_ips)
-    join = {str(ipaddress.ip_interface(text).network): ipaddress.ip_interface(text) for text in port.addresses}
+    join_interfaces = map(ipaddress.ip_interface, port.addresses)
+    join = {str(interface.network): interface for interface in join_interfaces}
     gateways = {_version(gateway): gateway for gateway in port.gateways}
     routes = [
         HostRoute(

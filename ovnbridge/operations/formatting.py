@@ -107,7 +107,8 @@ def write_text(state: ControllerState, kind: str, key: str, write: Write) -> str
         return ""
     body = {name: value for name, value in write.body.items() if name not in ("apiVersion", "kind")}
     if write.verb == "create":
-        return _shortened("; ".join(f"{path}: {_short(value)}" for path, value in _leaves(body.get("spec") or {})))
+        leaves = _leaves(body.get("spec") or {})
+        return _shortened("; ".join(f"{path}: {_short(value)}" for path, value in leaves))
     actual = state.world.get(kind, key)
     before = dict(_leaves(msgspec.to_builtins(actual))) if actual is not None else {}
     changes = []

@@ -232,11 +232,13 @@ def _missing_daemons(daemons: Iterable[Daemon]) -> Iterator[Daemon]:
 
 
 def _count(good: Mapping[str, bool]) -> Count:
-    return Count(sum(good.values()), len(good), tuple(sorted(name for name, fine in good.items() if not fine)))
+    failing = tuple(sorted(name for name, fine in good.items() if not fine))
+    return Count(sum(good.values()), len(good), failing)
 
 
 def _is_ready(node: Node) -> bool:
-    return any(condition.type == "Ready" and condition.status == "True" for condition in node.status.conditions or ())
+    conditions = node.status.conditions or ()
+    return any(condition.type == "Ready" and condition.status == "True" for condition in conditions)
 
 
 def _count_healthy(facts: Facts, role: str, subjects: Sequence[str]) -> Count:

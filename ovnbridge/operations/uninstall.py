@@ -240,7 +240,8 @@ class Uninstaller:
         )
 
         async def numbers() -> dict[str, Any]:
-            return dict((await self._connection.get(DAEMON_SET, self._namespace, CLEANER)).get("status") or {})
+            daemon_set = await self._connection.get(DAEMON_SET, self._namespace, CLEANER)
+            return dict(daemon_set.get("status") or {})
 
         def all_ready(status: dict[str, Any]) -> bool:
             wanted = status.get("desiredNumberScheduled", 0)
@@ -425,7 +426,9 @@ def _run(values: argparse.Namespace) -> int:
         message = f"This removes the network from the cluster, {effect}. Add --yes to proceed."
     else:
         done, message = asyncio.run(_uninstall(values, report_step))
-    result = Result(Outcome(done, steps, message), lambda outcome: outcome.message.splitlines(), 0 if done else FAILED)
+    exit_status = 0 if done else FAILED
+    ending = Outcome(done, steps, message)
+    result = Result(ending, lambda outcome: outcome.message.splitlines(), exit_status)
     return show(result, values.output)
 
 

@@ -17,4 +17,5 @@ def listens(control: Path) -> bool:
 
 def kube_ovn_sockets(daemon: str, directory: Path) -> list[Path]:
     """Return the control sockets of running daemons that Kube-OVN started. Their names have the process ID."""
-    return [path for path in directory.glob(f"{daemon}.*.ctl") if not path.is_symlink() and listens(path)]
+    candidates = directory.glob(f"{daemon}.*.ctl")
+    return [path for path in candidates if not path.is_symlink() and listens(path)]

@@ -319,7 +319,8 @@ class OvnController:
         connected = reconnect(run_directory() / "ovn-controller.ctl", "connection-status", "sb")
         if self._certificate is not None:
             if not connected:
-                self._certificate.check((address, _southbound_port()) for address in sorted(self._members))
+                port = _southbound_port()
+                self._certificate.check((address, port) for address in sorted(self._members))
             self._certificate.renew()
         if not connected:
             self._compared = -math.inf  # an upgrade of northd restarts the database too

@@ -118,7 +118,10 @@ class Database:
 
     def tell_again(self) -> None:
         """Publish every row as new, for listeners that subscribed after the load."""
-        self._publish({t: {uuid: RowChange(None, row) for uuid, row in rows.items()} for t, rows in self.rows.items()})
+        insertions = {}
+        for table, rows in self.rows.items():
+            insertions[table] = {uuid: RowChange(None, row) for uuid, row in rows.items()}
+        self._publish(insertions)
 
     def on_state(self, listener: StateListener) -> None:
         """Call `listener(state, remote, reason)` whenever the connection's state changes."""

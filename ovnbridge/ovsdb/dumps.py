@@ -38,7 +38,8 @@ def documents(data: bytes) -> list[Any]:
 
 def is_table_dump(found: list[Any]) -> bool:
     """Return whether the documents are the output of `ovsdb-client dump -f json`."""
-    return bool(found) and all(isinstance(d, dict) and {"caption", "headings", "data"} <= set(d) for d in found)
+    keys = {"caption", "headings", "data"}
+    return bool(found) and all(isinstance(table, dict) and keys <= set(table) for table in found)
 
 
 def is_readable(found: list[Any]) -> bool:

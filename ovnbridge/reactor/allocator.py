@@ -184,7 +184,8 @@ class Allocator:
             pool = self._desired.pool(name)
             config = pool.facts if pool is not None else None
             if name.startswith(POOL_SCOPE):
-                self._update_ippool(name.removeprefix(POOL_SCOPE), config if isinstance(config, PoolFacts) else None)
+                pool_facts = config if isinstance(config, PoolFacts) else None
+                self._update_ippool(name.removeprefix(POOL_SCOPE), pool_facts)
                 continue
             self.ledger.set_subnet(name, config if isinstance(config, SubnetFacts) else None)
             self._changed(name)
@@ -286,7 +287,8 @@ class Allocator:
     def _amend(self, owner: str, request: AddressRequest) -> bool:
         """Amend a lease in place. Return whether it needed a change."""
         ip, before = self._world.get("IP", owner), self.ledger.lease(owner)
-        decision = self.ledger.amend(owner, request) if isinstance(ip, IP) and not ip.metadata.deleting else None
+        is_live = isinstance(ip, IP) and not ip.metadata.deleting
+        decision = self.ledger.amend(owner, request) if is_live else None
         if decision is None or before is None:
             return False
         if isinstance(decision, Refusal):
@@ -420,7 +422,8 @@ class Allocator:
 def _with_addresses_of(source: IP, ip: IP) -> IP:
     """Return an IP object with the addresses and the MAC address of `source`."""
     fields = ("ip_address", "v4_ip_address", "v6_ip_address", "mac_address")
-    return unedited(ip, msgspec.structs.replace(ip.spec, **{name: getattr(source.spec, name) for name in fields}))
+    copied = {name: getattr(source.spec, name) for name in fields}
+    return unedited(ip, msgspec.structs.replace(ip.spec, **copied))
 
 
 def _of_subnet(owner: str) -> bool:

@@ -152,7 +152,8 @@ def _export_health(settings: argparse.Namespace, shared: Shared, agent: Agent, n
         metrics.gauge("ovnbridge_node_agent_ready", "Whether the agent can connect pods", ready, {"node_name": node})
 
     async def publish_uplinks() -> None:
-        samples = [((node, network), float(up)) for network, up in (await agent.underlay._carriers()).items()]
+        carriers = await agent.underlay._carriers()
+        samples = [((node, network), float(up)) for network, up in carriers.items()]
         doc = "Whether the interface of a provider network has a link"
         await metrics.family("ovnbridge_node_uplink_up", doc, ("node_name", "network"), samples)
 

@@ -248,7 +248,8 @@ class Controller:
 
     def _nodes(self) -> Iterable[Node]:
         world = self.state.world
-        return [node for name in world.keys("Node") if isinstance(node := world.get("Node", name), Node)]
+        objects = (world.get("Node", name) for name in world.keys("Node"))
+        return [node for node in objects if isinstance(node, Node)]
 
     def _is_pending_pod(self, kind: str, key: str) -> bool:
         """Return whether an object is a pod without an address.

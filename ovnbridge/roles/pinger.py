@@ -245,7 +245,8 @@ async def _read_selector(connection: Connection, settings: argparse.Namespace) -
     if not owner:
         return ""
     found = msgspec.json.decode(await connection.request("GET", DAEMON_SET.path(settings.pod_namespace, owner)))
-    return ",".join(f"{key}={value}" for key, value in found["spec"]["selector"].get("matchLabels", {}).items())
+    match_labels = found["spec"]["selector"].get("matchLabels", {})
+    return ",".join(f"{key}={value}" for key, value in match_labels.items())
 
 
 class _Role:

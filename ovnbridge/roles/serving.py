@@ -44,7 +44,8 @@ def local_addresses(pod_ips: Iterable[str] = ()) -> tuple[str, ...]:
     """Return the pod's addresses if ENABLE_BIND_LOCAL_IP restricts servers to them, otherwise none."""
     if os.environ.get("ENABLE_BIND_LOCAL_IP", "").lower() != "true":
         return ()
-    return tuple(pod_ips) or tuple(comma_list(os.environ.get("POD_IPS") or os.environ.get("POD_IP", "")))
+    from_environment = os.environ.get("POD_IPS") or os.environ.get("POD_IP", "")
+    return tuple(pod_ips) or tuple(comma_list(from_environment))
 
 
 def problems(settings: argparse.Namespace) -> Iterator[str]:

@@ -163,7 +163,8 @@ class _Role:
         engine = Engine(bgp_settings(settings), directory, settings.frr_dir)
         shared.health.ready("speaker", lambda: None if engine.up else "bgpd is not set up yet")
         node = settings.node_name or settings.gateway_name
-        shared.health.before_scrape(without_blocking(lambda: publish(shared.health.metrics, engine, node)))
+        publish_metrics = without_blocking(lambda: publish(shared.health.metrics, engine, node))
+        shared.health.before_scrape(publish_metrics)
         shared.health.observer(lambda: _lost_sessions(engine))
         if settings.pprof_port:
             await serve(settings, shared, settings.pprof_port)

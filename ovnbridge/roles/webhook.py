@@ -80,7 +80,9 @@ class Webhook:
 
     def not_ready(self) -> str | None:
         """Return why reviews cannot be answered yet, or None."""
-        missing = sorted(set(self._cache.unsynced()) & self._kinds) if self._cache is not None else ["cache"]
+        missing = ["cache"]
+        if self._cache is not None:
+            missing = sorted(set(self._cache.unsynced()) & self._kinds)
         return f"not listed yet: {', '.join(missing)}" if missing else None
 
     async def _keep_up(self) -> None:

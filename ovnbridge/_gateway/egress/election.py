@@ -49,4 +49,5 @@ def assign(failover: Failover, peers: Mapping[str, Peer], *, healthy: bool) -> A
 
 def _successor(failed: str, candidates: list[str]) -> str:
     """Choose by rendezvous hashing, so that the choice stays when another candidate fails or returns."""
-    return max(candidates, key=lambda candidate: hashlib.sha256(f"{failed} {candidate}".encode()).digest())
+    scores = {name: hashlib.sha256(f"{failed} {name}".encode()).digest() for name in candidates}
+    return max(scores, key=scores.__getitem__)

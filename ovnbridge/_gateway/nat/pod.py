@@ -55,7 +55,8 @@ class Program:
             return ReplicaStatus(problem="the number of replicas has changed: delete the pod")
         status = ReplicaStatus(active=True)
         if self._failover is not None:
-            gateways = tuple(route.via for route in plan.routes if route.cidr.endswith("/0") and not route.inner)
+            default_routes = (route for route in plan.routes if route.cidr.endswith("/0"))
+            gateways = tuple(route.via for route in default_routes if not route.inner)
             self._failover.uplink.follow(Side(addresses=addresses, cidrs=(), gateways=gateways))
             await self._failover.follow(config)
             status = self._failover.status()

@@ -150,7 +150,8 @@ def _source(wanted: Wanted, inner: str, outer: str) -> Iterator[str]:
     for cidr in sorted(eips_by_cidr, key=_longest_prefix_first):
         eips = eips_by_cidr[cidr]
         by_client = f"jhash {_ip(cidr)} saddr mod {len(eips)} seed 0x1 map {_numbered_map(eips)}"
-        yield f"{_ip(cidr)} saddr {cidr} snat {_ip(cidr)} to {by_client if len(eips) > 1 else min(eips)} fully-random"
+        snat_target = by_client if len(eips) > 1 else min(eips)
+        yield f"{_ip(cidr)} saddr {cidr} snat {_ip(cidr)} to {snat_target} fully-random"
 
 
 def _longest_prefix_first(cidr: str) -> tuple[int, str]:

@@ -60,7 +60,8 @@ def holder(reader: Reader, subnet: str, text: str, *, own: Iterable[str] = ()) -
 
 def _leases_with(reader: Reader, subnet: str, text: str) -> list[IP]:
     """Return the IP objects that have an address."""
-    leases = (ip_object(reader, name) for name in reader.by("admission-lease", f"{subnet} {address.canonical(text)}"))
+    lease_names = reader.by("admission-lease", f"{subnet} {address.canonical(text)}")
+    leases = (ip_object(reader, name) for name in lease_names)
     return [lease for lease in leases if lease is not None]
 
 

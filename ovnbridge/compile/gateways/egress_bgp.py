@@ -123,6 +123,7 @@ def _sessions(reader: Reader, name: str) -> Bgp | Fault:
 
 def for_pod(bgp: Bgp, external: Lease, prefixes: tuple[str, ...]) -> Bgp:
     """Complete the settings. Without an IPv4 address, the pod's router ID is derived from its IPv6 address."""
-    derived = ".".join(str(1 + byte % 223) for byte in hashlib.sha256(external.v6.encode()).digest()[:4])
+    digest = hashlib.sha256(external.v6.encode()).digest()
+    derived = ".".join(str(1 + byte % 223) for byte in digest[:4])
     evpn = bgp.evpn and replace(bgp.evpn, endpoint=external.v4)
     return replace(bgp, router_id=bgp.router_id or external.v4 or derived, prefixes=prefixes, evpn=evpn)

@@ -181,7 +181,8 @@ def pod_memberships(reader: Reader, key: str) -> Iterator[Item]:
         port = port_name(holder_name, namespace, net.provider)
         lease = own_lease(reader, port, namespace, holder_name) if net.is_ovn else None
         vpc = reader.query(_subnet_vpc, lease.spec.subnet) if lease is not None else None
-        chosen = next((gateway for gateway in gateways if vpc and reader.query(served_vpc, gateway) == vpc), None)
+        serving = (gateway for gateway in gateways if vpc and reader.query(served_vpc, gateway) == vpc)
+        chosen = next(serving, None)
         if chosen is not None:
             yield Member("Port_Group", group_name(chosen), "ports", Ref("Logical_Switch_Port", port))
 

@@ -262,7 +262,8 @@ def _annotations(spec: VpcEgressGatewaySpec, nets: Networks) -> dict[str, str]:
         annotations[annotation("ip_pool", view.provider)] = pool
     # What enters the cluster leaves the pod's internal interface.
     for name, suffix in (("ingress", "egress_rate"), ("egress", "ingress_rate")):
-        annotations[annotation(suffix, nets.internal.provider)] = str(_megabits(_limits(spec).get(name, 0)) or "")
+        rate = _megabits(_limits(spec).get(name, 0))
+        annotations[annotation(suffix, nets.internal.provider)] = str(rate or "")
     return annotations
 
 

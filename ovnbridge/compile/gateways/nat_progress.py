@@ -128,7 +128,9 @@ def _reported_keys(reader: Reader, name: str) -> frozenset[int | str]:
 
 def _is_confirmed(reader: Reader, name: str, keys: tuple[int | str, ...]) -> bool:
     """Return whether a gateway's pod is current, or its report lists these keys. Memoised query."""
-    return reader.query(is_current, name) or (len(keys) > 0 and reader.query(_reported_keys, name).issuperset(keys))
+    if reader.query(is_current, name):
+        return True
+    return len(keys) > 0 and reader.query(_reported_keys, name).issuperset(keys)
 
 
 def has_released(reader: Reader, gateway: str, hosts: tuple[str, ...]) -> bool:

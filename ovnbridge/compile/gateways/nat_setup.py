@@ -166,5 +166,6 @@ def _routes(spec: VpcNatGatewaySpec, inner: SubnetView, outer: SubnetView) -> tu
         if address.host_family(via) != version or not near:
             advice = f"write gateway, or an IPv{version} address in subnet {inner.name} or {outer.name}"
             return Fault(f"{field}.nextHopIP", f"{route.next_hop_ip!r} cannot be the next hop: {advice}")
-        routes.append(Route(cidr=str(address.network(route.cidr)), via=address.canonical(via), inner=near[0] is inner))
+        destination = str(address.network(route.cidr))
+        routes.append(Route(cidr=destination, via=address.canonical(via), inner=near[0] is inner))
     return tuple(routes)

@@ -85,7 +85,9 @@ def _owned_pod(reader: Reader, key: str, stateful_set: StatefulSet) -> Pod | Non
 def is_left_to_kube_ovn(reader: Reader, gateway: VpcNatGateway) -> bool:
     """Return whether a gateway's replicas still run in Kube-OVN's Deployment, which the controller leaves unchanged."""
     key = f"{gateway.spec.namespace or options(reader).namespace}/{gateway.status.workload.name}"
-    return has_replicas_of_kube_ovn(gateway) and (unknown(reader, "Deployment") or bool(reader.get(Deployment, key)))
+    if not has_replicas_of_kube_ovn(gateway):
+        return False
+    return unknown(reader, "Deployment") or bool(reader.get(Deployment, key))
 
 
 def is_adopted(reader: Reader, found: Setup) -> bool:

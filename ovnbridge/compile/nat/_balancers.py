@@ -112,7 +112,8 @@ def _router_balancer(_uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str,
     if not vpc:
         return str(key), None
     endpoints = ",".join(row["vips"].values()).split(",")
-    return str(key), _RouterBalancer(vpc, row.get("protocol") or "tcp", frozenset(filter(None, endpoints)))
+    protocol = row.get("protocol") or "tcp"
+    return str(key), _RouterBalancer(vpc, protocol, frozenset(filter(None, endpoints)))
 
 
 def _vip_addresses(_uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, frozenset[str] | None]:

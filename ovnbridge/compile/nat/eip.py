@@ -160,7 +160,9 @@ def _blocked_deletion(reader: Reader, name: str) -> str | None:
 
 def _is_of_attached_router(reader: Reader, name: str, subnet: str) -> bool:
     vpc = name.removesuffix(f"-{subnet}")
-    return vpc != name and (subnet in reader.query(external.attached_subnets, vpc) or unknown(reader, "ConfigMap"))
+    if vpc == name:
+        return False
+    return subnet in reader.query(external.attached_subnets, vpc) or unknown(reader, "ConfigMap")
 
 
 def _defaults_and_labels(name: str, eip: OvnEip, lease: Lease, kind: str) -> Iterator[Item]:

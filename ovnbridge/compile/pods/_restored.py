@@ -30,7 +30,8 @@ def requests(pod: Pod, provider: str) -> dict[str, str]:
     if is_allocated(pod, provider):
         suffixes = meta.annotation(key)
     else:
-        suffixes = ",".join(suffix for suffix in _AMBIGUOUS if meta.annotation(annotation(suffix, provider)))
+        annotated = (suffix for suffix in _AMBIGUOUS if meta.annotation(annotation(suffix, provider)))
+        suffixes = ",".join(annotated)
     return {key: suffixes} if suffixes else {}
 
 

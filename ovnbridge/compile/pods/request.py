@@ -336,7 +336,8 @@ def _static_value(network: Asked, suffix: str, requested: str) -> str:
     annotations = network.pod.metadata.all_annotations()
     net = network.net
     by_interface = annotation(f"{suffix}.{net.interface}", net.attachment) if net.interface else ""
-    return annotations.get(by_interface, "") or requested or annotations.get(annotation(suffix, net.provider), "")
+    specific = annotations.get(by_interface, "") or requested
+    return specific or annotations.get(annotation(suffix, net.provider), "")
 
 
 def foreign_mac(what: Asked) -> str:

@@ -86,7 +86,9 @@ def _is_active(reader: Reader) -> bool:
 
 def _has_left_over_samples(reader: Reader) -> bool:
     """Return whether records are off while ACLs still have ovnbridge's samples. Memoised query."""
-    return not reader.query(_is_active) and any(reader.any(_SAMPLES.name, uuid) for uuid in reader.keys(_COLLECTOR))
+    if reader.query(_is_active):
+        return False
+    return any(reader.any(_SAMPLES.name, uuid) for uuid in reader.keys(_COLLECTOR))
 
 
 def number_of(row: Row) -> int | None:
@@ -225,7 +227,9 @@ def _last_acls(subnet: str) -> Iterator[Item]:
 
 
 def _any_last_acls(reader: Reader) -> bool:
-    return reader.query(_is_active) and any(reader.query(_mode, name) == ALL for name in reader.keys("Subnet"))
+    if not reader.query(_is_active):
+        return False
+    return any(reader.query(_mode, name) == ALL for name in reader.keys("Subnet"))
 
 
 def _pod_memberships(reader: Reader, key: str) -> Iterator[Item]:

@@ -216,7 +216,8 @@ def _rule_problem(rule: SecurityGroupRule, group_tier: int, tiers: bool) -> str 
         return f"ipVersion {rule.ip_version!r} must be ipv4 or ipv6"
     if not 1 <= rule.priority <= 16384:
         return f"priority {rule.priority} must be 1 to 16384"
-    return _address_problem(rule, version) or _protocol_problem(rule) or _policy_problem(rule, group_tier, tiers)
+    match_problem = _address_problem(rule, version) or _protocol_problem(rule)
+    return match_problem or _policy_problem(rule, group_tier, tiers)
 
 
 def _address_problem(rule: SecurityGroupRule, version: int) -> str | None:

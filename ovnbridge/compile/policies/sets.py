@@ -119,7 +119,8 @@ def places(reader: Reader, namespace: str) -> tuple[Place, ...]:
     for subnet in (*reader.by(SUBNETS_IN_USE_BY_NAMESPACE, namespace), *default_subnet):
         place = reader.query(subnet_place, subnet)
         families_by_vpc.setdefault(place.vpc, set()).update(place.families)
-    return tuple(Place(vpc, tuple(sorted(families))) for vpc, families in sorted(families_by_vpc.items()))
+    by_name = sorted(families_by_vpc.items())
+    return tuple(Place(vpc, tuple(sorted(families))) for vpc, families in by_name)
 
 
 def _subnet_by_namespace(ip: IP) -> tuple[tuple[str, str], ...]:
@@ -253,7 +254,8 @@ def _subnet_sets(reader: Reader, subnet: str) -> Iterator[Item]:
 
 def _is_namespace_default(selected: Selection) -> bool:
     """Return whether a selection is a NetworkPolicy's, and requires no label of its pods."""
-    return bool(selected.namespace) and not any(term.operator in ("In", "Exists") for term in selected.objects)
+    requires_label = any(term.operator in ("In", "Exists") for term in selected.objects)
+    return bool(selected.namespace) and not requires_label
 
 
 def _set_names(

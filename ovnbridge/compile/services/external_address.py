@@ -111,7 +111,8 @@ def _foreign_addresses(service: Service, lease: IP | None) -> list[str]:
 
 def _is_for_metallb(service: Service) -> bool:
     """Return whether MetalLB is about to assign the address, as to a Service that was restored from a backup."""
-    has_its_annotation = any(name.startswith(_METALLB_PREFIXES) for name in service.metadata.all_annotations())
+    annotation_names = service.metadata.all_annotations()
+    has_its_annotation = any(name.startswith(_METALLB_PREFIXES) for name in annotation_names)
     asks_for_ours = service.spec.load_balancer_class == CLASS or service.metadata.annotation(POOL_NOTE)
     return has_its_annotation and not asks_for_ours
 
@@ -191,7 +192,11 @@ def _announcer(reader: Reader, service: Service) -> str:
     if service.spec.external_traffic_policy == "Local":
         near = reader.query(_nodes_with_endpoints, service.metadata.key)
         ready = [name for name in ready if name in near] or ready
-    return max(ready, key=lambda name: hashlib.blake2s(f"{service.metadata.key} {name}".encode()).digest(), default="")
+
+    def score(node_name: str) -> bytes:
+        return hashlib.blake2s(f"{service.metadata.key} {node_name}".encode()).digest()
+
+    return max(ready, key=score, default="")
 
 
 def _nodes_with_endpoints(reader: Reader, service: str) -> frozenset[str]:

@@ -63,7 +63,9 @@ def permitted_service(reader: Reader, key: str) -> Service | None:
         return service
     service = with_granted_addresses(service, reader.query(granted, service.metadata.namespace))
     # The namespace's users can edit the Service of a rule, so the values come from the rule.
-    changes = _rule_annotations(reader, key) or {name: "" for name, _ in _annotation_problems(reader, service)}
+    changes = _rule_annotations(reader, key)
+    if not changes:
+        changes = {name: "" for name, _ in _annotation_problems(reader, service)}
     if not changes:
         return service
     annotations = {name: text for name, text in {**service.metadata.all_annotations(), **changes}.items() if text}

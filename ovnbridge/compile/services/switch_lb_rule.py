@@ -43,7 +43,8 @@ def _rule(reader: Reader, name: str) -> Iterator[Item]:
         return
     annotations = {SWITCH_VIP_NOTE: spec.vip, **{note: rule.metadata.annotation(note) or None for note in _COPIED}}
     key = f"{spec.namespace or 'default'}/{PREFIX}{name}"
-    yield from lb_service.items(reader, key, spec, annotations, [host_family(vip) or 4 for vip in _vips(rule)])
+    vip_families = [host_family(vip) or 4 for vip in _vips(rule)]
+    yield from lb_service.items(reader, key, spec, annotations, vip_families)
     obstacles = (
         *lb_service.without_load_balancers(reader),
         *_placement_faults(reader, rule, key),

@@ -78,7 +78,8 @@ def _wants_topology(service: Service) -> bool:
 
 
 def _wants_near_backends(service: Service) -> bool:
-    return bool(service.spec.traffic_distribution) or service.metadata.annotation(_MODE).lower() == "auto"
+    has_auto_mode = service.metadata.annotation(_MODE).lower() == "auto"
+    return bool(service.spec.traffic_distribution) or has_auto_mode
 
 
 def balancer(
@@ -141,7 +142,8 @@ def _nodes_by_address(reader: Reader, service: str) -> Mapping[str, str]:
         if endpoint_slice is not None:
             endpoints += endpoint_slice.endpoints or ()
     placed = [endpoint for endpoint in endpoints if endpoint.addresses and endpoint.node_name]
-    placed.sort(key=lambda endpoint: bool(serves(endpoint)))  # A ready endpoint comes last, and so wins.
+    # A ready endpoint comes last, and so wins.
+    placed.sort(key=lambda endpoint: bool(serves(endpoint)))
     return {endpoint.addresses[0]: endpoint.node_name or "" for endpoint in placed}
 
 

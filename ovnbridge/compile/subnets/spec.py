@@ -92,7 +92,8 @@ def accepted_spec(reader: Reader, name: str) -> SubnetSpec | SubnetProblem | Non
     opts = options(reader)
     try:
         spec = default_spec(name, subnet.spec, opts)
-        fault = next(_given_faults(name, subnet.spec), None) or next(_defaulted_faults(spec, opts), None)
+        given_fault = next(_given_faults(name, subnet.spec), None)
+        fault = given_fault or next(_defaulted_faults(spec, opts), None)
     except ValueError as error:
         fault = Fault("spec.cidrBlock", f"cidrBlock {error}")
     return SubnetProblem(INVALID, fault) if fault is not None else spec

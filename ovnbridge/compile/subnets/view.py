@@ -179,7 +179,9 @@ def leaving(reader: Reader, name: str) -> bool:
     """Return whether a subnet is being deleted and has no address in use, so that its rows can be removed. Memoised
     query.
     """
-    return reader.query(closing, name) and not reader.any(IPS_BY_SUBNET, name) and not reader.any(_HOLDERS, name)
+    if not reader.query(closing, name):
+        return False
+    return not reader.any(IPS_BY_SUBNET, name) and not reader.any(_HOLDERS, name)
 
 
 def subnet_holder(kind: str, subnets: Callable[[Any], Iterable[str]]) -> Catalogue:

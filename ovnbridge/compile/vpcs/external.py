@@ -249,7 +249,8 @@ def default_subnet(reader: Reader, name: str, version: int) -> str:
     for subnet in reader.query(attached_subnets, name):
         view = reader.query(subnet_view, subnet)
         gateway = _gateway_of_family(reader, name, subnet, version)
-        on_link = hops == {gateway} or (view is not None and address.contains(view.cidr_block, ",".join(hops)))
+        in_subnet = view is not None and address.contains(view.cidr_block, ",".join(hops))
+        on_link = hops == {gateway} or in_subnet
         if has_port(reader, name, subnet) and (on_link if hops else gateway):
             return subnet
     return ""

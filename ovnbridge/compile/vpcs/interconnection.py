@@ -152,7 +152,9 @@ def _learned_route(uuid: str, _key: Key, row: Mapping[str, Any]) -> tuple[str, L
 def _own_port(row: ActualRow) -> bool:
     """Return whether a port connects a router and a transit switch."""
     name = name_of(row)
-    return ours(row) and (is_transit_switch(external_id(row, "ls")) or is_transit_switch(name.rpartition("-")[2]))
+    if not ours(row):
+        return False
+    return is_transit_switch(external_id(row, "ls")) or is_transit_switch(name.rpartition("-")[2])
 
 
 def _own_policy(row: ActualRow) -> bool:

@@ -210,7 +210,9 @@ def _own_port(row: ActualRow) -> bool:
     """Return whether this feature owns a router port: subnet, peering and BFD ports, but not OVN-IC ports."""
     name = name_of(row)
     router = external_id(row, "lr")
-    return ours(row) and (name.startswith(router_port_name(router, "")) or name == bfd_port_name(router))
+    if not ours(row):
+        return False
+    return name.startswith(router_port_name(router, "")) or name == bfd_port_name(router)
 
 
 def _own_load_balancer(row: ActualRow) -> bool:

@@ -100,8 +100,11 @@ def _subnet_is_available(reader: Reader, lease: IP, annotations: Mapping[str, st
 
 def _requests_own_address(lease: IP, annotations: Mapping[str, str]) -> bool:
     """Return whether annotations request a Vip or an address of the IP object. No other subnet could serve them."""
-    static = f"{annotations.get(annotation('ip_address'), '')},{annotations.get(annotation('ip_pool'), '')}"
-    hosts = {address.shortest(part.strip().partition("/")[0]) for part in static.replace(";", ",").split(",")}
+    static_addresses = annotations.get(annotation("ip_address"), "")
+    pool_addresses = annotations.get(annotation("ip_pool"), "")
+    static = f"{static_addresses},{pool_addresses}"
+    parts = static.replace(";", ",").split(",")
+    hosts = {address.shortest(part.strip().partition("/")[0]) for part in parts}
     leased = {address.shortest(host) for host in (lease.spec.v4_ip_address, lease.spec.v6_ip_address) if host}
     return bool(annotations.get(annotation("vip")) or hosts & leased)
 

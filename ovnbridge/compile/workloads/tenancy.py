@@ -122,7 +122,8 @@ def _port_problems(reader: Reader, namespace: str, net: Net, requested: Mapping[
 
 def _nat_problems(reader: Reader, namespace: str, requested: Mapping[str, str]) -> Iterator[tuple[str, str]]:
     for suffix in ("eip", "snat"):
-        hosts = (address.shortest(text) for text in listed(requested.get(suffix, "")) if address.host_family(text))
+        entries = listed(requested.get(suffix, ""))
+        hosts = (address.shortest(text) for text in entries if address.host_family(text))
         denied = [host for host in hosts if not reader.query(granted, namespace).may_take(host)]
         if denied:
             advice = f"an administrator can list it in annotation {EXTERNAL_IPS} of the Namespace"

@@ -121,4 +121,6 @@ def _name(policy: Policy) -> str:
 
 
 def _same_effect(other: int | None, number: int) -> bool:
-    return other is not None and (verdict_of(other), direction_of(other)) == (verdict_of(number), direction_of(number))
+    if other is None:
+        return False
+    return verdict_of(other) == verdict_of(number) and direction_of(other) == direction_of(number)

@@ -204,4 +204,5 @@ class _Dumper(yaml.SafeDumper):
 def differences(written: Mapping[str, str]) -> list[str]:
     """Return the names of the manifests that are missing, stale or unexpected in `written` (text by name)."""
     expected = manifests()
-    return sorted(name for name in expected.keys() | written.keys() if expected.get(name) != written.get(name))
+    names = expected.keys() | written.keys()
+    return sorted(name for name in names if expected.get(name) != written.get(name))

@@ -222,7 +222,9 @@ def _same_pod(pod: Pod, uid: str) -> bool:
 
     A static pod's UID is in an annotation of its mirror pod.
     """
-    return uid == pod.metadata.uid or any(pod.metadata.annotation(name) == uid for name in _STATIC_POD_UIDS)
+    if uid == pod.metadata.uid:
+        return True
+    return any(pod.metadata.annotation(name) == uid for name in _STATIC_POD_UIDS)
 
 
 def _split(text: str) -> tuple[str, ...]:

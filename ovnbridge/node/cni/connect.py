@@ -287,7 +287,9 @@ class Connector:
             return
         waiting.what = f"no answer from gateway {' or '.join(attachment.probes)} to {','.join(attachment.ips)}"
         # Each attempt takes a second, and the last one must end before the ADD's deadline.
-        tries = max(1, min(self._gateway_tries, int(waiting.left) - 1)) if attachment.probe_required else 1
+        tries = 1
+        if attachment.probe_required:
+            tries = max(1, min(self._gateway_tries, int(waiting.left) - 1))
         try:
             with self._timed("connectivity"):
                 check = reachability.gateways_answer(

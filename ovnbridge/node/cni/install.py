@@ -58,7 +58,8 @@ def install_plugin(source: Path, directory: Path) -> bool:
 
 def install_standard_plugins(directory: Path, source: Path = STANDARD_DIRECTORY) -> list[str]:
     """Install the `STANDARD` plug-ins that the host lacks, and return their names. Raises OSError."""
-    missing = [name for name in STANDARD if (source / name).is_file() and not (directory / name).exists()]
+    shipped = (name for name in STANDARD if (source / name).is_file())
+    missing = [name for name in shipped if not (directory / name).exists()]
     for name in missing:
         _remove_leftovers(directory / name)
         _write(directory / name, (source / name).read_bytes(), BINARY_MODE)

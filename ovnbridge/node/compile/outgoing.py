@@ -84,7 +84,9 @@ def _other_clusters() -> Iterator[str]:
 def _non_tunnel_ips(reader: Reader) -> tuple[str, ...]:
     """Return other nodes' addresses that are not tunnel endpoints: of the second IP family, or of another NIC."""
     node = this_node(reader)
-    join = reader.get(Subnet, node.metadata.annotation(annotation("logical_switch"))) if node is not None else None
+    join = None
+    if node is not None:
+        join = reader.get(Subnet, node.metadata.annotation(annotation("logical_switch")))
     if node is None or join is None:
         return ()
     of_this_node = {shortest(reported.address) for reported in node.status.addresses or ()}

@@ -44,7 +44,10 @@ def family(address: str) -> str:
 
 def ranges(reader: Reader) -> tuple[Range, ...]:
     """Return the CIDRs whose egress passes through nodes, including the join subnet. This is a memoised query."""
-    return tuple(subnet_range for name in reader.keys("Subnet") for subnet_range in reader.query(ranges_of, name))
+    all_ranges: list[Range] = []
+    for name in reader.keys("Subnet"):
+        all_ranges += reader.query(ranges_of, name)
+    return tuple(all_ranges)
 
 
 def ranges_of(reader: Reader, name: str) -> tuple[Range, ...]:
@@ -57,7 +60,8 @@ def ranges_of(reader: Reader, name: str) -> tuple[Range, ...]:
         return ()
     if spec.vlan and not spec.logical_gateway:
         return ()
-    return tuple(Range(name, cidr, spec.nat_outgoing, bool(spec.enable_lb)) for cidr in prefixes(spec.cidr_block))
+    cidrs = prefixes(spec.cidr_block)
+    return tuple(Range(name, cidr, spec.nat_outgoing, bool(spec.enable_lb)) for cidr in cidrs)
 
 
 def interval_sets(name: str, cidrs: Iterable[str], more: str = "") -> Iterator[Item]:

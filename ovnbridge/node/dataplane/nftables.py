@@ -161,7 +161,8 @@ def _lines(changes: Iterable[Change]) -> Iterator[str]:
                 delete_sets.append(f"delete {_KIND[change.table]} {name}")
         elif isinstance(change, Mutate):
             if change.remove:
-                delete_elements.append(f"delete element {name} {{ {', '.join(sorted(map(str, change.remove)))} }}")
+                removed = ", ".join(sorted(map(str, change.remove)))
+                delete_elements.append(f"delete element {name} {{ {removed} }}")
             if change.add:
                 add_elements.append(_elements(name, change.add))
         else:
@@ -216,7 +217,8 @@ def texts_of(desired: DesiredStore) -> dict[str, str]:
     for table, key in desired.row_keys():
         row: Row | None = desired.row(table, key) if table in NFTABLES else None
         if row is not None:
-            texts = [str(row.columns.get("definition") or ""), *str(row.columns.get("rules") or "").splitlines()]
+            definition = str(row.columns.get("definition") or "")
+            texts = [definition, *str(row.columns.get("rules") or "").splitlines()]
             by_digest.update({digest(text): text for text in texts if text})
     return by_digest
 

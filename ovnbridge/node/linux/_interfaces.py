@@ -96,7 +96,8 @@ def is_resolved(host: str) -> bool:
     """Return whether ARP or neighbour discovery has found a neighbour's MAC address."""
     with Netlink() as sock:
         neighbours = sock.dump(netlink.get_neighbours(netlink.family(host)), reply=RTM_NEWNEIGH)
-    return any(entry.get_attr("NDA_DST") == host and entry.get_attr("NDA_LLADDR") for entry in neighbours)
+    of_host = (entry for entry in neighbours if entry.get_attr("NDA_DST") == host)
+    return any(entry.get_attr("NDA_LLADDR") for entry in of_host)
 
 
 def set_sysctls(values: Mapping[str, str]) -> None:

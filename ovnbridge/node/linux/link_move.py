@@ -110,7 +110,8 @@ def move_to_bridge(interface: int, bridge: int, *, joined: bool = False, own: Co
         added = [thing for prefix, thing in wanted.items() if prefix not in have]
         _create(sock, added)
         moved = {_prefix(payload).network for payload in addresses if _is_movable(payload, bridge)}
-        _route_subnets(sock, bridge, {_prefix(payload).network for payload in floating if _has_route(payload)} - moved)
+        routed = {_prefix(payload).network for payload in floating if _has_route(payload)}
+        _route_subnets(sock, bridge, routed - moved)
         return len(added) + _move(sock, interface, bridge, _read(sock, interface, without=floating))
 
 
@@ -196,7 +197,8 @@ def _floating(
 
 def _has_route(address: bytes) -> bool:
     """Return whether the kernel has added a route to the subnet of an address."""
-    flags = struct.unpack("=I", dict(_attributes(address, _ADDRESS_HEADER)).get(_IFA_FLAGS, bytes(4)))[0]
+    attributes = dict(_attributes(address, _ADDRESS_HEADER))
+    (flags,) = struct.unpack("=I", attributes.get(_IFA_FLAGS, bytes(4)))
     return _prefix(address).network.num_addresses > 1 and not flags & _NO_PREFIX_ROUTE
 
 
@@ -208,7 +210,8 @@ def _route_subnets(sock: Netlink, bridge: int, subnets: Collection[_Network]) ->
     """
     routes = (route for family in _FAMILIES for route in _dump(sock, netlink.get_routes(family), RTM_NEWROUTE))
     have = {_destination(route): route for route in routes if route[5] == _COPY_PROTOCOL and _leads_to(route, bridge)}
-    _remove(sock, [(RTM_NEWROUTE, _route(route, 0, 0)) for subnet, route in have.items() if subnet not in subnets])
+    stale = (route for subnet, route in have.items() if subnet not in subnets)
+    _remove(sock, [(RTM_NEWROUTE, _route(route, 0, 0)) for route in stale])
     missing = (_subnet_route(subnet, bridge) for subnet in subnets if subnet not in have)
     additions = [_Message(RTM_NEWROUTE, route, flags=NLM_F_CREATE) for route in missing]
     sock.apply(additions, tolerate=(errno.EEXIST,))

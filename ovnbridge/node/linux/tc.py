@@ -143,7 +143,9 @@ def _buckets(socket: Netlink, index: int) -> list[Any]:
 
 def _rate(bucket: Any) -> int:
     """Return a bucket's rate, or 0 if another kind of qdisc has its handle."""
-    return int(bucket.get(("TCA_OPTIONS", "TCA_TBF_PARMS", "rate"))) if bucket.get("TCA_KIND") == "tbf" else 0
+    if bucket.get("TCA_KIND") != "tbf":
+        return 0
+    return int(bucket.get(("TCA_OPTIONS", "TCA_TBF_PARMS", "rate")))
 
 
 def _link_and_handle(payload: bytes) -> tuple[int, int]:

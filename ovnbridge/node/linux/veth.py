@@ -63,7 +63,8 @@ def build(wanted: Interface, path: str, on_pair: Callable[[], None] = lambda: No
         with Netlink() as inside:
             created = _make_pair(outside, inside, wanted, target)
             on_pair()
-            link = _as_made(wanted) if created and wanted.mac and wanted.mtu else read_link(inside, wanted.name)
+            is_known = created and wanted.mac and wanted.mtu
+            link = _as_made(wanted) if is_known else read_link(inside, wanted.name)
             if link is None:
                 raise LinkTaken(f"interface {wanted.name} vanished from the sandbox")
             if wanted.software_checksum:

@@ -51,7 +51,8 @@ class NameServers:
         await self._cluster.pods_synced.wait()
         while True:
             wake.clear()
-            annotated = {key: pod.metadata.annotation(NAME_SERVER) for key, pod in sorted(self._cluster.pods.items())}
+            pods_by_key = sorted(self._cluster.pods.items())
+            annotated = {key: pod.metadata.annotation(NAME_SERVER) for key, pod in pods_by_key}
             servers = {key: address for key, address in annotated.items() if address}
             answers = await asyncio.gather(*(self._resolves(*server) for server in servers.items()))
             resolving = ",".join(key for key, good in zip(servers, answers, strict=True) if good)

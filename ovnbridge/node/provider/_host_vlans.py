@@ -29,7 +29,8 @@ class _Vlan(NamedTuple):
 def movable_tags(interface: int, is_preserved: Callable[[str], bool]) -> set[int]:
     """Return the tags of the NIC's VLAN interfaces that may move to the bridge."""
     with Netlink() as sock:
-        return {vlan.tag for vlan in _vlans(sock, interface) if is_preserved(vlan.link.name) and not vlan.has_master}
+        preserved = (vlan for vlan in _vlans(sock, interface) if is_preserved(vlan.link.name))
+        return {vlan.tag for vlan in preserved if not vlan.has_master}
 
 
 def move_to_bridge(

@@ -183,7 +183,8 @@ class Underlay:
         existing = self._bridges().get(uplink.network)
         problem = ""
         if existing is None or existing.port != uplink.port:
-            node_addresses = {*internal_ips(node).values(), self._switch.external_ids().get("ovn-encap-ip", "")}
+            tunnel_address = self._switch.external_ids().get("ovn-encap-ip", "")
+            node_addresses = {*internal_ips(node).values(), tunnel_address}
             holder = _bridge_of(self._switch, uplink.port)
             if holder not in (None, uplink.bridge):
                 problem = f"interface {uplink.interface} is a port of the OVS bridge {holder}"

@@ -131,7 +131,9 @@ def _rename(sock: Netlink, link: HostLink, name: str, *, alias: str) -> None:
         if error.errno != errno.EBUSY:
             raise
         things = link_move.snapshot(link.index)
-        sock.apply([netlink.change_link(link.index, down=True), change(), netlink.change_link(link.index, up=True)])
+        link_down = netlink.change_link(link.index, down=True)
+        link_up = netlink.change_link(link.index, up=True)
+        sock.apply([link_down, change(), link_up])
         link_move.restore(link.index, things)
 
 

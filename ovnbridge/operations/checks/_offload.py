@@ -21,7 +21,8 @@ _OTHER: Final = "not in TC: it lacks one of their matches or actions"
 
 def count(dump: str) -> dict[str, int]:
     """Return the number of flows for each outcome. `dump` is the output of `ovs-appctl dpctl/dump-flows -m`."""
-    return dict(Counter(_outcome(line) for line in dump.splitlines() if "actions:" in line).most_common())
+    outcomes = Counter(_outcome(line) for line in dump.splitlines() if "actions:" in line)
+    return dict(outcomes.most_common())
 
 
 def _outcome(flow: str) -> str:

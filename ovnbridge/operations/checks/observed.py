@@ -83,8 +83,10 @@ def progress(facts: Facts) -> Iterator[Finding]:
     southbound = facts.southbound
     if southbound is None:
         return
-    wanted = max((row.get("nb_cfg") or 0 for row in facts.rows.get("NB_Global", {}).values()), default=0)
-    used = {*(lease_name(facts, pod) for _, pod in connected(facts)), *map(node_port_name, facts.all("Node"))}
+    global_rows = facts.rows.get("NB_Global", {}).values()
+    wanted = max((row.get("nb_cfg") or 0 for row in global_rows), default=0)
+    used = {lease_name(facts, pod) for _, pod in connected(facts)}
+    used.update(map(node_port_name, facts.all("Node")))
     ports = [name for name in used if name in facts.ports() and name not in southbound.bindings]
     action = "if it persists, read its log, `kubectl ko log ovn`: no change reaches the nodes"
     if ports:

@@ -72,7 +72,8 @@ class Tally:
         is_second = flow.direction == "ingress" and bool(flow.source.pod)
         if flow.traffic != APPLICATION or (flow.verdict == "dropped" and not is_second):
             return
-        counts = self._counts.get(self._key(flow.source, flow.destination, flow)) or self._new_counts(flow)
+        flow_key = self._key(flow.source, flow.destination, flow)
+        counts = self._counts.get(flow_key) or self._new_counts(flow)
         if counts is None:
             self.uncounted += 1
         elif flow.verdict == "dropped":

@@ -69,4 +69,5 @@ class Addresses(Directory):
         return frozenset(addresses)
 
     def _holder(self, text: str, subnet: str, time: float) -> Holder | None:
-        return nearest(self._holders.get(text, {}).values(), subnet, time) or super()._holder(text, subnet, time)
+        recorded = nearest(self._holders.get(text, {}).values(), subnet, time)
+        return recorded or super()._holder(text, subnet, time)

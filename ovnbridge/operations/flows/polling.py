@@ -322,7 +322,8 @@ def _ring_starts(answer: Answer) -> dict[_Ring, datetime]:
     """Return where the answer's rings begin. An agent of 0.2.0 only counts the records that it leaves out."""
     if answer.started is not None or not (answer.omitted or answer.overwritten):
         return {ring: _moment(seconds) for ring, seconds in answer.incomplete.items()}
-    return dict.fromkeys(get_args(_Ring), _moment(answer.records[0].time if answer.records else time.time()))
+    seconds = answer.records[0].time if answer.records else time.time()
+    return dict.fromkeys(get_args(_Ring), _moment(seconds))
 
 
 def _moment(seconds: float) -> datetime:

@@ -52,7 +52,8 @@ async def cluster_flows(
     """
     options = msgspec.structs.replace(options, namespace=namespace or options.namespace)
     kinds = [kind for kind in FEATURES.asked if kind.resource.kind not in _UNUSED]
-    await asyncio.gather(*(may_read(connection, resource) for resource in {kind.resource for kind in kinds}))
+    resources = {kind.resource for kind in kinds}
+    await asyncio.gather(*(may_read(connection, resource) for resource in resources))
     world = World((*FEATURES.indexes, *INDEXES))
     cache = Cache(connection=connection, sink=KubeSource(world, lambda: None))
     for kind in kinds:

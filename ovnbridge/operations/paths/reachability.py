@@ -117,7 +117,8 @@ class Reach:
                 hosts += self.addresses_of(port)
             return {int(host) for host in map(ip_address, hosts) if host.version == version}, []
         row = self._desired.row("Address_Set", name)
-        texts = [str(member) for member in self._desired.members("Address_Set", name).get("addresses", ())]
+        members = self._desired.members("Address_Set", name)
+        texts = [str(member) for member in members.get("addresses", ())]
         given = row.columns.get("addresses") if row is not None else None
         if isinstance(given, frozenset):
             texts += [str(value) for value in given]
@@ -155,7 +156,8 @@ class Reach:
         name = holder(self._reader, pod)[0]
         nets = pod_nets(self._reader, pod)[0]
         ports = (port_name(name, pod.metadata.namespace, net.provider) for net in nets)
-        row = next(filter(None, (self._desired.row("Logical_Switch_Port", port) for port in ports)), None)
+        port_rows = (self._desired.row("Logical_Switch_Port", port) for port in ports)
+        row = next(filter(None, port_rows), None)
         if row is None or row.parent is None:
             return None
         port = str(row.key)

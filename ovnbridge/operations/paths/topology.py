@@ -105,7 +105,8 @@ class Topology:
         for key in replica.keys(table):
             actual = replica.find(table, key)
             if actual is not None and desired.row(table, key) is None and self.stays(table, key):
-                yield key, actual.columns, str(replica.key_of(*actual.parent) or "") if actual.parent else ""
+                parent_key = replica.key_of(*actual.parent) if actual.parent else None
+                yield key, actual.columns, str(parent_key or "")
 
     def stays(self, table: str, key: Key) -> bool:
         """Return whether the controller leaves an NB row unchanged."""
@@ -120,11 +121,14 @@ class Topology:
         for key, columns, switch in self.rows("Logical_Switch_Port"):
             name = str(key)
             mac, hosts = _mac_and_hosts(columns.get("addresses") or ())
-            pod = owners[name].name if name in owners else (columns.get("external_ids") or {}).get("pod", "")
+            recorded_pod = (columns.get("external_ids") or {}).get("pod", "")
+            pod = owners[name].name if name in owners else recorded_pod
             if columns.get("type") == "localnet":
                 port = self.localnets[switch] = Port(name, switch, "localnet")
             elif columns.get("type") == "router":
-                port = uplinks[(columns.get("options") or {}).get("router-port", "")] = Port(name, switch, "router")
+                router_port = (columns.get("options") or {}).get("router-port", "")
+                port = Port(name, switch, "router")
+                uplinks[router_port] = port
             elif name in nodes:
                 port = Port(name, switch, "node", nodes[name], nodes[name], mac, hosts)
             else:

@@ -89,7 +89,8 @@ class PlanReport:
         quiet = [owner for owner in self._outcomes if owner not in self._lines]
         if quiet:
             rows = sum(self._outcomes[owner]["adopt"] for owner in quiet)
-            lines.append(f"{_counted(rows, 'row')} of {_counted(len(quiet), 'owner')} adopted as they are")
+            adopted = f"{_counted(rows, 'row')} of {_counted(len(quiet), 'owner')}"
+            lines.append(f"{adopted} adopted as they are")
         lines += self._foreign_lines()
         lines += obstacles.lines(self._obstacles)
         lines += self._total_lines()

@@ -80,7 +80,8 @@ class Peers:
         for end in ends:
             self._variants.setdefault(Workload.of(end), []).append(end.labels)
         for pod in pods:
-            self._variants.get(Workload(pod.metadata.namespace, *workload_of(pod)), []).append(lasting_labels(pod))
+            pod_workload = Workload(pod.metadata.namespace, *workload_of(pod))
+            self._variants.get(pod_workload, []).append(lasting_labels(pod))
         self._selectors = dict(context.selectors)
         self._published: dict[Peer, list[Published]] = {}
 

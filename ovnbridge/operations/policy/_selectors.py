@@ -50,7 +50,8 @@ class Selector(NamedTuple):
 
     def matches(self, labels: Mapping[str, str]) -> bool:
         """Return whether the selector matches a pod's labels."""
-        return labels.items() >= set(self.labels) and all(_expression_holds(labels, *term) for term in self.expressions)
+        has_labels = labels.items() >= set(self.labels)
+        return has_labels and all(_expression_holds(labels, *term) for term in self.expressions)
 
     def spec(self) -> dict[str, Any]:
         """Return the selector as a manifest has it."""

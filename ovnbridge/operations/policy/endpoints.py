@@ -101,8 +101,10 @@ class Ends:
     def _pod(self, text: str) -> End | None:
         wanted = self._key(text)
         topology = self._topology
-        keys = (key for key in sorted(self._world.keys("Pod")) if key == wanted or wanted in _workloads(key))
-        return next(filter(None, (topology.pods.get(key) or topology.host_pod(key) for key in keys)), None)
+        pod_keys = sorted(self._world.keys("Pod"))
+        keys = (key for key in pod_keys if key == wanted or wanted in _workloads(key))
+        pod_ports = (topology.pods.get(key) or topology.host_pod(key) for key in keys)
+        return next(filter(None, pod_ports), None)
 
     # -- Services
 

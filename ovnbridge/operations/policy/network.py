@@ -130,7 +130,9 @@ class WantedNetwork:
         """
         if at.kind == "router":
             return entry.kind != "router" and self._reach.tracks(at.switch)
-        return self._reach.tracks(at.switch) or bool(self._topology.balancers("Logical_Switch", at.switch))
+        if self._reach.tracks(at.switch):
+            return True
+        return bool(self._topology.balancers("Logical_Switch", at.switch))
 
     def _reasons_of(self, row: Row) -> tuple[str, ...]:
         if row.key not in self._reasons:

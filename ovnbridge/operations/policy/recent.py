@@ -90,7 +90,8 @@ class Replay:
         for key, end in self.checker.topology.pods.items():
             pod = state.world.get("Pod", key)
             assert pod is not None
-            self._alike.setdefault((pod.metadata.namespace, frozenset(lasting_labels(pod).items())), end)
+            pod_labels = frozenset(lasting_labels(pod).items())
+            self._alike.setdefault((pod.metadata.namespace, pod_labels), end)
             self._of_workload.setdefault((pod.metadata.namespace, workload_of(pod)[1]), end)
 
     def allows(self, seen: Seen) -> bool | None:

@@ -76,7 +76,8 @@ class Suggester:
             self.warnings.update(dict.fromkeys(warnings))
         allowing = [self._policy(name, subject, self._rules[subject]) for subject, name in names.items()]
         # kubectl applies them in this order, so the namespace is isolated only when the other policies exist.
-        return [*sorted(allowing, key=lambda policy: policy["metadata"]["name"]), self._policy(_DENY, Peer(), {})]
+        by_name = sorted(allowing, key=lambda policy: policy["metadata"]["name"])
+        return [*by_name, self._policy(_DENY, Peer(), {})]
 
     def _needs_rule(self, seen: Seen) -> bool:
         """Return whether a NetworkPolicy can block a connection, and can allow it."""

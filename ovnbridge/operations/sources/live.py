@@ -57,7 +57,8 @@ async def loaded(database: Database, remotes: Sequence[str], seconds: float = SE
                 failed_everywhere.set()
 
     database.on_state(on_change)
-    tasks = [asyncio.create_task(work) for work in (database.synced.wait(), failed_everywhere.wait(), database.run())]
+    coroutines = (database.synced.wait(), failed_everywhere.wait(), database.run())
+    tasks = [asyncio.create_task(work) for work in coroutines]
     try:
         await asyncio.wait(tasks[:2], timeout=seconds, return_when=asyncio.FIRST_COMPLETED)
         if not database.synced.is_set():

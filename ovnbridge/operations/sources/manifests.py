@@ -97,7 +97,8 @@ def _with_namespace(manifest: Json, namespace: str) -> Json:
 
 
 def _key(manifest: Json) -> tuple[str, str, str]:
-    return str(manifest["kind"]), str(manifest["metadata"].get("namespace") or ""), str(manifest["metadata"]["name"])
+    metadata = manifest["metadata"]
+    return str(manifest["kind"]), str(metadata.get("namespace") or ""), str(metadata["name"])
 
 
 def _add_definition(by_key: dict[tuple[str, str, str], Json], manifest: Json, warn: Callable[[str], None]) -> None:

@@ -71,7 +71,8 @@ class Tracer:
         packet_flow = Flow(packet.source, packet.target, packet.protocol, packet.target_port)
         leg = self._leg(packet_flow, hops)
         path = Path(flow=leg.flow, verdict=leg.verdict, text=leg.text or f"to {leg.port}", places=leg.places)
-        return list(path_lines(str(self.topology.ports.get(packet.port, packet.port)), path)), path.arrives
+        origin = str(self.topology.ports.get(packet.port, packet.port))
+        return list(path_lines(origin, path)), path.arrives
 
     def _packet(self, entry: Port, flow: Flow) -> Packet:
         return Packet(
