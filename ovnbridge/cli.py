@@ -90,6 +90,7 @@ _COMMON = (Flag("kubeconfig", "", "path of a kubeconfig file; in-cluster configu
 
 
 def _run_roles(names: tuple[str, ...], arguments: list[str]) -> int:
+    """Run roles in one event loop. An argument is unknown only if no role reads it."""
     known = _roles()
     unknown = [name for name in names if name not in known]
     if unknown:

@@ -209,6 +209,7 @@ class Engine:
     # -- processes
 
     async def _start(self) -> None:
+        """Start bgpd in a new directory, after zebra and bfdd if the settings need them. Raises Unusable."""
         settings = self._settings
         directory = self._directory
         if not (self._programs / "bgpd").exists():

@@ -54,6 +54,7 @@ def _addresses(reader: Reader, namespace: str) -> tuple[str, ...]:
 
 
 def _publish(reader: Reader, _: str) -> Iterator[Item]:
+    """Publish the addresses that may connect to NB and SB in an annotation of the join subnet."""
     name = options(reader).node_switch
     join = reader.get(Subnet, name)
     if join is None:

@@ -32,6 +32,7 @@ _LONGEST: Final = 192 * 1024
 
 
 def _publish(reader: Reader, _: str) -> Iterator[Item]:
+    """Publish the namespaces' grants on the join subnet, where agents and speakers read them."""
     opts = options(reader)
     strict = opts.tenancy == STRICT
     for name, _text in reader.by(PUBLISHED, ""):

@@ -265,6 +265,7 @@ def _workloads(topology: Topology, facts: Facts) -> Iterator[Item]:
 
 
 def _services_and_policies(facts: Facts, items: Sequence[Item]) -> Iterator[Item]:
+    """Yield Services and policies with the workloads that they select. One pod represents its workload."""
     workloads: dict[str, list[tuple[str, dict[str, str]]]] = {}
     for item in items:
         if item.pods:

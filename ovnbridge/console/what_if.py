@@ -195,6 +195,7 @@ def _documents(text: str) -> list[Any]:
 
 
 def _policies(question: Question, viewer: Viewer, cluster_policies: bool) -> Iterator[_Policy]:
+    """Parse and check the submitted policies. Raises InputError, or Rejected for another's namespace."""
     documents = _documents(question.manifest)
     if not 0 < len(documents) <= MOST_POLICIES:
         raise InputError(f"the manifest has {len(documents)} objects: give 1 to {MOST_POLICIES} policies")

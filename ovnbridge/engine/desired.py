@@ -118,6 +118,7 @@ class DesiredStore:
         self._touched.objects[key] = None
 
     def _add(self, unit: UnitKey, item: Item, objects: dict[ObjectKey, list[ObjectItem]]) -> None:
+        """Record one item of a unit, and mark what it touches. Items for Kubernetes go to `objects`."""
         if isinstance(item, Row):
             key = (item.table, item.key)
             wanted = self._rows.first(key)

@@ -187,6 +187,7 @@ class Differ:
     # -- members -------------------------------------------------------------------------------------------------
 
     def _members(self, table: str, key: Key, row: Row | None, actual: ActualRow) -> list[Change]:
+        """Compare all members of a row. Unwanted ones are removed only from the columns that the row owns."""
         wanted = self._desired.members(table, key)
         owned = row.members if row is not None else ()
         if not (owned or wanted):
@@ -226,6 +227,7 @@ class Differ:
     def _some_members(
         self, table: str, key: Key, row: Row | None, actual: ActualRow, members: Set[tuple[str, Atom]]
     ) -> list[Change]:
+        """Compare only the given members, so that the cost does not depend on the size of the set."""
         changes: list[Change] = []
         owned = row.members if row is not None else ()
         for column in sorted({column for column, _ in members}):

@@ -135,6 +135,7 @@ class Cache:
         return self._reflectors_of(resource)[0]
 
     def _reflectors_of(self, resource: Resource) -> list[Reflector[Any]]:
+        """Return a kind's reflectors, one for each selection. The first call creates them."""
         known = self._reflectors.get(resource.kind)
         if known is None:
             interest = self._interests[resource]

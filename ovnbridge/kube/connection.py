@@ -215,6 +215,7 @@ class Connection:
         content_type: str,
         timeout: float | None,
     ) -> bytes:
+        """Send one request without a retry, and return its body. Every failure raises ApiError."""
         headers = {} if body is None else {"Content-Type": content_type}
         started = time.perf_counter()
         status = 0

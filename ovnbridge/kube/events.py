@@ -176,6 +176,7 @@ class EventPoster:
                 return
 
     async def _post(self, occurrence: _Occurrence) -> None:
+        """Raise the count of a repeated Event, or create one if it has expired or its object is new."""
         event, resource = occurrence.event, occurrence.resource
         namespace, _, name = event.key.rpartition("/")
         where = namespace or "default"

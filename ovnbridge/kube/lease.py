@@ -158,6 +158,7 @@ class Elector:
     # ---- candidate
 
     async def _acquire(self) -> None:
+        """Return when this process holds the Lease. A release by its holder ends the wait for the next try."""
         watching = asyncio.ensure_future(self._watch())
         backoff = Backoff(first=0.2, longest=self._retry, random_source=self._random)
         try:

@@ -42,6 +42,7 @@ def _watch_states(cache: Cache) -> Iterator[Figure]:
 
 
 def _writer(writer: Writer) -> Iterator[Figure]:
+    """Yield the metrics of the write queue, its requests and its events."""
     stats = writer.stats
     # Also export the queue under client-go's metric names, which controller dashboards use.
     queue, (taken, waited) = {"name": "kubernetes"}, writer.taken()

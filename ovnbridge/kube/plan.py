@@ -152,6 +152,7 @@ def _removal(meta: Any, own_finalizers: frozenset[str]) -> tuple[Write, ...]:
 def _metadata_patch(
     items: tuple[ObjectItem, ...], meta: Any, own_finalizers: frozenset[str]
 ) -> tuple[dict[str, Any], bool]:
+    """Return the merge patch of the metadata, and whether it replaces the list of finalizers."""
     annotations: dict[str, str | None] = {}
     labels: dict[str, str | None] = {}
     before = meta.finalizers or ()

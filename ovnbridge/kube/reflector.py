@@ -242,6 +242,7 @@ class Reflector(Generic[T]):
                 return
 
     async def _list_pages(self, page_size: int) -> None:
+        """List all pages, and only then replace the known objects. A `page_size` of 0 sets no limit."""
         objects: dict[str, T] = {}
         versions: dict[str, int] = {}
         params: dict[str, str | int] = dict(self._selectors)
@@ -272,6 +273,7 @@ class Reflector(Generic[T]):
         self.lists += 1
 
     async def _decode_items(self, items: list[msgspec.Raw], objects: dict[str, T], versions: dict[str, int]) -> None:
+        """Decode a page into `objects` and `versions`, in slices that leave the event loop time for others."""
         before = self._known.objects
         started = time.perf_counter()
         for index, raw in enumerate(items):
@@ -396,6 +398,7 @@ class Reflector(Generic[T]):
                     slice_started = time.perf_counter()
 
     def _event(self, line: bytes) -> None:
+        """Apply one line of a watch. Raises ApiError for an ERROR event, and _Relist for an unusable one."""
         try:
             event = decode(watch_events, line)
             if event.type == "ERROR":

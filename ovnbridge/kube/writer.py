@@ -187,6 +187,7 @@ class Writer:
         self._dispatch()
 
     async def _work(self) -> None:
+        """Write queued objects until none is ready or all writes are paused."""
         loop = asyncio.get_running_loop()
         turn_ends = loop.time() + TURN
         try:
@@ -293,6 +294,7 @@ class Writer:
         return bool(delay)
 
     def _plan(self, kind: str, key: str, now: str) -> tuple[Write, ...]:
+        """Return an object's writes, without those that the server has already ignored for this version."""
         actual = self._objects.get(kind, key)
         items = self._desired.items(kind, key)
         body = self._desired.lease_body(kind, key)
@@ -429,6 +431,7 @@ class Writer:
         return True
 
     def _failed(self, entry: Entry, refusal: Refusal, error: ApiError) -> None:
+        """Pause all writes for an outage, retry this object for a transient error, or else record the rejection."""
         loop = asyncio.get_running_loop()
         kind, key = entry.key
         if error.status in (0, 401, 429, 503):

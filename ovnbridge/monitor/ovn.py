@@ -246,6 +246,7 @@ class OvnMonitor:
         await self._publish_ports(metrics, switches, {row["_uuid"]: row["name"] for row in chassis})
 
     async def _publish_ports(self, metrics: Metrics, switches: Iterable[Row], chassis: Mapping[str, str]) -> None:
+        """Publish Kube-OVN's three metric families for switch ports, from one query of each database."""
         host = self._node
         north = self._readers["OVN_Northbound"]
         south = self._readers["OVN_Southbound"]

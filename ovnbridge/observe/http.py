@@ -147,6 +147,7 @@ class HealthServer:
         return web.Response(body=body, headers=headers)
 
     async def _act(self, request: web.Request) -> web.Response:
+        """Run a query or an action. A remote caller of an action must be authorized."""
         name = request.match_info["action"]
         if name in self._queries:
             status, body = await self._queries[name](await request.read())

@@ -405,6 +405,7 @@ class Outcome(msgspec.Struct, frozen=True):
 
 
 def _run(values: argparse.Namespace) -> int:
+    """Clean this node with `--node`. Otherwise uninstall from the cluster, which needs `--yes`."""
     steps: list[str] = []
 
     def report_step(step: str) -> None:
@@ -441,6 +442,7 @@ async def _other_namespace(connection: Connection, namespace: str) -> str | None
 
 
 async def _uninstall(values: argparse.Namespace, report_step: Callable[[str], None]) -> tuple[bool, str]:
+    """Return whether the uninstallation finished, and the message for the user."""
     try:
         connection = await Connection.open(kubeconfig=values.kubeconfig or None)
         try:

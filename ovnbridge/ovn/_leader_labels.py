@@ -111,6 +111,7 @@ class LeaderLabel:
             threading.Thread(target=self._run, name=self._label, daemon=True).start()
 
     def _run(self) -> None:
+        """Publish the label at each change of role, and periodically in case another writer has changed it."""
         published = None
         due = -math.inf
         last_error = ""

@@ -34,6 +34,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
 
 
 def _fill(parser: argparse.ArgumentParser) -> None:
+    """Add a subcommand for each container of OVN, and for the operations on its databases."""
     parts = parser.add_subparsers(dest="part", metavar="PART", required=True)
 
     def add(name: str, help: str, run: Callable[[argparse.Namespace], int | None]) -> argparse.ArgumentParser:

@@ -149,6 +149,7 @@ class Database:
                 listener(time.monotonic() - began, error)
 
     async def _transact(self, operations: list[dict[str, Any]], timeout: float) -> list[Any]:
+        """Send a transaction. NotConnected means that it was not sent, and OutcomeUnknown that it may be committed."""
         session = self._session
         if session is None or not self.synced.is_set():
             raise NotConnected(f"{self.name}: not connected")
@@ -195,6 +196,7 @@ class Database:
     # -- one connection
 
     async def _connection(self, text: str, remote: Remote) -> None:
+        """Replicate over one connection, until that connection or the replication ends."""
         self.remote = text
         self._state("connecting", "")
         reader, writer = await connect(remote, self._tls, self._connect_timeout)

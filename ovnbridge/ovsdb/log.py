@@ -85,6 +85,7 @@ def _entry(data: Any) -> tuple[Any, Any]:
 
 
 def _records(data: bytes, magic: bytes) -> Iterator[Any]:
+    """Yield the JSON records of a database file. Raises ValueError with the offset of the first damage."""
     position = 0
     while data.startswith(magic, position):
         try:

@@ -106,6 +106,7 @@ class DatabaseSchema(msgspec.Struct, frozen=True):
 
 
 def _column(name: str, spec: Any) -> Column:
+    """Parse a column's type, as section 3.2 of RFC 7047 defines it."""
     if isinstance(spec, str):
         spec = {"key": spec}
     key = spec["key"] if isinstance(spec["key"], dict) else {"type": spec["key"]}

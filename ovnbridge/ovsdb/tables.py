@@ -149,6 +149,7 @@ class Tables:
     def _apply_table(
         codec: _Codec, rows: dict[str, RowValues], wire: Mapping[str, Any], changed: dict[str, RowChange]
     ) -> None:
+        """Apply a table's update2 to `rows`, and record each difference in `changed`."""
         decode = codec.row
         for uuid, change in wire.items():
             ((operation, values),) = change.items()

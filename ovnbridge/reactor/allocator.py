@@ -149,6 +149,7 @@ class Allocator:
         return value
 
     def _observe(self, owner: str, lease: Lease | None, gone: bool) -> None:
+        """Bring the ledger in line with an owner's IP object. `gone` means that the object does not exist."""
         pending = self._pending.get(owner)
         if owner in self._replacing:
             self._replacing.discard(owner)
@@ -254,6 +255,7 @@ class Allocator:
         return self._failed.get(subnet, {}).get(reason, {})
 
     def _decide(self, owner: str) -> None:
+        """Allocate for an owner that has a request and no IP object, or record why that failed."""
         request = self._request(owner)
         if request is not None and request.mode in (Mode.AMEND, Mode.CHANGE) and self._amend(owner, request):
             return

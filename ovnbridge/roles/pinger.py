@@ -137,6 +137,7 @@ class Pinger:
         raise JobEnded(self._settings.exit_code if problems else 0)
 
     async def _round(self, prober: Prober) -> list[str]:
+        """Probe all targets and the local switch once, and return the problems."""
         cache = {r.resource.kind: r.objects for r in (await self._shared.cache()).reflectors()}
         nodes: dict[str, Node] = dict(cache.get("Node", {}))
         families = frozenset(filter(None, (host_family(self._settings.pod_ip),))) or frozenset((4, 6))

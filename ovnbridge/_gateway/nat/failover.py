@@ -152,6 +152,7 @@ class NatFailover:
         self._heartbeats.send(self._own, peer.mac if peer else "")
 
     async def _run_election(self) -> None:
+        """Decide the role again at each heartbeat, input or time-out, and send this replica's heartbeats."""
         next_heartbeat = 0.0
         previous_view = None
         while True:

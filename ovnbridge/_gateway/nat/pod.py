@@ -47,6 +47,7 @@ class Program:
             await writer.drain()
 
     async def _follow(self, config: ReplicaConfig) -> ReplicaStatus:
+        """Apply a configuration to the failover and to BGP. A BGP problem is only a warning."""
         plan = config.plan
         if self._own_addresses is None:
             self._start(config)

@@ -174,6 +174,7 @@ def _has_address_in(lease: Lease, spans: Sequence[_Span]) -> bool:
 
 
 def _ippool(reader: Reader, name: str) -> Iterator[Item]:
+    """Give an IPPool to the allocator, and compile its address set. An invalid pool keeps its rows."""
     pool = reader.get(IPPool, name)
     checked = reader.query(_checked_pool, name)
     if pool is None or checked is None:
@@ -205,6 +206,7 @@ def _cidrs(config: PoolFacts) -> Iterator[str]:
 
 
 def _status(reader: Reader, name: str) -> Iterator[Item]:
+    """Compile an IPPool's status. An invalid pool keeps its last counts."""
     pool = reader.get(IPPool, name)
     if pool is None or reader.query(_can_be_removed, name):
         return

@@ -99,6 +99,7 @@ def settings(reader: Reader, gateway: VpcEgressGatewaySpec) -> Bgp | Fault | Non
 
 
 def _sessions(reader: Reader, name: str) -> Bgp | Fault:
+    """Return the sessions of a BgpConf, with defaults for its timers and without prefixes."""
     conf = reader.get(BgpConf, name)
     if conf is None:
         return Fault("spec.bgpConf", f"BgpConf {name} does not exist: create it, or name another one", waits=True)

@@ -44,6 +44,7 @@ _TABLES: Final = ("Port_Group", "Address_Set", "Logical_Router_Policy", "Logical
 
 
 def _gateway(reader: Reader, key: str) -> list[Item]:
+    """Compile an egress gateway. With an invalid VPC or invalid sources, its rows stay as they are."""
     gateway = reader.get(VpcEgressGateway, key)
     vpc = reader.query(served_vpc, key)
     if gateway is None:

@@ -71,6 +71,7 @@ def replicas(reader: Reader, key: str) -> tuple[Replica, ...]:
 
 
 def _replica(reader: Reader, pod: Pod) -> Replica | None:
+    """Return a pod as a replica, or None until it has its internal and its external address."""
     name = pod.metadata.name
     namespace = pod.metadata.namespace
     nets, _ = pod_nets(reader, pod)

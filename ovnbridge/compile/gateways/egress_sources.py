@@ -92,6 +92,7 @@ def sources(reader: Reader, key: str) -> Sources | Fault | None:
 def _policy_cidrs(
     reader: Reader, gateway: VpcEgressGateway, vpc: str, policy: EgressPolicy, field: str
 ) -> Iterator[str | Fault]:
+    """Yield a policy's source CIDRs, and a fault for each entry that is invalid or not permitted."""
     namespace = gateway.metadata.namespace
     limited = reader.query(restricted, namespace)
     if limited and not policy.snat:

@@ -55,6 +55,7 @@ def has_address(reader: Reader, gateway: str, host: str) -> bool:
 
 
 def _eip(reader: Reader, name: str) -> Iterator[Item]:
+    """Allocate an IptablesEIP's address and bind it. A deleted EIP keeps both while it is in use."""
     eip = reader.get(IptablesEIP, name)
     if eip is None:
         return
@@ -101,6 +102,7 @@ def _release(reader: Reader, eip: IptablesEIP) -> Iterator[Item]:
 
 
 def _bind(reader: Reader, eip: IptablesEIP, lease: Lease, fault: Fault | None) -> Iterator[Item]:
+    """Record an EIP's binding and status. An EIP that cannot move stays on its current gateway."""
     name = eip.metadata.name
     current = eip.metadata.label(GATEWAY)
     qos = policy.bound(reader, eip)
@@ -133,6 +135,7 @@ def _bind(reader: Reader, eip: IptablesEIP, lease: Lease, fault: Fault | None) -
 
 
 def _binding(reader: Reader, eip: IptablesEIP, lease: Lease, limits: tuple[Limit, ...]) -> Binding:
+    """Return what the gateway configures for an EIP. An invalid subnet keeps the former addresses."""
     view = reader.query(subnet_view, lease.subnet)
     announced = eip.metadata.annotation(BGP) == "true"
     if view is None:

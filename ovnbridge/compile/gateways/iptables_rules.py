@@ -24,6 +24,7 @@ from ovnbridge.model.resource import IPTABLES_DNAT_RULE, IPTABLES_FIP_RULE, IPTA
 
 
 def _rule(kind: str, reader: Reader, name: str) -> Iterator[Item]:
+    """Compile a rule's status, which the gateway applies. An invalid edit keeps the recorded rule."""
     rule: Rule | None = reader.get(kind, name)
     if rule is None:
         return

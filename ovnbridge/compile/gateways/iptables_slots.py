@@ -103,6 +103,7 @@ def _replies_through_ovn(reader: Reader, name: str, forward: Translation) -> Ite
 
 
 def _slots(rule: Rule) -> Iterator[tuple[str, User]]:
+    """Yield a rule's index keys: `held` and `source` from its status, `named` and `asked` from its spec."""
     if rule.metadata.deleting:
         return
     user = _user(rule)

@@ -43,6 +43,7 @@ _DEFAULT_ROUTES: Final = ("0.0.0.0/0", "::/0")
 
 
 def _gateway(reader: Reader, name: str) -> Iterator[Item]:
+    """Compile a NAT gateway's workload, routes and plan. An invalid spec keeps the rows and the plan."""
     gateway = reader.get(VpcNatGateway, name)
     if gateway is None:
         return

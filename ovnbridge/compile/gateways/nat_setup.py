@@ -96,6 +96,7 @@ def setup(reader: Reader, name: str) -> Setup | Fault | None:
 
 
 def _inner_subnet(reader: Reader, spec: VpcNatGatewaySpec) -> SubnetView | Fault:
+    """Return the VPC's subnet that the gateway joins, after checking `vpc` and `lanIp` against it."""
     if not spec.subnet:
         return Fault("spec.subnet", "set subnet to a subnet of the VPC")
     view = reader.query(subnet_view, spec.subnet)

@@ -36,6 +36,7 @@ def settings(spec: VpcNatGatewaySpec, cidr_block: str) -> Bgp | Fault | None:
 
 
 def _faults(spec: VpcNatGatewaySpec, cidr_block: str) -> Iterator[Fault]:
+    """Check `bgpSpeaker`. `cidr_block` is that of the external subnet, which must contain the peers."""
     speaker = spec.bgp_speaker
     hold = whole_seconds(spec.bgp_speaker.hold_time)
     if spec.no_default_eip:

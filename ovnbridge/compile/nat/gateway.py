@@ -30,6 +30,7 @@ _REASON: Final = "InvalidExternalGatewayConfig"
 
 
 def _switch(reader: Reader, key: str) -> Iterator[Item]:
+    """Compile the external switch of the ConfigMap, and its localnet port, where no Subnet provides them."""
     if reader.get(Options, key) is None:
         return
     opts = options(reader)

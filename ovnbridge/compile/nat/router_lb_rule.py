@@ -32,6 +32,7 @@ _KIND: Final = "RouterLBRule"
 
 
 def _rule(reader: Reader, name: str) -> Iterator[Item]:
+    """Compile a RouterLBRule to a Service whose VIPs are the addresses of its OvnEip."""
     rule = reader.get(RouterLBRule, name)
     if rule is None or rule.metadata.deleting:
         return

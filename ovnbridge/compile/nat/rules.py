@@ -81,6 +81,7 @@ class _Placement(NamedTuple):
 
 
 def _rule(kind: str, reader: Reader, name: str) -> list[Item]:
+    """Compile a NAT rule. Kube-OVN's obsolete rows go first, and an invalid edit keeps the applied spec."""
     rule: Rule | None = reader.get(kind, name)
     if rule is None:
         return []

@@ -101,6 +101,7 @@ def enabled_config(reader: Reader) -> GatewayConfig | None:
 
 
 def _problems(data: Mapping[str, str]) -> Iterator[tuple[str, str]]:
+    """Yield each invalid key of the external gateway's ConfigMap, with the remedy."""
     if data.get(_SWITCH, "true") != "true":
         yield _SWITCH, "write true or false"
     if data.get("type", "") not in ("", "centralized", "distributed"):

@@ -93,6 +93,7 @@ def node_addresses(reader: Reader) -> frozenset[str]:
 
 
 def _node(reader: Reader, name: str) -> Iterator[Item]:
+    """Compile a node's group, its port on the join subnet, and the router policies for its addresses."""
     node = reader.get(Node, name)
     if node is None:
         return

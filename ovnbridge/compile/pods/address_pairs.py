@@ -53,6 +53,7 @@ def extra_addresses(
 
 
 def _egress_policies(reader: Reader, name: str) -> Iterator[Item]:
+    """Route a distributed subnet's additional pod addresses through the nodes of the pods that have them."""
     keys = reader.by("pod-further", name)
     view = reader.query(subnet_view, name) if keys else None
     if view is None or view.gateway_type != DISTRIBUTED or not has_gateways(view, options(reader)):

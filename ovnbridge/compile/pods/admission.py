@@ -104,6 +104,7 @@ def _check_addresses(
 def _check_in_subnet(
     reader: Reader, request: Request, view: SubnetView, field: str, parts: list[str]
 ) -> Iterator[Denial]:
+    """Check static addresses. One that can become usable later causes a warning, and no denial."""
     for part in parts:
         problem = place_problem(view.cidr_block, view.gateway, part)
         if problem:

@@ -56,6 +56,7 @@ from ovnbridge.model.resource import NAMESPACE, NETWORK_ATTACHMENT_DEFINITION, P
 
 
 def _pod_items(reader: Reader, key: str) -> list[Item]:
+    """Compile each network of a pod. The problem of one network does not stop the others."""
     pod = reader.get(Pod, key)
     if pod is None or pod.spec.host_network or not alive(pod):
         return []

@@ -53,6 +53,7 @@ def reservation_fault(reader: Reader, owner: str) -> Fault | None:
 
 
 def _reservation(reader: Reader, owner: str) -> Iterator[Item]:
+    """Allocate the address of an IP object that a user created, and record it in that object."""
     ip = ip_object(reader, owner)
     if ip is None or ip.metadata.deleting or reader.get(RESERVATION, owner) is None:
         return

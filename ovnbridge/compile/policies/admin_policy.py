@@ -205,7 +205,10 @@ def _unknown_peer(policy: Policy) -> str | None:
 
 
 def _unit(kind: type[Policy]) -> Unit:
+    """Return the unit that compiles one kind of admin policy."""
+
     def run(reader: Reader, name: str) -> Iterator[Item]:
+        """Compile a policy's ACLs in each VPC, or report why it is invalid."""
         policy = reader.get(kind, name)
         if policy is None or not options(reader).enable_anp:
             return

@@ -117,6 +117,7 @@ def _status(name: str, spec: SecurityGroupSpec, valid: bool) -> SecurityGroupSta
 
 
 def _rule_items(reader: Reader, name: str, spec: SecurityGroupSpec) -> Iterator[Item]:
+    """Yield the ACLs of a SecurityGroup, and the address sets that they name."""
     group = group_name(name)
     place = LAST if spec.tier else MIDDLE
     remotes = {rule.remote_security_group for rule in (*spec.ingress_rules, *spec.egress_rules)} - {""}

@@ -129,6 +129,7 @@ def _limit(rule: BandwidthLimit, binding: str) -> Limit | Fault:
 
 
 def _policy(reader: Reader, name: str) -> Iterator[Item]:
+    """Compile a QoSPolicy's status. Its finalizer stays while an EIP or a gateway uses it."""
     policy = reader.get(QoSPolicy, name)
     if policy is None:
         return

@@ -51,6 +51,7 @@ _METALLB_PREFIXES: Final = ("metallb.io/", "metallb.universe.tf/")
 
 
 def _service(reader: Reader, key: str) -> Iterator[Item]:
+    """Allocate a LoadBalancer Service's address, unless another controller has assigned one."""
     service = reader.get(Service, key)
     if service is None:
         return

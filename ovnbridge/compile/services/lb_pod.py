@@ -44,6 +44,7 @@ def served_by_pod(reader: Reader, service: Service) -> bool:
 
 
 def _service(reader: Reader, key: str) -> Iterator[Item]:
+    """Compile the Deployment that forwards a Service's external address, and publish its pod's address."""
     service = reader.get(Service, key)
     if service is None or service.metadata.deleting or not served_by_pod(reader, service):
         return

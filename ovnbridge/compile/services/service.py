@@ -68,6 +68,7 @@ class _Served(NamedTuple):
 
 
 def _service(reader: Reader, key: str) -> Iterator[Item]:
+    """Compile a Service's own load balancers, and the VIPs of each port whose protocol OVN supports."""
     service = _addressed_service(reader, key)
     opts = options(reader)
     if service is None:

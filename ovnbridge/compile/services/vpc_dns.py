@@ -39,6 +39,7 @@ _PORTS: Final = (("dns", 53, "UDP"), ("dns-tcp", 53, "TCP"), ("metrics", 9153, "
 
 
 def _dns(reader: Reader, name: str) -> Iterator[Item]:
+    """Compile a VpcDns to CoreDNS and a SwitchLBRule. It is Ready when a node's agent has resolved a name."""
     dns = reader.get(VpcDns, name)
     if dns is None or dns.metadata.deleting or unknown(reader, "ConfigMap"):
         return
@@ -114,6 +115,7 @@ def _switch_lb_rule(name: str, vip: str, namespace: str) -> Iterator[Item]:
 
 
 def _template(reader: Reader, dns: VpcDns, config: Mapping[str, str], opts: Options) -> dict[str, Any]:
+    """Return CoreDNS's pod template. A second interface in the default subnet leads to the API server."""
     name = f"{PREFIX}{dns.metadata.name}"
     provider = config["nad-provider"]
     host = config.get("k8s-service-host") or opts.kubernetes_service_host

@@ -43,6 +43,7 @@ def _annotated_vpc(reader: Reader, name: str) -> Vpc | None:
 
 
 def _vpc(reader: Reader, name: str) -> Iterator[Item]:
+    """Compile the Deployment through which external hosts reach a VPC's Services."""
     vpc = _annotated_vpc(reader, name)
     opts = options(reader)
     if vpc is None:

@@ -123,6 +123,7 @@ def checked(reader: Reader, name: str) -> _Checked:
 
 
 def _view(reader: Reader, name: str, spec: SubnetSpec) -> SubnetView:
+    """Combine an accepted spec with its Vlan and its U2O address."""
     vlan = reader.query(vlan_view, spec.vlan) if spec.vlan else None
     owner = u2o_owner(spec.vpc, name)
     lease = own_lease(reader, owner, OWNER_NAMESPACE, owner) if spec.u2o_interconnection else None

@@ -118,6 +118,7 @@ def port_columns(view: SubnetView, port: str, own: Mapping[int, str], v4: str, v
 
 
 def _rows(reader: Reader, view: SubnetView, texts: Mapping[int, str], port: str, opts: Options) -> Iterator[Row]:
+    """Yield a DHCP_Options row for each family in `texts`. With `port`, they are that port's own rows."""
     router, _ = address.split(view.u2o_ip)  # As in Kube-OVN, the U2O address is the clients' default gateway.
     for cidr, gateway in view.pairs():
         version = address.family(cidr) or 4

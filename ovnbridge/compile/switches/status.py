@@ -59,6 +59,7 @@ DHCP_ROWS: Final = "DHCPRow"
 
 
 def _subnet_status(reader: Reader, name: str) -> Iterator[Item]:
+    """Compile a Subnet's status. Ready is written only after its rows are committed."""
     subnet = reader.get(Subnet, name)
     if subnet is None or reader.query(leaving, name):
         return  # The switch is being removed, so the status must not report Ready.

@@ -48,6 +48,7 @@ _APPLIED_IN_MEMORY = frozenset({"excludeIps", "gatewayNode", "enableEcmp"})
 
 
 def _subnet(reader: Reader, name: str) -> Iterator[Item]:
+    """Compile a Subnet's pool and rows. An invalid or waiting Subnet keeps the rows that it has."""
     subnet = reader.query(described, name)
     if subnet is None:
         return
@@ -111,6 +112,7 @@ def _write_defaults(name: str, subnet: Subnet, opts: Options) -> Iterator[Item]:
 
 
 def _switch(reader: Reader, view: SubnetView, spec: SubnetSpec, opts: Options) -> Row:
+    """Return the Logical_Switch row, with the load balancers that apply to the subnet's ports."""
     lbs: tuple[str, ...] = ()
     if view.name == opts.node_switch:
         lbs = tuple(reader.query(node_load_balancers))

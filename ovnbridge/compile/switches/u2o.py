@@ -28,6 +28,7 @@ from ovnbridge.model.resource import SUBNET
 
 
 def _u2o(reader: Reader, name: str) -> Iterator[Item]:
+    """Allocate an underlay subnet's router address, and compile its policies once it has one."""
     view = reader.query(subnet_view, name)
     subnet = reader.query(described, name)
     spec = reader.query(accepted_spec, name)
@@ -88,6 +89,7 @@ def _exclude_set(view: SubnetView, version: int) -> str:
 
 
 def _policies(view: SubnetView, opts: Options) -> Iterator[Item]:
+    """Yield the router policies that divide a U2O subnet's traffic between OVN and the physical gateway."""
     ids = {"subnet": view.name, "isU2ORoutePolicy": "true"}
     if view.overlay_only:
         ids["isU2OOverlayOnlyRoutePolicy"] = "true"

@@ -38,6 +38,7 @@ def _cluster(reader: Reader, key: str) -> Iterator[Item]:
 
 
 def _objects(opts: Options) -> Iterator[Item]:
+    """Yield the default Vpc, the join subnet and the default subnet. Existing ones are not replaced."""
     # The default Vpc of an upgraded cluster exists without the annotation, so its routed setups keep working.
     annotations = {DEFAULT_ISOLATION: "true"}
     if opts.large:

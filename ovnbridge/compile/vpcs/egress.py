@@ -99,6 +99,7 @@ def _node_gateway(reader: Reader, name: str) -> Iterator[Item]:
 
 
 def _centralized_policies(reader: Reader, view: SubnetView) -> Iterator[Item]:
+    """Reroute a centralized subnet's egress to the join addresses of its active gateway nodes."""
     active = reader.query(active_gateways, view.name)
     names = active or reader.query(_fallback_gateways, view.name)
     views = (reader.query(node_view, name) for name in names)

@@ -426,6 +426,7 @@ def _eip_body(reader: Reader, name: str, vpc: str, subnet: str) -> dict[str, Any
 
 
 def _port(reader: Reader, router: str, name: str, port: Attachment, chassis_order: tuple[str, ...]) -> Iterator[Item]:
+    """Yield a router's port on an external subnet, its peer, and its gateway chassis in order of priority."""
     mtu = _mtu.smallest(reader, router, port.subnet)
     columns: dict[str, Value] = {
         "networks": frozenset(port.networks),

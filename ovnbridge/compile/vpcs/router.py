@@ -36,6 +36,7 @@ from ovnbridge.model.resource import NAMESPACE, VPC
 
 
 def _vpc(reader: Reader, name: str) -> Iterator[Item]:
+    """Compile a Vpc's router. An invalid spec or subnet holds the VPC's rows, so that none is deleted."""
     vpc = reader.get(Vpc, name)
     if vpc is None:
         return
@@ -142,6 +143,7 @@ def _needs_overlay_sets(subnet: SubnetView) -> bool:
 
 
 def _status(reader: Reader, vpc: Vpc, opts: Options, subnets: list[str], peered: tuple[str, ...]) -> Status:
+    """Return a Vpc's status, with the load balancer names that Kube-OVN's clients read."""
     name = vpc.metadata.name
     names: dict[str, Any] = {}
     if opts.enable_lb:

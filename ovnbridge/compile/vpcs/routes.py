@@ -162,6 +162,7 @@ class _SpecifiedRoutes(NamedTuple):
 
 
 def _specified_routes(reader: Reader, vpc: Vpc) -> _SpecifiedRoutes:
+    """Return the routes of `staticRoutes`. They are incomplete if one is invalid or waits for its BFD row."""
     router = vpc.metadata.name
     as_policies = source_routes.replaced(reader, vpc)
     nodes = external.ecmp_nodes(reader, vpc)

@@ -83,6 +83,7 @@ def _warning(endpoint: Endpoint, reason: str, message: str) -> Event:
 
 
 def _clusters(reader: Reader, _: str) -> Iterator[Item]:
+    """Publish the CIDRs of Submariner's remote clusters, and reroute them to the active gateway node."""
     opts = options(reader)
     namespace = options_of(reader, SubmarinerOptions).submariner_namespace
     endpoints = [endpoint for endpoint in reader.all(Endpoint) if endpoint.metadata.namespace == namespace]

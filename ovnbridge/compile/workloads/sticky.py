@@ -128,6 +128,7 @@ def _vm_keeps(reader: Reader, owner: str, lease: IP) -> bool:
 
 
 def _kept_address(reader: Reader, owner: str) -> Iterator[Item]:
+    """Keep the address and the port of a StatefulSet's pod or a virtual machine between its pods."""
     lease = lease_of(reader, owner)
     if lease is None or lease.metadata.deleting or not reader.query(keeps_address, owner):
         return

@@ -75,6 +75,7 @@ def allowed_pairs(reader: Reader, names: str, namespace: str, subnet: str) -> tu
 
 
 def _vip(reader: Reader, name: str) -> Iterator[Item]:
+    """Allocate a Vip's address. Its rows are compiled only after its status has recorded that address."""
     vip = vip_of(reader, name)
     if vip is None:
         return
@@ -293,6 +294,7 @@ def vip_with_port(reader: Reader, port: str, pod: str) -> str:
 
 
 def _port(reader: Reader, name: str, vip: Vip, lease: Lease, view: SubnetView) -> Iterator[Item]:
+    """Yield a Vip's port: an ordinary one for a load balancer or a host's machine, otherwise a virtual one."""
     port = vip_port(name, vip, view.provider)
     if not port:
         return

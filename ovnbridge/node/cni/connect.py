@@ -283,6 +283,7 @@ class Connector:
         ended: asyncio.Event,
         waiting: Waiting,
     ) -> None:
+        """Probe the gateways from the pod. No answer raises CniError only if the attachment requires one."""
         if not attachment.probes:
             return
         waiting.what = f"no answer from gateway {' or '.join(attachment.probes)} to {','.join(attachment.ips)}"

@@ -204,6 +204,7 @@ class CniService:
     # ---- ADD
 
     async def _add(self, request: Request) -> Result:
+        """Serve an ADD. After its deadline, the error names what it was waiting for."""
         if refusal := self._refusal():
             raise CniError(TRY_AGAIN_LATER, refusal, stage="validate-request")
         limits = self._limits
@@ -317,6 +318,7 @@ class CniService:
         return bool(request.netns and existing and existing != request.netns and netns.exists(existing))
 
     async def _check(self, request: Request, attachment: Attachment) -> None:
+        """Serve a CHECK. Raises CniError with all problems of the OVS port and the pod's link."""
         wanted = interface_of(request, attachment, software_checksum=self._switch.userspace)
         row = self._switch.interface(wanted.host)
         problems: list[str] = []

@@ -27,6 +27,7 @@ _LOCAL_TABLES = (0, 253, 254, 255)
 
 
 def _gateway(reader: Reader, name: str) -> Iterator[Item]:
+    """Compile the policy routing that sends a subnet's egress to its `externalEgressGateway`."""
     subnet = reader.get(Subnet, name)
     node = this_node(reader)
     if subnet is None or subnet.spec.nat_outgoing or not subnet.spec.external_egress_gateway:

@@ -41,6 +41,7 @@ _EVERYTHING: Final = {"4": "0.0.0.0/0", "6": "::/0"}
 
 
 def _rules(reader: Reader, _: str) -> Iterator[Item]:
+    """Compile the sets, chains and routing table that all node ports share."""
     for ending, word in FAMILIES:
         yield nft_set(f"{PODS_HERE}{ending}", f"typeof {word} daddr;")
         yield nft_set(f"{HAIRPINS}{ending}", f"typeof {word} saddr . {word} daddr;")

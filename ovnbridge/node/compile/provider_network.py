@@ -163,6 +163,7 @@ def _bridge_mappings(_uuid: str, _key: Key, row: Mapping[str, Any]) -> tuple[str
 
 
 def _bridge(reader: Reader, network: str) -> Iterator[Item]:
+    """Compile a provider bridge. Its NIC becomes a port only while the network has VLAN tags."""
     wanted = reader.get(ProviderBridge, network)
     if wanted is None:
         return

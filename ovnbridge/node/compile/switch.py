@@ -92,6 +92,7 @@ def _node_port(reader: Reader, _: str) -> Iterator[Item]:
 
 
 def _pod_port(reader: Reader, name: str) -> Iterator[Item]:
+    """Compile a pod's OVS port. If `limits` is None, its QoS columns are left as they are."""
     wanted = _with_tunnel_address(reader, reader.get(PodPort, name))
     if wanted is None:
         return

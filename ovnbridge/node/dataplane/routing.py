@@ -49,6 +49,7 @@ class Routing:
 
 
 def _read(wanted: Mapping[Any, Mapping[str, Any]], wanted_links: Iterable[Any]) -> Rows:
+    """Read the kernel's links, routes and rules that the agent may manage."""
     names = dict(socket.if_nameindex())
     rows: Rows = {}
     elsewhere: Rows = {}

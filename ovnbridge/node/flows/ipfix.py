@@ -132,6 +132,7 @@ class Decoder:
             return []
 
     def _decode(self, message: bytes) -> list[Sample]:
+        """Learn a message's templates, and return its samples. Records without a template are only counted."""
         version, length, exported, _, domain = _MESSAGE.unpack_from(message)
         if version != _VERSION or length != len(message) or length > LONGEST_MESSAGE:
             raise _Malformed

@@ -101,6 +101,7 @@ def _make_pair(outside: Netlink, inside: Netlink, wanted: Interface, target: int
 
 
 def _configure(inside: Netlink, wanted: Interface, link: HostLink, *, fresh: bool) -> None:
+    """Configure the pod's link. A `fresh` one is known to have no addresses or routes, which saves reads."""
     requests: list[Any] = []
     present: set[str] = set()
     if not fresh:

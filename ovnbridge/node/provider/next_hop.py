@@ -79,6 +79,7 @@ class NextHopPort:
             self._close()
 
     async def _reconcile(self) -> bool:
+        """Build or remove the next hop, and label the Node. Return whether both succeeded."""
         node = self._cluster.node
         if node is None:
             return True
@@ -103,6 +104,7 @@ class NextHopPort:
         return not problem
 
     async def _build(self, wanted: NextHop) -> None:
+        """Create the next hop's network namespace, link and BFD speaker, or update those that exist."""
         if self._link not in (name for _, name in socket.if_nameindex()):
             self._close()
         if self._namespace is None:

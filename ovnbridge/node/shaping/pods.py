@@ -139,6 +139,7 @@ class PodTraffic:
                     self._dirty.add(key)
 
     async def _shape(self, pod: Pod, name: str, port: PodPort, *, notify: bool) -> None:
+        """Apply a pod's limits to one port, and report in events what has no effect."""
         meta = pod.metadata
         before = limits.from_text(port.limits or "")
         settings, problems = requests.values(meta.all_annotations(), provider_of(port.ids), before)

@@ -126,6 +126,7 @@ async def _exported_flows(values: argparse.Namespace, wanted: FlowFilter) -> Asy
 
 
 async def _flows(values: argparse.Namespace, wanted: FlowFilter) -> AsyncGenerator[Flow, None]:
+    """Yield the recent flows, and new ones with `--follow`. A node's problem is printed when it begins."""
     # An agent knows no names. It filters by address, so some of its records may be of other pods that had the address.
     backlog = 10 * values.last if wanted.namespace or wanted.pod else values.last
     reader_filters = bool(wanted.policy or wanted.service or wanted.family)

@@ -130,6 +130,7 @@ class ClusterFlows:
         await asyncio.gather(*tasks, return_exceptions=True)
 
     async def _poll(self) -> None:
+        """Ask each idle agent for new records. After the first poll, a slow agent does not delay the others."""
         first = self._polled is None
         self._polled = time.monotonic()
         agents = {agent.node: agent for agent in self._find_agents() if self._scope.only.node in ("", agent.node)}
@@ -261,6 +262,7 @@ class ClusterFlows:
         return kept[::-1]
 
     def _flow_of(self, node: str, record: Record) -> Flow:
+        """Name a record's endpoints and policies as they were at its time."""
         source = self._addresses.endpoint(record.source, record.source_port, record.subnet, record.time)
         destination = self._addresses.endpoint(record.destination, record.destination_port, record.subnet, record.time)
         direction = direction_of(record.rule)

@@ -69,6 +69,7 @@ def compiled(text: str) -> Test:
 
 
 def _compile(node: match.Expression) -> Test:
+    """Turn an OVN match into a function of a packet. Raises Unreadable for syntax that is not modelled."""
     match node:
         case bool(literal):
             return lambda packet, sets: literal
@@ -116,6 +117,7 @@ def _compare_port(name: str, equal: bool, constants: Sequence[match.Constant]) -
 
 
 def _compare_number(name: str, relation: str, constants: Sequence[match.Constant]) -> Test:
+    """Compile a comparison with numbers and address sets. A packet that lacks the field never matches."""
     field = _field(name)
     numbers = [(constant.value, constant.mask) for constant in constants if constant.kind == "number"]
     address_sets = [constant.text for constant in constants if constant.kind == "set"]

@@ -67,6 +67,7 @@ class Kernel:
         return node_port(self._topology, flow) if flow.target in self._end.addresses else None
 
     def _balance(self, path: Path, origin: Origin, service: Service, port: ServicePort) -> Iterator[Path | Forwarded]:
+        """Yield the path to each backend that the node's Service rules can choose, or the reason for none."""
         flow = path.flow
         spec = service.spec
         name = f"Service {service.metadata.key}"

@@ -110,6 +110,7 @@ class Reach:
         return value in single or any(low <= value <= high for low, high in ranges)
 
     def _read_address_set(self, name: str, version: int) -> tuple[Set[int], list[tuple[int, int]]]:
+        """Return a set's single addresses and its ranges as numbers. `GROUP_ip4` and `GROUP_ip6` are OVN's own."""
         group = name.removesuffix(f"_ip{version}")
         if group != name and self._desired.row("Port_Group", group) is not None:
             hosts: list[str] = []
@@ -193,6 +194,7 @@ class Reach:
         return verdict or Verdict(False, "they have no address family in common")
 
     def _of_family(self, source: End, target: End, version: int, protocol: str, port: int) -> Verdict:
+        """Evaluate the ACL stages in order. The first denial decides, and otherwise the last match."""
         if source.port and source.port == target.port:
             return Verdict(True, "a pod reaches itself")
         packet = Packet(

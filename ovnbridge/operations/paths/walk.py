@@ -61,6 +61,7 @@ class Walker:
         return path.stopped("unanswered", text)
 
     def _in_ovn(self, before: Path, entry: Port) -> Iterator[Path]:
+        """Follow a packet through OVN, and continue at the node, network or gateway where it leaves."""
         if len(before.places) > _MOST_PLACES:
             yield before.stopped("dropped", "in a routing loop")
             return

@@ -198,6 +198,7 @@ def explain_object(state: ControllerState, kind: str, key: str) -> dict[str, Any
 
 
 def _explain_unit(state: ControllerState, unit: UnitKey) -> dict[str, Any]:
+    """Describe what one unit compiles: its rows, claim, holds, events and objects."""
     explanation: dict[str, Any] = {
         "unit": unit_text(unit),
         "rows": [f"{table} {key_text(key)}" for table, key in state.engine.desired.rows_of(unit)],

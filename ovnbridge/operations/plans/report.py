@@ -198,6 +198,7 @@ class PlanReport:
         self._totals[_target(row[0])][outcome] += 1
 
     def _summary(self, writes: int) -> dict[str, Any]:
+        """Return the plan's totals for the JSON output. `writes` is the number of writes to Kubernetes."""
         north = self._totals["northbound"]
         southbound = None
         if self._state.southbound is not None:

@@ -38,6 +38,7 @@ def answer(state: ControllerState, kind: str, key: str) -> dict[str, Any]:
 
 
 def _pod_summary(state: ControllerState, key: str, pod: Pod) -> dict[str, Any]:
+    """Describe a pod's network, and what keeps it from getting one. Only `problems` is kept when empty."""
     if pod.spec.host_network:
         return {"address": "same as its node (hostNetwork)", "node": pod.spec.node_name, "problems": []}
     annotations = pod.metadata.all_annotations()

@@ -257,6 +257,7 @@ def _with_cut(changed: Iterable[Changed], cut: Iterable[Seen]) -> list[Changed]:
 
 
 def _diff(values: argparse.Namespace, state: ControllerState, connections: Sequence[Seen] = ()) -> Result[Any]:
+    """Apply the manifest to the offline state, and return the connections whose verdict changes."""
     before = _check_pairs_or_explain(values, state)
     allowed_before = _replayed_verdicts(state, connections)
     kinds = {kind.resource.kind: kind for kind in FEATURES.kinds}

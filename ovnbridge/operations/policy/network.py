@@ -173,6 +173,7 @@ class WantedNetwork:
                 yield _dropped_by_router(leg, entry, "the router answers only pings at its own addresses")
 
     def _route_packet(self, leg: Leg, sender: Port, entry: RouterPort, ttl: int) -> Iterator[Leg]:
+        """Choose a router's next hop by its routes and then its policies, and follow the packet there."""
         topology = self._topology
         flow = leg.flow
         host = self._next_hop(entry, flow)

@@ -162,6 +162,7 @@ def _documents(path: Path) -> Iterator[Any]:
 
 
 def _objects(document: Any, place: str, warn: Callable[[str], None], kind: str = "") -> Iterator[Json]:
+    """Yield the objects of a document, also from lists. `kind` is assumed for those that have none."""
     if document is None:
         return  # an empty YAML document
     if isinstance(document, list):

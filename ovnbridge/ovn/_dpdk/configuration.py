@@ -78,6 +78,7 @@ def assignments(text: str) -> dict[str, list[str]]:
 
 
 def _checked(variables: dict[str, list[str]], settings: dict[str, str]) -> Configuration:
+    """Return the configuration that the file's variables describe. Raises ValueError with the remedy."""
     if unknown := sorted(variables.keys() - set(_VARIABLES)):
         raise ValueError(f"{unknown[0]} has no effect. Remove it, or use one of {', '.join(_VARIABLES)}")
     devices = tuple(variables.get("DPDK_DEV", ()))

@@ -332,6 +332,7 @@ class Committer:
     # -- replies
 
     async def _commit(self, transaction: Transaction) -> None:
+        """Send one transaction, and handle its outcome: committed, rejected, not sent or unknown."""
         started = time.monotonic()
         since = min((self._touched.pop(key, started) for key in transaction.keys), default=started)
         self.stats.transactions += 1

@@ -256,6 +256,7 @@ class Transaction:
         return mutations
 
     def _mutate(self, change: Mutate) -> None:
+        """Merge a change into its row's mutations. References to rows that do not exist yet are left out."""
         uuid = self.inserted.get((change.table, change.key), change.uuid)
         add: dict[Any, Any] = {}
         if isinstance(change.add, Mapping):
