@@ -26,6 +26,7 @@ from ovnbridge.ipam import Lease
 from ovnbridge.model.address import family
 from ovnbridge.model.crd.egress_gateway import VpcEgressGateway
 from ovnbridge.model.names import node_group
+from ovnbridge.model.ovn import Columns
 
 MARK: Final = "vpc-egress-gateway"
 """The external_ids key whose value is the gateway's `namespace/name`."""
@@ -111,5 +112,5 @@ def virtual_ports(key: str, replica: Replica, next_hop: Lease, everyone: Sequenc
         if host := address_of(next_hop, version):
             columns = {"virtual-ip": host, "virtual-parents": parents}
             name = f"{replica.next_hop_owner}:ipv{version}"  # No pod's port has a colon in its name.
-            virtual = {"type": "virtual", "options": columns}
+            virtual: Columns = {"type": "virtual", "options": columns}
             yield switch_port(name, next_hop.subnet, virtual, {MARK: key})

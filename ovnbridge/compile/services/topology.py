@@ -28,7 +28,7 @@ from ovnbridge.engine.world import Index
 from ovnbridge.model.address import host_family
 from ovnbridge.model.kube import Endpoint, EndpointHints, Node, Service, ServicePort
 from ovnbridge.model.names import annotation, node_port_name
-from ovnbridge.model.ovn import VENDOR, Key
+from ovnbridge.model.ovn import VENDOR, Columns, Key
 from ovnbridge.model.resource import NODE, SERVICE
 from ovnbridge.model.service import FAMILIES, Backend, by_asked_node, cluster_addresses, serves
 
@@ -250,7 +250,7 @@ def _keep_variables(reader: Reader, chassis: str) -> Iterator[Item]:
 
 
 def _row(chassis: str) -> Row:
-    columns = {"chassis": chassis, "external_ids": marked()}
+    columns: Columns = {"chassis": chassis, "external_ids": marked()}
     return Row(VARIABLES, chassis, columns, members=("variables",))
 
 

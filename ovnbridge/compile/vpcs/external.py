@@ -34,7 +34,7 @@ from ovnbridge.model.crd.ovn_nat import OvnEip
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import Node
 from ovnbridge.model.names import label_value, router_port_name, switch_router_port_name
-from ovnbridge.model.ovn import Key, Ref, Value
+from ovnbridge.model.ovn import Columns, Key, Ref, Value
 from ovnbridge.model.resource import OVN_EIP
 
 CREATED_FOR: Final = "ovnbridge.io/created-for-vpc"
@@ -460,7 +460,7 @@ def _has_many_routers(reader: Reader, subnet: str) -> bool:
 
 def _session(port: str, peer: str, opts: Options, ids: dict[str, str]) -> Row:
     timers = {"min_tx": opts.bfd_min_tx, "min_rx": opts.bfd_min_rx, "detect_mult": opts.detect_mult}
-    columns = {"logical_port": port, "dst_ip": peer, **timers, "external_ids": marked(ids)}
+    columns: Columns = {"logical_port": port, "dst_ip": peer, **timers, "external_ids": marked(ids)}
     return Row("BFD", (port, peer), columns)
 
 

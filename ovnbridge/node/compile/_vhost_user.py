@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from ovnbridge.engine.items import Row
-from ovnbridge.model.ovn import Ref
+from ovnbridge.model.ovn import Columns, Ref
 from ovnbridge.model.shared_rate import MEGABIT
 from ovnbridge.node.compile import limits
 from ovnbridge.node.compile.rows import port
@@ -25,7 +25,7 @@ def rows(name: str, ids: Mapping[str, str], recorded_limits: str) -> Iterator[Ro
     if rate := limits.own_rate(settings, "ingress"):
         qos = Ref("QoS", (name, _POLICER))
         bucket = {"cir": str(rate), "cbs": str(_burst(settings, "ingress"))}
-        policer = {"type": _POLICER, "external_ids": {"pod": name}, "other_config": bucket}
+        policer: Columns = {"type": _POLICER, "external_ids": {"pod": name}, "other_config": bucket}
         yield Row(qos.table, qos.key, policer)
     yield from port(
         name,
