@@ -10,7 +10,7 @@ import yaml
 from ovnbridge_lab.kubernetes import find_binaries
 
 from tests.support.labs import chart_lab
-from tests.support.traffic import custom
+from tests.support.manifests import custom_resource
 from tests.support.waiting import until
 
 pytestmark = [
@@ -20,10 +20,14 @@ pytestmark = [
 ]
 EXAMPLES = Path(__file__).parents[2] / "examples"
 UNNORMALISED = (
-    custom("Subnet", "excludes", cidrBlock="10.162.0.0/24", excludeIps=["10.162.0.200", "10.162.0.9..10.162.0.9"]),
-    custom("Subnet", "host-bits", cidrBlock="10.163.0.7/24,fd00:0163::/64", gateway="10.163.0.1", gatewayNode="node1"),
-    custom("ProviderNetwork", "old", defaultInterface="eth9"),
-    custom("Vlan", "old", provider="old", vlanId=77),
+    custom_resource(
+        "Subnet", "excludes", cidrBlock="10.162.0.0/24", excludeIps=["10.162.0.200", "10.162.0.9..10.162.0.9"]
+    ),
+    custom_resource(
+        "Subnet", "host-bits", cidrBlock="10.163.0.7/24,fd00:0163::/64", gateway="10.163.0.1", gatewayNode="node1"
+    ),
+    custom_resource("ProviderNetwork", "old", defaultInterface="eth9"),
+    custom_resource("Vlan", "old", provider="old", vlanId=77),
 )
 
 

@@ -10,18 +10,8 @@ import pytest
 import pytest_asyncio
 
 from tests.support.labs import chart_lab
-from tests.support.manifests import apply
-from tests.support.traffic import (
-    DUAL_STACK,
-    PATIENCE,
-    ask,
-    custom,
-    expect,
-    namespace,
-    open_connection,
-    server,
-    wait_for_rows,
-)
+from tests.support.manifests import apply, custom_resource
+from tests.support.traffic import DUAL_STACK, PATIENCE, ask, expect, namespace, open_connection, server, wait_for_rows
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
@@ -34,7 +24,7 @@ POLICY_GROUP = "policy.networking.k8s.io"
 
 def subnet(**spec):
     cidrs = "10.44.0.0/24,fd00:10:44::/112"
-    return custom("Subnet", "own-net", vpc="own", cidrBlock=cidrs, namespaces=["own"], **spec)
+    return custom_resource("Subnet", "own-net", vpc="own", cidrBlock=cidrs, namespaces=["own"], **spec)
 
 
 def subnet_acl(direction):
@@ -71,7 +61,7 @@ def security_group(direction, tier):
         {**rule, "ipVersion": "ipv6", "remoteAddress": "::/0"},
     ]
     grant = {"ovnbridge.io/namespaces": "own"}
-    return custom("SecurityGroup", "deny", grant, tier=tier, **{f"{other_direction}Rules": rules})
+    return custom_resource("SecurityGroup", "deny", grant, tier=tier, **{f"{other_direction}Rules": rules})
 
 
 DENIALS = {
@@ -107,7 +97,7 @@ async def lab():
     async with chart_lab(nodes=2, network=DUAL_STACK, controller_args=["--enable-anp"]) as lab:
         await apply(lab, policy_crd("AdminNetworkPolicy"), policy_crd("BaselineAdminNetworkPolicy"))
         await lab.component("controller").restart()  # It looks for new CRDs only now and then.
-        await apply(lab, namespace("own"), custom("Vpc", "own", namespaces=["own"]), subnet())
+        await apply(lab, namespace("own"), custom_resource("Vpc", "own", namespaces=["own"]), subnet())
         await apply(lab, server("own/guarded", "node1", "", GUARDED), server("own/peer", "node2", "", PEER))
         await lab.wait_pods("own", PATIENCE)
         yield lab

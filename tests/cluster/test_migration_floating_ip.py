@@ -16,7 +16,7 @@ from ovnbridge_lab.kubevirt.objects import install
 from ovnbridge_lab.kubevirt.traffic import watched
 
 from tests.support.labs import chart_lab
-from tests.support.manifests import apply
+from tests.support.manifests import apply, custom_resource
 from tests.support.waiting import until
 
 pytestmark = [
@@ -24,10 +24,6 @@ pytestmark = [
     pytest.mark.asyncio(loop_scope="module"),
     pytest.mark.skipif(not shutil.which("busybox"), reason="needs busybox-static"),
 ]
-
-
-def custom(kind: str, name: str, **spec: object) -> dict[str, object]:
-    return {"apiVersion": "kubeovn.io/v1", "kind": kind, "metadata": {"name": name}, "spec": spec}
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
@@ -39,11 +35,11 @@ async def lab() -> AsyncIterator[Lab]:
         await apply(
             lab,
             *(one for one in objects if one["kind"] in ("ProviderNetwork", "Vlan", "ConfigMap")),
-            custom(
+            custom_resource(
                 "Subnet", "external", vlan="uplink", cidrBlock="172.31.0.0/24", excludeIps=["172.31.0.1..172.31.0.99"]
             ),
-            custom("Vpc", "blue", enableExternal=True),
-            custom("Subnet", "machines", vpc="blue", cidrBlock="10.70.0.0/24", enableDHCP=True),
+            custom_resource("Vpc", "blue", enableExternal=True),
+            custom_resource("Subnet", "machines", vpc="blue", cidrBlock="10.70.0.0/24", enableDHCP=True),
         )
         yield lab
 
@@ -56,8 +52,8 @@ async def test_a_connection_to_the_floating_ip_survives(lab: Lab, mode: str, pub
     guest = NamespaceGuest()
     outside = f"/proc/{lab.remote.outer_pid((await lab.status())['holders']['outside'])}/ns/net"
     async with running(lab, guest) as machine:
-        rule = custom("OvnFip", machine.name, ovnEip=machine.name, ipName=f"{machine.name}.default", type=mode)
-        await apply(lab, custom("OvnEip", machine.name, v4Ip=public), rule)
+        rule = custom_resource("OvnFip", machine.name, ovnEip=machine.name, ipName=f"{machine.name}.default", type=mode)
+        await apply(lab, custom_resource("OvnEip", machine.name, v4Ip=public), rule)
         await until(leaves_with_it, timeout=90)
         async with watched(outside, public) as traffic:
             for node in ("node2", "node1", "node2"):

@@ -14,17 +14,8 @@ from ovnbridge_lab import Lab
 from tests.support import manifests
 from tests.support.gateway_lab import DUAL_STACK
 from tests.support.labs import chart_lab
-from tests.support.manifests import apply
-from tests.support.nat_gateway_lab import (
-    FLOATING,
-    INNER,
-    SHARED,
-    dual_stack_example,
-    install_multus,
-    made,
-    ready,
-    source_of,
-)
+from tests.support.manifests import apply, custom_resource
+from tests.support.nat_gateway_lab import FLOATING, INNER, SHARED, dual_stack_example, install_multus, ready, source_of
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
@@ -44,9 +35,9 @@ async def lab(request: pytest.FixtureRequest) -> AsyncIterator[Lab]:
         await apply(
             lab,
             *dual_stack_example(request.param),
-            made("Subnet", "back", vpc="shop", cidrBlock="10.71.0.0/24,fd71::/64"),
-            made("IptablesEIP", "db", natGwDp="shop", v4ip=FLOATING[0], v6ip=FLOATING[1]),
-            made("IptablesFIPRule", "db", eip="db", internalIp=INNER["db"]),
+            custom_resource("Subnet", "back", vpc="shop", cidrBlock="10.71.0.0/24,fd71::/64"),
+            custom_resource("IptablesEIP", "db", natGwDp="shop", v4ip=FLOATING[0], v6ip=FLOATING[1]),
+            custom_resource("IptablesFIPRule", "db", eip="db", internalIp=INNER["db"]),
             manifests.pod("web", "node1", manifests.ovn(ip_address=INNER["web"]), subnet="shop-lan"),
             manifests.pod("db", "node2", manifests.ovn(ip_address=INNER["db"]), subnet="back"),
         )
@@ -68,12 +59,14 @@ async def test_each_kind_of_rule_carries_traffic(lab: Lab, family: int) -> None:
 
 async def test_dnat_leads_to_the_backends_of_a_switch_lb_rule(lab: Lab) -> None:
     ports = [{"name": "echo", "port": 90, "targetPort": ECHO_PORT, "protocol": "TCP"}]
-    balancer = made("SwitchLBRule", "lb", vip="192.0.2.9", namespace="default", endpoints=["10.70.0.10"], ports=ports)
+    balancer = custom_resource(
+        "SwitchLBRule", "lb", vip="192.0.2.9", namespace="default", endpoints=["10.70.0.10"], ports=ports
+    )
     balancer["metadata"]["annotations"] = manifests.ovn(
         logical_router="shop", logical_switch="shop-lan", service_health_check="false"
     )
     rule = {"protocol": "tcp", "externalPort": "90", "internalIp": "192.0.2.9", "internalPort": "90"}
-    await apply(lab, balancer, made("IptablesDnatRule", "lb", eip="shop", **rule))
+    await apply(lab, balancer, custom_resource("IptablesDnatRule", "lb", eip="shop", **rule))
     await ready(lab)
     async with echoing(lab, "web"):
         assert await megabyte(lab, "outside", SHARED[0], 90) == lab.options.outside_addresses[0]
@@ -81,8 +74,11 @@ async def test_dnat_leads_to_the_backends_of_a_switch_lb_rule(lab: Lab) -> None:
 
 async def test_fifty_eips_with_rules_become_ready_and_are_released(lab: Lab) -> None:
     names = [f"many-{number}" for number in range(50)]
-    eips = (made("IptablesEIP", name, natGwDp="shop") for name in names)
-    rules = (made("IptablesFIPRule", name, eip=name, internalIp=f"10.71.0.{100 + n}") for n, name in enumerate(names))
+    eips = (custom_resource("IptablesEIP", name, natGwDp="shop") for name in names)
+    rules = (
+        custom_resource("IptablesFIPRule", name, eip=name, internalIp=f"10.71.0.{100 + n}")
+        for n, name in enumerate(names)
+    )
     await apply(lab, *eips, *rules)
     await ready(lab)
 
@@ -132,9 +128,9 @@ async def test_a_node_reaches_a_pod_of_the_default_vpc_through_an_eip(lab: Lab) 
     inside, eip = "10.16.0.50,fd00:10:16::50", ("172.31.0.212", "fd00:172:31::212")
     spec = {"vpc": "ovn-cluster", "subnet": "ovn-default", "externalSubnets": ["uplink"]}
     objects = (
-        made("VpcNatGateway", "cluster", internalCIDRs=inside.split(","), **spec),
-        made("IptablesEIP", "cluster", natGwDp="cluster", v4ip=eip[0], v6ip=eip[1]),
-        made("IptablesFIPRule", "cluster", eip="cluster", internalIp=inside),
+        custom_resource("VpcNatGateway", "cluster", internalCIDRs=inside.split(","), **spec),
+        custom_resource("IptablesEIP", "cluster", natGwDp="cluster", v4ip=eip[0], v6ip=eip[1]),
+        custom_resource("IptablesFIPRule", "cluster", eip="cluster", internalIp=inside),
     )
     await apply(lab, *objects, manifests.pod("server", "node1", manifests.ovn(ip_address=inside)))
     await lab.wait_pods("default")

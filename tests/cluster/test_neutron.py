@@ -13,9 +13,8 @@ from ovnbridge_lab import _neutron
 from tests.support import neutron as openstack
 from tests.support.commands import command, only_network
 from tests.support.labs import chart_lab
-from tests.support.manifests import apply
+from tests.support.manifests import apply, custom_resource
 from tests.support.relay import Proxy
-from tests.support.traffic import custom
 from tests.support.waiting import until
 
 pytestmark = [
@@ -44,7 +43,7 @@ class DistantDatabase(Proxy):
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def lab():
     async with chart_lab(nodes=1, controller_args=["--enable-external-vpc"]) as lab:
-        await apply(lab, custom("ProviderNetwork", "net1", defaultInterface="eth1"))
+        await apply(lab, custom_resource("ProviderNetwork", "net1", defaultInterface="eth1"))
         await lab.vsctl("node1", "set", "Open_vSwitch", ".", "external_ids:ovn-cms-options=enable-chassis-as-gw")
         yield lab
 

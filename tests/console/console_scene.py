@@ -11,6 +11,7 @@ from ovnbridge.console.access import Rejected
 from ovnbridge.console.viewer import Viewer
 from ovnbridge.kube.connection import ApiError
 from ovnbridge.operations.flows.flow import EVERY_FLOW, Endpoint, Flow, FlowPage, NodeRecords, Policy
+from tests.support.manifests import custom_resource
 
 SECRET = "hush"
 """Every name that belongs to the other tenant or to the operator contains this word."""
@@ -48,20 +49,16 @@ def policy(key: str, app: str, *sources: str) -> dict:
     }
 
 
-def custom(kind: str, name: str, **spec) -> dict:
-    return {"apiVersion": "kubeovn.io/v1", "kind": kind, "metadata": {"name": name}, "spec": spec}
-
-
 def manifests() -> str:
     def peering(other: str, address: str) -> list[dict]:
         return [{"remoteVpc": other, "localConnectIP": address}]
 
     return yaml.safe_dump_all(
         [
-            custom("Subnet", "hush-net", cidrBlock="10.99.0.0/24", namespaces=["hush"]),
-            custom("Subnet", "hush-broken", cidrBlock="10.99.0.0/33"),
-            custom("Vpc", "hush-a", vpcPeerings=peering("hush-b", "169.254.0.1/30")),
-            custom("Vpc", "hush-b", vpcPeerings=peering("hush-a", "169.254.0.2/30")),
+            custom_resource("Subnet", "hush-net", cidrBlock="10.99.0.0/24", namespaces=["hush"]),
+            custom_resource("Subnet", "hush-broken", cidrBlock="10.99.0.0/33"),
+            custom_resource("Vpc", "hush-a", vpcPeerings=peering("hush-b", "169.254.0.1/30")),
+            custom_resource("Vpc", "hush-b", vpcPeerings=peering("hush-a", "169.254.0.2/30")),
             *(pod(key, 5432 if key == "shop/db" else 8080) for key in ADDRESSES),
             policy("shop/only-api", "db", "api"),
             policy("hush/hush-lock", "hush-vault", "hush-client"),

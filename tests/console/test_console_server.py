@@ -14,7 +14,7 @@ import pytest_asyncio
 import yaml
 from aiohttp import CookieJar
 from aiohttp.test_utils import TestClient, TestServer
-from console_scene import ADDRESSES, SECRET, Recorded, Reviews, Tokens, custom, flow, manifests, policy
+from console_scene import ADDRESSES, SECRET, Recorded, Reviews, Tokens, flow, manifests, policy
 
 from ovnbridge.console import connections, snapshot, tracing, what_if
 from ovnbridge.console.access import KubernetesAccess, LocalAccess, Rejected, Sessions
@@ -24,6 +24,7 @@ from ovnbridge.console.server import Console
 from ovnbridge.console.snapshot import Snapshots
 from ovnbridge.console.viewer import Viewer
 from ovnbridge.operations.findings import Finding
+from tests.support.manifests import custom_resource
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 ROUTES = [
@@ -391,20 +392,20 @@ async def test_an_address_that_passes_to_another_pod_starts_a_new_count():
 
 async def test_the_topology_shows_gateways_underlays_and_one_sided_peerings(tmp_path):
     objects = [
-        custom("ProviderNetwork", "net1", defaultInterface="eth1"),
-        custom("Vlan", "ten", id=10, provider="net1"),
-        custom(
+        custom_resource("ProviderNetwork", "net1", defaultInterface="eth1"),
+        custom_resource("Vlan", "ten", id=10, provider="net1"),
+        custom_resource(
             "Subnet", "wire", vlan="ten", cidrBlock="172.31.0.0/24", provider="wire.default.ovn", logicalGateway=True
         ),
-        custom("Subnet", "macvlan", cidrBlock="172.32.0.0/24", provider="macvlan.default"),
-        custom("Vpc", "red", vpcPeerings=[{"remoteVpc": "ovn-cluster", "localConnectIP": "169.254.0.1/30"}]),
-        custom("Subnet", "lan", vpc="red", cidrBlock="10.1.0.0/24"),
-        custom("VpcNatGateway", "nat", vpc="red", subnet="lan", lanIp="10.1.0.254", externalSubnets=["wire"]),
-        custom("IptablesEIP", "used", natGwDp="nat"),
-        custom("IptablesEIP", "orphan", natGwDp="absent"),
-        custom("IptablesSnatRule", "all", eip="used", internalCIDR="10.1.0.0/24"),
+        custom_resource("Subnet", "macvlan", cidrBlock="172.32.0.0/24", provider="macvlan.default"),
+        custom_resource("Vpc", "red", vpcPeerings=[{"remoteVpc": "ovn-cluster", "localConnectIP": "169.254.0.1/30"}]),
+        custom_resource("Subnet", "lan", vpc="red", cidrBlock="10.1.0.0/24"),
+        custom_resource("VpcNatGateway", "nat", vpc="red", subnet="lan", lanIp="10.1.0.254", externalSubnets=["wire"]),
+        custom_resource("IptablesEIP", "used", natGwDp="nat"),
+        custom_resource("IptablesEIP", "orphan", natGwDp="absent"),
+        custom_resource("IptablesSnatRule", "all", eip="used", internalCIDR="10.1.0.0/24"),
         {
-            **custom("VpcEgressGateway", "", externalSubnet="macvlan"),
+            **custom_resource("VpcEgressGateway", "", externalSubnet="macvlan"),
             "metadata": {"name": "out", "namespace": "default"},
         },
     ]

@@ -12,8 +12,8 @@ import pytest_asyncio
 
 from tests.support.gateway_lab import DUAL_STACK, OUTSIDE, attachment, macvlan, python, seen
 from tests.support.labs import chart_lab
-from tests.support.manifests import apply, ovn, pod
-from tests.support.nat_gateway_lab import install_multus, made
+from tests.support.manifests import apply, custom_resource, ovn, pod
+from tests.support.nat_gateway_lab import install_multus
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
@@ -64,8 +64,10 @@ def vpc(name, number, peer, peer_number):
     client["metadata"]["labels"] = {"app": "client"}
     return (
         namespace(name),
-        made("Vpc", name, namespaces=[name], vpcPeerings=[peering], staticRoutes=routes),
-        made("Subnet", f"{name}-net", vpc=name, cidrBlock=f"10.{number}.0.0/24,fd{number}::/64", namespaces=[name]),
+        custom_resource("Vpc", name, namespaces=[name], vpcPeerings=[peering], staticRoutes=routes),
+        custom_resource(
+            "Subnet", f"{name}-net", vpc=name, cidrBlock=f"10.{number}.0.0/24,fd{number}::/64", namespaces=[name]
+        ),
         client,
     )
 
@@ -117,10 +119,12 @@ async def check_egress(lab, space, sources, peers, port):
 @pytest.mark.packets("egress-gateway")
 async def test_an_egress_gateway_translates_and_leaves_the_peering_alone(lab):
     addresses = ("172.31.0.20", "fd00:172:31::20")
-    wire = made("Subnet", "wire", provider="wire.red", cidrBlock="172.31.0.0/25,fd00:172:31::/120")
+    wire = custom_resource("Subnet", "wire", provider="wire.red", cidrBlock="172.31.0.0/25,fd00:172:31::/120")
     wire["metadata"]["annotations"] = {"ovnbridge.io/namespaces": "red"}
     spec = {"internalSubnet": "red-net", "externalSubnet": "wire", "externalIPs": [",".join(addresses)]}
-    gateway = made("VpcEgressGateway", "out", vpc="red", policies=[{"snat": True, "subnets": ["red-net"]}], **spec)
+    gateway = custom_resource(
+        "VpcEgressGateway", "out", vpc="red", policies=[{"snat": True, "subnets": ["red-net"]}], **spec
+    )
     gateway["metadata"]["namespace"] = "red"
     await apply(lab, macvlan("wire", "red"), wire, gateway)
     await check_egress(lab, "red", addresses, ("10.71.0.10", "fd71::10"), "7001")
@@ -133,11 +137,15 @@ async def test_a_nat_gateway_without_an_own_address_translates_and_leaves_the_pe
     await apply(
         lab,
         attachment("bare", "gateways", type="macvlan", master="eth1"),
-        made("Vpc", "unused"),  # The two external subnets overlap, which one VPC does not allow.
-        made("Subnet", "bare", vpc="unused", provider="bare.gateways", cidrBlock="172.31.0.0/24,fd00:172:31::/64"),
-        made("VpcNatGateway", "blue", vpc="blue", subnet="blue-net", lanIp="10.71.0.254,fd71::254", **spec),
-        made("IptablesEIP", "blue", natGwDp="blue", externalSubnet="bare", v4ip=addresses[0], v6ip=addresses[1]),
-        made("IptablesSnatRule", "blue", eip="blue", internalCIDR="10.71.0.0/24,fd71::/64"),
+        custom_resource("Vpc", "unused"),  # The two external subnets overlap, which one VPC does not allow.
+        custom_resource(
+            "Subnet", "bare", vpc="unused", provider="bare.gateways", cidrBlock="172.31.0.0/24,fd00:172:31::/64"
+        ),
+        custom_resource("VpcNatGateway", "blue", vpc="blue", subnet="blue-net", lanIp="10.71.0.254,fd71::254", **spec),
+        custom_resource(
+            "IptablesEIP", "blue", natGwDp="blue", externalSubnet="bare", v4ip=addresses[0], v6ip=addresses[1]
+        ),
+        custom_resource("IptablesSnatRule", "blue", eip="blue", internalCIDR="10.71.0.0/24,fd71::/64"),
     )
     await check_egress(lab, "blue", addresses, ("10.70.0.10", "fd70::10"), "7002")
     gateway_pod = ("-n", "gateways", "pod/vpc-nat-gw-blue-0")

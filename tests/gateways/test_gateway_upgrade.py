@@ -13,18 +13,8 @@ import pytest
 
 from tests.support.gateway_lab import DUAL_STACK, OUTSIDE, open_connections, seen
 from tests.support.labs import chart_lab
-from tests.support.manifests import apply, ovn, pod
-from tests.support.nat_gateway_lab import (
-    INNER,
-    ROOT,
-    SHARED,
-    cut_off,
-    dual_stack_example,
-    install_multus,
-    made,
-    nodes,
-    ready,
-)
+from tests.support.manifests import apply, custom_resource, ovn, pod
+from tests.support.nat_gateway_lab import INNER, ROOT, SHARED, cut_off, dual_stack_example, install_multus, nodes, ready
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
@@ -74,7 +64,7 @@ async def test_connections_survive_the_upgrade_and_a_failover_between_the_releas
     objects = dual_stack_example("macvlan")
     (nat_spec,) = (obj["spec"] for obj in objects if obj["kind"] == "VpcNatGateway")
     nat_spec |= {"replicas": 2, "selector": ["gateway: true"]}
-    egress = made(
+    egress = custom_resource(
         "VpcEgressGateway",
         "out",
         externalSubnet="uplink",
@@ -109,7 +99,7 @@ async def test_connections_survive_the_upgrade_and_a_failover_between_the_releas
                     await lab.component(name).restart()
                     await through_nat()
                     await through_egress()
-                await apply(lab, made("IptablesSnatRule", "new", eip="shop", internalCIDR="10.70.1.0/24"))
+                await apply(lab, custom_resource("IptablesSnatRule", "new", eip="shop", internalCIDR="10.70.1.0/24"))
                 await ready(lab)
                 assert "direct_ip" in (await lab.exec("vpc-nat-gw-shop-0", *table, namespace="kube-system")).stdout
                 await through_nat()

@@ -13,7 +13,8 @@ from ovnbridge_lab import Lab
 from tests.support import manifests
 from tests.support.attachments import ATTACHMENTS
 from tests.support.labs import chart_lab
-from tests.support.nat_gateway_lab import FLOATING, INNER, SHARED, dual_stack_example, made, nodes, ready, source_of
+from tests.support.manifests import custom_resource
+from tests.support.nat_gateway_lab import FLOATING, INNER, SHARED, dual_stack_example, nodes, ready, source_of
 from tests.support.waiting import until
 
 CHART = ROOT / "charts" / "ovnbridge"
@@ -72,9 +73,9 @@ async def test_each_kind_of_rule_works_in_both_families_before_and_after_a_failo
             elif one["kind"] == "Vpc" or one["metadata"]["name"] == "shop-lan":
                 one["spec"]["namespaces"].append("default")
         objects += [
-            made("Subnet", "back", vpc="shop", cidrBlock="10.71.0.0/24,fd71::/64", namespaces=["default"]),
-            made("IptablesEIP", "db", natGwDp="shop", v4ip=FLOATING[0], v6ip=FLOATING[1]),
-            made("IptablesFIPRule", "db", eip="db", internalIp=INNER["db"]),
+            custom_resource("Subnet", "back", vpc="shop", cidrBlock="10.71.0.0/24,fd71::/64", namespaces=["default"]),
+            custom_resource("IptablesEIP", "db", natGwDp="shop", v4ip=FLOATING[0], v6ip=FLOATING[1]),
+            custom_resource("IptablesFIPRule", "db", eip="db", internalIp=INNER["db"]),
         ]
         await manifests.apply(lab, *objects)
         await ready(lab)

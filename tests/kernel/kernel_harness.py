@@ -22,10 +22,6 @@ while True:
 """
 
 
-def custom(kind, name, **spec):
-    return {"apiVersion": "kubeovn.io/v1", "kind": kind, "metadata": {"name": name}, "spec": spec}
-
-
 def server(name, node):
     command = ["/usr/bin/python3", "-c", SERVER, name]
     return pod(name, node, labels={"app": "server", "name": name}, container={"image": "python", "command": command})

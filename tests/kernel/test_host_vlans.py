@@ -7,9 +7,9 @@ import json
 import pytest
 from ovnbridge_lab.emulation import kernel_datapath
 
-from tests.kernel.kernel_harness import PATIENCE, custom, run
+from tests.kernel.kernel_harness import PATIENCE, run
 from tests.support.labs import chart_lab
-from tests.support.manifests import apply, pod
+from tests.support.manifests import apply, custom_resource, pod
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.kernel, pytest.mark.slow, pytest.mark.asyncio, pytest.mark.timeout(1500)]
@@ -62,15 +62,17 @@ async def test_a_preserved_interface_shares_its_tag_with_pods_and_returns_to_the
             node = json.loads(await lab.kubectl("get", "node", "node1", "-o", "json"))
             return "preserveVlanInterfaces" in node["metadata"]["annotations"].get(ERROR, "")
 
-        vlan = custom("Vlan", "shared", provider="net1", id=SHARED)
-        await apply(lab, vlan, custom("ProviderNetwork", "net1", defaultInterface="eth1"))
+        vlan = custom_resource("Vlan", "shared", provider="net1", id=SHARED)
+        await apply(lab, vlan, custom_resource("ProviderNetwork", "net1", defaultInterface="eth1"))
         await until(is_rejected, "the error with its remedy", PATIENCE)
 
-        await apply(lab, custom("ProviderNetwork", "net1", defaultInterface="eth1", preserveVlanInterfaces=True))
+        await apply(
+            lab, custom_resource("ProviderNetwork", "net1", defaultInterface="eth1", preserveVlanInterfaces=True)
+        )
         await wait_for_parent("br-net1")
         await host_works()
         addresses = {"cidrBlock": f"10.{SHARED}.0.0/24", "excludeIps": [f"10.{SHARED}.0.1..10.{SHARED}.0.9"]}
-        await apply(lab, custom("Subnet", "shared", vlan="shared", namespaces=["default"], **addresses))
+        await apply(lab, custom_resource("Subnet", "shared", vlan="shared", namespaces=["default"], **addresses))
         await apply(lab, pod("guest", "node1", subnet="shared"))
         await lab.wait_pods("default", timeout=PATIENCE)
         await reaches(lab, "guest", f"10.{SHARED}.0.1", f"10.{SHARED}.0.2")
@@ -79,7 +81,7 @@ async def test_a_preserved_interface_shares_its_tag_with_pods_and_returns_to_the
         await wait_for_parent("eth1")
         await host_works()
 
-        listed = custom("ProviderNetwork", "net1", defaultInterface="eth1", vlanInterfaces=[f"eth1.{SHARED}"])
+        listed = custom_resource("ProviderNetwork", "net1", defaultInterface="eth1", vlanInterfaces=[f"eth1.{SHARED}"])
         await apply(lab, listed, vlan)
         await wait_for_parent("br-net1")
         await lab.kubectl("patch", "provider-network", "net1", "--type=merge", '-p={"spec":{"excludeNodes":["node1"]}}')

@@ -23,13 +23,12 @@ from tests.kernel.kernel_harness import (
     PATIENCE,
     answered,
     ask,
-    custom,
     run,
     server,
     service,
 )
 from tests.support.labs import chart_lab
-from tests.support.manifests import apply, pod
+from tests.support.manifests import apply, custom_resource, pod
 from tests.support.traffic import wait_for_rows
 from tests.support.waiting import until
 
@@ -59,7 +58,7 @@ async def lab():
         gateways = {"gatewayType": "centralized", "gatewayNode": "node2,node3", "enableEcmp": True, "natOutgoing": True}
         await apply(
             lab,
-            custom("Subnet", "ecmp", cidrBlock="10.63.0.0/24,fd00:10:63::/112", **gateways),
+            custom_resource("Subnet", "ecmp", cidrBlock="10.63.0.0/24,fd00:10:63::/112", **gateways),
             server("s1", "node1"),
             server("s2", "node2"),
             pod("client", "node1"),
@@ -218,8 +217,8 @@ async def on_the_bridge(lab):
 async def lend_the_nic_of_node2(lab):
     await apply(
         lab,
-        custom("ProviderNetwork", "own", defaultInterface="eth0", excludeNodes=["node1", "node3"]),
-        custom("Vlan", "untagged", id=0, provider="own"),
+        custom_resource("ProviderNetwork", "own", defaultInterface="eth0", excludeNodes=["node1", "node3"]),
+        custom_resource("Vlan", "untagged", id=0, provider="own"),
     )
     await until(lambda: on_the_bridge(lab), "the node's address is on the provider bridge", PATIENCE)
     wire = {
@@ -228,7 +227,7 @@ async def lend_the_nic_of_node2(lab):
         "vlan": "untagged",
         "excludeIps": ["172.30.0.1..172.30.0.199"],
     }
-    await apply(lab, custom("Subnet", "wire", **wire), pod("underlay", "node2", subnet="wire"))
+    await apply(lab, custom_resource("Subnet", "wire", **wire), pod("underlay", "node2", subnet="wire"))
     await lab.wait_pods("default", timeout=PATIENCE)
     assert await answered(lab, "underlay", OUTSIDE[0]) == [await pod_ip(lab, "underlay")]
     assert (await answered(lab, "client", await pod_ip(lab, "s2")))[0] == "s2"

@@ -22,14 +22,13 @@ from tests.kernel.kernel_harness import (
     PATIENCE,
     answered,
     ask,
-    custom,
     run,
     server,
     service,
 )
 from tests.support import kube_proxy
 from tests.support.labs import chart_lab
-from tests.support.manifests import apply, pod
+from tests.support.manifests import apply, custom_resource, pod
 from tests.support.traffic import wait_for_rows
 from tests.support.waiting import until
 
@@ -59,7 +58,7 @@ async def lab():
         on_the_host["spec"]["hostNetwork"] = True
         await apply(
             lab,
-            custom("Subnet", "unbalanced", cidrBlock="10.17.0.0/24,fd00:10:17::/112", enableLb=False),
+            custom_resource("Subnet", "unbalanced", cidrBlock="10.17.0.0/24,fd00:10:17::/112", enableLb=False),
             server("web", "node2"),
             on_the_host,
             pod("client", "node1"),

@@ -25,6 +25,8 @@ from ovnbridge_lab.kubernetes import (
 )
 from ovnbridge_lab.kubernetes_configuration import API_SERVER, CONTROLLER_MANAGER, ETCD, SCHEDULER
 
+from tests.support.waiting import until
+
 pytestmark = [
     pytest.mark.real_kubernetes,
     pytest.mark.skipif(find_binaries(names=ALL) is None, reason="the real control plane is not built: run `make kube`"),
@@ -40,11 +42,7 @@ async def plane(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[RealC
 
 
 async def eventually(condition: Callable[[], Awaitable[Any]], what: str) -> Any:
-    deadline = time.monotonic() + DEADLINE
-    while not (result := await condition()):
-        assert time.monotonic() < deadline, f"{what}: not within {DEADLINE:g} s"
-        await asyncio.sleep(0.1)
-    return result
+    return await until(condition, what, DEADLINE)
 
 
 async def apply(plane: RealControlPlane, *objects: dict[str, Any]) -> None:

@@ -8,7 +8,7 @@ from __future__ import annotations
 import json
 import signal
 import time
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
 
@@ -23,6 +23,7 @@ from ovnbridge.model.resource import CUSTOM_RESOURCE_DEFINITION, IP, LEASE, NODE
 from tests.faults.candidates import Candidate
 from tests.faults.fork_server import ROOT
 from tests.support.ovsdb import Server, directory, dump, eventually
+from tests.support.waiting import until
 
 pytestmark = [
     pytest.mark.real_kubernetes,
@@ -74,18 +75,12 @@ class Field:
             ports = {row["name"]: row["addresses"] for row in dump(self.nb.remote, "OVN_Northbound", PORTS)}
             return bool(address) and address in str(ports.get(f"{name}.default"))
 
-        await until(done, f"{name} programmed")
+        await until(done, f"{name} programmed", PATIENCE)
         lease = await self.connection.get(IP, "", f"{name}.default")
         assert lease["spec"]["podName"] == name
 
 
 PORTS = "Logical_Switch_Port"
-
-
-async def until(condition: Callable[[], Any], what: str) -> None:
-    ends = time.monotonic() + PATIENCE
-    while not await condition():
-        assert time.monotonic() < ends, f"{what}: not within {PATIENCE:g} s"
 
 
 @pytest_asyncio.fixture

@@ -11,8 +11,8 @@ import json
 from ovnbridge_lab import Lab
 
 from tests.support.labs import chart_lab
-from tests.support.manifests import apply
-from tests.support.traffic import DUAL_STACK, PATIENCE, custom, namespace, server
+from tests.support.manifests import apply, custom_resource
+from tests.support.traffic import DUAL_STACK, PATIENCE, namespace, server
 from tests.support.waiting import until
 
 OUTSIDE = ("203.0.113.10", "2001:db8:113::10")
@@ -30,34 +30,34 @@ def private(number):
 
 
 def eip(name, number, **spec):
-    return custom("OvnEip", name, v4Ip=public(number)[0], v6Ip=public(number)[1], **spec)
+    return custom_resource("OvnEip", name, v4Ip=public(number)[0], v6Ip=public(number)[1], **spec)
 
 
 def fip(name, target, **spec):
-    return custom("OvnFip", name, **{"ovnEip": name, "ipName": target, **spec})
+    return custom_resource("OvnFip", name, **{"ovnEip": name, "ipName": target, **spec})
 
 
 def dnat(name, port, protocol="tcp", target="db.blue", **spec):
     ports = {"externalPort": str(port), "internalPort": "80", "protocol": protocol}
-    return custom("OvnDnatRule", name, **{"ovnEip": "ports", "ipName": target, **ports, **spec})
+    return custom_resource("OvnDnatRule", name, **{"ovnEip": "ports", "ipName": target, **ports, **spec})
 
 
 def vpc(name, annotations=None, **spec):
-    return custom("Vpc", name, annotations, enableExternal=True, namespaces=[name], **spec)
+    return custom_resource("Vpc", name, annotations, enableExternal=True, namespaces=[name], **spec)
 
 
 def inside(name, **spec):
-    return custom("Subnet", f"{name}-net", vpc=name, cidrBlock=",".join(INSIDE), namespaces=[name], **spec)
+    return custom_resource("Subnet", f"{name}-net", vpc=name, cidrBlock=",".join(INSIDE), namespaces=[name], **spec)
 
 
 def external(annotations=None):
     cidrs = "172.31.0.0/24,fd00:172:31::/64"
-    return custom("Subnet", "external", annotations, vlan="untagged", cidrBlock=cidrs)
+    return custom_resource("Subnet", "external", annotations, vlan="untagged", cidrBlock=cidrs)
 
 
 UPLINK = (
-    custom("ProviderNetwork", "net1", defaultInterface="eth1"),
-    custom("Vlan", "untagged", id=0, provider="net1"),
+    custom_resource("ProviderNetwork", "net1", defaultInterface="eth1"),
+    custom_resource("Vlan", "untagged", id=0, provider="net1"),
     external(),
 )
 BASE = (
@@ -79,8 +79,8 @@ BASE = (
     eip("red", 21),
     eip("web", 22),
     eip("ports", 23),
-    custom("OvnSnatRule", "blue", ovnEip="blue", vpcSubnet="blue-net"),
-    custom("OvnSnatRule", "red", ovnEip="red", vpcSubnet="red-net"),
+    custom_resource("OvnSnatRule", "blue", ovnEip="blue", vpcSubnet="blue-net"),
+    custom_resource("OvnSnatRule", "red", ovnEip="red", vpcSubnet="red-net"),
     fip("web", "web.blue"),
     dnat("db-tcp", 8080),
     dnat("db-udp", 8080, "udp"),

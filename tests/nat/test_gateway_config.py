@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from tests.support.labs import chart_lab
-from tests.support.manifests import apply, ovn, pod
+from tests.support.manifests import apply, custom_resource, ovn, pod
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.features
@@ -26,11 +26,6 @@ def config(nic):
     }
     meta = {"name": "ovn-external-gw-config", "namespace": "kube-system"}
     return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": meta, "data": data}
-
-
-def custom(kind, name, annotations=None, **spec):
-    meta = {"name": name, "annotations": annotations or {}}
-    return {"apiVersion": "kubeovn.io/v1", "kind": kind, "metadata": meta, "spec": spec}
 
 
 async def test_the_config_map_attaches_a_nic_and_speakers_announce_an_eip():
@@ -57,9 +52,9 @@ async def test_the_config_map_attaches_a_nic_and_speakers_announce_an_eip():
         await apply(
             lab,
             config("eth1"),
-            custom("Subnet", "range", cidrBlock="198.51.100.0/24", provider="range.kube-system"),
-            custom("OvnEip", "routed", ovn(bgp="true"), externalSubnet="range", v4Ip=ROUTED),
-            custom("OvnFip", "routed", ovnEip="routed", ipName="routed.default"),
+            custom_resource("Subnet", "range", cidrBlock="198.51.100.0/24", provider="range.kube-system"),
+            custom_resource("OvnEip", "routed", ovn(bgp="true"), externalSubnet="range", v4Ip=ROUTED),
+            custom_resource("OvnFip", "routed", ovnEip="routed", ipName="routed.default"),
         )
 
         async def next_hop():

@@ -13,7 +13,8 @@ import pytest
 from nat_lab import OUTSIDE, active_node, condition, inside, public, status, vpc
 from ovnbridge_lab.processes import SLOWDOWN
 
-from tests.support.traffic import PATIENCE, ask, background, custom, expect
+from tests.support.manifests import custom_resource
+from tests.support.traffic import PATIENCE, ask, background, expect
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.features, pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(300 * SLOWDOWN)]
@@ -60,7 +61,7 @@ async def test_a_restart_of_the_controller_writes_nothing_and_loses_no_packet(la
     before = await until(settled, timeout=PATIENCE)
     async with pinging(lab, "blue/db", OUTSIDE[0]) as answered:
         await lab.component("controller").restart()
-        await edits.apply(custom("Vip", "after-restart", subnet="ovn-default"))
+        await edits.apply(custom_resource("Vip", "after-restart", subnet="ovn-default"))
         await until(lambda: status(lab, "vip", "after-restart"), "the new controller writes", PATIENCE)
     assert set(answered) == set(range(min(answered), max(answered) + 1))
     assert await until(settled, timeout=PATIENCE) == before
@@ -68,8 +69,8 @@ async def test_a_restart_of_the_controller_writes_nothing_and_loses_no_packet(la
 
 async def test_ecmp_uses_the_nodes_that_answer_bfd(lab, edits):
     next_hops = [
-        custom("OvnEip", "node1", type="lsp", v4Ip=public(40)[0]),
-        custom("OvnEip", "node2", type="lsp", v4Ip=public(41)[0]),
+        custom_resource("OvnEip", "node1", type="lsp", v4Ip=public(40)[0]),
+        custom_resource("OvnEip", "node2", type="lsp", v4Ip=public(41)[0]),
     ]
     await edits.apply(*next_hops, inside("blue", enableEcmp=True), vpc("blue", enableBfd=True))
 

@@ -23,6 +23,7 @@ from nat_lab import (
 from ovnbridge_lab import LabError
 from ovnbridge_lab.processes import SLOWDOWN
 
+from tests.support.manifests import custom_resource
 from tests.support.traffic import (
     FAMILIES,
     PATIENCE,
@@ -30,7 +31,6 @@ from tests.support.traffic import (
     SILENCE,
     ask,
     background,
-    custom,
     expect,
     open_connection,
     output,
@@ -125,9 +125,9 @@ async def test_load_balancer_rules_and_services_on_an_eip(lab, edits):
         "spec": {"clusterIP": "10.96.0.90", "selector": {"name": "db"}, "ports": [port]},
     }
     await edits.apply(
-        custom("RouterLBRule", "db", vpc="blue", ovnEip="ports", **rule),
-        custom("Vip", "db", subnet="blue-net", type="switch_lb_vip", v4ip=private(100)[0]),
-        custom("SwitchLBRule", "db", vip=private(100)[0], **rule),
+        custom_resource("RouterLBRule", "db", vpc="blue", ovnEip="ports", **rule),
+        custom_resource("Vip", "db", subnet="blue-net", type="switch_lb_vip", v4ip=private(100)[0]),
+        custom_resource("SwitchLBRule", "db", vip=private(100)[0], **rule),
         service,
         dnat("to-rule", 91, target="db", ipType="vip", internalPort="90"),
         dnat("to-service", 92, target="", vpc="blue", v4Ip="10.96.0.90", internalPort="90"),
@@ -135,7 +135,7 @@ async def test_load_balancer_rules_and_services_on_an_eip(lab, edits):
     for number in (90, 91, 92):
         await expect(lab, "outside", public(23)[0], ["db", OUTSIDE[0]], number)
 
-    await edits.apply(custom("RouterLBRule", "db", vpc="blue", **rule))
+    await edits.apply(custom_resource("RouterLBRule", "db", vpc="blue", **rule))
     await wait_for_rows(lab, "Load_Balancer", "name=vpc-blue-router-tcp-load", "vips!={}", present=False)
     assert await ask(lab, "outside", public(23)[0], 90) == [], "a rule without ovnEip is detached"
 
@@ -158,7 +158,7 @@ async def test_a_forwarded_port_leaves_the_floating_ip_of_its_pod_working(lab, e
 @FAMILIES
 async def test_one_rule_translates_an_internal_address(lab, edits, family):
     await edits.apply(
-        eip("a", 40), eip("b", 41), eip("c", 42), custom("OvnSnatRule", "a", ovnEip="a", ipName="db.blue")
+        eip("a", 40), eip("b", 41), eip("c", 42), custom_resource("OvnSnatRule", "a", ovnEip="a", ipName="db.blue")
     )
     await expect(lab, "blue/db", OUTSIDE[family], [public(40)[family]])
 
@@ -292,7 +292,7 @@ async def test_an_invalid_edit_keeps_the_translation_and_a_valid_one_moves_it(la
 @features
 async def test_a_deleted_snat_rule_stops_translating(lab, edits):
     await expect(lab, "red/twin", OUTSIDE[0], [public(21)[0]])
-    await edits.delete(custom("OvnSnatRule", "red"), eip("red", 21))
+    await edits.delete(custom_resource("OvnSnatRule", "red"), eip("red", 21))
     await wait_for_rows(lab, "NAT", f"external_ip={public(21)[0]}", present=False)
     assert await ask(lab, "red/twin", OUTSIDE[0]) == []
 
@@ -324,8 +324,8 @@ async def test_the_first_datagram_passes_when_one_gateway_node_translates_both_e
 async def test_a_second_external_network_leaves_the_first_working(lab, edits):
     await expect(lab, "blue/db", OUTSIDE[0], [public(20)[0]])
     await edits.apply(
-        custom("Vlan", "second", id=100, provider="net1"),
-        custom("Subnet", "second", vlan="second", cidrBlock="172.29.0.0/24"),
+        custom_resource("Vlan", "second", id=100, provider="net1"),
+        custom_resource("Subnet", "second", vlan="second", cidrBlock="172.29.0.0/24"),
         vpc("blue", extraExternalSubnets=["second"]),
     )
     await wait_for_rows(lab, "Logical_Router_Port", "name=blue-second")
@@ -367,7 +367,7 @@ async def test_the_default_vpc_uses_rules(lab, edits, family):
     await edits.apply(DEFAULT_GATEWAY, eip("plain", 32), dnat("plain", 8080, ovnEip="plain", target="plain.plain"))
     await expect(lab, "outside", public(32)[family], ["plain", OUTSIDE[family]], 8080)
     await expect(lab, "node1", public(32)[family], ["plain", lab.options.node_addresses(1)[family]], 8080)
-    await edits.apply(custom("OvnSnatRule", "plain", ovnEip="plain", ipName="plain.plain"))
+    await edits.apply(custom_resource("OvnSnatRule", "plain", ovnEip="plain", ipName="plain.plain"))
     await expect(lab, "plain/plain", OUTSIDE[family], [public(32)[family]])
 
 
@@ -390,7 +390,7 @@ async def test_another_vpc_reaches_a_floating_ip_of_the_default_vpc(lab, edits, 
 @FAMILIES
 async def test_a_full_size_reply_reaches_a_client_of_the_default_vpc(lab, edits, family):
     """The router's ICMP error must leave through the external port, and not follow the default route to a node."""
-    rule = custom("OvnSnatRule", "plain", ovnEip="plain", vpcSubnet="ovn-default")
+    rule = custom_resource("OvnSnatRule", "plain", ovnEip="plain", vpcSubnet="ovn-default")
     await edits.apply(DEFAULT_GATEWAY, eip("plain", 34), rule)
     assert await sizes_of_full_replies(lab, "plain/plain", public(34), family) == [0, FULL_SIZE[family]]
 

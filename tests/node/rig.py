@@ -48,6 +48,7 @@ from ovnbridge.observe.metrics import Metrics
 from ovnbridge.ovsdb.client import Database
 from ovnbridge.ovsdb.errors import OvsdbError
 from tests.support.waiting import until as eventually
+from tests.support.waiting import wait_until
 
 NODE_NAME = "n1"
 NODE_IP = "192.0.2.1"
@@ -151,10 +152,7 @@ class Switch:
 
 def until(condition: Callable[[], Any], *, timeout: float = 10.0) -> None:
     """Wait, blocking, until a condition holds (set-up only)."""
-    deadline = time.monotonic() + timeout
-    while not condition():
-        assert time.monotonic() < deadline, "not in time"
-        time.sleep(0.01)
+    wait_until(condition, "the condition", timeout)
 
 
 class Away(OSError):

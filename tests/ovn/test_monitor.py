@@ -14,7 +14,8 @@ from typing import Any
 
 import pytest
 
-from tests.support.ovsdb import SB_SCHEMA, Cluster, Server, directory, free_port, nbctl, sbctl, spawn, wait_until
+from tests.support.ovsdb import SB_SCHEMA, Cluster, Server, directory, free_port, nbctl, sbctl, spawn
+from tests.support.waiting import wait_until
 
 PORTS = 10_000
 AT_ONCE = 500

@@ -36,6 +36,9 @@ def ovn(**notes: str) -> dict[str, str]:
     return {f"ovn.kubernetes.io/{name}": value for name, value in notes.items()}
 
 
-def custom_resource(kind: str, name: str, **spec: Any) -> dict[str, Any]:
-    """Return a cluster-scoped object of the group kubeovn.io."""
-    return {"apiVersion": "kubeovn.io/v1", "kind": kind, "metadata": {"name": name}, "spec": spec}
+def custom_resource(
+    kind: str, name: str, annotations: Mapping[str, str] | None = None, /, **spec: Any
+) -> dict[str, Any]:
+    """Return a cluster-scoped object of the group kubeovn.io. A keyword `annotations` is a field of its spec."""
+    metadata = {"name": name, **({"annotations": dict(annotations)} if annotations else {})}
+    return {"apiVersion": "kubeovn.io/v1", "kind": kind, "metadata": metadata, "spec": spec}

@@ -12,16 +12,13 @@ from typing import Any
 import yaml
 from ovnbridge_lab import Lab
 
+from tests.support.manifests import custom_resource
 from tests.support.waiting import until
 
 ROOT = Path(__file__).parents[2]
 INNER = {"web": "10.70.0.10,fd70::10", "db": "10.71.0.10,fd71::10"}
 SHARED, FLOATING = ("172.31.0.210", "fd00:172:31::210"), ("172.31.0.211", "fd00:172:31::211")
 RULES = "iptables-eips,iptables-snat-rules,iptables-dnat-rules,iptables-fip-rules"
-
-
-def made(kind: str, name: str, **spec: Any) -> dict[str, Any]:
-    return {"apiVersion": "kubeovn.io/v1", "kind": kind, "metadata": {"name": name}, "spec": spec}
 
 
 def dual_stack_example(external: str) -> list[dict[str, Any]]:
@@ -42,8 +39,8 @@ def dual_stack_example(external: str) -> list[dict[str, Any]]:
         config = {"cniVersion": "0.3.1", "type": "kube-ovn", "provider": provider}
         changes["NetworkAttachmentDefinition", "uplink"] = {"config": json.dumps(config)}
         underlay = [
-            made("ProviderNetwork", "uplink", defaultInterface="eth1"),
-            made("Vlan", "uplink", provider="uplink"),
+            custom_resource("ProviderNetwork", "uplink", defaultInterface="eth1"),
+            custom_resource("Vlan", "uplink", provider="uplink"),
         ]
     objects = [
         one for one in yaml.safe_load_all((ROOT / "examples/nat-gateway.yaml").read_text()) if one["kind"] != "Pod"

@@ -14,12 +14,12 @@ import signal
 import socket
 import subprocess
 import tempfile
-import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping
 from pathlib import Path
 from typing import Any
 
 from tests.support import waiting
+from tests.support.waiting import wait_until
 
 eventually = waiting.until
 
@@ -33,16 +33,6 @@ VSWITCH_SCHEMA = Path("/usr/share/openvswitch/vswitch.ovsschema")
 def spawn(*command: str | Path, **options: Any) -> subprocess.Popen[bytes]:
     """Start a child process that is killed when this process exits."""
     return subprocess.Popen(["setpriv", "--pdeathsig", "KILL", *map(str, command)], **options)
-
-
-def wait_until(condition: Callable[[], Any], what: str, deadline: float = 15.0) -> Any:
-    """Poll something outside this process until it holds."""
-    ends = time.monotonic() + deadline
-    while not (result := condition()):
-        if time.monotonic() > ends:
-            raise TimeoutError(f"{what} did not happen within {deadline:g} s")
-        time.sleep(0.01)
-    return result
 
 
 def free_port() -> int:

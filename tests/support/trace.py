@@ -35,7 +35,8 @@ from ovnbridge.compile.options import Options
 from ovnbridge.ovsdb.schema import DatabaseSchema
 from tests.support.cluster import Cluster, Json, ip, mac_of, namespace, node, pod
 from tests.support.memory import _SCHEMA, MemoryDatabase, publish_release
-from tests.support.ovsdb import NB_SCHEMA, SB_SCHEMA, dump, spawn, wait_until
+from tests.support.ovsdb import NB_SCHEMA, SB_SCHEMA, dump, spawn
+from tests.support.waiting import wait_until
 
 _TOOLS = ("ovsdb-server", "ovsdb-tool", "ovn-northd", "ovn-nbctl", "ovn-sbctl", "ovn-trace")
 needs_ovn = pytest.mark.skipif(

@@ -78,12 +78,6 @@ for line in sys.stdin.buffer:
 """
 
 
-def custom(kind, name, annotations=None, **spec):
-    """Return a cluster-scoped object of Kube-OVN's API group."""
-    metadata = {"name": name, "annotations": annotations or {}}
-    return {"apiVersion": "kubeovn.io/v1", "kind": kind, "metadata": metadata, "spec": spec}
-
-
 def namespace(name, annotations=None):
     return {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name, "annotations": annotations or {}}}
 

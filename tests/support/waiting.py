@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import inspect
+import time
 from collections.abc import Callable
 from typing import Any
 
@@ -29,3 +30,13 @@ async def until(condition: Callable[[], Any], what: str = "", timeout: float = 2
         if loop.time() > end:
             raise TimeoutError(f"not within {timeout:g} s: {what or condition}; last answer {answer!r}")
         await asyncio.sleep(_PAUSE_SECONDS)
+
+
+def wait_until(condition: Callable[[], Any], what: str, deadline: float = 15.0) -> Any:
+    """Like `until`, but it blocks. It suits set-up code and tests without an event loop."""
+    ends = time.monotonic() + deadline
+    while not (result := condition()):
+        if time.monotonic() > ends:
+            raise TimeoutError(f"{what} did not happen within {deadline:g} s")
+        time.sleep(0.01)
+    return result

@@ -23,6 +23,7 @@ from ovnbridge.node.cluster import ClusterView
 from ovnbridge.node.compile.flow_export import TARGET
 from ovnbridge.node.flows import serving
 from ovnbridge.node.flows.recorder import FlowLimits, Recorder
+from tests.support.waiting import until
 
 TUNNEL_KEY = 7
 ALLOWED = rule_number("allowed", "ingress", "a")
@@ -112,12 +113,6 @@ def guard_with(status):
         return status
 
     return guard
-
-
-async def until(condition):
-    async with asyncio.timeout(20):
-        while not condition():
-            await asyncio.sleep(0.005)
 
 
 @asynccontextmanager

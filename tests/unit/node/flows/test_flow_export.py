@@ -18,7 +18,7 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import TestServer
 from ipfix_messages import tcp_record
-from recording_node import ALLOWED, DROPPED, NODE_ADDRESS, PROBED, local_pod, recording, until
+from recording_node import ALLOWED, DROPPED, NODE_ADDRESS, PROBED, local_pod, recording
 
 from ovnbridge.model.flows._flow import Endpoint, Policy
 from ovnbridge.model.flows._naming import Frontends, Names, Question
@@ -33,6 +33,7 @@ from ovnbridge.node.flows._export.sink import Refused, Sink, Unavailable
 from ovnbridge.node.flows._export.templates import JsonLines, LogRecords
 from ovnbridge.roles.cni import role
 from ovnbridge.settings import Unusable, parse
+from tests.support.waiting import until
 
 ROOT = Path(__file__).parents[4]
 ODD_TEXT = '100% "port":0, %d\n'

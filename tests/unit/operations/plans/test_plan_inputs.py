@@ -16,8 +16,9 @@ import yaml
 from ovnbridge.cli import main
 from ovnbridge.ovsdb.log import read_log
 from ovnbridge.roles.controller_flags import flags_of
-from tests.support.ovsdb import Server, create, nbctl, wait_until
+from tests.support.ovsdb import Server, create, nbctl
 from tests.support.parity import PARITY, RECORDINGS
+from tests.support.waiting import wait_until
 
 SCENARIOS = sorted(p.name for p in PARITY.glob("*") if (p / "nb.db").is_file())
 BASICS = PARITY / "01-basics"
