@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import copy
 import json
-import os
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
 from typing import Any
@@ -24,10 +23,10 @@ from ovnbridge.model.crd.codec import Decoder
 from ovnbridge.model.crd.kind_info import KindInfo
 from ovnbridge.model.crd.kinds import KINDS
 from tests.support.parity import RECORDINGS
+from tests.support.reference import REFERENCE_FILES
 
 ROOT = Path(__file__).resolve().parent.parent.parent
-SHARED = Path(os.environ.get("OVNBRIDGE_SHARED", ROOT.parent / "shared"))
-REFERENCE = SHARED / "reference" / "kube-ovn-crds.yaml"
+REFERENCE = REFERENCE_FILES / "kube-ovn-crds.yaml"
 PARITY = sorted(RECORDINGS.glob("*/k8s.json"))
 CRDS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 COPY = "copy-of-"

@@ -3,15 +3,13 @@
 from __future__ import annotations
 
 import asyncio
-import os
 import sys
-from pathlib import Path
 
 import pytest
-from cluster_harness import ROOT
 
-SHARED = Path(os.environ.get("OVNBRIDGE_SHARED", ROOT.parent / "shared"))
-BOUTIQUE = SHARED / "reference" / "apps" / "online-boutique.yaml"
+from tests.support.reference import REFERENCE_FILES
+
+BOUTIQUE = REFERENCE_FILES / "apps" / "online-boutique.yaml"
 
 
 @pytest.mark.skipif(not BOUTIQUE.exists(), reason="no shared/reference/apps beside the checkout")

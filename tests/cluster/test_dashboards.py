@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import json
-import os
 import re
 import sys
 from collections.abc import AsyncIterator, Iterable
@@ -17,9 +16,10 @@ from cluster_harness import ROOT, running
 from ovnbridge_lab import Lab
 
 from tests.support.labs import chart_lab
+from tests.support.reference import REFERENCE_FILES
 from tests.support.waiting import until
 
-SHARED = Path(os.environ.get("OVNBRIDGE_SHARED", ROOT.parent / "shared")) / "reference" / "dashboards"
+DASHBOARDS = REFERENCE_FILES / "dashboards"
 MONITORING = ROOT / "manifests" / "monitoring"
 ELSEWHERE = {"node_namespace_pod_container:": "rules of the kube-prometheus stack on what cAdvisor measures"}
 """The name prefixes of other programs' metrics, and the program that exports each."""
@@ -66,7 +66,7 @@ def queries() -> dict[str, str]:
     """Every query of every dashboard, for all instances → the dashboard."""
     found = {
         expression.replace("$instance", ".*"): str(file.relative_to(file.parents[1]))
-        for file in (*sorted(SHARED.glob("*.json")), MONITORING / "dashboard.json")
+        for file in (*sorted(DASHBOARDS.glob("*.json")), MONITORING / "dashboard.json")
         for expression in expressions(json.loads(file.read_text()))
     }
     others = (*ELSEWHERE, "ovnbridge_flow_")  # test_flow_records.py has a lab with flow records
@@ -155,7 +155,7 @@ def pinger(lab: Lab, pod: dict[str, Any]) -> tuple[str, ...]:
 
 
 @pytest.mark.slow
-@pytest.mark.skipif(not SHARED.is_dir(), reason="no shared/reference/dashboards beside the checkout")
+@pytest.mark.skipif(not DASHBOARDS.is_dir(), reason="no dashboards of Kube-OVN: set OVNBRIDGE_SHARED")
 async def test_prometheus_has_data_for_every_panel_and_alerts_on_a_disconnected_node(tmp_path: Path) -> None:
     async with chart_lab(nodes=2, ovn="raft3") as lab:
         await watch(lab, tmp_path)

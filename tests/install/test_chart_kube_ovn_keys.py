@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 from functools import cache
 from importlib.metadata import entry_points
 from pathlib import Path
@@ -13,9 +12,10 @@ import yaml
 from ovnbridge_lab.kubernetes import RealControlPlane
 
 from ovnbridge.settings import parse
-from tests.support.chart import ROOT, Chart, Key, Rendered, leaves, needs_helm, nested
+from tests.support.chart import Chart, Key, Rendered, leaves, needs_helm, nested
+from tests.support.reference import REFERENCE_FILES
 
-REFERENCE = Path(os.environ.get("OVNBRIDGE_SHARED", ROOT.parent / "shared")) / "reference" / "chart-values"
+REFERENCE = REFERENCE_FILES / "chart-values"
 pytestmark = [needs_helm, pytest.mark.skipif(not REFERENCE.exists(), reason="Kube-OVN's values files are not here")]
 LAYOUTS = ("v1", "v2")
 ENABLED: dict[str, dict[str, Any]] = {

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 import asyncio
-import os
 from pathlib import Path
 
 import yaml
 
+from tests.support.reference import REFERENCE_FILES
+
 ROOT = Path(__file__).parents[3]
-MANIFEST = Path(os.environ.get("OVNBRIDGE_SHARED", ROOT.parent / "shared")) / "reference/apps/online-boutique.yaml"
+MANIFEST = REFERENCE_FILES / "apps/online-boutique.yaml"
 NAMESPACE = "boutique"
 OUTSIDE = "203.0.113.10"
 

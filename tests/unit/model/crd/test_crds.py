@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -18,10 +17,10 @@ from ovnbridge.model.crd.kind_info import KindInfo
 from ovnbridge.model.crd.kinds import KINDS
 from ovnbridge.model.crd.schema import definition, differences, manifests
 from ovnbridge.model.meta import ObjectMeta
+from tests.support.reference import REFERENCE_FILES
 
 ROOT = Path(__file__).parents[4]
-SHARED = Path(os.environ.get("OVNBRIDGE_SHARED", ROOT.parent / "shared"))
-REFERENCE = SHARED / "reference" / "kube-ovn-crds.yaml"
+REFERENCE = REFERENCE_FILES / "kube-ovn-crds.yaml"
 
 ANY_KIND = pytest.mark.parametrize("info", KINDS.values(), ids=KINDS)
 
