@@ -12,7 +12,7 @@ from tests.support.reference import REFERENCE_FILES
 BOUTIQUE = REFERENCE_FILES / "apps" / "online-boutique.yaml"
 
 
-@pytest.mark.skipif(not BOUTIQUE.exists(), reason="no shared/reference/apps beside the checkout")
+@pytest.mark.skipif(not BOUTIQUE.exists(), reason="no Online Boutique: set OVNBRIDGE_SHARED")
 @pytest.mark.parametrize("kubernetes", ["embedded", pytest.param("real", marks=pytest.mark.real_kubernetes)])
 @pytest.mark.slow
 async def test_online_boutique(kubernetes: str) -> None:

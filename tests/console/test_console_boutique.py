@@ -22,7 +22,7 @@ from tests.support.waiting import until
 pytestmark = [
     pytest.mark.slow,
     pytest.mark.asyncio(loop_scope="module"),
-    pytest.mark.skipif(not boutique.MANIFEST.exists(), reason="no shared/reference/apps beside the checkout"),
+    pytest.mark.skipif(not boutique.MANIFEST.exists(), reason="no Online Boutique: set OVNBRIDGE_SHARED"),
 ]
 SCREENSHOTS = boutique.ROOT / "build/screenshots"
 AXE = boutique.ROOT / "web/node_modules/axe-core/axe.min.js"

@@ -1,4 +1,4 @@
-"""An independent oracle of Kube-OVN 1.17, written from the specification (`shared/spec/control-plane.md`) alone.
+"""An independent oracle of Kube-OVN 1.17, written from a description of its behaviour alone.
 
 It knows nothing of `ovnbridge.compile`. Given the objects that users wrote, and the few things that Kube-OVN draws at
 random or by order of events (`drawn.Drawn`: addresses, MAC addresses, active gateways), it computes what a correct,

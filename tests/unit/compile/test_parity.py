@@ -2,7 +2,7 @@
 
 Two ways: the objects as Kube-OVN left them and an empty database (recovery), and the users' objects alone, in the
 order in which they were applied (a new cluster). MAC addresses, and which node gets which join address, differ from
-run to run (`shared/reference/README.md`); nothing else may.
+run to run; nothing else may.
 """
 
 from __future__ import annotations
