@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import re
 from collections.abc import Iterator, Mapping
 from pathlib import Path
@@ -32,6 +33,14 @@ def hugepage_problems(settings: Mapping[str, str], sysfs: Path = SYSFS) -> Itera
             f"DPDK needs {needed} MiB of hugepages, and {free_kibibytes // 1024} MiB are free. "
             "Raise the sysctl vm.nr_hugepages on the node, and restart its kubelet"
         )
+
+
+def tun_problems(device: Path = Path("/dev/net/tun")) -> Iterator[str]:
+    """Yield a message if the node cannot create tap devices. Each bridge of the userspace datapath has one."""
+    try:
+        os.close(os.open(device, os.O_RDWR))
+    except OSError as error:
+        yield f"cannot open {device}: {error.strerror}. Load the module tun on the node, and delete this pod"
 
 
 def device_problem(device: str, sysfs: Path = SYSFS) -> str | None:

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import fcntl
 import json
+import math
 import os
 import tempfile
+import time
 from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
@@ -20,6 +22,8 @@ from ovnbridge.ovn.tools import ToolError, log_line, run
 
 PROGRAM: Final = Path("/usr/lib/openvswitch-switch-dpdk/ovs-vswitchd-dpdk")
 _HANDOVER_SECONDS: Final = 60.0
+_FIRST_START_SECONDS: Final = 180.0
+"""The time for DPDK's first start, during which the node's pods have no network."""
 _POLL_SECONDS: Final = 0.2
 
 
@@ -33,6 +37,7 @@ class DpdkSwitch(node.Switch):
         self._former = record.read()
         self._is_first_start = self._former is None or not self._former.has_worked
         self._works = False
+        self._deadline = math.inf
         self._failure = ""
         self._failure_file = Path(tempfile.gettempdir(), "ovnbridge-dpdk-failure.json")
         """Stays as long as the pod. Each further attempt would interrupt the node's network again."""
@@ -72,6 +77,7 @@ class DpdkSwitch(node.Switch):
             if tried == repr(wanted):
                 raise ToolError(f"{failure}. To try again, change the configuration or delete this pod")
         problems = [*requirements.hugepage_problems(wanted.settings), *requirements.address_problems(wanted)]
+        problems += requirements.tun_problems()
         problems += self._decisive([requirements.device_problem(device) for device in wanted.devices])
         if self._is_first_start:
             for name in wait_for("Open vSwitch's database", bridges.kernel_bridges):
@@ -111,6 +117,8 @@ class DpdkSwitch(node.Switch):
             raise ToolError(self._failure)
         node._write_identity(userspace=True)
         bridges.configure(self._configuration, self._former)
+        if self._is_first_start:
+            self._deadline = time.monotonic() + _FIRST_START_SECONDS
         _, *arguments = node._daemon_command("ovs-vswitchd")
         return [os.fspath(PROGRAM), *arguments, "--disable-system", database_remote()]
 
@@ -121,6 +129,9 @@ class DpdkSwitch(node.Switch):
         """Finish the start when ovs-vswitchd has tried all devices. Return True to stop it. Raises ToolError."""
         if self._works:
             return False
+        if time.monotonic() > self._deadline:
+            self._failure = f"ovs-vswitchd has opened no device in {_FIRST_START_SECONDS:g} s. Its log names the cause"
+            return True
         wanted = self._configuration
         problems: list[str | None] = []
         for name, device in zip(bridges.interface_names(wanted), wanted.devices, strict=True):

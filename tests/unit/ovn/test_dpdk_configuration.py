@@ -92,3 +92,10 @@ def test_a_device_must_exist_and_have_a_driver_for_dpdk(tmp_path):
     assert "driverctl set-override 0000:3b:00.1 vfio-pci" in requirements.device_problem("0000:3b:00.1", tmp_path)
     assert "no PCI device 0000:3b:00.2" in requirements.device_problem("0000:3b:00.2", tmp_path)
     assert "no interface eth9" in requirements.device_problem("net_af_xdp0,iface=eth9", tmp_path)
+
+
+def test_a_node_without_the_module_tun_is_rejected(tmp_path):
+    (problem,) = requirements.tun_problems(tmp_path / "tun")
+    assert "No such file or directory. Load the module tun" in problem
+    (tmp_path / "tun").touch()
+    assert list(requirements.tun_problems(tmp_path / "tun")) == []
