@@ -24,12 +24,13 @@ INTEGRATIONS := tests/cluster/test_neutron.py tests/cluster/test_real_metallb.py
 NOT_INTEGRATIONS := $(addprefix --ignore=,$(INTEGRATIONS))
 HOSTED := tests/install/test_hosted_on_nodes.py
 DPDK_ON_NODES := tests/install/test_dpdk_on_nodes.py
+KERNEL_TO_DPDK := tests/dpdk/test_kernel_handover.py
 IMAGE := tools/with-image-programs
 IMAGE_PYTEST := $(IMAGE) python -m pytest
 CONFORMANCE := $(foreach proxy,nftables none,test-connections-$(proxy) test-services-$(proxy))
 # The parts of test-full; CONTRIBUTING.md describes them. .ci/run runs the first three, and a schedule the others.
-SCHEDULED_PARTS := test-kernel test-kernel-cilium test-kernel-ipvs test-kernel-nat test-kernel-vlans test-dpdk test-hosted \
-	test-emulated test-cluster test-cluster-real \
+SCHEDULED_PARTS := test-kernel test-kernel-cilium test-kernel-ipvs test-kernel-nat test-kernel-vlans test-kernel-dpdk \
+	test-dpdk test-hosted test-emulated test-cluster test-cluster-real \
 	test-integrations test-console test-faults test-failures test-components test-install test-upgrade test-conformance $(CONFORMANCE) test-matrices \
 	test-properties test-properties-live test-combinations test-image-shuffled test-features-shuffled
 PARTS := test-image test-oldest-ovn test-features $(SCHEDULED_PARTS)
@@ -124,12 +125,17 @@ test-kernel test-kernel-cilium test-kernel-ipvs test-kernel-nat test-kernel-vlan
 	@$(IMAGE) env -u PYTHONDONTWRITEBYTECODE python -m pytest --collect-only $(KERNEL_TESTS) > /dev/null
 	@$(IMAGE) $$(modprobe -q openvswitch 2> /dev/null || echo tools/emulated) python -m pytest -v --durations=5 $(KERNEL_TESTS)
 
+# Always emulated, because the test reserves hugepages.
+test-kernel-dpdk: test-tools
+	@VARIANT=dpdk $(IMAGE) env -u PYTHONDONTWRITEBYTECODE python -m pytest --collect-only $(KERNEL_TO_DPDK) > /dev/null
+	@VARIANT=dpdk $(IMAGE) tools/emulated python -m pytest -v $(KERNEL_TO_DPDK)
+
 test-emulated: test-tools
 	@$(IMAGE_PYTEST) $(LONG) tests/emulated
 
 test-dpdk: test-tools nodes image
 	@$(BIN)/python image/build.py --variant dpdk
-	@VARIANT=dpdk $(IMAGE_PYTEST) $(LONG) tests/dpdk
+	@VARIANT=dpdk $(IMAGE_PYTEST) $(LONG) tests/dpdk --ignore=$(KERNEL_TO_DPDK)
 	@$(IMAGE_PYTEST) $(DPDK_ON_NODES)
 
 test-hosted: test-tools nodes image

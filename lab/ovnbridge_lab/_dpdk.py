@@ -12,6 +12,7 @@ import json
 import os
 import signal
 import sys
+import time
 from collections.abc import AsyncIterator, Mapping
 from pathlib import Path
 from typing import Any, Final
@@ -26,7 +27,7 @@ WITHOUT_HUGEPAGES: Final = "--no-huge --legacy-mem -m 1536 --no-pci --no-shconf"
 VOLUME: Final = "sockets"
 SOCKET: Final = "vhost.sock"
 _ATTACHMENT: Final = "vhost"
-_START_SECONDS: Final = 120
+_START_SECONDS: Final = 240
 
 
 def agent_flags(name: str) -> list[str]:
@@ -48,11 +49,13 @@ class DpdkNode:
         self.log = lab.remote.paths.log(f"dpdk-{name}")
         self._process: asyncio.subprocess.Process | None = None
 
-    def configure(self, settings: Mapping[str, str]) -> None:
-        """Write the node's two files."""
-        (address, *_) = self._lab.options.node_interfaces(self._lab.node_names.index(self.name) + 1)
+    def configure(
+        self, settings: Mapping[str, str], *, device: str = "net_af_packet0,iface=eth0", address: str = ""
+    ) -> None:
+        """Write the node's two files. The tunnel address is the node's own by default."""
+        (own_address, *_) = self._lab.options.node_interfaces(self._lab.node_names.index(self.name) + 1)
         self._directory.mkdir(exist_ok=True)
-        (self._directory / "ovs-dpdk-config").write_text(f"DPDK_DEV=net_af_packet0,iface=eth0\nENCAP_IP={address}\n")
+        (self._directory / "ovs-dpdk-config").write_text(f"DPDK_DEV={device}\nENCAP_IP={address or own_address}\n")
         lines = [f"{key}={value}\n" for key, value in {"dpdk-extra": WITHOUT_HUGEPAGES, **settings}.items()]
         (self._directory / "config.cfg").write_text("".join(lines))
 
@@ -65,11 +68,11 @@ class DpdkNode:
         with self.log.open("ab") as log:
             prefix = await self._lab.remote.in_machine(self.name)
             self._process = await asyncio.create_subprocess_exec(*prefix, *command, stdout=log, stderr=log)
-        async with asyncio.timeout(_START_SECONDS):
-            while not ready.exists():
-                if self._process.returncode is not None:
-                    raise LabError(f"DPDK did not start: {self.log.read_text()[-3000:]}")
-                await asyncio.sleep(0.1)
+        deadline = time.monotonic() + _START_SECONDS
+        while not ready.exists():
+            if self._process.returncode is not None or time.monotonic() > deadline:
+                raise LabError(f"DPDK did not start: {self.log.read_text()[-3000:]}")
+            await asyncio.sleep(0.1)
 
     async def stop(self) -> None:
         """End the supervisor as a kubelet does."""
