@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (8f287ff162164add) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (11c8af2f287e7a26) by `make manifests`; do not edit.
 ---
 apiVersion: v1
 kind: ServiceAccount
@@ -42,7 +42,7 @@ metadata:
   name: ovn-vpc-nat-config
   namespace: kube-system
 data:
-  image: localhost/ovnbridge/ovnbridge:0.2.0
+  image: localhost/ovnbridge/ovnbridge:0.3.0
 ---
 apiVersion: v1
 kind: ConfigMap
@@ -6768,7 +6768,7 @@ spec:
       serviceAccountName: kube-ovn-cni
       containers:
         - name: cni
-          image: localhost/ovnbridge/ovnbridge:0.2.0
+          image: localhost/ovnbridge/ovnbridge:0.3.0
           imagePullPolicy: IfNotPresent
           command: [ovnbridge, --role=cni]
           args:
@@ -6855,7 +6855,7 @@ spec:
       terminationGracePeriodSeconds: 10
       initContainers:
         - name: owner
-          image: localhost/ovnbridge/ovnbridge:0.2.0
+          image: localhost/ovnbridge/ovnbridge:0.3.0
           imagePullPolicy: IfNotPresent
           command: [chown, -R, "65534:65534", /etc/ovn]
           securityContext:
@@ -6866,7 +6866,7 @@ spec:
       containers:
         - name: nb
           command: [python3, -m, ovnbridge.ovn, db, nb]
-          image: localhost/ovnbridge/ovnbridge:0.2.0
+          image: localhost/ovnbridge/ovnbridge:0.3.0
           imagePullPolicy: IfNotPresent
           securityContext:
             runAsUser: 65534
@@ -6912,7 +6912,7 @@ spec:
             timeoutSeconds: 50
         - name: northd
           command: [python3, -m, ovnbridge.ovn, northd]
-          image: localhost/ovnbridge/ovnbridge:0.2.0
+          image: localhost/ovnbridge/ovnbridge:0.3.0
           imagePullPolicy: IfNotPresent
           securityContext:
             runAsUser: 65534
@@ -6950,7 +6950,7 @@ spec:
             failureThreshold: 4
         - name: relay
           command: [python3, -m, ovnbridge.ovn, relay]
-          image: localhost/ovnbridge/ovnbridge:0.2.0
+          image: localhost/ovnbridge/ovnbridge:0.3.0
           imagePullPolicy: IfNotPresent
           securityContext:
             runAsUser: 65534
@@ -6988,7 +6988,7 @@ spec:
             failureThreshold: 4
         - name: sb
           command: [python3, -m, ovnbridge.ovn, db, sb]
-          image: localhost/ovnbridge/ovnbridge:0.2.0
+          image: localhost/ovnbridge/ovnbridge:0.3.0
           imagePullPolicy: IfNotPresent
           securityContext:
             runAsUser: 65534
@@ -7033,7 +7033,7 @@ spec:
             periodSeconds: 5
             timeoutSeconds: 50
         - name: monitor
-          image: localhost/ovnbridge/ovnbridge:0.2.0
+          image: localhost/ovnbridge/ovnbridge:0.3.0
           imagePullPolicy: IfNotPresent
           command: [ovnbridge, --role=monitor]
           args:
@@ -7100,7 +7100,7 @@ spec:
       terminationGracePeriodSeconds: 10
       containers:
         - name: controller
-          image: localhost/ovnbridge/ovnbridge:0.2.0
+          image: localhost/ovnbridge/ovnbridge:0.3.0
           imagePullPolicy: IfNotPresent
           command: [python3, -m, ovnbridge.ovn, controller]
           securityContext: {privileged: true}
@@ -7169,7 +7169,7 @@ spec:
       terminationGracePeriodSeconds: 60
       containers:
         - name: switch
-          image: localhost/ovnbridge/ovnbridge:0.2.0
+          image: localhost/ovnbridge/ovnbridge:0.3.0
           imagePullPolicy: IfNotPresent
           command: [python3, -m, ovnbridge.ovn, switch]
           securityContext: {privileged: true}
@@ -7201,7 +7201,7 @@ spec:
           livenessProbe: {exec: {command: [ovs-appctl, -T, "45", -t, /run/openvswitch/ovs-vswitchd.ctl, version]}, periodSeconds: 30, timeoutSeconds: 50, failureThreshold: 4}
           readinessProbe: {exec: {command: [ovs-appctl, -T, "45", -t, /run/openvswitch/ovs-vswitchd.ctl, version]}, periodSeconds: 30, timeoutSeconds: 50, failureThreshold: 1}
         - name: switch-db
-          image: localhost/ovnbridge/ovnbridge:0.2.0
+          image: localhost/ovnbridge/ovnbridge:0.3.0
           imagePullPolicy: IfNotPresent
           command: [python3, -m, ovnbridge.ovn, switch-db]
           securityContext: {allowPrivilegeEscalation: false, seLinuxOptions: {type: spc_t}}
@@ -7255,7 +7255,7 @@ spec:
       serviceAccountName: kube-ovn-pinger
       containers:
         - name: pinger
-          image: localhost/ovnbridge/ovnbridge:0.2.0
+          image: localhost/ovnbridge/ovnbridge:0.3.0
           imagePullPolicy: IfNotPresent
           command: [ovnbridge, --role=pinger]
           args:
@@ -7334,7 +7334,7 @@ spec:
             - {labelSelector: {matchLabels: {app: kube-ovn-controller}}, topologyKey: kubernetes.io/hostname}
       containers:
         - name: controller
-          image: localhost/ovnbridge/ovnbridge:0.2.0
+          image: localhost/ovnbridge/ovnbridge:0.3.0
           imagePullPolicy: IfNotPresent
           command: [ovnbridge, --role=controller]
           args:
@@ -7375,7 +7375,7 @@ spec:
             - --tenancy=strict
             - --port-security=true
             - --nb-layout=auto
-            - --image=localhost/ovnbridge/ovnbridge:0.2.0
+            - --image=localhost/ovnbridge/ovnbridge:0.3.0
             - --secure-serving=false
             - --enable-metrics=true
             - --vpc-source-routes=false  # OVN as its project publishes it needs none
@@ -7446,7 +7446,7 @@ spec:
       serviceAccountName: kube-ovn-webhook
       containers:
         - name: webhook
-          image: localhost/ovnbridge/ovnbridge:0.2.0
+          image: localhost/ovnbridge/ovnbridge:0.3.0
           imagePullPolicy: IfNotPresent
           command: [ovnbridge, --role=webhook]
           args:

@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (8f287ff162164add) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (11c8af2f287e7a26) by `make manifests`; do not edit.
 # The ServiceAccounts and RBAC permissions of the controller (ovn) and the node agent (kube-ovn-cni), for a cluster
 # whose workloads you deploy yourself. ovnbridge.yaml contains the same objects.
 ---

@@ -8,6 +8,7 @@ import pytest
 from install_harness import IMAGE
 from multus import BINARIES, SOCKET, install_multus
 
+from ovnbridge import __version__
 from tests.support.attachments import ATTACHMENTS
 from tests.support.labs import chart_lab
 
@@ -65,7 +66,7 @@ OBJECTS = [
 
 async def test_the_pod_forwards_what_arrives_at_its_second_network() -> None:
     """The host outside reaches the address through its router, and is answered by the Service's pod."""
-    flags = ("--enable-lb-svc=true", "--image=localhost/ovnbridge/ovnbridge:0.2.0")
+    flags = ("--enable-lb-svc=true", f"--image=localhost/ovnbridge/ovnbridge:{__version__}")
     async with chart_lab("lb-svc", nodes=2, kubernetes="real", nodes_run="containers", controller_args=flags) as lab:
         await lab.load_images(IMAGE)
         for node in lab.node_names:

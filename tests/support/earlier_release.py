@@ -38,6 +38,5 @@ class Release(NamedTuple):
 
 RELEASES = {
     "0.1.0": Release("13d37ee", "25.03", "docker.io/ovnbridge/ovnbridge:0.1.0"),
-    # Until the next release, this tree's image has the default name of 0.2.0.
-    "0.2.0": Release("e32779c2", "26.03", "localhost/ovnbridge/ovnbridge:released"),
+    "0.2.0": Release("e32779c2", "26.03", "localhost/ovnbridge/ovnbridge:0.2.0"),
 }
