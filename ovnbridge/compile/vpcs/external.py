@@ -22,7 +22,7 @@ from ovnbridge.compile.rows import gateway_chassis, marked, router_port, static_
 from ovnbridge.compile.subnets.foreign import _shared_with_neutron, is_external
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.subnets.view import closing, subnet_view, subnets_of_vpc
-from ovnbridge.compile.vpcs import _gateway_session, _mtu, _nat_users, bfd, failover, next_hops
+from ovnbridge.compile.vpcs import _gateway_session, _mtu, _nat_users, _session_retry, bfd, failover, next_hops
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.feature import Fact, Feature, Kind
@@ -233,8 +233,19 @@ def _gateway_session_of(reader: Reader, name: str) -> _WatchedSession | None:
 
 def restarting_gateway(reader: Reader, vpc: str) -> str:
     """Return the next hop whose BFD session is being restarted, or "". No route may depend on the session then."""
+    return _gateway_in_phase(reader, vpc, failover.RESET, failover.VERIFY)
+
+
+def _withdrawn_gateway(reader: Reader, vpc: str) -> str:
+    """Return the next hop whose routes with BFD must be absent from NB, or ""."""
+    return _gateway_in_phase(reader, vpc, _session_retry.WITHDRAW)
+
+
+def _gateway_in_phase(reader: Reader, vpc: str, *phases: str) -> str:
     watched = reader.query(_gateway_session_of, vpc)
-    return watched.gateway if watched is not None and watched.state.phase else ""
+    if watched is None or watched.state.phase not in phases:
+        return ""
+    return watched.gateway
 
 
 def default_subnet(reader: Reader, name: str, version: int) -> str:
@@ -278,7 +289,8 @@ def default_next_hops(reader: Reader, vpc: Vpc, version: int) -> dict[str, Ref |
     if gateway == restarting_gateway(reader, name) and not ecmp_nodes(reader, vpc):
         return {gateway: None}
     hops = ecmp_nodes(reader, vpc) or (gateway,)
-    return {hop: Ref("BFD", (router_port_name(name, subnet), hop)) for hop in hops}
+    withdrawn = _withdrawn_gateway(reader, name)
+    return {hop: Ref("BFD", (router_port_name(name, subnet), hop)) for hop in hops if hop != withdrawn}
 
 
 def ecmp_nodes(reader: Reader, vpc: Vpc) -> tuple[str, ...]:

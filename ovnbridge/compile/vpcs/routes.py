@@ -182,7 +182,7 @@ def _specified_routes(reader: Reader, vpc: Vpc) -> _SpecifiedRoutes:
             holds.append(Hold(Ref("Logical_Router_Static_Route", (router, *key))))
         elif not given.bfd_id:
             routes[key] = _PLAIN
-        else:
+        elif given.next_hop_ip != external._withdrawn_gateway(reader, router):
             is_restarting = given.next_hop_ip == external.restarting_gateway(reader, router)
             routes[key] = {"bfd": None if is_restarting else given.bfd_id, "options": {_SYMMETRIC: "true"}}
     return _SpecifiedRoutes(routes, holds, is_complete=are_valid and not holds)

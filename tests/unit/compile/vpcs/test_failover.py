@@ -21,8 +21,8 @@ NODE3 = node("n-3", "192.168.0.13", labels={GATEWAY: "true"}, chassis="c3")
 
 
 class Ovn:
-    def __init__(self):
-        self.cluster = tenant(NODE3, vpc("blue", enableExternal=True, enableBfd=True))
+    def __init__(self, nodes=(NODE3,)):
+        self.cluster = tenant(*nodes, vpc("blue", enableExternal=True, enableBfd=True))
         self.alive = set(CHASSIS)
         self.with_uplink = set(CHASSIS)
         self.host = ""
@@ -63,10 +63,12 @@ class Ovn:
             self.write("BFD", PORT, status="up" if self.is_up else "down")
         self.cluster.pass_time(TICK).run()
 
+    def uses_gateway(self):
+        routes = [row for row in self.rows("Logical_Router_Static_Route") if row["ip_prefix"] == "0.0.0.0/0"]
+        return any(not row["bfd"] or self.status == "up" for row in routes if row["nexthop"] == "172.16.0.1")
+
     def forwards(self):
-        routes = self.rows("Logical_Router_Static_Route")
-        (route,) = (row for row in routes if (row["ip_prefix"], row["nexthop"]) == ("0.0.0.0/0", "172.16.0.1"))
-        return self.host in self.with_uplink and (not route["bfd"] or self.status == "up")
+        return self.host in self.with_uplink and self.uses_gateway()
 
     def run(self, seconds):
         """Return whether egress works, at each tick."""
@@ -139,6 +141,42 @@ def test_a_status_that_another_chassis_left_down_is_reset(others_live):
     ovn.alive = ovn.alive if others_live else {ovn.host}
     ovn.write("BFD", PORT, status="down")
     assert ovn.settles()
+
+
+@pytest.fixture(params=["default route", "static route"])
+def one_chassis(request):
+    """A VPC with one gateway node, whose session is up."""
+    ovn = Ovn(nodes=[node("n-2", "192.168.0.12", chassis="c2")])
+    assert ovn.settles()
+    assert ovn.order() == ["c1"]
+    if request.param == "static route":
+        (session,) = ovn.cluster.database.content["BFD"]
+        route = {"cidr": "0.0.0.0/0", "nextHopIP": "172.16.0.1", "bfdId": session}
+        ovn.cluster.apply(vpc("blue", enableExternal=True, enableBfd=True, staticRoutes=[route]))
+        assert ovn.settles()
+    return ovn
+
+
+def test_the_only_chassis_recovers_when_sb_rejects_its_status(one_chassis):
+    one_chassis.write("BFD", PORT, status="down")
+    assert one_chassis.settles()
+
+
+def test_the_only_chassis_recovers_when_sb_rejects_its_status_after_an_outage(one_chassis):
+    one_chassis.with_uplink = set()
+    one_chassis.run(20 * RETRY_SECONDS)
+    one_chassis.with_uplink = {"c1"}
+    one_chassis.is_up = True  # without a write
+    one_chassis.run(4 * RETRY_SECONDS)
+    assert one_chassis.settles()
+
+
+def test_the_only_chassis_sends_nothing_to_a_dead_gateway(one_chassis):
+    one_chassis.with_uplink = set()
+    for _ in range(int(20 * RETRY_SECONDS / TICK)):
+        one_chassis.tick()
+        assert not one_chassis.uses_gateway()
+        assert not ready(one_chassis.cluster, "Vpc", "blue", "ExternalGateway")[0]
 
 
 def test_the_check_after_a_move_interrupts_nothing():
