@@ -18,7 +18,7 @@ import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, patch
 
 from ovnbridge.node.dataplane.ovs_reconciler import COLUMNS
 from ovnbridge.node.ipsec import keys as tunnel_keys
@@ -94,8 +94,9 @@ def kubernetes(path: str, body: Any = None) -> Any:
 
 async def agent(node: int) -> None:
     signing.call = tunnel_keys.get = kubernetes
-    tunnel_keys._ALL_KNOW_SECONDS = 15.0
-    encryption._KEYS_SECONDS = 2.0
+    # Unlike an assignment, patch.object fails if the product has no such name.
+    patch.object(tunnel_keys, "_PROPAGATION_SECONDS", 15.0).start()
+    patch.object(encryption, "_KEYS_SECONDS", 2.0).start()
     database = Database(
         name="Open_vSwitch", remotes=["unix:/run/openvswitch/db.sock"], columns=COLUMNS, leader_only=False
     )

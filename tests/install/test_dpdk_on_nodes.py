@@ -66,8 +66,11 @@ async def vsctl(lab, *words):
 
 
 async def still_reach_each_other(lab):
+    """Wait for a reply. A new ovs-vswitchd has no flows until ovn-controller has reconnected, which takes up to 8 s."""
     address = (await get(lab, "pod", "first-node2"))["status"]["podIP"]
-    await lab.kubectl("exec", "first-node1", "--", "ping", "-c1", "-w90", address, timeout=100)
+    # BusyBox sends a single request with `-c1`, whatever its deadline is.
+    script = 'for _ in $(seq 30); do ping -c1 -W1 "$1" && exit; done; exit 1'
+    await lab.kubectl("exec", "first-node1", "--", "sh", "-c", script, "sh", address, timeout=60)
 
 
 async def has_ordinary_bridge(lab):

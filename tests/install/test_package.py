@@ -163,7 +163,7 @@ def test_lab_runs_an_example_after_pip_install_from_git() -> None:
         os.chmod(work, 0o755)
         example = "examples/first-light.yaml"  # The directory has no such file.
         for command in (
-            [sys.executable, "-m", "venv", "venv"],
+            [ROOT / ".venv/bin/python", "-m", "venv", "venv"],  # The image's Python has no ensurepip.
             ["venv/bin/pip", "install", "--quiet", f"git+{ROOT.as_uri()}"],
             ["venv/bin/ovnbridge", "lab", "run", "--name", f"pip{os.getpid()}", "--nodes", "2", example],
         ):
