@@ -166,7 +166,8 @@ test-failures: test-tools kube
 test-components: test-tools nodes
 	@$(IMAGE_PYTEST) $(SIDE_BY_SIDE) -n 2 $(LONG) $(addprefix --ignore=,$(MATRICES) $(OWN_PARTS))
 
-test-install: test-tools nodes image
+# conformance-tools builds Multus.
+test-install: conformance-tools image
 	@$(IMAGE_PYTEST) $(LONG) tests/install $(NOT_INTEGRATIONS) $(addprefix --ignore=,tests/install/test_upgrade.py $(HOSTED) $(DPDK_ON_NODES))
 
 test-upgrade: test-tools nodes image

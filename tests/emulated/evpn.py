@@ -17,6 +17,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
+from ovnbridge._gateway.egress.rules import VPN_RULES
 from ovnbridge.model.egress_plan import READY_PORT, Bgp, Evpn, Plan, Side, encode
 from ovnbridge.node.linux import netns
 
@@ -167,6 +168,11 @@ def until(what: str, check: Callable[[], object]) -> None:
     print(what, flush=True)
 
 
+def rule_priorities() -> set[int]:
+    lines = run("ip -n gateway rule; ip -n gateway -6 rule").splitlines()
+    return {int(line.partition(":")[0]) for line in lines}
+
+
 def opened(place: str, host: str) -> socket.socket:
     with netns.entered(f"/run/netns/{place}"):
         made = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET)
@@ -266,10 +272,11 @@ publish(replace(PLAN, bgp=replace(BGP, evpn=replace(EVPN, vni=200, route_targets
 until("the prefixes move to the other VPN", lambda: (learned("red"), learned("blue")) == (set(), {*CIDRS, *OWN}))
 until("the other VPN carries packets", lambda: seen("client", ROUTED[0], "server", SERVER[0]) == ROUTED[0])
 
+assert rule_priorities().issuperset(VPN_RULES)
 publish(replace(PLAN, bgp=None))
 until("without EVPN, packets leave untunnelled", lambda: seen("client", ROUTED[0], "spine", "172.31.0.1") == ROUTED[0])
 until("the links go", lambda: "vpn" not in run("ip -n gateway link"))
-until("the rules go", lambda: "fwmark" not in run("ip -n gateway rule; ip -n gateway -6 rule"))
+until("the VPN's rules go", lambda: rule_priorities().isdisjoint(VPN_RULES))
 gateway.terminate()
 gateway.wait()
 print("as it should be")

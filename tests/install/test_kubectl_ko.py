@@ -20,6 +20,8 @@ from tests.support.labs import chart_lab
 
 SCHEMAS = Path("/usr/share/ovn")
 VALUES = ROOT / "charts" / "ovnbridge" / "examples" / "no-kernel-module.yaml"
+KUBECTL_NOISE = re.compile(r"^E\d+ .* websocket\.go:\d+\] Unknown stream id \d+, discarding message\n", re.MULTILINE)
+"""`kubectl exec` logs this if the server's first, empty message arrives before it has set up its streams."""
 
 pytestmark = [
     pytest.mark.real_nodes,
@@ -60,7 +62,7 @@ async def ko(lab: Lab, *words: str, status: int = 0, **environment: str) -> str:
     )  # fmt: skip
     output = (await process.communicate())[0].decode()
     assert process.returncode == status, output
-    return output
+    return KUBECTL_NOISE.sub("", output)
 
 
 async def pods(lab: Lab, app: str) -> list[tuple[str, str]]:
@@ -117,6 +119,9 @@ async def test_probes_and_measurements(cluster: Lab) -> None:
     assert (await ko(cluster, "diagnose", "all")).count("all is well") == 2
     assert (await ko(cluster, "diagnose", "node", "node2")).splitlines() == ["== node2", "all is well"]
     assert (await ko(cluster, "diagnose", "subnet", "ovn-default")).count("all is well") == 2
+    # The command does not wait for its servers to end, and the next one also reports each ping that is lost meanwhile.
+    servers = ("pod", "-l", "app=ovn-default-conn-check-server")
+    await cluster.kubectl("-n", "kube-system", "wait", "--for=delete", *servers, "--timeout=60s", timeout=70)
     output = await ko(cluster, "diagnose", "IPPorts", "tcp-172.30.0.10-6443,tcp-172.30.0.10-1")
     assert output.count("FAILED tcp 172.30.0.10 1 does not answer\n1 problem\n") == 2
     measured = await ko(cluster, "perf", "--delete-leaders", PERF_SECONDS="1", PERF_SIZES="64")
