@@ -8,6 +8,7 @@ import errno
 import itertools
 import socket
 import struct
+from collections import defaultdict
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
@@ -49,6 +50,7 @@ class Prober:
         self._servers = {}
         self._messages = {}
         self._serials = itertools.count()
+        self._used_ports = defaultdict(set)
 
     def serve(self, endpoints, namespaces):
         """Answer on the addresses of these endpoints, and stop answering for all others."""
@@ -66,16 +68,35 @@ class Prober:
 
     async def open(self, probe):
         """Return a socket for a probe. Closing it sends at most one reset, so that no packet outlives its step."""
-        family = probe.address.version
-        with entered(self._namespaces[probe.sender]):
-            client = _new_socket(family, probe.protocol)
+        client = self._socket_with_new_port(probe)
         if probe.next_hop:
             mark = await self._testbed.mark_for(probe.sender, probe.next_hop)
             client.setsockopt(socket.SOL_SOCKET, socket.SO_MARK, mark)
-        if probe.claimed_source:
-            client.setsockopt(*_TRANSPARENT[family], 1)
-            client.bind((str(probe.claimed_source), 0))
         return client
+
+    def forget_ports(self):
+        """Allow every source port again. Call it after the nodes' conntrack tables are flushed."""
+        self._used_ports.clear()
+
+    def _socket_with_new_port(self, probe):
+        """Return a bound socket that starts a new connection.
+
+        With the source port of an earlier probe, a packet would match that probe's conntrack entry. It would then get
+        the NAT and the verdict of an earlier step.
+        """
+        family = probe.address.version
+        used_ports = self._used_ports[probe.sender, probe.address, probe.protocol, probe.port]
+        while True:
+            with entered(self._namespaces[probe.sender]):
+                client = _new_socket(family, probe.protocol)
+            if probe.claimed_source:
+                client.setsockopt(*_TRANSPARENT[family], 1)
+            client.bind((str(probe.claimed_source or ""), 0))
+            port = client.getsockname()[1]
+            if port not in used_ports:
+                used_ports.add(port)
+                return client
+            client.close()
 
     async def send(self, probe, client, message, seconds):
         """Connect, send a message, and wait for its reply."""

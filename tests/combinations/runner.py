@@ -165,6 +165,7 @@ class Runner:
         self._close_sockets()
         await self._change(Cluster())
         await self._testbed.forget_connections()
+        self._prober.forget_ports()
 
     def _close_sockets(self):
         for connection in self._connections:
