@@ -157,8 +157,9 @@ test-console: test-tools kube
 	@tools/build-console --check
 	@$(IMAGE_PYTEST) -s $(LONG) tests/console
 
+# One file has most of these tests, so the workers share its tests.
 test-faults: test-tools kube
-	@$(IMAGE_PYTEST) $(SIDE_BY_SIDE) -n 2 $(LONG) tests/faults
+	@$(IMAGE_PYTEST) -n 3 --dist worksteal --durations=12 $(LONG) tests/faults
 
 test-failures: test-tools kube
 	@$(IMAGE_PYTEST) -v $(LONG) tests/failures

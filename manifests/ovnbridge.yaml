@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (11c8af2f287e7a26) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (db99a3e5e6f49a45) by `make manifests`; do not edit.
 ---
 apiVersion: v1
 kind: ServiceAccount
@@ -7516,8 +7516,8 @@ spec:
     - expression: request.resource.resource != 'nodes' || request.name == variables.node
       messageExpression: "'the agent of node ' + variables.node + ' may write to its own Node only'"
     - expression: request.resource.resource != 'events' || object.?source.host.orValue('') == variables.node
-      messageExpression: "'events of the agent of node ' + variables.node + ' must say so in source.host'"
-    # A lease stays what it is. The agent that starts the pod says where it is used, as after a live migration.
+      messageExpression: "'events of the agent of node ' + variables.node + ' must have that node in source.host'"
+    # An agent cannot change an allocation. It records its node when it starts the pod, as after a live migration.
     - expression: >-
         request.resource.resource != 'ips' || oldObject != null &&
         object.spec.?nodeName.orValue('') == variables.node &&
@@ -7532,7 +7532,7 @@ spec:
         object.metadata.?finalizers == oldObject.metadata.?finalizers &&
         object.metadata.?ownerReferences == oldObject.metadata.?ownerReferences &&
         object.metadata.?labels[?'ovn.kubernetes.io/ip_reserved'] == oldObject.metadata.?labels[?'ovn.kubernetes.io/ip_reserved']
-      messageExpression: "'the agent of node ' + variables.node + ' may only say that an address is used there'"
+      messageExpression: "'the agent of node ' + variables.node + ' may only record its own node in an IP object'"
 ---
 # The permission to patch pods would also allow a change of any pod's image in this namespace.
 apiVersion: admissionregistration.k8s.io/v1

@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (11c8af2f287e7a26) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (db99a3e5e6f49a45) by `make manifests`; do not edit.
 # The ServiceAccounts and RBAC permissions of the controller (ovn) and the node agent (kube-ovn-cni), for a cluster
 # whose workloads you deploy yourself. ovnbridge.yaml contains the same objects.
 ---

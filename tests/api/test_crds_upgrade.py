@@ -253,7 +253,7 @@ async def served(api: Client, info: KindInfo) -> None:
     await eventually(ask, f"{info.resource.plural} are served")
 
 
-async def ours_in_force(api: Client, kind: str) -> None:
+async def wait_for_new_crd(api: Client, kind: str) -> None:
     info = KINDS[kind]
     spec = NEEDED.get(kind, {}) | ONLY_THEIRS[kind]
 
@@ -300,7 +300,7 @@ async def upgraded(backend: Backend) -> AsyncIterator[Upgraded]:
             )
             assert made.code == 200, made.body
         for kind in ONLY_THEIRS:
-            await ours_in_force(api, kind)
+            await wait_for_new_crd(api, kind)
         yield cluster
 
 

@@ -54,10 +54,10 @@ spec:
 async def ovnbridge(cluster: Cluster, *arguments: str) -> str:
     """Return its output beside the controller, where the environment has the controller's flags."""
     lab = ("-m", "ovnbridge_lab", "node", "--name", cluster.lab.name, "central", "--")
-    return await said(sys.executable, *lab, sys.executable, "-m", "ovnbridge", *arguments)
+    return await output_of(sys.executable, *lab, sys.executable, "-m", "ovnbridge", *arguments)
 
 
-async def said(*command: str) -> str:
+async def output_of(*command: str) -> str:
     process = await asyncio.create_subprocess_exec(
         *command, stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.STDOUT
     )
@@ -90,11 +90,11 @@ async def test_an_archive_answers_for_the_cluster_and_contains_no_secret(cluster
         packed.extractall(tmp_path, filter="data")
     (unpacked,) = tmp_path.glob("ovnbridge-sysdump-*")
     for place in (archive, unpacked):
-        plan = await said(*python, "plan", f"--from-dir={place}")
+        plan = await output_of(*python, "plan", f"--from-dir={place}")
         assert "Kubernetes: 0 writes\nstatus 0" in plan, plan
     (pod,) = [pod for pod in (await cluster.get("pods"))["items"] if pod["metadata"]["name"] == "web"]
-    assert pod["status"]["podIP"] in await said(*python, "explain", "pod", "default/web", f"--from-dir={archive}")
-    assert "status 0" in await said(*python, "policy", "check", "default/web", "default/db-0", "80",
+    assert pod["status"]["podIP"] in await output_of(*python, "explain", "pod", "default/web", f"--from-dir={archive}")
+    assert "status 0" in await output_of(*python, "policy", "check", "default/web", "default/db-0", "80",
                                     f"--from-dir={archive}")  # fmt: skip
 
 
@@ -106,4 +106,4 @@ async def test_what_cannot_be_had_is_named_and_the_rest_is_there(cluster: Cluste
     assert "namespace nowhere" in found["MISSING.txt"]
     assert "sb.db" not in found
     assert "Logical_Switch" in found["nb.db"]
-    assert "status 0" in await said(sys.executable, "-m", "ovnbridge", "plan", f"--from-dir={archive}")
+    assert "status 0" in await output_of(sys.executable, "-m", "ovnbridge", "plan", f"--from-dir={archive}")

@@ -97,16 +97,16 @@ class Candidate:
         self.process.wait()
         await self.northbound.__aexit__()
 
-    def says(self, text: str) -> bool:
+    def has_logged(self, text: str) -> bool:
         """Whether this process has logged it."""
         return text in self._log.read_text()[self._log_from :]
 
     async def leading(self) -> None:
-        await eventually(lambda: self.says(" leading "), f"{self.name} leading", _PATIENCE)
+        await eventually(lambda: self.has_logged(" leading "), f"{self.name} leading", _PATIENCE)
 
     async def ready(self) -> None:
         """Everything is read and compiled: a warm standby."""
-        await eventually(lambda: self.says("the lease is held"), f"{self.name} ready", _PATIENCE)
+        await eventually(lambda: self.has_logged("the lease is held"), f"{self.name} ready", _PATIENCE)
 
     async def ended(self) -> int:
         await eventually(lambda: self.process.poll() is not None, f"{self.name} ended", _PATIENCE)
@@ -139,7 +139,7 @@ class Recorded(Candidate):
         return next(moment for moment in self.written() if moment >= since)
 
 
-class Field(Harness):
+class Election(Harness):
     """The cluster of the fault tests, with candidates instead of its controller."""
 
     def start(self, *, exactly: bool = False) -> None:

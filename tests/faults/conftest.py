@@ -6,12 +6,12 @@ from collections.abc import AsyncIterator
 
 import pytest_asyncio
 
-from tests.faults.candidates import Field
+from tests.faults.candidates import Election
 
 
 @pytest_asyncio.fixture
-async def field() -> AsyncIterator[Field]:
-    async with Field() as field:
-        yield field
-        for candidate in field.candidates:
+async def election() -> AsyncIterator[Election]:
+    async with Election() as election:
+        yield election
+        for candidate in election.candidates:
             await candidate.stop()

@@ -18,7 +18,7 @@ from tests.support.cluster import Json
 RESOURCES = {kind.resource.kind: kind.resource for kind in FEATURES.kinds}
 
 
-class Stand(Harness):
+class HostileHarness(Harness):
     """Healthy pods in a subnet of their own, and whatever comes."""
 
     def _populate(self) -> None:

@@ -104,7 +104,7 @@ async def test_self_check_on_demand() -> None:
                 }
             async with session.post("/self-check") as reply:
                 assert (reply.status, reply.headers["Retry-After"]) == (429, "5")
-            assert passes == [1], "it costs the controller too much to be done at anybody's pleasure"
+            assert passes == [1], "the self-check is expensive, so requests must not repeat it"
             async with session.post("/nothing") as reply:
                 assert reply.status == 404
             async with session.get("/metrics") as reply:
@@ -227,7 +227,7 @@ def test_unusable_arguments_are_reported_in_one_line(tmp_path: Path, arguments: 
 
 
 @pytest.mark.slow
-async def test_a_pod_that_should_have_ended_lets_its_address_go() -> None:
+async def test_an_overdue_pod_releases_its_address() -> None:
     """Its node is gone, so no kubelet ends it; the process uses a timer, and the pod's object stays."""
     async with Harness() as harness:
         harness.node("node-9")

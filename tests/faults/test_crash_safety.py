@@ -1,4 +1,4 @@
-"""kill -9 at random points while everything around the controller fails (issue, "Crash safety")."""
+"""Kills the controller at random points, while the API server and the databases fail too."""
 
 from __future__ import annotations
 

@@ -8,7 +8,7 @@ import pytest
 
 from tests.faults.commands import command
 from tests.faults.harness import Object
-from tests.faults.hostile_harness import Stand
+from tests.faults.hostile_harness import HostileHarness
 from tests.support.cluster import Json, subnet, vpc
 from tests.support.hostile_objects import hostile_objects
 
@@ -35,7 +35,7 @@ def silent(obj: Json, now: Object, warned: set[tuple[str, str, str]], ports: set
 
 @pytest.mark.parametrize("seed", [1, *(pytest.param(s, marks=pytest.mark.slow) for s in range(2, 8))])
 async def test_the_controller_survives_hostile_objects(seed: int) -> None:
-    async with Stand() as at:
+    async with HostileHarness() as at:
         healthy = [
             vpc("sane"),
             subnet("healthy", cidrBlock="10.30.0.0/24", namespaces=["a"]),
@@ -82,7 +82,7 @@ async def test_the_controller_survives_hostile_objects(seed: int) -> None:
         assert at.kills == 0
 
 
-async def settled(at: Stand) -> None:
+async def settled(at: HostileHarness) -> None:
     """Until a plan has nothing to write: what is accepted is carried out, and nothing is half made."""
 
     async def different() -> list[str]:

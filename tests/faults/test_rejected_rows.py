@@ -20,7 +20,7 @@ class Strict(Harness):
         (subnet,) = [s for s in self.objects("kubeovn.io", "subnets") if s["metadata"]["name"] == LONG]
         return {c["type"]: c["status"] for c in subnet.get("status", {}).get("conditions", ())}
 
-    def told(self) -> list[Object]:
+    def rejection_events(self) -> list[Object]:
         return [e for e in self.objects("", "events") if e["reason"] == "OVNTransactionFailed"]
 
 
@@ -36,8 +36,8 @@ async def test_a_rejected_row_is_reported_on_its_object(tmp_path: Path) -> None:
         harness.subnet(LONG, "10.150.0.0/24")
         harness.subnet("fine", "10.151.0.0/24")
         await harness.settle()
-        await eventually(harness.told, "an event", 30)
-        for event in harness.told():
+        await eventually(harness.rejection_events, "an event", 30)
+        for event in harness.rejection_events():
             assert (event["involvedObject"]["kind"], event["involvedObject"]["name"]) == ("Subnet", LONG)
             assert event["type"] == "Warning"
             assert "constraint violation" in event["message"]

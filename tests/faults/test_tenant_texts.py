@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.faults.hostile_harness import Stand
+from tests.faults.hostile_harness import HostileHarness
 from tests.support.hostile_objects import NOTES
 
 TEXTS = {"nul": "a\0b", "escape": "\x1b[31mred", "half": "💥"[:1], "huge": "sg," * 60_000, "long": "x" * 200_000}
@@ -10,7 +10,7 @@ PROVIDERS = ("ovn", "nad-0.a.ovn")
 
 
 async def test_no_text_stops_the_network_programming() -> None:
-    async with Stand() as at:
+    async with HostileHarness() as at:
         hostile = {}  # while the controller is still starting: a waiting pod still gets its event
         for number, note in enumerate(NOTES):
             for kind, text in TEXTS.items():

@@ -138,7 +138,7 @@ async def test_an_agent_writes_to_what_is_its_own(installed: Installed) -> None:
     assert "the agent of node n1 may write to its own Node only" in await patch(NODE, "n2", mark)
     assert "its own Node only" in await patch(NODE, "n2", ready, "status")
     assert await rejection(agent.create(EVENT, "default", event("n1"))) == ""
-    assert "must say so in source.host" in await rejection(agent.create(EVENT, "default", event("n2")))
+    assert "must have that node in source.host" in await rejection(agent.create(EVENT, "default", event("n2")))
 
     here = {"nodeName": "n1", "attachIps": [], "attachSubnets": [], "attachMacs": []}
     wrong = {"ipAddress": "10.16.0.6", "v4IpAddress": "10.16.0.6", "macAddress": "x", "podName": "x", "namespace": "x"}
@@ -146,7 +146,7 @@ async def test_an_agent_writes_to_what_is_its_own(installed: Installed) -> None:
     changes += [{"spec": {"nodeName": "n3"}}, {"metadata": {"finalizers": None}, "spec": here}]
     changes += [{"metadata": {"labels": {"ovn.kubernetes.io/ip_reserved": "true"}}, "spec": here}]
     for change in changes:
-        assert "may only say that an address is used there" in await patch(IP, "web.shop", change), change
+        assert "may only record its own node in an IP object" in await patch(IP, "web.shop", change), change
     label = {"labels": {"s": "", "ovn.kubernetes.io/node-name": "n1"}}
     assert await patch(IP, "web.shop", {"metadata": label, "spec": here}) == "", "a pod that has moved here"
 

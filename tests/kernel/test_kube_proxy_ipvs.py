@@ -34,7 +34,7 @@ from tests.support.waiting import until
 
 pytestmark = [pytest.mark.kernel, pytest.mark.slow, pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(1500)]
 EXTERNAL = ("198.51.100.9", "2001:db8:100::9")
-ANYBODY = ""
+ANY_SOURCE = ""
 ALL_PODS = "10.16.0.0/15,fd00:10:16::/47"
 """Covers both subnets, so kube-proxy masquerades none of their pods at a cluster IP."""
 
@@ -79,16 +79,16 @@ async def test_every_client_reaches_every_address(lab, family):
     ip = {one["metadata"]["name"]: one["status"]["podIPs"][-family]["ip"] for one in found if one["kind"] == "Pod"}
     node1, node2 = NODES["node1"][family], NODES["node2"][family]
     anywhere = ((vip["web"], 80), (vip["host"], 80), (EXTERNAL[family], 80), (node2, CLUSTER_PORT))
-    wanted = {(who, *target): ANYBODY for who in ("node1", "node2", "unbalanced", "web") for target in anywhere}
+    wanted = {(who, *target): ANY_SOURCE for who in ("node1", "node2", "unbalanced", "web") for target in anywhere}
     wanted |= {
         ("client", vip["web"], 80): ip["client"],
-        ("outside", node1, CLUSTER_PORT): ANYBODY,
-        ("client", node1, CLUSTER_PORT): ANYBODY,
+        ("outside", node1, CLUSTER_PORT): ANY_SOURCE,
+        ("client", node1, CLUSTER_PORT): ANY_SOURCE,
         ("outside", node2, LOCAL_PORT): OUTSIDE[family],
         ("client", node2, LOCAL_PORT): ip["client"],
         ("node1", node2, LOCAL_PORT): node1,
-        ("node2", node2, LOCAL_PORT): ANYBODY,
-        ("web", node2, LOCAL_PORT): ANYBODY,
+        ("node2", node2, LOCAL_PORT): ANY_SOURCE,
+        ("web", node2, LOCAL_PORT): ANY_SOURCE,
     }
 
     async def seen_as(who, address, port):
@@ -101,7 +101,9 @@ async def test_every_client_reaches_every_address(lab, family):
     wrong = dict.fromkeys(wanted)
     for _ in range(3):  # OVN and kube-proxy may still be writing
         seen = {path: await seen_as(*path) for path in wrong}
-        wrong = {path: source for path, source in seen.items() if not source or wanted[path] not in (ANYBODY, source)}
+        wrong = {
+            path: source for path, source in seen.items() if not source or wanted[path] not in (ANY_SOURCE, source)
+        }
     assert not wrong, "\n".join(f"{path}: {source}" for path, source in wrong.items())
 
 

@@ -34,7 +34,7 @@ pytestmark = [
 PATIENCE = 90.0
 
 
-class Field:
+class Election:
     """A real API server with our kinds and two nodes, and an NB."""
 
     def __init__(self, path: Path, plane: RealControlPlane, connection: Connection, nb: Server) -> None:
@@ -84,7 +84,7 @@ PORTS = "Logical_Switch_Port"
 
 
 @pytest_asyncio.fixture
-async def field(tmp_path: Path) -> AsyncIterator[Field]:
+async def election(tmp_path: Path) -> AsyncIterator[Election]:
     async with RealControlPlane(directory=tmp_path / "plane", controller_manager=False, scheduler=False) as plane:
         connection = await Connection.open(kubeconfig=str(plane.kubeconfig_path))
         for file in sorted((ROOT / "manifests/crds").glob("*.yaml")):
@@ -96,49 +96,49 @@ async def field(tmp_path: Path) -> AsyncIterator[Field]:
             await connection.patch(NODE, "", f"n{number}", {"status": status}, subresource="status")
         with directory() as path:
             nb = Server.standalone(path)
-            field = Field(path, plane, connection, nb)
+            election = Election(path, plane, connection, nb)
             try:
-                yield field
+                yield election
             finally:
-                for candidate in field.candidates:
+                for candidate in election.candidates:
                     await candidate.stop()
                 nb.kill()
                 await connection.close()
 
 
-async def test_an_orderly_stop_hands_over_at_once(field: Field) -> None:
+async def test_an_orderly_stop_hands_over_at_once(election: Election) -> None:
     lease = 60
-    first, second = await field.pair(lease)
+    first, second = await election.pair(lease)
     asked = time.monotonic()
     first.process.send_signal(signal.SIGTERM)
-    await field.pod("after", "n2")
+    await election.pod("after", "n2")
     await eventually(lambda: second.transactions, "a write of the successor", PATIENCE)
     print(f"\nhand-over on SIGTERM, real API server: {second.transactions[0] - asked:.2f} s")
-    await field.programmed("after")
+    await election.programmed("after")
     assert await first.ended() == 0
     assert max(first.transactions) < second.transactions[0], "two wrote at the same time"
     assert second.transactions[0] - asked < lease / 3, "the lease was waited for"
-    found = (await field.connection.get(LEASE, "kube-system", "kube-ovn-controller"))["spec"]
+    found = (await election.connection.get(LEASE, "kube-system", "kube-ovn-controller"))["spec"]
     assert (found["holderIdentity"], found["leaseTransitions"]) == ("second", 1)
 
 
-async def test_a_leader_that_slept_through_its_lease_writes_nothing(field: Field) -> None:
-    first, second = await field.pair(6)
+async def test_a_leader_that_slept_through_its_lease_writes_nothing(election: Election) -> None:
+    first, second = await election.pair(6)
     first.process.send_signal(signal.SIGSTOP)
     for number in range(5):
-        await field.pod(f"during-{number}", "n2")  # the news wait in the sleeper's sockets
+        await election.pod(f"during-{number}", "n2")  # the news wait in the sleeper's sockets
     for number in range(5):
-        await field.programmed(f"during-{number}")
-    await field.connection.delete(POD, "default", "during-0", grace=0)
+        await election.programmed(f"during-{number}")
+    await election.connection.delete(POD, "default", "during-0", grace=0)
     assert second.transactions
-    before = {json.dumps(row, sort_keys=True) for row in dump(field.nb.remote, "OVN_Northbound", PORTS)}
+    before = {json.dumps(row, sort_keys=True) for row in dump(election.nb.remote, "OVN_Northbound", PORTS)}
     rejected, woken = first.refused, time.monotonic()
     first.process.send_signal(signal.SIGCONT)
     assert await first.ended() == 3
     sent = [moment for moment in first.transactions if moment >= woken]
     assert len(sent) == first.refused - rejected, "NB took a write of the sleeper"
-    after = {json.dumps(row, sort_keys=True) for row in dump(field.nb.remote, "OVN_Northbound", PORTS)}
+    after = {json.dumps(row, sort_keys=True) for row in dump(election.nb.remote, "OVN_Northbound", PORTS)}
     assert after <= before, "a port has come, or changed"
-    found = await field.connection.list(IP)
+    found = await election.connection.list(IP)
     held = [item["spec"]["v4IpAddress"] for item in found["items"]]
     assert len(held) == len(set(held))

@@ -166,21 +166,21 @@ def _pod(pod: Json, drawn: Drawn, world: World) -> None:
         if key not in drawn.leases:
             continue  # completed, and its address is not recorded
         lease = drawn.leases[key]
-        net_told = {"allocated": "true", "ip_address": lease.joined(), "cidr": own.get("cidrBlock", "")}
-        net_told |= {"gateway": own.get("gateway", ""), "mac_address": lease.mac}
+        net_annotations = {"allocated": "true", "ip_address": lease.joined(), "cidr": own.get("cidrBlock", "")}
+        net_annotations |= {"gateway": own.get("gateway", ""), "mac_address": lease.mac}
         if subnets.is_ovn(net.subnet):
-            net_told |= {"logical_switch": name(net.subnet)}
-            net_told |= {"pod_nic_type": notes(pod).get(net.note("pod_nic_type")) or world.flags.pod_nic_type}
+            net_annotations |= {"logical_switch": name(net.subnet)}
+            net_annotations |= {"pod_nic_type": notes(pod).get(net.note("pod_nic_type")) or world.flags.pod_nic_type}
             if subnets.routed(net.subnet):
-                net_told["logical_router"] = own["vpc"]
+                net_annotations["logical_router"] = own["vpc"]
         if own.get("vlan") and subnets.is_ovn(net.subnet):
             vlan = subnets.vlan_of(net.subnet, world)
-            net_told |= {"vlan_id": str(spec(vlan).get("id", 0)), "provider_network": spec(vlan)["provider"]}
+            net_annotations |= {"vlan_id": str(spec(vlan).get("id", 0)), "provider_network": spec(vlan)["provider"]}
         if pods.holder(pod, world) != name(pod):
-            net_told["virtualmachine"] = pods.holder(pod, world)
+            net_annotations["virtualmachine"] = pods.holder(pod, world)
         if spec(pod).get("nodeName"):
-            net_told["routed"] = "true"
-        fields |= {net.note(k): v for k, v in net_told.items() if v}
+            net_annotations["routed"] = "true"
+        fields |= {net.note(k): v for k, v in net_annotations.items() if v}
         pod["metadata"]["annotations"] = {k: v for k, v in notes(pod).items() if k != net.note("logical_switch")}
     _annotate(pod, fields)
 

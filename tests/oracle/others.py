@@ -130,7 +130,7 @@ def interconnection(site: Site) -> None:
     columns["options"] = {**columns["options"], **fields}
 
 
-def somebody_elses(site: Site) -> None:
+def foreign_rows(site: Site) -> None:
     """Rows of other programs in the same database."""
     site.add("Logical_Switch", vendor=False, name="their-switch")
     place = ("Logical_Switch", "their-switch", "ports")
@@ -154,7 +154,7 @@ FEATURES: list[Callable[[Site], None]] = [
     nat,
     nat_gateways,
     interconnection,
-    somebody_elses,
+    foreign_rows,
 ]
 
 

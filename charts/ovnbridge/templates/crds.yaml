@@ -1,5 +1,5 @@
-{{- /* As templates, so that an upgrade brings them up to date. They stay when the release is deleted, since everybody's
-       subnets and addresses would go with them: `ovnbridge uninstall` removes both. */ -}}
+{{- /* The CRDs are templates, so that an upgrade updates them. They stay when the release is deleted, because
+       Kubernetes would delete all Subnets and IPs with them. `ovnbridge uninstall` removes both. */ -}}
 {{- include "values" . -}}
 {{- if .Values.derived.modes.network }}
 {{- range $path, $content := .Files.Glob "files/crds/*.yaml" }}

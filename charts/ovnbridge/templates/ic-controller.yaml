@@ -1,4 +1,4 @@
-{{- /* Joins this cluster with others, as the ConfigMap ovn-ic-config says. */ -}}
+{{- /* Connects this cluster to others, with the settings of the ConfigMap ovn-ic-config. */ -}}
 {{- include "values" . -}}
 {{- if .Values.derived.modes.network -}}
 {{- if eq (toString .Values.func.ENABLE_IC) "true" }}

@@ -1,5 +1,5 @@
-{{- /* RBAC knows kinds, not nodes: the agents' account may patch Nodes, so any agent could patch every Node. The API server
-       tells here on which node the pod runs whose token is used (since Kubernetes 1.30), as NodeRestriction does for kubelets. */ -}}
+{{- /* RBAC cannot limit an agent to its own Node, so this policy does, as NodeRestriction does for kubelets.
+       Since Kubernetes 1.30, the API server passes the node of the pod whose token is used. */ -}}
 {{- include "values" . -}}
 {{- if and .Values.ovnbridge.nodeRestriction .Values.derived.modes.network }}
 apiVersion: admissionregistration.k8s.io/v1
@@ -24,8 +24,8 @@ spec:
     - expression: request.resource.resource != 'nodes' || request.name == variables.node
       messageExpression: "'the agent of node ' + variables.node + ' may write to its own Node only'"
     - expression: request.resource.resource != 'events' || object.?source.host.orValue('') == variables.node
-      messageExpression: "'events of the agent of node ' + variables.node + ' must say so in source.host'"
-    # A lease stays what it is. The agent that starts the pod says where it is used, as after a live migration.
+      messageExpression: "'events of the agent of node ' + variables.node + ' must have that node in source.host'"
+    # An agent cannot change an allocation. It records its node when it starts the pod, as after a live migration.
     - expression: >-
         request.resource.resource != 'ips' || oldObject != null &&
         object.spec.?nodeName.orValue('') == variables.node &&
@@ -35,7 +35,7 @@ spec:
         object.metadata.?finalizers == oldObject.metadata.?finalizers &&
         object.metadata.?ownerReferences == oldObject.metadata.?ownerReferences &&
         object.metadata.?labels[?'ovn.kubernetes.io/ip_reserved'] == oldObject.metadata.?labels[?'ovn.kubernetes.io/ip_reserved']
-      messageExpression: "'the agent of node ' + variables.node + ' may only say that an address is used there'"
+      messageExpression: "'the agent of node ' + variables.node + ' may only record its own node in an IP object'"
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

@@ -1,5 +1,5 @@
-{{- /* strongSwan on each node, where tunnels are encrypted; the agent tells it what to do. An update restarts it only where
-       somebody deletes the pod: until it is back, the node is cut off from others. */ -}}
+{{- /* strongSwan on each node, for encrypted tunnels. The agent configures it. A node loses its tunnels while this pod
+       restarts, so an update takes effect only when the operator deletes the pod. */ -}}
 {{- include "values" . -}}
 {{- if .Values.derived.modes.network -}}
 {{- if eq (toString .Values.func.ENABLE_OVN_IPSEC) "true" }}

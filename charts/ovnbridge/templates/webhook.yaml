@@ -1,6 +1,6 @@
-{{- /* The admission webhook says at once what the controller would say later, on an event. It makes its certificate itself,
-       keeps it in the Secret kube-ovn-webhook-serving-cert and fills in caBundle here. When it is away, objects are stored
-       all the same. */ -}}
+{{- /* The admission webhook rejects at once what the controller would report later in an event. It creates its own
+       certificate, stores it in the Secret kube-ovn-webhook-serving-cert, and fills in caBundle here. While the webhook
+       is unavailable, the API server stores objects without it. */ -}}
 {{- include "values" . -}}
 {{- if .Values.derived.modes.network -}}
 {{- if eq (toString .Values.ovnbridge.webhook) "true" }}

@@ -74,7 +74,7 @@ def refused(at: DoctorCluster) -> None:
     at.warnings["Vpc", "bad"] = ("ValidateVpcFailed: nextHopIP 'x' in policyRoutes is not a list of addresses",)
 
 
-def told_by_condition_and_event(at: DoctorCluster) -> None:
+def reported_by_condition_and_event(at: DoctorCluster) -> None:
     conditions = [
         {"type": name, "status": status, "reason": "ValidateLogicalSwitchFailed", "message": "why"}
         for name, status in (("Validated", "False"), ("Ready", "False"), ("Error", "True"))
@@ -89,7 +89,7 @@ def patched_beside(at: DoctorCluster) -> None:
     at.planned += [Planned("insert", "Logical_Switch_Port", "a.app"), Planned("patch", "Pod", "app/a", "x: 1 → 2")]
 
 
-def made_anew(at: DoctorCluster) -> None:
+def recreated(at: DoctorCluster) -> None:
     at.planned += [Planned("delete", "IP", "a.app"), Planned("create", "IP", "a.app")]
 
 
@@ -301,7 +301,7 @@ DEFECTS: list[tuple[Callable[[DoctorCluster], None], str, tuple[str, ...], str]]
     ),
     (refused, "refused", ("Vpc bad",), "ValidateVpcFailed: nextHopIP 'x'"),
     (
-        told_by_condition_and_event,
+        reported_by_condition_and_event,
         "failing-condition",
         ("Subnet s",),
         "Validated is False, Ready is False, Error is True, ValidateLogicalSwitchFailed: why",
@@ -398,7 +398,7 @@ BOTH: list[tuple[Callable[[DoctorCluster], None], set[tuple[str, tuple[str, ...]
         },
     ),
     (patched_beside, {("pod-without-port", (A, LEASE.format("a"), PORT.format("a"))), ("drift", (A,))}),
-    (made_anew, {("drift", (LEASE.format("a"),))}),
+    (recreated, {("drift", (LEASE.format("a"),))}),
 ]
 
 

@@ -444,7 +444,7 @@ class Histories(RuleBasedStateMachine):
                 self.cluster.write(*key)
 
     @rule(data=st.data())
-    def somebody_deletes_a_lease(self, data: st.DataObject) -> None:
+    def a_user_deletes_a_lease(self, data: st.DataObject) -> None:
         owned = sorted(set(leases(self.cluster)) - {"vm.a", "node-n-1"})
         if owned:
             self.cluster.delete("IP", data.draw(st.sampled_from(owned)))

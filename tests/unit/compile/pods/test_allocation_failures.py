@@ -35,11 +35,11 @@ SIX = subnet("s2", cidrBlock="10.22.0.0/24,fd22::/126", namespaces=["b"])  # fd2
 
 
 class Case(NamedTuple):
-    """`said` is in the event, `ends` ends the cause, `given` is what the pod has then."""
+    """`event_text` is in the event, `ends` ends the cause, `given` is what the pod has then."""
 
     before: tuple[Json, ...]
     wish: dict[str, str]
-    said: str
+    event_text: str
     ends: Callable[[Cluster], object]
     given: str
     reason: str = "AcquireAddressFailed"
@@ -364,7 +364,7 @@ def test_a_failure_is_reported_and_ends_with_its_cause(case: Case, restart: bool
     assert not address(cluster, owner)
     assert port(cluster, owner) is None
     (text,) = events(cluster, "Pod", key)
-    assert case.said in text
+    assert case.event_text in text
     assert events(cluster, "Pod", key, case.reason) == [text]
     if restart:
         cluster.start()

@@ -13,7 +13,7 @@ from tests.support.memory import MemoryDatabase, schema
 
 A = {"pods": {"namespaceSelector": {}, "podSelector": {"matchLabels": {"app": "a"}}}}
 B = {"pods": {"namespaceSelector": {}, "podSelector": {"matchLabels": {"app": "b"}}}}
-EVERYBODY: Json = {"namespaces": {}}
+ALL_NAMESPACES: Json = {"namespaces": {}}
 
 
 def policy(kind: str, name: str, **spec: Any) -> Json:
@@ -116,7 +116,7 @@ def test_the_baseline_keeps_pods_from_their_own_node_too(group: str) -> None:
 
 def test_pass_goes_on_to_network_policies() -> None:
     made = cluster()
-    rules = [{"action": "Pass", "from": [A]}, {"action": "Deny", "from": [EVERYBODY]}]
+    rules = [{"action": "Pass", "from": [A]}, {"action": "Deny", "from": [ALL_NAMESPACES]}]
     made.apply(policy("AdminNetworkPolicy", "q", priority=1, ingress=rules)).run()
     assert passes(made, "a", "b")
     closed = {"kind": "NetworkPolicy", "metadata": {"name": "n", "namespace": "app"}, "spec": {"podSelector": {}}}
@@ -170,7 +170,7 @@ def test_a_peer_of_a_newer_definition_fails_closed(action: str) -> None:
 
 
 def test_logging_of_pass_its_rate_and_an_unknown_action() -> None:
-    made, rules = cluster(), [{"action": "Pass", "from": [A]}, {"action": "Deny", "from": [EVERYBODY]}]
+    made, rules = cluster(), [{"action": "Pass", "from": [A]}, {"action": "Deny", "from": [ALL_NAMESPACES]}]
 
     def logged(**notes: str) -> set[tuple[str, int]]:
         one = policy("AdminNetworkPolicy", "q", priority=1, ingress=rules)

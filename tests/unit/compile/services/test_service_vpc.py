@@ -80,7 +80,7 @@ def test_a_takeover_keeps_what_kube_ovn_wrote() -> None:
 def test_a_vpc_that_does_not_exist_is_reported() -> None:
     cluster = ready(service(notes={VPC: "gone"}), LISTED)
     assert (list(vips(cluster)), shown(cluster)) == ([TCP], "gone")
-    assert "gone" in said(cluster)
+    assert "gone" in event_texts(cluster)
 
 
 def test_a_given_address_never_falls_back_to_the_default_vpc() -> None:
@@ -89,7 +89,7 @@ def test_a_given_address_never_falls_back_to_the_default_vpc() -> None:
     assert vips(ready(service("theirs", notes=given), of_tenant())) == {}  # its pod is gone before its endpoint
 
 
-def said(cluster: Cluster) -> str:
+def event_texts(cluster: Cluster) -> str:
     items = cluster.state.reactor.items("Service", "app/web")
     return " ".join(str(getattr(item, "message", "")) for item in items)
 

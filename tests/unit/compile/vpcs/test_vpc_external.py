@@ -169,12 +169,12 @@ def test_bfd_with_the_external_gateway() -> None:
         "external_ids": VENDOR,
     }
     assert status(cluster, "v1")["enableBfd"] is True
-    says(cluster, "up")
+    set_bfd_status(cluster, "up")
     cluster.apply(vpc("v1", enableExternal=True)).run()
     assert keys(cluster, "BFD") == set()
 
 
-def says(cluster: Cluster, status: str) -> None:
+def set_bfd_status(cluster: Cluster, status: str) -> None:
     """Write the status of the only BFD session, as OVN does."""
 
     def change(content: Any) -> None:
@@ -218,24 +218,24 @@ def test_a_chassis_that_loses_the_external_gateway_goes_last() -> None:
     one, two, three = sorted(
         (f"chassis-{n}" for n in (1, 2, 3)), key=lambda c: hashlib.sha256(f"v1{c}".encode()).hexdigest()
     )
-    says(cluster, "down")
+    set_bfd_status(cluster, "down")
     assert gateways(cluster) == [one, two, three], "a gateway that never answered is nobody's fault"
-    says(cluster, "up")
+    set_bfd_status(cluster, "up")
     assert gateways(cluster) == [one, two, three]
-    says(cluster, "down")
+    set_bfd_status(cluster, "down")
     assert gateways(cluster) == [two, three, one]
-    says(cluster, "down")
+    set_bfd_status(cluster, "down")
     cluster.start()
     assert cluster.run() == [], "it takes a moment until it is up there; what has happened is not forgotten"
-    says(cluster, "up")
+    set_bfd_status(cluster, "up")
     assert gateways(cluster) == [two, three, one], "it stays where it works"
-    says(cluster, "down")
+    set_bfd_status(cluster, "down")
     assert gateways(cluster) == [three, one, two]
-    says(cluster, "up")
-    says(cluster, "down")
+    set_bfd_status(cluster, "up")
+    set_bfd_status(cluster, "down")
     assert gateways(cluster) == [one, two, three]
-    says(cluster, "up")
-    says(cluster, "down")
+    set_bfd_status(cluster, "up")
+    set_bfd_status(cluster, "down")
     assert gateways(cluster) == [two, three, one], "the one that has lost it last goes last"
     cluster.apply(gateway("n-9", "192.168.0.19", "chassis-9", external_gw="true")).run()
     assert gateways(cluster) == ["chassis-9", two, three, one], "nothing is known of this one"
