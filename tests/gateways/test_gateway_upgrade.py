@@ -26,6 +26,8 @@ release = os.path.join(os.path.dirname(__file__), "in-use")
 roles = {f"--role={role}" for role in ("controller", "cni", "nat-gateway", "egress-gateway")}
 if roles.intersection(sys.orig_argv) and os.path.exists(release):
     sys.path.insert(0, os.path.realpath(release))
+    # The lab passes today's chart defaults. The release has no layout "auto", and its default is "standard".
+    sys.argv[:] = [word for word in sys.argv if word != "--nb-layout=auto"]
     import ovnbridge
 """
 
