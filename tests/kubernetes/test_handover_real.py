@@ -122,7 +122,7 @@ async def test_an_orderly_stop_hands_over_at_once(election: Election) -> None:
     assert (found["holderIdentity"], found["leaseTransitions"]) == ("second", 1)
 
 
-async def test_a_leader_that_slept_through_its_lease_writes_nothing(election: Election) -> None:
+async def test_a_leader_that_was_paused_beyond_its_lease_writes_nothing(election: Election) -> None:
     first, second = await election.pair(6)
     first.process.send_signal(signal.SIGSTOP)
     for number in range(5):
