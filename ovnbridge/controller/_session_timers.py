@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Callable
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from ovnbridge.compile.nodes.gateway_config import GatewayOptions
 from ovnbridge.compile.options import options_of
@@ -13,10 +13,15 @@ from ovnbridge.engine.engine import Engine
 from ovnbridge.engine.reader import Reader
 from ovnbridge.retry import wait_for_event
 
+_WAKEUPS_AFTER: Final = (1 / 3, 2 / 3)
+"""The parts of the retry interval after which a session that is not up yet gets a wakeup (`_session_wakeups.py`)."""
+
 
 class _Timer(NamedTuple):
     state: failover.Session
     deadline: float
+    wakeups: list[float]
+    """The times of the remaining wakeups, in ascending order."""
 
 
 class SessionTimers:
@@ -28,6 +33,11 @@ class SessionTimers:
         self._now = now
         self._timers: dict[str, _Timer] = {}
         self._changed = asyncio.Event()
+        self._wakeup_listeners: list[Callable[[str], None]] = []
+
+    def on_wakeup(self, listener: Callable[[str], None]) -> None:
+        """Call `listener` with the key of each session whose status ovn-controller should write now."""
+        self._wakeup_listeners.append(listener)
 
     def sessions_changed(self) -> None:
         """Start a timer for each session that has entered a state with a timeout, and stop the others."""
@@ -40,15 +50,23 @@ class SessionTimers:
         for key in world.keys(failover.SESSIONS):
             state = world.get(failover.SESSIONS, key) or failover.Session()
             seconds = failover.timeout(state, retry_seconds)
-            if seconds is not None and key not in self._timers:
-                self._timers[key] = _Timer(state, self._now() + seconds)
+            if seconds is None or key in self._timers:
+                continue
+            now = self._now()
+            parts = _WAKEUPS_AFTER if state.status in failover._NOT_UP else ()
+            self._timers[key] = _Timer(state, now + seconds, [now + part * retry_seconds for part in parts])
         self._changed.set()
 
     def expire(self) -> float | None:
-        """Publish the timeouts that have passed. Return the seconds until the next one, or None."""
+        """Publish the wakeups and timeouts that are due. Return the seconds until the next one, or None."""
         now = self._now()
-        remaining = []
+        remaining: list[float] = []
         for key, timer in self._timers.items():
+            while timer.wakeups and timer.wakeups[0] <= now:
+                del timer.wakeups[0]
+                for listener in self._wakeup_listeners:
+                    listener(key)
+            remaining.extend(wakeup - now for wakeup in timer.wakeups)
             if timer.deadline > now:
                 remaining.append(timer.deadline - now)
             elif self._engine.world.put(failover.TIMED_OUT, key, timer.state):

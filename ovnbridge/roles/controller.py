@@ -22,6 +22,7 @@ from ovnbridge.compile.workloads.networks import pod_annotation
 from ovnbridge.controller import NB_COLUMNS, SB_COLUMNS, ControllerState, Sinks, samples
 from ovnbridge.controller._flow_names.serving import serve_names
 from ovnbridge.controller._health_metrics import publish_health
+from ovnbridge.controller._session_wakeups import SessionWakeups
 from ovnbridge.controller.conflicts import ConflictWatch
 from ovnbridge.controller.metrics import publish
 from ovnbridge.controller.self_check import Checked, SelfChecks
@@ -227,6 +228,10 @@ class Controller:
                 for name, committer in self._committers.items():
                     tasks.create_task(committer.run(), name=f"committer of {name}")
                 tasks.create_task(writer.run(), name="writer")
+                if self.southbound is not None:
+                    wakeups = SessionWakeups(self.southbound, timeout=float(settings.ovn_timeout))
+                    self.state.session_timers.on_wakeup(wakeups.request)
+                    tasks.create_task(wakeups.run(), name="wakeups for BFD sessions")
                 issuers = []
                 if enabled():
                     certificates = DatabaseCertificates(connection, settings.pod_namespace, tls_files(settings))

@@ -148,6 +148,14 @@ async def uuid_of_session(cluster: Cluster) -> str:
     return (await cluster.nb("--bare", "--columns=_uuid", "find", "BFD", f'dst_ip="{FABRIC}"')).strip()
 
 
+async def request_session(cluster: Cluster) -> None:
+    """Enable BFD with the gateway. OVN runs a session only while a route refers to it."""
+    await apply(cluster.lab, vpc(enableBfd=True))
+    session = await until(lambda: uuid_of_session(cluster), what="the session")
+    route = {"cidr": "0.0.0.0/0", "nextHopIP": FABRIC, "policy": "policyDst", "bfdId": session}
+    await apply(cluster.lab, vpc(enableBfd=True, staticRoutes=[route]))
+
+
 async def first_chassis(cluster: Cluster) -> str:
     """The gateway chassis that is to host the external port."""
     shown = await cluster.nb("lrp-get-gateway-chassis", "v1-external")
@@ -162,34 +170,35 @@ async def hosted(cluster: Cluster) -> str:
     return (await cluster.lab.sbctl("--bare", "--columns=name", "list", "Chassis", chassis)).strip() if chassis else ""
 
 
-async def test_a_chassis_that_loses_the_gateway_gives_the_port_away(outside: Cluster) -> None:
+async def test_the_port_leaves_a_chassis_that_loses_the_gateway(outside: Cluster) -> None:
     """Its tunnels work, so that OVN itself would leave the port where it is."""
     lab, peer = outside.lab, Peer(outside, "fabric", FABRIC)
     await peer.start()
-    bfd = vpc(enableBfd=True)
-    await apply(outside.lab, bfd)
-    session = await until(lambda: uuid_of_session(outside), what="the session")
-    # OVN asks the other end as long as a route needs the answer.
-    bfd["spec"]["staticRoutes"] = [{"cidr": "0.0.0.0/0", "nextHopIP": FABRIC, "policy": "policyDst", "bfdId": session}]
-    await apply(outside.lab, bfd)
+    await request_session(outside)
     await becomes(outside, FABRIC, "up")
-    await until(lambda: answered(outside), what="the way out")
+    await until(lambda: answered(outside), what="egress")
     before = await first_chassis(outside)
 
     async def settled() -> bool:  # Until the BFD sessions between the nodes are up, another one may claim the port.
         return await hosted(outside) == before
 
     await until(settled, timeout=60, what="the chassis with the highest priority has the port")
-    await lab.node_exec(before, "ip", "link", "set", "eth1", "down")
+    (after,) = {"node1", "node2"} - {before}
 
-    async def moved() -> bool:
-        return await first_chassis(outside) != before and await hosted(outside) == await first_chassis(outside)
+    async def fail_over(source: str, target: str) -> None:
+        async def moved() -> bool:
+            return await first_chassis(outside) == await hosted(outside) == target
 
-    await until(moved, what="the port elsewhere")
-    await until(lambda: answered(outside, 5), what="the way out through the other chassis")
-    await becomes(outside, FABRIC, "up")
-    after = await first_chassis(outside)
-    await lab.node_exec(before, "ip", "link", "set", "eth1", "up")
+        await lab.node_exec(source, "ip", "link", "set", "eth1", "down")
+        await until(moved, what=f"the port on {target}")
+        await until(lambda: answered(outside, 5), what=f"egress through {target}")
+        await becomes(outside, FABRIC, "up")
+        await lab.node_exec(source, "ip", "link", "set", "eth1", "up")
+
+    # The port returns to each chassis soon after it wrote `down`, so ovn-controller delays its next status.
+    await fail_over(before, after)
+    await fail_over(after, before)
+    await fail_over(before, after)
     controller = lab.component("controller")
     await controller.kill(signal.SIGKILL)
     await until(lambda: _ended(outside), what="controller ended")
@@ -199,6 +208,19 @@ async def test_a_chassis_that_loses_the_gateway_gives_the_port_away(outside: Clu
     await apply(outside.lab, vpc(enableBfd=False))
     await until(lambda: _is(outside, before), what="the usual order without BFD")
     await peer.stop()
+
+
+async def test_the_controller_wakes_ovn_controller_while_a_session_is_down(outside: Cluster) -> None:
+    async def is_woken() -> bool:
+        return "woken-at" in await outside.lab.sbctl("--bare", "--columns=external_ids", "list", "BFD")
+
+    async def is_deleted() -> bool:
+        return not await uuid_of_session(outside)
+
+    await request_session(outside)
+    await until(is_woken, what="an update of the session's row in SB")
+    await apply(outside.lab, vpc(enableBfd=False))
+    await until(is_deleted, what="the deletion of the session")
 
 
 async def _ended(cluster: Cluster) -> bool:

@@ -27,6 +27,10 @@ class Ovn:
         self.with_uplink = set(CHASSIS)
         self.host = ""
         self.is_up = False
+        self.delays_up = False
+        """Whether ovn-controller writes `up` only after an update of SB, as it does for 5 s after its last write."""
+        self.wakeups = []
+        self.cluster.state.session_timers.on_wakeup(self.wakeups.append)
 
     def rows(self, table):
         return self.cluster.database.content[table].values()
@@ -58,9 +62,13 @@ class Ovn:
             self.write("BFD", PORT, status="admin_down")
         elif self.status in (None, "admin_down"):
             self.write("BFD", PORT, status="down")
-        elif self.is_up != (self.host in self.with_uplink):
-            self.is_up = not self.is_up
-            self.write("BFD", PORT, status="up" if self.is_up else "down")
+        elif self.is_up and self.host not in self.with_uplink:
+            self.is_up = False
+            self.write("BFD", PORT, status="down")
+        elif not self.is_up and self.host in self.with_uplink and (self.wakeups or not self.delays_up):
+            self.is_up = True
+            self.write("BFD", PORT, status="up")
+        self.wakeups.clear()
         self.cluster.pass_time(TICK).run()
 
     def uses_gateway(self):
@@ -98,6 +106,26 @@ def test_the_port_follows_the_only_working_chassis(first, second):
     for working in (first, second):
         ovn.with_uplink = {working}
         assert ovn.settles()
+
+
+def test_the_port_stays_on_a_working_chassis_whose_status_is_delayed():
+    ovn = Ovn()
+    assert ovn.settles()
+    ovn.delays_up = True
+    standby = ovn.order()[1]
+    ovn.with_uplink = {standby}
+    assert ovn.run(RETRY_SECONDS)[-1]
+    assert ovn.settles()
+    assert ovn.host == standby
+
+
+def test_a_session_that_is_up_gets_no_wakeups():
+    ovn = Ovn()
+    assert ovn.settles()
+    wakeups = []
+    ovn.cluster.state.session_timers.on_wakeup(wakeups.append)
+    ovn.run(2 * RETRY_SECONDS)
+    assert not wakeups
 
 
 def test_a_pause_of_the_gateway_does_not_leave_the_port_on_a_chassis_without_uplink():
