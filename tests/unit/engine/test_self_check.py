@@ -10,6 +10,7 @@ import msgspec
 import pytest
 
 from ovnbridge.compile.nodes.node import node_names
+from ovnbridge.compile.options import Options
 from ovnbridge.engine.desired import UnitKey
 from ovnbridge.engine.items import Row
 from ovnbridge.engine.world import Cell
@@ -177,6 +178,14 @@ async def test_a_healthy_controller_is_left_alone(cluster: Cluster, caplog: pyte
     assert cluster.engine.evaluations == evaluations
     assert not cluster.touched.rows
     assert not caplog.records
+
+
+async def test_a_unit_that_is_not_needed_is_no_difference() -> None:
+    """No policy has the peer "all pods", so the engine skips the unit that yields each subnet's CIDRs for it."""
+    cluster = Cluster(options=Options(nb_layout="large"))
+    cluster.apply(node("n-1", "192.168.0.11")).run()
+    checked = await cluster.state.reactor.self_check()
+    assert not checked.differences
 
 
 async def test_drift_without_a_notification_is_counted_separately_and_repaired(cluster: Cluster) -> None:
