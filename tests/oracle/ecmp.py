@@ -11,6 +11,7 @@ from tests.oracle.world import Json
 _PART = re.compile(r"\((?P<match>.*)\) && ip[46]\.src\[0\.\.(?P<high>\d)\] == \{(?P<values>[\d,]+)\}")
 _POLICY = "Logical_Router_Policy"
 _GATEWAYS, _ABOVE_GATEWAYS = 29000, 29001
+_FEW_ADDRESSES_BITS = 3
 
 
 def folded(tables: Any) -> Any:
@@ -31,7 +32,9 @@ def folded(tables: Any) -> Any:
             router["policies"] = frozenset(router["policies"]) - group.keys()
             if priority == _ABOVE_GATEWAYS:
                 rows = (policies[uuid] for uuid in router["policies"])
-                assert [r["nexthops"] for r in rows if (r["priority"], r["match"]) == (_GATEWAYS, match)] == [hops]
+                (all_hops,) = (r["nexthops"] for r in rows if (r["priority"], r["match"]) == (_GATEWAYS, match))
+                # The hash may give a next hop none of a very small subnet's addresses.
+                assert hops == all_hops or (high < _FEW_ADDRESSES_BITS and hops < all_hops)
             else:
                 first = next(iter(group))
                 policies[first] = {**parts[0], "match": match, "nexthops": hops}

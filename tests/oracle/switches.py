@@ -23,7 +23,8 @@ def switch(subnet: Json, world: World) -> Iterator[Row]:
     columns: dict[str, Any] = {"load_balancer": []}
     if subnets.balanced(subnet, world.flags):
         names = [*vpcs.balancer_names(spec(subnet)["vpc"], world).values()]
-        names += vpcs.eip_balancers(spec(subnet)["vpc"], world) if subnets.logical(subnet) else ()
+        if subnets.logical(subnet) or subnets.u2o(subnet):
+            names += vpcs.eip_balancers(spec(subnet)["vpc"], world)
         columns["load_balancer"] = [Ref("Load_Balancer", called) for called in names]
     if spec(subnet).get("enableMulticastSnoop"):
         fields = status(subnet)

@@ -35,6 +35,8 @@ def test_a_fresh_cluster(seed: int) -> None:
     kinds = {kind: [o for o in users.all() if o["kind"] == kind] for kind in ("Node", "Namespace", "Pod")}
     rest = [o for o in users.all() if o["kind"] not in kinds]
     rng.shuffle(rest)
+    # The controller creates the OvnEip of a router port with its Vpc, so a user must create it earlier.
+    rest.sort(key=lambda obj: obj["kind"] != "OvnEip")
     rng.shuffle(kinds["Pod"])
     cluster.apply(*kinds["Node"], *kinds["Namespace"]).run()
     # Kube-OVN does not isolate VPCs from physical networks.
@@ -67,7 +69,8 @@ def sets_reported_mtu(operation: Json) -> bool:
 
 
 def plan(objects: Json, nb: Path, flags: list[str], capsys: pytest.CaptureFixture[str]) -> Any:
-    (nb.parent / "objects.json").write_text(json.dumps(objects))
+    # Without the list of ConfigMaps, a plan holds the rows that depend on the external gateway.
+    (nb.parent / "objects.json").write_text(json.dumps({"configmaps": [], **objects}))
     main(["plan", "--from-dir", str(nb.parent), "--nb", str(nb), "--output", "json", *flags])
     out, err = capsys.readouterr()
     assert out, err
