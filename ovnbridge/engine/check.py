@@ -96,5 +96,6 @@ def strays(store: DesiredStore) -> Iterator[tuple[UnitKey, Item | None]]:
         if unit != last:
             last, wanted = unit, store.snapshot_of(unit)
             known = identified(wanted) if len(wanted) > 20 else {}
-        stray = known.get(identity(item)) != item if known else item not in wanted
+        # `known` is only a shortcut: it has one of several items with the same identity.
+        stray = known.get(identity(item)) != item and item not in wanted
         yield unit, item if stray else None

@@ -85,7 +85,10 @@ class DesiredStore:
             objects = self._replace(unit, old, items)
         else:
             for item in items:
-                self._add(unit, item, objects)
+                if isinstance(item, OBJECT_ITEMS):
+                    objects.setdefault(_about(item), []).append(item)
+                else:
+                    self._add(unit, item)
         for key, object_items in objects.items():
             self._put_objects(key, unit, tuple(object_items))
 
@@ -93,22 +96,16 @@ class DesiredStore:
         self, unit: UnitKey, old: tuple[Item, ...], items: tuple[Item, ...]
     ) -> dict[ObjectKey, list[ObjectItem]]:
         """Apply the difference of a unit's items. Return all its items for each object that has a changed one."""
-        before = identified(old)
-        after = identified(items)
-        changed: dict[ObjectKey, list[ObjectItem]] = {}
+        before, old_objects = _partition(old)
+        after, objects = _partition(items)
         for about, item in before.items():
             if after.get(about) != item:
-                self._remove(unit, item, changed, replaced=about in after)
+                self._remove(unit, item, replaced=about in after)
         for about, item in after.items():
             if before.get(about) != item:
-                self._add(unit, item, changed)
-        if not changed:
-            return {}
-        objects: dict[ObjectKey, list[ObjectItem]] = {key: [] for key in changed}
-        for item in items:
-            if isinstance(item, OBJECT_ITEMS) and _about(item) in objects:
-                objects[_about(item)].append(item)
-        return objects
+                self._add(unit, item)
+        keys = {**old_objects, **objects}
+        return {key: objects.get(key, []) for key in keys if objects.get(key) != old_objects.get(key)}
 
     def _put_objects(self, key: ObjectKey, unit: UnitKey, items: tuple[ObjectItem, ...]) -> None:
         if items:
@@ -117,8 +114,8 @@ class DesiredStore:
             self._objects.discard(key, unit)
         self._touched.objects[key] = None
 
-    def _add(self, unit: UnitKey, item: Item, objects: dict[ObjectKey, list[ObjectItem]]) -> None:
-        """Record one item of a unit, and mark what it touches. Items for Kubernetes go to `objects`."""
+    def _add(self, unit: UnitKey, item: Item) -> None:
+        """Record one item of a unit, and mark what it touches. `_put_objects` records those for Kubernetes."""
         if isinstance(item, Row):
             key = (item.table, item.key)
             wanted = self._rows.first(key)
@@ -145,10 +142,8 @@ class DesiredStore:
         elif isinstance(item, Pool):
             self._pools[item.name] = item
             self._touched.pools[item.name] = None
-        else:
-            objects.setdefault(_about(item), []).append(item)
 
-    def _remove(self, unit: UnitKey, item: Item, objects: dict[ObjectKey, list[ObjectItem]], *, replaced: bool) -> None:
+    def _remove(self, unit: UnitKey, item: Item, *, replaced: bool) -> None:
         if isinstance(item, Row):
             if not replaced:  # Otherwise `_add` detects the change.
                 self._remove_row(unit, item)
@@ -163,8 +158,6 @@ class DesiredStore:
             self._touched.pools[item.name] = None
         elif isinstance(item, Hold):
             self._remove_hold(unit, item)
-        else:
-            objects.setdefault(_about(item), [])
 
     def _remove_row(self, unit: UnitKey, row: Row) -> None:
         """Withdraw one unit's row. The key is touched only if the winning row changes."""
@@ -200,10 +193,11 @@ class DesiredStore:
 
     def drop(self, unit: UnitKey, item: Item) -> None:
         """Remove a stray item from the merged view. The self-check uses this for repairs."""
-        objects: dict[ObjectKey, list[ObjectItem]] = {}
-        self._remove(unit, item, objects, replaced=False)
-        for key in objects:
+        if isinstance(item, OBJECT_ITEMS):
+            key = _about(item)
             self._put_objects(key, unit, tuple(i for i in self._objects.all(key)[unit] if i != item))
+        else:
+            self._remove(unit, item, replaced=False)
 
     def rules_touched(self) -> bool:
         """Return whether an ACL, port group or address set changed in more than its members."""
@@ -375,6 +369,21 @@ def identity(item: Item) -> tuple[Any, ...]:
 def identified(items: Iterable[Item]) -> dict[tuple[Any, ...], Item]:
     """Return the items by `identity`. Of several with the same identity, the last one wins."""
     return {identity(item): item for item in items}
+
+
+def _partition(items: Iterable[Item]) -> tuple[dict[tuple[Any, ...], Item], dict[ObjectKey, list[ObjectItem]]]:
+    """Return the items that are not for Kubernetes by `identity`, and the others by their object.
+
+    `identity` does not suffice for the latter: a unit may yield several Annotations for one object, and all apply.
+    """
+    by_identity: dict[tuple[Any, ...], Item] = {}
+    by_object: dict[ObjectKey, list[ObjectItem]] = {}
+    for item in items:
+        if isinstance(item, OBJECT_ITEMS):
+            by_object.setdefault(_about(item), []).append(item)
+        else:
+            by_identity[identity(item)] = item
+    return by_identity, by_object
 
 
 def _about(item: ObjectItem) -> ObjectKey:

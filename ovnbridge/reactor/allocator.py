@@ -95,6 +95,8 @@ class Allocator:
         """Owners whose amended lease is not yet written to their IP object."""
         self._shared_with: dict[str, str] = {}
         """By owner, the other owner that shares its lease. Stored here because `observe_record` precedes the World."""
+        self._kept: dict[tuple[str, str], set[str]] = {}
+        """By the kind and key of their parent, the unclaimed IP objects that a hold keeps."""
         self._dirty: OrderedDict[str, None] = OrderedDict()
         self._failed: dict[str, dict[str, OrderedDict[str, None]]] = {}
         """The owners of failed claims by subnet and reason, in arrival order."""
@@ -380,16 +382,20 @@ class Allocator:
             return True
         claim = self._desired.claim(owner)
         if claim is None:
-            return not self._desired.held(ip.spec.subnet) or not self._owner_exists(ip)
+            return not self._is_kept(owner, ip)
         return isinstance(claim.request, AddressRequest) and not self.ledger.fits(lease_value(ip), claim.request)
 
-    def _owner_exists(self, ip: IP) -> bool:
-        """Check for the Subnet, Pod or Node that an IP object belongs to."""
-        if _of_subnet(ip.metadata.name):
-            return self._world.get("Subnet", ip.spec.subnet) is not None
-        if ip.spec.namespace:
-            return self._world.get("Pod", f"{ip.spec.namespace}/{ip.spec.pod_name}") is not None
-        return self._world.get("Node", ip.spec.node_name) is not None
+    def _is_kept(self, owner: str, ip: IP) -> bool:
+        """Return whether an unclaimed IP object stays, because its subnet is held and its parent exists."""
+        parent = _parent_of(ip)
+        if not self._desired.held(ip.spec.subnet) or self._world.get(*parent) is None:
+            return False
+        self._kept.setdefault(parent, set()).add(owner)
+        return True
+
+    def _touch_kept(self, kind: str, key: str) -> None:
+        """Re-examine the unclaimed IP objects of a changed or deleted parent. No claim reports its deletion."""
+        self._dirty.update(dict.fromkeys(self._kept.pop((kind, key), ())))
 
     def _owner_reference(self, request: AddressRequest) -> dict[str, Any] | None:
         """Return the owner reference of a node's or a subnet's own IP object. Other IP objects have none."""
@@ -426,6 +432,15 @@ def _with_addresses_of(source: IP, ip: IP) -> IP:
     fields = ("ip_address", "v4_ip_address", "v6_ip_address", "mac_address")
     copied = {name: getattr(source.spec, name) for name in fields}
     return unedited(ip, msgspec.structs.replace(ip.spec, **copied))
+
+
+def _parent_of(ip: IP) -> tuple[str, str]:
+    """Return the kind and key of the Subnet, Pod or Node that an IP object belongs to."""
+    if _of_subnet(ip.metadata.name):
+        return "Subnet", ip.spec.subnet
+    if ip.spec.namespace:
+        return "Pod", f"{ip.spec.namespace}/{ip.spec.pod_name}"
+    return "Node", ip.spec.node_name
 
 
 def _of_subnet(owner: str) -> bool:

@@ -180,6 +180,7 @@ class Reactor:
 
     def object_changed(self, kind: str, key: str) -> None:
         """Queue a changed Kubernetes object for comparison if it has any desired items."""
+        self.allocator._touch_kept(kind, key)
         if self._objects is not None and self.engine.desired.items(kind, key):
             self._touch_object(kind, key)
 

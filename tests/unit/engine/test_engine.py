@@ -8,9 +8,9 @@ import msgspec
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ovnbridge.engine.desired import UnitKey
+from ovnbridge.engine.desired import DesiredStore, UnitKey
 from ovnbridge.engine.engine import Engine, Reader, Unit
-from ovnbridge.engine.items import Claim, Item, Member, Row
+from ovnbridge.engine.items import Annotations, Claim, Item, Member, Row
 from ovnbridge.engine.world import Cell, Index, World
 
 
@@ -296,3 +296,15 @@ def test_units_may_share_a_row_that_they_agree_on() -> None:
     assert engine.desired.row("T", "shared") == row
     engine.desired.set(second, ())
     assert ("T", "shared") in engine.desired.take_touched().rows
+
+
+def test_a_change_of_either_of_two_annotations_items_for_one_object_is_stored() -> None:
+    store, unit = DesiredStore(), UnitKey("service", "a/web")
+    second = Annotations("Service", "a/web", {"b": "1"})
+    store.set(unit, (second,))
+    for value in ("1", "2"):
+        first = Annotations("Service", "a/web", {"a": value})
+        store.take_touched()
+        store.set(unit, (first, second))
+        assert store.items("Service", "a/web") == [first, second]
+        assert ("Service", "a/web") in store.take_touched().objects

@@ -388,6 +388,19 @@ def test_a_reservation_that_is_not_what_the_pod_asks_for() -> None:
     assert "ovn.kubernetes.io/allocated" not in cluster.get("Pod", "a/vm")["metadata"]["annotations"]
 
 
+def test_an_unclaimed_lease_in_an_invalid_subnet_stays_until_its_pod_is_deleted() -> None:
+    cluster = ready()
+    cluster.apply(pod("a/p1", "n-1")).run()
+    cluster.api.patch("Subnet", "s1", {"spec": {"gateway": "nonsense"}})
+    cluster.run()
+    unclaimed = ip("a/p1", "s1", "10.21.0.5")
+    unclaimed["metadata"]["name"] = "p1.a.second.a.ovn"
+    cluster.apply(unclaimed).run()
+    assert "p1.a.second.a.ovn" in leases(cluster)
+    cluster.delete("Pod", "a/p1").run()
+    assert "p1.a.second.a.ovn" not in leases(cluster)
+
+
 def test_a_deleted_lease_is_released() -> None:
     cluster = ready()
     cluster.apply(merged(reserved({}), {"metadata": {"finalizers": ["kubeovn.io/kube-ovn-controller"]}})).run()
