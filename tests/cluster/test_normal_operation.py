@@ -29,6 +29,10 @@ async def doctor(cluster: Cluster, machine: str, *arguments: str) -> str:
     return output.decode()
 
 
+def source_of(event) -> str:
+    return event.get("source", {}).get("component", "")
+
+
 @pytest.mark.slow
 async def test_routine_operations_cause_no_warnings(cluster: Cluster) -> None:
     """Pods come, and their namespace goes while some of them still start."""
@@ -46,7 +50,9 @@ async def test_routine_operations_cause_no_warnings(cluster: Cluster) -> None:
     await until(gone, timeout=60, what="the namespace gone")
     await cluster.quiet()
     events = (await cluster.get("events", "--all-namespaces"))["items"]
-    assert [event["message"] for event in events if event["type"] == "Warning"] == []
+    warnings = [event for event in events if event["type"] == "Warning"]
+    # Kubernetes' own controller warns when it creates Endpoints twice from a stale cache.
+    assert [event["message"] for event in warnings if source_of(event) != "endpoint-controller"] == []
     logs = [
         path.read_text() for name in ("controller", "cni-*") for path in (lab.directory / "logs").glob(f"{name}.log")
     ]
