@@ -23,7 +23,7 @@ import socket
 import subprocess
 import tempfile
 import time
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from pathlib import Path
 from typing import Any
 
@@ -71,9 +71,13 @@ class Verdict(msgspec.Struct, frozen=True):
 
 
 class Mirror(MemoryDatabase):
-    """An NB database in memory, and the same in a server."""
+    """An NB database in memory, and the same in a server.
 
-    def __init__(self, path: Path) -> None:
+    It calls `after_deletion` after each transaction that deletes a port group, a switch or a router.
+    """
+
+    def __init__(self, path: Path, after_deletion: Callable[[], None]) -> None:
+        self._after_deletion = after_deletion
         real = json.loads(NB_SCHEMA.read_text())
         tables = {
             table: {**real["tables"][table], "columns": {c: s for c, s in known["columns"].items() if c in columns}}
@@ -97,6 +101,9 @@ class Mirror(MemoryDatabase):
         errors = [r for r in answer["result"] or () if r and "error" in r]
         assert not answer["error"], (answer["error"], sent)
         assert not errors, (errors, sent)
+        deleted = {operation["table"] for operation in sent if operation["op"] == "delete"}
+        if deleted & {"Port_Group", "Logical_Switch", "Logical_Router"}:
+            self._after_deletion()
         return results
 
     def _answer(self) -> dict[str, Any]:
@@ -119,6 +126,7 @@ class Ovn:
         self._processes: list[subprocess.Popen[bytes]] = []
         self._complaints: list[str] = []
         self._synced = -1
+        self._is_lagging = False
         self.known: list[str] = ["Unknown chassis"]
         """Substrings of expected warnings, for example because no ovn-controller runs here."""
         for name, schema in (("nb", NB_SCHEMA), ("sb", SB_SCHEMA)):
@@ -128,7 +136,7 @@ class Ovn:
         remotes = [f"--ovn{name}-db=unix:{self._path(name)}" for name in ("nb", "sb")]
         self._start("ovn-northd", "northd", *remotes)
         self._nbctl("init")
-        self.database = Mirror(self._path("nb"))
+        self.database = Mirror(self._path("nb"), self._process_deletion)
         (nb_global,) = dump(f"unix:{self._path('nb')}", "OVN_Northbound", "NB_Global")
         publish_release(self.database, northd_release(), uuid=nb_global["_uuid"][1])
 
@@ -175,10 +183,20 @@ class Ovn:
         self.sync()
         northd = self._processes[-1]
         northd.send_signal(signal.SIGSTOP)
+        self._is_lagging = True
         try:
             yield
         finally:
+            self._is_lagging = False
             northd.send_signal(signal.SIGCONT)
+
+    def _process_deletion(self) -> None:
+        """Let ovn-northd process a deletion before the next creation. OVN 26.03.1 mishandles the two together.
+
+        Only a Cluster with `as_committer` has the controller's workarounds, which tests verify with `lagging`.
+        """
+        if not self._is_lagging:
+            self.sync()
 
     def recompute(self) -> None:
         """Make ovn-northd compute SB from nothing but NB."""
