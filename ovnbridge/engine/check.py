@@ -97,5 +97,5 @@ def strays(store: DesiredStore) -> Iterator[tuple[UnitKey, Item | None]]:
             last, wanted = unit, store.snapshot_of(unit)
             known = identified(wanted) if len(wanted) > 20 else {}
         # `known` is only a shortcut: it has one of several items with the same identity.
-        stray = known.get(identity(item)) != item and item not in wanted
-        yield unit, item if stray else None
+        is_known = bool(known) and known.get(identity(item)) == item
+        yield unit, None if is_known or item in wanted else item
