@@ -53,17 +53,37 @@ async def test_many_first_writes_wait_for_the_claim(nb: Server) -> None:
 async def test_a_leader_learns_that_it_was_replaced(nb: Server) -> None:
     nbctl(nb, "init")
     old, new = World([nb.remote], fence=Fence("old")), World([nb.remote], fence=Fence("new"))
-    async with running(old.database.run(), new.database.run()):
-        await asyncio.gather(old.database.synced.wait(), new.database.synced.wait())
+    async with running(old.database.run()):
+        await old.database.synced.wait()
         committing = asyncio.create_task(old.committer.run())
         old.want("ls", switch("ls1"))
         await settled(old)
-        async with running(new.committer.run()):
+        # The successor connects only now, so that its replica has the epoch that it may replace.
+        async with new.up():
             new.want("ls", switch("ls1"), switch("ls2"))
             await settled(new)
             with pytest.raises(Deposed):
                 await asyncio.wait_for(committing, 5)
             assert epoch(nb) == "new"
+
+
+async def test_a_leader_whose_replica_missed_the_last_claim_writes_nothing(nb: Server, short_tmp: Path) -> None:
+    """It cannot tell its predecessor's claim from a successor's."""
+    nbctl(nb, "init")
+    async with Proxy(short_tmp / "proxy", nb.socket) as proxy:
+        late = World([proxy.remote], fence=Fence("late"), deadline=0.5)
+        async with running(late.database.run()):
+            await late.database.synced.wait()
+            proxy.deliver_replies = False
+            nbctl(nb, "set", "NB_Global", ".", f"external_ids:{KEY}=other")
+            committing = asyncio.create_task(late.committer.run())
+            late.want("ls", switch("forbidden"))
+            await eventually(lambda: b"forbidden" in proxy.requests)
+            proxy.deliver_replies = True
+            with pytest.raises(Deposed):
+                await asyncio.wait_for(committing, 10)
+            assert switches(nb) == []
+            assert epoch(nb) == "other"
 
 
 async def test_the_database_rejects_a_deposed_leader_that_does_not_know_it(nb: Server, short_tmp: Path) -> None:

@@ -2,7 +2,8 @@
 
 `NB_Global.external_ids["ovnbridge-epoch"]` (`SB_Global` in SB) names the current leader's term, and every transaction
 starts with a `wait` on it. The first transaction that has changes claims the epoch, so a leader that finds everything
-up to date writes nothing.
+up to date writes nothing. Epochs have no order: a leader that learns of its predecessor's claim only after its own term
+began stops too, and the next election replaces it.
 """
 
 from __future__ import annotations
