@@ -326,6 +326,7 @@ ANNOTATIONS: Final = (
             ("ovnbridge.io/applied-spec", _RECORD, "The spec in force, as JSON. It stays after an invalid edit"),
         )
     ),
+    *_of("RouterLBRule", ("ovnbridge.io/applied-spec", _RECORD, "The spec that the rule's Service implements")),
     *_of("VpcNatGateway", ("ovnbridge.io/nat-plan", _RECORD, "The pod, routes and limits, for the node agent")),
     *_of(
         "IptablesEIP",

@@ -30,7 +30,7 @@ from ovnbridge.compile.workloads.tenancy import granted
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Catalogue, Index
 from ovnbridge.model import address
-from ovnbridge.model.crd.loadbalancer import RouterLBRule
+from ovnbridge.model.crd.loadbalancer import RouterLBRule, RouterLBRuleSpec
 from ovnbridge.model.crd.ovn_nat import OvnDnatRule, OvnDnatRuleSpec, OvnEip, OvnFip, OvnFipSpec, OvnSnatRule
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import Pod
@@ -86,6 +86,17 @@ def applied_spec(rule: Rule) -> RuleSpec | None:
     return spec if spec != rule.spec else None
 
 
+def _applied_balancer_spec(rule: RouterLBRule) -> RouterLBRuleSpec | None:
+    """Return the spec that a RouterLBRule's Service implements, or None if the rule has no such record."""
+    text = rule.metadata.annotation(APPLIED)
+    if not text or not rule.status.service:  # a copied manifest has the annotation alone
+        return None
+    try:
+        return msgspec.json.decode(text, type=RouterLBRuleSpec)
+    except msgspec.DecodeError:
+        return None
+
+
 def pod_addresses(pod: Pod, name: str) -> tuple[str, ...]:
     """Return the valid addresses in a pod's annotation `eip` or `snat`."""
     text = pod.metadata.annotation(name)
@@ -120,7 +131,9 @@ def conflict(reader: Reader, me: User, vpc: str, slots: Iterable[str], *, eip: s
         address_name = f"OvnEip {eip}"
         host = ""  # Pods and rules then share the memoised results.
     first, owner = reader.query(_owning_vpc, eip, host)
-    if owner not in ("", vpc):
+    # The oldest user decides the VPC. A RouterLBRule counts for its previous VPC until its edit is applied.
+    decides = first == me and me.kind == "RouterLBRule"
+    if owner not in ("", vpc) and not decides:
         who = f"{first} uses it" if first is not None else "it is the address of the router"
         return f"{address_name} belongs to Vpc {owner}, where {who}: use another address"
     for slot in slots:
@@ -182,19 +195,20 @@ def _owning_vpc(reader: Reader, eip: str, host: str) -> tuple[User | None, str]:
     if router != eip and reader.get(Vpc, router) is not None:
         return None, router
     for user in _contenders(reader, eip, host, ANY):
-        if vpc := _vpc_of(reader, user):
+        if vpc := _vpc_of(reader, user, eip):
             return user, vpc
     return None, ""
 
 
-def _vpc_of(reader: Reader, user: User) -> str:
+def _vpc_of(reader: Reader, user: User, eip: str) -> str:
     if user.kind == "Pod":
         return options(reader).cluster_router
     rule = reader.get(user.kind, user.key)
     if rule is None:
         return ""
     if isinstance(rule, RouterLBRule):
-        return rule.spec.vpc
+        applied = _applied_balancer_spec(rule)
+        return applied.vpc if applied is not None and applied.ovn_eip == eip else rule.spec.vpc
     internal = target(reader, rule.spec)
     # A rule keeps its address while its pod is being recreated.
     return internal.vpc if isinstance(internal, Target) else str(rule.status.vpc)
@@ -217,10 +231,14 @@ def _slots_of_rule(rule: Rule) -> Iterable[tuple[str, User]]:
 
 
 def _slots_of_balancer(rule: RouterLBRule) -> Iterable[tuple[str, User]]:
-    slots = (port_slot(port.protocol, port.port) for port in rule.spec.ports)
     if rule.metadata.deleting:
         return ()
-    return _slot_entries(user_of(rule), rule.spec.ovn_eip, slots, "lb")
+    entries: set[tuple[str, User]] = set()
+    for spec in (rule.spec, _applied_balancer_spec(rule)):
+        if spec is not None:
+            slots = (port_slot(port.protocol, port.port) for port in spec.ports)
+            entries.update(_slot_entries(user_of(rule), spec.ovn_eip, slots, "lb"))
+    return entries
 
 
 def requests_nat(pod: Pod) -> bool:

@@ -9,14 +9,18 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+import msgspec
+
+from ovnbridge.compile.lease import eip_addresses
 from ovnbridge.compile.nat import contention, uplinks
 from ovnbridge.compile.nat.rules import link_fault, usable_eip
+from ovnbridge.compile.options import unknown
 from ovnbridge.compile.services import rule_service as lb_service
 from ovnbridge.compile.services.placement import ROUTER_NOTE
 from ovnbridge.compile.services.rule_service import WRITES
 from ovnbridge.compile.vpcs._isolation import routed_address
 from ovnbridge.engine.feature import Feature, Kind
-from ovnbridge.engine.items import Absent, Fault, Item
+from ovnbridge.engine.items import Absent, Annotations, Fault, Item
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.ipam import Lease
 from ovnbridge.model.address import host_family, join
@@ -45,12 +49,15 @@ def _rule(reader: Reader, name: str) -> Iterator[Item]:
         service = reader.get(Service, key)
         if service is not None and service.metadata.annotation(ROUTER_VIP_NOTE):
             yield Absent("Service", key)
+        else:
+            yield _record(name, None)
         return
-    conflicts = tuple(_conflicts(reader, rule))
-    faults = (*lb_service.faults(spec), *conflicts) or tuple(_missing_dependency(reader, rule, lease))
+    faults = (*lb_service.faults(spec), *_conflicts(reader, rule)) or tuple(_missing_dependency(reader, rule, lease))
     if faults or isinstance(lease, Fault):
         yield from lb_service.outcome(rule, "", faults)
-        if conflicts and not isinstance(lease, Fault) and _serves_lost_port(reader, rule, key, lease):
+        if reader.get(Service, key) is None:
+            yield _record(name, None)
+        elif _serves_lost_port(reader, rule, key):
             yield Absent("Service", key)
         return
     vips = [vip for vip in (lease.v4, lease.v6) if vip]
@@ -59,6 +66,7 @@ def _rule(reader: Reader, name: str) -> Iterator[Item]:
         yield from (routed_address(link.subnet, vip) for vip in vips)
     annotations = {ROUTER_VIP_NOTE: ",".join(vips), ROUTER_NOTE: spec.vpc}
     yield from lb_service.items(reader, key, spec, annotations, [host_family(vip) or 4 for vip in vips])
+    yield _record(name, msgspec.json.encode(spec).decode())
     yield from lb_service.outcome(rule, key, tuple(lb_service.without_load_balancers(reader)))
 
 
@@ -74,25 +82,33 @@ def _missing_dependency(reader: Reader, rule: RouterLBRule, lease: Lease | Fault
 
 def _conflicts(reader: Reader, rule: RouterLBRule) -> Iterator[Fault]:
     """Yield an error if the OvnEip belongs to another VPC, or an older object uses one of the ports."""
-    slots = [contention.port_slot(port.protocol, port.port) for port in rule.spec.ports]
-    if taken := _slot_conflict(reader, rule, rule.spec.vpc, slots):
+    spec = rule.spec
+    slots = [contention.port_slot(port.protocol, port.port) for port in spec.ports]
+    if taken := contention.conflict(reader, contention.user_of(rule), spec.vpc, slots, eip=spec.ovn_eip):
         yield Fault("spec.ports", taken, yields=True)
 
 
-def _slot_conflict(reader: Reader, rule: RouterLBRule, vpc: str, slots: list[str]) -> str | None:
-    return contention.conflict(reader, contention.user_of(rule), vpc, slots, eip=rule.spec.ovn_eip) or None
+def _serves_lost_port(reader: Reader, rule: RouterLBRule, key: str) -> bool:
+    """Return whether the Service of a rule with errors serves an address or port that the rule no longer holds.
 
-
-def _serves_lost_port(reader: Reader, rule: RouterLBRule, key: str, lease: Lease) -> bool:
-    """Return whether the rule's Service still serves something that another object has won.
-
-    After a rejected edit, the Service has the previous ports and stays.
+    Otherwise the Service stays as it was before the rejected edit.
     """
     service = reader.get(Service, key)
-    if service is None or service.metadata.annotation(ROUTER_VIP_NOTE) != join(lease.v4, lease.v6):
+    served = service.metadata.annotation(ROUTER_VIP_NOTE) if service is not None else ""
+    if service is None or not served or unknown(reader, OVN_EIP.kind):
         return False
+    applied = contention._applied_balancer_spec(rule)
+    eip = (applied or rule.spec).ovn_eip
+    lease = reader.query(eip_addresses, eip)
+    if lease is None or served != join(lease.v4, lease.v6):
+        return applied is not None  # Release 0.2.0 kept no record, so the Service may be that of an earlier spec.
     slots = [contention.port_slot(port.protocol, port.port) for port in service.spec.ports or ()]
-    return bool(_slot_conflict(reader, rule, service.metadata.annotation(ROUTER_NOTE), slots))
+    vpc = service.metadata.annotation(ROUTER_NOTE)
+    return bool(contention.conflict(reader, contention.user_of(rule), vpc, slots, eip=eip))
+
+
+def _record(name: str, applied: str | None) -> Annotations:
+    return Annotations(_KIND, name, {contention.APPLIED: applied})
 
 
 def _leftover_service(reader: Reader, key: str) -> Iterator[Item]:

@@ -172,6 +172,39 @@ def test_a_displaced_router_lb_rule_stops_serving_the_port():
     assert vips(cluster, "a") == {"172.16.0.20:8080": "10.70.0.11:80"}
 
 
+REJECTED_EDITS = [{"ovnEip": "absent"}, {"ports": [{"port": 0}]}, {"vpc": "absent"}]
+
+
+@pytest.mark.parametrize("edit", REJECTED_EDITS, ids=str)
+def test_a_router_lb_rule_keeps_its_port_and_its_vpc_after_a_rejected_edit(edit):
+    cluster = tenant(eip("e", 20), BALANCER, *RED)
+    created(cluster, "RouterLBRule", "b", 1)
+    cluster.api.patch("RouterLBRule", "b", {"spec": edit})
+    cluster.apply(dnat("a", "e"), snat("s", "e", vpcSubnet="red-net")).run()
+    assert vips(cluster, "vpc-blue-router-tcp-load") == {"172.16.0.20:8080": "10.70.0.11:8080"}
+    assert "the older RouterLBRule b" in ready(cluster, "OvnDnatRule", "a")[1]
+    assert "belongs to Vpc blue" in ready(cluster, "OvnSnatRule", "s")[1]
+
+
+@pytest.mark.parametrize("edit", REJECTED_EDITS, ids=str)
+def test_an_older_rule_takes_the_port_that_a_router_lb_rule_kept(edit):
+    cluster = tenant(eip("e", 20), BALANCER, dnat("a", "e", 9090))
+    created(cluster, "OvnDnatRule", "a", 1)
+    cluster.api.patch("RouterLBRule", "b", {"spec": edit})
+    cluster.run()
+    cluster.apply(dnat("a", "e")).run()
+    assert vips(cluster, "vpc-blue-router-tcp-load") == {}
+    assert vips(cluster, "a") == {"172.16.0.20:8080": "10.70.0.11:80"}
+
+
+def test_a_router_lb_rule_takes_its_address_to_another_vpc():
+    cluster = tenant(eip("e", 20), BALANCER, *RED)
+    cluster.api.patch("RouterLBRule", "b", {"spec": {"vpc": "red"}})
+    cluster.run()
+    assert vips(cluster, "vpc-blue-router-tcp-load") == {}
+    assert vips(cluster, "vpc-red-router-tcp-load") == {"172.16.0.20:8080": "10.70.0.11:8080"}
+
+
 def test_protocols_and_kinds_share_an_eip():
     cluster = tenant(eip("e", 20), dnat("tcp", "e"), dnat("udp", "e", protocol="udp"), snat("s", "e"))
     assert [cluster.row("Load_Balancer", name)["protocol"] for name in ("tcp", "udp")] == ["tcp", "udp"]
