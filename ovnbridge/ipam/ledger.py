@@ -346,8 +346,9 @@ def _most_informative(errors: list[Refusal]) -> Refusal:
 
 
 def _conflicting_holder(holders: tuple[str, ...], owner: str, request: AddressRequest) -> str | None:
-    """Return a holder that conflicts with the owner's request."""
-    return next((holder for holder in holders if holder not in (owner, request.shares)), None)
+    """Name the holders that conflict with the owner's request. Their order differs after a restart, so it is sorted."""
+    conflicting = sorted(holder for holder in holders if holder not in (owner, request.shares))
+    return " and ".join(conflicting) or None
 
 
 @lru_cache(maxsize=64)

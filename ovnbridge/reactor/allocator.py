@@ -276,17 +276,23 @@ class Allocator:
         elif ip is not None and request.mode is not Mode.GRANT:
             return  # A user created the object, and its reservation is still pending.
         else:
-            decision = self.ledger.allocate(owner, request)
-            if isinstance(decision, Lease):
-                self._pending[owner] = request
-                self._clear_failure(owner)
-                self._usage_stale(decision.subnet)
-                if request.mode is Mode.GRANT:
-                    self._world.put(GRANT, owner, decision)
-                else:
-                    self._touch("IP", owner)
-            else:
-                self._record_failure(owner, request, decision)
+            self._allocate(owner, request)
+
+    def _allocate(self, owner: str, request: AddressRequest) -> None:
+        """Reserve a lease until it is written, or record why that failed."""
+        decision = self.ledger.allocate(owner, request)
+        if not isinstance(decision, Lease):
+            self._record_failure(owner, request, decision)
+            return
+        self._pending[owner] = request
+        self._clear_failure(owner)
+        self._usage_stale(decision.subnet)
+        if request.shares:
+            self._freed(decision.subnet)  # The errors of failed claims name every holder.
+        if request.mode is Mode.GRANT:
+            self._world.put(GRANT, owner, decision)
+        else:
+            self._touch("IP", owner)
 
     def _amend(self, owner: str, request: AddressRequest) -> bool:
         """Amend a lease in place. Return whether it needed a change."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from ipaddress import ip_address, ip_network
 from typing import Any
 
 from tests.oracle import addresses, pods, subnets
@@ -96,15 +97,21 @@ def distributed(subnet: Json, world: World) -> Iterator[Row]:
 def further(world: World) -> Iterator[Row]:
     """Kube-OVN has none: what a port may send from besides its own addresses leaves as these do (differences.md).
 
-    A router has one policy for an address; where several subnets' pods use it, the first subnet's.
+    A router has one policy for an address. If pods of several subnets list it, the subnet that contains it wins, or
+    else the first by name.
     """
-    nodes, found = {name(node): node for node in world.nodes()}, set[str]()
-    for subnet in sorted(world.of("subnets"), key=name):
+    nodes = {name(node): node for node in world.nodes()}
+    candidates: dict[str, list[tuple[bool, str, Row]]] = {}
+    for subnet in world.of("subnets"):
         next_hops = _further(subnet, nodes, world) if subnets.distributed(subnet, world.flags) else {}
-        for address in sorted(next_hops.keys() - found):
+        for address, hops in next_hops.items():
             match = f"ip{family(address)}.src == {address}"
-            yield policy(spec(subnet)["vpc"], 28900, match, next_hops[address], subnet=name(subnet))
-        found |= next_hops.keys()
+            expected = policy(spec(subnet)["vpc"], 28900, match, hops, subnet=name(subnet))
+            outside = not any(ip_address(address) in ip_network(cidr, strict=False) for cidr in cidrs(subnet))
+            candidates.setdefault(address, []).append((outside, name(subnet), expected))
+    for ranked in candidates.values():
+        _, _, winner = min(ranked)
+        yield winner
 
 
 def _further(subnet: Json, nodes: dict[str, Json], world: World) -> dict[str, set[str]]:

@@ -54,12 +54,42 @@ def extra_addresses(
 
 def _egress_policies(reader: Reader, name: str) -> Iterator[Item]:
     """Route a distributed subnet's additional pod addresses through the nodes of the pods that have them."""
+    hops_by_source = reader.query(_hops_by_source, name)
+    view = reader.query(subnet_view, name) if hops_by_source else None
+    if view is None:
+        return
+    for source, hops in sorted(hops_by_source.items()):
+        if _routes(reader, view, source):
+            match = f"ip{address.host_family(source)}.src == {source}"
+            yield router_policy(view.vpc, priorities.ADDRESS_PAIR_EGRESS, match, "reroute", hops, {"subnet": name})
+
+
+def _routes(reader: Reader, view: SubnetView, source: str) -> bool:
+    """Return whether a subnet has the router's one policy for an address that pods of several subnets may list.
+
+    The subnet that contains the address has it, or else the first by name.
+    """
+    if address.contains(view.cidr_block, source):
+        return True
+    for name in reader.keys("Subnet"):
+        if name == view.name or source not in reader.query(_hops_by_source, name):
+            continue
+        other = reader.query(subnet_view, name)
+        if other is None or other.vpc != view.vpc:
+            continue
+        if name < view.name or address.contains(other.cidr_block, source):
+            return False
+    return True
+
+
+def _hops_by_source(reader: Reader, name: str) -> Mapping[str, Mapping[str, None]]:
+    """Return the next hops of each additional address in a distributed subnet. Memoised query."""
     keys = reader.by("pod-further", name)
     view = reader.query(subnet_view, name) if keys else None
     if view is None or view.gateway_type != DISTRIBUTED or not has_gateways(view, options(reader)):
-        return
+        return {}
     if reader.get(Vpc, view.vpc) is None:
-        return
+        return {}
     hops_by_source: dict[str, dict[str, None]] = {}
     for key in keys:
         pod = reader.get(Pod, key)
@@ -72,9 +102,7 @@ def _egress_policies(reader: Reader, name: str) -> Iterator[Item]:
             for hop in filter(None, next_hops):
                 if address.host_family(hop) == address.host_family(source):
                     hops_by_source.setdefault(source, {})[hop] = None
-    for source, hops in sorted(hops_by_source.items()):
-        match = f"ip{address.host_family(source)}.src == {source}"
-        yield router_policy(view.vpc, priorities.ADDRESS_PAIR_EGRESS, match, "reroute", hops, {"subnet": name})
+    return hops_by_source
 
 
 def _next_hops(reader: Reader, pod: Pod) -> tuple[str, ...] | None:

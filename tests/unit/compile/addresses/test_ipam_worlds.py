@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
@@ -228,6 +229,32 @@ def test_any_history_settles_and_a_restart_changes_nothing(first: list[Any], the
     assert cluster.written[written:] == []
     assert held(cluster) == leases
     assert {n: cluster.state.reactor.allocator.ledger.usage(n) for n in samples} == samples
+
+
+def test_an_error_names_both_holders_of_an_address_before_and_after_a_restart() -> None:
+    cluster = begun()
+    cluster.apply(vip("v1", "s1", v4ip="10.21.0.9")).run()
+    cluster.apply(vip("v2", "s1", v4ip="10.21.0.9")).run()
+    cluster.apply(pod("a/p1", "n-1", vip="v1")).run()
+    (condition,) = cluster.get("Vip", "v2")["status"]["conditions"]
+    assert "p1.a" in condition["message"]
+    assert "v1" in condition["message"]
+    cluster.written.clear()
+    cluster.start()
+    cluster.run()
+    assert cluster.written == []
+
+
+@pytest.mark.parametrize(
+    ("shared", "subnet_with_policy"),
+    [("10.21.0.13", "s1"), ("10.22.0.6", "s2"), ("192.0.2.1", "s1")],
+)
+def test_one_subnet_routes_an_address_that_pods_of_two_subnets_list(shared: str, subnet_with_policy: str) -> None:
+    cluster = begun()
+    cluster.apply(pod("a/p0", "n-1", port_vips=shared), pod("b/p0", "n-2", port_vips=shared)).run()
+    assert cluster.engine.desired.clashes() == []
+    policy = cluster.row("Logical_Router_Policy", ("ovn-cluster", 28900, f"ip4.src == {shared}"))
+    assert policy["external_ids"]["subnet"] == subnet_with_policy
 
 
 class Late(RuleBasedStateMachine):
