@@ -11,6 +11,7 @@ from typing import Any, Final
 
 import msgspec
 
+from ovnbridge.compile.indexes import IPS_BY_SUBNET
 from ovnbridge.compile.lease import eip_addresses
 from ovnbridge.compile.nodes import gateway_config
 from ovnbridge.compile.nodes.chassis import EXTERNAL_GATEWAY, external_chassis, is_gateway, spread
@@ -75,7 +76,7 @@ def attached_subnets(reader: Reader, name: str) -> tuple[str, ...]:
     opts = options(reader)
     if vpc is None or reader.query(is_external, name):
         return ()
-    if vpc.metadata.deleting and not reader.query(subnets_of_vpc, name):
+    if vpc.metadata.deleting and not _has_subnet_in_use(reader, name):
         return ()
     named = external_subnets(vpc, opts)
     config = reader.query(gateway_config.gateway_config) if name == opts.cluster_router else None
@@ -84,6 +85,17 @@ def attached_subnets(reader: Reader, name: str) -> tuple[str, ...]:
     else:
         has_default = vpc.spec.enable_external and (not named or _keeps_default_subnet(reader, vpc, named))
     return tuple(dict.fromkeys((opts.external_gateway_switch, *named))) if has_default else named
+
+
+def _has_subnet_in_use(reader: Reader, vpc: str) -> bool:
+    """Return whether a subnet of the VPC has an IP object, or can still get one.
+
+    The other subnets may wait for the OvnEip of an external port. If the port waited for them, no deletion would end.
+    """
+    for subnet in reader.query(subnets_of_vpc, vpc):
+        if not reader.query(closing, subnet) or reader.any(IPS_BY_SUBNET, subnet):
+            return True
+    return False
 
 
 def _keeps_default_subnet(reader: Reader, vpc: Vpc, named: tuple[str, ...]) -> bool:

@@ -52,6 +52,32 @@ def test_the_deletion_of_a_routers_eip_finishes_and_the_port_keeps_its_address()
     assert cluster.row("Logical_Router_Port", "blue-external") == before
 
 
+@pytest.mark.parametrize(
+    "externals",
+    [{"red": "of-red"}, {"red": "of-green", "green": "of-red"}],
+    ids=["its own subnet", "each other's subnet"],
+)
+def test_vpcs_and_subnets_that_wait_for_each_other_are_deleted(externals):
+    cluster = tenant()
+    before = set(cluster.api.objects)
+    for number, (name, external) in enumerate(externals.items()):
+        cluster.apply(vpc(name, enableExternal=True, extraExternalSubnets=[external]))
+        cluster.apply(subnet(f"of-{name}", vpc=name, cidrBlock=f"10.9{number}.0.0/24"))
+    cluster.run()
+    assert cluster.get("OvnEip", f"red-{externals['red']}")["status"]["v4Ip"]
+    for name in externals:
+        cluster.delete("Subnet", f"of-{name}")
+        cluster.delete("Vpc", name)
+    cluster.run()
+    assert set(cluster.api.objects) == before
+
+
+def test_a_deleted_vpc_keeps_its_external_port_while_its_pods_run():
+    cluster = tenant(*NAT)
+    cluster.delete("Subnet", "inside").delete("Vpc", "blue").run()
+    assert "blue-external" in ports(cluster)
+
+
 def test_listed_gateway_nodes_stay_when_the_type_becomes_distributed():
     unlabelled = [node(f"n-{number}", f"192.168.0.1{number}", chassis=f"c{number}") for number in (1, 2)]
     cluster = tenant(*unlabelled, *NAT, config(external_gw_nodes="n-2"))

@@ -13,6 +13,7 @@ from hypothesis import example, given
 
 from ovnbridge.compile.options import PER_NODE, PER_SUBNET, Options
 from ovnbridge.engine.diff import Delete
+from ovnbridge.engine.items import STANDS
 from tests.support import worlds
 from tests.support.cluster import Cluster, Json, ip, namespace, node, pod, subnet, vpc
 from tests.support.trace import needs_ovn, northd
@@ -85,6 +86,8 @@ def leaves(engine: Any) -> dict[str, set[str]]:
         held = engine.desired.members("Port_Group", group).get("ports", {})
         for hop in row.columns["nexthops"]:
             for ref in held:
+                if held.first(ref) == STANDS:
+                    continue  # The controller does not add this port. The pod's subnet is unusable.
                 # ovn-nb(5), Port_Group: `$group_ip4` has only the IPv4 addresses of the group's ports.
                 spec = engine.world.get("IP", ref.key).spec
                 if spec.v4_ip_address if row.columns["match"].endswith("_ip4") else spec.v6_ip_address:
@@ -94,6 +97,7 @@ def leaves(engine: Any) -> dict[str, set[str]]:
 
 @given(worlds.worlds())
 @example([("put", o) for o in (NODES[0], subnet("s2", cidrBlock="fd22::/64"), pod("a/p", "n-1", logical_switch="s2"))])
+@example([("put", o) for o in (subnet("s1", cidrBlock="10.21.0.0/24", vpc="absent"), PODS[0])])
 def test_the_same_pods_leave_through_the_same_nodes(script: list[worlds.Edit]) -> None:
     cluster = Cluster()
     cluster.apply(*worlds.BASE)
