@@ -63,12 +63,12 @@ def setting(kind, **spec):
 
 
 @contextlib.asynccontextmanager
-async def metallb(lab, logs):
+async def metallb(lab, logs, **advertisement):
     """Run MetalLB's controller on the central machine, and a speaker on each node."""
     await apply(lab, namespace(SYSTEM), *(definition(kind, *names) for kind, names in KINDS.items()))
     await lab.kubectl("wait", "--for=condition=Established", "crd", "--all")
     pool = setting("IPAddressPool", addresses=["-".join(RANGE)], autoAssign=True)
-    await apply(lab, pool, setting("L2Advertisement", interfaces=["br-net1"]))
+    await apply(lab, pool, setting("L2Advertisement", **advertisement))
     await until(lambda: lab.kubectl("get", "-n", SYSTEM, "serviceaccounts", "-o", "name"), timeout=PATIENCE)
     commands = {"central": ("metallb-controller", "--webhook-mode=disabled")}
     commands |= {node: ("metallb-speaker", f"--node-name={node}") for node in lab.node_names}
@@ -107,6 +107,7 @@ async def host_on_the_vlan_connects(lab, address):
 
 
 async def test_a_host_reaches_the_address_before_and_after_the_announcing_node_changes(tmp_path):
+    """The speakers start before the bridge exists, so the L2Advertisement must not list interfaces (see the guide)."""
     async with chart_lab(nodes=2, kubernetes="real") as lab, metallb(lab, tmp_path):
         await lab.kubectl("create", "namespace", "kiosk")
         await until(lambda: lab.kubectl("get", "-n", "kiosk", "serviceaccounts", "-o", "name"), timeout=PATIENCE)
@@ -150,7 +151,8 @@ async def test_metallbs_address_stays_on_a_service_that_names_a_subnet(tmp_path)
             released = "lb.restored.kiosk" not in {address["metadata"]["name"] for address in addresses}
             return released and await assigned(lab, "restored") in RANGE
 
-        async with metallb(lab, tmp_path):
+        await lab.kubectl("wait", "--for=jsonpath={.status.ready}=true", "provider-network/net1", "--timeout=100s")
+        async with metallb(lab, tmp_path, interfaces=["br-net1"]):
             await until(only_metallb_has_an_address, timeout=PATIENCE)
             address = await assigned(lab, "restored")
             await host_on_the_vlan_connects(lab, address)
