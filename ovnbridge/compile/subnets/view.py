@@ -176,13 +176,16 @@ def closing(reader: Reader, name: str) -> bool:
     return subnet is not None and subnet.metadata.deleting and not clusters_own(name, options(reader))
 
 
+def _closing_without_ips(reader: Reader, name: str) -> bool:
+    """Return whether a subnet is being deleted and has no IP object. Other objects may still block the deletion."""
+    return reader.query(closing, name) and not reader.any(IPS_BY_SUBNET, name)
+
+
 def leaving(reader: Reader, name: str) -> bool:
     """Return whether a subnet is being deleted and has no address in use, so that its rows can be removed. Memoised
     query.
     """
-    if not reader.query(closing, name):
-        return False
-    return not reader.any(IPS_BY_SUBNET, name) and not reader.any(_HOLDERS, name)
+    return _closing_without_ips(reader, name) and not reader.any(_HOLDERS, name)
 
 
 def subnet_holder(kind: str, subnets: Callable[[Any], Iterable[str]]) -> Catalogue:

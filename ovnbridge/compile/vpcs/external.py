@@ -11,7 +11,6 @@ from typing import Any, Final
 
 import msgspec
 
-from ovnbridge.compile.indexes import IPS_BY_SUBNET
 from ovnbridge.compile.lease import eip_addresses
 from ovnbridge.compile.nodes import gateway_config
 from ovnbridge.compile.nodes.chassis import EXTERNAL_GATEWAY, external_chassis, is_gateway, spread
@@ -22,7 +21,7 @@ from ovnbridge.compile.ownership import name_of, port_scope, router_port_of
 from ovnbridge.compile.rows import gateway_chassis, marked, router_port, static_route, switch_port
 from ovnbridge.compile.subnets.foreign import _shared_with_neutron, is_external
 from ovnbridge.compile.subnets.spec import described
-from ovnbridge.compile.subnets.view import closing, subnet_view, subnets_of_vpc
+from ovnbridge.compile.subnets.view import _closing_without_ips, closing, subnet_view, subnets_of_vpc
 from ovnbridge.compile.vpcs import _gateway_session, _mtu, _nat_users, _session_retry, bfd, failover, next_hops
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.engine import Reader
@@ -92,10 +91,7 @@ def _has_subnet_in_use(reader: Reader, vpc: str) -> bool:
 
     The other subnets may wait for the OvnEip of an external port. If the port waited for them, no deletion would end.
     """
-    for subnet in reader.query(subnets_of_vpc, vpc):
-        if not reader.query(closing, subnet) or reader.any(IPS_BY_SUBNET, subnet):
-            return True
-    return False
+    return not all(_closing_without_ips(reader, subnet) for subnet in reader.query(subnets_of_vpc, vpc))
 
 
 def _keeps_default_subnet(reader: Reader, vpc: Vpc, named: tuple[str, ...]) -> bool:
