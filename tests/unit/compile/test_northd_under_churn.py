@@ -60,6 +60,11 @@ STEPS = {
     "a route changes its table": applied(blue(staticRoutes=[{**ROUTE, "routeTable": "other"}])),
     "NAT rules are added": applied(eip("a", 100), eip("b", 101), fip("web", "a"), snat("all", "b"), dnat("db", "b")),
     "a floating IP moves to another pod": applied(fip("web", "a", target="db.app")),
+    "a load balancer is created again": replaced("OvnDnatRule", "db", dnat("db", "b")),
+    "that load balancer is created once more": replaced("OvnDnatRule", "db", dnat("db", "b")),
+    "a switch is created again": replaced("Subnet", "next", subnet("next", cidrBlock="10.9.1.0/24")),
+    "a router gets a gateway port": applied(vpc("next-idle", enableExternal=True)),
+    "that router is created again": replaced("Vpc", "next-idle", vpc("next-idle", enableExternal=True)),
 }
 
 
@@ -92,7 +97,9 @@ def southbound(ovn):
 
 
 @pytest.fixture
-def ovn():
+def ovn(monkeypatch):
+    # glibc then overwrites freed memory, so ovn-northd fails each time that it uses such memory.
+    monkeypatch.setenv("GLIBC_TUNABLES", "glibc.malloc.perturb=165:glibc.malloc.tcache_count=0")
     with northd() as ovn:
         yield ovn
 
