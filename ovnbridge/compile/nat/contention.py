@@ -131,9 +131,8 @@ def conflict(reader: Reader, me: User, vpc: str, slots: Iterable[str], *, eip: s
         address_name = f"OvnEip {eip}"
         host = ""  # Pods and rules then share the memoised results.
     first, owner = reader.query(_owning_vpc, eip, host)
-    # The oldest user decides the VPC. A RouterLBRule counts for its previous VPC until its edit is applied.
-    decides = first == me and me.kind == "RouterLBRule"
-    if owner not in ("", vpc) and not decides:
+    # The oldest user decides the VPC. It counts for its previous VPC until its edit is applied.
+    if owner not in ("", vpc) and first != me:
         who = f"{first} uses it" if first is not None else "it is the address of the router"
         return f"{address_name} belongs to Vpc {owner}, where {who}: use another address"
     for slot in slots:
@@ -201,6 +200,7 @@ def _owning_vpc(reader: Reader, eip: str, host: str) -> tuple[User | None, str]:
 
 
 def _vpc_of(reader: Reader, user: User, eip: str) -> str:
+    """Return the VPC in which a user has an OvnEip. The spec that is in force comes before an edited one."""
     if user.kind == "Pod":
         return options(reader).cluster_router
     rule = reader.get(user.kind, user.key)
@@ -209,7 +209,9 @@ def _vpc_of(reader: Reader, user: User, eip: str) -> str:
     if isinstance(rule, RouterLBRule):
         applied = _applied_balancer_spec(rule)
         return applied.vpc if applied is not None and applied.ovn_eip == eip else rule.spec.vpc
-    internal = target(reader, rule.spec)
+    previous = applied_spec(rule)
+    spec = previous if previous is not None and previous.ovn_eip == eip else rule.spec
+    internal = target(reader, spec)
     # A rule keeps its address while its pod is being recreated.
     return internal.vpc if isinstance(internal, Target) else str(rule.status.vpc)
 

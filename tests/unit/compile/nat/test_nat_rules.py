@@ -172,6 +172,7 @@ def test_a_displaced_router_lb_rule_stops_serving_the_port():
     assert vips(cluster, "a") == {"172.16.0.20:8080": "10.70.0.11:80"}
 
 
+TO_RED = {"ipName": "", "vpc": "red", "v4Ip": "10.70.0.11"}
 REJECTED_EDITS = [{"ovnEip": "absent"}, {"ports": [{"port": 0}]}, {"vpc": "absent"}]
 
 
@@ -239,6 +240,23 @@ def test_a_rejected_edit_keeps_the_previous_translation_also_after_a_restart(edi
     assert ready(cluster, "OvnDnatRule", "d")[1].endswith("The previous translation stays in force")
     cluster.apply(dnat("late", "e")).run()
     assert "the older OvnDnatRule d" in ready(cluster, "OvnDnatRule", "late")[1]
+
+
+@pytest.mark.parametrize("edit", [{"ovnEip": "absent"}, {"externalPort": "x"}], ids=str)
+def test_a_rejected_move_to_another_vpc_keeps_every_rule_of_the_eip(edit):
+    cluster = tenant(eip("e", 20), *RED, dnat("d", "e"), dnat("younger", "e", 22))
+    cluster.api.patch("OvnDnatRule", "d", {"spec": {**TO_RED, **edit}})
+    assert cluster.run() == []
+    assert ready(cluster, "OvnDnatRule", "d")[1].endswith("The previous translation stays in force")
+    assert ready(cluster, "OvnDnatRule", "younger")[0]
+
+
+def test_a_move_to_the_eip_of_another_vpc_does_not_interrupt_the_rules_that_stay():
+    cluster = tenant(eip("e", 20), eip("f", 21), *RED, dnat("d", "e"), dnat("younger", "e", 22))
+    cluster.api.patch("OvnDnatRule", "d", {"spec": {**TO_RED, "ovnEip": "f"}})
+    changes = cluster.run()
+    assert vips(cluster, "d") == {"172.16.0.21:8080": "10.70.0.11:80"}
+    assert [change for change in changes if change.key == "younger"] == []
 
 
 def test_an_edit_moves_a_forwarded_port_to_another_vpc():
