@@ -1,312 +1,56 @@
-"""Compiles a VPC's router ports on external switches, with their gateway chassis and BFD sessions.
+"""Compiles the rows and the status of a VPC's router ports on external switches, and creates their OvnEips.
 
-A port takes its address from the OvnEip `<vpc>-<subnet>` of type lrp, which this module creates if it is absent. The
-default VPC's port can take its address from the ConfigMap `ovn-external-gw-config` instead.
+`_attachments.py` decides each port's settings, and `_default_hops.py` its BFD session.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from typing import Any, Final
 
-import msgspec
-
-from ovnbridge.compile.lease import eip_addresses
-from ovnbridge.compile.nodes import gateway_config
-from ovnbridge.compile.nodes.chassis import EXTERNAL_GATEWAY, external_chassis, is_gateway, spread
+from ovnbridge.compile.nodes.chassis import is_gateway
 from ovnbridge.compile.nodes.gateway_config import GatewayConfig, GatewayOptions, enabled_config
 from ovnbridge.compile.nodes.node import node_names
 from ovnbridge.compile.options import ROUTER_MAC, Options, external_id, options, options_of, router_mac
 from ovnbridge.compile.ownership import name_of, port_scope, router_port_of
 from ovnbridge.compile.rows import gateway_chassis, marked, router_port, static_route, switch_port
-from ovnbridge.compile.subnets.foreign import _shared_with_neutron, is_external
+from ovnbridge.compile.subnets.foreign import _shared_with_neutron
 from ovnbridge.compile.subnets.spec import described
-from ovnbridge.compile.subnets.view import _closing_without_ips, closing, subnet_view, subnets_of_vpc
-from ovnbridge.compile.vpcs import _gateway_session, _mtu, _nat_users, _session_retry, bfd, failover, next_hops
+from ovnbridge.compile.subnets.view import closing, subnet_view
+from ovnbridge.compile.vpcs import _attachments, _gateway_session, _mtu, _nat_users, bfd, failover, next_hops
+from ovnbridge.compile.vpcs._attachments import NETWORKS, config_of_port
+from ovnbridge.compile.vpcs._attachments import Attachment as Attachment
+from ovnbridge.compile.vpcs._attachments import attached_subnets as attached_subnets
+from ovnbridge.compile.vpcs._attachments import attachment as attachment
+from ovnbridge.compile.vpcs._attachments import attachments as attachments
+from ovnbridge.compile.vpcs._attachments import external_subnets as external_subnets
+from ovnbridge.compile.vpcs._attachments import gateways as gateways
+from ovnbridge.compile.vpcs._attachments import has_port as has_port
+from ovnbridge.compile.vpcs._attachments import port_networks as port_networks
+from ovnbridge.compile.vpcs._default_hops import default_next_hops as default_next_hops
+from ovnbridge.compile.vpcs._default_hops import default_subnet as default_subnet
+from ovnbridge.compile.vpcs._default_hops import ecmp_nodes as ecmp_nodes
+from ovnbridge.compile.vpcs._default_hops import gateway_session_of, static_default_hops, wants_bfd
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.engine import Reader
-from ovnbridge.engine.feature import Fact, Feature, Kind
+from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Fault, Hold, Item, Member, Object, Row, presentable
-from ovnbridge.ipam import Lease
 from ovnbridge.model import address
 from ovnbridge.model.crd.base import Condition
 from ovnbridge.model.crd.ovn_nat import OvnEip
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import Node
 from ovnbridge.model.names import label_value, router_port_name, switch_router_port_name
-from ovnbridge.model.ovn import Columns, Key, Ref, Value
+from ovnbridge.model.ovn import Columns, Key, Value
 from ovnbridge.model.resource import OVN_EIP
 
 CREATED_FOR: Final = "ovnbridge.io/created-for-vpc"
 """Label of an OvnEip that the controller created for a router port. The controller deletes it with the port."""
 CONDITION: Final = "ExternalGateway"
-_NETWORKS: Final = "GatewayPortNetworks"
-"""World table: the `networks` of each existing router port that has gateway chassis. Key: name."""
-_GATEWAYS: Final = "GatewayPortNextHops"
-"""World table: the last valid gateways of the ConfigMap's port, which its external IDs record. Key: name."""
 _UNUSED_TABLE: Final = "bfd_restart"
 """A route table of no port. Its route makes OVN run a BFD session that no other route refers to."""
 _MANY_ROUTERS: Final = 100
 """With more routers on a switch, flooding an ARP request to all of them nears Open vSwitch's limit of resubmits."""
-
-
-class Attachment(msgspec.Struct, frozen=True):
-    """The settings of a router port on an external switch. `networks` are addresses with prefix lengths."""
-
-    subnet: str
-    networks: tuple[str, ...]
-    mac: str
-    chassis: tuple[str, ...]
-    gateway: str
-
-
-def external_subnets(vpc: Vpc, opts: Options) -> tuple[str, ...]:
-    """Return the external subnets that the VPC's router should be attached to."""
-    if not vpc.spec.enable_external:
-        return ()
-    if vpc.spec.extra_external_subnets:
-        return tuple(dict.fromkeys(vpc.spec.extra_external_subnets))
-    return () if vpc.metadata.name == opts.cluster_router else (opts.external_gateway_switch,)
-
-
-def attached_subnets(reader: Reader, name: str) -> tuple[str, ...]:
-    """Return `external_subnets`, and for the default VPC also its own external switch. Memoised query."""
-    vpc = reader.get(Vpc, name)
-    opts = options(reader)
-    if vpc is None or reader.query(is_external, name):
-        return ()
-    if vpc.metadata.deleting and not _has_subnet_in_use(reader, name):
-        return ()
-    named = external_subnets(vpc, opts)
-    config = reader.query(gateway_config.gateway_config) if name == opts.cluster_router else None
-    if config is not None:
-        has_default = config.enabled
-    else:
-        has_default = vpc.spec.enable_external and (not named or _keeps_default_subnet(reader, vpc, named))
-    return tuple(dict.fromkeys((opts.external_gateway_switch, *named))) if has_default else named
-
-
-def _has_subnet_in_use(reader: Reader, vpc: str) -> bool:
-    """Return whether a subnet of the VPC has an IP object, or can still get one.
-
-    The other subnets may wait for the OvnEip of an external port. If the port waited for them, no deletion would end.
-    """
-    return not all(_closing_without_ips(reader, subnet) for subnet in reader.query(subnets_of_vpc, vpc))
-
-
-def _keeps_default_subnet(reader: Reader, vpc: Vpc, named: tuple[str, ...]) -> bool:
-    """Return whether a VPC that lists other subnets still uses the port that it had on the default one.
-
-    Kube-OVN never removes that port when `extraExternalSubnets` is set, so users add a network with this edit.
-    """
-    name = vpc.metadata.name
-    subnet = options(reader).external_gateway_switch
-    port = router_port_name(name, subnet)
-    if subnet in named or not (reader.get(_NETWORKS, port) or reader.query(eip_addresses, port)):
-        return False
-    hops = [route.next_hop_ip for route in vpc.spec.static_routes]
-    for policy in vpc.spec.policy_routes:
-        hops += map(str.strip, policy.next_hop_ip.split(","))
-    network = reader.query(described, subnet)
-    cidrs = network.spec.cidr_block if network is not None else ""
-    routes_through_it = any(address.host_family(hop) and address.contains(cidrs, hop) for hop in hops)
-    return routes_through_it or vpc.spec.enable_bfd or reader.query(_nat_users.uses_subnet, name, subnet)
-
-
-def _config(reader: Reader, vpc: str, subnet: str) -> GatewayConfig | None:
-    """Return the ConfigMap if it describes this port."""
-    opts = options(reader)
-    if vpc != opts.cluster_router or subnet != opts.external_gateway_switch:
-        return None
-    return enabled_config(reader)
-
-
-def gateways(reader: Reader, vpc: str, subnet: str) -> tuple[str, str]:
-    """Return the physical gateways of a port, as (IPv4, IPv6). An invalid edit keeps them. Memoised query."""
-    config = _config(reader, vpc, subnet)
-    view = reader.query(subnet_view, subnet)
-    if config is not None and config.faults:
-        return address.split(reader.get(_GATEWAYS, router_port_name(vpc, subnet)) or "")
-    resource = reader.query(described, subnet)
-    text = ""
-    if view is not None:
-        text = view.gateway
-    elif resource is not None:
-        text = resource.spec.gateway
-    v4, v6 = address.split(",".join(filter(address.host_family, text.split(","))))
-    if config is None:
-        return v4, v6
-    config_v4, config_v6 = config.gateways
-    return config_v4 or v4, config_v6 or v6
-
-
-def _gateway_of_family(reader: Reader, vpc: str, subnet: str, version: int) -> str:
-    v4, v6 = reader.query(gateways, vpc, subnet)
-    return v6 if version == 6 else v4
-
-
-def attachment(reader: Reader, vpc: str, subnet: str) -> Attachment | str:
-    """Return the settings of a port on an external switch, or the reason why it cannot be created. Memoised query."""
-    config = _config(reader, vpc, subnet)
-    view = reader.query(subnet_view, subnet)
-    if config is not None and config.faults:
-        return config.faults[0].message
-    if config is not None and reader.query(described, subnet) is None:
-        if not config.networks:
-            return f"the router has no address: set nic-ip in ConfigMap {config.key}, or create the subnet {subnet}"
-    elif problem := _subnet_problem(reader, vpc, subnet):
-        return problem
-    name = router_port_name(vpc, subnet)
-    if config is not None and config.networks:
-        networks = config.networks
-        mac = config.mac
-    else:
-        cidr_block = view.cidr_block if view is not None else ""
-        networks, mac = _eip_networks(reader.query(eip_addresses, name), cidr_block)
-    if not networks:
-        return f"OvnEip {name} has no address in external subnet {subnet}: see its conditions"
-    chassis = reader.query(external_chassis)
-    if not chassis:
-        return f"no node with label {EXTERNAL_GATEWAY}=true has a chassis: label the gateway nodes"
-    return Attachment(subnet, networks, mac, tuple(spread(vpc, chassis)), _gateway_of_family(reader, vpc, subnet, 4))
-
-
-def _subnet_problem(reader: Reader, vpc: str, subnet: str) -> str | None:
-    view = reader.query(subnet_view, subnet)
-    if view is None:
-        return f"external subnet {subnet} does not exist or is not valid"
-    if not view.is_ovn:
-        return f"external subnet {subnet} has no switch, because its provider is {view.provider}: specify an OVN subnet"
-    if reader.get(Vpc, view.vpc) is None:
-        return f"external subnet {subnet} has no switch: create its vpc {view.vpc}"
-    if view.needs_router and view.vpc == vpc:
-        return f"subnet {subnet} is already attached to the router as an internal subnet"
-    return None
-
-
-def _eip_networks(lease: Lease | None, cidr: str) -> tuple[tuple[str, ...], str]:
-    """Return an OvnEip's addresses, with prefix lengths, and its MAC address."""
-    if lease is None or not cidr:
-        return (), ""
-    networks = []
-    for network in address.networks(cidr):
-        host = lease.v4 if network.version == 4 else lease.v6
-        if address.host_family(host) == network.version and address.contains(str(network), host):
-            networks.append(f"{host}/{network.prefixlen}")
-    return tuple(networks), lease.mac if address.valid_mac(lease.mac) else ""
-
-
-def attachments(reader: Reader, vpc: Vpc, opts: Options) -> dict[str, Attachment | str]:
-    """Return the result of `attachment` for each external subnet of a VPC."""
-    name = vpc.metadata.name
-    return {subnet: reader.query(attachment, name, subnet) for subnet in reader.query(attached_subnets, name)}
-
-
-def has_port(reader: Reader, vpc: str, subnet: str) -> bool:
-    """Return whether an attached subnet's port is desired, or is held while it cannot be compiled."""
-    desired = isinstance(reader.query(attachment, vpc, subnet), Attachment)
-    return desired or reader.get(ROUTER_MAC, router_port_name(vpc, subnet)) is not None
-
-
-def port_networks(reader: Reader, vpc: str, subnet: str) -> tuple[str, ...]:
-    """Return the addresses, with prefix lengths, of an external port that is desired or held. Memoised query."""
-    port = reader.query(attachment, vpc, subnet)
-    if isinstance(port, Attachment):
-        return port.networks
-    return reader.get(_NETWORKS, router_port_name(vpc, subnet)) or ()
-
-
-class _WatchedSession(msgspec.Struct, frozen=True):
-    """The BFD session with which a VPC watches the gateway of the default external subnet."""
-
-    row: Ref
-    gateway: str
-    state: failover.Session
-
-
-def _gateway_session_of(reader: Reader, name: str) -> _WatchedSession | None:
-    """Return a VPC's session with the external gateway, if it has one. Memoised query."""
-    vpc = reader.get(Vpc, name)
-    opts = options(reader)
-    subnet = opts.external_gateway_switch
-    if vpc is None or not _wants_bfd(vpc, opts) or subnet not in reader.query(attached_subnets, name):
-        return None
-    attached = reader.query(attachment, name, subnet)
-    if not isinstance(attached, Attachment) or not attached.gateway:
-        return None
-    port = router_port_name(name, subnet)
-    state = _gateway_session.next_state(reader, port, attached.gateway, attached.chassis)
-    return _WatchedSession(Ref("BFD", (port, attached.gateway)), attached.gateway, state)
-
-
-def restarting_gateway(reader: Reader, vpc: str) -> str:
-    """Return the next hop whose BFD session is being restarted, or "". No route may depend on the session then."""
-    return _gateway_in_phase(reader, vpc, failover.RESET, failover.VERIFY)
-
-
-def _withdrawn_gateway(reader: Reader, vpc: str) -> str:
-    """Return the next hop whose routes with BFD must be absent from NB, or ""."""
-    return _gateway_in_phase(reader, vpc, _session_retry.WITHDRAW)
-
-
-def _gateway_in_phase(reader: Reader, vpc: str, *phases: str) -> str:
-    watched = reader.query(_gateway_session_of, vpc)
-    if watched is None or watched.state.phase not in phases:
-        return ""
-    return watched.gateway
-
-
-def default_subnet(reader: Reader, name: str, version: int) -> str:
-    """Return the external subnet that a custom VPC's default route of one family uses, or "". Memoised query.
-
-    Without a default route in `staticRoutes`, that is the first external subnet with a gateway.
-    """
-    vpc = reader.get(Vpc, name)
-    if vpc is None or name == options(reader).cluster_router:
-        return ""
-    hops = _default_hops(vpc, version)
-    for subnet in reader.query(attached_subnets, name):
-        view = reader.query(subnet_view, subnet)
-        gateway = _gateway_of_family(reader, name, subnet, version)
-        in_subnet = view is not None and address.contains(view.cidr_block, ",".join(hops))
-        on_link = hops == {gateway} or in_subnet
-        if has_port(reader, name, subnet) and (on_link if hops else gateway):
-            return subnet
-    return ""
-
-
-def _default_hops(vpc: Vpc, version: int) -> set[str]:
-    routes = (route for route in vpc.spec.static_routes if route.policy != "policySrc" and not route.route_table)
-    return {
-        route.next_hop_ip for route in routes if route.cidr.endswith("/0") and address.family(route.cidr) == version
-    }
-
-
-def default_next_hops(reader: Reader, vpc: Vpc, version: int) -> dict[str, Ref | None]:
-    """Return the next hops for a custom VPC without a default route, each with the BFD session that guards it."""
-    name = vpc.metadata.name
-    opts = options(reader)
-    if _default_hops(vpc, version):
-        return {}
-    subnet = reader.query(default_subnet, name, version)
-    if not subnet:
-        return {}
-    gateway = _gateway_of_family(reader, name, subnet, version)
-    if version == 6 or subnet != opts.external_gateway_switch or not _wants_bfd(vpc, opts):
-        return {gateway: None}
-    if gateway == restarting_gateway(reader, name) and not ecmp_nodes(reader, vpc):
-        return {gateway: None}
-    hops = ecmp_nodes(reader, vpc) or (gateway,)
-    withdrawn = _withdrawn_gateway(reader, name)
-    return {hop: Ref("BFD", (router_port_name(name, subnet), hop)) for hop in hops if hop != withdrawn}
-
-
-def ecmp_nodes(reader: Reader, vpc: Vpc) -> tuple[str, ...]:
-    """Return the addresses of the nodes that are the next hops of a VPC (`next_hops.py`)."""
-    opts = options(reader)
-    if not (_wants_bfd(vpc, opts) and reader.query(next_hops.wants_ecmp, vpc.metadata.name)):
-        return ()
-    return next_hops.node_addresses(reader, opts.external_gateway_switch)
 
 
 def obstacles(reader: Reader, vpc: Vpc, opts: Options) -> Iterator[Fault]:
@@ -319,14 +63,14 @@ def obstacles(reader: Reader, vpc: Vpc, opts: Options) -> Iterator[Fault]:
             field = f"extraExternalSubnets[{named.index(subnet)}]" if subnet in named else "enableExternal"
             yield Fault(f"spec.{field}", port, waits=True)
             continue
-        config = _config(reader, name, subnet)
+        config = config_of_port(reader, name, subnet)
         if config is not None:
             yield from _config_obstacles(reader, config, router_port_name(name, subnet))
-    if _wants_bfd(vpc, opts) and opts.external_gateway_switch not in ports:
+    if wants_bfd(vpc, opts) and opts.external_gateway_switch not in ports:
         message = f"enableBfd needs the router to be attached to {opts.external_gateway_switch}"
         yield Fault("spec.enableBfd", message, waits=True)
-    elif _wants_bfd(vpc, opts) and reader.query(next_hops.wants_ecmp, name):
-        if _default_hops(vpc, 4):
+    elif wants_bfd(vpc, opts) and reader.query(next_hops.wants_ecmp, name):
+        if static_default_hops(vpc, 4):
             message = "enableEcmp of the subnets has no effect while staticRoutes has a default route: remove the route"
             yield Fault("spec.staticRoutes", message, waits=True)
         elif not ecmp_nodes(reader, vpc):
@@ -373,10 +117,6 @@ def _bridge_error(reader: Reader, name: str) -> str | None:
     return node.metadata.annotation(f"{network}.provider-network.kubernetes.io/err_mesg") or None
 
 
-def _wants_bfd(vpc: Vpc, opts: Options) -> bool:
-    return vpc.spec.enable_bfd and vpc.metadata.name != opts.cluster_router
-
-
 def external_ports(reader: Reader, vpc: Vpc) -> Iterator[Item]:
     """Yield the external ports that can be created, and hold the existing rows of the others."""
     router = vpc.metadata.name
@@ -384,12 +124,12 @@ def external_ports(reader: Reader, vpc: Vpc) -> Iterator[Item]:
     ports = attachments(reader, vpc, opts)
     for subnet, port in ports.items():
         name = router_port_name(router, subnet)
-        config = _config(reader, router, subnet)
+        config = config_of_port(reader, router, subnet)
         allocates = reader.query(described, subnet) is not None and not reader.query(closing, subnet)
         if allocates and (config is None or not (config.networks or config.faults)):
             yield Object("OvnEip", name, _eip_body(reader, name, router, subnet))
-        is_watched = subnet == opts.external_gateway_switch and _wants_bfd(vpc, opts)
-        watched = reader.query(_gateway_session_of, router) if is_watched else None
+        is_watched = subnet == opts.external_gateway_switch and wants_bfd(vpc, opts)
+        watched = reader.query(gateway_session_of, router) if is_watched else None
         if isinstance(port, Attachment):
             lost_on = watched.state.lost_on if watched is not None else ()
             yield from _port(reader, router, name, port, tuple(failover.ranked(port.chassis, lost_on)))
@@ -409,7 +149,7 @@ def external_status(reader: Reader, vpc: Vpc, opts: Options) -> dict[str, Any]:
     return {
         "enable_external": bool(attached),
         "extra_external_subnets": tuple(sorted(set(attached).intersection(vpc.spec.extra_external_subnets))),
-        "enable_bfd": _wants_bfd(vpc, opts) and opts.external_gateway_switch in attached,
+        "enable_bfd": wants_bfd(vpc, opts) and opts.external_gateway_switch in attached,
     }
 
 
@@ -419,7 +159,7 @@ def conditions(reader: Reader, vpc: Vpc, opts: Options) -> tuple[Condition, ...]
     if not reader.query(attached_subnets, vpc.metadata.name):
         return others
     message = presentable("; ".join(fault.message for fault in obstacles(reader, vpc, opts)))
-    watched = reader.query(_gateway_session_of, vpc.metadata.name)
+    watched = reader.query(gateway_session_of, vpc.metadata.name)
     if message:
         condition = Condition(type=CONDITION, status="False", reason="VpcIncomplete", message=message)
     elif watched is not None and failover.is_outage(watched.state):
@@ -438,7 +178,7 @@ def _eip_body(reader: Reader, name: str, vpc: str, subnet: str) -> dict[str, Any
     metadata = {"name": name, "labels": {CREATED_FOR: label_value(vpc)}}
     spec = {"externalSubnet": subnet, "type": "lrp"}
     view = reader.query(subnet_view, subnet)
-    for network in reader.get(_NETWORKS, name) or ():
+    for network in reader.get(NETWORKS, name) or ():
         host = network.partition("/")[0]
         if view is not None and address.contains(view.cidr_block, host) and host not in view.gateway.split(","):
             spec[f"v{address.family(host)}Ip"] = host
@@ -455,7 +195,7 @@ def _port(reader: Reader, router: str, name: str, port: Attachment, chassis_orde
         "ipv6_ra_configs": {},
     }
     hops = ""
-    if _config(reader, router, port.subnet):
+    if config_of_port(reader, router, port.subnet):
         hops = address.join(*reader.query(gateways, router, port.subnet))
     mac = router_mac(reader, name, port.mac)
     ids = {"gateways": hops} if hops else {}
@@ -484,16 +224,6 @@ def _session(port: str, peer: str, opts: Options, ids: dict[str, str]) -> Row:
     return Row("BFD", (port, peer), columns)
 
 
-def _networks(_uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, Any]:
-    if not row.get("gateway_chassis"):
-        return str(key), None
-    return str(key), tuple(sorted(row.get("networks") or ()))
-
-
-def _gateways(_uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, Any]:
-    return str(key), (row.get("external_ids") or {}).get("gateways")
-
-
 def _switch_port_scopes(row: ActualRow, _: Key) -> tuple[str, ...]:
     return () if external_id(row, "pod") else (port_scope(router_port_of(row) or name_of(row)),)
 
@@ -502,12 +232,7 @@ FEATURE = Feature(
     name="vpc-external",
     kinds=(Kind(OVN_EIP, OvnEip),),
     indexes=(*next_hops.INDEXES, *_nat_users.INDEXES, _mtu.INDEX),
-    facts=(
-        Fact("Logical_Router_Port", _NETWORKS, _networks),
-        Fact("Logical_Router_Port", _GATEWAYS, _gateways),
-        _gateway_session.FACT,
-        *_nat_users.FACTS,
-    ),
+    facts=(*_attachments.FACTS, _gateway_session.FACT, *_nat_users.FACTS),
     scopes={
         "Logical_Router_Port": lambda row, _: () if row.columns.get("peer") else (port_scope(name_of(row)),),
         "Logical_Switch_Port": _switch_port_scopes,
