@@ -145,9 +145,26 @@ def _can_be_removed(reader: Reader, name: str) -> bool:
 
 
 def _users(reader: Reader, name: str) -> tuple[str, ...]:
-    """Return the IP objects and Vips that have an address in a valid pool. Memoised query."""
+    """Return the IP objects and Vips that have an address in a pool. Memoised query.
+
+    An invalid pool has none. But a pool keeps them while an invalid edit of its subnet lasts.
+    """
     config = reader.query(pool_facts, name)
-    return tuple(_holders(reader, config.subnet, config.ranges)) if config is not None else ()
+    if config is not None:
+        return tuple(_holders(reader, config.subnet, config.ranges))
+    pool = reader.get(IPPool, name)
+    if pool is None or reader.query(subnet_view, pool.spec.subnet) is not None:
+        return ()
+    return _holders_in_spec(reader, pool)
+
+
+def _holders_in_spec(reader: Reader, pool: IPPool) -> tuple[str, ...]:
+    """Return the holders of the addresses in `spec.ips`, or none if an entry is malformed."""
+    try:
+        spans = [_parse_entry(text.strip()) for text in pool.spec.ips]
+    except ValueError:
+        return ()
+    return tuple(_holders(reader, pool.spec.subnet, spans))
 
 
 def _holders(reader: Reader, subnet: str, spans: Sequence[_Span]) -> Iterator[str]:
@@ -248,11 +265,7 @@ def _check(reader: Reader, request: Request) -> Iterator[Denial]:
         return
     subnet = subject.spec.subnet
     if request.operation == DELETE:
-        try:
-            spans = [_parse_entry(text.strip()) for text in subject.spec.ips]
-        except ValueError:
-            return  # An invalid pool is deleted immediately.
-        if used := list(_holders(reader, subnet, spans)):
+        if used := _holders_in_spec(reader, subject):
             yield Caution("", deletion.in_use(f"ippool {request.key}", "ip", used))
         return
     if isinstance(request.old, IPPool) and request.old.spec.subnet != subnet:

@@ -55,6 +55,16 @@ def test_a_pool_that_is_being_deleted_gives_no_new_address() -> None:
     assert ("IP", "c.app") not in cluster.api.objects
 
 
+def test_a_pool_waits_for_its_addresses_also_while_its_subnet_is_invalid() -> None:
+    cluster = running()
+    cluster.delete("IPPool", "pool").run()
+    cluster.api.patch("Subnet", "inner", {"spec": {"gateway": "10.99.0.1"}})
+    cluster.run()
+    assert cluster.row("Address_Set", "pool")["addresses"] == {"10.20.0.64/28"}
+    cluster.delete("Pod", "app/a").run()
+    assert ("IPPool", "pool") not in cluster.api.objects
+
+
 def test_a_node_keeps_its_route_to_a_subnet_that_waits_for_pods() -> None:
     cluster = settled(*BASE, subnet("s", cidrBlock="10.22.0.0/24"), pod("app/a", "n-1", logical_switch="s"))
     cluster.delete("Subnet", "s").run()
