@@ -87,6 +87,7 @@ class _Generator:
         self._cluster = Cluster()
         self._edits = []
         self._attached_before_step = set()
+        self._running_before_step = set()
         # Every item has its own number, and EgressGateways and probes use the next one too.
         self._numbers = itertools.count(addresses.FIRST_GENERATED, 2)
         self._families = self._draw.choice((BOTH_FAMILIES, BOTH_FAMILIES, BOTH_FAMILIES, (4,), (6,)))
@@ -131,6 +132,7 @@ class _Generator:
     def _finish_step(self, **fields):
         edits, self._edits = tuple(self._edits), []
         self._attached_before_step = {attachment.vpc for attachment in self._cluster.all(Attachment)}
+        self._running_before_step = {(pod.name, pod.node) for pod in self._cluster.all(Pod)}
         return Step(edits, **fields)
 
     # Drawing
@@ -158,11 +160,19 @@ class _Generator:
 
     def _put(self, item):
         changed = self._cluster.put(item)
-        if changed is self._cluster:
+        if changed is self._cluster or self._starts_pod_without_uplink(changed):
             raise _NoCandidate
         self._cluster = changed
         self._edits.append(Put(item))
         return item
+
+    def _starts_pod_without_uplink(self, cluster):
+        """Return whether this step has a new pod that cannot start, because its gateway does not answer."""
+        return any(
+            (pod.name, pod.node) not in self._running_before_step
+            for fault in cluster.all(LostUplink)
+            for pod in cluster.all(Pod, subnet="external", node=fault.node)
+        )
 
     def _overlays(self):
         return [subnet for subnet in self._cluster.all(Subnet) if not subnet.underlay]
