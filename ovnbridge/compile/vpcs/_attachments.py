@@ -164,9 +164,15 @@ def _subnet_problem(reader: Reader, vpc: str, subnet: str) -> str | None:
         return f"external subnet {subnet} has no switch, because its provider is {view.provider}: specify an OVN subnet"
     if reader.get(Vpc, view.vpc) is None:
         return f"external subnet {subnet} has no switch: create its vpc {view.vpc}"
-    if view.needs_router and view.vpc == vpc:
+    if _is_internal(reader, vpc, subnet):
         return f"subnet {subnet} is already attached to the router as an internal subnet"
     return None
+
+
+def _is_internal(reader: Reader, vpc: str, subnet: str) -> bool:
+    """Return whether a VPC's router is the gateway of a subnet. That port has the name of an external one."""
+    view = reader.query(subnet_view, subnet)
+    return view is not None and view.needs_router and view.vpc == vpc
 
 
 def _eip_networks(lease: Lease | None, cidr: str) -> tuple[tuple[str, ...], str]:
@@ -189,8 +195,10 @@ def attachments(reader: Reader, vpc: Vpc, opts: Options) -> dict[str, Attachment
 
 def has_port(reader: Reader, vpc: str, subnet: str) -> bool:
     """Return whether an attached subnet's port is desired, or is held while it cannot be compiled."""
-    desired = isinstance(reader.query(attachment, vpc, subnet), Attachment)
-    return desired or reader.get(ROUTER_MAC, router_port_name(vpc, subnet)) is not None
+    if isinstance(reader.query(attachment, vpc, subnet), Attachment):
+        return True
+    exists = reader.get(ROUTER_MAC, router_port_name(vpc, subnet)) is not None
+    return exists and not _is_internal(reader, vpc, subnet)
 
 
 def port_networks(reader: Reader, vpc: str, subnet: str) -> tuple[str, ...]:

@@ -64,6 +64,14 @@ def test_external_port() -> None:
     assert keys(cluster, "Gateway_Chassis") == {"v2-external-chassis-2"}
 
 
+def test_an_internal_subnet_that_is_listed_as_external_changes_no_route() -> None:
+    cluster = ready(G1, vpc("v1"), subnet("own", vpc="v1", cidrBlock="10.23.0.0/24"))
+    routes = keys(cluster, ROUTE, "v1")
+    cluster.apply(vpc("v1", enableExternal=True, extraExternalSubnets=["own"])).run()
+    assert "already attached to the router as an internal subnet" in warnings(cluster, "v1")[0]
+    assert keys(cluster, ROUTE, "v1") == routes
+
+
 @pytest.mark.parametrize(
     ("spec", "reported"), [({"provider": "macvlan.a"}, "macvlan.a"), ({"vpc": "absent"}, "absent")]
 )
