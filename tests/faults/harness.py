@@ -47,6 +47,8 @@ NOTE = "ovn.kubernetes.io/"
 DEADLINE = 40.0
 TABLES = ("Logical_Switch", "Logical_Switch_Port", "Port_Group")
 COMPARED = (*TABLES, "Logical_Router", "Logical_Router_Port", "Logical_Router_Policy", "Load_Balancer", "ACL")
+NEW_UUID_TABLES = ("Load_Balancer", "Logical_Router", "Logical_Switch")
+"""A row of these tables has another UUID when it is created again. Every other row keeps its UUID."""
 
 
 class Violation(AssertionError):
@@ -388,14 +390,8 @@ class Harness(FaultInjection):
     async def snapshot(self) -> dict[str, list[str]]:
         """Return all owned rows of NB in a comparable form."""
         found = await self.rows(*COMPARED)
-        for router in found["Logical_Router"]:
-            del router["_uuid"]  # It derives from that of NB_Global, so that it differs between clusters.
-        return {
-            table: sorted(
-                json.dumps({k: _plain(v) for k, v in row.items() if k != "_version"}, sort_keys=True) for row in rows
-            )
-            for table, rows in found.items()
-        }
+        names = {row["_uuid"][1]: row["name"] for table in NEW_UUID_TABLES for row in found[table]}
+        return {table: sorted(_comparable(row, names) for row in rows) for table, rows in found.items()}
 
     async def snapshot_when(self, expected: dict[str, list[str]]) -> dict[str, list[str]]:
         """The snapshot once it is `expected`, or when time is up: `settle` does not wait for routes and policies."""
@@ -552,3 +548,15 @@ def _plain(value: Any) -> Any:
     if isinstance(value, list) and value[0] in ("set", "map"):
         return sorted(value[1], key=json.dumps)
     return [value]
+
+
+def _comparable(row: dict[str, Any], names: dict[str, str]) -> str:
+    """Return a row as text, in which each UUID of `names` is replaced by its row's name."""
+
+    def named(atom: Any) -> Any:
+        is_uuid = isinstance(atom, list) and atom[0] == "uuid"
+        return names.get(atom[1], atom) if is_uuid else atom
+
+    columns = {column: sorted(map(named, _plain(value)), key=json.dumps) for column, value in row.items()}
+    columns.pop("_version", None)
+    return json.dumps(columns, sort_keys=True)

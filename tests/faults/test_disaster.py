@@ -19,7 +19,7 @@ import pytest_asyncio
 from ovnbridge.model.ovn import NORTHBOUND
 from tests.faults.full_cluster import FullCluster
 from tests.faults.full_cluster_scripts import NETWORKS
-from tests.faults.harness import NODES, NOTE, Action, Harness
+from tests.faults.harness import NEW_UUID_TABLES, NODES, NOTE, Action, Harness
 from tests.support.ovsdb import NB_SCHEMA, create
 
 TABLES = tuple(json.loads(NB_SCHEMA.read_text())["tables"])
@@ -95,7 +95,7 @@ def _text(table: str, row: Mapping[str, Any], names: Mapping[str, str]) -> str:
     kept = {column: plain(value) for column, value in row.items() if column not in ("_uuid", "_version")}
     if table == "NB_Global":  # the row itself is the server's
         kept["external_ids"] = [pair for pair in kept["external_ids"] if pair[0] != EPOCH]
-    elif table in NORTHBOUND and table != "Logical_Router":  # A router's UUID derives from that of NB_Global.
+    elif table in NORTHBOUND and table not in NEW_UUID_TABLES:
         kept["_uuid"] = row["_uuid"][1]
     return json.dumps(kept, sort_keys=True)
 

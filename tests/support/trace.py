@@ -127,8 +127,8 @@ class Ovn:
         self._complaints: list[str] = []
         self._synced = -1
         self._is_lagging = False
-        self.known: list[str] = ["Unknown chassis"]
-        """Substrings of expected warnings, for example because no ovn-controller runs here."""
+        self.known: list[str] = ["Unknown chassis", "|timeval|"]
+        """Substrings of expected warnings: no ovn-controller runs here, and a busy host delays the poll loop."""
         for name, schema in (("nb", NB_SCHEMA), ("sb", SB_SCHEMA)):
             subprocess.run(["ovsdb-tool", "create", str(directory / f"{name}.db"), str(schema)], check=True)
             self._start("ovsdb-server", name, f"--remote=punix:{self._path(name)}", str(directory / f"{name}.db"))
