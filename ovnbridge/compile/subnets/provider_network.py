@@ -54,9 +54,7 @@ def _provider_network(reader: Reader, name: str) -> Iterator[Item]:
         state = _bridge_state(reader, name, network.spec, node)
         if state is not None:
             states.append(state)
-    has_report = any(state.ready is not None for state in states)
-    if not states:
-        has_report = _has_agent(reader, name)
+    has_report = any(state.ready is not None for state in states) or _has_agent(reader, name)
     status = _status_from_nodes(network.status, states, has_report=has_report)
     yield Status("ProviderNetwork", name, msgspec.structs.replace(status, vlans=tuple(sorted(vlans))))
 

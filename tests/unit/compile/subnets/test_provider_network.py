@@ -94,6 +94,15 @@ def test_what_is_unknown_is_preserved() -> None:
     assert states(cluster)["n-2"] == ("False", "InitOVSBridgeFailed", "no kube-ovn-cni on the node")
 
 
+def test_the_last_node_is_not_ready_after_it_loses_its_agent() -> None:
+    excluded = (node("n-1"), agent("n-1"))
+    cluster = settled(network(excludeNodes=["n-1"]), *excluded, node("n-2", labels=READY))
+    cluster.api.patch("Node", "n-2", {"metadata": {"labels": dict.fromkeys(READY)}})
+    cluster.run()
+    assert status(cluster)["ready"] is False
+    assert states(cluster) == {"n-2": ("False", "InitOVSBridgeFailed", "no kube-ovn-cni on the node")}
+
+
 def test_the_time_of_a_nodes_condition_is_its_own() -> None:
     cluster = settled(network(), node("n-1", labels=READY), node("n-2"), agent("n-2", "broken"))
     before = {c["node"]: {**c, "lastTransitionTime": "2025-01-01T00:00:00Z"} for c in status(cluster)["conditions"]}
