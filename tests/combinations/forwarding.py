@@ -356,8 +356,15 @@ class _Packet:
                     continue
                 # The replies of a pod with a gateway go to that gateway.
                 hops = {way.hops[0] for way in ways_out(self.cluster, backend, self.family)}
-                to_backends.append(replace(arrival, certain=hops <= {Hop.NAT_OUTGOING, Hop.UNTRANSLATED}))
+                has_gateway = not hops <= {Hop.NAT_OUTGOING, Hop.UNTRANSLATED}
+                replies_return = not has_gateway and not self._replies_leave_through_ovn(backend)
+                to_backends.append(replace(arrival, certain=replies_return))
         return to_backends
+
+    def _replies_leave_through_ovn(self, server):
+        """Return whether an OvnDnatRule leads to a server's port. It takes all replies to outside clients."""
+        forwarded_ports = self.cluster.all(Dnat, internal=server.name, protocol=self.protocol)
+        return any(isinstance(self.cluster.holder_of(rule), Attachment) for rule in forwarded_ports)
 
     def _hairpin(self, start, eip, client):
         """Return the ways from a pod to an EIP of its own VPC."""
@@ -402,9 +409,7 @@ class _Packet:
             may_be_dropped = _may_exceed_recirculations(cluster, route, rule)
             return replace(arrival, certain=arrival.certain and replies_return and not may_be_dropped)
         certain = ways_back == {Hop.NAT_GATEWAY} and _gateway_forwards(cluster, holder, self.family)
-        forwarded_ports = cluster.all(Dnat, internal=server.name, protocol=self.protocol)
-        if any(isinstance(cluster.holder_of(other), Attachment) for other in forwarded_ports):
-            # All replies from that port leave through OVN.
+        if self._replies_leave_through_ovn(server):
             certain = False
         if isinstance(rule, Dnat) and cluster.all(Fip, eip=rule.eip):
             # With Kube-OVN, a floating IP takes all ports of its address.
