@@ -8,8 +8,8 @@ from __future__ import annotations
 
 import uuid
 from collections import Counter
-from collections.abc import Collection, Iterable, Iterator
-from typing import Final, NamedTuple
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from typing import Final, NamedTuple, TypeAlias
 
 from ovnbridge.compile import ecmp, source_routes
 from ovnbridge.compile.options import Options
@@ -30,6 +30,7 @@ _ROUTE_POLICY: Final = {"": "dst-ip", "policyDst": "dst-ip", "policySrc": "src-i
 _SYMMETRIC: Final = "ecmp_symmetric_reply"
 _HIGHEST_PRIORITY: Final = 32767
 _EVERYWHERE: Final = {4: "0.0.0.0/0", 6: "::/0", None: ""}
+_HALVES: Final = {4: ("0.0.0.0/1", "128.0.0.0/1"), 6: ("::/1", "8000::/1"), None: ()}
 _PLAIN: Final[Columns] = {"bfd": None, "options": {}}
 
 
@@ -40,6 +41,9 @@ class _RouteKey(NamedTuple):
     policy: str
     prefix: str
     nexthop: str
+
+
+_TableAndFamily: TypeAlias = tuple[str, int | None]
 
 
 def route_problem(route: StaticRoute) -> str:
@@ -135,7 +139,10 @@ def static_routes(reader: Reader, vpc: Vpc, opts: Options, subnets: list[SubnetV
     if router != opts.cluster_router and not by_source and specified.is_complete:
         # An invalid route keeps its previous row. An additional default route would take half of its traffic.
         wanted |= dict(_external_routes(reader, vpc, subnets, wanted))
-        wanted |= dict.fromkeys(_last_resort_routes(subnets, wanted), _PLAIN)
+        halves = _halves_of_bfd_defaults(wanted)
+        covered = _with_default_route(wanted) - set(map(_table_and_family, halves))
+        wanted |= halves
+        wanted |= dict.fromkeys(_last_resort_routes(subnets, covered), _PLAIN)
     wanted |= dict.fromkeys(_neighbour_routes(reader, router, subnets, wanted), _PLAIN)
     paths = Counter((key.table, key.policy, key.prefix) for key in wanted)
     for (table, policy, prefix, nexthop), columns in wanted.items():
@@ -217,10 +224,17 @@ def _source_routes(subnets: list[SubnetView]) -> Iterator[_RouteKey]:
             yield _RouteKey(subnet.route_table, "src-ip", cidr, gateway)
 
 
-def _with_default_route(routes: Iterable[_RouteKey]) -> set[tuple[str, int | None]]:
+def _is_default(route: _RouteKey) -> bool:
+    return route.policy == "dst-ip" and route.prefix.endswith("/0")
+
+
+def _table_and_family(route: _RouteKey) -> _TableAndFamily:
+    return route.table, family(route.prefix)
+
+
+def _with_default_route(routes: Iterable[_RouteKey]) -> set[_TableAndFamily]:
     """Return each route table and address family that has a default route."""
-    defaults = (route for route in routes if route.policy == "dst-ip" and route.prefix.endswith("/0"))
-    return {(route.table, family(route.prefix)) for route in defaults}
+    return {_table_and_family(route) for route in routes if _is_default(route)}
 
 
 def _external_routes(
@@ -257,22 +271,39 @@ def _neighbour_routes(
     return [_RouteKey("", "dst-ip", f"{gateway}/128", gateway) for gateway in sorted(unused)]
 
 
-def _last_resort_routes(subnets: list[SubnetView], given: Collection[_RouteKey]) -> Iterator[_RouteKey]:
-    """Yield a default route for each route table and address family that has none.
+def _halves_of_bfd_defaults(given: Mapping[_RouteKey, Columns]) -> dict[_RouteKey, Columns]:
+    """Return two routes of length 1 for each default route, in the tables whose default routes all depend on BFD.
+
+    While the sessions are down, only a last-resort route lets packets reach the router's policies. While one is up,
+    these longer prefixes keep the last-resort route out of use. OVN has no lower priority for a default route.
+    """
+    excluded = _with_default_route(route for route, columns in given.items() if not columns["bfd"])
+    # A user's route of length 1 would compete with a half.
+    excluded |= {_table_and_family(route) for route in given if route.prefix.endswith("/1")}
+    halves = {}
+    for route, columns in given.items():
+        if _is_default(route) and _table_and_family(route) not in excluded:
+            for prefix in _HALVES[family(route.prefix)]:
+                halves[route._replace(prefix=prefix)] = columns
+    return halves
+
+
+def _last_resort_routes(subnets: list[SubnetView], covered: set[_TableAndFamily]) -> list[_RouteKey]:
+    """Return a default route for each route table and address family that is not `covered`.
 
     These routes replace source routes: they let packets without a matching route reach the router's policies. The next
-    hop is a subnet's gateway address, so a packet that no policy reroutes is dropped.
+    hop is the router's own address, so a packet that no policy reroutes is dropped.
     """
-    covered = _with_default_route(given)
-    for subnet in subnets:
-        if not (subnet.is_ovn and subnet.needs_router):
-            continue
-        for cidr, gateway in subnet.pairs():
-            version = family(cidr)
+    routes: dict[_TableAndFamily, _RouteKey] = {}
+    routed = [subnet for subnet in subnets if subnet.is_ovn and subnet.needs_router]
+    # U2O subnets come last, because the router would ask the physical network for the next hop.
+    for subnet in sorted(routed, key=lambda subnet: not subnet.logical):
+        own_addresses = subnet.gateway if subnet.logical else subnet.u2o_ip
+        for own_address in filter(None, split(own_addresses)):
+            version = family(own_address)
             for table in dict.fromkeys(("", subnet.route_table)):
-                if (table, version) not in covered:
-                    covered.add((table, version))
-                    yield _RouteKey(table, "dst-ip", _EVERYWHERE[version], gateway)
+                routes.setdefault((table, version), _RouteKey(table, "dst-ip", _EVERYWHERE[version], own_address))
+    return [route for table_and_family, route in routes.items() if table_and_family not in covered]
 
 
 def policy_routes(vpc: Vpc) -> Iterator[Item]:

@@ -208,6 +208,30 @@ def test_a_route_is_used_while_its_bfd_session_is_up(ovn: Ovn) -> None:
     assert ovn.trace("a1.app", OUTSIDE).reaches("gw.app"), "without BFD nobody asks"
 
 
+def test_policies_apply_while_the_session_of_the_default_route_is_down(ovn: Ovn) -> None:
+    session = "00000000-0000-4000-8000-000000000000"
+    cluster = cluster_of(ovn, *tenants({}, {}))
+    row = {"logical_port": "va-a-1", "dst_ip": "10.30.0.254"}
+    ovn.database.transact([{"op": "insert", "table": "BFD", "uuid": session, "row": row}])
+    route = {"cidr": "0.0.0.0/0", "nextHopIP": "10.30.0.254", "bfdId": session, "ecmpMode": "ecmp_symmetric_reply"}
+    policy = {"priority": 30000, "match": f"ip4.dst == {OUTSIDE}", "action": "reroute", "nextHopIP": "10.31.0.12"}
+    cluster.apply(vpc("va", staticRoutes=[route], policyRoutes=[policy])).run()
+    ovn.bfd("10.30.0.254", "up")
+    assert ovn.trace("a1.app", OUTSIDE).reaches("a2.app")
+    for elsewhere in ("10.99.0.1", "203.0.113.1"):
+        assert ovn.trace("a1.app", elsewhere).reaches("gw.app")
+    ovn.bfd("10.30.0.254", "down")
+    assert ovn.trace("a1.app", OUTSIDE).reaches("a2.app")
+    assert ovn.trace("a1.app", "203.0.113.1").dropped
+
+
+def test_the_gateway_of_a_u2o_subnet_gets_no_packets_of_other_subnets(ovn: Ovn) -> None:
+    wire = subnet("a-0", vpc="va", cidrBlock="10.29.0.0/24", vlan="v", u2oInterconnection=True)
+    cluster_of(ovn, *underlay(), wire, *tenants({}, {}))
+    ovn.learn("va", "va-a-0", "10.29.0.1", "02:00:00:00:29:01")
+    assert ovn.trace("a1.app", OUTSIDE).dropped
+
+
 @pytest.mark.parametrize("options", [Options(), UNPATCHED])
 def test_a_whole_subnet_is_redirected_by_source(ovn: Ovn, options: Options) -> None:
     route = {"cidr": "10.30.0.0/24", "nextHopIP": "10.30.0.254", "policy": "policySrc"}
