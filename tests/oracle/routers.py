@@ -71,10 +71,14 @@ def _default_routes(vpc: Json, world: World, given: Any) -> Iterator[tuple[str, 
     """Default routes replace the source routes of a VPC with an external port: docs/reference/differences.md."""
     own, external = subnets.of_vpc(world, name(vpc)), world.subnet(vpcs.external_subnets(vpc)[0])
     hops = {(table, 4): spec(external)["gateway"] for table in ["", *(spec(s).get("routeTable", "") for s in own)]}
-    for subnet in filter(subnets.routed, own):
-        for cidr in cidrs(subnet):
+    # The remaining default routes drop: they lead to the router itself, on a U2O subnet only if there is no other.
+    for subnet in sorted(filter(subnets.routed, own), key=subnets.u2o):
+        router_addresses = spec(subnet)["gateway"]
+        if subnets.u2o(subnet):
+            router_addresses = status(subnet)["u2oInterconnectionIP"]
+        for hop in parts(router_addresses):
             for table in ("", spec(subnet).get("routeTable", "")):
-                hops.setdefault((table, family(cidr)), gateway(subnet, cidr))
+                hops.setdefault((table, family(hop)), hop)
     routes = ((table, "dst-ip", "0.0.0.0/0" if version == 4 else "::/0", hop) for (table, version), hop in hops.items())
     return (route for route in routes if not any(key[:3] == route[:3] for key in given))
 
