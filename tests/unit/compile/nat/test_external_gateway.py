@@ -164,7 +164,9 @@ def test_ecmp_has_a_route_and_a_session_for_each_node():
     assert "OvnEip of type lsp" in ready(cluster, "Vpc", "blue", "ExternalGateway")[1]
     cluster.apply(eip("n-1", 41, type="lsp"), eip("n-2", 42, type="lsp")).run()
     hops = ("172.16.0.41", "172.16.0.42")
-    assert {key[3] for key in rows(cluster, ROUTE, "blue") if key[2] == "0.0.0.0/1"} == set(hops)
+    last_resort = "10.70.0.1"
+    for prefix, expected in {"0.0.0.0/0": (*hops, last_resort), "0.0.0.0/1": hops, "128.0.0.0/1": hops}.items():
+        assert {key[3] for key in rows(cluster, ROUTE, "blue") if key[2] == prefix} == set(expected)
     for hop in hops:
         assert cluster.row(ROUTE, ("blue", "", "dst-ip", "0.0.0.0/0", hop))["bfd"] == ("BFD", ("blue-external", hop))
     assert not cluster.get("OvnEip", "n-1")["status"].get("ready")
