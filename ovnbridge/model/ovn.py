@@ -45,6 +45,8 @@ class TableFacts(msgspec.Struct, frozen=True, kw_only=True):
     - `write_only`: set columns that are not replicated, because other rows imply their content.
     - `inserted`: whether ovnbridge inserts the rows. If not, changes wait until another process creates the row.
     - `replaced`: whether a row that differs is deleted and inserted again instead of updated.
+    - `never_reuses_uuid`: whether a row that is created again gets another UUID. ovn-northd tracks these rows by UUID.
+      If it processes a deletion together with a creation of the same UUID, it loses logical flows or crashes.
     - `requires`: a table in which the first column of the key names a row. A row is inserted only with or after that
       row, and is deleted with it.
     - `rank`: the order of inserts, lowest first. Deletes use the reverse order.
@@ -61,6 +63,7 @@ class TableFacts(msgspec.Struct, frozen=True, kw_only=True):
     replaced: bool = False
     rank: int = 50
     requires: str = ""
+    never_reuses_uuid: bool = False
 
 
 VENDOR: Final = "kube-ovn"
@@ -101,6 +104,7 @@ _NB: Final = (
             "health_check",
         ),
         own_entries={"external_ids": ("vendor",)},
+        never_reuses_uuid=True,
         rank=10,
     ),
     TableFacts(
@@ -131,6 +135,7 @@ _NB: Final = (
         columns=("name", "ports", "acls", "load_balancer", "other_config", "external_ids"),
         write_only=("ports",),
         own_entries={"other_config": ("mcast_snoop", "mcast_querier", "mcast_ip4_src", "mcast_eth_src")},
+        never_reuses_uuid=True,
         rank=20,
     ),
     TableFacts(
@@ -146,6 +151,7 @@ _NB: Final = (
             "options",
             "external_ids",
         ),
+        never_reuses_uuid=True,
         rank=20,
     ),
     TableFacts(

@@ -21,12 +21,6 @@ RowKey: TypeAlias = tuple[str, Key]
 """A table name and a natural key."""
 
 _NOTHING: frozenset[str] = frozenset()
-_NEW_UUID_TABLES: Final = frozenset({"Load_Balancer", "Logical_Router", "Logical_Switch"})
-"""The tables in which a row that is created again gets another UUID.
-
-ovn-northd tracks these rows by UUID. If it processes a deletion together with a creation of the same UUID, it loses
-logical flows or crashes.
-"""
 _REMEMBERED_DELETIONS: Final = 10_000
 """Only a deletion that ovn-northd has not processed yet matters, so the oldest ones are forgotten."""
 
@@ -61,7 +55,7 @@ class Replica:
         self._keys: dict[str, dict[str, Key]] = {table: {} for table in facts}
         self._index: dict[str, dict[Key, str]] = {table: {} for table in facts}
         self._extra: dict[RowKey, list[str]] = {}
-        self._deleted: OrderedDict[RowKey, str] = OrderedDict()  # the last UUID of each key in `_NEW_UUID_TABLES`
+        self._deleted: OrderedDict[RowKey, str] = OrderedDict()  # the last UUID of each key, for `never_reuses_uuid`
         self._functions = {table: key_function(t) for table, t in facts.items()}
         self._watched = {table: key_columns(t) for table, t in facts.items()}
         self._nested = frozenset(table for table, t in facts.items() if "@parent" in t.key)
@@ -124,8 +118,7 @@ class Replica:
         """
         if table == "Logical_Router":  # ovn-ic learns no route from another cluster's router that has the same UUID.
             salt += self._index.get("NB_Global", {}).get((), "")
-        if table in _NEW_UUID_TABLES:
-            salt += self._deleted.get((table, key), "")
+        salt += self._deleted.get((table, key), "")
         return derive(self._database.name, table, key, salt)
 
     def key_of(self, table: str, uuid: str) -> Key | None:
@@ -231,7 +224,7 @@ class Replica:
 
     def _remove(self, table: str, key: Key, uuid: str) -> None:
         """Remove a row from the index. If another row has the same key, that one takes its place."""
-        if table in _NEW_UUID_TABLES:
+        if self.facts[table].never_reuses_uuid:
             self._remember_deletion((table, key), uuid)
         extra = self._extra.get((table, key))
         if self._index[table].get(key) == uuid:

@@ -86,8 +86,7 @@ class _Generator:
         self._features = features
         self._cluster = Cluster()
         self._edits = []
-        self._attached_before_step = set()
-        self._running_before_step = set()
+        self._before_step = self._cluster
         # Every item has its own number, and EgressGateways and probes use the next one too.
         self._numbers = itertools.count(addresses.FIRST_GENERATED, 2)
         self._families = self._draw.choice((BOTH_FAMILIES, BOTH_FAMILIES, BOTH_FAMILIES, (4,), (6,)))
@@ -131,8 +130,7 @@ class _Generator:
 
     def _finish_step(self, **fields):
         edits, self._edits = tuple(self._edits), []
-        self._attached_before_step = {attachment.vpc for attachment in self._cluster.all(Attachment)}
-        self._running_before_step = {(pod.name, pod.node) for pod in self._cluster.all(Pod)}
+        self._before_step = self._cluster
         return Step(edits, **fields)
 
     # Drawing
@@ -169,7 +167,7 @@ class _Generator:
     def _starts_pod_without_uplink(self, cluster):
         """Return whether this step has a new pod that cannot start, because its gateway does not answer."""
         return any(
-            (pod.name, pod.node) not in self._running_before_step
+            not self._before_step.all(Pod, name=pod.name, node=pod.node)
             for fault in cluster.all(LostUplink)
             for pod in cluster.all(Pod, subnet="external", node=fault.node)
         )
@@ -269,7 +267,7 @@ class _Generator:
             self._choose_gateway_nodes()
         vpc = self._choose(self._overlays()).vpc
         attachment = self._cluster.first(Attachment, vpc=vpc)
-        if attachment is None and vpc in self._attached_before_step:
+        if attachment is None and self._before_step.all(Attachment, vpc=vpc):
             raise _NoCandidate  # The new OvnEip of the router's port would be an edit of the former one's address.
         if attachment is None:
             name, number = self._name("attachment")

@@ -19,7 +19,7 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -391,7 +391,7 @@ class Harness(FaultInjection):
         """Return all owned rows of NB in a comparable form."""
         found = await self.rows(*COMPARED)
         names = {row["_uuid"][1]: row["name"] for table in NEW_UUID_TABLES for row in found[table]}
-        return {table: sorted(_comparable(row, names) for row in rows) for table, rows in found.items()}
+        return {table: sorted(json.dumps(comparable(row, names)) for row in rows) for table, rows in found.items()}
 
     async def snapshot_when(self, expected: dict[str, list[str]]) -> dict[str, list[str]]:
         """The snapshot once it is `expected`, or when time is up: `settle` does not wait for routes and policies."""
@@ -550,13 +550,15 @@ def _plain(value: Any) -> Any:
     return [value]
 
 
-def _comparable(row: dict[str, Any], names: dict[str, str]) -> str:
-    """Return a row as text, in which each UUID of `names` is replaced by its row's name."""
-
-    def named(atom: Any) -> Any:
-        is_uuid = isinstance(atom, list) and atom[0] == "uuid"
-        return names.get(atom[1], atom) if is_uuid else atom
-
-    columns = {column: sorted(map(named, _plain(value)), key=json.dumps) for column, value in row.items()}
-    columns.pop("_version", None)
-    return json.dumps(columns, sort_keys=True)
+def comparable(value: Any, names: Mapping[str, str]) -> Any:
+    """Return an OVSDB row or value without `_version`, with sorted sets and maps, and with `names` for its UUIDs."""
+    match value:
+        case dict():
+            return {column: comparable(value[column], names) for column in sorted(value) if column != "_version"}
+        case ["uuid", uuid]:
+            return names.get(uuid, uuid)
+        case ["set" | "map", list(parts)]:
+            return sorted((comparable(part, names) for part in parts), key=str)
+        case list():
+            return [comparable(part, names) for part in value]
+    return value

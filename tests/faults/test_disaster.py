@@ -19,7 +19,7 @@ import pytest_asyncio
 from ovnbridge.model.ovn import NORTHBOUND
 from tests.faults.full_cluster import FullCluster
 from tests.faults.full_cluster_scripts import NETWORKS
-from tests.faults.harness import NEW_UUID_TABLES, NODES, NOTE, Action, Harness
+from tests.faults.harness import NEW_UUID_TABLES, NODES, NOTE, Action, Harness, comparable
 from tests.support.ovsdb import NB_SCHEMA, create
 
 TABLES = tuple(json.loads(NB_SCHEMA.read_text())["tables"])
@@ -83,16 +83,8 @@ def _name(row: Mapping[str, Any]) -> str:
 
 
 def _text(table: str, row: Mapping[str, Any], names: Mapping[str, str]) -> str:
-    def plain(value: Any) -> Any:
-        if isinstance(value, list) and len(value) == 2 and value[0] == "uuid":
-            return names.get(value[1], value[1])
-        if isinstance(value, list) and len(value) == 2 and value[0] in ("set", "map"):
-            return sorted((plain(part) for part in value[1]), key=str)
-        if isinstance(value, list):
-            return [plain(part) for part in value]
-        return value
-
-    kept = {column: plain(value) for column, value in row.items() if column not in ("_uuid", "_version")}
+    kept = comparable(row, names)
+    del kept["_uuid"]
     if table == "NB_Global":  # the row itself is the server's
         kept["external_ids"] = [pair for pair in kept["external_ids"] if pair[0] != EPOCH]
     elif table in NORTHBOUND and table not in NEW_UUID_TABLES:

@@ -177,6 +177,13 @@ def test_ecmp_has_a_route_and_a_session_for_each_node():
     assert "ovnbridge.io/external-next-hop" not in cluster.get("Node", "n-2")["metadata"]["annotations"]
 
 
+def test_a_static_route_of_length_one_keeps_its_only_next_hop_beside_bfd():
+    route = {"cidr": "0.0.0.0/1", "nextHopIP": "10.70.0.9"}
+    cluster = tenant(vpc("blue", enableExternal=True, enableBfd=True, staticRoutes=[route]))
+    routes = {(prefix, hop) for _, _, prefix, hop in rows(cluster, ROUTE, "blue")}
+    assert routes == {("0.0.0.0/1", "10.70.0.9"), ("0.0.0.0/0", "172.16.0.1"), ("::/0", "fd00:16::1")}
+
+
 def test_the_smallest_mtu_is_enforced_at_the_port():
     cluster = tenant(subnet("small", vpc="blue", cidrBlock="10.71.0.0/24", mtu=1300))
     assert cluster.row("Logical_Router_Port", "blue-external")["options"] == {"gateway_mtu": "1300"}
