@@ -6,6 +6,7 @@ import pytest
 
 from ovnbridge.compile.options import Options
 from tests.support.cluster import Json, ip, namespace, node, pod, subnet, vpc
+from tests.support.scenarios.edits import everything
 from tests.support.scenarios.nodes import ready
 from tests.support.scenarios.services import PORTS, READY, A, condition, rule, vips
 
@@ -75,6 +76,19 @@ def test_health_checks() -> None:
     assert cluster.row("Load_Balancer", "vpc-b-tcp-load")["ip_port_mappings"] == {}
     assert not [key for table, key in cluster.memory.row_keys() if table == "Load_Balancer_Health_Check"]
     assert vips(cluster) == {"vpc-b-tcp-load": {"192.0.2.9:80": "10.20.0.5:8080"}}
+
+
+def test_a_rule_waits_for_the_vpc_of_its_backends():
+    without_vpc = [item for item in TENANT if item["kind"] != "Vpc"]
+    cluster = ready(*without_vpc, rule("r", vip="192.0.2.9", selector=["app:web"]))
+    cluster.apply(found_by_kubernetes("slr-r", "10.20.0.5", "p")).run()
+    status, message = condition(cluster, "SwitchLBRule", "r")
+    assert status == "False"
+    assert "Vpc 'b', which does not exist" in message
+    assert everything(cluster) == []
+    cluster.apply(vpc("b")).run()
+    assert condition(cluster, "SwitchLBRule", "r") == ("True", "")
+    assert cluster.row("Load_Balancer_Health_Check", ("vpc-b-tcp-load", "192.0.2.9:80"))["vip"] == "192.0.2.9:80"
 
 
 def test_a_subnets_health_check_vip_goes_with_its_last_rule() -> None:
