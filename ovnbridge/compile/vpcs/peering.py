@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from ovnbridge.compile.options import router_mac
+from ovnbridge.compile.options import options, router_mac
 from ovnbridge.compile.rows import router_port
 from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.items import Fault, Item
@@ -61,7 +61,7 @@ def _peering_problem(reader: Reader, vpc: Vpc, peering: VpcPeering) -> str | Non
     if not all("/" in part and family(part) for part in parts) or len({family(part) for part in parts}) < len(parts):
         return f"localConnectIP {peering.local_connect_ip!r} in vpcPeerings is not one CIDR for each family"
     subnet = reader.get(Subnet, remote)
-    if subnet is not None and subnet.spec.vpc == name:
+    if subnet is not None and (subnet.spec.vpc or options(reader).cluster_router) == name:
         return f"the port to VPC {remote} would have the name of the port to subnet {remote}"
     return None
 

@@ -12,7 +12,7 @@ import pytest
 from ovnbridge.compile.options import Options
 from ovnbridge.compile.vpcs.mirrored import MirrorOptions
 from ovnbridge.model.ovn import Ref
-from tests.support.cluster import Json, merged, subnet, vpc
+from tests.support.cluster import Cluster, Json, merged, subnet, underlay, vpc
 from tests.support.scenarios.vpcs import HOP, ROUTE, VENDOR, keys, ready, status, warnings
 
 S1 = {"cidrBlock": "10.17.0.0/24"}
@@ -259,6 +259,15 @@ def test_peering() -> None:
     (half,) = warnings(cluster, "vb")
     assert "until VPC va also lists remoteVpc vb" in half
     assert cluster.row("Logical_Router", "va")["options"]["always_learn_from_arp_request"] == "false"
+
+
+def test_a_peering_gets_no_port_with_the_name_of_a_subnets_port() -> None:
+    """The subnet is in the default VPC because it names none. It has no port of its own, because it has a Vlan."""
+    peered = vpc("ovn-cluster", vpcPeerings=[{"remoteVpc": "s1", "localConnectIP": "169.254.0.9/30"}])
+    cluster = Cluster().apply(*underlay("vlan1"), subnet("s1", **S1, vlan="vlan1"), peered)
+    cluster.run()
+    assert "ovn-cluster-s1" not in keys(cluster, "Logical_Router_Port")
+    assert "would have the name of the port to subnet s1" in warnings(cluster, "ovn-cluster")[-1]
 
 
 def test_a_new_local_address_of_a_peering() -> None:
