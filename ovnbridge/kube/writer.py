@@ -13,7 +13,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections import Counter, OrderedDict
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Container, Iterable, Mapping, Sequence
 from datetime import datetime
 from typing import Any
 
@@ -81,11 +81,13 @@ class Writer:
         on_error: Callable[[str, str, ApiError], None] | None = None,
         own_finalizers: frozenset[str] = FINALIZERS,
         status_with_object: frozenset[str] = frozenset(),  # kinds without a status subresource
+        watched: Container[str] = (),
     ) -> None:
         """Configure the writer.
 
         `version` returns an object's cached resourceVersion; without it, conditional patches read the object first.
-        `on_error` is called for each attempt that the server rejects.
+        `on_error` is called for each attempt that the server rejects. An object of a `watched` kind is created again
+        whenever it is touched and missing from `objects`. One of another kind is created once.
         """
         self.stats = Stats()
         self.events = EventPoster(connection=connection, component=component, instance=instance, now=now)
@@ -101,6 +103,7 @@ class Writer:
         self._on_error = on_error
         self._own_finalizers = own_finalizers
         self._status_with_object = status_with_object
+        self._watched = watched
         self._lanes = Lanes()
         self._repeats = Repeats()
         self._pruned = PrunedFields()
@@ -223,6 +226,9 @@ class Writer:
         wrote = False
         loop = asyncio.get_running_loop()
         started = loop.time()
+        if kind in self._watched:
+            # The watch may have delivered both the creation and the deletion since the last request.
+            self._exists.discard(entry.key)
         try:
             for attempt in range(ROUNDS):
                 now = timestamp(self._now())

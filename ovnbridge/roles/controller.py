@@ -205,15 +205,17 @@ class Controller:
         if self.southbound is not None and self.state.southbound is not None:
             fence = TermFence(leadership, SOUTHBOUND_TABLE)
             south = self._committer(self.southbound, self.state.southbound.replica, SOUTHBOUND, fence)
+        resources = {kind.resource.kind: kind.resource for kind in FEATURES.kinds}
         writer = Writer(
             connection=connection,
-            resources={kind.resource.kind: kind.resource for kind in FEATURES.kinds},
+            resources=resources,
             desired=self.state.reactor,
             objects=self.state.world,
             observe=cache.observe,
             now=lambda: datetime.now(UTC),
             version=cache.version,
             status_with_object=STATUS_WITH_OBJECT,
+            watched=resources,
         )
         log.info("leading", epoch=leadership.epoch)
         self.leading, self._writer = True, writer

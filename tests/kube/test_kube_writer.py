@@ -19,7 +19,7 @@ from ovnbridge.model.crd.address import IP, Vip, VipStatus
 from ovnbridge.model.crd.base import Condition
 from ovnbridge.model.crd.kinds import KINDS, STATUS_WITH_OBJECT
 from ovnbridge.model.crd.subnet import Subnet, SubnetStatus
-from ovnbridge.model.kube import Node, Pod
+from ovnbridge.model.kube import ConfigMap, Node, Pod
 from ovnbridge.model.meta import ObjectMeta
 from ovnbridge.model.resource import CONFIG_MAP, NODE, POD
 
@@ -485,6 +485,29 @@ async def test_a_lease_deleted_before_the_reply_to_its_creation_is_created_again
         rig.writer.touch("IP", "a")
         await until(lambda: created == 2 and "a" in rig.table.tables["IP"])
         await rig.settled()
+
+
+async def test_an_object_deleted_before_the_reply_to_its_creation_is_created_again(connection, start, monkeypatch):
+    """The garbage collector does that to a Deployment that the controller creates for a gateway that is just gone."""
+    request = connection.request
+    replies = []
+
+    async def delete_before_first_reply(method, *args, **options):
+        reply = await request(method, *args, **options)
+        if method == "POST":
+            if not replies:
+                await until(lambda: rig.table.get("ConfigMap", "default/c"))
+                await connection.delete(CONFIG_MAP, "default", "c")
+                await until(lambda: not rig.table.get("ConfigMap", "default/c"))
+            replies.append(reply)
+        return reply
+
+    async with start((CONFIG_MAP, ConfigMap), watched={"ConfigMap"}) as rig:
+        monkeypatch.setattr(connection, "request", delete_before_first_reply)
+        rig.want(Object("ConfigMap", "default/c", {"metadata": {"name": "c", "namespace": "default"}}))
+        await rig.settled()
+        assert len(replies) == 2
+        assert await connection.get(CONFIG_MAP, "default", "c")
 
 
 async def test_an_object_of_a_kind_that_is_not_cached_is_created_once(
