@@ -319,8 +319,8 @@ class Writer:
             unwanted = body is None and self._desired.owned(kind, key, actual)
             deleted = self._deleted.get(place)
             if deleted is not None:
-                if deleted == actual.metadata.uid:  # the watch has not delivered the deletion yet
-                    return ()
+                if deleted == actual.metadata.uid and not actual.metadata.deleting:
+                    return ()  # The watch has not delivered the deletion yet.
                 del self._deleted[place]
         resource = self._resources[kind]
         self.events.consider(resource, key, (i for i in items if isinstance(i, Event)), actual)

@@ -112,6 +112,8 @@ class Allocator:
         ended = self._ended.get(owner)
         if ended is not None:
             if isinstance(ip, IP) and ip.metadata.uid == ended:
+                if ip.metadata.finalizers:  # Another client may have added one just before the deletion.
+                    self._dirty[owner] = None
                 return Ended(ip.metadata, ip.spec)
             del self._ended[owner]
         found = self._unedited(owner, ip) if isinstance(ip, IP) else None

@@ -451,6 +451,24 @@ async def test_an_unwanted_lease_that_others_hold_is_asked_for_once(
         assert left["deletionTimestamp"]
 
 
+async def test_a_finalizer_that_comes_just_before_the_deletion_is_removed(custom, start, monkeypatch):
+    request = custom.request
+
+    async def add_finalizer_first(method, *args, **options):
+        if method == "DELETE":
+            await custom.patch(IPS, "", "a", {"metadata": {"finalizers": [OWN_FINALIZER]}})
+        return await request(method, *args, **options)
+
+    body = ip_body("a") | {"metadata": {"name": "a"}}
+    await custom.create(IPS, "", {"apiVersion": "kubeovn.io/v1", "kind": "IP", **body})
+    async with start((IPS, IP)) as rig:
+        monkeypatch.setattr(custom, "request", add_finalizer_first)
+        rig.wanted.owned_kinds.add("IP")
+        rig.writer.touch("IP", "a")
+        await rig.settled()
+        assert await absent(custom, IPS, "", "a")
+
+
 async def test_a_lease_deleted_by_hand_is_created_again(custom: Connection, start: Start) -> None:
     async with start((IPS, IP)) as rig:
         rig.wanted.bodies["IP", "a"] = ip_body("a") | {"metadata": {"name": "a"}}

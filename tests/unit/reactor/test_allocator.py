@@ -408,6 +408,18 @@ def test_a_deleted_lease_is_released() -> None:
     assert "vm.a" not in leases(cluster)
 
 
+def test_a_finalizer_that_comes_just_before_the_deletion_is_removed():
+    cluster = ready(pod("a/p1", "n-1"))
+    cluster.delete("Pod", "a/p1")
+    cluster.hear()
+    cluster.api.patch("IP", "p1.a", {"metadata": {"finalizers": ["kubeovn.io/kube-ovn-controller"]}})
+    del cluster.touched.objects["IP", "p1.a"]
+    cluster.write("IP", "p1.a")
+    assert cluster.get("IP", "p1.a")["metadata"]["deletionTimestamp"]
+    cluster.run()
+    assert "p1.a" not in leases(cluster)
+
+
 # -- random histories
 
 
