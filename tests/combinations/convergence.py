@@ -78,11 +78,17 @@ async def _until_none(lab, symptom, problems_of):
         await _check_daemons(lab)
         if asyncio.get_running_loop().time() > deadline:
             details = "; ".join(description for _, description in problems)
+            if waiting := await _waiting_pods(lab):
+                details += f"\n{await lab.why(waiting, SECONDS)}"
             raise CannotContinue(Violation(symptom, problems[0][0], details))
         if pause == 1:
             log.info("waiting: %s", problems[0][1])
         await asyncio.sleep(pause)
         pause = min(1.5 * pause, 1)
+
+
+async def _waiting_pods(lab):
+    return [pod for pod in await lab.items(kinds.POD) if pod["status"].get("phase") != "Running"]
 
 
 async def _check_daemons(lab):

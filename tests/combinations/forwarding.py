@@ -414,8 +414,9 @@ class _Packet:
         if isinstance(rule, Dnat) and cluster.all(Fip, eip=rule.eip):
             # With Kube-OVN, a floating IP takes all ports of its address.
             certain = False
-        routed = [subnet for subnet in cluster.all(Subnet, vpc=cluster.vpc_of(holder)) if subnet.u2o]
-        if cluster.vpc_of(holder) != DEFAULT_VPC and cluster.first(Attachment, vpc=cluster.vpc_of(holder)):
+        vpc = cluster.vpc_of(holder)
+        routed = [subnet for subnet in cluster.routed_subnets(vpc) if subnet.u2o or subnet.vpc != vpc]
+        if vpc != DEFAULT_VPC and cluster.first(Attachment, vpc=vpc):
             routed.append(cluster["external"])
         if any(source.network_address in subnet.block for source in route.sources for subnet in routed):
             # The VPC reaches such a client without the gateway, so the server sees the EIP.
