@@ -226,9 +226,6 @@ class Writer:
         wrote = False
         loop = asyncio.get_running_loop()
         started = loop.time()
-        if kind in self._watched:
-            # The watch may have delivered both the creation and the deletion since the last request.
-            self._exists.discard(entry.key)
         try:
             for attempt in range(ROUNDS):
                 now = timestamp(self._now())
@@ -275,6 +272,9 @@ class Writer:
         `started` is the time of the first attempt, or None in a later one.
         """
         kind, key = entry.key
+        if started is not None and kind in self._watched:
+            # The watch may have delivered both the creation and the deletion since the last request.
+            self._exists.discard(entry.key)
         try:
             writes = self._plan(kind, key, now)
             if entry.refusal is not None and entry.due is not None:  # touched before its retry is due
