@@ -126,6 +126,9 @@ def endpoints_of(cluster):
 
 def may_appear_outside(cluster, source, destination):
     """Return whether the physical gateway may see a packet with a private source address."""
+    if _is_unused_cluster_ip(cluster, destination):
+        # No probe goes there. It is a late packet of a deleted Service's connection, which the manual lists as a limit.
+        return True
     for pod in cluster.all(Pod):
         if cluster.address_of(pod, source.version) != source:
             continue
@@ -138,6 +141,11 @@ def may_appear_outside(cluster, source, destination):
         if any(subnet.underlay and destination in subnet.block for subnet in own_subnets):
             return True
     return False
+
+
+def _is_unused_cluster_ip(cluster, address):
+    in_use = {cluster.address_of(service, address.version) for service in cluster.all(Service)}
+    return address in addresses.SERVICES and address not in in_use
 
 
 def losing_rules(cluster):
