@@ -128,7 +128,7 @@ async def test_mirror_of_a_running_connection(pair: Cluster) -> None:
     capture = ("timeout", "20", "tcpdump", "-lnni", "mirror0", "icmp", "and", "host", target)
     running = asyncio.create_task(pair.lab.exec("near", "ping", "-i0.1", "-w8", target, timeout=20))
     await annotate(pair, mirror="true")
-    await until(lambda: _exists(pair), what="mirror0")
+    await until(lambda: _mirror_is_up(pair), what="mirror0 is up")
     seen = await pair.lab.node_exec("node1", *capture, "-c", "10", timeout=25)
     assert {"request", "reply"} <= set(re.findall(r"request|reply", seen.stdout)), seen.stdout
     await running
@@ -154,7 +154,7 @@ async def test_mirror_of_a_running_connection(pair: Cluster) -> None:
 @pytest.mark.parametrize("pair", [{"mirror": "true"}], indirect=True, ids=["mirrored"])
 async def test_each_packet_is_copied_once(pair: Cluster) -> None:
     target = await address(pair, "far")
-    await until(lambda: _exists(pair), what="mirror0")
+    await until(lambda: _mirror_is_up(pair), what="mirror0 is up")
     await settle(pair.lab)
     before = await copies(pair)
     await pair.lab.exec("near", "ping", "-i0.05", "-c50", target, timeout=20)
@@ -191,5 +191,7 @@ async def copies(cluster: Cluster) -> int:
     return int(next(line for line in shown.stdout.splitlines() if "mirror0:" in line).split(":")[1].split()[1])
 
 
-async def _exists(cluster: Cluster) -> bool:
-    return (await cluster.lab.node_exec("node1", "ip", "link", "show", "up", "mirror0", check=False)).returncode == 0
+async def _mirror_is_up(cluster: Cluster) -> bool:
+    # For a link that is down, `ip` prints nothing and succeeds.
+    links = await cluster.lab.node_exec("node1", "ip", "link", "show", "up", "mirror0", check=False)
+    return "mirror0" in links.stdout
