@@ -12,7 +12,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
 
-from ovnbridge.engine.diff import Change
 from ovnbridge.ipam import Lease
 from tests.support.addresses import (
     attachment,
@@ -26,6 +25,7 @@ from tests.support.addresses import (
     with_notes,
 )
 from tests.support.cluster import Cluster, Json, ip, key_of, merged, namespace, node, pod, subnet
+from tests.support.scenarios.edits import everything
 
 S1 = subnet("s1", cidrBlock="10.21.0.0/28", namespaces=["a"])  # .2 to .14
 S2 = subnet("s2", cidrBlock="10.22.0.0/29,fd22::/125", namespaces=["b"])
@@ -175,12 +175,6 @@ def begun() -> Cluster:
     cluster = Cluster()
     cluster.apply(*BASE, S1, S2, S9, S8, *NETS).run()
     return cluster
-
-
-def everything(cluster: Cluster) -> list[Change]:
-    desired = cluster.engine.desired
-    keys = dict.fromkeys([*desired.row_keys(), *desired.member_keys(), *cluster.memory.row_keys()])
-    return [change for key in keys for change in cluster.state._differ.diff(*key)]
 
 
 def held(cluster: Cluster) -> dict[str, Lease]:
