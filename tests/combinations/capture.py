@@ -14,6 +14,7 @@ from tests.combinations import addresses
 _ALL_PROTOCOLS = 3
 _IPV4, _IPV6 = 0x0800, 0x86DD
 _SO_RCVBUFFORCE = 33
+_SYN, _ACK = 0x02, 0x10
 
 
 class Packet(NamedTuple):
@@ -21,6 +22,8 @@ class Packet(NamedTuple):
     source: object
     destination: object
     summary: str
+    continues_connection: bool
+    """Whether it is a TCP packet other than the SYN that opens a connection."""
 
 
 @contextlib.contextmanager
@@ -49,9 +52,15 @@ def _received(network, tap):
         if packet_type != socket.PACKET_HOST:
             continue
         if ether_type == _IPV4:
-            yield Packet(network, ip_address(data[12:16]), ip_address(data[16:20]), _summary(data[9], data[20:]))
+            yield _packet(network, data[12:16], data[16:20], protocol=data[9], payload=data[20:])
         elif ether_type == _IPV6:
-            yield Packet(network, ip_address(data[8:24]), ip_address(data[24:40]), _summary(data[6], data[40:]))
+            yield _packet(network, data[8:24], data[24:40], protocol=data[6], payload=data[40:])
+
+
+def _packet(network, source, destination, protocol, payload):
+    continues_connection = protocol == socket.IPPROTO_TCP and payload[13] & (_SYN | _ACK) != _SYN
+    summary = _summary(protocol, payload)
+    return Packet(network, ip_address(source), ip_address(destination), summary, continues_connection)
 
 
 def _summary(protocol, payload):

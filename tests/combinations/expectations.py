@@ -124,10 +124,10 @@ def endpoints_of(cluster):
     return endpoints
 
 
-def may_appear_outside(cluster, source, destination):
+def may_appear_outside(cluster, source, destination, continues_connection=False):
     """Return whether the physical gateway may see a packet with a private source address."""
-    if _is_unused_cluster_ip(cluster, destination):
-        # No probe goes there. It is a late packet of a deleted Service's connection, which the manual lists as a limit.
+    if continues_connection and _is_unused_cluster_ip(cluster, destination):
+        # A late packet of a deleted Service's connection, which the manual lists as a limit.
         return True
     for pod in cluster.all(Pod):
         if cluster.address_of(pod, source.version) != source:

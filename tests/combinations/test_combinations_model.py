@@ -179,6 +179,13 @@ def test_only_a_vpc_without_nat_may_show_its_addresses_outside():
     assert not may_appear_outside(cluster_with(*ATTACHED, FIP), pod_without_rule, ip_address(OUTSIDE))
 
 
+def test_only_late_packets_to_a_deleted_service_may_leave_untranslated():
+    pod, unused_cluster_ip = ip_address("10.31.0.26"), ip_address("10.96.0.99")
+    assert may_appear_outside(cluster_with(), pod, unused_cluster_ip, continues_connection=True)
+    assert not may_appear_outside(cluster_with(), pod, unused_cluster_ip)
+    assert not may_appear_outside(cluster_with(), pod, ip_address(OUTSIDE), continues_connection=True)
+
+
 def test_the_newer_floating_ip_of_a_pod_takes_over_when_the_older_one_goes():
     cluster = cluster_with(*ATTACHED, FIP, Fip("new", "first", "web"))
     assert losing_rules(cluster) == {"new"}

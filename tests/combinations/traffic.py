@@ -79,7 +79,7 @@ class StepTraffic:
             if message.arrivals:
                 violations.append(_violation(Symptom.CONNECTION_CONTINUES, connection.probe, [connection.route]))
         for packet in private_packets:
-            if not may_appear_outside(self._cluster, packet.source, packet.destination):
+            if not may_appear_outside(self._cluster, packet.source, packet.destination, packet.continues_connection):
                 detail = f"{packet.source} to {packet.destination}, {packet.summary}, on the network {packet.network}"
                 violations.append(Violation(Symptom.PRIVATE_ADDRESS_OUTSIDE, self._way_out_of(packet.source), detail))
         return violations
