@@ -51,9 +51,19 @@ class Central:
         backup = await self.in_leader("ovsdb-client backup unix:/var/run/ovn/ovnnb_db.sock OVN_Northbound")
         rows = json.loads(backup.splitlines()[3])
         assert "ovn-default" in {switch["name"] for switch in rows["Logical_Switch"].values()}
+        await until(self._kube_proxy_forwards_to_leader, "kube-proxy's rule for NB's leader")
         address = (await get(self.lab, "-n", self.namespace, "service", "ovn-nb"))["spec"]["clusterIP"]
         client = f"ovn-nbctl --timeout=30 --db=ssl:{address}:6641 -p key -c cert -C cacert"
         assert "ovn-default" in await self.in_leader(f"cd /var/run/tls; {client} ls-list")
+
+    async def _kube_proxy_forwards_to_leader(self):
+        """Return whether the leader's node has the Service's rule, which lags the EndpointSlice by up to a second."""
+        leaders = await self.leaders()
+        if not leaders:
+            return False
+        pod = leaders["nb"]
+        rules = await self.lab.node_exec(pod["spec"]["nodeName"], "nft", "list", "table", "ip", "kube-proxy")
+        return f"{pod['status']['podIP']} . 6641" in rules.stdout
 
     async def lose_leader(self):
         """Kill NB's leader as a failing node does, and return the seconds until each daemon's label has left it.
