@@ -10,6 +10,7 @@ import contextlib
 import logging
 from pathlib import Path
 
+from ovnbridge_lab.cluster import API_PORT
 from ovnbridge_lab.errors import LabError
 
 from ovnbridge.model import resource as kinds
@@ -34,6 +35,7 @@ async def converge(lab, commands, cluster, deleted):
     """Wait for a cluster from which the objects `deleted` go. Raises CannotContinue."""
     await _until_none(lab, Symptom.NOT_CONVERGED, lambda: _pending_objects(lab, cluster, deleted))
     await _until_none(lab, Symptom.DOCTOR_DISAGREES, lambda: _unexpected_findings(commands, cluster))
+    await _until_none(lab, Symptom.NOT_CONVERGED, lambda: _undelivered_events(lab))
     await _until_none(lab, Symptom.NOT_CONVERGED, lambda: _busy_agents(lab))
     await synchronize(lab)
 
@@ -154,6 +156,20 @@ async def _unexpected_findings(commands, cluster):
         expected = finding["check"] != "drift" and not names.isdisjoint(faulty)
         if finding["severity"] != "note" and not expected:
             problems.append((finding["check"], f"{', '.join(finding['objects'])}: {finding['message']}"))
+    return problems
+
+
+async def _undelivered_events(lab):
+    """Return the API server's connections with unacknowledged data.
+
+    After a node is reconnected, TCP delays its watch events until the next retransmission. Its agent is idle meanwhile.
+    """
+    sockets = await lab.central_exec("ss", "-Htn", "state", "established", "sport", "=", str(API_PORT))
+    problems = []
+    for line in sockets.stdout.splitlines():
+        _, unacknowledged, _, peer = line.split()
+        if int(unacknowledged):
+            problems.append(("API server", f"{peer} has not acknowledged {unacknowledged} bytes"))
     return problems
 
 

@@ -5,8 +5,9 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import signal
+import uuid
 
-from ovnbridge.model.resource import POD
+from ovnbridge.model.resource import POD, SUBNET
 from tests.combinations.forwarding import Hop
 from tests.combinations.model import GATEWAY_NAMESPACE, NatGateway
 from tests.combinations.steps import FaultKind
@@ -47,6 +48,7 @@ async def injected(testbed, cluster, fault):
             case FaultKind.CUT_NODE:
                 await testbed.shell("fabric", f"ip link set u-{fault.target} nomaster")
                 repairs.push_async_callback(testbed.shell, "fabric", f"ip link set u-{fault.target} master underlay")
+                await _delay_subnet_events(lab)
                 await asyncio.sleep(_OUTAGE_SECONDS)
             case FaultKind.PAUSE_BFD:
                 for peer in testbed.bfd_peers:
@@ -56,6 +58,12 @@ async def injected(testbed, cluster, fault):
             case FaultKind.DELETE_GATEWAY_POD if fault.target in cluster:
                 await _delete_gateway_pod(lab, cluster[fault.target])
         yield
+
+
+async def _delay_subnet_events(lab):
+    """Cause a watch event that the disconnected node cannot receive. TCP then backs off, as in a busy cluster."""
+    annotations = {"example.com/edit": str(uuid.uuid4())}
+    await (await lab.client()).patch(SUBNET, "", "ovn-default", {"metadata": {"annotations": annotations}})
 
 
 async def _delete_gateway_pod(lab, gateway):

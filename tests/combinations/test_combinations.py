@@ -1,14 +1,19 @@
-"""The fixed seeds, in one lab. `python -m tests.combinations --seed SEED` repeats one and reduces its failures."""
+"""The fixed scenarios, in one lab. `python -m tests.combinations --seed SEED` repeats a seed and reduces it."""
 
 from __future__ import annotations
+
+from dataclasses import replace
 
 import pytest
 import pytest_asyncio
 
+from tests.combinations.addresses import Block
 from tests.combinations.fixed_seeds import FIXED_SEEDS
 from tests.combinations.generator import generate
 from tests.combinations.known_faults import KNOWN_FAULTS, known_faults
+from tests.combinations.model import DEFAULT_VPC, Pod, Service, Subnet
 from tests.combinations.runner import Runner
+from tests.combinations.steps import Fault, FaultKind, Put, Step
 
 pytestmark = [pytest.mark.features, pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(900)]
 
@@ -33,3 +38,16 @@ async def test_a_generated_scenario_passes_all_checks(runner, seed):
     assert not fixed, f"remove these from KNOWN_FAULTS, because they no longer occur: {fixed}"
     if seen:
         pytest.xfail("; ".join(sorted(seen)))
+
+
+async def test_a_node_port_follows_a_gateway_change_that_its_node_missed(runner):
+    subnet = Subnet("net020", DEFAULT_VPC, Block("10.33.0.0/24", "fd00:10:33::/112"), nat_outgoing=True)
+    pod = Pod("pod022", subnet.name, 22, "node1")
+    service = Service("service030", subnet.name, 30, pod.app, node_port=30030, local=True)
+    centralized = replace(subnet, gateway_node="node2")
+    steps = [
+        Step((Put(subnet), Put(pod), Put(service))),
+        Step((Put(centralized),), Fault(FaultKind.CUT_NODE, pod.node)),
+    ]
+
+    assert await runner.run(steps) == []
