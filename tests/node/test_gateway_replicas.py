@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import os
+import subprocess
 import threading
 from contextlib import ExitStack, contextmanager, suppress
+from pathlib import Path
 
 import pytest
 from rig import Sandbox as Namespace
@@ -29,7 +31,8 @@ class Pair:
     def __init__(self, stack):
         self.switch, *self.pods = (stack.enter_context(Namespace()) for _ in range(3))
         for link, prefix in (("eth0", "10.0.1"), ("net1", "198.51.100")):
-            self.switch.ip("link", "add", link, "up", "type", "bridge")
+            # A bridge without an address of its own takes a port's, and loses it when that port is cut.
+            self.switch.ip("link", "add", link, "address", "02:00:00:00:00:09", "up", "type", "bridge")
             self.switch.ip("address", "add", f"{prefix}.9/24", "dev", link)
             for number, pod in enumerate(self.pods, 1):
                 peer = f"peer name {link} address 02:00:00:00:00:0{number} netns {pod.name}"
@@ -134,6 +137,32 @@ def configure(pair, index):
     return None
 
 
+def external_cache(pod):
+    """Return the connections that a pod's conntrackd has received, or "" while it does not answer."""
+    for pid in run("ip", "netns", "pids", pod.name).split():
+        with suppress(OSError):  # The process can have ended.
+            command = Path("/proc", pid, "cmdline").read_text().split("\0")
+            if command[0] == "conntrackd":
+                return subprocess.run([*command[:3], "-e"], capture_output=True, text=True, check=False).stdout
+    return ""
+
+
+async def test_a_nat_replica_reports_that_it_is_active_only_when_it_has_the_addresses(pair, monkeypatch):
+    async def slow_commit(_conntrackd):
+        await asyncio.sleep(1)
+        return True
+
+    def is_active():
+        status = configure(pair, 0)
+        return status and status.active
+
+    monkeypatch.setattr(nat_failover, "_COMMIT_SECONDS", 1.0)
+    monkeypatch.setattr(nat_failover.Conntrackd, "commit", slow_commit)
+    with pair.running(0, nat_pod.serve):
+        await until(is_active)
+        assert pair.holders(LAN_IP) == pair.holders(EIP) == [0]
+
+
 async def test_one_nat_replica_holds_the_addresses_and_the_other_gets_its_connections(pair):
     def conntrack(index, *arguments):
         return run("ip", "netns", "exec", pair.pods[index].name, "conntrack", *arguments)
@@ -150,25 +179,9 @@ async def test_one_nat_replica_holds_the_addresses_and_the_other_gets_its_connec
         with pair.running(1, nat_pod.serve):
             await becomes(1, active=False)
             assert pair.holders(LAN_IP) == pair.holders(EIP) == [0]
-            conntrack(
-                0,
-                *[
-                    "-I",
-                    "-p",
-                    "udp",
-                    "-s",
-                    "10.0.1.50",
-                    "-d",
-                    "203.0.113.1",
-                    "--sport",
-                    "5",
-                    "--dport",
-                    "7",
-                    "-t",
-                    "300",
-                ],
-            )
-            await asyncio.sleep(1.5)  # conntrackd sends it asynchronously
+            connection = "-p udp -s 10.0.1.50 -d 203.0.113.1 --sport 5 --dport 7 -t 300"
+            conntrack(0, "-I", *connection.split())
+            await until(lambda: "src=10.0.1.50" in external_cache(pair.pods[1]), "the standby has the connection")
             with pair.cut(0, "eth0", "net1"):
                 await until(lambda: pair.has_learned(LAN_IP, 1) and pair.has_learned(EIP, 1))
                 await until(lambda: "src=10.0.1.50" in conntrack(1, "-L"))

@@ -97,6 +97,7 @@ class NatFailover:
         self._roles_changed = asyncio.Event()
         self._heartbeats = Heartbeats(config.inner, config.outer, self._settings.key, self._input_changed.set)
         self._addresses = FloatingAddresses(config.inner)
+        self._has_addresses = False
         self._conntrackd = Conntrackd()
         self._sync = ConnectionSync(self._conntrackd)
         self._daemon: Restarter[tuple[str, str, str]] = Restarter(lambda ends: self._conntrackd.run(*ends))
@@ -110,6 +111,9 @@ class NatFailover:
             self._settings = config.plan.failover
             self._daemon.follow(_sync_ends(config))
             self._input_changed.set()
+            await self._hold_addresses(moved=False)
+        # A takeover adds the addresses only after the commit, and the status must not report it before.
+        while self._own.active and not self._has_addresses:
             await self._hold_addresses(moved=False)
 
     def status(self) -> ReplicaStatus:
@@ -190,8 +194,9 @@ class NatFailover:
     async def _hold_addresses(self, *, moved: bool) -> None:
         if self._own.active:
             await wait_for_event(self._sync.committed, _COMMIT_SECONDS)
-        to_hold = held_addresses(self._config, active=self._own.active)
-        await self._addresses.follow(to_hold, moved=moved)
+        active = self._own.active
+        await self._addresses.follow(held_addresses(self._config, active=active), moved=moved)
+        self._has_addresses = active
 
 
 def held_addresses(config: ReplicaConfig, *, active: bool) -> dict[str, set[str]]:
