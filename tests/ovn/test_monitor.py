@@ -85,11 +85,13 @@ def test_memory_stays_flat_with_ten_thousand_pods() -> None:
             with monitor(north.remote, south.remote) as (process, port):
                 wait_until(lambda: page(port).count("kube_ovn_logical_switch_port_info{") == PORTS, "a full page", 60)
                 sizes = []
-                for _ in range(12):
+                for _ in range(30):
                     page(port)
                     sizes.append(resident(process.pid))
                 print(f"memory in MiB with {PORTS} ports, by scrape: {sizes}")
-                assert max(sizes[6:]) <= max(sizes[:6]) + 4
+                # A slow refresh continues after the scrape, so only the minimum shows what the monitor keeps.
+                after_warm_up = min(sizes[10:20])
+                assert min(sizes[20:]) <= after_warm_up + 4
                 assert max(sizes) < 200
         finally:
             north.kill()
