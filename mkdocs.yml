@@ -39,6 +39,7 @@ nav:
       - install/hosted.md
       - install/upgrade.md
       - install/migrate-from-kube-ovn.md
+      - install/migrate-by-hand.md
       - install/kube-ovn-values.md
       - install/kube-ovn-manifests.md
       - install/cozystack.md

@@ -1,4 +1,4 @@
-"""What pyproject.toml cannot say: the package also holds the CNI plug-in, compiled here, and the CRDs of manifests/.
+"""What pyproject.toml cannot say: the package also holds the CNI plug-in, compiled here, the CRDs and the chart.
 
 `node/cni/install.py` and the lab look for them in the package when there is no source tree around it.
 The lab and its examples are included if the folder lab/ exists. The container image is built from a copy without it.
@@ -22,7 +22,7 @@ LINUX = sys.platform == "linux"  # elsewhere a controller can run, but no node
 
 
 class BuildPackage(build_py):
-    """Adds the two to what goes into the wheel; an editable installation finds them in the source tree."""
+    """Adds these to what goes into the wheel; an editable installation finds them in the source tree."""
 
     def run(self) -> None:
         super().run()
@@ -33,6 +33,8 @@ class BuildPackage(build_py):
         if "ovnbridge_lab" in PRESENT:  # the lab registers the webhook with the chart's rules
             shutil.copy(ROOT / "manifests" / "webhook.yaml", package / "manifests")
             shutil.copytree(ROOT / "examples", package / "examples", dirs_exist_ok=True)
+        if (ROOT / "charts").is_dir():  # for `ovnbridge migrate`; the image's build has no chart
+            shutil.copytree(ROOT / "charts" / "ovnbridge", package / "chart", dirs_exist_ok=True)
         if LINUX:
             built = Path(self.build_lib).resolve().parent / "cni-shim-for-wheel"
             environment = {name: value for name, value in os.environ.items() if name not in {"MAKEFLAGS", "MAKELEVEL"}}

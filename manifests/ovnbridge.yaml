@@ -1,40 +1,46 @@
-# Rendered from charts/ovnbridge (db99a3e5e6f49a45) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (b93a9d8aa3a90fd0) by `make manifests`; do not edit.
 ---
 apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: kube-ovn-cni
   namespace: kube-system
+automountServiceAccountToken: true
 ---
 apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: ovn
   namespace: kube-system
+automountServiceAccountToken: true
 ---
 apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: ovn-ovs
   namespace: kube-system
+automountServiceAccountToken: true
 ---
 apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: ovn-central
   namespace: kube-system
+automountServiceAccountToken: true
 ---
 apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: kube-ovn-pinger
   namespace: kube-system
+automountServiceAccountToken: true
 ---
 apiVersion: v1
 kind: ServiceAccount
 metadata:
   name: kube-ovn-webhook
   namespace: kube-system
+automountServiceAccountToken: true
 ---
 apiVersion: v1
 kind: ConfigMap
@@ -6766,6 +6772,7 @@ spec:
       priorityClassName: system-node-critical
       nodeSelector: {kubernetes.io/os: linux}
       serviceAccountName: kube-ovn-cni
+      automountServiceAccountToken: true
       containers:
         - name: cni
           image: localhost/ovnbridge/ovnbridge:0.3.0
@@ -6852,6 +6859,7 @@ spec:
             nodeSelectorTerms:
               - matchExpressions: [{key: "node-role.kubernetes.io/control-plane", operator: Exists}]
       serviceAccountName: ovn-central
+      automountServiceAccountToken: true
       terminationGracePeriodSeconds: 10
       initContainers:
         - name: owner
@@ -7097,6 +7105,7 @@ spec:
       priorityClassName: system-node-critical
       nodeSelector: {"kubernetes.io/os":"linux"}
       serviceAccountName: ovn-ovs
+      automountServiceAccountToken: true
       terminationGracePeriodSeconds: 10
       containers:
         - name: controller
@@ -7253,6 +7262,7 @@ spec:
       securityContext: {seLinuxOptions: {type: spc_t}}      
       nodeSelector: {kubernetes.io/os: linux}
       serviceAccountName: kube-ovn-pinger
+      automountServiceAccountToken: true
       containers:
         - name: pinger
           image: localhost/ovnbridge/ovnbridge:0.3.0
@@ -7324,6 +7334,7 @@ spec:
       enableServiceLinks: true
       priorityClassName: system-cluster-critical
       serviceAccountName: ovn
+      automountServiceAccountToken: true
       affinity:
         nodeAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
@@ -7444,6 +7455,7 @@ spec:
             nodeSelectorTerms:
               - matchExpressions: [{key: "node-role.kubernetes.io/control-plane", operator: Exists}]
       serviceAccountName: kube-ovn-webhook
+      automountServiceAccountToken: true
       containers:
         - name: webhook
           image: localhost/ovnbridge/ovnbridge:0.3.0

@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (db99a3e5e6f49a45) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (b93a9d8aa3a90fd0) by `make manifests`; do not edit.
 # The ServiceAccounts and RBAC permissions of the controller (ovn) and the node agent (kube-ovn-cni), for a cluster
 # whose workloads you deploy yourself. ovnbridge.yaml contains the same objects.
 ---
@@ -7,6 +7,7 @@ kind: ServiceAccount
 metadata:
   name: ovn
   namespace: kube-system
+automountServiceAccountToken: true
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
@@ -154,6 +155,7 @@ kind: ServiceAccount
 metadata:
   name: kube-ovn-cni
   namespace: kube-system
+automountServiceAccountToken: true
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole

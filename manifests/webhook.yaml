@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (db99a3e5e6f49a45) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (b93a9d8aa3a90fd0) by `make manifests`; do not edit.
 # The ServiceAccount, RBAC permissions, Service and configuration of the webhook, for a Deployment of your own.
 # Its pods need the label app=kube-ovn-webhook, this ServiceAccount and the command `ovnbridge --role=webhook`, which
 # listens on port 8443. ovnbridge.yaml contains these objects and a Deployment.
@@ -8,6 +8,7 @@ kind: ServiceAccount
 metadata:
   name: kube-ovn-webhook
   namespace: kube-system
+automountServiceAccountToken: true
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole

@@ -126,6 +126,11 @@ ovnbridge:
   # `standard` runs ovn-central as a DaemonSet with a container for each daemon. `kube-ovn` runs a Deployment with one
   # container and a fixed list of members, for programs that expect that. See docs/operations/databases.md
   centralLayout: standard
+  # `kube-ovn` gives the containers of the controller, the agent, the monitor, the webhook and the speaker the names
+  # that they have in Kube-OVN, for scripts that use `kubectl logs -c` or `exec -c`.
+  containerNames: standard
+  # Further flags of a role, for those that no value sets. See docs/reference/flags.md
+  extraArgs: {controller: [], cni: [], pinger: []}
   # With `dataPlaneOnly` and TLS, the port at which nodes reach SB's relay. 0 means 16642 if SB's port is 6642, and
   # otherwise SB's port plus one.
   relayPort: 0

@@ -17,7 +17,7 @@ from ovnbridge.model import address
 from ovnbridge.model.crd.base import shorten
 from ovnbridge.model.kube import ServiceCIDR
 from ovnbridge.model.names import distributed_group, subnet_node_group
-from ovnbridge.model.ovn import VENDOR
+from ovnbridge.model.vendor import is_marked
 
 _Own = TypeVar("_Own", bound=msgspec.Struct)
 
@@ -265,5 +265,5 @@ def external_id(row: _Row, name: str) -> str:
 
 
 def ours(row: _Row) -> bool:
-    """Return whether a row has the vendor mark, `external_ids:vendor=kube-ovn`."""
-    return external_id(row, "vendor") == VENDOR
+    """Return whether a row has the vendor mark, `external_ids:vendor=kube-ovn`, or is Kube-OVN's from before it."""
+    return is_marked(row.columns)

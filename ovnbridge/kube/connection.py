@@ -10,7 +10,7 @@ import asyncio
 import re
 import socket
 import time
-from collections.abc import AsyncGenerator, Callable, Mapping
+from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
 from contextvars import ContextVar
 from typing import Any, Literal, TypeAlias
 
@@ -26,6 +26,7 @@ from ovnbridge.observe.log import logger
 log = logger(__name__)
 
 Params: TypeAlias = Mapping[str, str | int]
+WebSocket: TypeAlias = "aiohttp.ClientWebSocketResponse[Any]"
 PatchKind: TypeAlias = Literal["merge", "strategic", "json", "apply"]
 
 JSON = "application/json"
@@ -276,6 +277,21 @@ class Connection:
         except (CredentialsError, aiohttp.ClientError, OSError, TimeoutError) as error:
             lost = _unreachable("WATCH", path, error)
             raise lost if begun else self._not_answered(lost) from error
+
+    async def websocket(self, path: str, params: Sequence[tuple[str, str]], protocol: str) -> WebSocket:
+        """Open a WebSocket, which the caller closes. Raises ApiError."""
+        headers: dict[str, str] = {}
+        options = {name: value for name, value in self._options.items() if name != "allow_redirects"}
+        try:
+            await self._credentials.authorize(headers)
+            opened: WebSocket = await self._session.ws_connect(
+                self._credentials.url + path, params=params, headers=headers, protocols=(protocol,), **options
+            )
+        except aiohttp.WSServerHandshakeError as error:
+            raise ApiError(error.status, "Rejected", f"the API server did not connect to {path}") from error
+        except (CredentialsError, aiohttp.ClientError, OSError, TimeoutError) as error:
+            raise _unreachable("GET", path, error) from error
+        return opened
 
     # ---- reachability, logged once for all callers
 

@@ -67,6 +67,7 @@ REPLICA_SET = Resource("apps", "v1", "replicasets", "ReplicaSet", True)
 STATEFUL_SET = Resource("apps", "v1", "statefulsets", "StatefulSet", True)
 DAEMON_SET = Resource("apps", "v1", "daemonsets", "DaemonSet", True)
 JOB = Resource("batch", "v1", "jobs", "Job", True)
+CRON_JOB = Resource("batch", "v1", "cronjobs", "CronJob", True)
 SERVICE_ACCOUNT = Resource("", "v1", "serviceaccounts", "ServiceAccount", True)
 CUSTOM_RESOURCE_DEFINITION = Resource(
     "apiextensions.k8s.io", "v1", "customresourcedefinitions", "CustomResourceDefinition", False

@@ -16,6 +16,7 @@ from ovnbridge.operations import doctor, loading, obstacles, status, sysdump, un
 from ovnbridge.operations.dry_run import dry_run
 from ovnbridge.operations.flows import command as flows_command
 from ovnbridge.operations.formatting import key_text, not_examined
+from ovnbridge.operations.migration import command as migration_command
 from ovnbridge.operations.plans import node as node_report
 from ovnbridge.operations.plans.explain import (
     explain_object,
@@ -92,6 +93,7 @@ def add_commands(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]
     for name in ("plan", "explain", "status", "trace", "doctor", "sysdump"):
         loading.add_namespace(subparsers.choices[name])
     uninstall.add_command(subparsers)
+    migration_command.add_command(subparsers, _runner)
 
 
 def _runner(command: Command) -> Callable[[argparse.Namespace], int]:

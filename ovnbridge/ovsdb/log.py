@@ -29,6 +29,12 @@ def read_log(data: bytes) -> tuple[dict[str, Any], WireTables]:
     return _replayed(iter([(schema, None), *((None, record) for record in records)]))
 
 
+def standalone_record(content: Mapping[str, Any]) -> bytes:
+    """Return a schema or a transaction as a record of a standalone file."""
+    text = msgspec.json.encode(content) + b"\n"
+    return b"%s%d %s\n%s" % (STANDALONE, len(text), hashlib.sha1(text).hexdigest().encode(), text)
+
+
 def _replayed(entries: Iterator[tuple[Any, Any]]) -> tuple[dict[str, Any], WireTables]:
     """Replay (schema, transaction) entries in order. Either part may be None."""
     schema: Any = None

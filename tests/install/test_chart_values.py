@@ -9,8 +9,7 @@ from typing import Any
 import pytest
 import yaml
 
-from ovnbridge.kube.connection import ApiError
-from ovnbridge.operations.uninstall import Uninstaller
+from ovnbridge.operations.installation import parts
 from tests.support.chart import CHART, ROOT, Chart, needs_helm, nested
 
 pytestmark = needs_helm
@@ -59,23 +58,7 @@ def test_the_uninstall_job_runs_the_default_image() -> None:
     assert f"image: {DEFAULT_IMAGE}\n" in (ROOT / "manifests" / "uninstall.yaml").read_text()
 
 
-class EmptyCluster:
-    """An API server without objects, which records the requests to delete."""
-
-    def __init__(self):
-        self.deleted = set()
-
-    async def get(self, *_):
-        raise ApiError(404, "NotFound", "")
-
-    async def list(self, *_, **__):
-        return {"items": []}
-
-    async def delete(self, kind, _namespace, name, **_):
-        self.deleted.add((kind.kind, name))
-
-
-async def test_uninstall_deletes_every_object_of_the_chart_and_the_manifests(chart: Chart) -> None:
+def test_uninstall_knows_every_object_of_the_chart_and_the_manifests(chart: Chart) -> None:
     optional_parts = {
         "ovnbridge": {"console": True, "icServer": True, "flowRecords": "all", "speaker": ["--cluster-as=65000"]},
         "func": {"ENABLE_OVN_IPSEC": True, "ENABLE_IC": True},
@@ -86,9 +69,8 @@ async def test_uninstall_deletes_every_object_of_the_chart_and_the_manifests(cha
     installed = list(chart.render(optional_parts).objects)
     for manifest in ("rbac-beside-kube-ovn.yaml", "monitoring/service-monitor.yaml"):
         installed += filter(None, yaml.safe_load_all((ROOT / "manifests" / manifest).read_text()))
-    cluster = EmptyCluster()
-    await Uninstaller(cluster, "kube-system", print).run()
-    assert {(obj["kind"], obj["metadata"]["name"]) for obj in installed} - cluster.deleted == set()
+    known = {(resource.kind, name) for resource, name in parts.NAMED}
+    assert {(obj["kind"], obj["metadata"]["name"]) for obj in installed} - known == set()
 
 
 def test_values_reach_their_flags(chart: Chart) -> None:

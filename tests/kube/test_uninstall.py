@@ -62,7 +62,8 @@ async def test_nothing_is_left(custom: Connection, left: str) -> None:
     await connection.create(NODE, "", {"metadata": {"name": "n", "labels": {"ovn.kubernetes.io/external-gw": "true"}}})
     await connection.create(SERVICE_ACCOUNT, SYSTEM, {"metadata": {"name": "ovn"}})
     await connection.create(DEPLOYMENT, SYSTEM, workload("kube-ovn-controller", "kube-ovn-controller"))
-    await connection.create(DAEMON_SET, SYSTEM, workload(left, left))
+    for name in (left, "kube-ovn-pinger"):
+        await connection.create(DAEMON_SET, SYSTEM, workload(name, name))
 
     reported: list[str] = []
     pods = asyncio.create_task(clean_when_asked(connection))
@@ -119,13 +120,11 @@ async def test_who_comes_next_finds_pods_and_addresses(custom: Connection, image
     }
     await connection.create(POD, SYSTEM, switch)
 
-    pods = asyncio.create_task(clean_when_asked(connection))
-    await Uninstaller(connection, SYSTEM, print).hand_over()
-    # Kube-OVN's image cannot clean; our agents do it, once their own rules are there.
-    assert pods.done() == ("ovnbridge" in image)
-    pods.cancel()
-    for kind in (DEPLOYMENT, DAEMON_SET):
-        assert (await connection.list(kind, SYSTEM))["items"] == []
+    for _ in range(2):
+        await Uninstaller(connection, SYSTEM, print).hand_over()
+    # Kube-OVN's image cannot clean; our agents do it, once their own rules are there. Our cleaner waits for Kube-OVN's.
+    left = [one for kind in (DEPLOYMENT, DAEMON_SET) for one in (await connection.list(kind, SYSTEM))["items"]]
+    assert [one["metadata"]["name"] for one in left] == ([CLEANER] if "ovnbridge" in image else [])
     assert [one["metadata"]["name"] for one in (await connection.list(POD, SYSTEM))["items"]] == ["ovs-ovn-1"]
     labels = (await connection.get(POD, SYSTEM, "ovs-ovn-1"))["metadata"]["labels"]
     assert labels == {"app": "ovs-ovn"}, "a new DaemonSet of generation 1 would never replace the pod"

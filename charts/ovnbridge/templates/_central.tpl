@@ -164,7 +164,7 @@ volumeMounts:
 {{- end }}
 
 {{- define "central.monitor" -}}
-- name: monitor
+- name: {{ include "containerName" (list . "monitor" "kube-ovn-monitor") }}
   {{- include "container" . | nindent 2 }}
   command: [ovnbridge, --role=monitor]
   args:

@@ -36,6 +36,11 @@ annotations: {{ toJson . }}
 {{- end -}}
 {{- end }}
 
+{{/* A container's name. Arguments: the root context, its standard name, its name in Kube-OVN. */}}
+{{- define "containerName" -}}
+{{ eq (first .).Values.ovnbridge.containerNames "kube-ovn" | ternary (last .) (index . 1) }}
+{{- end }}
+
 {{/* A container's `resources`. The second argument is a section of values.yaml, such as "kube-ovn-cni". */}}
 {{- define "resources" -}}
 {{ pick (get (first .).Values (last .)) "requests" "limits" | toJson }}
@@ -46,7 +51,7 @@ annotations: {{ toJson . }}
 {{ ((get (first .).Values (index . 1) | default dict).metrics).port | default (last .) | int }}
 {{- end }}
 
-{{/* Entries of `args`: how a role serves metrics, and the flags of the table `flags`. The second argument is the role. */}}
+{{/* Entries of `args`: how a role serves metrics, the flags of the table `flags`, and `extraArgs`. The second argument is the role. */}}
 {{- define "flags" -}}
 {{- $root := first . -}}
 - --secure-serving={{ $root.Values.func.SECURE_SERVING }}
@@ -60,6 +65,9 @@ annotations: {{ toJson . }}
 {{- with include "values.text" (include "values.get" (list $root.Values $path) | fromJson).value }}
 - {{ printf "--%s=%s" $flag . | quote }}
 {{- end }}
+{{- end }}
+{{- range get $root.Values.ovnbridge.extraArgs (last .) | default list }}
+- {{ quote . }}
 {{- end }}
 {{- end }}
 

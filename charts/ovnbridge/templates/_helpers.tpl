@@ -143,6 +143,12 @@ ovnbridge/ovn/members.py and ovnbridge/ovn/remotes.py. In a label selector, `key
 {{- end }}
 {{- end }}
 
+{{/* The account of a pod that calls the API. Kube-OVN's accounts have the same names, and mount no token by default. */}}
+{{- define "token" -}}
+serviceAccountName: {{ . }}
+automountServiceAccountToken: true
+{{- end }}
+
 {{/* A ServiceAccount with a ClusterRole. Arguments: the root context, the account, the role, its rules, the component's section. */}}
 {{- define "account" -}}
 {{- $account := index . 1 -}}
@@ -154,6 +160,7 @@ metadata:
   name: {{ $account }}
   {{- $metadata | nindent 2 }}
   namespace: {{ (index . 0).Release.Namespace }}
+automountServiceAccountToken: true
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole

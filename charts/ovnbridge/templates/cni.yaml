@@ -43,9 +43,9 @@ spec:
       hostPID: true  # some container runtimes name a pod's network by the process that has it
       priorityClassName: system-node-critical
       nodeSelector: {kubernetes.io/os: linux}
-      serviceAccountName: kube-ovn-cni
+      {{- include "token" "kube-ovn-cni" | nindent 6 }}
       containers:
-        - name: cni
+        - name: {{ include "containerName" (list . "cni" "cni-server") }}
           {{- include "container" . | nindent 10 }}
           command: [ovnbridge, --role=cni]
           args:

@@ -52,7 +52,7 @@ spec:
       {{- include "movable" . | nindent 6 }}
       affinity:
         {{- include "masters" (list . "controller") | nindent 8 }}
-      serviceAccountName: ovnbridge-console
+      {{- include "token" "ovnbridge-console" | nindent 6 }}
       containers:
         - name: console
           {{- include "container" . | nindent 10 }}

@@ -39,14 +39,14 @@ spec:
     spec:
       {{- include "movable" . | nindent 6 }}
       priorityClassName: system-cluster-critical
-      serviceAccountName: ovn
+      {{- include "token" "ovn" | nindent 6 }}
       affinity:
         {{- include "masters" (list . "controller") | nindent 8 }}
         podAntiAffinity:
           requiredDuringSchedulingIgnoredDuringExecution:
             - {labelSelector: {matchLabels: {app: kube-ovn-controller}}, topologyKey: kubernetes.io/hostname}
       containers:
-        - name: controller
+        - name: {{ include "containerName" (list . "controller" "kube-ovn-controller") }}
           {{- include "container" . | nindent 10 }}
           command: [ovnbridge, --role=controller]
           args:

@@ -91,7 +91,7 @@ spec:
           preferredDuringSchedulingIgnoredDuringExecution:
             - weight: 100
               podAffinityTerm: {labelSelector: {matchLabels: {app: ovn-central}}, topologyKey: kubernetes.io/hostname}
-      serviceAccountName: ovn-central
+      {{- include "token" "ovn-central" | nindent 6 }}
       terminationGracePeriodSeconds: 10
       initContainers:
         {{- include "central.owner" $root | nindent 8 }}

@@ -20,7 +20,7 @@ spec:
       priorityClassName: system-cluster-critical
       affinity:
         {{- include "masters" (list . "ic") | nindent 8 }}
-      serviceAccountName: ovn
+      {{- include "token" "ovn" | nindent 6 }}
       containers:
         - name: ovn-ic-controller
           {{- include "container" . | nindent 10 }}

@@ -20,7 +20,7 @@ spec:
       priorityClassName: system-cluster-critical
       affinity:
         {{- include "masters" (list . "") | nindent 8 }}
-      serviceAccountName: ovn-central
+      {{- include "token" "ovn-central" | nindent 6 }}
       terminationGracePeriodSeconds: 10
       initContainers:
         - name: owner

@@ -85,7 +85,7 @@ spec:
         {{- if $oneContainer }}
         {{- include "central.apart" "ovn-central" | nindent 8 }}
         {{- end }}
-      serviceAccountName: ovn-central
+      {{- include "token" "ovn-central" | nindent 6 }}
       terminationGracePeriodSeconds: 10
       initContainers:
         {{- include "central.owner" . | nindent 8 }}
@@ -131,7 +131,7 @@ spec:
           requiredDuringSchedulingIgnoredDuringExecution:
             - {labelSelector: {matchLabels: {app: ovn-central}}, topologyKey: kubernetes.io/hostname}
         {{- include "central.apart" "kube-ovn-monitor" | nindent 8 }}
-      serviceAccountName: ovn-ovs
+      {{- include "token" "ovn-ovs" | nindent 6 }}
       containers:
         {{- include "central.monitor" . | nindent 8 }}
       volumes:

@@ -17,6 +17,7 @@ spec:
       {{- include "metadata.pod" (list $ (list "ovsOvn") "ovn-controller") | nindent 6 }}
     spec:
       {{- include "switch.pod" . | nindent 6 }}
+      automountServiceAccountToken: true
       terminationGracePeriodSeconds: 10
       containers:
         - name: controller

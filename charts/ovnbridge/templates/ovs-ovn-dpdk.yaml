@@ -39,7 +39,7 @@ spec:
       {{- with $given.affinity }}
       affinity: {{ toJson . }}
       {{- end }}
-      serviceAccountName: ovn-ovs
+      {{- include "token" "ovn-ovs" | nindent 6 }}
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 60
       containers:

@@ -33,7 +33,7 @@ spec:
       {{- include "host files" . | nindent 6 }}
       {{- include "pull secrets" . | indent 6 }}
       nodeSelector: {kubernetes.io/os: linux}
-      serviceAccountName: kube-ovn-pinger
+      {{- include "token" "kube-ovn-pinger" | nindent 6 }}
       containers:
         - name: pinger
           {{- include "container" . | nindent 10 }}

@@ -29,9 +29,9 @@ spec:
       {{- include "of node" $ | nindent 6 }}
       priorityClassName: system-cluster-critical
       {{- include "nodeSelector" $.Values.derived.speakerNodes | nindent 6 }}
-      serviceAccountName: kube-ovn-speaker
+      {{- include "token" "kube-ovn-speaker" | nindent 6 }}
       containers:
-        - name: speaker
+        - name: {{ include "containerName" (list $ "speaker" "kube-ovn-speaker") }}
           {{- include "container" $ | nindent 10 }}
           command: [ovnbridge, --role=speaker]
           args:

@@ -39,9 +39,9 @@ spec:
       priorityClassName: system-cluster-critical
       affinity:
         {{- include "masters" (list . "validatingWebhook") | nindent 8 }}
-      serviceAccountName: kube-ovn-webhook
+      {{- include "token" "kube-ovn-webhook" | nindent 6 }}
       containers:
-        - name: webhook
+        - name: {{ include "containerName" (list . "webhook" "kube-ovn-webhook") }}
           {{- include "container" . | nindent 10 }}
           command: [ovnbridge, --role=webhook]
           args:

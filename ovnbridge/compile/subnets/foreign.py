@@ -18,7 +18,8 @@ from ovnbridge.model import address
 from ovnbridge.model.crd.subnet import SubnetSpec
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.names import annotation, is_ovn
-from ovnbridge.model.ovn import VENDOR, Key
+from ovnbridge.model.ovn import Key
+from ovnbridge.model.vendor import is_marked
 
 EXTERNAL_VPC: Final = annotation("vpc_external")
 """Label of a Vpc that mirrors a router created by another program."""
@@ -99,7 +100,7 @@ def conflicts(reader: Reader, name: str, spec: SubnetSpec) -> Iterator[Fault]:
 
 
 def _is_foreign(row: Mapping[str, Any]) -> bool:
-    return bool((row.get("external_ids") or {}).get("vendor") != VENDOR)
+    return not is_marked(row)
 
 
 def _of_neutron(row: Mapping[str, Any]) -> bool:

@@ -29,6 +29,7 @@ from ovnbridge.operations.formatting import (
 )
 from ovnbridge.operations.plans import corrections
 from ovnbridge.operations.plans.foreign import foreign_entries
+from ovnbridge.operations.plans.successors import successors
 from ovnbridge.operations.sources.files import Notes
 
 NOBODY: Final = "nobody"
@@ -47,6 +48,7 @@ class PlanReport:
         self._obstacles = [*flags, *obstacles.of_objects(state)]
         self._state = state
         self._notes = notes
+        self._successors = successors(state, run) if corrections.taken_over(state) else {}
         self.operations = [self._row_operation(row, change) for row, change in run.changes]
         self.operations += [self._write_operation(kind, key, write) for (kind, key), write in run.writes]
         lines = [_row_line(state, change) for _, change in run.changes]
@@ -58,9 +60,11 @@ class PlanReport:
                 operation["corrected_once"] = why
                 self._corrections.setdefault(why, []).append(line)
             else:
-                self._lines.setdefault(operation["owner"], []).append(line)
+                self._lines.setdefault(operation.get("replaced_by", operation["owner"]), []).append(line)
         self._entries = list(foreign_entries(state))
         self._outcomes: dict[str, Counter[str]] = {}
+        self._shown: dict[str, Counter[str]] = {}
+        """Like `_outcomes`, but a replaced row counts for its successor, under which the text lists it."""
         self._totals: dict[str, Counter[str]] = {"northbound": Counter(), "southbound": Counter()}
         self._foreign: list[dict[str, Any]] = []
         self._classify(run)
@@ -79,16 +83,16 @@ class PlanReport:
         """Return the plan as text."""
         lines: list[str] = []
         for owner in sorted(self._lines):
-            outcomes = self._outcomes.get(owner, Counter())
+            outcomes = self._shown.get(owner, Counter())
             totals = ", ".join(f"{outcomes[kind]} to {kind}" for kind in _KINDS if outcomes[kind])
             lines.append(f"{owner}: {totals}" if totals else f"{owner}:")
             lines += [f"  {line}" for line in self._lines[owner]]
         for why, corrected in sorted(self._corrections.items()):
             lines.append(f"corrected once, with no effect on traffic: {why}")
             lines += [f"  {line}" for line in corrected]
-        quiet = [owner for owner in self._outcomes if owner not in self._lines]
+        quiet = [owner for owner in self._shown if owner not in self._lines]
         if quiet:
-            rows = sum(self._outcomes[owner]["adopt"] for owner in quiet)
+            rows = sum(self._shown[owner]["adopt"] for owner in quiet)
             adopted = f"{_counted(rows, 'row')} of {_counted(len(quiet), 'owner')}"
             lines.append(f"{adopted} adopted as they are")
         lines += self._foreign_lines()
@@ -142,6 +146,8 @@ class PlanReport:
             "table": change.table,
             "key": plain(change.key),
         }
+        if row in self._successors:
+            operation["replaced_by"] = self._successors[row]
         if isinstance(change, Insert):
             operation["columns"] = plain(change.columns)
         elif isinstance(change, Update):
@@ -194,7 +200,9 @@ class PlanReport:
                 )
 
     def _count(self, row: RowKey, outcome: str) -> None:
-        self._outcomes.setdefault(self._owner(row), Counter())[outcome] += 1
+        owner = self._owner(row)
+        self._outcomes.setdefault(owner, Counter())[outcome] += 1
+        self._shown.setdefault(self._successors.get(row, owner), Counter())[outcome] += 1
         self._totals[_target(row[0])][outcome] += 1
 
     def _summary(self, writes: int) -> dict[str, Any]:

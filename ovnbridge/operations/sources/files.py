@@ -235,6 +235,18 @@ def read_manifests(path: Path) -> list[Json]:
     return objects
 
 
+def parse_manifests(data: bytes, origin: str) -> list[Json]:
+    """Return the objects in YAML or JSON text, of any kind and without validation. Raises InputError."""
+    warnings: list[str] = []
+    try:
+        objects = [one for document in _yaml.load_all(data) for one in _objects(document, origin, warnings.append)]
+    except (yaml.YAMLError, ValueError) as error:
+        raise InputError(f"{origin}: {why(error)}") from error
+    if warnings:
+        raise InputError("; ".join(warnings))
+    return [manifest for manifest in objects if "metadata" in manifest]
+
+
 def feed_objects(state: ControllerState, objects: Iterable[Json]) -> list[Malformed]:
     """Put the objects of the kinds that the controller reads into the World. Returns those that cannot be decoded.
 

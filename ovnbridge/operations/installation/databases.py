@@ -1,0 +1,98 @@
+"""Reads and writes NB and SB with the tools in the pods of `ovn-central`, so that a kubeconfig is enough.
+
+Any member of a Raft cluster will do, because a follower passes writes on to its leader.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterable, Sequence
+from typing import Any, Final
+
+from ovnbridge.kube.connection import ApiError
+from ovnbridge.kube.execute import CommandFailed
+from ovnbridge.operations.installation import parts
+from ovnbridge.operations.installation.cluster import Cluster, Json, is_running
+from ovnbridge.ovn.databases import DATABASES, NORTHBOUND, Database
+
+_CLIENT: Final = ("ovsdb-client", "--timeout=240", "--no-leader-only")
+_MAX_TRANSACTION_BYTES: Final = 30_000
+"""A transaction is an argument of the command, and so a part of the request's URL."""
+
+
+def _remote(database: Database) -> str:
+    return f"unix:/var/run/ovn/{database.stem}_db.sock"
+
+
+async def members(cluster: Cluster) -> list[Json]:
+    """Return the running pods of `ovn-central`."""
+    return list(filter(is_running, await parts.pods_of(cluster, *parts.CENTRAL)))
+
+
+async def _in_any_member(cluster: Cluster, *command: str) -> bytes:
+    failure: Exception = CommandFailed("no pod of ovn-central is running")
+    for pod in await members(cluster):
+        try:
+            return await cluster.run(pod, *command)
+        except (ApiError, CommandFailed) as error:
+            failure = error
+    raise failure
+
+
+async def backup(cluster: Cluster, database: Database) -> bytes:
+    """Return a copy of a database, as the content of a standalone file."""
+    return await _in_any_member(cluster, *_CLIENT, "backup", _remote(database), database.name)
+
+
+async def transact(cluster: Cluster, groups: Iterable[Sequence[Json]]) -> None:
+    """Write to NB. The operations of one group are in one transaction."""
+    batch: list[Json] = []
+    size = 0
+    for group in groups:
+        group_size = len(json.dumps(group))
+        if batch and size + group_size > _MAX_TRANSACTION_BYTES:
+            await _commit(cluster, batch)
+            batch = []
+            size = 0
+        batch += group
+        size += group_size
+    if batch:
+        await _commit(cluster, batch)
+
+
+async def _commit(cluster: Cluster, operations: Sequence[Json], database: Database = NORTHBOUND) -> list[Any]:
+    request = json.dumps([database.name, *operations])
+    results: list[Any] = json.loads(await _in_any_member(cluster, *_CLIENT, "transact", _remote(database), request))
+    for result in results:
+        if result and "error" in result:
+            raise CommandFailed(f"{database.name} has rejected a change: {result['error']}: {result.get('details')}")
+    return results
+
+
+async def wait_for_northd(cluster: Cluster) -> None:
+    """Wait until ovn-northd has translated all that NB has now, as `ovn-nbctl --wait=sb sync` does."""
+    row = {"table": "NB_Global", "where": []}
+    raise_number = {"op": "mutate", **row, "mutations": [["nb_cfg", "+=", 1]]}
+    select = {"op": "select", **row, "columns": ["nb_cfg", "sb_cfg"]}
+    wanted = (await _commit(cluster, [raise_number, select]))[1]["rows"][0]["nb_cfg"]
+
+    async def remaining() -> list[str]:
+        reached = (await _commit(cluster, [select]))[0]["rows"][0]["sb_cfg"]
+        return [] if reached >= wanted else ["read the log of ovn-northd in the pods of ovn-central"]
+
+    await cluster.wait("ovn-northd has written SB", remaining)
+
+
+async def compact(cluster: Cluster) -> None:
+    """Rewrite each member's files. An ovsdb-server before 3.2 cannot read a later one's record of a conversion."""
+    for pod in await members(cluster):
+        for database in DATABASES.values():
+            control = f"/var/run/ovn/{database.stem}_db.ctl"
+            await cluster.run(pod, "ovs-appctl", "-T", "120", "-t", control, "ovsdb-server/compact")
+
+
+async def convert(cluster: Cluster, database: Database) -> None:
+    """Convert a database to the schema in the members' image, also if that is the older one."""
+    schema = f"/usr/share/ovn/ovn-{database.kind}.ovsschema"
+    if (await _in_any_member(cluster, *_CLIENT, "needs-conversion", _remote(database), schema)).strip() != b"no":
+        await _in_any_member(cluster, *_CLIENT, "convert", _remote(database), schema)

@@ -1,0 +1,69 @@
+"""Reads and changes the settings of Open vSwitch on each node, through the pods of `ovs-ovn`."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+from collections.abc import Awaitable, Callable, Iterable, Mapping
+from typing import Final, TypeVar
+
+from ovnbridge.operations.installation import parts
+from ovnbridge.operations.installation.cluster import Cluster, Json, is_running
+
+T = TypeVar("T")
+_HOLD: Final = "ovn-match-northd-version"
+"""While this is true, an ovn-controller keeps its flows if ovn-northd has another version."""
+CHANGED_KEYS: Final = (
+    _HOLD,
+    "ovn-version-mismatch",
+    "ovn-enable-lflow-cache",
+    "ovn-monitor-all",
+    "ovn-trim-timeout-ms",
+    "ovn-chassis-mac-mappings",
+)
+"""The external_ids that ovnbridge changes and Kube-OVN does not always write again."""
+_VSCTL: Final = ("ovs-vsctl", "--timeout=30", "--no-wait")
+_MAX_AT_ONCE: Final = 16
+
+
+async def by_node(cluster: Cluster) -> dict[str, Json]:
+    """Return the running pod of `ovs-ovn` on each node."""
+    pods = filter(is_running, await parts.pods_of(cluster, parts.SWITCH))
+    return {pod["spec"]["nodeName"]: pod for pod in pods}
+
+
+async def on_each(pods: Iterable[Json], action: Callable[[Json], Awaitable[T]]) -> dict[str, T]:
+    """Run an action for pods, several at a time, and return the results by node."""
+    limit = asyncio.Semaphore(_MAX_AT_ONCE)
+
+    async def limited(pod: Json) -> tuple[str, T]:
+        async with limit:
+            return pod["spec"]["nodeName"], await action(pod)
+
+    return dict(await asyncio.gather(*map(limited, pods)))
+
+
+async def settings(cluster: Cluster, pod: Json) -> dict[str, str]:
+    """Return the external_ids of a node's Open_vSwitch row."""
+    listed = await cluster.run(pod, *_VSCTL, "--format=json", "--columns=external_ids", "list", "Open_vSwitch")
+    return dict(json.loads(listed)["data"][0][0][1])
+
+
+async def hold_flows(cluster: Cluster) -> None:
+    """Keep each node's ovn-controller from processing the flows of a newer northd. Kube-OVN does so since 1.15.10."""
+
+    async def hold(pod: Json) -> None:
+        await cluster.run(pod, *_VSCTL, "set", "Open_vSwitch", ".", f"external_ids:{_HOLD}=true")
+
+    await on_each((await by_node(cluster)).values(), hold)
+
+
+async def restore(cluster: Cluster, pod: Json, saved: Mapping[str, str]) -> None:
+    """Give `CHANGED_KEYS` their saved values, and remove those that had none."""
+    words: list[str] = []
+    for key in CHANGED_KEYS:
+        if key in saved:
+            words += ["--", "set", "Open_vSwitch", ".", f"external_ids:{key}={json.dumps(saved[key])}"]
+        else:
+            words += ["--", "remove", "Open_vSwitch", ".", "external_ids", key]
+    await cluster.run(pod, *_VSCTL, *words)

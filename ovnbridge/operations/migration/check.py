@@ -1,0 +1,226 @@
+"""`ovnbridge migrate check`: reads a cluster that runs Kube-OVN, and says whether ovnbridge can take it over."""
+
+from __future__ import annotations
+
+import asyncio
+import tempfile
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final
+
+import msgspec
+
+from ovnbridge.features import FEATURES
+from ovnbridge.model.names import abridged
+from ovnbridge.model.resource import NODE
+from ovnbridge.operations import obstacles
+from ovnbridge.operations.dry_run import dry_run
+from ovnbridge.operations.installation import accounts, databases, owners, parts, rows, switches
+from ovnbridge.operations.installation.cluster import Cluster, Json, annotations_of, is_ready, name_of
+from ovnbridge.operations.installation.owners import Owners
+from ovnbridge.operations.installation.parts import Installation
+from ovnbridge.operations.migration import differences, values
+from ovnbridge.operations.migration.differences import Difference
+from ovnbridge.operations.plans.report import PlanReport
+from ovnbridge.operations.sources.files import from_files
+from ovnbridge.ovn.databases import NORTHBOUND, SOUTHBOUND
+from ovnbridge.ovsdb.log import read_log
+from ovnbridge.roles.controller_flags import FLAGS, compile_options
+from ovnbridge.settings import KLOG_FLAGS, parse
+
+_OLDEST_KUBERNETES: Final = 32
+_MAX_DIFFERENCES: Final = 10
+"""With more, the verdict would not fit a screen. The plan's file has all."""
+_BY_HAND: Final = "Follow docs/install/migrate-by-hand.md."
+_GRANT: Final = "ovnbridge.io/allow-databases"
+
+
+class Verdict(msgspec.Struct):
+    """The result of a check. `blockers` and `notes` are sentences, and a blocker says what to do."""
+
+    namespace: str
+    version: str = ""
+    installed_by: str = ""
+    nodes: int = 0
+    blockers: list[str] = []
+    differences: list[Difference] = []
+    notes: list[str] = []
+
+    def lines(self) -> Iterator[str]:
+        """Format the verdict for a terminal."""
+        if self.installed_by:
+            release = f"Kube-OVN {self.version}".rstrip()
+            yield f"{release} runs in {self.namespace} on {self.nodes} nodes, installed by {self.installed_by}."
+        shown = [str(difference) for difference in self.differences[:_MAX_DIFFERENCES]]
+        if hidden := len(self.differences) - len(shown):
+            shown.append(f"{hidden} more, at the top of the plan")
+        sections = {"Blocks the migration": self.blockers, "Will behave differently": shown, "Notes": self.notes}
+        for heading, entries in sections.items():
+            if entries:
+                yield ""
+                yield f"{heading}:"
+                yield from (f"  - {entry}" for entry in entries)
+
+
+class Survey(msgspec.Struct):
+    """All that a check has read. `values` is empty if a blocker has ended it early."""
+
+    verdict: Verdict
+    installation: Installation
+    owners: Owners
+    values: Json = {}
+    plan: str = ""
+    objects: list[Json] = []
+    """The objects that the controller reads."""
+    backups: dict[str, bytes] = {}
+    """The databases by kind."""
+    switch_settings: dict[str, dict[str, str]] = {}
+    kept_permissions: list[Json] = []
+
+
+async def survey(cluster: Cluster, *, gitops_suspended: bool, assumed_version: str) -> Survey:
+    """Check the cluster, and change nothing."""
+    installation = await parts.find(cluster)
+    verdict = Verdict(cluster.namespace, installation.version or assumed_version)
+    found = Survey(verdict, installation, await owners.find(cluster, installation))
+    verdict.blockers += _missing_parts(installation, cluster.namespace)
+    if verdict.blockers:
+        return found
+    nodes = await cluster.items(NODE)
+    switch_pods = await switches.by_node(cluster)
+    verdict.installed_by = str(found.owners)
+    verdict.nodes = len(switch_pods)
+    if problem := parts.too_old(verdict.version):
+        verdict.blockers.append(f"{problem}.")
+    elif not verdict.version:
+        verdict.blockers.append(
+            "The image's tag does not name Kube-OVN's release. Give it, as in --from-version=1.14.5."
+        )
+    if not await databases.members(cluster):
+        verdict.blockers.append("No pod of ovn-central is running. Repair Kube-OVN first.")
+    if verdict.blockers:
+        return found
+    verdict.blockers += await _unhealthy(cluster, nodes)
+    verdict.blockers += _of_owners(found.owners, gitops_suspended=gitops_suspended)
+    found.switch_settings = await switches.on_each(switch_pods.values(), lambda pod: switches.settings(cluster, pod))
+    datapaths = {settings.get("ovn-bridge-datapath-type") for settings in found.switch_settings.values()}
+    derived = values.derive(
+        installation,
+        nodes,
+        has_neighbours=await _other_programs(cluster, found),
+        datapath="netdev" if datapaths == {"netdev"} else "system",
+    )
+    found.values = derived.values
+    verdict.blockers += derived.problems
+    verdict.differences += [
+        Difference(f"flag {flag}", (), "ovnbridge does not know it", "The values leave it out")
+        for flag in derived.unknown_flags
+    ]
+    await _plan(cluster, found, derived.controller_flags)
+    return found
+
+
+def _missing_parts(installation: Installation, namespace: str) -> Iterator[str]:
+    if installation.is_ovnbridge:
+        yield "ovnbridge runs here already. To continue a migration, give the --directory with which it began."
+    elif not all(map(installation.first, (parts.CONTROLLER, parts.AGENT, parts.SWITCH))):
+        yield f"Kube-OVN does not run in the namespace {namespace}. Give --namespace, or a migration's --directory."
+    elif installation.first(parts.CENTRAL[0]) is None:
+        yield f"The databases run outside this cluster. {_BY_HAND}"
+    elif any("persistentVolumeClaim" in volume for volume in _volumes(installation.select(parts.CENTRAL[0])[0])):
+        yield f"The databases are on a PersistentVolume. {_BY_HAND}"
+    elif installation.first(parts.DPDK_SWITCH):
+        yield f"The cluster has DPDK nodes, whose settings this command does not carry over. {_BY_HAND}"
+
+
+def _volumes(workload: Json) -> list[Json]:
+    return list(parts.pod_spec(workload).get("volumes") or ())
+
+
+async def _unhealthy(cluster: Cluster, nodes: list[Json]) -> list[str]:
+    """A node that misses its turn would keep an ovn-controller that processes no change."""
+    blockers = []
+    minor = msgspec.json.decode(await cluster.connection.request("GET", "/version"))["minor"].rstrip("+")
+    if int(minor) < _OLDEST_KUBERNETES:
+        blockers.append(f"ovnbridge's CRDs need Kubernetes 1.{_OLDEST_KUBERNETES}, and this is 1.{minor}. Upgrade it.")
+    if down := [name_of(node) for node in nodes if not is_ready(node)]:
+        blockers.append(f"Node {abridged(down)} is not Ready. Repair or delete it.")
+    elif unready := await parts.unready(cluster, parts.SWITCH, *parts.CENTRAL):
+        blockers.append(f"Kube-OVN is not healthy: {unready[0]}. Repair that first.")
+    return blockers
+
+
+def _of_owners(found: Owners, *, gitops_suspended: bool) -> Iterator[str]:
+    for operator in found.operators:
+        yield f"An operator would restore Kube-OVN from {operator}. Follow docs/install/kube-ovn-manifests.md."
+    for owner in found.gitops:
+        if owner.manifest is None and not gitops_suspended:
+            yield f"{owner} is in another cluster, and would restore Kube-OVN. Suspend it, and give --gitops-suspended."
+
+
+async def _other_programs(cluster: Cluster, found: Survey) -> bool:
+    """Note the programs that depend on Kube-OVN's objects, and return whether there are any."""
+    notes = found.verdict.notes
+    borrowed = await accounts.borrowed(cluster, found.installation)
+    found.kept_permissions = borrowed.copies
+    for account, users in borrowed.users.items():
+        notes.append(f"{abridged(users)} runs as the ServiceAccount {account}, which will keep Kube-OVN's permissions.")
+    others = await accounts.other_workloads(cluster, found.installation)
+    neighbours = [name_of(workload) for workload in others if "ovn" in name_of(workload)]
+    if neighbours:
+        notes.append(f"{abridged(neighbours)} is not part of Kube-OVN, and will stay.")
+    notes += [
+        f"{owner} will be suspended." for owner in found.owners.gitops if owner.manifest and not owner.is_suspended
+    ]
+    return bool(neighbours or borrowed.users.keys() - {"vpc-nat-gw"})
+
+
+async def _read_objects(cluster: Cluster) -> dict[str, list[Json]]:
+    """Return the objects that the controller reads, by kind. An older Kube-OVN lacks some kinds."""
+    objects: dict[str, list[Json]] = {}
+    for kind in FEATURES.kinds:
+        selector = {"fieldSelector": kind.fields} if kind.fields else {}
+        items = await cluster.items(kind.resource, "", **selector)
+        for item in items:
+            item["metadata"].pop("managedFields", None)
+        objects.setdefault(kind.resource.kind, []).extend(items)
+    return objects
+
+
+async def _plan(cluster: Cluster, found: Survey, flags: list[str]) -> None:
+    """Run the controller in memory on a copy of the databases, and add what it would change to the verdict."""
+    verdict = found.verdict
+    objects = await _read_objects(cluster)
+    found.objects = [manifest for items in objects.values() for manifest in items]
+    found.backups = {database.kind: await databases.backup(cluster, database) for database in (NORTHBOUND, SOUTHBOUND)}
+    arguments = [*flags, "--vpc-source-routes=false", f"--pod-namespace={cluster.namespace}"]
+    settings, _ = parse((*FLAGS, *KLOG_FLAGS), arguments, prog="Kube-OVN's controller")
+    with tempfile.TemporaryDirectory() as name:
+        dump, nb, sb = (Path(name, file) for file in ("objects.json", "nb", "sb"))
+        dump.write_bytes(
+            msgspec.json.encode([{"kind": f"{kind}List", "items": items} for kind, items in objects.items()])
+        )
+        nb.write_bytes(await asyncio.to_thread(rows.with_marked_routes, found.backups["nb"]))
+        sb.write_bytes(found.backups["sb"])
+        state, notes = await from_files(dump, nb, sb)
+    run = await dry_run(state, compile_options(settings))
+    report = PlanReport(state, run, notes, obstacles.of_flags(settings))
+    verdict.blockers += [f"ovnbridge cannot read {problem}. Correct or delete it." for problem in notes.problems]
+    if pods := differences.disconnected_pods(run, objects["Pod"]):
+        verdict.blockers.append(f"Pod {abridged(pods)} would lose its address. The plan says why.")
+    unsupported = [*obstacles.of_flags(settings), *obstacles.of_objects(state)]
+    verdict.differences += differences.of_dry_run(state, run)
+    verdict.differences += differences.of_obstacles(one for one in unsupported if one.kind != "ConfigMap")
+    verdict.differences += differences.of_objects(objects)
+    verdict.blockers += _database_clients(found.backups["nb"], objects["Namespace"])
+    if foreign := sum(report.summary["northbound"]["foreign"].values()):
+        verdict.notes.append(f"{foreign} rows of NB belong to other programs, and will stay as they are.")
+    found.plan = "".join(f"{difference}\n" for difference in verdict.differences) + report.text()
+
+
+def _database_clients(northbound: bytes, namespaces: list[Json]) -> Iterator[str]:
+    """ovnbridge's nodes drop the connections of pods to the databases, so Neutron needs a grant beforehand."""
+    switch_rows = read_log(northbound)[1].get("Logical_Switch", {}).values()
+    has_neutron = any(key.startswith("neutron:") for switch in switch_rows for key in rows.ids_of(switch))
+    if has_neutron and not any(_GRANT in annotations_of(namespace) for namespace in namespaces):
+        yield f"Neutron uses NB, and its pods need a grant. Run kubectl annotate namespace ITS-NAMESPACE {_GRANT}=true."

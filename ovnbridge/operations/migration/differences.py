@@ -1,0 +1,179 @@
+"""Finds the objects of a cluster whose traffic ovnbridge treats differently from Kube-OVN.
+
+`docs/reference/differences.md` lists all differences. These are the ones that follow from an object's fields, or from
+the rows and events that a dry run of the controller yields.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from typing import Any, Final, NamedTuple
+
+import msgspec
+
+from ovnbridge.controller import ControllerState
+from ovnbridge.engine.diff import Delete, Insert, Update
+from ovnbridge.engine.items import Event
+from ovnbridge.model.names import abridged
+from ovnbridge.model.unsupported import REASON
+from ovnbridge.operations.dry_run import DryRun
+from ovnbridge.operations.formatting import key_text
+from ovnbridge.operations.installation.cluster import Json, annotations_of, identity, labels_of
+from ovnbridge.operations.obstacles import Obstacle
+
+
+class Difference(msgspec.Struct, frozen=True):
+    """What changes for some objects of a kind, and what the operator can do."""
+
+    kind: str
+    objects: tuple[str, ...]
+    effect: str
+    advice: str
+
+    def __str__(self) -> str:
+        subject = f"{self.kind} {abridged(self.objects)}" if self.objects else self.kind
+        return f"{subject}: {self.effect}. {self.advice}."
+
+
+class _Rule(NamedTuple):
+    kind: str
+    applies: Callable[[Json, Json], object]
+    """Gets an object's spec, and the object."""
+    effect: str
+    advice: str
+
+
+def _has_unlisted_direction(spec: Json, _: Json) -> bool:
+    types = spec.get("policyTypes") or ("Ingress", "Egress")
+    return any(spec.get(direction.lower()) and direction not in types for direction in ("Ingress", "Egress"))
+
+
+def _has_named_port(spec: Json, _: Json) -> bool:
+    rules = (*(spec.get("ingress") or ()), *(spec.get("egress") or ()))
+    return any(isinstance(port.get("port"), str) for rule in rules for port in rule.get("ports") or ())
+
+
+def _limits_egress(spec: Json, _: Json) -> bool:
+    return any(rule.get("remoteAddress") not in ("0.0.0.0/0", "::/0") for rule in spec.get("egressRules") or ())
+
+
+_QUIET_TIME: Final = "Migrate at a quiet time"
+_RULES: Final = (
+    _Rule(
+        "NetworkPolicy",
+        _has_unlisted_direction,
+        "the rules of a direction that policyTypes omits are no longer enforced",
+        "Add the direction",
+    ),
+    _Rule(
+        "NetworkPolicy",
+        _has_named_port,
+        "a named port means each destination pod's own number, not the first pod's",
+        "Check the pods that use another number",
+    ),
+    _Rule(
+        "SecurityGroup",
+        _limits_egress,
+        "egress rules apply after load balancing",
+        "Allow a Service's backends, not its cluster IP",
+    ),
+    _Rule(
+        "Subnet",
+        lambda spec, _: spec.get("enableEcmp") and "," in spec.get("gatewayNode", ""),
+        "a pod can move to another gateway once, which ends its connections to the outside",
+        _QUIET_TIME,
+    ),
+    _Rule(
+        "Subnet",
+        lambda spec, _: spec.get("private"),
+        "policies and ACLs also apply to connections through a node port",
+        "Allow the join subnet in the policies of such backends",
+    ),
+    _Rule(
+        "OvnFip",
+        lambda spec, _: spec.get("type") == "centralized",
+        "the translation moves to the gateway node once",
+        _QUIET_TIME,
+    ),
+    _Rule(
+        "VpcNatGateway",
+        lambda spec, _: True,
+        "traffic that no rule translates is dropped, not forwarded",
+        "Add a rule for each pod that uses the gateway",
+    ),
+    _Rule(
+        "Service",
+        lambda spec, _: spec.get("internalTrafficPolicy") == "Local",
+        "pods reach only the endpoints of their own node",
+        "Check that each node has one",
+    ),
+    _Rule(
+        "Service",
+        lambda _, service: "service.kubernetes.io/service-proxy-name" in labels_of(service),
+        "OVN leaves the Service to the proxy that its label names",
+        "Check that this proxy runs",
+    ),
+)
+
+
+def _key(manifest: Json) -> str:
+    return "/".join(filter(None, identity(manifest)[1:]))
+
+
+def of_objects(objects: Mapping[str, list[Json]]) -> Iterator[Difference]:
+    """Yield the differences that follow from fields. `objects` has the cluster's objects by kind."""
+    for rule in _RULES:
+        affected = [one for one in objects.get(rule.kind, ()) if rule.applies(one.get("spec") or {}, one)]
+        if affected:
+            yield Difference(rule.kind, tuple(map(_key, affected)), rule.effect, rule.advice)
+
+
+def of_obstacles(obstacles: Iterable[Obstacle]) -> Iterator[Difference]:
+    """Yield the settings that lose their effect."""
+    for obstacle in obstacles:
+        if obstacle.objects:
+            yield Difference(obstacle.kind, obstacle.objects, f"{obstacle.setting}: {obstacle.effect}", obstacle.advice)
+        else:
+            yield Difference(f"{obstacle.kind} {obstacle.setting}", (), obstacle.effect, obstacle.advice)
+
+
+def of_dry_run(state: ControllerState, run: DryRun) -> Iterator[Difference]:
+    """Yield the objects that will get a warning, and the router ports whose gateway node changes."""
+    warned: dict[tuple[str, str], dict[str, str]] = {}
+    for kind, key in sorted(state.engine.desired.object_keys()):
+        for item in state.engine.desired.items(kind, key):
+            if isinstance(item, Event) and item.type == "Warning" and item.reason != REASON:
+                warned.setdefault((kind, item.reason), {})[key] = item.message
+    for (kind, reason), messages in warned.items():
+        message = next(iter(messages.values())).rstrip(".")
+        yield Difference(kind, tuple(messages), f"ovnbridge will warn {reason}: {message}", "Correct that first")
+    moved = {
+        key_text(change.key)[: -len("-00000000-0000-0000-0000-000000000000")]
+        for _, change in run.changes
+        if isinstance(change, Update) and change.table == "Gateway_Chassis" and "priority" in change.columns
+    }
+    if moved:
+        effect = "the gateway nodes get another order, which can end translated connections"
+        yield Difference("router port", tuple(sorted(moved)), effect, _QUIET_TIME)
+
+
+def disconnected_pods(run: DryRun, pods: Iterable[Json]) -> list[str]:
+    """Return the running pods that would lose their port or get another address."""
+    running = {_key(pod): pod for pod in pods if pod.get("status", {}).get("phase") == "Running"}
+    affected = set()
+    deleted = {row for row, change in run.changes if isinstance(change, Delete)}
+    deleted -= {row for row, change in run.changes if isinstance(change, Insert)}
+    for key, pod in running.items():
+        _, namespace, name = identity(pod)
+        if ("Logical_Switch_Port", f"{name}.{namespace}") in deleted:
+            affected.add(key)
+    for (kind, key), write in run.writes:
+        if kind == "Pod" and key in running and _changes_address(annotations_of(running[key]), write.body):
+            affected.add(key)
+    return sorted(affected)
+
+
+def _changes_address(annotations: Mapping[str, str], patch: Mapping[str, Any]) -> bool:
+    written = (patch.get("metadata") or {}).get("annotations") or {}
+    addresses = (key for key in annotations if key.endswith(("/ip_address", "/mac_address")))
+    return any(key in written and written[key] != annotations[key] for key in addresses)

@@ -1,0 +1,231 @@
+"""`ovnbridge migrate rollback`: restores Kube-OVN from what `start` has saved, after all of its steps or only some.
+
+The installation comes from the backup, but the databases do not: pods may have started since, and they need their
+ports. NB is converted in place instead. The order mirrors `start`. No ovn-controller of ovnbridge runs from the first
+step on, so each node keeps its flows until Kube-OVN's controller has rewritten NB and the node's turn comes. Each node
+also keeps ovnbridge's rules for egress until Kube-OVN's agent has installed its own.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import functools
+from collections.abc import Callable
+from typing import Final
+
+from ovnbridge.model.resource import (
+    CONFIG_MAP,
+    CUSTOM_RESOURCE_DEFINITION,
+    LEASE,
+    NAMESPACE,
+    NETWORK_POLICY,
+    NODE,
+    POD,
+)
+from ovnbridge.operations.installation import accounts, cleaner, databases, owners, parts, rows, switches
+from ovnbridge.operations.installation.cluster import (
+    FAILURES,
+    Cluster,
+    Json,
+    annotations_of,
+    identity,
+    labels_of,
+    name_of,
+)
+from ovnbridge.operations.installation.hand_over import HandOver, northbound
+from ovnbridge.operations.installation.parts import Installation
+from ovnbridge.operations.migration import chart, nodes, saved, traffic, values
+from ovnbridge.operations.migration.saved import Directory, Journal, Step
+from ovnbridge.ovn.databases import DATABASES
+
+_SET_BY_SERVER: Final = ("uid", "resourceVersion", "creationTimestamp", "generation", "managedFields")
+_NAT_GATEWAY_PODS: Final = "ovn.kubernetes.io/vpc-nat-gw=true"
+_VERSION_MISMATCH: Final = "ovnbridge.io/ovn-version-mismatch"
+
+
+class Rollback:
+    """One run of the command. `report` is called with each line of progress."""
+
+    def __init__(self, cluster: Cluster, directory: Directory, journal: Journal, report: Callable[[str], None]) -> None:
+        self._cluster = cluster
+        self._directory = directory
+        self._journal = journal
+        self._report = report
+        self._kube_ovn = Installation(directory.objects(saved.INSTALLATION), [])
+        self._ovnbridge = Installation(directory.objects(saved.MANIFESTS), [])
+
+    async def run(self) -> list[str]:
+        """Take the remaining steps, and return the connections that differ from the time before `start`."""
+        cluster = self._cluster
+        journal = self._journal
+        if journal.direction == "start":
+            await self._turn_around()
+        steps: list[Step] = [
+            ("stop ovnbridge, except Open vSwitch", self._stop_ovnbridge),
+            ("restore Kube-OVN's objects and databases", self._restore_databases),
+            ("start Kube-OVN's controller", self._restore_controller),
+        ]
+        for node in await nodes.names(cluster, list(journal.switch_settings)):
+            steps.append((f"node {node}", functools.partial(self._change_node, node)))
+        steps.append(("remove what is left of ovnbridge", self._remove_leftovers))
+        steps.append(("give the objects back to their installer", self._restore_owners))
+        await self._directory.perform(journal, steps, self._report)
+        self._report("testing the connections again")
+        await traffic.start_probes(cluster, self._ovnbridge.select(parts.AGENT)[0], str(self._directory.path))
+        changes = await traffic.changes(cluster, journal.traffic)
+        await traffic.stop_probes(cluster)
+        journal.finished = True
+        self._directory.record(journal)
+        return changes
+
+    async def _turn_around(self) -> None:
+        """Decide which GitOps objects to resume. One that the user has resumed may describe ovnbridge by now."""
+        journal = self._journal
+        for owner in journal.owners.gitops:
+            current = await self._cluster.current(owner.manifest) if owner.manifest else None
+            if current is not None and owners.GitOps(owner.kind, owner.name, current).is_suspended:
+                journal.to_resume.append(owner)
+        journal.direction = "rollback"
+        journal.done = []
+        journal.finished = False
+        self._directory.record(journal)
+
+    async def _stop_ovnbridge(self) -> None:
+        """Stop ovnbridge's workloads. Those of Kube-OVN that `start` has not reached keep running."""
+        cluster = self._cluster
+        installed = await parts.find(cluster)
+        if not installed.is_ovnbridge:
+            await self._release_switches(installed)
+            return
+        found = await owners.find(cluster, installed)
+        await owners.disown(cluster, found, await owners.managed_objects(cluster, installed))
+        for owner in found.gitops:
+            self._report(f"  {owner} describes ovnbridge, and stays suspended until you have reverted it")
+        steps = HandOver(cluster, installed, lambda line: self._report(f"  {line}"))
+        await nodes.delete_new_pods(cluster)
+        # The pinger's pods end only while an agent and the controller work, and a rollback must not depend on those.
+        await cluster.delete(*installed.select(parts.PINGER))
+        await steps.stop_writers()
+        await steps.stop_agents()
+        try:
+            await databases.compact(cluster)
+        except FAILURES as error:
+            self._report(f"  the databases were not compacted, which only Kube-OVN 1.12 needs: {error}")
+        await steps.start_cleaner(cleaner.KEEP_PODS)
+        await steps.stop_databases()
+
+    async def _release_switches(self, installed: Installation) -> None:
+        """Wait for what an interrupted step has deleted, so that no old pod runs beside its successor."""
+        missing = [
+            part for part in parts.WORKLOADS if not installed.first(part) and part not in (parts.SWITCH, parts.PINGER)
+        ]
+        steps = HandOver(self._cluster, Installation([], []), self._report)
+        await steps.stop(*missing)
+        switch = installed.first(parts.SWITCH)
+        if switch is None or switch["metadata"].get("deletionTimestamp"):
+            await steps.release_switch_pods()
+
+    async def _restore(self, manifest: Json) -> None:
+        """Write a saved object back, with the record of who has set its fields."""
+        cluster = self._cluster
+        metadata = {key: value for key, value in manifest["metadata"].items() if key not in _SET_BY_SERVER}
+        restored = {**{key: value for key, value in manifest.items() if key != "status"}, "metadata": metadata}
+        if manifest["kind"] in (CONFIG_MAP.kind, NAMESPACE.kind) and await cluster.current(manifest):
+            # `start` has only removed the installer's marks from these, and the user may have edited them since.
+            marks = {"labels": labels_of(manifest), "annotations": annotations_of(manifest)}
+            await cluster.patch(manifest, {"metadata": marks})
+            return
+        await cluster.put(restored)
+        if fields := manifest["metadata"].get("managedFields"):
+            await cluster.patch(manifest, {"metadata": {"managedFields": fields}})
+
+    async def _restore_databases(self) -> None:
+        cluster = self._cluster
+        late = {LEASE.kind, *(kind.kind for kind, _ in parts.ADMISSION)}
+        for manifest in chart.in_order(self._kube_ovn.objects):
+            if not chart.is_workload(manifest) and manifest["kind"] not in late and not _is_revision(manifest):
+                await self._restore(manifest)
+        # ovnbridge's leader no longer renews the Lease, and Kube-OVN would wait until it expires.
+        if not await parts.pods_of(cluster, parts.CONTROLLER):
+            await cluster.delete(*filter(None, [await cluster.find(LEASE, parts.CONTROLLER[1])]))
+        for central in self._kube_ovn.select(*parts.CENTRAL):
+            await self._restore(central)
+
+        async def remaining() -> list[str]:
+            await databases.transact(cluster, rows.for_kube_ovn(await northbound(cluster)))
+            for database in DATABASES.values():
+                await databases.convert(cluster, database)
+            return []
+
+        await cluster.wait("the databases have Kube-OVN's rows and schemas", remaining)
+
+    async def _restore_controller(self) -> None:
+        cluster = self._cluster
+        (switch,) = self._kube_ovn.select(parts.SWITCH)
+        for pod in await parts.pods_of(cluster, parts.SWITCH):  # so that the DaemonSet adopts it, and starts no second
+            await cluster.patch(pod, {"metadata": {"labels": switch["spec"]["selector"]["matchLabels"]}})
+        for workload in filter(chart.is_workload, self._kube_ovn.objects):
+            await self._restore(nodes.held(workload) if workload is switch else workload)
+
+        async def unready() -> list[str]:
+            return [*await parts.unready(cluster, *parts.CENTRAL), *await parts.unready(cluster, parts.CONTROLLER)]
+
+        await cluster.wait("Kube-OVN's databases and controller run", unready)
+        await cluster.wait("Kube-OVN enforces every NetworkPolicy", self._unenforced_policies)
+        await databases.transact(cluster, rows.disguised_leftovers(await northbound(cluster)))
+        await databases.wait_for_northd(cluster)
+
+    async def _unenforced_policies(self) -> list[str]:
+        """Name the policies for which Kube-OVN has no port group yet. It prefixes a name that begins with a digit."""
+        if values.flags_of(self._kube_ovn.select(parts.CONTROLLER)[0]).get("enable-np", "true").lower() != "true":
+            return []
+        policies, tables = await asyncio.gather(self._cluster.items(NETWORK_POLICY, ""), northbound(self._cluster))
+        enforced = rows.enforced_policies(tables)
+        return [
+            f"{namespace}/{name} has no port group"
+            for _, namespace, name in map(identity, policies)
+            if enforced.isdisjoint((f"{namespace}/{name}", f"{namespace}/np{name}"))
+        ]
+
+    async def _change_node(self, node: str) -> None:
+        cluster = self._cluster
+        switch = await nodes.replace_switch(cluster, node, with_ovnbridge=False)
+        if node in self._journal.switch_settings:
+            await switches.restore(cluster, switch, self._journal.switch_settings[node])
+        await nodes.wait_for(cluster, node, parts.AGENT)
+        await cluster.connection.patch(NODE, "", node, {"metadata": {"annotations": {_VERSION_MISMATCH: None}}})
+
+    async def _remove_leftovers(self) -> None:
+        cluster = self._cluster
+        installed = await parts.find(cluster)
+        if await cluster.find(parts.SWITCH[0], cleaner.CLEANER):
+            await cleaner.wait_until_ready(cluster, cleaner.CLEANER, "each node has only Kube-OVN's rules")
+            # ovnbridge's agents have replaced the rules in these pods, and Kube-OVN sets up only a new pod.
+            for pod in await cluster.items(POD, "", labelSelector=_NAT_GATEWAY_PODS):
+                self._report(f"  replacing the NAT gateway's pod {name_of(pod)}, which ends its connections")
+                await cluster.delete(pod)
+            await HandOver(cluster, installed, self._report).stop_cleaner()
+        original = set(map(identity, self._kube_ovn.objects))
+        added = {identity(one): one for one in (*self._ovnbridge.objects, *installed.objects)}
+        for manifest in (manifest for key, manifest in added.items() if key not in original):
+            is_definition = manifest["kind"] == CUSTOM_RESOURCE_DEFINITION.kind
+            if is_definition and await cluster.items(owners.resource_defined_by(manifest), ""):
+                self._report(f"  the CRD {name_of(manifest)} stays, because it has objects")
+            elif manifest["kind"] != LEASE.kind:
+                await cluster.delete(manifest)
+        await cluster.delete(*await accounts.kept(cluster))
+
+    async def _restore_owners(self) -> None:
+        cluster = self._cluster
+        await cluster.delete(*await owners.revisions(cluster, owners.Release(cluster.namespace, chart.RELEASE)))
+        for manifest in (
+            *self._kube_ovn.select(parts.SWITCH, *parts.ADMISSION),
+            *filter(_is_revision, self._kube_ovn.objects),
+        ):
+            await self._restore(manifest)
+        for owner in self._journal.to_resume:
+            await owners.resume(cluster, owner)
+
+
+def _is_revision(manifest: Json) -> bool:
+    return manifest["kind"] == parts.SECRET.kind and labels_of(manifest).get("owner") == "helm"

@@ -1,0 +1,73 @@
+"""Opens TCP connections from the pods of this node, for the traffic test of `ovnbridge migrate`.
+
+Standard input has one line of JSON: `{"node": NAME, "pods": [NAMESPACE/NAME, …], "targets": {NAME: [ADDRESS, PORT]}}`.
+The output has `open`, `refused` or `no answer`, by source and target. A pod that has no port on this node is left out.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import socket
+import subprocess
+import sys
+from collections.abc import Mapping
+from typing import Any, Final
+
+from ovnbridge.node.linux import netns
+
+_SECONDS: Final = 4.0
+"""Enough for two retransmissions of a SYN."""
+_OWN_NAMESPACE: Final = "/proc/self/ns/net"
+
+
+def pod_namespaces() -> dict[str, str]:
+    """Return the network namespace of each pod. The agents of both projects record it in Open vSwitch."""
+    command = ["ovs-vsctl", "--timeout=30", "--format=json", "--columns=external_ids", "list", "Interface"]
+    listed = json.loads(subprocess.run(command, check=True, stdout=subprocess.PIPE).stdout)
+    interfaces = [dict(row[0][1]) for row in listed["data"]]
+    return {
+        f"{ids.get('pod_namespace')}/{ids.get('pod_name')}": ids["pod_netns"]
+        for ids in interfaces
+        if "pod_netns" in ids
+    }
+
+
+async def _outcome(namespace: str, address: str, port: int) -> str:
+    try:
+        with netns.entered(namespace):
+            client = socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET)
+        with client:
+            client.setblocking(False)
+            await asyncio.wait_for(asyncio.get_running_loop().sock_connect(client, (address, port)), _SECONDS)
+    except ConnectionRefusedError:
+        return "refused"
+    except OSError:
+        return "no answer"
+    return "open"
+
+
+async def outcomes(namespaces: Mapping[str, str], targets: Mapping[str, Any]) -> dict[str, dict[str, str]]:
+    """Try each target from each namespace, all at once."""
+
+    async def from_source(namespace: str) -> dict[str, str]:
+        try:
+            results = await asyncio.gather(*(_outcome(namespace, *target) for target in targets.values()))
+        except netns.NamespaceGone:
+            return {}
+        return dict(zip(targets, results, strict=True))
+
+    return dict(zip(namespaces, await asyncio.gather(*map(from_source, namespaces.values())), strict=True))
+
+
+def main() -> None:
+    """Answer the request on standard input."""
+    request = json.loads(sys.stdin.readline())
+    known = pod_namespaces()
+    sources = {f"pod {pod}": known[pod] for pod in request["pods"] if pod in known}
+    sources[f"node {request['node']}"] = _OWN_NAMESPACE
+    print(json.dumps(asyncio.run(outcomes(sources, request["targets"]))))
+
+
+if __name__ == "__main__":
+    main()

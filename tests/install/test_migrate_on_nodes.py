@@ -1,0 +1,177 @@
+"""The migration as the guide gives it, and the way back, on real nodes that begin with Kube-OVN's recorded state.
+
+Pods hold TCP connections to a pod, a Service and a host outside all the while. `pytest -s` prints the command's output.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import json
+import re
+import sys
+
+import pytest
+import recorded_cluster
+from install_harness import IMAGE, NODES, bare_nodes, get, pods_reach_each_other
+
+from ovnbridge.model.resource import POD
+from ovnbridge.operations.installation import parts
+from tests.support import kube_ovn
+from tests.support.chart import CHART, HELM
+from tests.support.waiting import until
+
+pytestmark = [
+    pytest.mark.real_nodes,
+    pytest.mark.slow,
+    pytest.mark.timeout(2400),
+    pytest.mark.skipif(not IMAGE.exists(), reason="no image: make image"),
+    kube_ovn.needs_charts,
+]
+OUTSIDE = "203.0.113.10"
+HELD = {
+    ("app", "a1"): ("10.16.0.9", "10.96.1.1", "10.16.0.5", OUTSIDE),
+    ("app", "a2"): ("10.32.0.50", OUTSIDE),
+    ("blue", "web"): ("10.41.0.11", "10.42.0.10"),
+    ("plant", "sensor"): ("172.29.0.221",),
+}
+"""By client: pods of other nodes, subnets and peered VPCs, a Service, a pod behind a policy, NAT, and a floating IP."""
+HOLD = """
+import http.client, sys, time
+connection = http.client.HTTPConnection(sys.argv[1], timeout=300)
+connection.connect()
+connection.auto_open = 0
+while True:
+    connection.request("GET", "/")
+    connection.getresponse().read()
+    print(time.time(), flush=True)
+    time.sleep(0.5)
+"""
+CONNECT = "import socket, sys; s = socket.socket(); s.settimeout(4); print(s.connect_ex((sys.argv[1], 80)) == 0)"
+START = (f"--helm={HELM}", f"--values={CHART / 'examples' / 'no-kernel-module.yaml'}", f"--outside={OUTSIDE}:80")
+
+
+async def inside(lab, client, *command):
+    return await lab.kubectl("-n", client[0], "exec", client[1], "--", *command, timeout=120)
+
+
+async def connects(lab, client, address):
+    return await inside(lab, client, "python3", "-c", CONNECT, address) == "True\n"
+
+
+async def hold_connections(lab):
+    for client, addresses in HELD.items():
+        for address in addresses:
+            await until(lambda: connects(lab, client, address), f"{client} reaches {address}", 90)  # noqa: B023
+            await inside(lab, client, "sh", "-c", f'python3 -c "$0" {address} > /tmp/{address} 2>&1 &', HOLD)
+
+
+async def assert_connections_live(lab, phase):
+    """Each connection gets another reply. Prints its longest silence."""
+    for client, addresses in HELD.items():
+        for address in addresses:
+            log = await inside(lab, client, "cat", f"/tmp/{address}")
+            assert "Traceback" not in log, f"{client} to {address}: {log[-300:]}"
+            await inside(
+                lab,
+                client,
+                "timeout",
+                "110",
+                "sh",
+                "-c",
+                f"until [ $(wc -l < /tmp/{address}) -gt {log.count(chr(10))} ]; do sleep 1; done",
+            )
+            silence = max(later - earlier for earlier, later in itertools.pairwise(map(float, log.split())))
+            print(f"{phase}: {client[1]} to {address} was silent for at most {silence:.0f} s")
+
+
+async def addresses(cluster):
+    """The address and the restarts of each recorded pod."""
+    pods = [
+        pod for pod in await cluster.items(POD, "") if pod["metadata"]["namespace"] not in ("kube-system", "default")
+    ]
+    return {
+        pod["metadata"]["name"]: (
+            pod["status"]["podIP"],
+            pod["metadata"]["annotations"]["ovn.kubernetes.io/ip_address"],
+            pod["status"]["containerStatuses"][0]["restartCount"],
+        )
+        for pod in pods
+    }
+
+
+async def migrate(lab, *words, kill=False):
+    """Run the command, and return its status and output. With `kill`, each step is killed once, and run again."""
+    options = (f"--kubeconfig={lab.kubeconfig}", f"--directory={lab.directory / 'migration'}")
+    killed = set()
+    while True:
+        process = await asyncio.create_subprocess_exec(
+            sys.executable,
+            "-m",
+            "ovnbridge",
+            "migrate",
+            *words,
+            *options,
+            stdout=asyncio.subprocess.PIPE,
+            stderr=asyncio.subprocess.STDOUT,
+        )
+        output = ""
+        async for line in process.stdout:
+            output += line.decode()
+            print(line.decode(), end="", flush=True)
+            step = re.match(rb"\[\d+/\d+\] (.*)", line)
+            if kill and step and step[1] not in killed:
+                killed.add(step[1])
+                await asyncio.sleep(1)
+                process.kill()
+                break
+        if await process.wait() >= 0:
+            return process.returncode, output
+
+
+async def node_rules(lab, node):
+    tables = json.loads((await lab.node_exec(node, "nft", "-j", "list", "tables")).stdout)["nftables"]
+    has_ours = any(entry.get("table", {}).get("name") == "ovnbridge" for entry in tables)
+    has_theirs = "OVN-POSTROUTING" in (await lab.node_exec(node, "iptables-save", "-t", "nat")).stdout
+    return {name for name, present in (("ovnbridge", has_ours), ("Kube-OVN", has_theirs)) if present}
+
+
+@pytest.mark.parametrize(
+    ("chart", "kill"), [("1.17-kube-ovn", False), ("1.17-kube-ovn-v2", True), ("1.14-kube-ovn", False)]
+)
+async def test_migration_and_rollback_under_traffic(chart, kill):
+    async with bare_nodes("migrate") as lab:
+        cluster = await recorded_cluster.start(lab, chart)
+        before = await addresses(cluster)
+        await hold_connections(lab)
+        assert not await connects(lab, ("db", "sts-0"), "10.32.0.50"), "the policy db/sts"
+
+        status, output = await migrate(lab, "check")
+        assert status == 0, output
+        if chart.startswith("1.14"):
+            status, output = await migrate(lab, "start", *START, "--stop-after=node2")
+            assert status == 0, output
+            await assert_connections_live(lab, "first node")
+        status, output = await migrate(lab, "start", *START, kill=kill)
+        assert status == 0, output
+        await assert_connections_live(lab, "start")
+        assert await addresses(cluster) == before
+        await pods_reach_each_other(lab, "new", "10.16.")
+        assert [await node_rules(lab, node) for node in NODES] == [{"ovnbridge"}] * 2
+
+        assert not await connects(lab, ("db", "sts-0"), "10.32.0.50")
+        await lab.kubectl("-n", "db", "delete", "networkpolicy", "sts")
+        await until(lambda: connects(lab, ("db", "sts-0"), "10.32.0.50"), "the deleted policy stops acting", 60)
+        assert not await connects(lab, ("app", "a2"), "10.16.0.5"), "the policy app/locked"
+
+        status, output = await migrate(lab, "rollback", kill=kill)
+        await assert_connections_live(lab, "rollback")
+        assert await addresses(cluster) == before
+        assert not (await parts.find(cluster)).is_ovnbridge
+        assert [await node_rules(lab, node) for node in NODES] == [{"Kube-OVN"}] * 2
+        assert await connects(lab, ("app", "a1"), OUTSIDE)
+        # The stand-in for Kube-OVN's controller writes no ACL, so only a row of ovnbridge could still drop this.
+        assert status == 2
+        assert "pod app/a2 to pod app/locked (10.16.0.5 port 80): no answer before, open now" in output
+        address = (await get(lab, "pod", "new-node2"))["status"]["podIP"]
+        await inside(lab, ("app", "a1"), "ping", "-c1", "-w20", address)

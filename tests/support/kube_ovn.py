@@ -1,0 +1,188 @@
+"""Installations of Kube-OVN and the recorded cluster, for the tests of `migrate` and `uninstall --keep-pods`."""
+
+from __future__ import annotations
+
+import copy
+import functools
+import gzip
+import json
+import string
+import subprocess
+from pathlib import Path
+
+import pytest
+import yaml
+
+from ovnbridge.ovsdb.log import read_log, standalone_record
+from tests.support.chart import HELM, ROOT
+from tests.support.reference import REFERENCE_FILES
+
+RECORDED = ROOT / "tests" / "data" / "kube-ovn-cluster"
+MEMBERS = {"node1": "172.30.0.101", "node2": "172.30.0.102"}
+CHARTS = (
+    *(f"1.{minor}-kube-ovn" for minor in range(12, 18)),
+    *(f"1.{minor}-kube-ovn-v2" for minor in range(14, 18)),
+)
+CUSTOM_KINDS = (
+    *("Vpc", "ProviderNetwork", "Vlan", "Subnet", "IP", "IPPool", "Vip", "SecurityGroup"),
+    *("OvnEip", "OvnFip", "OvnSnatRule", "OvnDnatRule", "SwitchLBRule"),
+)
+needs_charts = pytest.mark.skipif(
+    not (REFERENCE_FILES / "installations").is_dir(), reason="the objects of Kube-OVN's charts are not available"
+)
+
+
+def load(text):
+    return [document for document in yaml.load_all(text, yaml.CSafeLoader) if document]
+
+
+@functools.cache
+def _definitions():
+    return {
+        one["metadata"]["name"]: one
+        for path in (ROOT / "manifests" / "crds").iterdir()
+        for one in load(path.read_text())
+    }
+
+
+def chart_objects(name, namespace="kube-system"):
+    """What a chart installs. The file has the CRDs' metadata only, and workloads without probes and mounts."""
+    text = (REFERENCE_FILES / "installations" / f"{name}.yaml").read_text()
+    objects = load(text.replace("kube-system", namespace).replace(MEMBERS["node1"], ",".join(MEMBERS.values())))
+    for one in objects:
+        if one["kind"] == "CustomResourceDefinition":
+            one["spec"] = _definitions()[one["metadata"]["name"]]["spec"]
+        elif one["kind"] == "Job":
+            one["spec"]["template"]["spec"].setdefault("restartPolicy", "Never")
+        elif one["kind"] == "RoleBinding" and one["roleRef"]["name"].startswith("extension-"):
+            one["metadata"]["namespace"] = "kube-system"
+    return objects
+
+
+def described_objects(version="1.17.0", namespace="kube-system"):
+    """An installation that was written from a description, so that the short tests need no other project's file."""
+    folder = ROOT / "tests" / "install" / "kube_ovn"
+    variables = {"IMAGE": f"registry.example/kube-ovn:v{version}", "MEMBERS": ",".join(MEMBERS.values())}
+    text = string.Template((folder / "workloads.yaml").read_text()).safe_substitute(variables)
+    objects = json.loads(json.dumps([*load((folder / "rbac.yaml").read_text())[0]["items"], *load(text)[0]["objects"]]))
+    for account in [one for one in objects if one["kind"] == "ServiceAccount"]:
+        name = account["metadata"]["name"]
+        account["automountServiceAccountToken"] = False
+        objects.append(binding(name, f"system:{name}", name, namespace))
+    for one in objects:
+        if not one["kind"].startswith("Cluster"):
+            one["metadata"]["namespace"] = namespace
+    older = [one for name, one in _definitions().items() if not name.startswith("router-lb-rules")]
+    return [*copy.deepcopy(older), *objects]
+
+
+def binding(name, role, account, namespace):
+    return {
+        "apiVersion": "rbac.authorization.k8s.io/v1",
+        "kind": "ClusterRoleBinding",
+        "metadata": {"name": name},
+        "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": role},
+        "subjects": [{"kind": "ServiceAccount", "name": account, "namespace": namespace}],
+    }
+
+
+def workload(kind, name, image, labels, namespace, **pod):
+    template = {"metadata": {"labels": labels}, "spec": {"containers": [{"name": "one", "image": image}], **pod}}
+    spec = {"selector": {"matchLabels": labels}, "template": template}
+    if kind == "CronJob":
+        template["spec"]["restartPolicy"] = "Never"
+        spec = {"schedule": "0 0 1 1 *", "jobTemplate": {"spec": {"template": template}}}
+    group = "batch" if kind == "CronJob" else "apps"
+    return {"apiVersion": f"{group}/v1", "kind": kind, "metadata": {"name": name, "namespace": namespace}, "spec": spec}
+
+
+def cozystack_webhook(namespace):
+    """Cozystack's own webhook has the name of Kube-OVN's, and a Helm release of its own."""
+    name = "kube-ovn-webhook"
+    labels = {"app": name}
+    metadata = {"name": name, "namespace": namespace}
+    image = "registry.example/cozystack/kubeovn-webhook:v1.6.0"
+    return [
+        workload("Deployment", name, image, labels, namespace, serviceAccountName=name),
+        {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": dict(metadata)},
+        {
+            "apiVersion": "v1",
+            "kind": "Service",
+            "metadata": metadata,
+            "spec": {"selector": labels, "ports": [{"port": 443}]},
+        },
+        binding(name, "view", name, namespace),
+    ]
+
+
+def genestack_backup(namespace):
+    """Genestack's job runs `kubectl exec` and `kubectl cp` as Kube-OVN's ServiceAccount."""
+    image = "registry.example/ovn-backup:1"
+    return [workload("CronJob", "ovn-snapshot-cron", image, {"app": "backup"}, namespace, serviceAccountName="ovn")]
+
+
+def helm(kubeconfig, namespace, *words):
+    command = [HELM, *words, f"--kubeconfig={kubeconfig}", f"--namespace={namespace}"]
+    done = subprocess.run(command, capture_output=True, text=True, check=False, timeout=240)
+    assert done.returncode == 0, done.stderr
+    return done.stdout
+
+
+def install_release(kubeconfig, namespace, name, objects, directory: Path):
+    """Install objects as a Helm release."""
+    chart = directory / f"chart-{name}"
+    (chart / "templates").mkdir(parents=True)
+    (chart / "Chart.yaml").write_text(yaml.safe_dump({"apiVersion": "v2", "name": name, "version": "1.0.0"}))
+    (chart / "objects.yaml").write_text("\n---\n".join(map(json.dumps, objects)))
+    (chart / "templates" / "all.yaml").write_text('{{ .Files.Get "objects.yaml" }}')
+    helm(kubeconfig, namespace, "install", name, chart, "--set=origin=test")
+
+
+def recorded_dump():
+    return gzip.decompress((RECORDED / "objects.json.gz").read_bytes())
+
+
+def recorded_objects(*kinds):
+    """The recorded objects of some kinds, without what belongs to the API server that they were read from."""
+    objects = json.loads(recorded_dump())["items"]
+    kept = ("name", "namespace", "labels", "annotations", "finalizers")
+    return [
+        {**one, "metadata": {key: value for key, value in one["metadata"].items() if key in kept}}
+        for kind in kinds
+        for one in objects
+        if one["kind"] == kind
+    ]
+
+
+async def store(cluster, manifest):
+    """Create an object, with its status."""
+    await cluster.put(manifest)
+    if manifest.get("status") and manifest["kind"] not in ("Namespace", "Service", "Vip"):
+        resource = await cluster.resource_of(manifest)
+        place = (resource, manifest["metadata"].get("namespace", ""), manifest["metadata"]["name"])
+        await cluster.connection.patch(*place, {"status": manifest["status"]}, subresource="status")
+
+
+def recorded_southbound():
+    return gzip.decompress((RECORDED / "sb.db.gz").read_bytes())
+
+
+def recorded_northbound(version="1.17"):
+    """The recorded NB. For a release before 1.15, it lacks the marks that Kube-OVN's own upgrade to 1.15 adds."""
+    content = (RECORDED / "nb.db").read_bytes()
+    if int(version.split(".")[1]) >= 15:
+        return content
+    schema, tables = read_log(content)
+    unmarked = (
+        "ACL",
+        "Address_Set",
+        "Port_Group",
+        "Load_Balancer",
+        "Logical_Router_Port",
+        "Logical_Router_Static_Route",
+    )
+    for table in (*unmarked, "NB_Global"):
+        for row in tables[table].values():
+            ids = row.get("external_ids", ["map", []])[1]
+            row["external_ids"] = ["map", [pair for pair in ids if pair[0] not in ("vendor", "kube-ovn-version")]]
+    return standalone_record(schema) + standalone_record(tables)
