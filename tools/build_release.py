@@ -146,10 +146,10 @@ def _set_value(values: str, key: str, value: str) -> str:
 
 
 def build_wheel(processor: build.Processor, files: Path) -> None:
-    """Build the wheel for one architecture. Unlike that of the image, it has the lab and the examples."""
+    """Build the wheel for one architecture. Unlike that of the image, it has the lab, the examples and the chart."""
     with tempfile.TemporaryDirectory() as work:
         source = build.copy_of_source(Path(work, "source"))
-        for name in ("lab/ovnbridge_lab", "examples"):
+        for name in ("lab/ovnbridge_lab", "examples", "charts"):
             shutil.copytree(SOURCE / name, source / name)
         platform = {"CC": processor.compiler, "_PYTHON_HOST_PLATFORM": f"linux-{processor.machine}"}
         command = [*build.PIP, "wheel", "--no-deps", "--no-build-isolation", "-w", str(files), str(source)]

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import resource
 import socket
 import subprocess
 import sys
@@ -62,6 +63,8 @@ async def outcomes(namespaces: Mapping[str, str], targets: Mapping[str, Any]) ->
 
 def main() -> None:
     """Answer the request on standard input."""
+    _, hard_limit = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (hard_limit, hard_limit))  # a sample can have over 1,024 sockets
     request = json.loads(sys.stdin.readline())
     known = pod_namespaces()
     sources = {f"pod {pod}": known[pod] for pod in request["pods"] if pod in known}

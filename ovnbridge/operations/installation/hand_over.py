@@ -46,7 +46,7 @@ class HandOver:
         await self._cluster.wait("their pods are gone", remaining)
 
     async def stop_pinger(self) -> None:
-        """Stop the pinger. This comes first: its pods use the pod network, so they can end only while the agents run."""
+        """Stop the pinger. Its pods use the pod network, so they can end only while the agents run."""
         await self.stop(parts.PINGER)
 
     async def stop_writers(self) -> None:
