@@ -12,6 +12,8 @@ from types import ModuleType
 
 import pytest
 
+from tests.support.chart import HELM
+
 ROOT = Path(__file__).parents[2]
 
 
@@ -171,3 +173,6 @@ def test_lab_runs_an_example_after_pip_install_from_git() -> None:
             assert done.returncode == 0, done.stdout + done.stderr
         data = {path.name for path in Path(work).glob("venv/lib/*/site-packages/ovnbridge_lab/**/*")}
         assert {"openapi.json.gz", "dns.yaml"} <= data
+        (chart,) = Path(work).glob("venv/lib/*/site-packages/ovnbridge/chart")  # `ovnbridge migrate` renders it
+        rendered = subprocess.run([HELM, "template", chart], capture_output=True, text=True, check=True).stdout
+        assert "name: subnets.kubeovn.io" in rendered
