@@ -58,8 +58,8 @@ async def assert_no_field_of_kube_ovn(simulation):
         fresh = await simulation.cluster.put(manifest, dry_run=True)
         for field in (stored.keys() | fresh.keys()) - {"metadata", "status"}:
             assert stored.get(field) == fresh.get(field), (manifest["kind"], name_of(manifest), field)
-        managers = {entry["manager"] for entry in stored["metadata"]["managedFields"] if not entry.get("subresource")}
-        assert managers <= {"helm", "kube-controller-manager"}, stored["metadata"]
+        for entry in stored["metadata"]["managedFields"]:  # the controller annotates Services
+            assert entry["manager"] == "helm" or entry.get("subresource") or entry["fieldsV1"].keys() == {"f:metadata"}
 
 
 async def migrate_and_return(simulation):

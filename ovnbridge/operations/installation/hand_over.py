@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from ovnbridge.model.resource import DAEMON_SET, SERVICE
+from ovnbridge.model.resource import DAEMON_SET, LEASE, SERVICE
 from ovnbridge.operations.installation import cleaner, databases, parts, rows
 from ovnbridge.operations.installation.cluster import Cluster, Json
 from ovnbridge.operations.installation.parts import Installation, Part
@@ -53,6 +53,7 @@ class HandOver:
         """Stop all that writes to NB. From now on, new pods wait."""
         await self._cluster.delete(*self._installation.select(*parts.ADMISSION))
         await self.stop(*parts.WRITERS)
+        await self._cluster.delete(*self._installation.of_kind(LEASE))  # or the next leader would wait until it expires
 
     async def stop_agents(self) -> None:
         """Stop the agents, and ovn-controller if it has pods of its own."""

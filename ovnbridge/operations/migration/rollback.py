@@ -61,7 +61,9 @@ class Rollback:
         if journal.direction == "start":
             await self._turn_around()
         steps: list[Step] = [
-            ("stop ovnbridge, except Open vSwitch", self._stop_ovnbridge),
+            ("stop ovnbridge, except Open vSwitch", self._stop_ovnbridge)
+            if journal.kube_ovn_stopped
+            else ("wait for the pods that were deleted", self._wait_for_deletions),
             ("restore Kube-OVN's objects and databases", self._restore_databases),
             ("start Kube-OVN's controller", self._restore_controller),
         ]
@@ -91,16 +93,12 @@ class Rollback:
         self._directory.record(journal)
 
     async def _stop_ovnbridge(self) -> None:
-        """Stop ovnbridge's workloads. Those of Kube-OVN that `start` has not reached keep running."""
         cluster = self._cluster
         installed = await parts.find(cluster)
-        if not installed.is_ovnbridge:
-            await self._release_switches(installed)
-            return
         found = await owners.find(cluster, installed)
         await owners.disown(cluster, found, await owners.managed_objects(cluster, installed))
         for owner in found.gitops:
-            self._report(f"  {owner} describes ovnbridge, and stays suspended until you have reverted it")
+            self._report(f"  {owner} stays suspended until you have made it describe Kube-OVN again")
         steps = HandOver(cluster, installed, lambda line: self._report(f"  {line}"))
         await nodes.delete_new_pods(cluster)
         # The pinger's pods end only while an agent and the controller work, and a rollback must not depend on those.
@@ -111,16 +109,15 @@ class Rollback:
             await databases.compact(cluster)
         except FAILURES as error:
             self._report(f"  the databases were not compacted, which only Kube-OVN 1.12 needs: {error}")
-        await steps.start_cleaner(cleaner.KEEP_PODS)
+        await HandOver(cluster, self._ovnbridge, self._report).start_cleaner(cleaner.KEEP_PODS)
         await steps.stop_databases()
 
-    async def _release_switches(self, installed: Installation) -> None:
-        """Wait for what an interrupted step has deleted, so that no old pod runs beside its successor."""
-        missing = [
-            part for part in parts.WORKLOADS if not installed.first(part) and part not in (parts.SWITCH, parts.PINGER)
-        ]
-        steps = HandOver(self._cluster, Installation([], []), self._report)
-        await steps.stop(*missing)
+    async def _wait_for_deletions(self) -> None:
+        """Kube-OVN may be partly stopped. No old pod must run beside its successor, and the rest keeps running."""
+        installed = await parts.find(self._cluster)
+        gone = [part for part in parts.WORKLOADS if not installed.first(part)]
+        steps = HandOver(self._cluster, installed, self._report)
+        await steps.stop(*(part for part in gone if part not in (parts.SWITCH, parts.PINGER)))
         switch = installed.first(parts.SWITCH)
         if switch is None or switch["metadata"].get("deletionTimestamp"):
             await steps.release_switch_pods()
@@ -145,9 +142,6 @@ class Rollback:
         for manifest in chart.in_order(self._kube_ovn.objects):
             if not chart.is_workload(manifest) and manifest["kind"] not in late and not _is_revision(manifest):
                 await self._restore(manifest)
-        # ovnbridge's leader no longer renews the Lease, and Kube-OVN would wait until it expires.
-        if not await parts.pods_of(cluster, parts.CONTROLLER):
-            await cluster.delete(*filter(None, [await cluster.find(LEASE, parts.CONTROLLER[1])]))
         for central in self._kube_ovn.select(*parts.CENTRAL):
             await self._restore(central)
 

@@ -53,6 +53,8 @@ class Journal(msgspec.Struct):
     direction: Literal["start", "rollback"] = "start"
     done: list[str] = []
     finished: bool = False
+    kube_ovn_stopped: bool = False
+    """Whether `start` has come so far that pods of ovnbridge may have run."""
     to_resume: list[GitOps] = []
 
     @property

@@ -189,6 +189,8 @@ class Start:
         await steps.stop_databases()
 
     async def _install(self, journal: Journal, objects: list[Json]) -> None:
+        journal.kube_ovn_stopped = True
+        self._directory.record(journal)
         for manifest in objects:
             is_switch = (manifest["kind"], name_of(manifest)) == (parts.SWITCH[0].kind, parts.SWITCH[1])
             await chart.apply(self._cluster, nodes.held(manifest) if is_switch else manifest, _manager(journal))
