@@ -13,10 +13,11 @@ from ovnbridge.compile.indexes import LOCAL_NODE_PORT_SERVICES, SLICES_BY_SERVIC
 from ovnbridge.compile.options import PROTOCOLS, TIMEOUT, Options, options, unknown
 from ovnbridge.compile.services import health_checks as lb_health
 from ovnbridge.compile.services import topology as service_topology
+from ovnbridge.compile.services import underlay_node_ports
 from ovnbridge.compile.services.permissions import permitted_service, permitted_slice
 from ovnbridge.compile.services.placement import ROUTER_NOTE as ROUTER_NOTE
 from ovnbridge.compile.services.placement import _vpc_exists, reported, vpc_of_service
-from ovnbridge.compile.subnets.view import subnet_view
+from ovnbridge.compile.subnets.view import SubnetView, subnet_view
 from ovnbridge.compile.vpcs import load_balancers as vpc_lb
 from ovnbridge.engine.feature import Feature, Kind, Write
 from ovnbridge.engine.items import Item, Member
@@ -113,10 +114,13 @@ def _port_items(reader: Reader, opts: Options, shared: _Served, port: ServicePor
             yield Member("Load_Balancer", name, "vips", str(Backend(vip, port.port)), entry=backends[family])
     if not served and shared.vpc != opts.cluster_router:
         yield _placeholder(row)
-    if node_port_row := _name_for(shared.node_ports, protocol):
-        if not served:
-            yield _placeholder(node_port_row)
-        yield from service_topology.node_ports(reader, service, port, node_port_row)
+    for balancer in shared.node_ports:
+        if balancer.protocol == protocol:
+            if not served:
+                yield _placeholder(balancer.name)
+            at_nodes = list(service_topology.node_ports(reader, service, port, balancer.name))
+            yield from at_nodes
+            yield from underlay_node_ports.items(reader, balancer, at_nodes)
     if shared.by_node:
         by_node = {vip: shared.by_node[vip] for vip in served if vip in shared.by_node}
         yield from service_topology.entries(reader, service, port, shared.vpc, by_node)
@@ -249,10 +253,24 @@ def extra_load_balancers(reader: Reader, vpc: str) -> frozenset[str]:
 
 def node_load_balancers(reader: Reader) -> frozenset[str]:
     """Return the NodePort load balancers, for the join switch and the default VPC's pod switches. Memoised query."""
-    names: set[str] = set()
+    return frozenset(balancer.name for balancer in reader.query(_all_node_port_balancers))
+
+
+def _all_node_port_balancers(reader: Reader) -> frozenset[vpc_lb.OtherBalancer]:
+    """Memoised query."""
+    balancers: set[vpc_lb.OtherBalancer] = set()
     for key in reader.by(LOCAL_NODE_PORT_SERVICES, ""):
-        names.update(balancer.name for balancer in reader.query(_node_port_balancers, key))
-    return frozenset(names)
+        balancers |= reader.query(_node_port_balancers, key)
+    return frozenset(balancers)
+
+
+def extra_load_balancers_of_switch(reader: Reader, view: SubnetView) -> frozenset[str]:
+    """Return `extra_load_balancers` for one switch. One without a router port has other ones for node ports."""
+    names = reader.query(extra_load_balancers, view.vpc)
+    if view.needs_router or view.vpc != options(reader).cluster_router:
+        return names
+    counterparts = map(underlay_node_ports.counterpart, reader.query(_all_node_port_balancers))
+    return (names - reader.query(node_load_balancers)) | {balancer.name for balancer in counterparts}
 
 
 def _rule_items(

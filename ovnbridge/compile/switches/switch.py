@@ -13,7 +13,7 @@ from ovnbridge.compile.ownership import acl_scope, marked_with, name_of, subnet_
 from ovnbridge.compile.policies import subnet_acls as subnet_acl
 from ovnbridge.compile.rows import marked, router_policy, router_port, uplink_port
 from ovnbridge.compile.services import hairpin as service_hairpin
-from ovnbridge.compile.services.service import extra_load_balancers, node_load_balancers
+from ovnbridge.compile.services.service import extra_load_balancers_of_switch, node_load_balancers
 from ovnbridge.compile.subnets import conflicts as subnet_conflict
 from ovnbridge.compile.subnets import view as subnets
 from ovnbridge.compile.subnets.foreign import _ids_for_neutron, is_external
@@ -118,7 +118,7 @@ def _switch(reader: Reader, view: SubnetView, spec: SubnetSpec, opts: Options) -
         lbs = tuple(reader.query(node_load_balancers))
     if view.enable_lb and opts.enable_lb:
         lbs = (*opts.load_balancer_names(view.vpc), *shards(view.vpc, opts))
-        lbs += tuple(reader.query(extra_load_balancers, view.vpc))
+        lbs += tuple(extra_load_balancers_of_switch(reader, view))
     # An external switch must pass the EIPs on to the router.
     if view.needs_router and (view.enable_lb or view.name == opts.node_switch):
         lbs += tuple(balancer.name for balancer in eip_balancers(reader, view.vpc))
