@@ -237,12 +237,16 @@ async def test_senders_that_began_before_the_service_get_answers(lab):
             await answers(ask, "one", path)
 
 
-async def test_a_rejected_sender_gets_replies_once_the_destination_node_has_an_endpoint(lab):
+async def test_a_rejected_sender_gets_replies_once_the_destination_node_has_an_endpoint(lab, request):
     await manifests.apply(lab, service("asked", "10.96.0.67", "UDP", 30067, externalTrafficPolicy="Local"))
     await label(lab, "two", "asked=yes")
     await reaches(lab, "two", "client", NODE2, 30067, "UDP")
     async with socket_of(lab, "client", NODE1, 30067, "UDP") as ask:
-        assert await ask() == NOBODY
+        if request.node.callspec.params["lab"] == "kube-proxy":  # it rejects no pod
+            await answers(ask, "two", "a pod")
+            await label(lab, "two", "asked-")
+        else:
+            assert await ask() == NOBODY
         await label(lab, "one", "asked=yes")
         await answers(ask, "one", "the same socket")
 

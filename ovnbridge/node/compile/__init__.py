@@ -52,5 +52,5 @@ BUILT_IN: Final[tuple[Feature, ...]] = (
 
 FEATURES: Final = Features(BUILT_IN)
 """The features that every node runs."""
-WITHOUT_KUBE_PROXY: Final = Features((*BUILT_IN, service.FEATURE, service_address.FEATURE))
+WITHOUT_KUBE_PROXY: Final = Features((*BUILT_IN, service.FEATURE, service_address.FEATURE, node_ports.REJECTION))
 """The features of a node that replaces kube-proxy."""

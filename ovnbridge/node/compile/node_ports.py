@@ -2,8 +2,10 @@
 
 The destination node cannot DNAT these and keep the client's address: OVN's router would send the pod's reply straight
 to the client, bypassing the node's conntrack entry. OVN therefore does the DNAT, for pods and for host processes, if
-the node has endpoints (`compile/services/topology.py`). Connections from remote pods that still reach the host are
-rejected.
+the node has endpoints (`compile/services/topology.py`).
+
+A remote pod's connection reaches the host only if the node has none. kube-proxy then leads it to any endpoint, as it
+does under Kube-OVN. Without kube-proxy it is rejected, which is what Kubernetes' tests of Services expect.
 """
 
 from __future__ import annotations
@@ -48,8 +50,6 @@ def _rules(reader: Reader, _: str) -> Iterator[Item]:
     if not options(reader).primary:
         return
     yield nft_set(_PORTS, f"typeof {PORT};")
-    balanced = [subnet_range.cidr for subnet_range in reader.query(ranges) if subnet_range.balanced]
-    yield from interval_sets(_BALANCED, balanced)
     node = this_node(reader)
     host_rules = _host_rules(plan.internal_ips(node) if node else {})
     yield chain("node-ports-asked", host_rules, hook="route output -150")
@@ -58,7 +58,6 @@ def _rules(reader: Reader, _: str) -> Iterator[Item]:
     routed = f'oifname "{NODE_INTERFACE}" meta mark set meta mark & {ALL_BITS ^ _THROUGH_OVN:#x}'
     yield chain("node-ports-routed", [routed], hook="filter postrouting 150")
     yield chain("node-ports-shown", [keep_source], hook="filter postrouting -150")
-    yield chain("node-ports-unserved", _unserved(), hook="filter prerouting -110")
     from_ovn = f'iifname "{NODE_INTERFACE}" ct state new'
     marked = f"ct mark set ct mark | {_FROM_OVN:#x}"
     from_nodes = [f"{from_ovn} {word} saddr @nodes{ending} {marked}" for ending, word in FAMILIES]
@@ -86,6 +85,13 @@ def _host_rules(internal_ips: Mapping[int, str]) -> Iterator[str]:
         if address := internal_ips.get(int(ending)):
             here = f"{word} saddr {address} fib daddr type local"
             yield f"{here} {PORT} @{_PORTS} ct mark set ct mark | {_KEEP_SOURCE:#x}"
+
+
+def _rejection(reader: Reader, _: str) -> Iterator[Item]:
+    if options(reader).primary:
+        balanced = [subnet_range.cidr for subnet_range in reader.query(ranges) if subnet_range.balanced]
+        yield from interval_sets(_BALANCED, balanced)
+        yield chain("node-ports-unserved", _unserved(), hook="filter prerouting -110")
 
 
 def _unserved() -> Iterator[str]:
@@ -124,3 +130,5 @@ FEATURE = Feature(
         Unit("pod-here", "Pod", _pod),
     ),
 )
+REJECTION = Feature(name="node-port-rejection", units=(Unit("node-port-rejection", OPTIONS, _rejection),))
+"""Only for a node that replaces kube-proxy."""

@@ -89,6 +89,8 @@ class Kernel:
             backends = self._topology.backends(service, port, flow.version, self._name)
         if not backends:
             policy = "internalTrafficPolicy" if to_cluster_ip else "externalTrafficPolicy"
+            if not to_cluster_ip and sender is not None and sender.kind == "pod":
+                path = path.limited("kube-proxy leads a pod in its --cluster-cidr to an endpoint on another node")
             yield self._stop(path, f"{name} has {policy} Local, and no endpoint on this node")
             return
         # With policy Local there is no SNAT for external clients, nor for this node's processes at its own node ports.
