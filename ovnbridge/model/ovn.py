@@ -319,6 +319,7 @@ _OVS: Final = (
         own_entries={
             "external_ids": (
                 "ovn-bridge-mappings",
+                "ovn-chassis-mac-mappings",
                 "ovn-encap-csum",
                 "ovn-encap-ip",
                 "ovn-encap-ip-default",

@@ -35,6 +35,8 @@ CARRIED: Final = "provider-carried"
 _LEASED: Final = "provider-leased"
 MAPPINGS: Final = "ovn-bridge-mappings"
 """The key in Open_vSwitch external_ids, and the World table that holds its current entries."""
+MAC_MAPPINGS: Final = "ovn-chassis-mac-mappings"
+"""The same for the MAC addresses that replace a router's own on a physical network. Kube-OVN sets them."""
 _PATCH_PORTS: Final = "PatchPort"
 """The World table with the OpenFlow port numbers of the existing patch ports, by name."""
 
@@ -154,8 +156,19 @@ def mappings(reader: Reader) -> str:
     return ",".join(dict.fromkeys((*stay, *served)))
 
 
-def _entries(row: Mapping[str, Any]) -> tuple[str, ...]:
-    return tuple(filter(None, row["external_ids"].get(MAPPINGS, "").split(",")))
+def mac_mappings(reader: Reader) -> str:
+    """Return the value of `ovn-chassis-mac-mappings`: only entries of unmanaged networks. This is a memoised query."""
+    managed = set(reader.keys("ProviderBridge"))
+    present = reader.get(MAC_MAPPINGS, "") or ()
+    return ",".join(entry for entry in present if entry.partition(":")[0] not in managed)
+
+
+def _entries(row: Mapping[str, Any], key: str = MAPPINGS) -> tuple[str, ...]:
+    return tuple(filter(None, row["external_ids"].get(key, "").split(",")))
+
+
+def _mac_mappings(_uuid: str, _key: Key, row: Mapping[str, Any]) -> tuple[str, Any]:
+    return "", _entries(row, MAC_MAPPINGS)
 
 
 def _bridge_mappings(_uuid: str, _key: Key, row: Mapping[str, Any]) -> tuple[str, Any]:
@@ -241,6 +254,10 @@ FEATURE = Feature(
         Unit("router-mac", "Subnet", _router_mac),
         Unit("pod-mac", "PodPort", _pod_mac),
     ),
-    facts=(Fact("Open_vSwitch", MAPPINGS, _bridge_mappings), Fact("Interface", _PATCH_PORTS, _patch_port)),
+    facts=(
+        Fact("Open_vSwitch", MAPPINGS, _bridge_mappings),
+        Fact("Open_vSwitch", MAC_MAPPINGS, _mac_mappings),
+        Fact("Interface", _PATCH_PORTS, _patch_port),
+    ),
     owns={"Bridge": lambda row: NETWORK in row.columns["external_ids"], STATIC_MAC: lambda row: True},
 )

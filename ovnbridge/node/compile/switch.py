@@ -23,7 +23,7 @@ from ovnbridge.model.resource import NODE, POD, SUBNET
 from ovnbridge.node import plan
 from ovnbridge.node.compile import limits
 from ovnbridge.node.compile.options import DATAPATH, OPTIONS, TUNNEL_ENDS, options, this_node
-from ovnbridge.node.compile.provider_network import MAPPINGS, mappings
+from ovnbridge.node.compile.provider_network import MAC_MAPPINGS, MAPPINGS, mac_mappings, mappings
 from ovnbridge.node.compile.rows import bridge, link, port, switch_settings
 from ovnbridge.node.names import _VHOST_USER, INTEGRATION_BRIDGE, NODE_INTERFACE, pod_of, provider_of
 from ovnbridge.node.plan import Encapsulation
@@ -60,8 +60,9 @@ def _tunnels(reader: Reader, _: str) -> Iterator[Item]:
     if node is not None and encapsulation is not None:
         checksum = options(reader).encap_checksum
         settings = plan.open_vswitch_ids(encapsulation, plan.node_networks(node), checksum=checksum)
-        networks = reader.query(mappings)
-        yield switch_settings(settings | plan.gateway_ids(node) | ({MAPPINGS: networks} if networks else {}))
+        of_networks = {MAPPINGS: reader.query(mappings), MAC_MAPPINGS: reader.query(mac_mappings)}
+        not_empty = {key: value for key, value in of_networks.items() if value}
+        yield switch_settings(settings | plan.gateway_ids(node) | not_empty)
 
 
 def _tunnel_link(reader: Reader, _: str) -> Iterator[Item]:
