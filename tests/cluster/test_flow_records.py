@@ -43,7 +43,7 @@ async def connect(lab: Lab, pairs: set[tuple[str, str]]) -> set[tuple[str, str]]
 
 
 async def flows(lab: Lab, *options: str) -> list[dict]:
-    done = await commands.command(lab, "flows", "-n", "store", "--output=json", *options)
+    done = await commands.command(lab, "flows", "-n", "store", "--output=json", "--traffic=application", *options)
     return [json.loads(line) for line in done.stdout.splitlines()]
 
 

@@ -44,7 +44,8 @@ def wanted_calls():
 
 async def recorded(lab, *options):
     """Return the pairs of workloads or addresses in the flows of the application."""
-    done = await command(lab, "flows", "-n", boutique.NAMESPACE, "--last=1000", "--output=json", *options)
+    selection = ("-n", boutique.NAMESPACE, "--traffic=application", "--last=1000")
+    done = await command(lab, "flows", *selection, "--output=json", *options)
     flows = map(json.loads, done.stdout.splitlines())
     return {tuple(flow[end]["workload"] or flow[end]["address"] for end in ("source", "destination")) for flow in flows}
 

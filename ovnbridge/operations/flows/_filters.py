@@ -93,7 +93,7 @@ FILTERS: Final = (
         _parse_time,
     ),
     Filter("until", "flows up to this time", "TIME", _parse_time),
-    Filter("traffic", "flows of this class (default: application)", choices=(*TRAFFIC, _ALL)),
+    Filter("traffic", "flows of this class (default: application; with --output json, all)", choices=(*TRAFFIC, _ALL)),
 )
 
 

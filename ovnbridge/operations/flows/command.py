@@ -47,6 +47,8 @@ def add_command(subparsers: argparse._SubParsersAction[argparse.ArgumentParser],
     loading.add_options(parser)
 
     async def run(values: argparse.Namespace) -> Stream[Flow]:
+        if values.output == "json" and not values.traffic:
+            values.traffic = "all"  # Programs for 0.2.0 expect every record, and each line names its class.
         wanted = parse_filter(vars(values), "--")
         if values.follow and (values.from_dir is not None or values.flows):
             raise InputError("--follow needs a running cluster: remove it, or --from-dir and --flows")

@@ -71,10 +71,16 @@ def flows(tmp_path, capsys):
     ],
 )
 def test_options_select_flows(flows, options, selected):
-    status, printed, output = flows(options)
+    status, printed, output = flows(f"--traffic application {options}")
     assert (status, printed) == (0, selected)
     assert ("no flow matches" in output.err) == (not selected)
     assert "the records of node1 cover the time from 2026-01-01 09:02:14 UTC" in output.err
+
+
+def test_json_has_probes_as_in_0_2_0_and_text_hides_them(flows, tmp_path, capsys):
+    assert flows("")[1] == [1, 2, 3, 4]
+    assert main(["flows", "--from-dir", str(tmp_path)]) == 0
+    assert len(capsys.readouterr().out.splitlines()) == 3
 
 
 @pytest.mark.parametrize(
