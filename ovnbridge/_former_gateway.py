@@ -20,7 +20,11 @@ from ovnbridge._gateway.nat.wanted import Interfaces, Wanted
 from ovnbridge.model.egress_plan import Plan, Side
 from ovnbridge.model.nat_gateway import ReplicaConfig
 from ovnbridge.node.linux import _commands, _interfaces, packets
+from ovnbridge.observe.log import logger
 
+log = logger(__name__)
+
+ETHER_TYPE = heartbeats.ETHER_TYPE
 Duty = election.Assignment
 Peer = election.Peer
 duty = election.assign

@@ -20,6 +20,7 @@ import msgspec
 
 from ovnbridge.kube.connection import ApiError, Connection
 from ovnbridge.kube.reflector import Reflector
+from ovnbridge.model.grown_tuples import also_unpacks_as
 from ovnbridge.model.kube import Node
 from ovnbridge.model.meta import ObjectMeta
 from ovnbridge.model.names import annotation
@@ -73,6 +74,7 @@ class Pending(Exception):
     """Another program has not signed a request yet."""
 
 
+@also_unpacks_as(3)
 class Issuer(NamedTuple):
     """One kind of node certificate."""
 

@@ -13,10 +13,13 @@ from ovnbridge.interconnect.state import CONFIG
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import ConfigMap
 from ovnbridge.model.resource import CONFIG_MAP, VPC
+from ovnbridge.observe.log import logger
 from ovnbridge.ovn.remotes import TLS_FLAGS, northbound_remotes, remote_problems, southbound_remotes
 from ovnbridge.reactor import KubeSource
 from ovnbridge.roles.shared import Shared
 from ovnbridge.settings import Flag
+
+log = logger(__name__)  # a public name of 0.1.0
 
 FLAGS: Final = (
     Flag("ovn-nb-addr", "", "remotes of this cluster's northbound database", env="OVN_NB_ADDR"),

@@ -12,6 +12,7 @@ from typing import Final
 
 from ovnbridge.features import FEATURES
 from ovnbridge.kube.cache import Cache
+from ovnbridge.observe.log import logger
 from ovnbridge.reactor import KubeSource
 from ovnbridge.roles.controller_flags import FLAGS as CONTROLLER_FLAGS
 from ovnbridge.roles.controller_flags import compile_options, flag_problems
@@ -22,6 +23,8 @@ from ovnbridge.validation import Judge, MalformedReview, answer
 from ovnbridge.validation.review import rejects_deletion
 from ovnbridge.webhook.certificate import serve_with_certificate
 from ovnbridge.webhook.server import AdmissionServer
+
+log = logger(__name__)  # a public name of 0.1.0
 
 _OWN: Final = (
     Flag("port", 8443, "port of the webhook (HTTPS)", int),

@@ -13,6 +13,8 @@ from ovnbridge.model.nat_gateway import DNAT, FIP, SNAT, SYNC_PORT, Plan
 from ovnbridge.node.linux._htb import MAJOR
 
 TABLE: Final = "inet ovnbridge-nat"
+QDISC: Final = MAJOR
+"""The name in 0.2.0."""
 DIRECTIONS: Final = ("ingress", "egress")
 Counters: TypeAlias = Mapping[tuple[str, str], tuple[int, int]]
 """Packets and bytes, by direction and external address."""

@@ -21,12 +21,14 @@ from ovnbridge.ipam import Lease
 from ovnbridge.model._multus import attached_interfaces
 from ovnbridge.model.crd.egress_gateway import VpcEgressGateway
 from ovnbridge.model.egress_plan import GATEWAY_LABEL
+from ovnbridge.model.grown_tuples import also_unpacks_as
 from ovnbridge.model.kube import Pod
 from ovnbridge.model.names import label_value, port_name
 
 _PODS: Final = "egress-pods"
 
 
+@also_unpacks_as(8)
 class Replica(NamedTuple):
     """A gateway pod with both of its addresses. `port` is its switch port in the internal subnet.
 

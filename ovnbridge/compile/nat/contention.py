@@ -33,6 +33,7 @@ from ovnbridge.model import address
 from ovnbridge.model.crd.loadbalancer import RouterLBRule, RouterLBRuleSpec
 from ovnbridge.model.crd.ovn_nat import OvnDnatRule, OvnDnatRuleSpec, OvnEip, OvnFip, OvnFipSpec, OvnSnatRule
 from ovnbridge.model.crd.vpc import Vpc
+from ovnbridge.model.grown_tuples import also_unpacks_as
 from ovnbridge.model.kube import Pod
 from ovnbridge.model.names import annotation
 
@@ -50,6 +51,7 @@ _SNAT = annotation("snat")
 _SUBNET = annotation("logical_switch")
 
 
+@also_unpacks_as(3)
 class User(NamedTuple):
     """An object that uses an external address. Users sort by age."""
 

@@ -12,6 +12,8 @@ from collections.abc import Iterator
 from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
+from ovnbridge.model.grown_tuples import also_unpacks_as
+
 LONGEST_MESSAGE: Final = 4096
 """In bytes. Open vSwitch sends at most about 1,500."""
 MOST_FIELDS: Final = 128
@@ -47,6 +49,7 @@ _ELEMENTS: Final[dict[int, tuple[int, dict[int, str]]]] = {
 """For each information element (RFC 7012), its place in `Sample` and its formats by length."""
 
 
+@also_unpacks_as(10)
 class Sample(NamedTuple):
     """One data record. The addresses are empty for a packet that is not IP.
 
