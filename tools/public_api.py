@@ -4,6 +4,10 @@
     tools/public_api.py check FILE...   print each entry that is no longer offered; exit status 1 if there is one
 
 An entry is one line: a kind, a space, and what is offered. docs/reference/compatibility.md describes the kinds.
+
+Up to 0.3.0, each Python name without a leading underscore was public. In a later release, the public ones are those of
+`ovnbridge.api`, the structs of the CRDs, and the names that an earlier list has. So a new module may have a plain name
+and still change freely.
 """
 
 from __future__ import annotations
@@ -29,6 +33,9 @@ ROOT = Path(__file__).resolve().parent.parent
 DATA = ROOT / "tests" / "compatibility" / "data"
 METRIC = re.compile(r"(ovnbridge|kube_ovn|pinger|rest_client|workqueue)(_[a-z0-9]+){2,}")
 METRIC_CALLS = {"count", "gauge", "observe", "family", "Figure", "Sample"}
+EVERY_PLAIN_NAME = ("996aae9", "13d37ee", "e32779c2", "289ed1ae")
+"""The releases up to 0.3.0."""
+PYTHON_KINDS = ("python", "constant", "tuple", "json")
 P = inspect.Parameter
 
 
@@ -98,17 +105,75 @@ def definitions(body: list[ast.stmt], prefix: str) -> Iterator[str]:
                 yield from definitions(node.body, f"{prefix}{node.name}.")
 
 
+def constants(body: list[ast.stmt]) -> Iterator[str]:
+    """Yield the names without an underscore that a module assigns at its top level."""
+    for node in body:
+        targets: list[ast.expr] = []
+        if isinstance(node, ast.Assign):
+            targets = node.targets
+        elif isinstance(node, ast.AnnAssign) and node.value is not None:
+            targets = [node.target]
+        for target in targets:
+            for part in ast.walk(target):
+                if isinstance(part, ast.Name) and isinstance(part.ctx, ast.Store) and not part.id.startswith("_"):
+                    yield part.id
+
+
+def entries_of(name: str) -> Iterator[str]:
+    """Yield the entries of a function or a class."""
+    value = resolve(name)
+    yield f"python {name}{signature(value)}"
+    if keys := getattr(value, "__struct_encode_fields__", ()):
+        yield f"json {name} {' '.join(keys)}"
+    if isinstance(value, type) and issubclass(value, tuple) and hasattr(value, "_fields"):
+        yield f"tuple {name} {' '.join(value._fields)}"
+
+
 def python_entries(root: Path) -> Iterator[str]:
-    """Yield modules, callables and the JSON keys of structs."""
+    """Yield each module, callable and constant without an underscore."""
     for module, tree in sources(root):
         if "._" in module:
             continue
         yield f"python {module}"
+        yield from (f"constant {module}:{name}" for name in constants(tree.body))
         for name in definitions(tree.body, f"{module}:"):
-            value = resolve(name)
-            yield f"python {name}{signature(value)}"
-            if keys := getattr(value, "__struct_encode_fields__", ()):
-                yield f"json {name} {' '.join(keys)}"
+            yield from entries_of(name)
+
+
+def api_entries() -> Iterator[str]:
+    """Yield what `ovnbridge.api` exports, with the members of its classes and modules."""
+    for exported in resolve("ovnbridge.api:__all__"):
+        name = f"ovnbridge.api:{exported}"
+        value = resolve(name)
+        if inspect.ismodule(value):
+            body = ast.parse(inspect.getsource(value)).body
+            yield from (f"constant {name}.{constant}" for constant in constants(body))
+            members = list(definitions(body, f"{name}."))
+        elif inspect.isclass(value):
+            methods = (member for member, found in vars(value).items() if inspect.isfunction(found))
+            members = [name, *(f"{name}.{method}" for method in methods if not method.startswith("_"))]
+        elif callable(value):
+            members = [name]
+        else:
+            yield f"constant {name}"
+            members = []
+        for member in members:
+            yield from entries_of(member)
+
+
+def name_of(entry: str) -> str:
+    """Return the Python name that an entry is about."""
+    return re.split(r"[ (]", entry)[1]
+
+
+def declared_entries(root: Path) -> Iterator[str]:
+    """Yield the Python entries of a release after 0.3.0."""
+    earlier = (line for file in DATA.glob("api-*.txt") for line in file.read_text().splitlines())
+    released = {name_of(entry) for entry in earlier if entry.startswith(PYTHON_KINDS)}
+    yield from api_entries()
+    for entry in python_entries(root):
+        if name_of(entry) in released or entry.startswith("json ovnbridge.model.crd."):
+            yield entry
 
 
 def literal_entries(root: Path) -> Iterator[str]:
@@ -152,11 +217,24 @@ def flag_entries(root: Path) -> Iterator[str]:
         cli.main([])
     yield from command_entries(parse.call_args.args[0], "ovnbridge")
     points = tomllib.loads((root / "pyproject.toml").read_text())["project"]["entry-points"]
+    for group, targets in points.items():
+        yield from (f"entry-point {group} {name}" for name in targets)
     for role, target in points["ovnbridge.roles"].items():
         for flag in (*cli._COMMON, *resolve(target).flags):
             yield f"flag ovnbridge --role={role} --{flag.name}"
             if flag.env:
                 yield f"variable ovnbridge --role={role} {flag.env}"
+
+
+def unpacks(named_tuple: Any, fields: list[str]) -> bool:
+    """Whether a named tuple starts with these fields, and can be unpacked into as many names."""
+    if list(named_tuple._fields[: len(fields)]) != fields:
+        return False
+    try:
+        exec(f"{', '.join(fields)}, = value", {"value": named_tuple._make(named_tuple._fields)})
+    except ValueError:
+        return False
+    return True
 
 
 def missing(entries: list[str]) -> list[str]:
@@ -170,6 +248,12 @@ def missing(entries: list[str]) -> list[str]:
                 name, bracket, old = rest.partition("(")
                 value = resolve(name)
                 return not bracket or accepts(value, old)
+            if kind == "constant":
+                resolve(rest)
+                return True
+            if kind == "tuple":
+                name, *fields = rest.split()
+                return unpacks(resolve(name), fields)
             if kind == "json":
                 name, *keys = rest.split()
                 return set(keys) <= set(resolve(name).__struct_encode_fields__)
@@ -193,7 +277,8 @@ def checkout(commit: str) -> Iterator[tuple[Path, dict[str, str]]]:
 def record(commit: str) -> None:
     """Run this file with the commit's source on the import path, and save what it lists."""
     with checkout(commit) as (root, environment):
-        command = [sys.executable, __file__, "list", str(root)]
+        scope = "plain-names" if commit in EVERY_PLAIN_NAME else "declared"
+        command = [sys.executable, __file__, "list", scope, str(root)]
         listed = subprocess.run(command, env=environment, stdout=subprocess.PIPE, text=True, check=True).stdout
     (DATA / f"api-{commit}.txt").write_text(listed)
 
@@ -203,9 +288,10 @@ def main() -> int:
     match sys.argv[1:]:
         case ["record", commit]:
             record(commit)
-        case ["list", directory]:
+        case ["list", ("plain-names" | "declared") as scope, directory]:
             root = Path(directory)
-            print(*sorted({*python_entries(root), *literal_entries(root), *flag_entries(root)}), sep="\n")
+            names = python_entries(root) if scope == "plain-names" else declared_entries(root)
+            print(*sorted({*names, *literal_entries(root), *flag_entries(root)}), sep="\n")
         case ["check", *files] if files:
             gone = missing([line for file in files for line in Path(file).read_text().splitlines()])
             sys.stdout.writelines(f"{entry}\n" for entry in gone)

@@ -5,6 +5,8 @@
 The sample holds the Kubernetes objects, the database files of OVN and of each node's Open vSwitch, and the series
 of /metrics. If the release can make them, it also holds a sysdump and the Secrets with certificates. Since format 3,
 further labs add a sysdump of each example in `EXAMPLES`, and a sysdump and the Raft files of the large layout.
+Since format 4, two more add exported flow files and the files of a DPDK node. They need the programs of
+`VARIANT=dpdk tools/with-image-programs`.
 """
 
 from __future__ import annotations
@@ -81,6 +83,40 @@ async def large_layout(package: Any, root: Path, target: Path) -> None:
             shutil.copy(lab.directory / "central" / "etc" / f"{stem}.db", target / f"raft-{stem}.db")
 
 
+async def exported_flows(package: Any, root: Path, target: Path) -> None:
+    """Save the files that the agents export while `web` of the flow records' example is kept from `db`."""
+    options = {"controller_args": ["--flow-records=all"], "cni_args": [f"--flow-export-dir={target / 'flows'}"]}
+    async with package.Lab(f"format{os.getpid()}", nodes=2, **options) as lab:
+        await lab.apply(root / "examples" / "flow-records.yaml")
+        await lab.kubectl("wait", "--for=condition=Available", "deployment", "--all", "-n", "store", timeout=90)
+        await asyncio.sleep(10)  # the agents start to record
+        for client in ("web", "api"):
+            pod = await lab.kubectl("get", "pod", "-n", "store", "-l", f"app={client}", "-o=jsonpath={..metadata.name}")
+            curl = ("curl", "-s", "--noproxy", "*", "-m", "2", "db.store:5432")
+            await lab.exec(pod.split()[0], *curl, namespace="store", check=False)
+        await asyncio.sleep(40)  # the agents write a period every 30 s
+
+
+async def dpdk_node(package: Any, root: Path, target: Path) -> None:
+    """Save the record and the Open vSwitch database of a DPDK node with one vhost-user port."""
+    dpdk = importlib.import_module("ovnbridge_lab._dpdk")
+    name = f"format{os.getpid()}"
+    async with (
+        package.Lab(name, nodes=2, cni_args=dpdk.agent_flags(name)) as lab,
+        dpdk.dpdk_node(lab, "node1", {"pmd-sleep-max": "2000"}),
+    ):
+        await lab.apply(root / "examples" / "multus-lab-crd.yaml")
+        await lab.kubectl("wait", "--for=condition=Established", "crd/network-attachment-definitions.k8s.cni.cncf.io")
+        network = dpdk.network("machines", cidrBlock="10.60.0.0/24")
+        await lab.apply(json.dumps({"apiVersion": "v1", "kind": "List", "items": network}))
+        await dpdk.add_pod(lab, dpdk.pod("guest", "machines", "node1"))
+        await lab.kubectl("-n", "machines", "wait", "--for=condition=Ready", "pod/guest", "--timeout=120s", timeout=130)
+        (target / "dpdk").mkdir()
+        shutil.copy(lab.directory / "node1" / "etc" / "dpdk.json", target / "dpdk")
+        shutil.copy(lab.directory / "node1" / "etc" / "conf.db", root / "dpdk-conf.db")
+        subprocess.run(["ovsdb-tool", "compact", root / "dpdk-conf.db", target / "dpdk" / "conf.db"], check=True)
+
+
 async def certificates(lab: Any, target: Path) -> None:
     """Let the release make its CAs and the databases' certificate, and save the Secrets."""
     from ovnbridge.ovsdb.transport import TlsFiles
@@ -135,6 +171,9 @@ async def run(root: Path, target: Path) -> None:
         for name in EXAMPLES:
             await example(package, root, name, target)
         await large_layout(package, root, target)
+    if (root / "docs" / "guide" / "dpdk.md").exists():
+        await exported_flows(package, root, target)
+        await dpdk_node(package, root, target)
 
 
 def record(commit: str) -> None:
@@ -145,7 +184,7 @@ def record(commit: str) -> None:
         target.mkdir()
         command: list[str | Path] = [sys.executable, Path(__file__).resolve(), root, target]
         subprocess.run(command, cwd=root, env=environment, check=True)
-        for lock in target.glob(".*~lock~"):
+        for lock in target.rglob(".*~lock~"):
             lock.unlink()
         with tarfile.open(DATA / f"stored-{commit}.tar.xz", "w:xz") as archive:
             archive.add(target, ".")

@@ -8,6 +8,7 @@ import json
 import subprocess
 import sys
 import tarfile
+from datetime import datetime
 from pathlib import Path
 from typing import Any
 
@@ -17,15 +18,19 @@ from ovnbridge_lab.api import ApiServer
 from ovnbridge.kube.admission import SECRET
 from ovnbridge.kube.connection import Connection
 from ovnbridge.node.collect import orphans
+from ovnbridge.node.compile import _vhost_user
 from ovnbridge.node.names import pod_of
 from ovnbridge.node.ovs import LocalSwitch
 from ovnbridge.node.switch_keeper import COLUMNS
 from ovnbridge.ovn import store
+from ovnbridge.ovn._dpdk import bridges, record
+from ovnbridge.ovn._local_ovs import vsctl
 from ovnbridge.ovn.databases import NORTHBOUND, SOUTHBOUND
 from ovnbridge.ovn.tools import run
 from ovnbridge.ovsdb.client import Database
 from ovnbridge.ovsdb.transport import TlsFiles, tls_context
 from ovnbridge.roles.certificates import DatabaseCertificates
+from tests.support.dpdk import dpdk_database
 from tests.support.labs import chart_lab
 
 ROOT = Path(__file__).parents[2]
@@ -36,6 +41,8 @@ SINCE_FORMAT_2 = sorted(SAMPLES.keys() - {"996aae9"})
 every_format = pytest.mark.parametrize("sample", sorted(SAMPLES), indirect=True)
 since_format_2 = pytest.mark.parametrize("sample", SINCE_FORMAT_2, indirect=True)
 since_format_3 = pytest.mark.parametrize("sample", sorted(set(SINCE_FORMAT_2) - {"13d37ee"}), indirect=True)
+
+since_format_4 = pytest.mark.parametrize("sample", sorted(set(SINCE_FORMAT_2) - {"13d37ee", "e32779c2"}), indirect=True)
 
 
 @pytest.fixture
@@ -98,6 +105,72 @@ def test_nat_rules_and_gateway_pods_stay(sample: Path, example: str, owner: str)
     assert plan["summary"]["owners"][owner]["adopt"]
 
 
+@since_format_4
+def test_the_annotation_keeps_the_large_layout(sample: Path) -> None:
+    automatic, large, standard = (
+        planned(sample / "large-layout.tar.gz", f"--nb-layout={layout}")["operations"]
+        for layout in ("auto", "large", "standard")
+    )
+    assert automatic == large != standard
+
+
+@since_format_4
+def test_a_vpc_stays_isolated(sample: Path) -> None:
+    """The sample's default Vpc has `default-isolation`, and `shop` has no annotation of its own."""
+    rows = planned(sample / "vpc-nat.tar.gz")["summary"]["owners"]["vpc-isolation shop"]
+    assert rows["adopt"]
+    assert not rows["remove"]
+
+
+@since_format_4
+def test_exported_flows_are_read_whole(sample: Path) -> None:
+    stored = flows_in("".join(file.read_text() for file in (sample / "flows").iterdir()))
+    command = [sys.executable, "-m", "ovnbridge", "flows", "--output=json", "--flows", sample / "flows"]
+    done = subprocess.run(command, capture_output=True, text=True, check=True)
+    printed = flows_in(done.stdout)
+    assert {flow["verdict"] for flow in stored} == {"allowed", "dropped"}
+    assert len(printed) == len(stored)
+    for flow in stored:
+        assert any(contains(later, flow) for later in printed), flow
+    assert "the records of all 2 nodes cover" in done.stderr
+
+
+def flows_in(text: str) -> list[dict[str, Any]]:
+    lines = map(json.loads, text.splitlines())
+    return [line | {"time": datetime.fromisoformat(line["time"])} for line in lines if "coverage" not in line]
+
+
+def contains(later: Any, stored: Any) -> bool:
+    """Whether a JSON value equals a stored one, apart from keys that a later release added."""
+    if isinstance(stored, dict):
+        return all(key in later and contains(later[key], value) for key, value in stored.items())
+    if isinstance(stored, list):
+        return len(later) == len(stored) and all(map(contains, later, stored))
+    return bool(later == stored)
+
+
+@since_format_4
+def test_a_dpdk_node_can_return_to_the_kernel_datapath(sample: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    with dpdk_database(sample / "dpdk", monkeypatch):
+        stored = record.read()
+        assert stored is not None
+        assert (stored.bridge, stored.has_worked, stored.abandoned) == ("br-phy", True, False)
+        assert "dpdk-init" in vsctl("get", "Open_vSwitch", ".", "other_config")
+        bridges.undo(stored, "system")
+        assert "dpdk" not in vsctl("get", "Open_vSwitch", ".", "other_config")
+        assert vsctl("--bare", "--columns=name,datapath_type", "list", "Bridge").split() == ["br-int", "system"]
+
+
+@since_format_4
+async def test_the_agent_keeps_a_vhost_user_port(sample: Path) -> None:
+    (interface,) = (row for row in await interfaces_of(sample / "dpdk" / "conf.db") if pod_of(row["external_ids"]))
+    assert pod_of(interface["external_ids"]) == "machines/guest"
+    assert not orphans([interface], {"machines/guest"}, active=set(), namespace_exists=lambda path: True)
+    wanted = _vhost_user.rows(interface["name"], interface["external_ids"], "")
+    (columns,) = (row.columns for row in wanted if row.table == "Interface")
+    assert (columns["type"], columns["options"]) == (interface["type"], interface["options"])
+
+
 @since_format_3
 def test_raft_files_keep_their_rows(sample: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("OVN_DBDIR", str(sample))
@@ -128,23 +201,28 @@ def test_database_files_keep_their_rows(sample: Path, monkeypatch: pytest.Monkey
         assert {row[column] for row in answer["rows"]} >= {one["metadata"]["name"] for one in items(sample, "ips")}
 
 
-@every_format
-async def test_the_agent_recognises_the_ports_of_its_pods(sample: Path) -> None:
-    pods = items(sample, "pods")
-    owners = {"{namespace}/{name}".format(**pod["metadata"]) for pod in pods if pod["spec"]["nodeName"] == "node1"}
-    socket = sample / "db.sock"
-    arguments = (sample / "node1-conf.db", f"--remote=punix:{socket}", "--unixctl=none")
+async def interfaces_of(file: Path) -> list[Any]:
+    """Return the Interface rows of an Open vSwitch database, as the agent reads them."""
+    socket = file.with_name("db.sock")
+    arguments = (file, f"--remote=punix:{socket}", "--unixctl=none")
     server = await asyncio.create_subprocess_exec("ovsdb-server", *arguments)
     database = Database(name="Open_vSwitch", remotes=[f"unix:{socket}"], columns=COLUMNS, leader_only=False)
     switch = LocalSwitch(database)
     task = asyncio.create_task(database.run())
     try:
         await asyncio.wait_for(switch.synced(), 30)
-        interfaces = list(switch.interfaces())
+        return list(switch.interfaces())
     finally:
         task.cancel()
         server.terminate()
         await server.wait()
+
+
+@every_format
+async def test_the_agent_recognises_the_ports_of_its_pods(sample: Path) -> None:
+    pods = items(sample, "pods")
+    owners = {"{namespace}/{name}".format(**pod["metadata"]) for pod in pods if pod["spec"]["nodeName"] == "node1"}
+    interfaces = await interfaces_of(sample / "node1-conf.db")
     assert owners
     assert {pod_of(row["external_ids"]) for row in interfaces} - {""} == owners
     assert not orphans(interfaces, owners, active=set(), namespace_exists=lambda path: True)
