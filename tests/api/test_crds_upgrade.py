@@ -22,20 +22,16 @@ from crd_rules import CASES
 from ovnbridge.model.crd.codec import Decoder
 from ovnbridge.model.crd.kind_info import KindInfo
 from ovnbridge.model.crd.kinds import KINDS
+from tests.support.kube_ovn_crds import rebuilt
 from tests.support.parity import RECORDINGS
-from tests.support.reference import REFERENCE_FILES
 
 ROOT = Path(__file__).resolve().parent.parent.parent
-REFERENCE = REFERENCE_FILES / "kube-ovn-crds.yaml"
 PARITY = sorted(RECORDINGS.glob("*/k8s.json"))
 CRDS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 COPY = "copy-of-"
 ANY_KIND = pytest.mark.parametrize("info", KINDS.values(), ids=KINDS)
 
-pytestmark = [
-    pytest.mark.asyncio(loop_scope="module"),
-    pytest.mark.skipif(not REFERENCE.exists(), reason=f"no {REFERENCE}: set OVNBRIDGE_SHARED"),
-]
+pytestmark = pytest.mark.asyncio(loop_scope="module")
 
 # Valid values for fields whose type alone does not define them; paths without the kind apply to all kinds.
 VALUES: dict[str, Any] = {
@@ -281,10 +277,9 @@ async def upgraded(backend: Backend) -> AsyncIterator[Upgraded]:
     async with aiohttp.ClientSession() as session:
         cluster = Upgraded(Client(backend, session))
         api = cluster.api
-        for crd in yaml.safe_load_all(REFERENCE.read_text()):
-            if crd:
-                cluster.theirs[crd["spec"]["names"]["kind"]] = crd
-                assert (await api.post(CRDS, crd)).code == 201
+        for kind, info in KINDS.items():
+            cluster.theirs[kind] = rebuilt(info)
+            assert (await api.post(CRDS, cluster.theirs[kind])).code == 201
         for info in KINDS.values():
             await served(api, info)
             for item in cluster.examples(info):

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
+import json
 import subprocess
 import sys
-from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
@@ -17,6 +17,17 @@ from ovnbridge.model.crd.kind_info import KindInfo
 from ovnbridge.model.crd.kinds import KINDS
 from ovnbridge.model.crd.schema import definition, differences, manifests
 from ovnbridge.model.meta import ObjectMeta
+from tests.support.kube_ovn_crds import (
+    DIGESTS,
+    STRICTER,
+    digest,
+    nodes,
+    normalised,
+    published,
+    rebuilt,
+    schemas,
+    version_of,
+)
 from tests.support.reference import REFERENCE_FILES
 
 ROOT = Path(__file__).parents[4]
@@ -24,135 +35,13 @@ REFERENCE = REFERENCE_FILES / "kube-ovn-crds.yaml"
 
 ANY_KIND = pytest.mark.parametrize("info", KINDS.values(), ids=KINDS)
 
-RULES = "x-kubernetes-validations"
-
-# What our schema adds to Kube-OVN's: path → keyword. Each is a rule that Kube-OVN checks in code, or a set of allowed
-# values. Rules are counted (tests/api/crd_rules.py tries each); all other keywords are listed. A status has no
-# additions, so that whatever Kube-OVN writes is accepted.
-ADDRESS = {"maxLength": 49, RULES: 1}
-LOWER_CASE_ADDRESS = {"maxLength": 49, RULES: 2}
-PORT = {"minimum": 0, "maximum": 65535}
-STRICTER: dict[str, dict[str, Any]] = {
-    "Subnet": {RULES: 1},
-    "Subnet.spec": {RULES: 11},
-    # Kube-OVN writes these back; they are columns of `kubectl get`.
-    **{f"Subnet.spec.{name}": {"default": False} for name in ("default", "natOutgoing", "private")},
-    "Subnet.spec.cidrBlock": {"maxLength": 99, RULES: 4},
-    "Subnet.spec.gateway": {"maxLength": 99, RULES: 1},
-    "Subnet.spec.u2oInterconnectionIP": {"maxLength": 99},
-    "Subnet.spec.externalEgressGateway": {"maxLength": 99, RULES: 2},
-    "Subnet.spec.gatewayType": {"enum": ["", "distributed", "centralized"]},
-    "Subnet.spec.protocol": {"enum": ["", "IPv4", "IPv6", "Dual", "Mac"]},
-    "Subnet.spec.excludeIps": {"maxItems": 16384},
-    "Subnet.spec.excludeIps[]": {"maxLength": 99, RULES: 2},
-    "Subnet.spec.allowSubnets": {"maxItems": 16384},
-    "Subnet.spec.allowSubnets[]": LOWER_CASE_ADDRESS,
-    "Subnet.spec.vips": {"maxItems": 16384},
-    "Subnet.spec.vips[]": ADDRESS,
-    "Subnet.spec.mtu": {"minimum": 0},
-    "Subnet.spec.policyRoutingPriority": {"minimum": 0},
-    "Subnet.spec.policyRoutingTableID": {"minimum": 0},
-    "Subnet.spec.natOutgoingPolicyRules[].action": {"enum": ["", "nat", "forward"]},
-    "Subnet.spec.acls[]": {"required": ["action", "direction", "match"]},
-    "Subnet.spec.acls[].direction": {"enum": ["from-lport", "to-lport"]},
-    "Subnet.spec.acls[].priority": {"minimum": 0, "maximum": 32767},
-    "Subnet.spec.acls[].match": {"minLength": 1},
-    "Subnet.spec.acls[].action": {"enum": ["allow", "allow-related", "allow-stateless", "drop", "reject", "pass"]},
-    "Vpc.spec.staticRoutes": {"maxItems": 16384},
-    "Vpc.spec.staticRoutes[]": {"required": ["cidr", "nextHopIP"]},
-    "Vpc.spec.staticRoutes[].policy": {"enum": ["", "policyDst", "policySrc"]},
-    "Vpc.spec.staticRoutes[].cidr": ADDRESS,
-    "Vpc.spec.staticRoutes[].nextHopIP": ADDRESS,
-    "Vpc.spec.policyRoutes[].action": {"enum": ["allow", "drop", "reroute"]},
-    "Vpc.spec.policyRoutes[].priority": {"minimum": 0, "maximum": 32767},
-    "Vpc.spec.policyRoutes[]": {RULES: 1},
-    "Vpc.spec.vpcPeerings": {"maxItems": 16384},
-    "Vpc.spec.vpcPeerings[]": {"required": ["localConnectIP", "remoteVpc"]},
-    "Vpc.spec.vpcPeerings[].localConnectIP": {"maxLength": 99, RULES: 1},
-    "Vpc.spec.bfdPort": {RULES: 1},
-    "Vpc.spec.bfdPort.ip": {"maxLength": 99},
-    "IP.spec.v4IpAddress": ADDRESS,
-    "IP.spec.v6IpAddress": LOWER_CASE_ADDRESS,
-    "IP.spec.podType": {"enum": ["", "StatefulSet", "VirtualMachine"]},
-    "IPPool.spec.ips": {"maxItems": 16384},
-    "IPPool.spec.ips[]": {"maxLength": 99, RULES: 1},
-    "Vip.spec": {"required": ["subnet"]},
-    "Vip.spec.type": {"enum": ["", "switch_lb_vip", "kube_host_vm_vip"]},
-    "Vip.spec.v4ip": ADDRESS,
-    "Vip.spec.v6ip": LOWER_CASE_ADDRESS,
-    "SecurityGroup.spec": {RULES: 2},
-    "SecurityGroup.spec.tier": {"minimum": 0, "maximum": 1},
-    "QoSPolicy.spec": {RULES: 4},
-    "QoSPolicy.spec.bindingType": {"enum": ["", "EIP", "NATGW"]},
-    "QoSPolicy.spec.bandwidthLimitRules": {"maxItems": 16384},
-    "QoSPolicy.spec.bandwidthLimitRules[]": {RULES: 1},
-    "QoSPolicy.spec.bandwidthLimitRules[].interface": {"pattern": "^[A-Za-z0-9_-]{0,15}$"},
-    "QoSPolicy.spec.bandwidthLimitRules[].rateMax": {"pattern": r"^([0-9]+(\.[0-9]+)?)?$"},
-    "QoSPolicy.spec.bandwidthLimitRules[].burstMax": {"pattern": r"^([0-9]+(\.[0-9]+)?)?$"},
-    "QoSPolicy.spec.bandwidthLimitRules[].direction": {"enum": ["", "ingress", "egress"]},
-    "QoSPolicy.spec.bandwidthLimitRules[].matchType": {"enum": ["", "ip"]},
-    "QoSPolicy.spec.bandwidthLimitRules[].matchValue": {"maxLength": 53},
-    "OvnEip.spec.type": {"enum": ["", "nat", "lrp", "lsp"]},
-    "OvnFip.spec.type": {"enum": ["", "distributed", "centralized"]},
-    "OvnFip.spec.ipType": {"enum": ["", "ip", "vip"]},
-    "OvnDnatRule.spec.ipType": {"enum": ["", "ip", "vip"]},
-    "VpcDns.spec.replicas": {"minimum": 1, "maximum": 3},
-}
-for _rules in ("ingressRules", "egressRules"):
-    STRICTER |= {
-        f"SecurityGroup.spec.{_rules}": {"maxItems": 16384},
-        f"SecurityGroup.spec.{_rules}[]": {RULES: 5, "required": ["ipVersion", "priority", "remoteType"]},
-        f"SecurityGroup.spec.{_rules}[].ipVersion": {"enum": ["ipv4", "ipv6"]},
-        f"SecurityGroup.spec.{_rules}[].protocol": {"enum": ["", "all", "icmp", "tcp", "udp"]},
-        f"SecurityGroup.spec.{_rules}[].remoteType": {"enum": ["address", "securityGroup"]},
-        f"SecurityGroup.spec.{_rules}[].priority": {"minimum": 1, "maximum": 16384},
-        f"SecurityGroup.spec.{_rules}[].remoteAddress": {"maxLength": 49},
-        f"SecurityGroup.spec.{_rules}[].localAddress": {"maxLength": 49},
-        f"SecurityGroup.spec.{_rules}[].portRangeMin": PORT,
-        f"SecurityGroup.spec.{_rules}[].portRangeMax": PORT,
-        f"SecurityGroup.spec.{_rules}[].sourcePortRangeMin": PORT,
-        f"SecurityGroup.spec.{_rules}[].sourcePortRangeMax": PORT,
-        f"SecurityGroup.spec.{_rules}[].policy": {"enum": ["", "allow", "drop", "deny", "pass"]},
-    }
-
 
 @pytest.fixture(scope="module")
 def reference() -> dict[str, dict[str, Any]]:
     """Kind → CRD as Kube-OVN 1.17 publishes it."""
     if not REFERENCE.exists():
-        pytest.skip(f"no {REFERENCE}: set OVNBRIDGE_SHARED")
-    return {crd["spec"]["names"]["kind"]: crd for crd in yaml.safe_load_all(REFERENCE.read_text()) if crd}
-
-
-def nodes(schema: dict[str, Any], path: str) -> Iterator[tuple[str, dict[str, Any]]]:
-    """Every sub-schema with its path, depth first."""
-    yield path, schema
-    for name, child in schema.get("properties", {}).items():
-        yield from nodes(child, f"{path}.{name}")
-    if "items" in schema:
-        yield from nodes(schema["items"], f"{path}[]")
-    if isinstance(schema.get("additionalProperties"), dict):
-        yield from nodes(schema["additionalProperties"], f"{path}{{}}")
-
-
-def keywords(schema: dict[str, Any]) -> dict[str, Any]:
-    """What a sub-schema itself demands, without prose and children; order of sets does not matter."""
-    own = {
-        name: value
-        for name, value in schema.items()
-        if name not in ("description", "properties", "items") and not (name == "additionalProperties" and value)
-    }
-    for name in ("required", "enum"):
-        if name in own:
-            own[name] = sorted(own[name])
-    return own
-
-
-def version_of(crd: dict[str, Any]) -> dict[str, Any]:
-    """The only version of a CRD."""
-    (version,) = crd["spec"]["versions"]
-    assert isinstance(version, dict)
-    return version
+        pytest.skip("Kube-OVN's CRDs are not here: set OVNBRIDGE_SHARED")
+    return published(REFERENCE)
 
 
 def root_schema(info: KindInfo) -> dict[str, Any]:
@@ -163,45 +52,21 @@ def root_schema(info: KindInfo) -> dict[str, Any]:
 
 
 class TestManifests:
-    def test_every_kind_of_the_reference_and_no_other(self, reference: dict[str, Any]) -> None:
-        assert set(KINDS) == set(reference)
+    def test_every_kind_of_kube_ovn_and_no_other(self) -> None:
+        assert set(KINDS) == set(json.loads(DIGESTS.read_text()))
         assert len(KINDS) == 25
 
     @ANY_KIND
-    def test_names_scope_and_subresources(self, info: KindInfo, reference: dict[str, Any]) -> None:
-        actual, theirs = definition(info), reference[info.resource.kind]
-        assert actual["metadata"]["name"] == theirs["metadata"]["name"]
-        assert actual["spec"].keys() == theirs["spec"].keys()
-        for part in actual["spec"].keys() - {"versions"}:
-            assert actual["spec"][part] == theirs["spec"][part]
-        assert version_of(actual).keys() | {"subresources"} == version_of(theirs).keys() | {"subresources"}
-        for part in ("name", "served", "storage"):
-            assert version_of(actual)[part] == version_of(theirs)[part]
-        assert version_of(actual)["subresources"] == version_of(theirs).get("subresources", {})
+    def test_a_crd_is_kube_ovns_apart_from_the_listed_additions(self, info: KindInfo) -> None:
+        """Names, scope, subresources, printer columns, fields and their keywords. The next test shows a difference."""
+        assert digest(rebuilt(info)) == json.loads(DIGESTS.read_text())[info.resource.kind]
 
-    @ANY_KIND
-    def test_printer_columns(self, info: KindInfo, reference: dict[str, Any]) -> None:
-        theirs = version_of(reference[info.resource.kind]).get("additionalPrinterColumns")
-        assert version_of(definition(info)).get("additionalPrinterColumns") == theirs
+    def test_the_rebuilt_crds_equal_the_published_ones(self, reference: dict[str, Any]) -> None:
+        for kind, info in KINDS.items():
+            assert rebuilt(info) == normalised(reference[kind])
 
-    @ANY_KIND
-    def test_fields_are_those_of_the_reference(self, info: KindInfo, reference: dict[str, Any]) -> None:
-        """Same fields; same keywords on each, except for what STRICTER adds."""
-        kind = info.resource.kind
-        assert not [path for path in STRICTER if path.partition(".")[0] == kind and ".status" in path]
-        theirs = dict(nodes(version_of(reference[kind])["schema"]["openAPIV3Schema"], kind))
-        actual = dict(nodes(root_schema(info), kind))
-        assert set(actual) == set(theirs)
-        for path, schema in theirs.items():
-            expected, found = keywords(schema), keywords(actual[path])
-            rules, expected_rules = found.pop(RULES, []), expected.pop(RULES, [])
-            assert all(rule in rules for rule in expected_rules), path
-            more = dict(STRICTER.get(path, {}))
-            assert len(rules) - len(expected_rules) == more.pop(RULES, 0), path
-            if "enum" in more:
-                more["enum"] = sorted(more["enum"])
-            assert not more.keys() & expected.keys(), f"{path}: replaces what the reference says"
-            assert found == expected | more, path
+    def test_no_status_is_stricter(self) -> None:
+        assert [path for path in STRICTER if ".status" in path] == []
 
     @ANY_KIND
     def test_every_field_is_described(self, info: KindInfo) -> None:
@@ -211,13 +76,13 @@ class TestManifests:
                 continue
             assert schema.get("description", "").endswith("."), path
 
-    @ANY_KIND
-    def test_descriptions_are_our_own(self, info: KindInfo, reference: dict[str, Any]) -> None:
+    def test_descriptions_are_our_own(self, reference: dict[str, Any]) -> None:
         """A description that happens to be identical must at least be short."""
-        theirs = dict(nodes(version_of(reference[info.resource.kind])["schema"]["openAPIV3Schema"], ""))
-        for path, schema in nodes(root_schema(info), ""):
-            text = schema.get("description", "")
-            assert len(text) < 40 or text.strip(".") != theirs[path].get("description", "").strip("."), path
+        for kind, info in KINDS.items():
+            theirs = schemas(reference[kind])
+            for path, schema in schemas(definition(info)).items():
+                text = schema.get("description", "")
+                assert len(text) < 40 or text.strip(".") != theirs[path].get("description", "").strip("."), path
 
     @ANY_KIND
     def test_schema_is_structural(self, info: KindInfo) -> None:
