@@ -92,9 +92,11 @@ scheduled-parts:
 
 test-packages: system $(VENV)/.installed $(SHIM)
 	@command -v git > /dev/null || tools/system-packages git
+	@command -v promtool > /dev/null || tools/system-packages prometheus
+	@tools/helm version > /dev/null
 
 test-tools: test-packages
-	@tools/system-packages prometheus qemu-system-x86 busybox-static cpio kmod
+	@tools/system-packages qemu-system-x86 busybox-static cpio kmod
 
 test-image: test-packages
 	@$(IMAGE_PYTEST) $(SIDE_BY_SIDE) $(SHORT)
@@ -237,6 +239,7 @@ lock: $(VENV)/.installed
 	@$(BIN)/$(LOCK) --output-file requirements.lock pyproject.toml
 	@$(BIN)/$(LOCK) --constraints requirements.lock --all-extras --output-file requirements-dev.lock pyproject.toml
 	@$(BIN)/$(subst --universal,,$(LOCK)) --output-file lab/neutron/requirements.lock lab/neutron/requirements.in
+	@echo py-rattler | $(BIN)/$(LOCK) --output-file tools/helm.lock -
 
 crds: $(VENV)/.installed
 	@$(BIN)/python tools/generate_crds.py
@@ -264,7 +267,7 @@ image: $(VENV)/.installed
 release: $(VENV)/.installed
 	@PYTHONPATH=image $(BIN)/python tools/build_release.py
 
-# What `kubectl apply` takes is the chart with its default values. tools/helm builds helm once.
+# What `kubectl apply` takes is the chart with its default values. tools/helm fetches helm once.
 manifests: $(VENV)/.installed
 	@$(BIN)/python tools/generate_rbac.py
 	@$(BIN)/python tools/render_chart.py

@@ -6,7 +6,6 @@ import json
 import re
 import subprocess
 
-import pytest
 import yaml
 
 from tests.failures.alerting import RULES
@@ -97,7 +96,6 @@ def scenario(name, changed, firing):
     return {"name": name, "interval": "1m", "input_series": series, "promql_expr_test": [query]}
 
 
-@pytest.mark.slow
 def test_each_failure_raises_exactly_its_alert(tmp_path):
     scenarios = [scenario(f"{alert}: {key}", {key: values}, [alert]) for alert, key, values in FAILING]
     file = tmp_path / "tests.yaml"

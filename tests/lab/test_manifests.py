@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 from collections.abc import AsyncIterator
-from pathlib import Path
 
 import pytest
 import pytest_asyncio
@@ -14,10 +13,11 @@ from ovnbridge_lab.show import run_manifests
 
 from ovnbridge.model.resource import DEPLOYMENT, ENDPOINT_SLICE, NODE, POD
 from tests.support.labs import chart_lab
+from tests.support.reference import REFERENCE_FILES
 
 from .support import fake_calls, install_fake_network, pod, until
 
-BOUTIQUE = Path(__file__).parents[2] / ".." / "shared" / "reference" / "apps" / "online-boutique.yaml"
+BOUTIQUE = REFERENCE_FILES / "apps" / "online-boutique.yaml"
 
 
 @pytest_asyncio.fixture

@@ -20,7 +20,7 @@ CHART: Final = ROOT / "charts" / "ovnbridge"
 HELM: Final = ROOT / "tools" / "helm"
 _CACHE: Final = Path(os.environ.get("OVNBRIDGE_CACHE") or Path.home() / ".cache" / "ovnbridge")
 needs_helm: Final = pytest.mark.skipif(
-    not any(_CACHE.glob("helm/*/helm")), reason="helm is not built: run `tools/helm version`"
+    not any(_CACHE.glob("helm/*/helm")), reason="helm is not here: run `make test-packages`"
 )
 WORKLOADS: Final = ("Deployment", "DaemonSet")
 

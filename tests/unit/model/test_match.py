@@ -136,7 +136,10 @@ def unreadable(matches: Iterable[str]) -> dict[str, str]:
 
 
 @needs_ovn
-@pytest.mark.parametrize("seed", [1, *(pytest.param(s, marks=pytest.mark.slow) for s in range(2, 12))])
+@pytest.mark.parametrize(
+    "seed",
+    [pytest.param(1, marks=pytest.mark.oldest_ovn), *(pytest.param(s, marks=pytest.mark.slow) for s in range(2, 12))],
+)
 def test_ovn_agrees_with_the_parser(seed: int) -> None:
     pick = random.Random(seed)
     matches = [comparison(pick) for _ in range(1500)] + [expression(pick) for _ in range(1000)]

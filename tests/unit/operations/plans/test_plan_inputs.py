@@ -105,6 +105,7 @@ def test_what_ovsdb_client_prints(server: Server, tmp_path: Path, plan: Plan) ->
 
 
 @needs_ovsdb
+@pytest.mark.oldest_ovn
 def test_a_dump_of_an_older_server_is_compared_by_its_columns(tmp_path: Path, plan: Plan) -> None:
     """The distribution's schema 7.0 has no ACL tiers: what an empty database of it lacks must not name them."""
     schema = Path("/usr/share/ovn/ovn-nb.ovsschema")

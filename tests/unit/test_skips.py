@@ -1,0 +1,57 @@
+"""In CI, a skip that `tests/support/skips.py` does not list is a failure."""
+
+from __future__ import annotations
+
+import os
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+from tests.support.skips import ALLOWED, SWITCH
+
+ROOT = Path(__file__).parents[2]
+TESTS = """
+import pytest
+
+@pytest.fixture(scope="module")
+def program(): pytest.skip("no program")
+
+def test_by_fixture(program): ...
+def test_by_the_same_fixture(program): ...
+@pytest.mark.skipif(True, reason="no file")
+def test_by_marker(): ...
+def test_by_call(): pytest.skip("this kernel can")  # listed for another file
+def test_listed(): pytest.skip("no clang")
+@pytest.mark.xfail
+def test_known_fault(): assert False
+"""
+
+
+@pytest.mark.parametrize(
+    ("switch", "status", "summary"),
+    [("1", 1, "1 failed, 1 skipped, 1 xfailed, 4 errors"), ("", 0, "6 skipped, 1 xfailed")],
+)
+def test_only_a_listed_skip_passes_in_ci(tmp_path, switch, status, summary):
+    folder = tmp_path / "tests" / "shim"
+    folder.mkdir(parents=True)
+    (tmp_path / "pytest.ini").touch()
+    (tmp_path / "conftest.py").write_text((ROOT / "tests" / "conftest.py").read_text())
+    (folder / "test_shim_binary.py").write_text(TESTS)
+    (folder / "test_module.py").write_text("import pytest\npytest.importorskip('absent')\n")
+    command = [Path(sys.executable).with_name("pytest"), "-q", "--continue-on-collection-errors"]
+    environment = os.environ | {SWITCH: switch, "PYTHONPATH": str(ROOT)}
+    done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False)
+    assert (done.returncode, done.stdout.splitlines()[-1].partition(" in ")[0]) == (status, summary), done.stdout
+
+
+def test_ci_switches_the_check_on():
+    assert re.search(rf"^export {SWITCH}=1\b", (ROOT / ".ci" / "run").read_text(), re.MULTILINE)
+
+
+@pytest.mark.parametrize(("path", "reason"), ALLOWED)
+def test_each_listed_skip_still_exists(path, reason):
+    files = (ROOT / path).glob("*.py") if path.endswith("/") else [ROOT / path]
+    assert any(f'"{reason}' in file.read_text() for file in files)
