@@ -1,0 +1,118 @@
+"""For each `drop` in a node's nftables rules, a packet that must not pass, beside one that must.
+
+The middle namespace of `gateway_net` is the node. Its pods are behind `ovn0`, and the outside host is another node.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+from contextlib import ExitStack
+
+import pytest
+from gateway_net import V4, V6, Net, both
+from rig import inside, subnet_object
+from single_packets import RST, Path
+
+from ovnbridge.engine.engine import Engine
+from ovnbridge.engine.world import World
+from ovnbridge.model.crd.codec import convert
+from ovnbridge.model.kube import EndpointSlice, Service
+from ovnbridge.node.compile import WITHOUT_KUBE_PROXY
+from ovnbridge.node.compile.options import OPTIONS, TUNNEL_ENDS, NodeOptions
+from ovnbridge.node.dataplane.nftables import Nftables
+from ovnbridge.node.dataplane.reconciler import Reconciler
+from tests.support.scenarios.services import READY, endpoints, service
+
+pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+
+ANY_PORT = 9000
+DATABASE_PORTS = (6641, 6642, 6643, 6644, 6645, 6648, 16642)
+"""NB, SB and their Raft ports, the first and the last port of OVN-IC, and SB for nodes."""
+BALANCER = {V4: "192.0.2.80", V6: "2001:db8:80::80"}
+CLUSTER_IP = {V4: "10.96.0.10", V6: "fd00:96::10"}
+
+
+@pytest.fixture
+def net():
+    with ExitStack() as stack:
+        net = Net(stack)
+        net.script(
+            net.pod,
+            *("link set eth0 down", "link set eth0 name ovn0", "link set ovn0 up"),
+            *("address add fd01::254/64 dev ovn0 nodad", "address add fe80::1/64 dev ovn0 nodad"),
+            *(f"route add {f.remote} via {f.far}" for f in (V4, V6)),
+            # Whatever the rules let pass untranslated arrives in the pods' namespace, and so does a backend's packet.
+            *(f"route add {BALANCER[f]} via {f.a}" for f in (V4, V6)),
+        )
+        net.script(net.outside, *(f"route add {BALANCER[f]} via {f.own}" for f in (V4, V6)))
+        net.script(net.vpc, *(f"address add {BALANCER[f]} dev lo" for f in (V4, V6)))
+        net.inside(net.pod, "sysctl", "-w", "net.ipv4.ip_forward=1", "net.ipv6.conf.all.forwarding=1")
+        yield net
+
+
+def become_node(net, *services):
+    """Load the rules of a node without kube-proxy. `services` are pairs of a Service and its EndpointSlice."""
+    world = World(WITHOUT_KUBE_PROXY.indexes)
+    world.put(OPTIONS, "", NodeOptions(node_name="n1"))
+    world.put("Subnet", "ovn-default", subnet_object(cidr=f"{V4.cidr},{V6.cidr}", nat_outgoing=True))
+    world.replace(TUNNEL_ENDS, dict.fromkeys((V4.far, V6.far), True))
+    for manifest, endpoint_slice in services:
+        world.put("Service", "app/web", convert(manifest, Service))
+        world.put("EndpointSlice", "app/web-1", convert(endpoint_slice, EndpointSlice))
+    engine = Engine(world, WITHOUT_KUBE_PROXY.units)
+    engine.settle()
+
+    async def load():
+        reconciler = Reconciler(Nftables(), engine.desired, lambda table, row: True)
+        reconciler.touch(engine.desired.take_touched().rows)
+        task = asyncio.create_task(reconciler.run())
+        await asyncio.wait_for(reconciler.settled.wait(), 60)
+        task.cancel()
+
+    with inside(net.pod.name):
+        asyncio.run(load())
+
+
+def balanced(f, node, **spec):
+    """Return a LoadBalancer Service whose one endpoint is on this node."""
+    manifest = service(type="LoadBalancer", clusterIP=CLUSTER_IP[f], status=[{"ip": BALANCER[f]}], **spec)
+    endpoint_slice = endpoints("web-1", (f.b, READY), kind="IPv4" if f is V4 else "IPv6")
+    endpoint_slice["endpoints"][0]["nodeName"] = node
+    return manifest, endpoint_slice
+
+
+@both
+def test_an_invalid_reset_does_not_leave_with_a_pods_address(net, f):
+    outward = Path(net.vpc, f.a, net.outside, f.remote)
+    assert outward.passes(ANY_PORT, RST)
+    become_node(net)
+    assert outward.passes(ANY_PORT)
+    assert outward.drops(ANY_PORT, RST)
+
+
+@both
+def test_a_pod_reaches_the_databases_on_no_node(net, f):
+    become_node(net)
+    for path in (Path(net.vpc, f.a, net.pod, f.own), Path(net.vpc, f.a, net.outside, f.far)):
+        assert path.passes(6640)
+        assert [port for port in DATABASE_PORTS if not path.drops(port)] == []
+    assert Path(net.outside, f.far, net.pod, f.own).passes(6641), "another node"
+    assert Path(net.vpc, f.a, net.outside, f.remote).passes(6641), "a host that is no node"
+
+
+@both
+def test_a_client_outside_the_source_ranges_is_dropped(net, f):
+    become_node(net, balanced(f, "n1", loadBalancerSourceRanges=[f"{f.far}/{32 if f is V4 else 128}"]))
+    assert Path(net.outside, f.far, net.vpc, BALANCER[f]).passes(80)
+    stranger = Path(net.outside, f.remote, net.vpc, BALANCER[f])
+    assert stranger.passes(ANY_PORT)
+    assert stranger.drops(80)
+
+
+@both
+def test_a_node_without_a_local_endpoint_drops_an_external_client(net, f):
+    become_node(net, balanced(f, "n2", externalTrafficPolicy="Local"))
+    client = Path(net.outside, f.remote, net.vpc, BALANCER[f])
+    assert client.passes(ANY_PORT)
+    assert client.drops(80)
