@@ -53,6 +53,24 @@ def test_ports_lose_their_addresses_at_once_and_are_deleted_together(cluster, ti
     assert sorted(port_changes(cluster.run(), Delete)) == ["p0.app", "p1.app"]
 
 
+def test_each_later_batch_has_its_own_timer(cluster, timers, monkeypatch):
+    monkeypatch.setattr(_port_deletions, "LEAST_PORTS", 2)
+    for batch in (["p0", "p1"], ["p2"], ["p3", "p4"]):
+        for name in batch:
+            assert port_changes(cluster.delete("Pod", f"app/{name}").run(), Delete) == []
+        timers.pop()()
+        assert sorted(port_changes(cluster.run(), Delete)) == [f"{name}.app" for name in batch]
+        assert not timers
+
+
+def test_a_name_that_was_deleted_in_one_batch_waits_for_the_next(cluster, timers):
+    for _ in range(2):
+        assert port_changes(cluster.delete("Pod", "app/p0").run(), Delete) == []
+        timers.pop()()
+        assert port_changes(cluster.run(), Delete) == ["p0.app"]
+        cluster.apply(pod("app/p0", "n-1", phase="Running")).run()
+
+
 def test_a_small_switch_has_no_delay(cluster, timers, monkeypatch):
     monkeypatch.setattr(_port_deletions, "LEAST_PORTS", 100)
     assert port_changes(cluster.delete("Pod", "app/p0").run(), Delete) == ["p0.app"]
