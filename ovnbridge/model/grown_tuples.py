@@ -28,7 +28,7 @@ def also_unpacks_as(former_length: int) -> Callable[[type[_Tuple]], type[_Tuple]
         return tuple.__iter__(self)
 
     def decorate(named_tuple: type[_Tuple]) -> type[_Tuple]:
-        named_tuple.__iter__ = iterate  # type: ignore[method-assign, assignment]
+        named_tuple.__iter__ = iterate  # type: ignore[method-assign]
         return named_tuple
 
     return decorate

@@ -1,4 +1,4 @@
-"""The three clients with which commands ask an agent, against a server with TLS and without, and each of its failures."""
+"""The three clients with which commands ask an agent, against each failure of a server with TLS and without."""
 
 from __future__ import annotations
 
