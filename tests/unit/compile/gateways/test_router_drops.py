@@ -64,6 +64,11 @@ def test_the_sources_of_a_nat_gateway_without_a_pod_do_not_take_the_default_rout
 
 
 def test_a_pod_whose_eip_cannot_be_served_does_not_leave_with_its_nodes_address(ovn):
-    cluster_of(ovn, pod("app/chosen", "n-1", eip="172.56.0.7"), pod("app/other", "n-1"))
+    cluster_of(
+        ovn,
+        subnet("central", cidrBlock="10.17.0.0/24", gatewayType="centralized", gatewayNode="n-1"),
+        pod("app/chosen", "n-1", logical_switch="central", eip="172.56.0.7"),
+        pod("app/other", "n-1", logical_switch="central"),
+    )
     assert ovn.trace("other.app", OUTSIDE).reaches("node-n-1")
     assert ovn.trace("chosen.app", OUTSIDE).dropped
