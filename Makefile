@@ -19,10 +19,11 @@ LONG := -m "$(LONG_MARKERS)"
 SHUFFLED := --random-order $(if $(SEED),--random-order-seed=$(SEED))
 RANDOM_EXAMPLES := -m "hypothesis and not slow and not real_kubernetes" --hypothesis-profile=long --timeout 3600
 MATRICES := tests/unit tests/oracle
-OWN_PARTS := $(addprefix tests/,cluster conformance console dpdk emulated failures faults install kernel nat)
+OWN_PARTS := $(addprefix tests/,cluster conformance console dpdk emulated failures faults install kernel migration nat)
 INTEGRATIONS := tests/cluster/test_neutron.py tests/cluster/test_real_metallb.py tests/install/test_neutron_on_nodes.py
 NOT_INTEGRATIONS := $(addprefix --ignore=,$(INTEGRATIONS))
 HOSTED := tests/install/test_hosted_on_nodes.py
+MIGRATE_ON_NODES := tests/install/test_migrate_on_nodes.py
 DPDK_ON_NODES := tests/install/test_dpdk_on_nodes.py
 KERNEL_TO_DPDK := tests/dpdk/test_kernel_handover.py
 IMAGE := tools/with-image-programs
@@ -32,7 +33,7 @@ CONFORMANCE := $(foreach proxy,nftables none,test-connections-$(proxy) test-serv
 SCHEDULED_PARTS := test-kernel test-kernel-cilium test-kernel-ipvs test-kernel-nat test-kernel-vlans test-kernel-dpdk \
 	test-dpdk test-hosted test-emulated test-cluster test-cluster-real \
 	test-integrations test-console test-faults test-failures test-components test-install test-upgrade test-conformance $(CONFORMANCE) test-matrices \
-	test-properties test-properties-live test-combinations test-image-shuffled test-features-shuffled
+	test-migration test-migration-charts test-properties test-properties-live test-combinations test-image-shuffled test-features-shuffled
 PARTS := test-image test-oldest-ovn test-features $(SCHEDULED_PARTS)
 
 .DEFAULT_GOAL := help
@@ -171,10 +172,16 @@ test-components: test-tools nodes
 
 # conformance-tools builds Multus.
 test-install: conformance-tools image
-	@$(IMAGE_PYTEST) $(LONG) tests/install $(NOT_INTEGRATIONS) $(addprefix --ignore=,tests/install/test_upgrade.py $(HOSTED) $(DPDK_ON_NODES))
+	@$(IMAGE_PYTEST) $(LONG) tests/install $(NOT_INTEGRATIONS) $(addprefix --ignore=,tests/install/test_upgrade.py $(HOSTED) $(DPDK_ON_NODES) $(MIGRATE_ON_NODES))
 
 test-upgrade: test-tools nodes image
 	@$(IMAGE_PYTEST) -s $(LONG) tests/install/test_upgrade.py
+
+test-migration: test-tools nodes image
+	@$(IMAGE_PYTEST) -s $(MIGRATE_ON_NODES)
+
+test-migration-charts: test-tools kube
+	@$(IMAGE_PYTEST) $(LONG) tests/migration
 
 conformance-tools: test-tools
 	@kubernetes/build.sh conformance
