@@ -88,6 +88,8 @@ class Uninstaller:
         await steps.stop_pinger()
         await steps.stop_writers()
         await steps.stop_agents()
+        if leaves_ovnbridge:
+            await steps.remove_finalizers()
         if await databases.members(cluster):
             await steps.prepare_northbound(for_kube_ovn=leaves_ovnbridge)
             if leaves_ovnbridge:

@@ -9,7 +9,8 @@ import pytest
 import yaml
 from simulation import IMAGE, Killed, Simulation
 
-from ovnbridge.model.resource import DAEMON_SET, NODE, SERVICE_ACCOUNT
+from ovnbridge.model.names import FINALIZER
+from ovnbridge.model.resource import DAEMON_SET, NODE, SECURITY_GROUP, SERVICE_ACCOUNT, SUBNET, VLAN
 from ovnbridge.operations.installation import parts
 from tests.support import kube_ovn, ovsdb
 from tests.support.chart import CHART, needs_helm
@@ -90,7 +91,15 @@ async def test_a_first_node_then_the_rest_and_back(running):
     assert ("ClusterRole", "system:kube-ovn-app") not in after
     assert {file.stat().st_mode & 0o077 for file in (running.files, *running.files.iterdir())} == {0}
 
+    for kind, name in ((VLAN, "uplink"), (SECURITY_GROUP, "web")):
+        await running.api.patch(kind, "", name, {"metadata": {"finalizers": [FINALIZER, "example.com/other"]}})
     await running.succeeds("rollback")
+    for kind, name, left in (
+        (VLAN, "uplink", "example.com/other"),
+        (SECURITY_GROUP, "web", "example.com/other"),
+        (SUBNET, "db", FINALIZER),
+    ):
+        assert (await running.cluster.find(kind, name))["metadata"]["finalizers"] == [left]
     assert await running.installed() == before
     assert await running.switch_images() == {"node1": OLD_IMAGE, "node2": OLD_IMAGE}
     assert "ovn-match-northd-version" not in running.vsctl("node2", "get", "Open_vSwitch", ".", "external_ids")

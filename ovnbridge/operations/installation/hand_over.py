@@ -10,7 +10,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
-from ovnbridge.model.resource import DAEMON_SET, LEASE, SERVICE
+from ovnbridge.model.names import FINALIZER
+from ovnbridge.model.resource import DAEMON_SET, LEASE, PROVIDER_NETWORK, SERVICE, VLAN, Resource
 from ovnbridge.operations.installation import cleaner, databases, parts, rows
 from ovnbridge.operations.installation.cluster import Cluster, Json
 from ovnbridge.operations.installation.parts import Installation, Part
@@ -64,6 +65,15 @@ class HandOver:
         tables = await northbound(self._cluster)
         changes = rows.for_kube_ovn(tables) if for_kube_ovn else rows.for_ovnbridge(tables)
         await databases.transact(self._cluster, changes)
+
+    async def remove_finalizers(self, *resources: Resource) -> None:
+        """Remove the controller's finalizer from the kinds from which Kube-OVN would never remove it."""
+        for resource in dict.fromkeys((VLAN, PROVIDER_NETWORK, *resources)):
+            for manifest in await self._cluster.items(resource, ""):
+                finalizers = manifest["metadata"].get("finalizers") or ()
+                if FINALIZER in finalizers:
+                    others = [finalizer for finalizer in finalizers if finalizer != FINALIZER]
+                    await self._cluster.patch(manifest, {"metadata": {"finalizers": others}})
 
     async def stop_databases(self) -> None:
         """Stop `ovn-central`, and leave the pods of Open vSwitch to the next DaemonSet of their name."""

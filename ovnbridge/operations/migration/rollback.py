@@ -13,6 +13,7 @@ import functools
 from collections.abc import Callable
 from typing import Final
 
+from ovnbridge.model.names import FINALIZER
 from ovnbridge.model.resource import (
     CONFIG_MAP,
     CUSTOM_RESOURCE_DEFINITION,
@@ -21,6 +22,7 @@ from ovnbridge.model.resource import (
     NETWORK_POLICY,
     NODE,
     POD,
+    Resource,
 )
 from ovnbridge.operations.installation import accounts, cleaner, databases, owners, parts, rows, switches
 from ovnbridge.operations.installation.cluster import (
@@ -105,12 +107,20 @@ class Rollback:
         await cluster.delete(*installed.select(parts.PINGER))
         await steps.stop_writers()
         await steps.stop_agents()
+        await steps.remove_finalizers(*await self._kinds_without_finalizer())
         try:
             await databases.compact(cluster)
         except FAILURES as error:
             self._report(f"  the databases were not compacted, which only Kube-OVN 1.12 needs: {error}")
         await HandOver(cluster, self._ovnbridge, self._report).start_cleaner(cleaner.KEEP_PODS)
         await steps.stop_databases()
+
+    async def _kinds_without_finalizer(self) -> list[Resource]:
+        """Return the kinds that had objects under Kube-OVN, but none with the finalizer. That varies by release."""
+        own = [one for one in self._directory.objects(saved.OBJECTS) if one["apiVersion"].startswith(f"{parts.GROUP}/")]
+        protected = {one["kind"] for one in own if FINALIZER in (one["metadata"].get("finalizers") or ())}
+        examples = {one["kind"]: one for one in own if one["kind"] not in protected}
+        return [await self._cluster.resource_of(example) for example in examples.values()]
 
     async def _wait_for_deletions(self) -> None:
         """Kube-OVN may be partly stopped. No old pod must run beside its successor, and the rest keeps running."""

@@ -28,7 +28,7 @@ MANIFESTS: Final = "ovnbridge.json"
 INSTALLATION: Final = "kube-ovn.json"
 """The objects of Kube-OVN, its namespace, and the Secrets of its Helm release."""
 OBJECTS: Final = "objects.json"
-"""The objects that the controller reads, for `ovnbridge plan --from-dir`. Nothing is restored from it."""
+"""The objects that the controller reads, in the form of `ovnbridge plan --from-dir`. No rollback restores them."""
 _JOURNAL: Final = "journal.json"
 _HEADER: Final = (
     "# Written by `ovnbridge migrate` from the running Kube-OVN (%s). It keeps this file once you edit it.\n"
