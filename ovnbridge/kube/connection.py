@@ -280,7 +280,7 @@ class Connection:
 
     async def websocket(self, path: str, params: Sequence[tuple[str, str]], protocol: str) -> WebSocket:
         """Open a WebSocket, which the caller closes. Raises ApiError."""
-        headers: dict[str, str] = {}
+        headers = {"Accept": "*/*"}  # The API server answers a request for JSON with 406.
         options = {name: value for name, value in self._options.items() if name != "allow_redirects"}
         try:
             await self._credentials.authorize(headers)

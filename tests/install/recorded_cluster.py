@@ -53,6 +53,7 @@ def _programs():
     files = {path.name: path.read_text() for path in PROGRAMS.iterdir()}
     files |= dict.fromkeys(("kube-ovn-pinger", "start-ovn-monitor.sh"), files["idle.sh"])
     rules = (kube_ovn.RECORDED / "iptables-save.txt").read_text().splitlines(keepends=True)
+    rules = [line for line in rules if "KUBE-" not in line]  # The nodes run a kube-proxy of their own.
     files["iptables"] = "".join(line for line in rules if line.startswith(("*", "COMMIT")) or "ovn" in line.lower())
     files["ipsets"] = (kube_ovn.RECORDED / "ipset-save.txt").read_text()
     files["addresses"] = _addresses()
@@ -134,7 +135,8 @@ async def _prepare_node(lab, node, version, image):
         *(f"{key}={value}" for key, value in metadata["labels"].items() if "ovn" in key or "provider" in key),
     )
     database, chassis = await asyncio.to_thread(_switch_database, lab.directory, node, version)
-    configuration = {"name": "kube-ovn", "cniVersion": "0.3.1", "plugins": [{"type": "kube-ovn"}]}
+    plug_in = {"type": "kube-ovn", "server_socket": "/run/openvswitch/kube-ovn-daemon.sock"}
+    configuration = {"name": "kube-ovn", "cniVersion": "0.3.1", "plugins": [plug_in]}
     (lab.directory / "addresses").write_text(_addresses())
     (lab.directory / "plug-in").write_text((PROGRAMS / "plug-in.sh").read_text())
     script = f"""
@@ -147,9 +149,10 @@ async def _prepare_node(lab, node, version, image):
     """
     await lab.node_exec(name, "sh", "-ec", script, timeout=60)
     # The provider network: eth2 of each node on a bridge of the lab's router, which is the physical gateway.
-    pid = (await lab.remote.in_machine(name))[1].removeprefix("--target=")
-    link = f"ip link add up-{name} master uplink up type veth peer name eth2 netns {pid}"
-    await lab.node_exec("fabric", "sh", "-ec", link)
+    fabric, machine = [(await lab.remote.in_machine(one))[1].removeprefix("--target=") for one in ("fabric", name)]
+    link = f"ip link add up-{name} netns {fabric} type veth peer name eth2 netns {machine}"
+    await asyncio.to_thread(subprocess.run, link.split(), check=True)
+    await lab.node_exec("fabric", "ip", "link", "set", f"up-{name}", "master", "uplink", "up")
     await lab.node_exec(name, "ip", "link", "set", "eth2", "up")
 
 

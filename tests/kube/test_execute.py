@@ -19,6 +19,8 @@ async def serve(request):
     program, *arguments = request.query.getall("command")
     if program == "forbidden":
         raise web.HTTPForbidden
+    if "*/*" not in request.headers["Accept"]:
+        raise web.HTTPNotAcceptable
     socket = web.WebSocketResponse(protocols=["v4.channel.k8s.io"])
     await socket.prepare(request)
     await socket.send_bytes(b"\x01")
