@@ -122,6 +122,13 @@ def vip_port_name(subnet: str, vip: str) -> str:
     return f"{subnet}-vip-{vip}"
 
 
+def vip_object_port_name(vip: str, namespace: str, vip_type: str, provider: str = OVN_PROVIDER) -> str:
+    """Return the name of a Vip's switch port, or "" if it has none."""
+    if vip_type in ("switch_lb_vip", "kube_host_vm_vip"):
+        return port_name(vip, namespace, provider)
+    return vip if namespace else ""
+
+
 @lru_cache(maxsize=8192)  # All pods share a few group names.
 def set_name(text: str) -> str:
     """Return a valid port group or address set name, with dots instead of dashes."""
@@ -147,6 +154,16 @@ def node_group(node: str) -> str:
 def subnet_node_group(subnet: str, node: str) -> str:
     """Return the name of the port group of a distributed subnet's pods on a node."""
     return named_set(subnet, node)
+
+
+def security_group_name(name: str) -> str:
+    """Return the name of a security group's port group."""
+    return set_name(f"ovn.sg.{name}")
+
+
+def security_group_set(name: str, version: int) -> str:
+    """Return the name of the address set of a security group's members."""
+    return f"{security_group_name(name)}.associated.v{version}"
 
 
 def overlay_set(vpc: str, version: int) -> str:

@@ -50,6 +50,7 @@ from ovnbridge.model.names import (
     label_value,
     port_name,
     router_port_name,
+    vip_object_port_name,
 )
 from ovnbridge.model.ovn import Value
 from ovnbridge.model.resource import VIP
@@ -279,9 +280,7 @@ def balanced(reader: Reader, subnet: str) -> tuple[str, ...]:
 
 def vip_port(name: str, vip: Vip, provider: str = OVN_PROVIDER) -> str:
     """Return the name of a Vip's switch port, or "" if it has none."""
-    if vip.spec.type in (SWITCH_LB, HOST_VM):
-        return port_name(name, vip.spec.namespace, provider)
-    return name if vip.spec.namespace else ""
+    return vip_object_port_name(name, vip.spec.namespace, vip.spec.type, provider)
 
 
 def vip_with_port(reader: Reader, port: str, pod: str) -> str:
