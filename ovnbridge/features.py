@@ -8,7 +8,7 @@ from __future__ import annotations
 from importlib.metadata import entry_points
 from typing import Final
 
-from ovnbridge.compile import _database_clients, _ovn_defects, announcement, grants, problem, unsupported
+from ovnbridge.compile import _database_clients, _ovn_defects, announcement, grants, problem, row_names, unsupported
 from ovnbridge.compile.addresses import ippool
 from ovnbridge.compile.gateways import egress_gateway, iptables_eip, iptables_rules, nat_gateway
 from ovnbridge.compile.nat import eip, gateway, router_lb_rule, rules
@@ -103,10 +103,12 @@ BUILT_IN: Final[tuple[Feature, ...]] = (
     iptables_eip.FEATURE,
     iptables_rules.FEATURE,
     problem.FEATURE,
+    row_names.FEATURE,
     match_names.FEATURE,
     tunnel_keys.FEATURE,
     unsupported.FEATURE,
     _ovn_defects.FEATURE,
 )
 
-FEATURES: Final = Features((*BUILT_IN, *(point.load() for point in entry_points(group="ovnbridge.features"))))
+_INSTALLED: Final = (*BUILT_IN, *(point.load() for point in entry_points(group="ovnbridge.features")))
+FEATURES: Final = Features(map(row_names.guarded, _INSTALLED))

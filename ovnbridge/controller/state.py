@@ -83,6 +83,7 @@ class ControllerState:
             self.reactor.object_changed,
         )
         self._differ = Differ(desired=self.engine.desired, actual=self.replica, facts=NORTHBOUND, owns=self.owns)
+        self.engine.desired.disputes.is_written = self._differ.is_written
         self.southbound: Southbound | None = None
         if southbound is not None:
             self.southbound = Southbound(southbound, self.world, self.engine.desired, self._southbound_changed)

@@ -1,6 +1,6 @@
 """Finds the rows and objects for which two units desire different values.
 
-For a row or map entry, the smallest unit key wins, so the other unit's object does not work as specified. For a
+For a row or map entry, only one value is written, so the other unit's object does not work as specified. For a
 Kubernetes object, the writer can end up reverting its own writes. The cause is two objects that request the same
 resource, or a bug in `compile/`. The search runs on demand and keeps no state.
 """

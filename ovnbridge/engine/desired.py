@@ -3,17 +3,19 @@
 `Engine` calls `set` for each unit that it evaluates. The differ, the object writer and the allocator read the merged
 view, and `take_touched` reports what changed. Each item keeps its unit, for `explain`.
 
-Several units may yield the same row. If their versions differ, the smallest unit key wins, and `engine/conflicts.py`
-reports the conflict.
+Several units may yield the same row. If their versions differ, `engine/disputes.py` chooses the owner of a row that has
+a name. For another row, the smallest unit key wins. `engine/conflicts.py` reports both kinds of conflict.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set
+from itertools import chain
 from typing import Any, NamedTuple, TypeAlias
 
 import msgspec
 
+from ovnbridge.engine.disputes import Disputes, Origin
 from ovnbridge.engine.items import OBJECT_ITEMS, Claim, Event, Hold, Item, Member, ObjectItem, Pool, Row
 from ovnbridge.engine.multimap import Owners
 from ovnbridge.model.ovn import TRAFFIC_RULES, Atom, Key, Ref
@@ -54,7 +56,8 @@ class Touched(msgspec.Struct):
 class DesiredStore:
     """The desired items, by unit and merged by target."""
 
-    def __init__(self) -> None:
+    def __init__(self, origin: Callable[[UnitKey], Origin] = lambda unit: Origin("", *unit)) -> None:
+        self.disputes = Disputes(origin)
         self._items: dict[UnitKey, tuple[Item, ...]] = {}
         self._rows_of: dict[UnitKey, Set[RowKey]] = {}
         """Cache of `rows_of` for the few units with many rows."""
@@ -117,11 +120,7 @@ class DesiredStore:
     def _add(self, unit: UnitKey, item: Item) -> None:
         """Record one item of a unit, and mark what it touches. `_put_objects` records those for Kubernetes."""
         if isinstance(item, Row):
-            key = (item.table, item.key)
-            wanted = self._rows.first(key)
-            self._rows.put(key, unit, item)
-            if wanted is None or self._rows.first(key) != wanted:
-                self._touched.rows[key] = None
+            self._add_row(unit, item)
         elif isinstance(item, Member):
             key = (item.table, item.key)
             columns = self._members.get(key)
@@ -159,12 +158,23 @@ class DesiredStore:
         elif isinstance(item, Hold):
             self._remove_hold(unit, item)
 
+    def _add_row(self, unit: UnitKey, row: Row) -> None:
+        key = (row.table, row.key)
+        wanted = self.row(*key)
+        self._rows.put(key, unit, row)
+        if wanted is not None and isinstance(row.key, str) and (row != wanted or key in self.disputes.owners):
+            self.disputes.decide(key, self._rows.all(key))
+        if wanted is None or self.row(*key) != wanted:
+            self._touched.rows[key] = None
+
     def _remove_row(self, unit: UnitKey, row: Row) -> None:
         """Withdraw one unit's row. The key is touched only if the winning row changes."""
         key = (row.table, row.key)
-        wanted = self._rows.first(key)
+        wanted = self.row(*key)
         self._rows.discard(key, unit)
-        if self._rows.first(key) != wanted:
+        if key in self.disputes.owners:
+            self.disputes.decide(key, self._rows.all(key))
+        if self.row(*key) != wanted:
             self._touched.rows[key] = None
 
     def _remove_member(self, unit: UnitKey, member: Member) -> None:
@@ -199,6 +209,10 @@ class DesiredStore:
         else:
             self._remove(unit, item, replaced=False)
 
+    def report_disputes(self) -> None:
+        """Give an event to each object that did not get a row. Call this once everything is compiled."""
+        self._touched.objects.update(dict.fromkeys(self.disputes.report()))
+
     def rules_touched(self) -> bool:
         """Return whether an ACL, port group or address set changed in more than its members."""
         touched_rows = self._touched.rows.items()
@@ -221,7 +235,9 @@ class DesiredStore:
     # -- reading -------------------------------------------------------------------------------------------------
 
     def row(self, table: str, key: Key) -> Row | None:
-        """Return the desired row, or None. If several units yield it, the smallest unit key wins."""
+        """Return the desired row, or None. If several units yield it, this is the version of `row_owner`."""
+        if self.disputes.owners and (owner := self.disputes.owners.get((table, key))):
+            return self._rows.all((table, key))[owner]
         return self._rows.first((table, key))
 
     def members(self, table: str, key: Key) -> Mapping[str, MemberOwners]:
@@ -231,7 +247,9 @@ class DesiredStore:
     def items(self, kind: str, key: str) -> Sequence[ObjectItem]:
         """Return all items for one Kubernetes object, ordered by unit."""
         wanted = self._objects.all((kind, key))
-        return [item for unit in sorted(wanted) for item in wanted[unit]]
+        items = [item for unit in sorted(wanted) for item in wanted[unit]]
+        items += self.disputes.events.get((kind, key), ())
+        return items
 
     def claim(self, owner: str) -> Claim | None:
         """Return the claim of an owner, or None."""
@@ -251,7 +269,7 @@ class DesiredStore:
 
     def object_keys(self) -> Iterator[ObjectKey]:
         """Iterate over the keys of all objects that have items."""
-        return iter(self._objects)
+        return chain(self._objects, (key for key in self.disputes.events if key not in self._objects))
 
     def units_of_row(self, table: str, key: Key) -> list[UnitKey]:
         """Return the units that yield a row or one of its members."""
@@ -263,7 +281,7 @@ class DesiredStore:
 
     def row_owner(self, table: str, key: Key) -> UnitKey | None:
         """Return the unit whose version of a row wins, or None."""
-        return self._rows.owner((table, key))
+        return self.disputes.owners.get((table, key)) or self._rows.owner((table, key))
 
     def rows_of(self, unit: UnitKey) -> Set[RowKey]:
         """Return the keys of the rows that a unit yields or adds members to, in order."""

@@ -133,6 +133,13 @@ class Differ:
                 changes.append(self._delete(table, key, extra))
         return changes
 
+    def is_written(self, row: Row) -> bool:
+        """Return whether the existing row is this version of it: one with the same parent and `external_ids`."""
+        actual = self._actual.find(row.table, row.key) if row.table in self._facts else None
+        if actual is None or self._moved(row, actual):
+            return False
+        return same(row.columns.get("external_ids"), actual.columns.get("external_ids"))
+
     # -- one row -------------------------------------------------------------------------------------------------
 
     def _insert(self, row: Row) -> Insert:

@@ -17,6 +17,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
 from ovnbridge.engine.desired import DesiredStore, UnitKey
+from ovnbridge.engine.disputes import Origin
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.multimap import Links
 from ovnbridge.engine.reader import Node, Query, Reader, Source, Unit
@@ -38,7 +39,7 @@ class Engine:
 
     def __init__(self, world: World, units: Sequence[Unit]) -> None:
         self.world = world
-        self.desired = DesiredStore()
+        self.desired = DesiredStore(self._origin)
         self.evaluations = 0
         self._units = {unit.name: unit for unit in units}
         self._by_table: dict[str, list[Unit]] = {}
@@ -102,6 +103,7 @@ class Engine:
                 self._evaluate_value(self._normal.popitem(last=False)[0])
         self._urgent.clear()  # Release the memory that the emptied dicts retain.
         self._normal.clear()
+        self.desired.report_disputes()
         return False
 
     def refresh(self, table: str, key: str) -> bool:
@@ -360,6 +362,11 @@ class Engine:
     def _exists(self, node: UnitKey) -> bool:
         """Return whether the World has the value that a unit runs for."""
         return self.world.get(self._units[node.unit].table, node.key) is not None
+
+    def _origin(self, node: UnitKey) -> Origin:
+        table = self._units[node.unit].table
+        metadata = getattr(self.world.get(table, node.key), "metadata", None)
+        return Origin(metadata.creation_timestamp if metadata is not None else "", table, node.key)
 
     def _evaluate_query(self, query: Query) -> None:
         self._answers[query], reads = self._run(query)

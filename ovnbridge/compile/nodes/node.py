@@ -7,7 +7,7 @@ from typing import Final
 
 import msgspec
 
-from ovnbridge.compile import priorities
+from ovnbridge.compile import priorities, row_names
 from ovnbridge.compile.addresses.claim import claimed
 from ovnbridge.compile.lease import GRANT, address_columns, own_lease
 from ovnbridge.compile.nodes import groups
@@ -101,6 +101,7 @@ def _node(reader: Reader, name: str) -> Iterator[Item]:
     join = reader.query(subnet_view, opts.node_switch)
     group = node_group(name)
     port = node_port_name(name)
+    yield from row_names.report("Node", reader, name)
     yield from groups.rows(opts, group, name, {"node": name, "np": f"node/{name}"})
     joined = claimed(reader, ("Node", name), port, _join_request(node, join, opts))
     # Emit no warning while the join subnet does not exist, which is normal when a cluster starts.

@@ -37,7 +37,7 @@ from ovnbridge.compile.workloads.sticky import VIRTUAL_MACHINE, alive, holder
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Feature, Kind, Write
-from ovnbridge.engine.items import Annotations, Claim, Event, Fault, Hold, Item, warning
+from ovnbridge.engine.items import Annotations, Claim, Event, Hold, Item, warning
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.interconnection import is_transit_switch
 from ovnbridge.model.kube import Namespace, NetworkAttachmentDefinition, Pod
@@ -71,7 +71,7 @@ def _pod_items(reader: Reader, key: str) -> list[Item]:
     annotations: dict[str, str | None] = {**detached(current, nets)}
     for net in nets:
         if conflict := name_conflict(reader, pod, net.provider):
-            items.append(warning("Pod", key, REFUSED, Fault("metadata.name", conflict, yields=True)))
+            items.append(warning("Pod", key, REFUSED, conflict))
         elif renamed := _renamed_requests(pod, net, nets):
             annotations.update(renamed)  # The address is allocated when the pod has them.
         elif _is_restored(reader, context, net):

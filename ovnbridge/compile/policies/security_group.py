@@ -28,13 +28,15 @@ from ovnbridge.compile.policies.tiers import (
     last_priority,
     tier,
 )
+from ovnbridge.compile.row_names import refused
 from ovnbridge.compile.rows import acl, address_set, port_group
 from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Event, Fault, Hold, Item, Member, Row, Status, warning
 from ovnbridge.model import address
 from ovnbridge.model.crd.security import SecurityGroup, SecurityGroupRule, SecurityGroupSpec, SecurityGroupStatus
-from ovnbridge.model.names import set_name
+from ovnbridge.model.names import security_group_name as group_name
+from ovnbridge.model.names import security_group_set as associated
 from ovnbridge.model.ovn import Ref
 from ovnbridge.model.resource import SECURITY_GROUP
 
@@ -44,16 +46,6 @@ DENY_ALL: Final = "ovn.sg.kubeovn_deny_all"
 """Port group of the members of any tier 0 security group. It drops unmatched traffic."""
 DENY_LAST: Final = "ovn.sg.kubeovn_deny_last"
 """Port group of the ports that are only in tier 1 security groups."""
-
-
-def group_name(name: str) -> str:
-    """Return the name of a security group's port group."""
-    return set_name(f"ovn.sg.{name}")
-
-
-def associated(name: str, version: int) -> str:
-    """Return the name of the address set of a security group's members."""
-    return f"{group_name(name)}.associated.v{version}"
 
 
 # -- members
@@ -73,6 +65,8 @@ def members(reader: Reader, pod: str, port: Ref, names: str, addresses: Iterable
         if group is None:
             continue
         tiers.add(group.spec.tier)
+        if reader.query(refused, SECURITY_GROUP.kind, name).rows:
+            continue  # The rows are another group's. This one allows nothing.
         yield Member("Port_Group", group_name(name), "ports", port)
         for text in hosts:
             if version := address.host_family(text):
@@ -93,13 +87,15 @@ def _group(reader: Reader, name: str) -> Iterator[Item]:
     for version in (4, 6):
         yield address_set(associated(name, version), {"sg": name})
     yield from _shared_acls(reader)
+    has_rows = not reader.query(refused, SECURITY_GROUP.kind, name).rows
     fault = _fault(reader, spec)
     if fault is not None:
         yield warning("SecurityGroup", name, INVALID, fault)
-        yield Hold(acl_scope(group_name(name)))
+        if has_rows:
+            yield Hold(acl_scope(group_name(name)))
     else:
         yield from _rule_items(reader, name, spec)
-    yield Status("SecurityGroup", name, _status(name, spec, fault is None))
+    yield Status("SecurityGroup", name, _status(name, spec, fault is None and has_rows))
 
 
 def _status(name: str, spec: SecurityGroupSpec, valid: bool) -> SecurityGroupStatus:

@@ -1,4 +1,4 @@
-"""Finds a subnet's conflicts with other objects: overlapping CIDRs, node addresses, namespaces and route tables.
+"""Finds a subnet's conflicts with other objects: port names, CIDRs, node addresses, namespaces and route tables.
 
 If two subnets conflict, the newer one is rejected. Two prefixes overlap only if one contains the other. Overlaps are
 therefore found in two indexes, by looking up a prefix's supernets and the prefixes inside it.
@@ -11,6 +11,7 @@ from collections.abc import Iterable, Iterator
 
 from ovnbridge.compile.indexes import ADDRESSED_IPS_BY_SUBNET, VIPS_BY_SUBNET, VPCS_BY_NAMESPACE
 from ovnbridge.compile.options import Options, options
+from ovnbridge.compile.row_names import refused
 from ovnbridge.compile.subnets import foreign
 from ovnbridge.compile.subnets.spec import INVALID, SubnetProblem, accepted_spec, described
 from ovnbridge.engine.engine import Reader
@@ -35,6 +36,7 @@ def _conflicts(reader: Reader, name: str, spec: SubnetSpec, opts: Options) -> It
             message = f"cidrBlock cannot be removed while its addresses are in use by {', '.join(users[:3])}"
             yield Fault("spec.cidrBlock", message)
     yield from foreign.conflicts(reader, name, spec)
+    yield from reader.query(refused, "Subnet", name).faults
     for other in _overlapping(reader, spec, opts):
         if other != name and _takes_precedence(reader, other, name, opts):
             message = f"cidrBlock {spec.cidr_block} overlaps that of subnet {other} in vpc {spec.vpc}"

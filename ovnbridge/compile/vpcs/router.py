@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from ovnbridge.compile import deletion
+from ovnbridge.compile import deletion, row_names
 from ovnbridge.compile.indexes import VPCS_BY_NAMESPACE
 from ovnbridge.compile.options import PROTOCOLS, Options, external_id, options, ours
 from ovnbridge.compile.ownership import name_of, only_marked, subnet_of, vpc_scope
@@ -58,6 +58,7 @@ def _vpc(reader: Reader, name: str) -> Iterator[Item]:
     if faults:
         yield Hold(vpc_scope(name))
         yield warning("Vpc", name, "ValidateVpcFailed", *faults)
+    yield from row_names.report("Vpc", reader, name)
     missing = [
         *vpc_routes.obstacles(reader, vpc),
         *vpc_peering.obstacles(reader, vpc),

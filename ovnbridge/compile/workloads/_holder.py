@@ -7,7 +7,9 @@ from typing import Final
 
 from ovnbridge.compile.lease import own_lease, reserved
 from ovnbridge.compile.options import options
+from ovnbridge.compile.row_names import pod_port_problem
 from ovnbridge.engine.engine import Reader
+from ovnbridge.engine.items import Fault
 from ovnbridge.engine.world import Index
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.kube import Pod
@@ -88,16 +90,22 @@ def holds(reader: Reader, pod: Pod, lease: IP) -> bool:
     return _of_machine(reader, lease) == (pod_type == VIRTUAL_MACHINE)
 
 
-def name_conflict(reader: Reader, pod: Pod, provider: str) -> str | None:
-    """Return an error if a workload of another kind has the name of a pod's port in a network."""
+def name_conflict(reader: Reader, pod: Pod, provider: str) -> Fault | None:
+    """Return an error if another kind of object has the name of a pod's port in a network.
+
+    The webhook admits a pod whose name a workload has, because that workload may be about to end.
+    """
     name, _ = holder(reader, pod)
     namespace = pod.metadata.namespace
     port = port_name(name, namespace, provider)
+    if problem := pod_port_problem(reader, port):
+        return Fault("metadata.name", problem)
     lease = own_lease(reader, port, namespace, name)
     if lease is None or holds(reader, pod, lease):
         return None
     kind = "virtual machine" if _of_machine(reader, lease) else "pod"
-    return f"the port name {port} is already used by {kind} {namespace}/{name}: rename one of them"
+    message = f"the port name {port} is already used by {kind} {namespace}/{name}: rename one of them"
+    return Fault("metadata.name", message, yields=True)
 
 
 def _of_machine(reader: Reader, lease: IP) -> bool:
