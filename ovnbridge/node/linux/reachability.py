@@ -36,6 +36,8 @@ _PROBE_MAX = 2.0
 _ANNOUNCE_WAIT = 2.0
 _LINK_AND_STATE: Final = struct.Struct("=4xiH")
 """The start of a neighbour message (`struct ndmsg`)."""
+_PACKET_INFO: Final = struct.Struct("=16xI")
+"""`struct in6_pktinfo`, with any source address."""
 _USABLE: Final = NUD_REACHABLE | 0x08 | 0x10 | netlink.NUD_PERMANENT  # reachable, delay, probe, permanent
 
 
@@ -80,14 +82,15 @@ def _solicit(sock: Netlink, echo: socket.socket, index: int, missing: dict[str, 
     """Trigger neighbour resolution, and request the current neighbour table.
 
     IPv6 is triggered with a packet. Otherwise the kernel solicits from the link-local address, which is tentative for a
-    second or two.
+    second or two. The packet names the interface, because an earlier one can have a route to the same gateway.
     """
     for gateway, tries in missing.items():
         if tries > 1:  # the kernel would retry only after a second
             _send(sock, netlink.forget_neighbour(index, gateway), NLM_F_REQUEST)
         if ":" in gateway:
             try:
-                echo.sendto(packets.echo_request(6, _ECHO_IDENTIFIER, 1), (gateway, 0))
+                through = (socket.IPPROTO_IPV6, socket.IPV6_PKTINFO, _PACKET_INFO.pack(index))
+                echo.sendmsg([packets.echo_request(6, _ECHO_IDENTIFIER, 1)], [through], 0, (gateway, 0))
             except OSError:  # no route or no buffer yet; the next attempt retries
                 continue
         else:
