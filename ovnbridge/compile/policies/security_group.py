@@ -7,6 +7,7 @@ apply ACLs to neighbour discovery and router advertisements.
 from __future__ import annotations
 
 import hashlib
+import re
 from collections.abc import Iterable, Iterator
 from typing import Final
 
@@ -35,6 +36,7 @@ from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Event, Fault, Hold, Item, Member, Row, Status, warning
 from ovnbridge.model import address
 from ovnbridge.model.crd.security import SecurityGroup, SecurityGroupRule, SecurityGroupSpec, SecurityGroupStatus
+from ovnbridge.model.names import LONGEST_NAME
 from ovnbridge.model.names import security_group_name as group_name
 from ovnbridge.model.names import security_group_set as associated
 from ovnbridge.model.ovn import Ref
@@ -46,6 +48,8 @@ DENY_ALL: Final = "ovn.sg.kubeovn_deny_all"
 """Port group of the members of any tier 0 security group. It drops unmatched traffic."""
 DENY_LAST: Final = "ovn.sg.kubeovn_deny_last"
 """Port group of the ports that are only in tier 1 security groups."""
+_OBJECT_NAME: Final = re.compile(r"[a-z0-9]([-a-z0-9.]*[a-z0-9])?")
+"""The characters of a Kubernetes name. Any other could end the name of an address set in a match."""
 
 
 # -- members
@@ -116,7 +120,8 @@ def _rule_items(reader: Reader, name: str, spec: SecurityGroupSpec) -> Iterator[
     """Yield the ACLs of a SecurityGroup, and the address sets that they name."""
     group = group_name(name)
     place = LAST if spec.tier else MIDDLE
-    remotes = {rule.remote_security_group for rule in (*spec.ingress_rules, *spec.egress_rules)} - {""}
+    all_rules = (*spec.ingress_rules, *spec.egress_rules)
+    remotes = {rule.remote_security_group for rule in all_rules if rule.remote_type == "securityGroup"}
     for remote in sorted(remotes):  # OVN ignores an ACL that refers to a missing set.
         for version in (4, 6):
             yield address_set(associated(remote, version), {"sg": remote})
@@ -223,6 +228,8 @@ def _address_problem(rule: SecurityGroupRule, version: int) -> str | None:
             return f"remoteAddress {rule.remote_address!r} is not an {rule.ip_version} address or CIDR"
     elif rule.remote_type != "securityGroup" or not rule.remote_security_group:
         return "remoteType must be address, or securityGroup with remoteSecurityGroup"
+    elif len(rule.remote_security_group) > LONGEST_NAME or not _OBJECT_NAME.fullmatch(rule.remote_security_group):
+        return f"remoteSecurityGroup {rule.remote_security_group!r} is not an object's name: write one group a rule"
     if rule.local_address and address.family(rule.local_address) != version:
         return f"localAddress {rule.local_address!r} is not an {rule.ip_version} address or CIDR"
     return None
