@@ -8,12 +8,18 @@ address sets themselves, which ovn-northd only compares.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
+from typing import Final
 
-from ovnbridge.compile.options import Options
+from ovnbridge.compile.options import STRICT, Options, options
 from ovnbridge.compile.rows import address_set, port_group
 from ovnbridge.engine.items import STANDS, Member, Row
+from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.world import Catalogue
 from ovnbridge.model.crd.address import IP
-from ovnbridge.model.names import node_port_name
+from ovnbridge.model.crd.vpc import Vpc
+from ovnbridge.model.grants import grants_of
+from ovnbridge.model.kube import Namespace, Pod
+from ovnbridge.model.names import annotated_providers, annotation, node_port_name
 from ovnbridge.model.ovn import Ref
 
 
@@ -38,3 +44,34 @@ def members(opts: Options, name: str, lease: IP, port: Ref, *, keep_only: bool =
 def on_node(opts: Options, node: str, match: str) -> str:
     """Return a match about a node's own pods. In the large layout, other nodes install no OpenFlow rules for it."""
     return f'is_chassis_resident("{node_port_name(node)}") && {match}' if opts.large else match
+
+
+def from_node(reader: Reader, node: str, match: str) -> str:
+    """Return the match of a router policy about the packets of a node's pods.
+
+    A packet that another pod forwards enters the router again on that pod's node, which then needs the rule too.
+    """
+    opts = options(reader)
+    return on_node(opts, node, match) if opts.large and not reader.query(_pods_may_forward) else match
+
+
+def _pods_may_forward(reader: Reader) -> bool:
+    """Return whether the default VPC can send packets to a pod that passes them on. Memoised query."""
+    opts = options(reader)
+    vpc = reader.get(Vpc, opts.cluster_router)
+    if vpc is not None and (vpc.spec.vpc_peerings or any(route.action != "drop" for route in vpc.spec.policy_routes)):
+        return True
+    namespaces = (reader.get(Namespace, name) for name in reader.by(FORWARDING_NAMESPACES.name, ""))
+    return any(opts.tenancy != STRICT or grants_of(namespace).unrestricted for namespace in filter(None, namespaces))
+
+
+def _forwarding_namespace(pod: Pod) -> tuple[tuple[str, str], ...]:
+    annotations = pod.metadata.all_annotations()
+    for provider in annotated_providers("layer2_forward", annotations):
+        if annotations[annotation("layer2_forward", provider)] == "true":
+            return (("", pod.metadata.namespace),)
+    return ()
+
+
+FORWARDING_NAMESPACES: Final = Catalogue("forwarding-namespaces", "Pod", _forwarding_namespace)
+"""The namespaces that have a pod with the annotation `layer2_forward`."""

@@ -124,9 +124,8 @@ def _node(reader: Reader, name: str) -> Iterator[Item]:
                 annotation("port_name"): port,
             },
         )
-    yield from _policies(
-        name, [*_first_internal_ips(node).split(","), *_unique_secondary_ips(reader, node)], join_ip, opts
-    )
+    internal = [*_first_internal_ips(node).split(","), *_unique_secondary_ips(reader, node)]
+    yield from _policies(reader, name, internal, join_ip, opts)
 
 
 def _join_request(node: Node, join: SubnetView | None, opts: Options) -> AddressRequest:
@@ -153,7 +152,7 @@ def _join_request(node: Node, join: SubnetView | None, opts: Options) -> Address
     )
 
 
-def _policies(name: str, internal: Iterable[str], join: str, opts: Options) -> Iterator[Item]:
+def _policies(reader: Reader, name: str, internal: Iterable[str], join: str, opts: Options) -> Iterator[Item]:
     """Yield policies that reroute to the node: traffic to its addresses, and its pods' traffic to node-local DNS.
 
     As in Kube-OVN, a family gets no policy if the node has no address of that family.
@@ -170,7 +169,7 @@ def _policies(name: str, internal: Iterable[str], join: str, opts: Options) -> I
         version = address.host_family(part.strip())
         if version in known:
             match = f"ip{version}.src == ${group}_ip{version} && ip{version}.dst == {part.strip()}"
-            wanted[groups.on_node(opts, name, match)] = (version, {"isLocalDnsCache": "true"})
+            wanted[groups.from_node(reader, name, match)] = (version, {"isLocalDnsCache": "true"})
     for match, (family, ids) in wanted.items():
         if hops[family]:
             ids = {"node": name, "address-family": str(family), **ids}
@@ -200,6 +199,7 @@ FEATURE = Feature(
     kinds=(Kind(NODE, Node), Kind(SUBNET, Subnet)),
     units=(Unit("node", "Node", _node), Unit("non-tunnel-ips", "Options", _publish_non_tunnel_ips)),
     indexes=(
+        groups.FORWARDING_NAMESPACES,
         Catalogue(NON_TUNNEL_IPS, "Node", _non_tunnel_ips),
         Index(_INTERNAL_IPS, "Node", lambda node: _addresses(node, "InternalIP")),
     ),

@@ -2,11 +2,12 @@
 
 ovn-controller installs OpenFlow rules for each entry of an address set, on each switch that has a selected pod. In an
 overlay subnet, only pods have addresses outside `excludeIps`, Vips and OvnEips. So a few CIDRs select the same traffic.
+That holds only in the subnet's own VPC: for a peer, the range may be that of outside hosts.
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable
 from typing import Final
 
 from ovnbridge.compile.indexes import VIPS_BY_SUBNET
@@ -35,9 +36,9 @@ def _subnet_of_pods(reader: Reader, name: str) -> SubnetView | None:
 
 
 def is_in_cidrs(reader: Reader, subnet: str, host: str) -> bool:
-    """Return whether the subnet's CIDRs include a pod's address. A static address may be one of `excludeIps`."""
+    """Return whether the subnet's CIDRs include a pod's address. That of a Vip, or in `excludeIps`, is not there."""
     view = reader.query(_subnet_of_pods, subnet)
-    return view is not None and not is_excluded(view, host)
+    return view is not None and not is_excluded(view, host) and host not in reader.query(_other_addresses, subnet)
 
 
 def cidrs_of_pods(reader: Reader, subnet: str, version: int) -> tuple[str, ...]:
@@ -46,7 +47,7 @@ def cidrs_of_pods(reader: Reader, subnet: str, version: int) -> tuple[str, ...]:
     if view is None:
         return ()
     whole = _ranges((cidr for cidr, _ in view.pairs()), version)
-    others = _ranges((*view.gateway.split(","), *view.exclude_ips, *_other_addresses(reader, subnet)), version)
+    others = _ranges((*view.exclude_ips, *reader.query(_other_addresses, subnet)), version)
     cidrs: list[str] = []
     for low, high in (whole - others).ranges():
         cidrs += _cidrs(low, high, version)
@@ -58,9 +59,10 @@ def _ranges(texts: Iterable[str], version: int) -> RangeSet:
     return RangeSet((low, high) for family, low, high in spans if family == version)
 
 
-def _other_addresses(reader: Reader, subnet: str) -> Iterator[str]:
+def _other_addresses(reader: Reader, subnet: str) -> frozenset[str]:
+    """Return the addresses of a subnet's Vips and OvnEips. `excludeIps` has its gateway. Memoised query."""
     vips = (reader.get(Vip, name) for name in reader.by(VIPS_BY_SUBNET, subnet))
     eips = (reader.get(OvnEip, name) for name in reader.by(HOLDERS["OvnEip"], subnet))
     leases = [*map(vip_lease, filter(None, vips)), *map(eip_lease, filter(None, eips))]
-    for lease in filter(None, leases):
-        yield from filter(None, (lease.v4, lease.v6))
+    hosts = (host for lease in filter(None, leases) for host in (lease.v4, lease.v6) if host)
+    return frozenset(map(address.canonical, hosts))

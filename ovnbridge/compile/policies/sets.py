@@ -8,7 +8,7 @@ to each other's address sets.
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from functools import lru_cache
 from typing import Final, NamedTuple
 
@@ -220,12 +220,12 @@ def _memberships(reader: Reader, pod: Pod, targets: tuple[Selection, ...], peers
         port = Ref("Logical_Switch_Port", owner)
         for name in _set_names(targets, net, ports, (place.vpc,)):
             items.append(Member("Port_Group", name, "ports", port))
-        audiences = reader.query(_listing_vpcs, place.vpc)
+        own_vpc, *peered_vpcs = reader.query(_listing_vpcs, place.vpc)
         for version, host in ((4, lease.spec.v4_ip_address), (6, lease.spec.v6_ip_address)):
             if not host:
                 continue
             listing = _listing_peers(reader, peers, lease.spec.subnet, host)
-            for name in _set_names(listing, net, ports, audiences):
+            for name in (*_set_names(listing, net, ports, (own_vpc,)), *_set_names(peers, net, ports, peered_vpcs)):
                 items.append(Member("Address_Set", address_set_of(name, version), "addresses", host))
     return items
 
@@ -243,13 +243,11 @@ def _has_wide_peer(reader: Reader) -> bool:
 
 
 def _subnet_sets(reader: Reader, subnet: str) -> Iterator[Item]:
-    """Yield a subnet's CIDRs as members of the address sets of all pods."""
+    """Yield a subnet's CIDRs as members of its VPC's address sets of all pods."""
     place = reader.query(subnet_place, subnet)
     for version in place.families:
-        cidrs = cidrs_of_pods(reader, subnet, version)
-        for vpc in reader.query(_listing_vpcs, place.vpc):
-            name = address_set_of(set_of(EVERY_POD, vpc), version)
-            yield from (Member("Address_Set", name, "addresses", cidr) for cidr in cidrs)
+        name = address_set_of(set_of(EVERY_POD, place.vpc), version)
+        yield from (Member("Address_Set", name, "addresses", cidr) for cidr in cidrs_of_pods(reader, subnet, version))
 
 
 def _is_namespace_default(selected: Selection) -> bool:
@@ -259,7 +257,7 @@ def _is_namespace_default(selected: Selection) -> bool:
 
 
 def _set_names(
-    selections: tuple[Selection, ...], net: Net, ports: dict[str, int], vpcs: tuple[str, ...]
+    selections: tuple[Selection, ...], net: Net, ports: dict[str, int], vpcs: Sequence[str]
 ) -> Iterator[str]:
     for selected in selections:
         number = 0

@@ -94,7 +94,7 @@ def _node_gateway(reader: Reader, name: str) -> Iterator[Item]:
     yield from groups.rows(opts, group, name, {"node": name})
     for version, hop in zip((4, 6), split(node.join)):
         if hop:
-            match = groups.on_node(opts, name, f"ip{version}.src == ${group}_ip{version}")
+            match = groups.from_node(reader, name, f"ip{version}.src == ${group}_ip{version}")
             yield router_policy(opts.cluster_router, priorities.SUBNET_EGRESS, match, "reroute", {hop}, {"node": name})
 
 

@@ -163,6 +163,8 @@ NOT_ONLY_PODS = (
     pod("app/dynamic", "n-1", logical_switch="mixed", phase="Running"),
     pod("app/static", "n-1", logical_switch="mixed", ip_address="10.27.0.11,fd27::11", phase="Running"),
     vip("shared", "mixed", v4ip="10.27.0.77", v6ip="fd27::77"),
+    vip("taken", "mixed", v4ip="10.27.0.78", v6ip="fd27::78"),
+    pod("app/on-vip", "n-1", vip="taken", phase="Running"),
 )
 
 
@@ -179,10 +181,46 @@ def test_cidrs_for_all_pods_include_the_same_addresses_in_use() -> None:
     of_pods = set().union(*peer_entries(standard).values())
     gateways = {"10.16.0.1", "fd00:10:16::1", "10.24.0.1", "10.27.0.1", "fd27::1"}
     nodes_vips_and_hosts = {"100.64.0.2", "10.27.0.77", "fd27::77", "10.27.0.12", "10.25.0.200"}
-    assert {"10.27.0.11", "10.24.0.2", "10.25.0.2"} <= of_pods
+    assert {"10.27.0.11", "10.24.0.2", "10.25.0.2", "10.27.0.78", "fd27::78"} <= of_pods
     for name, entries in peer_entries(large).items():
         assert included(entries, of_pods | gateways | nodes_vips_and_hosts) == peer_entries(standard)[name], name
     assert peer_entries(large).keys() == peer_entries(standard).keys()
+
+
+def test_all_pods_of_a_peer_do_not_include_the_free_addresses_of_its_subnets() -> None:
+    """Without a route to the peer's subnet, outside hosts can have these addresses."""
+    links = (
+        vpc("v1", vpcPeerings=[{"remoteVpc": "v2", "localConnectIP": "169.254.0.1/30"}]),
+        vpc("v2", vpcPeerings=[{"remoteVpc": "v1", "localConnectIP": "169.254.0.2/30"}]),
+        subnet("remote", cidrBlock="203.0.113.0/24", vpc="v2"),
+        pod("app/remote", "n-1", logical_switch="remote", ip_address="203.0.113.5", phase="Running"),
+    )
+    sets = peer_entries(cluster_of(LARGE, FROM_ALL_PODS, *links)).values()
+    (of_v1,) = (entries for entries in sets if included(entries, {"10.24.0.200"}))
+    assert included(of_v1, {"203.0.113.5", "203.0.113.10"}) == {"203.0.113.5"}
+
+
+TO_FIREWALL = {"priority": 29600, "match": "tcp.dst == 80", "action": "reroute", "nextHopIP": "10.22.0.2"}
+FIREWALL = pod("app/firewall", "n-1", layer2_forward="true", phase="Running")
+
+
+def egress_policies(cluster: Cluster) -> set:
+    return {match for _, priority, match in keys(cluster, "Logical_Router_Policy") if priority == 29000}
+
+
+@pytest.mark.parametrize("cause", [vpc("ovn-cluster", policyRoutes=[TO_FIREWALL]), FIREWALL], ids=["route", "pod"])
+def test_every_node_has_all_egress_policies_while_a_pod_can_forward(cause: Json) -> None:
+    """A forwarded packet enters the router on the firewall's node, with the address of another node's pod."""
+    assert egress_policies(cluster_of(LARGE)) != egress_policies(cluster_of(STANDARD))
+    assert egress_policies(cluster_of(LARGE, cause)) == egress_policies(cluster_of(STANDARD, cause))
+
+
+def test_a_tenant_that_may_not_forward_changes_no_egress_policy() -> None:
+    cluster = Cluster(options=msgspec.structs.replace(options(LARGE), tenancy="strict"))
+    cluster.apply(*OBJECTS).run()
+    before = egress_policies(cluster)
+    cluster.apply(FIREWALL).run()
+    assert egress_policies(cluster) == before
 
 
 def test_a_new_pod_of_an_overlay_subnet_adds_no_entry_for_all_pods() -> None:
