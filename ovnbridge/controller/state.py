@@ -16,6 +16,7 @@ from ovnbridge.compile.options import Options
 from ovnbridge.compile.pods.pod import compiled_port
 from ovnbridge.compile.services.topology import DISTRIBUTED_BALANCERS
 from ovnbridge.compile.vpcs import egress_events as gateway_edits
+from ovnbridge.compile.vpcs import routed_by_upgrade
 from ovnbridge.controller._port_deletions import PortDeletions
 from ovnbridge.controller._session_timers import SessionTimers
 from ovnbridge.controller.memberships import Memberships
@@ -28,7 +29,7 @@ from ovnbridge.engine.world import World
 from ovnbridge.features import FEATURES
 from ovnbridge.model.ovn import NORTHBOUND, REFERENCES, SOUTHBOUND, Atom, Key, Ref
 from ovnbridge.model.resource import IP as IP_RESOURCE
-from ovnbridge.model.resource import NODE, POD, SUBNET
+from ovnbridge.model.resource import NODE, POD, SUBNET, VPC
 from ovnbridge.observe.log import logger
 from ovnbridge.ovsdb.followed import RowFacts
 from ovnbridge.ovsdb.replica import Replica, Replicated, monitored_columns
@@ -78,6 +79,7 @@ class ControllerState:
                 POD.kind: self.overdue.observe_pod,
                 NODE.kind: self.overdue.observe_node,
                 SUBNET.kind: partial(gateway_edits.observe, self.world),
+                VPC.kind: partial(routed_by_upgrade.observe, self.world),
                 **{record.kind: partial(self.reactor.allocator.observe_record, record) for record in FEATURES.leases},
             },
             self.reactor.object_changed,

@@ -302,6 +302,7 @@ ANNOTATIONS: Final = (
         "Vpc",
         ("ovnbridge.io/isolation", _IN, "`true` or `false`: whether the VPC is [isolated](nat.md#isolation)"),
         ("ovnbridge.io/default-isolation", _IN, "On the default VPC: the value for VPCs without `isolation`"),
+        ("ovnbridge.io/routed-vpcs", _RECORD, "On the default VPC: the VPCs without NAT that an upgrade left routed"),
         ("ovnbridge.io/nb-layout", _OUT, "On the default VPC: `large` with [that layout](../operations/sizing.md)"),
         (f"{_OVN}vpc_lb", _IN, "`on`: a pod forwards external hosts to the VPC's cluster IPs"),
         (f"{_OVN}interconnection", _MESSAGE, "On the default VPC: the settings of OVN-IC"),

@@ -51,7 +51,9 @@ async def test_egress_follows_the_label(lab: Lab) -> None:
         custom_resource("Vlan", "v0", id=0, provider="net1"),
         custom_resource("Subnet", "external", cidrBlock="172.31.0.0/24", gateway=WIRE, vlan="v0"),
         custom_resource("OvnEip", "v1-external", externalSubnet="external", type="lrp", v4Ip=PORT),
-        custom_resource("Vpc", "v1", enableExternal=True, staticRoutes=[default_route]),
+        custom_resource(
+            "Vpc", "v1", {"ovnbridge.io/isolation": "false"}, enableExternal=True, staticRoutes=[default_route]
+        ),
         custom_resource("Subnet", "inside", cidrBlock=INSIDE, vpc="v1"),
         pod,
     ]

@@ -28,7 +28,8 @@ PORT = "172.31.0.9"
 
 
 def vpc(**spec: Any) -> Json:
-    return custom_resource("Vpc", "v1", namespaces=["inside"], enableExternal=True, **spec)
+    routed = {"ovnbridge.io/isolation": "false"}
+    return custom_resource("Vpc", "v1", routed, namespaces=["inside"], enableExternal=True, **spec)
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")

@@ -7,7 +7,7 @@ from dataclasses import dataclass, replace
 from ipaddress import IPv4Address, IPv6Address
 
 from tests.combinations import addresses, firewall, forwarding
-from tests.combinations.addresses import BOTH_FAMILIES, NODES, network_of, node_address
+from tests.combinations.addresses import BOTH_FAMILIES, NODES, node_address
 from tests.combinations.forwarding import HOSTS, Hop, Route
 from tests.combinations.model import (
     DEFAULT_VPC,
@@ -134,9 +134,6 @@ def may_appear_outside(cluster, source, destination, continues_connection=False)
             continue
         if any(Hop.UNTRANSLATED in way.hops for way in forwarding.ways_out(cluster, pod, source.version)):
             return True
-        is_on_external_network = destination in addresses.PHYSICAL_NETWORKS["external"]
-        if is_on_external_network and forwarding.is_routed(cluster, cluster.vpc_of(pod)):
-            return True
         own_subnets = cluster.all(Subnet, vpc=cluster.vpc_of(pod))
         if any(subnet.underlay and destination in subnet.block for subnet in own_subnets):
             return True
@@ -193,18 +190,14 @@ def _ordinary_probes(cluster):
 
 def _probes_through_neighbours(cluster):
     """Return the probes of hosts that route a VPC's internal addresses through one of its external addresses."""
-    endpoints = endpoints_of(cluster)
     expected = {}
     for host, item, next_hops in _neighbours_of_hosts(cluster):
         subnets = [subnet for subnet in cluster.routed_subnets(cluster.vpc_of(item)) if not subnet.underlay]
         pods = [pod for subnet in subnets for pod in cluster.all(Pod, subnet=subnet.name)]
-        # A VPC without NAT rules may be a routed one.
-        may_route = isinstance(item, Attachment) and not cluster.rules_of(item)
         for pod, next_hop, (protocol, port) in itertools.product(pods, next_hops, SERVER_PORTS.items()):
             if address := cluster.address_of(pod, next_hop.version):
-                routed = Route((Hop.UNTRANSLATED,), tuple(map(network_of, endpoints[host])), pod.name, certain=False)
                 probe = Probe(host, address, protocol, port, next_hop=next_hop)
-                expected[probe] = Expectation((routed,) if may_route else ())
+                expected[probe] = Expectation(())
     return expected
 
 

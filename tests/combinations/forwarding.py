@@ -102,16 +102,10 @@ def ways_out(cluster, pod, family):
     if ways:
         return ways
     if subnet.vpc != DEFAULT_VPC:
-        return [untranslated] if is_routed(cluster, subnet.vpc) else []
+        return []
     if not subnet.nat_outgoing:
         return [untranslated]
     return [Route((Hop.NAT_OUTGOING,), _only(node_address(subnet.gateway_node or pod.node, family)))]
-
-
-def is_routed(cluster, vpc):
-    """Return whether a VPC has an external port and no NAT in OVN. Only such a port carries internal addresses."""
-    attachment = cluster.first(Attachment, vpc=vpc)
-    return attachment is not None and not cluster.rules_of(attachment)
 
 
 def floating_ip_of(cluster, holder, pod_name):
@@ -248,8 +242,7 @@ class _Packet:
             return self._to_cluster_ip(start, service, pod) if cluster.vpc_of(service) == subnet.vpc else []
         for own_route in pod.routes:
             if self.address in own_route.block:
-                attachment = cluster.first(Attachment, number=own_route.router)
-                return self.through_router_port(start, attachment) if attachment else []
+                return []  # Its next hop is another VPC's external port, which is isolated.
         if subnet.routed and (inside := self._inside_vpc(start, subnet)):
             return inside
         eip = self._at_address(Eip)
@@ -267,8 +260,6 @@ class _Packet:
         if self._is_on_attached_network(subnet) and _nat_gateway_of(cluster, pod):
             # The route to the router's own network is more specific than the one to the gateway.
             ways = [replace(way, certain=False) for way in ways]
-            if is_routed(cluster, subnet.vpc):
-                ways.append(start.then(Hop.UNTRANSLATED, certain=False))
         if self._is_on_own_underlay(subnet):
             ways = [replace(way, certain=False) for way in ways]
             ways.append(start.then(Hop.UNTRANSLATED, certain=False))
@@ -283,13 +274,6 @@ class _Packet:
         if pod := pod_at(cluster, cluster.routed_subnets(DEFAULT_VPC), self.address):
             return [replace(through_join, receiver=pod.name)]
         return self.on_physical_network(Route((), own))
-
-    def through_router_port(self, route, attachment):
-        """Return the ways of a packet that a neighbour sends to a VPC's router port, for an internal address."""
-        pod = pod_at(self.cluster, self.cluster.routed_subnets(attachment.vpc), self.address)
-        if pod is None or not is_routed(self.cluster, attachment.vpc):
-            return []
-        return [route.then(Hop.UNTRANSLATED, receiver=pod.name, certain=False)]
 
     def on_physical_network(self, route):
         cluster = self.cluster

@@ -173,9 +173,9 @@ def test_a_host_cannot_route_through_the_port_of_a_vpc_with_nat():
     assert not expected[probe].routes
 
 
-def test_only_a_vpc_without_nat_may_show_its_addresses_outside():
+def test_no_vpc_may_show_its_addresses_outside():
     pod_without_rule = ip_address("10.41.0.22")
-    assert may_appear_outside(cluster_with(*ATTACHED), pod_without_rule, ip_address(OUTSIDE))
+    assert not may_appear_outside(cluster_with(*ATTACHED), pod_without_rule, ip_address(OUTSIDE))
     assert not may_appear_outside(cluster_with(*ATTACHED, FIP), pod_without_rule, ip_address(OUTSIDE))
 
 

@@ -1,6 +1,8 @@
 """The ACLs that Kube-OVN does not write, and that the oracle therefore does not describe.
 
-Some exempt a pod's own node. The others accompany an ACL that drops: see `tests/cluster/test_denials.py`.
+Some exempt a pod's own node. Some keep ARP requests for an external subnet from another switch of its VLAN: see
+`tests/unit/compile/vpcs/test_isolation.py`. The others accompany an ACL that drops: see
+`tests/cluster/test_denials.py`.
 """
 
 from __future__ import annotations
@@ -14,6 +16,8 @@ _COMPANION_MATCHES = ("0", "ct_mark.blocked == 1")
 
 
 def _is_added(parent: str, priority: int, match: str) -> bool:
+    if match.startswith(f'inport == "localnet.{parent}" && arp.op == 1 && arp.tpa == ') and "/" in match:
+        return True
     return parent.startswith("node.") or (priority == 0 and match in _COMPANION_MATCHES)
 
 

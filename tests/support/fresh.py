@@ -19,7 +19,7 @@ from typing import Any
 
 from ovnbridge.compile.pods.previous_cidr import CONNECTED_CIDR
 from ovnbridge.engine.items import STANDS, Member
-from ovnbridge.model.names import DEFAULT_ISOLATION, annotation
+from ovnbridge.model.names import DEFAULT_ISOLATION, ROUTED_VPCS, annotation
 from ovnbridge.model.ovn import Ref
 from tests.support.cluster import Api, Cluster, Json
 from tests.support.memory import MemoryDatabase
@@ -74,7 +74,7 @@ def beginning(cluster: Cluster, given: Mapping[tuple[str, str], Json]) -> dict[t
 def _stands(kind: str, name: str) -> bool:
     if kind == "Pod":
         return name.endswith((*_ALLOCATION, ".ovnbridge.io/requested"))
-    return (kind, name) in (("Namespace", _LISTED), ("Vpc", DEFAULT_ISOLATION))
+    return (kind, name) in (("Namespace", _LISTED), ("Vpc", DEFAULT_ISOLATION), ("Vpc", ROUTED_VPCS))
 
 
 def statements(cluster: Cluster) -> dict[str, Any]:

@@ -198,6 +198,9 @@ def _check_update(reader: Reader, name: str, old: SubnetSpec, new: SubnetSpec) -
         else:
             yield Denial("spec.vpc", f"an overlay subnet cannot change its vpc; this one is in {old.vpc or router}")
     used = reader.by(IPS_BY_SUBNET, name)
+    if used and old.vlan and old.u2o_interconnection and not new.u2o_interconnection:
+        message = f"running pods keep the U2O address as their gateway: recreate those of ip {abridged(used)}"
+        yield Caution("spec.u2oInterconnection", message)
     if used and new.gateway != old.gateway and new.gateway != _default_gateway(old):
         yield Denial("spec.gateway", f"the gateway cannot change while addresses are in use by ip {abridged(used)}")
 

@@ -21,9 +21,9 @@ from ovnbridge.compile.options import has_column, options, router_mac
 from ovnbridge.compile.ownership import marked_with
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view, subnets_of_vpc
-from ovnbridge.compile.vpcs import _nat_users, external
+from ovnbridge.compile.vpcs import _nat_users, external, routed_by_upgrade
 from ovnbridge.engine.feature import Feature
-from ovnbridge.engine.items import Item, Member, Row, annotation_fault, warning
+from ovnbridge.engine.items import Fault, Item, Member, Row, annotation_fault, warning
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.model import address
 from ovnbridge.model.crd.vpc import Vpc
@@ -65,18 +65,16 @@ def is_isolated(reader: Reader, vpc: str) -> bool:
 
 def exposing_subnets(reader: Reader, vpc: str) -> tuple[str, ...]:
     """Return the subnets from which hosts could route into a VPC, although it neither asks for that nor is isolated."""
-    if reader.query(is_isolated, vpc) or reader.query(_setting, vpc, ISOLATION):
+    if reader.query(_setting, vpc, ISOLATION) or _closes_external_ports(reader, vpc):
         return ()
-    interconnected = (view.name for view in _views(reader, vpc) if _is_u2o(view))
-    return (*_translated_subnets(reader, vpc), *interconnected)
-
-
-def _translated_subnets(reader: Reader, vpc: str) -> tuple[str, ...]:
-    """Return the external subnets of a VPC that uses NAT. Without NAT, routing is the only use of an external port."""
     attached = reader.query(external.attached_subnets, vpc)
-    if not attached or not reader.query(_nat_users.uses_nat, vpc):
-        return ()
-    return attached
+    if reader.query(is_isolated, vpc):
+        return attached
+    return (*attached, *(view.name for view in _views(reader, vpc) if _is_u2o(view)))
+
+
+def _closes_external_ports(reader: Reader, vpc: str) -> bool:
+    return reader.query(is_isolated, vpc) and vpc not in reader.query(routed_by_upgrade.routed_vpcs)
 
 
 def _views(reader: Reader, vpc: str) -> Iterator[SubnetView]:
@@ -99,9 +97,10 @@ def _vpc(reader: Reader, name: str) -> Iterator[Item]:
         else:
             continue
         yield warning("Vpc", name, "InvalidIsolation", annotation_fault(setting, message))
-    if reader.query(is_isolated, name):
-        for subnet in _translated_subnets(reader, name):
+    if _closes_external_ports(reader, name):
+        for subnet in reader.query(external.attached_subnets, name):
             yield from _external_port(reader, name, subnet)
+    yield from _other_ports_on_vlan(reader, name)
 
 
 # -- External ports
@@ -192,6 +191,33 @@ def _admit_subnet_pods(reader: Reader, switch: Ref, to_router: str) -> Iterator[
         yield _admit(reader, switch, "from-lport", f"{to_router} && ip{version}.src == ${sources}")
 
 
+# -- Several router ports on one VLAN
+
+
+def _other_ports_on_vlan(reader: Reader, vpc: str) -> Iterator[Item]:
+    """Yield the ACLs that keep ARP requests for an external subnet from the VPC's other ports on its VLAN.
+
+    OVN answers for a NAT address on every port of the router, and translates it only on the external subnet's. No ACL
+    applies to neighbour discovery, so IPv6 gets a warning.
+    """
+    attached = [reader.query(subnet_view, name) for name in reader.query(external.attached_subnets, vpc)]
+    for outer in filter(None, attached):
+        v4_cidr, v6_cidr = address.split(outer.cidr_block)
+        for other in same_vlan(reader, outer):
+            has_port = other in attached or (other.vpc == vpc and other.needs_router)
+            if not (has_port and other.is_ovn) or address.overlaps(outer.cidr_block, other.cidr_block):
+                continue
+            if v4_cidr:
+                match = f'inport == "{localnet_port_name(other.name)}" && arp.op == 1 && arp.tpa == {v4_cidr}'
+                yield _drop(reader, Ref("Logical_Switch", other.name), "from-lport", match)
+            if v6_cidr and reader.query(_nat_users.uses_subnet, vpc, outer.name):
+                message = (
+                    f"IPv6 EIPs of subnet {outer.name} can be unreachable, because the router also answers for them"
+                    f" on subnet {other.name}: move one of the two subnets to another VLAN"
+                )
+                yield warning("Vpc", vpc, "SharedVlan", Fault("spec.enableExternal", message, waits=True))
+
+
 # -- Tenancy
 
 
@@ -200,7 +226,7 @@ def foreign_vpcs(reader: Reader, name: str) -> tuple[str, ...]:
     view = reader.query(subnet_view, name)
     if view is None:
         return ()
-    segment = {other.name: other for other in _same_vlan(reader, view)}
+    segment = {other.name: other for other in same_vlan(reader, view)}
     vpcs = {other.vpc for other in segment.values() if other.needs_router}
     for vpc in (options(reader).cluster_router, *reader.by(_EXTERNAL_VPCS.name, "")):
         if not segment.keys().isdisjoint(reader.query(external.attached_subnets, vpc)):
@@ -208,7 +234,8 @@ def foreign_vpcs(reader: Reader, name: str) -> tuple[str, ...]:
     return tuple(sorted(vpcs - {view.vpc}))
 
 
-def _same_vlan(reader: Reader, view: SubnetView) -> Iterator[SubnetView]:
+def same_vlan(reader: Reader, view: SubnetView) -> Iterator[SubnetView]:
+    """Yield a subnet, and the subnets that have its provider network and VLAN ID."""
     yield view
     if not view.vlan:
         return
@@ -223,6 +250,7 @@ FEATURE: Final = Feature(
     name="isolation",
     units=(
         Unit("vpc-isolation", "Vpc", _vpc),
+        Unit("routed-vpcs", "Options", routed_by_upgrade.record),
         Unit("u2o-isolation", "Subnet", _subnet, needed=lambda reader: reader.any(_U2O_SUBNETS.name, "")),
     ),
     indexes=(_EXTERNAL_VPCS, _U2O_SUBNETS),

@@ -16,7 +16,7 @@ from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.underlay import ProviderNetwork, Vlan
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import Node, ServiceCIDR
-from ovnbridge.model.names import DEFAULT_ISOLATION, ENCRYPTS, annotation
+from ovnbridge.model.names import DEFAULT_ISOLATION, ENCRYPTS, ROUTED_VPCS, annotation
 from ovnbridge.model.ovn import Value
 from ovnbridge.model.resource import NODE, PROVIDER_NETWORK, SERVICE_CIDR, SUBNET, VLAN, VPC
 
@@ -40,7 +40,7 @@ def _cluster(reader: Reader, key: str) -> Iterator[Item]:
 def _objects(opts: Options) -> Iterator[Item]:
     """Yield the default Vpc, the join subnet and the default subnet. Existing ones are not replaced."""
     # The default Vpc of an upgraded cluster exists without the annotation, so its routed setups keep working.
-    annotations = {DEFAULT_ISOLATION: "true"}
+    annotations = {DEFAULT_ISOLATION: "true", ROUTED_VPCS: ""}
     if opts.large:
         annotations[_layout.ANNOTATION] = opts.nb_layout
     metadata = {"name": opts.cluster_router, "annotations": annotations}

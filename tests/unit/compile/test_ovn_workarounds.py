@@ -122,7 +122,7 @@ def test_a_port_group_is_deleted_after_northd_has_seen_it_empty(restarts):
         cluster.start()
         cluster.run()
     assert set(ports_of_groups()) == {0}
-    assert acls(cluster, "drop") == []
+    assert [row for row in acls(cluster, "drop") if "@isolated." not in row["match"]] == []
     edit_nb_global(cluster, sb_cfg=cluster.row("NB_Global", ())["nb_cfg"])
     cluster.run()
     assert ports_of_groups() == []

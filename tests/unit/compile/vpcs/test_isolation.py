@@ -9,12 +9,14 @@ from ovnbridge.compile.vpcs._isolation import exposing_subnets
 from ovnbridge.engine.reader import Reader
 from ovnbridge.operations.checks.cluster import examine
 from ovnbridge.operations.findings import Facts
-from tests.support.cluster import Cluster, namespace, pod, subnet, underlay, vpc
+from tests.support.admission import judge, review, warned
+from tests.support.cluster import Cluster, ip, namespace, pod, subnet, underlay, vpc
 from tests.support.everything import noted
 from tests.support.scenarios.nat import EXTERNAL, TENANT, UNPATCHED, custom, eip, events, fip, snat, tenant
 from tests.support.trace import needs_ovn, northd
 
 ISOLATION, DEFAULT = "ovnbridge.io/isolation", "ovnbridge.io/default-isolation"
+ROUTED = "ovnbridge.io/routed-vpcs"
 NAT = (eip("a", 100), snat("all", "a"))
 RULE_OF_ANOTHER_POD = (eip("a", 100), fip("web", "a", target="web.app"))
 BLUE = vpc("blue", enableExternal=True)
@@ -50,7 +52,8 @@ def from_the_wire(ovn, switch, destination, source="172.16.0.77"):
 @pytest.mark.parametrize(
     ("objects", "is_reachable"),
     [
-        pytest.param([], True, id="without NAT"),
+        pytest.param([], False, id="without NAT"),
+        pytest.param([noted(BLUE, {ISOLATION: "false"})], True, id="routed without NAT"),
         pytest.param(NAT, False, id="with NAT"),
         pytest.param([*NAT, noted(BLUE, {ISOLATION: "false"})], True, id="routed"),
         pytest.param([*NAT, UPGRADED], True, id="upgraded"),
@@ -68,7 +71,7 @@ def test_a_host_of_the_external_network(ovn, objects, is_reachable):
 @pytest.mark.parametrize(
     ("objects", "leaves"),
     [
-        pytest.param([], True, id="without NAT"),
+        pytest.param([], False, id="without NAT"),
         pytest.param(NAT, True, id="with a rule"),
         pytest.param(RULE_OF_ANOTHER_POD, False, id="without a rule"),
         pytest.param([*RULE_OF_ANOTHER_POD, noted(BLUE, {ISOLATION: "false"})], True, id="routed"),
@@ -78,6 +81,68 @@ def test_a_pod_sends_to_the_external_network(ovn, objects, leaves):
     started(ovn, *objects)
     ovn.learn("blue", "blue-external", "172.16.0.77", "0a:00:00:00:00:77")
     assert ("localnet.external" in ovn.trace("db.app", "172.16.0.77").ports) == leaves
+
+
+@needs_ovn
+def test_a_vpc_stays_closed_after_its_last_rule(ovn):
+    cluster = started(ovn, *NAT)
+    cluster.delete("OvnSnatRule", "all").run()
+    assert not from_the_wire(ovn, "external", "10.70.0.11")
+
+
+def closed_ports(cluster):
+    groups = [row for (table, key), (row,) in cluster.memory.snapshot().items() if table == "Port_Group"]
+    return {port for group in groups if group["name"].startswith("isolated.") for _, port in group["ports"]}
+
+
+def upgraded_with_a_default():
+    """Return a cluster that release 0.3.0 installed, which routed the VPC blue because it has no NAT rule."""
+    cluster = tenant(noted(BLUE, {ISOLATION: "false"}))
+    cluster.api.patch("Vpc", "blue", {"metadata": {"annotations": {ISOLATION: None}}})
+    cluster.api.patch("Vpc", "ovn-cluster", {"metadata": {"annotations": {ROUTED: None}}})
+    cluster.start()
+    return cluster
+
+
+def test_an_upgrade_keeps_a_vpc_without_rules_routed_and_doctor_reports_it():
+    cluster = upgraded_with_a_default()
+    assert cluster.run() == []
+    cluster.apply(vpc("later", enableExternal=True)).run()
+    cluster.start()
+    cluster.run()
+    assert closed_ports(cluster) == {"external-later"}
+    assert exposing_subnets(Reader(cluster.engine), "blue") == ("external",)
+
+
+@pytest.mark.parametrize("decision", [NAT, [noted(BLUE, {ISOLATION: "true"})]], ids=["a rule", "a setting"])
+def test_a_vpc_that_an_upgrade_left_routed_closes_for_good(decision):
+    cluster = upgraded_with_a_default()
+    cluster.run()
+    cluster.apply(*decision).run()
+    cluster.delete("OvnSnatRule", "all").apply(noted(BLUE, {ISOLATION: ""})).run()
+    assert closed_ports(cluster) == {"external-blue"}
+
+
+def test_a_default_that_is_set_after_the_upgrade_closes_a_vpc_without_rules():
+    cluster = tenant(UPGRADED)
+    cluster.api.patch("Vpc", "ovn-cluster", {"metadata": {"annotations": {DEFAULT: "true"}}})
+    cluster.run()
+    assert closed_ports(cluster) == {"external-blue"}
+
+
+@needs_ovn
+@pytest.mark.parametrize("isolation", ["true", "false"])
+@pytest.mark.parametrize("gateway", [{"u2oInterconnection": True}, {"logicalGateway": True}], ids=["U2O", "logical"])
+def test_no_other_port_on_the_vlan_answers_arp_for_an_eip(ovn, isolation, gateway):
+    floor = subnet("floor", vpc="blue", vlan="v", cidrBlock="192.168.7.0/24", **gateway)
+    cluster = started(ovn, *RULE_OF_ANOTHER_POD, floor, noted(BLUE, {ISOLATION: isolation}))
+    request = (
+        "eth.src == 0a:00:00:00:00:77 && eth.dst == ff:ff:ff:ff:ff:ff && arp.op == 1"
+        " && arp.sha == 0a:00:00:00:00:77 && arp.spa == 172.16.0.77 && arp.tpa == 172.16.0.100"
+    )
+    assert "localnet.external" in ovn.inject("localnet.external", request).ports
+    assert "localnet.floor" not in ovn.inject("localnet.floor", request).ports
+    assert "IPv6 EIPs of subnet external can be unreachable" in events(cluster, "Vpc", "blue")
 
 
 @needs_ovn
@@ -118,7 +183,7 @@ def test_a_u2o_address_answers_no_arp_from_the_wire(ovn):
     ("objects", "exposed_on"),
     [
         ([*NAT, *PLANT], ()),
-        ([UPGRADED], ()),
+        ([UPGRADED], ("external",)),
         ([UPGRADED, *NAT, *PLANT], ("external", "plant")),
         ([UPGRADED, *NAT, *PLANT, noted(BLUE, {ISOLATION: "false"})], ()),
     ],
@@ -149,3 +214,9 @@ def test_a_subnet_with_the_router_of_another_vpc_needs_a_grant(objects, wanted, 
     cluster.apply(pod("guests/p", "n-1", logical_switch=wanted)).run()
     assert (("IP", "p.guests") in cluster.api.objects) == is_permitted
     assert ("router of another VPC" in events(cluster, "Pod", "guests/p")) != is_permitted
+
+
+def test_the_webhook_warns_that_pods_lose_their_u2o_gateway():
+    without = subnet("plant", vpc="blue", vlan="w", cidrBlock="172.17.0.0/24")
+    validator = judge(BLUE, *PLANT, ip("app/under", "plant", "172.17.0.9"))
+    warned(review(validator, "UPDATE", without, PLANT[-1]), "recreate", "under.app")
