@@ -26,6 +26,8 @@ TO_UNDERLAY: Final = 29400
 """Packets to a `u2oInterconnection` subnet follow the routing table."""
 UNDERLAY_TO_SERVICE: Final = 29400
 """Packets from an underlay subnet without load balancers to a Service go to the pod's node."""
+TO_PEER: Final = 29300
+"""Packets of the default VPC to a peered VPC follow the static routes, not the egress policies."""
 _POD_TO_NEIGHBOUR: Final = 29251
 """Packets from a pod with the annotation `eip` or `snat` to the external subnet follow the routing table."""
 POD_EGRESS: Final = 29250

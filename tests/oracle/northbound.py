@@ -32,7 +32,7 @@ def rows(world: World, drawn: Drawn) -> list[Row]:
     for subnet in filter(subnets.is_ovn, world.of("subnets")):
         found += [
             *switches.switch(subnet, world),
-            *switches.uplink(subnet, drawn),
+            *switches.uplink(subnet, world, drawn),
             *switches.localnet(subnet, world),
             *switches.dhcp(subnet, drawn, world),
         ]

@@ -56,7 +56,18 @@ def router_port(router: str, called: str, mac: str, networks: list[str], **colum
     return row("Logical_Router_Port", place, {"lr": router}, name=called, mac=mac, networks=networks, **columns)
 
 
-def uplink(subnet: Json, drawn: Drawn) -> Iterator[Row]:
+def _is_narrower(subnet: Json, world: World) -> bool:
+    """Return whether the subnet's router, or a peer, has a subnet with a larger `mtu`. No node here reports one."""
+    own = spec(subnet).get("mtu")
+    vpc = world.one("vpcs", spec(subnet)["vpc"])
+    if not own or vpc is None:
+        return False
+    routers = [name(vpc), *(peering["remoteVpc"] for peering in spec(vpc).get("vpcPeerings") or ())]
+    others = [other for router in routers for other in subnets.of_vpc(world, router) if subnets.routed(other)]
+    return any((spec(other).get("mtu") or 0) > own for other in others)
+
+
+def uplink(subnet: Json, world: World, drawn: Drawn) -> Iterator[Row]:
     if not subnets.routed(subnet):
         return
     vpc, columns = spec(subnet)["vpc"], dict[str, Any]()
@@ -65,6 +76,8 @@ def uplink(subnet: Json, drawn: Drawn) -> Iterator[Row]:
     networks = [f"{addresses.of_family(own, family(c))}/{c.partition('/')[2]}" for c in cidrs(subnet)]
     if spec(subnet).get("routeTable"):
         columns["options"] = {"route_table": spec(subnet)["routeTable"]}
+    if _is_narrower(subnet, world):  # Kube-OVN sets no gateway_mtu: docs/reference/differences.md
+        columns["options"] = {**columns.get("options", {}), "gateway_mtu": str(spec(subnet)["mtu"])}
     v6 = [c for c in cidrs(subnet) if family(c) == 6]
     if spec(subnet).get("enableIPv6RA") and v6:
         given = spec(subnet).get("ipv6RAConfigs") or (

@@ -21,6 +21,7 @@ from ovnbridge.compile.subnets.spec import DISTRIBUTED, SubnetProblem, accepted_
 from ovnbridge.compile.subnets.view import SubnetView, checked, closing, clusters_own, leaving
 from ovnbridge.compile.subnets.vlan import Waiting
 from ovnbridge.compile.switches import dhcp, localnet, multicast, router_nodes
+from ovnbridge.compile.vpcs._mtu import port_limit
 from ovnbridge.compile.vpcs.load_balancers import eip_balancers, shards
 from ovnbridge.compile.workloads.vip import balanced
 from ovnbridge.engine.admission import CONFLICT, CREATE, DELETE, FORBIDDEN, Caution, Check, Denial, Request
@@ -144,7 +145,7 @@ def _uplink(reader: Reader, view: SubnetView, spec: SubnetSpec, opts: Options) -
         view.u2o_mac or router_mac(reader, lrp),
         {
             "networks": frozenset(address.with_mask(view.u2o_ip or view.gateway, view.cidr_block).split(",")),
-            "options": {"route_table": view.route_table} if view.route_table else {},
+            "options": _port_options(reader, view),
             "peer": None,
             "ipv6_ra_configs": _router_advertisement(view, spec),
         },
@@ -161,6 +162,13 @@ def _uplink(reader: Reader, view: SubnetView, spec: SubnetSpec, opts: Options) -
     for cidr, _ in view.pairs():
         match = f"ip{address.family(cidr)}.dst == {cidr}"
         yield router_policy(view.vpc, priorities.SUBNET, match, "allow", ids={"subnet": view.name})
+
+
+def _port_options(reader: Reader, view: SubnetView) -> Mapping[str, str]:
+    """Return the router port's `options`. With `gateway_mtu`, a packet that is too large gets an ICMP error."""
+    mtu = reader.query(port_limit, view.name)
+    values = {"route_table": view.route_table, "gateway_mtu": str(mtu) if mtu else ""}
+    return {name: value for name, value in values.items() if value}
 
 
 def _router_advertisement(view: SubnetView, spec: SubnetSpec) -> Mapping[str, str]:

@@ -1,4 +1,4 @@
-"""Computes the largest packet that passes between a VPC's pods and an external network, from what the nodes report."""
+"""Computes the largest packet that passes a VPC's router port, from the Subnets and from what the nodes report."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from typing import Final
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view, subnets_of_vpc
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Catalogue
+from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import Node
 from ovnbridge.model.names import POD_MTU
 
@@ -38,6 +39,33 @@ def smallest(reader: Reader, vpc: str, external: str) -> int:
         if view is not None and (view.needs_router or name == external):
             mtus.append(_of_subnet(reader, view))
     return min(filter(None, mtus), default=0)
+
+
+def port_limit(reader: Reader, subnet: str) -> int:
+    """Return a subnet's MTU if its router can get larger packets from another subnet, otherwise 0. Memoised query."""
+    view = reader.query(subnet_view, subnet)
+    if view is None:
+        return 0
+    vpcs = (view.vpc, *reader.query(_peers, view.vpc))
+    largest = max(reader.query(_largest, vpc) for vpc in vpcs)
+    own = _of_pods(reader, view)
+    return own if own < largest else 0
+
+
+def _peers(reader: Reader, name: str) -> tuple[str, ...]:
+    vpc = reader.get(Vpc, name)
+    return tuple(peering.remote_vpc for peering in vpc.spec.vpc_peerings) if vpc is not None else ()
+
+
+def _largest(reader: Reader, vpc: str) -> int:
+    """Return the largest MTU of the pods that a VPC's router connects, or 0 if none is known. Memoised query."""
+    views = filter(None, (reader.query(subnet_view, name) for name in reader.query(subnets_of_vpc, vpc)))
+    return max((_of_pods(reader, view) for view in views if view.is_ovn and view.needs_router), default=0)
+
+
+def _of_pods(reader: Reader, view: SubnetView) -> int:
+    """Return the MTU of a routed subnet's pods. The default is the overlay's, also on a VLAN."""
+    return view.mtu or min(reader.by(INDEX.name, _OVERLAY), default=0)
 
 
 def _of_subnet(reader: Reader, view: SubnetView) -> int:

@@ -154,11 +154,16 @@ def _own_port(row: ActualRow) -> bool:
     name = name_of(row)
     if not ours(row):
         return False
-    return is_transit_switch(external_id(row, "ls")) or is_transit_switch(name.rpartition("-")[2])
+    if switch := external_id(row, "ls"):  # The name of a pod's port can end like a transit switch's too.
+        return is_transit_switch(switch)
+    is_of_subnet = name.startswith(f"{external_id(row, 'lr')}-") and not row.columns.get("gateway_chassis")
+    return is_transit_switch(name.rpartition("-")[2]) and not is_of_subnet
 
 
 def _own_policy(row: ActualRow) -> bool:
-    return ours(row) and row.columns.get("priority") == priorities.INTERCONNECTION
+    """Return whether a policy exempts a learned route. An entry of `policyRoutes` lacks the key `origin`."""
+    ids = row.columns.get("external_ids")
+    return ours(row) and isinstance(ids, Mapping) and "origin" in ids
 
 
 def _created_by_ovn_ic(row: ActualRow) -> bool:

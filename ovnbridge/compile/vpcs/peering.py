@@ -4,11 +4,14 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
+from ovnbridge.compile import priorities
 from ovnbridge.compile.options import options, router_mac
-from ovnbridge.compile.rows import router_port
+from ovnbridge.compile.rows import router_policy, router_port
+from ovnbridge.compile.subnets.view import SubnetView
+from ovnbridge.compile.vpcs.routes import route_problem
 from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.items import Fault, Item
-from ovnbridge.model.address import family
+from ovnbridge.model.address import contains, family, normalise
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.vpc import Vpc, VpcPeering
 from ovnbridge.model.names import router_port_name
@@ -68,6 +71,29 @@ def _peering_problem(reader: Reader, vpc: Vpc, peering: VpcPeering) -> str | Non
 
 def _addresses(peering: VpcPeering) -> list[str]:
     return [part.strip() for part in peering.local_connect_ip.split(",")]
+
+
+def exemptions(vpc: Vpc, peered: dict[str, VpcPeering], subnets: list[SubnetView]) -> Iterator[Item]:
+    """Yield the policies that let the default VPC's routes to a peer take effect. Its egress policies override routes.
+
+    A default route gets none, because the router has one of its own to the join subnet.
+    """
+    router = vpc.metadata.name
+    links = [link for peering in peered.values() for link in _addresses(peering)]
+    routed = [subnet for subnet in subnets if subnet.is_ovn and subnet.needs_router]
+    taken = {route.match for route in vpc.spec.policy_routes if route.priority == priorities.TO_PEER}
+    for route in vpc.spec.static_routes:
+        if route_problem(route) or route.policy == "policySrc" or route.cidr.endswith("/0"):
+            continue
+        users = [subnet for subnet in routed if subnet.route_table == route.route_table]
+        if not users or not any(contains(link, route.next_hop_ip) for link in links):
+            continue
+        match = f"ip{family(route.cidr)}.dst == {normalise(route.cidr)}"
+        if len(users) < len(routed):  # The other subnets do not have the route.
+            ports = ", ".join(f'"{router_port_name(router, subnet.name)}"' for subnet in users)
+            match = f"inport == {{{ports}}} && {match}"
+        if match not in taken:
+            yield router_policy(router, priorities.TO_PEER, match, "allow")
 
 
 def peering_ports(reader: Reader, vpc: Vpc, peered: dict[str, VpcPeering]) -> Iterator[Item]:

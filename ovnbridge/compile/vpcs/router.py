@@ -75,6 +75,8 @@ def _vpc(reader: Reader, name: str) -> Iterator[Item]:
     yield from vpc_routes.static_routes(reader, vpc, opts, subnets)
     yield from vpc_routes.policy_routes(vpc)
     yield from vpc_peering.peering_ports(reader, vpc, peered)
+    if name == opts.cluster_router:
+        yield from vpc_peering.exemptions(vpc, peered, subnets)
     yield from vpc_external.external_ports(reader, vpc)
     yield from bfd.bfd_port(reader, vpc)
     if broken:  # The source routes of an invalid subnet cannot be distinguished from other routes.
