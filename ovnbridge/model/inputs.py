@@ -48,6 +48,7 @@ _STATIC: Final = (
     "anyone, for a free address. An address in another namespace's IPPool, or in `excludeIps` of a shared physical"
     " network, needs `ovnbridge.io/external-ips`"
 )
+_MAC: Final = "anyone, for a free one. On a shared physical network, it needs `ovnbridge.io/mac-addresses`"
 _EXTERNAL: Final = "a namespace that has the address in `ovnbridge.io/external-ips`"
 _BGP: Final = "a namespace with `ovnbridge.io/allow-bgp`"
 _RULE: Final = "no user: the controller takes the value from the rule"
@@ -83,9 +84,9 @@ ANNOTATIONS: Final = (
         (f"{_EACH}logical_switch", _RECORD, "Requests a subnet, and records the allocated one", _SUBNET),
         (f"{_EACH}ip_address", _RECORD, "Requests and records the pod's addresses. Restores a lost IP object",
          _STATIC),
-        (f"{_EACH}mac_address", _RECORD, "Requests and records the MAC address", "anyone, for a free one"),
+        (f"{_EACH}mac_address", _RECORD, "Requests and records the MAC address", _MAC),
         (f"{_EACH}ip_address.NIC", _IN, "Requests addresses for one interface of an attachment", _STATIC),
-        (f"{_EACH}mac_address.NIC", _IN, "Requests a MAC address for one interface", "anyone, for a free one"),
+        (f"{_EACH}mac_address.NIC", _IN, "Requests a MAC address for one interface", _MAC),
         (f"{_EACH}ip_pool", _IN, "An IPPool, or a list of addresses", f"{_POOL}. A list follows `ip_address`"),
         (f"{_EACH}ip_family", _IN, "`ipv4` or `ipv6`: only this family of a dual-stack subnet", _ANYONE),
         (f"{_OVN}vip", _IN, "The pod takes the address of this Vip", "a namespace that the Vip names"),
@@ -138,7 +139,8 @@ ANNOTATIONS: Final = (
          "no user: the controller restores it, and it configures only this pod"),
         (f"{_UPLINK}err_mesg", _IN, "On the pod of Kube-OVN's node agent: its error", _OURS),
         ("k8s.v1.cni.cncf.io/networks", _IN, "Secondary networks, with their `ips` and `mac`",
-         "anyone, for an attachment of the namespace or a subnet that it is entitled to. `ips` follows `ip_address`"),
+         "anyone, for an attachment of the namespace or a subnet that it is entitled to. `ips` follows `ip_address`,"
+         " and `mac` follows `mac_address`"),
         ("v1.multus-cni.io/default-network", _IN, "The attachment of the default interface", "the same as `networks`"),
         ("kubevirt.io/domain", _IN, "Name of the pod's virtual machine", "anyone, within the namespace"),
         ("kubevirt.io/migrationJobName", _IN, "The pod is the target of a migration, and may share an address",
@@ -245,6 +247,7 @@ ANNOTATIONS: Final = (
         "Namespace",
         ("ovnbridge.io/subnets", _IN, "Additional subnets that the namespace is entitled to, or `*`"),
         ("ovnbridge.io/external-ips", _IN, "Addresses and CIDRs for `externalIPs` and for reserved static addresses"),
+        ("ovnbridge.io/mac-addresses", _IN, "MAC addresses that pods may request on a shared physical network, or `*`"),
         ("ovnbridge.io/mirror-targets", _IN, "Addresses and CIDRs to which pods may mirror packets"),
         ("ovnbridge.io/allow-databases", _IN, "`true`: pods may connect to OVN NB and SB"),
         ("ovnbridge.io/allow-bgp", _IN, "`true`: pods and Services may use the annotation `bgp`"),

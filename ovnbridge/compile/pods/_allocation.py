@@ -2,15 +2,24 @@
 
 from __future__ import annotations
 
+import msgspec
+
 from ovnbridge.compile.addresses.claim import REFUSED, claimed
 from ovnbridge.compile.gateways.nat_workload import is_gateway_pod
 from ovnbridge.compile.lease import lease_value, reserved
+from ovnbridge.compile.pods import _restored
 from ovnbridge.compile.pods._context import PodContext
-from ovnbridge.compile.pods.request import Asked, address_request, annotation_faults
+from ovnbridge.compile.pods.request import Asked, address_request, annotation_faults, foreign_mac
 from ovnbridge.compile.pods.reservation import reservation_fault
 from ovnbridge.compile.workloads._holder import is_allocated, launchers
 from ovnbridge.compile.workloads.networks import Net
-from ovnbridge.compile.workloads.tenancy import choice_faults, node_faults, restricted, static_problem
+from ovnbridge.compile.workloads.tenancy import (
+    choice_faults,
+    chosen_mac_problem,
+    node_faults,
+    restricted,
+    static_problem,
+)
 from ovnbridge.compile.workloads.vip import vip_with_port
 from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.items import Event, Fault, Item, annotation_fault
@@ -56,7 +65,7 @@ def allocate(reader: Reader, context: PodContext, network: Asked, items: list[It
 def _checked_request(
     reader: Reader, context: PodContext, network: Asked, *, checks_tenancy: bool
 ) -> AddressRequest | Event | None:
-    """Return the pod's address request, the event that rejects it, or None if its namespace is not known yet."""
+    """Return the pod's address request, the event that rejects it, or None if it must wait."""
     request = address_request(reader, network)
     if network.lease is None:
         vip = vip_with_port(reader, network.owner, context.holder_name)
@@ -66,8 +75,11 @@ def _checked_request(
     if isinstance(request, str):
         return context.warning(REFUSED, request)
     if request is not None and checks_tenancy:
-        fault = _static_address_fault(reader, network, request)
-        if fault:
+        if fault := _static_address_fault(reader, network, request):
+            return context.invalid(fault)
+        if fault := _mac_fault(reader, network, request):
+            if network.net.is_ovn and _restored.is_only_recorded(network.pod, network.net.provider, "mac_address"):
+                return msgspec.structs.replace(request, mac="")  # A restored pod keeps its addresses, with a new MAC.
             return context.invalid(fault)
     return request
 
@@ -85,6 +97,23 @@ def _static_address_fault(reader: Reader, network: Asked, request: AddressReques
         for subnet in request.subnets:
             if problem := static_problem(reader, request.namespace, subnet, host):
                 return annotation_fault(annotation("ip_address", network.net.provider), problem)
+    return None
+
+
+def _mac_fault(reader: Reader, network: Asked, request: AddressRequest) -> Fault | None:
+    """Return why the pod's namespace may not request its MAC address. An existing lease, or a Vip's, stays valid."""
+    mac = request.mac if network.net.is_ovn else foreign_mac(network)
+    if not mac or request.shares:
+        return None
+    if _restored.is_in_use(reader, network.pod, network.net, network.owner, mac):
+        return None  # Its IP object is lost.
+    lease = network.lease
+    # The lease of another plugin's interface has no MAC address to compare with.
+    if lease is not None and (not network.net.is_ovn or lease.spec.mac_address.lower() == mac.lower()):
+        return None
+    for subnet in request.subnets:
+        if problem := chosen_mac_problem(reader, request.namespace, subnet, mac):
+            return annotation_fault(annotation("mac_address", network.net.provider), problem)
     return None
 
 

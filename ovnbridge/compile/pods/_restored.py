@@ -6,7 +6,8 @@ controller removes the records, and the copy starts as a new pod with the reques
 
 from __future__ import annotations
 
-from typing import Final
+from collections.abc import Mapping
+from typing import Any, Final
 
 import msgspec
 
@@ -15,12 +16,16 @@ from ovnbridge.compile.workloads._holder import VIRTUAL_MACHINE, holder, is_allo
 from ovnbridge.compile.workloads.namespace import namespace_subnets
 from ovnbridge.compile.workloads.networks import _REQUESTED, Net, _written, allocated_providers
 from ovnbridge.engine.engine import Reader
+from ovnbridge.engine.feature import Fact
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import Pod
-from ovnbridge.model.names import OVN_PROVIDER, _own_annotation, annotation
+from ovnbridge.model.names import OVN_PROVIDER, _own_annotation, annotation, port_name
+from ovnbridge.model.ovn import Key
 
 _AMBIGUOUS: Final = ("logical_switch", "ip_address", "mac_address")
 """The annotations in which a user requests a value, and the controller records one."""
+_SECONDARY_MAC: Final = "SecondaryPortMac"
+"""World table: the MAC address of each existing port of a pod's secondary network. Key: port name."""
 
 
 def requests(pod: Pod, provider: str) -> dict[str, str]:
@@ -38,6 +43,32 @@ def requests(pod: Pod, provider: str) -> dict[str, str]:
 def has_not_started(pod: Pod) -> bool:
     """Return whether the kubelet has reported no sandbox of a pod."""
     return pod.status.phase == "Pending" and not pod.status.pod_ip
+
+
+def is_in_use(reader: Reader, pod: Pod, net: Net, port: str, mac: str) -> bool:
+    """Return whether an interface runs with its recorded MAC address, by evidence that a tenant cannot write."""
+    if not is_allocated(pod, net.provider):
+        return False
+    if net.primary:
+        return bool(pod.status.pod_ip)
+    return reader.get(_SECONDARY_MAC, port) == mac.lower() if net.is_ovn else not has_not_started(pod)
+
+
+def is_only_recorded(pod: Pod, provider: str, suffix: str) -> bool:
+    """Return whether an ambiguous annotation claims to be the controller's record, and not a user's request."""
+    requested = listed(pod.metadata.annotation(_own_annotation(_REQUESTED, provider)))
+    return is_allocated(pod, provider) and suffix not in requested
+
+
+def _secondary_mac(_uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, str | None]:
+    namespace, _, name = (row.get("external_ids") or {}).get("pod", "").partition("/")
+    if not name or key == port_name(name, namespace):
+        return str(key), None
+    macs = (entry.partition(" ")[0].lower() for entry in row.get("addresses") or () if entry != "unknown")
+    return str(key), next(macs, None)
+
+
+FACT: Final = Fact("Logical_Switch_Port", _SECONDARY_MAC, _secondary_mac)
 
 
 def records(reader: Reader, pod: Pod, provider: str) -> dict[str, None]:

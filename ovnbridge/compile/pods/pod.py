@@ -189,6 +189,7 @@ FEATURE = Feature(
     ),
     units=(Unit("pod", "Pod", _pod_items), _static.UNIT),
     indexes=(*networks.INDEXES, *localnet.INDEXES, *previous_cidr.INDEXES),
+    facts=(_restored.FACT,),
     owns={"Logical_Switch_Port": compiled_port},
     checks=(pod_check.CHECK,),
     writes=(Write(POD, ("patch",)),),

@@ -16,6 +16,7 @@ from ovnbridge.compile.pods.guest import _mac_in
 from ovnbridge.compile.pods.migration import created_as_target
 from ovnbridge.compile.pods.previous_cidr import borders
 from ovnbridge.compile.subnets.view import subnet_view
+from ovnbridge.compile.vpcs.router import vpc_of_namespace
 from ovnbridge.compile.workloads.namespace import namespace_subnets
 from ovnbridge.compile.workloads.networks import Net, attached_subnet
 from ovnbridge.compile.workloads.sticky import VIRTUAL_MACHINE, _still_fits, keeps_address, ordinal
@@ -25,7 +26,7 @@ from ovnbridge.engine.items import Fault, annotation_fault
 from ovnbridge.ipam import AddressRequest, Mode, answers
 from ovnbridge.model import address
 from ovnbridge.model.crd.address import IP
-from ovnbridge.model.kube import Pod
+from ovnbridge.model.kube import Namespace, Pod
 from ovnbridge.model.names import LABEL_IP_RESERVED, annotation, router_port_name
 
 _FAMILIES: Mapping[str, str] = {"ipv4": address.IPV4, "ipv6": address.IPV6}
@@ -180,7 +181,7 @@ def groups(text: str) -> tuple[str, ...]:
 
 
 def address_request(reader: Reader, what: Asked) -> AddressRequest | str | None:
-    """Return the pod's address request, an error message, or None if its namespace is not known yet.
+    """Return the pod's address request, an error message, or None while its namespace or Vip is pending.
 
     A running pod keeps its addresses, even if its annotations or its subnet change. So does a migrating machine.
     """
@@ -199,8 +200,7 @@ def address_request(reader: Reader, what: Asked) -> AddressRequest | str | None:
         return f"ippool {pool_name} does not exist or is not valid"
     subnets = _subnets(reader, what, pool_name)
     if not subnets:
-        unbound = f"provider {net.subnet_provider} is not bound to any subnet: set spec.provider of a Subnet to it"
-        return None if net.primary else f"NoSubnet: {unbound}"
+        return _without_subnet(reader, what)
     static = _static_addresses(what, "" if pool_name else pool)
     if isinstance(static, str):
         return static
@@ -229,6 +229,19 @@ def address_request(reader: Reader, what: Asked) -> AddressRequest | str | None:
     if lease is not None and _changes_in_place(reader, lease, request):
         return msgspec.structs.replace(request, mode=Mode.CHANGE, skip=skipped(reader, subnets))
     return request
+
+
+def _without_subnet(reader: Reader, network: Asked) -> str | None:
+    """Return why a network of a pod has no subnet, or None if the pod's namespace is not known yet."""
+    if not network.net.primary:
+        provider = network.net.subnet_provider
+        return f"NoSubnet: provider {provider} is not bound to any subnet: set spec.provider of a Subnet to it"
+    namespace = network.pod.metadata.namespace
+    if reader.get(Namespace, namespace) is None:
+        return None
+    vpc = reader.query(vpc_of_namespace, namespace)
+    advice = "list the namespace in a Subnet of that VPC, or set the Vpc's defaultSubnet"
+    return f"NoSubnet: vpc {vpc} has no subnet for namespace {namespace}: {advice}"
 
 
 def _changes_in_place(reader: Reader, lease: IP, request: AddressRequest) -> bool:
@@ -367,13 +380,15 @@ def _static_addresses(network: Asked, pool: str) -> tuple[str, ...] | str:
     return (entries[number],)
 
 
-def _from_vip(reader: Reader, network: Asked, name: str) -> AddressRequest | str:
-    """Return the request for a Vip's addresses, or an error message until the Vip is assigned to this pod."""
+def _from_vip(reader: Reader, network: Asked, name: str) -> AddressRequest | str | None:
+    """Return the request for a Vip's addresses, an error message, or None until the Vip is assigned to a pod."""
     vip = vip_of(reader, name)
     lease = vip_lease(vip) if vip is not None else None
     if vip is None or lease is None:
         return f"vip {name} does not exist or has no address"
     user = vip.metadata.label(LABEL_IP_RESERVED)
+    if not user and network.lease is None and not vip.metadata.deleting:
+        return None  # The Vip's label is about to name a pod.
     if user != network.owner:
         return f"vip {name} is used by {user}" if user else f"vip {name} is being taken over"
     return AddressRequest(

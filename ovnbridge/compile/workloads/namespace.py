@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from ovnbridge.compile.addresses.ippool import namespace_pools
 from ovnbridge.compile.indexes import SUBNETS_BY_NAMESPACE, SUBNETS_WITH_SELECTORS
-from ovnbridge.compile.options import options
+from ovnbridge.compile.options import STRICT, options
 from ovnbridge.compile.selector import matches
 from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.compile.vpcs.router import default_switch, preferred_subnet, vpc_of_namespace
@@ -22,7 +22,8 @@ from ovnbridge.model.resource import NAMESPACE
 def namespace_subnets(reader: Reader, name: str) -> tuple[str, ...]:
     """Return a namespace's subnets. The first one is the default for its pods. Memoised query.
 
-    Invalid subnets are included, so that their pods wait instead of joining another network.
+    Invalid subnets are included, so that their pods wait instead of joining another network. With strict tenancy,
+    the pods of a custom VPC that has no subnet for them wait too.
     """
     namespace = reader.get(Namespace, name)
     if namespace is None:
@@ -42,7 +43,9 @@ def namespace_subnets(reader: Reader, name: str) -> tuple[str, ...]:
     if name != "kube-system" and view is not None and view.vpc == vpc:
         bound = {preferred: None, **bound}
     if not bound:
-        return (preferred or reader.query(default_switch, vpc) or opts.default_ls,)
+        if of_vpc := preferred or reader.query(default_switch, vpc):
+            return (of_vpc,)
+        return () if vpc != opts.cluster_router and opts.tenancy == STRICT else (opts.default_ls,)
     # Keep the annotation's order while the set is unchanged, because new pods use the first subnet.
     written = tuple(namespace.metadata.annotation(annotation("logical_switch")).split(","))
     computed = tuple(bound)
@@ -66,9 +69,9 @@ def _namespace(reader: Reader, name: str) -> Iterator[Item]:
         name,
         {
             annotation("ip_pool"): ",".join(reader.query(namespace_pools, name)) or None,
-            annotation("logical_switch"): ",".join(view.name for view in views),
-            annotation("cidr"): ";".join(view.cidr_block for view in views),
-            annotation("exclude_ips"): ";".join(",".join(view.exclude_ips) for view in views),
+            annotation("logical_switch"): ",".join(view.name for view in views) or None,
+            annotation("cidr"): ";".join(view.cidr_block for view in views) if views else None,
+            annotation("exclude_ips"): ";".join(",".join(view.exclude_ips) for view in views) if views else None,
         },
     )
 

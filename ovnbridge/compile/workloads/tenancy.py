@@ -20,7 +20,7 @@ from ovnbridge.compile.lease import vip_subnet
 from ovnbridge.compile.options import STRICT, options
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view
-from ovnbridge.compile.vpcs._isolation import foreign_vpcs
+from ovnbridge.compile.vpcs._isolation import foreign_vpcs, same_vlan
 from ovnbridge.compile.vpcs.router import vpc_of_namespace
 from ovnbridge.compile.workloads.namespace import namespace_subnets
 from ovnbridge.compile.workloads.networks import NETWORKS, Net, attached_subnet
@@ -48,6 +48,8 @@ NAMESPACES: Final = "ovnbridge.io/namespaces"
 """Annotation of a Subnet, Vip or SecurityGroup: additional namespaces that may use it, or `*` for all."""
 SUBNETS: Final = "ovnbridge.io/subnets"
 """Annotation of a Namespace: additional subnets that its pods may use."""
+MAC_ADDRESSES: Final = "ovnbridge.io/mac-addresses"
+"""Annotation of a Namespace: the MAC addresses that its pods may request on a shared physical network, or `*`."""
 
 
 def granted(reader: Reader, namespace: str) -> Grants:
@@ -181,9 +183,8 @@ def static_problem(reader: Reader, namespace: str, subnet: str, host: str, *, of
         return ""
     if reader.query(granted, namespace).may_take(host) or has_alone(reader, namespace, subnet):
         return ""
-    attachment_namespace = view.provider.removesuffix(f".{OVN_PROVIDER}").rpartition(".")[2]
-    if attachment_namespace == namespace and namespace != OVN_PROVIDER:
-        return ""  # The subnet belongs to one of the namespace's attachments.
+    if _is_of_own_attachment(namespace, view):
+        return ""
     if (of_service or view.vlan or not view.is_ovn) and is_excluded(view, host):
         advice = f"an administrator can list it in annotation {EXTERNAL_IPS} of Namespace {namespace}"
         return f"{host} is in excludeIps of subnet {subnet}: {advice}"
@@ -194,6 +195,39 @@ def static_problem(reader: Reader, namespace: str, subnet: str, host: str, *, of
         if is_foreign and config is not None and config.holds(host):
             return f"{host} is in ippool {name}, which is reserved for other namespaces: request another address"
     return ""
+
+
+def _is_of_own_attachment(namespace: str, view: SubnetView) -> bool:
+    """Return whether a subnet belongs to one of the namespace's attachments."""
+    attachment_namespace = view.provider.removesuffix(f".{OVN_PROVIDER}").rpartition(".")[2]
+    return attachment_namespace == namespace and namespace != OVN_PROVIDER
+
+
+def chosen_mac_problem(reader: Reader, namespace: str, subnet: str, mac: str) -> str:
+    """Return why a namespace may not request this MAC address, or "".
+
+    The ledger does not know the MAC addresses of a physical network's hosts, and a pod with one would get their frames.
+    """
+    view = reader.query(subnet_view, subnet)
+    if view is None or (view.is_ovn and not view.vlan) or not reader.query(restricted, namespace):
+        return ""
+    if reader.query(_has_vlan_alone, namespace, subnet):
+        return ""
+    resource = reader.get(Namespace, namespace)
+    permitted = resource.metadata.annotation(MAC_ADDRESSES) if resource is not None else ""
+    if _lists_name(permitted.lower(), mac.lower()):
+        return ""
+    advice = f"an administrator can list it in annotation {MAC_ADDRESSES} of Namespace {namespace}"
+    return f"MAC address {mac} needs a grant, because subnet {subnet} is on a shared physical network: {advice}"
+
+
+def _has_vlan_alone(reader: Reader, namespace: str, subnet: str) -> bool:
+    """Return whether all subnets of a subnet's VLAN are this namespace's, and no other VPC uses it. Memoised query."""
+    view = reader.query(subnet_view, subnet)
+    if view is None or reader.query(foreign_vpcs, subnet):
+        return False
+    segment = same_vlan(reader, view)
+    return all(has_alone(reader, namespace, one.name) or _is_of_own_attachment(namespace, one) for one in segment)
 
 
 def balancer_fault(reader: Reader, service: Service, subnet: str, pool: str) -> Fault | None:

@@ -419,3 +419,11 @@ def test_a_load_balancers_address_waits_for_the_router_of_an_interconnected_unde
     reported = cluster.get("Vip", "lb")
     macs = {reported["spec"]["macAddress"], reported["status"]["mac"]}
     assert macs == {cluster.row("Logical_Router_Port", "ovn-cluster-u1")["mac"]}
+
+
+def test_a_pod_gets_no_warning_while_the_vip_is_assigned_to_it() -> None:
+    cluster = ready(vip("v", "s1", v4ip="10.21.0.50"))
+    cluster.apply(pod("a/p", "n-1", vip="v")).hear()
+    assert events(cluster, "Pod", "a/p") == []
+    cluster.run()
+    assert cluster.get("IP", "p.a")["spec"]["ipAddress"] == "10.21.0.50"
