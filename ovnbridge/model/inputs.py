@@ -289,6 +289,7 @@ ANNOTATIONS: Final = (
         ("ovnbridge.io/namespaces", _IN, "Additional namespaces that may use the subnet, or `*`"),
         ("ovnbridge.io/flow-records", _IN, "`none`, `policies` or `all`: which flows the agents record"),
         ("ovnbridge.io/flow-sampling", _MESSAGE, "For the agents: the subnet's mode and its switch's tunnel key"),
+        ("ovnbridge.io/routed-from-nodes", _IN, "`true`: nodes have routes to this subnet of a custom VPC"),
         ("ovnbridge.io/router-nodes", _IN, "Nodes that may host the router port of an underlay subnet"),
         ("ovnbridge.io/total-ingress-rate", _IN, "Limit in Mbit/s for all pods together"),
         ("ovnbridge.io/total-egress-rate", _IN, "Limit in Mbit/s for all pods together"),

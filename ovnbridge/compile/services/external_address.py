@@ -23,9 +23,10 @@ from ovnbridge.compile.lease import lease_of
 from ovnbridge.compile.nodes.node import node_names
 from ovnbridge.compile.options import options
 from ovnbridge.compile.services.lb_pod import served_by_pod
+from ovnbridge.compile.services.placement import vpc_of_service
 from ovnbridge.compile.services.service import subnets_around
-from ovnbridge.compile.subnets.spec import described
-from ovnbridge.compile.subnets.view import node_ready, subnet_view
+from ovnbridge.compile.subnets.spec import NO_EFFECT, described
+from ovnbridge.compile.subnets.view import node_ready, subnet_view, subnets_of_vpc
 from ovnbridge.compile.workloads.tenancy import balancer_fault
 from ovnbridge.engine.feature import Feature, Kind, Write
 from ovnbridge.engine.items import Annotations, Event, Fault, Item, Status, warning
@@ -35,7 +36,7 @@ from ovnbridge.model.address import host_family, split
 from ovnbridge.model.crd.address import IP, IPPool
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import EndpointSlice, LoadBalancerIngress, LoadBalancerStatus, Node, Service, ServiceStatus
-from ovnbridge.model.names import annotation
+from ovnbridge.model.names import ROUTED_FROM_NODES, annotation
 from ovnbridge.model.resource import ENDPOINT_SLICE, IP_POOL, NODE, SERVICE, SUBNET
 from ovnbridge.model.service import ANNOUNCED_BY, balancer_addresses
 
@@ -82,6 +83,7 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
     yield from claim.items
     if claim.lease is None:
         return
+    yield from _unreachable_vpc(reader, key)
     assigned = [host for host in (claim.lease.v4, claim.lease.v6) if host]
     # The previous addresses stay in the annotation until they have left the status.
     recorded = ",".join(sorted({*assigned, *_in_status(service)}))
@@ -90,6 +92,23 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
     if set(assigned) <= _assigned_addresses(service):
         ingress = tuple(LoadBalancerIngress(ip=host, ip_mode="VIP") for host in assigned)
         yield Status("Service", key, ServiceStatus(load_balancer=LoadBalancerStatus(ingress=ingress)))
+
+
+def _unreachable_vpc(reader: Reader, key: str) -> Iterator[Item]:
+    """Yield a warning if the Service is in a custom VPC that nodes, which serve its address, cannot reach."""
+    vpc = vpc_of_service(reader, key)
+    if vpc and vpc != options(reader).cluster_router and not reader.query(_nodes_reach, vpc):
+        message = (
+            f"only pods of vpc {vpc} reach the LoadBalancer address, because nodes have no route into that VPC:"
+            " use a RouterLBRule or an OvnDnatRule for clients outside"
+        )
+        yield warning("Service", key, NO_EFFECT, Fault("spec.type", message, waits=True))
+
+
+def _nodes_reach(reader: Reader, vpc: str) -> bool:
+    """Return whether a custom VPC has a subnet whose pods nodes can reach. Memoised query."""
+    subnets = filter(None, (reader.query(described, name) for name in reader.query(subnets_of_vpc, vpc)))
+    return any(subnet.spec.vlan or subnet.metadata.annotation(ROUTED_FROM_NODES) == "true" for subnet in subnets)
 
 
 def _in_status(service: Service) -> list[str]:

@@ -21,6 +21,8 @@ DISTRIBUTED: Final = "distributed"
 CENTRALIZED: Final = "centralized"
 INVALID: Final = "ValidateLogicalSwitchFailed"
 """Reason of every validation error of a Subnet."""
+NO_EFFECT: Final = "NoEffectInVpc"
+"""Reason of the event for a setting that works only in the default VPC."""
 _PROTOCOLS: Final = ("", address.IPV4, address.IPV6, address.DUAL, address.MAC_ONLY)
 
 

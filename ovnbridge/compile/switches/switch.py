@@ -17,7 +17,7 @@ from ovnbridge.compile.services.service import extra_load_balancers, node_load_b
 from ovnbridge.compile.subnets import conflicts as subnet_conflict
 from ovnbridge.compile.subnets import view as subnets
 from ovnbridge.compile.subnets.foreign import _ids_for_neutron, is_external
-from ovnbridge.compile.subnets.spec import DISTRIBUTED, SubnetProblem, accepted_spec, default_spec, described
+from ovnbridge.compile.subnets.spec import DISTRIBUTED, NO_EFFECT, SubnetProblem, accepted_spec, default_spec, described
 from ovnbridge.compile.subnets.view import SubnetView, checked, closing, clusters_own, leaving
 from ovnbridge.compile.subnets.vlan import Waiting
 from ovnbridge.compile.switches import dhcp, localnet, multicast, router_nodes
@@ -28,7 +28,7 @@ from ovnbridge.engine.admission import CONFLICT, CREATE, DELETE, FORBIDDEN, Caut
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Fact, Feature, Kind
-from ovnbridge.engine.items import Event, Finalizer, Hold, Item, Pool, Row, Spec, warning
+from ovnbridge.engine.items import Event, Fault, Finalizer, Hold, Item, Pool, Row, Spec, warning
 from ovnbridge.ipam import SubnetFacts
 from ovnbridge.model import address
 from ovnbridge.model.crd._applied import applied_fields
@@ -80,6 +80,9 @@ def _rows(reader: Reader, view: SubnetView, spec: SubnetSpec, opts: Options) -> 
     if reader.get(Vpc, view.vpc) is None:
         yield from _keep_rows(view.name, view.vpc)
         return
+    if view.nat_outgoing and view.vpc != opts.cluster_router:
+        message = f"natOutgoing has no effect in vpc {view.vpc}: use an OvnSnatRule or a gateway for its egress"
+        yield warning("Subnet", view.name, NO_EFFECT, Fault("spec.natOutgoing", message, yields=True))
     yield _switch(reader, view, spec, opts)
     if view.needs_router:
         yield from _uplink(reader, view, spec, opts)

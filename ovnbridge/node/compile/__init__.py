@@ -29,6 +29,7 @@ from ovnbridge.node.compile import (
     subnets,
     switch,
     underlay_addresses,
+    vpc_services,
 )
 
 BUILT_IN: Final[tuple[Feature, ...]] = (
@@ -48,6 +49,7 @@ BUILT_IN: Final[tuple[Feature, ...]] = (
     node_ports.FEATURE,
     service_senders.FEATURE,
     underlay_addresses.FEATURE,
+    vpc_services.FEATURE,
 )
 
 FEATURES: Final = Features(BUILT_IN)

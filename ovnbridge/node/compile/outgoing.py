@@ -45,7 +45,7 @@ def _outgoing(reader: Reader, _: str) -> Iterator[Item]:
         return
     translated = [subnet_range.cidr for subnet_range in reader.query(ranges) if subnet_range.translated]
     yield from interval_sets("translated", translated)
-    yield from interval_sets("nodes", [*reader.keys(TUNNEL_ENDS), *reader.query(_non_tunnel_ips)])
+    yield from interval_sets("nodes", other_nodes(reader))
     yield from _centralized.sets(reader)
     for ending, word in FAMILIES:
         yield nft_map(f"exceptions{ending}", f"typeof {word} saddr : verdict; flags interval;")
@@ -79,6 +79,11 @@ def _other_clusters() -> Iterator[str]:
     for ending, word in FAMILIES:
         yield f"{word} saddr @subnets{ending} ct original {word} daddr @remote{ending} {keep}"
         yield f"{word} saddr @remote{ending} {word} daddr @subnets{ending} {keep}"
+
+
+def other_nodes(reader: Reader) -> list[str]:
+    """Return the addresses of the other nodes."""
+    return [*reader.keys(TUNNEL_ENDS), *reader.query(_non_tunnel_ips)]
 
 
 def _non_tunnel_ips(reader: Reader) -> tuple[str, ...]:

@@ -51,6 +51,7 @@ from ovnbridge.node.compile.rows import (
     nft_map,
     nft_set,
 )
+from ovnbridge.node.compile.vpc_services import is_out_of_reach
 
 _MARK: Final = "meta mark set meta mark | 0x4000"
 """Marks a packet for masquerade, so that the reply returns through this node. kube-proxy uses the same mark."""
@@ -116,7 +117,7 @@ def _rejects() -> Iterator[str]:
 
 def _service(reader: Reader, key: str) -> Iterator[Item]:
     service = granted_service(reader, key)
-    if service is None or service.metadata.label(OTHER_PROXY):
+    if service is None or service.metadata.label(OTHER_PROXY) or is_out_of_reach(reader, service):
         return
     slices = reader.by("service-slices", key)
     everywhere = [port for name in slices for port in reader.query(_slice_ports, name, "")]

@@ -1,0 +1,104 @@
+"""Rejects connections through this node to the Services of custom VPCs.
+
+The node has no route into such a VPC. If it translated a node port or a Service's address to a pod's address, the
+packet would reach whoever has that address in the default VPC or on the physical network. The rules here run before
+any translation, so they also stop kube-proxy's.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from ovnbridge.engine.feature import Feature, Kind
+from ovnbridge.engine.grants import INDEX as GRANTS
+from ovnbridge.engine.grants import granted_service
+from ovnbridge.engine.items import Item
+from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.world import Catalogue, Index
+from ovnbridge.model.address import contains, shortest
+from ovnbridge.model.crd.subnet import Subnet
+from ovnbridge.model.kube import EndpointSlice, Service
+from ovnbridge.model.names import ROUTED_FROM_NODES, is_ovn
+from ovnbridge.model.resource import ENDPOINT_SLICE, SERVICE, SUBNET
+from ovnbridge.model.service import OTHER_PROXY, VPC_NOTE, cluster_addresses, outer_addresses, service_of
+from ovnbridge.node.compile.node_ports import PORT
+from ovnbridge.node.compile.options import OPTIONS, options
+from ovnbridge.node.compile.rows import chain, element, member, nft_set
+from ovnbridge.node.compile.subnets import FAMILIES, family, prefixes
+
+_UNROUTED: Final = "unrouted-cidrs"
+"""Index: by VPC, the CIDRs of its overlay subnets. The key "" lists the VPCs that have any."""
+_ADDRESSES: Final = "vpc-services"
+_NODE_PORTS: Final = "vpc-node-ports"
+_PROTOCOLS: Final = ("TCP", "UDP", "SCTP")
+
+
+def _unrouted(subnet: Subnet) -> Iterator[tuple[str, str]]:
+    spec = subnet.spec
+    if spec.vpc and is_ovn(spec.provider) and not spec.vlan and subnet.metadata.annotation(ROUTED_FROM_NODES) != "true":
+        yield "", spec.vpc
+        yield from ((spec.vpc, cidr) for cidr in prefixes(spec.cidr_block))
+
+
+def _has_custom_vpc(reader: Reader) -> bool:
+    return any(vpc != options(reader).cluster_router for vpc in reader.by(_UNROUTED, ""))
+
+
+def is_out_of_reach(reader: Reader, service: Service) -> bool:
+    """Return whether a Service is in a custom VPC, and this node cannot reach its endpoints.
+
+    A Service without endpoints counts too, so that the rules are in place before kube-proxy sees the first one.
+    """
+    vpc = service.metadata.annotation(VPC_NOTE)
+    cidrs = reader.by(_UNROUTED, vpc) if vpc not in ("", options(reader).cluster_router) else []
+    if not cidrs:
+        return False
+    hosts = list(_endpoint_addresses(reader, service.metadata.key))
+    return not hosts or any(contains(cidr, host) for cidr in cidrs for host in hosts)
+
+
+def _endpoint_addresses(reader: Reader, service: str) -> Iterator[str]:
+    for key in reader.by("service-slices", service):
+        endpoint_slice = reader.get(EndpointSlice, key)
+        if endpoint_slice is not None:
+            for endpoint in endpoint_slice.endpoints or ():
+                yield from endpoint.addresses or ()
+
+
+def _rules(reader: Reader, _: str) -> Iterator[Item]:
+    reject = "reject with icmpx port-unreachable"
+    rules = ["ct state != new return"]
+    for ending, word in FAMILIES:
+        yield nft_set(f"{_ADDRESSES}{ending}", f"typeof {word} daddr . {PORT};")
+        rules.append(f"{word} daddr . {PORT} @{_ADDRESSES}{ending} {reject}")
+    yield nft_set(_NODE_PORTS, f"typeof {PORT};")
+    rules.append(f"{PORT} @{_NODE_PORTS} fib daddr type local {reject}")
+    yield chain("vpc-services-incoming", rules, hook="filter prerouting -110")
+    yield chain("vpc-services-own", rules, hook="filter output -110")
+
+
+def _service(reader: Reader, key: str) -> Iterator[Item]:
+    service = granted_service(reader, key)
+    if service is None or service.metadata.label(OTHER_PROXY) or not is_out_of_reach(reader, service):
+        return
+    addresses = [shortest(address) for address in (*cluster_addresses(service), *outer_addresses(service))]
+    for port in service.spec.ports or ():
+        if port.protocol not in _PROTOCOLS:
+            continue
+        protocol = port.protocol.lower()
+        for address in addresses:
+            yield member(f"{_ADDRESSES}{family(address)}", element(address, protocol, port.port))
+        if port.node_port:
+            yield member(_NODE_PORTS, element(protocol, port.node_port))
+
+
+FEATURE: Final = Feature(
+    name="vpc-services",
+    kinds=(Kind(SERVICE, Service), Kind(ENDPOINT_SLICE, EndpointSlice), Kind(SUBNET, Subnet)),
+    units=(
+        Unit("vpc-service-rules", OPTIONS, _rules, needed=_has_custom_vpc),
+        Unit("vpc-service", "Service", _service, needed=_has_custom_vpc),
+    ),
+    indexes=(Catalogue(_UNROUTED, "Subnet", _unrouted), Index("service-slices", "EndpointSlice", service_of), GRANTS),
+)

@@ -1,0 +1,62 @@
+"""Packets at the borders of networks: between a node and a custom VPC, and between subnets of two sizes."""
+
+from __future__ import annotations
+
+import pytest
+import pytest_asyncio
+from cluster_harness import settle
+
+from tests.support.labs import chart_lab
+from tests.support.manifests import apply, custom_resource
+from tests.support.traffic import ask, expect, namespace, output, server
+
+pytestmark = [pytest.mark.features, pytest.mark.asyncio(loop_scope="module")]
+
+TWIN = "10.16.1.10"
+"""The address of a pod of the default VPC, and of a pod of the VPC green."""
+SMALL = "10.66.0.5"
+NODE = "172.30.0.101"
+
+
+def node_port_service(space, pod, number):
+    spec = {"type": "NodePort", "selector": {"name": pod}, "clusterIP": f"10.96.7.{number}"}
+    spec["ports"] = [{"port": 80, "nodePort": 30400 + number}]
+    return {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web", "namespace": space}, "spec": spec}
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def lab():
+    async with chart_lab(nodes=2) as lab:
+        await apply(
+            lab,
+            namespace("green"),
+            custom_resource("Vpc", "green", namespaces=["green"]),
+            custom_resource("Subnet", "green-net", vpc="green", cidrBlock="10.16.1.0/24", namespaces=["green"]),
+            custom_resource("Subnet", "small", cidrBlock="10.66.0.0/24", mtu=1300),
+            server("plain", "node1", addresses=[TWIN]),
+            server("small", "node2", "small", [SMALL]),
+            server("green/green", "node1", addresses=[TWIN]),
+            server("green/client", "node2", addresses=["10.16.1.11"]),
+            node_port_service("default", "plain", 1),
+            node_port_service("green", "green", 2),
+        )
+        await lab.wait_pods()
+        await settle(lab)
+        yield lab
+
+
+async def test_a_service_of_a_custom_vpc_leads_into_no_other_network(lab):
+    await expect(lab, "green/client", "10.96.7.2", ["green", "10.16.1.11"])
+    await expect(lab, "small", "10.96.7.1", ["plain", SMALL])
+    assert (await ask(lab, "outside", NODE, 30401))[:1] == ["plain"]
+    assert await ask(lab, "outside", NODE, 30402) == []
+    assert await ask(lab, "node1", "10.96.7.2") == []
+    assert await ask(lab, "small", "10.96.7.2") == []
+
+
+async def test_a_packet_above_the_mtu_of_its_subnet_gets_an_icmp_error(lab):
+    """RFC 1191, section 4: the error has the MTU of the next hop."""
+    await expect(lab, "plain", SMALL, ["small", TWIN])
+    ping = ("ping", "-c2", "-i0.2", "-W2", "-Mdo", SMALL, "-s")
+    assert "1280 bytes from" in await output(lab, "plain", *ping, "1272")
+    assert "Frag needed and DF set (mtu = 1300)" in await output(lab, "plain", *ping, "1350")

@@ -1,0 +1,107 @@
+"""A node has no route into a custom VPC, so it must not take that VPC's addresses for those of another network."""
+
+from __future__ import annotations
+
+import pytest
+
+from ovnbridge.compile.options import Options
+from ovnbridge.engine.engine import Engine, Reader
+from ovnbridge.engine.world import World
+from ovnbridge.model.crd.codec import convert
+from ovnbridge.node.compile import FEATURES, WITHOUT_KUBE_PROXY, probes
+from ovnbridge.node.compile.options import HOST_ADDRESSES, OPTIONS, TUNNEL_ENDS, NodeOptions
+from ovnbridge.node.compile.rows import element, member
+from tests.support.addresses import events
+from tests.support.cluster import namespace, node, pod, settled, subnet, underlay, vpc
+from tests.support.scenarios.services import READY, endpoints, service
+from tests.support.scenarios.tenancy import listing
+
+GREEN = (namespace("app"), node("n-1", "192.168.0.11"), vpc("green", namespaces=["app"]))
+PORTS = [{"name": "http", "port": 80, "protocol": "TCP", "nodePort": 30404}]
+WEB = (service(type="NodePort", ports=PORTS), endpoints("web", ("10.16.1.10", READY)))
+
+
+def green_net(cidr="10.16.1.0/24", **spec):
+    return subnet("green-net", vpc="green", cidrBlock=cidr, namespaces=["app"], **spec)
+
+
+def agent_of(cluster, features=FEATURES):
+    world = World(features.indexes)
+    world.put(OPTIONS, "", NodeOptions(node_name="n-1", probe_relay=8102, service_cidrs=("10.96.0.0/12",)))
+    world.put(HOST_ADDRESSES, "", ("192.168.0.11",))
+    world.put(TUNNEL_ENDS, "192.168.0.12", True)
+    types = {kind.resource.kind: kind.type for kind in features.kinds}
+    for (kind, key), obj in cluster.api.objects.items():
+        if kind in types:
+            world.put(kind, key, convert(obj, types[kind]))
+    engine = Engine(world, features.units)
+    engine.settle()
+    return engine
+
+
+def items_of(engine):
+    return [item for items in engine.desired.snapshot().values() for item in items]
+
+
+@pytest.mark.parametrize("features", [FEATURES, WITHOUT_KUBE_PROXY], ids=["kube-proxy", "no kube-proxy"])
+@pytest.mark.parametrize(
+    ("objects", "is_rejected"),
+    [
+        pytest.param([green_net(), *WEB], True, id="an overlay"),
+        pytest.param([green_net(), WEB[0]], True, id="no endpoints yet"),
+        pytest.param([green_net("10.40.0.0/24"), *WEB], False, id="an endpoint outside the VPC"),
+        pytest.param([*underlay(), green_net(vlan="v"), *WEB], False, id="an underlay"),
+        pytest.param([listing(green_net(), "routed-from-nodes", "true"), *WEB], False, id="routed"),
+    ],
+)
+def test_a_service_of_a_custom_vpc(features, objects, is_rejected):
+    items = items_of(agent_of(settled(*GREEN, *objects), features))
+    assert (member("vpc-node-ports", element("tcp", 30404)) in items) == is_rejected
+    assert (member("vpc-services4", element("10.96.0.10", "tcp", 80)) in items) == is_rejected
+    if features is WITHOUT_KUBE_PROXY:
+        assert ("dnat ip to 10.16.1.10:8080" in str(items)) != is_rejected
+
+
+def probed(address):
+    container = {"name": "c", "readinessProbe": {"httpGet": {"port": 80}}}
+    made = pod("app/p", "n-1", spec={"containers": [container]}, ip_address=address)
+    return made | {"status": {"phase": "Running", "podIPs": [{"ip": address}]}}
+
+
+API_SERVER = endpoints("kubernetes", ("192.168.5.10", READY), of="kubernetes")
+API_SERVER["metadata"]["namespace"] = "default"
+
+
+@pytest.mark.parametrize(
+    ("address", "grant", "is_relayed"),
+    [
+        pytest.param("10.40.0.10", "", True, id="private"),
+        pytest.param("192.168.0.11", "0.0.0.0/0", False, id="this node"),
+        pytest.param("192.168.0.12", "0.0.0.0/0", False, id="another node"),
+        pytest.param("192.168.5.10", "0.0.0.0/0", False, id="the API server"),
+        pytest.param("10.96.0.10", "0.0.0.0/0", False, id="a Service"),
+        pytest.param("10.16.1.10", "0.0.0.0/0", False, id="the default VPC"),
+        pytest.param("100.64.0.10", "0.0.0.0/0", False, id="join"),
+        pytest.param("203.0.113.10", "", False, id="public"),
+        pytest.param("203.0.113.10", "203.0.113.0/24", True, id="public and granted"),
+    ],
+)
+def test_the_relay_takes_no_address_that_the_node_needs(address, grant, is_relayed):
+    objects = (green_net(f"{address.rpartition('.')[0]}.0/24"), listing(namespace("app"), "external-ips", grant))
+    cluster = settled(*GREEN, *objects, API_SERVER, probed(address), options=Options(tenancy="strict"))
+    assert cluster.get("IP", "p.app")["spec"]["subnet"] == "green-net"
+    assert bool(probes.targets(Reader(agent_of(cluster)), "app/p")) == is_relayed
+
+
+@pytest.mark.parametrize(("in_vpc", "is_reported"), [("green", True), ("ovn-cluster", False)])
+def test_settings_that_need_a_node_are_reported(in_vpc, is_reported):
+    cluster = settled(
+        *GREEN[:2],
+        vpc(in_vpc, namespaces=["app"]),
+        subnet("net", vpc=in_vpc, cidrBlock="10.40.0.0/24", namespaces=["app"], natOutgoing=True),
+        subnet("pool", cidrBlock="10.41.0.0/24"),
+        service(type="LoadBalancer"),
+        options=Options(service_address_pool="pool"),
+    )
+    assert bool(events(cluster, "Subnet", "net", "NoEffectInVpc")) == is_reported
+    assert bool(events(cluster, "Service", "app/web", "NoEffectInVpc")) == is_reported
