@@ -33,6 +33,10 @@ ISOLATION: Final = "ovnbridge.io/isolation"
 """Annotation of a Vpc: `true` keeps hosts of physical networks from routing into it, and `false` lets them."""
 DEFAULT_ISOLATION: Final = "ovnbridge.io/default-isolation"
 """Annotation of the default Vpc: the value for each Vpc without `ISOLATION`. A new installation has `true`."""
+ROUTED_VPCS: Final = "ovnbridge.io/routed-vpcs"
+"""Annotation of the default Vpc: the VPCs without NAT that an upgrade left routed, comma-separated."""
+ROUTED_FROM_NODES: Final = "ovnbridge.io/routed-from-nodes"
+"""Annotation of a custom VPC's overlay Subnet: `true` if the nodes' routes lead to its pods."""
 POD_MTU: Final = "ovnbridge.io/pod-mtu"
 """Annotation of a Node: the MTU of its overlay pods, unless their subnet sets one."""
 OWN_EIPS: Final = "ovnbridge.io/default-vpc-eips"
@@ -122,6 +126,13 @@ def vip_port_name(subnet: str, vip: str) -> str:
     return f"{subnet}-vip-{vip}"
 
 
+def vip_object_port_name(vip: str, namespace: str, vip_type: str, provider: str = OVN_PROVIDER) -> str:
+    """Return the name of a Vip's switch port, or "" if it has none."""
+    if vip_type in ("switch_lb_vip", "kube_host_vm_vip"):
+        return port_name(vip, namespace, provider)
+    return vip if namespace else ""
+
+
 @lru_cache(maxsize=8192)  # All pods share a few group names.
 def set_name(text: str) -> str:
     """Return a valid port group or address set name, with dots instead of dashes."""
@@ -147,6 +158,16 @@ def node_group(node: str) -> str:
 def subnet_node_group(subnet: str, node: str) -> str:
     """Return the name of the port group of a distributed subnet's pods on a node."""
     return named_set(subnet, node)
+
+
+def security_group_name(name: str) -> str:
+    """Return the name of a security group's port group."""
+    return set_name(f"ovn.sg.{name}")
+
+
+def security_group_set(name: str, version: int) -> str:
+    """Return the name of the address set of a security group's members."""
+    return f"{security_group_name(name)}.associated.v{version}"
 
 
 def overlay_set(vpc: str, version: int) -> str:

@@ -17,17 +17,18 @@ from ovnbridge.compile.services.service import extra_load_balancers_of_switch, n
 from ovnbridge.compile.subnets import conflicts as subnet_conflict
 from ovnbridge.compile.subnets import view as subnets
 from ovnbridge.compile.subnets.foreign import _ids_for_neutron, is_external
-from ovnbridge.compile.subnets.spec import DISTRIBUTED, SubnetProblem, accepted_spec, default_spec, described
+from ovnbridge.compile.subnets.spec import DISTRIBUTED, NO_EFFECT, SubnetProblem, accepted_spec, default_spec, described
 from ovnbridge.compile.subnets.view import SubnetView, checked, closing, clusters_own, leaving
 from ovnbridge.compile.subnets.vlan import Waiting
 from ovnbridge.compile.switches import dhcp, localnet, multicast, router_nodes
+from ovnbridge.compile.vpcs._mtu import port_limit
 from ovnbridge.compile.vpcs.load_balancers import eip_balancers, shards
 from ovnbridge.compile.workloads.vip import balanced
 from ovnbridge.engine.admission import CONFLICT, CREATE, DELETE, FORBIDDEN, Caution, Check, Denial, Request
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Fact, Feature, Kind
-from ovnbridge.engine.items import Event, Finalizer, Hold, Item, Pool, Row, Spec, warning
+from ovnbridge.engine.items import Event, Fault, Finalizer, Hold, Item, Pool, Row, Spec, warning
 from ovnbridge.ipam import SubnetFacts
 from ovnbridge.model import address
 from ovnbridge.model.crd._applied import applied_fields
@@ -79,6 +80,9 @@ def _rows(reader: Reader, view: SubnetView, spec: SubnetSpec, opts: Options) -> 
     if reader.get(Vpc, view.vpc) is None:
         yield from _keep_rows(view.name, view.vpc)
         return
+    if view.nat_outgoing and view.vpc != opts.cluster_router:
+        message = f"natOutgoing has no effect in vpc {view.vpc}: use an OvnSnatRule or a gateway for its egress"
+        yield warning("Subnet", view.name, NO_EFFECT, Fault("spec.natOutgoing", message, yields=True))
     yield _switch(reader, view, spec, opts)
     if view.needs_router:
         yield from _uplink(reader, view, spec, opts)
@@ -144,7 +148,7 @@ def _uplink(reader: Reader, view: SubnetView, spec: SubnetSpec, opts: Options) -
         view.u2o_mac or router_mac(reader, lrp),
         {
             "networks": frozenset(address.with_mask(view.u2o_ip or view.gateway, view.cidr_block).split(",")),
-            "options": {"route_table": view.route_table} if view.route_table else {},
+            "options": _port_options(reader, view),
             "peer": None,
             "ipv6_ra_configs": _router_advertisement(view, spec),
         },
@@ -161,6 +165,13 @@ def _uplink(reader: Reader, view: SubnetView, spec: SubnetSpec, opts: Options) -
     for cidr, _ in view.pairs():
         match = f"ip{address.family(cidr)}.dst == {cidr}"
         yield router_policy(view.vpc, priorities.SUBNET, match, "allow", ids={"subnet": view.name})
+
+
+def _port_options(reader: Reader, view: SubnetView) -> Mapping[str, str]:
+    """Return the router port's `options`. With `gateway_mtu`, a packet that is too large gets an ICMP error."""
+    mtu = reader.query(port_limit, view.name)
+    values = {"route_table": view.route_table, "gateway_mtu": str(mtu) if mtu else ""}
+    return {name: value for name, value in values.items() if value}
 
 
 def _router_advertisement(view: SubnetView, spec: SubnetSpec) -> Mapping[str, str]:
@@ -198,6 +209,9 @@ def _check_update(reader: Reader, name: str, old: SubnetSpec, new: SubnetSpec) -
         else:
             yield Denial("spec.vpc", f"an overlay subnet cannot change its vpc; this one is in {old.vpc or router}")
     used = reader.by(IPS_BY_SUBNET, name)
+    if used and old.vlan and old.u2o_interconnection and not new.u2o_interconnection:
+        message = f"running pods keep the U2O address as their gateway: recreate those of ip {abridged(used)}"
+        yield Caution("spec.u2oInterconnection", message)
     if used and new.gateway != old.gateway and new.gateway != _default_gateway(old):
         yield Denial("spec.gateway", f"the gateway cannot change while addresses are in use by ip {abridged(used)}")
 
