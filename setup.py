@@ -30,8 +30,9 @@ class BuildPackage(build_py):
             return
         package = Path(self.build_lib, "ovnbridge").resolve()
         shutil.copytree(ROOT / "manifests" / "crds", package / "manifests" / "crds", dirs_exist_ok=True)
-        if "ovnbridge_lab" in PRESENT:  # the lab registers the webhook with the chart's rules
-            shutil.copy(ROOT / "manifests" / "webhook.yaml", package / "manifests")
+        if "ovnbridge_lab" in PRESENT:  # the lab takes the webhook's rules and the containers from the chart
+            for name in ("webhook.yaml", "ovnbridge.yaml"):
+                shutil.copy(ROOT / "manifests" / name, package / "manifests")
             shutil.copytree(ROOT / "examples", package / "examples", dirs_exist_ok=True)
         if LINUX:
             built = Path(self.build_lib).resolve().parent / "cni-shim-for-wheel"
