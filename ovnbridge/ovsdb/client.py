@@ -64,7 +64,9 @@ class Database:
         tls: TlsFiles | None = None,
         probe_interval: float = 60.0,
         connect_timeout: float = 3.0,
+        conditions: Mapping[str, list[Any]] | None = None,
     ) -> None:
+        """`conditions` limits the replicated rows of some tables, as `replicate_only` does."""
         if not remotes:
             raise ValueError("no remotes")
         self.name = name
@@ -85,6 +87,7 @@ class Database:
         self._remotes = [Remote.parse(remote) for remote in remotes]
         self._texts = list(remotes)
         self._wanted = {table: tuple(names) for table, names in columns.items()}
+        self._conditions = dict(conditions or {})
         self._leader_only = leader_only
         self._tls = tls
         self._probe_interval = probe_interval
@@ -111,6 +114,16 @@ class Database:
         """Use these remotes for future connections. A working connection is kept."""
         self._remotes = [Remote.parse(remote) for remote in remotes]
         self._texts = list(remotes)
+
+    async def replicate_only(self, table: str, conditions: list[Any]) -> None:
+        """Replicate the rows of a table that match any of the conditions, also after a reconnection.
+
+        The rows that this adds or removes may follow the return. Raises OvsdbError.
+        """
+        self._conditions[table] = conditions
+        if self._session is not None and table in self._columns:
+            monitor = [self.name, "rows"]
+            await self._session.send("monitor_cond_change", [monitor, monitor, {table: [{"where": conditions}]}])
 
     def subscribe(self, listener: Listener) -> None:
         """Call `listener` synchronously after each batch of changes and after each sync, even an empty one."""
@@ -227,7 +240,9 @@ class Database:
             raise SessionLost(f"handshake took more than {self._connect_timeout:g} s") from None
         self._prepare(schema)
         self._session = session
-        wanted = {table: [{"columns": names}] for table, names in self._columns.items()}
+        wanted = {table: [self._monitor_request(table)] for table in self._columns}
+        if self._conditions:  # The server would resume as if the replica had always had the present conditions.
+            self._transaction = _NO_TRANSACTION
         await session.send(
             "monitor_cond_since", [self.name, [self.name, "rows"], wanted, self._transaction], self._loaded
         )
@@ -238,6 +253,10 @@ class Database:
             if self.server is not None and row.schema != self.server.schema:
                 raise SessionLost("schema changed")
             self.server = row
+
+    def _monitor_request(self, table: str) -> dict[str, Any]:
+        where = {"where": self._conditions[table]} if table in self._conditions else {}
+        return {"columns": self._columns[table], **where}
 
     def _check_server(self) -> server.ServerRow:
         """Return the server's `_Server` row. Raises SessionLost if the server must not be used."""

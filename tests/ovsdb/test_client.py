@@ -33,6 +33,27 @@ from tests.support.ovsdb import (
 from tests.support.relay import Proxy
 
 
+async def test_conditions_select_the_rows_also_after_a_change_and_a_reconnection(nb: Server) -> None:
+    nbctl(nb, "ls-add", "a", "--", "ls-add", "b", "--", "ls-add", "c")
+    conditions = {"Logical_Switch": [["name", "==", "a"]]}
+    db = Database(
+        name="OVN_Northbound", remotes=[nb.remote], columns={"Logical_Switch": ["name"]}, conditions=conditions
+    )
+
+    def switches() -> set[str]:
+        return {row["name"] for row in db.rows["Logical_Switch"].values()}
+
+    async with running(db.run()):
+        await db.synced.wait()
+        assert switches() == {"a"}
+        await db.replicate_only("Logical_Switch", [["name", "==", "b"], ["name", "==", "c"]])
+        await eventually(lambda: switches() == {"b", "c"})
+    await db.replicate_only("Logical_Switch", [["name", "==", "c"]])
+    async with running(db.run()):
+        await db.synced.wait()
+        assert switches() == {"c"}
+
+
 async def test_values_defaults_and_gating(nb: Server) -> None:
     nbctl(nb, "ls-add", "ls1", "--", "lsp-add", "ls1", "p1", "--", "lsp-add", "ls1", "p2")
     nbctl(nb, "set", "logical_switch_port", "p2", "tag=7")
