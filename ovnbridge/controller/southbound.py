@@ -38,7 +38,8 @@ class Southbound:
         self._changed = changed
         self._touched: set[RowKey] = set()
         self._schema: DatabaseSchema | None = None
-        self._facts = RowFacts(world, FEATURES.facts, self.replica.key_of)
+        facts = (fact for fact in FEATURES.facts if fact.table in SOUTHBOUND)  # NB also has a table BFD.
+        self._facts = RowFacts(world, facts, self.replica.key_of)
         self._differ = Differ(desired=desired, actual=self.replica, facts=SOUTHBOUND, owns=self.owns)
         self.replica.subscribe(self._touched.update)
         database.subscribe(self._database_changed)  # Subscribe after the replica, which computes the row keys.

@@ -15,11 +15,12 @@ import socket
 import time
 from collections.abc import Iterable, Mapping, Sequence
 from datetime import UTC, datetime
+from typing import Any
 
 from ovnbridge.compile.problem import TABLE, problem_key
 from ovnbridge.compile.vpcs import tunnel_keys
 from ovnbridge.compile.workloads.networks import pod_annotation
-from ovnbridge.controller import NB_COLUMNS, SB_COLUMNS, ControllerState, Sinks, samples
+from ovnbridge.controller import NB_COLUMNS, SB_COLUMNS, ControllerState, Sinks, samples, status_writers
 from ovnbridge.controller._flow_names.serving import serve_names
 from ovnbridge.controller._health_metrics import publish_health
 from ovnbridge.controller._session_wakeups import SessionWakeups
@@ -111,7 +112,7 @@ class Controller:
         nb_remotes = northbound_remotes(settings.ovn_nb_addr)
         self.database = self._database("OVN_Northbound", nb_remotes, NB_COLUMNS)
         remotes = southbound_remotes(settings.ovn_sb_addr)
-        self.southbound = self._database("OVN_Southbound", remotes, SB_COLUMNS) if remotes else None
+        self.southbound = self._southbound_database(remotes) if remotes else None
         self.state = ControllerState(self.database, self.southbound, now=time.time)
         self._conflicts = ConflictWatch(self.state.reactor)
         self.leading = False
@@ -119,13 +120,26 @@ class Controller:
         self._committers: dict[str, Committer] = {}
         """The committers by database name. Empty unless this process is the leader."""
 
-    def _database(self, name: str, remotes: Sequence[str], columns: Mapping[str, Sequence[str]]) -> Database:
+    def _southbound_database(self, remotes: Sequence[str]) -> Database:
+        if not enabled():  # Without TLS, SB has no RBAC.
+            return self._database("OVN_Southbound", remotes, SB_COLUMNS)
+        columns = {**SB_COLUMNS, **status_writers.COLUMNS}
+        return self._database("OVN_Southbound", remotes, columns, {"Port_Binding": [status_writers.GATEWAY_PORTS]})
+
+    def _database(
+        self,
+        name: str,
+        remotes: Sequence[str],
+        columns: Mapping[str, Sequence[str]],
+        conditions: Mapping[str, list[Any]] | None = None,
+    ) -> Database:
         settings = self._settings
         return Database(
             name=name,
             remotes=remotes,
             tls=tls_files(settings),
             columns=columns,
+            conditions=conditions,
             probe_interval=float(settings.ovsdb_inactivity_timeout),
             connect_timeout=float(settings.ovsdb_con_timeout),
         )
@@ -234,6 +248,9 @@ class Controller:
                     wakeups = SessionWakeups(self.southbound, timeout=float(settings.ovn_timeout))
                     self.state.session_timers.on_wakeup(wakeups.request)
                     tasks.create_task(wakeups.run(), name="wakeups for BFD sessions")
+                if self.southbound is not None and enabled():
+                    writers = status_writers.StatusWriters(self.southbound, timeout=float(settings.ovn_timeout))
+                    tasks.create_task(writers.run(), name="writers of statuses in SB")
                 issuers = []
                 if enabled():
                     certificates = DatabaseCertificates(connection, settings.pod_namespace, tls_files(settings))

@@ -17,7 +17,16 @@ from ovnbridge.compile.rows import gateway_chassis, marked, router_port, static_
 from ovnbridge.compile.subnets.foreign import _shared_with_neutron
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.subnets.view import closing, subnet_view
-from ovnbridge.compile.vpcs import _attachments, _gateway_session, _mtu, _nat_users, bfd, failover, next_hops
+from ovnbridge.compile.vpcs import (
+    _attachments,
+    _gateway_session,
+    _mtu,
+    _nat_users,
+    bfd,
+    failover,
+    next_hops,
+    session_states,
+)
 from ovnbridge.compile.vpcs._attachments import NETWORKS, config_of_port
 from ovnbridge.compile.vpcs._attachments import Attachment as Attachment
 from ovnbridge.compile.vpcs._attachments import attached_subnets as attached_subnets
@@ -58,10 +67,13 @@ def obstacles(reader: Reader, vpc: Vpc, opts: Options) -> Iterator[Fault]:
     ports = attachments(reader, vpc, opts)
     name = vpc.metadata.name
     named = vpc.spec.extra_external_subnets
+    reported = set()
     for subnet, port in ports.items():
         if isinstance(port, str):
             field = f"extraExternalSubnets[{named.index(subnet)}]" if subnet in named else "enableExternal"
-            yield Fault(f"spec.{field}", port, waits=True)
+            if port not in reported:
+                reported.add(port)
+                yield Fault(f"spec.{field}", port, waits=True)
             continue
         config = config_of_port(reader, name, subnet)
         if config is not None:
@@ -160,6 +172,7 @@ def conditions(reader: Reader, vpc: Vpc, opts: Options) -> tuple[Condition, ...]
         return others
     message = presentable("; ".join(fault.message for fault in obstacles(reader, vpc, opts)))
     watched = reader.query(gateway_session_of, vpc.metadata.name)
+    sessions = reader.query(session_states.of_next_hops, vpc.metadata.name)
     if message:
         condition = Condition(type=CONDITION, status="False", reason="VpcIncomplete", message=message)
     elif watched is not None and failover.is_outage(watched.state):
@@ -168,8 +181,10 @@ def conditions(reader: Reader, vpc: Vpc, opts: Options) -> tuple[Condition, ...]
             " check the nodes' uplinks, and that the gateway answers BFD"
         )
         condition = Condition(type=CONDITION, status="False", reason="GatewayUnreachable", message=message)
+    elif sessions.down and not sessions.up:
+        condition = Condition(type=CONDITION, status="False", reason="NextHopsUnreachable", message=sessions.message())
     else:
-        condition = Condition(type=CONDITION, status="True", reason="Attached", message=message)
+        condition = Condition(type=CONDITION, status="True", reason="Attached", message=sessions.message())
     return (condition, *others)
 
 
@@ -232,7 +247,7 @@ FEATURE = Feature(
     name="vpc-external",
     kinds=(Kind(OVN_EIP, OvnEip),),
     indexes=(*next_hops.INDEXES, *_nat_users.INDEXES, _mtu.INDEX),
-    facts=(*_attachments.FACTS, _gateway_session.FACT, *_nat_users.FACTS),
+    facts=(session_states.FACT, *_attachments.FACTS, _gateway_session.FACT, *_nat_users.FACTS),
     scopes={
         "Logical_Router_Port": lambda row, _: () if row.columns.get("peer") else (port_scope(name_of(row)),),
         "Logical_Switch_Port": _switch_port_scopes,
