@@ -29,6 +29,7 @@ GROUPS: dict[str, list[str]] = {
     "batch/v1": ["cronjobs", "jobs"],
     "discovery.k8s.io/v1": ["endpointslices"],
     "networking.k8s.io/v1": ["ingressclasses", "ingresses", "ipaddresses", "networkpolicies", "servicecidrs"],
+    "certificates.k8s.io/v1": ["certificatesigningrequests"],
     "coordination.k8s.io/v1": ["leases"],
     "rbac.authorization.k8s.io/v1": ["clusterrolebindings", "clusterroles", "rolebindings", "roles"],
     "policy/v1": ["poddisruptionbudgets"],

@@ -6,7 +6,6 @@ import argparse
 import asyncio
 import io
 import os
-import shlex
 import signal
 import socket
 import sys
@@ -16,7 +15,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 from ovnbridge import output
-from ovnbridge.settings import FLAGS_VARIABLE
 from ovnbridge.shell import INTERRUPTED
 from ovnbridge_lab.arguments import Parser
 
@@ -150,7 +148,12 @@ def _add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--chart-defaults",
         action="store_true",
-        help="run as the chart does by default: with strict tenancy, port security and the admission webhook",
+        help="run as the chart does by default: with its flags, permissions and webhook, and OVN with TLS and RBAC",
+    )
+    parser.add_argument(
+        "--no-supervisors",
+        action="store_true",
+        help="with --chart-defaults, start OVN's daemons directly and without TLS, and let the roles do everything",
     )
     parser.add_argument("--no-webhook", action="store_true", help="with --chart-defaults, leave out the webhook")
     parser.add_argument(
@@ -212,6 +215,7 @@ def _make(values: argparse.Namespace) -> Lab:
         bgp=values.bgp,
         chart_defaults=values.chart_defaults,
         webhook=not values.no_webhook,
+        supervisors=not values.no_supervisors,
         controller_args=[*(["--flow-records=all"] if values.flow_records else []), *values.controller_arg],
         cni_args=values.cni_arg,
         controller=not values.no_controller,
@@ -329,14 +333,11 @@ async def _logs(values: argparse.Namespace) -> int:
 
 
 async def _node(values: argparse.Namespace) -> int:
-    from ovnbridge_lab.role_processes import network_flags
+    from ovnbridge_lab.role_processes import command_environment
 
     async with _attached(values) as lab:
         prefix = await lab.remote.in_machine(values.node)
-        # ovnbridge's pods have these variables on a real node. With them, `ovnbridge doctor` needs no flags.
-        os.environ["KUBECONFIG"] = str(lab.remote.paths.nodes_kubeconfig)
-        os.environ["OVN_NB_ADDR"], os.environ["OVN_SB_ADDR"] = lab.options.remotes(6641), lab.options.remotes(6642)
-        os.environ[FLAGS_VARIABLE] = shlex.join(network_flags(lab.options))
+        os.environ.update(command_environment(lab.options, lab.remote.paths))
     return _become(prefix, values.command_line)
 
 

@@ -10,10 +10,11 @@ from typing import Final
 _DEFECT: Final = re.compile(
     r"\|EMER\||assertion .* failed|SIG(?:ABRT|SEGV) detected|killed \((?:Aborted|Segmentation)"
     r"|ended with status -11|error parsing (?:match|actions)|tunnel (?:ids|keys) exhausted"
+    r"|RBAC rules .* prohibit"
 )
 _KNOWN: Final = re.compile(r"lib/conntrack\.c:\d+: assertion .* failed")
 """The only ignored defect: the userspace connection tracker of Open vSwitch 3.1 fails this assertion under load."""
-_DAEMONS: Final = re.compile(r"(?:[ns]b\d*|northd|(?:ovsdb|vswitchd|ovn-controller)-.*)\.log")
+_DAEMONS: Final = re.compile(r"(?:(?:[ns]b|relay|northd)\d*|(?:ovsdb|vswitchd|ovn-controller)-.*)\.log")
 _POD_LOGS: Final = "*/var/log/pods/kube-system_ov[ns]-*/*/*.log"
 
 _readers: Final[list[Complaints]] = []

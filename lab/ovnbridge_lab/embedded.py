@@ -39,6 +39,7 @@ class EmbeddedCluster:
             service_cidrs=options.network.services.split(","),
             dial=self._dial,
             calls_webhooks=options.chart_defaults and options.webhook,
+            authorizes=options.supervised,
             webhook_sockets=_central_socket,
         )
 

@@ -104,6 +104,7 @@ class Lab:
         bgp: bool = False,
         chart_defaults: bool = False,
         webhook: bool = True,
+        supervisors: bool = True,
         progress: Callable[[dict[str, Any]], None] | None = None,
     ) -> None:
         self.options = LabOptions(
@@ -124,6 +125,7 @@ class Lab:
             bgp=bgp,
             chart_defaults=chart_defaults,
             webhook=webhook,
+            supervisors=supervisors,
         )
         self._progress = progress
         self._logs = Complaints()
@@ -138,7 +140,7 @@ class Lab:
         status = await remote.status()
         lab = cls(name)
         # The lab may run another version. Missing options get their defaults, and unknown ones are ignored.
-        lab.options = msgspec.convert(status["options"], LabOptions)
+        lab.options = msgspec.convert({"supervisors": False, **status["options"]}, LabOptions)
         lab._attached = remote
         paths = LabPaths(name)
         lab._logs = Complaints(paths.logs, paths.disk)
@@ -376,6 +378,9 @@ class Lab:
 
     async def _database(self, kind: str, program: str, arguments: Sequence[str]) -> str:
         if self.options.ovn == "raft3":
+            if self.options.supervised:
+                tls = self.remote.paths.tls("central")
+                arguments = ("-p", f"{tls}/key", "-c", f"{tls}/cert", "-C", f"{tls}/cacert", *arguments)
             remote = self.options.remotes(6641 if kind == "nb" else 6642)
         else:
             remote = f"unix:{self.remote.paths.central}/run/{file_stem(kind)}.sock"

@@ -53,6 +53,16 @@ class LabOptions(msgspec.Struct, frozen=True, kw_only=True):
     """Whether the roles get the chart's default values, and the webhook runs. `controller_args` take precedence."""
     webhook: bool = True
     """With `chart_defaults`, False leaves out the webhook."""
+    supervisors: bool = True
+    """With `chart_defaults`, False keeps only the chart's flags: OVN has no TLS, and the roles may do everything."""
+
+    @property
+    def supervised(self) -> bool:
+        """Whether OVN and the roles run as in the manifest.
+
+        That needs the controller, which creates the certificates, and OVN's programs in the root directory of Python.
+        """
+        return self.chart_defaults and self.supervisors and self.controller and not self.ovs_root
 
     @property
     def real_nodes(self) -> bool:
@@ -133,7 +143,8 @@ class LabOptions(msgspec.Struct, frozen=True, kw_only=True):
 
     def remotes(self, port: int) -> str:
         """Return the OVSDB remotes of all database servers on a port."""
-        return ",".join(f"tcp:{address}:{port}" for address in self.central_addresses)
+        scheme = "ssl" if self.supervised else "tcp"
+        return ",".join(f"{scheme}:{address}:{port}" for address in self.central_addresses)
 
     def check(self) -> None:
         """Raise LabError for invalid options, before anything is started."""
@@ -170,6 +181,8 @@ class LabOptions(msgspec.Struct, frozen=True, kw_only=True):
             raise LabError("--chart-defaults has no effect with --ovn none; install the chart on the bare nodes")
         if not self.chart_defaults and not self.webhook:
             raise LabError("--no-webhook needs --chart-defaults; without that, a lab has no webhook")
+        if not self.chart_defaults and not self.supervisors:
+            raise LabError("--no-supervisors needs --chart-defaults; without that, a lab starts OVN's daemons itself")
         needs_cel = self.chart_defaults and self.webhook and self.kubernetes == "embedded"
         if needs_cel and importlib.util.find_spec("cel_expr_python") is None:
             raise LabError("the webhook's matchConditions need CEL: pip install cel-expr-python, or pass --no-webhook")

@@ -193,29 +193,36 @@ class Daemons:
                 )
             )
 
-        async def switch_command(*arguments: str) -> None:
-            await run(
-                *self.command(holder, "ovs-vsctl", f"--db={database}", "--timeout=20", *arguments),
-                environment=environment,
-            )
-
         remotes = (f"--remote=punix:{directory}/db.sock", "--remote=db:Open_vSwitch,Open_vSwitch,manager_options")
         server = daemon("ovsdb-server", f"{etc}/conf.db", *remotes, label="ovsdb")
         await server.start()
         await wait_for_socket(directory / "db.sock", server, _START_TIMEOUT)
-        await switch_command("--no-wait", "init", "--", "set", "Open_vSwitch", ".", *self._start_settings(name, number))
+        settings = self._start_settings(name, number)
+        await self.vsctl(name, holder, "--no-wait", "init", "--", "set", "Open_vSwitch", ".", *settings)
+        if self._options.datapath == "kernel":
+            await self.address_node(name, number, holder)
+            await self._register(self._product_switch(name, holder)).start()
+        else:
+            await daemon("ovs-vswitchd", database, "--disable-system", label="vswitchd").start()
+            await self.address_node(name, number, holder)
+        await daemon("ovn-controller", database).start()
+
+    async def vsctl(self, name: str, holder: Holder, *arguments: str) -> None:
+        """Run ovs-vsctl on a node."""
+        directory = self._paths.node(name)
+        command = self.command(holder, "ovs-vsctl", f"--db=unix:{directory}/run/db.sock", "--timeout=20", *arguments)
+        await run(*command, environment=self.environment(directory))
+
+    async def address_node(self, name: str, number: int, holder: Holder) -> None:
+        """Assign a node's addresses. The userspace datapath has them on br-phy, which needs ovs-vswitchd."""
         if self._options.datapath == "kernel":
             await run("ip", "-netns", name, "-batch", "-", stdin=node_addressing(self._options, number))
-            await self._register(self._product_switch(name, holder)).start()
-            await daemon("ovn-controller", database).start()
             return
-        await daemon("ovs-vswitchd", database, "--disable-system", label="vswitchd").start()
-        await switch_command(*_switches("br-phy", "eth0"))
+        await self.vsctl(name, holder, *_switches("br-phy", "eth0"))
         lines = [f"link set {link} up" for link in ("eth0", "eth1", "br-phy")]
         lines += [f"addr add {interface} dev br-phy nodad" for interface in self._options.node_interfaces(number)]
         lines += [f"route add default via {address} dev br-phy" for address in self._options.router_addresses]
         await run("ip", "-netns", name, "-batch", "-", stdin="\n".join(lines) + "\n")
-        await daemon("ovn-controller", database).start()
 
     def _product_switch(self, name: str, holder: Holder) -> Component:
         """ovs-vswitchd as the DaemonSet ovs-ovn runs it."""

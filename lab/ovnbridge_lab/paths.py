@@ -51,6 +51,10 @@ class LabPaths:
     def cni_binaries(self, node: str) -> Path:
         return self.node(node) / "cni" / "bin"
 
+    def tls(self, owner: str) -> Path:
+        """Return the directory of the databases' TLS files for `central`, `controller` or a node."""
+        return self.directory / "tls" / owner
+
     def log(self, component: str) -> Path:
         return self.logs / f"{component}.log"
 

@@ -21,7 +21,9 @@ SLOWDOWN = float(os.environ.get("OVNBRIDGE_LAB_SLOWDOWN", "1"))
 """A factor for the lab's timeouts. `tools/emulated` sets it, because an emulated CPU is much slower."""
 _STOP_GRACE = 5.0 * SLOWDOWN
 _TAIL_BYTES = 4096
-_CRASHES = (-signal.SIGABRT, -signal.SIGSEGV)
+_CRASHES = (-signal.SIGABRT, -signal.SIGSEGV, 256 - signal.SIGABRT, 256 - signal.SIGSEGV)
+"""The exit status after a crash: of a daemon, and of its supervisor."""
+_UNCATCHABLE = (signal.SIGKILL, signal.SIGSTOP, signal.SIGCONT)
 
 
 class Component:
@@ -36,14 +38,19 @@ class Component:
         environment: Mapping[str, str] | None = None,
         before: Callable[[], None] | None = None,
         revived: bool = False,
+        supervises: bool = False,
     ) -> None:
-        """With `revived`, the daemon is restarted after a crash, as Open vSwitch's scripts do."""
+        """With `revived`, the daemon is restarted after a crash, as Open vSwitch's scripts do.
+
+        `supervises` means that the daemon is a child of the command. A signal that cannot be forwarded goes to both.
+        """
         self.name = name
         self.command = tuple(command)
         self.log = log
         self._environment = dict(environment or {})
         self._before = before
         self._revived = revived
+        self._supervises = supervises
         self._reviver: asyncio.Task[None] | None = None
         self._process: asyncio.subprocess.Process | None = None
         self._ended = "never started"
@@ -92,7 +99,10 @@ class Component:
         process = self._process
         if process is None or process.returncode is not None:
             raise LabError(f"{self.name} does not run: {self.state}")
-        process.send_signal(number)
+        if self._supervises and number in _UNCATCHABLE:
+            os.killpg(process.pid, number)
+        else:
+            process.send_signal(number)
         if number == signal.SIGKILL:
             await process.wait()
 

@@ -1,59 +1,64 @@
 """The ovnbridge processes of a lab: the controller on the central machine, and an agent on each node.
 
-They get the flags and environment of Kube-OVN's manifests. Only the paths differ.
+In a supervised lab they get the command lines and environment of manifests/ovnbridge.yaml, with the lab's paths and
+networks. tests/lab/test_chart_differences.py lists every difference. Other labs use the flags of Kube-OVN's manifests.
 """
 
 from __future__ import annotations
 
+import shlex
 import sys
 from collections.abc import Sequence
-from pathlib import Path
 
 import aiohttp
 
 from ovnbridge.model.address import host_port
-from ovnbridge_lab import _chart_flags
+from ovnbridge.settings import FLAGS_VARIABLE
+from ovnbridge_lab import _chart_flags, manifest
+from ovnbridge_lab.accounts import kubeconfig_of, role_container
 from ovnbridge_lab.bgp import CLUSTER_AS, ROUTER_AS
 from ovnbridge_lab.machine import Holder
-from ovnbridge_lab.options import LabOptions
+from ovnbridge_lab.options import LabOptions, Network
 from ovnbridge_lab.ovn import NORTHBOUND_PORT, SOUTHBOUND_PORT
 from ovnbridge_lab.paths import LabPaths
 from ovnbridge_lab.processes import SLOWDOWN, Component
+from ovnbridge_lab.supervised_ovn import with_databases
 
 CONFLIST = "01-kube-ovn.conflist"
-_NAMESPACE = "kube-system"
 
 
 def controller(options: LabOptions, paths: LabPaths, holder: Holder) -> Component:
     """`ovnbridge --role=controller` as the Deployment kube-ovn-controller runs it."""
-    address = options.central_addresses[0]
-    arguments = (
-        f"--ovn-nb-addr={options.remotes(NORTHBOUND_PORT)}",
-        f"--ovn-sb-addr={options.remotes(SOUTHBOUND_PORT)}",
-        f"--kubeconfig={_controller_kubeconfig(options, paths)}",
-        *(_patient_flags() if SLOWDOWN > 1 else ()),
-        *network_flags(options),
-    )
-    environment = _environment("kube-ovn-controller-lab", "node1", (address,))
+    pod = manifest.Pod("kube-ovn-controller-lab", "node1", options.central_addresses[:1])
+    arguments = [f"--kubeconfig={kubeconfig_of('controller', options, paths)}"]
+    timeouts = _patient_flags() if SLOWDOWN > 1 else []
+    if options.supervised:
+        environment = with_databases(role_container("controller").environment(pod), options, paths.tls("controller"))
+        arguments += _manifest_network_flags(options, timeouts)
+    else:
+        environment = _environment(pod)
+        arguments += [
+            f"--ovn-nb-addr={options.remotes(NORTHBOUND_PORT)}",
+            f"--ovn-sb-addr={options.remotes(SOUTHBOUND_PORT)}",
+            *timeouts,
+            *network_flags(options),
+        ]
     return _role("controller", "controller", arguments, environment, paths, holder)
-
-
-def _controller_kubeconfig(options: LabOptions, paths: LabPaths) -> Path:
-    """The chart's matchConditions exempt the controller by its user name, so it needs credentials of its own."""
-    return paths.directory / "controller.kubeconfig" if options.chart_defaults else paths.nodes_kubeconfig
 
 
 def _webhook(options: LabOptions, paths: LabPaths, holder: Holder) -> Component:
     """`ovnbridge --role=webhook` as the Deployment kube-ovn-webhook runs it, but on the port of its Service."""
-    arguments = (
-        f"--kubeconfig={paths.nodes_kubeconfig}",
+    pod = manifest.Pod("kube-ovn-webhook-lab", "node1", options.central_addresses[:1])
+    own_flags = (
+        f"--kubeconfig={kubeconfig_of('webhook', options, paths)}",
         f"--cert-dir={paths.central / 'serving-certs'}",
         "--port=443",
-        "--health-probe-port=10663",
         *_chart_flags.webhook_flags(network_flags(options)),
     )
-    environment = _environment("kube-ovn-webhook-lab", "node1", options.central_addresses[:1])
-    return _role("webhook", "webhook", arguments, environment, paths, holder)
+    if options.supervised:
+        container = role_container("webhook")
+        return _role("webhook", "webhook", container.arguments(own_flags), container.environment(pod), paths, holder)
+    return _role("webhook", "webhook", (*own_flags, "--health-probe-port=10663"), _environment(pod), paths, holder)
 
 
 def _patient_flags() -> list[str]:
@@ -68,26 +73,53 @@ def _patient_flags() -> list[str]:
 
 def network_flags(options: LabOptions) -> tuple[str, ...]:
     """Return the controller flags that define the network. `plan` and the other commands need the same ones."""
-    network = options.network
+    if options.supervised:
+        return _manifest_network_flags(options, ())
     return (
-        f"--default-cidr={network.pods}",
-        f"--node-switch-cidr={network.join}",
-        f"--service-cluster-ip-range={network.services}",
+        *_address_plan_flags(options),
         "--image=localhost/ovnbridge/ovnbridge",
         "--vpc-source-routes=false",  # the distribution's OVN lacks Kube-OVN's patches
-        *(["--network-type=vxlan"] if options.tunnel == "vxlan" else []),
         *(_chart_flags.CONTROLLER_DEFAULTS if options.chart_defaults else ()),
         *options.controller_args,
     )
 
 
+def _manifest_network_flags(options: LabOptions, further: Sequence[str]) -> tuple[str, ...]:
+    replacements = [*_address_plan_flags(options), *further]
+    has_own_cidr = any(argument.startswith("--default-cidr") for argument in options.controller_args)
+    if has_own_cidr or options.network.pods != Network().pods:
+        replacements.append("--default-gateway=")
+    return (*role_container("controller").arguments(replacements), *options.controller_args)
+
+
+def _address_plan_flags(options: LabOptions) -> list[str]:
+    network = options.network
+    return [
+        f"--default-cidr={network.pods}",
+        f"--node-switch-cidr={network.join}",
+        f"--service-cluster-ip-range={network.services}",
+        *(["--network-type=vxlan"] if options.tunnel == "vxlan" else []),
+    ]
+
+
+def command_environment(options: LabOptions, paths: LabPaths) -> dict[str, str]:
+    """Return the variables with which `ovnbridge doctor` and the other commands need no flags, as in a pod."""
+    return {
+        "KUBECONFIG": str(paths.nodes_kubeconfig),
+        "OVN_NB_ADDR": options.remotes(NORTHBOUND_PORT),
+        "OVN_SB_ADDR": options.remotes(SOUTHBOUND_PORT),
+        "OVN_TLS_DIR": str(paths.tls("controller")),
+        FLAGS_VARIABLE: shlex.join(network_flags(options)),
+    }
+
+
 def node_agent(options: LabOptions, paths: LabPaths, name: str, number: int, holder: Holder) -> Component:
     """`ovnbridge --role=cni` as the DaemonSet kube-ovn-cni runs it."""
-    directory = paths.node(name)
-    arguments = (
-        f"--ovs-socket=unix:{directory}/run/db.sock",
+    pod = manifest.Pod(f"kube-ovn-cni-{name}", name, options.node_addresses(number))
+    arguments: Sequence[str] = (
+        f"--ovs-socket=unix:{paths.node(name)}/run/db.sock",
         f"--bind-socket={paths.cni_socket(name)}",
-        f"--kubeconfig={paths.nodes_kubeconfig}",
+        f"--kubeconfig={kubeconfig_of('cni', options, paths)}",
         f"--cni-conf-dir={paths.cni_configuration(name)}",
         f"--cni-conf-name={CONFLIST}",
         f"--cni-bin-dir={paths.cni_binaries(name)}",
@@ -95,11 +127,14 @@ def node_agent(options: LabOptions, paths: LabPaths, name: str, number: int, hol
         f"--kube-proxy-replacement={str(options.kube_proxy == 'none').lower()}",
         *(["--network-type=vxlan"] if options.tunnel == "vxlan" else []),
         *_flow_export_flags(options),
-        *options.cni_args,
     )
-    environment = _environment(f"kube-ovn-cni-{name}", name, options.node_addresses(number))
-    environment["ENABLE_BIND_LOCAL_IP"] = "true"
-    return _role("cni", f"cni-{name}", arguments, environment, paths, holder)
+    if options.supervised:
+        container = role_container("cni")
+        arguments = container.arguments(arguments)
+        environment = container.environment(pod)
+    else:
+        environment = _environment(pod) | {"ENABLE_BIND_LOCAL_IP": "true"}
+    return _role("cni", f"cni-{name}", (*arguments, *options.cni_args), environment, paths, holder)
 
 
 def _flow_export_flags(options: LabOptions) -> list[str]:
@@ -116,7 +151,7 @@ def speaker(options: LabOptions, paths: LabPaths, name: str, number: int, holder
         f"--neighbor-as={ROUTER_AS}",
         f"--neighbor-address={options.router_addresses[0]}",
     )
-    environment = _environment(f"kube-ovn-speaker-{name}", name, options.node_addresses(number))
+    environment = _environment(manifest.Pod(f"kube-ovn-speaker-{name}", name, options.node_addresses(number)))
     environment["TMPDIR"] = str(paths.node(name))  # process IDs, which name FRR's directory, repeat between labs
     return _role("speaker", f"speaker-{name}", arguments, environment, paths, holder)
 
@@ -138,15 +173,15 @@ async def serves_pods(options: LabOptions, paths: LabPaths, node: str) -> bool:
         return False
 
 
-def _environment(pod: str, node: str, addresses: Sequence[str]) -> dict[str, str]:
+def _environment(pod: manifest.Pod) -> dict[str, str]:
     return {
-        "POD_NAME": pod,
-        "POD_NAMESPACE": _NAMESPACE,
-        "NODE_NAME": node,
-        "KUBE_NODE_NAME": node,
-        "POD_IP": addresses[0],
-        "POD_IPS": ",".join(addresses),
-        "HOST_IP": addresses[0],
+        "POD_NAME": pod.name,
+        "POD_NAMESPACE": manifest.NAMESPACE,
+        "NODE_NAME": pod.node,
+        "KUBE_NODE_NAME": pod.node,
+        "POD_IP": pod.addresses[0],
+        "POD_IPS": ",".join(pod.addresses),
+        "HOST_IP": pod.addresses[0],
         "PYTHONUNBUFFERED": "1",
     }
 

@@ -22,7 +22,7 @@ import msgspec
 import structlog
 
 from ovnbridge.model.resource import POD
-from ovnbridge_lab import _users, _webhook, bgp, machine, outside, power, role_processes
+from ovnbridge_lab import _webhook, accounts, bgp, machine, outside, power, role_processes
 from ovnbridge_lab.client import Client
 from ovnbridge_lab.cluster import Cluster, RealCluster
 from ovnbridge_lab.control import ControlServer
@@ -39,6 +39,7 @@ from ovnbridge_lab.ovn import Daemons
 from ovnbridge_lab.paths import LabPaths
 from ovnbridge_lab.processes import SLOWDOWN, Component, wait_ready
 from ovnbridge_lab.reach import reach
+from ovnbridge_lab.supervised_ovn import SupervisedOvn
 from ovnbridge_lab.tasks import Tasks
 from ovnbridge_lab.workloads import start_workloads
 from ovnbridge_lab.workloads.names import ServiceNames
@@ -60,6 +61,7 @@ class Supervisor:
         self._client: Client | None = None
         self._pods: Informer | None = None
         self._cluster: Cluster | None = None
+        self._supervised: SupervisedOvn | None = None
         self._namespaces = Namespaces()
         self._outside = outside.Outside(options, self._namespaces)
         self._tasks = Tasks()
@@ -77,6 +79,8 @@ class Supervisor:
             paths.cni_binaries(name).mkdir(parents=True)
         await self._control.start()
         daemons = Daemons(options, paths, self._register)
+        if options.supervised:
+            self._supervised = SupervisedOvn(options, paths, daemons, self._register)
         machine.raise_neighbour_limits()
         async with self._phase("machines"):
             if options.real_nodes:
@@ -116,12 +120,14 @@ class Supervisor:
         async with self._phase("objects"):
             kubeconfig = self._paths.kubeconfig
             if self._options.chart_defaults:
-                _users.write_controller_kubeconfig(self._options, self._paths)
+                accounts.write_kubeconfigs(self._options, self._paths)
                 if cluster.stand_ins:
-                    kubeconfig = _users.write_stand_ins_kubeconfig(self._paths)
+                    kubeconfig = accounts.write_stand_ins_kubeconfig(self._paths)
             client = await Client(kubeconfig, "ovnbridge-lab").__aenter__()
             if self._options.ovn != "none":
                 await create_objects(client, self._options)
+            if self._options.supervised:
+                await accounts.create_from_manifest(client)
         informers = Informers(client)
         self._client, self._pods = client, informers[POD]
         if self._real_nodes is None:
@@ -167,18 +173,16 @@ class Supervisor:
         if self._options.ovn == "none":
             return
         async with self._phase("central"):
-            await daemons.start_central(self._holders[machine.CENTRAL])
+            await (self._supervised or daemons).start_central(self._holders[machine.CENTRAL])
 
     async def _nodes(self, daemons: Daemons) -> None:
         if self._options.ovn == "none":
             await machine.address_bare_nodes(self._options)
             return
+        start = daemons.start_node if self._supervised is None else self._supervised.start_switch
         async with self._phase("nodes"):
             await asyncio.gather(
-                *(
-                    daemons.start_node(name, number, self._holders[name])
-                    for number, name in enumerate(self._options.node_names, 1)
-                )
+                *(start(name, number, self._holders[name]) for number, name in enumerate(self._options.node_names, 1))
             )
 
     async def _roles(self) -> None:
@@ -202,9 +206,33 @@ class Supervisor:
             return
         async with self._phase("roles"):
             await asyncio.gather(*(self._register(role).start() for role in roles))
+            if self._supervised is not None:
+                await self._connect_ovn(self._supervised)
             await wait_ready(lambda: self._missing_agents(roles), _ROLES_TIMEOUT, self._paths.logs)
             if has_webhook:
                 await wait_ready(self._missing_webhook, _ROLES_TIMEOUT, self._paths.logs)
+
+    async def _connect_ovn(self, ovn: SupervisedOvn) -> None:
+        """Wait for the controller's certificates, and for the databases. Then start each ovn-controller."""
+
+        async def missing_certificates() -> list[str]:
+            assert self._client is not None
+            self._check_running()
+            return [] if await ovn.mount_certificates(self._client) else ["the databases' certificates"]
+
+        async def missing_databases() -> list[str]:
+            self._check_running()
+            return await ovn.missing_databases(self._holders[machine.CENTRAL])
+
+        await wait_ready(missing_certificates, _ROLES_TIMEOUT, self._paths.logs)
+        await wait_ready(missing_databases, _ROLES_TIMEOUT, self._paths.logs)
+        await asyncio.gather(*(ovn.start_controller(node, self._holders[node]) for node in self._options.node_names))
+
+    def _check_running(self) -> None:
+        for name in ("controller", "nb", "sb", "relay", "northd"):
+            component = self._components.get(name)
+            if component is not None and component.pid is None:
+                raise LabError(f"{name} {component.state}:\n{component.tail()}")
 
     async def _missing_webhook(self) -> list[str]:
         assert self._client is not None

@@ -89,7 +89,7 @@ BASE = (
 
 @contextlib.asynccontextmanager
 async def started(datapath="userspace"):
-    async with chart_lab(nodes=3, datapath=datapath, network=DUAL_STACK) as lab:
+    async with chart_lab(nodes=3, datapath=datapath, network=DUAL_STACK, supervisors=True) as lab:
         await lab.kubectl("label", "node", "node1", "node2", f"{GATEWAY_LABEL}=true")
         await apply_in_order(lab, BASE)
         await settle(lab)

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import pytest
 from nat_lab import OUTSIDE, active_node, condition, inside, public, status, vpc
+from ovnbridge_lab import complaints
 from ovnbridge_lab.processes import SLOWDOWN
 
 from tests.support.manifests import custom_resource
@@ -19,6 +20,10 @@ from tests.support.waiting import until
 
 pytestmark = [pytest.mark.features, pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(300 * SLOWDOWN)]
 BFD_PEER = Path(__file__).parents[1] / "support" / "bfd_peer.py"
+NEXT_HOPS = (
+    custom_resource("OvnEip", "node1", type="lsp", v4Ip=public(40)[0]),
+    custom_resource("OvnEip", "node2", type="lsp", v4Ip=public(41)[0]),
+)
 
 
 @contextlib.asynccontextmanager
@@ -68,11 +73,10 @@ async def test_a_restart_of_the_controller_writes_nothing_and_loses_no_packet(la
 
 
 async def test_ecmp_uses_the_nodes_that_answer_bfd(lab, edits):
-    next_hops = [
-        custom_resource("OvnEip", "node1", type="lsp", v4Ip=public(40)[0]),
-        custom_resource("OvnEip", "node2", type="lsp", v4Ip=public(41)[0]),
-    ]
-    await edits.apply(*next_hops, inside("blue", enableEcmp=True), vpc("blue", enableBfd=True))
+    await edits.apply(*NEXT_HOPS, inside("blue", enableEcmp=True), vpc("blue", enableBfd=True))
+
+    async def vpc_names(node_address):
+        return node_address in (await condition(lab, "vpc", "blue", True, "ExternalGateway"))["message"]
 
     async def sessions(*wanted):
         peers = await lab.nbctl("--bare", "--columns=dst_ip", "find", "BFD", "status=up")
@@ -81,18 +85,19 @@ async def test_ecmp_uses_the_nodes_that_answer_bfd(lab, edits):
     await until(lambda: sessions(40, 41), "both sessions are up", PATIENCE)
     assert (await status(lab, "ovn-eip", "node1"))["ready"]
     await expect(lab, "blue/db", OUTSIDE[0], [public(20)[0]])
-    for node, other in (("node1", 41), ("node2", 40)):
+    for node, own, other in (("node1", 40, 41), ("node2", 41, 40)):
         agent = lab.component(f"cni-{node}")
         await agent.stop()
         try:
             await until(lambda other=other: sessions(other), f"the session with {node} is down", PATIENCE)
+            await until(lambda own=own: vpc_names(public(own)[0]), "the Vpc shows the session", PATIENCE)
             await expect(lab, "blue/db", OUTSIDE[0], [public(20)[0]])
             assert [await ask(lab, "blue/db", OUTSIDE[0]) for _ in range(5)] == [[public(20)[0]]] * 5
         finally:
             await agent.start()
         await until(lambda: sessions(40, 41), f"the session with {node} recovers", PATIENCE)
     await edits.apply(vpc("blue"))
-    await edits.delete(*next_hops)
+    await edits.delete(*NEXT_HOPS)
 
     async def removed():
         return "ovnext0" not in await lab.vsctl("node1", "list-ports", "br-int")
@@ -133,6 +138,39 @@ async def test_another_gateway_node_takes_over(lab):
     await until(lambda: hosted_by(first), f"{first} has the port again", PATIENCE)
     await lab.nbctl("--wait=hv", "sync")
     await expect(lab, "blue/db", OUTSIDE[0], [public(20)[0]])
+
+
+async def test_a_session_recovers_if_its_port_has_moved_without_the_controller(lab, edits):
+    """SB rejects the new node's `up`, because the session still names the old node. ovn-controller sends it once."""
+
+    async def session_is(wanted):
+        peers = await lab.sbctl("--bare", "--columns=dst_ip", "find", "BFD", f"status={wanted}")
+        return public(40)[0] in peers.split()
+
+    async def port_is_on(node):
+        return await active_node(lab, "blue-external") == node
+
+    await edits.apply(NEXT_HOPS[0], inside("blue", enableEcmp=True), vpc("blue", enableBfd=True))
+    await until(lambda: session_is("up"), "the session is up", PATIENCE)
+    (standby,) = {"node1", "node2"} - {await active_node(lab, "blue-external")}
+    agent, controller = lab.component("cni-node1"), lab.component("controller")
+    try:
+        await agent.stop()
+        outage = await condition(lab, "vpc", "blue", False, "ExternalGateway")
+        assert (outage["reason"], public(40)[0] in outage["message"]) == ("NextHopsUnreachable", True)
+        await until(lambda: session_is("down"), "the session is down", PATIENCE)
+
+        await controller.stop()
+        await lab.nbctl("lrp-set-gateway-chassis", "blue-external", standby, "1000")
+        await until(lambda: port_is_on(standby), f"{standby} has the port", PATIENCE)
+        await agent.start()
+        await until(lab.complaints, "SB rejects the status", PATIENCE)
+    finally:
+        await agent.start()
+        await controller.start()
+    await until(lambda: session_is("up"), "the session is up again", 2 * PATIENCE)
+    await expect(lab, "blue/db", OUTSIDE[0], [public(20)[0]])
+    assert all('prohibit modification of table \\"BFD' in line for line in complaints.unreported())
 
 
 async def set_uplink(lab, node, *, connected):

@@ -2,22 +2,14 @@
 
 from __future__ import annotations
 
-import shlex
 import sys
 
 from ovnbridge_lab import Completed, Lab
-from ovnbridge_lab.role_processes import network_flags
-
-from ovnbridge.settings import FLAGS_VARIABLE
+from ovnbridge_lab.role_processes import command_environment
 
 
 async def python(lab: Lab, *arguments: str, machine: str = "central", timeout: float = 90) -> Completed:
-    environment = {
-        "KUBECONFIG": lab.remote.paths.nodes_kubeconfig,
-        "OVN_NB_ADDR": lab.options.remotes(6641),
-        "OVN_SB_ADDR": lab.options.remotes(6642),
-        FLAGS_VARIABLE: shlex.join(network_flags(lab.options)),
-    }
+    environment = command_environment(lab.options, lab.remote.paths)
     settings = (f"{name}={value}" for name, value in environment.items())
     return await lab.node_exec(machine, "env", *settings, sys.executable, *arguments, check=False, timeout=timeout)
 

@@ -13,10 +13,15 @@ def chart_lab(name=None, *, reason="", **options):
     """Return a Lab with strict tenancy, port security and the webhook. It takes the arguments of `Lab`.
 
     `reason` is why a test turns one of them off: with `controller_args`, `webhook=False` or `chart_defaults=False`.
+
+    With `supervisors=True`, OVN has TLS and RBAC, and the roles have only the chart's permissions. Such a lab takes
+    seconds longer to start, so only the tests of a feature that depends on them ask for it.
     """
     # Without the controller, a test installs the chart itself, or it is about the lab and not about ovnbridge.
     runs_controller = options.get("controller", True) and options.get("ovn") != "none"
     options.setdefault("chart_defaults", runs_controller)
+    if options["chart_defaults"]:
+        options.setdefault("supervisors", False)
     if runs_controller and _departs_from_chart(options) and not reason:
         raise ValueError("this lab departs from the chart's defaults: pass reason='…'")
     return Lab(name, **options)

@@ -1,6 +1,6 @@
 """Requests that store no object of their own: reviews, pod bindings and ServiceAccount tokens.
 
-The lab has one user, who is allowed everything.
+Access reviews allow everything.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ USER: Object = {"username": "lab", "groups": ["system:masters", "system:authenti
 
 
 def _allowed(review: Object) -> Object:
-    return {"allowed": True, "reason": "the embedded API server does not authorize"}
+    return {"allowed": True, "reason": "the embedded API server allows every access review"}
 
 
 def _authenticated(review: Object) -> Object:

@@ -282,6 +282,7 @@ BUILTIN_FIELDS: dict[tuple[str, str], tuple[str, ...]] = {
     ("", "secrets"): ("type",),
     ("", "services"): ("spec.clusterIP", "spec.type"),
     ("apps", "replicasets"): ("status.replicas",),
+    ("certificates.k8s.io", "certificatesigningrequests"): ("spec.signerName",),
     ("batch", "jobs"): ("status.successful",),
 }  # fmt: skip
 

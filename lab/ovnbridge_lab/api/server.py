@@ -16,8 +16,9 @@ import msgspec
 from aiohttp import SocketFactoryType, web
 
 from . import proxy
-from ._admission import Admission
+from ._admission import Admission, user_of
 from ._webhook_client import WebhookClient
+from .authorization import Authorizer
 from .errors import ApiError, Object
 from .faults import Faults
 from .lifecycle import Lifecycle
@@ -43,10 +44,15 @@ class ApiServer:
         dial: proxy.Dial | None = None,
         calls_webhooks: bool = False,
         webhook_sockets: SocketFactoryType | None = None,
+        authorizes: bool = False,
     ) -> None:
-        """With `calls_webhooks`, validating webhooks review writes. `webhook_sockets` creates the sockets for that."""
+        """With `calls_webhooks`, validating webhooks review writes. `webhook_sockets` creates the sockets for that.
+
+        With `authorizes`, RBAC applies to ServiceAccounts.
+        """
         self._dial = dial
         self._store = Store(history)
+        self._authorizer = Authorizer(self._store) if authorizes else None
         self._registry = Registry(self._store)
         self._services = ServiceAllocator(service_cidrs)
         self._store.listeners.append(self._services.changed)
@@ -107,6 +113,8 @@ class ApiServer:
         self.requests[request.method, path if target is None else target.label()] += 1
         try:
             await self.faults.intercept(f"{request.method} {path}")
+            if self._authorizer is not None and target is not None:
+                self._authorizer.check(user_of(request.headers)["username"], request.method, target, query)
             if self._dial is not None and (node := proxy.PATH.fullmatch(request.raw_path)):
                 return await proxy.forward(request, node, self._dial)
             return await self._requests.handle(request, target, query)
