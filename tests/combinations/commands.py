@@ -10,13 +10,11 @@ import contextlib
 import io
 import json
 import os
-import shlex
 import sys
 
-from ovnbridge_lab.role_processes import network_flags
+from ovnbridge_lab.role_processes import command_environment
 
 from ovnbridge.cli import main
-from ovnbridge.settings import FLAGS_VARIABLE
 
 
 class Commands:
@@ -26,12 +24,7 @@ class Commands:
     @classmethod
     @contextlib.asynccontextmanager
     async def started(cls, lab):
-        environment = {
-            "KUBECONFIG": str(lab.remote.paths.nodes_kubeconfig),
-            "OVN_NB_ADDR": lab.options.remotes(6641),
-            "OVN_SB_ADDR": lab.options.remotes(6642),
-            FLAGS_VARIABLE: shlex.join(network_flags(lab.options)),
-        }
+        environment = command_environment(lab.options, lab.remote.paths)
         process = await asyncio.create_subprocess_exec(
             *await lab.remote.in_machine("central"),
             *(sys.executable, "-P", __file__),

@@ -43,7 +43,8 @@ class Testbed:
             services=_dual_stack(addresses.SERVICES),
         )
         flags = [*_SLOW_BFD, f"--nb-layout={nb_layout}"]
-        async with chart_lab(nodes=len(NODES), network=network, controller_args=flags, cni_args=_FAST_START) as lab:
+        options = {"network": network, "controller_args": flags, "cni_args": _FAST_START}
+        async with chart_lab(nodes=len(NODES), supervisors=True, **options) as lab:
             testbed = cls(lab)
             try:
                 await testbed._wire()
