@@ -31,6 +31,7 @@ from ovnbridge.operations import obstacles
 from ovnbridge.operations.checks import node as doctor_node
 from ovnbridge.operations.checks import observers
 from ovnbridge.operations.checks.cluster import examine, examine_objects
+from ovnbridge.operations.checks.denied_writes import denied_writes
 from ovnbridge.operations.checks.matches import switches_of_ports
 from ovnbridge.operations.dry_run import DryRun, dry_run
 from ovnbridge.operations.findings import Binding, DatabaseState, Facts, Finding, Planned, Southbound
@@ -121,6 +122,8 @@ async def _doctor(values: argparse.Namespace, read: Read) -> Result[Any]:
         raise InputError("--fix needs a running cluster")
     repairs = await fix(values) if values.fix else {}
     facts, notes, findings = await look(values, read)
+    if values.from_dir is None:
+        findings += await _findings_in_logs(values)
     if values.node:
         node = facts.all("Node").get(values.node)
         if node is None:
@@ -136,6 +139,18 @@ async def _doctor(values: argparse.Namespace, read: Read) -> Result[Any]:
     document = report(findings, southbound=facts.southbound is not None, node=values.node, fix=repairs)
     status = NEGATIVE if any(finding.severity != "note" for finding in findings) else 0
     return Result(document, lambda _: text(findings, unseen=notes.unseen, fix=repairs).split("\n"), status)
+
+
+async def _findings_in_logs(values: argparse.Namespace) -> list[Finding]:
+    """Read a log on every node. `look` leaves that out, because `status` and the console call it often."""
+    namespace = getattr(values, "namespace", "") or controller_settings(values).pod_namespace
+    connection = await open_connection(values.kubeconfig)
+    try:
+        return await denied_writes(connection, namespace)
+    except ApiError as error:
+        raise InputError(f"the Kubernetes API: {error.message}") from error
+    finally:
+        await connection.close()
 
 
 def _unreadable(problem: Malformed) -> Finding:

@@ -82,6 +82,7 @@ Check = Literal[
     "unreadable-object",
     "uplink-down",
     "vpc-exposed",
+    "write-denied",
 ]
 """The stable names of all findings. `docs/operations/doctor.md` describes each."""
 
