@@ -3,6 +3,9 @@
 Events never delay other writes. They are sent one at a time while the writer is idle, or once a second while it is
 busy. The queue is bounded, and warnings come first and displace other events. An event is dropped after a few failed
 attempts.
+
+Objects are applied and deleted in any order, so one that waits for another has not failed. A warning that only reports
+such a wait is posted as a Normal event, and as a Warning only if it lasts for `WAIT_SECONDS`.
 """
 
 from __future__ import annotations
@@ -10,17 +13,20 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import itertools
+import time
 from collections import OrderedDict, deque
 from collections.abc import Callable, Iterable, Mapping
 from datetime import datetime
 from typing import Any, NamedTuple
+
+import msgspec
 
 from ovnbridge.engine.items import Event
 from ovnbridge.kube.connection import PATCH_TYPES, ApiError, Connection, encode, object_path
 from ovnbridge.kube.plan import timestamp
 from ovnbridge.model.resource import EVENT, Resource
 from ovnbridge.observe.log import logger
-from ovnbridge.retry import Backoff
+from ovnbridge.retry import Backoff, wait_for_event
 
 log = logger(__name__)
 
@@ -33,6 +39,8 @@ LONGEST_NAME = 253
 # As in client-go, each object may have a burst of 25 events and then one every 5 minutes.
 BURST = 25
 REFILL_SECONDS = 300.0
+# Longer than a pod's default grace period, for which the deletion of its subnet waits.
+WAIT_SECONDS = 60.0
 
 
 _NOTHING: Mapping[str, tuple[Event, ...]] = {}
@@ -55,6 +63,13 @@ class _Series:
         self.count = 1
 
 
+def reports_a_wait(event: Event, *, deleting: bool) -> bool:
+    """Return whether a warning may end when other objects are created or deleted. `deleting` is about its object."""
+    if event.type != "Warning" or event.kind == "Pod":  # The agent puts a pod's Warning into the error of its sandbox.
+        return False
+    return deleting or (bool(event.faults) and all(fault.waits for fault in event.faults))
+
+
 class EventPoster:
     """A rate-limited queue of events and the task that posts them."""
 
@@ -69,6 +84,8 @@ class EventPoster:
         self._spent: OrderedDict[tuple[str, str], tuple[float, float]] = OrderedDict()
         self._warnings: deque[_Occurrence] = deque()
         self._others: deque[_Occurrence] = deque()
+        # The warnings that were posted as Normal events, each with the time at which it is due. The earliest is first.
+        self._waits: dict[Event, tuple[float, _Occurrence]] = {}
         self._wake = asyncio.Event()
         self._free = asyncio.Event()
         self._free.set()
@@ -85,12 +102,20 @@ class EventPoster:
         if present == before:
             return
         self._remember(resource.kind, key, present)
+        for event in set(before).difference(present):
+            self._waits.pop(event, None)
+        if actual is None:
+            return
         for event in sorted(set(present).difference(before), key=lambda e: (e.type, e.reason, e.message)):
-            if not self._allowed((resource.kind, key)):
+            occurrence = _Occurrence(resource, event, actual.metadata.uid)
+            if reports_a_wait(event, deleting=actual.metadata.deleting):
+                self._waits[event] = (time.monotonic() + WAIT_SECONDS, occurrence)
+                self._wake.set()
+                occurrence = occurrence._replace(event=msgspec.structs.replace(event, type="Normal"))
+            if self._allowed((resource.kind, key)):
+                self._enqueue(occurrence)
+            else:
                 self.dropped += 1
-                continue
-            uid = actual.metadata.uid if actual is not None else ""
-            self._enqueue(_Occurrence(resource, event, uid))
 
     def baseline(self, kind: str, key: str, items: Iterable[Event]) -> None:
         """Mark these events as already posted by a previous process."""
@@ -115,6 +140,7 @@ class EventPoster:
     async def run(self) -> None:
         """Post events until cancelled."""
         while True:
+            self._enqueue_long_waits()
             while self.queued:
                 if not self._free.is_set():
                     with contextlib.suppress(TimeoutError):
@@ -127,7 +153,14 @@ class EventPoster:
                     self._busy = False
             self.on_idle()
             self._wake.clear()
-            await self._wake.wait()
+            next_due = next((due for due, _ in self._waits.values()), None)
+            await wait_for_event(self._wake, None if next_due is None else next_due - time.monotonic())
+
+    def _enqueue_long_waits(self) -> None:
+        now = time.monotonic()
+        for _, occurrence in list(itertools.takewhile(lambda wait: wait[0] <= now, self._waits.values())):
+            del self._waits[occurrence.event]
+            self._enqueue(occurrence)
 
     def _enqueue(self, occurrence: _Occurrence) -> None:
         """Queue an event. In a full queue, a warning displaces the newest other event; others are dropped."""

@@ -12,7 +12,7 @@ import pytest
 from kube_harness import NOON, Table, Wanted, create_pods, pod_value, running, until
 from ovnbridge_lab.api import ApiServer
 
-from ovnbridge.engine.items import Annotations, Event
+from ovnbridge.engine.items import Annotations, Event, Fault
 from ovnbridge.kube import events as events_module
 from ovnbridge.kube.cache import Cache
 from ovnbridge.kube.connection import Connection
@@ -87,6 +87,25 @@ async def test_an_event_is_posted_once(server: ApiServer, connection: Connection
         assert event["count"] == 1
         assert event["firstTimestamp"] == event["lastTimestamp"] == "2024-05-01T12:00:00Z"
         assert server.requests["PATCH", "core/pods"] == 0
+
+
+async def test_a_wait_for_another_object_is_a_warning_only_if_it_lasts(connection, start, monkeypatch):
+    monkeypatch.setattr(events_module, "WAIT_SECONDS", 1.0)
+    await create_pods(connection, "a")
+    for name in ("brief", "lasting"):
+        await connection.create(NODE, "", {"metadata": {"name": name}})
+
+    def waiting(kind, key):
+        return Event(kind, key, "Warning", "Incomplete", "no subnet", (Fault("spec", "no subnet", waits=True),))
+
+    async with start() as rig:
+        for events in ([waiting("Node", "brief")], []):
+            rig.writer.events.consider(NODE, "brief", events, rig.table.tables["Node"]["brief"])
+        await rig.set("Pod", POD_A, waiting("Pod", POD_A))
+        await rig.set("Node", "lasting", waiting("Node", "lasting"))
+        await until(lambda: rig.writer.events.posted == 4)
+        posted = {(event["involvedObject"]["name"], event["type"]) for event in await rig.stored()}
+        assert posted == {("brief", "Normal"), ("lasting", "Normal"), ("lasting", "Warning"), ("a", "Warning")}
 
 
 async def test_an_event_that_comes_again_is_counted(connection: Connection, start: Any) -> None:
