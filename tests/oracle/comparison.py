@@ -191,6 +191,8 @@ def _told(kind: str, obj: Json) -> Json:
         obj = copy.deepcopy(obj)
         vpcs.complete(obj)
     fields = copy.deepcopy(comparable_object(PLURALS[kind], obj))
+    if kind in ("Vlan", "ProviderNetwork"):
+        fields.pop("finalizers", None)  # docs/reference/differences.md
     if kind == "IP":
         fields.pop("finalizers")  # docs/reference/differences.md
         # Its node, if known when the address is allocated; not compared for a manually created one.

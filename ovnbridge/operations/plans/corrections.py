@@ -19,6 +19,7 @@ from ovnbridge.model.names import node_group
 from ovnbridge.model.unsupported import CONDITION
 
 _EPOCH: Final = "ovnbridge-epoch"
+_FINALIZER_PATCH: Final = ("finalizers", "resourceVersion")
 ORDER: Final = "the order of a list"
 CONDITIONS: Final = "the words of conditions"
 MEMBERS: Final = "members of a node's group, which Kube-OVN's two rules put in and take out by turns"
@@ -26,6 +27,7 @@ PROXY: Final = "which port of a switch answers for a load balancer's address"
 GATEWAY: Final = "an active gateway from the time before ECMP"
 UNSUPPORTED: Final = "a condition that names an unsupported setting"
 MARK: Final = "a mark that one kind of policy lacks"
+PROTECTION: Final = "the finalizer of a Vlan or ProviderNetwork that is in use"
 
 
 def taken_over(state: ControllerState) -> bool:
@@ -69,7 +71,12 @@ def of_write(state: ControllerState, kind: str, key: str, write: Write) -> str:
     if kind == "Subnet" and actual.spec.enable_ecmp and actual.status.activate_gateway and "status" in write.body:
         before["status"]["activateGateway"] = ""
         kinds.add(GATEWAY)
-    for correction in _correction_kinds(before, write.body):
+    body = write.body
+    if kind in ("Vlan", "ProviderNetwork") and "finalizers" in body.get("metadata", {}):
+        metadata = {name: value for name, value in body["metadata"].items() if name not in _FINALIZER_PATCH}
+        body = {**body, "metadata": metadata}
+        kinds.add(PROTECTION)
+    for correction in _correction_kinds(before, body):
         if correction is None:
             return ""
         kinds.add(correction)

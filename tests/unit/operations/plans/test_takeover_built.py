@@ -467,7 +467,8 @@ def plan(site: Built, where: Path, capsys: pytest.CaptureFixture[str]) -> list[J
     assert out, err
     found: list[Json] = json.loads(out)["operations"]
     found = added_acls.other_operations(found)
-    return ecmp.other_operations([o for o in found if o.get("corrected_once") != corrections.UNSUPPORTED])
+    expected = (corrections.UNSUPPORTED, corrections.PROTECTION)
+    return ecmp.other_operations([o for o in found if o.get("corrected_once") not in expected])
 
 
 @pytest.mark.parametrize("feature", FEATURES, ids=lambda f: f.__name__)
