@@ -19,7 +19,7 @@ from ovnbridge.roles.serving import problems, serve
 from ovnbridge.roles.shared import Shared
 from ovnbridge.settings import Flag, boolean
 from ovnbridge.validation import Judge, MalformedReview, answer
-from ovnbridge.validation.review import rejects_deletion
+from ovnbridge.validation.review import may_be_stale
 from ovnbridge.webhook.certificate import serve_with_certificate
 from ovnbridge.webhook.server import AdmissionServer
 
@@ -51,7 +51,7 @@ class Webhook:
             lambda body: answer(self.judge, body),
             malformed=MalformedReview,
             unready=self.not_ready,
-            may_be_stale=rejects_deletion,
+            may_be_stale=may_be_stale,
         )
 
     async def run(self) -> None:

@@ -186,20 +186,22 @@ async def test_hostile_objects_over_https(
     assert 50 < rejections < 200
 
 
-async def test_a_deletion_is_not_rejected_for_a_user_that_the_cache_still_has(api, kubeconfig, http, tmp_path):
-    """`kubectl delete subnet/a vlan/a` sends the second request before the watch reports the first."""
+async def test_a_vip_is_rejected_without_its_subnet_but_not_if_only_the_cache_lacks_it(api, kubeconfig, http, tmp_path):
+    """`kubectl apply` sends the Vip before the watch reports the Subnet."""
     port = free_port()
     pair = await make_key_pair(("localhost",))
     (tmp_path / "tls.crt").write_bytes(pair.certificate)
     (tmp_path / "tls.key").write_bytes(pair.key)
     subnets = f"{api.url}/apis/kubeovn.io/v1/subnets"
-    async with http.post(subnets, json=subnet("a", cidrBlock="10.1.0.0/24", vlan="a")) as made:
+    async with http.post(subnets, json=subnet("a", cidrBlock="10.1.0.0/24")) as made:
         assert made.status == 201, await made.text()
-    vlan = crd("Vlan", "a", id=10, provider="net1")
-    deletion = review("DELETE", vlan, object=None, oldObject=vlan)
+    creation = review("CREATE", crd("Vip", "v", subnet="a"))
     async with serving(kubeconfig, tmp_path, port) as role:
-        _, answer = await post(http, port, pair.certificate, deletion)
-        assert "in use by subnet a" in answer["response"]["status"]["message"]
+        stored = role.judge.world.get("Subnet", "a")
+        role.judge.world.put("Subnet", "a", None)
+        _, answer = await post(http, port, pair.certificate, creation)
+        assert not answer["response"]["allowed"]
+        assert "subnet a does not exist" in answer["response"]["status"]["message"]
 
         findings = role.judge.findings
         judged = asyncio.Event()
@@ -209,9 +211,9 @@ async def test_a_deletion_is_not_rejected_for_a_user_that_the_cache_still_has(ap
             return findings(request)
 
         role.judge.findings = judge_and_signal
-        pending = asyncio.create_task(post(http, port, pair.certificate, deletion))
+        pending = asyncio.create_task(post(http, port, pair.certificate, creation))
         await judged.wait()
-        role.judge.world.put("Subnet", "a", None)
+        role.judge.world.put("Subnet", "a", stored)
         _, answer = await pending
         assert answer["response"]["allowed"]
 

@@ -1,4 +1,7 @@
-"""Computes a ProviderNetwork's status from its nodes, and moves requests in node annotations into its spec."""
+"""Computes a ProviderNetwork's status from its nodes, and moves requests in node annotations into its spec.
+
+Its deletion waits for the subnets on its Vlans, because the nodes remove the bridge when the object is gone.
+"""
 
 from __future__ import annotations
 
@@ -8,14 +11,15 @@ from typing import Final
 
 import msgspec
 
+from ovnbridge.compile import deletion
 from ovnbridge.compile.indexes import VLANS_BY_NETWORK
 from ovnbridge.compile.options import options
 from ovnbridge.compile.selector import matches
-from ovnbridge.compile.subnets.vlan import vlan_view
-from ovnbridge.engine.admission import DELETE, FORBIDDEN, Check, Denial, Request
+from ovnbridge.compile.subnets.vlan import subnets_on, vlan_view
+from ovnbridge.engine.admission import DELETE, Caution, Check, Denial, Request
 from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Feature, Kind, Write
-from ovnbridge.engine.items import Annotations, Event, Item, Spec, Status
+from ovnbridge.engine.items import Annotations, Event, Finalizer, Item, Spec, Status
 from ovnbridge.engine.world import Index
 from ovnbridge.model.crd.underlay import (
     NodeNetworkCondition,
@@ -24,7 +28,7 @@ from ovnbridge.model.crd.underlay import (
     ProviderNetworkStatus,
 )
 from ovnbridge.model.kube import Node, Pod
-from ovnbridge.model.names import abridged
+from ovnbridge.model.names import FINALIZER
 from ovnbridge.model.resource import NODE, POD, PROVIDER_NETWORK
 
 _AGENT: Final = "kube-ovn-cni"
@@ -46,6 +50,10 @@ def _provider_network(reader: Reader, name: str) -> Iterator[Item]:
     network = reader.get(ProviderNetwork, name)
     if network is None:
         return
+    subnets = _subnets(reader, name)
+    yield Finalizer("ProviderNetwork", name, FINALIZER, present=bool(subnets))
+    if subnets and network.metadata.deleting:
+        yield deletion.waits("ProviderNetwork", name, _in_use(name, subnets))
     yield from _apply_node_annotations(reader, name, network.spec)
     views = (reader.query(vlan_view, vlan) for vlan in reader.by(VLANS_BY_NETWORK, name))
     vlans = [view.name for view in views if view is not None and not view.conflict]
@@ -57,6 +65,14 @@ def _provider_network(reader: Reader, name: str) -> Iterator[Item]:
     has_report = any(state.ready is not None for state in states) or _has_agent(reader, name)
     status = _status_from_nodes(network.status, states, has_report=has_report)
     yield Status("ProviderNetwork", name, msgspec.structs.replace(status, vlans=tuple(sorted(vlans))))
+
+
+def _subnets(reader: Reader, name: str) -> list[str]:
+    return sorted(subnet for vlan in reader.by(VLANS_BY_NETWORK, name) for subnet in subnets_on(reader, vlan))
+
+
+def _in_use(name: str, subnets: list[str]) -> str:
+    return deletion.in_use(f"provider network {name}", "subnet", subnets)
 
 
 def _bridge_state(reader: Reader, name: str, spec: ProviderNetworkSpec, node: str) -> _BridgeState | None:
@@ -174,10 +190,9 @@ def _apply_node_annotations(reader: Reader, name: str, spec: ProviderNetworkSpec
 
 
 def _check(reader: Reader, request: Request) -> Iterator[Denial]:
-    """Reject the deletion of a provider network that has Vlans."""
-    users = reader.by(VLANS_BY_NETWORK, request.key)
-    if request.operation == DELETE and users:
-        yield Denial("", f"provider network {request.key} is in use by vlan {abridged(users)}", FORBIDDEN)
+    """Warn that a provider network's deletion waits for its subnets."""
+    if request.operation == DELETE and (subnets := _subnets(reader, request.key)):
+        yield Caution("", _in_use(request.key, subnets))
 
 
 def _by_agent(pod: Pod) -> tuple[str, ...]:

@@ -1,4 +1,4 @@
-"""Computes a Vlan's status, and whether underlay subnets can use it."""
+"""Computes a Vlan's status, and whether underlay subnets can use it. Its deletion waits for those subnets."""
 
 from __future__ import annotations
 
@@ -7,17 +7,18 @@ from typing import Final
 
 import msgspec
 
+from ovnbridge.compile import deletion
 from ovnbridge.compile.indexes import VLANS_BY_NETWORK
 from ovnbridge.compile.options import options
 from ovnbridge.compile.subnets.spec import SubnetProblem
-from ovnbridge.engine.admission import DELETE, FORBIDDEN, Check, Denial, Request
+from ovnbridge.engine.admission import DELETE, Caution, Check, Denial, Request
 from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Feature, Kind
-from ovnbridge.engine.items import Fault, Item, Spec, Status, warning
+from ovnbridge.engine.items import Fault, Finalizer, Item, Spec, Status, warning
 from ovnbridge.engine.world import Index
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.underlay import ProviderNetwork, Vlan
-from ovnbridge.model.names import abridged
+from ovnbridge.model.names import FINALIZER
 from ovnbridge.model.resource import VLAN
 
 VLAN_FAILED: Final = "ValidateSubnetVlanFailed"
@@ -102,24 +103,27 @@ def _vlan(reader: Reader, name: str) -> Iterator[Item]:
     if view.conflict:
         message = f"id {view.tag} on provider network {view.network} is already used by vlan {view.conflict}"
         yield warning("Vlan", name, "VlanConflict", Fault("spec.id", message, yields=True))
-    subnets = tuple(sorted(reader.by("subnet-vlan", name)))
+    subnets = subnets_on(reader, name)
+    yield Finalizer("Vlan", name, FINALIZER, present=bool(subnets))
+    if subnets and vlan.metadata.deleting:
+        yield deletion.waits("Vlan", name, deletion.in_use(f"vlan {name}", "subnet", subnets))
     yield Status("Vlan", name, msgspec.structs.replace(vlan.status, subnets=subnets, conflict=bool(view.conflict)))
 
 
+def subnets_on(reader: Reader, vlan: str) -> tuple[str, ...]:
+    """Return the subnets that name a Vlan."""
+    return tuple(sorted(reader.by("subnet-vlan", vlan)))
+
+
 def _check(reader: Reader, request: Request) -> Iterator[Denial]:
-    """Reject the deletion of a Vlan whose subnets are not being deleted, and an invalid tag."""
+    """Warn that a Vlan's deletion waits for its subnets, and reject an invalid tag."""
     if request.operation == DELETE:
-        if users := _remaining_subnets(reader, request.key):
-            yield Denial("", f"vlan {request.key} is in use by subnet {abridged(users)}: delete that first", FORBIDDEN)
+        if users := subnets_on(reader, request.key):
+            yield Caution("", deletion.in_use(f"vlan {request.key}", "subnet", users))
         return
     new = request.value
     if isinstance(new, Vlan) and not 0 <= _tag(new) <= 4095:
         yield Denial("spec.id", f"{_tag(new)} is not between 0 and 4095")
-
-
-def _remaining_subnets(reader: Reader, vlan: str) -> list[str]:
-    subnets = (reader.get(Subnet, name) for name in reader.by("subnet-vlan", vlan))
-    return [subnet.metadata.name for subnet in subnets if subnet is not None and not subnet.metadata.deleting]
 
 
 def _by_tag(vlan: Vlan) -> tuple[str, ...]:

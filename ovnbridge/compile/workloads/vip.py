@@ -360,7 +360,7 @@ def _check(reader: Reader, request: Request) -> Iterator[Denial]:
     if not spec.subnet:
         yield Denial("spec.subnet", "a subnet is required")
     elif request.operation == CREATE and reader.query(described, spec.subnet) is None:
-        yield Caution("spec.subnet", f"subnet {spec.subnet} does not exist: the vip gets no address until it does")
+        yield Denial("spec.subnet", f"subnet {spec.subnet} does not exist: correct the name, or create it first")
     if spec.mac_address and not address.valid_mac(spec.mac_address):
         yield Denial("spec.macAddress", f"{spec.mac_address!r} is not a MAC address")
     view = reader.query(subnet_view, spec.subnet)

@@ -158,8 +158,8 @@ class TestDeletion:
         network = {"kind": "ProviderNetwork", "metadata": {"name": "pn"}, "spec": {"defaultInterface": "eth1"}}
         vlan = {"kind": "Vlan", "metadata": {"name": "v100"}, "spec": {"id": 100, "provider": "pn"}}
         at = judge(network, vlan, subnet("s", vlan="v100", **CIDR))
-        rejected(review(at, "DELETE", old=vlan), "", "subnet s")
-        rejected(review(at, "DELETE", old=network), "", "vlan v100")
+        warned(review(at, "DELETE", old=vlan), "subnet s")
+        warned(review(at, "DELETE", old=network), "subnet s")
         accepted(review(judge(network, vlan), "DELETE", old=vlan))
         accepted(review(judge(network), "DELETE", old=network))
 
