@@ -77,9 +77,10 @@ def conflict(reader: Reader, rank: Rank, source: Source, names: tuple[str, ...])
     if winner >= rank:
         return None
     internal = source.internal.removesuffix("/32").removesuffix("/128")
+    advice = "this applies when that one is deleted" if rank.is_snat else "delete one of the two"
     if rank.is_snat and not winner.is_snat:
-        return f"{winner.user} translates {internal}, because a floating IP comes before SNAT: delete one of the two"
-    return f"the older {winner.user} translates the same source {internal}: delete one of the two"
+        return f"{winner.user} translates {internal}, because a floating IP comes before SNAT: {advice}"
+    return f"the older {winner.user} translates the same source {internal}: {advice}"
 
 
 def _claimed_sources(reader: Reader, user: User) -> frozenset[tuple[Source, bool]]:

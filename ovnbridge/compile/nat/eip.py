@@ -88,7 +88,7 @@ def _eip(reader: Reader, name: str) -> Iterator[Item]:
 
 def _is_unused(reader: Reader, name: str, subnet: str) -> bool:
     """Return whether neither a rule nor a router port needs an OvnEip."""
-    return _blocked_deletion(reader, name) is None and not _is_of_attached_router(reader, name, subnet)
+    return not contention.users(reader, name) and not _is_of_attached_router(reader, name, subnet)
 
 
 def _allocate(reader: Reader, eip: OvnEip, kind: str, subnet: str, recorded: Lease | None) -> Iterator[Item]:
@@ -151,8 +151,8 @@ def _not_ready(reason: str, problem: str) -> Condition:
 
 
 def _blocked_deletion(reader: Reader, name: str) -> str | None:
-    """Return the message that names the rules which block the deletion, if there are any."""
-    users = contention.users(reader, name)
+    """Return the message that names the rules which block the deletion. As in Kube-OVN, a RouterLBRule does not."""
+    users = [user for user in contention.users(reader, name) if user.kind != "RouterLBRule"]
     if not users:
         return None
     return deletion.in_use(f"OvnEip {name}", "rule", list(map(str, users)))

@@ -67,17 +67,20 @@ def _rule(reader: Reader, name: str) -> Iterator[Item]:
     annotations = {ROUTER_VIP_NOTE: ",".join(vips), ROUTER_NOTE: spec.vpc}
     yield from lb_service.items(reader, key, spec, annotations, [host_family(vip) or 4 for vip in vips])
     yield _record(name, msgspec.json.encode(spec).decode())
-    yield from lb_service.outcome(rule, key, tuple(lb_service.without_load_balancers(reader)))
+    unreachable = filter(None, [link_fault(reader, spec.vpc, lease.subnet, balancer=True)])
+    yield from lb_service.outcome(rule, key, (*lb_service.without_load_balancers(reader), *unreachable))
 
 
 def _missing_dependency(reader: Reader, rule: RouterLBRule, lease: Lease | Fault) -> Iterator[Fault]:
-    """Yield the rule's first unmet dependency."""
+    """Yield the first dependency that the Service lacks. Clients inside the VPC do not need a working port."""
     if reader.get(Vpc, rule.spec.vpc) is None:
         yield Fault("spec.vpc", f"there is no Vpc {rule.spec.vpc!r}", waits=True)
     elif isinstance(lease, Fault):
         yield lease
     elif fault := link_fault(reader, rule.spec.vpc, lease.subnet, balancer=True):
-        yield fault
+        link = reader.query(uplinks.uplink, rule.spec.vpc, lease.subnet)
+        if link is None or not link.problem:
+            yield fault
 
 
 def _conflicts(reader: Reader, rule: RouterLBRule) -> Iterator[Fault]:

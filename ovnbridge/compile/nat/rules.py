@@ -27,6 +27,7 @@ from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.feature import Feature, Kind, RowTest
 from ovnbridge.engine.items import (
     Annotations,
+    Event,
     Fault,
     Finalizer,
     Hold,
@@ -71,6 +72,8 @@ class _Accepted(msgspec.Struct, frozen=True):
     """Why the rows cannot carry traffic yet."""
     lost_family: str | None = None
     """Why another object translates the internal address of one family."""
+    standby: tuple[Translation, ...] = ()
+    """The translations of an SNAT rule that has lost all its sources. They have no rows until the winner is gone."""
 
 
 class _Placement(NamedTuple):
@@ -103,6 +106,9 @@ def _rule(kind: str, reader: Reader, name: str) -> list[Item]:
         if leftovers:
             return [*items, *leftovers]
         return [*items, _status(rule, None, _condition(kind, fault, ""), "")]
+    if accepted.standby and accepted.lost_family:  # The webhook shows the fault as a warning.
+        precedence = Fault("spec", accepted.lost_family, yields=True)
+        items.append(Event(kind, name, "Normal", f"{kind}Standby", precedence.message, (precedence,)))
     placement = _placement(reader, accepted)
     built = list(_rows(reader, name, accepted, distributed=placement.distributed))
     wanted = {(item.table, item.key) for item in built if isinstance(item, Row)}
@@ -138,14 +144,18 @@ def _accept(reader: Reader, rule: Rule, spec: RuleSpec) -> _Accepted | Fault:
     if blocker is not None and link is None and reader.query(external.attached_subnets, inside.vpc):
         return blocker  # OVN would apply the rows on the port of another network
     kept: list[Translation] = []
+    preceded: list[Translation] = []
     lost = None
     for outer, inner in pairs:
         external_subnet = link.subnet if link is not None else eip.subnet
         source = _sources.source_of(inside.vpc, external_subnet, inner)
         if conflict := _source_conflict(reader, rule, spec, source):
             lost = conflict
+            preceded.append(Translation(outer, inner, inside, link))
         else:
             kept.append(Translation(outer, inner, inside, link))
+    if not kept and isinstance(spec, OvnSnatRuleSpec):  # The sources have egress, which is all that the rule promises.
+        return _Accepted(spec, eip, inside, [], blocker or _gateway_fault(preceded), lost, tuple(preceded))
     if not kept:
         assert lost is not None
         return Fault("spec", lost, yields=True)
@@ -331,7 +341,7 @@ def _status(rule: Rule, accepted: _Accepted | None, condition: Condition, mac: s
     if accepted is not None:
         fields["vpc"] = accepted.target.vpc
         internal_field = "ip_cidr" if isinstance(rule, OvnSnatRule) else "ip"
-        for translation in accepted.translations:
+        for translation in (*accepted.translations, *accepted.standby):
             version = address.family(translation.external)
             fields[f"v{version}_eip"] = translation.external
             fields[f"v{version}_{internal_field}"] = translation.internal

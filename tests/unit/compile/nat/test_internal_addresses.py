@@ -49,13 +49,25 @@ def test_one_rule_wins_and_the_other_names_it(older, younger, winner):
     assert external_addresses(cluster) == {addresses[won["spec"]["ovnEip"]]}
     assert ready(cluster, won["kind"], won["metadata"]["name"])[0]
     is_ready, message = ready(cluster, lost["kind"], lost["metadata"]["name"])
-    assert not is_ready
+    assert is_ready == (lost["kind"] == "OvnSnatRule"), "Kube-OVN reports each SNAT rule of one source as ready"
     assert f"{won['kind']} {won['metadata']['name']} translates" in message
 
     cluster.start()
     assert cluster.run() == []
     cluster.delete(won["kind"], won["metadata"]["name"]).run()
     assert external_addresses(cluster) == {addresses[lost["spec"]["ovnEip"]]}
+
+
+def test_an_snat_rule_can_replace_another_without_a_gap():
+    cluster = in_order(tenant(*EIPS), snat("old", "a"), snat("new", "b"))
+    status = cluster.get("OvnSnatRule", "new")["status"]
+    wanted = {"ready": True, "vpc": "blue", "v4Eip": "172.16.0.101", "v4IpCidr": "10.70.0.0/24"}
+    assert wanted.items() <= status.items()
+
+    after_each_transaction = []
+    cluster.delete("OvnSnatRule", "old").run(each=lambda: after_each_transaction.append(external_addresses(cluster)))
+    assert after_each_transaction[-1] == {"172.16.0.101"}
+    assert all(after_each_transaction)
 
 
 def test_a_narrower_source_is_no_conflict():

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from ovnbridge.compile.options import Options
-from tests.support.cluster import pod, subnet, underlay, vpc
+from tests.support.cluster import node, pod, subnet, underlay, vpc
 from tests.support.scenarios.nat import (
     GATEWAY,
     config,
@@ -148,9 +148,8 @@ BALANCER = custom("RouterLBRule", "b", vpc="blue", ovnEip="e", endpoints=["10.70
         (dnat("a", "e"), dnat("b", "e", target="web.app", protocol="TCP")),
         (dnat("a", "e"), BALANCER),
         (snat("a", "e"), snat("b", "e", vpcSubnet="red-net")),
-        (snat("a", "e"), snat("b", "other")),
     ],
-    ids=["floating IP", "port", "RouterLBRule", "VPC", "source"],
+    ids=["floating IP", "port", "RouterLBRule", "VPC"],
 )
 def test_the_older_object_wins_and_the_other_names_it(pair, swap):
     older, younger = ((one["kind"], one["metadata"]["name"]) for one in pair[:: -1 if swap else 1])
@@ -162,6 +161,22 @@ def test_the_older_object_wins_and_the_other_names_it(pair, swap):
     assert " ".join(older) in ready(cluster, *younger)[1]
     cluster.delete(*older).run()
     assert ready(cluster, *younger)[0]
+
+
+def test_a_router_lb_rule_serves_its_vpc_without_a_gateway_node():
+    unlabelled = (node(f"n-{n}", f"192.168.0.1{n}", labels={GATEWAY: "false"}, chassis=f"c{n}") for n in (1, 2))
+    cluster = tenant(*unlabelled, eip("e", 20), BALANCER)
+    assert cluster.get("RouterLBRule", "b")["status"]["service"] == "default/rlr-b"
+    assert "172.16.0.20:8080" in vips(cluster, "vpc-blue-tcp-load")
+    assert "label the gateway nodes" in ready(cluster, "RouterLBRule", "b")[1]
+
+
+def test_the_eip_of_a_router_lb_rule_can_be_deleted_and_then_serves_nothing():
+    cluster = tenant(eip("e", 20), BALANCER)
+    assert "172.16.0.20:8080" in vips(cluster, "vpc-blue-tcp-load")
+    cluster.delete("OvnEip", "e").run()
+    assert ("OvnEip", "e") not in cluster.api.objects
+    assert vips(cluster, "vpc-blue-tcp-load") == vips(cluster, "vpc-blue-router-tcp-load") == {}
 
 
 def test_a_displaced_router_lb_rule_stops_serving_the_port():
