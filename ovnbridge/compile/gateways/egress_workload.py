@@ -42,7 +42,6 @@ _MEGABITS: Final[dict[str, int | Fraction]] = {
     "Mi": Fraction(2**20, 10**6),
     "Gi": Fraction(2**30, 10**6),
 }
-_RESOURCES: Final = {"requests": {"cpu": "10m", "memory": "64Mi"}}
 _OBSERVER_RESOURCES: Final = {
     "requests": {"cpu": "20m", "memory": "64Mi"},
     "limits": {"cpu": "200m", "memory": "256Mi"},
@@ -54,6 +53,19 @@ class Networks(NamedTuple):
 
     internal: SubnetView
     external: SubnetView
+
+
+class _Tuning(NamedTuple):
+    """The values of a pod template that a release has changed."""
+
+    cpu: str
+    probe_seconds: int
+
+
+# On a busy node, a pod's share of the CPU follows its request. A closed port fails the probe at once, so a short
+# timeout would only make a slow but working gateway unready.
+_TUNING: Final = _Tuning(cpu="50m", probe_seconds=10)
+_TUNING_UNTIL_0_3: Final = _Tuning(cpu="10m", probe_seconds=2)
 
 
 def labels(gateway: VpcEgressGateway) -> dict[str, str]:
@@ -115,18 +127,21 @@ def _checked_subnet(
             why = kind if isinstance(kind, str) else f"{_attachment(view)} does not use the provider {view.provider}"
             return Fault(field, f"subnet {name} needs an attachment that uses kube-ovn: {why}", waits=True)
     if pool:
-        fault = _pool_fault(reader, namespace, f"spec.{side}IPPool", name, pool)
+        fault = _pool_fault(reader, namespace, side, name, pool)
         if fault is not None:
             return fault
     return _static_fault(reader, gateway, side, view, ips, pool) or view
 
 
-def _pool_fault(reader: Reader, namespace: str, field: str, subnet: str, pool: str) -> Fault | None:
+def _pool_fault(reader: Reader, namespace: str, side: str, subnet: str, pool: str) -> Fault | None:
     """Validate the IPPool of one side."""
     facts = reader.query(pool_facts, pool)
-    if facts is None or facts.subnet != subnet:
-        message = f"{pool} is not a valid IPPool of subnet {subnet}: name one"
-        return Fault(field, message, waits=facts is None, yields=facts is not None)
+    field = f"spec.{side}IPPool"
+    if facts is None:
+        return Fault(field, f"{side} IPPool {pool} does not exist or is not valid: create or fix it", waits=True)
+    if facts.subnet != subnet:
+        mismatch = f"subnet {facts.subnet} of {side} IPPool {pool} does not match {side} subnet {subnet}"
+        return Fault(field, f"{mismatch}: name a pool of {subnet}", yields=True)
     if not reader.query(restricted, namespace):
         return None
     problem = pool_problem(reader, namespace, pool)
@@ -223,20 +238,23 @@ def deployment(reader: Reader, gateway: VpcEgressGateway, nets: Networks) -> Ite
         yield Spec("Deployment", key, {"replicas": spec.replicas})
         return
     yield Annotations("Deployment", key, {_IMAGE_FROM_SPEC: "true" if spec.image else None})
-    if present is not None and not spec.image and not present.metadata.annotation(_IMAGE_FROM_SPEC):
-        # New pods would end the connections, so an upgrade of the controller alone keeps the image.
-        unchanged = list(_workload(reader, gateway, nets, image_of(present)))
-        if not any(map(_replaces_pods, unchanged)):
-            yield from unchanged
-            return
-    yield from _workload(reader, gateway, nets, spec.image or options(reader).image)
+    image = spec.image or options(reader).image
+    if present is not None:
+        # New pods would end the connections, so an upgrade of the controller alone keeps the image and the tuning.
+        keeps_image = not spec.image and not present.metadata.annotation(_IMAGE_FROM_SPEC)
+        for tuning in (_TUNING, _TUNING_UNTIL_0_3):
+            unchanged = list(_workload(reader, gateway, nets, image_of(present) if keeps_image else image, tuning))
+            if not any(map(_replaces_pods, unchanged)):
+                yield from unchanged
+                return
+    yield from _workload(reader, gateway, nets, image, _TUNING)
 
 
 def _replaces_pods(item: Item) -> bool:
     return isinstance(item, Absent) or (isinstance(item, Spec) and "template" in item.fields)
 
 
-def _workload(reader: Reader, gateway: VpcEgressGateway, nets: Networks, image: str) -> Iterator[Item]:
+def _workload(reader: Reader, gateway: VpcEgressGateway, nets: Networks, image: str, tuning: _Tuning) -> Iterator[Item]:
     spec = gateway.spec
     pod_labels = labels(gateway)
     fields = {
@@ -246,7 +264,7 @@ def _workload(reader: Reader, gateway: VpcEgressGateway, nets: Networks, image: 
         "strategy": {"type": "RollingUpdate", "rollingUpdate": {"maxUnavailable": 1, "maxSurge": 0}},
         "template": {
             "metadata": {"labels": pod_labels, "annotations": _annotations(spec, nets)},
-            "spec": _pod_spec(gateway, image),
+            "spec": _pod_spec(gateway, image, tuning),
         },
     }
     owner = {**owner_reference(VPC_EGRESS_GATEWAY, gateway.metadata), "controller": True}
@@ -267,13 +285,14 @@ def _annotations(spec: VpcEgressGatewaySpec, nets: Networks) -> dict[str, str]:
     return annotations
 
 
-def _pod_spec(gateway: VpcEgressGateway, image: str) -> dict[str, Any]:
+def _pod_spec(gateway: VpcEgressGateway, image: str, tuning: _Tuning) -> dict[str, Any]:
     """Return the pod spec. Any change of it for an unchanged gateway would replace the pods at an upgrade."""
     spec = gateway.spec
+    default_resources = {"requests": {"cpu": tuning.cpu, "memory": "64Mi"}}
     common = {
         "image": image,
         "imagePullPolicy": "IfNotPresent",
-        "resources": _resources(spec.resources) if spec.resources else _RESOURCES,
+        "resources": _resources(spec.resources) if spec.resources else default_resources,
         "volumeMounts": [{"name": "plan", "mountPath": egress_plan.DIRECTORY, "readOnly": True}],
     }
     command = ["ovnbridge", "--role=egress-gateway"]
@@ -293,7 +312,12 @@ def _pod_spec(gateway: VpcEgressGateway, image: str) -> dict[str, Any]:
             "allowPrivilegeEscalation": bool(spec.bgp_conf),
             "capabilities": capabilities,
         },
-        "readinessProbe": {"exec": {"command": probe}, "periodSeconds": 2, "timeoutSeconds": 2, "failureThreshold": 2},
+        "readinessProbe": {
+            "exec": {"command": probe},
+            "periodSeconds": 2,
+            "timeoutSeconds": tuning.probe_seconds,
+            "failureThreshold": 2,
+        },
     }
     containers = [{"name": "gateway", **common, **serve}]
     claims = list(spec.resources.claims) if spec.resources else []

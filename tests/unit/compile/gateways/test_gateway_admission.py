@@ -36,4 +36,4 @@ def test_an_egress_gateway_with_a_pool_of_another_subnet():
     )
     allowed, warnings = answer(cluster, egress.gateway(internalIPPool="far"))
     assert allowed
-    assert "far is not a valid IPPool of subnet inner" in warnings
+    assert "of internal IPPool far does not match internal subnet inner" in warnings

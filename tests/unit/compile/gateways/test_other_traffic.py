@@ -111,9 +111,23 @@ def hashes(cluster, kind, key):
 
 def test_the_workloads_have_the_hashes_that_0_2_0_gave_them():
     """Another hash would replace the pods at an upgrade, and end their connections."""
-    assert hashes(with_egress_gateway()[0], "Deployment", egress.KEY) == ("6231cc1f10273e70", "021de90fbf0c5f58")
+    cluster, _ = with_egress_gateway()
+    released = {"ovn.kubernetes.io/generate-hash": "6231cc1f10273e70", "ovnbridge.io/layout-hash": "021de90fbf0c5f58"}
+    cluster.api.patch("Deployment", egress.KEY, {"metadata": {"annotations": released}})
+    cluster.run()
+    assert hashes(cluster, "Deployment", egress.KEY) == tuple(released.values())
     assert hashes(nat.created(nat.gateway(replicas=1)), *nat.SET) == ("301dba20f7c1001d", "640e2bf4e21b5edc")
     assert hashes(nat.created(nat.gateway(replicas=2)), *nat.SET) == ("2c962a09101bf458", "7de8df8c02f0cf5f")
+
+
+def test_a_new_egress_gateway_gets_the_cpu_of_a_nat_gateway_and_time_for_its_probe():
+    def container(cluster, kind, key):
+        return cluster.get(kind, key)["spec"]["template"]["spec"]["containers"][0]
+
+    of_egress = container(with_egress_gateway()[0], "Deployment", egress.KEY)
+    of_nat = container(nat.created(nat.gateway(replicas=2)), *nat.SET)
+    assert of_egress["resources"]["requests"]["cpu"] == of_nat["resources"]["requests"]["cpu"]
+    assert of_egress["readinessProbe"]["timeoutSeconds"] >= 10
 
 
 @pytest.mark.parametrize(("name", "allowed"), [("vpc-nat-gw-g", True), ("another", False)])
