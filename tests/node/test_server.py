@@ -94,7 +94,8 @@ async def test_kube_ovns_protocol(
             assert reply.status == 204
         async with client.post("/api/v1/add", json=wire | {"provider": "nobody.ns.ovn"}) as reply:
             assert reply.status == 400
-            assert (await reply.json())["error"] == "provider nobody.ns.ovn is not bound to any subnet"
+            unbound = "no address allocated to pod ns/p: provider nobody.ns.ovn is not bound to any subnet"
+            assert (await reply.json())["error"] == unbound
         async with client.post("/api/v1/add", data=b"nonsense") as reply:
             assert reply.status == 400
 

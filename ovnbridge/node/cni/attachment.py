@@ -214,7 +214,8 @@ def _provider_subnet(request: Request, subnets: Mapping[str, Subnet]) -> Subnet 
     for name in sorted(subnets):
         if subnets[name].spec.provider in (request.provider, bare):
             return subnets[name]
-    raise CniError(INVALID_CONFIG, f"provider {request.provider} is not bound to any subnet", stage="provider")
+    message = f"no address allocated to pod {request.pod_key}: provider {request.provider} is not bound to any subnet"
+    raise CniError(INVALID_CONFIG, message, stage="provider")
 
 
 def _same_pod(pod: Pod, uid: str) -> bool:
