@@ -59,7 +59,8 @@ def may_be_stale(body: bytes, reply: bytes) -> bool:
     """Return whether a rejection may be due to a write that the cache lacks: a deleted user, or a Vip's new subnet."""
     if rejects_deletion(body, reply):
         return True
-    return msgspec.json.decode(reply)["response"].get("status", {}).get("details", {}).get("kind") == "Vip"
+    rejected = msgspec.json.decode(reply)["response"].get("status", {}).get("details", {})
+    return bool(rejected.get("kind") == "Vip")
 
 
 def _problems(judge: Judge, submitted: dict[str, Any]) -> tuple[Denial, ...]:

@@ -163,8 +163,12 @@ async def test_one_rule_translates_an_internal_address(lab, edits, family):
     await expect(lab, "blue/db", OUTSIDE[family], [public(40)[family]])
 
     await edits.apply(fip("b", "db.blue", type="centralized"))
-    assert "OvnFip b" in (await condition(lab, "ovn-snat-rule", "a", False))["message"]
     await expect(lab, "blue/db", OUTSIDE[family], [public(41)[family]])
+
+    async def names_the_winner():
+        return "OvnFip b" in (await condition(lab, "ovn-snat-rule", "a", True))["message"]
+
+    await until(names_the_winner, "the SNAT rule names the floating IP", PATIENCE)
 
     await edits.apply(fip("c", "db.blue"))
     assert "OvnFip b" in (await condition(lab, "ovn-fip", "c", False))["message"]
