@@ -200,8 +200,11 @@ def _sync(command: Callable[[argparse.Namespace], Coroutine[Any, Any, int]]) -> 
 def _make(values: argparse.Namespace) -> Lab:
     from ovnbridge_lab.lab import Lab
     from ovnbridge_lab.options import Network
+    from ovnbridge_lab.ovn import runs_under_supervisors
 
     real = values.nodes_run == "containers"
+    if values.chart_defaults and not values.no_supervisors and not runs_under_supervisors():
+        print("this host's OVN is too old for the supervisors, so the lab has no TLS and no RBAC", file=sys.stderr)
     return Lab(
         values.name,
         nodes=values.nodes,

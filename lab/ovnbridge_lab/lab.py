@@ -27,7 +27,7 @@ from ovnbridge_lab.nodes import archive as archives
 from ovnbridge_lab.nodes.layout import Layout
 from ovnbridge_lab.nodes.node import find_node_binaries
 from ovnbridge_lab.options import LabOptions, Network
-from ovnbridge_lab.ovn import file_stem
+from ovnbridge_lab.ovn import file_stem, runs_under_supervisors
 from ovnbridge_lab.paths import LabPaths
 from ovnbridge_lab.processes import SLOWDOWN, Completed, complete
 from ovnbridge_lab.remote import Remote
@@ -125,7 +125,7 @@ class Lab:
             bgp=bgp,
             chart_defaults=chart_defaults,
             webhook=webhook,
-            supervisors=supervisors,
+            supervisors=supervisors and (not chart_defaults or runs_under_supervisors()),
         )
         self._progress = progress
         self._logs = Complaints()

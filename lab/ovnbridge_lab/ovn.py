@@ -45,6 +45,14 @@ def check_programs(ovs_root: str) -> None:
             raise LabError(f"{program} is not {'there ' if ovs_root else 'installed '}{where}")
 
 
+def runs_under_supervisors() -> bool:
+    """Return whether this host's ovn-controller accepts its supervisor's options. That of OVN 23.03 does not."""
+    if shutil.which("ovn-controller") is None:
+        return True  # `check_programs` reports that
+    probe = ("ovn-controller", "--unixctl=none", "--version")
+    return subprocess.run(probe, capture_output=True, check=False).returncode == 0
+
+
 class Daemons:
     """Starts the daemons of one lab, and registers each as a component."""
 

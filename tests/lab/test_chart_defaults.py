@@ -105,6 +105,14 @@ def test_options_without_effect_are_rejected(options, advice):
         LabOptions(name="lab", **real_nodes, **options).check()
 
 
+@pytest.mark.oldest_ovn
+async def test_the_charts_defaults_work_with_an_ovn_that_the_supervisors_cannot_run():
+    async with chart_lab(nodes=1, supervisors=True) as lab:
+        await lab.kubectl("run", "web", "--image=nginx")
+        (pod,) = await lab.wait_pods("default")
+        assert pod["status"]["podIP"].startswith("10.16.")
+
+
 @pytest.mark.parametrize("kubernetes", ["embedded", pytest.param("real", marks=pytest.mark.real_kubernetes)])
 async def test_the_api_server_of_a_lab_calls_the_webhook_role(kubernetes, tmp_path):
     async with chart_lab(nodes=1, kubernetes=kubernetes) as lab:

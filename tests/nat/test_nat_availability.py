@@ -142,6 +142,8 @@ async def test_another_gateway_node_takes_over(lab):
 
 async def test_a_session_recovers_if_its_port_has_moved_without_the_controller(lab, edits):
     """SB rejects the new node's `up`, because the session still names the old node. ovn-controller sends it once."""
+    if not lab.options.supervised:
+        pytest.skip("this lab's SB has no RBAC")
 
     async def session_is(wanted):
         peers = await lab.sbctl("--bare", "--columns=dst_ip", "find", "BFD", f"status={wanted}")
