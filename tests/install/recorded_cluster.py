@@ -29,7 +29,9 @@ _MOUNTS = {
     "host-config-openvswitch": "/etc/openvswitch",
     "host-config-ovn": "/etc/ovn",
 }
-_SERVER = ["python3", "-m", "http.server", "--protocol=HTTP/1.1", "--directory=/mnt", "80"]
+_SERVER = ["python3", "-m", "http.server", "--protocol=HTTP/1.1", "--directory=/tmp", "80"]
+_GATEWAY_MAC = "1e:01:08:76:ad:92"
+"""The provider network's gateway, as the recorded SB knows it."""
 
 
 def _pods():
@@ -171,8 +173,14 @@ async def start(lab, chart):
     objects = kube_ovn.chart_objects(chart)
     image = f"localhost/kubeovn/{parts.image_of(next(one for one in objects if one['kind'] == 'DaemonSet'))}"
     await lab.load_images(await asyncio.to_thread(OLD.image))
-    gateway = "ip link add uplink up type bridge && ip address add 172.29.0.1/24 dev uplink && ethtool -K uplink tx off"
+    gateway = f"""
+        ip link add uplink address {_GATEWAY_MAC} up type bridge
+        ip address add 172.29.0.1/24 dev uplink
+        ethtool -K uplink tx off
+    """
     await lab.node_exec("fabric", "sh", "-ec", gateway)
+    # The lab's DNS has no recorded address, so it could start only after the migration.
+    await lab.kubectl("-n", "kube-system", "delete", "deployment/coredns", "service/kube-dns")
     for node in kube_ovn.recorded_objects("Node"):
         assert node["metadata"]["name"] in NODES
         await _prepare_node(lab, node, version, image)

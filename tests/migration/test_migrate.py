@@ -84,6 +84,7 @@ async def test_a_first_node_then_the_rest_and_back(running):
 
     await running.succeeds("start")
     assert await running.switch_images() == {"node1": IMAGE, "node2": IMAGE}
+    running.vsctl("node1", "set", "Open_vSwitch", ".", "other_config:flow-restore-wait=true")  # as OVN 26.03 leaves it
     after = await running.installed()
     assert after["ServiceAccount", "ovn"]["automountServiceAccountToken"] is True
     assert after["Service", "ovn-nb"]["spec"]["clusterIP"] == before["Service", "ovn-nb"]["spec"]["clusterIP"]
@@ -103,6 +104,7 @@ async def test_a_first_node_then_the_rest_and_back(running):
     assert await running.installed() == before
     assert await running.switch_images() == {"node1": OLD_IMAGE, "node2": OLD_IMAGE}
     assert "ovn-match-northd-version" not in running.vsctl("node2", "get", "Open_vSwitch", ".", "external_ids")
+    assert "flow-restore-wait" not in running.vsctl("node1", "get", "Open_vSwitch", ".", "other_config")
     assert len(await running.cluster.items(DAEMON_SET)) == 3
 
     await running.succeeds("start")

@@ -18,6 +18,12 @@ from ovnbridge.ovn.databases import DATABASES, NORTHBOUND, Database
 _CLIENT: Final = ("ovsdb-client", "--timeout=240", "--no-leader-only")
 _MAX_TRANSACTION_BYTES: Final = 30_000
 """A transaction is an argument of the command, and so a part of the request's URL."""
+_CONVERT_COPY: Final = """
+    directory=$(mktemp -d)
+    trap 'rm -r "$directory"' EXIT
+    "$@" > "$directory/copy"
+    ovsdb-tool convert "$directory/copy" "$0"
+"""
 
 
 def _remote(database: Database) -> str:
@@ -92,7 +98,14 @@ async def compact(cluster: Cluster) -> None:
 
 
 async def convert(cluster: Cluster, database: Database) -> None:
-    """Convert a database to the schema in the members' image, also if that is the older one."""
+    """Convert a database to the schema in the members' image, also if that is the older one.
+
+    A copy is converted first, because a row that the schema rejects can end every member. Such rows are normal for a
+    moment: SB has the newer ovn-northd's flows, in tables that the older schema lacks, until the older one has run.
+    """
     schema = f"/usr/share/ovn/ovn-{database.kind}.ovsschema"
-    if (await _in_any_member(cluster, *_CLIENT, "needs-conversion", _remote(database), schema)).strip() != b"no":
-        await _in_any_member(cluster, *_CLIENT, "convert", _remote(database), schema)
+    if (await _in_any_member(cluster, *_CLIENT, "needs-conversion", _remote(database), schema)).strip() == b"no":
+        return
+    copy = (*_CLIENT, "backup", _remote(database), database.name)
+    await _in_any_member(cluster, "sh", "-ec", _CONVERT_COPY, schema, *copy)
+    await _in_any_member(cluster, *_CLIENT, "convert", _remote(database), schema)

@@ -12,8 +12,8 @@ from typing import Final
 
 from ovnbridge.model.names import FINALIZER
 from ovnbridge.model.resource import DAEMON_SET, LEASE, PROVIDER_NETWORK, SERVICE, VLAN, Resource
-from ovnbridge.operations.installation import cleaner, databases, parts, rows
-from ovnbridge.operations.installation.cluster import Cluster, Json
+from ovnbridge.operations.installation import cleaner, databases, parts, rows, switches
+from ovnbridge.operations.installation.cluster import FAILURES, Cluster, Json
 from ovnbridge.operations.installation.parts import Installation, Part
 from ovnbridge.ovn.databases import NORTHBOUND
 from ovnbridge.ovsdb.log import WireTables, read_log
@@ -59,6 +59,16 @@ class HandOver:
     async def stop_agents(self) -> None:
         """Stop the agents, and ovn-controller if it has pods of its own."""
         await self.stop(*parts.AGENTS, parts.OVN_CONTROLLER)
+        pods = (await switches.by_node(self._cluster)).values()
+        await switches.on_each(filter(parts.runs_ovnbridge, pods), self._end_wait)
+
+    async def _end_wait(self, pod: Json) -> None:
+        """A broken pod must not stop the return to Kube-OVN."""
+        try:
+            await switches.end_wait(self._cluster, pod)
+        except FAILURES as error:
+            remedy = f"ovs-vsctl {' '.join(switches.END_WAIT)}"
+            self._report(f"{error}. If {pod['spec']['nodeName']} forwards nothing afterwards, run there: {remedy}")
 
     async def prepare_northbound(self, *, for_kube_ovn: bool) -> None:
         """Make NB's rows recognisable for the successor."""

@@ -47,6 +47,8 @@ _ONE_HOP_OF_SEVERAL: Final = re.compile(r"\((.*)\) && ip[46]\.src\[0\.\.\d+\] ==
 """The match of `compile/ecmp.py`."""
 _SOURCE_ROUTE: Final = re.compile(r"\(?ip[46]\.src == \{[^}]*\} && ip[46]\.dst == \{.*")
 """The match of `compile/source_routes.py`."""
+_TO_PEER: Final = re.compile(r"(inport == \{[^}]*\} && )?ip[46]\.dst == [\da-f.:/]+")
+"""The match of `compile/vpcs/peering.py`."""
 _REFERENCE: Final = re.compile(r"(?<=[@$])[\w.]+?(?=(?:_ip[46])?(?:[^\w.]|$))")
 """The name of a group in a match: `@NAME`, or `$NAME_ip4` for the address set that OVN derives from it."""
 
@@ -165,7 +167,7 @@ def _router_policies(tables: WireTables, uuid: str, router: Json) -> Iterator[li
         if ids.pop("vendor", "") != VENDOR:
             continue
         priority = policy.get("priority", 0)
-        if _is_own_policy(priority, policy["match"], ids):
+        if _is_own_policy(policy, ids):
             yield [_detach("Logical_Router", uuid, "policies", child)]
         elif whole := _ONE_HOP_OF_SEVERAL.fullmatch(policy["match"]):
             divided.setdefault((priority, whole[1]), {})[child] = policy
@@ -176,8 +178,11 @@ def _router_policies(tables: WireTables, uuid: str, router: Json) -> Iterator[li
         yield [joined, *(_detach("Logical_Router", uuid, "policies", other) for other in others)]
 
 
-def _is_own_policy(priority: int, match: str, ids: dict[str, str]) -> bool:
+def _is_own_policy(policy: Json, ids: dict[str, str]) -> bool:
+    priority, match = policy.get("priority", 0), policy["match"]
     if not ids:  # from a Vpc's spec
+        if priority == priorities.TO_PEER:
+            return policy["action"] == "allow" and _TO_PEER.fullmatch(match) is not None
         return priority == priorities.SOURCE_ROUTE and _SOURCE_ROUTE.fullmatch(match) is not None
     is_of_large_layout = priority == priorities.SUBNET_EGRESS and "subnet" not in ids
     return bool(ids.keys() & _OWN_KEYS) or priority not in _KUBE_OVN_POLICIES or is_of_large_layout

@@ -22,6 +22,13 @@ CHANGED_KEYS: Final = (
     "ovn-chassis-mac-mappings",
 )
 """The external_ids that ovnbridge changes and Kube-OVN does not always write again."""
+_MANAGES_WAIT: Final = "ovn-managed-flow-restore-wait"
+END_WAIT: Final = (
+    *("--", "remove", "Open_vSwitch", ".", "other_config", "flow-restore-wait"),
+    *("--", "remove", "Open_vSwitch", ".", "external_ids", _MANAGES_WAIT),
+)
+"""The ovn-controller of OVN 26.03 keeps `flow-restore-wait` set, and lifts it after each start of ovs-vswitchd. An older
+one never does, so the next ovs-vswitchd would forward nothing."""
 _VSCTL: Final = ("ovs-vsctl", "--timeout=30", "--no-wait")
 _MAX_AT_ONCE: Final = 16
 
@@ -58,9 +65,14 @@ async def hold_flows(cluster: Cluster) -> None:
     await on_each((await by_node(cluster)).values(), hold)
 
 
+async def end_wait(cluster: Cluster, pod: Json) -> None:
+    """Let the node's next ovs-vswitchd forward without ovnbridge's ovn-controller, which must have stopped."""
+    await cluster.run(pod, *_VSCTL, *END_WAIT)
+
+
 async def restore(cluster: Cluster, pod: Json, saved: Mapping[str, str]) -> None:
     """Give `CHANGED_KEYS` their saved values, and remove those that had none."""
-    words: list[str] = []
+    words = [] if _MANAGES_WAIT in saved else list(END_WAIT)
     for key in CHANGED_KEYS:
         if key in saved:
             words += ["--", "set", "Open_vSwitch", ".", f"external_ids:{key}={json.dumps(saved[key])}"]
