@@ -27,8 +27,8 @@ END_WAIT: Final = (
     *("--", "remove", "Open_vSwitch", ".", "other_config", "flow-restore-wait"),
     *("--", "remove", "Open_vSwitch", ".", "external_ids", _MANAGES_WAIT),
 )
-"""The ovn-controller of OVN 26.03 keeps `flow-restore-wait` set, and lifts it after each start of ovs-vswitchd. An older
-one never does, so the next ovs-vswitchd would forward nothing."""
+"""The ovn-controller of OVN 26.03 keeps `flow-restore-wait` set, and lifts it after each start of ovs-vswitchd.
+An older one never does, so the next ovs-vswitchd would forward nothing."""
 _VSCTL: Final = ("ovs-vsctl", "--timeout=30", "--no-wait")
 _MAX_AT_ONCE: Final = 16
 
