@@ -6,6 +6,7 @@ Pods hold TCP connections to a pod, a Service and a host outside all the while. 
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import itertools
 import json
 import re
@@ -48,6 +49,11 @@ while True:
     time.sleep(0.5)
 """
 CONNECT = "import socket, sys; s = socket.socket(); s.settimeout(4); print(s.connect_ex((sys.argv[1], 80)) == 0)"
+ANNOUNCED = {
+    "Vpc blue: it gets a default route": r"pod blue/\w+ to node port .*: no answer before, open now",
+    "Service blue/admin: nodes reject": r".* to Service blue/admin .*: no answer before, refused now",
+}
+"""Lines of the check's verdict, and the connections that change with each."""
 START = (f"--helm={HELM}", f"--values={CHART / 'examples' / 'no-kernel-module.yaml'}", f"--outside={OUTSIDE}:80")
 
 
@@ -129,6 +135,14 @@ async def migrate(lab, *words, kill=False):
             return process.returncode, output
 
 
+def assert_only_announced_changes(lab, status, output):
+    """The traffic test finds two of the differences that the check names, and no other."""
+    assert status == 2, output
+    changes = (lab.directory / "migration" / "connections.txt").read_text().splitlines()
+    assert changes
+    assert [change for change in changes if not any(re.fullmatch(one, change) for one in ANNOUNCED.values())] == []
+
+
 async def node_rules(lab, node):
     tables = json.loads((await lab.node_exec(node, "nft", "-j", "list", "tables")).stdout)["nftables"]
     has_ours = any(entry.get("table", {}).get("name") == "ovnbridge" for entry in tables)
@@ -140,20 +154,22 @@ async def node_rules(lab, node):
     ("chart", "kill"), [("1.17-kube-ovn", False), ("1.17-kube-ovn-v2", True), ("1.14-kube-ovn", False)]
 )
 async def test_migration_and_rollback_under_traffic(chart, kill):
-    async with bare_nodes("migrate") as lab:
+    async with bare_nodes("migrate") as lab, contextlib.AsyncExitStack() as stack:
         cluster = await recorded_cluster.start(lab, chart)
+        stack.push_async_callback(cluster.connection.close)
         before = await addresses(cluster)
         await hold_connections(lab)
         assert not await connects(lab, ("db", "sts-0"), "10.32.0.50"), "the policy db/sts"
 
         status, output = await migrate(lab, "check")
         assert status == 0, output
+        assert [line for line in ANNOUNCED if line not in output] == []
         if chart.startswith("1.14"):
             status, output = await migrate(lab, "start", *START, "--stop-after=node2")
-            assert status == 0, output
+            assert_only_announced_changes(lab, status, output)
             await assert_connections_live(lab, "first node")
         status, output = await migrate(lab, "start", *START, kill=kill)
-        assert status == 0, output
+        assert_only_announced_changes(lab, status, output)
         await assert_connections_live(lab, "start")
         assert await addresses(cluster) == before
         await pods_reach_each_other(lab, "new", "10.16.")

@@ -65,6 +65,7 @@ async def test_check_changes_nothing_and_fits_a_screen(running):
     output = await running.succeeds("check")
     assert "Kube-OVN 1.17.0 runs in kube-system on 2 nodes, installed by plain manifests." in output
     assert "Subnet priv: policies and ACLs also apply to connections through a node port" in output
+    assert "Vpc blue: it gets a default route to the external gateway" in output
     assert len(output.splitlines()) <= 24
     values = yaml.safe_load((running.files / "values.yaml").read_text())
     assert values["networking"]["ENABLE_SSL"] is True

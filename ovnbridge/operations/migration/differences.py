@@ -14,7 +14,7 @@ import msgspec
 from ovnbridge.controller import ControllerState
 from ovnbridge.engine.diff import Delete, Insert, Update
 from ovnbridge.engine.items import Event
-from ovnbridge.model.names import abridged
+from ovnbridge.model.names import ROUTED_FROM_NODES, abridged, annotation
 from ovnbridge.model.unsupported import REASON
 from ovnbridge.operations.dry_run import DryRun
 from ovnbridge.operations.formatting import key_text
@@ -57,6 +57,16 @@ def _limits_egress(spec: Json, _: Json) -> bool:
     return any(rule.get("remoteAddress") not in ("0.0.0.0/0", "::/0") for rule in spec.get("egressRules") or ())
 
 
+def _is_default_vpc(vpc: Json) -> bool:
+    return bool((vpc.get("status") or {}).get("default"))
+
+
+def _gets_default_route(spec: Json, vpc: Json) -> bool:
+    routes = spec.get("staticRoutes") or ()
+    has_one = any(route.get("cidr", "").endswith("/0") or route.get("policy") == "policySrc" for route in routes)
+    return bool(spec.get("enableExternal")) and not has_one and not _is_default_vpc(vpc)
+
+
 _QUIET_TIME: Final = "Migrate at a quiet time"
 _RULES: Final = (
     _Rule(
@@ -88,6 +98,12 @@ _RULES: Final = (
         lambda spec, _: spec.get("private"),
         "policies and ACLs also apply to connections through a node port",
         "Allow the join subnet in the policies of such backends",
+    ),
+    _Rule(
+        "Vpc",
+        _gets_default_route,
+        "it gets a default route to the external gateway, so its pods reach hosts that no static route names",
+        "To prevent that, add policyRoutes that drop",
     ),
     _Rule(
         "OvnFip",
@@ -126,6 +142,12 @@ def of_objects(objects: Mapping[str, list[Json]]) -> Iterator[Difference]:
         affected = [one for one in objects.get(rule.kind, ()) if rule.applies(one.get("spec") or {}, one)]
         if affected:
             yield Difference(rule.kind, tuple(map(_key, affected)), rule.effect, rule.advice)
+    custom = {_key(vpc) for vpc in objects.get("Vpc", ()) if not _is_default_vpc(vpc)}
+    served = [one for one in objects.get("Service", ()) if one["spec"].get("clusterIP") != "None"]
+    if services := [one for one in served if annotations_of(one).get(annotation("vpc")) in custom]:
+        effect = "nodes reject connections to a Service of a custom VPC"
+        advice = f"If they have routes to its Subnet, annotate that with {ROUTED_FROM_NODES}=true"
+        yield Difference("Service", tuple(map(_key, services)), effect, advice)
 
 
 def of_obstacles(obstacles: Iterable[Obstacle]) -> Iterator[Difference]:
