@@ -186,6 +186,7 @@ async def test_migration_and_rollback_under_traffic(chart, kill):
         assert not (await parts.find(cluster)).is_ovnbridge
         assert [await node_rules(lab, node) for node in NODES] == [{"Kube-OVN"}] * 2
         assert await connects(lab, ("app", "a1"), OUTSIDE)
+        assert await connects(lab, ("sg", "guarded"), OUTSIDE), "the SecurityGroup web allows all egress"
         # The stand-in for Kube-OVN's controller writes no ACL, so only a row of ovnbridge could still drop this.
         assert status == 2
         assert "pod app/a2 to pod app/locked (10.16.0.5 port 80): no answer before, open now" in output

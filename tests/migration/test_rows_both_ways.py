@@ -156,6 +156,9 @@ async def test_the_way_back_leaves_only_rows_that_kube_ovn_writes(api, tmp_path,
         assert len(drops) == 2, "the policies stay in force until Kube-OVN's controller runs"
         assert all(f"@{group} " in match for _, group, _, _, match in drops)
 
+        of_groups = [acl for acl in read(server)["ACL"].values() if "@ovn.sg." in acl["match"]]
+        assert "apply-after-lb" not in str(of_groups), "as in the recording, a group's rules and its drop share a stage"
+
         collect_policies(server)
         assert in_force(read(server)) - recorded == {
             ("Logical_Router_Policy", "blue", 500, "ip4.src == 10.41.0.0/24"),  # the Vpc's entry, as one row again

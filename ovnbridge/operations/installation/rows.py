@@ -39,6 +39,7 @@ _KUBE_OVN_POLICIES: Final = frozenset(
 """The priorities of the router policies that Kube-OVN writes for its own purposes."""
 _KUBE_OVN_SWITCH_ACLS: Final = frozenset({1000, 1001, 1900, 2100})
 """The priorities of a private subnet's ACLs, of `allowEWTraffic`, and of the gateway's ACLs."""
+_SECURITY_GROUP: Final = "ovn.sg."
 _DENY_ALL: Final = "ovn.sg.kubeovn_deny_all"
 _DENY_ALL_DROP: Final = 2003
 _DENY_LAST: Final = "ovn.sg.kubeovn_deny_last"
@@ -139,7 +140,8 @@ def _own_children(tables: WireTables) -> Iterator[list[Json]]:
                     continue
                 if _is_own_acl(table, parent, acl):
                     yield [_detach(table, uuid, "acls", child)]
-                elif parent["name"] == _DENY_ALL and acl.get("options", ["map", []])[1]:
+                elif parent["name"].startswith(_SECURITY_GROUP) and acl.get("options", ["map", []])[1]:
+                    # Kube-OVN applies all ACLs of security groups before load balancing.
                     yield [_operation("update", "ACL", child, row={"options": ["map", []]})]
     for uuid, switch in _marked(tables, "Logical_Switch"):
         for child, port in _children(tables, switch, "ports", "Logical_Switch_Port"):
