@@ -1,6 +1,7 @@
 """Opens TCP connections from the pods of this node, for the traffic test of `ovnbridge migrate`.
 
 Standard input has one line of JSON: `{"node": NAME, "pods": [NAMESPACE/NAME, …], "targets": {NAME: [ADDRESS, PORT]}}`.
+The key `only` can limit the sources, and name the targets of each.
 The output has `open`, `refused` or `no answer`, by source and target. A pod that has no port on this node is left out.
 """
 
@@ -48,17 +49,21 @@ async def _outcome(namespace: str, address: str, port: int) -> str:
     return "open"
 
 
-async def outcomes(namespaces: Mapping[str, str], targets: Mapping[str, Any]) -> dict[str, dict[str, str]]:
+async def outcomes(
+    namespaces: Mapping[str, str], targets: Mapping[str, Any], only: Mapping[str, list[str]] | None = None
+) -> dict[str, dict[str, str]]:
     """Try each target from each namespace, all at once."""
 
-    async def from_source(namespace: str) -> dict[str, str]:
+    async def from_source(source: str) -> dict[str, str]:
+        names = list(targets) if only is None else only[source]
         try:
-            results = await asyncio.gather(*(_outcome(namespace, *target) for target in targets.values()))
+            results = await asyncio.gather(*(_outcome(namespaces[source], *targets[name]) for name in names))
         except netns.NamespaceGone:
             return {}
-        return dict(zip(targets, results, strict=True))
+        return dict(zip(names, results, strict=True))
 
-    return dict(zip(namespaces, await asyncio.gather(*map(from_source, namespaces.values())), strict=True))
+    sources = [source for source in namespaces if only is None or source in only]
+    return dict(zip(sources, await asyncio.gather(*map(from_source, sources)), strict=True))
 
 
 def main() -> None:
@@ -69,7 +74,7 @@ def main() -> None:
     known = pod_namespaces()
     sources = {f"pod {pod}": known[pod] for pod in request["pods"] if pod in known}
     sources[f"node {request['node']}"] = _OWN_NAMESPACE
-    print(json.dumps(asyncio.run(outcomes(sources, request["targets"]))))
+    print(json.dumps(asyncio.run(outcomes(sources, request["targets"], request.get("only")))))
 
 
 if __name__ == "__main__":

@@ -51,6 +51,7 @@ while True:
 CONNECT = "import socket, sys; s = socket.socket(); s.settimeout(4); print(s.connect_ex((sys.argv[1], 80)) == 0)"
 ANNOUNCED = {
     "Vpc blue: it gets a default route": r"pod blue/\w+ to node port .*: no answer before, open now",
+    "Service app/local: other nodes": r".* to node port 30081 of Service app/local .*: no answer before, open now",
     "Service blue/admin: nodes reject": r".* to Service blue/admin .*: no answer before, refused now",
 }
 """Lines of the check's verdict, and the connections that change with each."""
@@ -136,7 +137,7 @@ async def migrate(lab, *words, kill=False):
 
 
 def assert_only_announced_changes(lab, status, output):
-    """The traffic test finds two of the differences that the check names, and no other."""
+    """The traffic test finds some of the differences that the check names, and no other."""
     assert status == 2, output
     changes = (lab.directory / "migration" / "connections.txt").read_text().splitlines()
     assert changes

@@ -211,7 +211,8 @@ class Simulation:
             return b"saved"
         elif words[-1] == "ovnbridge.probe.sample":
             request = json.loads(stdin)
-            outcomes = {name: "no answer" if name in self.closed else "open" for name in request["targets"]}
+            names = request["targets"] if request["only"] is None else request["only"][f"node {node}"]
+            outcomes = {name: "no answer" if name in self.closed else "open" for name in names}
             return json.dumps({f"node {node}": outcomes}).encode()
         elif words[:2] == ["ovnbridge", "plan"]:
             if not self._real:

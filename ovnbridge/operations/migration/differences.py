@@ -125,6 +125,12 @@ _RULES: Final = (
     ),
     _Rule(
         "Service",
+        lambda spec, _: spec.get("externalTrafficPolicy") == "Local",
+        "other nodes and their pods also reach its node ports",
+        "To prevent that, give its backends a NetworkPolicy",
+    ),
+    _Rule(
+        "Service",
         lambda _, service: "service.kubernetes.io/service-proxy-name" in labels_of(service),
         "OVN leaves the Service to the proxy that its label names",
         "Check that this proxy runs",

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import itertools
 import json
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
 import msgspec
@@ -30,6 +30,7 @@ _CLOSED_PORT: Final = 9
 """For a pod that declares no port. Its refusal shows that the packets pass."""
 _TRIES: Final = 4
 _SILENT: Final = "no answer"
+_Outcomes = dict[str, dict[str, str]]
 
 
 class Target(msgspec.Struct, frozen=True):
@@ -47,7 +48,7 @@ class Baseline(msgspec.Struct):
     sources: dict[str, list[str]] = {}
     """NAMESPACE/NAME of pods, by node."""
     targets: list[Target] = []
-    outcomes: dict[str, dict[str, str]] = {}
+    outcomes: _Outcomes = {}
 
     @property
     def size(self) -> int:
@@ -154,20 +155,40 @@ async def baseline(cluster: Cluster, outside: Iterable[Target], first_node: str 
         local = _spread((pod for pod in pods if pod["spec"].get("nodeName") == name), _MAX_SOURCES)
         sample.sources[name] = list(map(_path, local))
     sample.outcomes = await _try(cluster, sample)
+    # A round can overflow a server's backlog, or wait for ARP. Such a connection must not seem newly open later.
+    for _ in range(_TRIES - 1):
+        for source, outcomes in (await _try(cluster, sample, only=_silent(sample.outcomes))).items():
+            sample.outcomes[source] |= outcomes
     return sample
 
 
-async def _try(cluster: Cluster, sample: Baseline) -> dict[str, dict[str, str]]:
+def _silent(outcomes: _Outcomes) -> dict[str, list[str]]:
+    return {
+        source: [target for target, outcome in by_target.items() if outcome == _SILENT]
+        for source, by_target in outcomes.items()
+    }
+
+
+async def _try(cluster: Cluster, sample: Baseline, only: Mapping[str, list[str]] | None = None) -> _Outcomes:
+    """Try each target from each source. `only` limits that to some targets, by source."""
     targets = {target.name: (target.address, target.port) for target in sample.targets}
 
-    async def from_node(pod: Json) -> dict[str, dict[str, str]]:
+    async def from_node(pod: Json) -> _Outcomes:
         node = pod["spec"]["nodeName"]
-        request = json.dumps({"node": node, "pods": sample.sources[node], "targets": targets}).encode() + b"\n"
-        return dict(json.loads(await cluster.run(pod, "python3", "-m", "ovnbridge.probe.sample", stdin=request)))
+        request = {"node": node, "pods": sample.sources[node], "targets": targets, "only": only}
+        line = json.dumps(request).encode() + b"\n"
+        return dict(json.loads(await cluster.run(pod, "python3", "-m", "ovnbridge.probe.sample", stdin=line)))
 
     pods = [pod for pod in await probe_pods(cluster) if is_ready(pod) and pod["spec"]["nodeName"] in sample.sources]
     by_node = await switches.on_each(pods, from_node)
     return {source: outcomes for results in by_node.values() for source, outcomes in results.items()}
+
+
+def _differences(before: _Outcomes, after: _Outcomes) -> _Outcomes:
+    return {
+        source: {target: now for target, now in by_target.items() if before.get(source, {}).get(target, now) != now}
+        for source, by_target in after.items()
+    }
 
 
 async def changes(cluster: Cluster, before: Baseline) -> list[str]:
@@ -178,20 +199,16 @@ async def changes(cluster: Cluster, before: Baseline) -> list[str]:
     """
     existing = {one["metadata"]["uid"] for kind in (POD, SERVICE) for one in await cluster.items(kind, "")}
     targets = [target for target in before.targets if not target.owner or target.owner in existing]
-    changed: dict[tuple[str, str], str] = {}
-    for source, outcomes in (await _try(cluster, Baseline(before.sources, targets))).items():
-        for target, outcome in outcomes.items():
-            if outcome != before.outcomes.get(source, {}).get(target, outcome):
-                changed[source, target] = outcome
+    sample = Baseline(before.sources, targets)
+    differences = _differences(before.outcomes, await _try(cluster, sample))
     for _ in range(_TRIES - 1):
-        silent = [pair for pair, outcome in changed.items() if outcome == _SILENT]
-        if not silent:
+        silent = _silent(differences)
+        if not any(silent.values()):
             break
-        again = [target for target in targets if target.name in {name for _, name in silent}]
-        results = await _try(cluster, Baseline(before.sources, again))
-        changed |= {(source, target): results.get(source, {}).get(target, _SILENT) for source, target in silent}
+        for source, outcomes in (await _try(cluster, sample, only=silent)).items():
+            differences[source] |= outcomes
     return [
-        f"{source} to {target}: {before.outcomes[source][target]} before, {outcome} now"
-        for (source, target), outcome in sorted(changed.items())
-        if outcome != before.outcomes[source][target]
+        f"{source} to {target}: {before.outcomes[source][target]} before, {now} now"
+        for source, by_target in sorted(_differences(before.outcomes, differences).items())
+        for target, now in sorted(by_target.items())
     ]
