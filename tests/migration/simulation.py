@@ -18,6 +18,7 @@ import tempfile
 from collections.abc import Callable
 from pathlib import Path
 
+import msgspec
 from ovnbridge_lab.api import ApiServer
 from ovnbridge_lab.kubernetes import RealControlPlane
 
@@ -55,6 +56,8 @@ class Simulation:
         self.unpullable = set()
         self.closed = set()
         """The names of the targets that the traffic test does not reach."""
+        self.document = None
+        """What `--output json` prints for the last command."""
         self._real = real
         self._sockets = Path(tempfile.mkdtemp(prefix="migrate-"))
         self._stack = contextlib.AsyncExitStack()
@@ -152,6 +155,7 @@ class Simulation:
             result = await values.run(values)
         except InputError as error:
             return 1, str(error)
+        self.document = json.loads(msgspec.json.encode(result.value))
         return result.status, "\n".join(result.lines(result.value))
 
     async def succeeds(self, *words):

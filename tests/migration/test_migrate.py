@@ -67,6 +67,7 @@ async def test_check_changes_nothing_and_fits_a_screen(running):
     assert "Subnet priv: policies and ACLs also apply to connections through a node port" in output
     assert "Vpc blue: it gets a default route to the external gateway" in output
     assert len(output.splitlines()) <= 24
+    assert (running.document["version"], running.document["blockers"]) == ("1.17.0", [])
     values = yaml.safe_load((running.files / "values.yaml").read_text())
     assert values["networking"]["ENABLE_SSL"] is True
     assert values["MASTER_NODES_LABEL"] == "kube-ovn/role=master"
@@ -96,6 +97,7 @@ async def test_a_first_node_then_the_rest_and_back(running):
     for kind, name in ((VLAN, "uplink"), (SECURITY_GROUP, "web")):
         await running.api.patch(kind, "", name, {"metadata": {"finalizers": [FINALIZER, "example.com/other"]}})
     await running.succeeds("rollback")
+    assert running.document["finished"] is True
     for kind, name, left in (
         (VLAN, "uplink", "example.com/other"),
         (SECURITY_GROUP, "web", "example.com/other"),
@@ -261,6 +263,7 @@ async def test_a_changed_connection_is_reported(running):
     status, output = await running.migrate("start")
     assert status == 2
     assert "node node1 to 192.0.2.1:443: open before, no answer now" in output
+    assert "node node1 to 192.0.2.1:443: open before, no answer now" in running.document["changes"]
     assert "app/web" not in output, "a deleted Service is no change of the network"
 
 

@@ -109,7 +109,7 @@ class Poster:
         before = self.api.writes
         for serial in itertools.islice(self._serials, count):
             event = Event("Pod", pod, "Warning", "Why", str(serial))
-            self.events.consider(POD, pod, [event], SimpleNamespace(metadata=SimpleNamespace(uid="u")))
+            self.events.consider(POD, pod, [event], SimpleNamespace(metadata=SimpleNamespace(uid="u", deleting=False)))
         task = asyncio.create_task(self.events.run())
         await until(self.events.idle, "the events are posted")
         task.cancel()

@@ -9,7 +9,7 @@ import pytest
 from ovnbridge.model.crd.codec import convert
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.node import plan
-from tests.support.admission import accepted, judge, review, warned
+from tests.support.admission import accepted, judge, rejected, review, warned
 from tests.support.cluster import Cluster, key_of, namespace, node, pod, settled, subnet, vpc
 from tests.support.everything import made
 from tests.support.scenarios.tenancy import reported
@@ -80,7 +80,7 @@ def test_a_vip_that_pods_only_list_as_an_address_pair_is_deleted_at_once() -> No
     assert not [key for key in cluster.memory.row_keys() if "paired" in str(key)]
 
 
-def test_a_vip_may_be_created_before_its_subnet() -> None:
+def test_a_vip_needs_its_subnet_as_in_kube_ovn() -> None:
     requested = made("Vip", "v", subnet="s")
-    warned(review(judge(), "CREATE", requested), "spec.subnet", "subnet s does not exist")
+    rejected(review(judge(), "CREATE", requested), "spec.subnet", "subnet s does not exist")
     accepted(review(judge(subnet("s", cidrBlock="10.22.0.0/24")), "CREATE", requested))

@@ -268,6 +268,9 @@ def _exchanged_outside(kept: re.Pattern[str], text: str, joins: Mapping[str, str
     return "".join([*parts, _exchanged(text[position:], joins)])
 
 
+_OTHER_FINALIZERS = ("IP", "Vlan", "ProviderNetwork")  # docs/reference/differences.md
+
+
 def _statement(obj: Json, joins: Mapping[str, str]) -> Any:
     """Return what the controller writes on an object, in a comparable form."""
     meta = obj.get("metadata", {})
@@ -277,7 +280,7 @@ def _statement(obj: Json, joins: Mapping[str, str]) -> Any:
             for k, v in (meta.get("annotations") or {}).items()
             if ".kubernetes.io/" in k and "kubectl" not in k and not k.endswith("/vpc_derived")  # services.md
         },
-        "finalizers": (meta.get("finalizers") or []) if obj.get("kind") != "IP" else [],  # differences.md
+        "finalizers": (meta.get("finalizers") or []) if obj.get("kind") not in _OTHER_FINALIZERS else [],
         "labels": meta.get("labels") or {},
     }
     if obj.get("kind") not in ("Node", "Namespace", "Pod"):

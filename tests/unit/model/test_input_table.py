@@ -41,6 +41,11 @@ NO_KEYS = {
     "kubevirt.io/migrationJob",  # the beginning of two listed keys
     "ovnbridge.io/total-",  # the same
     "ovn.kubernetes.io/",
+    # `migrate` and `uninstall` use these on the objects of an installation, which no role reads.
+    *(f"app.kubernetes.io/{name}" for name in ("instance", "managed-by", "name", "part-of")),
+    "kubernetes.io/os",
+    "ovnbridge.io/kept-permissions",
+    "ovnbridge.io/migration-directory",
     *CHANGING_LABELS,  # flow records leave them out of a pod's labels, and name its workload by them
     "kubernetes.io/metadata.name",  # in the selectors that `policy suggest` prints
 }

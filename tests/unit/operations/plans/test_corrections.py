@@ -26,6 +26,7 @@ def test_a_recorded_takeover(tmp_path: Path, capsys: pytest.CaptureFixture[str])
     assert report["summary"]["corrected_once"] == {
         corrections.MEMBERS: 2,
         corrections.ORDER: 1,
+        corrections.PROTECTION: 3,  # the recording's ProviderNetwork and its two Vlans
         corrections.UNSUPPORTED: 2,
     }
     # A database that ovnbridge has written must be correct: there the same difference is drift.
