@@ -22,11 +22,12 @@ _MOUNTS: Final = {
     **dict.fromkeys(("/host/opt/cni/bin", "/opt/cni/bin", "/host/bin"), "plug-ins"),
 }
 """The cleaner's volume for each path at which a container of ovnbridge or Kube-OVN mounts a directory of the host."""
-_AWAIT_KUBE_OVN: Final = (
-    "until { ipset list -t ovn40subnets; ipset list -t ovn60subnets; } 2> /dev/null | grep -q '^References: [1-9]';"
-    " do sleep 1; done"
+_HAS_KUBE_OVNS_RULES: Final = (
+    "{ ipset list -t ovn40subnets; ipset list -t ovn60subnets; } 2> /dev/null | grep -q '^References: [1-9]'"
 )
-"""Ends when a rule uses Kube-OVN's set of subnets. Without the rules of either project, pods would have no egress."""
+"""True when a rule uses Kube-OVN's set of subnets. Without the rules of either project, pods would have no egress."""
+_HAS_OWN_AGENT: Final = "grep -qs '[-]-role=cni' /proc/[0-9]*/cmdline"
+"""True when ovnbridge was installed again. The brackets keep the pattern from matching this command."""
 
 
 def host_directories(workloads: Iterable[Json]) -> dict[str, str]:
@@ -75,7 +76,7 @@ def cleaner(image: str, *options: str, directories: Mapping[str, str] | None = N
     """Return a DaemonSet that cleans each node and then becomes ready. `options` are passed to `uninstall --node`.
 
     `directories` replace the default host directories, by volume name. With `--keep-pods`, a pod first waits for the
-    rules of Kube-OVN's agent.
+    rules of Kube-OVN's agent. If ovnbridge's agent returns instead, nothing is to be cleaned.
     """
     directories = directories or {}
     origin = posixpath.dirname(directories.get("configuration", "/etc/origin/openvswitch"))  # /etc may be read-only
@@ -99,7 +100,8 @@ def cleaner(image: str, *options: str, directories: Mapping[str, str] | None = N
     clean = " ".join(("ovnbridge uninstall --node --cni-conf-dir=/host/net.d --cni-bin-dir=/host/bin", *options))
     steps = [clean, "touch /tmp/clean", "exec sleep infinity"]
     if KEEP_PODS in options:
-        steps.insert(0, _AWAIT_KUBE_OVN)
+        wait = f"until {_HAS_OWN_AGENT} || {_HAS_KUBE_OVNS_RULES}; do sleep 1; done"
+        steps[:1] = [wait, f"{{ {_HAS_OWN_AGENT} || {clean}; }}"]
     container = {
         "name": "clean",
         "image": image,
@@ -107,7 +109,7 @@ def cleaner(image: str, *options: str, directories: Mapping[str, str] | None = N
         "readinessProbe": {"exec": {"command": ["test", "-e", "/tmp/clean"]}, "periodSeconds": 1},
         "volumeMounts": [{"name": name, "mountPath": path} for name, path in inside.items()],
     }
-    return node_daemon(CLEANER, container, places)
+    return node_daemon(CLEANER, container, places, hostPID=KEEP_PODS in options)
 
 
 async def wait_until_ready(cluster: Cluster, name: str, goal: str) -> None:
