@@ -172,7 +172,11 @@ async def test_a_session_recovers_if_its_port_has_moved_without_the_controller(l
         await controller.start()
     await until(lambda: session_is("up"), "the session is up again", 2 * PATIENCE)
     await expect(lab, "blue/db", OUTSIDE[0], [public(20)[0]])
-    assert all('prohibit modification of table \\"BFD' in line for line in complaints.unreported())
+    assert_only_statuses_were_rejected()
+
+
+def assert_only_statuses_were_rejected():
+    assert [line for line in complaints.unreported() if 'prohibit modification of table \\"BFD' not in line] == []
 
 
 async def set_uplink(lab, node, *, connected):
@@ -188,6 +192,11 @@ async def test_egress_returns_through_whichever_node_gets_its_uplink_back(lab, e
 
     async def session_is_up():
         return await lab.nbctl("--bare", "--columns=dst_ip", "find", "BFD", "status=up")
+
+    async def session_names(node):
+        if not lab.options.supervised:  # only RBAC needs the name
+            return True
+        return (await lab.sbctl("--bare", "--columns=chassis_name", "list", "BFD")).split() == [node]
 
     async with background(lab, "fabric", sys.executable, str(BFD_PEER), "172.31.0.1"):
         await edits.apply(vpc("blue", enableBfd=True))
@@ -206,6 +215,9 @@ async def test_egress_returns_through_whichever_node_gets_its_uplink_back(lab, e
             await condition(lab, "vpc", "blue", True, "ExternalGateway")
             await expect(lab, "blue/db", OUTSIDE[0], [public(20)[0]])
             assert await active_node(lab, "blue-external") == working
+            await until(lambda: session_names(working), f"{working} may write the session's status", PATIENCE)
         finally:
             for node in (standby, active):
                 await set_uplink(lab, node, connected=True)
+    # The controller can name a node only after its claim of the port. A status that is written in between is rejected.
+    assert_only_statuses_were_rejected()

@@ -19,7 +19,8 @@ _LOG_QUERY: Final = {"sinceSeconds": str(_MINUTES * 60), "tailLines": "1000"}
 _AT_ONCE: Final = 32
 _DENIAL: Final = re.compile(r'RBAC rules for client .* prohibit .* table \\?"(\w+)')
 _ACTIONS: Final = {
-    "BFD": "check that kube-ovn-controller runs: it names the node that may write a session's status",
+    "BFD": "check that kube-ovn-controller runs: it names the node that may write a session's status."
+    " It repairs a rejection during a fail-over by itself",
     "Service_Monitor": "check that kube-ovn-controller runs: it names the node that may write a health check's status",
     "Chassis": "if the node was renamed, delete its chassis with `kubectl ko sbctl chassis-del`",
 }
