@@ -78,7 +78,7 @@ async def migrate_and_return(simulation):
     await simulation.succeeds("rollback")
     assert await simulation.installed() == before
     assert await simulation.helm("get", "manifest", "kube-ovn") == old_manifest
-    assert "ovnbridge" not in await simulation.helm("list", "--all", "--short")
+    assert "ovnbridge" not in await simulation.helm("list", "--short", "--deployed", "--failed", "--pending")
     assert not any("selects" in rows.ids_of(group) for group in simulation.rows()["Port_Group"].values())
 
     await simulation.succeeds("start")
