@@ -118,6 +118,7 @@ class Switch:
 
     def connect_gateway(self) -> None:
         """A namespace on br-int with the gateway addresses; br-int forwards like a switch."""
+        until((self.directory / "br-int.mgmt").exists)  # ovs-vswitchd opens it after the database has the bridge
         run("ovs-ofctl", "add-flow", f"unix:{self.directory}/br-int.mgmt", "actions=NORMAL")
         self.vsctl("--may-exist", "add-port", "br-int", "gw0", "--", "set", "interface", "gw0", "type=internal")
         with suppress(AssertionError):
