@@ -37,7 +37,7 @@ class Disputes(Generic[U]):
 
     def __init__(self, origin: Callable[[U], Origin]) -> None:
         self.is_written: Callable[[Row], bool] = lambda _: False
-        """Returns whether the database has this version of a row. Whoever has a replica sets it."""
+        """Returns whether the database has this version of a row. The owner of the replica sets it."""
         self.owners: dict[tuple[str, Key], U] = {}
         self.events: dict[tuple[str, str], list[Event]] = {}
         """The events of the objects that did not get a row, by kind and key, as of the last `report`."""

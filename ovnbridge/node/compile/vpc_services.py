@@ -1,8 +1,8 @@
 """Rejects connections through this node to the Services of custom VPCs.
 
 The node has no route into such a VPC. If it translated a node port or a Service's address to a pod's address, the
-packet would reach whoever has that address in the default VPC or on the physical network. The rules here run before
-any translation, so they also stop kube-proxy's.
+packet would reach the pod or host with that address in the default VPC or on the physical network. The rules run
+before any translation, so they also stop kube-proxy's.
 """
 
 from __future__ import annotations

@@ -31,6 +31,11 @@ def identity(manifest: Mapping[str, Any]) -> tuple[str, str, str]:
     return manifest["kind"], manifest["metadata"].get("namespace") or "", name_of(manifest)
 
 
+def key_of(manifest: Mapping[str, Any]) -> str:
+    """Return NAMESPACE/NAME, or the name of an object without a namespace."""
+    return "/".join(filter(None, identity(manifest)[1:]))
+
+
 def title(manifest: Mapping[str, Any]) -> str:
     """Return an object's kind and name, for a message."""
     return f"{manifest['kind']} {name_of(manifest)}"

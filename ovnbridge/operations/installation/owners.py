@@ -21,7 +21,7 @@ import yaml
 from ovnbridge.kube.connection import ApiError
 from ovnbridge.model.resource import CUSTOM_RESOURCE_DEFINITION, NAMESPACE, Resource
 from ovnbridge.operations.installation import parts
-from ovnbridge.operations.installation.cluster import Cluster, Json, annotations_of, labels_of, name_of
+from ovnbridge.operations.installation.cluster import Cluster, Json, annotations_of, key_of, labels_of, name_of
 from ovnbridge.operations.installation.parts import Installation
 
 _FLUX: Final = {"HelmRelease": "helm.toolkit.fluxcd.io", "Kustomization": "kustomize.toolkit.fluxcd.io"}
@@ -108,17 +108,13 @@ def resource_defined_by(definition: Json) -> Resource:
     return Resource(spec["group"], version, names["plural"], names["kind"], spec["scope"] == "Namespaced")
 
 
-def _path(manifest: Json) -> str:
-    return f"{manifest['metadata']['namespace']}/{name_of(manifest)}"
-
-
 async def _flux_objects(cluster: Cluster, managed: list[Json]) -> list[GitOps]:
     found: list[GitOps] = []
     for kind, group in _FLUX.items():
         marked = [labels for labels in map(labels_of, managed) if f"{group}/name" in labels]
         paths = sorted({f"{labels.get(f'{group}/namespace')}/{labels[f'{group}/name']}" for labels in marked})
         if paths:
-            by_path = {_path(one): one for one in await _all_of(cluster, group, f"{kind.lower()}s")}
+            by_path = {key_of(one): one for one in await _all_of(cluster, group, f"{kind.lower()}s")}
             found += [GitOps(kind, path, by_path.get(path)) for path in paths]
     return found
 
@@ -131,7 +127,7 @@ async def _applications(cluster: Cluster, managed: list[Json]) -> list[GitOps]:
     by_name: dict[str, Json] = {}
     for application in await _all_of(cluster, "argoproj.io", "applications"):
         by_name[name_of(application)] = application
-        by_name[_path(application).replace("/", "_")] = application  # one outside Argo CD's own namespace
+        by_name[key_of(application).replace("/", "_")] = application  # one outside Argo CD's own namespace
     names = (certain | (possible & by_name.keys())) - {""}
     return [GitOps("Application", name, by_name.get(name)) for name in sorted(names)]
 

@@ -252,3 +252,8 @@ async def unready(cluster: Cluster, *parts: Part, node: str = "") -> list[str]:
     if not pods:
         return [f"{parts[0][1]} has no pod{f' on {node}' if node else ''}"]
     return [state_of(pod) for pod in pods if not is_ready(pod)]
+
+
+async def unready_control_plane(cluster: Cluster) -> list[str]:
+    """Describe what keeps the databases and the controller from running. Each needs a pod of its own."""
+    return [*await unready(cluster, *CENTRAL), *await unready(cluster, CONTROLLER)]

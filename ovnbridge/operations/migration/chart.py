@@ -145,7 +145,7 @@ async def rejections(cluster: Cluster, objects: Iterable[Json]) -> list[str]:
     problems = []
     for manifest in objects:
         trial = manifest
-        if is_workload(manifest):  # it will be created anew, so the old selector does not matter
+        if is_workload(manifest):  # it will be recreated, so the old selector does not matter
             trial = {**manifest, "metadata": {**manifest["metadata"], "name": f"{name_of(manifest)}-trial"}}
         try:
             await cluster.put(trial, dry_run=True)

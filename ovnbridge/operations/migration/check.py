@@ -204,11 +204,12 @@ async def _plan(cluster: Cluster, found: Survey, flags: list[str]) -> None:
         sb.write_bytes(found.backups["sb"])
         state, notes = await from_files(dump, nb, sb)
     run = await dry_run(state, compile_options(settings))
-    report = PlanReport(state, run, notes, obstacles.of_flags(settings))
+    unsupported_flags = list(obstacles.of_flags(settings))
+    report = PlanReport(state, run, notes, unsupported_flags)
     verdict.blockers += [f"ovnbridge cannot read {problem}. Correct or delete it." for problem in notes.problems]
     if pods := differences.disconnected_pods(run, objects["Pod"]):
         verdict.blockers.append(f"Pod {abridged(pods)} would lose its address. The plan says why.")
-    unsupported = [*obstacles.of_flags(settings), *obstacles.of_objects(state)]
+    unsupported = [*unsupported_flags, *obstacles.of_objects(state)]
     verdict.differences += differences.of_dry_run(state, run)
     verdict.differences += differences.of_obstacles(one for one in unsupported if one.kind != "ConfigMap")
     verdict.differences += differences.of_objects(objects)

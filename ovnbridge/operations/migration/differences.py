@@ -18,7 +18,7 @@ from ovnbridge.model.names import ROUTED_FROM_NODES, abridged, annotation
 from ovnbridge.model.unsupported import REASON
 from ovnbridge.operations.dry_run import DryRun
 from ovnbridge.operations.formatting import key_text
-from ovnbridge.operations.installation.cluster import Json, annotations_of, identity, labels_of
+from ovnbridge.operations.installation.cluster import Json, annotations_of, identity, key_of, labels_of
 from ovnbridge.operations.obstacles import Obstacle
 
 
@@ -138,22 +138,18 @@ _RULES: Final = (
 )
 
 
-def _key(manifest: Json) -> str:
-    return "/".join(filter(None, identity(manifest)[1:]))
-
-
 def of_objects(objects: Mapping[str, list[Json]]) -> Iterator[Difference]:
     """Yield the differences that follow from fields. `objects` has the cluster's objects by kind."""
     for rule in _RULES:
         affected = [one for one in objects.get(rule.kind, ()) if rule.applies(one.get("spec") or {}, one)]
         if affected:
-            yield Difference(rule.kind, tuple(map(_key, affected)), rule.effect, rule.advice)
-    custom = {_key(vpc) for vpc in objects.get("Vpc", ()) if not _is_default_vpc(vpc)}
+            yield Difference(rule.kind, tuple(map(key_of, affected)), rule.effect, rule.advice)
+    custom = {key_of(vpc) for vpc in objects.get("Vpc", ()) if not _is_default_vpc(vpc)}
     served = [one for one in objects.get("Service", ()) if one["spec"].get("clusterIP") != "None"]
     if services := [one for one in served if annotations_of(one).get(annotation("vpc")) in custom]:
         effect = "nodes reject connections to a Service of a custom VPC"
         advice = f"If they have routes to its Subnet, annotate that with {ROUTED_FROM_NODES}=true"
-        yield Difference("Service", tuple(map(_key, services)), effect, advice)
+        yield Difference("Service", tuple(map(key_of, services)), effect, advice)
 
 
 def of_obstacles(obstacles: Iterable[Obstacle]) -> Iterator[Difference]:
@@ -187,7 +183,7 @@ def of_dry_run(state: ControllerState, run: DryRun) -> Iterator[Difference]:
 
 def disconnected_pods(run: DryRun, pods: Iterable[Json]) -> list[str]:
     """Return the running pods that would lose their port or get another address."""
-    running = {_key(pod): pod for pod in pods if pod.get("status", {}).get("phase") == "Running"}
+    running = {key_of(pod): pod for pod in pods if pod.get("status", {}).get("phase") == "Running"}
     affected = set()
     deleted = {row for row, change in run.changes if isinstance(change, Delete)}
     deleted -= {row for row, change in run.changes if isinstance(change, Insert)}

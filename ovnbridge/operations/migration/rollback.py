@@ -171,10 +171,7 @@ class Rollback:
         for workload in filter(chart.is_workload, self._kube_ovn.objects):
             await self._restore(nodes.held(workload) if workload is switch else workload)
 
-        async def unready() -> list[str]:
-            return [*await parts.unready(cluster, *parts.CENTRAL), *await parts.unready(cluster, parts.CONTROLLER)]
-
-        await cluster.wait("Kube-OVN's databases and controller run", unready)
+        await cluster.wait("Kube-OVN's databases and controller run", lambda: parts.unready_control_plane(cluster))
         await cluster.wait("Kube-OVN enforces every NetworkPolicy", self._unenforced_policies)
         await databases.transact(cluster, rows.disguised_leftovers(await northbound(cluster)))
         await databases.wait_for_northd(cluster)

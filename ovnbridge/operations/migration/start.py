@@ -198,13 +198,10 @@ class Start:
     async def _wait_for_controller(self) -> None:
         cluster = self._cluster
 
-        async def unready() -> list[str]:
-            return [*await parts.unready(cluster, *parts.CENTRAL), *await parts.unready(cluster, parts.CONTROLLER)]
-
         async def pending_rows() -> list[str]:
             pods = list(filter(is_ready, await parts.pods_of(cluster, parts.CONTROLLER)))
             if not pods:
-                return await unready()
+                return await parts.unready_control_plane(cluster)
             try:
                 plan = await cluster.run(pods[0], "ovnbridge", "plan", "--output=json")
             except CommandFailed as error:  # the status is 2 while anything is pending, also outside NB
@@ -214,7 +211,7 @@ class Start:
             owners = {row["owner"] for row in json.loads(plan)["operations"] if row["target"] == "northbound"}
             return [f"`kubectl ko plan` has rows of {abridged(sorted(owners))}"] if owners else []
 
-        await cluster.wait("the databases and the controller run", unready)
+        await cluster.wait("the databases and the controller run", lambda: parts.unready_control_plane(cluster))
         await cluster.wait("NB has ovnbridge's rows", pending_rows)
         await databases.wait_for_northd(cluster)
 

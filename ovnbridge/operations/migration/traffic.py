@@ -16,7 +16,7 @@ import msgspec
 
 from ovnbridge.model.resource import DAEMON_SET, NODE, POD, SERVICE
 from ovnbridge.operations.installation import cleaner, parts, switches
-from ovnbridge.operations.installation.cluster import Cluster, Json, annotations_of, identity, is_ready, name_of
+from ovnbridge.operations.installation.cluster import Cluster, Json, annotations_of, identity, is_ready, key_of, name_of
 
 PROBE: Final = "ovnbridge-migration"
 DIRECTORY: Final = "ovnbridge.io/migration-directory"
@@ -108,10 +108,6 @@ def _spread(objects: Iterable[Json], limit: int) -> list[Json]:
     return list(itertools.islice(filter(None, itertools.chain.from_iterable(rounds)), limit))
 
 
-def _path(manifest: Json) -> str:
-    return "/".join(identity(manifest)[1:])
-
-
 def _tcp_ports(ports: Iterable[Json] | None) -> list[Json]:
     return [port for port in ports or () if port.get("protocol", "TCP") == "TCP"]
 
@@ -121,7 +117,7 @@ def _pod_targets(pods: list[Json]) -> Iterator[Target]:
         declared = [port for container in pod["spec"]["containers"] for port in _tcp_ports(container.get("ports"))]
         port = declared[0]["containerPort"] if declared else _CLOSED_PORT
         for entry in pod["status"].get("podIPs", ()):
-            yield Target(f"pod {_path(pod)} ({entry['ip']} port {port})", entry["ip"], port, pod["metadata"]["uid"])
+            yield Target(f"pod {key_of(pod)} ({entry['ip']} port {port})", entry["ip"], port, pod["metadata"]["uid"])
 
 
 def _service_targets(services: list[Json], node: Json) -> Iterator[Target]:
@@ -131,12 +127,14 @@ def _service_targets(services: list[Json], node: Json) -> Iterator[Target]:
     for service in _spread(served, _MAX_TARGETS):
         port = _tcp_ports(service["spec"]["ports"])[0]["port"]
         for address in service["spec"].get("clusterIPs", ()):
-            yield Target(f"Service {_path(service)} ({address} port {port})", address, port, service["metadata"]["uid"])
+            yield Target(
+                f"Service {key_of(service)} ({address} port {port})", address, port, service["metadata"]["uid"]
+            )
     addresses = [entry["address"] for entry in node["status"].get("addresses", ()) if entry["type"] == "InternalIP"]
     published = [service for service in served if "nodePort" in _tcp_ports(service["spec"]["ports"])[0]]
     for service in _spread(published, _MAX_TARGETS) if addresses else ():
         port = _tcp_ports(service["spec"]["ports"])[0]["nodePort"]
-        name = f"node port {port} of Service {_path(service)} on {name_of(node)}"
+        name = f"node port {port} of Service {key_of(service)} on {name_of(node)}"
         yield Target(name, addresses[0], port, service["metadata"]["uid"])
 
 
@@ -153,7 +151,7 @@ async def baseline(cluster: Cluster, outside: Iterable[Target], first_node: str 
     sample = Baseline(targets=[*_pod_targets(pods), *_service_targets(services, nodes[0]), *outside])
     for name in map(name_of, nodes[:_MAX_NODES]):
         local = _spread((pod for pod in pods if pod["spec"].get("nodeName") == name), _MAX_SOURCES)
-        sample.sources[name] = list(map(_path, local))
+        sample.sources[name] = list(map(key_of, local))
     sample.outcomes = await _try(cluster, sample)
     # A round can overflow a server's backlog, or wait for ARP. Such a connection must not seem newly open later.
     for _ in range(_TRIES - 1):
