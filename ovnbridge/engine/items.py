@@ -97,11 +97,15 @@ class Status(msgspec.Struct, frozen=True, gc=False):
 
 
 class Object(msgspec.Struct, frozen=True, gc=False):
-    """An object that must exist. It is created if missing, and this item never updates it."""
+    """An object that must exist. It is created if missing, and this item never updates it.
+
+    With `delay`, the writer creates it only after it has been missing for that many seconds.
+    """
 
     kind: str
     key: str
     body: Mapping[str, Any]
+    delay: float = 0.0
 
 
 class Absent(msgspec.Struct, frozen=True, gc=False):

@@ -19,7 +19,7 @@ from typing import Any
 
 import msgspec
 
-from ovnbridge.engine.items import Event, ObjectItem, Status
+from ovnbridge.engine.items import Event, Object, ObjectItem, Status
 from ovnbridge.kube._pruned import PrunedFields
 from ovnbridge.kube.connection import PATCH_TYPES, ApiError, Connection, delete_options, encode, object_path
 from ovnbridge.kube.events import EventPoster
@@ -109,6 +109,8 @@ class Writer:
         self._pruned = PrunedFields()
         self._exists: set[ObjectKey] = set()
         self._deleted: OrderedDict[ObjectKey, str] = OrderedDict()
+        self._delayed: set[ObjectKey] = set()
+        """The objects whose creation has waited for `Object.delay`."""
         self._outage = Backoff(first=0.2, longest=10.0)
         self._tasks: asyncio.TaskGroup | None = None
         self._active = 0
@@ -282,12 +284,27 @@ class Writer:
                 if self._plan(kind, key, refusal.now) == refusal.writes:
                     self._lanes.still_refused(entry, asyncio.get_running_loop().time())
                     return None
+            if started is not None and self._creation_is_delayed(entry, writes, started):
+                return None
             if writes and started is not None and self._postponed(entry, started):
                 return None
         except PlanError as error:
             self._rejected(entry, Refusal((), now), ApiError(0, "PlanFailed", str(error)))
             return None
         return writes
+
+    def _creation_is_delayed(self, entry: Entry, writes: Sequence[Write], now: float) -> bool:
+        """Postpone the creation of an object with a `delay` once, and return whether it was postponed."""
+        if entry.key in self._delayed:
+            self._delayed.remove(entry.key)
+            return False
+        if not writes or writes[0].verb != "create":
+            return False
+        delay = max((item.delay for item in self._desired.items(*entry.key) if isinstance(item, Object)), default=0)
+        if delay:
+            self._delayed.add(entry.key)
+            self._lanes.postpone(entry, now + delay)
+        return bool(delay)
 
     def _postponed(self, entry: Entry, now: float) -> bool:
         """Postpone the object if its writes repeat (`repeats.py`), and return whether it was postponed."""

@@ -528,6 +528,26 @@ async def test_an_object_deleted_before_the_reply_to_its_creation_is_created_aga
         assert await connection.get(CONFIG_MAP, "default", "c")
 
 
+async def test_an_object_with_a_delay_stays_away_after_each_deletion(connection: Connection, start: Start) -> None:
+    loop = asyncio.get_running_loop()
+    body = {"metadata": {"name": "c", "namespace": "default"}}
+    async with start((CONFIG_MAP, ConfigMap), watched={"ConfigMap"}) as rig:
+        await connection.create(CONFIG_MAP, "default", body)
+        await until(lambda: rig.table.get("ConfigMap", "default/c"))
+        rig.want(Object("ConfigMap", "default/c", body, delay=0.3))
+        for round_number in (1, 2):
+            await rig.settled()
+            deleted_at = loop.time()
+            await connection.delete(CONFIG_MAP, "default", "c")
+
+            def is_created(count=round_number):
+                rig.writer.touch("ConfigMap", "default/c")
+                return rig.writer.stats.requests["create", "ConfigMap"] == count
+
+            await until(is_created)
+            assert loop.time() - deleted_at >= 0.3
+
+
 async def test_an_object_of_a_kind_that_is_not_cached_is_created_once(
     server: ApiServer, connection: Connection, start: Start
 ) -> None:

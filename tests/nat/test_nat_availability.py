@@ -72,6 +72,22 @@ async def test_a_restart_of_the_controller_writes_nothing_and_loses_no_packet(la
     assert await until(settled, timeout=PATIENCE) == before
 
 
+async def test_the_deleted_eip_of_a_router_port_stays_away_for_a_while_and_no_packet_is_lost(lab):
+    """Scripts for Kube-OVN delete it before the Vpc, and poll its name every two seconds."""
+    await expect(lab, "blue/db", OUTSIDE[0], [public(20)[0]])
+    address = (await status(lab, "ovn-eip", "blue-external"))["v4Ip"]
+
+    async def present_address():
+        return await lab.kubectl("get", "ovn-eip", "blue-external", "--ignore-not-found", "-ojsonpath={.status.v4Ip}")
+
+    async with pinging(lab, "blue/db", OUTSIDE[0]) as answered:
+        await lab.kubectl("delete", "ovn-eip", "blue-external")
+        await asyncio.sleep(2)
+        assert await present_address() == ""
+        assert await until(present_address, "the OvnEip is back", PATIENCE + 10) == address
+    assert set(answered) == set(range(min(answered), max(answered) + 1))
+
+
 async def test_ecmp_uses_the_nodes_that_answer_bfd(lab, edits):
     await edits.apply(*NEXT_HOPS, inside("blue", enableEcmp=True), vpc("blue", enableBfd=True))
 

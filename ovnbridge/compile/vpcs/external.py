@@ -58,6 +58,8 @@ CREATED_FOR: Final = "ovnbridge.io/created-for-vpc"
 CONDITION: Final = "ExternalGateway"
 _UNUSED_TABLE: Final = "bfd_restart"
 """A route table of no port. Its route makes OVN run a BFD session that no other route refers to."""
+_RECREATION_SECONDS: Final = 10.0
+"""How long the deleted OvnEip of an existing port stays away. Scripts delete it before its Vpc, and poll its name."""
 _MANY_ROUTERS: Final = 100
 """With more routers on a switch, flooding an ARP request to all of them nears Open vSwitch's limit of resubmits."""
 
@@ -139,7 +141,8 @@ def external_ports(reader: Reader, vpc: Vpc) -> Iterator[Item]:
         config = config_of_port(reader, router, subnet)
         allocates = reader.query(described, subnet) is not None and not reader.query(closing, subnet)
         if allocates and (config is None or not (config.networks or config.faults)):
-            yield Object("OvnEip", name, _eip_body(reader, name, router, subnet))
+            delay = _RECREATION_SECONDS if reader.get(NETWORKS, name) else 0.0
+            yield Object("OvnEip", name, _eip_body(reader, name, router, subnet), delay)
         is_watched = subnet == opts.external_gateway_switch and wants_bfd(vpc, opts)
         watched = reader.query(gateway_session_of, router) if is_watched else None
         if isinstance(port, Attachment):
