@@ -56,6 +56,12 @@ def select(templates: Iterable[str], kinds: Collection[str], *arguments: str) ->
     return "".join(f"---\n{one}" for one in documents if any(f"\nkind: {kind}\n" in one for kind in kinds))
 
 
+def plain_manifest() -> str:
+    """Render all objects. The ConfigMaps that users edit have no values, because `kubectl apply` would reset them."""
+    settings = r"(^  name: ovn-vpc-nat(?:-gw)?-config\n  namespace: .*\n)(?:  annotations: .*\n)?data:\n(?:  .*\n)+"
+    return re.sub(settings, r"\1", render(), flags=re.MULTILINE)
+
+
 def roles_beside_kube_ovn() -> str:
     """Render the roles and bindings of the controller and the agent, with a prefix before their names."""
     text = select(("controller", "cni"), [kind for kind in RBAC_KINDS if kind != "ServiceAccount"])
@@ -64,7 +70,7 @@ def roles_beside_kube_ovn() -> str:
 
 
 FILES: Final[dict[str, Callable[[], str]]] = {
-    "ovnbridge.yaml": render,
+    "ovnbridge.yaml": plain_manifest,
     "rbac.yaml": lambda: RBAC + select(("controller", "cni"), RBAC_KINDS),
     "rbac-beside-kube-ovn.yaml": lambda: BESIDE + roles_beside_kube_ovn(),
     "webhook.yaml": lambda: (

@@ -102,12 +102,9 @@ def has_replicas_of_kube_ovn(gateway: Any) -> bool:
     return bool(gateway.spec.replicas > 1 and gateway.status.workload.kind == "Deployment")
 
 
-def _has_unused_nat_settings(config: Any, context: Any) -> bool:
-    if config.metadata.name != "ovn-vpc-nat-config":
-        return False
-    used = ("natGwNamePrefix", "nodeSelector")
-    unused = {key: value for key, value in (config.data or {}).items() if key not in used}
-    return unused not in ({}, {"image": context.image()})
+def _has_unused_nat_settings(config: Any, _: Any) -> bool:
+    used = {"image", "natGwNamePrefix", "nodeSelector"}
+    return config.metadata.name == "ovn-vpc-nat-config" and not used.issuperset(config.data or ())
 
 
 def _configures_router(spec: Any) -> bool:
@@ -153,7 +150,7 @@ SETTINGS: Final = (
     Setting(
         "ConfigMap",
         "ovn-vpc-nat-config",
-        "only natGwNamePrefix and nodeSelector are used; gateway pods run the image of --image",
+        "only image, natGwNamePrefix and nodeSelector are used",
         "Remove the other keys",
         _has_unused_nat_settings,
     ),

@@ -35,3 +35,13 @@ def test_the_defaults_of_a_release_render_what_todays_defaults_do(defaults, tmp_
         role = container["command"][1].removeprefix("--role=")
         _, unknown = parse(roles[role].load().flags, container["args"], prog=role)
         assert unknown == [], role
+
+
+@pytest.mark.parametrize(("release", "has_balancers"), [("e32779c2", False), ("289ed1ae", True)])
+def test_chaining_keeps_the_load_balancers_as_the_release_had_them(release, has_balancers, tmp_path):
+    """Release 0.2.0 ignored ENABLE_LB=true with chaining, and had it as its default."""
+    chart = Chart(tmp_path)
+    shutil.copy(Path(__file__).parent / f"data/values-{release}.yaml", chart.path / "values.yaml")
+    rendered = chart.render({"ovnbridge": {"cniChaining": "cilium"}, "func": {"ENABLE_LB": True}})
+    assert ("--enable-lb=true" in rendered.arguments("kube-ovn-controller")) == has_balancers
+    assert any("ENABLE_LB=true has no effect" in warning for warning in rendered.warnings) != has_balancers

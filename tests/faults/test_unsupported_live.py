@@ -11,7 +11,7 @@ async def test_events_conditions_and_plan() -> None:
     async with Harness() as harness:
         harness._end_controller()  # as in a takeover, the objects are older than the controller
         meta = {"name": "ovn-vpc-nat-config", "namespace": "kube-system"}
-        config = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": meta, "data": {"image": "a"}}
+        config = {"apiVersion": "v1", "kind": "ConfigMap", "metadata": meta, "data": {"apiNadProvider": "a"}}
         harness.create("", "v1", "configmaps", config)
         vpc = {"kind": "Vpc", "metadata": {"name": "f"}, "spec": {"bfdPort": {"enabled": True, "ip": "10.255.255.255"}}}
         harness.create("kubeovn.io", "v1", "vpcs", {"apiVersion": "kubeovn.io/v1", **vpc})

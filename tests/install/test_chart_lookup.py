@@ -98,3 +98,36 @@ async def test_open_vswitch_keeps_its_image_until_it_changes(tmp_path: Path) -> 
 
         await install(await switch("localhost/ovnbridge:1", f"{release}/4.0.1-1/a"))
         assert images(await switch(new, f"{release}/4.0.1-1/a")) == {new}
+
+
+@pytest.mark.real_kubernetes
+async def test_the_gateways_image_follows_the_chart_unless_somebody_has_set_it(tmp_path: Path) -> None:
+    chart = Chart(tmp_path)
+    async with RealControlPlane(directory=tmp_path / "plane", scheduler=False, controller_manager=False) as plane:
+
+        async def render(image):
+            arguments = ("--dry-run=server", "--take-ownership", "--kubeconfig", plane.kubeconfig_path)
+            return await asyncio.to_thread(chart.render, {"ovnbridge": {"image": image}}, *arguments)
+
+        async def upgrade(image):
+            settings = (await render(image)).find("ovn-vpc-nat-config", "ConfigMap")
+            settings["metadata"]["annotations"]["meta.helm.sh/release-name"] = "ovnbridge"
+            await plane.kubectl("apply", "-f", "-", stdin=json.dumps(settings))
+            return settings["data"]["image"]
+
+        async def patch(body):
+            target = ("-n", "kube-system", "configmap", "ovn-vpc-nat-config")
+            await plane.kubectl("patch", *target, "-p", json.dumps(body))
+
+        assert await upgrade("ovnbridge:1") == "ovnbridge:1"
+        assert await upgrade("ovnbridge:2") == "ovnbridge:2"
+
+        # Release 0.3.0 wrote the controller's image, and no annotation.
+        controller = (await render("ovnbridge:2")).find("kube-ovn-controller")
+        await plane.kubectl("apply", "-f", "-", stdin=json.dumps(controller))
+        await patch({"metadata": {"annotations": {"ovnbridge.io/chart-image": None}}})
+        assert await upgrade("ovnbridge:3") == "ovnbridge:3"
+
+        await patch({"data": {"image": "vpc-nat-gateway:1"}})
+        assert await upgrade("ovnbridge:4") == "vpc-nat-gateway:1"
+        assert await upgrade("ovnbridge:5") == "vpc-nat-gateway:1"

@@ -8,6 +8,7 @@ Translates the values of Kube-OVN's two charts to the keys of values.yaml, and c
         "warnings" list
         "tables" (.Files.Get "files/kube-ovn-values.yaml" | fromYaml)
         "defaults" (.Files.Get "files/defaults.yaml" | fromYaml)) -}}
+  {{- include "values.chaining" . -}}
   {{- include "values.missing" . -}}
   {{- include "modes" . -}}
   {{- include "values.unsupported" . -}}
@@ -28,6 +29,20 @@ Translates the values of Kube-OVN's two charts to the keys of values.yaml, and c
   {{- include "values.tls" . -}}
   {{- if and .Values.namespace (ne (toString .Values.namespace) .Release.Namespace) -}}
     {{- include "warn" (list . (printf "namespace has no effect: the objects are in the release's namespace, %s. Pass --namespace %v to Helm" .Release.Namespace .Values.namespace)) -}}
+  {{- end -}}
+{{- end -}}
+{{- end }}
+
+{{/*
+Until release 0.2.0, cniChaining turned OVN's load balancers off, and the default of ENABLE_LB was true. With
+`--reuse-values` that default stays, and so do the missing keys. The load balancers then stay off, unless they are on.
+*/}}
+{{- define "values.chaining" -}}
+{{- if and .Values.ovnbridge.cniChaining (not (hasKey .Values "installMode")) (eq (toString .Values.func.ENABLE_LB) "true") -}}
+  {{- $controller := lookup "apps/v1" "Deployment" .Release.Namespace "kube-ovn-controller" -}}
+  {{- if not (toJson $controller | contains "--enable-lb=true") -}}
+    {{- $_ := set .Values.func "ENABLE_LB" "auto" -}}
+    {{- include "warn" (list . "func.ENABLE_LB=true has no effect with ovnbridge.cniChaining and the values of release 0.2.0. To turn the load balancers on, pass it with --reset-then-reuse-values") -}}
   {{- end -}}
 {{- end -}}
 {{- end }}

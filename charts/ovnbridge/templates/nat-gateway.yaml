@@ -7,13 +7,23 @@
 {{- $present := lookup "v1" "ConfigMap" $.Release.Namespace $name }}
 {{- if or (not $present) (eq (dig "metadata" "annotations" "meta.helm.sh/release-name" "" $present) $.Release.Name) }}
 {{- $data = merge ($present.data | default dict) $data }}
-{{- if eq $name "ovn-vpc-nat-config" }}{{ $_ := set $data "image" (include "image" $) }}{{ end }}
+{{- $hasImage := eq $name "ovn-vpc-nat-config" }}
+{{- if $hasImage }}
+  {{- /* The image follows the chart, unless somebody else has set it. Release 0.3.0 wrote no annotation. */}}
+  {{- $ownImages := list "" (dig "metadata" "annotations" "ovnbridge.io/chart-image" "" $present) }}
+  {{- $controller := lookup "apps/v1" "Deployment" $.Release.Namespace "kube-ovn-controller" }}
+  {{- range dig "spec" "template" "spec" "containers" list $controller }}{{ $ownImages = append $ownImages .image }}{{ end }}
+  {{- if has (get $data "image") $ownImages }}{{ $_ := set $data "image" (include "image" $) }}{{ end }}
+{{- end }}
 ---
 apiVersion: v1
 kind: ConfigMap
 metadata:
   name: {{ $name }}
   namespace: {{ $.Release.Namespace }}
+  {{- if $hasImage }}
+  annotations: {ovnbridge.io/chart-image: {{ include "image" $ | quote }}}
+  {{- end }}
 data: {{- toYaml $data | nindent 2 }}
 {{- end }}
 {{- end }}

@@ -15,6 +15,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from ovnbridge._gateway.common.restarter import Restarter
+from ovnbridge._gateway.nat import iptables_listing
 from ovnbridge._gateway.nat.sandbox import Sandbox
 from ovnbridge._gateway.nat.watch import Objects, Watch
 from ovnbridge.model._multus import attached_interfaces
@@ -60,6 +61,12 @@ class _Gateway:
     report: Report | None = None
     eips: set[str] = field(default_factory=set)
     released: tuple[str, ...] = ()
+    listing: iptables_listing.Server | None = None
+
+    def stop_listing(self) -> None:
+        if self.listing is not None:
+            self.listing.stop()
+            self.listing = None
 
 
 class NatGateways:
@@ -157,6 +164,8 @@ class NatGateways:
                 gateway.plan = plan
                 gateway.pod = pod
                 self._dirty.add(name)
+        for name in before.keys() - self._gateways.keys():
+            before[name].stop_listing()
 
     def _local_pod(self, plan: Plan) -> Pod | None:
         for number, replica in enumerate(plan.replicas):
@@ -180,9 +189,11 @@ class NatGateways:
         waiting = self._objects.waiting(name)  # The cache can change during `apply`.
         paths = self._namespaces(pod)
         if not paths:
+            gateway.stop_listing()
             self._dirty.add(name)
             return
         if gateway.sandbox is None or gateway.sandbox.path != paths[0]:
+            gateway.stop_listing()
             gateway.sandbox = Sandbox(paths[0])
         try:
             await self._kernel.run(gateway.sandbox.apply, wanted, outer_interface(pod, plan))
@@ -194,6 +205,7 @@ class NatGateways:
                 log.warning("cannot configure a NAT gateway pod", gateway=name, error=error)
                 gateway.report = report
             return
+        await self._serve_listing(gateway, gateway.sandbox)
         eips = {host for eip in wanted.bindings for host in eip.hosts}
         newest_first = (*sorted(gateway.eips), *gateway.released)
         gateway.released = tuple(host for host in newest_first if host not in eips)[:_MOST_LISTED]
@@ -207,6 +219,17 @@ class NatGateways:
             applied=tuple(waiting[:_MOST_LISTED]),
             released=gateway.released,
         )
+
+    async def _serve_listing(self, gateway: _Gateway, sandbox: Sandbox) -> None:
+        """Let `iptables-save` print the rules that are now in the pod. The gateway also works without that."""
+        rules = sandbox.written
+        if rules is None:
+            return
+        if gateway.listing is not None:
+            gateway.listing.rules = rules
+            return
+        with suppress(*_FAILURES):  # The next repair tries again.
+            gateway.listing = iptables_listing.Server(await self._kernel.run(sandbox.listen), rules)
 
     async def _report(self) -> bool:
         """Annotate the Node. After a restart, a pod keeps its report until the agent has a new one."""

@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from ovnbridge._gateway.common import floating
-from ovnbridge._gateway.nat import connections, kube_ovn, ruleset, table
+from ovnbridge._gateway.nat import connections, iptables_listing, kube_ovn, ruleset, table
 from ovnbridge._gateway.nat.next_hops import NextHops
 from ovnbridge._gateway.nat.wanted import Class, Interfaces, Wanted
 from ovnbridge.model.nat_gateway import SOCKET, ReplicaConfig, ReplicaStatus, Translation, decode, encode
@@ -50,6 +50,16 @@ class Sandbox:
         """Return the packets and bytes of each EIP."""
         with netns.entered(self.path):
             return table.counters()
+
+    def listen(self) -> socket.socket:
+        """Return the socket for `iptables-save` in the pod."""
+        with netns.entered(self.path):
+            return iptables_listing.listen()
+
+    @property
+    def written(self) -> tuple[Wanted, Interfaces] | None:
+        """The source of the last table that `apply` has built."""
+        return None if self._built is None else self._built[:2]
 
     def has_changed(self) -> bool:
         """Repeat the last configuration, which a restarted program lacks. Return whether the answer differs."""

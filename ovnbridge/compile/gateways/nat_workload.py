@@ -12,6 +12,7 @@ from typing import Any, Final
 
 import msgspec
 
+from ovnbridge.compile import _nat_config
 from ovnbridge.compile.deployment import is_owned, owner_reference, workload
 from ovnbridge.compile.gateways.nat_setup import Setup, attachment_of, setup
 from ovnbridge.compile.lease import lease_value, own_lease
@@ -34,6 +35,11 @@ _PLACEMENT: Final = "ovnbridge.io/placement"
 _NODE_LOSS: Final = ("node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable")
 _EVICTION_SECONDS: Final = 10
 _REQUIRED: Final = "requiredDuringSchedulingIgnoredDuringExecution"
+_PATH: Final = {
+    "name": "PATH",
+    "value": "/kube-ovn/nat-gateway-bin:/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin",
+}
+"""The first directory has the `iptables-save` of `_gateway/nat/iptables_listing.py`."""
 
 
 def previous_plan(gateway: VpcNatGateway) -> Plan | None:
@@ -242,6 +248,7 @@ def _runtime_container(reader: Reader, gateway_setup: Setup) -> dict[str, Any]:
         "name": "vpc-nat-gw",
         "image": options(reader).image,
         "command": ["ovnbridge", "--role=nat-gateway"],
+        "env": [_PATH],
         "resources": {"requests": {"cpu": "50m", "memory": "64Mi"}},
         "securityContext": {
             "runAsUser": 0,
@@ -253,10 +260,12 @@ def _runtime_container(reader: Reader, gateway_setup: Setup) -> dict[str, Any]:
 
 
 def _idle_container(reader: Reader) -> dict[str, Any]:
+    """Return the container of a pod without a program. Any image with `sleep` will do."""
     return {
         "name": "vpc-nat-gw",
-        "image": options(reader).image,
+        "image": _nat_config.setting(reader, _nat_config.SETTINGS, "image").strip() or options(reader).image,
         "command": ["sleep", "infinity"],
+        "env": [_PATH],
         "resources": {"requests": {"cpu": "1m", "memory": "8Mi"}},
         "securityContext": {
             "runAsNonRoot": True,

@@ -51,7 +51,7 @@ RESERVED = merged(fields.RESERVED, {"spec": {"v4IpAddress": "10.18.0.7"}})
 NETWORK = obj("ProviderNetwork", spec={"defaultInterface": "eth1"})
 EXAMPLES: dict[tuple[str, str], tuple[Json, ...]] = {
     ("ConfigMap", "ovn-vpc-nat-config"): (
-        obj("ConfigMap", "ovn-vpc-nat-config", metadata={"namespace": "kube-system"}, data={"image": "a"}),
+        obj("ConfigMap", "ovn-vpc-nat-config", metadata={"namespace": "kube-system"}, data={"apiNadProvider": "a"}),
     ),
     **{
         ("VpcNatGateway", f"spec.{name}"): (obj("VpcNatGateway", spec={name: value}),)

@@ -159,6 +159,12 @@ def test_the_config_maps_are_read_in_the_controllers_namespace() -> None:
     assert "set enable-vpc-nat-gw to true" in problem(cluster, *GATEWAY)
 
 
+@pytest.mark.parametrize(("replicas", "image"), [(1, "chosen:1"), (2, "ovnbridge:1")])
+def test_the_image_of_the_config_map_is_for_pods_that_run_no_program(replicas, image) -> None:
+    cluster = created(gateway(replicas=replicas), config("ovn-vpc-nat-config", {"image": "chosen:1"}))
+    assert cluster.get(*SET)["spec"]["template"]["spec"]["containers"][0]["image"] == image
+
+
 def test_beside_another_cni_the_interfaces_are_attached_and_found() -> None:
     inner = subnet("own", vpc="v", cidrBlock="10.0.3.0/24", provider="own.kube-system.ovn")
     definition = attachment("kube-system/own", '{"type":"kube-ovn","provider":"own.kube-system.ovn"}')
