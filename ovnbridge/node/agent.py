@@ -265,7 +265,7 @@ class Agent:
         """Remove Kube-OVN's iptables rules after ovnbridge's nftables rules are in place."""
         await self.machine.rules.settled.wait()
         if done := await self.kernel.run(kube_ovn_cleanup.clean):
-            log.info("removed the iptables rules of kube-ovn", what="; ".join(done))
+            log.info("removal of the iptables rules of kube-ovn", what="; ".join(done))
 
     async def _become_ready(self) -> None:
         await self.host.configured.wait()

@@ -7,7 +7,6 @@ in place. Existing connections keep their NAT, and other programs' rules are lef
 from __future__ import annotations
 
 import re
-import shutil
 import subprocess
 from collections.abc import Iterable, Iterator
 from typing import Final
@@ -21,22 +20,29 @@ _KUBE_OVN_RULE: Final = re.compile(r"-j OVN-|--match-set ovn[46]0\S+ |--comment 
 
 def clean() -> list[str]:
     """Remove the rules and ipsets. Return a description of each removal or failure. Blocking."""
-    sets = _run("ipset", "list", "-n")
-    listed = sets.stdout if sets else ""
-    names = [name for name in listed.split() if re.match(r"ovn[46]0", name)]
-    if sets is not None and not names:
-        return []  # skip iptables-save, which is slow with many kube-proxy rules
+    try:
+        names = [name for name in _run("ipset", "list", "-n").split() if re.match(r"ovn[46]0", name)]
+        if not names:
+            return []  # skip iptables-save, which is slow with many kube-proxy rules
+    except OSError:
+        names = []
     done: list[str] = []
+    failed = False
     for program in _programs():
-        saved = _run(f"{program}-save")
-        script = "\n".join(removal((saved.stdout if saved else "").splitlines()))
-        if script:
-            result = _run(f"{program}-restore", "--noflush", "--wait", "5", text=f"{script}\n")
-            problem = "program missing" if result is None else result.stderr.strip()
-            line_count = script.count("\n") + 1
-            done.append(f"{program}: {problem or f'{line_count} lines'}")
+        try:
+            if lines := list(removal(_run(f"{program}-save").splitlines())):
+                _run(f"{program}-restore", "--noflush", "--wait", "5", text="\n".join((*lines, "")))
+                done.append(f"{program}: {len(lines)} lines")
+        except OSError as error:
+            failed = True
+            done.append(f"{program} failed: {error}")
+    if failed:  # The ipsets make the agent's next start try again.
+        return done
     for name in names:
-        _run("ipset", "destroy", name)
+        try:
+            _run("ipset", "destroy", name)
+        except OSError as error:
+            done.append(f"ipset {name} failed: {error}")
     return [*done, f"ipsets: {len(names)}"]
 
 
@@ -68,8 +74,12 @@ def removal(saved: Iterable[str]) -> Iterator[str]:
             yield line
 
 
-def _run(*command: str, text: str = "") -> subprocess.CompletedProcess[str] | None:
-    """Run a program. Return None if it is not installed."""
-    if shutil.which(command[0]) is None:
-        return None
-    return subprocess.run(command, input=text, capture_output=True, text=True, timeout=60, check=False)
+def _run(*command: str, text: str = "") -> str:
+    """Return a program's output. Raises OSError."""
+    try:
+        result = subprocess.run(command, input=text, capture_output=True, text=True, timeout=60, check=False)
+    except subprocess.TimeoutExpired as error:
+        raise OSError(str(error)) from None
+    if result.returncode:
+        raise OSError(result.stderr.strip() or f"exit status {result.returncode}")
+    return result.stdout

@@ -74,3 +74,14 @@ def test_only_its_rules_go(node: None) -> None:
         assert sorted(line for line in saved.splitlines() if line.startswith("-A")) == OTHERS
     assert run("ipset", "list", "-n") == ""
     assert predecessor.clean() == []
+
+
+@pytest.mark.parametrize("program", ["iptables-save", "ip6tables-restore"])
+def test_a_failure_is_reported_and_the_next_call_finishes(node: None, tmp_path, monkeypatch, program) -> None:
+    (tmp_path / program).write_text("#!/bin/sh\necho 'another program holds the lock' >&2\nexit 4\n")
+    (tmp_path / program).chmod(0o755)
+    with monkeypatch.context() as patch:
+        patch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
+        assert f"{program.partition('-')[0]} failed: another program holds the lock" in predecessor.clean()
+    assert predecessor.clean()[-1] == "ipsets: 4"
+    assert "OVN" not in run("iptables-save") + run("ip6tables-save") + run("ipset", "list", "-n").upper()
