@@ -15,6 +15,7 @@ from cluster_harness import STANDARD_LAYOUT, Cluster, lab_options, settle
 from tests.support import manifests
 from tests.support.labs import chart_lab
 from tests.support.waiting import until
+from tests.support.web_server import WEB_SERVER
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
@@ -81,7 +82,7 @@ async def cluster(request: pytest.FixtureRequest) -> AsyncIterator[Cluster]:
 
 
 def pod(name: str, app: str, node: str, **notes: str) -> dict[str, Any]:
-    container = {"command": ["/usr/bin/python3", "-m", "http.server", "8080"]}
+    container = {"command": WEB_SERVER}
     container |= {"ports": [{"name": "http", "containerPort": 8080}]}
     container |= {"readinessProbe": {"httpGet": {"path": "/", "port": 8080}, "periodSeconds": 1}}
     made = {"namespace": "shop", "labels": {"app": app}, "container": container, "terminationGracePeriodSeconds": 0}

@@ -11,12 +11,13 @@ from cluster_harness import settle
 from tests.support import manifests
 from tests.support.labs import chart_lab
 from tests.support.waiting import until
+from tests.support.web_server import WEB_SERVER
 
 pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.features]
 
 NODE1, NODE2, EXTERNAL, SECONDARY = "172.30.0.101", "172.30.0.102", "198.51.100.31", "198.51.100.32"
 SERVER = {
-    "command": ["/usr/bin/python3", "-m", "http.server", "8080"],
+    "command": WEB_SERVER,
     "readinessProbe": {"httpGet": {"path": "/", "port": 8080}, "periodSeconds": 1},
 }
 
