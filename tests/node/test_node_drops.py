@@ -111,6 +111,18 @@ def test_a_client_outside_the_source_ranges_is_dropped(net, f):
 
 
 @both
+def test_the_nodes_own_ports_are_closed_at_an_address_that_it_announces(net, f):
+    net.script(net.pod, f"route add local {BALANCER[f]} dev lo")
+    to_node = Path(net.outside, f.far, net.pod, BALANCER[f])
+    assert to_node.passes(ANY_PORT)
+    become_node(net, balanced(f, "n1", notes={"ovn.kubernetes.io/announced_by": "n1"}))
+    assert Path(net.outside, f.far, net.vpc, BALANCER[f]).passes(80)
+    assert to_node.drops(ANY_PORT)
+    assert to_node.drops(ANY_PORT, None)
+    assert Path(net.outside, f.far, net.pod, f.own).passes(ANY_PORT)
+
+
+@both
 def test_a_node_without_a_local_endpoint_drops_an_external_client(net, f):
     become_node(net, balanced(f, "n2", externalTrafficPolicy="Local"))
     client = Path(net.outside, f.remote, net.vpc, BALANCER[f])

@@ -47,6 +47,7 @@ BUILT_IN: Final[tuple[Feature, ...]] = (
     flow_export.FEATURE,
     nat_gateway.FEATURE,
     node_ports.FEATURE,
+    service_address.FEATURE,
     service_senders.FEATURE,
     underlay_addresses.FEATURE,
     vpc_services.FEATURE,
@@ -54,5 +55,5 @@ BUILT_IN: Final[tuple[Feature, ...]] = (
 
 FEATURES: Final = Features(BUILT_IN)
 """The features that every node runs."""
-WITHOUT_KUBE_PROXY: Final = Features((*BUILT_IN, service.FEATURE, service_address.FEATURE, node_ports.REJECTION))
+WITHOUT_KUBE_PROXY: Final = Features((*BUILT_IN, service.FEATURE, node_ports.REJECTION))
 """The features of a node that replaces kube-proxy."""

@@ -1,35 +1,52 @@
 """Makes this node answer for the load balancer addresses that the controller assigns to it.
 
-`compile/services/external_address.py` chooses the node.
+`compile/services/external_address.py` chooses the node. The kernel treats such an address as its own, so the node's
+daemons would answer there too. The rules of a Service change the destination of its packets, so a connection that still
+has the address on input belongs to no Service, and is dropped.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import Final
 
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader, Unit
-from ovnbridge.model.address import shortest
+from ovnbridge.model.address import family, shortest
 from ovnbridge.model.kernel import LOCAL_ADDRESS
 from ovnbridge.model.kube import Service
 from ovnbridge.model.resource import SERVICE
 from ovnbridge.model.service import ANNOUNCED_BY, balancer_addresses
-from ovnbridge.node.compile.options import options
-from ovnbridge.node.compile.rows import local_address
+from ovnbridge.node.compile.options import OPTIONS, host_addresses, options
+from ovnbridge.node.compile.rows import chain, element, local_address, member, nft_set
+from ovnbridge.node.compile.subnets import FAMILIES
+
+_AFTER_IPVS: Final = "filter input 110"
+"""kube-proxy in IPVS mode takes a Service's packets on input, at the priority 99."""
+
+
+def _rules(reader: Reader, _: str) -> Iterator[Item]:
+    rules = []
+    for ending, word in FAMILIES:
+        yield nft_set(f"announced{ending}", f"typeof {word} daddr;")
+        rules.append(f"{word} daddr @announced{ending} meta l4proto {{ tcp, udp, sctp }} ct state new drop")
+    yield chain("announced", rules, hook=_AFTER_IPVS)
 
 
 def _service(reader: Reader, key: str) -> Iterator[Item]:
     service = reader.get(Service, key)
     if service is None or service.metadata.annotation(ANNOUNCED_BY) != options(reader).node_name:
         return
-    for address in balancer_addresses(service):
-        yield local_address(shortest(address))
+    for address in map(shortest, balancer_addresses(service)):
+        yield local_address(address)
+        if address not in host_addresses(reader):  # A pool that overlaps the nodes must not cut a node off.
+            yield member(f"announced{family(address)}", element(address))
 
 
 FEATURE = Feature(
     name="service-address",
     kinds=(Kind(SERVICE, Service),),
-    units=(Unit("service-address", "Service", _service),),
+    units=(Unit("service-address-rules", OPTIONS, _rules), Unit("service-address", "Service", _service)),
     owns={LOCAL_ADDRESS: lambda row: True},
 )
