@@ -20,6 +20,7 @@ from tests.support import manifests
 from tests.support.attachments import ATTACHMENTS
 from tests.support.labs import chart_lab
 from tests.support.manifests import apply
+from tests.support.pings import PING, lost_none
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
@@ -107,8 +108,8 @@ async def address(lab: Lab, name: str, interface: str) -> str:
 
 
 async def reaches(lab: Lab, name: str, target: str, *options: str) -> None:
-    done = await lab.exec(name, "ping", "-c3", "-i0.2", "-W2", *options, target, check=False)
-    assert " 0% packet loss" in done.stdout, done.stdout
+    done = await lab.exec(name, *PING, *options, target, check=False, timeout=30)
+    assert lost_none(done.stdout), done.stdout
 
 
 async def way(lab: Lab, name: str, target: str) -> str:

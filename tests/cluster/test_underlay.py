@@ -18,6 +18,7 @@ from ovnbridge_lab import Lab
 
 from tests.support.labs import chart_lab
 from tests.support.manifests import apply, custom_resource, pod
+from tests.support.pings import PING, lost_none
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
@@ -150,7 +151,7 @@ async def _there_and_back(lab: Lab, connected: Callable[[bytes], Awaitable[bool]
     while b"listening" not in await seen.stderr.readline():
         pass
     for source, target in (("flat", WIRE), ("flat", HOSTS["node2"]), ("tagged", "172.32.0.1")):
-        assert " 0% packet loss" in (await lab.exec(source, "ping", "-c3", "-i0.2", "-W2", target)).stdout
+        assert lost_none((await lab.exec(source, *PING, target, timeout=30)).stdout)
     assert b"vlan 100, " in (await seen.communicate())[0]
     await lab.kubectl("delete", "pod", "flat", "tagged")
     for kind, names in (("subnet", ("flat", "tagged")), ("vlan", ("v0", "v100")), ("provider-network", ("net1",))):
@@ -257,12 +258,13 @@ async def test_overlay_and_underlay_reach_each_other(lab: Lab) -> None:
     addresses = await interconnected_pods(lab)
     router = await lab.kubectl("get", "subnet", "flat", "-o", "jsonpath={.status.u2oInterconnectionIP}")
     await lab.node_exec("fabric", "ip", "route", "add", "10.16.0.0/16", "via", router)
-    ping = ("ping", "-c5", "-i0.1", "-W2")
     for source in addresses:
         for target, ip in addresses.items():
-            output = (await lab.exec(source, *ping, ip, check=False)).stdout
-            assert "5 received, 0%" in output, f"{source} to {target}: {output}"
-    output = (await lab.node_exec("fabric", *ping, addresses["ovn-default-node1"], check=False)).stdout
+            output = (await lab.exec(source, *PING, ip, check=False, timeout=30)).stdout
+            assert lost_none(output), f"{source} to {target}: {output}"
+    output = (
+        await lab.node_exec("fabric", "ping", "-c5", "-i0.1", "-W2", addresses["ovn-default-node1"], check=False)
+    ).stdout
     assert " 0 received" in output, "a new cluster is isolated"
     await lab.kubectl("annotate", "vpc", "ovn-cluster", "ovnbridge.io/isolation=false")
 
@@ -273,13 +275,13 @@ async def test_overlay_and_underlay_reach_each_other(lab: Lab) -> None:
     await lab.nbctl("--wait=hv", "sync")
     await lab.node_exec("fabric", "ip", "neighbour", "flush", "to", router, "nud", "all")
     for target, ip in addresses.items():
-        output = (await lab.node_exec("fabric", *ping, ip, check=False)).stdout
-        assert "5 received, 0%" in output, f"the wire to {target}: {output}"
+        output = (await lab.node_exec("fabric", *PING, ip, check=False, timeout=30)).stdout
+        assert lost_none(output), f"the wire to {target}: {output}"
     # A bridge sees frames of the router come from the wire whenever another node routes to a pod here.
     mac = await lab.kubectl("get", "subnet", "flat", "-o", "jsonpath={.status.u2oInterconnectionMAC}")
     for node in HOSTS:
         await lab.node_exec("fabric", sys.executable, "-c", FRAME, f"x-{node}", mac.replace(":", ""))
-    assert "5 received" in (await lab.node_exec("fabric", *ping, addresses["ovn-default-node1"], check=False)).stdout
+    assert lost_none((await lab.node_exec("fabric", *PING, addresses["ovn-default-node1"], timeout=30)).stdout)
     ends = {**addresses, "fabric": WIRE, "node2": lab.options.node_addresses(2)[0]}
     for server, ip in ends.items():  # their MTUs differ
         async with echoing(lab, server):
