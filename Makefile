@@ -24,6 +24,7 @@ INTEGRATIONS := tests/cluster/test_neutron.py tests/cluster/test_real_metallb.py
 NOT_INTEGRATIONS := $(addprefix --ignore=,$(INTEGRATIONS))
 HOSTED := tests/install/test_hosted_on_nodes.py
 MIGRATE_ON_NODES := tests/install/test_migrate_on_nodes.py
+GUIDES_ON_NODES := tests/install/test_guides_on_nodes.py
 DPDK_ON_NODES := tests/install/test_dpdk_on_nodes.py
 KERNEL_TO_DPDK := tests/dpdk/test_kernel_handover.py
 IMAGE := tools/with-image-programs
@@ -32,12 +33,12 @@ CONFORMANCE := $(foreach proxy,nftables none,test-connections-$(proxy) test-serv
 # The parts of test-full; CONTRIBUTING.md describes them. .ci/run runs the first three, and a schedule the others.
 SCHEDULED_PARTS := test-kernel test-kernel-cilium test-kernel-ipvs test-kernel-nat test-kernel-vlans test-kernel-dpdk \
 	test-dpdk test-hosted test-emulated test-cluster test-cluster-real \
-	test-integrations test-console test-faults test-failures test-components test-install test-upgrade test-conformance $(CONFORMANCE) test-matrices \
+	test-integrations test-console test-faults test-failures test-components test-install test-guides test-upgrade test-conformance $(CONFORMANCE) test-matrices \
 	test-migration test-migration-charts test-properties test-properties-live test-combinations test-image-shuffled test-features-shuffled
 PARTS := test-image test-oldest-ovn test-features $(SCHEDULED_PARTS)
 
 .DEFAULT_GOAL := help
-.PHONY: help system bytecode demo test test-full test-live test-packages test-tools scheduled-parts $(PARTS) lint kube nodes conformance conformance-tools conformance-installed image release console manifests install-demo bench lock crds references annotations docs clean
+.PHONY: help system bytecode demo test test-full test-live test-packages test-tools scheduled-parts $(PARTS) lint kube nodes multus conformance conformance-tools conformance-installed image release console manifests install-demo bench lock crds references annotations docs clean
 
 help:
 	@echo "make demo       bring up a three-node cluster on this machine, run an example, tear down"
@@ -170,9 +171,14 @@ test-failures: test-tools kube
 test-components: test-tools nodes
 	@$(IMAGE_PYTEST) $(SIDE_BY_SIDE) -n 2 $(LONG) $(addprefix --ignore=,$(MATRICES) $(OWN_PARTS))
 
-# conformance-tools builds Multus.
-test-install: conformance-tools image
-	@$(IMAGE_PYTEST) $(LONG) tests/install $(NOT_INTEGRATIONS) $(addprefix --ignore=,tests/install/test_upgrade.py $(HOSTED) $(DPDK_ON_NODES) $(MIGRATE_ON_NODES))
+multus: test-tools
+	@kubernetes/build.sh multus
+
+test-guides: multus image
+	@$(IMAGE_PYTEST) -v $(GUIDES_ON_NODES)
+
+test-install: multus image
+	@$(IMAGE_PYTEST) $(LONG) tests/install $(NOT_INTEGRATIONS) $(addprefix --ignore=,tests/install/test_upgrade.py $(HOSTED) $(DPDK_ON_NODES) $(MIGRATE_ON_NODES) $(GUIDES_ON_NODES))
 
 test-upgrade: test-tools nodes image
 	@$(IMAGE_PYTEST) -s $(LONG) tests/install/test_upgrade.py

@@ -4,7 +4,8 @@
 #
 #   kubernetes/build.sh               the control plane: kube-apiserver, its companions, kubectl, etcd
 #   kubernetes/build.sh nodes         also what real nodes run: kubelet, kube-proxy, containerd, CNI plug-ins, container images
-#   kubernetes/build.sh conformance   also Kubernetes' own network tests, those of the network-policy-api, and Multus
+#   kubernetes/build.sh multus        also Multus
+#   kubernetes/build.sh conformance   also Kubernetes' own network tests, and those of the network-policy-api
 #   kubernetes/build.sh metallb       the control plane, and MetalLB's controller and speaker
 #   kubernetes/build.sh --print       print the directory that holds (or will hold) the binaries, and build nothing
 set -eu
@@ -32,10 +33,11 @@ macvlan                  cni-plugins github.com/containernetworking/plugins /plu
 ipvlan                   cni-plugins github.com/containernetworking/plugins /plugins/main/ipvlan
 host-local               cni-plugins github.com/containernetworking/plugins /plugins/ipam/host-local
 kube-proxy               cluster     k8s.io/kubernetes                      /cmd/kube-proxy'
+multus='
+multus                   multus      gopkg.in/k8snetworkplumbingwg/multus-cni.v4 /cmd/multus'
 conformance='
 ginkgo                   cluster     github.com/onsi/ginkgo/v2              /ginkgo
 e2e.test                 cluster     k8s.io/kubernetes                      ./e2e
-multus                   multus      gopkg.in/k8snetworkplumbingwg/multus-cni.v4 /cmd/multus
 network-policy-api.test  network-policy-api sigs.k8s.io/network-policy-api  ./'
 metallb='
 metallb-controller       metallb     go.universe.tf/metallb                 /controller
@@ -57,9 +59,10 @@ case ${1:-} in
     --print) echo "$output"; exit 0 ;;
     '') wanted=$control_plane ;;
     nodes) wanted=$control_plane$nodes ;;
-    conformance) wanted=$control_plane$nodes$conformance ;;
+    multus) wanted=$control_plane$nodes$multus ;;
+    conformance) wanted=$control_plane$nodes$multus$conformance ;;
     metallb) wanted=$control_plane$metallb ;;
-    *) die "unknown argument $1: nodes, conformance, metallb or --print" ;;
+    *) die "unknown argument $1: nodes, multus, conformance, metallb or --print" ;;
 esac
 mkdir -p "$output"
 
@@ -162,7 +165,7 @@ else
     say "nothing to build: Kubernetes $kubernetes_version is in $output"
 fi
 # Images are made anew when their recipe or the programs in them change.
-if [ "${1:-}" = nodes ] || [ "${1:-}" = conformance ]; then
+if [ "${1:-}" = nodes ] || [ "${1:-}" = multus ] || [ "${1:-}" = conformance ]; then
     recipe=$(cat "$here"/images/* "$here/cluster/go.mod" "$here/coredns/go.mod" | cksum)
     if [ "$(cat "$output/images/recipe" 2>/dev/null)" != "$recipe" ]; then
         say "making container images"

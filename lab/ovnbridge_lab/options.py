@@ -48,7 +48,7 @@ class LabOptions(msgspec.Struct, frozen=True, kw_only=True):
     """The Open vSwitch datapath: `userspace`, or `kernel`, which needs the module openvswitch."""
     tunnel: str = "geneve"
     bgp: bool = False
-    """Whether the nodes' router runs BGP, and each node a speaker."""
+    """Whether the nodes' router runs BGP, and each node a speaker. Bare nodes get none."""
     chart_defaults: bool = False
     """Whether the roles get the chart's default values, and the webhook runs. `controller_args` take precedence."""
     webhook: bool = True

@@ -195,7 +195,7 @@ class Supervisor:
                 roles.append(role_processes.node_agent(options, paths, name, number, self._holders[name]))
         if options.bgp:
             roles += bgp.router(options, paths, self._holders[machine.FABRIC])
-            for number, name in enumerate(options.node_names, 1):
+            for number, name in enumerate(options.node_names if options.ovn != "none" else (), 1):
                 roles.append(role_processes.speaker(options, paths, name, number, self._holders[name]))
         has_webhook = options.chart_defaults and options.webhook
         if has_webhook:
@@ -242,7 +242,7 @@ class Supervisor:
         for role in roles:
             if role.pid is None:
                 raise LabError(f"{role.name} {role.state}:\n{role.tail()}")
-        nodes = self._options.node_names if self._options.cni else ()
+        nodes = self._options.node_names if self._options.cni and self._options.ovn != "none" else ()
         return [f"cni-{n}" for n in nodes if not await role_processes.serves_pods(self._options, self._paths, n)]
 
     def _register(self, component: Component) -> Component:

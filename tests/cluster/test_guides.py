@@ -2,110 +2,24 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import os
-import sys
-from pathlib import Path
-from typing import NamedTuple
 
 import pytest
 import yaml
 from cluster_harness import has_sampling, settle
-from manual_pages import PAGES, ROOT, applied, blocks, commands, missing_lines
 from ovnbridge_lab import Lab
 
 from tests.support.labs import chart_lab
-from tests.support.waiting import until
+from tests.support.manual_pages import PAGES, ROOT, applied, blocks, commands, missing_lines
+from tests.support.manual_shell import Shell, check
 
 TUTORIAL = ROOT / "docs/tutorial.md"
 GUIDES = [page for page in PAGES if page != TUTORIAL]
-FUNCTIONS = """
-ovnbridge() {
-    if [ "$2" = examples ]; then
-        "$PYTHON" -m ovnbridge "$@"
-    else
-        "$PYTHON" -m ovnbridge "$1" "$2" --name "$LAB" "${@:3}"
-    fi
-}
-kubectl() { ovnbridge lab kubectl "$@"; }
-"""
-ONCE = {
-    "curl: (28)": 28,
-    "DROPPED": 2,
-    "denied: ": 2,
-    "0 broken connections": 0,
-}
-"""Output which shows that something does not happen, with the exit status of its command. That is never repeated."""
-FINDINGS_STATUS = 2
-"""The exit status of `status` and `doctor` when they report an error."""
 CONTROLLER_FLAGS = {
     "domain-names": ["--enable-anp", "--enable-dns-name-resolver"],
     "flow-records": ["--flow-records=all"],
 }
-
-
-class Shell(NamedTuple):
-    """Runs a page's commands in a directory, against the lab of one name."""
-
-    lab_name: str
-    directory: Path
-
-    async def run(self, text):
-        child = await asyncio.create_subprocess_exec(
-            *("bash", "-ec", FUNCTIONS + text),
-            cwd=self.directory,
-            env={**os.environ, "PYTHON": sys.executable, "LAB": self.lab_name},
-            stdout=asyncio.subprocess.PIPE,
-            stderr=asyncio.subprocess.STDOUT,
-        )
-        output, _ = await child.communicate()
-        return child.returncode, output.decode()
-
-    async def difference(self, command, expected_status):
-        """Run a command. Return how its result differs from the page, or None."""
-        status, output = await self.run(command.text)
-        missing = missing_lines(command.shown, output)
-        if status == expected_status and not missing:
-            return None
-        return f"$ {command.text}\n{output}\nstatus {status}, expected {expected_status}; missing lines: {missing}"
-
-    async def check_once(self, command, expected_status=0):
-        if difference := await self.difference(command, expected_status):
-            pytest.fail(difference)
-
-    async def check_eventually(self, command, expected_status):
-        differences = []
-
-        async def is_shown():
-            differences.append(await self.difference(command, expected_status))
-            return differences[-1] is None
-
-        try:
-            await until(is_shown, timeout=60)
-        except TimeoutError:
-            pytest.fail(differences[-1] if differences else f"{command.text} did not end")
-
-
-def status_if_run_once(command):
-    """Return the exit status of a check that must pass at its first attempt, or None for any other command."""
-    for text, status in ONCE.items():
-        if any(text in line for line in command.shown):
-            return status
-    return None
-
-
-async def check(shell, lab, command):
-    status = status_if_run_once(command)
-    if status is not None:
-        await settle(lab)
-        await shell.check_once(command, status)
-    elif any(line.strip().startswith("error: ") for line in command.shown):
-        await shell.check_eventually(command, FINDINGS_STATUS)
-    elif command.shown:
-        await shell.check_eventually(command, 0)
-    else:
-        await shell.check_once(command)
 
 
 def skip_without_sampling():
@@ -123,7 +37,7 @@ async def test_the_commands_print_what_the_guide_shows(page):
     flags = CONTROLLER_FLAGS.get(page.stem, [])
     async with chart_lab(nodes=2, bgp=needs_bgp, controller_args=flags, supervisors=True) as lab:
         for command in commands(page):
-            await check(Shell(lab.name, ROOT), lab, command)
+            await check(Shell(lab.name, ROOT), command, lambda: settle(lab))
 
 
 @pytest.mark.slow
@@ -140,7 +54,7 @@ async def test_the_tutorial_works_in_an_empty_directory(tmp_path):
         lab = await Lab.attach(shell.lab_name)
         cleanup.push_async_callback(lab.close)
         for command in steps:
-            await check(shell, lab, command)
+            await check(shell, command, lambda: settle(lab))
 
 
 @pytest.mark.parametrize(

@@ -14,7 +14,7 @@ pytestmark = [
     pytest.mark.real_nodes,
     pytest.mark.slow,
     pytest.mark.asyncio,
-    pytest.mark.skipif(BINARIES is None, reason="no Multus: kubernetes/build.sh conformance"),
+    pytest.mark.skipif(BINARIES is None, reason="no Multus: kubernetes/build.sh multus"),
 ]
 POD = {
     "apiVersion": "v1",

@@ -23,7 +23,7 @@ pytestmark = [
     pytest.mark.slow,
     pytest.mark.timeout(1200),
     pytest.mark.skipif(not IMAGE.exists(), reason="no image: make image"),
-    pytest.mark.skipif(BINARIES is None, reason="no Multus: kubernetes/build.sh conformance"),
+    pytest.mark.skipif(BINARIES is None, reason="no Multus: kubernetes/build.sh multus"),
 ]
 
 

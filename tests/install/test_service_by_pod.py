@@ -17,7 +17,7 @@ pytestmark = [
     pytest.mark.slow,
     pytest.mark.asyncio,
     pytest.mark.skipif(not IMAGE.exists(), reason="no image: make image"),
-    pytest.mark.skipif(BINARIES is None, reason="no Multus: kubernetes/build.sh conformance"),
+    pytest.mark.skipif(BINARIES is None, reason="no Multus: kubernetes/build.sh multus"),
 ]
 MACVLAN = {
     "cniVersion": "0.3.1",

@@ -60,21 +60,21 @@ def applied(page):
     return [ROOT / name for name in re.findall(r"^\$ .*kubectl apply -f (\S+)", page.read_text(), re.M)]
 
 
-def missing_lines(shown, output):
+def missing_lines(shown, output, variable_parts=VARIABLE_PARTS):
     """Return the shown lines that equal no line of the output, in any order and with any width of columns."""
-    printed = [_normalised(line) for line in output.splitlines()]
+    printed = [_normalised(line, variable_parts) for line in output.splitlines()]
     missing = []
     for line in shown:
         if line.strip() in ("", OMISSION) or line.startswith(DEPENDS_ON_OVN):
             continue
-        pattern = ".*".join(re.escape(part) for part in _normalised(line).split(OMISSION))
+        pattern = ".*".join(re.escape(part) for part in _normalised(line, variable_parts).split(OMISSION))
         if not any(re.fullmatch(pattern, candidate) for candidate in printed):
             missing.append(line)
     return missing
 
 
-def _normalised(line):
+def _normalised(line, variable_parts):
     line = " ".join(line.split())
-    for pattern, replacement in VARIABLE_PARTS.items():
+    for pattern, replacement in variable_parts.items():
         line = re.sub(pattern, replacement, line)
     return line
