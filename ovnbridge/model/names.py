@@ -24,6 +24,9 @@ LONGEST_NAME: Final = 253
 _INTERFACE: Final = "interface"
 """Suffix of the pod annotation that names the interface of a provider, if the provider's name does not."""
 
+U2O_GATEWAY: Final = "u2o-gateway"
+"""Suffix of the pod annotation with the U2O addresses that the pod's default routes use."""
+
 NODE_ALLOCATED: Final = "ovn.kubernetes.io/allocated"
 ROUTER_NODES: Final = "ovnbridge.io/router-nodes"
 """Annotation of an underlay Subnet: the nodes that may host its router port, the preferred one first."""
@@ -37,6 +40,8 @@ ROUTED_VPCS: Final = "ovnbridge.io/routed-vpcs"
 """Annotation of the default Vpc: the VPCs without NAT that an upgrade left routed, comma-separated."""
 ROUTED_FROM_NODES: Final = "ovnbridge.io/routed-from-nodes"
 """Annotation of a custom VPC's overlay Subnet: `true` if the nodes' routes lead to its pods."""
+FOREIGN_EIPS: Final = "ovnbridge.io/foreign-eips"
+"""Annotation of an underlay Subnet: the IPv6 CIDRs of its VLAN for which its router ports must not answer."""
 POD_MTU: Final = "ovnbridge.io/pod-mtu"
 """Annotation of a Node: the MTU of its overlay pods, unless their subnet sets one."""
 OWN_EIPS: Final = "ovnbridge.io/default-vpc-eips"

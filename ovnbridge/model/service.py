@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 
-from ovnbridge.model.address import host_family, host_port
+from ovnbridge.model.address import host_family, host_port, shortest
 from ovnbridge.model.kube import SERVICE_NAME, Endpoint, EndpointSlice, Service
 
 AFFINITY_SECONDS: Final = 10800
@@ -30,6 +30,10 @@ GIVEN_VIPS: Final = (SWITCH_VIP_NOTE, ROUTER_VIP_NOTE)
 VPC_NOTE: Final = "ovn.kubernetes.io/vpc"
 DERIVED_NOTE: Final = "ovn.kubernetes.io/vpc_derived"
 """Repeats `VPC_NOTE` when the controller wrote that one. Only a different value of `VPC_NOTE` is an input."""
+MASQUERADED: Final = "ovnbridge.io/masqueraded-endpoints"
+"""Annotation of a Service: the comma-separated `Destination`s whose outside clients the nodes masquerade."""
+EVERY_ENDPOINT: Final = "all"
+"""The value of `MASQUERADED` that stands for all endpoints."""
 FAMILIES: Final = {"IPv4": 4, "IPv6": 6}
 
 
@@ -77,6 +81,28 @@ def slice_ports(found: EndpointSlice, node: str = "") -> tuple[SlicePort, ...]:
         for port in found.ports or ()
         if port.port
     )
+
+
+class Destination(NamedTuple):
+    """One port of an endpoint, ready or not. `protocol` is in lower case."""
+
+    address: str
+    protocol: str
+    port: int
+    node: str
+
+    def __str__(self) -> str:
+        return f"{host_port(self.address, self.port)}/{self.protocol}"
+
+
+def destinations(slices: Iterable[EndpointSlice]) -> Iterator[Destination]:
+    """Yield each port of each endpoint that is on a node."""
+    for found in slices:
+        ports = [((port.protocol or "TCP").lower(), port.port) for port in found.ports or () if port.port]
+        for endpoint in found.endpoints or ():
+            if endpoint.node_name and endpoint.addresses and host_family(endpoint.addresses[0]):
+                host = shortest(endpoint.addresses[0])
+                yield from (Destination(host, protocol, number, endpoint.node_name) for protocol, number in ports)
 
 
 def serves(endpoint: Endpoint) -> bool | None:
@@ -143,6 +169,13 @@ def by_asked_node(service: Service) -> bool:
     if service.spec.external_traffic_policy != "Local":
         return False
     return any(port.node_port for port in service.spec.ports or ())
+
+
+def keeps_client_address(service: Service) -> bool:
+    """Return whether nodes forward a Service's outside clients to their own endpoints, without SNAT."""
+    if service.spec.external_traffic_policy != "Local" or service.metadata.label(OTHER_PROXY):
+        return False
+    return by_asked_node(service) or any(outer_addresses(service))
 
 
 def service_of(found: EndpointSlice) -> tuple[str, ...]:

@@ -14,6 +14,7 @@ import msgspec
 
 from ovnbridge._gateway.nat.agent import NatGateways
 from ovnbridge._gateway.nat.watch import Watch
+from ovnbridge.engine.reader import Reader
 from ovnbridge.node import kube_ovn_cleanup
 from ovnbridge.node.cluster import ClusterView
 from ovnbridge.node.cni import chain, install
@@ -22,6 +23,7 @@ from ovnbridge.node.cni.server import CniServer
 from ovnbridge.node.cni.service import CniService, Limits
 from ovnbridge.node.cni.verify import Ledger
 from ovnbridge.node.compile.options import NodeOptions
+from ovnbridge.node.compile.probes import start_problem
 from ovnbridge.node.dataplane.machine import Machine
 from ovnbridge.node.flows.recorder import FlowLimits, Recorder
 from ovnbridge.node.host import GatewayWatch, Host, HostOptions
@@ -179,6 +181,7 @@ class Agent:
             connected=self._connected,
             refusal=lambda: self._chain_problem() or "",
             kubelet_directory=options.kubelet_directory,
+            probe_problem=lambda pod, addresses: start_problem(Reader(self.machine.engine), pod, addresses),
         )
         self.collector = Collector(
             cluster=cluster,

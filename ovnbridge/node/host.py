@@ -156,7 +156,7 @@ class Host:
             return
         if NODE_INTERFACE not in state.links:
             return  # ovs-vswitchd will create it, and a netlink notification follows
-        self._machine.survey(state.ips)
+        self._machine.survey(state.ips, (entry.address for entry in state.addresses))
         if state.links[NODE_INTERFACE].up and state.ips.issuperset(port.ips):
             self.port = port
             self.configured.set()

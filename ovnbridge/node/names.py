@@ -48,6 +48,11 @@ def nic_names(container_id: str, interface: str) -> tuple[str, str]:
     return f"{container_id[:room]}_{interface}_h", f"{container_id[:room]}_{interface}_c"
 
 
+def is_default_link(host_name: str) -> bool:
+    """Return whether `nic_names` can have given this host-side name to a sandbox's `eth0`."""
+    return "_" not in host_name.removesuffix("_h")
+
+
 def port_name(pod: str, namespace: str, provider: str, interface: str = "") -> str:
     """Return the name of the pod's logical switch port, which is the OVS interface's iface-id.
 

@@ -8,7 +8,8 @@ from cluster_harness import settle
 
 from tests.support.labs import chart_lab
 from tests.support.manifests import apply, custom_resource
-from tests.support.traffic import ask, expect, namespace, output, server
+from tests.support.traffic import PATIENCE, ask, expect, namespace, output, server
+from tests.support.waiting import until
 
 pytestmark = [pytest.mark.features, pytest.mark.asyncio(loop_scope="module")]
 
@@ -52,6 +53,20 @@ async def test_a_service_of_a_custom_vpc_leads_into_no_other_network(lab):
     assert await ask(lab, "outside", NODE, 30402) == []
     assert await ask(lab, "node1", "10.96.7.2") == []
     assert await ask(lab, "small", "10.96.7.2") == []
+
+
+async def test_a_probe_of_a_custom_vpcs_pod_reaches_no_other_network(lab):
+    async def is_refused():
+        return "probes would reach another pod" in await lab.kubectl("get", "events", "-n", "green")
+
+    twin = server("green/probed", "node1", addresses=["10.16.1.12"])
+    twin["spec"]["containers"][0]["readinessProbe"] = {"httpGet": {"port": 80}, "periodSeconds": 1}
+    await apply(lab, server("answers", "node1", addresses=["10.16.1.12"]), twin)
+    try:
+        await until(is_refused, "the pod does not start", PATIENCE)
+        await expect(lab, "node1", "10.16.1.12", ["answers", NODE])
+    finally:
+        await lab.kubectl("delete", "pod", "-n", "green", "probed")
 
 
 async def test_a_packet_above_the_mtu_of_its_subnet_gets_an_icmp_error(lab):

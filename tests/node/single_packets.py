@@ -17,9 +17,11 @@ from gateway_net import LOST
 from rig import Sandbox, inside
 
 SYN = 0x02
+ACK = 0x10
+SYN_ACK = 0x12
 RST = 0x04
 FIN_ACK = 0x11
-"""Without an earlier SYN, the last two are invalid for connection tracking."""
+"""Without an earlier SYN, the last three are invalid for connection tracking."""
 _PATIENCE = 10.0
 _MARKS = itertools.count(0x6F760000)
 
@@ -31,16 +33,22 @@ class Path(NamedTuple):
     source: str
     receiver: Sandbox
     target: str
+    source_port: int = 0
+    """Without one, each packet starts a connection of its own."""
 
     def passes(self, port: int, flags: int | None = SYN) -> bool:
         """Whether a TCP segment with these flags arrives. None sends a UDP datagram."""
+        return self.seen_from(port, flags) is not None
+
+    def seen_from(self, port: int, flags: int | None = SYN) -> str | None:
+        """The source address with which the packet arrives."""
         return self._arrives(port, flags, _PATIENCE)
 
     def drops(self, port: int, flags: int | None = SYN) -> bool:
         """The opposite. Call `passes` first, which also resolves the neighbours."""
         return not self._arrives(port, flags, LOST)
 
-    def _arrives(self, port: int, flags: int | None, seconds: float) -> bool:
+    def _arrives(self, port: int, flags: int | None, seconds: float) -> str | None:
         family = socket.AF_INET6 if ":" in self.source else socket.AF_INET
         protocol = socket.IPPROTO_UDP if flags is None else socket.IPPROTO_TCP
         mark = next(_MARKS)
@@ -52,13 +60,14 @@ class Path(NamedTuple):
             sender.bind((self.source, 0))
             sender.sendto(self._segment(protocol, port, flags, mark), (self.target, 0))
             while select.select([listener], [], [], seconds)[0]:
-                if mark.to_bytes(4) in listener.recv(2000):
-                    return True
-        return False
+                packet, peer = listener.recvfrom(2000)
+                if mark.to_bytes(4) in packet:
+                    return peer[0]
+        return None
 
     def _segment(self, protocol: int, port: int, flags: int | None, mark: int) -> bytes:
         """Return a segment (RFC 9293) with the mark as its sequence number, or a datagram (RFC 768) with it as data."""
-        source_port = 20000 + mark % 10000  # each packet starts a connection of its own
+        source_port = self.source_port or 20000 + mark % 10000
         if flags is None:
             before = struct.pack("!HHH", source_port, port, 12)
             after = mark.to_bytes(4)

@@ -11,22 +11,27 @@ from contextlib import ExitStack
 
 import pytest
 from gateway_net import V4, V6, Net, both
+from msgspec.structs import replace
 from rig import inside, subnet_object
-from single_packets import RST, Path
+from single_packets import ACK, FIN_ACK, RST, SYN_ACK, Path
 
 from ovnbridge.engine.engine import Engine
 from ovnbridge.engine.world import World
 from ovnbridge.model.crd.codec import convert
-from ovnbridge.model.kube import EndpointSlice, Service
+from ovnbridge.model.crd.subnet import NatOutgoingPolicyRule
+from ovnbridge.model.kube import EndpointSlice, Pod, Service
 from ovnbridge.node.compile import WITHOUT_KUBE_PROXY
 from ovnbridge.node.compile.options import OPTIONS, TUNNEL_ENDS, NodeOptions
 from ovnbridge.node.dataplane.nftables import Nftables
 from ovnbridge.node.dataplane.reconciler import Reconciler
+from tests.support.cluster import pod
 from tests.support.scenarios.services import READY, endpoints, service
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 
 ANY_PORT = 9000
+EPHEMERAL = 50051
+OVN0 = {V4: "10.0.1.254", V6: "fd01::254"}
 DATABASE_PORTS = (6641, 6642, 6643, 6644, 6645, 6648, 16642)
 """NB, SB and their Raft ports, the first and the last port of OVN-IC, and SB for nodes."""
 BALANCER = {V4: "192.0.2.80", V6: "2001:db8:80::80"}
@@ -51,11 +56,14 @@ def net():
         yield net
 
 
-def become_node(net, *services):
+def become_node(net, *services, pods=(), **subnet_spec):
     """Load the rules of a node without kube-proxy. `services` are pairs of a Service and its EndpointSlice."""
     world = World(WITHOUT_KUBE_PROXY.indexes)
-    world.put(OPTIONS, "", NodeOptions(node_name="n1"))
-    world.put("Subnet", "ovn-default", subnet_object(cidr=f"{V4.cidr},{V6.cidr}", nat_outgoing=True))
+    world.put(OPTIONS, "", NodeOptions(node_name="n1", service_cidrs=("10.96.0.0/12", "fd00:96::/112")))
+    subnet = subnet_object(cidr=f"{V4.cidr},{V6.cidr}", nat_outgoing=True)
+    world.put("Subnet", "ovn-default", replace(subnet, spec=replace(subnet.spec, **subnet_spec)))
+    for key, address in pods:
+        world.put("Pod", key, convert(pod(key, "n1") | {"status": {"podIPs": [{"ip": address}]}}, Pod))
     world.replace(TUNNEL_ENDS, dict.fromkeys((V4.far, V6.far), True))
     for manifest, endpoint_slice in services:
         world.put("Service", "app/web", convert(manifest, Service))
@@ -89,6 +97,74 @@ def test_an_invalid_reset_does_not_leave_with_a_pods_address(net, f):
     become_node(net)
     assert outward.passes(ANY_PORT)
     assert outward.drops(ANY_PORT, RST)
+
+
+@both
+def test_a_connection_that_lost_its_node_shows_no_pods_address(net, f):
+    """A new gateway node gets the middle of a connection, and so does any node after its Service is deleted."""
+    become_node(net)
+    outward = Path(net.vpc, f.a, net.outside, f.remote, source_port=EPHEMERAL)
+    assert outward.seen_from(ANY_PORT, ACK) == f.own
+    assert outward.drops(ANY_PORT + 1, FIN_ACK)
+
+
+@both
+def test_a_late_packet_to_a_cluster_ip_shows_no_pods_address(net, f):
+    net.script(net.outside, f"address add {CLUSTER_IP[f]} dev lo")
+    net.script(net.pod, f"route add {CLUSTER_IP[f]} via {f.far}")
+    become_node(net)
+    late = Path(net.vpc, f.a, net.outside, CLUSTER_IP[f], source_port=2000)
+    assert late.seen_from(80, ACK) == f.own
+    assert late.drops(81, FIN_ACK)
+
+
+@both
+@pytest.mark.parametrize("server_port", [80, EPHEMERAL])
+def test_the_replies_of_a_connection_that_another_node_routed_stay_unchanged(net, f, server_port):
+    become_node(net)
+    replies = Path(net.vpc, f.a, net.outside, f.remote, source_port=server_port)
+    assert [replies.seen_from(ANY_PORT, flags) for flags in (SYN_ACK, ACK, FIN_ACK)] == [f.a] * 3
+
+
+@both
+def test_a_connection_that_a_policy_rule_forwards_may_get_its_replies_on_another_node(net, f):
+    rule = convert({"match": {"dstIPs": f.remote}, "action": "forward"}, NatOutgoingPolicyRule)
+    become_node(net, nat_outgoing_policy_rules=(rule,))
+    assert Path(net.vpc, f.a, net.outside, f.remote, source_port=EPHEMERAL).seen_from(ANY_PORT, FIN_ACK) == f.a
+
+
+@both
+def test_a_gateway_node_passes_no_reply_that_another_node_had_to_translate(net, f):
+    become_node(net, balanced(f, "n2", externalTrafficPolicy="Local"), gateway_type="centralized", gateway_node="n1")
+    assert Path(net.vpc, f.b, net.outside, f.remote, source_port=8081).seen_from(ANY_PORT, SYN_ACK) == f.b
+    assert Path(net.vpc, f.b, net.outside, f.remote, source_port=8080).drops(ANY_PORT, SYN_ACK)
+
+
+@both
+def test_a_routed_connection_to_such_an_endpoint_is_masqueraded_beside_the_gateway(net, f):
+    become_node(net, balanced(f, "n2", externalTrafficPolicy="Local"), gateway_type="centralized", gateway_node="n2")
+    routed = Path(net.outside, f.remote, net.vpc, f.b)
+    assert (routed.seen_from(8080), routed.seen_from(8081)) == (OVN0[f], f.remote)
+
+
+@both
+@pytest.mark.parametrize(
+    ("listed", "owner", "is_masqueraded"),
+    [
+        ("", "app/p", False),
+        ("all", "app/p", True),
+        ("10.0.1.6:8080/tcp,[fd01::6]:8080/tcp", "app/p", True),
+        ("10.0.1.6:8080/udp,[fd01::5]:8080/tcp", "app/p", False),
+        ("all", "other/p", False),
+    ],
+)
+def test_a_node_masquerades_the_clients_of_the_endpoints_that_the_controller_lists(
+    net, f, listed, owner, is_masqueraded
+):
+    manifest, endpoint_slice = balanced(f, "n1", externalTrafficPolicy="Local")
+    manifest["metadata"]["annotations"] = {"ovnbridge.io/masqueraded-endpoints": listed}
+    become_node(net, (manifest, endpoint_slice), pods=[(owner, f.b)])
+    assert Path(net.outside, f.remote, net.vpc, BALANCER[f]).seen_from(80) == (OVN0[f] if is_masqueraded else f.remote)
 
 
 @both

@@ -27,6 +27,7 @@ from ovnbridge.node.cni.request import (
     CHECK_FAILED,
     FAILED,
     INTERRUPTED,
+    INVALID_POD,
     PLUGIN_NOT_AVAILABLE,
     TRY_AGAIN_LATER,
     CniError,
@@ -38,7 +39,7 @@ from ovnbridge.node.cni.waiting import Waiting
 from ovnbridge.node.dataplane.ports import PodPorts
 from ovnbridge.node.linux import _virtual_function, netns, veth
 from ovnbridge.node.linux.executor import Kernel
-from ovnbridge.node.names import nic_names, pod_ids
+from ovnbridge.node.names import DEFAULT_INTERFACE, nic_names, pod_ids
 from ovnbridge.node.ovs import LocalSwitch, SwitchError
 from ovnbridge.node.reporter import Reporter
 from ovnbridge.observe.log import logger
@@ -95,6 +96,7 @@ class CniService:
         connected: Callable[[str], Awaitable[None]] | None = None,
         refusal: Callable[[], str] = lambda: "",
         kubelet_directory: Path = Path("/var/lib/kubelet"),
+        probe_problem: Callable[[str, tuple[str, ...]], str] = lambda _pod, _addresses: "",
     ) -> None:
         """Store the dependencies and the callbacks.
 
@@ -103,6 +105,7 @@ class CniService:
         - `collect` triggers the garbage collector.
         - `connected` receives the key of a pod with a new interface, before the ADD returns.
         - `refusal` returns why this node must not start pods, or "".
+        - `probe_problem` returns why the kubelet must not probe a pod at these addresses, or "".
         """
         self._cluster = cluster
         self._switch = switch
@@ -113,6 +116,7 @@ class CniService:
         self._collect = collect
         self._connected = connected
         self._refusal = refusal
+        self._probe_problem = probe_problem
         self._waited = waited
         self._decider = Decider(cluster, reporter, ledger, mtu=mtu, limits=(limits.pod, limits.address), waited=waited)
         self._connector = connect.Connector(
@@ -255,6 +259,8 @@ class CniService:
     async def _connect(
         self, request: Request, attachment: Attachment, waiting: Waiting, doubt: asyncio.Task[str] | None = None
     ) -> Result:
+        if request.interface == DEFAULT_INTERFACE and (problem := self._probe_problem(request.pod_key, attachment.ips)):
+            raise CniError(INVALID_POD, problem, stage="validate-request")
         with self._pod_ended(request, attachment) as ended:
             return await self._connector.connect(request, attachment, ended, waiting, doubt)
 

@@ -23,9 +23,14 @@ def sets(reader: Reader) -> Iterator[Item]:
     return interval_sets(_SET, reader.query(_cidrs))
 
 
+def to_subnets(ending: str, word: str) -> str:
+    """Return the match of one IP family for all packets to those subnets."""
+    return f"{word} daddr @{_SET}{ending}"
+
+
 def matches(ending: str, word: str) -> Iterator[str]:
     """Yield the matches of one IP family for redirected connections to those subnets."""
-    to_subnet = f"{word} daddr @{_SET}{ending}"
+    to_subnet = to_subnets(ending, word)
     yield f"ct status dnat {to_subnet}"
     yield f"ct original {word} daddr != @subnets{ending} {to_subnet}"  # IPVS sets no DNAT status.
 

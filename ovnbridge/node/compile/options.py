@@ -13,6 +13,8 @@ OPTIONS: Final = "NodeOptions"
 """The World table with a single `NodeOptions`."""
 HOST_ADDRESSES: Final = "HostAddresses"
 """The World table with a single sorted tuple: the host's addresses, without prefix lengths."""
+HOST_NETWORKS: Final = "HostNetworks"
+"""The World table with a single sorted tuple: the same addresses, with their prefix lengths."""
 
 DATAPATH: Final = "Datapath"
 """The World table with a single string: the datapath type for new bridges."""

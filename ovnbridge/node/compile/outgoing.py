@@ -22,7 +22,7 @@ from ovnbridge.model.names import NON_TUNNEL_IPS, annotation
 from ovnbridge.model.resource import NODE, SUBNET
 from ovnbridge.model.submariner import REMOTE_CIDRS
 from ovnbridge.node import plan
-from ovnbridge.node.compile import _centralized
+from ovnbridge.node.compile import _centralized, local_endpoints
 from ovnbridge.node.compile.options import OPTIONS, TUNNEL_ENDS, options, this_node
 from ovnbridge.node.compile.rows import chain, disjoint, element, entry, nft_map
 from ovnbridge.node.compile.subnets import FAMILIES, family, interval_sets, prefixes, ranges, ranges_of
@@ -35,6 +35,8 @@ PODS_HERE: Final = "pods-here"
 """The name prefix of the sets of local pod addresses: `pods-here4` and `pods-here6`."""
 HAIRPINS: Final = "hairpins"
 """The name prefix of the sets that pair each local pod address with itself, as source and destination."""
+ROUTED_REPLIES: Final = "routed-replies"
+"""The chain that accepts a pod's replies to a connection that entered through another node (`untranslated`)."""
 _MASQUERADE: Final = "masquerade fully-random"
 _SNAT_CHAIN: Final = "translate"
 
@@ -50,7 +52,7 @@ def _outgoing(reader: Reader, _: str) -> Iterator[Item]:
     for ending, word in FAMILIES:
         yield nft_map(f"exceptions{ending}", f"typeof {word} saddr : verdict; flags interval;")
         yield nft_map(f"sources{ending}", f"typeof {word} saddr : {word} saddr; flags interval;")
-    remote = reader.query(_remote_cidrs)
+    remote = reader.query(remote_cidrs)
     if remote:
         yield from interval_sets("remote", remote)
     rules = list(_own_connections(this_node(reader)))
@@ -63,7 +65,7 @@ def _outgoing(reader: Reader, _: str) -> Iterator[Item]:
     yield chain("resets", _resets(), hook="filter postrouting -150")
 
 
-def _remote_cidrs(reader: Reader) -> tuple[str, ...]:
+def remote_cidrs(reader: Reader) -> tuple[str, ...]:
     """Return the CIDRs of the clusters that Submariner connects. This is a memoised query."""
     node = this_node(reader)
     join = reader.get(Subnet, node.metadata.annotation(annotation("logical_switch"))) if node is not None else None
@@ -140,13 +142,27 @@ def _rules() -> Iterator[str]:
         yield f'{redirected} {word} saddr {nodes} {_MASQUERADE} comment "a Service, from a node"'
         for match in _centralized.matches(ending, word):
             yield f'{match} {_MASQUERADE} comment "the gateway is another node"'
+        yield from _to_local_endpoints(ending, word)
         yield f"{word} daddr {subnets} return"
         yield f'ct status dnat {word} saddr {subnets} {word} daddr {nodes} {_MASQUERADE} comment "a Service on a node"'
         yield f"{word} daddr {nodes} return"
         began = "tcp flags & syn == 0x0"
-        yield f'{word} saddr {translated} {began} return comment "it began elsewhere"'
+        yield f'{word} saddr {translated} {began} jump {ROUTED_REPLIES} comment "it began elsewhere"'
         yield f"{word} saddr vmap @exceptions{ending}"
         yield f"{word} saddr {translated} goto {_SNAT_CHAIN}"
+
+
+def _to_local_endpoints(ending: str, word: str) -> Iterator[str]:
+    """Yield the rules for endpoints of `externalTrafficPolicy: Local` whose replies would not reach the client."""
+    endpoint = f"{word} daddr . meta l4proto . th dport"
+    for redirected in ("ct status dnat", f"ct original {word} daddr != @subnets{ending}"):  # the second is IPVS
+        diverted = f"{redirected} {endpoint} @{local_endpoints.DIVERTED}{ending}"
+        yield f'{diverted} {_MASQUERADE} comment "a NAT rule or a gateway pod would get the replies"'
+    from_outside = f"{word} saddr != @subnets{ending} {word} saddr != @nodes{ending} fib saddr type != local"
+    past_gateway = f"meta l4proto tcp {word} daddr @translated{ending} {_centralized.to_subnets(ending, word)}"
+    for name in (local_endpoints.HERE, local_endpoints.ELSEWHERE):
+        routed = f"{past_gateway} {endpoint} @{name}{ending} {from_outside}"
+        yield f'{routed} {_MASQUERADE} comment "the gateway node would drop the replies"'
 
 
 def _resets() -> Iterator[str]:
@@ -162,9 +178,9 @@ def _subnet(reader: Reader, name: str) -> Iterator[Item]:
     cidrs = reader.query(ranges_of, name)
     if subnet is None or not options(reader).primary or not any(subnet_range.translated for subnet_range in cidrs):
         return
-    rules = [text for rule in subnet.spec.nat_outgoing_policy_rules for text in _exception(rule)]
+    rules = exception_rules(subnet, translate=f"goto {_SNAT_CHAIN}")
     egress_addresses = {family(address): address for address in _own_address(subnet, options(reader).node_name)}
-    exceptions = f"exceptions-{hashlib.blake2b(name.encode(), digest_size=6).hexdigest()}"
+    exceptions = exception_chain(name)
     if rules:
         yield chain(exceptions, rules)
     for subnet_range in cidrs:
@@ -176,13 +192,23 @@ def _subnet(reader: Reader, name: str) -> Iterator[Item]:
             )
 
 
-def _exception(rule: NatOutgoingPolicyRule) -> Iterator[str]:
+def exception_chain(subnet: str) -> str:
+    """Return the name of the chain that has a subnet's `natOutgoingPolicyRules`."""
+    return f"exceptions-{hashlib.blake2b(subnet.encode(), digest_size=6).hexdigest()}"
+
+
+def exception_rules(subnet: Subnet, *, translate: str) -> list[str]:
+    """Return a subnet's `natOutgoingPolicyRules` in nft syntax. `translate` is the verdict of the action `nat`."""
+    return [text for rule in subnet.spec.nat_outgoing_policy_rules for text in _exception(rule, translate)]
+
+
+def _exception(rule: NatOutgoingPolicyRule, translate: str) -> Iterator[str]:
     """Yield the nft rules for one policy rule, one for each IP family that it covers."""
     sources = prefixes(rule.match.src_ips)
     destinations = prefixes(rule.match.dst_ips)
     if (rule.match.src_ips and not sources) or (rule.match.dst_ips and not destinations):
         return
-    verdict = "accept" if rule.action == "forward" else f"goto {_SNAT_CHAIN}"
+    verdict = "accept" if rule.action == "forward" else translate
     if not sources and not destinations:
         yield verdict
     sides = {side: cidrs for side, cidrs in (("saddr", sources), ("daddr", destinations)) if cidrs}

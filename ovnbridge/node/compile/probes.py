@@ -1,11 +1,12 @@
-"""Redirects kubelet probes of pods in custom VPCs, which the node cannot reach (`--enable-tproxy`).
+"""Keeps the kubelet's probes of pods in custom VPCs, which the node cannot reach, out of other networks.
 
-Connections from the host to such a pod's probe ports go to `node/probes/relay.py`, which connects from inside the pod's
-network namespace. The relay accepts before it knows whether the pod does, so a TCP probe would always succeed. TCP
-probes of ports that are not in `LISTENING` are therefore rejected here.
+With `--enable-tproxy`, connections from the host to such a pod's probe ports go to `node/probes/relay.py`, which
+connects from inside the pod's network namespace. The relay accepts before it knows whether the pod does, so a TCP probe
+would always succeed. TCP probes of ports that are not in `LISTENING` are therefore rejected here. Without the flag, all
+probes are rejected.
 
-The rules cannot tell the kubelet from other processes of the host. So a pod's address is not relayed if the host needs
-it for something else, as `_may_relay` decides.
+The rules cannot tell the kubelet from other processes of the host. So they leave out an address that the host needs for
+something else, as `_may_take` decides. A probe would then reach that other holder, so such a pod does not start.
 """
 
 from __future__ import annotations
@@ -26,11 +27,14 @@ from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import Container, EndpointSlice, Pod
 from ovnbridge.model.resource import ENDPOINT_SLICE, POD, SUBNET
 from ovnbridge.model.service import service_of
-from ovnbridge.node.compile.options import OPTIONS, host_addresses, options
+from ovnbridge.node.compile.options import HOST_NETWORKS, OPTIONS, host_addresses, options, this_node
 from ovnbridge.node.compile.outgoing import other_nodes
 from ovnbridge.node.compile.rows import chain, element, member, nft_set
 from ovnbridge.node.compile.subnets import FAMILIES, family, prefixes
-from ovnbridge.node.plan import validated
+from ovnbridge.node.compile.switch import PORTS_OF, PodPort
+from ovnbridge.node.compile.vpc_services import has_custom_vpc, is_unrouted
+from ovnbridge.node.names import is_default_link, owners
+from ovnbridge.node.plan import internal_ips, validated
 
 LISTENING: Final = "ListeningPort"
 """The World table whose keys are the `Target.key` values of listening ports."""
@@ -58,24 +62,67 @@ class Target(msgspec.Struct, frozen=True):
 
 
 def targets(reader: Reader, key: str) -> tuple[Target, ...]:
-    """Return the probe targets of a pod in a custom VPC. This is a memoised query."""
+    """Return the probe targets of a pod in a custom VPC that this node relays or rejects. This is a memoised query."""
     pod = reader.get(Pod, key)
-    if pod is None or not options(reader).probe_relay or pod.status.phase in ("Succeeded", "Failed"):
+    ports = _probed_ports(pod) if pod is not None and pod.status.phase not in ("Succeeded", "Failed") else {}
+    if pod is None or not ports:
         return ()
-    addresses = tuple(entry.ip for entry in pod.status.pod_ips or ())
-    if not addresses or not _in_custom_vpc(reader, pod, addresses):
+    addresses = _pod_ips(reader, pod)
+    subnet = _custom_subnet(reader, pod, addresses)
+    if subnet is None or not (options(reader).probe_relay or is_unrouted(subnet)):
         return ()
-    addresses = tuple(address for address in addresses if _may_relay(reader, pod.metadata.namespace, address))
+    addresses = tuple(address for address in addresses if _may_take(reader, pod.metadata.namespace, address))
+    return tuple(Target(address, port, opened) for address in addresses for port, opened in sorted(ports.items()))
+
+
+def start_problem(reader: Reader, key: str, addresses: tuple[str, ...]) -> str:
+    """Return an error if the probes of a pod with these addresses would reach another pod or host, otherwise ""."""
+    pod = reader.get(Pod, key)
+    subnet = _custom_subnet(reader, pod, addresses) if pod is not None and _probed_ports(pod) else None
+    if pod is None or subnet is None or not is_unrouted(subnet):
+        return ""
+    # The kubelet probes one address: that in the family of the node's first.
+    node = this_node(reader)
+    version = next(iter(internal_ips(node)), 4) if node is not None else 4
+    probed = next((address for address in addresses if family(address) == str(version)), addresses[0])
+    if _may_take(reader, pod.metadata.namespace, probed):
+        return ""
+    return (
+        f"the kubelet's probes would reach another pod or host, because the node uses {probed} outside vpc"
+        f" {subnet.spec.vpc}: use exec probes, or give subnet {subnet.metadata.name} another private CIDR"
+    )
+
+
+def _pod_ips(reader: Reader, pod: Pod) -> tuple[str, ...]:
+    """Return `status.podIPs`. The first probe comes before that status, so until then they are those of `eth0`."""
+    if pod.status.pod_ips:
+        return tuple(entry.ip for entry in pod.status.pod_ips)
+    for owner in sorted(owners([pod])):
+        for name in reader.by(PORTS_OF, owner):
+            port = reader.get(PodPort, name)
+            if port is not None and port.ids.get("ip") and is_default_link(name):
+                return tuple(port.ids["ip"].split(","))
+    return ()
+
+
+def _probed_ports(pod: Pod) -> dict[int, bool]:
+    """Return the ports that the kubelet connects to, each with `Target.only_opened`."""
     ports: dict[int, bool] = {}
     for container in (*(pod.spec.containers or ()), *(pod.spec.init_containers or ())):
         for port, only_opened in _ports(container):
             ports[port] = ports.get(port, False) or only_opened
-    return tuple(Target(address, port, opened) for address in addresses for port, opened in sorted(ports.items()))
+    return ports
 
 
-def _may_relay(reader: Reader, namespace: str, address: str) -> bool:
-    """Return whether a pod may get this node's connections to its address. A public address needs a grant."""
-    if any(contains(cidr, address) for cidr in reader.query(_cluster_ranges)):
+def _may_take(reader: Reader, namespace: str, address: str) -> bool:
+    """Return whether this node's connections to a pod's address may be relayed or rejected.
+
+    A public address needs a grant. Only the relay, which an administrator turns on, takes one of the node's own links.
+    """
+    needed = reader.query(_cluster_ranges)
+    if not options(reader).probe_relay:
+        needed += reader.get(HOST_NETWORKS, "") or ()
+    if any(contains(cidr, address) for cidr in needed):
         return False
     is_private = any(contains(cidr, address) for cidr in _PRIVATE)
     return is_private or reader.query(published_grants, namespace).may_take(address)
@@ -100,15 +147,15 @@ def _of_default_vpc(reader: Reader, name: str) -> tuple[str, ...]:
     return prefixes(subnet.spec.cidr_block)
 
 
-def _in_custom_vpc(reader: Reader, pod: Pod, addresses: tuple[str, ...]) -> bool:
-    """Return whether the pod's primary network, the one that has its `status.podIPs`, is in a custom VPC."""
+def _custom_subnet(reader: Reader, pod: Pod, addresses: tuple[str, ...]) -> Subnet | None:
+    """Return the subnet in which a pod has these addresses, if it is in a custom VPC."""
     annotated = pod.metadata.all_annotations()
     for name, text in annotated.items():
-        if name.endswith(_ADDRESSES) and {*addresses} <= {*text.split(",")}:
-            subnet_name = annotated.get(name.replace("/ip_address", "/logical_switch"), "")
-            subnet = reader.get(Subnet, subnet_name)
-            return subnet is not None and subnet.spec.vpc not in ("", options(reader).cluster_router)
-    return False
+        if addresses and name.endswith(_ADDRESSES) and {*addresses} <= {*text.split(",")}:
+            subnet = reader.get(Subnet, annotated.get(name.replace("/ip_address", "/logical_switch"), ""))
+            if subnet is not None and subnet.spec.vpc not in ("", options(reader).cluster_router):
+                return subnet
+    return None
 
 
 def _ports(container: Container) -> Iterator[tuple[int, bool]]:
@@ -126,13 +173,15 @@ def _ports(container: Container) -> Iterator[tuple[int, bool]]:
 
 def waiting(reader: Reader) -> tuple[Target, ...]:
     """Return all targets of `tcpSocket` probes, whose listening state is needed. This is a memoised query."""
+    if not options(reader).probe_relay:
+        return ()
     all_targets = (target for key in reader.keys("Pod") for target in reader.query(targets, key))
     return tuple(target for target in all_targets if target.only_opened)
 
 
 def _rules(reader: Reader, _: str) -> Iterator[Item]:
     relay = options(reader).probe_relay
-    if not relay:
+    if not relay and not reader.query(has_custom_vpc):
         return
     for name, word in SETS.items():
         yield nft_set(name, f"typeof {word} daddr . tcp dport;")
@@ -141,13 +190,14 @@ def _rules(reader: Reader, _: str) -> Iterator[Item]:
         for ending, word in FAMILIES
     ]
     reject = [f"{word} daddr . tcp dport @probes-closed{ending} reject with tcp reset" for ending, word in FAMILIES]
-    yield chain("probes", redirect, hook="nat output -105")
+    if relay:
+        yield chain("probes", redirect, hook="nat output -105")
     yield chain("probes-refused", reject, hook="filter output -110")
 
 
 def _pod(reader: Reader, key: str) -> Iterator[Item]:
     for target in reader.query(targets, key):
-        served = not target.only_opened or reader.get(LISTENING, target.key)
+        served = options(reader).probe_relay and (not target.only_opened or reader.get(LISTENING, target.key))
         yield member(f"probes{'' if served else '-closed'}{family(target.address)}", target.key)
 
 

@@ -25,7 +25,7 @@ from ovnbridge.model.ovn import VENDOR, Columns, Key
 from ovnbridge.model.resource import POD, PROVIDER_NETWORK, SUBNET, VLAN
 from ovnbridge.node.compile.options import DATAPATH, options
 from ovnbridge.node.compile.rows import bridge, port, static_mac
-from ovnbridge.node.names import localnet_patch_port, pod_of, provider_of
+from ovnbridge.node.names import INTEGRATION_BRIDGE, NODE_INTERFACE, localnet_patch_port, pod_of, provider_of
 
 Rows: TypeAlias = Mapping[str, Mapping[str, Mapping[str, Any]]]
 NETWORK: Final = "provider-network"
@@ -37,7 +37,7 @@ MAPPINGS: Final = "ovn-bridge-mappings"
 """The key in Open_vSwitch external_ids, and the World table that holds its current entries."""
 MAC_MAPPINGS: Final = "ovn-chassis-mac-mappings"
 """The same for the MAC addresses that replace a router's own on a physical network. Kube-OVN sets them."""
-_PATCH_PORTS: Final = "PatchPort"
+PATCH_PORTS: Final = "PatchPort"
 """The World table with the OpenFlow port numbers of the existing patch ports, by name."""
 
 
@@ -124,6 +124,19 @@ class ProviderBridge(msgspec.Struct, frozen=True):
     """Whether the bridge is listed in `ovn-bridge-mappings`."""
     leased: tuple[str, ...] = ()
     """The moved IPv4 addresses that came from DHCP."""
+
+
+def name_problem(uplink: Uplink, bridges: Mapping[str, ProviderBridge]) -> str:
+    """Return an error if an uplink needs the name of a link that is in use, or "". `bridges` are the existing ones."""
+    if uplink.network in bridges:
+        return ""
+    users = dict.fromkeys((INTEGRATION_BRIDGE, NODE_INTERFACE), "OVN")
+    for network, other in bridges.items():
+        users |= dict.fromkeys((other.name, other.port), f"provider network {network}")
+    for name in (uplink.bridge, uplink.port):
+        if name in users:
+            return f"the link {name} is already used by {users[name]}: choose another name or interface"
+    return ""
 
 
 def read_bridge(rows: Rows, network: str, name: str, port: str) -> ProviderBridge:
@@ -240,7 +253,7 @@ def _behind_patch_port(reader: Reader, subnet: Subnet, mac: str) -> Iterator[Ite
     """Yield the static FDB entry that sends a MAC address of an underlay subnet to OVN."""
     vlan = reader.get(Vlan, subnet.spec.vlan)
     patch = localnet_patch_port(subnet.metadata.name)
-    if vlan is not None and valid_mac(mac) and reader.get(_PATCH_PORTS, patch):
+    if vlan is not None and valid_mac(mac) and reader.get(PATCH_PORTS, patch):
         network, tag = network_and_tag(vlan)
         if bridge := reader.get(ProviderBridge, network):
             yield static_mac(bridge.name, tag, mac, patch)
@@ -257,7 +270,7 @@ FEATURE = Feature(
     facts=(
         Fact("Open_vSwitch", MAPPINGS, _bridge_mappings),
         Fact("Open_vSwitch", MAC_MAPPINGS, _mac_mappings),
-        Fact("Interface", _PATCH_PORTS, _patch_port),
+        Fact("Interface", PATCH_PORTS, _patch_port),
     ),
     owns={"Bridge": lambda row: NETWORK in row.columns["external_ids"], STATIC_MAC: lambda row: True},
 )

@@ -34,14 +34,21 @@ _NODE_PORTS: Final = "vpc-node-ports"
 _PROTOCOLS: Final = ("TCP", "UDP", "SCTP")
 
 
+def is_unrouted(subnet: Subnet) -> bool:
+    """Return whether nodes have no route to a subnet, if it is in a custom VPC."""
+    spec = subnet.spec
+    return is_ovn(spec.provider) and not spec.vlan and subnet.metadata.annotation(ROUTED_FROM_NODES) != "true"
+
+
 def _unrouted(subnet: Subnet) -> Iterator[tuple[str, str]]:
     spec = subnet.spec
-    if spec.vpc and is_ovn(spec.provider) and not spec.vlan and subnet.metadata.annotation(ROUTED_FROM_NODES) != "true":
+    if spec.vpc and is_unrouted(subnet):
         yield "", spec.vpc
         yield from ((spec.vpc, cidr) for cidr in prefixes(spec.cidr_block))
 
 
-def _has_custom_vpc(reader: Reader) -> bool:
+def has_custom_vpc(reader: Reader) -> bool:
+    """Return whether a custom VPC has a subnet to which nodes have no route."""
     return any(vpc != options(reader).cluster_router for vpc in reader.by(_UNROUTED, ""))
 
 
@@ -97,8 +104,8 @@ FEATURE: Final = Feature(
     name="vpc-services",
     kinds=(Kind(SERVICE, Service), Kind(ENDPOINT_SLICE, EndpointSlice), Kind(SUBNET, Subnet)),
     units=(
-        Unit("vpc-service-rules", OPTIONS, _rules, needed=_has_custom_vpc),
-        Unit("vpc-service", "Service", _service, needed=_has_custom_vpc),
+        Unit("vpc-service-rules", OPTIONS, _rules, needed=has_custom_vpc),
+        Unit("vpc-service", "Service", _service, needed=has_custom_vpc),
     ),
     indexes=(Catalogue(_UNROUTED, "Subnet", _unrouted), Index("service-slices", "EndpointSlice", service_of), GRANTS),
 )

@@ -20,7 +20,7 @@ from ovnbridge.engine.diff import ActualRow, Change
 from ovnbridge.engine.engine import Engine, Query
 from ovnbridge.model.kernel import LINK, NFTABLES
 from ovnbridge.node.cluster import ClusterView
-from ovnbridge.node.compile.options import HOST_ADDRESSES, OPTIONS, NodeOptions
+from ovnbridge.node.compile.options import HOST_ADDRESSES, HOST_NETWORKS, OPTIONS, NodeOptions
 from ovnbridge.node.dataplane import sysctls
 from ovnbridge.node.dataplane.announcer import Announcer
 from ovnbridge.node.dataplane.bridge_flows import BridgeFlows
@@ -114,9 +114,11 @@ class Machine:
     def _owns(self, table: str, row: ActualRow) -> bool:
         return table in NFTABLES or self._cluster.features.own(table, row)
 
-    def survey(self, addresses: Iterable[str]) -> None:
+    def survey(self, addresses: Iterable[str], networks: Iterable[str] = ()) -> None:
         """Store the host's addresses, and resync links and routes, which may also have changed."""
         if self.world.put(HOST_ADDRESSES, "", tuple(sorted(addresses))):
+            self._wake.set()
+        if self.world.put(HOST_NETWORKS, "", tuple(sorted(networks))):
             self._wake.set()
         self._surveyed.set()
         self.routes.look()

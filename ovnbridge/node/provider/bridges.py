@@ -22,7 +22,14 @@ from ovnbridge.model.address import derived_mac
 from ovnbridge.model.kube import Node
 from ovnbridge.node.cluster import NODES, ClusterView
 from ovnbridge.node.compile.external_gateway import requested_uplink
-from ovnbridge.node.compile.provider_network import ProviderBridge, Uplink, read_bridge, read_bridges, uplinks
+from ovnbridge.node.compile.provider_network import (
+    ProviderBridge,
+    Uplink,
+    name_problem,
+    read_bridge,
+    read_bridges,
+    uplinks,
+)
 from ovnbridge.node.dataplane.machine import Machine
 from ovnbridge.node.linux import link_move, netlink, packets, snapshot
 from ovnbridge.node.linux.executor import Kernel
@@ -238,6 +245,8 @@ class Underlay:
 
     async def _set_up(self, uplink: Uplink) -> None:
         """Set up one network. The bridge is up before the interface is attached, so that no packet is lost."""
+        if problem := name_problem(uplink, self._bridges()):
+            raise UnderlayError(problem)
         interface = await self._interface(uplink)
         switch = self._switch
         self._links.add(interface.index)

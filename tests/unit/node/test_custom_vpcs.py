@@ -9,8 +9,10 @@ from ovnbridge.engine.engine import Engine, Reader
 from ovnbridge.engine.world import World
 from ovnbridge.model.crd.codec import convert
 from ovnbridge.node.compile import FEATURES, WITHOUT_KUBE_PROXY, probes
-from ovnbridge.node.compile.options import HOST_ADDRESSES, OPTIONS, TUNNEL_ENDS, NodeOptions
+from ovnbridge.node.compile.options import HOST_ADDRESSES, HOST_NETWORKS, OPTIONS, TUNNEL_ENDS, NodeOptions
 from ovnbridge.node.compile.rows import element, member
+from ovnbridge.node.compile.switch import PodPort
+from ovnbridge.node.names import nic_names, pod_ids
 from tests.support.addresses import events
 from tests.support.cluster import namespace, node, pod, settled, subnet, underlay, vpc
 from tests.support.scenarios.services import READY, endpoints, service
@@ -25,10 +27,11 @@ def green_net(cidr="10.16.1.0/24", **spec):
     return subnet("green-net", vpc="green", cidrBlock=cidr, namespaces=["app"], **spec)
 
 
-def agent_of(cluster, features=FEATURES):
+def agent_of(cluster, features=FEATURES, relay=8102):
     world = World(features.indexes)
-    world.put(OPTIONS, "", NodeOptions(node_name="n-1", probe_relay=8102, service_cidrs=("10.96.0.0/12",)))
+    world.put(OPTIONS, "", NodeOptions(node_name="n-1", probe_relay=relay, service_cidrs=("10.96.0.0/12",)))
     world.put(HOST_ADDRESSES, "", ("192.168.0.11",))
+    world.put(HOST_NETWORKS, "", ("192.168.0.11/24",))
     world.put(TUNNEL_ENDS, "192.168.0.12", True)
     types = {kind.resource.kind: kind.type for kind in features.kinds}
     for (kind, key), obj in cluster.api.objects.items():
@@ -90,7 +93,40 @@ def test_the_relay_takes_no_address_that_the_node_needs(address, grant, is_relay
     objects = (green_net(f"{address.rpartition('.')[0]}.0/24"), listing(namespace("app"), "external-ips", grant))
     cluster = settled(*GREEN, *objects, API_SERVER, probed(address), options=Options(tenancy="strict"))
     assert cluster.get("IP", "p.app")["spec"]["subnet"] == "green-net"
-    assert bool(probes.targets(Reader(agent_of(cluster)), "app/p")) == is_relayed
+    reader = Reader(agent_of(cluster))
+    assert bool(probes.targets(reader, "app/p")) == is_relayed
+    assert bool(probes.start_problem(reader, "app/p", (address,))) != is_relayed
+
+
+@pytest.mark.parametrize(
+    ("objects", "address", "outcome"),
+    [
+        pytest.param([green_net("10.40.0.0/24")], "10.40.0.10", "rejected", id="private"),
+        pytest.param([green_net()], "10.16.1.10", "does not start", id="the default VPC"),
+        pytest.param([green_net("192.168.0.0/24")], "192.168.0.50", "does not start", id="the node's link"),
+        pytest.param(
+            [listing(green_net("10.40.0.0/24"), "routed-from-nodes", "true")], "10.40.0.10", "sent", id="routed"
+        ),
+        pytest.param([*underlay(), green_net("10.40.0.0/24", vlan="v")], "10.40.0.10", "sent", id="an underlay"),
+    ],
+)
+def test_a_probe_without_the_relay_reaches_no_other_network(objects, address, outcome):
+    engine = agent_of(settled(*GREEN, *objects, probed(address)), relay=0)
+    assert (member("probes-closed4", element(address, 80)) in items_of(engine)) == (outcome == "rejected")
+    assert bool(probes.start_problem(Reader(engine), "app/p", (address,))) == (outcome == "does not start")
+
+
+def test_the_first_probe_comes_before_the_pods_status():
+    engine = agent_of(settled(*GREEN, green_net("10.40.0.0/24"), probed("10.40.0.10") | {"status": {}}), relay=0)
+    ids = pod_ids(port="p.app", owner="p", namespace="app", netns="/run/netns/p", ips=["10.40.0.10"])
+    engine.world.put("PodPort", nic_names("0123456789abcdef", "eth0")[0], PodPort(ids))
+    engine.settle()
+    assert member("probes-closed4", element("10.40.0.10", 80)) in items_of(engine)
+
+
+def test_a_pod_without_a_network_probe_starts_with_any_address():
+    engine = agent_of(settled(*GREEN, green_net(), pod("app/p", "n-1", ip_address="10.16.1.10")), relay=0)
+    assert probes.start_problem(Reader(engine), "app/p", ("10.16.1.10",)) == ""
 
 
 @pytest.mark.parametrize(("in_vpc", "is_reported"), [("green", True), ("ovn-cluster", False)])
