@@ -8,9 +8,20 @@ from __future__ import annotations
 from importlib.metadata import entry_points
 from typing import Final
 
-from ovnbridge.compile import _database_clients, _ovn_defects, announcement, grants, problem, row_names, unsupported
+from ovnbridge.compile import (
+    _database_clients,
+    _ovn_defects,
+    announcement,
+    balancer_names,
+    grants,
+    group_names,
+    problem,
+    row_names,
+    unsupported,
+)
 from ovnbridge.compile.addresses import ippool
 from ovnbridge.compile.gateways import egress_gateway, iptables_eip, iptables_rules, nat_gateway
+from ovnbridge.compile.limits import feature as limits
 from ovnbridge.compile.nat import eip, gateway, router_lb_rule, rules
 from ovnbridge.compile.nodes import chassis, node
 from ovnbridge.compile.pods import address_pairs, guest, migration, pod, reservation
@@ -102,8 +113,11 @@ BUILT_IN: Final[tuple[Feature, ...]] = (
     nat_gateway.FEATURE,
     iptables_eip.FEATURE,
     iptables_rules.FEATURE,
+    limits.FEATURE,
     problem.FEATURE,
     row_names.FEATURE,
+    group_names.FEATURE,
+    balancer_names.FEATURE,
     match_names.FEATURE,
     tunnel_keys.FEATURE,
     unsupported.FEATURE,

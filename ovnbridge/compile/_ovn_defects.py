@@ -16,7 +16,7 @@ from ovnbridge.compile.options import external_id, options, ours
 from ovnbridge.compile.ownership import marked_with
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.engine.desired import RowKey
-from ovnbridge.engine.diff import Actual, ActualRow, Change, Delete, Mutate, Update
+from ovnbridge.engine.diff import Actual, ActualRow, Change, Delete, Insert, Mutate, Update
 from ovnbridge.engine.feature import Fact, Feature
 from ovnbridge.engine.items import Item, Member, Row
 from ovnbridge.engine.reader import Reader, Unit
@@ -56,7 +56,7 @@ INCREMENTAL_DELETION: Final = Defect(
     first=(26, 3, 0),
     fixed=(26, 3, 2),  # OVN commit f49251b71
     effect="aborts when it processes the deletion of a switch or router together with the creation of another",
-    workaround="makes ovn-northd recompute after each such deletion",
+    workaround="makes ovn-northd recompute after each such deletion, and when it creates a deleted one again",
 )
 RECREATED_PORT_GROUP: Final = Defect(
     name="recreated-port-group",
@@ -181,6 +181,7 @@ def _applies_after_load_balancing(acl: Row) -> bool:
 
 # -- Deletions
 
+_DATAPATHS: Final = ("Logical_Switch", "Logical_Router")
 _TOKEN_PREFIX: Final = "off-for-recompute-"
 _HAS_TOKEN: Final = "RecomputeToken"
 """World table: True under the key "" while NB_Global has the value that `Deletions` gave its option."""
@@ -191,29 +192,34 @@ _EMPTIED_AT: Final = "emptied-at-nb-cfg"
 class Deletions:
     """Rewrites the deletions that a defective ovn-northd cannot process. The controller's committer uses it.
 
-    `new_token` returns another text at each call.
+    `new_token` returns another text at each call. `was_deleted` tells whether a row of a table and key has existed.
     """
 
-    def __init__(self, actual: Actual, new_token: Callable[[], str]) -> None:
+    def __init__(self, actual: Actual, new_token: Callable[[], str], was_deleted: Callable[[str, Key], bool]) -> None:
         self._actual = actual
+        self._was_deleted = was_deleted
         self._new_token = new_token
         self._last_nb_cfg = 0
         self._waiting: set[Key] = set()
 
     def rewritten(self, changes: list[Change]) -> list[Change]:
         """Return the changes to write in place of those of one row."""
-        if not any(isinstance(change, Delete) for change in changes):
+        if not any(isinstance(change, Delete) or self._recreates_datapath(change) for change in changes):
             return changes
         nb_global = self._actual.find("NB_Global", ())
         if nb_global is None:
             return changes
         release = northd_release(nb_global.columns)
         first = changes[0]
-        if first.table in ("Logical_Switch", "Logical_Router") and affects(INCREMENTAL_DELETION, release):
+        if first.table in _DATAPATHS and affects(INCREMENTAL_DELETION, release):
             return [*changes, *self._recompute(nb_global)]
         if first.table == "Port_Group" and affects(RECREATED_PORT_GROUP, release):
             return self._in_two_steps(changes, nb_global)
         return changes
+
+    def _recreates_datapath(self, change: Change) -> bool:
+        """Return whether a change inserts a switch or router again. Another client may have deleted it just now."""
+        return isinstance(change, Insert) and change.table in _DATAPATHS and self._was_deleted(change.table, change.key)
 
     def take_waiting(self) -> set[RowKey]:
         """Return the port groups whose deletion waits for ovn-northd. Compare them again when NB_Global changes."""

@@ -9,7 +9,8 @@ oldest one gets it. The webhook has no NB and takes the submitted object for the
 are too many for the index: their IP objects already have the names of their ports.
 
 A Subnet or a pod that does not get a name is not compiled. Any other object loses only the rows that need the name
-(`guarded`). `engine/disputes.py` decides about the names that are not listed here.
+(`guarded`). `group_names.py` and `balancer_names.py` have the names that no single object determines, and
+`engine/disputes.py` decides about all others.
 """
 
 from __future__ import annotations
@@ -132,6 +133,7 @@ def _of_eip(eip: OvnEip, _: Options | None) -> Iterator[Need]:
 
 def _of_node(node: Node, _: Options | None) -> Iterator[Need]:
     yield Need(_SWITCH_PORT, names.node_port_name(node.metadata.name))
+    yield Need("Port_Group", names.node_group(node.metadata.name))
 
 
 def _of_vip(vip: Vip, _: Options | None) -> Iterator[Need]:
@@ -229,6 +231,12 @@ def pod_port_problem(reader: Reader, port: str) -> str:
         return ""
     first = min([*others, *_pod_with_port(reader, port)])
     return _message(need, first) if first in others else ""
+
+
+def user_of_group(reader: Reader, group: str) -> str:
+    """Return the node or SecurityGroup that needs a port group, or ""."""
+    users = reader.by(_INDEX, Need("Port_Group", group).index_key)
+    return next((f"{kind.lower()} {key}" for kind, key, _ in users), "")
 
 
 # -- The effect

@@ -63,7 +63,7 @@ class ControllerState:
         self.session_timers = SessionTimers(engine=self.engine, wake=self.reactor.wake, now=now)
         self.replica = Replica(database, NORTHBOUND)
         self.memberships = Memberships(self.engine, self.replica)
-        self._deletions = Deletions(self.replica, new_token=partial(secrets.token_hex, 8))
+        self._deletions = Deletions(self.replica, partial(secrets.token_hex, 8), self.replica.was_deleted)
         self._port_deletions = PortDeletions(self.world, self.replica, self.reactor._touch_rows)
         self._touched: set[RowKey] = set()
         self._schema: DatabaseSchema | None = None

@@ -4,8 +4,8 @@ Many names are joined from the names of users' objects, so two objects can arriv
 already has stays. If it has none of them, the oldest object's version is written. Neither depends on the order of
 evaluation, so a restart changes nothing. Every other object gets a Warning event that names the owner.
 
-For example, the Subnets `a` and `a-b` both need the port group `a.b.c` if there are nodes `b-c` and `c`. The Subnet
-that has the group keeps it, and the other one gets the event.
+For example, the U2O Subnets `a-b` and `a.b` both need the address set `a.b.u2o_exclude_ip.ip4`. The one that has the
+set keeps it, and the other one gets the event.
 
 This rule covers every feature. `compile/row_names.py` finds most such names before a unit runs, and rejects the object.
 """

@@ -6,12 +6,17 @@ newly excluded address, not per lease.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator, Mapping
 
 from ovnbridge.ipam.pool import FamilyPool, Holders
 from ovnbridge.ipam.ranges import RangeSet
 from ovnbridge.ipam.values import Lease, PoolFacts, PoolUsage, SubnetFacts, SubnetUsage, is_ip_object
 from ovnbridge.model.address import Network, exclude_ranges, host_family, networks, number_of, split
+
+
+def _missing_versions(lease: Lease) -> list[int]:
+    return [version for version, host in ((4, lease.v4), (6, lease.v6)) if not host]
 
 
 class Subnet:
@@ -25,6 +30,8 @@ class Subnet:
         """By owner, in insertion order."""
         self.macs: Holders[str] = Holders()
         self._families: dict[int, FamilyPool] = {4: FamilyPool(), 6: FamilyPool()}
+        self._without: Counter[int] = Counter()
+        """By IP version, the number of leases that have no such address."""
         self._excluded: set[str] = set()
         """Owners left out of the usage count: IP objects in `excludeIps`, and Vips whose address a pod has taken over.
         """
@@ -74,7 +81,10 @@ class Subnet:
     def occupy(self, owner: str, lease: Lease) -> str | None:
         """Record a lease. Return the holder of one of its addresses if that is another owner."""
         clash: str | None = None
+        if owner in self.leases:
+            self._without.subtract(_missing_versions(self.leases[owner]))
         self.leases[owner] = lease
+        self._without.update(_missing_versions(lease))
         for pool, value in self._addresses(lease):
             holder = pool.take(value, owner)
             clash = holder or clash
@@ -87,6 +97,7 @@ class Subnet:
     def leave(self, owner: str) -> Lease:
         """Remove a lease and free its addresses."""
         lease = self.leases.pop(owner)
+        self._without.subtract(_missing_versions(lease))
         self._excluded.discard(owner)
         for pool, value in self._addresses(lease):
             pool.give_back(value, owner)
@@ -123,7 +134,10 @@ class Subnet:
         for pool in self._families.values():
             count, ranges = pool.available()
             texts.append((count, pool.text(ranges), pool.text(pool.used().ranges())))
-        return SubnetUsage(len(self.leases) - len(self._excluded), *texts[0], *texts[1])
+        without = self._without.copy()
+        for owner in self._excluded:
+            without.subtract(_missing_versions(self.leases[owner]))
+        return SubnetUsage(len(self.leases) - len(self._excluded), *texts[0], *texts[1], without[4], without[6])
 
     def pool_usage(self, name: str) -> PoolUsage:
         """Return the counts and ranges for an IPPool's status."""

@@ -120,6 +120,13 @@ class SubnetUsage(msgspec.Struct, frozen=True, gc=False):
     v6_available: int
     v6_available_range: str
     v6_using_range: str
+    without_v4: int = 0
+    without_v6: int = 0
+    """How many of the `using` holders have no address of that family."""
+
+    def using_of(self, version: int) -> int:
+        """Return the number of holders that have an address of one family."""
+        return self.using - (self.without_v4 if version == 4 else self.without_v6)
 
 
 class PoolUsage(msgspec.Struct, frozen=True, gc=False):

@@ -110,6 +110,10 @@ class Replica:
         uuid = self.pending.get((ref.table, ref.key)) if self.pending else None
         return uuid or self._index[ref.table].get(ref.key)
 
+    def was_deleted(self, table: str, key: Key) -> bool:
+        """Return whether this replica remembers the deletion of a row. It does for tables with `never_reuses_uuid`."""
+        return (table, key) in self._deleted
+
     def derived(self, table: str, key: Key, salt: str = "") -> str:
         """Return the UUID for a new row.
 

@@ -8,7 +8,6 @@ import json
 import os
 import signal
 import tempfile
-import uuid
 from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any
@@ -16,7 +15,6 @@ from typing import Any
 import pytest
 from ovnbridge_lab import Lab, _webhook
 
-from ovnbridge.model.ovn import RECOMPUTE_OPTION
 from tests.support.waiting import until
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -120,16 +118,6 @@ async def settle(lab: Lab) -> None:
     """
     await Cluster(lab, counts_requests=False).quiet()
     await lab.nbctl("--wait=hv", "sync")
-
-
-async def delete_datapath(lab: Lab, command: str, name: str) -> None:
-    """Run `ls-del` or `lr-del`, and make ovn-northd recompute, as the controller does with its own deletions.
-
-    OVN 26.03.1 aborts if it processes the deletion together with the controller's new row, and the lab would not
-    restart it.
-    """
-    recompute = f"options:{RECOMPUTE_OPTION}=off-for-recompute-{uuid.uuid4().hex}"
-    await lab.nbctl(command, name, "--", "set", "NB_Global", ".", recompute)
 
 
 async def grant(lab: Lab, namespace: str = "default", **grants: str) -> None:

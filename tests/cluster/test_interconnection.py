@@ -11,7 +11,7 @@ from pathlib import Path
 
 import pytest
 import yaml
-from cluster_harness import ROOT, delete_datapath, running
+from cluster_harness import ROOT, running
 from ovnbridge_lab import Lab
 from ovnbridge_lab.options import Network
 
@@ -111,7 +111,7 @@ async def test_pods_of_two_clusters(tmp_path: Path) -> None:
         policies = await east.nbctl("lr-policy-list", "ovn-cluster")
         assert "ip4.dst == 10.32.0.0/16" in policies
         # The guide's repair of a router with another cluster's UUID.
-        await delete_datapath(west, "lr-del", "ovn-cluster")
+        await west.nbctl("lr-del", "ovn-cluster")
         await until(lambda: reached(west, "west-node1", "east-node2"), timeout=30, what="routes of a new router")
         # One leaves: nothing of the other one is left there, and its own address is free for others.
         await configure(west, "west", host, "node1", enabled="false")

@@ -7,7 +7,7 @@ import shlex
 from typing import Any
 
 import pytest
-from cluster_harness import delete_datapath, grant
+from cluster_harness import grant
 from ovnbridge_lab import Lab
 
 from tests.support.labs import chart_lab
@@ -141,7 +141,7 @@ async def test_a_subnet_on_a_router_of_neutron() -> None:
 
         await apply(lab, made("Subnet", "late", vpc=VPC, cidrBlock="10.64.0.0/24"))
         await vpc_lists(SWITCH, "late")
-        await delete_datapath(lab, "lr-del", VPC)
+        await lab.nbctl("lr-del", VPC)
         await reports("late", f"router {VPC} does not exist")
         await lab.kubectl("delete", "subnet", "late")
 

@@ -6,7 +6,7 @@ import signal
 
 import pytest
 import pytest_asyncio
-from cluster_harness import ROOT, Cluster, delete_datapath, leading, settle
+from cluster_harness import ROOT, Cluster, leading, settle
 
 from tests.support.waiting import until
 
@@ -52,7 +52,7 @@ async def test_deleted_rows_come_back(cluster: Cluster) -> None:
         lambda: _contains(cluster, ("lr-policy-list", "ovn-cluster"), "ip4.dst == 10.16.0.0/16"),
         what="policies",
     )
-    await delete_datapath(cluster.lab, "ls-del", "ovn-default")
+    await cluster.lab.nbctl("ls-del", "ovn-default")
 
     async def whole() -> bool:
         names = await cluster.ports()

@@ -57,6 +57,23 @@ udp.sendto(size.encode().ljust(int(padding)), (host, int(port)))
 answer, sender = udp.recvfrom(65535) if select.select([udp], [], [], float(patience))[0] else (b"", ())
 print(len(answer) if sender[:2] == (host, int(port)) else 0)
 """
+SOLICIT = """
+import select, socket, sys
+target = socket.inet_pton(socket.AF_INET6, sys.argv[1])
+link = socket.if_nametoindex("external")
+listener = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(0x86DD))
+listener.bind(("external", 0x86DD))
+sender = socket.socket(socket.AF_INET6, socket.SOCK_RAW, socket.IPPROTO_ICMPV6)
+sender.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_MULTICAST_HOPS, 255)
+group = socket.inet_ntop(socket.AF_INET6, bytes.fromhex("ff0200000000000000000001ff") + target[13:])
+solicitation = bytes([135, 0, 0, 0, 0, 0, 0, 0]) + target + bytes([1, 1]) + listener.getsockname()[4]
+sender.sendto(solicitation, (group, 0, 0, link))
+while select.select([listener], [], [], float(sys.argv[2]))[0]:
+    frame = listener.recv(999)
+    if frame[20] == 58 and frame[54] == 136 and frame[62:78] == target:
+        print(frame[6:12].hex(":"))
+"""
+"""Sends one neighbour solicitation (RFC 4861), and prints the source MAC address of each advertisement."""
 
 
 async def udp_answer_size(lab, place, host, port, *, request, answer):
@@ -112,6 +129,35 @@ async def test_pods_reach_the_eips_of_their_own_and_of_another_vpc(lab, family):
     for name, host, port in (("web", public(22)[family], 80), ("db", public(23)[family], 8080)):
         assert (await ask(lab, f"blue/{name}", host, port))[:1] == [name], "a backend calls its own EIP"
     await expect(lab, "red/twin", public(22)[family], ["web", public(21)[family]])
+
+
+@features
+async def test_a_pod_reaches_its_own_floating_ip_under_a_policy_for_its_namespace(lab, edits):
+    spec = {"podSelector": {}, "ingress": [{"from": [{"podSelector": {}}]}]}
+    metadata = {"name": "own", "namespace": "blue"}
+    await edits.apply(
+        {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": metadata, "spec": spec}
+    )
+    await wait_for_rows(lab, "ACL", "action=drop", "tier=2")
+    assert await ask(lab, "outside", public(22)[0]) == []
+    for family, source in enumerate(("169.254.169.5", "fd69::5")):
+        await expect(lab, "blue/web", public(22)[family], ["web", source])
+
+
+@features
+async def test_a_second_router_port_on_the_vlan_answers_for_no_ipv6_eip(lab, edits):
+    async def has_flow(node):
+        return "nd_target" in await output(lab, node, "ovs-ofctl", "dump-flows", "br-net1")
+
+    cidrs = "192.168.7.0/24,fd00:168:7::/64"
+    await edits.apply(
+        custom_resource("Subnet", "floor", vpc="blue", vlan="untagged", cidrBlock=cidrs, u2oInterconnection=True)
+    )
+    await condition(lab, "subnet", "floor", True)
+    await until(lambda: has_flow("node3"), "the pods' node has the flow", PATIENCE)
+    port_mac = (await lab.nbctl("get", "Logical_Router_Port", "blue-external", "mac")).strip().strip('"')
+    answers = await output(lab, "fabric", "/usr/bin/python3", "-c", SOLICIT, public(23)[1], str(SILENCE))
+    assert set(answers.split()) == {port_mac}
 
 
 @features

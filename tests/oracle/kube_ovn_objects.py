@@ -255,7 +255,7 @@ def _counts(subnet: Json, drawn: Drawn, world: World) -> Json:
     found: Json = {}
     blocks = {addresses.family(c): c for c in cidrs(subnet)}
     hidden = {v: addresses.minus(subnets.reserved(subnet, c), _gateway(subnet, c)) for v, c in blocks.items()}
-    using = _users(subnet, drawn, world, hidden)
+    users = _users(subnet, drawn, world, hidden)
     for version in (4, 6):
         key = f"v{version}"
         if version not in blocks:
@@ -266,6 +266,7 @@ def _counts(subnet: Json, drawn: Drawn, world: World) -> Json:
                 f"{key}usingIPrange": "",
             }
             continue
+        using = len(_numbers(users, version))  # Kube-OVN has one number for both (docs/reference/differences.md).
         excluded = subnets.reserved(subnet, blocks[version])
         left = max(0, addresses.count(blocks[version]) - addresses.size(excluded) - using)
         taken = [(n, n) for n in _numbers(used, version)]
@@ -276,15 +277,17 @@ def _counts(subnet: Json, drawn: Drawn, world: World) -> Json:
     return found
 
 
-def _users(subnet: Json, drawn: Drawn, world: World, hidden: dict[int, list[addresses.Range]]) -> int:
-    count = 0
+def _users(subnet: Json, drawn: Drawn, world: World, hidden: dict[int, list[addresses.Range]]) -> list[Lease]:
+    users = []
     for ip in world.of("ips"):
         lease = drawn.leases[name(ip)]
         inside = any(addresses.holds(ranges, n) for v, ranges in hidden.items() for n in _numbers([lease], v))
-        count += spec(ip)["subnet"] == name(subnet) and not inside
+        if spec(ip)["subnet"] == name(subnet) and not inside:
+            users.append(lease)
     own = (v for v in world.of("vips") if spec(v)["subnet"] == name(subnet))
-    count += sum(1 for v in own if labels(v)[f"{OVN}/ip_reserved"] == "")
-    return count + sum(1 for e in world.of("ovn-eips") if spec(e)["externalSubnet"] == name(subnet))
+    users += [drawn.leases[f"vip/{name(v)}"] for v in own if labels(v)[f"{OVN}/ip_reserved"] == ""]
+    eips = (e for e in world.of("ovn-eips") if spec(e)["externalSubnet"] == name(subnet))
+    return users + [drawn.leases[f"eip/{name(e)}"] for e in eips]
 
 
 def _gateway(subnet: Json, cidr: str) -> list[addresses.Range]:

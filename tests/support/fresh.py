@@ -73,7 +73,7 @@ def beginning(cluster: Cluster, given: Mapping[tuple[str, str], Json]) -> dict[t
 
 def _stands(kind: str, name: str) -> bool:
     if kind == "Pod":
-        return name.endswith((*_ALLOCATION, ".ovnbridge.io/requested"))
+        return name.endswith((*_ALLOCATION, ".ovnbridge.io/requested", ".ovnbridge.io/u2o-gateway"))
     return (kind, name) in (("Namespace", _LISTED), ("Vpc", DEFAULT_ISOLATION), ("Vpc", ROUTED_VPCS))
 
 

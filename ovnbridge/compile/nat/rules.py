@@ -120,7 +120,16 @@ def _rule(kind: str, reader: Reader, name: str) -> list[Item]:
     remarks = (_untranslated_remark(accepted), accepted.lost_family, placement.remark)
     condition = _condition(kind, fault, "; ".join(filter(None, remarks)))
     mac = accepted.target.mac if placement.distributed else ""
-    return [*items, _status(rule, accepted, condition, mac)]
+    return [*items, *_moved_translation(rule, mac), _status(rule, accepted, condition, mac)]
+
+
+def _moved_translation(rule: Rule, mac: str) -> Iterator[Item]:
+    """Report that a floating IP moves between its pod's node and the gateway node. Conntrack entries do not follow."""
+    was_ready = any(entry.reason == "Reconciled" for entry in rule.status.conditions)  # Kube-OVN records no place.
+    if isinstance(rule, OvnFip) and was_ready and bool(rule.status.mac_address) != bool(mac):
+        place = "the pod's node" if mac else "the gateway node"
+        message = f"{place} translates from now on, so open connections can end"
+        yield Event("OvnFip", rule.metadata.name, "Normal", "TranslationMoved", message)
 
 
 def _accept(reader: Reader, rule: Rule, spec: RuleSpec) -> _Accepted | Fault:

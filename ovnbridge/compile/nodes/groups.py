@@ -58,6 +58,8 @@ def from_node(reader: Reader, node: str, match: str) -> str:
 def _pods_may_forward(reader: Reader) -> bool:
     """Return whether the default VPC can send packets to a pod that passes them on. Memoised query."""
     opts = options(reader)
+    if not opts.port_security:  # Any pod can then be the next hop of its neighbours.
+        return True
     vpc = reader.get(Vpc, opts.cluster_router)
     if vpc is not None and (vpc.spec.vpc_peerings or any(route.action != "drop" for route in vpc.spec.policy_routes)):
         return True

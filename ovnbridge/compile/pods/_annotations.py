@@ -6,7 +6,7 @@ from collections.abc import Mapping
 
 import msgspec
 
-from ovnbridge.compile.pods import _restored, previous_cidr
+from ovnbridge.compile.pods import _restored, previous_cidr, u2o_gateway
 from ovnbridge.compile.pods._context import PodContext
 from ovnbridge.compile.pods.request import Asked, foreign_mac
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view
@@ -79,6 +79,8 @@ def network_annotations(context: PodContext, network: Asked, lease: IP, subnet: 
         values[_own_annotation(_INTERFACE, provider)] = net.interface
     values.update(_restored.requests(context.pod, provider))
     values.update(previous_cidr.outgrown(current, provider, subnet.view.cidr_block))
+    if net.primary and net.is_ovn:
+        values.update(u2o_gateway.record(context.pod, provider, subnet.view))
     for suffix in _OF_SOME_SUBNETS:  # Remove annotations that no longer apply to the subnet.
         key = annotation(suffix, provider)
         if current.get(key) and key not in values:

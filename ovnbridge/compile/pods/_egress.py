@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from ovnbridge.compile import priorities
+from ovnbridge.compile import group_names, priorities
 from ovnbridge.compile.nat import pod as pod_nat
 from ovnbridge.compile.nodes import groups as node_groups
 from ovnbridge.compile.pods._context import PodContext
@@ -21,7 +21,7 @@ from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.items import Fault, Hold, Item, Member, annotation_fault
 from ovnbridge.model import address
 from ovnbridge.model.crd.address import IP
-from ovnbridge.model.names import annotation, node_group, subnet_node_group
+from ovnbridge.model.names import annotation, node_group
 from ovnbridge.model.ovn import Ref
 
 
@@ -50,7 +50,7 @@ def add_items(
         return
     if not view.logical:
         if ungrouped(view, opts):
-            items.append(Member("Port_Group", subnet_node_group(view.name, node), "ports", port))
+            items.append(Member("Port_Group", group_names.group_of(reader, view.name, node), "ports", port))
         return
     # A running pod whose namespace may not use the NAT addresses stays in its gateway's port group.
     if requests_nat and opts.enable_eip_snat and denied.keys().isdisjoint(pod_nat.SUFFIXES):
@@ -69,7 +69,7 @@ def _add_gateway(
     # The annotations translate only the primary network. The pod's other ports must not use the node's address.
     primary_has_nat = not network.net.primary and opts.enable_eip_snat and pod_nat.requested(context.primary_requested)
     if view.gateway_type == DISTRIBUTED and not primary_has_nat and (is_denied or not north_gateway):
-        group = opts.gateway_group(view.name, context.pod.spec.node_name)
+        group = group_names.gateway_group(reader, view.name, context.pod.spec.node_name)
         items += node_groups.members(opts, group, lease, port, keep_only=is_denied)
     if network.net.primary and north_gateway:
         items += _north_gateway_policy(context, lease, view, north_gateway, is_denied=is_denied)

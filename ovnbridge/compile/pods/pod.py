@@ -9,13 +9,14 @@ This runs for every pod at startup, so the steps append to one list instead of c
 
 from __future__ import annotations
 
+from ovnbridge.compile import group_names
 from ovnbridge.compile.addresses.claim import REFUSED
 from ovnbridge.compile.announcement import BGP, invalid_bgp_events
 from ovnbridge.compile.lease import _STATIC_POD, own_lease
 from ovnbridge.compile.nodes import groups as node_groups
 from ovnbridge.compile.options import external_id, options, ours
 from ovnbridge.compile.ownership import name_of
-from ovnbridge.compile.pods import _restored, _static, migration, previous_cidr
+from ovnbridge.compile.pods import _restored, _static, migration, previous_cidr, u2o_gateway
 from ovnbridge.compile.pods import admission as pod_check
 from ovnbridge.compile.pods._allocation import allocate
 from ovnbridge.compile.pods._annotations import UnusableSubnet, network_annotations, pod_subnet, records_interface
@@ -118,7 +119,7 @@ def _add_network(
         return
     subnet = reader.query(pod_subnet, lease.spec.subnet, net.provider, net.is_ovn)
     if isinstance(subnet, UnusableSubnet):
-        _keep_rows(context, network, lease, items)
+        _keep_rows(reader, context, network, lease, items)
         if not network.runs:
             items.append(context.warning("CreateOVNPortFailed", f"subnet {lease.spec.subnet}: {subnet.reason}"))
         return
@@ -126,6 +127,10 @@ def _add_network(
     owns_port = not context.machine or migration.serves(reader, context.machine, net.provider, context.key)
     if subnet.view.is_ovn and net.is_ovn and owns_port:
         add_port(reader, context, network, lease, subnet.view, items)
+    if subnet.view.vlan and (
+        lost := u2o_gateway.problem(context.pod, net.provider, subnet.view.name, subnet.view.u2o_ip)
+    ):
+        items.append(context.warning(u2o_gateway.REASON, f"{lost}: recreate the pod"))
     if "kubernetes.io/config.mirror" in context.pod.metadata.all_annotations():
         items.append(Annotations("IP", network.owner, {_STATIC_POD: "true"}))
     if context.pod_type and owns_port and records_interface(context, net):
@@ -146,14 +151,14 @@ def _pod_network(reader: Reader, context: PodContext, net: Net) -> Asked:
     return Asked(pod, net, requested, context.holder_name, context.pod_type, owner, lease, runs)
 
 
-def _keep_rows(context: PodContext, network: Asked, lease: IP, items: list[Item]) -> None:
+def _keep_rows(reader: Reader, context: PodContext, network: Asked, lease: IP, items: list[Item]) -> None:
     """Add the items that keep an unusable subnet's rows, and the port's existing group memberships."""
     items.append(Hold(lease.spec.subnet))
     node = context.pod.spec.node_name
     if not (network.net.is_ovn and node):
         return
     port = Ref("Logical_Switch_Port", network.owner)
-    for group in (node_group(node), context.opts.gateway_group(lease.spec.subnet, node)):
+    for group in (node_group(node), group_names.gateway_group(reader, lease.spec.subnet, node)):
         items += node_groups.members(context.opts, group, lease, port, keep_only=True)
 
 

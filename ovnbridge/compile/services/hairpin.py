@@ -17,7 +17,7 @@ from ovnbridge.compile.services.permissions import permitted_service
 from ovnbridge.compile.services.placement import vpc_of_service
 from ovnbridge.compile.services.service import extra_load_balancers
 from ovnbridge.compile.subnets.view import SubnetView
-from ovnbridge.compile.vpcs.load_balancers import HAIRPIN_SOURCES
+from ovnbridge.compile.vpcs.load_balancers import HAIRPIN_SOURCES, eip_balancers
 from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader
@@ -42,7 +42,8 @@ def rows(reader: Reader, view: SubnetView) -> Iterator[Item]:
 
 def _sources(reader: Reader, vpc: str) -> tuple[str, ...]:
     """Return the hairpin source addresses of a VPC that no other ACL allows. Memoised query."""
-    sources = set(HAIRPIN_SOURCES if reader.query(extra_load_balancers, vpc) else ())
+    has_own_source = reader.query(extra_load_balancers, vpc) or eip_balancers(reader, vpc)
+    sources = set(HAIRPIN_SOURCES if has_own_source else ())
     if vpc != options(reader).cluster_router and vpc in reader.query(_vpcs_with_services):
         sources.update(reader.query(service_cidrs))
     for key in reader.by(lb_health.INDEX.name, ""):

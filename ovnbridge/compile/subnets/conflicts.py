@@ -9,6 +9,7 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator
 
+from ovnbridge.compile import balancer_names, group_names
 from ovnbridge.compile.indexes import ADDRESSED_IPS_BY_SUBNET, VIPS_BY_SUBNET, VPCS_BY_NAMESPACE
 from ovnbridge.compile.options import Options, options
 from ovnbridge.compile.row_names import refused
@@ -37,6 +38,9 @@ def _conflicts(reader: Reader, name: str, spec: SubnetSpec, opts: Options) -> It
             yield Fault("spec.cidrBlock", message)
     yield from foreign.conflicts(reader, name, spec)
     yield from reader.query(refused, "Subnet", name).faults
+    yield from group_names.faults(reader, name)
+    if reader.query(balancer_names.fault, spec.vpc):
+        yield Fault("spec.vpc", f"vpc {spec.vpc} is rejected for its name: see its events", waits=True)
     for other in _overlapping(reader, spec, opts):
         if other != name and _takes_precedence(reader, other, name, opts):
             message = f"cidrBlock {spec.cidr_block} overlaps that of subnet {other} in vpc {spec.vpc}"

@@ -151,22 +151,22 @@ def _with_counts(reader: Reader, view: SubnetView, status: SubnetStatus) -> Subn
         status,
         v4_available_ips=_available_count(view, usage, v4),
         v4_available_ip_range=usage.v4_available_range,
-        v4_using_ips=usage.using if v4 else 0,
+        v4_using_ips=usage.using_of(4) if v4 else 0,
         v4_using_ip_range=usage.v4_using_range,
         v6_available_ips=_available_count(view, usage, v6),
         v6_available_ip_range=usage.v6_available_range,
-        v6_using_ips=usage.using if v6 else 0,
+        v6_using_ips=usage.using_of(6) if v6 else 0,
         v6_using_ip_range=usage.v6_using_range,
     )
 
 
 def _available_count(view: SubnetView, usage: SubnetUsage, cidr: str) -> int:
-    """Return the number of free addresses in one CIDR. A single-stack holder counts against both families."""
+    """Return the number of free addresses in one CIDR."""
     if not cidr:
         return 0
     net = address.network(cidr)
     excluded = sum(high - low + 1 for low, high in address.exclude_ranges(view.exclude_ips, net))
-    return min(max(0, address.address_count(net) - excluded - usage.using), MOST_COUNTED)
+    return min(max(0, address.address_count(net) - excluded - usage.using_of(net.version)), MOST_COUNTED)
 
 
 def _with_gateway(reader: Reader, view: SubnetView, status: SubnetStatus) -> SubnetStatus:

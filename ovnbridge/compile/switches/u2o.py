@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from ovnbridge.compile import priorities
+from ovnbridge.compile import group_names, priorities
 from ovnbridge.compile.addresses.claim import Claimed, claimed
 from ovnbridge.compile.lease import OWNER_NAMESPACE
 from ovnbridge.compile.nodes.node import NodeView, node_names, node_view
@@ -23,7 +23,7 @@ from ovnbridge.ipam import AddressRequest, Mode
 from ovnbridge.model.address import family, split
 from ovnbridge.model.crd.subnet import Subnet, SubnetSpec
 from ovnbridge.model.crd.vpc import Vpc
-from ovnbridge.model.names import named_set, overlay_set, subnet_node_group, u2o_owner
+from ovnbridge.model.names import named_set, overlay_set, u2o_owner
 from ovnbridge.model.resource import SUBNET
 
 
@@ -121,7 +121,7 @@ def _policy(view: SubnetView, priority: int, match: str, hop: str, ids: dict[str
 
 
 def _without_load_balancer(reader: Reader, view: SubnetView, node: NodeView) -> Iterator[Item]:
-    group = subnet_node_group(view.name, node.name)
+    group = group_names.group_of(reader, view.name, node.name)
     yield port_group(group, {"lr": view.vpc, "ls": view.name, "u2o": "true"})
     families = {family(cidr) for cidr, _ in view.pairs()}
     for service in reader.query(service_cidrs):

@@ -21,14 +21,16 @@ from ovnbridge.compile.options import has_column, options, router_mac
 from ovnbridge.compile.ownership import marked_with
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view, subnets_of_vpc
-from ovnbridge.compile.vpcs import _nat_users, external, routed_by_upgrade
+from ovnbridge.compile.vpcs import external, routed_by_upgrade
 from ovnbridge.engine.feature import Feature
-from ovnbridge.engine.items import Fault, Item, Member, Row, annotation_fault, warning
+from ovnbridge.engine.items import Annotations, Item, Member, Row, annotation_fault, warning
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.model import address
+from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.names import (
     DEFAULT_ISOLATION,
+    FOREIGN_EIPS,
     ISOLATION,
     ROUTER_NODES,
     localnet_port_name,
@@ -37,9 +39,13 @@ from ovnbridge.model.names import (
 )
 from ovnbridge.model.ovn import Ref
 
+VPC_UNIT: Final = "vpc-isolation"
 _MARK: Final = "isolates"
 _EXTERNAL_VPCS: Final = _filtered_index("vpcs-with-external", "Vpc", lambda vpc: vpc.spec.enable_external)
 _U2O_SUBNETS: Final = _filtered_index("u2o-subnets", "Subnet", lambda subnet: subnet.spec.u2o_interconnection)
+_UNDERLAYS: Final = _filtered_index(
+    "underlay-subnets", "Subnet", lambda subnet: subnet.spec.vlan or subnet.metadata.annotation(FOREIGN_EIPS)
+)
 _ADMIT: Final = 32767
 _DROP: Final = 32766
 """The priorities in tier 0, which comes before the ACLs of every object."""
@@ -100,7 +106,6 @@ def _vpc(reader: Reader, name: str) -> Iterator[Item]:
     if _closes_external_ports(reader, name):
         for subnet in reader.query(external.attached_subnets, name):
             yield from _external_port(reader, name, subnet)
-    yield from _other_ports_on_vlan(reader, name)
 
 
 # -- External ports
@@ -194,28 +199,45 @@ def _admit_subnet_pods(reader: Reader, switch: Ref, to_router: str) -> Iterator[
 # -- Several router ports on one VLAN
 
 
-def _other_ports_on_vlan(reader: Reader, vpc: str) -> Iterator[Item]:
-    """Yield the ACLs that keep ARP requests for an external subnet from the VPC's other ports on its VLAN.
+def _shared_vlan(reader: Reader, name: str) -> Iterator[Item]:
+    """Keep a subnet's router ports from answering for the EIPs of another subnet on its VLAN.
 
-    OVN answers for a NAT address on every port of the router, and translates it only on the external subnet's. No ACL
-    applies to neighbour discovery, so IPv6 gets a warning.
+    OVN answers for a NAT address on every port of the router, and translates it only on the external subnet's. An ACL
+    drops the ARP requests. No ACL applies to neighbour discovery, so the nodes drop the advertisements in their
+    provider bridges (`node/compile/shared_vlan.py`).
     """
-    attached = [reader.query(subnet_view, name) for name in reader.query(external.attached_subnets, vpc)]
-    for outer in filter(None, attached):
+    view = reader.query(subnet_view, name)
+    if view is None:
+        return
+    v6_cidrs = set()
+    for outer in _external_neighbours(reader, view):
         v4_cidr, v6_cidr = address.split(outer.cidr_block)
-        for other in same_vlan(reader, outer):
-            has_port = other in attached or (other.vpc == vpc and other.needs_router)
-            if not (has_port and other.is_ovn) or address.overlaps(outer.cidr_block, other.cidr_block):
-                continue
-            if v4_cidr:
-                match = f'inport == "{localnet_port_name(other.name)}" && arp.op == 1 && arp.tpa == {v4_cidr}'
-                yield _drop(reader, Ref("Logical_Switch", other.name), "from-lport", match)
-            if v6_cidr and reader.query(_nat_users.uses_subnet, vpc, outer.name):
-                message = (
-                    f"IPv6 EIPs of subnet {outer.name} can be unreachable, because the router also answers for them"
-                    f" on subnet {other.name}: move one of the two subnets to another VLAN"
-                )
-                yield warning("Vpc", vpc, "SharedVlan", Fault("spec.enableExternal", message, waits=True))
+        if v4_cidr:
+            match = f'inport == "{localnet_port_name(name)}" && arp.op == 1 && arp.tpa == {v4_cidr}'
+            yield _drop(reader, Ref("Logical_Switch", name), "from-lport", match)
+        if v6_cidr:
+            v6_cidrs.add(v6_cidr)
+    is_annotated = reader.query(_has_foreign_eips, name)
+    if v6_cidrs or is_annotated:
+        yield Annotations("Subnet", name, {FOREIGN_EIPS: ",".join(sorted(v6_cidrs)) or None})
+
+
+def _has_foreign_eips(reader: Reader, name: str) -> bool:
+    subnet = reader.get(Subnet, name)
+    return subnet is not None and bool(subnet.metadata.annotation(FOREIGN_EIPS))
+
+
+def _external_neighbours(reader: Reader, view: SubnetView) -> Iterator[SubnetView]:
+    """Yield the other subnets of a subnet's VLAN that are external subnets of a router with a port on both."""
+    others = [other for other in same_vlan(reader, view) if not address.overlaps(other.cidr_block, view.cidr_block)]
+    if not others or not view.is_ovn:
+        return
+    external_subnets: set[str] = set()
+    for vpc in (options(reader).cluster_router, *reader.by(_EXTERNAL_VPCS.name, "")):
+        attached = reader.query(external.attached_subnets, vpc)
+        if view.name in attached or (view.vpc == vpc and view.needs_router):
+            external_subnets.update(attached)
+    yield from (other for other in others if other.name in external_subnets)
 
 
 # -- Tenancy
@@ -249,10 +271,11 @@ def same_vlan(reader: Reader, view: SubnetView) -> Iterator[SubnetView]:
 FEATURE: Final = Feature(
     name="isolation",
     units=(
-        Unit("vpc-isolation", "Vpc", _vpc),
+        Unit(VPC_UNIT, "Vpc", _vpc),
+        Unit("shared-vlan", "Subnet", _shared_vlan, needed=lambda reader: reader.any(_UNDERLAYS.name, "")),
         Unit("routed-vpcs", "Options", routed_by_upgrade.record),
         Unit("u2o-isolation", "Subnet", _subnet, needed=lambda reader: reader.any(_U2O_SUBNETS.name, "")),
     ),
-    indexes=(_EXTERNAL_VPCS, _U2O_SUBNETS),
+    indexes=(_EXTERNAL_VPCS, _U2O_SUBNETS, _UNDERLAYS),
     owns=dict.fromkeys(("Port_Group", "Address_Set"), marked_with(_MARK)),
 )

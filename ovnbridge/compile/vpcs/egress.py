@@ -15,7 +15,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from ovnbridge.compile import ecmp, priorities
+from ovnbridge.compile import ecmp, group_names, priorities
 from ovnbridge.compile.nodes import groups
 from ovnbridge.compile.nodes.node import NodeView, node_names, node_view
 from ovnbridge.compile.options import external_id, options
@@ -40,7 +40,7 @@ from ovnbridge.model.address import family, split
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import Node
-from ovnbridge.model.names import distributed_group, set_name, subnet_node_group
+from ovnbridge.model.names import distributed_group, set_name
 from ovnbridge.model.ovn import Key
 from ovnbridge.model.resource import NODE, SUBNET
 
@@ -55,15 +55,15 @@ def _gateway(reader: Reader, name: str) -> Iterator[Item]:
         return
     if view.gateway_type == DISTRIBUTED and not opts.gateways_by_node:
         for node in reader.query(node_names):
-            yield from _distributed_rows(view, reader.query(node_view, node))
+            yield from _distributed_rows(reader, view, reader.query(node_view, node))
     elif view.gateway_type == CENTRALIZED:
         yield from _centralized_policies(reader, view)
 
 
-def _distributed_rows(view: SubnetView, node: NodeView | None) -> Iterator[Item]:
+def _distributed_rows(reader: Reader, view: SubnetView, node: NodeView | None) -> Iterator[Item]:
     if node is None:
         return
-    group = subnet_node_group(view.name, node.name)
+    group = group_names.group_of(reader, view.name, node.name)
     yield port_group(group, {"subnet": view.name, "node": node.name, "np": f"{view.name}/{node.name}"})
     for cidr, _ in view.pairs():
         version = family(cidr) or 4

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any
 
-from ovnbridge.compile import deletion, row_names
+from ovnbridge.compile import balancer_names, deletion, row_names
 from ovnbridge.compile.indexes import VPCS_BY_NAMESPACE
 from ovnbridge.compile.options import PROTOCOLS, Options, external_id, options, ours
 from ovnbridge.compile.ownership import name_of, only_marked, subnet_of, vpc_scope
@@ -22,6 +22,7 @@ from ovnbridge.compile.vpcs import peering as vpc_peering
 from ovnbridge.compile.vpcs import routes as vpc_routes
 from ovnbridge.engine.admission import CONFLICT, CREATE, DELETE, FORBIDDEN, Caution, Check, Denial, Request
 from ovnbridge.engine.diff import ActualRow
+from ovnbridge.engine.disputes import NAME_IN_USE
 from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Fact, Feature, Kind
 from ovnbridge.engine.items import Event, Fault, Finalizer, Hold, Item, Member, Row, Status, warning
@@ -36,6 +37,13 @@ from ovnbridge.model.resource import NAMESPACE, VPC
 
 
 def _vpc(reader: Reader, name: str) -> Iterator[Item]:
+    if fault := reader.query(balancer_names.fault, name):
+        yield warning("Vpc", name, NAME_IN_USE, fault)
+    else:
+        yield from _accepted_vpc(reader, name)
+
+
+def _accepted_vpc(reader: Reader, name: str) -> Iterator[Item]:
     """Compile a Vpc's router. An invalid spec or subnet holds the VPC's rows, so that none is deleted."""
     vpc = reader.get(Vpc, name)
     if vpc is None:

@@ -18,7 +18,14 @@ from ovnbridge.engine.items import Fault, annotation_fault
 from ovnbridge.engine.world import Index
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import NetworkAttachmentDefinition, Pod
-from ovnbridge.model.names import _INTERFACE, OVN_PROVIDER, _own_annotation, annotated_providers, annotation
+from ovnbridge.model.names import (
+    _INTERFACE,
+    OVN_PROVIDER,
+    U2O_GATEWAY,
+    _own_annotation,
+    annotated_providers,
+    annotation,
+)
 
 NETWORKS: Final = "k8s.v1.cni.cncf.io/networks"
 DEFAULT_NETWORK: Final = "v1.multus-cni.io/default-network"
@@ -331,7 +338,7 @@ def allocated_providers(notes: Mapping[str, str]) -> tuple[str, ...]:
 @lru_cache(maxsize=1024)
 def _written(provider: str) -> frozenset[str]:
     keys = {annotation(suffix, provider) for suffix in _WRITTEN}
-    return frozenset({_own_annotation(_INTERFACE, provider), _own_annotation(_REQUESTED, provider), *keys})
+    return frozenset({*(_own_annotation(suffix, provider) for suffix in (_INTERFACE, _REQUESTED, U2O_GATEWAY)), *keys})
 
 
 def requested_annotations(notes: Mapping[str, str], provider: str) -> dict[str, str]:

@@ -12,7 +12,9 @@ from typing import Final
 import msgspec
 
 from ovnbridge.compile.lease import vip_subnet
+from ovnbridge.compile.limits.events import KNOWN_LIMIT
 from ovnbridge.compile.options import external_id, ours
+from ovnbridge.compile.pods import u2o_gateway
 from ovnbridge.compile.workloads.sticky import alive
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.model import address
@@ -31,6 +33,7 @@ from ovnbridge.operations.checks.pods import (
     addresses_that_differ,
     connected,
     double_addresses,
+    gateways_of_before,
     hosts,
     lease_name,
     leases_without_owner,
@@ -198,10 +201,11 @@ def subnets_nearly_full(facts: Facts) -> Iterator[Finding]:
         if subnet is None:
             continue
         v4, v6 = address.split(subnet.spec.cidr_block)
-        for family, cidr, left in (("IPv4", v4, usage.v4_available), ("IPv6", v6, usage.v6_available)):
-            whole = usage.using + left
-            if cidr and whole and usage.using >= _FULL * whole:
-                message = f"{usage.using} of {whole} {family} addresses of {cidr} are in use, {left} remain"
+        for version, cidr, left in ((4, v4, usage.v4_available), (6, v6, usage.v6_available)):
+            using = usage.using_of(version)
+            whole = using + left
+            if cidr and whole and using >= _FULL * whole:
+                message = f"{using} of {whole} IPv{version} addresses of {cidr} are in use, {left} remain"
                 action = "widen spec.cidrBlock, or add a subnet"
                 yield Finding("subnet-nearly-full", "warning", (f"Subnet {name}",), message, action)
 
@@ -227,9 +231,18 @@ def refusals(facts: Facts) -> Iterator[Finding]:
     """Report objects for which the controller currently emits a Warning event that no condition repeats."""
     for (kind, key), warnings in sorted(facts.warnings.items()):
         known = complaints(facts.all(kind).get(key))
-        elsewhere = (*doctor_limits.REASONS, "NotApplied:")  # other checks report these
+        elsewhere = (*doctor_limits.REASONS, "NotApplied:", KNOWN_LIMIT, u2o_gateway.REASON)  # in other checks
         for text in (text for text in warnings if text not in known and not text.startswith(elsewhere)):
             yield Finding("refused", "error", (f"{kind} {key}",), text, CORRECT)
+
+
+def known_limits(facts: Facts) -> Iterator[Finding]:
+    """Report the valid objects that a known limit keeps from working fully."""
+    for (kind, key), warnings in sorted(facts.warnings.items()):
+        for reason, _, text in (warning.partition(": ") for warning in warnings):
+            if reason == KNOWN_LIMIT:
+                message, _, action = text.rpartition(": ")
+                yield Finding("known-limit", "note", (f"{kind} {key}",), message, action)
 
 
 def nodes_without_join(facts: Facts) -> Iterator[Finding]:
@@ -325,6 +338,7 @@ CHECKS: Final[tuple[Callable[[Facts], Iterator[Finding]], ...]] = (
     double_addresses,
     addresses_that_differ,
     prefixes_of_before,
+    gateways_of_before,
     leases_without_owner,
     pods_without_network,
     ports_without_pod,
@@ -351,6 +365,7 @@ CHECKS: Final[tuple[Callable[[Facts], Iterator[Finding]], ...]] = (
     conflicts,
     databases,
     refusals,
+    known_limits,
     drift,
     foreign_rows,
 )

@@ -8,6 +8,7 @@ from typing import Any, Final
 
 from ovnbridge.compile.lease import addressed, lease_value, occupies, reserved
 from ovnbridge.compile.options import external_id, ours
+from ovnbridge.compile.pods import u2o_gateway
 from ovnbridge.compile.pods.previous_cidr import CONNECTED_CIDR
 from ovnbridge.compile.workloads.networks import default_provider, pod_note
 from ovnbridge.compile.workloads.sticky import alive, virtual_machine
@@ -192,6 +193,18 @@ def prefixes_of_before(facts: Facts) -> Iterator[Finding]:
             message = f"the pod runs with {was}, subnet {subnet.metadata.name} has {subnet.spec.cidr_block} now"
             action = "recreate the pod: until then the first and last address of the old CIDR are not allocated"
             yield Finding("old-prefix", "warning", (f"Pod {key}", f"Subnet {subnet.metadata.name}"), message, action)
+
+
+def gateways_of_before(facts: Facts) -> Iterator[Finding]:
+    """Report pods whose default route leads to a U2O address that their subnet no longer has."""
+    for key, pod in primary(facts):
+        name = pod_note(pod, "logical_switch")
+        subnet = facts.all("Subnet").get(name)
+        if subnet is None or pod.metadata.deleting:
+            continue
+        u2o_ip = subnet.status.u2o_interconnection_ip
+        if message := u2o_gateway.problem(pod, default_provider(pod) or OVN_PROVIDER, name, u2o_ip):
+            yield Finding("old-gateway", "error", (f"Pod {key}", f"Subnet {name}"), message, "recreate the pod")
 
 
 def _addresses_text(addresses: Iterable[str]) -> str:

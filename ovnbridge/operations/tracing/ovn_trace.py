@@ -30,6 +30,8 @@ class Step(msgspec.Struct, frozen=True):
     match: str
     priority: int
     actions: str
+    port: str = ""
+    """The port whose pipeline has the flow: the input port for ingress, and the output port for egress."""
 
 
 class Hop(msgspec.Struct, frozen=True):
@@ -105,8 +107,8 @@ def read(text: str) -> list[Hop]:
     """Parse the output of `ovn-trace --detailed`. The ingress and egress pipelines of one datapath form one hop."""
     hops: list[Hop] = []
     for head, body in _sections(text):
-        direction, datapath, inport, _ = head.groups()
-        steps = tuple(_steps(body))
+        direction, datapath, inport, outport = head.groups()
+        steps = tuple(msgspec.structs.replace(step, port=outport or inport) for step in _steps(body))
         outputs = tuple(_OUTPUT.findall(body))
         # After a flood to a router's port, the switch's remaining ports follow the router's hop.
         at = next(

@@ -9,8 +9,10 @@ from typing import Final
 from msgspec.structs import replace
 
 from ovnbridge.compile.policies import flow_records
+from ovnbridge.compile.vpcs import _isolation
 from ovnbridge.controller import ControllerState
-from ovnbridge.model.names import abridged
+from ovnbridge.engine.desired import UnitKey
+from ovnbridge.model.names import abridged, switch_router_port_name
 from ovnbridge.model.ovn import Key
 from ovnbridge.model.service import Backend
 from ovnbridge.operations.formatting import unit_text
@@ -288,8 +290,16 @@ class Tracer:
         owner = self._state.engine.desired.row_owner(table, key)
         if owner is not None and owner.unit == flow_records.UNIT:  # its ACLs decide nothing
             return None
+        owner = self._isolated_vpc(hop, step, key) or owner
         origin = unit_text(owner) if owner is not None else "a rule that no object defines"
         return f"{_effect(table, row.columns['action'])} by {origin}: {row.columns['match']}"
+
+    def _isolated_vpc(self, hop: Hop, step: Step, acl: Key) -> UnitKey | None:
+        """Return the unit of the VPC whose port a packet crosses. All isolated ports of a switch share their ACLs."""
+        for unit in self._state.engine.desired.units_of_row("ACL", acl):
+            if unit.unit == _isolation.VPC_UNIT and switch_router_port_name(hop.datapath, unit.key) == step.port:
+                return unit
+        return None
 
     def _rows(self, table: str, datapath: str, step: Step) -> Iterator[Key]:
         """Yield the rows that may have produced a logical flow. Other datapaths may have rows with the same match."""

@@ -34,7 +34,7 @@ OBJECTS = (
 
 
 def options(layout: str) -> Options:
-    return msgspec.structs.replace(DUAL, nb_layout=layout, gateway_groups="node")
+    return msgspec.structs.replace(DUAL, nb_layout=layout, gateway_groups="node", port_security=True)
 
 
 def cluster_of(layout: str, *more: Json) -> Cluster:
@@ -213,6 +213,16 @@ def test_every_node_has_all_egress_policies_while_a_pod_can_forward(cause: Json)
     """A forwarded packet enters the router on the firewall's node, with the address of another node's pod."""
     assert egress_policies(cluster_of(LARGE)) != egress_policies(cluster_of(STANDARD))
     assert egress_policies(cluster_of(LARGE, cause)) == egress_policies(cluster_of(STANDARD, cause))
+
+
+def test_every_node_has_all_egress_policies_without_port_security() -> None:
+    """A pod can then route through any neighbour, and no object shows it."""
+    large, standard = (
+        Cluster(options=msgspec.structs.replace(options(name), port_security=False)) for name in (LARGE, STANDARD)
+    )
+    for cluster in (large, standard):
+        cluster.apply(*OBJECTS).run()
+    assert egress_policies(large) == egress_policies(standard)
 
 
 def test_a_tenant_that_may_not_forward_changes_no_egress_policy() -> None:

@@ -122,3 +122,15 @@ def test_each_step_leaves_sb_as_a_recompute_does(ovn):
         incremental = southbound(ovn)
         ovn.recompute()
         assert incremental ^ southbound(ovn) == set(), step
+
+
+@pytest.mark.parametrize(("table", "name"), [("Logical_Switch", "wire"), ("Logical_Router", "idle")])
+def test_northd_survives_the_repair_of_another_clients_deletion(ovn, table, name):
+    cluster = started(ovn)
+    (uuid,) = (uuid for uuid, row in cluster.database.content[table].items() if row["name"] == name)
+    with ovn.lagging():
+        cluster.database.transact([{"op": "delete", "table": table, "where": [["_uuid", "==", ["uuid", uuid]]]}])
+        assert cluster.run()
+    incremental = southbound(ovn)
+    ovn.recompute()
+    assert incremental ^ southbound(ovn) == set()

@@ -105,7 +105,8 @@ def test_each_deletion_of_a_switch_changes_the_option_and_other_changes_do_not()
         tokens.append(recompute_token(cluster))
     cluster.delete("Pod", "app/web").run()
     assert tokens[0] is None
-    assert tokens[1] == tokens[2] != tokens[3] == recompute_token(cluster)
+    assert len(set(tokens)) == 4, "the second creation follows a deletion"
+    assert tokens[3] == recompute_token(cluster)
 
 
 @pytest.mark.parametrize("restarts", [False, True])

@@ -2,13 +2,27 @@
 
 from __future__ import annotations
 
+import re
 from typing import Any, NamedTuple
 
 import pytest
 
 from ovnbridge.compile.options import STANDARD, Options
+from ovnbridge.compile.services.underlay_node_ports import counterpart
+from ovnbridge.compile.vpcs.load_balancers import (
+    AFFINITY,
+    EIPS,
+    NODE_PORTS,
+    OUTER,
+    ROUTER,
+    NearBalancer,
+    OtherBalancer,
+    eip_balancers,
+)
 from ovnbridge.engine.conflicts import conflicts
+from ovnbridge.engine.reader import Reader
 from ovnbridge.model.crd.codec import convert
+from ovnbridge.model.names import FINALIZER
 from ovnbridge.validation import Judge
 from tests.support.addresses import events, ippool, notes, ready, vip
 from tests.support.admission import TYPES, rejected, review
@@ -60,6 +74,8 @@ PAIRS = {
         "x-y-external", net("y-external", "x", 1), vpc("x-y", enableExternal=True), (*EXTERNAL, vpc("x"))
     ),
     "security groups": Pair("ovn.sg.web.db", group("web-db", 80), group("web.db", 22)),
+    "groups of nodes": Pair("node.a.b", node("a-b", "192.168.0.41"), node("a.b", "192.168.0.42")),
+    "load balancers": Pair("vpc-team-outer-tcp-load", vpc("team"), vpc("team-outer")),
     "address sets of pools": Pair(
         "web.db",
         ippool("web-db", "s1", "10.21.0.10", enableAddressSet=True),
@@ -155,24 +171,115 @@ def test_the_members_of_a_rejected_security_group_do_not_join_the_other_one() ->
     assert not cluster.get("SecurityGroup", "web.db")["status"].get("ingressLastSyncSuccess")
 
 
-@pytest.mark.parametrize(("owner", "other"), [("x", "x-y"), ("x-y", "x")])
+PER_SUBNET = Options(nb_layout=STANDARD)
+TWO_NODES = (node("y-z", "192.168.0.41"), node("z", "192.168.0.42"))
+"""Subnet x on node y-z, and subnet x-y on node z, both need the port group x.y.z."""
+
+
+def routed(name: str, number: int, **spec: Any) -> Json:
+    return subnet(name, cidrBlock=f"10.6{number}.0.0/24", **spec)
+
+
+def ports_by_node(cluster: Cluster, name: str) -> dict[str, set[str]]:
+    """Return the members of a subnet's groups."""
+    groups = [row for (table, _), (row,) in cluster.memory.snapshot().items() if table == "Port_Group"]
+    with_ids = [(dict(group["external_ids"]), group) for group in groups]
+    return {ids["node"]: {port for _, port in group["ports"]} for ids, group in with_ids if ids.get("subnet") == name}
+
+
+@pytest.mark.parametrize(
+    ("around", "name", "user"),
+    [
+        ([routed("x", 1)], "x-y", "subnet x"),
+        ([routed("x-y", 1)], "x", "subnet x-y"),
+        ([routed("x-y", 1)], "x.y", "subnet x-y"),
+        ([], "node", "node n-1"),
+        ([], "node-y", "node y-z"),
+        ([group("z", 80)], "ovn-sg", "securitygroup z"),
+    ],
+)
+def test_a_new_subnet_is_rejected_for_the_name_of_its_group_on_a_node(around, name: str, user: str) -> None:
+    cluster = ready(*TWO_NODES, *around, options=PER_SUBNET)
+    judge = Judge(cluster.options)
+    for (kind, key), stored in cluster.api.objects.items():
+        judge.world.put(kind, key, convert(stored, TYPES[kind]))
+    rejected(review(judge, "CREATE", routed(name, 2)), "metadata.name", f"already used by {user}:")
+    before = cluster.memory.snapshot()
+    add_later(cluster, routed(name, 2))
+    for _ in ("running", "restarted"):
+        assert cluster.memory.snapshot() == before
+        assert conditions(cluster, name)["Ready"][0] == "False"
+        assert f"already used by {user}:" in name_errors(cluster, routed(name, 2))[0]
+        cluster.start()
+        assert cluster.run() == []
+
+
+@pytest.mark.parametrize(("owner", "other", "owners_node", "new_node"), [("x", "x-y", 0, 1), ("x-y", "x", 1, 0)])
+def test_a_new_node_stops_no_subnet_and_takes_no_group(owner: str, other: str, owners_node: int, new_node: int) -> None:
+    first, second = (TWO_NODES[index]["metadata"]["name"] for index in (owners_node, new_node))
+    cluster = ready(TWO_NODES[owners_node], routed(other, 1), routed(owner, 2), options=PER_SUBNET)
+    add_later(cluster, TWO_NODES[new_node])
+    add_later(cluster, pod("a/p", first, logical_switch=owner), pod("a/q", second, logical_switch=other))
+    for _ in ("running", "restarted"):
+        assert dict(cluster.row("Port_Group", "x.y.z")["external_ids"])["subnet"] == owner
+        assert ports_by_node(cluster, owner)[first] == {"p.a"}
+        assert ports_by_node(cluster, other)[second] == {"q.a"}
+        assert [conditions(cluster, name)["Ready"][0] for name in (owner, other)] == ["True", "True"]
+        assert conflicts(cluster.engine.desired) == []
+        cluster.start()
+        assert cluster.run() == []
+
+
+def test_a_subnet_without_groups_needs_no_such_name() -> None:
+    centralized = routed("x-y", 2, gatewayType="centralized", gatewayNode="z")
+    cluster = ready(*TWO_NODES, routed("x", 1), options=PER_SUBNET)
+    add_later(cluster, centralized)
+    assert name_errors(cluster, centralized) == []
+
+
+def test_every_purpose_of_a_load_balancer_is_a_reserved_ending() -> None:
+    balancers = [
+        *(OtherBalancer("team", purpose, "tcp", session=False) for purpose in (ROUTER, OUTER, EIPS, NODE_PORTS)),
+        *eip_balancers(Reader(ready(*EXTERNAL, vpc("team", enableExternal=True)).engine), "team"),
+        OtherBalancer("team", AFFINITY, "tcp", session=True, seconds=60),
+        counterpart(OtherBalancer("team", NODE_PORTS, "tcp", session=False)),
+        NearBalancer("team", "tcp", 6, session=False),
+    ]
+    names = {re.sub(r"^vpc-|-(tcp|udp|sctp)(-sess)?-load$", "", balancer.name) for balancer in balancers}
+    rivals = [vpc(name) for name in (*names, "ovn-cluster-shard7")]
+    cluster = ready(vpc("team"))
+    add_later(cluster, *rivals, vpc("team-web"), net("inside", "team-outer", 1))
+    assert all(name_errors(cluster, rival) for rival in rivals)
+    assert name_errors(cluster, vpc("team-web")) == []
+    assert conditions(cluster, "inside")["Ready"][0] == "False"
+
+
+def test_two_vpcs_that_an_earlier_release_accepted_stay_in_use() -> None:
+    earlier = vpc("team-router")
+    earlier["metadata"]["finalizers"] = [FINALIZER]
+    cluster = ready(vpc("team"))
+    add_later(cluster, earlier, net("inside", "team-router", 1))
+    assert conditions(cluster, "inside")["Ready"][0] == "True"
+
+
+@pytest.mark.parametrize(("owner", "other"), [("x-y", "x.y"), ("x.y", "x-y")])
 @pytest.mark.parametrize("is_older", [True, False])
 def test_the_engine_protects_a_name_that_no_index_lists(owner: str, other: str, is_older: bool) -> None:
-    """Subnet x on node y-z, and subnet x-y on node z, both need the port group x.y.z."""
-    nodes = (node("y-z", "192.168.0.41"), node("z", "192.168.0.42"))
-    cluster = ready(*nodes, subnet(owner, cidrBlock="10.61.0.0/24"), options=Options(nb_layout=STANDARD))
+    name = "x.y.u2o_exclude_ip.ip4"
+    u2o = {"vlan": "v", "u2oInterconnection": True}
+    cluster = ready(*underlay(), routed(owner, 1, **u2o))
     if not is_older:
         cluster.api.patch("Subnet", owner, {"metadata": {"creationTimestamp": LATER}})
-    cluster.apply(subnet(other, cidrBlock="10.62.0.0/24"))
+    cluster.apply(routed(other, 2, **u2o))
     if is_older:
         cluster.api.patch("Subnet", other, {"metadata": {"creationTimestamp": LATER}})
     for _ in ("running", "restarted"):
         cluster.run()
-        assert dict(cluster.row("Port_Group", "x.y.z")["external_ids"])["subnet"] == owner
-        (message,) = events(cluster, "Subnet", other, "NameInUse")
-        assert f"x.y.z in table Port_Group is already used by Subnet {owner}:" in message
+        assert dict(cluster.row("Address_Set", name)["external_ids"])["subnet"] == owner
+        (message,) = (text for text in events(cluster, "Subnet", other, "NameInUse") if name in text)
+        assert f"{name} in table Address_Set is already used by Subnet {owner}:" in message
         assert events(cluster, "Subnet", owner, "NameInUse") == []
         cluster.start()
     cluster.delete("Subnet", owner).run()
-    assert dict(cluster.row("Port_Group", "x.y.z")["external_ids"])["subnet"] == other
+    assert dict(cluster.row("Address_Set", name)["external_ids"])["subnet"] == other
     assert events(cluster, "Subnet", other, "NameInUse") == []

@@ -44,6 +44,14 @@ def started_before(at: DoctorCluster) -> None:
     at.edit("Pod", "app/b", {"metadata": {"annotations": {"ovn.kubernetes.io/connected_cidr": "10.20.0.0/29"}}})
 
 
+def started_with_u2o(at: DoctorCluster) -> None:
+    at.edit("Pod", "app/b", {"metadata": {"annotations": {"ovn.ovnbridge.io/u2o-gateway": "10.20.0.2"}}})
+
+
+def limited(at: DoctorCluster) -> None:
+    at.warnings["Subnet", "s"] = ("KnownLimit: natOutgoing has no effect: add networks",)
+
+
 def lease_without_mac(at: DoctorCluster) -> None:
     """For a printer, as people write it."""
     spec = {"subnet": "s", "podType": "VirtualMachine", "ipAddress": "10.20.0.5"}
@@ -322,6 +330,8 @@ DEFECTS: list[tuple[Callable[[DoctorCluster], None], str, tuple[str, ...], str]]
     (wrong_database, "database-unreachable", ("OVN_Northbound tcp:3",), "has no database OVN_Northbound"),
     (vip_and_lease, "double-lease", ("IP a.app", "Vip v"), "10.20.0.5"),
     (started_before, "old-prefix", (B, "Subnet s"), "10.20.0.0/29, subnet s has 10.20.0.0/24 now recreate the pod"),
+    (started_with_u2o, "old-gateway", (B, "Subnet s"), "10.20.0.2 is no U2O address of subnet s"),
+    (limited, "known-limit", ("Subnet s",), "natOutgoing has no effect add networks"),
     (lease_without_mac, "double-lease", ("IP a.app", "IP printer"), "10.20.0.5"),
     (lease_of_no_pod, "lease-without-owner", ("IP a.app",), "will delete it"),
     (lease_of_no_node, "lease-without-owner", ("IP node-n-2",), "node n-2"),
@@ -376,7 +386,7 @@ def test_a_defect_has_exactly_its_finding(
     (found,) = examine(at.facts())
     assert (found.check, found.objects) == (check, objects)
     assert words in f"{found.message} {found.action}"
-    assert (found.severity == "note") == check.startswith(("foreign-", "held-", "not-observed"))
+    assert (found.severity == "note") == check.startswith(("foreign-", "held-", "not-observed", "known-limit"))
 
 
 LEASE, PORT = "IP {}.app", "Logical_Switch_Port {}.app"

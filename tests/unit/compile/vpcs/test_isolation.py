@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import functools
+import re
+
 import msgspec
 import pytest
 
@@ -9,6 +12,8 @@ from ovnbridge.compile.vpcs._isolation import exposing_subnets
 from ovnbridge.engine.reader import Reader
 from ovnbridge.operations.checks.cluster import examine
 from ovnbridge.operations.findings import Facts
+from ovnbridge.operations.tracing import command, ovn_trace
+from ovnbridge.ovsdb.transport import TlsFiles
 from tests.support.admission import judge, review, warned
 from tests.support.cluster import Cluster, ip, namespace, pod, subnet, underlay, vpc
 from tests.support.everything import noted
@@ -84,6 +89,17 @@ def test_a_pod_sends_to_the_external_network(ovn, objects, leaves):
 
 
 @needs_ovn
+@pytest.mark.parametrize(("name", "sender"), [("blue", "app/db"), ("red", "app/other")])
+def test_trace_names_the_vpc_whose_isolation_drops_a_packet(ovn, name, sender):
+    red = (vpc("red", enableExternal=True), subnet("red-net", vpc="red", cidrBlock="10.71.0.0/24"))
+    cluster = started(ovn, *red, pod("app/other", "n-1", logical_switch="red-net"))
+    ovn.learn(name, f"{name}-external", "172.16.0.77", "0a:00:00:00:00:77")
+    run = functools.partial(ovn_trace.run, [ovn.southbound_remote], TlsFiles("", "", ""))
+    (path,) = command.trace(cluster.state, command.parse(sender, "172.16.0.77", []), run).value.paths
+    assert re.search(r"stopped by (.*?):", path.text)[1].endswith(f" {name}")
+
+
+@needs_ovn
 def test_a_vpc_stays_closed_after_its_last_rule(ovn):
     cluster = started(ovn, *NAT)
     cluster.delete("OvnSnatRule", "all").run()
@@ -135,14 +151,24 @@ def test_a_default_that_is_set_after_the_upgrade_closes_a_vpc_without_rules():
 @pytest.mark.parametrize("gateway", [{"u2oInterconnection": True}, {"logicalGateway": True}], ids=["U2O", "logical"])
 def test_no_other_port_on_the_vlan_answers_arp_for_an_eip(ovn, isolation, gateway):
     floor = subnet("floor", vpc="blue", vlan="v", cidrBlock="192.168.7.0/24", **gateway)
-    cluster = started(ovn, *RULE_OF_ANOTHER_POD, floor, noted(BLUE, {ISOLATION: isolation}))
+    started(ovn, *RULE_OF_ANOTHER_POD, floor, noted(BLUE, {ISOLATION: isolation}))
     request = (
         "eth.src == 0a:00:00:00:00:77 && eth.dst == ff:ff:ff:ff:ff:ff && arp.op == 1"
         " && arp.sha == 0a:00:00:00:00:77 && arp.spa == 172.16.0.77 && arp.tpa == 172.16.0.100"
     )
     assert "localnet.external" in ovn.inject("localnet.external", request).ports
     assert "localnet.floor" not in ovn.inject("localnet.floor", request).ports
-    assert "IPv6 EIPs of subnet external can be unreachable" in events(cluster, "Vpc", "blue")
+
+
+def test_the_nodes_learn_for_which_ipv6_eips_a_second_port_must_not_answer():
+    def foreign_eips(name):
+        return cluster.get("Subnet", name)["metadata"].get("annotations", {}).get("ovnbridge.io/foreign-eips")
+
+    floor = subnet("floor", vpc="blue", vlan="v", cidrBlock="192.168.7.0/24", u2oInterconnection=True)
+    cluster = tenant(floor)
+    assert (foreign_eips("floor"), foreign_eips("external")) == (EXTERNAL["spec"]["cidrBlock"].split(",")[1], None)
+    cluster.apply(vpc("blue")).run()
+    assert foreign_eips("floor") is None
 
 
 @needs_ovn

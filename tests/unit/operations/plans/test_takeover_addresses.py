@@ -160,7 +160,6 @@ class Written(Site):
         vips = [o for o in self.objects["vips"] if o["spec"]["subnet"] == name]
         inside = [i for i in ips if {i["v4IpAddress"], i["v6IpAddress"]} & set().union(*excluded)]
         free_vips = [v for v in vips if not v["metadata"]["labels"]["ovn.kubernetes.io/ip_reserved"]]
-        using = len(ips) - len(inside) + len(free_vips)
         held = {a for i in ips for a in (i["v4IpAddress"], i["v6IpAddress"])} | {v["status"]["v4ip"] for v in vips}
         found: Json = {}
         for net in nets:
@@ -168,6 +167,8 @@ class Written(Site):
             reserved = set().union(*excluded)
             family = f"v{net.version}"
             count = sum(len(entry & set(usable)) for entry in excluded)
+            # Kube-OVN has one number for both families. A takeover corrects that (docs/reference/differences.md).
+            using = sum(bool(i[f"{family}IpAddress"]) for i in ips if i not in inside) + len(free_vips)
             found[f"{family}usingIPs"] = using
             found[f"{family}availableIPs"] = len(usable) - count - using
             found[f"{family}usingIPrange"] = _ranges([a for a in usable if a in held - reserved])

@@ -1,0 +1,1 @@
+"""Reports the known limits (`docs/reference/limits.md`) on the objects that they affect."""

@@ -1,0 +1,119 @@
+"""Reports the connections that a ready floating IP or forwarded port does not serve."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from functools import partial
+from typing import Any, Final
+
+from ovnbridge.compile.lease import lease_of
+from ovnbridge.compile.limits import events, replies
+from ovnbridge.compile.nat import contention
+from ovnbridge.compile.nodes.chassis import CHASSIS
+from ovnbridge.compile.subnets.view import subnet_view, subnets_of_vpc
+from ovnbridge.compile.vpcs import _nat_users
+from ovnbridge.engine.feature import Fact
+from ovnbridge.engine.items import Item
+from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.model.crd.nat_gateway import IptablesDnatRule, IptablesFIPRule, VpcNatGateway
+from ovnbridge.model.crd.ovn_nat import OvnDnatRule, OvnFip
+from ovnbridge.model.names import abridged
+from ovnbridge.model.nat_gateway import port_number, translations
+from ovnbridge.model.ovn import Key
+
+_USERSPACE: Final = "UserspaceChassis"
+"""World table: True for each chassis with the userspace datapath. Key: name."""
+
+
+def _ovn_rule(kind: str, reader: Reader, name: str) -> Iterator[Item]:
+    rule: OvnFip | OvnDnatRule | None = reader.get(kind, name)
+    if rule is None or not rule.status.ready or rule.metadata.deleting:
+        return
+    ways = filter(None, (replies.way_out(reader, server) for server in _servers(reader, rule)))
+    for owner in sorted({way.owner for way in ways if way.is_gateway_pod}):
+        yield events.failure(kind, name, _replies_are_taken(owner))
+    if subnets := reader.query(_u2o_subnets, rule.status.vpc):
+        message = (
+            f"hosts of the U2O subnet {abridged(subnets)} do not reach this rule, because the replies bypass its"
+            " translation: let them connect from another network. Pods are not affected"
+        )
+        yield events.remark(kind, name, message)
+    if isinstance(rule, OvnDnatRule):
+        yield from _beside_floating_ip(reader, rule)
+    is_stateless = isinstance(rule, OvnFip) and rule.spec.type == "distributed" and rule.status.mac_address
+    if not is_stateless and reader.query(_may_recirculate_too_often):
+        message = (
+            "on the userspace datapath, a connection from another VPC can fail if one node translates both ends:"
+            " use a floating IP of type distributed at one end"
+        )
+        yield events.remark(kind, name, message)
+
+
+def _servers(reader: Reader, rule: OvnFip | OvnDnatRule) -> Iterator[replies.Server]:
+    lease = lease_of(reader, rule.spec.ip_name) if rule.spec.ip_name and rule.spec.ip_type != "vip" else None
+    pod = f"{lease.spec.namespace}/{lease.spec.pod_name}" if lease is not None else ""
+    protocol = ""
+    port = 0
+    if isinstance(rule, OvnDnatRule):
+        protocol = rule.status.protocol.lower()
+        port = port_number(rule.status.internal_port)
+    for host in filter(None, (rule.status.v4_ip, rule.status.v6_ip)):
+        yield replies.Server(rule.status.vpc, host, protocol, port, pod)
+
+
+def _replies_are_taken(owner: str) -> str:
+    return f"outside clients get no replies, because {owner} takes the egress of the internal address: exclude it there"
+
+
+def _beside_floating_ip(reader: Reader, rule: OvnDnatRule) -> Iterator[Item]:
+    own = (rule.status.v4_ip, rule.status.v6_ip)
+    for user in contention.users(reader, rule.spec.ovn_eip, contention.FLOATING):
+        floating = reader.get(OvnFip, user.key)
+        if floating is not None and floating.status.ready and (floating.status.v4_ip, floating.status.v6_ip) != own:
+            message = (
+                f"the internal address may not reach itself through this rule, because {user} has the same OvnEip:"
+                " use another OvnEip. Other clients are not affected"
+            )
+            yield events.remark("OvnDnatRule", rule.metadata.name, message)
+
+
+def _u2o_subnets(reader: Reader, vpc: str) -> tuple[str, ...]:
+    """Memoised query."""
+    views = (reader.query(subnet_view, name) for name in reader.query(subnets_of_vpc, vpc))
+    return tuple(view.name for view in views if view is not None and view.u2o)
+
+
+def _may_recirculate_too_often(reader: Reader) -> bool:
+    """Return whether a node has the userspace datapath, and several VPCs have NAT. Memoised query."""
+    if not reader.keys(_USERSPACE):
+        return False
+    return sum(reader.query(_nat_users.uses_nat, vpc) for vpc in reader.keys("Vpc")) > 1
+
+
+def _gateway_rule(kind: str, reader: Reader, name: str) -> Iterator[Item]:
+    rule: IptablesFIPRule | IptablesDnatRule | None = reader.get(kind, name)
+    gateway = reader.get(VpcNatGateway, rule.status.nat_gw_dp) if rule is not None else None
+    if rule is None or gateway is None:
+        return
+    owners = set()
+    for translation in translations(rule):
+        host = translation.internal
+        server = replies.Server(gateway.spec.vpc, host, translation.protocol, translation.internal_port)
+        if way := replies.way_out(reader, server):
+            owners.add(way.owner)
+    for owner in sorted(owners - {f"VpcNatGateway {gateway.metadata.name}"}):
+        yield events.failure(kind, name, _replies_are_taken(owner))
+
+
+def _is_userspace(_uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, bool | None]:
+    return str(key), (row.get("other_config") or {}).get("datapath-type") == "netdev" or None
+
+
+UNITS: Final = (
+    *(Unit(f"{kind.lower()}-limits", kind, partial(_ovn_rule, kind)) for kind in ("OvnFip", "OvnDnatRule")),
+    *(
+        Unit(f"{kind.lower()}-limits", kind, partial(_gateway_rule, kind))
+        for kind in ("IptablesFIPRule", "IptablesDnatRule")
+    ),
+)
+FACT: Final = Fact(CHASSIS, _USERSPACE, _is_userspace)
