@@ -110,6 +110,7 @@ nav:
       - reference/host-networking.md
       - reference/api-access.md
       - reference/differences.md
+      - reference/limits.md
       - reference/unsupported.md
       - reference/compatibility.md
       - reference/performance.md
