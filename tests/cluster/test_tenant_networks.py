@@ -8,7 +8,7 @@ from cluster_harness import settle
 
 from tests.support.labs import chart_lab
 from tests.support.manifests import apply, custom_resource
-from tests.support.traffic import PATIENCE, ask, expect, namespace, output, server
+from tests.support.traffic import PATIENCE, ask, background, expect, namespace, output, server
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.features, pytest.mark.asyncio(loop_scope="module")]
@@ -17,6 +17,15 @@ TWIN = "10.16.1.10"
 """The address of a pod of the default VPC, and of a pod of the VPC green."""
 SMALL = "10.66.0.5"
 NODE = "172.30.0.101"
+WATCH_FOR_SOURCE = """
+import select, socket, sys
+tap = socket.socket(socket.AF_PACKET, socket.SOCK_DGRAM, socket.htons(0x0800))
+print("listening")
+while tap in select.select([tap, sys.stdin], [], [])[0]:
+    if tap.recv(20)[12:16] == socket.inet_aton(sys.argv[1]):
+        print("seen")
+"""
+"""Prints a line for each IPv4 packet with a source address, until it gets input."""
 
 
 def node_port_service(space, pod, number):
@@ -67,6 +76,33 @@ async def test_a_probe_of_a_custom_vpcs_pod_reaches_no_other_network(lab):
         await expect(lab, "node1", "10.16.1.12", ["answers", NODE])
     finally:
         await lab.kubectl("delete", "pod", "-n", "green", "probed")
+
+
+async def test_a_gateway_change_that_an_agent_missed_shows_no_pods_address(lab):
+    def billing(**spec):
+        return custom_resource(
+            "Subnet", "billing", cidrBlock="10.67.0.0/24", natOutgoing=True, namespaces=["billing"], **spec
+        )
+
+    local = node_port_service("billing", "invoices", 3)
+    local["spec"]["externalTrafficPolicy"] = "Local"
+    await apply(lab, namespace("billing"), billing())
+    await lab.kubectl("wait", "--for=condition=Ready", "subnet", "billing")
+    await apply(lab, server("billing/invoices", "node1", addresses=["10.67.0.5"]), local)
+    await expect(lab, "outside", NODE, ["invoices", "203.0.113.10"], 30403)
+
+    agent = lab.component("cni-node1")
+    await agent.kill()
+    try:
+        await apply(lab, billing(gatewayType="centralized", gatewayNode="node2"))
+        await expect(lab, "billing/invoices", "203.0.113.10", ["172.30.0.102"])
+        async with background(lab, "fabric", "/usr/bin/python3", "-uc", WATCH_FOR_SOURCE, "10.67.0.5") as watcher:
+            await watcher.stdout.readline()
+            assert await ask(lab, "outside", NODE, 30403) == []
+            assert (await watcher.communicate(b"\n"))[0] == b""
+    finally:
+        await agent.restart()
+    await until(lambda: ask(lab, "outside", NODE, 30403), "the agent masquerades the client", PATIENCE)
 
 
 async def test_a_packet_above_the_mtu_of_its_subnet_gets_an_icmp_error(lab):
