@@ -154,9 +154,10 @@ async def test_a_second_router_port_on_the_vlan_answers_for_no_ipv6_eip(lab, edi
         custom_resource("Subnet", "floor", vpc="blue", vlan="untagged", cidrBlock=cidrs, u2oInterconnection=True)
     )
     await condition(lab, "subnet", "floor", True)
-    await until(lambda: has_flow("node3"), "the pods' node has the flow", PATIENCE)
+    for node in lab.node_names:
+        await until(lambda node=node: has_flow(node), f"{node} has the flow", PATIENCE)
     port_mac = (await lab.nbctl("get", "Logical_Router_Port", "blue-external", "mac")).strip().strip('"')
-    answers = await output(lab, "fabric", "/usr/bin/python3", "-c", SOLICIT, public(23)[1], str(SILENCE))
+    answers = await output(lab, "fabric", "/usr/bin/python3", "-c", SOLICIT, public(20)[1], str(SILENCE))
     assert set(answers.split()) == {port_mac}
 
 
