@@ -14,7 +14,6 @@ from tests.combinations import addresses
 _ALL_PROTOCOLS = 3
 _IPV4, _IPV6 = 0x0800, 0x86DD
 _SO_RCVBUFFORCE = 33
-_SYN, _ACK = 0x02, 0x10
 
 
 class Packet(NamedTuple):
@@ -22,8 +21,6 @@ class Packet(NamedTuple):
     source: object
     destination: object
     summary: str
-    continues_connection: bool
-    """Whether it is a TCP packet other than the SYN that opens a connection."""
 
 
 @contextlib.contextmanager
@@ -58,9 +55,8 @@ def _received(network, tap):
 
 
 def _packet(network, source, destination, protocol, payload):
-    continues_connection = protocol == socket.IPPROTO_TCP and payload[13] & (_SYN | _ACK) != _SYN
     summary = _summary(protocol, payload)
-    return Packet(network, ip_address(source), ip_address(destination), summary, continues_connection)
+    return Packet(network, ip_address(source), ip_address(destination), summary)
 
 
 def _summary(protocol, payload):

@@ -103,17 +103,6 @@ def expect(cluster, probe):
     return Expectation(tuple(passing), required, tuple(denied))
 
 
-def carries_full_size(cluster, probe, expectation):
-    """Return whether a full-size packet must arrive or get an ICMP error.
-
-    A pod with U2O has the overlay's MTU, on a physical network with a larger one. No router knows the difference.
-    """
-    ends = [probe.sender, *(route.receiver for route in expectation.routes)]
-    subnets = [cluster.subnet_of(cluster[name]) if name in cluster else None for name in ends]
-    has_u2o = any(subnet and subnet.u2o for subnet in subnets)
-    return not has_u2o or all(subnet and subnet.routed for subnet in subnets)
-
-
 def endpoints_of(cluster):
     """Return the addresses of everything that sends and answers probes, by name."""
     endpoints = {name: block.hosts(number) for name, (block, number) in HOSTS.items()}
@@ -124,25 +113,17 @@ def endpoints_of(cluster):
     return endpoints
 
 
-def may_appear_outside(cluster, source, destination, continues_connection=False):
+def may_appear_outside(cluster, source, destination):
     """Return whether the physical gateway may see a packet with a private source address."""
-    if continues_connection and _is_unused_cluster_ip(cluster, destination):
-        # A late packet of a deleted Service's connection, which the manual lists as a limit.
-        return True
     for pod in cluster.all(Pod):
         if cluster.address_of(pod, source.version) != source:
             continue
         if any(Hop.UNTRANSLATED in way.hops for way in forwarding.ways_out(cluster, pod, source.version)):
             return True
         own_subnets = cluster.all(Subnet, vpc=cluster.vpc_of(pod))
-        if any(subnet.underlay and destination in subnet.block for subnet in own_subnets):
+        if any(subnet.u2o and destination in subnet.block for subnet in own_subnets):
             return True
     return False
-
-
-def _is_unused_cluster_ip(cluster, address):
-    in_use = {cluster.address_of(service, address.version) for service in cluster.all(Service)}
-    return address in addresses.SERVICES and address not in in_use
 
 
 def losing_rules(cluster):
@@ -229,7 +210,8 @@ def _verdicts(cluster, probe, route):
 def _verdicts_on_first_packet(cluster, probe, route):
     if route.receiver == probe.sender:
         has_rules = cluster.all((NetworkPolicy, SecurityGroup, SubnetAcl)) or cluster.all(Subnet, private=True)
-        return {True, False} if has_rules and Hop.CLUSTER_IP not in route.hops else {True}
+        is_admitted = Hop.CLUSTER_IP in route.hops or (route.hops == (Hop.HAIRPIN,) and not cluster.all(SubnetAcl))
+        return {True, False} if has_rules and not is_admitted else {True}
     leaving = _leaving(cluster, probe, route) if probe.sender in cluster else {True}
     entering = _entering(cluster, probe, route) if route.receiver in cluster else {True}
     return {left and entered for left in leaving for entered in entering}

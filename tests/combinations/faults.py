@@ -19,12 +19,10 @@ _TRANSLATED_BY_OVN = {Hop.OVN_SNAT, Hop.OVN_FIP, Hop.OVN_DNAT}
 _GATEWAY_PODS = {Hop.NAT_GATEWAY, Hop.EGRESS_GATEWAY}
 
 
-def may_end_connections(fault, sender, route):
+def may_end_connections(fault, route):
     """Return whether the manual allows a fault to end an open connection: a fail-over loses conntrack entries."""
     hops = set(route.hops)
     match fault and fault.kind:
-        case FaultKind.KILL if fault.target.startswith("ovn-controller"):
-            return route.receiver == sender  # the flow for the replies of a hairpin connection is a learned one
         case FaultKind.CUT_NODE:
             return bool(hops & (_TRANSLATED_BY_OVN | _GATEWAY_PODS))
         case FaultKind.PAUSE_BFD:

@@ -67,6 +67,8 @@ class Route:
     """What decides where the connection is tracked. An open connection may end when this changes."""
     source_rule: Snat | Fip | None = None
     """The rule with which OVN translates the sender."""
+    known_fault: str = ""
+    """The name of an entry of `known_faults.py` that may lose the packet, although it must arrive."""
 
     def then(self, hop, *, certain=True, state=(), **changes):
         hops = (*self.hops, hop)
@@ -335,14 +337,12 @@ class _Packet:
             if not service.local:
                 to_backends.append(replace(arrival, sources=(JOIN.cidr(self.family),)))
             elif backend.node == node:
-                if self.cluster.subnet_of(backend).gateway_node not in (None, node):
-                    to_backends.append(replace(arrival, sources=(JOIN.cidr(self.family),), state=(True, "masqueraded")))
-                    continue
-                # The replies of a pod with a gateway go to that gateway.
                 hops = {way.hops[0] for way in ways_out(self.cluster, backend, self.family)}
                 has_gateway = not hops <= {Hop.NAT_OUTGOING, Hop.UNTRANSLATED}
-                replies_return = not has_gateway and not self._replies_leave_through_ovn(backend)
-                to_backends.append(replace(arrival, certain=replies_return))
+                has_gateway |= self.cluster.subnet_of(backend).gateway_node not in (None, node)
+                if has_gateway or self._replies_leave_through_ovn(backend):
+                    arrival = replace(arrival, sources=(JOIN.cidr(self.family),), state=(True, "masqueraded"))
+                to_backends.append(arrival)
         return to_backends
 
     def _replies_leave_through_ovn(self, server):
@@ -360,10 +360,9 @@ class _Packet:
             if isinstance(holder, Attachment):
                 to_itself = rule.internal == client.name
                 sources = anywhere if to_itself else start.sources
-                # The manual lists this limit of OVN.
                 is_ambiguous = to_itself and any(fip.internal != client.name for fip in cluster.all(Fip, eip=eip.name))
                 arrival = start.then(Hop.HAIRPIN, receiver=rule.internal, sources=sources, state=(rule,))
-                to_servers.append(replace(arrival, certain=not is_ambiguous))
+                to_servers.append(replace(arrival, known_fault="shared EIP" if is_ambiguous else ""))
                 continue
             # The server sees an EIP of the gateway, or the address with which the client left on another way.
             ways = ways_out(cluster, client, self.family)
@@ -389,12 +388,16 @@ class _Packet:
         if isinstance(holder, Attachment):
             # Replies follow the server's egress path, so a gateway pod may take them.
             arrival = _through_ovn(cluster, route, rule, receiver=server.name)
-            replies_return = ways_back.isdisjoint({Hop.NAT_GATEWAY, Hop.EGRESS_GATEWAY})
-            may_be_dropped = _may_exceed_recirculations(cluster, route, rule)
-            return replace(arrival, certain=arrival.certain and replies_return and not may_be_dropped)
-        certain = ways_back == {Hop.NAT_GATEWAY} and _gateway_forwards(cluster, holder, self.family)
-        if self._replies_leave_through_ovn(server):
-            certain = False
+            if not ways_back.isdisjoint({Hop.NAT_GATEWAY, Hop.EGRESS_GATEWAY}):
+                return replace(arrival, known_fault="two ways out")
+            return (
+                replace(arrival, known_fault="recirculation")
+                if _may_exceed_recirculations(cluster, route, rule)
+                else arrival
+            )
+        certain = Hop.NAT_GATEWAY in ways_back and _gateway_forwards(cluster, holder, self.family)
+        if len(ways_back) > 1 or self._replies_leave_through_ovn(server):
+            route = replace(route, known_fault="two ways out")
         if isinstance(rule, Dnat) and cluster.all(Fip, eip=rule.eip):
             # With Kube-OVN, a floating IP takes all ports of its address.
             certain = False

@@ -1,26 +1,49 @@
-"""The faults that ovnbridge still has. Each is a strict expected failure: its seed's test fails when it is gone."""
+"""The faults that ovnbridge still has. The model demands the right behaviour, and these entries explain the violations.
+
+Each has a row in docs/reference/limits.md, and a scenario that `test_known_faults.py` runs.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass
+from functools import partial
 
+from tests.combinations import addresses, forwarding
 from tests.combinations.forwarding import Hop
-from tests.combinations.model import Cluster, Eip, Subnet
+from tests.combinations.model import (
+    Attachment,
+    Cluster,
+    Dnat,
+    EgressGateway,
+    Eip,
+    Fip,
+    GatewayNodes,
+    Pod,
+    Protocol,
+    Service,
+    Snat,
+    Subnet,
+    Vpc,
+)
+from tests.combinations.steps import Fault, FaultKind, Put, Step
 from tests.combinations.violations import Symptom, Violation
 
 
 @dataclass(frozen=True)
 class KnownFault:
     name: str
-    seed: int
-    """The fixed seed that shows it."""
     explains: Callable[[Violation, Cluster], bool]
+    scenario: tuple[Step, ...]
+    reported_on: str
+    """The object of the scenario that gets the event `KnownLimit`, or "" if the fault is no object's."""
+    is_certain: bool = True
+    """False if OVN's order of flows or a race decides whether the scenario shows it."""
 
 
 def known_faults(violation, cluster):
     """Return the known faults that may have caused a violation."""
-    return [fault for fault in KNOWN_FAULTS if fault.explains(violation, cluster)]
+    return [fault for fault in KNOWN_FAULTS if violation.probe and fault.explains(violation, cluster)]
 
 
 def _is_unanswered(violation):
@@ -29,6 +52,17 @@ def _is_unanswered(violation):
 
 def _crosses(violation, *hops):
     return any(hop in violation.subject.split(", ") for hop in hops)
+
+
+def _routes(violation, cluster):
+    probe = violation.probe
+    return forwarding.routes(cluster, probe.sender, probe.address, probe.protocol, probe.port)
+
+
+def _is_marked(name, violation, cluster):
+    """Return whether a packet is lost on a route that `forwarding` marks with a fault's name."""
+    is_lost = _is_unanswered(violation) or violation.symptom is Symptom.FULL_SIZE_LOST
+    return is_lost and any(route.known_fault == name for route in _routes(violation, cluster))
 
 
 def _u2o_host_and_eip(violation, cluster):
@@ -40,4 +74,83 @@ def _u2o_host_and_eip(violation, cluster):
     return violation.probe.sender == "host-plant" and address in own_eips
 
 
-KNOWN_FAULTS = (KnownFault("a host of a U2O network does not reach the EIPs of that VPC", 11, _u2o_host_and_eip),)
+def _u2o_pod_and_vlan(violation, cluster):
+    if violation.symptom is not Symptom.FULL_SIZE_LOST:
+        return False
+    ends = [violation.probe.sender, *(route.receiver for route in _routes(violation, cluster))]
+    subnets = [cluster.subnet_of(cluster[name]) if name in cluster else None for name in ends]
+    return any(subnet and subnet.u2o for subnet in subnets) and not all(subnet and subnet.routed for subnet in subnets)
+
+
+def _restart_and_hairpin(violation, cluster):
+    fault = violation.fault
+    if fault is None or fault.kind is not FaultKind.KILL or not fault.target.startswith("ovn-controller"):
+        return False
+    return any(route.receiver == violation.probe.sender for route in _routes(violation, cluster))
+
+
+def _created(*items):
+    return (Step(tuple(map(Put, items))),)
+
+
+_BLUE = (Vpc("blue"), Subnet("blue-net", "blue", addresses.overlay_block(41)), Pod("web", "blue-net", 20, "node1"))
+_ATTACHED = (
+    *_BLUE,
+    Subnet("external", "ovn-cluster", addresses.PHYSICAL_NETWORKS["external"]),
+    GatewayNodes("gateway-nodes", ("node2",)),
+    Attachment("blue-port", "blue", 40),
+    Eip("first", "blue-port", 42),
+)
+_FLOATING = Fip("floating", "first", "web", "centralized")
+_PLANT = Subnet("plant", "blue", addresses.PHYSICAL_NETWORKS["plant"], u2o=True)
+_RED = (
+    *(Vpc("red"), Subnet("red-net", "red", addresses.overlay_block(42)), Pod("client", "red-net", 22, "node2")),
+    *(Attachment("red-port", "red", 44), Eip("second", "red-port", 46), Snat("shared", "second", "red-net")),
+)
+
+KNOWN_FAULTS = (
+    KnownFault(
+        "a gateway takes the replies of another way's floating IP or forwarded port",
+        partial(_is_marked, "two ways out"),
+        _created(*_ATTACHED, _FLOATING, EgressGateway("egress", "blue-net", 60, "blue-net")),
+        reported_on="floating",
+    ),
+    KnownFault(
+        "a host of a U2O network does not reach the EIPs of that VPC",
+        _u2o_host_and_eip,
+        _created(*_ATTACHED, _FLOATING, _PLANT),
+        reported_on="floating",
+    ),
+    KnownFault(
+        "the userspace datapath drops a connection that one node translates twice",
+        partial(_is_marked, "recirculation"),
+        _created(*_ATTACHED, _FLOATING, *_RED),
+        reported_on="floating",
+        is_certain=False,
+    ),
+    KnownFault(
+        "a full-size frame of the VLAN is too large for a pod with U2O",
+        _u2o_pod_and_vlan,
+        _created(*_BLUE, _PLANT, Pod("sensor", "plant", 24, "node1")),
+        reported_on="plant",
+    ),
+    KnownFault(
+        "a pod does not reach itself through a forwarded port on another pod's floating IP",
+        partial(_is_marked, "shared EIP"),
+        _created(
+            *_ATTACHED, _FLOATING, Pod("db", "blue-net", 22, "node1"), Dnat("port", "first", "db", Protocol.TCP, 8000)
+        ),
+        reported_on="port",
+        is_certain=False,
+    ),
+    KnownFault(
+        "a restart of ovn-controller ends a pod's connection to itself",
+        _restart_and_hairpin,
+        (
+            *_created(*_BLUE, Service("service", "blue-net", 70, "web")),
+            Step(fault=Fault(FaultKind.KILL, "ovn-controller-node1")),
+        ),
+        reported_on="",
+        is_certain=False,
+    ),
+)

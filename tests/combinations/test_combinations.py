@@ -10,7 +10,7 @@ import pytest_asyncio
 from tests.combinations.addresses import Block
 from tests.combinations.fixed_seeds import FIXED_SEEDS
 from tests.combinations.generator import generate
-from tests.combinations.known_faults import KNOWN_FAULTS, known_faults
+from tests.combinations.known_faults import known_faults
 from tests.combinations.model import DEFAULT_VPC, Pod, Service, Subnet
 from tests.combinations.runner import Runner
 from tests.combinations.steps import Fault, FaultKind, Put, Step
@@ -34,8 +34,6 @@ async def test_a_generated_scenario_passes_all_checks(runner, seed):
             unexpected.append(f"step {failure.step + 1}: {failure.violation.signature}: {failure.violation.detail}")
 
     assert not unexpected, "\n".join(unexpected)
-    fixed = {fault.name for fault in KNOWN_FAULTS if fault.seed == seed} - seen
-    assert not fixed, f"remove these from KNOWN_FAULTS, because they no longer occur: {fixed}"
     if seen:
         pytest.xfail("; ".join(sorted(seen)))
 

@@ -13,7 +13,6 @@ from tests.combinations.deployment import merge_patch
 from tests.combinations.expectations import Probe, expect, expectations_of, losing_rules, may_appear_outside
 from tests.combinations.fixed_seeds import FIXED_SEEDS
 from tests.combinations.forwarding import Hop
-from tests.combinations.known_faults import KNOWN_FAULTS
 from tests.combinations.manifests import manifests_of
 from tests.combinations.model import (
     DEFAULT_VPC,
@@ -151,7 +150,10 @@ def test_a_port_that_ovn_forwards_may_not_answer_a_nat_gateway():
     through_gateway = (*GATEWAY, Dnat("outer", "third", "db", Protocol.TCP, 8000))
     assert outcome(cluster_with(*through_gateway), "outside", "172.28.0.52", 8000) == "db from 203.0.113.10"
     through_both = (*through_gateway, *ATTACHED, Dnat("dnat", "first", "db", Protocol.TCP, 8000))
-    assert outcome(cluster_with(*through_both), "outside", "172.28.0.52", 8000) == "unspecified"
+    (route,) = expect(
+        cluster_with(*through_both), Probe("outside", ip_address("172.28.0.52"), Protocol.TCP, 8000)
+    ).routes
+    assert route.known_fault == "two ways out"
 
 
 def test_a_service_belongs_to_one_vpc_and_policies_see_its_backend():
@@ -177,13 +179,6 @@ def test_no_vpc_may_show_its_addresses_outside():
     pod_without_rule = ip_address("10.41.0.22")
     assert not may_appear_outside(cluster_with(*ATTACHED), pod_without_rule, ip_address(OUTSIDE))
     assert not may_appear_outside(cluster_with(*ATTACHED, FIP), pod_without_rule, ip_address(OUTSIDE))
-
-
-def test_only_late_packets_to_a_deleted_service_may_leave_untranslated():
-    pod, unused_cluster_ip = ip_address("10.31.0.26"), ip_address("10.96.0.99")
-    assert may_appear_outside(cluster_with(), pod, unused_cluster_ip, continues_connection=True)
-    assert not may_appear_outside(cluster_with(), pod, unused_cluster_ip)
-    assert not may_appear_outside(cluster_with(), pod, ip_address(OUTSIDE), continues_connection=True)
 
 
 def test_the_newer_floating_ip_of_a_pod_takes_over_when_the_older_one_goes():
@@ -236,7 +231,3 @@ def test_the_fixed_seeds_cover_every_kind_of_item_fault_and_hop():
     assert {subnet.families for cluster in clusters for subnet in cluster.all(Subnet)} == {(4,), (6,), (4, 6)}
     assert any(cluster.all(Pod, machine=True) for cluster in clusters)
     assert any(len(generator.features_of(seed)) == 1 for seed in FIXED_SEEDS)
-
-
-def test_a_fixed_seed_shows_each_known_fault():
-    assert {fault.seed for fault in KNOWN_FAULTS} <= set(FIXED_SEEDS)

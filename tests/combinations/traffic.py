@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 
 from tests.combinations import faults
 from tests.combinations.addresses import NODES
-from tests.combinations.expectations import Expectation, Probe, carries_full_size, may_appear_outside
+from tests.combinations.expectations import Expectation, Probe, may_appear_outside
 from tests.combinations.forwarding import HOSTS, Hop, Route, ways_out
 from tests.combinations.model import Pod, Protocol
 from tests.combinations.violations import Symptom, Violation
@@ -79,7 +79,7 @@ class StepTraffic:
             if message.arrivals:
                 violations.append(_violation(Symptom.CONNECTION_CONTINUES, connection.probe, [connection.route]))
         for packet in private_packets:
-            if not may_appear_outside(self._cluster, packet.source, packet.destination, packet.continues_connection):
+            if not may_appear_outside(self._cluster, packet.source, packet.destination):
                 detail = f"{packet.source} to {packet.destination}, {packet.summary}, on the network {packet.network}"
                 violations.append(Violation(Symptom.PRIVATE_ADDRESS_OUTSIDE, self._way_out_of(packet.source), detail))
         return violations
@@ -98,9 +98,7 @@ class StepTraffic:
         return message
 
     async def _insist_at_full_size(self, probe):
-        expectation = self._expected[probe]
-        if carries_full_size(self._cluster, probe, expectation):
-            await self._insist(replace(probe, full_size=True), expectation, Symptom.FULL_SIZE_LOST)
+        await self._insist(replace(probe, full_size=True), self._expected[probe], Symptom.FULL_SIZE_LOST)
 
     async def _insist(self, probe, expectation, symptom):
         violation = _violation(symptom, probe, expectation.routes)
@@ -127,8 +125,8 @@ class StepTraffic:
             return
         expectation = self._expected.get(probe, Expectation())
         message = self._prober.new_message()
-        if route in expectation.routes and not faults.may_end_connections(fault, probe.sender, route):
-            violation = _violation(Symptom.CONNECTION_BROKEN, probe, [route])
+        if route in expectation.routes and not faults.may_end_connections(fault, route):
+            violation = replace(_violation(Symptom.CONNECTION_BROKEN, probe, [route]), fault=fault)
             await self._prober.send_again(connection.client, message, self._patience(violation))
             if not message.answered:
                 self._violations.append(violation)

@@ -6,6 +6,7 @@ import enum
 from dataclasses import dataclass
 
 from tests.combinations.expectations import Probe
+from tests.combinations.steps import Fault
 
 
 class Symptom(enum.StrEnum):
@@ -37,6 +38,8 @@ class Violation:
     """The features that the packet crosses, or the kind of the object. It is the same in every cluster."""
     detail: str = ""
     probe: Probe | None = None
+    fault: Fault | None = None
+    """The fault of the step in which an open connection stopped."""
 
     @property
     def signature(self):
