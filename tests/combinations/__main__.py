@@ -11,17 +11,19 @@ import sys
 import textwrap
 import time
 
-from tests.combinations import earlier_commit, generator, reduction, report
+from tests.combinations import dense, earlier_commit, generator, reduction, report
 from tests.combinations.known_faults import known_faults
 from tests.combinations.runner import RECOVERY_SECONDS, Runner
+from tests.combinations.steps import with_both_layouts
 
-_TRIAL_SECONDS = 8
+_SCENARIOS = {"dense": dense, "long": generator}
+_REDUCTION_SECONDS = 8
 """How long a reduced scenario waits for allowed traffic."""
 
 
 def parse_arguments():
     parser = argparse.ArgumentParser(prog="python -m tests.combinations", description=__doc__, allow_abbrev=False)
-    parser.add_argument("--minutes", type=float, default=0, help="start scenarios for this long; 0 runs one")
+    parser.add_argument("--minutes", type=float, default=0, help="start scenarios for this long; 0 runs one seed")
     parser.add_argument("--seed", type=int, help="the first seed; the following numbers are next (default: random)")
     parser.add_argument(
         "--feature",
@@ -31,7 +33,8 @@ def parse_arguments():
         choices=list(generator.Feature),
         help="use these features in place of those that each seed draws",
     )
-    parser.add_argument("--nb-layout", choices=("large", "standard"), default="large", help="the layout of NB")
+    parser.add_argument("--scenario", action="append", choices=list(_SCENARIOS), help="run only this kind of scenario")
+    parser.add_argument("--nb-layout", choices=("large", "standard"), default="large", help="the layout during edits")
     parser.add_argument("--reduce-minutes", type=float, default=3, help="the time for reducing each failure")
     parser.add_argument(
         "--recovery-seconds", type=float, default=RECOVERY_SECONDS, help="how long allowed traffic may fail"
@@ -55,17 +58,19 @@ async def search(options):
     first_seed = random.randrange(10**9) if options.seed is None else options.seed
     async with Runner(options.hold, options.nb_layout) as runner:
         for seed in itertools.count(first_seed):
-            features = tuple(options.feature) or generator.features_of(seed)
-            print(f"seed {seed}: {', '.join(features)}", flush=True)
-            steps = generator.generate(seed, features)
-            failures = await runner.run(steps, is_expected, options.recovery_seconds)
-            new_failures = [failure for failure in failures if not is_expected(failure.violation, failure.cluster)]
-            reported.update(failure.violation.signature for failure in new_failures)
-            await print_failures(runner, seed, steps, new_failures, options.reduce_minutes)
+            for kind in options.scenario or _SCENARIOS:
+                source = _SCENARIOS[kind]
+                features = tuple(options.feature) or source.features_of(seed)
+                print(f"seed {seed}, {kind}, after {time.monotonic() - began:.0f} s: {', '.join(features)}", flush=True)
+                steps = with_both_layouts(source.generate(seed, features))
+                failures = await runner.run(steps, is_expected, options.recovery_seconds)
+                new_failures = [failure for failure in failures if not is_expected(failure.violation, failure.cluster)]
+                reported.update(failure.violation.signature for failure in new_failures)
+                await print_failures(runner, seed, steps, new_failures, options.reduce_minutes)
             minutes = (time.monotonic() - began) / 60
             if minutes >= options.minutes:
                 break
-    print(f"{seed - first_seed + 1} scenarios in {minutes:.1f} minutes, {len(reported)} different failures")
+    print(f"{seed - first_seed + 1} seeds in {minutes:.1f} minutes, {len(reported)} different failures")
     return len(reported)
 
 
@@ -91,7 +96,7 @@ async def print_reduced(runner, steps, violation, minutes):
 
     async def still_fails(candidate):
         nonlocal latest
-        for failure in await runner.run(candidate, is_another, _TRIAL_SECONDS):
+        for failure in await runner.run(candidate, is_another, _REDUCTION_SECONDS):
             if failure.violation.signature == violation.signature:
                 latest = failure.violation
                 return True

@@ -68,6 +68,10 @@ PLANT = Block("172.29.0.0/24", "fd00:172:29::/64")
 """The underlay network that may have U2O."""
 UPLINK = Block("172.28.0.0/24", "fd00:172:28::/64")
 """The macvlan network of gateway pods."""
+SECOND_ON_VLAN = Block("172.27.0.0/24", "fd00:172:27::/64")
+"""A second subnet on the VLAN of another one. It has no hosts."""
+UNUSED = Block("198.51.100.0/24", "2001:db8:100::/64")
+"""Nothing has these addresses, and only the probes of a load-balancer rule go to one."""
 PHYSICAL_NETWORKS = {"external": EXTERNAL, "plant": PLANT, "uplink": UPLINK}
 NODE_INTERFACES = {"external": "eth1", "plant": "eth2", "uplink": "eth3"}
 
@@ -79,6 +83,8 @@ OUTSIDE_HOST = 10
 FIRST_GENERATED = 20
 LAST_GENERATED = 250
 ADDITIONAL_ADDRESS = 253
+FIRST_LOAD_BALANCER = 200
+"""In the nodes' network."""
 
 NODES = {"node1": 101, "node2": 102, "node3": 103}
 

@@ -35,6 +35,11 @@ async def converge(lab, commands, cluster, deleted):
     """Wait for a cluster from which the objects `deleted` go. Raises CannotContinue."""
     await _until_none(lab, Symptom.NOT_CONVERGED, lambda: _pending_objects(lab, cluster, deleted))
     await _until_none(lab, Symptom.DOCTOR_DISAGREES, lambda: _unexpected_findings(commands, cluster))
+    await reach_nodes(lab)
+
+
+async def reach_nodes(lab):
+    """Wait until the agents and OVN have handled what the controller has written."""
     await _until_none(lab, Symptom.NOT_CONVERGED, lambda: _undelivered_events(lab))
     await _until_none(lab, Symptom.NOT_CONVERGED, lambda: _busy_agents(lab))
     await synchronize(lab)

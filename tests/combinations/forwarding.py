@@ -271,7 +271,8 @@ class _Packet:
         through_join = Route((Hop.JOIN,), (*own, JOIN.cidr(self.family)))
         if service := self._at_address(Service):
             return self._to_cluster_ip(through_join, service) if cluster.vpc_of(service) == DEFAULT_VPC else []
-        if pod := pod_at(cluster, cluster.routed_subnets(DEFAULT_VPC), self.address):
+        # A peering gives routes to the default VPC's router, and none to the nodes.
+        if pod := pod_at(cluster, cluster.all(Subnet, vpc=DEFAULT_VPC, routed=True), self.address):
             return [replace(through_join, receiver=pod.name)]
         return self.on_physical_network(Route((), own))
 

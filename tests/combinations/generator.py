@@ -73,14 +73,14 @@ def features_of(seed):
 
 def generate(seed, features=()):
     """Return the steps of a seed. The first step creates the cluster."""
-    return _Generator(seed, features or features_of(seed)).scenario()
+    return Generator(seed, features or features_of(seed)).scenario()
 
 
 class _NoCandidate(Exception):
     """The cluster lacks what an edit needs."""
 
 
-class _Generator:
+class Generator:
     def __init__(self, seed, features):
         self._draw = random.Random(seed)
         self._features = features

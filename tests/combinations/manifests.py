@@ -34,6 +34,7 @@ from tests.combinations.model import (
     Vpc,
 )
 
+LOAD_BALANCER_POOL = "public"
 _UPLINK_PROVIDER = f"uplink.{GATEWAY_NAMESPACE}"
 _HEARTBEATS = {"enabled": True, "minRX": 1000, "minTX": 1000, "multiplier": 3}
 
@@ -57,12 +58,17 @@ def permanent_manifests():
         "ipam": {"type": "kube-ovn", "provider": _UPLINK_PROVIDER},
     }
     objects = [
-        _object(kinds.NAMESPACE, GATEWAY_NAMESPACE, labels={"ovnbridge.io/network-admin": "true"}),
-        _object(kinds.NETWORK_ATTACHMENT_DEFINITION, "uplink", {"config": json.dumps(macvlan)}, GATEWAY_NAMESPACE),
+        keyed(kinds.NAMESPACE, GATEWAY_NAMESPACE, labels={"ovnbridge.io/network-admin": "true"}),
+        keyed(kinds.NETWORK_ATTACHMENT_DEFINITION, "uplink", {"config": json.dumps(macvlan)}, GATEWAY_NAMESPACE),
     ]
+    # The upper part of the nodes' network, as in the manual's example.
+    pool = {"provider": "lb.pool", **_physical(addresses.NODE_NETWORK)}
+    ends = zip(addresses.NODE_NETWORK.hosts(1), addresses.NODE_NETWORK.hosts(addresses.FIRST_LOAD_BALANCER - 1))
+    pool["excludeIps"] = [f"{first}..{last}" for first, last in ends]
+    objects.append(keyed(kinds.SUBNET, LOAD_BALANCER_POOL, pool, annotations={"ovnbridge.io/namespaces": "*"}))
     for name in ("external", "plant"):
-        objects.append(_object(kinds.PROVIDER_NETWORK, name, {"defaultInterface": addresses.NODE_INTERFACES[name]}))
-        objects.append(_object(kinds.VLAN, name, {"provider": name, "id": 0}))
+        objects.append(keyed(kinds.PROVIDER_NETWORK, name, {"defaultInterface": addresses.NODE_INTERFACES[name]}))
+        objects.append(keyed(kinds.VLAN, name, {"provider": name, "id": 0}))
     return dict(objects)
 
 
@@ -75,25 +81,28 @@ def manifests_of(cluster):
     objects = []
     for node in NODES:
         labels = {"ovn.kubernetes.io/external-gw": "true"} if node in gateway_nodes else {}
-        objects.append(_object(kinds.NODE, node, labels=labels))
-    objects += [_object(kinds.NAMESPACE, subnet.name) for subnet in cluster.all(Subnet)]
+        objects.append(keyed(kinds.NODE, node, labels=labels))
+    objects += [keyed(kinds.NAMESPACE, subnet.name) for subnet in cluster.all(Subnet)]
     if "external" in cluster:
         objects.append(_subnet(cluster, cluster["external"]))
     if cluster.all((NatGateway, EgressGateway)):
-        objects.append(_object(kinds.SUBNET, "uplink", {"provider": _UPLINK_PROVIDER, **_physical(UPLINK)}))
+        objects.append(keyed(kinds.SUBNET, "uplink", {"provider": _UPLINK_PROVIDER, **_physical(UPLINK)}))
     objects += [_router_address(attachment) for attachment in cluster.all(Attachment)]
-    objects.append(_object(kinds.VPC, DEFAULT_VPC, {"enableExternal": bool(cluster.all(Attachment, vpc=DEFAULT_VPC))}))
+    objects.append(_default_vpc(cluster))
     for kind, build in _BUILDERS.items():
+        if kind is Pod:
+            objects += [_vip(cluster, pod) for pod in cluster.all(Pod, from_vip=True)]
         objects += [build(cluster, item) for item in cluster.all(kind)]
     return dict(objects)
 
 
 def pod_manifest(name, namespace, node, annotations, labels=None):
     spec = {"nodeName": node, "terminationGracePeriodSeconds": 0, "containers": [{"name": "main", "image": "nginx"}]}
-    return _object(kinds.POD, name, spec, namespace, annotations=annotations, labels=labels or {})
+    return keyed(kinds.POD, name, spec, namespace, annotations=annotations, labels=labels or {})
 
 
-def _object(resource, name, spec=None, namespace="", **metadata):
+def keyed(resource, name, spec=None, namespace="", **metadata):
+    """Return the key and the manifest of an object."""
     metadata = {"name": name, "namespace": namespace, **metadata}
     manifest = {"apiVersion": resource.api_version, "kind": resource.kind}
     manifest["metadata"] = {field: value for field, value in metadata.items() if value}
@@ -102,34 +111,47 @@ def _object(resource, name, spec=None, namespace="", **metadata):
     return Key(resource, namespace, name), manifest
 
 
-def _joined(values):
+def joined(values):
     return ",".join(map(str, values))
 
 
-def _cidrs(block, families=BOTH_FAMILIES):
+def cidrs(block, families=BOTH_FAMILIES):
     return [str(block.cidr(family)) for family in families]
 
 
 def _physical(block):
     return {
-        "cidrBlock": _joined(_cidrs(block)),
-        "gateway": _joined(block.hosts(addresses.GATEWAY)),
+        "cidrBlock": joined(cidrs(block)),
+        "gateway": joined(block.hosts(addresses.GATEWAY)),
         "excludeIps": [str(address) for number in (1, addresses.PHYSICAL_HOST) for address in block.hosts(number)],
     }
 
 
-def _vpc(cluster, vpc):
+def _peerings_and_routes(cluster, vpc):
     routes, peerings = [], []
     for peering in cluster.all(Peering):
-        if vpc.name not in peering.vpcs:
+        if vpc not in peering.vpcs:
             continue
         link = addresses.peering_link(peering.number)
-        own_end, peer_end = (1, 2) if vpc.name == peering.vpcs[0] else (2, 1)
-        (peer,) = set(peering.vpcs) - {vpc.name}
+        own_end, peer_end = (1, 2) if vpc == peering.vpcs[0] else (2, 1)
+        (peer,) = set(peering.vpcs) - {vpc}
         ends = [f"{link.host(own_end, family)}/{link.cidr(family).prefixlen}" for family in BOTH_FAMILIES]
-        peerings.append({"remoteVpc": peer, "localConnectIP": _joined(ends)})
+        peerings.append({"remoteVpc": peer, "localConnectIP": joined(ends)})
         for subnet in cluster.overlays_of(peer):
             routes += _routes(subnet.block, link.hosts(peer_end, subnet.families))
+    return peerings, routes
+
+
+def _default_vpc(cluster):
+    spec = {"enableExternal": bool(cluster.all(Attachment, vpc=DEFAULT_VPC))}
+    peerings, routes = _peerings_and_routes(cluster, DEFAULT_VPC)
+    if peerings:
+        spec |= {"vpcPeerings": peerings, "staticRoutes": routes}
+    return keyed(kinds.VPC, DEFAULT_VPC, spec)
+
+
+def _vpc(cluster, vpc):
+    peerings, routes = _peerings_and_routes(cluster, vpc.name)
     for gateway in cluster.all(NatGateway, sources=()):
         if cluster.vpc_of(gateway) == vpc.name:
             routes += _routes(ANYWHERE, _lan_addresses(cluster, gateway))
@@ -141,7 +163,7 @@ def _vpc(cluster, vpc):
         "enableExternal": attachment is not None,
         "enableBfd": attachment is not None and attachment.bfd,
     }
-    return _object(kinds.VPC, vpc.name, {field: value for field, value in spec.items() if value})
+    return keyed(kinds.VPC, vpc.name, {field: value for field, value in spec.items() if value})
 
 
 def _routes(block, next_hops):
@@ -152,25 +174,27 @@ def _subnet(cluster, subnet):
     if subnet.name == "external":
         # It is bound to no namespace, as in the manual's example. One namespace has a grant.
         grant = {"ovnbridge.io/namespaces": subnet.name}
-        return _object(kinds.SUBNET, subnet.name, {"vlan": subnet.name, **_physical(subnet.block)}, annotations=grant)
-    spec = {"vpc": subnet.vpc, "namespaces": [subnet.name], "cidrBlock": _joined(_cidrs(subnet.block, subnet.families))}
+        return keyed(kinds.SUBNET, subnet.name, {"vlan": subnet.name, **_physical(subnet.block)}, annotations=grant)
+    spec = {"vpc": subnet.vpc, "namespaces": [subnet.name], "cidrBlock": joined(cidrs(subnet.block, subnet.families))}
     if subnet.underlay:
         spec |= {"vlan": subnet.name, **_physical(subnet.block)}
     if subnet.u2o:
-        spec |= {"u2oInterconnection": True, "u2oInterconnectionIP": _joined(subnet.block.hosts(addresses.U2O_ROUTER))}
+        spec |= {"u2oInterconnection": True, "u2oInterconnectionIP": joined(subnet.block.hosts(addresses.U2O_ROUTER))}
     if subnet.vpc == DEFAULT_VPC and not subnet.underlay:
         spec |= {"natOutgoing": subnet.nat_outgoing, "gatewayType": "distributed"}
     if subnet.gateway_node:
         spec |= {"gatewayType": "centralized", "gatewayNode": subnet.gateway_node}
+    if subnet.mtu:
+        spec["mtu"] = subnet.mtu
     if subnet.private:
-        allowed = [cidr for block in subnet.allowed for cidr in _cidrs(block, subnet.families)]
+        allowed = [cidr for block in subnet.allowed for cidr in cidrs(block, subnet.families)]
         spec |= {"private": True, "allowSubnets": allowed}
     acls = [
         _acl(subnet, acl, family) for acl in cluster.all(SubnetAcl, subnet=subnet.name) for family in subnet.families
     ]
     if acls:
         spec["acls"] = acls
-    return _object(kinds.SUBNET, subnet.name, spec)
+    return keyed(kinds.SUBNET, subnet.name, spec)
 
 
 def _acl(subnet, acl, family):
@@ -184,13 +208,23 @@ def _acl(subnet, acl, family):
     return {"direction": direction, "priority": acl.priority, "action": "drop", "match": match}
 
 
+def _vip(cluster, pod):
+    subnet = cluster.subnet_of(pod)
+    spec = {"subnet": subnet.name, "namespace": subnet.name}
+    spec |= {f"v{family}ip": str(cluster.address_of(pod, family)) for family in subnet.families}
+    return keyed(kinds.VIP, f"vip-{pod.name}", spec)
+
+
 def _pod(cluster, pod):
     subnet = cluster.subnet_of(pod)
     labels = {"app": pod.app}
     annotations = {
         "ovn.kubernetes.io/logical_switch": subnet.name,
-        "ovn.kubernetes.io/ip_address": _joined(subnet.block.hosts(pod.number, subnet.families)),
+        "ovn.kubernetes.io/ip_address": joined(subnet.block.hosts(pod.number, subnet.families)),
     }
+    if pod.from_vip:
+        del annotations["ovn.kubernetes.io/ip_address"]
+        annotations["ovn.kubernetes.io/vip"] = f"vip-{pod.name}"
     if pod.security_group:
         annotations["ovn.kubernetes.io/security_groups"] = pod.security_group
     if pod.routes:
@@ -212,7 +246,7 @@ def _pod(cluster, pod):
         "networks": [{"name": "default", "pod": {}}],
     }
     template = {"metadata": {"labels": labels, "annotations": annotations}, "spec": guest}
-    return _object(kinds.VIRTUAL_MACHINE, pod.name, {"template": template}, subnet.name)
+    return keyed(kinds.VIRTUAL_MACHINE, pod.name, {"template": template}, subnet.name)
 
 
 def _permitted_annotations(cluster, pod):
@@ -228,7 +262,7 @@ def _permitted_annotations(cluster, pod):
         "dhcp-v4-options": "lease_time=600",
     }
     if not subnet.underlay:
-        values["port_vips"] = _joined(subnet.block.hosts(addresses.ADDITIONAL_ADDRESS, subnet.families))
+        values["port_vips"] = joined(subnet.block.hosts(addresses.ADDITIONAL_ADDRESS, subnet.families))
     if gateway := cluster.first(NatGateway):
         values["vpc_nat_gw"] = gateway.name
     return {f"ovn.kubernetes.io/{name}": value for name, value in values.items()}
@@ -237,7 +271,7 @@ def _permitted_annotations(cluster, pod):
 def _router_address(attachment):
     ipv4, ipv6 = map(str, EXTERNAL.hosts(attachment.number))
     spec = {"type": "lrp", "externalSubnet": "external", "v4Ip": ipv4, "v6Ip": ipv6}
-    return _object(kinds.OVN_EIP, f"{attachment.vpc}-external", spec)
+    return keyed(kinds.OVN_EIP, f"{attachment.vpc}-external", spec)
 
 
 def _lan_addresses(cluster, gateway):
@@ -250,14 +284,14 @@ def _nat_gateway(cluster, gateway):
         "namespace": GATEWAY_NAMESPACE,
         "vpc": cluster.vpc_of(gateway),
         "subnet": gateway.subnet,
-        "lanIp": _joined(_lan_addresses(cluster, gateway)),
+        "lanIp": joined(_lan_addresses(cluster, gateway)),
         "externalSubnets": ["uplink"],
         "replicas": gateway.replicas,
         "bfd": _HEARTBEATS,
     }
     if gateway.sources:
         spec["internalSubnets"] = list(gateway.sources)
-    return _object(kinds.VPC_NAT_GATEWAY, gateway.name, spec)
+    return keyed(kinds.VPC_NAT_GATEWAY, gateway.name, spec)
 
 
 def _egress_gateway(cluster, gateway):
@@ -265,7 +299,7 @@ def _egress_gateway(cluster, gateway):
         "vpc": cluster.vpc_of(gateway),
         "internalSubnet": gateway.subnet,
         "externalSubnet": "uplink",
-        "externalIPs": [_joined(UPLINK.hosts(gateway.number + replica)) for replica in range(2)],
+        "externalIPs": [joined(UPLINK.hosts(gateway.number + replica)) for replica in range(2)],
         "replicas": gateway.replicas,
     }
     if gateway.bfd:
@@ -274,15 +308,15 @@ def _egress_gateway(cluster, gateway):
         spec["selectors"] = [_selectors(gateway.source, gateway.app)]
     else:
         spec["policies"] = [{"snat": True, "subnets": [gateway.source]}]
-    return _object(kinds.VPC_EGRESS_GATEWAY, gateway.name, spec, GATEWAY_NAMESPACE)
+    return keyed(kinds.VPC_EGRESS_GATEWAY, gateway.name, spec, GATEWAY_NAMESPACE)
 
 
 def _eip(cluster, eip):
     ipv4, ipv6 = (str(cluster.address_of(eip, family)) for family in BOTH_FAMILIES)
     if isinstance(cluster[eip.holder], Attachment):
-        return _object(kinds.OVN_EIP, eip.name, {"externalSubnet": "external", "v4Ip": ipv4, "v6Ip": ipv6})
+        return keyed(kinds.OVN_EIP, eip.name, {"externalSubnet": "external", "v4Ip": ipv4, "v6Ip": ipv6})
     spec = {"natGwDp": eip.holder, "externalSubnet": "uplink", "v4ip": ipv4, "v6ip": ipv6}
-    return _object(kinds.IPTABLES_EIP, eip.name, spec)
+    return keyed(kinds.IPTABLES_EIP, eip.name, spec)
 
 
 def _nat_rule(cluster, rule):
@@ -291,7 +325,7 @@ def _nat_rule(cluster, rule):
     if isinstance(rule, Dnat):
         ports = {"externalPort": str(rule.port), "internalPort": str(SERVER_PORTS[rule.protocol])}
         spec |= {"protocol": str(rule.protocol), **ports}
-    return _object(resource, rule.name, spec)
+    return keyed(resource, rule.name, spec)
 
 
 def _ovn_rule(cluster, rule):
@@ -312,13 +346,13 @@ def _iptables_rule(cluster, rule):
     if internal == subnet:
         return kinds.IPTABLES_SNAT_RULE, {
             "eip": rule.eip,
-            "internalCIDR": _joined(_cidrs(subnet.block, subnet.families)),
+            "internalCIDR": joined(cidrs(subnet.block, subnet.families)),
         }
     hosts = subnet.block.hosts(internal.number, subnet.families)
     if isinstance(rule, Snat):
-        return kinds.IPTABLES_SNAT_RULE, {"eip": rule.eip, "internalCIDR": _joined(map(addresses.network_of, hosts))}
+        return kinds.IPTABLES_SNAT_RULE, {"eip": rule.eip, "internalCIDR": joined(map(addresses.network_of, hosts))}
     resource = kinds.IPTABLES_FIP_RULE if isinstance(rule, Fip) else kinds.IPTABLES_DNAT_RULE
-    return resource, {"eip": rule.eip, "internalIp": _joined(hosts)}
+    return resource, {"eip": rule.eip, "internalIp": joined(hosts)}
 
 
 def _service(cluster, service):
@@ -338,7 +372,7 @@ def _service(cluster, service):
     }
     if service.node_port:
         spec |= {"type": "NodePort", "externalTrafficPolicy": "Local" if service.local else "Cluster"}
-    return _object(kinds.SERVICE, service.name, spec, service.subnet)
+    return keyed(kinds.SERVICE, service.name, spec, service.subnet)
 
 
 def _selector(label, value):
@@ -356,7 +390,7 @@ def _network_policy(cluster, policy):
     rules = []
     for rule in policy.rules:
         if rule.block:
-            peers = [{"ipBlock": {"cidr": cidr}} for cidr in _cidrs(rule.block)]
+            peers = [{"ipBlock": {"cidr": cidr}} for cidr in cidrs(rule.block)]
         else:
             peers = [_selectors(rule.namespace, rule.app)]
         entry = {"from" if policy.direction is Direction.INGRESS else "to": peers}
@@ -365,7 +399,7 @@ def _network_policy(cluster, policy):
         rules.append(entry)
     direction = str(policy.direction)
     spec = {"podSelector": _selector("app", policy.app), "policyTypes": [direction.title()], direction: rules}
-    return _object(kinds.NETWORK_POLICY, policy.name, spec, policy.namespace)
+    return keyed(kinds.NETWORK_POLICY, policy.name, spec, policy.namespace)
 
 
 def _security_group(cluster, group):
@@ -383,7 +417,7 @@ def _security_group(cluster, group):
             if rule.protocol:
                 entry |= dict.fromkeys(("portRangeMin", "portRangeMax"), SERVER_PORTS[rule.protocol])
             spec[f"{rule.direction}Rules"].append(entry)
-    return _object(kinds.SECURITY_GROUP, group.name, spec, annotations={"ovnbridge.io/namespaces": "*"})
+    return keyed(kinds.SECURITY_GROUP, group.name, spec, annotations={"ovnbridge.io/namespaces": "*"})
 
 
 _BUILDERS = {

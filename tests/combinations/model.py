@@ -56,6 +56,7 @@ class Subnet(Item):
     private: bool = False
     allowed: tuple[Block, ...] = ()
     u2o: bool = False
+    mtu: int | None = None
 
     def needs(self):
         return (self.vpc,)
@@ -91,6 +92,8 @@ class Pod(Item):
     annotated: bool = False
     """Whether it has the annotations and labels that any tenant may set. They must not let it reach more."""
     routes: tuple[PodRoute, ...] = ()
+    from_vip: bool = False
+    """Whether it takes its addresses from a Vip."""
 
     def needs(self):
         groups = (self.security_group,) if self.security_group else ()
@@ -99,7 +102,7 @@ class Pod(Item):
 
 @dataclass(frozen=True)
 class Peering(Item):
-    """A link between two custom VPCs, with routes to each other's overlay subnets."""
+    """A link between two VPCs, with routes to each other's overlay subnets."""
 
     vpcs: tuple[str, str]
     number: int

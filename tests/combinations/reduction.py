@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from tests.combinations.model import Cluster
-from tests.combinations.steps import Put, Step, clusters_of
+from tests.combinations.steps import Put, clusters_of
 
 
 async def reduce(steps, still_fails, has_time=lambda: True):
@@ -29,8 +29,9 @@ def _smaller_scenarios(steps):
     """Yield candidates, those that leave out most first."""
     if len(steps) > 1:
         # Many failures need only the last cluster, or that and the last step.
-        yield (replace(_merged(steps), fault=None),)
+        yield (_merged(steps),)
         yield (_merged(steps[:-1]), steps[-1])
+    yield from _with_smaller_trials(steps)
     names = list(dict.fromkeys(edit.item.name for step in steps for edit in step.edits if isinstance(edit, Put)))
     size = len(names) // 2
     while size:
@@ -47,10 +48,29 @@ def _smaller_scenarios(steps):
             yield (*before, replace(after[0], edits=step.edits + after[0].edits), *after[1:])
 
 
+def _with_smaller_trials(steps):
+    for index, step in enumerate(steps):
+        for trials in _smaller_trials(step.trials):
+            yield (*steps[:index], replace(step, trials=trials), *steps[index + 1 :])
+
+
+def _smaller_trials(trials):
+    if len(trials) > 1:
+        yield from ((trial,) for trial in trials)
+    elif trials:
+        yield ()
+        parts = trials[0].parts
+        size = len(parts) // 2
+        while size:
+            for start in range(0, len(parts), size):
+                yield (replace(trials[0], parts=parts[:start] + parts[start + size :]),)
+            size //= 2
+
+
 def _merged(steps):
     """Return one step that creates the cluster which these steps leave."""
     *_, cluster = clusters_of(steps)
-    return Step(tuple(map(Put, _in_order_of_needs(cluster))), tenant_pod=steps[-1].tenant_pod)
+    return replace(steps[-1], edits=tuple(map(Put, _in_order_of_needs(cluster))), fault=None)
 
 
 def _in_order_of_needs(cluster):
@@ -86,6 +106,6 @@ def _without_idle_parts(steps):
             if list(changed) != list(cluster):
                 edits.append(edit)
             cluster = changed
-        if edits or step.fault or step.tenant_pod:
+        if edits or step.fault or step.tenant_pod or step.trials:
             kept_steps.append(replace(step, edits=tuple(edits)))
     return tuple(kept_steps)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import json
+
 import yaml
 
 from tests.combinations.manifests import manifests_of
@@ -19,8 +21,24 @@ def scenario_text(steps):
         lines += (f"# delete {key}" for key in reversed(old) if key not in new)
         for key, manifest in new.items():
             if old.get(key) != manifest:
-                lines += ["---", yaml.safe_dump(manifest, sort_keys=False, default_flow_style=None, width=120).rstrip()]
+                lines += _document(manifest)
+        for trial in step.trials:
+            lines += _trial_lines(trial)
     return "\n".join(lines)
+
+
+def _document(manifest):
+    return ["---", yaml.safe_dump(manifest, sort_keys=False, default_flow_style=None, width=120).rstrip()]
+
+
+def _trial_lines(trial):
+    yield f"# Trial: {trial.subject}. {trial.rule.value}"
+    for part in trial.parts:
+        yield f"# {part.label}"
+        for _, manifest in part.objects:
+            yield from _document(manifest)
+        for key, addition in part.additions:
+            yield f"# add to {key}: {json.dumps(addition)}"
 
 
 def _actions(step, before, after):

@@ -15,6 +15,7 @@ from ovnbridge_lab.errors import LabError
 from ovnbridge.compile.options import LARGE
 from tests.combinations import capture, convergence, faults, truth
 from tests.combinations.commands import Commands
+from tests.combinations.comparisons import Comparisons
 from tests.combinations.deployment import Deployment
 from tests.combinations.expectations import endpoints_of, expectations_of
 from tests.combinations.model import Cluster, LostUplink
@@ -72,20 +73,21 @@ class Runner:
             repeated = identity(violation) in failures or is_expected(violation, self._deployment.cluster)
             return _REPEAT_SECONDS if repeated else seconds
 
-        async def record(violations, number):
-            for violation in violations:
-                failure = Failure(violation, number, self._deployment.cluster)
-                if failures.setdefault(identity(violation), failure) is failure:
-                    log.info("step %d: %s: %s", number + 1, violation.signature, violation.detail)
-                await self._hold_if_asked(violation)
+        async def record(violation, number):
+            failure = Failure(violation, number, self._deployment.cluster)
+            if failures.setdefault(identity(violation), failure) is failure:
+                log.info("step %d: %s: %s", number + 1, violation.signature, violation.detail)
+            await self._hold_if_asked(violation)
 
         number = 0
         try:
             for number, step in enumerate(steps):
-                await record(await self._run_step(step, patience, random.Random(number)), number)
+                async for violation in self._violations_of(step, patience, random.Random(number)):
+                    await record(violation, number)
             await self._empty_cluster()
         except CannotContinue as error:
-            await record([error.violation, *self._complaints()], number)
+            for violation in (error.violation, *self._complaints()):
+                await record(violation, number)
             await self._stop_lab()
         except BaseException:
             await self._stop_lab()
@@ -114,6 +116,13 @@ class Runner:
         if stack is not None:
             await stack.aclose()
 
+    async def _violations_of(self, step, patience, draw):
+        for violation in await self._run_step(step, patience, draw):
+            yield violation
+        if step.trials:
+            async for violation in self._run_trials(step.trials, patience):
+                yield violation
+
     async def _run_step(self, step, patience, draw):
         began = time.monotonic()
         before = self._deployment.cluster
@@ -135,6 +144,19 @@ class Runner:
             "%d probes: %.1f s to converge, %.1f s to check", len(expected), converged - began, checked - converged
         )
         return [*traffic.violations(private_packets), *violations, *self._complaints()]
+
+    async def _run_trials(self, trials, patience):
+        # A trial may deny an open connection for a while, which ends it.
+        self._close_connections()
+        cluster, namespaces = self._deployment.cluster, await self._deployment.namespaces()
+        comparisons = Comparisons(self._testbed, self._commands, self._prober, cluster, namespaces, patience)
+        try:
+            async for violation in comparisons.run(trials):
+                yield violation
+        except (LabError, TimeoutError) as error:
+            raise CannotContinue(Violation(Symptom.NOT_CONVERGED, "trial", str(error))) from error
+        for complaint in self._complaints():
+            yield complaint
 
     async def _change(self, wanted, fault=None):
         try:
@@ -168,10 +190,13 @@ class Runner:
         self._prober.forget_ports()
 
     def _close_sockets(self):
+        self._close_connections()
+        self._prober.serve({}, {})
+
+    def _close_connections(self):
         for connection in self._connections:
             connection.client.close()
         self._connections = []
-        self._prober.serve({}, {})
 
     def _complaints(self):
         lines = self._lab.complaints()

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import enum
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from tests.combinations.model import Cluster, Item
+from tests.combinations.trials import ONLY_LAYOUTS, Rule, Trial
 
 
 @dataclass(frozen=True)
@@ -64,11 +65,20 @@ class Step:
     edits: tuple[Put | Remove, ...] = ()
     fault: Fault | None = None
     tenant_pod: TenantPod | None = None
+    trials: tuple[Trial, ...] = ()
+    """They follow the other checks of the step."""
 
     def apply(self, cluster):
         for edit in self.edits:
             cluster = edit.apply(cluster)
         return cluster
+
+
+def with_both_layouts(steps):
+    """Return a scenario whose last step compares the layouts of NB, unless one of its steps does already."""
+    if any(trial.rule is Rule.LAYOUTS_AGREE for step in steps for trial in step.trials):
+        return steps
+    return (*steps[:-1], replace(steps[-1], trials=(*steps[-1].trials, ONLY_LAYOUTS)))
 
 
 def clusters_of(steps):

@@ -11,8 +11,11 @@ from ovnbridge_lab import Network, _webhook
 from ovnbridge_lab.kubevirt import objects as kubevirt
 from ovnbridge_lab.processes import run
 
+from ovnbridge.compile.options import LARGE
+from ovnbridge.model import resource as kinds
 from tests.combinations import addresses, manifests
 from tests.combinations.addresses import BOTH_FAMILIES, NODES, PHYSICAL_NETWORKS
+from tests.combinations.model import DEFAULT_VPC
 from tests.support.labs import chart_lab
 from tests.support.waiting import until
 
@@ -21,6 +24,7 @@ ROOT = Path(__file__).resolve().parents[2]
 _SLOW_BFD = ("--gateway-failover-interval=1000", "--bfd-min-rx=1000", "--bfd-min-tx=1000")
 # Address conflict detection delays each underlay pod by about 6 s.
 _FAST_START = ("--enable-arp-detect-ip-conflict=false",)
+_CLUSTER_POLICIES = (kinds.ADMIN_NETWORK_POLICY, kinds.BASELINE_ADMIN_NETWORK_POLICY, kinds.CLUSTER_NETWORK_POLICY)
 _FLUSH_CACHES = "ip -4 neighbour flush all; ip -6 neighbour flush all; ip -4 route flush cache; ip -6 route flush cache"
 
 
@@ -31,6 +35,7 @@ class Testbed:
         self.lab = lab
         self.namespaces = {name: self.namespace_path(name) for name in ("fabric", "outside", *NODES)}
         self.bfd_peers = []
+        self.nb_layout = LARGE
         self._processes = []
         self._marks = {}
 
@@ -42,13 +47,14 @@ class Testbed:
             join=_dual_stack(addresses.JOIN),
             services=_dual_stack(addresses.SERVICES),
         )
-        flags = [*_SLOW_BFD, f"--nb-layout={nb_layout}"]
+        flags = [*_SLOW_BFD, "--enable-anp=true"]
         options = {"network": network, "controller_args": flags, "cni_args": _FAST_START}
         async with chart_lab(nodes=len(NODES), supervisors=True, **options) as lab:
             testbed = cls(lab)
             try:
                 await testbed._wire()
                 await testbed._install()
+                await testbed.change_layout(nb_layout)
                 yield testbed
             finally:
                 for process in testbed._processes:
@@ -82,6 +88,23 @@ class Testbed:
         for node in NODES:
             await self.lab.appctl(node, "ovs-vswitchd", "dpctl/flush-conntrack")
             await self.shell(node, "conntrack --flush")
+
+    async def change_layout(self, nb_layout):
+        """Restart the controller with a layout. The chart's `--nb-layout=auto` takes it from the default Vpc."""
+        if nb_layout == self.nb_layout:
+            return
+        controller = self.lab.component("controller")
+        await controller.stop()
+        recorded = {"metadata": {"annotations": {"ovnbridge.io/nb-layout": nb_layout}}}
+        await (await self.lab.client()).patch(kinds.VPC, "", DEFAULT_VPC, recorded)
+        await controller.start()
+        self.nb_layout = nb_layout
+
+        async def has_its_rows():
+            groups = await self.lab.nbctl("--bare", "--columns=name", "list", "Port_Group")
+            return ("node.node1" in groups.split()) != (nb_layout == LARGE)
+
+        await until(has_its_rows, f"NB has the {nb_layout} layout", timeout=100)
 
     async def _start(self, *command):
         process = await asyncio.create_subprocess_exec(
@@ -126,6 +149,8 @@ class Testbed:
 
     async def _install(self):
         await self.lab.apply(ROOT / "examples/multus-lab-crd.yaml")
+        for resource in _CLUSTER_POLICIES:
+            await (await self.lab.client()).create(kinds.CUSTOM_RESOURCE_DEFINITION, _definition(resource))
         # The roles look for new CRDs only every 30 s. The next call restarts the controller.
         await self.lab.component("webhook").restart()
         await kubevirt.install(self.lab, restart=True)
@@ -136,6 +161,24 @@ class Testbed:
         await self.lab.kubectl(
             "wait", "--for=jsonpath={.status.ready}=true", "--timeout=100s", "provider-networks", "--all"
         )
+
+
+def _definition(resource):
+    """Return a CRD without a schema for a kind of the network-policy-api."""
+    schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
+    version = {"name": resource.version, "served": True, "storage": True, "subresources": {"status": {}}}
+    return {
+        "metadata": {
+            "name": f"{resource.plural}.{resource.group}",
+            "annotations": {"api-approved.kubernetes.io": "unapproved, a stand-in for a lab"},
+        },
+        "spec": {
+            "group": resource.group,
+            "scope": "Cluster",
+            "names": {"kind": resource.kind, "plural": resource.plural},
+            "versions": [version | {"schema": schema}],
+        },
+    }
 
 
 def _dual_stack(block):

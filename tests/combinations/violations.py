@@ -28,6 +28,12 @@ class Symptom(enum.StrEnum):
     VALID_OBJECT_REJECTED = "truth: the webhook rejects a valid object"
     TENANT_POD_ADMITTED = "truth: the webhook admits a pod that the controller refuses"
     OVN_COMPLAINS = "truth: OVN logs a defect"
+    TRAFFIC_LOST = "independence: other objects stop a connection"
+    TRAFFIC_GAINED = "independence: other objects let a packet arrive"
+    STATUS_CHANGED = "independence: other objects change a status"
+    LAYOUTS_DIFFER = "layouts: a packet arrives in only one"
+    ROWS_DIFFER = "no drift: NB differs after objects are created and deleted"
+    AMBIGUOUS_NEIGHBOUR = "neighbours: several MAC addresses answer for one address"
 
 
 @dataclass(frozen=True)
