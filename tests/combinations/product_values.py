@@ -37,6 +37,9 @@ def reserved_words():
     for path in (Path(names.__file__), *Path(priorities.__file__).parent.rglob("*.py")):
         source = path.read_text()
         words.update(re.findall(r'"-([a-z][a-z0-9]+)"', source), re.findall(r'"([a-z][a-z0-9-]*[a-z0-9])[-.]"', source))
+        words.update(
+            re.findall(r'^\w*(?:SWITCH|NAME|SUFFIX)\w*: Final = "([a-z][a-z0-9-]*[a-z0-9])"', source, re.MULTILINE)
+        )
         for literal in re.findall(r'\bf"[^"\s\\]*"', source):
             texts = _constant_texts(literal)
             if all(map(_JOINING_TEXT.fullmatch, texts)):

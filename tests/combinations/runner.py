@@ -79,16 +79,9 @@ class Runner:
                 log.info("step %d: %s: %s", number + 1, violation.signature, violation.detail)
             await self._hold_if_asked(violation)
 
-        number = 0
         try:
-            for number, step in enumerate(steps):
-                async for violation in self._violations_of(step, patience, random.Random(number)):
-                    await record(violation, number)
-            await self._empty_cluster()
-        except CannotContinue as error:
-            for violation in (error.violation, *self._complaints()):
+            async for number, violation in self._violations_of(steps, patience):
                 await record(violation, number)
-            await self._stop_lab()
         except BaseException:
             await self._stop_lab()
             raise
@@ -116,12 +109,21 @@ class Runner:
         if stack is not None:
             await stack.aclose()
 
-    async def _violations_of(self, step, patience, draw):
-        for violation in await self._run_step(step, patience, draw):
-            yield violation
-        if step.trials:
-            async for violation in self._run_trials(step.trials, patience):
-                yield violation
+    async def _violations_of(self, steps, patience):
+        """Yield each violation with the number of its step, while the cluster still has it."""
+        number = 0
+        try:
+            for number, step in enumerate(steps):
+                for violation in await self._run_step(step, patience, random.Random(number)):
+                    yield number, violation
+                if step.trials:
+                    async for violation in self._run_trials(step.trials, patience):
+                        yield number, violation
+            await self._empty_cluster()
+        except CannotContinue as error:
+            for violation in (error.violation, *self._complaints()):
+                yield number, violation
+            await self._stop_lab()
 
     async def _run_step(self, step, patience, draw):
         began = time.monotonic()

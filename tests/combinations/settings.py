@@ -20,7 +20,7 @@ _PORTS = [
 
 def trial(drawing):
     makers = (_firewall_pod, _policy_route, _cluster_policy, _load_balancer, _load_balancer_rule, _security_group)
-    parts = [make(drawing) for make in (*makers, _egress, _routing) if drawing.chance(0.4)]
+    parts = [make(drawing) for make in (*makers, _egress, _routing, _nat_by_address) if drawing.chance(0.4)]
     return Trial("settings", Rule.LAYOUTS_AGREE, tuple(parts))
 
 
@@ -164,6 +164,33 @@ def _egress(drawing):
     return Part(f"{joined(spec)} in {subnet.name}", (), _addition(kinds.SUBNET, subnet.name, spec))
 
 
+def _nat_by_address(drawing):
+    """A rule of OVN that names an address or a Vip in place of a pod."""
+    attached = [attachment.vpc for attachment in drawing.cluster.all(Attachment)]
+    pods = [pod for pod in drawing.cluster.all(Pod) if drawing.cluster.vpc_of(pod) in attached]
+    pods = [pod for pod in pods if not drawing.cluster.subnet_of(pod).underlay]
+    if not pods:
+        return Part("no NAT")
+    pod, name = drawing.choose(pods), drawing.name("nat")
+    subnet = drawing.cluster.subnet_of(pod)
+    external = addresses.EXTERNAL.hosts(addresses.ADDITIONAL_ADDRESS - 1)
+    eip = {"externalSubnet": "external", "macAddress": "0a:00:00:00:03:01"}
+    eip |= {f"v{address.version}Ip": str(address) for address in external}
+    hosts = subnet.block.hosts(pod.number, subnet.families)
+    by_address = {"vpc": subnet.vpc, **{f"v{host.version}Ip": str(host) for host in hosts}}
+    by_cidr = {"vpc": subnet.vpc, **{f"v{host.version}IpCidr": str(addresses.network_of(host)) for host in hosts}}
+    server = {"ipType": "vip", "ipName": f"vip-{pod.name}"} if pod.from_vip else by_address
+    port = str(SERVER_PORTS[Protocol.TCP])
+    forwarded = server | {"protocol": "tcp", "externalPort": port, "internalPort": port}
+    resource, spec = drawing.choose(
+        ((kinds.OVN_FIP, server), (kinds.OVN_DNAT_RULE, forwarded), (kinds.OVN_SNAT_RULE, by_cidr))
+    )
+    objects = (keyed(kinds.OVN_EIP, name, eip), keyed(resource, name, spec | {"ovnEip": name}))
+    targets = tuple((address, Protocol.TCP, int(port)) for address in external)
+    # The pod may have such a rule already.
+    return Part(f"an {resource.kind} for the address of {pod.name}", objects, valid=False, targets=targets)
+
+
 def _routing(drawing):
     subnet = _overlay(drawing)
     family = subnet.families[0]
@@ -176,5 +203,10 @@ def _routing(drawing):
         "allowEWTraffic": _addition(kinds.SUBNET, subnet.name, {"allowEWTraffic": True}),
         "no isolation": ((vpc, {"metadata": {"annotations": {"ovnbridge.io/isolation": "false"}}}),),
     }
+    for routed in drawing.cluster.all(Subnet, u2o=True):
+        on_nodes = {"metadata": {"annotations": {"ovnbridge.io/router-nodes": "node2,node3"}}}
+        choices["router nodes"] = ((Key(kinds.SUBNET, "", routed.name), on_nodes),)
+        only_overlay = {"u2oFeatures": {"overlayOnlyRouting": True}}
+        choices["overlayOnlyRouting"] = _addition(kinds.SUBNET, routed.name, only_overlay)
     label = drawing.choose(choices)
     return Part(label, (), choices[label])

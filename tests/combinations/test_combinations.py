@@ -7,8 +7,9 @@ from dataclasses import replace
 import pytest
 import pytest_asyncio
 
+from tests.combinations import dense
 from tests.combinations.addresses import Block
-from tests.combinations.fixed_seeds import FIXED_SEEDS
+from tests.combinations.fixed_seeds import DENSE_SEEDS, FIXED_SEEDS
 from tests.combinations.generator import generate
 from tests.combinations.known_faults import KNOWN_FAULTS, known_faults
 from tests.combinations.model import DEFAULT_VPC, Pod, Service, Subnet
@@ -38,6 +39,13 @@ async def test_a_generated_scenario_passes_all_checks(runner, seed):
     assert not fixed, f"remove these from KNOWN_FAULTS, because they no longer occur: {fixed}"
     if seen:
         pytest.xfail("; ".join(sorted(seen)))
+
+
+@pytest.mark.parametrize("seed", DENSE_SEEDS)
+async def test_a_dense_scenario_passes_its_trials(runner, seed):
+    failures = await runner.run(dense.generate(seed), known_faults)
+
+    assert [failure.violation for failure in failures if not known_faults(failure.violation, failure.cluster)] == []
 
 
 async def test_a_node_port_follows_a_gateway_change_that_its_node_missed(runner):

@@ -53,6 +53,7 @@ BASE = (
     *(Subnet("office", DEFAULT_VPC, OFFICE, nat_outgoing=True), DESK),
 )
 PEERING = Peering("link", ("blue", "green"), 30)
+DEFAULT_PEERING = Peering("link", ("blue", DEFAULT_VPC), 30)
 ATTACHED = (
     Subnet("external", DEFAULT_VPC, addresses.EXTERNAL),
     GatewayNodes("gateway-nodes", ("node1", "node3")),
@@ -94,6 +95,8 @@ FORWARDING = {
     "one subnet": ((), "db", "10.41.0.20", "web from 10.41.0.22"),
     "another VPC": ((), "web", "10.42.0.24", "blocked"),
     "a peered VPC": ((PEERING,), "web", "fd00:10:42::24", "other from fd00:10:41::20"),
+    "a peer of the default VPC": ((DEFAULT_PEERING,), "desk", "10.41.0.20", "web from 10.31.0.26"),
+    "a node and a peer of the default VPC": ((DEFAULT_PEERING,), "node1", "10.41.0.20", "blocked"),
     "a node and a custom VPC": ((), "node1", "10.41.0.20", "blocked"),
     "a custom VPC has no egress": ((), "web", OUTSIDE, "blocked"),
     "natOutgoing": ((), "desk", OUTSIDE, "outside from 172.30.0.102"),
