@@ -42,7 +42,6 @@ from ovnbridge.model.crd.address import IP
 from ovnbridge.model.interconnection import is_transit_switch
 from ovnbridge.model.kube import Namespace, NetworkAttachmentDefinition, Pod
 from ovnbridge.model.names import (
-    MCAST_PREFIX,
     OVN_PROVIDER,
     annotation,
     localnet_port_name,
@@ -168,9 +167,9 @@ def compiled_port(row: ActualRow) -> bool:
     subnet = external_id(row, "ls")
     if not ours(row) or kind not in {"", "router", "localnet", "virtual"} or is_transit_switch(subnet):
         return False
-    if kind == "localnet" or name.startswith(MCAST_PREFIX):
-        return name in (localnet_port_name(subnet), mcast_owner(subnet))
-    if kind:
+    if kind == "localnet":
+        return name == localnet_port_name(subnet)
+    if kind or name == mcast_owner(subnet):
         return True
     namespace, _, pod = external_id(row, "pod").partition("/")
     if pod:

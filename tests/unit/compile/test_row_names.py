@@ -135,6 +135,14 @@ def test_a_rejected_subnet_is_not_ready_and_a_rejected_pod_has_no_address() -> N
     assert ("IP", "localnet.plant") not in cluster.api.objects
 
 
+@pytest.mark.parametrize("name", ["mcast-querier", "u2o-interconnection.ovn-cluster", "localnet"])
+def test_the_port_of_a_pod_that_is_named_like_a_subnets_port_goes_with_the_pod(name: str) -> None:
+    cluster = ready(pod(f"a/{name}", "n-1"))
+    assert rows_named(cluster, f"{name}.a")
+    cluster.delete("Pod", f"a/{name}").run()
+    assert not rows_named(cluster, f"{name}.a")
+
+
 def test_an_edit_of_an_older_object_takes_no_row_from_a_newer_one() -> None:
     cluster = ready(vpc("team"), vpc("team-a"))
     add_later(cluster, net("a-web", "team", 1))
