@@ -254,7 +254,6 @@ def _permitted_annotations(cluster, pod):
     subnet = cluster.subnet_of(pod)
     values = {
         "port_security": "false",
-        "mac_address": f"0a:00:00:00:00:{pod.number:02x}",
         "default_route": "true",
         "mirror": "true",
         "ingress_rate": "1000",
@@ -262,6 +261,7 @@ def _permitted_annotations(cluster, pod):
         "dhcp-v4-options": "lease_time=600",
     }
     if not subnet.underlay:
+        values["mac_address"] = f"0a:00:00:00:00:{pod.number:02x}"
         values["port_vips"] = joined(subnet.block.hosts(addresses.ADDITIONAL_ADDRESS, subnet.families))
     if gateway := cluster.first(NatGateway):
         values["vpc_nat_gw"] = gateway.name
