@@ -19,7 +19,7 @@ _WITH_COUNTS = (kinds.SUBNET, kinds.VPC, kinds.NODE, kinds.NAMESPACE)
 async def northbound_rows(lab):
     """Return a Counter of NB's rows as text. A reference has the name of its row, because UUIDs may change."""
     database = f"unix:{lab.remote.paths.central}/run/{file_stem('nb')}.sock"
-    dump = await lab.central_exec("ovsdb-client", "dump", "--format=json", database, timeout=60)
+    dump = await lab.central_exec("ovsdb-client", "dump", "--format=json", database, "OVN_Northbound", timeout=60)
     rows = []
     for table in map(json.loads, dump.stdout.splitlines()):
         name = table["caption"].removesuffix(" table")
