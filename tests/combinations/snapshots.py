@@ -29,8 +29,18 @@ async def northbound_rows(lab):
     texts = Counter()
     for table, row in rows:
         values = {column: _plain(value, names) for column, value in row.items() if column not in _WRITTEN_BY_OVN}
-        texts[f"{table} {json.dumps({column: value for column, value in values.items() if value})}"] += 1
+        texts.update(_texts(table, {column: value for column, value in values.items() if value}))
     return texts
+
+
+def _texts(table, values):
+    """Yield a row as one text, or as one for each value if it has a name. A switch has many values."""
+    if not values.get("name") or table == "ACL":
+        yield f"{table} {json.dumps(values)}"
+        return
+    for column, value in values.items():
+        for member in value if isinstance(value, list) else [value]:
+            yield f"{table} {values['name']} {column}: {member}"
 
 
 def _plain(value, names):
