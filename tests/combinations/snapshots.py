@@ -35,6 +35,8 @@ async def northbound_rows(lab):
 
 def _texts(table, values):
     """Yield a row as one text, or as one for each value if it has a name. A switch has many values."""
+    if table == "Chassis_Template_Var" and "variables" not in values:
+        return  # It has no effect, and must stay: ovn-controller fails an assertion if such a row returns.
     if not values.get("name") or table == "ACL":
         yield f"{table} {json.dumps(values)}"
         return
