@@ -12,8 +12,11 @@ from typing import NamedTuple
 from tests.combinations.expectations import Probe
 
 _SECONDS = 0.6
+_ROUNDS = 3
+"""On a loaded host, one round can outlast a short deadline."""
+_COPIES = 6
 _SOCKETS = 400
-"""While few deliveries are missing, a round sends several copies of each probe, up to this number in all."""
+"""While few deliveries are missing, a round sends several copies of each probe, about this number in all."""
 
 
 class Delivery(NamedTuple):
@@ -44,13 +47,14 @@ class Observer:
     async def look_for(self, wanted, seconds):
         """Repeat the probes of these deliveries until all occur, or the time is over. Returns all that occurred."""
         deadline = asyncio.get_running_loop().time() + seconds
-        seen, copies = set(), 1
+        seen, rounds = set(), 0
         while missing := list({delivery.probe for delivery in wanted - seen}):
             began = asyncio.get_running_loop().time()
-            if began > deadline:
+            if began > deadline and rounds >= _ROUNDS:
                 break
-            seen |= await self._send(missing * max(1, min(copies, _SOCKETS // len(missing))))
-            copies = 6
+            copies = min(_COPIES, _SOCKETS // len(missing) + 1) if rounds else 1
+            seen |= await self._send(missing * copies)
+            rounds += 1
             if wanted - seen:
                 # A rejected attempt returns at once.
                 await asyncio.sleep(began + _SECONDS - asyncio.get_running_loop().time())
