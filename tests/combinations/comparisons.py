@@ -88,7 +88,7 @@ class Comparisons:
         remains = await self._changes_of_rows(trial, rows)
         await convergence.reach_nodes(self._lab)
         if lost or gained:
-            lost, gained = await self._confirmed(lost, gained)
+            lost, gained = await self._confirmed(lost, gained, Violation(Symptom.TRAFFIC_GAINED, trial.subject))
             for symptom, deliveries in ((Symptom.TRAFFIC_LOST, lost), (Symptom.TRAFFIC_GAINED, gained)):
                 if deliveries:
                     yield _with_parts(_about(symptom, trial.subject, deliveries), stored)
@@ -123,10 +123,12 @@ class Comparisons:
         seen = await self._observer.observe(usual, self._patience(Violation(Symptom.TRAFFIC_LOST, trial.subject)))
         return usual - seen, of_others(seen) - usual
 
-    async def _confirmed(self, lost, gained):
+    async def _confirmed(self, lost, gained, if_gained):
         """Back in the first state, return the lost deliveries that occur again, and the gained ones that do not."""
         await self._testbed.flush_caches(self._namespace_paths)
         seen = await self._observer.look_for(lost | gained, _CONFIRMATION_SECONDS)
+        # The first observation sent these only once, so they get the whole wait here.
+        seen |= await self._observer.look_for(gained - seen, self._patience(if_gained))
         log.info("lost: %d, of which %d return", len(lost), len(lost & seen))
         log.info("gained: %d, of which %d stay", len(gained), len(gained & seen))
         return lost & seen, gained - seen
@@ -146,7 +148,9 @@ class Comparisons:
         await self._testbed.change_layout(first)
         violations += await self._settle(trial)
         if in_first != in_second:
-            for layout, only in zip((first, second), await self._confirmed(in_first - in_second, in_second - in_first)):
+            if_gained = Violation(Symptom.LAYOUTS_DIFFER, f"{trial.subject}, {second}")
+            differences = await self._confirmed(in_first - in_second, in_second - in_first, if_gained)
+            for layout, only in zip((first, second), differences):
                 if only:
                     violations.append(_about(Symptom.LAYOUTS_DIFFER, f"{trial.subject}, {layout}", only))
         return violations
