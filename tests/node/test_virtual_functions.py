@@ -103,6 +103,48 @@ async def test_a_pod_gets_the_function_and_a_later_agent_returns_it(switch, sand
         assert "eth0" not in sandbox.ip("link")
 
 
+def as_udev_does(link, *former_names):
+    for name in former_names:
+        if name not in host_link(link).get("altnames", ()):
+            run("ip", "link", "property", "add", "dev", link, "altname", name)
+
+
+async def test_a_function_serves_pods_in_turn_when_udev_keeps_former_names(switch, sandboxes, nic):
+    earlier = None
+    async with Rig(switch) as rig:
+        for number in (5, 6, 7):
+            sandbox = sandboxes()
+            host, _ = nic_names(sandbox.container_id, "eth0")
+            await add_pod(rig, sandbox, f"p{number}", number)
+            as_udev_does(host, "rep1")
+            sandbox.ip("link", "property", "add", "dev", "eth0", "altname", "vf1")
+            if earlier is not None:
+                await rig.service.delete(earlier)  # a runtime may repeat a DEL
+            run("ip", "netns", "exec", sandbox.name, "ping", "-c1", "-w20", "10.16.0.1")
+            earlier = rig.request(sandbox, f"p{number}", "DEL")
+            await rig.service.delete(earlier)
+            assert [host_link(name)["ifname"] for name in ("vf1", "rep1")] == ["vf1", "rep1"]
+            as_udev_does("rep1", host)
+            as_udev_does("vf1", "eth0")
+        assert_host_has_both(rig)
+
+
+async def test_a_function_returns_when_its_names_are_taken_and_the_pod_has_renamed_it(switch, sandboxes, nic):
+    first, second = sandboxes(), sandboxes()
+    async with Rig(switch) as rig:
+        await add_pod(rig, first)
+        first.ip("link", "set", "eth0", "down")
+        first.ip("link", "set", "eth0", "name", "mine")
+        run("ip", "link", "add", "vf1", "type", "veth", "peer", "name", "rep1")
+        try:
+            await rig.service.delete(rig.request(first, "p", "DEL"))
+            await add_pod(rig, second, "second", 6)
+            run("ip", "netns", "exec", second.name, "ping", "-c1", "-w20", "10.16.0.1")
+            await rig.service.delete(rig.request(second, "second", "DEL"))
+        finally:
+            run("ip", "link", "delete", "vf1")
+
+
 async def test_a_rate_limit_is_reported_as_without_effect(switch, sandboxes, nic):
     sandbox = sandboxes()
     async with Rig(switch) as rig:

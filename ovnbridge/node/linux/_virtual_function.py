@@ -2,6 +2,9 @@
 
 The representor gets the name of a pair's host end, so the rest of the agent treats it as one. Its alias records what
 to undo. That record survives a restart of the agent, and a reboot removes it together with its effects.
+
+After a rename, udev can add the former name as an alternative name. The kernel then refuses to rename the link back,
+and a lookup of the former name finds the link. So each rename first deletes that alternative name.
 """
 
 from __future__ import annotations
@@ -14,6 +17,7 @@ from collections.abc import Callable
 from typing import Final
 
 import msgspec
+from pyroute2.netlink.rtnl import RTM_NEWLINK
 
 from ovnbridge.node.linux import _sriov, netlink, netns, veth
 from ovnbridge.node.linux._sriov import DeviceError, VirtualFunction
@@ -23,6 +27,7 @@ from ovnbridge.node.plan import HostLink
 
 _VFIO: Final = "vfio-pci"
 _NO_MAC: Final = "00:00:00:00:00:00"
+_ANY_FREE_NAME: Final = "eth%d"
 
 
 class _Record(msgspec.Struct, frozen=True, array_like=True, tag="ovnbridge"):
@@ -84,14 +89,29 @@ def _assign(
     link = _free_link(outside, device, function)
     names = (link.name, link.mac) if link is not None else ("", "")
     record = msgspec.json.encode(_Record(device, path, wanted.name, representor.name, *names)).decode()
-    outside.apply([netlink.change_link(representor.index, down=True)])
+    _prepare_rename(outside, representor.index, wanted.host)
     outside.apply([netlink.change_link(representor.index, ifname=wanted.host, ifalias=record)])
     _set_mac(outside, function, wanted.mac)
     if link is None:
         return
     with netns.entered(path) as sandbox:  # `outside` stays in the host's namespace.
-        outside.apply([netlink.change_link(link.index, down=True, ifalias=wanted.alias)])
+        _prepare_rename(outside, link.index, wanted.name)
+        outside.apply([netlink.change_link(link.index, ifalias=wanted.alias)])
         outside.apply([netlink.change_link(link.index, net_ns_fd=sandbox, ifname=wanted.name)])
+
+
+def _prepare_rename(socket_: Netlink, index: int, name: str) -> None:
+    """Set a link down, and delete `name` from its alternative names. Linux has those since 5.5."""
+    socket_.apply([netlink.change_link(index, down=True)])
+    socket_.apply([netlink.delete_altname(index, name)], tolerate=(errno.ENOENT, errno.EINVAL, errno.EOPNOTSUPP))
+
+
+def _restore_name(outside: Netlink, index: int, name: str) -> None:
+    """Give a link its former name, or any free one if another link has taken it. Clear its alias."""
+    _prepare_rename(outside, index, name)
+    holder = read_link(outside, name)
+    is_taken = holder is not None and holder.index != index
+    outside.apply([netlink.change_link(index, ifname=_ANY_FREE_NAME if is_taken else name, ifalias="")])
 
 
 def _free_link(outside: Netlink, device: str, function: VirtualFunction) -> HostLink | None:
@@ -108,6 +128,8 @@ def _free_link(outside: Netlink, device: str, function: VirtualFunction) -> Host
 
 def _set_mac(outside: Netlink, function: VirtualFunction, mac: str) -> None:
     """Set the MAC address that the NIC gives the function. Some NICs leave it to the function's own driver."""
+    if function.is_subfunction:
+        return
     entry = ("IFLA_VF_INFO", {"attrs": [("IFLA_VF_MAC", {"vf": function.number, "mac": mac or _NO_MAC})]})
     request = netlink.change_link(function.uplink, vfinfo_list={"attrs": [entry]})
     outside.apply([request], tolerate=(errno.EOPNOTSUPP,))
@@ -117,7 +139,7 @@ def remove(host: str) -> None:
     """Remove a pod's link by its host end: return a virtual function to the host, or delete a veth pair."""
     with Netlink() as outside:
         representor = read_link(outside, host)
-        if representor is None:
+        if representor is None or representor.name != host:  # an alternative name from an earlier pod
             return
         record = _record_of(representor)
         if record is None:
@@ -130,21 +152,23 @@ def remove(host: str) -> None:
         # When a sandbox ends first, the kernel moves the function back, with the name that it had there.
         link = _link_at(outside, function.link) if record.link_name else None
         if link:
-            outside.apply([netlink.change_link(link.index, ifname=record.link_name, address=record.link_mac)])
+            _restore_name(outside, link.index, record.link_name)
+            outside.apply([netlink.change_link(link.index, address=record.link_mac)])
         _set_mac(outside, function, _NO_MAC)
-        outside.apply([netlink.change_link(representor.index, ifname=record.representor_name, ifalias="")])
+        _restore_name(outside, representor.index, record.representor_name)
 
 
 def _leave_sandbox(record: _Record, alias: str) -> None:
+    """Move the function to the host. The pod may have renamed it, and only the alias is a name that no link has."""
     host_namespace = os.open("/proc/thread-self/ns/net", os.O_RDONLY | os.O_CLOEXEC)
     try:
         with contextlib.suppress(netns.NamespaceGone), netns.entered(record.netns), Netlink() as inside:
-            # If the sandbox had another link with the interface's name, the function arrived with its own.
-            for name in (record.interface, record.link_name):
-                link = read_link(inside, name)
-                if link is not None and link.alias == alias:
-                    inside.apply([netlink.change_link(link.index, down=True, ifalias="")])
-                    inside.apply([netlink.change_link(link.index, net_ns_fd=host_namespace, ifname=record.link_name)])
+            for link in map(veth.to_link, inside.dump(netlink.get_links(), reply=RTM_NEWLINK)):
+                if link.alias == alias:
+                    _prepare_rename(inside, link.index, alias)
+                    move = netlink.change_link(link.index, net_ns_fd=host_namespace, ifname=alias)
+                    # If a link of the host has taken an alternative name, the function returns when the sandbox ends.
+                    inside.apply([move], tolerate=(errno.EEXIST,))
     finally:
         os.close(host_namespace)
 

@@ -21,6 +21,7 @@ from pyroute2.netlink import NLM_F_ACK, NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NL
 from pyroute2.netlink.rtnl import (
     RTM_DELADDR,
     RTM_DELLINK,
+    RTM_DELLINKPROP,
     RTM_DELNEIGH,
     RTM_DELROUTE,
     RTM_DELRULE,
@@ -244,6 +245,12 @@ def change_link(index: int, *, up: bool = False, down: bool = False, **attribute
     attrs = [(f"IFLA_{name.upper()}", value) for name, value in attributes.items()]
     fields = {"index": index, "flags": IFF_UP if up else 0, "change": IFF_UP if up or down else 0}
     return _message(ifinfmsg, RTM_NEWLINK, 0, fields, attrs)
+
+
+def delete_altname(index: int, name: str) -> Any:
+    """Build a request that deletes an alternative name of a link."""
+    names = {"attrs": [("IFLA_ALT_IFNAME", name)]}
+    return _message(ifinfmsg, RTM_DELLINKPROP, 0, {"index": index}, [("IFLA_PROP_LIST", names)])
 
 
 def delete_link(name: str) -> Any:
