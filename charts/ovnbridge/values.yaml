@@ -157,6 +157,9 @@ ovnbridge:
     fileMiB: 100  # The size at which an agent rotates its file.
     files: 10  # The number of files that an agent keeps.
     otlp: ""  # The URL of an OTLP/HTTP receiver, to which the agents send flow records.
+    otlpCompression: gzip  # `none` sends the records uncompressed.
+    otlpCASecret: ""  # A Secret whose `ca.crt` verifies the receiver, in place of the public CAs.
+    otlpClientSecret: ""  # A TLS Secret with the agents' client certificate for the receiver.
     traffic: application  # `all` also exports kubelet probes and ovnbridge's own checks.
   # A ClusterIssuer of cert-manager that signs the IPsec certificates. See docs/operations/encrypted-tunnels.md
   ipsecIssuer: ""

@@ -30,12 +30,27 @@ def test_each_value_reaches_the_agent(chart):
     assert rendered.find("kube-ovn-flow-export", "RoleBinding")["subjects"][0]["name"] == "kube-ovn-cni"
 
 
+def test_the_variables_of_otlp_name_the_keys_of_the_mounted_secrets(chart):
+    export = {"otlp": "https://collector", "otlpCASecret": "100", "otlpClientSecret": "agents"}
+    rendered = chart.render({"ovnbridge": {"flowRecords": "all", "flowExport": export}})
+    pod = rendered.find("kube-ovn-cni", "DaemonSet")["spec"]["template"]["spec"]
+    (container,) = pod["containers"]
+    secrets = {volume["name"]: volume["secret"]["secretName"] for volume in pod["volumes"] if "secret" in volume}
+    mounted = {mount["mountPath"]: secrets.get(mount["name"]) for mount in container["volumeMounts"]}
+    values = {entry["name"].removeprefix("OTEL_EXPORTER_OTLP_"): entry.get("value") for entry in container["env"]}
+    files = [values[name].rpartition("/") for name in ("CERTIFICATE", "CLIENT_CERTIFICATE", "CLIENT_KEY")]
+    keys = [(mounted[directory], key) for directory, _, key in files]
+    assert keys == [("100", "ca.crt"), ("agents", "tls.crt"), ("agents", "tls.key")]
+    assert values["COMPRESSION"] == "gzip"
+
+
 @pytest.mark.parametrize(
     ("values", "words"),
     [
         ({"flowExport": {"stdout": True}}, "needs flow records"),
         ({"flowRecords": "all", "flowExport": {"traffic": "all"}}, "needs a destination"),
         ({"flowRecords": "all", "flowExport": {"otlp": "collector:4318"}}, "otlp"),
+        ({"flowRecords": "all", "flowExport": {"otlp": "http://a", "otlpClientSecret": "a"}}, "need TLS"),
     ],
 )
 def test_values_without_an_effect_are_rejected(chart, values, words):

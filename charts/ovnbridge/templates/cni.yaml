@@ -89,6 +89,16 @@ spec:
           securityContext: {privileged: true}  # other pods' network namespaces, the kernel's settings
           env:
             {{- include "environment" . | nindent 12 }}
+            {{- if $export.otlp }}
+            - {name: OTEL_EXPORTER_OTLP_COMPRESSION, value: {{ $export.otlpCompression }}}
+            {{- end }}
+            {{- if $export.otlpCASecret }}
+            - {name: OTEL_EXPORTER_OTLP_CERTIFICATE, value: /etc/otlp/ca/ca.crt}
+            {{- end }}
+            {{- if $export.otlpClientSecret }}
+            - {name: OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE, value: /etc/otlp/client/tls.crt}
+            - {name: OTEL_EXPORTER_OTLP_CLIENT_KEY, value: /etc/otlp/client/tls.key}
+            {{- end }}
             {{- include "extraEnv" (list $ "agent") | indent 12 }}
           resources: {{ include "resources" (list $ "kube-ovn-cni") }}
           volumeMounts:
@@ -109,6 +119,12 @@ spec:
             {{- if $export.directory }}
             - {name: flows, mountPath: /var/log/flows}
             {{- end }}
+            {{- if $export.otlpCASecret }}
+            - {name: otlp-ca, mountPath: /etc/otlp/ca, readOnly: true}
+            {{- end }}
+            {{- if $export.otlpClientSecret }}
+            - {name: otlp-client, mountPath: /etc/otlp/client, readOnly: true}
+            {{- end }}
           readinessProbe: {httpGet: {path: /readyz, port: {{ $port }}, scheme: {{ include "scheme" $ }}}, periodSeconds: 3, timeoutSeconds: 5}
           livenessProbe:
             httpGet: {path: /livez, port: {{ $port }}, scheme: {{ include "scheme" $ }}}
@@ -124,6 +140,12 @@ spec:
         - {name: xtables-lock, hostPath: {path: /run/xtables.lock, type: FileOrCreate}}
         {{- if .Values.derived.modes.dpdk }}
         - {name: pods, hostPath: {path: {{ quote $pods }}, type: Directory}}
+        {{- end }}
+        {{- with $export.otlpCASecret }}
+        - {name: otlp-ca, secret: {secretName: {{ quote . }}, items: [{key: ca.crt, path: ca.crt}]}}
+        {{- end }}
+        {{- with $export.otlpClientSecret }}
+        - {name: otlp-client, secret: {secretName: {{ quote . }}}}
         {{- end }}
         {{- with $export.directory }}
         - {name: flows, hostPath: {path: {{ quote . }}, type: DirectoryOrCreate}}

@@ -11,6 +11,9 @@
 {{- end }}
 {{- /* An agent that exports records gets their names from the controller, with a token of kube-ovn-flow-export. */ -}}
 {{- $export := .Values.ovnbridge.flowExport }}
+{{- if and (or $export.otlpCASecret $export.otlpClientSecret) (not (hasPrefix "https://" $export.otlp)) }}
+{{- fail "ovnbridge.flowExport.otlpCASecret and otlpClientSecret need TLS: set otlp to a URL with https://" }}
+{{- end }}
 {{- if or $export.stdout $export.directory $export.otlp }}
 {{- if eq .Values.ovnbridge.flowRecords "none" }}
 {{- fail "ovnbridge.flowExport needs flow records: set ovnbridge.flowRecords to all or policies" }}

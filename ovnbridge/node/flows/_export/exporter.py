@@ -20,7 +20,7 @@ from ovnbridge.observe.metrics import Metrics
 
 _TICK: Final = 1.0
 _BATCH: Final = 1000
-"""About 1 MB, which is below the request size that receivers accept by default."""
+"""The records that are formatted without a pause for the agent's other work."""
 _REUSED_BYTES: Final = 4 << 20
 _COVERAGE_SECONDS: Final = 30.0
 _DELAY: Final = 2.0

@@ -18,7 +18,12 @@ _LONGEST_RETRY: Final = 30.0
 
 
 class Unavailable(Exception):
-    """The destination took nothing of a batch, and may take it later."""
+    """The destination may take a batch later, but not within `seconds`. It lacks `records` of it, or else all."""
+
+    def __init__(self, reason: str, seconds: float = 0.0) -> None:
+        super().__init__(reason)
+        self.seconds = seconds
+        self.records: int | None = None
 
 
 class Refused(Exception):
@@ -91,11 +96,11 @@ class Sink:
                 self._destination.write(batch)
             except Refused as error:
                 self._report(error)
-                return records if error.records is None else min(error.records, records)
+                return _lost(error, records)
             except Unavailable as error:
                 self._report(error)
-                if self._closing.wait(backoff.next()):
-                    return records
+                if self._closing.wait(max(backoff.next(), error.seconds)):
+                    return _lost(error, records)
             else:
                 self._report(None)
                 return 0
@@ -107,3 +112,7 @@ class Sink:
         elif error is None and self._failing:
             log.info("flow export works again", destination=self.name)
         self._failing = error is not None
+
+
+def _lost(error: Refused | Unavailable, records: int) -> int:
+    return records if error.records is None else min(error.records, records)

@@ -350,6 +350,10 @@ def test_an_invalid_or_idle_flag_is_rejected(flags, words):
         {"OTEL_EXPORTER_OTLP_HEADERS": "Authorization: Basic"},
         {"OTEL_EXPORTER_OTLP_HEADERS": "a=b%0Ac"},
         {"OTEL_EXPORTER_OTLP_CERTIFICATE": "/absent"},
+        {"OTEL_EXPORTER_OTLP_LOGS_CLIENT_CERTIFICATE": "/absent"},
+        {"OTEL_EXPORTER_OTLP_CLIENT_KEY": "/without-a-certificate"},
+        {"OTEL_EXPORTER_OTLP_COMPRESSION": "zstd"},
+        {"OTEL_EXPORTER_OTLP_TIMEOUT": "10s"},
     ],
 )
 def test_an_invalid_variable_is_named(environment):
