@@ -12,6 +12,7 @@ OMISSION = "…"
 """Matches any text in a line, or any lines."""
 
 VARIABLE_PARTS = {
+    r"(^|(?<=at ))\d{4}-\d\d-\d\d (?=\d\d:)": "",  # a flow from before midnight has its date
     r"\d{4}-\d\d-\d\d": "DATE",
     r"\d\d:\d\d:\d\d(\.\d+)?": "TIME",
     r"(?<=curl: \(28\) ).*": "TIMEOUT",

@@ -3,36 +3,49 @@
 from __future__ import annotations
 
 import argparse
-import gzip
 import heapq
-import zlib
-from collections.abc import Iterable, Iterator, Sequence
+from collections import Counter
+from collections.abc import Iterable, Iterator
+from contextlib import closing
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from itertools import chain, pairwise
+from itertools import pairwise
 from pathlib import Path
-from typing import IO, Final
-
-import msgspec
+from typing import Final, get_args
 
 from ovnbridge.model.address import host_family
 from ovnbridge.model.flows._flow import Coverage, Period
+from ovnbridge.model.flows._traffic import TRAFFIC, Handshake
 from ovnbridge.model.flows.wire import _Ring
+from ovnbridge.model.names import abridged
+from ovnbridge.operations.flows import streams
 from ovnbridge.operations.flows._coverage import note_left_out, shortened
-from ovnbridge.operations.flows.flow import Flow, FlowFilter, FlowPage, Gap, NodeRecords
+from ovnbridge.operations.flows.duplicates import SeenLines
+from ovnbridge.operations.flows.envelopes import Entry, Unwrapper
+from ovnbridge.operations.flows.flow import VERDICTS, Direction, Flow, FlowFilter, FlowPage, Gap, NodeRecords
 from ovnbridge.operations.sources.files import InputError
 
-_FLOW: Final = msgspec.json.Decoder(Flow)
-_COVERAGE: Final = msgspec.json.Decoder(Coverage)
-_LONGEST_LINE: Final = 1 << 20
 _MOST_GAPS: Final = 5
+_MOST_NAMED_FILES: Final = 20
+_MOST_OTHER_LINES: Final = 50_000
+_MOST_OTHER_BYTES: Final = 64 << 20
+"""A recording agent writes a line every 30 seconds. So a file with this much else in a row is no export."""
+_KNOWN_VALUES: Final = {
+    "verdict": VERDICTS,
+    "direction": get_args(Direction),
+    "traffic": TRAFFIC,
+    "handshake": get_args(Handshake),
+}
+_MOST_UNKNOWN_VALUES: Final = 100
 _NOT_EXPORTED: Final = "the agent did not record, or a file is missing"
-_ADVICE: Final = "give the files of the agents' export, or the output of `ovnbridge flows --output json`"
+_ADVICE: Final = (
+    "give the agents' export or the output of `ovnbridge flows --output json`, with one record on each line"
+)
 
 
 def add_option(parser: argparse.ArgumentParser) -> None:
     """Add `--flows`."""
-    about = "read exported flows in place of the agents: a file, also with .gz, or a directory; can be repeated"
+    about = "read exported flows in place of the agents: a file, a directory, or - for standard input; can be repeated"
     parser.add_argument("--flows", type=Path, action="append", metavar="PATH", help=about)
 
 
@@ -55,59 +68,62 @@ class ExportedFiles:
     """The files of an export. `nodes` and `warnings` describe what `flows` has read. Raises InputError."""
 
     def __init__(self, paths: Iterable[Path]) -> None:
-        files = chain.from_iterable(map(_files, paths))
-        self._files = list({path.resolve(): path for path in files}.values())
+        paths = list(paths)
+        self._problems: list[str] = []
+        """The files that were not read, or not to their end, each with the reason."""
+        self._left_out: list[str] = []
+        self._files = streams.find_files(paths, lambda path, reason: self._left_out.append(f"{path}: {reason}"))
+        if not self._files:
+            raise InputError(f"{', '.join(map(str, paths))} has no files to read: {_ADVICE}")
         self._nodes: dict[str, _Node] = {}
         self._skipped = 0
         self._first_skipped = ""
+        self._repeated: Counter[str] = Counter()
+        self._unknown_values: Counter[str] = Counter()
 
     def flows(self) -> Iterator[Flow]:
-        """Yield the flows, one file after the other. Raises InputError."""
-        for path in self._files:
-            try:
-                with gzip.open(path) if path.suffix == ".gz" else path.open("rb") as file:
-                    yield from self._read(path, file)
-            except (OSError, EOFError, zlib.error) as error:
-                raise InputError(f"{path}: {getattr(error, 'strerror', None) or error}") from error
+        """Yield each flow once, one file after the other. Raises InputError if no file can be used."""
+        with closing(SeenLines()) as seen:
+            for path in self._files:
+                name = "standard input" if path == streams.STANDARD_INPUT else str(path)
+                for entry in self._read(path, name):
+                    if not seen.add(_time_of(entry), entry):
+                        self._repeated[name] += 1
+                    elif isinstance(entry, Coverage):
+                        self._add_coverage(entry)
+                    else:
+                        self._add_flow(entry)
+                        yield entry
+        if self._problems and not self._nodes:
+            raise InputError(f"{self._problems[0]}; {_ADVICE}")
 
-    def _read(self, path: Path, file: IO[bytes] | gzip.GzipFile) -> Iterator[Flow]:
-        """Skip a line that is cut off or is a log message. A file with nothing else is an error."""
-        has_valid_line = False
-        problem = ""
-        for number, line in enumerate(iter(lambda: file.readline(_LONGEST_LINE), b""), 1):
-            try:
-                flow = self._parse(line)
-            except (ValueError, RecursionError) as error:
-                if line.strip():
-                    problem = problem or f"{path}, line {number}: {error}"
-                    self._skipped += 1
-                continue
-            has_valid_line = True
-            if flow is not None:
-                yield flow
-        if problem and not has_valid_line:
-            raise InputError(f"{problem}; {_ADVICE}")
-        self._first_skipped = self._first_skipped or problem
+    def _read(self, path: Path, name: str) -> Iterator[Flow | Coverage]:
+        """Skip the lines that are cut off or are log messages. A file with nothing else gets a warning of its own."""
+        reasons: list[str] = []
+        first_skipped = ""
+        skipped = valid = 0
+        for number, entry in _entries(streams.read_lines(path, reasons.append), reasons.append):
+            if problem := _problem_of(entry):
+                first_skipped = first_skipped or f"{name}, line {number}: {problem}"
+                skipped += 1
+            else:
+                assert not isinstance(entry, str)
+                valid += 1
+                yield entry
+        self._problems += (f"{name}: {reason}" for reason in reasons[:1])
+        if valid:
+            self._skipped += skipped
+            self._first_skipped = self._first_skipped or first_skipped
+        elif skipped and not reasons:
+            self._problems.append(f"no flows in {first_skipped}")
 
-    def _parse(self, line: bytes) -> Flow | None:
-        """Return a line's flow, or None for a coverage line. Raises ValueError."""
-        try:
-            flow = _FLOW.decode(line)
-        except msgspec.DecodeError as error:
-            try:
-                self._add_coverage(_COVERAGE.decode(line))
-            except msgspec.DecodeError:
-                raise ValueError(str(error)) from None
-            return None
-        family = host_family(flow.source.address)
-        if family is None or family != host_family(flow.destination.address) or not 0 <= flow.destination.port < 65536:
-            raise ValueError("a flow needs two addresses of one family, and a valid port")
+    def _add_flow(self, flow: Flow) -> None:
         self._note_time(flow.node, flow.time)
-        return flow
+        for name, known in _KNOWN_VALUES.items():
+            if getattr(flow, name) not in known and len(self._unknown_values) < _MOST_UNKNOWN_VALUES:
+                self._unknown_values[f"{name} {getattr(flow, name)}"] += 1
 
     def _note_time(self, name: str, time: datetime) -> _Node:
-        if time.tzinfo is None or not 1970 <= time.year < 9999:
-            raise ValueError("a time needs a zone, and a year from 1970 on")
         node = self._nodes.get(name)
         if node is None:
             node = self._nodes[name] = _Node(time, time)
@@ -119,8 +135,6 @@ class ExportedFiles:
 
     def _add_coverage(self, line: Coverage) -> None:
         period = line.coverage
-        if period.since.tzinfo is None:
-            raise ValueError("a time needs a zone")
         periods = self._note_time(line.node, period.until).periods
         if periods and periods[-1].until == period.since:
             periods[-1] = Period(periods[-1].since, period.until, periods[-1].lost + period.lost)
@@ -132,9 +146,19 @@ class ExportedFiles:
         return tuple(_node_records(name, node) for name, node in sorted(self._nodes.items()))
 
     def warnings(self) -> Iterator[str]:
-        """Yield what limits the files as a whole."""
+        """Yield what limits the files as a whole, the losses first."""
+        yield from _first_files(self._problems, "are damaged or have no flows")
         if self._skipped:
             yield f"skipped lines that are no flows: {self._skipped}. The first is {self._first_skipped}"
+        if self._unknown_values:
+            yield (
+                f"flows have values of a later release: {abridged(sorted(self._unknown_values), 5)}. Only "
+                "`--traffic all` shows unknown traffic, and policies take only flows that are known to have passed"
+            )
+        yield from _first_files(self._left_out, "are not read")
+        if self._repeated:
+            files = abridged(list(self._repeated), 5)
+            yield f"lines that repeat earlier ones, and count once: {self._repeated.total()}, in {files}"
         if any(not node.periods for node in self._nodes.values()):
             yield "a node has no coverage lines, so its period is only that from its first flow to its last"
 
@@ -152,13 +176,49 @@ class ExportedFiles:
         return FlowPage(flows=flows, cursor=len(flows), nodes=nodes, omitted=count - len(flows))
 
 
-def _files(path: Path) -> Sequence[Path]:
-    if not path.is_dir():
-        return [path]
-    files = sorted(entry for entry in path.rglob("*") if entry.name.endswith((".jsonl", ".jsonl.gz")))
-    if not files:
-        raise InputError(f"{path} has no files that end in .jsonl or .jsonl.gz: {_ADVICE}")
-    return files
+def _entries(lines: Iterable[bytes], report: streams.Report) -> Iterator[tuple[int, Entry]]:
+    """Yield what the lines contain, each with its line's number."""
+    unwrapper = Unwrapper()
+    number = other_lines = other_bytes = 0
+    for number, line in enumerate(lines, 1):
+        other_lines += 1
+        other_bytes += len(line)
+        for entry in unwrapper.entries(line):
+            if not isinstance(entry, str):
+                other_lines = other_bytes = 0
+            yield number, entry
+        if other_lines > _MOST_OTHER_LINES or other_bytes > _MOST_OTHER_BYTES:
+            report(f"its rest is not read, because lines {number - other_lines + 1} to {number} have no flow")
+            return
+    yield from ((number, entry) for entry in unwrapper.rest())
+
+
+def _problem_of(entry: Entry) -> str:
+    """Return why an entry cannot be used, or ""."""
+    if isinstance(entry, str):
+        return entry[:200]
+    if not _is_usable(_time_of(entry)) or (isinstance(entry, Coverage) and not _is_usable(entry.coverage.since)):
+        return "a time needs a zone, and a year from 1970 on"
+    if isinstance(entry, Coverage):
+        return ""
+    family = host_family(entry.source.address)
+    if family is None or family != host_family(entry.destination.address) or not 0 <= entry.destination.port < 65536:
+        return "a flow needs two addresses of one family, and a valid port"
+    return "" if 0 <= entry.packets < 1 << 53 else "a flow needs a valid number of packets"
+
+
+def _is_usable(time: datetime) -> bool:
+    return time.tzinfo is not None and 1970 <= time.year < 9999
+
+
+def _time_of(entry: Flow | Coverage) -> datetime:
+    return entry.coverage.until if isinstance(entry, Coverage) else entry.time
+
+
+def _first_files(messages: list[str], predicate: str) -> Iterator[str]:
+    yield from messages[:_MOST_NAMED_FILES]
+    if len(messages) > _MOST_NAMED_FILES:
+        yield f"{len(messages) - _MOST_NAMED_FILES} more files {predicate}"
 
 
 def _node_records(name: str, node: _Node) -> NodeRecords:

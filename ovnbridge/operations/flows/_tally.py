@@ -5,12 +5,14 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Hashable, Iterator
 from dataclasses import dataclass, replace
-from datetime import datetime
+from datetime import UTC, datetime
 from typing import Final, TypeAlias
 
 from ovnbridge.model.flows._flow import port_label
 from ovnbridge.model.flows._traffic import APPLICATION
-from ovnbridge.operations.flows.flow import Endpoint, Flow
+from ovnbridge.operations.flows import timeline
+from ovnbridge.operations.flows.flow import VERDICTS, Endpoint, Flow
+from ovnbridge.operations.flows.timeline import Timeline
 
 MOST_CONNECTIONS: Final = 50_000
 MOST_ENDS: Final = 20_000
@@ -18,6 +20,7 @@ MOST_OUTSIDE: Final = 256
 """The outside addresses that are kept for one port of a workload. `ANYWHERE` stands for all further ones."""
 ANYWHERE: Final = ("0.0.0.0/0", "::/0")
 _MOST_NODES: Final = 10
+_DROPPED: Final = "dropped"
 _Key: TypeAlias = tuple[int, int, str, int, bool]
 """The numbers of both ends, the protocol, the port, and whether OVN picked the connections up in the middle."""
 
@@ -47,6 +50,16 @@ class _Counts:
     left: int = 0
     arrived: int = 0
     dropped_on_arrival: bool = False
+    times: dict[str, Timeline] | None = None
+    """When connections left (`egress`), arrived (`ingress`), and were dropped on arrival."""
+
+    def within(self, since: datetime | None, until: datetime | None) -> _Counts:
+        """Return the counts of a period. A repeated SYN adds a time and no count, so a span counts at least one."""
+        spans = {name: span for name, times in (self.times or {}).items() if (span := times.within(since, until))}
+        is_dropped = spans.pop(_DROPPED, None) is not None
+        totals = {name: max(span.total, 1) for name, span in spans.items()}
+        last = datetime.fromtimestamp(max((span.last for span in spans.values()), default=0), UTC)
+        return _Counts(last, self.nodes, totals.get("egress", 0), totals.get("ingress", 0), is_dropped)
 
     @property
     def passed(self) -> int:
@@ -55,9 +68,14 @@ class _Counts:
 
 
 class Tally:
-    """Takes flows in any order. One pod stands for all of its workload that have its labels, unless `apart` is true."""
+    """Takes flows in any order. One pod stands for all of its workload that have its labels, unless `apart` is true.
 
-    def __init__(self, apart: Callable[[Endpoint], bool] = lambda _: False) -> None:
+    A `timed` tally also keeps the times, for `within`.
+    """
+
+    def __init__(self, apart: Callable[[Endpoint], bool] = lambda _: False, *, timed: bool = False) -> None:
+        self._timed = timed
+        self._timed_flows = 0
         self.uncounted = 0
         """The flows that exceeded a limit of this module."""
         self._apart = apart
@@ -72,14 +90,39 @@ class Tally:
         is_second = flow.direction == "ingress" and bool(flow.source.pod)
         if flow.traffic != APPLICATION or (flow.verdict == "dropped" and not is_second):
             return
+        if flow.verdict not in VERDICTS or flow.direction not in ("ingress", "egress"):  # of a later release
+            return
         flow_key = self._key(flow.source, flow.destination, flow)
         counts = self._counts.get(flow_key) or self._new_counts(flow)
         if counts is None:
             self.uncounted += 1
-        elif flow.verdict == "dropped":
+            return
+        if flow.verdict == "dropped":
             counts.dropped_on_arrival = True
         else:
             self._count(counts, flow)
+        if self._timed:
+            self._note_time(counts, flow)
+
+    def _note_time(self, counts: _Counts, flow: Flow) -> None:
+        name = _DROPPED if flow.verdict == "dropped" else flow.direction
+        counts.times = counts.times or {}
+        if name not in counts.times:
+            counts.times[name] = Timeline()
+        counts.times[name].add(flow.time, flow.handshake != "unanswered")
+        self._timed_flows += 1
+        if not self._timed_flows % timeline.FIT_EVERY:
+            timeline.fit(times for counts in self._counts.values() for times in (counts.times or {}).values())
+
+    def within(self, since: datetime | None, until: datetime | None) -> Tally:
+        """Return the connections of a period, for reading only. The tally must be `timed`."""
+        if since is None and until is None:
+            return self
+        part = Tally()
+        part.uncounted = self.uncounted
+        part._ends = self._ends
+        part._counts = {key: counts.within(since, until) for key, counts in self._counts.items()}
+        return part
 
     def _count(self, counts: _Counts, flow: Flow) -> None:
         counts.last = max(counts.last, flow.time)

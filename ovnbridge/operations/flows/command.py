@@ -7,6 +7,7 @@ import asyncio
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import replace
+from datetime import UTC, date
 from typing import Final
 
 from ovnbridge.model.flows.wire import MOST_RECORDS
@@ -17,7 +18,7 @@ from ovnbridge.operations.flows._filters import FILTERS, parse_filter
 from ovnbridge.operations.flows.agents import AGENT_PORT
 from ovnbridge.operations.flows.flow import Flow, FlowFilter, FlowPage, FlowReader
 from ovnbridge.operations.flows.reader import Scope, archived_flows, cluster_flows
-from ovnbridge.operations.flows.text import flow_line, shortcomings
+from ovnbridge.operations.flows.text import flow_line, is_today, shortcomings
 from ovnbridge.operations.sources.files import FLAGS_TOO, InputError
 from ovnbridge.operations.sources.live import open_connection
 from ovnbridge.output import Runner, Stream, remark
@@ -58,9 +59,22 @@ def add_command(subparsers: argparse._SubParsersAction[argparse.ArgumentParser],
             raise InputError("--flows and --from-dir both name flows: remove one of them")
         loading.controller_settings(values)  # rejects unknown arguments
         flow_source = _exported_flows(values, wanted) if values.flows else _flows(values, wanted)
-        return Stream(flow_source, flow_line)
+        return Stream(flow_source, _Lines().line)
 
     parser.set_defaults(run=runner(run), takes_rest=True)
+
+
+class _Lines:
+    """Formats flows, oldest first. They have dates unless all so far are of today."""
+
+    def __init__(self) -> None:
+        self._days: set[date] = set()
+        self._dated = False
+
+    def line(self, flow: Flow) -> str:
+        self._days.add(flow.time.astimezone(UTC).date())
+        self._dated = self._dated or len(self._days) > 1 or not is_today(flow.time)
+        return flow_line(flow, dated=self._dated)
 
 
 def add_agent_port(parser: argparse.ArgumentParser) -> None:

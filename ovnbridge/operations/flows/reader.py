@@ -106,5 +106,5 @@ def archived_flows(directory: Path) -> FlowReader:
         return _Archived(msgspec.json.decode(flows_file(directory).read_bytes(), type=FlowPage))
     except (FileNotFoundError, NotADirectoryError):
         raise InputError(f"there is no {FLOWS}: only an archive of `ovnbridge sysdump` has flow records") from None
-    except (OSError, ValueError, msgspec.DecodeError) as error:
+    except (OSError, ValueError, RecursionError) as error:
         raise InputError(f"{FLOWS} cannot be read: {error}") from error

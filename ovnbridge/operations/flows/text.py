@@ -28,6 +28,16 @@ def _date_and_time(moment: datetime) -> str:
     return f"{moment.astimezone(UTC):%F %T}"
 
 
+def is_today(moment: datetime) -> bool:
+    """Return whether the time of day in UTC is enough to tell a moment."""
+    return moment.astimezone(UTC).date() == datetime.now(UTC).date()
+
+
+def time_text(moment: datetime, *, dated: bool) -> str:
+    """Return the time of day in UTC, after its date if `dated`."""
+    return _date_and_time(moment) if dated else clock(moment)
+
+
 def name_of(end: Endpoint) -> str:
     """Return the name of an end's pod or node, or else its address."""
     if end.pod:
@@ -45,13 +55,13 @@ def _endpoint_text(end: Endpoint) -> str:
     return f"{', '.join(frontends)} ({place})" if frontends else place
 
 
-def flow_line(flow: Flow) -> str:
+def flow_line(flow: Flow, *, dated: bool = False) -> str:
     """Format one flow."""
     packets = f", {flow.packets} packets" if flow.packets > 1 else ""
     ends = f"{_endpoint_text(flow.source)} → {_endpoint_text(flow.destination)} {flow.protocol}"
     where = f"{flow.direction} on {flow.node} in {flow.vpc or 'a deleted subnet'}{packets}"
     remarks = "".join(_REMARKS.get(word, "") for word in (flow.traffic, flow.handshake))
-    return f"{clock(flow.time)} {flow.verdict:<10} {ends}, {where}. {flow.explanation}{remarks}"
+    return f"{time_text(flow.time, dated=dated)} {flow.verdict:<10} {ends}, {where}. {flow.explanation}{remarks}"
 
 
 def shortcomings(nodes: Iterable[NodeRecords]) -> Iterator[str]:

@@ -25,7 +25,7 @@ from ovnbridge.model.names import abridged
 from ovnbridge.operations.flows._tally import Tally
 from ovnbridge.operations.flows.command import add_agent_port
 from ovnbridge.operations.flows.connections import Seen
-from ovnbridge.operations.flows.text import clock, name_of
+from ovnbridge.operations.flows.text import is_today, name_of, time_text
 from ovnbridge.operations.paths.reachability import Reach
 from ovnbridge.operations.policy import recent
 from ovnbridge.operations.policy._selectors import read_selectors
@@ -309,7 +309,10 @@ def _change_lines(changed: Sequence[Changed]) -> list[str]:
     ]
     if cut := [(change, change.last_seen) for change in changed if change.last_seen is not None]:
         lines += ["", "recent flows that it would cut:"]
+        dated = not all(is_today(last) for _, last in cut)
         for change, last in cut:
             count = f"{change.seen} connections, the last" if change.seen > 1 else "1 connection"
-            lines.append(f"  {change.source} → {change.target} {change.port}: {count} at {clock(last)}")
+            lines.append(
+                f"  {change.source} → {change.target} {change.port}: {count} at {time_text(last, dated=dated)}"
+            )
     return lines or ["no connection opens or closes"]

@@ -50,7 +50,6 @@ def test_files_of_several_nodes_are_merged_and_their_common_period_is_stated(rea
             "node2.jsonl": coverage("08:00", "09:01", "node2")
             + line(20, "node2")
             + coverage("09:01", "09:30", "node2"),
-            "notes.txt": b"not read",
         }
     )
     assert (status, printed) == (0, [10, 20, 30])
@@ -92,10 +91,11 @@ def test_a_line_that_is_no_flow_is_reported_and_alone_it_is_an_error(read, other
 @pytest.mark.parametrize(
     ("files", "words"),
     [
-        ({}, "has no files that end in .jsonl"),
+        ({}, "has no files to read"),
         ({"a.jsonl": b""}, "the files are empty"),
-        ({"a.jsonl.gz": line(1)}, "Not a gzipped file"),
         ({"a.jsonl.gz": gzip.compress(line(1))[:-20]}, "ended before"),
+        ({"a.zip": b"PK\x03\x04"}, "unpack it"),
+        ({"a.json": json.dumps(json.loads(line(1)), indent=2).encode()}, "one record on each line"),
     ],
 )
 def test_unusable_files_are_an_error(read, files, words):
