@@ -50,7 +50,8 @@ def show(result: Result[Any], form: str) -> int:
     if form == "json":
         import msgspec  # imported late: the OVN supervisors load this module but print no JSON
 
-        print(msgspec.json.format(msgspec.json.encode(result.value), indent=2).decode())
+        for line in msgspec.json.format(msgspec.json.encode(result.value), indent=2).decode().split("\n"):
+            print(_printable_json(line))
     else:
         for line in result.lines(result.value):
             print(printable(line))
@@ -64,13 +65,23 @@ async def show_stream(stream: Stream[Any], form: str) -> int:
     async with aclosing(stream.values) as values:
         async for value in values:
             try:
-                print(
-                    msgspec.json.encode(value).decode() if form == "json" else printable(stream.line(value)), flush=True
-                )
+                if form == "json":
+                    print(_printable_json(msgspec.json.encode(value).decode()), flush=True)
+                else:
+                    print(printable(stream.line(value)), flush=True)
             except BrokenPipeError:
                 os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())  # Python flushes again at its exit
                 break
     return 0
+
+
+def _printable_json(line: str) -> str:
+    """Escape the control characters that JSON allows in strings, such as U+009B, with which an escape code begins."""
+    if line.isprintable():
+        return line
+    import json
+
+    return "".join(character if character.isprintable() else json.dumps(character)[1:-1] for character in line)
 
 
 def remark(text: str) -> None:

@@ -23,6 +23,7 @@ from ovnbridge.controller import ControllerState
 from ovnbridge.engine.feature import Kind
 from ovnbridge.engine.items import Event
 from ovnbridge.features import FEATURES
+from ovnbridge.kube import kubectl_yaml
 from ovnbridge.model.crd.codec import convert
 from ovnbridge.model.flows._traffic import APPLICATION
 from ovnbridge.model.flows.workload import workload_of
@@ -35,7 +36,7 @@ from ovnbridge.operations.paths.topology import Topology
 from ovnbridge.operations.policy.check import Checker
 from ovnbridge.operations.policy.endpoints import Target
 from ovnbridge.operations.policy.recent import Replay
-from ovnbridge.operations.sources import _validation, _yaml, manifests
+from ovnbridge.operations.sources import _validation, manifests
 from ovnbridge.operations.sources.files import InputError, why
 
 MOST_BYTES: Final = 64 << 10
@@ -189,7 +190,7 @@ def _documents(text: str) -> list[Any]:
                 depth -= 1
             if isinstance(event, yaml.AliasEvent) or depth > MOST_DEPTH:
                 raise InputError(f"the manifest has a YAML alias or over {MOST_DEPTH} levels: write it out plainly")
-        return [document for document in _yaml.load_all(text) if document is not None]
+        return [document for document in kubectl_yaml.load_all(text) if document is not None]
     except (yaml.YAMLError, ValueError) as error:
         raise InputError(f"the manifest is not YAML: {why(error)}") from error
 

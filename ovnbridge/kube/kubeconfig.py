@@ -111,12 +111,14 @@ def read(paths: str, context: str = "") -> tuple[Cluster, User]:
         raise CredentialsError(f"no such kubeconfig: {paths}")
     import yaml  # imported late: it takes 1 MiB, and a pod does not need it
 
-    loader: Any = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
+    from ovnbridge.kube import kubectl_yaml
+
     files = []
     for path in existing:
         try:
-            files.append((path.resolve().parent, yaml.load(path.read_bytes(), Loader=loader)))
-        except (OSError, yaml.YAMLError) as error:
+            first_document = next(kubectl_yaml.load_all(path.read_bytes()), None)  # kubectl ignores the others
+            files.append((path.resolve().parent, first_document))
+        except (OSError, ValueError, yaml.YAMLError) as error:
             raise CredentialsError(f"{path} cannot be read: {' '.join(str(error).split())}") from error
     return select(files, context)
 

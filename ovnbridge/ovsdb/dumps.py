@@ -11,14 +11,17 @@ from __future__ import annotations
 
 import ipaddress
 import json
+import re
 import uuid
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
+from ovnbridge.model.nesting import TOO_DEEP, is_too_deep
 from ovnbridge.ovsdb.log import WireTables
 from ovnbridge.ovsdb.schema import Column, DatabaseSchema, Kind
 
 _NAMESPACE: Final = uuid.UUID("6f2b7f0e-4d0f-4d43-9b8e-2f6a5f0c9d11")
+_NOT_BLANK: Final = re.compile(r"\S")
 _LABELS: Final = ("name", "match", "ip_prefix", "external_ip", "cidr", "vip", "dst_ip", "chassis_name", "target")
 """The columns that can label a row in a readable reference. The first non-empty one is used."""
 
@@ -27,11 +30,17 @@ ReadableTables = Mapping[str, list[dict[str, Any]]]
 
 def documents(data: bytes) -> list[Any]:
     """Parse a sequence of concatenated JSON values. Raises ValueError."""
-    text, position, found = data.decode(), 0, []
+    text = data.decode(json.detect_encoding(data))
     decoder = json.JSONDecoder()
-    while (rest := text[position:].lstrip()) != "":
-        position = len(text) - len(rest)
-        value, position = decoder.raw_decode(text, position)
+    found: list[Any] = []
+    position = 0
+    while start := _NOT_BLANK.search(text, position):
+        try:
+            value, position = decoder.raw_decode(text, start.start())
+        except RecursionError:
+            raise ValueError(TOO_DEEP) from None
+        if is_too_deep(value):
+            raise ValueError(TOO_DEEP)
         found.append(value)
     return found
 

@@ -13,6 +13,7 @@ from typing import Any, Final, TypeAlias
 from ovnbridge.compile.policies.network_policy import TRIAL
 from ovnbridge.compile.workloads.sticky import alive
 from ovnbridge.engine.reader import Reader
+from ovnbridge.kube import kubectl_yaml
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.flows.sampling import ALL, MODE, sampling_of
@@ -24,7 +25,6 @@ from ovnbridge.operations.flows.flow import Endpoint
 from ovnbridge.operations.flows.text import name_of
 from ovnbridge.operations.policy._exempt import is_exempt
 from ovnbridge.operations.policy._peers import Context, Peer, Peers
-from ovnbridge.operations.sources import _yaml
 from ovnbridge.operations.sources.files import InputError
 
 Json: TypeAlias = dict[str, Any]
@@ -192,4 +192,4 @@ def _digest(subject: Peer) -> str:
 
 def manifest(document: Json) -> list[str]:
     """Format a List of policies as YAML documents."""
-    return _yaml.dump_all(document["items"]).splitlines()
+    return kubectl_yaml.dump_all(document["items"]).splitlines()

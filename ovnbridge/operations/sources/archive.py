@@ -11,6 +11,7 @@ import re
 import shlex
 import tarfile
 import tempfile
+import zlib
 from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
@@ -28,6 +29,8 @@ FLAGS: Final = "controller-flags"
 FLOWS: Final = "flows.json"
 MISSING: Final = "MISSING.txt"
 
+_ALWAYS_UNPACKED: Final = 32 << 20
+_MOST_COMPRESSION: Final = 200
 _CONTAINERS: Final = frozenset({"containers", "initContainers", "ephemeralContainers"})
 _OF_CONTAINER: Final = frozenset({"name", "image", "ports", "resources", "restartPolicy"})
 _COPY: Final = "kubectl.kubernetes.io/last-applied-configuration"
@@ -77,25 +80,44 @@ def opened(values: argparse.Namespace) -> Iterator[None]:
     """
     given: Path | None = getattr(values, "from_dir", None)
     with tempfile.TemporaryDirectory(prefix="ovnbridge-") as place:
-        if given is not None and given.is_file() and tarfile.is_tarfile(given):
+        if given is not None and given.is_file() and _is_archive(given):
             given = _unpacked(given, Path(place))
         if given is not None and (given / OBJECTS).is_dir() and (given / FLAGS).is_file():
             values.from_dir = given / OBJECTS
             for name, file in (("nb", given / NB), ("sb", given / SB)):
                 if not getattr(values, name) and file.is_file():
                     setattr(values, name, str(file))
-            values.rest = [*shlex.split((given / FLAGS).read_text()), *values.rest]
+            values.rest = [*_flags(given / FLAGS), *values.rest]
         yield
+
+
+def _is_archive(path: Path) -> bool:
+    try:
+        return tarfile.is_tarfile(path)
+    except (OSError, EOFError, zlib.error) as error:
+        raise InputError(f"{path}: {error}") from error
+
+
+def _flags(path: Path) -> list[str]:
+    try:
+        return shlex.split(path.read_text())
+    except (OSError, ValueError) as error:
+        raise InputError(f"the sysdump's {FLAGS} cannot be read: {error}") from error
 
 
 def _unpacked(archive: Path, place: Path) -> Path:
     """Unpack an archive into `place` and return its top directory.
 
-    It is untrusted, so only regular files are written.
+    It is untrusted, so only regular files are written, and only as much as a real sysdump of its size can have.
     """
+    room = _ALWAYS_UNPACKED + _MOST_COMPRESSION * archive.stat().st_size
     try:
         with tarfile.open(archive) as packed:
             for member in packed:
+                room -= member.size + tarfile.BLOCKSIZE
+                if room < 0:
+                    advice = "if you trust it, unpack it and give the directory"
+                    raise InputError(f"{archive}: it unpacks to over {_MOST_COMPRESSION} times its size: {advice}")
                 content = packed.extractfile(member) if member.isfile() else None
                 if content is None:
                     continue
@@ -106,7 +128,7 @@ def _unpacked(archive: Path, place: Path) -> Path:
                 with path.open("wb") as file:
                     while part := content.read(1 << 20):
                         file.write(part)
-    except (tarfile.TarError, OSError, EOFError) as error:
+    except (tarfile.TarError, OSError, EOFError, ValueError, zlib.error) as error:
         raise InputError(f"{archive}: {error}") from error
     inside = list(place.iterdir())
     return inside[0] if len(inside) == 1 and inside[0].is_dir() else place

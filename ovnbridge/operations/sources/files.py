@@ -20,10 +20,11 @@ from ovnbridge.compile.workloads.networks import NETWORKS
 from ovnbridge.compile.workloads.sticky import STATEFUL_SET, VIRTUAL_MACHINE
 from ovnbridge.controller import NB_COLUMNS, SB_COLUMNS, ControllerState
 from ovnbridge.features import FEATURES
+from ovnbridge.kube import kubectl_yaml
 from ovnbridge.model.crd.codec import convert
 from ovnbridge.model.crd.subnet import Subnet, SubnetStatus
 from ovnbridge.model.resource import ENDPOINT_SLICE, SERVICE
-from ovnbridge.operations.sources import _validation, _yaml, manifests
+from ovnbridge.operations.sources import _validation, manifests
 from ovnbridge.ovsdb.dumps import documents
 from ovnbridge.ovsdb.file import NB_SCHEMA, SB_SCHEMA, FileDatabase
 from ovnbridge.settings import FLAGS_VARIABLE
@@ -32,6 +33,7 @@ Json: TypeAlias = dict[str, Any]
 _BY_KIND = {kind.resource.kind: (kind.resource, kind.type) for kind in FEATURES.kinds}
 _BY_PLURAL = {kind.resource.plural: kind.resource.kind for kind in FEATURES.kinds}
 _SUFFIXES = frozenset({".yaml", ".yml", ".json"})
+_MOST_WARNINGS = 10
 _KIND = re.compile(r'\bkind"?: *"?(\w+)')
 
 
@@ -117,9 +119,20 @@ def read_objects(
                 raise InputError(f"{path}: {why(error)}") from error
             broken(path, why(error))
             continue
+        warnings: list[str] = []
         for number, document in enumerate(parsed):
             place = f"{path}, document {number + 1}" if len(parsed) > 1 else str(path)
-            yield from _objects(document, place, warn)
+            yield from _objects(document, place, warnings.append)
+        for warning in _few(warnings, str(path)):
+            warn(warning)
+
+
+def _few(warnings: Iterable[str], origin: str) -> list[str]:
+    """Return the first distinct warnings about one file, and the number of the others."""
+    distinct = list(dict.fromkeys(warnings))
+    if len(distinct) <= _MOST_WARNINGS:
+        return distinct
+    return [*distinct[:_MOST_WARNINGS], f"{origin}: {len(distinct) - _MOST_WARNINGS} more entries of this file"]
 
 
 def _files(directory: Path, warn: Callable[[str], None]) -> Iterator[Path]:
@@ -158,7 +171,7 @@ def _documents(path: Path) -> Iterator[Any]:
             pass  # it may be YAML; if not, the YAML error gives the position
         else:
             return
-    yield from _yaml.load_all(data)
+    yield from kubectl_yaml.load_all(data)
 
 
 def _objects(document: Any, place: str, warn: Callable[[str], None], kind: str = "") -> Iterator[Json]:
@@ -226,7 +239,7 @@ def read_manifests(path: Path) -> list[Json]:
     except (yaml.YAMLError, OSError, ValueError) as error:
         raise InputError(f"{path}: {why(error)}") from error
     if warnings or not objects:
-        raise InputError("; ".join(warnings) or f"{path}: no Kubernetes objects")
+        raise InputError("; ".join(_few(warnings, str(path))) or f"{path}: no Kubernetes objects")
     for manifest in objects:
         if "metadata" not in manifest:
             continue
@@ -239,11 +252,13 @@ def parse_manifests(data: bytes, origin: str) -> list[Json]:
     """Return the objects in YAML or JSON text, of any kind and without validation. Raises InputError."""
     warnings: list[str] = []
     try:
-        objects = [one for document in _yaml.load_all(data) for one in _objects(document, origin, warnings.append)]
+        objects = [
+            one for document in kubectl_yaml.load_all(data) for one in _objects(document, origin, warnings.append)
+        ]
     except (yaml.YAMLError, ValueError) as error:
         raise InputError(f"{origin}: {why(error)}") from error
     if warnings:
-        raise InputError("; ".join(warnings))
+        raise InputError("; ".join(_few(warnings, origin)))
     return [manifest for manifest in objects if "metadata" in manifest]
 
 

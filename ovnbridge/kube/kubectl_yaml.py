@@ -2,6 +2,9 @@
 
 kubectl has no base-60 numbers, timestamps or `=` values. It reads `y` and `n` as booleans and `1e3` as a number. An
 anchor's name may be used again, and every key becomes a string.
+
+An alias repeats its anchor's value, so ten lines can stand for a billion values, or for a value that contains itself.
+The loader adds up the size and the depth that the aliases stand for, and stops before any reader walks them.
 """
 
 from __future__ import annotations
@@ -9,14 +12,20 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterable, Iterator
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import yaml
 from yaml.composer import Composer, ComposerError
 from yaml.constructor import ConstructorError, SafeConstructor
 
-_MOST_DEPTH: Final = 150
-"""The nesting that Python's stack allows here. The schemas in CRDs have about 30 levels."""
+from ovnbridge.model.nesting import MOST_DEPTH, TOO_DEEP
+
+_ALWAYS_REPEATABLE: Final = 1000
+_MOST_REPEATED_FOR_EACH: Final = 100
+_MOST_REPEATED: Final = 100_000
+"""Aliases may repeat 100 values for each written one, as in kubectl, and at most this many more than are written."""
+_CHARACTERS_OF_A_VALUE: Final = 64
+"""A long string counts as several values."""
 _TAG: Final = "tag:yaml.org,2002:"
 _TRUE: Final = ("y", "Y", "yes", "Yes", "YES", "on", "On", "ON", "true", "True", "TRUE")
 _FALSE: Final = ("n", "N", "no", "No", "NO", "off", "Off", "OFF", "false", "False", "FALSE")
@@ -30,6 +39,13 @@ _FLOAT: Final = re.compile(r"[-+]?(\.[0-9]+|[0-9]+(\.[0-9]*)?)([eE][-+]?[0-9]+)?
 _Parser: Any = getattr(yaml, "CBaseLoader", yaml.BaseLoader)
 
 
+class _Extent(NamedTuple):
+    """The number of values and of levels that an anchor stands for."""
+
+    values: int
+    levels: int
+
+
 class _Loader(SafeConstructor, Composer):
     """Composes and constructs the events of libyaml's parser. Its own composer overflows the stack on deep nesting."""
 
@@ -40,15 +56,44 @@ class _Loader(SafeConstructor, Composer):
         self.check_event = parser.check_event
         self.peek_event = parser.peek_event
         self.get_event = parser.get_event
-        self._depth = 0
+        self._depth = self._deepest = 0
+        self._written = self._repeated = 0
+        self._extents: dict[yaml.Node, _Extent] = {}
+        """The anchored nodes that are complete."""
 
     def compose_node(self, parent: Any, index: Any) -> Any:
         event = self.peek_event()
-        if not isinstance(event, yaml.AliasEvent):
-            self.anchors.pop(event.anchor, None)
-        if self._depth > _MOST_DEPTH:
-            raise ComposerError(None, None, f"more than {_MOST_DEPTH} levels of nesting", event.start_mark)
-        return super().compose_node(parent, index)
+        if isinstance(event, yaml.AliasEvent):
+            node = super().compose_node(parent, index)
+            self._count_alias(node, event)
+            return node
+        self._reach(self._depth, event)
+        values_before = self._written + self._repeated
+        self._written += 1 + len(getattr(event, "value", "")) // _CHARACTERS_OF_A_VALUE
+        if event.anchor is None:
+            return super().compose_node(parent, index)
+        self.anchors.pop(event.anchor, None)
+        deepest_outside, self._deepest = self._deepest, self._depth
+        node = super().compose_node(parent, index)
+        assert node is not None
+        self._extents[node] = _Extent(self._written + self._repeated - values_before, self._deepest - self._depth)
+        self._deepest = max(self._deepest, deepest_outside)
+        return node
+
+    def _count_alias(self, node: Any, event: Any) -> None:
+        extent = self._extents.get(node)
+        if extent is None:
+            raise ComposerError(None, None, f"the anchor {event.anchor} contains itself", event.start_mark)
+        self._reach(self._depth + extent.levels, event)
+        self._repeated += extent.values
+        allowed = min(_MOST_REPEATED_FOR_EACH * self._written, _MOST_REPEATED + self._written)
+        if self._repeated > max(allowed, _ALWAYS_REPEATABLE):
+            raise ComposerError(None, None, "the aliases repeat too many values: write them out", event.start_mark)
+
+    def _reach(self, depth: int, event: Any) -> None:
+        if depth > MOST_DEPTH:
+            raise ComposerError(None, None, TOO_DEEP, event.start_mark)
+        self._deepest = max(self._deepest, depth)
 
     def descend_resolver(self, parent: Any, index: Any) -> None:
         self._depth += 1
@@ -86,19 +131,24 @@ def _key_text(key: Any, node: yaml.Node) -> str:
     return json.dumps(key)
 
 
-def _integer(_: _Loader, node: yaml.ScalarNode) -> int:
-    digits = node.value.replace("_", "")
+def _integer(loader: _Loader, node: yaml.ScalarNode) -> int:
+    digits = loader.construct_scalar(node).replace("_", "")
     is_old_octal = re.fullmatch(r"[-+]?0[0-7]+", digits)
     return int(digits, 8 if is_old_octal else 0)
 
 
-def _float(_: _Loader, node: yaml.ScalarNode) -> float:
+def _float(loader: _Loader, node: yaml.ScalarNode) -> float:
     """Return a number. kubectl sends a whole one without a fraction, so it is valid in an integer field."""
-    number = float(node.value.replace("_", ""))
+    number = float(loader.construct_scalar(node).replace("_", ""))
     return int(number) if number.is_integer() and abs(number) < 2**53 else number
 
 
-_Loader.add_constructor(_TAG + "bool", lambda _, node: node.value in _TRUE)
+_Loader.add_constructor(_TAG + "bool", lambda loader, node: loader.construct_scalar(node) in _TRUE)
+_Loader.add_constructor(_TAG + "binary", lambda loader, node: loader.construct_yaml_binary(node).decode())
+_Loader.add_constructor(_TAG + "timestamp", _Loader.construct_yaml_str)
+_Loader.add_constructor(_TAG + "set", _Loader.construct_yaml_map)
+_Loader.add_constructor(_TAG + "omap", _Loader.construct_yaml_seq)
+_Loader.add_constructor(_TAG + "pairs", _Loader.construct_yaml_seq)
 _Loader.add_constructor(_TAG + "int", _integer)  # type: ignore[type-var]
 _Loader.add_constructor(_TAG + "float", _float)  # type: ignore[type-var]
 
