@@ -24,6 +24,7 @@ from datetime import date
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from dpkg_database import write_database
 from oci import LAUNCHER, Layer, write_archive, write_layer
 
 SOURCE: Final = Path(__file__).resolve().parent.parent
@@ -41,6 +42,7 @@ PREFERENCES: Final = SOURCE / "image" / "apt-preferences"
 PACKAGES: Final = SOURCE / "image" / "packages"
 CHOOSE_PACKAGES: Final = SOURCE / "image" / "choose-packages"
 CHOOSE_DPDK_PACKAGES: Final = SOURCE / "image" / "choose-dpdk-packages"
+DPKG_DATABASE: Final = SOURCE / "image" / "dpkg_database.py"
 SWITCH_MODULES: Final = ("node.py", "_local_ovs.py", "flows.py", "reboot.py", "supervise.py")
 """The modules that configure and supervise the daemons of the DaemonSet ovs-ovn."""
 
@@ -100,7 +102,7 @@ def version() -> str:
 def needed(processor: Processor, work: Path, interpreter: Path, chooser: Path) -> Layer:
     """Return the layer of dependencies. It is rebuilt when a package list changes."""
     base, stamp, file = debian(processor, work, chooser), work / "needed.json", work / "needed.layer"
-    inputs = (work / "debian.stamp", SOURCE / "requirements.lock", PLUGINS_MODULE / "go.mod")
+    inputs = (work / "debian.stamp", SOURCE / "requirements.lock", PLUGINS_MODULE / "go.mod", DPKG_DATABASE)
     state = [path.read_text() for path in inputs]
     if stamp.exists():
         before, *layer = json.loads(stamp.read_text())
@@ -109,6 +111,7 @@ def needed(processor: Processor, work: Path, interpreter: Path, chooser: Path) -
     root = work / "needed"
     shutil.rmtree(root, ignore_errors=True)
     subprocess.run(["cp", "-a", "--reflink=auto", base, root], check=True)
+    write_database(root, (work / "apt/cache/archives").glob("*.deb"))
     standard_plugins(processor, root / "usr/lib/cni")
     python_packages(processor, work, root / SITE)
     compile_python(interpreter, root, SITE, f"usr/lib/python{PYTHON}")
@@ -211,6 +214,11 @@ def download(processor: Processor, apt: Path, chooser: Path) -> list[Path]:
 def ovn_version(work: Path) -> str:
     """Return the Debian version of the OVN that `download` took."""
     return package_version(work, "ovn-central")
+
+
+def tested_series() -> str:
+    """Return the series of OVN with which the tests run, such as 26.03."""
+    return str(re.findall(r"^tested_series=(.+)$", CHOOSE_PACKAGES.read_text(), re.MULTILINE)[0])
 
 
 def package_version(work: Path, package: str) -> str:

@@ -81,6 +81,7 @@ def build_image(release: Release, variant: str, layout: Path, files: Path) -> di
     archives = []
     for architecture in build.PROCESSORS:
         subprocess.run([sys.executable, SOURCE / "image/build.py", "--arch", architecture, *options], check=True)
+        require_tested_ovn(architecture + suffix, build.ovn_version(IMAGES / f"{architecture}{suffix}"))
         archives.append(IMAGES / f"ovnbridge-{architecture}{suffix}.tar")
         materials = sbom.describe_image(IMAGES / f"{architecture}{suffix}", f"{release.namespace}/ovnbridge", tag)
         (files / f"ovnbridge-{tag}-{architecture}.cdx.json").write_text(json.dumps(materials, indent=2) + "\n")
@@ -104,6 +105,16 @@ def merge_archives(archives: Sequence[Path], layout: Path, tag: str) -> dict[str
         "size": len(index),
         "annotations": {"org.opencontainers.image.ref.name": tag},
     }
+
+
+def require_tested_ovn(image: str, version: str) -> None:
+    """Raise ReleaseError unless an image's OVN is of the series with which the tests run."""
+    series = build.tested_series()
+    if not version.startswith(f"{series}."):
+        raise ReleaseError(
+            f"The image {image} has OVN {version}, but the tests use {series}. Try again when Debian has {series}, or "
+            "run `make test-full` with the new series and then set tested_series in image/choose-packages."
+        )
 
 
 def require_one_ovn(versions: Mapping[str, str]) -> None:

@@ -1,7 +1,7 @@
 """Lists the software in an image as a CycloneDX bill of materials.
 
-`image/build.py` unpacks Debian's packages without dpkg, so a scanner finds no package database in the image. This list
-comes from the inputs of the build instead.
+The list comes from the inputs of the build. A scanner matches a Debian package to advisories only if it knows the
+distribution and the source package. Trivy reads them from a component and from properties, and Grype from the URL.
 """
 
 from __future__ import annotations
@@ -11,39 +11,56 @@ import subprocess
 from collections.abc import Iterable, Iterator
 from importlib.metadata import distributions
 from pathlib import Path
+from typing import Any
 from urllib.parse import quote, urlencode
 
 from build import SITE, SOURCE
 
-Component = dict[str, str]
+Component = dict[str, Any]
 
 
 def describe_image(work: Path, name: str, version: str) -> dict[str, object]:
     """Return the bill of materials of the image that `image/build.py` built in the directory `work`."""
+    release = (work / "needed/etc/debian_version").read_text().strip()
+    system = {"bom-ref": "debian", "type": "operating-system", "name": "debian", "version": release}
     components = [
-        *debian_packages((work / "apt/cache/archives").glob("*.deb")),
+        *debian_packages((work / "apt/cache/archives").glob("*.deb"), release),
         *python_packages(work / "needed" / SITE),
         *python_packages(work / "own" / SITE),
         *go_modules((work / "needed/usr/lib/cni").iterdir()),
         *console_packages(SOURCE / "web/package-lock.json"),
     ]
     by_url = {component["purl"]: component for component in components}
+    urls = sorted(by_url)
+    of_debian = [url for url in urls if url.startswith("pkg:deb/")]
     return {
         "bomFormat": "CycloneDX",
         "specVersion": "1.6",
         "version": 1,
-        "metadata": {"component": {"type": "container", "name": name, "version": version}},
-        "components": [by_url[url] for url in sorted(by_url)],
+        "metadata": {"component": {"bom-ref": "image", "type": "container", "name": name, "version": version}},
+        "components": [system, *(by_url[url] for url in urls)],
+        "dependencies": [
+            {"ref": "image", "dependsOn": ["debian", *(url for url in urls if url not in of_debian)]},
+            {"ref": "debian", "dependsOn": of_debian},
+        ],
     }
 
 
-def debian_packages(archives: Iterable[Path]) -> Iterator[Component]:
-    """Yield a component for each .deb file. Scanners look up advisories by the source package, `upstream`."""
-    fields = "${Package} ${Version} ${Architecture} ${source:Package}"
+def debian_packages(archives: Iterable[Path], release: str) -> Iterator[Component]:
+    """Yield a component for each .deb file of a release of Debian, such as 13.1."""
+    fields = "${Package} ${Version} ${Architecture} ${source:Package} ${source:Version}"
     for archive in archives:
         output = _output("dpkg-deb", "--show", f"--showformat={fields}", archive)
-        name, version, architecture, source = output.split()
-        yield _component("deb/debian", name, version, arch=architecture, upstream=source)
+        name, version, architecture, source, source_version = output.split()
+        upstream = source if source_version == version else f"{source}@{source_version}"
+        component = _component(
+            "deb/debian", name, version, arch=architecture, distro=f"debian-{release}", upstream=upstream
+        )
+        properties = [
+            {"name": "aquasecurity:trivy:SrcName", "value": source},
+            {"name": "aquasecurity:trivy:SrcVersion", "value": source_version},
+        ]
+        yield component | {"properties": properties}
 
 
 def python_packages(site: Path) -> Iterator[Component]:
@@ -79,7 +96,7 @@ def _component(kind: str, name: str, version: str, **qualifiers: str) -> Compone
     url = f"pkg:{kind}/{quote(name)}@{quote(version, safe=':')}"
     if qualifiers:
         url += f"?{urlencode(qualifiers)}"
-    return {"type": "library", "name": name, "version": version, "purl": url}
+    return {"bom-ref": url, "type": "library", "name": name, "version": version, "purl": url}
 
 
 def _output(*command: str | Path) -> str:

@@ -6,6 +6,9 @@ on:
 permissions:
   contents: read
 jobs:
+  # The tests run with the packages that Debian has today, as the images do.
+  test:
+    uses: ./.github/workflows/ci.yaml
   # This job runs the code of other projects, so it has no permission to write.
   build:
     runs-on: ubuntu-latest
@@ -36,7 +39,7 @@ jobs:
           if-no-files-found: error
           retention-days: 7
   publish:
-    needs: build
+    needs: [test, build]
     runs-on: ubuntu-latest
     timeout-minutes: 30
     permissions:

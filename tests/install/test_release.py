@@ -54,6 +54,18 @@ def test_images_may_differ_in_debians_revision_but_not_in_the_release_of_ovn(bui
         builder.require_one_ovn({"amd64": "26.03.1-1", "arm64": "25.03.0-1"})
 
 
+@pytest.mark.parametrize("version", ["25.03.0-1", "99.09.0-1"], ids=["older", "newer"])
+def test_an_image_with_another_series_of_ovn_ends_the_release(builder, release, version, tmp_path, monkeypatch):
+    archives = tmp_path / "amd64/apt/cache/archives"
+    archives.mkdir(parents=True)
+    (archives / f"ovn-central_{version}_amd64.deb").touch()
+    monkeypatch.setattr(builder, "IMAGES", tmp_path)
+    monkeypatch.setattr(subprocess, "run", lambda *_, **__: None)
+    with pytest.raises(builder.ReleaseError, match=f"amd64 has OVN {version}, but the tests use"):
+        builder.build_image(release, "", tmp_path, tmp_path)
+    builder.require_tested_ovn("amd64", f"{builder.build.tested_series()}.7-1")
+
+
 def read_blob(layout, descriptor):
     content = (layout / "blobs" / descriptor["digest"].replace(":", "/")).read_bytes()
     assert descriptor["digest"] == f"sha256:{hashlib.sha256(content).hexdigest()}"
@@ -106,15 +118,34 @@ def test_the_packaged_chart_installs_the_published_images(builder, release, tmp_
     assert "localhost/ovnbridge" not in (tmp_path / "ovnbridge.yaml").read_text()
 
 
-@pytest.mark.usefixtures("builder")
-def test_the_bill_of_materials_names_a_debian_package_with_its_source(tmp_path):
+@pytest.fixture
+def package(builder, tmp_path):
+    """Return a .deb file. Its directory has its unpacked content."""
     control = tmp_path / "package/DEBIAN/control"
     control.parent.mkdir(parents=True)
     control.parent.chmod(0o755)
-    control.write_text("Package: libstdc++6\nSource: gcc-14\nVersion: 1:14.2+b1\nArchitecture: arm64\n")
+    fields = "Source: gcc-14 (1:14.2)\nVersion: 1:14.2+b1\nArchitecture: arm64\nMulti-Arch: same\nMaintainer: A"
+    control.write_text(f"Package: libstdc++6\n{fields}\nDescription: a\n b\n")
+    for name in ("library", "manual"):
+        (tmp_path / "package" / name).touch()
     subprocess.run(["dpkg-deb", "--build", tmp_path / "package"], capture_output=True, check=True)
-    (component,) = importlib.import_module("sbom").debian_packages([tmp_path / "package.deb"])
-    assert component["purl"] == "pkg:deb/debian/libstdc%2B%2B6@1:14.2%2Bb1?arch=arm64&upstream=gcc-14"
+    return tmp_path / "package.deb"
+
+
+def test_the_bill_of_materials_names_a_debian_package_with_its_distribution_and_source(package):
+    (component,) = importlib.import_module("sbom").debian_packages([package], "13.1")
+    qualifiers = "arch=arm64&distro=debian-13.1&upstream=gcc-14%401%3A14.2"
+    assert component["purl"] == f"pkg:deb/debian/libstdc%2B%2B6@1:14.2%2Bb1?{qualifiers}"
+
+
+def test_dpkg_reads_the_database_of_the_image(package):
+    root = package.with_suffix("")
+    (root / "manual").unlink()
+    importlib.import_module("dpkg_database").write_database(root, [package])
+    query = ["dpkg-query", f"--admindir={root}/var/lib/dpkg"]
+    shown = subprocess.check_output([*query, "--show", "--showformat=${db:Status-Status} ${source:Package}"], text=True)
+    assert shown == "installed gcc-14"
+    assert subprocess.check_output([*query, "--listfiles", "libstdc++6"], text=True).split() == ["/.", "/library"]
 
 
 @pytest.mark.usefixtures("builder")
