@@ -198,6 +198,7 @@ $(filter test-services-%,$(CONFORMANCE)): test-services-%: conformance-tools
 	@$(IMAGE) python -m ovnbridge_lab.conformance --kube-proxy $* --report build/$@ --group services --group "network policies"
 
 test-matrices: test-tools
+	@tools/system-packages nginx logrotate zstd
 	@$(IMAGE_PYTEST) $(SIDE_BY_SIDE) -n 2 $(LONG) --timeout 1800 $(MATRICES)
 
 test-properties: test-tools

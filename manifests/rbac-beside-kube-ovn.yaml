@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (b93a9d8aa3a90fd0) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (bb28a49a2dc1b959) by `make manifests`; do not edit.
 # The permissions of the controller and the node agent, for Kube-OVN's ServiceAccounts in kube-system. The names differ
 # from those of Kube-OVN's roles, which an operator would restore. See docs/install/kube-ovn-manifests.md.
 ---

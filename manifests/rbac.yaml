@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (b93a9d8aa3a90fd0) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (bb28a49a2dc1b959) by `make manifests`; do not edit.
 # The ServiceAccounts and RBAC permissions of the controller (ovn) and the node agent (kube-ovn-cni), for a cluster
 # whose workloads you deploy yourself. ovnbridge.yaml contains the same objects.
 ---

@@ -143,14 +143,19 @@ def _float(loader: _Loader, node: yaml.ScalarNode) -> float:
     return int(number) if number.is_integer() and abs(number) < 2**53 else number
 
 
-_Loader.add_constructor(_TAG + "bool", lambda loader, node: loader.construct_scalar(node) in _TRUE)
-_Loader.add_constructor(_TAG + "binary", lambda loader, node: loader.construct_yaml_binary(node).decode())
-_Loader.add_constructor(_TAG + "timestamp", _Loader.construct_yaml_str)
-_Loader.add_constructor(_TAG + "set", _Loader.construct_yaml_map)
-_Loader.add_constructor(_TAG + "omap", _Loader.construct_yaml_seq)
-_Loader.add_constructor(_TAG + "pairs", _Loader.construct_yaml_seq)
-_Loader.add_constructor(_TAG + "int", _integer)  # type: ignore[type-var]
-_Loader.add_constructor(_TAG + "float", _float)  # type: ignore[type-var]
+_CONSTRUCTORS: Final[dict[str, Any]] = {
+    "bool": lambda loader, node: loader.construct_scalar(node) in _TRUE,
+    "int": _integer,
+    "float": _float,
+    # kubectl converts to JSON, which lacks the following types.
+    "binary": lambda loader, node: loader.construct_yaml_binary(node).decode(),
+    "timestamp": _Loader.construct_yaml_str,
+    "set": _Loader.construct_yaml_map,
+    "omap": _Loader.construct_yaml_seq,
+    "pairs": _Loader.construct_yaml_seq,
+}
+for _name, _constructor in _CONSTRUCTORS.items():
+    _Loader.add_constructor(_TAG + _name, _constructor)
 
 
 def load_all(data: bytes | str) -> Iterator[Any]:

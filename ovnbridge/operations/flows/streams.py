@@ -37,7 +37,8 @@ LONGEST_LINE: Final = collector_files.LARGEST_MESSAGE
 _CHUNK: Final = 64 << 10
 _HEAD: Final = 512
 _MOST_LAYERS: Final = 4
-_MOST_ZEROS: Final = 256 << 20
+_ZEROS: Final = bytes(_CHUNK)
+_MOST_DROPPED: Final = 256 << 20
 """After logrotate's `copytruncate`, a program that does not append continues behind a hole of the former size."""
 _ZSTD: Final = b"\x28\xb5\x2f\xfd"
 _OPENERS: Final[dict[bytes, Callable[[Any], Any]]] = {b"\x1f\x8b": gzip.open, b"BZh": bz2.open, b"\xfd7zXZ": lzma.open}
@@ -177,23 +178,23 @@ def _feed(chunks: Chunks, pipe: IO[bytes]) -> None:
 
 
 def _split(chunks: Iterable[bytes], report: Report) -> Iterator[bytes]:
+    """Yield the lines, without zeros and without what exceeds `LONGEST_LINE`."""
     unfinished = bytearray()
-    zeros = 0
+    dropped = 0
     for chunk in chunks:
-        text = chunk.replace(b"\0", b"") if chunk.count(0) < len(chunk) else b""
-        zeros += len(chunk) - len(text)
-        if zeros > _MOST_ZEROS:
-            report(f"its rest is not read, because it has over {_MOST_ZEROS >> 20} MiB of zeros")
+        text = b"" if _ZEROS.startswith(chunk) else chunk.replace(b"\0", b"")
+        end, separator, others = text.partition(b"\n")
+        kept = end[: LONGEST_LINE - len(unfinished)]
+        unfinished += kept
+        dropped += len(chunk) - len(text) + len(end) - len(kept)
+        if dropped > _MOST_DROPPED:
+            report(f"its rest is not read, because it has over {_MOST_DROPPED >> 20} MiB of zeros or of one line")
             return
-        *lines, rest = text.split(b"\n")
-        if lines and unfinished:
-            lines[0] = bytes(unfinished + lines[0])
-            unfinished.clear()
-        yield from lines
-        unfinished += rest
-        if len(unfinished) > LONGEST_LINE:
+        if separator:
+            *lines, rest = others.split(b"\n")
             yield bytes(unfinished)
-            unfinished.clear()
+            yield from lines
+            unfinished = bytearray(rest)
     if unfinished:
         yield bytes(unfinished)
 

@@ -23,7 +23,7 @@ def batch(*sizes):
 
 
 class Server:
-    """Keeps the requests, and the numbers of the records that it takes. `answer` returns a response, or None for 200."""
+    """Keeps the requests, and the numbers of the records that it takes. `answer` gives a response, or None."""
 
     def __init__(self, answer=lambda request, number: None):
         self._answer = answer

@@ -151,7 +151,7 @@ def test_a_value_of_a_later_release_is_shown_and_allows_nothing_by_itself(read, 
 
 
 @pytest.mark.parametrize(
-    ("chunk", "words"), [(b"\n", "have no flow"), (b"a", "have no flow"), (b"\0", "MiB of zeros")], ids=repr
+    ("chunk", "words"), [(b"\n", "have no flow"), (b"a", "of one line"), (b"\0", "MiB of zeros")], ids=repr
 )
 def test_a_small_file_that_unpacks_without_end_is_left(read, chunk, words):
     endless = gzip.compress(chunk * (8 << 20)) * 1000
@@ -159,6 +159,12 @@ def test_a_small_file_that_unpacks_without_end_is_left(read, chunk, words):
     assert printed == FLOWS
     assert messages[-1].startswith("endless.gz: its rest is not read")
     assert words in messages[-1]
+
+
+def test_a_very_long_line_costs_only_itself(read):
+    printed, messages = read({"a.gz": gzip.compress(b'{"a":"' + b"a" * (80 << 20) + b'"}\n' + PLAIN, 1)})
+    assert printed == FLOWS
+    assert messages[-1] == "skipped lines that are no flows: 1. The first is a.gz, line 1: it is longer than 2 MiB"
 
 
 @pytest.mark.parametrize("days", [(0, 0), (2, 0), (2, 2)])
