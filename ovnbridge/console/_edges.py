@@ -12,6 +12,7 @@ from ovnbridge.operations.flows.flow import Endpoint, Flow, Verdict
 
 _MOST_MAPPED_ADDRESSES: Final = 6
 _OTHER_ADDRESSES: Final = "other addresses"
+_OTHER_CLIENTS: Final = "other clients"
 
 
 class Edge(msgspec.Struct, frozen=True):
@@ -36,16 +37,17 @@ def workload_text(end: Endpoint) -> str:
 
 
 def edges_of(flows: Sequence[Flow]) -> list[Edge]:
-    """Many addresses without a name would fill the map, so they then share one box."""
+    """Many addresses without a name would fill the map, so they then share one box as sources and one as targets."""
     ends = (end for flow in flows for end in (flow.source, flow.destination))
     are_many = len({end.address for end in ends if _map_name(end) == end.address}) > _MOST_MAPPED_ADDRESSES
 
-    def name(end: Endpoint) -> str:
-        return _OTHER_ADDRESSES if are_many and _map_name(end) == end.address else _map_name(end)
+    def name(end: Endpoint, shared: str) -> str:
+        return shared if are_many and _map_name(end) == end.address else _map_name(end)
 
     groups: dict[tuple[str, str, Verdict], list[Flow]] = {}
     for flow in flows:
-        groups.setdefault((name(flow.source), name(flow.destination), flow.verdict), []).append(flow)
+        key = name(flow.source, _OTHER_CLIENTS), name(flow.destination, _OTHER_ADDRESSES), flow.verdict
+        groups.setdefault(key, []).append(flow)
     edges = []
     for key, group in groups.items():
         ports = sorted({port_text(flow) for flow in group})

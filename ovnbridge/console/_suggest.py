@@ -12,6 +12,7 @@ from ovnbridge.operations.flows._coverage import Covered
 from ovnbridge.operations.flows.flow import NodeRecords
 from ovnbridge.operations.policy._selectors import read_selectors
 from ovnbridge.operations.policy._suggestion import Suggestion, parse_cidrs
+from ovnbridge.operations.policy.cautions import Effect
 from ovnbridge.operations.policy.suggest import manifest
 
 
@@ -21,14 +22,20 @@ class Question(msgspec.Struct, frozen=True):
     namespace: str
     cidrs: str = ""
     dry_run: bool = False
+    since: str = ""
+    until: str = ""
 
 
 class Suggested(msgspec.Struct, frozen=True, kw_only=True):
-    """The answer of `/api/suggest`. `policies` are the names in the manifest."""
+    """The answer of `/api/suggest`. `policies` are the names in the manifest.
+
+    The first `urgent` warnings are about traffic that the policies would drop.
+    """
 
     manifest: str
     policies: tuple[str, ...]
     warnings: tuple[str, ...]
+    urgent: int = 0
     covered: Covered = Covered()
     nodes: tuple[NodeRecords, ...] = ()
 
@@ -42,4 +49,5 @@ def suggest(snapshot: Snapshot, question: Question, suggestion: Suggestion, valu
         manifest="\n".join([*manifest({"items": policies}), ""]),
         policies=tuple(policy["metadata"]["name"] for policy in policies),
         warnings=tuple(warnings),
+        urgent=sum(effect is Effect.DROPS for effect in warnings.values()),
     )

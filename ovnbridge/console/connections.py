@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Iterator
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, replace
-from datetime import datetime, timedelta
+from datetime import UTC, datetime, timedelta
 from functools import lru_cache
 from typing import Any, Final, NamedTuple
 
@@ -15,8 +16,10 @@ from ovnbridge.console._edges import Edge as Edge
 from ovnbridge.console._edges import edges_of
 from ovnbridge.console._edges import port_text as port_text
 from ovnbridge.console._edges import workload_text as workload_text
+from ovnbridge.console.time_axis import Axis, axis_of
 from ovnbridge.console.viewer import Viewer
 from ovnbridge.model.flows.wire import _Ring
+from ovnbridge.operations.flows import timeline
 from ovnbridge.operations.flows._coverage import Covered, covered, note_left_out, ring_of, shortened
 from ovnbridge.operations.flows._tally import Tally
 from ovnbridge.operations.flows.flow import (
@@ -28,13 +31,13 @@ from ovnbridge.operations.flows.flow import (
     NodeRecords,
     Policy,
 )
+from ovnbridge.operations.flows.timeline import Timeline
 
 MOST_KEPT: Final = 20_000
 """The rows of allowed connections in memory, and those of drops. Probes and checks have a tenth of that."""
 MOST_ROWS: Final = 300
 MOST_EDGES: Final = 150
 _WHOLE_POLL: Final = 1_000_000
-_EVICT_EVERY: Final = 10_000
 _SAME_ATTEMPT: Final = timedelta(seconds=3)
 _ORDER: Final = {"dropped": 0, "would-drop": 1, "allowed": 2}
 
@@ -45,45 +48,101 @@ class _Key(NamedTuple):
     verdict: str
 
 
+class Latest(msgspec.Struct, frozen=True):
+    """What the latest record of a row has in place of the row's time, source port and sum."""
+
+    time: datetime
+    source_port: int
+    packets: int
+
+
+class Address(msgspec.Struct, frozen=True):
+    """One address of a group, with the sum of its flows and the time of its latest."""
+
+    address: str
+    packets: int
+    last: datetime
+
+
+class Group(msgspec.Struct, frozen=True):
+    """The outside addresses at one `side` of a row: `source` or `destination`. `busiest` has the first of `count`."""
+
+    side: str
+    count: int
+    busiest: tuple[Address, ...]
+
+
 class Row(msgspec.Struct, frozen=True):
     """The latest flow of a connection. Its `packets` is the sum since `first`, over all source ports.
 
+    With a wanted period, `first` and the flow's time and sum are those within the period.
     `egress` has the policies that let the connection leave its source, if the flow is that at its destination.
     """
 
     flow: Flow
     first: datetime
     egress: tuple[Policy, ...] = ()
+    latest: Latest | None = None
+    group: Group | None = None
 
 
 @dataclass(slots=True)
 class _Kept:
-    """What the flows of one row have added up to. Most flows change only the time and the count."""
+    """What the flows of one row have added up to. Most flows change only `latest` and the count."""
 
     flow: Flow
     first: datetime
-    last: datetime
-    packets: int
+    latest: Latest
+    times: Timeline
+    packets: int = 0
 
     def add(self, flow: Flow) -> None:
         self.packets += flow.packets
-        if flow.time < self.last:
+        self.times.add(flow.time, flow.packets)
+        if flow.time < self.latest.time:
             self.first = min(self.first, flow.time)
             return
-        self.last = flow.time
-        if (flow.explanation, flow.handshake) != (self.flow.explanation, self.flow.handshake):
+        self.latest = Latest(flow.time, flow.source.port, flow.packets)
+        if _details(flow) != _details(self.flow):
             self.flow = _compact(flow)
 
     def row(self) -> Row:
-        if (self.flow.time, self.flow.packets) != (self.last, self.packets):
-            self.flow = replace(self.flow, time=self.last, packets=self.packets)
-        return Row(self.flow, self.first)
+        if (self.flow.time, self.flow.packets) != (self.latest.time, self.packets):
+            self.flow = replace(self.flow, time=self.latest.time, packets=self.packets)
+        return Row(self.flow, self.first, latest=self.latest)
+
+    def row_within(self, wanted: FlowFilter) -> Row | None:
+        """Return the row of a filter's period, or None if it has no flow then."""
+        if (wanted.since or self.first) <= self.first and self.latest.time <= (wanted.until or self.latest.time):
+            return self.row()
+        span = self.times.within(wanted.since, wanted.until)
+        if span is None:
+            return None
+        flow = replace(self.flow, time=datetime.fromtimestamp(span.last, UTC), packets=span.total)
+        return Row(flow, datetime.fromtimestamp(span.first, UTC), latest=self.latest)
+
+
+def _details(flow: Flow) -> tuple[object, ...]:
+    """Return what can differ between the flows of a row, apart from `Latest`."""
+    source, target = flow.source, flow.destination
+    ends = source.labels, source.services, source.eip, target.labels, target.services, target.eip
+    return flow.explanation, flow.policies, flow.handshake, flow.node, ends
+
+
+def verdict_rank(flow: Flow) -> int:
+    """Return a number by which drops come first. A verdict of a later release comes before the allowed flows."""
+    return _ORDER.get(flow.verdict, _ORDER["would-drop"])
+
+
+def _drops_first(rows: list[Row]) -> list[Row]:
+    return sorted(rows, key=lambda row: (verdict_rank(row.flow), -row.flow.time.timestamp()))
 
 
 class Table(msgspec.Struct, frozen=True, kw_only=True):
     """The answer of `/api/flows`, drops first. `counts` has all rows by verdict, also those beyond the limit.
 
-    `omitted` counts the records that precede the period in `covered`, and that the console has not read.
+    `omitted` counts the records that precede the period in `covered`, and that the console has not read. The ends
+    of a wanted period can add up to `step` seconds to a row.
     """
 
     rows: tuple[Row, ...]
@@ -94,6 +153,7 @@ class Table(msgspec.Struct, frozen=True, kw_only=True):
     omitted: int
     covered: Covered = Covered()
     warnings: tuple[str, ...] = ()
+    step: int = timeline.FIRST_STEP
 
 
 class Connections:
@@ -103,7 +163,7 @@ class Connections:
         self._reader = reader
         self._rows: dict[_Ring, dict[_Key, _Kept]] = {"allowed": {}, "dropped": {}, "other": {}}
         self._evicted: dict[_Ring, datetime] = {}
-        self._tally = Tally()
+        self._tally = Tally(timed=True)
         """The same flows by workload, for suggestions. It keeps a connection after its row is evicted."""
         self._nodes: tuple[NodeRecords, ...] = ()
         self._warnings: tuple[str, ...] = ()
@@ -112,28 +172,41 @@ class Connections:
         self._cursor = self._omitted = 0
         self._lock = asyncio.Lock()
 
-    async def recent(self, viewer: Viewer) -> list[Row]:
+    async def recent(self, viewer: Viewer, wanted: FlowFilter = EVERY_FLOW) -> list[Row]:
         """Return the rows that a viewer may see, as they may see them."""
         await self._poll()
-        return list(self._visible(viewer, EVERY_FLOW))
+        return [row for row, _ in self._visible(viewer, wanted)]
 
-    async def table(self, viewer: Viewer, wanted: FlowFilter) -> Table:
+    async def table(
+        self, viewer: Viewer, wanted: FlowFilter, arrange: Callable[[list[Row]], list[Row]] = _drops_first
+    ) -> Table:
         """Return the table and the map. The filter sees only what the viewer sees, so it reveals no hidden name."""
         await self._poll()
-        rows = list(self._visible(viewer, wanted))
-        rows.sort(key=lambda row: (_ORDER[row.flow.verdict], -row.first.timestamp()))
-        edges = edges_of([row.flow for row in rows])
-        nodes = tuple(node for node in self._nodes_of_rows(viewer) if wanted.node in ("", node.node))
+        visible = list(self._visible(viewer, wanted))
+        connections = [row for row, _ in visible]
+        edges = edges_of([row.flow for row in _drops_first(connections)])
+        rows = arrange(connections)
+        nodes = self._wanted_nodes(viewer, wanted)
         return Table(
             rows=tuple(rows[:MOST_ROWS]),
             edges=tuple(edges[:MOST_EDGES]),
             more_edges=max(0, len(edges) - MOST_EDGES),
-            counts={verdict: sum(row.flow.verdict == verdict for row in rows) for verdict in _ORDER},
+            counts=dict.fromkeys(_ORDER, 0) | Counter(row.flow.verdict for row in rows),
             nodes=nodes,
             omitted=self._omitted,
             covered=covered(nodes, wanted),
             warnings=() if viewer.is_tenant else self._warnings,
+            step=max((times.step for _, times in visible), default=timeline.FIRST_STEP),
         )
+
+    async def axis(self, viewer: Viewer, wanted: FlowFilter) -> Axis:
+        """Return the counts of the table's rows over time."""
+        await self._poll()
+        timelines = [(row.flow.verdict, times) for row, times in self._visible(viewer, wanted)]
+        return axis_of(timelines, self._wanted_nodes(viewer, wanted), wanted)
+
+    def _wanted_nodes(self, viewer: Viewer, wanted: FlowFilter) -> tuple[NodeRecords, ...]:
+        return tuple(node for node in self._nodes_of_rows(viewer) if wanted.node in ("", node.node))
 
     async def _poll(self) -> None:
         async with self._lock:
@@ -151,83 +224,85 @@ class Connections:
 
     def _take(self, flows: Iterable[Flow]) -> None:
         """Add flows in any order."""
+        count = 0
         for count, flow in enumerate(flows, 1):
             self._tally.add(flow)
             self._add(flow)
-            if not count % _EVICT_EVERY:
+            if not count % timeline.FIT_EVERY:
                 self._evict()
-        self._evict()
+        if count:
+            self._evict()
 
     def _add(self, flow: Flow) -> None:
         rows = self._rows[ring_of(flow)]
         key = _Key(_connection(flow), flow.direction, flow.verdict)
         kept = rows.pop(key, None)
         if kept is None:
-            kept = _Kept(_compact(flow), flow.time, flow.time, flow.packets)
-        else:
-            kept.add(flow)
+            kept = _Kept(_compact(flow), flow.time, Latest(flow.time, flow.source.port, flow.packets), Timeline())
+        kept.add(flow)
         rows[key] = kept
 
     def _evict(self) -> None:
-        """Remove the rows that were seen least recently."""
+        """Remove the rows that were seen least recently, and limit the timelines of the others."""
         for ring, rows in self._rows.items():
             excess = len(rows) - (MOST_KEPT // 10 if ring == "other" else MOST_KEPT)
             if excess > 0:
-                oldest = sorted(rows.items(), key=lambda entry: entry[1].last)[:excess]
+                oldest = sorted(rows.items(), key=lambda entry: entry[1].latest.time)[:excess]
                 note_left_out(self._evicted, [rows.pop(key).row().flow for key, _ in oldest])
+        timeline.fit(kept.times for rows in self._rows.values() for kept in rows.values())
 
-    def _visible(self, viewer: Viewer, wanted: FlowFilter) -> Iterator[Row]:
+    def _visible(self, viewer: Viewer, wanted: FlowFilter) -> Iterator[tuple[Row, Timeline]]:
         """Yield one row for a connection between two pods: that of its destination, which has the final verdict.
 
         A filter that selects by where the packets were recorded can ask for the row of the source.
         """
         asks_for_source = bool(wanted.direction or wanted.node or wanted.policy)
+        at_any_time = replace(wanted, since=None, until=None)
         for rows in self._rows.values():
             for key, kept in rows.items():
-                row = kept.row()
-                shown = self._shown(row, viewer, wanted)
+                row = kept.row_within(wanted)
+                shown = row and _shown(row, viewer, at_any_time)
                 if shown is None:
                     continue
                 if key.direction == "ingress":
-                    yield Row(shown.flow, shown.first, self._egress_policies(key, viewer))
+                    egress = self._egress_policies(key, viewer, wanted)
+                    yield msgspec.structs.replace(shown, egress=egress), kept.times
                     continue
-                arrivals = list(self._arrivals(key, row))
+                arrivals = list(self._arrivals(key, shown, wanted))
                 if asks_for_source:
-                    arrivals = [arrival for arrival in arrivals if self._shown(arrival, viewer, wanted)]
+                    arrivals = [arrival for arrival in arrivals if _shown(arrival, viewer, at_any_time)]
                 if not arrivals:
-                    yield shown
+                    yield shown, kept.times
 
-    def _shown(self, row: Row, viewer: Viewer, wanted: FlowFilter) -> Row | None:
-        """Return a row as the viewer sees it, or None if they may not see it or the filter does not select it."""
-        flow = row.flow
-        if not (viewer.sees(flow.source.namespace) or viewer.sees(flow.destination.namespace)):
-            return None
-        if viewer.is_tenant:
-            flow = for_tenant(flow, viewer)
-        # A row stands for the time from its first flow to its last.
-        compared = flow
-        if wanted.until is not None and row.first <= wanted.until < flow.time:
-            compared = replace(flow, time=wanted.until)
-        return Row(flow, row.first) if wanted.matches(compared) else None
-
-    def _arrivals(self, key: _Key, row: Row) -> Iterator[Row]:
+    def _arrivals(self, key: _Key, row: Row, wanted: FlowFilter) -> Iterator[Row]:
         """Yield the rows that have the destination's verdict on the packets that an egress row let pass."""
         if key.verdict != "allowed":
             return
+        if wanted.until is not None:  # the destination's record can be just after the period
+            wanted = replace(wanted, until=row.flow.time + _SAME_ATTEMPT)
         for verdict in _ORDER:
-            arrival = self._find(_Key(key.connection, "ingress", verdict))
+            arrival = self._find(_Key(key.connection, "ingress", verdict), wanted)
             if arrival is not None and arrival.flow.time >= row.flow.time - _SAME_ATTEMPT:
                 yield arrival
 
-    def _egress_policies(self, key: _Key, viewer: Viewer) -> tuple[Policy, ...]:
-        departure = self._find(_Key(key.connection, "egress", "allowed"))
+    def _egress_policies(self, key: _Key, viewer: Viewer, wanted: FlowFilter) -> tuple[Policy, ...]:
+        departure = self._find(_Key(key.connection, "egress", "allowed"), wanted)
         policies = departure.flow.policies if departure is not None else ()
         return tuple(policy for policy in policies if viewer.sees(policy.namespace))
 
-    def _find(self, key: _Key) -> Row | None:
+    def _find(self, key: _Key, wanted: FlowFilter) -> Row | None:
         same_verdict = self._rows["allowed" if key.verdict == "allowed" else "dropped"]
         kept = same_verdict.get(key) or self._rows["other"].get(key)
-        return kept.row() if kept is not None else None
+        return kept.row_within(wanted) if kept is not None else None
+
+
+def _shown(row: Row, viewer: Viewer, wanted: FlowFilter) -> Row | None:
+    """Return a row as the viewer sees it, or None if they may not see it or the filter does not select it."""
+    if not (viewer.sees(row.flow.source.namespace) or viewer.sees(row.flow.destination.namespace)):
+        return None
+    if viewer.is_tenant:
+        row = msgspec.structs.replace(row, flow=for_tenant(row.flow, viewer))
+    return row if wanted.matches(row.flow) else None
 
 
 def for_tenant(flow: Flow, viewer: Viewer) -> Flow:

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from ovnbridge.console import _completion, _suggest, tracing, what_if
 from ovnbridge.console.access import Access, Rejected, Sessions
+from ovnbridge.console.arrangement import Arrangement
 from ovnbridge.console.connections import Connections, port_text
 from ovnbridge.console.graph import visible
 from ovnbridge.console.overview import overview
@@ -71,6 +72,7 @@ class Console:
         app.router.add_get("/api/overview", self._overview)
         app.router.add_get("/api/topology", self._topology)
         app.router.add_get("/api/flows", self._flows)
+        app.router.add_get("/api/flow-times", self._flow_times)
         app.router.add_get("/api/flow-choices", self._flow_choices)
         app.router.add_post("/api/suggest", self._suggest)
         app.router.add_post("/api/trace", self._trace)
@@ -147,12 +149,14 @@ class Console:
     async def _flows(self, request: web.Request) -> web.Response:
         viewer = await self._viewer(request)
         try:
-            wanted = parse_filter(request.query)
+            arrangement = Arrangement(request.query.get("sort", ""), request.query.get("group", ""))
         except InputError as error:
-            raise Rejected(400, f"Invalid filter: {error}.") from error
-        if wanted.node and viewer.is_tenant:
-            raise Rejected(400, "Your flows have no node names: remove that filter.")
-        return _json(await self._connections.table(viewer, wanted))
+            raise Rejected(400, f"Invalid order: {error}.") from error
+        return _json(await self._connections.table(viewer, _filter(request, viewer), arrangement.apply))
+
+    async def _flow_times(self, request: web.Request) -> web.Response:
+        viewer = await self._viewer(request)
+        return _json(await self._connections.axis(viewer, _filter(request, viewer)))
 
     async def _flow_choices(self, request: web.Request) -> web.Response:
         viewer = await self._viewer(request)
@@ -165,15 +169,17 @@ class Console:
             raise InputError("give the namespace to write policies for")
         if not viewer.sees(question.namespace):
             raise Rejected(403, f"{question.namespace} is not one of your namespaces.")
+        period = parse_filter({"since": question.since, "until": question.until})
         await self._connections._poll()
-        tally = self._connections._tally
+        tally = self._connections._tally.within(period.since, period.until)
         nodes = self._connections._nodes_of_tally(viewer)
         suggestion = Suggestion(tally, question.namespace, viewer.sees)
         values = self._snapshots._values
         work = functools.partial(_suggest.suggest, question=question, suggestion=suggestion, values=values)
         suggested = await self._snapshots.compute(viewer, work)
-        warnings = (*tally.warnings(), *suggested.warnings)
-        return _json(replace(suggested, warnings=warnings, covered=covered(nodes, _APPLICATION), nodes=nodes))
+        limits = tuple(tally.warnings())
+        suggested = replace(suggested, warnings=limits + suggested.warnings, urgent=len(limits) + suggested.urgent)
+        return _json(replace(suggested, covered=covered(nodes, _APPLICATION), nodes=nodes))
 
     async def _trace(self, request: web.Request) -> web.Response:
         viewer = await self._viewer(request)
@@ -186,11 +192,23 @@ class Console:
     async def _what_if(self, request: web.Request) -> web.Response:
         viewer = await self._viewer(request)
         question = await _body(request, what_if.Question)
-        recent = [row.flow for row in await self._connections.recent(viewer)]
+        period = parse_filter({"since": question.since, "until": question.until})
+        recent = [row.flow for row in await self._connections.recent(viewer, period)]
         work = functools.partial(what_if.what_if, question=question, viewer=viewer, recent=recent)
         nodes = self._connections._nodes_of_rows(viewer)
         outcome = await self._snapshots.compute(viewer, work)
         return _json(replace(outcome, covered=covered(nodes, _APPLICATION), nodes=nodes))
+
+
+def _filter(request: web.Request, viewer: Viewer) -> FlowFilter:
+    """Return the filter in a request's query. Raises Rejected."""
+    try:
+        wanted = parse_filter(request.query)
+    except InputError as error:
+        raise Rejected(400, f"Invalid filter: {error}.") from error
+    if wanted.node and viewer.is_tenant:
+        raise Rejected(400, "Your flows have no node names: remove that filter.")
+    return wanted
 
 
 def _repeats(question: tracing.Question, flow: Flow) -> bool:

@@ -59,11 +59,16 @@ _KINDS: Final = {
 
 
 class Question(msgspec.Struct, frozen=True):
-    """Policies as YAML or JSON. `namespace` is for those that name none, and `delete` asks about their removal."""
+    """Policies as YAML or JSON. `namespace` is for those that name none, and `delete` asks about their removal.
+
+    `since` and `until` limit the recent flows.
+    """
 
     manifest: str
     namespace: str = ""
     delete: bool = False
+    since: str = ""
+    until: str = ""
 
 
 class Change(msgspec.Struct, frozen=True):

@@ -6,7 +6,8 @@ import argparse
 import json
 from contextlib import asynccontextmanager
 from dataclasses import replace
-from datetime import timedelta
+from datetime import datetime, timedelta
+from urllib.parse import urlencode
 
 import pytest
 import yaml
@@ -15,7 +16,7 @@ from console_scene import ADDRESSES, SECRET, START, Tokens, flow, manifests, pol
 
 from ovnbridge.console import connections
 from ovnbridge.console.start import started
-from ovnbridge.operations.flows.flow import Policy
+from ovnbridge.operations.flows.flow import Endpoint, Policy
 
 SERVICES = [
     {
@@ -166,3 +167,98 @@ async def test_a_tenants_what_if_does_not_depend_on_other_tenants_labels(console
         assert await cut_flows("tenant", right) == await cut_flows("tenant", wrong)
         assert "Not checked: 1 recent flows" in (await cut_flows("tenant", wrong))[2][0]
         assert (await cut_flows("tenant", []))[0] == 1
+
+
+HOUR = 3600
+
+
+def from_outside(address, verdict="allowed", second=0):
+    return replace(flow("shop/web", "shop/api", verdict, second=second), source=Endpoint(address=address, port=1))
+
+
+async def test_a_period_limits_the_rows_their_counts_what_if_and_suggest(console):
+    always = [flow("shop/api", "shop/db", "allowed", second=hour * HOUR) for hour in (0, 1, 2, 3)]
+    at_the_ends = [flow("shop/web", "shop/api", "allowed", second=hour * HOUR) for hour in (3, 0)]
+    period = {"since": at(HOUR), "until": at(2 * HOUR)}
+    async with console(*always, *at_the_ends) as ask:
+        (row,) = (await ask("operator", f"flows?{urlencode(period)}"))["rows"]
+        assert (row["first"], row["flow"]["time"], row["flow"]["packets"]) == (at(HOUR), at(2 * HOUR), 2)
+        assert row["latest"] == {"time": at(3 * HOUR), "source_port": 40000 + 3 * HOUR, "packets": 1}
+        closed = yaml.safe_dump(policy("shop/closed", "api"))
+        for limits, has_web in (({}, True), (period, False)):
+            assert bool((await ask("operator", "what-if", manifest=closed, **limits))["flows"]) == has_web
+            suggested = await ask("operator", "suggest", namespace="shop", **limits)
+            assert ("suggested-web" in suggested["policies"]) == has_web
+        assert "give an age" in (await ask("operator", "suggest", 422, namespace="shop", since="soon"))["error"]
+
+
+async def test_a_period_before_a_policy_has_the_verdict_of_that_time(console):
+    leaving = [flow("shop/web", "shop/db", "allowed", direction="egress", second=second) for second in (0, HOUR)]
+    arriving = [flow("shop/web", "shop/db", "allowed"), flow("shop/web", "shop/db", "dropped", second=HOUR)]
+    async with console(*leaving, *arriving) as ask:
+        for query, verdict in ((f"until={at(60)}", "allowed"), (f"since={at(60)}", "dropped")):
+            assert [row["flow"]["verdict"] for row in (await ask("operator", f"flows?{query}"))["rows"]] == [verdict]
+        assert "no connection" in (await ask("operator", "suggest", 422, namespace="shop", since=at(60)))["error"]
+
+
+async def test_the_time_axis_counts_the_viewers_flows_by_verdict(console):
+    own = [flow("shop/web", "shop/api", "allowed", second=second) for second in (0, 1, 6 * HOUR)]
+    drop = flow("shop/web", "shop/db", "dropped", second=HOUR + 1)
+    foreign = flow("hush/hush-client", "hush/hush-vault", "dropped", second=2 * HOUR)
+
+    def bars(axis, verdict):
+        start = (datetime.fromisoformat(axis["start"]) - START).total_seconds()
+        return {start + at * axis["step"]: count for at, count in enumerate(axis["counts"][verdict]) if count}
+
+    async with console(*own, drop, foreign) as ask:
+        whole = await ask("operator", "flow-times")
+        assert (bars(whole, "allowed"), bars(whole, "dropped")) == ({0: 2, 6 * HOUR: 1}, {HOUR: 1, 2 * HOUR: 1})
+        assert bars(await ask("tenant", "flow-times"), "dropped") == {HOUR: 1}
+        part = await ask("operator", f"flow-times?since={at(HOUR)}&until={at(HOUR + 599)}")
+        assert (part["step"], len(part["counts"]["dropped"]), bars(part, "dropped")) == (30, 20, {HOUR: 1})
+        assert (await ask("operator", f"flow-times?since={at(7 * HOUR)}"))["start"] is None
+
+
+async def test_the_order_applies_to_all_rows_and_not_only_to_those_shown(console, monkeypatch):
+    monkeypatch.setattr(connections, "MOST_ROWS", 1)
+    busy = [from_outside("203.0.113.10", second=second) for second in (0, 1, 2)]
+    others = [from_outside("203.0.113.9", second=3), from_outside("203.0.113.200", "dropped", 1)]
+    async with console(*busy, *others) as ask:
+        firsts = {"": "200", "-verdict": "9", "-count": "10", "-last": "9", "source": "9", "-source": "200"}
+        for sort, host in firsts.items():
+            (row,) = (await ask("operator", f"flows?sort={sort}"))["rows"]
+            assert row["flow"]["source"]["address"] == f"203.0.113.{host}", sort
+        await ask("operator", "flows?sort=colour", 400)
+
+
+async def test_outside_addresses_share_a_row_for_each_pod_port_and_verdict(console):
+    clients = [from_outside(f"203.0.113.{host}", second=host) for host in (*range(1, 31), 7)]
+    clients[-1] = replace(clients[-1], time=START)
+    async with console(
+        *clients, from_outside("203.0.113.1", "dropped"), flow("shop/web", "shop/api", "allowed")
+    ) as ask:
+        table = await ask("operator", "flows?group=outside")
+        assert len((await ask("operator", "flows"))["rows"]) == 32
+    dropped, grouped, inside = table["rows"]
+    assert (dropped["group"], inside["group"], table["counts"]["allowed"]) == (None, None, 2)
+    assert (grouped["group"]["side"], grouped["group"]["count"], grouped["flow"]["packets"]) == ("source", 30, 31)
+    assert grouped["group"]["busiest"][0] == {"address": "203.0.113.7", "packets": 2, "last": at(7)}
+
+
+async def test_a_verdict_of_a_later_release_has_a_row(console):
+    async with console(flow("shop/web", "shop/api", "mirrored")) as ask:
+        assert (await ask("operator", "flows"))["counts"]["mirrored"] == 1
+        assert not any(map(any, (await ask("operator", "flow-times"))["counts"].values()))
+
+
+async def test_a_suggestion_warns_of_drops_first_and_of_each_other_kind_once(console):
+    def to_outside(source):
+        leaving = flow(source, "shop/api", "allowed", direction="egress")
+        return replace(leaving, destination=Endpoint(address="203.0.113.1", port=443))
+
+    async with console(to_outside("shop/web"), to_outside("shop/api")) as ask:
+        suggested = await ask("operator", "suggest", namespace="shop")
+    urgent, others = suggested["warnings"][: suggested["urgent"]], suggested["warnings"][suggested["urgent"] :]
+    assert "no connection of db was recorded, so all of them will be dropped" in urgent
+    (about_addresses,) = (text for text in others if "only the recorded outside addresses" in text)
+    assert "the egress rule of api for tcp/443, the egress rule of web for tcp/443" in about_addresses

@@ -105,7 +105,7 @@ async def test_a_denied_connection_appears_and_one_click_traces_it(lab, browser)
         assert await process.wait() != 0
         await expect(page.get_by_role("row").nth(1)).to_contain_text(re.compile("dropped.*store/web-.*store/only-api"))
 
-        await dropped.click()
+        await dropped.get_by_role("link", name="Trace").click()
         steps = page.locator(".steps li:not(.faint)")
         await expect(steps.first).to_contain_text("store/web-")
         await expect(steps.last).to_contain_text(re.compile("Subnet ovn-default.*stopped by .*store/only-api"))
@@ -178,7 +178,7 @@ async def test_in_the_cluster_each_token_sees_its_namespaces(lab, beside_the_rol
     async with opened(beside_the_role, address) as page, opened(beside_the_role, address) as other:
         await sign_in(lab, page, "store", "developer")
         await expect(page.get_by_role("row").filter(has_text="dropped")).to_contain_text("store/only-api")
-        await page.get_by_role("row").filter(has_text="dropped").click()
+        await page.get_by_role("row").filter(has_text="dropped").get_by_role("link", name="Trace").click()
         await expect(page.locator(".steps")).to_contain_text("NetworkPolicy store/only-api")
 
         await other.get_by_label("Token").fill("not-a-token")
@@ -214,6 +214,6 @@ async def test_a_name_like_a_tag_in_a_sysdump_is_shown_as_text(lab, browser, tmp
         dropped = page.get_by_role("row").filter(has_text="dropped")
         await expect(dropped).to_contain_text(f"store/{TAG}")
         assert await page.locator("main img").count() == 0
-        await dropped.click()
+        await dropped.get_by_role("link", name="Trace").click()
         await expect(page.locator(".steps li:not(.faint)").last).to_contain_text(f"NetworkPolicy store/{TAG}")
         assert await page.locator("main img").count() == 0

@@ -1,5 +1,6 @@
 // Says which period the flow records behind a view cover, and which nodes they lack.
-import { clock, counted, dateAndTime, Notice } from "./parts";
+import { counted, dateAndTime, Notice } from "./parts";
+import { spanText } from "./period";
 import type { Recorded } from "./types";
 
 const MOST_REASONS = 3;
@@ -25,11 +26,6 @@ export function MissingNodes({ of }: { of: Recorded }) {
   );
 }
 
-/** Leaves out the date of an end on the day of the start. */
-function endOf(start: string, end: string): string {
-  return new Date(start).toDateString() === new Date(end).toDateString() ? clock(end) : dateAndTime(end);
-}
-
 /** A tenant gets no names. */
 function nodeNames(names: string[]): string {
   return names.length <= MOST_NAMES && names.every(Boolean) ? names.join(", ") : counted(names.length, "node");
@@ -43,7 +39,7 @@ export function period({ covered, nodes }: Recorded): string {
   const { since, until, drops_since: dropsSince } = covered;
   const sentences = [
     since
-      ? `The records of ${who} cover the time from ${dateAndTime(since)}${until ? ` to ${endOf(since, until)}` : ""}.`
+      ? `The records of ${who} cover the time from ${until ? spanText(since, until) : dateAndTime(since)}.`
       : `The records of ${who} have no period in common.`,
   ];
   if (dropsSince && dropsSince !== since) sentences.push(`Drops reach back to ${dateAndTime(dropsSince)}.`);
@@ -52,8 +48,8 @@ export function period({ covered, nodes }: Recorded): string {
   const gaps = nodes.flatMap(({ node, gaps }) => gaps.map((gap) => ({ node, ...gap })));
   const latest = gaps.toSorted((a, b) => Date.parse(a.start) - Date.parse(b.start)).at(-1);
   if (latest) {
-    const end = latest.end ? `to ${endOf(latest.start, latest.end)}` : "on";
-    sentences.push(`${latest.node || "A node"} has none from ${dateAndTime(latest.start)} ${end}: ${latest.reason}.`);
+    const gap = latest.end ? spanText(latest.start, latest.end) : `${dateAndTime(latest.start)} on`;
+    sentences.push(`${latest.node || "A node"} has none from ${gap}: ${latest.reason}.`);
   }
   const more = nodes.reduce((sum, node) => sum + node.more_gaps, gaps.length - 1);
   if (more > 0) sentences.push(`There ${more === 1 ? "is" : "are"} ${counted(more, "other gap")}.`);

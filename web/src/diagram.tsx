@@ -2,6 +2,7 @@
 import { graphlib, layout } from "@dagrejs/dagre";
 import type { ComponentChildren } from "preact";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
+import { countPlaces, type Point } from "./count-places";
 
 export interface Box {
   id: string;
@@ -14,11 +15,8 @@ export interface Arrow {
   label: string;
   tone?: string;
   marked?: boolean;
-}
-
-interface Point {
-  x: number;
-  y: number;
+  /** It takes no part in the layout, so that a changing count moves nothing. */
+  volume?: { width: number; text: string };
 }
 
 /** A box in the layout. The point is its centre. */
@@ -31,10 +29,11 @@ interface Placed {
   width: number;
   height: number;
   corners: Map<string, Point>;
-  routes: { path: string; tip: string; label: Point }[];
+  routes: { path: string; tip: string; label: Point; count: Point }[];
 }
 
 const CHARACTER_WIDTH = 6.8;
+const VOLUME_CHARACTERS = 3;
 const TIP_LENGTH = 9;
 const SPACING = { TB: { nodesep: 24, edgesep: 18, ranksep: 56 }, LR: { nodesep: 20, edgesep: 14, ranksep: 64 } };
 
@@ -78,14 +77,15 @@ function Diagram({ boxes, arrows, direction }: { boxes: Box[]; arrows: Arrow[]; 
           return (
             route && (
               <g class={`arrow ${arrow.tone ?? ""} ${arrow.marked ? "marked" : ""}`}>
-                <path d={route.path} />
-                {arrow.tone && <polygon points={`0,0 -${TIP_LENGTH},4.5 -${TIP_LENGTH},-4.5`} transform={route.tip} />}
-                <text x={route.label.x} y={route.label.y}>
-                  {arrow.label}
-                </text>
+                <path d={route.path} style={arrow.volume && { strokeWidth: `${arrow.volume.width}px` }} />
+                {arrow.tone && <polygon points={tipPoints(arrow)} transform={route.tip} />}
               </g>
             )
           );
+        })}
+        {arrows.map((arrow, at) => {
+          const route = placed?.routes[at];
+          return route && <Texts arrow={arrow} label={route.label} count={route.count} />;
         })}
       </svg>
       {boxes.map((box) => {
@@ -100,12 +100,36 @@ function Diagram({ boxes, arrows, direction }: { boxes: Box[]; arrows: Arrow[]; 
   );
 }
 
+/** A wide arrow needs a wider tip. */
+function tipPoints({ volume }: Arrow): string {
+  const half = 4 + (volume?.width ?? 1) / 2;
+  return `0,0 -${TIP_LENGTH},${half} -${TIP_LENGTH},-${half}`;
+}
+
+/** The texts come after all arrows, so that no arrow covers one. */
+function Texts({ arrow, label, count }: { arrow: Arrow; label: Point; count: Point }) {
+  const place = arrow.label ? label : count;
+  return (
+    <g class={`arrow ${arrow.tone ?? ""} ${arrow.marked ? "marked" : ""}`}>
+      <text x={place.x} y={place.y}>
+        {arrow.label}
+        {arrow.volume && (
+          <tspan class="volume" dx={arrow.label ? 5 : 0}>
+            {arrow.volume.text}
+          </tspan>
+        )}
+      </text>
+    </g>
+  );
+}
+
 function place(boxes: Box[], sizes: { width: number; height: number }[], arrows: Arrow[], rankdir: "TB" | "LR") {
   const graph = new graphlib.Graph({ multigraph: true });
   graph.setGraph({ rankdir, ...SPACING[rankdir] });
   boxes.forEach((box, at) => graph.setNode(key(box.id), { ...sizes[at] }));
   arrows.forEach((arrow, at) => {
-    const label = { width: arrow.label.length * CHARACTER_WIDTH, height: arrow.label ? 16 : 0, labelpos: "c" };
+    const characters = arrow.label.length + (arrow.label && arrow.volume ? VOLUME_CHARACTERS : 0);
+    const label = { width: characters * CHARACTER_WIDTH, height: arrow.label ? 16 : 0, labelpos: "c" };
     graph.setEdge(key(arrow.source), key(arrow.target), label, `${at}`);
   });
   layout(graph);
@@ -121,21 +145,30 @@ function place(boxes: Box[], sizes: { width: number; height: number }[], arrows:
   const routes = arrows.map((arrow, at) => {
     const { points, x, y } = graph.edge(key(arrow.source), key(arrow.target), `${at}`);
     const label = { x, y };
-    if (rankdir === "TB" || arrow.source === arrow.target) return { path: curve(points), tip: tip(points), label };
+    if (rankdir === "TB" || arrow.source === arrow.target)
+      return { path: curve(points), tip: tip(points), label, points };
     const ends = [arrow.source, arrow.target].map((id) => graph.node(key(id))) as [Node, Node];
     // dagre adds a point between two columns for the label, which is only a detour for an arrow without one.
     const between = points
       .slice(1, -1)
       .filter((point: Point) => columnWidths.has(point.x) || (arrow.label && point.x === x));
     const level = sideToSide(ends, between, columnWidths);
-    return { path: levelCurve(level), tip: tip(level), label };
+    return { path: levelCurve(level.slice(0, -1)), tip: tip(level), label, points: level };
   });
-  return { width: graph.graph().width ?? 0, height: graph.graph().height ?? 0, corners, routes };
+  const labels = routes.filter((_, at) => arrows[at]?.label).map(({ label }) => label);
+  const counts = arrows.some((arrow) => arrow.volume)
+    ? countPlaces(
+        routes.map(({ points }) => points),
+        labels,
+      )
+    : [];
+  const withCounts = routes.map((route, at) => ({ ...route, count: counts[at] ?? route.label }));
+  return { width: graph.graph().width ?? 0, height: graph.graph().height ?? 0, corners, routes: withCounts };
 }
 
 /**
  * Returns a route that is level within each column, and so passes behind no box.
- * dagre aims at a box's centre, which cuts through the boxes above and below it.
+ * Its last part is the tip. dagre aims at a box's centre, which cuts through the boxes above and below it.
  */
 function sideToSide([source, target]: [Node, Node], between: Point[], columnWidths: Map<number, number>): Point[] {
   const forward = Math.sign(target.x - source.x);
@@ -147,6 +180,7 @@ function sideToSide([source, target]: [Node, Node], between: Point[], columnWidt
     shifted(source, half(source)),
     ...crossings,
     shifted(target, -half(target) - forward * TIP_LENGTH),
+    shifted(target, -forward * (target.width / 2 + TIP_LENGTH - 1)),
     shifted(target, (-forward * target.width) / 2),
   ];
 }

@@ -13,7 +13,6 @@ interface Filter {
   placeholder?: string;
 }
 
-const AGES = ["5m", "15m", "1h", "6h", "1d", "7d"];
 const TYPING_MILLISECONDS = 250;
 const MAIN: Filter[] = [
   { name: "namespace", label: "Namespace" },
@@ -27,8 +26,6 @@ const FURTHER: Filter[] = [
   { name: "service", label: "Service" },
   { name: "vpc", label: "VPC" },
   { name: "node", label: "Node" },
-  { name: "since", label: "Since", placeholder: "age, or UTC time" },
-  { name: "until", label: "Until", placeholder: "age, or UTC time" },
   { name: "protocol", label: "Protocol" },
   { name: "family", label: "IP version", options: ["4", "6"] },
   { name: "direction", label: "Direction", options: ["ingress", "egress"] },
@@ -37,7 +34,8 @@ const FURTHER: Filter[] = [
 
 /** Returns the filters in a view's query. */
 export function filterOf(query: Query): Query {
-  return Object.fromEntries([...MAIN, ...FURTHER].map(({ name }) => [name, query[name]]));
+  const names = [...MAIN, ...FURTHER].map(({ name }) => name);
+  return Object.fromEntries([...names, "since", "until"].map((name) => [name, query[name]]));
 }
 
 interface Props {
@@ -48,8 +46,7 @@ interface Props {
 }
 
 export function Filters({ query, session, change, children }: Props) {
-  const recorded = useAnswer<Choices>("flow-choices", { seconds: session.live ? 10 : 0 }).value;
-  const choices: Choices = { ...recorded, since: AGES, until: AGES };
+  const choices = useAnswer<Choices>("flow-choices", { seconds: session.live ? 10 : 0 }).value ?? {};
   const further = FURTHER.filter(({ name }) => name !== "node" || !session.namespaces || query.node);
   const active = further.filter(({ name }) => query[name]).length;
   const [open, setOpen] = useState(active > 0);
@@ -76,7 +73,7 @@ export function Filters({ query, session, change, children }: Props) {
   );
 }
 
-function Field(props: { filter: Filter; value: string; choices: string[]; change: (value: string) => void }) {
+export function Field(props: { filter: Filter; value: string; choices: string[]; change: (value: string) => void }) {
   const { filter, value, choices, change } = props;
   const { name, label, options, placeholder = "any" } = filter;
   // Half an address is an invalid filter, so the text applies when the typing pauses.

@@ -1,49 +1,50 @@
 // The table of flows. Each row has two lines, and a cell's tooltip has the text that does not fit.
-import { useRef } from "preact/hooks";
-import { Badge, clock, dateAndTime, VERDICT_TONES } from "./parts";
-import { href } from "./route";
-import type { Endpoint, Flow, Policy, Row } from "./types";
+import { useEffect, useRef, useState } from "preact/hooks";
+import { HANDSHAKES, identity, policyName, portText, shortName, traceLink } from "./flow-row";
+import { Badge, clock, date, toneOf } from "./parts";
+import { spanText } from "./period";
+import { href, type Query, search } from "./route";
+import type { Endpoint, Group, Policy, Row } from "./types";
 
-const TRACEABLE = ["tcp", "udp", "sctp", "icmp"];
-const HANDSHAKES = {
-  new: undefined,
-  unanswered: { label: "no answer", meaning: "The client repeated its SYN." },
-  midstream: {
-    label: "midstream",
-    meaning: "The connection was open before OVN tracked it. The ends may be exchanged.",
-  },
-};
+/** `sort` is the server's name of the column, after `-` if the first click sorts it in descending order. */
+const COLUMNS = [
+  { title: "Verdict", sort: "verdict", class: "verdict" },
+  { title: "Source", sort: "source" },
+  { title: "Destination", sort: "destination" },
+  { title: "Port", sort: "port", class: "port" },
+  { title: "Decided by", sort: "reason", class: "reason" },
+  { title: "Count", sort: "-count", class: "number count wide-only" },
+  { title: "Last seen", sort: "-last", class: "seen" },
+];
 
-/** `namespace` is left out of names, because the filter already shows it. */
-export function FlowTable({ rows, namespace }: { rows: Row[]; namespace: string }) {
-  const body = useRef<HTMLTableSectionElement>(null);
+export function FlowTable({ rows, query }: { rows: Row[]; query: Query }) {
+  const [isPointed, setPointed] = useState(false);
+  const shown = useSteadyOrder(rows, isPointed);
+  useEffect(() => setPointed(false), [search({ ...query, row: "" })]);
   const move = (event: KeyboardEvent) => {
-    const links = [...(body.current?.querySelectorAll("a") ?? [])];
-    const step = { ArrowDown: 1, ArrowUp: -1 }[event.key];
-    if (!step) return;
+    const link = event.target as HTMLElement;
+    const row = link.closest("tr");
+    const next = { ArrowDown: row?.nextElementSibling, ArrowUp: row?.previousElementSibling }[event.key];
+    if (next === undefined) return;
     event.preventDefault();
-    links[links.indexOf(event.target as HTMLAnchorElement) + step]?.focus();
+    (next?.querySelector<HTMLElement>(`a.${link.className}`) ?? next?.querySelector("a"))?.focus();
   };
   return (
     <div class="card scrolls">
       <table class="flows">
         <thead>
           <tr>
-            <th class="verdict">Verdict</th>
-            <th>Source</th>
-            <th>Destination</th>
-            <th class="port">Port</th>
-            <th class="reason">Decided by</th>
-            <th class="number count wide-only">Count</th>
-            <th class="seen">Last seen</th>
+            {COLUMNS.map((column) => (
+              <ColumnHeading column={column} query={query} />
+            ))}
             <th class="action">
               <span class="hidden">Trace</span>
             </th>
           </tr>
         </thead>
-        <tbody ref={body} onKeyDown={move}>
-          {rows.map((row) => (
-            <FlowRow key={identity(row)} row={row} namespace={namespace} />
+        <tbody onKeyDown={move} onMouseMove={() => setPointed(true)} onMouseLeave={() => setPointed(false)}>
+          {shown.map((row) => (
+            <FlowRow key={identity(row)} row={row} query={query} />
           ))}
         </tbody>
       </table>
@@ -51,20 +52,47 @@ export function FlowTable({ rows, namespace }: { rows: Row[]; namespace: string 
   );
 }
 
-function identity({ flow, first }: Row): string {
-  const { vpc, source, destination, direction, verdict } = flow;
-  return [first, vpc, source.address, destination.address, portText(flow), direction, verdict].join();
+/** While `holds` is true, rows keep their order, so that new flows do not move a row from under the pointer. */
+function useSteadyOrder(rows: Row[], holds: boolean): Row[] {
+  const places = useRef(new Map<string, number>());
+  const hasSameRows = rows.every((row) => places.current.has(identity(row)));
+  const placeOf = (row: Row) => places.current.get(identity(row)) ?? 0;
+  if (holds && hasSameRows) return rows.toSorted((a, b) => placeOf(a) - placeOf(b));
+  places.current = new Map(rows.map((row, at) => [identity(row), at]));
+  return rows;
 }
 
-function FlowRow({ row, namespace }: { row: Row; namespace: string }) {
-  const { flow } = row;
-  const link = traceLink(flow);
-  const handshake = HANDSHAKES[flow.handshake];
-  const isToday = new Date(flow.time).toDateString() === new Date().toDateString();
+function ColumnHeading({ column, query }: { column: (typeof COLUMNS)[number]; query: Query }) {
+  const current = query.sort || "verdict";
+  const name = column.sort.replace("-", "");
+  const direction = current === name ? "ascending" : current === `-${name}` ? "descending" : undefined;
+  const sort = direction ? (direction === "ascending" ? `-${name}` : name) : column.sort;
   return (
-    <tr class={link && "traceable"} onClick={() => link && getSelection()?.isCollapsed && (location.hash = link)}>
+    <th class={column.class} aria-sort={direction}>
+      <a href={href("flows", { ...query, sort })}>{column.title}</a>
+    </th>
+  );
+}
+
+/** The namespace of the filter is left out of names. */
+function FlowRow({ row, query }: { row: Row; query: Query }) {
+  const { flow, group } = row;
+  const { namespace = "" } = query;
+  const trace = traceLink(flow);
+  const details = href("flows", { ...query, row: identity(row) });
+  const handshake = HANDSHAKES[flow.handshake];
+  const isToday = date(flow.time) === date(Date.now());
+  const open = (event: MouseEvent) => {
+    if (!(event.target as HTMLElement).closest("a") && getSelection()?.isCollapsed) location.hash = details;
+  };
+  const end = (side: Group["side"]) =>
+    group?.side === side ? <Addresses group={group} /> : <End end={flow[side]} namespace={namespace} />;
+  return (
+    <tr class={query.row === identity(row) ? "selected" : undefined} onClick={open}>
       <td>
-        <Badge tone={VERDICT_TONES[flow.verdict]}>{flow.verdict}</Badge>
+        <a class="opens" href={details} title="Show the details">
+          <Badge tone={toneOf(flow.verdict)}>{flow.verdict}</Badge>
+        </a>
         {handshake ? (
           <small class="warning" title={handshake.meaning}>
             {handshake.label}
@@ -73,8 +101,8 @@ function FlowRow({ row, namespace }: { row: Row; namespace: string }) {
           <small>{flow.traffic === "application" ? flow.direction : flow.traffic}</small>
         )}
       </td>
-      <End end={flow.source} namespace={namespace} />
-      <End end={flow.destination} namespace={namespace} />
+      {end("source")}
+      {end("destination")}
       <td>
         <div class="address">{portText(flow)}</div>
         <small title={flow.vpc && `VPC ${flow.vpc}`}>{flow.vpc}</small>
@@ -83,12 +111,28 @@ function FlowRow({ row, namespace }: { row: Row; namespace: string }) {
       <td class="number wide-only" title={flow.verdict === "dropped" ? "packets" : "connection attempts"}>
         {flow.packets.toLocaleString("en")}
       </td>
-      <td title={`from ${dateAndTime(row.first)} to ${dateAndTime(flow.time)}`}>
-        <div>{isToday ? clock(flow.time) : new Date(flow.time).toLocaleDateString("en-CA")}</div>
-        <small>{flow.node}</small>
+      <td class="time" title={`from ${spanText(row.first, flow.time)}`}>
+        <div>{clock(flow.time)}</div>
+        <small>{isToday ? flow.node : date(flow.time)}</small>
       </td>
-      <td>{link && <a href={link}>Trace</a>}</td>
+      <td>
+        {trace && (
+          <a class="trace-link" href={trace}>
+            Trace
+          </a>
+        )}
+      </td>
     </tr>
+  );
+}
+
+function Addresses({ group: { count, busiest } }: { group: Group }) {
+  const addresses = busiest.map(({ address }) => address);
+  return (
+    <td>
+      <div>{count.toLocaleString("en")} outside addresses</div>
+      <small class="address">{addresses.join(", ")}</small>
+    </td>
   );
 }
 
@@ -152,34 +196,4 @@ function Reason({ row: { flow, egress }, namespace }: { row: Row; namespace: str
       <small>{isolated && flow.policies.length ? `no ${flow.direction} rule allows it` : departure}</small>
     </td>
   );
-}
-
-function policyName({ kind, namespace, name }: Policy, omitted: string): string {
-  return namespace ? shortName(`${namespace}/${name}`, omitted) : `${kind} ${name}`;
-}
-
-function shortName(key: string, omitted: string): string {
-  return key.startsWith(`${omitted}/`) ? key.slice(omitted.length + 1) : key;
-}
-
-function portText(flow: Flow): string {
-  return flow.destination.port ? `${flow.protocol}/${flow.destination.port}` : flow.protocol;
-}
-
-/** Returns "" if a trace cannot repeat the flow: a hairpin's source is the Service, and midstream ends are unsure. */
-function traceLink(flow: Flow): string {
-  const { source, destination } = flow;
-  const isHairpin = !source.pod && source.services.length > 0;
-  if (isHairpin || flow.handshake === "midstream" || !TRACEABLE.includes(flow.protocol)) return "";
-  const name = (end: Endpoint) => (end.pod ? `${end.namespace}/${end.pod}` : end.address);
-  return href("topology", {
-    from: name(source),
-    to: name(destination),
-    port: portText(flow),
-    vpc: source.pod ? "" : flow.vpc,
-    family: source.address.includes(":") ? "6" : "4",
-    "from-workload": source.pod && source.workload,
-    "to-workload": destination.pod && destination.workload,
-    recorded: flow.verdict,
-  });
 }

@@ -10,7 +10,8 @@ import type { Item, Trace } from "./types";
 const MOST_LISTED = 100;
 
 /** `focus` moves the keyboard focus into the panel whenever its value changes. */
-function Panel({ title, focus, children }: { title: string; focus?: string; children: ComponentChildren }) {
+export function Panel(props: { title: string; focus?: string; close?: string; children: ComponentChildren }) {
+  const { title, focus, close = href("topology"), children } = props;
   const heading = useRef<HTMLHeadingElement>(null);
   useEffect(() => {
     if (focus) heading.current?.focus({ preventScroll: true });
@@ -21,7 +22,7 @@ function Panel({ title, focus, children }: { title: string; focus?: string; chil
         <h2 ref={heading} tabIndex={-1}>
           {title}
         </h2>
-        <a class="close" data-close href={href("topology")} aria-label="Close the panel" title="Close (Esc)">
+        <a class="close" data-close href={close} aria-label="Close the panel" title="Close (Esc)">
           ×
         </a>
       </div>

@@ -2,23 +2,42 @@
 import { type ComponentChildren, createContext } from "preact";
 import { useContext, useState } from "preact/hooks";
 import type { Answer } from "./api";
-import { href } from "./route";
+import { href, type Query } from "./route";
 import type { Finding, Session, Verdict } from "./types";
 
 export type Tone = "good" | "warning" | "error" | "note";
 
 export const VERDICT_TONES: Record<Verdict, Tone> = { dropped: "error", "would-drop": "warning", allowed: "good" };
 
+/** A verdict of a later release has no tone of its own. */
+export function toneOf(verdict: Verdict): Tone {
+  return Object.hasOwn(VERDICT_TONES, verdict) ? VERDICT_TONES[verdict] : "note";
+}
+
 export function counted(count: number, noun: string): string {
   return `${count.toLocaleString("en")} ${noun}${count === 1 ? "" : "s"}`;
 }
 
-export function clock(time: string): string {
+export function clock(time: string | number): string {
   return new Date(time).toLocaleTimeString("en-GB");
 }
 
-export function dateAndTime(time: string): string {
-  return `${new Date(time).toLocaleDateString("en-CA")} ${clock(time)}`;
+export function date(time: string | number): string {
+  return new Date(time).toLocaleDateString("en-CA");
+}
+
+export function dateAndTime(time: string | number): string {
+  return `${date(time)} ${clock(time)}`;
+}
+
+/** Returns the filters that have a value as the options of a command. */
+export function optionsOf(filter: Query): string[] {
+  return Object.entries(filter).flatMap(([name, value]) => (value ? [`--${name}=${value}`] : []));
+}
+
+/** Returns whether new flows can arrive. */
+export function follows(session: Session): boolean {
+  return session.live && !session.exported;
 }
 
 /** Returns the option with which a command reads the same flows as the console. */

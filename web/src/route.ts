@@ -13,8 +13,12 @@ export function search(query: Query): string {
   return given.length ? `?${new URLSearchParams(given)}` : "";
 }
 
+const VIEWS_OF_RECORDS = ["flows", "what-if", "suggest"];
+/** The period that one of these views had last. Each link to one of them has it too. */
+let period: Query = {};
+
 export function href(view: string, query: Query = {}): string {
-  return `#/${view}${search(query)}`;
+  return `#/${view}${search(VIEWS_OF_RECORDS.includes(view) ? { ...period, ...query } : query)}`;
 }
 
 /** Changes the URL without a new entry in the history, as typing in a filter should. */
@@ -25,7 +29,9 @@ export function amend(view: string, query: Query): void {
 
 function current(): Route {
   const [, view = "", rest = ""] = /^#\/([^?]*)\??(.*)$/s.exec(location.hash) ?? [];
-  return { view: view || "overview", query: Object.fromEntries(new URLSearchParams(rest)) };
+  const query: Query = Object.fromEntries(new URLSearchParams(rest));
+  if (VIEWS_OF_RECORDS.includes(view)) period = { since: query.since, until: query.until };
+  return { view: view || "overview", query };
 }
 
 export function useRoute(): Route {

@@ -1,12 +1,15 @@
 // The service map: workloads with the ports at which they are reached, and an arrow for each pair and verdict.
 import { useState } from "preact/hooks";
 import { Diagrams } from "./diagram";
-import { VERDICT_TONES } from "./parts";
+import { toneOf } from "./parts";
 import { href } from "./route";
 import type { Edge } from "./types";
 import { Viewport } from "./viewport";
 
 const MOST_PORTS = 2;
+const THINNEST = 1;
+const THICKEST = 5;
+const SHORT_NUMBER = new Intl.NumberFormat("en", { notation: "compact" });
 
 /** Nearly every workload asks DNS, so those arrows hide the application's. A drop is always shown. */
 export function isDns(edge: Edge): boolean {
@@ -22,16 +25,23 @@ export function ServiceMap({ edges, namespace }: { edges: Edge[]; namespace: str
     const ports = portsText([...new Set(reached.flatMap((edge) => edge.ports))]);
     return { id, content: <Workload id={id} ports={ports} omitted={namespace} point={setPointed} /> };
   });
+  // Counts differ by orders of magnitude, and a square root keeps the small ones apart.
+  const most = Math.max(1, ...edges.map((edge) => edge.packets));
+  const widthOf = (packets: number) => THINNEST + (THICKEST - THINNEST) * Math.sqrt(packets / most);
   // A stable order keeps the layout still while the counts change.
   const arrows = edges
-    .map(({ source, target, verdict, ports }) => ({
+    .map(({ source, target, verdict, ports, packets }) => ({
       source,
       target,
-      label: verdict === "allowed" ? "" : `${verdict === "dropped" ? "×" : "dry run:"} ${portsText(ports)}`,
-      tone: VERDICT_TONES[verdict],
+      label:
+        verdict === "allowed"
+          ? ""
+          : `${verdict === "dropped" ? "×" : verdict === "would-drop" ? "dry run:" : verdict} ${portsText(ports)}`,
+      tone: toneOf(verdict),
+      volume: { width: widthOf(packets), text: SHORT_NUMBER.format(packets) },
       marked: pointed === source || pointed === target,
     }))
-    .sort((a, b) => `${a.source} ${a.target} ${a.tone}`.localeCompare(`${b.source} ${b.target} ${b.tone}`));
+    .sort((a, b) => `${a.source} ${a.target} ${a.label}`.localeCompare(`${b.source} ${b.target} ${b.label}`));
   return (
     <Viewport class="map" label="Service map; the table lists the same flows" smallestFit={0}>
       <Diagrams boxes={boxes} arrows={arrows} direction="LR" />

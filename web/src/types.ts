@@ -79,6 +79,8 @@ export interface Endpoint {
   pod: string;
   workload_kind: string;
   workload: string;
+  subnet: string;
+  labels: Record<string, string>;
   services: string[];
   eip: string;
 }
@@ -144,6 +146,20 @@ export interface Row {
   flow: Flow;
   first: string;
   egress: Policy[];
+  latest: { time: string; source_port: number; packets: number };
+  group: Group | null;
+}
+
+export interface Group {
+  side: "source" | "destination";
+  count: number;
+  busiest: { address: string; packets: number; last: string }[];
+}
+
+export interface Axis {
+  start: string | null;
+  step: number;
+  counts: Record<Verdict, number[]>;
 }
 
 /** The values that each filter offers. */
@@ -153,6 +169,7 @@ export interface Suggested extends Recorded {
   manifest: string;
   policies: string[];
   warnings: string[];
+  urgent: number;
 }
 
 export interface Table extends Recorded {
@@ -160,6 +177,7 @@ export interface Table extends Recorded {
   edges: Edge[];
   more_edges: number;
   counts: Record<Verdict, number>;
+  step: number;
   warnings: string[];
 }
 

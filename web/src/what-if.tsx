@@ -1,8 +1,9 @@
 // What-if: the connections that a pasted policy would open or close.
 import { useAnswer } from "./api";
 import { MissingNodes, period } from "./coverage";
-import { Badge, counted, exportOption, Heading, Notice, Progress, shell } from "./parts";
-import { href, type Query } from "./route";
+import { Badge, counted, exportOption, follows, Heading, Notice, optionsOf, Progress, shell } from "./parts";
+import { amend, href, type Query } from "./route";
+import { TimeAxis } from "./time-axis";
 import type { Change, Outcome, Session } from "./types";
 
 const EXAMPLE = `apiVersion: networking.k8s.io/v1
@@ -15,21 +16,33 @@ spec:
 `;
 
 export function WhatIfView({ query, session }: { query: Query; session: Session }) {
-  const { manifest, namespace = session.namespaces?.[0] ?? "default", run } = query;
+  const { manifest, namespace = session.namespaces?.[0] ?? "default", run, since, until } = query;
   // `run` differs for each submission, so that the same manifest is checked again.
-  const body = manifest && JSON.stringify({ manifest, namespace, delete: Boolean(query.delete), run });
+  const body = manifest && JSON.stringify({ manifest, namespace, delete: Boolean(query.delete), since, until, run });
   const answer = useAnswer<Outcome>(body ? "what-if" : null, { body });
   const submit = (event: SubmitEvent) => {
     event.preventDefault();
     const fields = Object.fromEntries(new FormData(event.currentTarget as HTMLFormElement)) as Query;
     location.hash = href("what-if", { ...fields, run: `${Number(run ?? 0) + 1}` });
   };
-  const options = ["-n", namespace, ...(query.delete ? ["--delete"] : []), ...exportOption(session)];
+  const options = [
+    "-n",
+    namespace,
+    ...(query.delete ? ["--delete"] : []),
+    ...optionsOf({ since, until }),
+    ...exportOption(session),
+  ];
   return (
     <div class="page">
       <Heading title="What-if" command={shell("kubectl", "ko", "policy", "diff", "policy.yaml", ...options)}>
         <span class="faint">Nothing is applied to the cluster.</span>
       </Heading>
+      <TimeAxis
+        query={query}
+        filter={{}}
+        live={follows(session)}
+        change={(period) => amend("what-if", { ...query, ...period })}
+      />
       <div class="columns editor">
         <form class="card" onSubmit={submit}>
           <label>

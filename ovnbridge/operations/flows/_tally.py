@@ -74,6 +74,8 @@ class Tally:
     """
 
     def __init__(self, apart: Callable[[Endpoint], bool] = lambda _: False, *, timed: bool = False) -> None:
+        self.days: set[int] = set()
+        """Two of the days on which the flows were, counted from 1970 in UTC."""
         self._timed = timed
         self._timed_flows = 0
         self.uncounted = 0
@@ -92,6 +94,8 @@ class Tally:
             return
         if flow.verdict not in VERDICTS or flow.direction not in ("ingress", "egress"):  # of a later release
             return
+        if len(self.days) < 2:
+            self.days.add(int(flow.time.timestamp() // 86400))
         flow_key = self._key(flow.source, flow.destination, flow)
         counts = self._counts.get(flow_key) or self._new_counts(flow)
         if counts is None:

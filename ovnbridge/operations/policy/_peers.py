@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from ovnbridge.compile.options import options
 from ovnbridge.engine.reader import Reader
@@ -16,6 +16,37 @@ from ovnbridge.operations.flows._tally import ANYWHERE, MOST_OUTSIDE, Seen
 from ovnbridge.operations.flows.flow import Endpoint
 from ovnbridge.operations.policy._published import Published
 from ovnbridge.operations.policy._selectors import Selector, Selectors, Workload, shared_labels, without_release
+from ovnbridge.operations.policy.cautions import Caution, Effect
+
+_MANY: Final = f"more than {MOST_OUTSIDE} outside peers"
+_HIDDEN_PEER: Final = Caution(
+    Effect.WIDER,
+    "SUBJECT allows all pods, because its peer is outside your namespaces: ask for its labels",
+    "several rules allow all pods, because their peers are outside your namespaces: ask for the labels for SUBJECT",
+)
+_INCOMPLETE: Final = Caution(
+    Effect.DROPS,
+    f"SUBJECT may lack addresses, because it has {_MANY}: check that the given CIDRs have them all",
+    f"several rules may lack addresses, because each has {_MANY}: check that the given CIDRs have all of SUBJECT",
+)
+_ALL_ADDRESSES: Final = Caution(
+    Effect.WIDER,
+    f"SUBJECT allows all outside addresses, because it has {_MANY}",
+    f"several rules allow all outside addresses, because each has {_MANY}: SUBJECT",
+)
+_JOIN_ADDRESS: Final = Caution(
+    Effect.NARROW, "SUBJECT: node ports of other nodes stay closed", "SUBJECT: node ports of other nodes stay closed"
+)
+_UNKNOWN_POD: Final = Caution(
+    Effect.NARROW,
+    "SUBJECT is in a subnet, but its pod is unknown: only the address is allowed",
+    "SUBJECT are in subnets, but their pods are unknown: only the addresses are allowed",
+)
+_RECORDED_ADDRESSES: Final = Caution(
+    Effect.NARROW,
+    "SUBJECT allows only the recorded outside addresses, and drops all others: widen it with --cidr",
+    "several rules allow only the recorded outside addresses, and drop all others: use --cidr to widen SUBJECT",
+)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -62,7 +93,7 @@ class Peers:
         context: Context,
         pods: Sequence[Pod],
         ends: Iterable[Endpoint],
-        warn: Callable[[str], None],
+        warn: Callable[[Caution, str], None],
     ) -> None:
         self.workloads: dict[Peer, set[str]] = {}
         """The workloads for which each selector was made."""
@@ -128,7 +159,7 @@ class Peers:
         if other.pod and self._context.sees(other.namespace):
             return [self.of_pod(other)]
         if other.pod:
-            self._warn(f"{rule} allows all pods, because its peer is outside your namespaces: ask for its labels")
+            self._warn(_HIDDEN_PEER, rule)
             return [Peer()]
         if other.address in ANYWHERE:
             return self._for_many(local, other, rule)
@@ -139,19 +170,19 @@ class Peers:
         entries = self.published(self.of_pod(local)) if direction == "ingress" else []
         entry = next((entry for entry in entries if entry.port in ("", seen.port)), None)
         if entry is not None and not self._is_in_overlay(local, other):
-            self._warn(f"{rule} allows all outside clients, because {self.publisher(entry)} publishes the port")
+            text = f"{rule} allows all outside clients, because {self.publisher(entry)} publishes the port"
+            self._warn(Caution(Effect.WIDER), text)
             self.opened.add((self.of_pod(local), seen.port))
             return self._anywhere(local)
-        self._warn(self._about_one_address(local, other, rule))
+        self._warn(*self._about_one_address(local, other, rule))
         return [Peer(cidr=f"{other.address}/{128 if ':' in other.address else 32}")]
 
     def _for_many(self, local: Endpoint, other: Endpoint, rule: str) -> list[Peer]:
         """The tally keeps only some addresses, so the user's CIDRs cannot be checked against the others."""
-        many = f"it has more than {MOST_OUTSIDE} outside peers"
         if any(address.family(cidr) == address.family(other.address) for cidr in self._context.cidrs):
-            self._warn(f"{rule} may lack addresses, because {many}: check that the given CIDRs have them all")
+            self._warn(_INCOMPLETE, rule)
             return []
-        self._warn(f"{rule} allows all outside addresses, because {many}")
+        self._warn(_ALL_ADDRESSES, rule)
         return self._anywhere(local)
 
     def _anywhere(self, local: Endpoint) -> list[Peer]:
@@ -176,10 +207,10 @@ class Peers:
             return False
         return address._valid_and_contains(subnet.spec.cidr_block, other.address)
 
-    def _about_one_address(self, local: Endpoint, other: Endpoint, rule: str) -> str:
+    def _about_one_address(self, local: Endpoint, other: Endpoint, rule: str) -> tuple[Caution, str]:
         if other.subnet == options(self._reader).node_switch:
             node = f"node {other.workload}" if self._context.sees("") else "a node"
-            return f"{other.address} is the join address of {node}: node ports of other nodes stay closed"
+            return _JOIN_ADDRESS, f"{other.address} is the join address of {node}"
         if other.subnet or self._is_in_overlay(local, other):
-            return f"{other.address} is in a subnet, but its pod is unknown: only the address is allowed"
-        return f"{rule} allows only the recorded outside addresses, and drops all others: widen it with --cidr"
+            return _UNKNOWN_POD, other.address
+        return _RECORDED_ADDRESSES, rule

@@ -14,6 +14,7 @@ from ovnbridge.operations.flows.flow import Endpoint
 from ovnbridge.operations.policy._peers import Context
 from ovnbridge.operations.policy._published import published_ports
 from ovnbridge.operations.policy._selectors import Selectors
+from ovnbridge.operations.policy.cautions import Effect
 from ovnbridge.operations.policy.suggest import Suggester
 from ovnbridge.operations.sources.files import InputError
 
@@ -37,14 +38,14 @@ class Suggestion:
 
     def policies(
         self, state: ControllerState, selectors: Selectors, cidrs: Sequence[str], *, dry_run: bool
-    ) -> tuple[list[dict[str, Any]], list[str]]:
-        """Return the policies and the warnings. Raises InputError."""
+    ) -> tuple[list[dict[str, Any]], dict[str, Effect]]:
+        """Return the policies and the warnings, in the order of their effects. Raises InputError."""
         published = tuple(published_ports(state, self._namespace))
         context = Context(selectors=selectors, published=published, cidrs=cidrs, sees=self._sees)
         suggester = Suggester(Reader(state.engine), self._namespace, dry_run=dry_run, context=context)
         midstream = list(self._unexplained())
         try:
-            return suggester.policies(self._connections), [*midstream, *suggester.warnings]
+            return suggester.policies(self._connections), dict.fromkeys(midstream, Effect.DROPS) | suggester.warnings
         except InputError as error:
             raise InputError("; ".join((str(error), *midstream))) from None
 

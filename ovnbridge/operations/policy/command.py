@@ -9,6 +9,7 @@ from __future__ import annotations
 import argparse
 from collections.abc import Callable, Coroutine, Iterable, Iterator, Sequence
 from datetime import datetime
+from functools import partial
 from pathlib import Path
 from typing import Any, TypeAlias
 
@@ -25,7 +26,7 @@ from ovnbridge.model.names import abridged
 from ovnbridge.operations.flows._tally import Tally
 from ovnbridge.operations.flows.command import add_agent_port
 from ovnbridge.operations.flows.connections import Seen
-from ovnbridge.operations.flows.text import is_today, name_of, time_text
+from ovnbridge.operations.flows.text import name_of, time_text
 from ovnbridge.operations.paths.reachability import Reach
 from ovnbridge.operations.policy import recent
 from ovnbridge.operations.policy._selectors import read_selectors
@@ -223,7 +224,7 @@ async def _suggest(values: argparse.Namespace, compiled: State) -> Result[Any]:
     return Result({"apiVersion": "v1", "kind": "List", "items": policies}, manifest)
 
 
-async def _recent_flows(values: argparse.Namespace, state: ControllerState) -> list[Seen]:
+async def _recent_flows(values: argparse.Namespace, state: ControllerState) -> Tally:
     """Return the recorded connections that `policy diff` checks. It also works without them, unless asked for some."""
     tally = Tally(apart=lambda end: state.world.get("Pod", f"{end.namespace}/{end.pod}") is not None)
     is_required = bool(values.flows or values.since or values.until)
@@ -238,7 +239,7 @@ async def _recent_flows(values: argparse.Namespace, state: ControllerState) -> l
         remark(f"flow records: {message}")
     if midstream := sum(seen.count for seen in tally.midstream()):
         remark(f"not checked: {midstream} connections that were open before the records began")
-    return tally.passed()
+    return tally
 
 
 def _replayed_verdicts(state: ControllerState, connections: Sequence[Seen]) -> list[bool | None]:
@@ -256,8 +257,9 @@ def _with_cut(changed: Iterable[Changed], cut: Iterable[Seen]) -> list[Changed]:
     return [by_connection[key] for key in sorted(by_connection)]
 
 
-def _diff(values: argparse.Namespace, state: ControllerState, connections: Sequence[Seen] = ()) -> Result[Any]:
+def _diff(values: argparse.Namespace, state: ControllerState, tally: Tally) -> Result[Any]:
     """Apply the manifest to the offline state, and return the connections whose verdict changes."""
+    connections = tally.passed()
     before = _check_pairs_or_explain(values, state)
     allowed_before = _replayed_verdicts(state, connections)
     kinds = {kind.resource.kind: kind for kind in FEATURES.kinds}
@@ -282,7 +284,7 @@ def _diff(values: argparse.Namespace, state: ControllerState, connections: Seque
         reasons = "workloads that are gone, of other protocols, or of very many outside addresses"
         remark(f"not checked: {unknown} recent connections of {reasons}")
     changed = _with_cut(changed, (seen for seen, was, now in verdicts if was and now is False))
-    return Result(changed, _change_lines, NEGATIVE if changed else 0)
+    return Result(changed, partial(_change_lines, dated=len(tally.days) > 1), NEGATIVE if changed else 0)
 
 
 def _applicable(objects: Iterable[Json], state: ControllerState, namespace: str) -> Iterator[Json]:
@@ -302,14 +304,13 @@ def _applicable(objects: Iterable[Json], state: ControllerState, namespace: str)
             remark(f"ignored: {manifests.kind_text(document)} {name}: ovnbridge does not read this kind")
 
 
-def _change_lines(changed: Sequence[Changed]) -> list[str]:
+def _change_lines(changed: Sequence[Changed], *, dated: bool) -> list[str]:
     lines = [
         f"{'opens ' if change.opens else 'closes'} {change.source} → {change.target} {change.port}"
         for change in changed
     ]
     if cut := [(change, change.last_seen) for change in changed if change.last_seen is not None]:
         lines += ["", "recent flows that it would cut:"]
-        dated = not all(is_today(last) for _, last in cut)
         for change, last in cut:
             count = f"{change.seen} connections, the last" if change.seen > 1 else "1 connection"
             lines.append(

@@ -25,12 +25,18 @@ from ovnbridge.operations.flows.flow import Endpoint
 from ovnbridge.operations.flows.text import name_of
 from ovnbridge.operations.policy._exempt import is_exempt
 from ovnbridge.operations.policy._peers import Context, Peer, Peers
+from ovnbridge.operations.policy.cautions import Caution, Cautions, Effect
 from ovnbridge.operations.sources.files import InputError
 
 Json: TypeAlias = dict[str, Any]
 _PREFIX: Final = "suggested-"
 _DENY: Final = "default-deny"
 _PROTOCOLS: Final = ("tcp", "udp", "sctp")
+_OTHER_PROTOCOL: Final = Caution(
+    Effect.DROPS,
+    "flows of protocol SUBJECT will be dropped: rules have ports only for TCP, UDP and SCTP",
+    "flows of the protocols SUBJECT will be dropped: rules have ports only for TCP, UDP and SCTP",
+)
 _Rules: TypeAlias = dict[Peer, set[tuple[str, int]]]
 """The protocols and ports of each peer."""
 
@@ -41,7 +47,8 @@ class Suggester:
     def __init__(
         self, reader: Reader, namespace: str, *, dry_run: bool = False, context: Context | None = None
     ) -> None:
-        self.warnings: dict[str, None] = {}
+        self.warnings: dict[str, Effect] = {}
+        self._cautions = Cautions()
         self._reader = reader
         self._namespace = namespace
         self._dry_run = dry_run
@@ -55,7 +62,7 @@ class Suggester:
         """Return the policies. Raises InputError if there is nothing to allow, or a pod cannot be selected."""
         needed = list(filter(self._needs_rule, connections))
         ends = (end for seen in needed for end in (seen.source, seen.destination) if end.pod)
-        peers = Peers(self._reader, self._context, self._pods, ends, self._warn)
+        peers = Peers(self._reader, self._context, self._pods, ends, self._cautions.add)
         for seen in needed:
             if seen.source.namespace == self._namespace:
                 self._allow(peers, "egress", seen.source, seen)
@@ -64,16 +71,18 @@ class Suggester:
         if not self._rules:
             raise InputError(f"no connection of namespace {self._namespace} was recorded: use the application first")
         names = self._policy_names(peers)
-        for warnings in (
-            self._unrecorded_warnings(),
-            self._guessed_warnings(peers),
-            self._too_wide_warnings(peers),
-            self._silent_warnings(),
-            self._closed_port_warnings(peers),
-            self._unused_cidr_warnings(peers),
-            self._other_policy_warnings({_DENY, *names.values()}),
+        for effect, texts in (
+            (Effect.DROPS, self._unrecorded_warnings()),
+            (Effect.DROPS, self._silent_warnings()),
+            (Effect.DROPS, self._closed_port_warnings(peers)),
+            (Effect.WIDER, self._too_wide_warnings(peers)),
+            (Effect.WIDER, self._other_policy_warnings({_DENY, *names.values()})),
+            (Effect.NARROW, self._guessed_warnings(peers)),
+            (Effect.NONE, self._unused_cidr_warnings(peers)),
         ):
-            self.warnings.update(dict.fromkeys(warnings))
+            for text in texts:
+                self._cautions.add(Caution(effect), text)
+        self.warnings = self._cautions.ordered()
         allowing = [self._policy(name, subject, self._rules[subject]) for subject, name in names.items()]
         # kubectl applies them in this order, so the namespace is isolated only when the other policies exist.
         by_name = sorted(allowing, key=lambda policy: policy["metadata"]["name"])
@@ -88,11 +97,8 @@ class Suggester:
             return False
         if seen.protocol in _PROTOCOLS and seen.destination.port:
             return True
-        self._warn(f"flows of protocol {seen.protocol} will be dropped: rules have ports only for TCP, UDP and SCTP")
+        self._cautions.add(_OTHER_PROTOCOL, seen.protocol)
         return False
-
-    def _warn(self, text: str) -> None:
-        self.warnings[text] = None
 
     def _allow(self, peers: Peers, direction: str, end: Endpoint, seen: Seen) -> None:
         subject = peers.of_pod(end)
