@@ -17,6 +17,7 @@ EPOCH: Final = int(os.environ.get("SOURCE_DATE_EPOCH", "0"))
 """The latest modification time of any file in the image, which makes builds reproducible."""
 LAYER: Final = "application/vnd.oci.image.layer.v1.tar+gzip"
 PATH: Final = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
+DOCKER_MANIFEST: Final = "manifest.json"
 LAUNCHER: Final = "kube-ovn/setpriv"
 """A copy of setpriv with file capabilities, for `kube-ovn/common.sh`."""
 _PERMITTED: Final = {"net_bind_service": 10, "net_admin": 12, "net_raw": 13, "sys_module": 16, "sys_nice": 23}
@@ -100,7 +101,7 @@ def write_archive(archive: Path, layers: Sequence[Layer], names: Sequence[str], 
             "config": {"Env": [PATH], "WorkingDir": "/"},
             "rootfs": {"type": "layers", "diff_ids": [f"sha256:{layer.content}" for layer in layers]},
         }
-        manifest = {
+        manifest: dict[str, Any] = {
             "schemaVersion": 2,
             "mediaType": "application/vnd.oci.image.manifest.v1+json",
             "config": blob(configuration, "application/vnd.oci.image.config.v1+json"),
@@ -109,10 +110,13 @@ def write_archive(archive: Path, layers: Sequence[Layer], names: Sequence[str], 
                 for layer in layers
             ],
         }
-        described = {**blob(manifest, manifest["mediaType"]), "platform": platform}  # type: ignore[arg-type]
+        described = {**blob(manifest, manifest["mediaType"]), "platform": platform}
         named = [
             {**described, "annotations": {"io.containerd.image.name": name, "org.opencontainers.image.ref.name": name}}
             for name in names
         ]
         add("index.json", json.dumps({"schemaVersion": 2, "manifests": named}).encode())
+        # Trivy opens an archive only by Docker's list of images.
+        paths = [f"blobs/{one['digest'].replace(':', '/')}" for one in (manifest["config"], *manifest["layers"])]
+        add(DOCKER_MANIFEST, json.dumps([{"Config": paths[0], "RepoTags": list(names), "Layers": paths[1:]}]).encode())
         add("oci-layout", b'{"imageLayoutVersion": "1.0.0"}')

@@ -21,6 +21,7 @@ from typing import Final, NamedTuple
 
 import sbom
 import yaml
+from oci import DOCKER_MANIFEST
 
 import build
 
@@ -92,7 +93,7 @@ def merge_archives(archives: Sequence[Path], layout: Path, tag: str) -> dict[str
     """Copy the images of OCI archives into a layout, under one index. Returns the descriptor of that index."""
     manifests = []
     for archive in archives:
-        subprocess.run(["tar", "-xf", archive, "-C", layout], check=True)
+        subprocess.run(["tar", "-xf", archive, "-C", layout, f"--exclude={DOCKER_MANIFEST}"], check=True)
         (manifest,) = json.loads((layout / "index.json").read_text())["manifests"]
         del manifest["annotations"]  # they hold the image's local name
         manifests.append(manifest)

@@ -6,7 +6,6 @@ import importlib
 import json
 import re
 import subprocess
-import tarfile
 
 import pytest
 from packaging.requirements import Requirement
@@ -21,11 +20,9 @@ ARCHIVE = ROOT / "build/image/ovnbridge-amd64.tar"
 OFFLINE = ("--quiet", "--offline-scan", "--skip-version-check", "--disable-telemetry", "--cache-backend=memory")
 
 
-def image(tmp_path, _monkeypatch):
+def image(*_):
     assert ARCHIVE.exists(), "run `make image`"
-    with tarfile.open(ARCHIVE) as archive:
-        archive.extractall(tmp_path / "layout", filter="data")
-    return "image", f"--input={tmp_path / 'layout'}"
+    return "image", f"--input={ARCHIVE}"
 
 
 def bill_of_materials(tmp_path, monkeypatch):
@@ -65,7 +62,9 @@ def test_trivy_finds_everything(target, tmp_path, monkeypatch):
 
     release = (WORK / "debian/etc/debian_version").read_text().strip()
     assert (report["Metadata"]["OS"]["Family"], report["Metadata"]["OS"]["Name"]) == ("debian", release)
-    of_debian = {(it["Name"], debian_version(it), it["SrcName"], debian_version(it, "Src")) for it in packages("debian")}
+    of_debian = {
+        (it["Name"], debian_version(it), it["SrcName"], debian_version(it, "Src")) for it in packages("debian")
+    }
     assert of_debian == downloaded_packages()
     assert {"openssl", "glibc", "frr", "ovn"} <= {source for _, _, source, _ in of_debian}
     of_python = {(canonicalize_name(entry["Name"]), entry["Version"]) for entry in packages("python-pkg")}
