@@ -78,8 +78,11 @@ def _write(path: Path, records: int) -> None:
             pairs = ((caller, (caller + step) % _WORKLOADS) for caller in range(_WORKLOADS) for step in range(1, 10))
             inside = b"".join(_line(_pod(caller, hour), target, hour) for caller, target in pairs)
             outside = [_line(Endpoint(address=_PLACEHOLDER), 0, hour, verdict) for verdict in _VERDICTS]
-            for _ in range(-(-records // (_HOURS * 10 * _WORKLOADS))):
-                pipe.write(inside)
+            rounds = -(-records // (_HOURS * 10 * _WORKLOADS))
+            for number in range(rounds):
+                # The commands count equal lines once, so each round has a time of its own.
+                minutes_and_seconds = b':%02d:%02dZ"' % divmod(3600 * number // rounds, 60)
+                pipe.write(inside.replace(b':00:00Z"', minutes_and_seconds))
                 for line in outside * (_WORKLOADS // 2):
                     pipe.write(line.replace(_PLACEHOLDER.encode(), text_of(next(clients), 4).encode()))
 

@@ -11,7 +11,7 @@ Envelopes can be nested, as when a collector reads a container's log.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import replace
 from typing import Any, Final, TypeAlias
 
@@ -26,6 +26,7 @@ _OPEN_FIELDS: Final = {"verdict": "dropped", "direction": "ingress", "traffic": 
 """The fields to which a later release can add values, each with a value that this release knows."""
 _WORD: Final = re.compile(r"[\w-]{1,32}", re.ASCII)
 _FLOW: Final = msgspec.json.Decoder(Flow)
+_PLAIN_FLOW: Final = b'{"time":'
 _CONTAINER_LOG: Final = re.compile(rb"\d{4}-\S+ (?P<stream>stdout|stderr) (?P<tag>[PF])\S* ")
 _OBJECT_START: Final = re.compile(rb'\{\s*"')
 _MOST_ENVELOPES: Final = 4
@@ -57,15 +58,19 @@ class Unwrapper:
     def __init__(self) -> None:
         self._parts: dict[bytes, bytes] = {}
 
-    def entries(self, line: bytes) -> Iterator[Entry]:
-        """Yield what a line contains. A blank line yields nothing."""
+    def entries(self, line: bytes) -> Iterable[Entry]:
+        """Return what a line contains. A blank line has nothing."""
+        if line.startswith(_PLAIN_FLOW) and len(line) <= _LONGEST_ENTRY:
+            try:
+                return (_FLOW.decode(line),)  # the usual case, without the search for envelopes
+            except (ValueError, RecursionError):
+                pass
         if prefix := _CONTAINER_LOG.match(line):
             line = self._parts.pop(prefix["stream"], b"") + line[prefix.end() :]
             if prefix["tag"] == b"P" and len(line) < _LONGEST_ENTRY:
                 self._parts[prefix["stream"]] = line
-                return
-        if line and not line.isspace():
-            yield from _of_text(line, _MOST_ENVELOPES)
+                return ()
+        return _of_text(line, _MOST_ENVELOPES) if line and not line.isspace() else ()
 
     def rest(self) -> Iterator[Entry]:
         """Yield what the lines contain whose last part is missing."""
@@ -144,13 +149,13 @@ def _of_value(value: Any, envelopes: int) -> Iterator[Entry]:
 
 
 def _converted(fields: dict[str, Any]) -> Entry:
-    """Return a flow with the values that it has, also if a later release has added them."""
+    """Return a flow with the values that it has, also those of a later release. A number can be a float or text."""
     try:
         if "verdict" not in fields:
-            return msgspec.convert(fields, Coverage)
+            return msgspec.convert(fields, Coverage, strict=False)
         words: dict[str, Any] = {name: fields[name] for name in _OPEN_FIELDS if _is_word(fields.get(name))}
         known = fields | {name: _OPEN_FIELDS[name] for name in words}
-        return replace(msgspec.convert(known, Flow), **words)
+        return replace(msgspec.convert(known, Flow, strict=False), **words)
     except msgspec.ValidationError as error:
         return str(error)
 

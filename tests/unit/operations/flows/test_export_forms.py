@@ -66,6 +66,8 @@ FORMS = {
     "logcli": each(lambda line: f'{TIME} {{app="kube-ovn-cni"}} {line}'),
     "Loki": each(lambda line: json.dumps({"labels": {"app": "kube-ovn-cni"}, "line": line, "timestamp": TIME})),
     "Fluent Bit": each(lambda line: f"kube.cni: [1767258136.1, {json.dumps({'log': f'{TIME} stdout F {line}'})}]"),
+    "numbers as floats": each(lambda line: json.dumps(json.loads(line, parse_int=float))),
+    "numbers as text": each(lambda line: json.dumps(json.loads(line, parse_int=str))),
     "an array": f"[{','.join(LINES)}]".encode(),
     "OTLP": request(*({"stringValue": line} for line in LINES)).encode(),
     "OTLP of a container log": each(lambda line: request({"stringValue": f"{TIME} stdout F {line}"})),
