@@ -12,6 +12,8 @@ from ovnbridge.operations.flows.flow import VERDICTS, FlowFilter, NodeRecords
 from ovnbridge.operations.flows.timeline import FIRST_STEP, Timeline, longer_step
 
 MOST_BARS: Final = 200
+_LEAST_BARS: Final = 40
+"""The axis of a cluster that has just begun to record starts earlier, so that its bars stay narrow."""
 
 
 class Axis(msgspec.Struct, frozen=True, kw_only=True):
@@ -30,8 +32,9 @@ def axis_of(timelines: Sequence[tuple[str, Timeline]], nodes: Iterable[NodeRecor
             times += (span.first, span.last)
     if not times:
         return Axis()
-    first = max(min(times), wanted.since.timestamp()) if wanted.since else min(times)
     last = min(max(times), wanted.until.timestamp()) if wanted.until else max(times)
+    earliest = min(*times, max(times) - _LEAST_BARS * FIRST_STEP)
+    first = max(earliest, wanted.since.timestamp()) if wanted.since else earliest
     if last < first:
         return Axis()
     step = max((timeline.step for _, timeline in timelines), default=FIRST_STEP)  # a cell must lie within one bar

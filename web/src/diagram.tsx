@@ -35,7 +35,7 @@ interface Placed {
 const CHARACTER_WIDTH = 6.8;
 const VOLUME_CHARACTERS = 3;
 const TIP_LENGTH = 9;
-const SPACING = { TB: { nodesep: 24, edgesep: 18, ranksep: 56 }, LR: { nodesep: 20, edgesep: 14, ranksep: 64 } };
+const SPACING = { TB: { nodesep: 24, edgesep: 18, ranksep: 56 }, LR: { nodesep: 12, edgesep: 10, ranksep: 64 } };
 
 /** Shows each connected group of boxes by itself, so that unconnected ones wrap like words. */
 export function Diagrams({ boxes, arrows, direction }: { boxes: Box[]; arrows: Arrow[]; direction: "TB" | "LR" }) {
@@ -113,11 +113,7 @@ function Texts({ arrow, label, count }: { arrow: Arrow; label: Point; count: Poi
     <g class={`arrow ${arrow.tone ?? ""} ${arrow.marked ? "marked" : ""}`}>
       <text x={place.x} y={place.y}>
         {arrow.label}
-        {arrow.volume && (
-          <tspan class="volume" dx={arrow.label ? 5 : 0}>
-            {arrow.volume.text}
-          </tspan>
-        )}
+        {arrow.volume && <tspan class="volume">{arrow.label ? ` · ${arrow.volume.text}` : arrow.volume.text}</tspan>}
       </text>
     </g>
   );

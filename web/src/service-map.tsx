@@ -9,6 +9,7 @@ import { Viewport } from "./viewport";
 const MOST_PORTS = 2;
 const THINNEST = 1;
 const THICKEST = 5;
+const LEAST_FOR_THICKEST = 100;
 const SHORT_NUMBER = new Intl.NumberFormat("en", { notation: "compact" });
 
 /** Nearly every workload asks DNS, so those arrows hide the application's. A drop is always shown. */
@@ -26,7 +27,7 @@ export function ServiceMap({ edges, namespace }: { edges: Edge[]; namespace: str
     return { id, content: <Workload id={id} ports={ports} omitted={namespace} point={setPointed} /> };
   });
   // Counts differ by orders of magnitude, and a square root keeps the small ones apart.
-  const most = Math.max(1, ...edges.map((edge) => edge.packets));
+  const most = Math.max(LEAST_FOR_THICKEST, ...edges.map((edge) => edge.packets));
   const widthOf = (packets: number) => THINNEST + (THICKEST - THINNEST) * Math.sqrt(packets / most);
   // A stable order keeps the layout still while the counts change.
   const arrows = edges
