@@ -21,6 +21,7 @@ from typing import Final, NamedTuple
 
 import sbom
 import yaml
+from oci import DOCKER_MANIFEST
 
 import build
 
@@ -81,6 +82,7 @@ def build_image(release: Release, variant: str, layout: Path, files: Path) -> di
     archives = []
     for architecture in build.PROCESSORS:
         subprocess.run([sys.executable, SOURCE / "image/build.py", "--arch", architecture, *options], check=True)
+        require_tested_ovn(architecture + suffix, build.ovn_version(IMAGES / f"{architecture}{suffix}"))
         archives.append(IMAGES / f"ovnbridge-{architecture}{suffix}.tar")
         materials = sbom.describe_image(IMAGES / f"{architecture}{suffix}", f"{release.namespace}/ovnbridge", tag)
         (files / f"ovnbridge-{tag}-{architecture}.cdx.json").write_text(json.dumps(materials, indent=2) + "\n")
@@ -91,7 +93,7 @@ def merge_archives(archives: Sequence[Path], layout: Path, tag: str) -> dict[str
     """Copy the images of OCI archives into a layout, under one index. Returns the descriptor of that index."""
     manifests = []
     for archive in archives:
-        subprocess.run(["tar", "-xf", archive, "-C", layout], check=True)
+        subprocess.run(["tar", "-xf", archive, "-C", layout, f"--exclude={DOCKER_MANIFEST}"], check=True)
         (manifest,) = json.loads((layout / "index.json").read_text())["manifests"]
         del manifest["annotations"]  # they hold the image's local name
         manifests.append(manifest)
@@ -104,6 +106,16 @@ def merge_archives(archives: Sequence[Path], layout: Path, tag: str) -> dict[str
         "size": len(index),
         "annotations": {"org.opencontainers.image.ref.name": tag},
     }
+
+
+def require_tested_ovn(image: str, version: str) -> None:
+    """Raise ReleaseError unless an image's OVN is of the series with which the tests run."""
+    series = build.tested_series()
+    if not version.startswith(f"{series}."):
+        raise ReleaseError(
+            f"The image {image} has OVN {version}, but the tests use {series}. Try again when Debian has {series}, or "
+            "run `make test-full` with the new series and then set tested_series in image/choose-packages."
+        )
 
 
 def require_one_ovn(versions: Mapping[str, str]) -> None:
