@@ -6,6 +6,7 @@ while the rest of the program loads.
 
 from __future__ import annotations
 
+import io
 import os
 import signal
 import sys
@@ -20,6 +21,8 @@ def run(load: Callable[[], Callable[[], int]]) -> int:
     handled = signal.getsignal(signal.SIGINT) is signal.default_int_handler  # a shell's background jobs ignore SIGINT
     if handled:
         signal.signal(signal.SIGINT, signal.SIG_DFL)
+    if isinstance(sys.stdout, io.TextIOWrapper) and sys.stdout.errors in ("strict", "surrogateescape"):
+        sys.stdout.reconfigure(errors="backslashreplace")  # The locale's encoding may lack a character, such as →.
     command = load()
     if handled:
         signal.signal(signal.SIGINT, signal.default_int_handler)

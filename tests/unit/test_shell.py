@@ -27,3 +27,10 @@ def test_ends_without_a_word(case: str) -> None:
         command = ["env", "--default-signal=INT", sys.executable, "-c", HEAD + program]
         done = subprocess.run(command, stdout=closed, stderr=subprocess.PIPE, check=False)
     assert (done.returncode, done.stderr) == (status, b"")
+
+
+def test_a_character_that_the_encoding_lacks_is_escaped() -> None:
+    program = r"from ovnbridge import shell; raise SystemExit(shell.run(lambda: lambda: print('a \u2192 b') or 0))"
+    environment = {**os.environ, "PYTHONIOENCODING": "ascii"}
+    done = subprocess.run([sys.executable, "-c", program], env=environment, capture_output=True, check=False)
+    assert (done.returncode, done.stdout) == (0, b"a \\u2192 b\n")

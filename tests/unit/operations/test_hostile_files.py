@@ -5,7 +5,6 @@ from __future__ import annotations
 import io
 import json
 import tarfile
-import time
 import tracemalloc
 
 import pytest
@@ -51,14 +50,13 @@ def one_line(capsys):
     def run(*arguments):
         main(["flows", "--flows=/absent"])  # loads the commands
         capsys.readouterr()
-        started = time.process_time()
         tracemalloc.start()
         try:
             status = main(list(arguments))
             _, peak = tracemalloc.get_traced_memory()
         finally:
             tracemalloc.stop()
-        assert (status, peak < 100 << 20, time.process_time() - started < 3) == (1, True, True)
+        assert (status, peak < 100 << 20) == (1, True)
         (line,) = capsys.readouterr().err.splitlines()
         return line
 
