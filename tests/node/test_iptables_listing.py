@@ -20,7 +20,7 @@ from ovnbridge.model.nat_gateway import DNAT, FIP, SNAT, Binding, Plan, Translat
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 
-CLIENT = Path(__file__).parents[2] / "image/files/kube-ovn/nat-gateway-rules"
+CLIENT = Path(__file__).parents[2] / "image/files/usr/local/libexec/nat-gateway-rules"
 INTERFACES = Interfaces("eth0", "net1")
 RULES = (
     Translation(SNAT, V4.eip, "0.0.0.0/0"),

@@ -35,8 +35,6 @@ _PLACEMENT: Final = "ovnbridge.io/placement"
 _NODE_LOSS: Final = ("node.kubernetes.io/not-ready", "node.kubernetes.io/unreachable")
 _EVICTION_SECONDS: Final = 10
 _REQUIRED: Final = "requiredDuringSchedulingIgnoredDuringExecution"
-_LISTS_RULES: Final = {"name": "OVNBRIDGE_NAT_GATEWAY", "value": "true"}
-"""Makes the image's `iptables-save` ask the node agent (`_gateway/nat/iptables_listing.py`)."""
 
 
 def previous_plan(gateway: VpcNatGateway) -> Plan | None:
@@ -245,7 +243,6 @@ def _runtime_container(reader: Reader, gateway_setup: Setup) -> dict[str, Any]:
         "name": "vpc-nat-gw",
         "image": options(reader).image,
         "command": ["ovnbridge", "--role=nat-gateway"],
-        "env": [_LISTS_RULES],
         "resources": {"requests": {"cpu": "50m", "memory": "64Mi"}},
         "securityContext": {
             "runAsUser": 0,
@@ -262,7 +259,6 @@ def _idle_container(reader: Reader) -> dict[str, Any]:
         "name": "vpc-nat-gw",
         "image": _nat_config.setting(reader, _nat_config.SETTINGS, "image").strip() or options(reader).image,
         "command": ["sleep", "infinity"],
-        "env": [_LISTS_RULES],
         "resources": {"requests": {"cpu": "1m", "memory": "8Mi"}},
         "securityContext": {
             "runAsNonRoot": True,

@@ -404,11 +404,11 @@ def test_counts_of_excluded_addresses(taken: bool) -> None:
 
 
 def test_counts_of_a_dual_stack_subnet() -> None:
-    """The same number of users for both families, even if some have an address of only one."""
+    """A pod with an address of one family counts only for that family."""
     cluster = ready(pod("b/one", "n-1", ip_family="ipv4"), pod("b/two", "n-1"))
     found = cluster.get("Subnet", "s2")["status"]
-    assert (found["v4usingIPs"], found["v6usingIPs"]) == (2, 2)
-    assert (found["v4availableIPs"], found["v6availableIPs"]) == (254 - 1 - 2, 2**16 - 2 - 1 - 2)
+    assert (found["v4usingIPs"], found["v6usingIPs"]) == (2, 1)
+    assert (found["v4availableIPs"], found["v6availableIPs"]) == (254 - 1 - 2, 2**16 - 2 - 1 - 1)
     assert found["v6usingIPrange"] == "fd22::2"
 
 
