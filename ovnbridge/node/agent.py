@@ -105,6 +105,8 @@ class Agent:
         self._options = options
         self._metrics = metrics
         self._node = {"node_name": cluster.node_name}
+        for kind in _WAITS:  # A series must exist before the first wait, or `rate` misses that one.
+            self._add_wait(kind, 0)
         self.switch = switch
         self.kernel = Kernel()
         self.reporter = reporter
@@ -294,9 +296,12 @@ class Agent:
         others = install.install_standard_plugins(directory)
         log.info("cni plug-in installed", directory=str(directory), written=written, others=others)
 
+    def _add_wait(self, kind: str, seconds: float) -> None:
+        self._metrics.count(_WAITS[kind], f"Seconds that CNI requests waited for: {kind}", self._node, by=seconds)
+
     def _count_wait(self, kind: str, seconds: float) -> None:
-        if name := _WAITS.get(kind):
-            self._metrics.count(name, f"Seconds that CNI requests waited for: {kind}", self._node, by=seconds)
+        if kind in _WAITS:
+            self._add_wait(kind, seconds)
         if phase := _PHASES.get(kind):
             doc = "Duration of each phase of a CNI ADD"
             phase_labels = {**self._node, "phase": phase}

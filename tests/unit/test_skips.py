@@ -42,7 +42,7 @@ def test_only_a_listed_skip_passes_in_ci(tmp_path, switch, status, summary):
     (folder / "test_shim_binary.py").write_text(TESTS)
     (folder / "test_module.py").write_text("import pytest\npytest.importorskip('absent')\n")
     command = [Path(sys.executable).with_name("pytest"), "-q", "--continue-on-collection-errors"]
-    environment = os.environ | {SWITCH: switch, "PYTHONPATH": str(ROOT)}
+    environment = os.environ | {SWITCH: switch, "PYTHONPATH": str(ROOT), "PYTEST_ADDOPTS": ""}
     done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False)
     assert (done.returncode, done.stdout.splitlines()[-1].partition(" in ")[0]) == (status, summary), done.stdout
 
