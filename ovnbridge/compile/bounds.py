@@ -10,6 +10,7 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from ovnbridge.engine.items import Fault, annotation_fault
+from ovnbridge.model import dhcp_options
 from ovnbridge.model.crd.codec import UNREPRESENTABLE
 from ovnbridge.model.names import LONGEST_NAME, annotation
 
@@ -20,6 +21,7 @@ MOST_NAMES: Final = 32
 LONGEST_OPTIONS: Final = 2048
 """Maximum length of a port's DHCP options, in characters."""
 _LISTS: Final = ("security_groups", "aaps", "port_vips")
+_DHCP_VERSIONS: Final = {"dhcp-v4-options": 4, "dhcp-v6-options": 6}
 
 
 def listed(text: str) -> tuple[str, ...]:
@@ -44,14 +46,23 @@ def _annotation_problem(suffix: str, text: str) -> str | None:
     """Return the end of the error message for an annotation, which follows its name."""
     if UNREPRESENTABLE in text:
         return " contains a character that cannot be represented"
+    if suffix in _DHCP_VERSIONS:
+        return _dhcp_problem(_DHCP_VERSIONS[suffix], text)
     if suffix not in _LISTS:
-        if suffix.startswith("dhcp") and len(text) > LONGEST_OPTIONS:
-            return f" is longer than {LONGEST_OPTIONS} characters"
         return None
     if text.count(",") >= MOST_NAMES:
         return f" has {text.count(',') + 1} entries, and at most {MOST_NAMES} are allowed"
     for entry in text.split(","):
         if problem := _name_problem(entry.strip()):
+            return f": {problem}"
+    return None
+
+
+def _dhcp_problem(version: int, text: str) -> str | None:
+    if len(text) > LONGEST_OPTIONS:
+        return f" is longer than {LONGEST_OPTIONS} characters"
+    for name, value in dhcp_options.parsed(text).items():
+        if problem := dhcp_options.problem(version, name, value):
             return f": {problem}"
     return None
 

@@ -15,8 +15,9 @@ from ovnbridge.compile.subnets.view import SubnetView
 from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.feature import Fact
 from ovnbridge.engine.items import Row
-from ovnbridge.model import address
+from ovnbridge.model import address, dhcp_options
 from ovnbridge.model.crd.subnet import SubnetSpec
+from ovnbridge.model.dhcp_options import parsed as parsed
 from ovnbridge.model.ovn import Key, Ref
 
 TABLE: Final = "DHCP_Options"
@@ -25,35 +26,6 @@ SERVER_MAC: Final = "DHCPServerMac"
 _SUFFIXES: Final = {4: "dhcp-v4-options", 6: "dhcp-v6-options"}
 _OVERHEAD: Final = {"vxlan": 50, "stt": 72}
 """Tunnel overhead in bytes. It is 100 for the other network types, geneve and vlan."""
-
-
-def parsed(text: str) -> dict[str, str]:
-    """Parse `name=value,name=value`, ignoring entries without `=`.
-
-    A value in braces can contain commas. In `dns_server`, `;` is converted to a comma.
-    """
-    options: dict[str, str] = {}
-    for part in _split_outside_braces(text):
-        name, equals, value = part.partition("=")
-        name = name.strip()
-        value = value.strip()
-        if equals and name:
-            options[name] = value.replace(";", ",") if name == "dns_server" else value
-    return options
-
-
-def _split_outside_braces(text: str) -> Iterator[str]:
-    depth = 0
-    start = 0
-    for position, character in enumerate(text):
-        if character == "{":
-            depth += 1
-        elif character == "}":
-            depth -= 1
-        elif character == "," and depth <= 0:
-            yield text[start:position]
-            start = position + 1
-    yield text[start:]
 
 
 def mtu(view: SubnetView, opts: Options) -> int:
@@ -140,5 +112,8 @@ def _rows(reader: Reader, view: SubnetView, texts: Mapping[int, str], port: str,
         ids = marked({"ls": view.name, "protocol": f"IPv{version}"})
         if port:
             ids["port"] = port
-        options = {**defaults, **parsed(texts[version])}
+        given = parsed(texts[version])
+        if port:  # `bounds.py` reports a pod's invalid options.
+            given = {name: value for name, value in given.items() if not dhcp_options.problem(version, name, value)}
+        options = {**defaults, **given}
         yield Row(TABLE, key, {"cidr": cidr, "options": options, "external_ids": ids})

@@ -354,14 +354,14 @@ def test_the_verdict_on_a_row(tmp_path: Path, capsys: pytest.CaptureFixture[str]
     }
 
 
-def test_what_tenants_wrote_stays_in_its_line(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_what_users_wrote_stays_in_its_line(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """Neither an escape sequence for the reader's terminal, nor a forged line."""
     basics = PARITY / "01-basics"
     objects = json.loads((basics / "k8s.json").read_text())
-    (web,) = [p for p in objects["pods"] if p["metadata"]["name"] == "web1"]
-    web["metadata"]["annotations"]["ovn.kubernetes.io/dhcp-v4-options"] = "a=\x1b[2J\nforged: line"
+    (subnet,) = [one for one in objects["subnets"] if one["metadata"]["name"] == "ovn-default"]
+    subnet["spec"] |= {"enableDHCP": True, "dhcpV4Options": "a=\x1b[2J\nforged: line"}
     (tmp_path / "k8s.json").write_text(json.dumps(objects))
-    main(["explain", "DHCP_Options", "web1.dist", "--from-dir", str(tmp_path), "--nb", str(basics / "nb.db")])
+    main(["explain", "DHCP_Options", "ovn-default", "--from-dir", str(tmp_path), "--nb", str(basics / "nb.db")])
     lines = capsys.readouterr().out.split("\n")
     assert any("forged" in line for line in lines)
     assert all(line.isprintable() and not line.lstrip().startswith("forged") for line in lines)
