@@ -297,11 +297,11 @@ class Agent:
         log.info("cni plug-in installed", directory=str(directory), written=written, others=others)
 
     def _add_wait(self, kind: str, seconds: float) -> None:
-        self._metrics.count(_WAITS[kind], f"Seconds that CNI requests waited for: {kind}", self._node, by=seconds)
+        if name := _WAITS.get(kind):
+            self._metrics.count(name, f"Seconds that CNI requests waited for: {kind}", self._node, by=seconds)
 
     def _count_wait(self, kind: str, seconds: float) -> None:
-        if kind in _WAITS:
-            self._add_wait(kind, seconds)
+        self._add_wait(kind, seconds)
         if phase := _PHASES.get(kind):
             doc = "Duration of each phase of a CNI ADD"
             phase_labels = {**self._node, "phase": phase}
