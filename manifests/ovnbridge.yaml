@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (9bc10a8ece582e97) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (0bcc1b1d74e70f02) by `make manifests`; do not edit.
 ---
 apiVersion: v1
 kind: ServiceAccount

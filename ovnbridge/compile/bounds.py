@@ -21,7 +21,6 @@ MOST_NAMES: Final = 32
 LONGEST_OPTIONS: Final = 2048
 """Maximum length of a port's DHCP options, in characters."""
 _LISTS: Final = ("security_groups", "aaps", "port_vips")
-_DHCP_VERSIONS: Final = {"dhcp-v4-options": 4, "dhcp-v6-options": 6}
 
 
 def listed(text: str) -> tuple[str, ...]:
@@ -46,8 +45,8 @@ def _annotation_problem(suffix: str, text: str) -> str | None:
     """Return the end of the error message for an annotation, which follows its name."""
     if UNREPRESENTABLE in text:
         return " contains a character that cannot be represented"
-    if suffix in _DHCP_VERSIONS:
-        return _dhcp_problem(_DHCP_VERSIONS[suffix], text)
+    if suffix in dhcp_options.ANNOTATIONS:
+        return _dhcp_problem(dhcp_options.ANNOTATIONS[suffix], text)
     if suffix not in _LISTS:
         return None
     if text.count(",") >= MOST_NAMES:

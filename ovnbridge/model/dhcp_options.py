@@ -12,6 +12,8 @@ import re
 from collections.abc import Iterator
 from typing import Final
 
+ANNOTATIONS: Final = {"dhcp-v4-options": 4, "dhcp-v6-options": 6}
+"""The suffixes of a pod's annotations, each with its IP version."""
 _TEXT_OPTIONS: Final = {
     4: "bootfile_name bootfile_name_alt domain_name domain_search_list hostname path_prefix tftp_server wpad",
     6: "bootfile_name bootfile_name_alt domain_search fqdn",

@@ -7,15 +7,18 @@ in place. Existing connections keep their NAT, and other programs' rules are lef
 from __future__ import annotations
 
 import re
-import subprocess
 from collections.abc import Iterable, Iterator
+from functools import partial
 from typing import Final
 
+from ovnbridge import programs
 from ovnbridge.node.dataplane.host_firewall import legacy_in_use
 
 _FAMILIES: Final = ("iptables", "ip6tables")
 _CHAIN: Final = re.compile(r":(OVN-\S+) ")
 _KUBE_OVN_RULE: Final = re.compile(r"-j OVN-|--match-set ovn[46]0\S+ |--comment \"?ovn-subnet-gateway,")
+_FAILURES: Final = (programs.ToolError, OSError)
+_run: Final = partial(programs.run, timeout=60, stdin="")
 
 
 def clean() -> list[str]:
@@ -24,16 +27,16 @@ def clean() -> list[str]:
         names = [name for name in _run("ipset", "list", "-n").split() if re.match(r"ovn[46]0", name)]
         if not names:
             return []  # skip iptables-save, which is slow with many kube-proxy rules
-    except OSError:
+    except _FAILURES:
         names = []
     done: list[str] = []
     failed = False
     for program in _programs():
         try:
             if lines := list(removal(_run(f"{program}-save").splitlines())):
-                _run(f"{program}-restore", "--noflush", "--wait", "5", text="\n".join((*lines, "")))
+                _run(f"{program}-restore", "--noflush", "--wait", "5", stdin="\n".join((*lines, "")))
                 done.append(f"{program}: {len(lines)} lines")
-        except OSError as error:
+        except _FAILURES as error:
             failed = True
             done.append(f"{program} failed: {error}")
     if failed:  # The ipsets make the agent's next start try again.
@@ -41,7 +44,7 @@ def clean() -> list[str]:
     for name in names:
         try:
             _run("ipset", "destroy", name)
-        except OSError as error:
+        except _FAILURES as error:
             done.append(f"ipset {name} failed: {error}")
     return [*done, f"ipsets: {len(names)}"]
 
@@ -72,14 +75,3 @@ def removal(saved: Iterable[str]) -> Iterator[str]:
             yield from (f"-F {chain}" for chain in chains)
             yield from (f"-X {chain}" for chain in chains)
             yield line
-
-
-def _run(*command: str, text: str = "") -> str:
-    """Return a program's output. Raises OSError."""
-    try:
-        result = subprocess.run(command, input=text, capture_output=True, text=True, timeout=60, check=False)
-    except subprocess.TimeoutExpired as error:
-        raise OSError(str(error)) from None
-    if result.returncode:
-        raise OSError(result.stderr.strip() or f"exit status {result.returncode}")
-    return result.stdout

@@ -9,7 +9,7 @@
 {{- $data = merge ($present.data | default dict) $data }}
 {{- $hasImage := eq $name "ovn-vpc-nat-config" }}
 {{- if $hasImage }}
-  {{- /* The image follows the chart, unless somebody else has set it. Release 0.3.0 wrote no annotation. */}}
+  {{- /* The image follows the chart, unless a user or Kube-OVN has set it. Release 0.3.0 wrote no annotation. */}}
   {{- $ownImages := list "" (dig "metadata" "annotations" "ovnbridge.io/chart-image" "" $present) }}
   {{- $controller := lookup "apps/v1" "Deployment" $.Release.Namespace "kube-ovn-controller" }}
   {{- range dig "spec" "template" "spec" "containers" list $controller }}{{ $ownImages = append $ownImages .image }}{{ end }}

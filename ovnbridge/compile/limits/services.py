@@ -69,7 +69,9 @@ def _diverted(reader: Reader, slices: list[EndpointSlice]) -> Iterator[tuple[Des
 
 def _gateway_nodes(reader: Reader, endpoints: set[Destination]) -> Iterator[str]:
     """Describe the centralized gateways that are not on an endpoint's node. The agents know these by themselves."""
-    for name, cidr_block in reader.query(_centralized_subnets) if endpoints else ():
+    if not endpoints:
+        return
+    for name, cidr_block in reader.query(_centralized_subnets):
         nodes = {endpoint.node for endpoint in endpoints if address.contains(cidr_block, endpoint.address)}
         if any(reader.query(active_gateways, name) != (node,) for node in nodes):
             yield f"the gateway node of subnet {name}"

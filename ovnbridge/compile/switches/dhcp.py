@@ -23,7 +23,6 @@ from ovnbridge.model.ovn import Key, Ref
 TABLE: Final = "DHCP_Options"
 SERVER_MAC: Final = "DHCPServerMac"
 """World table: the server MAC address of each existing DHCP_Options row. Key: `dhcp_key`."""
-_SUFFIXES: Final = {4: "dhcp-v4-options", 6: "dhcp-v6-options"}
 _OVERHEAD: Final = {"vxlan": 50, "stt": 72}
 """Tunnel overhead in bytes. It is 100 for the other network types, geneve and vlan."""
 
@@ -62,7 +61,7 @@ def subnet_rows(reader: Reader, view: SubnetView, spec: SubnetSpec, opts: Option
 
 def own_options(wishes: Mapping[str, str]) -> dict[int, str]:
     """Return the DHCP options in a pod's annotations for one network, by IP version."""
-    texts = {version: wishes.get(suffix, "") for version, suffix in _SUFFIXES.items()}
+    texts = {version: wishes.get(suffix, "") for suffix, version in dhcp_options.ANNOTATIONS.items()}
     return {version: text for version, text in texts.items() if 0 < len(text) <= LONGEST_OPTIONS}
 
 

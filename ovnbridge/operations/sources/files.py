@@ -251,10 +251,10 @@ def read_manifests(path: Path) -> list[Json]:
 def parse_manifests(data: bytes, origin: str) -> list[Json]:
     """Return the objects in YAML or JSON text, of any kind and without validation. Raises InputError."""
     warnings: list[str] = []
+    objects: list[Json] = []
     try:
-        objects = [
-            one for document in kubectl_yaml.load_all(data) for one in _objects(document, origin, warnings.append)
-        ]
+        for document in kubectl_yaml.load_all(data):
+            objects += _objects(document, origin, warnings.append)
     except (yaml.YAMLError, ValueError) as error:
         raise InputError(f"{origin}: {why(error)}") from error
     if warnings:
