@@ -6,6 +6,7 @@ VENV := .venv
 BIN := $(VENV)/bin
 SHIM := build/cni-shim/kube-ovn
 KUBE_PROXY ?= nftables
+IN_VPC ?=
 MINUTES ?= 10
 PYTEST := $(BIN)/python -m pytest
 # Files in their order (those that take long come first), three at a time: many tests wait for other programs.
@@ -31,8 +32,8 @@ IMAGE := tools/with-image-programs
 IMAGE_PYTEST := $(IMAGE) python -m pytest
 CONFORMANCE := $(foreach proxy,nftables none,test-connections-$(proxy) test-services-$(proxy))
 # The parts of test-full; CONTRIBUTING.md describes them. .ci/run runs the first three, and a schedule the others.
-SCHEDULED_PARTS := test-kernel test-kernel-cilium test-kernel-ipvs test-kernel-nat test-kernel-vlans test-kernel-dpdk \
-	test-dpdk test-hosted test-emulated test-cluster test-cluster-real \
+SCHEDULED_PARTS := test-kernel test-kernel-access test-kernel-access-ipvs test-kernel-cilium test-kernel-ipvs \
+	test-kernel-nat test-kernel-vlans test-kernel-dpdk test-dpdk test-hosted test-emulated test-cluster test-cluster-real \
 	test-integrations test-console test-faults test-failures test-components test-install test-guides test-upgrade test-conformance $(CONFORMANCE) test-matrices \
 	test-migration test-migration-charts test-properties test-properties-live test-combinations test-image-shuffled test-features-shuffled
 PARTS := test-image test-oldest-ovn test-features $(SCHEDULED_PARTS)
@@ -121,11 +122,13 @@ test-combinations: test-packages
 
 # The first command caches pytest's bytecode, which an emulated processor would compile for minutes.
 test-kernel: KERNEL_TESTS := tests/kernel/test_kernel_datapath.py
+test-kernel-access: KERNEL_TESTS := tests/cluster/test_cluster_access.py -k kernel_agent
+test-kernel-access-ipvs: KERNEL_TESTS := tests/cluster/test_cluster_access.py -k kernel_ipvs
 test-kernel-cilium: KERNEL_TESTS := tests/kernel/test_cilium_filters.py
 test-kernel-ipvs: KERNEL_TESTS := tests/kernel/test_kube_proxy_ipvs.py
 test-kernel-nat: KERNEL_TESTS := tests/nat -k kernel
 test-kernel-vlans: KERNEL_TESTS := tests/kernel/test_host_vlans.py
-test-kernel test-kernel-cilium test-kernel-ipvs test-kernel-nat test-kernel-vlans: test-tools
+test-kernel test-kernel-access test-kernel-access-ipvs test-kernel-cilium test-kernel-ipvs test-kernel-nat test-kernel-vlans: test-tools
 	@$(IMAGE) env -u PYTHONDONTWRITEBYTECODE python -m pytest --collect-only $(KERNEL_TESTS) > /dev/null
 	@$(IMAGE) $$(modprobe -q openvswitch 2> /dev/null || echo tools/emulated) python -m pytest -v --durations=5 $(KERNEL_TESTS)
 
@@ -237,7 +240,7 @@ nodes: system
 
 conformance: system $(VENV)/.installed $(SHIM)
 	@kubernetes/build.sh conformance
-	@$(IMAGE) python -m ovnbridge_lab.conformance --kube-proxy $(KUBE_PROXY)
+	@$(IMAGE) python -m ovnbridge_lab.conformance --kube-proxy $(KUBE_PROXY) $(if $(IN_VPC),--in-vpc)
 
 # The same tests, on nodes where this image and this chart were installed as a user installs them.
 conformance-installed: system $(VENV)/.installed $(SHIM) image

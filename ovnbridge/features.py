@@ -19,6 +19,7 @@ from ovnbridge.compile import (
     row_names,
     unsupported,
 )
+from ovnbridge.compile.access import feature as access
 from ovnbridge.compile.addresses import ippool
 from ovnbridge.compile.gateways import egress_gateway, iptables_eip, iptables_rules, nat_gateway
 from ovnbridge.compile.limits import feature as limits
@@ -42,6 +43,7 @@ from ovnbridge.compile.subnets import provider_network, vlan
 from ovnbridge.compile.switches import status, switch, u2o
 from ovnbridge.compile.vpcs import (
     _isolation,
+    cluster_access,
     defaults,
     egress,
     egress_events,
@@ -66,6 +68,8 @@ BUILT_IN: Final[tuple[Feature, ...]] = (
     router.FEATURE,
     mirrored.FEATURE,
     external.FEATURE,
+    cluster_access.FEATURE,
+    access.FEATURE,
     flow_records.sampled(_isolation.FEATURE),
     u2o.FEATURE,
     _with_acls(switch.FEATURE),

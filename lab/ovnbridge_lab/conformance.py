@@ -31,6 +31,21 @@ _NOT_HERE = r"SCTP|LoadBalancer|Ingress|Firewall|\[(Disruptive|Serial|Slow|Featu
 # never expires on the userspace datapath
 _KERNEL_ONLY = "session affinity timeout work for service with type clusterIP"
 _OTHERS = f"{_CONFORMANCE}|{_NOT_HERE}"
+# All namespaces share one VPC, because the tests of policies connect pods of several.
+_VPC = """
+apiVersion: kubeovn.io/v1
+kind: Vpc
+metadata: {name: e2e, annotations: {ovnbridge.io/cluster-access: "true"}}
+---
+apiVersion: kubeovn.io/v1
+kind: Subnet
+metadata: {name: e2e-pods}
+spec:
+  vpc: e2e
+  cidrBlock: 10.40.0.0/16
+  natOutgoing: true
+  namespaceSelectors: [{matchExpressions: [{key: e2e-run, operator: Exists}]}]
+"""
 
 
 @dataclass(frozen=True)
@@ -173,6 +188,12 @@ def _column(result: Result, passing: set[str]) -> str:
     return "unfinished" if result.outcome == "unfinished" else "not built"
 
 
+def outside_vpc(path: Path) -> dict[str, str]:
+    """Read the tests that cannot pass in a VPC. Each line has the form `NAME  # REASON`."""
+    lines = path.read_text().splitlines()
+    return {name: reason for name, _, reason in (line.partition("  # ") for line in lines)}
+
+
 async def _main(values: argparse.Namespace) -> int:
     groups: Sequence[Group] = [group for group in GROUPS if not values.group or group.name in values.group]
     if values.focus:
@@ -191,6 +212,9 @@ async def _main(values: argparse.Namespace) -> int:
         if not values.lab:
             print("bringing up a cluster of three nodes", flush=True)
             await lab.start()
+        if values.in_vpc:
+            await lab.apply(_VPC)
+            await lab.kubectl("wait", "--for=condition=ClusterAccess", "vpc", "e2e")
         for group in groups:
             started = time.monotonic()
             print(f"{group.name} …", end=" ", flush=True)
@@ -203,22 +227,30 @@ async def _main(values: argparse.Namespace) -> int:
         if found:
             crashed = list(crashes(lab.remote.paths.logs))
         await lab.stop()
-    print(f"\n{table(found, passing.names)}\n\nlogs and JUnit reports: {values.report}", *crashed, sep="\n")
+    status = _report(values, passing, found, crashed)
     if complaints := lab.complaints():
         print("OVN logged defects:", *complaints, sep="\n")
         return 1
+    return 130 if interrupted else status
+
+
+def _report(values: argparse.Namespace, passing: Passing, found: dict[str, list[Result]], crashed: list[str]) -> int:
+    """Print the results, and return 1 if a required test failed."""
+    excused = outside_vpc(values.passing.with_name("outside-vpc.txt")) if values.in_vpc else {}
+    required = passing.names - excused.keys()
+    print(f"\n{table(found, required)}\n\nlogs and JUnit reports: {values.report}", *crashed, sep="\n")
     every = [result for tests in found.values() for result in tests]
-    before = passing.names
-    new = [result for result in every if result.outcome == "passed" and result.name not in before]
+    for result in every:
+        if result.name in excused:
+            print(f"{result.outcome} {result.name}\n       {excused[result.name]}")
+    new = [result for result in every if result.outcome == "passed" and result.name not in passing.names]
     if values.accept:
         passing.add(every)
     elif new:
         print(
             f"{len(new)} passing tests are not yet required: run again with --accept, or add them to {values.passing}"
         )
-    if interrupted:
-        return 130
-    return 1 if any(_column(result, before) == "failed" for result in every) else 0
+    return 1 if any(_column(result, required) == "failed" for result in every) else 0
 
 
 def ended(name: str, work: Coroutine[Any, Any, int]) -> int:
@@ -246,6 +278,9 @@ def main() -> int:
     )
     parser.add_argument(
         "--report", type=lambda text: Path(text).absolute(), default=Path("build/conformance").absolute()
+    )
+    parser.add_argument(
+        "--in-vpc", action="store_true", help="put the tests' namespaces into a VPC with cluster access"
     )
     parser.add_argument("--passing", type=Path, default=Path("tests/conformance/passing.txt"))
     parser.add_argument("--accept", action="store_true", help="add the passing tests to the required list")

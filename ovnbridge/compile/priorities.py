@@ -18,6 +18,8 @@ UNDERLAY_TO_PHYSICAL: Final = 30050
 """With `overlayOnlyRouting`, the subnet's other packets go to the physical gateway."""
 NODE: Final = 30000
 """Packets to a node's address, or to its local DNS cache, go to that node's join port."""
+CLUSTER_ACCESS: Final = 29900
+"""In a VPC with cluster access, packets to the Service CIDRs and to the link follow the routing table."""
 INTERCONNECTION: Final = 29500
 """Packets to another cluster follow the learned routes, not the egress policies."""
 SUBMARINER: Final = 29450

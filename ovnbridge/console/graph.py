@@ -15,8 +15,10 @@ from msgspec.structs import replace
 from ovnbridge.compile.policies.matches import INGRESS
 from ovnbridge.compile.policies.network_policy import directions
 from ovnbridge.compile.subnets.view import SubnetView
+from ovnbridge.compile.vpcs import cluster_access
 from ovnbridge.compile.vpcs.external import attached_subnets
 from ovnbridge.console.viewer import Viewer
+from ovnbridge.model.cluster_access import EXPORTED_TO, entries
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.flows.workload import workload_of
 from ovnbridge.model.kube import LabelSelector, Pod
@@ -167,7 +169,9 @@ def _vpcs(topology: Topology) -> Iterator[Item]:
             ("Static route", f"{route.cidr} via {route.next_hop_ip}") for route in spec.static_routes[:_MOST_RULES]
         )
         summary = "default VPC" if name == topology.default_vpc else ""
-        yield _item("Vpc", name, ("Namespaces", _comma_list(*spec.namespaces)), *routes, summary=summary)
+        imports = _comma_list(*topology.reader.query(cluster_access.imports, name))
+        details = ("Namespaces", _comma_list(*spec.namespaces)), ("Imported Services", imports), *routes
+        yield _item("Vpc", name, *details, summary=summary)
 
 
 def _provider_networks(facts: Facts, roots: dict[str, str]) -> Iterator[Item]:
@@ -282,7 +286,9 @@ def _services_and_policies(facts: Facts, items: Sequence[Item]) -> Iterator[Item
         ports = _comma_list(*(f"{port.protocol.lower()}/{port.port}" for port in spec.ports or ()))
         addresses = _comma_list(*cluster_addresses(service), *outer_addresses(service))
         selects = selected(service.metadata.namespace, selector) if spec.selector else ()
-        yield _item("Service", key, ("Type", spec.type), ("Ports", ports), summary=addresses, selects=selects)
+        shared_with = _comma_list(*entries(service.metadata.annotation(EXPORTED_TO)))
+        details = ("Type", spec.type), ("Ports", ports), ("Shared with", shared_with)
+        yield _item("Service", key, *details, summary=addresses, selects=selects)
     for key, policy in sorted(facts.all("NetworkPolicy").items()):
         isolates = _comma_list(*("ingress" if way is INGRESS else "egress" for way, _ in directions(policy)))
         selects = selected(policy.metadata.namespace, policy.spec.pod_selector or LabelSelector())
@@ -310,6 +316,8 @@ def _vpc_links(topology: Topology, facts: Facts, roots: dict[str, str]) -> Itera
                 yield Link(f"Vpc {name}", f"Vpc {peering.remote_vpc}", "peering, declared on one side only")
             elif name < peering.remote_vpc:
                 yield Link(f"Vpc {name}", f"Vpc {peering.remote_vpc}", "peering")
+        if topology.reader.query(cluster_access.has_access, name):
+            yield Link(f"Vpc {name}", f"Vpc {topology.default_vpc}", "cluster access")
         for subnet in topology.reader.query(attached_subnets, name):
             yield Link(f"Vpc {name}", roots.get(subnet, ""), f"attached to {subnet}")
 

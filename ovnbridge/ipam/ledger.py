@@ -7,6 +7,7 @@ free again.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator
 from functools import lru_cache
 from typing import Final, NamedTuple
@@ -55,12 +56,18 @@ class Ledger:
         """By name. Includes missing subnets that leases or IPPools still refer to."""
         self._pools: dict[str, PoolFacts] = {}
         self._leases: dict[str, Lease] = {}
+        self._twins: dict[int, Counter[int]] = {4: Counter(), 6: Counter()}
+        """By IP version, how many leases have each address in the subnets with `avoids_twins`."""
 
     # -- Updates from the World
 
     def set_subnet(self, name: str, facts: SubnetFacts | None) -> None:
         """Add or update a subnet, or remove it with None. Its leases keep their addresses."""
-        self._subnet(name).set_facts(facts)
+        subnet = self._subnet(name)
+        step = _avoids_twins(facts) - _avoids_twins(subnet.facts)
+        for lease in subnet.leases.values() if step else ():
+            self._count_twin(lease, step)
+        subnet.set_facts(facts)
         self._tidy(name)
 
     def set_pool(self, name: str, facts: PoolFacts | None) -> None:
@@ -99,13 +106,28 @@ class Ledger:
         """Remove an owner's lease and free its addresses. Return the lease, or None."""
         lease = self._leases.pop(owner, None)
         if lease is not None:
-            self._subnets[lease.subnet].leave(owner)
+            subnet = self._subnets[lease.subnet]
+            subnet.leave(owner)
+            if _avoids_twins(subnet.facts):
+                self._count_twin(lease, -1)
             self._tidy(lease.subnet)
         return lease
 
     def _record(self, owner: str, lease: Lease) -> str | None:
         self._leases[owner] = lease
-        return self._subnet(lease.subnet).occupy(owner, lease)
+        subnet = self._subnet(lease.subnet)
+        if _avoids_twins(subnet.facts):
+            self._count_twin(lease, 1)
+        return subnet.occupy(owner, lease)
+
+    def _count_twin(self, lease: Lease, step: int) -> None:
+        for text in (lease.v4, lease.v6):
+            if version := host_family(text):
+                uses = self._twins[version]
+                value = number_of(text)
+                uses[value] += step
+                if not uses[value]:
+                    del uses[value]
 
     def _subnet(self, name: str) -> Subnet:
         subnet = self._subnets.get(name)
@@ -253,7 +275,11 @@ class Ledger:
         self, valid: _ValidSubnet, version: int, request: AddressRequest, pool_name: str
     ) -> str | Refusal:
         subnet, config = valid
-        value = subnet.pool(version).next(_numbers(request.skip, version), pool_name)
+        pool = subnet.pool(version)
+        skip = _numbers(request.skip, version)
+        value = (
+            pool.rarest(self._twins[version], skip, pool_name) if config.avoids_twins else pool.next(skip, pool_name)
+        )
         if value is None:
             where = f"ippool {pool_name} of subnet {config.name}" if pool_name else f"subnet {config.name}"
             return Refusal(NO_ADDRESS, f"no available IPv{version} address in {where}")
@@ -317,6 +343,10 @@ class Ledger:
         config = self._pools.get(name)
         valid = self._valid(config.subnet) if config is not None else None
         return valid.subnet.pool_usage(name) if valid is not None else None
+
+
+def _avoids_twins(facts: SubnetFacts | None) -> bool:
+    return facts is not None and facts.avoids_twins
 
 
 def _fitting_addresses(subnet: Subnet, owner: str, lease: Lease, family: str) -> dict[int, str]:

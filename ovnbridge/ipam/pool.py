@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from bisect import bisect_right
-from collections.abc import Container, Iterable, Iterator
+from collections.abc import Container, Iterable, Iterator, Mapping
 from itertools import islice
 from typing import Final, Generic, TypeVar
 
@@ -14,6 +14,8 @@ K = TypeVar("K", int, str)
 
 MOST_RANGES: Final = 4096
 """Maximum number of ranges in a status field. Four such fields fit within etcd's object limit of 1.5 MiB."""
+_RAREST_AMONG: Final = 4096
+"""Limits the time that `rarest` takes in a large subnet."""
 
 
 class Holders(Generic[K]):
@@ -152,6 +154,18 @@ class FamilyPool:
         """Return the next address to allocate from a pool, or None if it is exhausted."""
         walk = self._walks.get(pool)
         return walk.next(skip) if walk is not None else None
+
+    def rarest(self, uses: Mapping[int, int], skip: Container[int] = (), pool: str = "") -> int | None:
+        """Like `next`, but return the lowest address among those with the fewest `uses`."""
+        if self.next(skip, pool) is None:
+            return None
+        free = (value for low, high in self._walks[pool].free.ranges() for value in range(low, high + 1))
+        candidates = []
+        for value in islice((value for value in free if value not in skip), _RAREST_AMONG):
+            if not uses.get(value):
+                return value
+            candidates.append(value)
+        return min(candidates, key=uses.__getitem__)
 
     def take(self, value: int, owner: str) -> str | None:
         """Mark an address as used by `owner`. Return the holder if that is another owner."""

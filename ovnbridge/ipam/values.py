@@ -84,6 +84,7 @@ class SubnetFacts(msgspec.Struct, frozen=True, gc=False):
     """The ledger's configuration of a subnet. `cidr_block` is empty for a MAC-only subnet.
 
     `closing` means that the subnet is being deleted. Existing leases are kept, and no new one is allocated.
+    `avoids_twins` means that dynamic allocation prefers the addresses that other such subnets use least.
     """
 
     name: str
@@ -91,6 +92,7 @@ class SubnetFacts(msgspec.Struct, frozen=True, gc=False):
     gateway: str = ""
     exclude_ips: tuple[str, ...] = ()
     closing: bool = False
+    avoids_twins: bool = False
 
 
 class PoolFacts(msgspec.Struct, frozen=True, gc=False):

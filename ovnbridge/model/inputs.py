@@ -179,6 +179,8 @@ ANNOTATIONS: Final = (
         ("ovnbridge.io/masqueraded-endpoints", _MESSAGE,
          "With `externalTrafficPolicy: Local`: the endpoints that see a node's join address, or `all`",
          "no user: the controller restores it, and it applies only to pods of the namespace"),
+        ("ovnbridge.io/namespaces", _IN, "Namespaces in other VPCs that may use the Service, or `*`",
+         "anyone: a custom VPC must also import the Service"),
         ("service.kubernetes.io/topology-mode", _IN, "`Auto`: prefer endpoints in the client's zone", _ANYONE),
     ),
     *_of(
@@ -255,6 +257,7 @@ ANNOTATIONS: Final = (
         ("ovnbridge.io/mac-addresses", _IN, "MAC addresses that pods may request on a shared physical network, or `*`"),
         ("ovnbridge.io/mirror-targets", _IN, "Addresses and CIDRs to which pods may mirror packets"),
         ("ovnbridge.io/allow-databases", _IN, "`true`: pods may connect to OVN NB and SB"),
+        ("ovnbridge.io/tenant-services", _IN, "Labels of the Services in custom VPCs that its pods may use, or `*`"),
         ("ovnbridge.io/allow-bgp", _IN, "`true`: pods and Services may use the annotation `bgp`"),
         ("ovnbridge.io/total-ingress-rate", _IN, "Limit in Mbit/s for all pods together"),
         ("ovnbridge.io/total-egress-rate", _IN, "Limit in Mbit/s for all pods together"),
@@ -296,6 +299,8 @@ ANNOTATIONS: Final = (
         ("ovnbridge.io/flow-sampling", _MESSAGE, "For the agents: the subnet's mode and its switch's tunnel key"),
         ("ovnbridge.io/foreign-eips", _MESSAGE, "For the agents: IPv6 CIDRs for which its routers must not answer"),
         ("ovnbridge.io/routed-from-nodes", _IN, "`true`: nodes have routes to this subnet of a custom VPC"),
+        ("ovnbridge.io/subnet-access", _MESSAGE, "For the agents: what cluster access gives to the subnet, as JSON"),
+        ("ovnbridge.io/access-facts", _MESSAGE, "On the join subnet: what all VPCs with cluster access need, as JSON"),
         ("ovnbridge.io/router-nodes", _IN, "Nodes that may host the router port of an underlay subnet"),
         ("ovnbridge.io/total-ingress-rate", _IN, "Limit in Mbit/s for all pods together"),
         ("ovnbridge.io/total-egress-rate", _IN, "Limit in Mbit/s for all pods together"),
@@ -310,6 +315,8 @@ ANNOTATIONS: Final = (
     *_of("SecurityGroup", ("ovnbridge.io/namespaces", _IN, "Namespaces whose pods may join the group, or `*`")),
     *_of(
         "Vpc",
+        ("ovnbridge.io/cluster-access", _IN, "`true`: [DNS, the API server and more](../guide/cluster-access.md)"),
+        ("ovnbridge.io/imports", _IN, "Services of other VPCs that its pods may use, each as `namespace/name`"),
         ("ovnbridge.io/isolation", _IN, "`true` or `false`: whether the VPC is [isolated](nat.md#isolation)"),
         ("ovnbridge.io/default-isolation", _IN, "On the default VPC: the value for VPCs without `isolation`"),
         ("ovnbridge.io/routed-vpcs", _RECORD, "On the default VPC: the VPCs without NAT that an upgrade left routed"),
@@ -460,7 +467,7 @@ FIELDS: Final = (
         "Pod",
         ("spec.nodeName spec.restartPolicy", _IN, "Where and for how long the pod has its port", _ANYONE),
         ("spec.hostNetwork", _IN, "The pod gets no port", "users whom Pod Security Admission allows"),
-        ("spec.containers spec.initContainers", _IN, "Named ports and probes", _ANYONE),
+        ("spec.containers spec.initContainers", _IN, "Named ports, host ports, probes and hooks", _ANYONE),
         ("status.phase status.reason status.podIP status.podIPs", _IN, "Whether the pod runs", _RBAC),
     ),
     *_of(

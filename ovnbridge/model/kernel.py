@@ -44,10 +44,12 @@ _TABLES: Final = (
     TableFacts(
         name=ROUTE,
         key=("table", "prefix"),
-        columns=("table", "gateway", "source", "scope", "protocol", "metric"),
+        columns=("table", "gateway", "source", "scope", "protocol", "metric", "link"),
         rank=40,
     ),
-    TableFacts(name=RULE, key=("priority", "source", "table"), columns=("protocol", "mark"), rank=50),
+    TableFacts(
+        name=RULE, key=("priority", "source", "table"), columns=("protocol", "mark", "mask", "skip_to"), rank=50
+    ),
     TableFacts(name=HOST_CHAIN, key=("family", "table", "name"), columns=("accepted",), inserted=False, rank=60),
     TableFacts(name=UDP_SERVICE, key=("address", "port"), columns=("backends",), rank=70),
     TableFacts(name=LOCAL_ADDRESS, key=("address",), columns=(), rank=80),

@@ -32,6 +32,8 @@ class ContainerPort(Struct, frozen=True, kw_only=True):
     name: str = ""
     container_port: int = 0
     protocol: str = "TCP"
+    host_port: int = 0
+    host_ip: str = msgspec.field(name="hostIP", default="")
 
 
 class ProbeTarget(Struct, frozen=True, kw_only=True):
@@ -49,6 +51,13 @@ class Probe(Struct, frozen=True, kw_only=True):
     grpc: ProbeTarget | None = None
 
 
+class Lifecycle(Struct, frozen=True, kw_only=True):
+    """The hooks of a container. The kubelet connects to their targets as to those of probes."""
+
+    post_start: Probe | None = None
+    pre_stop: Probe | None = None
+
+
 class Container(Struct, frozen=True, kw_only=True):
     """A container's ports and probes."""
 
@@ -58,6 +67,7 @@ class Container(Struct, frozen=True, kw_only=True):
     startup_probe: Probe | None = None
     readiness_probe: Probe | None = None
     liveness_probe: Probe | None = None
+    lifecycle: Lifecycle | None = None
 
 
 class PodSpec(Struct, frozen=True, kw_only=True):

@@ -318,6 +318,7 @@ _OVS: Final = (
         columns=("bridges", "external_ids"),
         own_entries={
             "external_ids": (
+                "ct-zone-range",
                 "ovn-bridge-mappings",
                 "ovn-chassis-mac-mappings",
                 "ovn-encap-csum",

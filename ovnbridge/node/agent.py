@@ -37,6 +37,7 @@ from ovnbridge.node.provider.bridges import Underlay
 from ovnbridge.node.provider.next_hop import NextHopPort
 from ovnbridge.node.reporter import Reporter
 from ovnbridge.node.shaping.pods import PodTraffic
+from ovnbridge.node.vpc_links import VpcLinks
 from ovnbridge.observe.log import logger
 from ovnbridge.observe.metrics import Metrics
 
@@ -163,6 +164,7 @@ class Agent:
         self.probes = ProbeRelay(
             cluster=cluster, machine=self.machine, switch=switch, kernel=self.kernel, port=options.probe_relay
         )
+        self.links = VpcLinks(machine=self.machine, switch=switch)
         self.name_servers = NameServers(cluster=cluster, switch=switch, kernel=self.kernel, reporter=reporter)
         self.nat_gateways = NatGateways(
             cluster=cluster, ports=self.machine.ports, kernel=self.kernel, reporter=reporter, watch=watch_nat
@@ -218,6 +220,7 @@ class Agent:
                     ("collector", self.collector.run),
                     ("traffic", self.traffic.run),
                     ("probes", self.probes.run),
+                    ("vpc links", self.links.run),
                     ("name servers", self.name_servers.run),
                     ("nat gateways", self.nat_gateways.run),
                     ("flow records", self.flows.run),
@@ -246,6 +249,7 @@ class Agent:
     async def _connected(self, pod: str) -> None:
         await self.traffic.connected(pod)
         await self.nat_gateways.connected(pod)
+        await self.links.connected(pod)
 
     def _chain_problem(self) -> str | None:
         """Return why Cilium would not protect a new pod, or None."""

@@ -15,6 +15,8 @@ DEFAULT_INTERFACE: Final = "eth0"
 INTEGRATION_BRIDGE: Final = "br-int"
 NEXT_HOP_INTERFACE: Final = "ovnext0"
 NODE_INTERFACE: Final = "ovn0"
+LINK_PREFIX: Final = "ovnvpc"
+"""Followed by a number, the name of the interface into a VPC with cluster access."""
 
 _LINK_NAME_LIMIT: Final = 15
 _CONTAINER_ID_PART: Final = 12
@@ -46,6 +48,12 @@ def nic_names(container_id: str, interface: str) -> tuple[str, str]:
         base = hashlib.sha256(f"{container_id}/{interface}".encode()).hexdigest()[:_CONTAINER_ID_PART]
         return f"{base}_h", f"{base}_c"
     return f"{container_id[:room]}_{interface}_h", f"{container_id[:room]}_{interface}_c"
+
+
+def link_number(name: str) -> int | None:
+    """Return the number in the name of a VPC's link, or None for another interface."""
+    number = name.removeprefix(LINK_PREFIX)
+    return int(number) if number != name and number.isascii() and number.isdecimal() else None
 
 
 def is_default_link(host_name: str) -> bool:

@@ -17,6 +17,7 @@ from ovnbridge.node.cni.install import PLUGIN_NAME, STANDARD, STANDARD_DIRECTORY
 from ovnbridge.node.compile.provider_network import CARRIED, INTERFACE, NETWORK, ProviderBridge
 from ovnbridge.node.compile.rows import PROTOCOL
 from ovnbridge.node.ipsec.keys import KEYS
+from ovnbridge.node.names import link_number
 from ovnbridge.node.provider.bridges import give_back
 from ovnbridge.node.provider.uplink import restore
 from ovnbridge.ovn.databases import directory
@@ -106,7 +107,7 @@ def _links() -> Iterator[str]:
         yield _attempt("ovs-system: datapath", "ovs-dpctl", "del-dp", "ovs-system")
     existing = {link["ifname"] for link in json.loads(_run("ip", "-j", "link") or "[]")}
     for name in sorted(existing):
-        if name in _LINKS or name.endswith("_h"):  # the host ends of pod veth pairs
+        if name in _LINKS or link_number(name) is not None or name.endswith("_h"):  # the host ends of pod veth pairs
             yield _attempt(f"{name}: link", "ip", "link", "del", name)
 
 

@@ -18,7 +18,8 @@ from datetime import UTC, datetime
 from typing import Any
 
 from ovnbridge.compile.problem import TABLE, problem_key
-from ovnbridge.compile.vpcs import tunnel_keys
+from ovnbridge.compile.vpcs import cluster_access, tunnel_keys
+from ovnbridge.compile.vpcs.cluster_access import AccessOptions
 from ovnbridge.compile.workloads.networks import pod_annotation
 from ovnbridge.controller import NB_COLUMNS, SB_COLUMNS, ControllerState, Sinks, samples, status_writers
 from ovnbridge.controller._flow_names.serving import serve_names
@@ -65,7 +66,7 @@ from ovnbridge.roles.controller_flags import FLAGS, compile_options, flag_proble
 from ovnbridge.roles.requirements import check_kubernetes
 from ovnbridge.roles.serving import problems, serve
 from ovnbridge.roles.shared import Shared
-from ovnbridge.settings import Unusable
+from ovnbridge.settings import Unusable, values_for
 
 log = logger(__name__)
 
@@ -362,6 +363,7 @@ class _Role:
     def problems(self, settings: argparse.Namespace) -> Iterable[str]:
         """Yield the errors in the flags, including a missing NB address."""
         yield from flag_problems(settings)
+        yield from cluster_access.flag_problems(AccessOptions(**values_for(AccessOptions, settings)))
         yield from problems(settings)
         try:
             remotes = northbound_remotes(settings.ovn_nb_addr)

@@ -19,6 +19,7 @@ FEATURES = {
     "admin-policies",
     "bfd-routes",
     "bgp",
+    "cluster-access",
     "cni-chaining",
     "egress-gateway",
     "flow-records",

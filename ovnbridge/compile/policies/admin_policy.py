@@ -15,6 +15,7 @@ import msgspec
 
 from ovnbridge.compile.nodes.node import node_names, node_view
 from ovnbridge.compile.options import options
+from ovnbridge.compile.policies import shared_services
 from ovnbridge.compile.policies.matches import EGRESS, INGRESS, Port, Way, _direction_name, port_matches, remote_match
 from ovnbridge.compile.policies.network_policy import LOG_ACTIONS, log_meter, log_rate
 from ovnbridge.compile.policies.sets import (
@@ -280,6 +281,8 @@ def _rule_items(reader: Reader, policy: Policy, place: Place, way: Way, number: 
         yield _rule_acl(reader, policy, way, number, deny_rule, group, "ip")
         return
     items: list[Item] = []
+    for match in _shared_service_matches(reader, policy, place, way, rule):
+        items.append(_rule_acl(reader, policy, way, number, rule, group, match))
     if numbers or not names:
         ports = port_matches(numbers) or [""]
         for remote in _peer_matches(reader, policy, place, way, peers, items):
@@ -303,6 +306,15 @@ def _rule_items(reader: Reader, policy: Policy, place: Place, way: Way, number: 
                 _rule_acl(reader, policy, way, number, rule, holders, _conjunction(remote, port)) for remote in remotes
             ]
     yield from items
+
+
+def _shared_service_matches(reader: Reader, policy: Policy, place: Place, way: Way, rule: Rule) -> Iterator[str]:
+    if way is EGRESS and place.vpc:
+        peers = rule.targets or ()
+        selections = tuple(filter(None, map(_selected_pods, peers)))
+        cidrs = tuple(cidr for peer in peers for cidr in _peer_cidrs(reader, policy, peer, []))
+        destinations = shared_services.Rule(selections, cidrs, tuple(_ports(rule)), tuple(_named_ports(rule)))
+        yield from shared_services.matches(reader, place.vpc, destinations, allows=rule.action != "Deny")
 
 
 def _conjunction(*parts: str) -> str:

@@ -7,6 +7,7 @@ from typing import Final, NamedTuple
 
 from ovnbridge.compile.policies import admin_policy, network_policy, security_group
 from ovnbridge.compile.policies.matches import INGRESS
+from ovnbridge.compile.policies.node_access import OWN_NODE_ACL
 from ovnbridge.compile.policies.subnet_acls import PRIVATE_DROP
 from ovnbridge.engine.desired import DesiredStore, UnitKey
 from ovnbridge.engine.items import Row
@@ -46,6 +47,8 @@ def owner_of(unit: UnitKey, acl: Row) -> Owner | None:
     """Return the object for which a unit yields an ACL, or None for an ACL that no user asked for."""
     kind = _KINDS.get(unit.unit)
     if kind is None or "flags.loopback" in str(acl.columns["match"]):
+        return None
+    if acl.columns.get("name") == OWN_NODE_ACL:
         return None
     if acl.parent is not None and acl.parent.key in (security_group.DENY_ALL, security_group.DENY_LAST):
         return Owner(kind, "", "")

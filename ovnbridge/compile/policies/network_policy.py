@@ -15,6 +15,7 @@ import msgspec
 from ovnbridge.compile.options import external_id, options, ours
 from ovnbridge.compile.policies import node_access as network_policy_nodes
 from ovnbridge.compile.policies import sets as network_policy_sets
+from ovnbridge.compile.policies import shared_services
 from ovnbridge.compile.policies.matches import (
     EGRESS,
     INGRESS,
@@ -292,6 +293,9 @@ def rule_items(reader: Reader, me: _Policy, way: Way, rule: Rule) -> Iterator[It
     selected = target(me.policy)
     group = set_of(selected, me.place.vpc)
     numbers = [port for port in rule.ports or () if not _port_name(port)]
+    if way is EGRESS and me.place.vpc and (rule.peers or rule.ports):
+        for match in shared_services.matches(reader, me.place.vpc, _destinations(me.policy, rule), allows=True):
+            yield me.row(way, group, match, allow=True)
     if numbers or not rule.ports:
         ports = port_matches(map(_port, numbers)) if rule.ports else [""]
         matches, sets = _peer_matches(me, way, rule.peers)
@@ -313,6 +317,19 @@ def rule_items(reader: Reader, me: _Policy, way: Way, rule: Rule) -> Iterator[It
             for remote in matches:
                 port_match = _conjunction(remote, f"{protocol}.dst == {number}")
                 yield me.row(way, holders, port_match, allow=True)
+
+
+def _destinations(policy: NetworkPolicy, rule: Rule) -> shared_services.Rule:
+    peers = rule.peers or ()
+    ports = rule.ports or ()
+    blocks = [peer.ip_block for peer in peers if peer.ip_block is not None]
+    return shared_services.Rule(
+        selections=tuple(filter(None, (_selected_pods(policy, peer) for peer in peers))),
+        cidrs=(*block_cidrs(blocks, 4), *block_cidrs(blocks, 6)),
+        ports=tuple(_port(port) for port in ports if not _port_name(port)),
+        port_names=tuple(filter(None, map(_port_name, ports))),
+        any_peer=not peers,
+    )
 
 
 def _port(port: NetworkPolicyPort) -> Port:

@@ -21,7 +21,8 @@ from ovnbridge.compile.policies.subnet_acls import PRIVATE_DROP, acls_fault
 from ovnbridge.compile.policies.tiers import GROUP_ALWAYS, LAST, MIDDLE, NODE_ACCESS, has_tiers, tier
 from ovnbridge.compile.rows import acl, port_group
 from ovnbridge.compile.subnets.spec import described
-from ovnbridge.compile.subnets.view import subnet_view
+from ovnbridge.compile.subnets.view import SubnetView, subnet_view
+from ovnbridge.compile.vpcs.cluster_access import routed_links
 from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.feature import Fact
 from ovnbridge.engine.items import STANDS, Item, Member
@@ -33,6 +34,8 @@ from ovnbridge.model.ovn import Key, Ref
 SUBNETS_WITH_ACLS: Final = _filtered_index(
     "subnets-with-acls", "Subnet", lambda subnet: subnet.spec.private or subnet.spec.acls
 )
+OWN_NODE_ACL: Final = "own node"
+"""The name of the ACLs that admit a pod's node through cluster access."""
 _SWITCHES: Final = "node_access"
 """The port group that has the ACLs of all nodes in the large layout, in which a node has no port group."""
 _EXISTING: Final = "SubnetAcl"
@@ -93,6 +96,19 @@ def node_access(reader: Reader, name: str) -> Iterator[Item]:
                         rule = f"inport == @{members} && {match}"
                         yield _row(reader, members, way, GROUP_ALWAYS, rule, "allow-related", LAST)
             yield _row(reader, parent, way, NODE_ACCESS, match, action, MIDDLE)
+
+
+def link_acls(reader: Reader, view: SubnetView) -> Iterator[Item]:
+    """Yield the ACLs that admit a pod's own node to a subnet with cluster access, as the kubelet's probes need."""
+    if not reader.query(any_acl):
+        return
+    uplink = switch_router_port_name(view.name, view.vpc)
+    switch = Ref("Logical_Switch", view.name)
+    ids = {"parent": view.name}
+    place = tier(reader, MIDDLE)
+    for link in reader.query(routed_links, view.vpc):
+        match = f'inport == "{uplink}" && ip{link.version}.src == {link.node}'
+        yield acl(switch, "to-lport", NODE_ACCESS, match, "allow-related", tier=place, ids=ids, name=OWN_NODE_ACL)
 
 
 def _hairpin(reader: Reader, group: str) -> Iterator[Item]:

@@ -12,6 +12,7 @@ from ovnbridge.compile.options import has_column, options
 from ovnbridge.compile.ownership import acl_scope
 from ovnbridge.compile.rows import acl
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view
+from ovnbridge.compile.vpcs.cluster_access import routed_links
 from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.items import Fault, Hold, Item, Row, warning
 from ovnbridge.model import match
@@ -80,6 +81,7 @@ def _private_entries(reader: Reader, view: SubnetView, spec: SubnetSpec) -> Iter
     opts = options(reader)
     join = reader.query(subnet_view, opts.node_switch)
     joins = (join.cidr_block if join is not None else opts.node_switch_cidr).split(",")
+    joins += [link.cidr for link in reader.query(routed_links, view.vpc)]
     yield "to-lport", PRIVATE_DROP, "ip", "drop", {}, {"log": True, "severity": "warning", "name": view.name}
     for cidr, _ in view.pairs():
         version = family(cidr)

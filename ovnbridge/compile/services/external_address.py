@@ -27,12 +27,14 @@ from ovnbridge.compile.services.placement import vpc_of_service
 from ovnbridge.compile.services.service import subnets_around
 from ovnbridge.compile.subnets.spec import NO_EFFECT, described
 from ovnbridge.compile.subnets.view import node_ready, subnet_view, subnets_of_vpc
+from ovnbridge.compile.vpcs.cluster_access import has_access
 from ovnbridge.compile.workloads.tenancy import balancer_fault
 from ovnbridge.engine.feature import Feature, Kind, Write
 from ovnbridge.engine.items import Annotations, Event, Fault, Item, Status, warning
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.ipam import AddressRequest, Mode
 from ovnbridge.model.address import host_family, split
+from ovnbridge.model.cluster_access import CLUSTER_ACCESS
 from ovnbridge.model.crd.address import IP, IPPool
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import EndpointSlice, LoadBalancerIngress, LoadBalancerStatus, Node, Service, ServiceStatus
@@ -100,13 +102,15 @@ def _unreachable_vpc(reader: Reader, key: str) -> Iterator[Item]:
     if vpc and vpc != options(reader).cluster_router and not reader.query(_nodes_reach, vpc):
         message = (
             f"only pods of vpc {vpc} reach the LoadBalancer address, because nodes have no route into that VPC:"
-            " use a RouterLBRule or an OvnDnatRule for clients outside"
+            f" use a RouterLBRule or an OvnDnatRule for clients outside, or annotate the Vpc with {CLUSTER_ACCESS}=true"
         )
         yield warning("Service", key, NO_EFFECT, Fault("spec.type", message, waits=True))
 
 
 def _nodes_reach(reader: Reader, vpc: str) -> bool:
     """Return whether a custom VPC has a subnet whose pods nodes can reach. Memoised query."""
+    if reader.query(has_access, vpc):
+        return True
     subnets = filter(None, (reader.query(described, name) for name in reader.query(subnets_of_vpc, vpc)))
     return any(subnet.spec.vlan or subnet.metadata.annotation(ROUTED_FROM_NODES) == "true" for subnet in subnets)
 

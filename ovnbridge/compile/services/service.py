@@ -19,6 +19,7 @@ from ovnbridge.compile.services.placement import ROUTER_NOTE as ROUTER_NOTE
 from ovnbridge.compile.services.placement import _vpc_exists, reported, vpc_of_service
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view
 from ovnbridge.compile.vpcs import load_balancers as vpc_lb
+from ovnbridge.compile.vpcs.cluster_access import has_access
 from ovnbridge.engine.feature import Feature, Kind, Write
 from ovnbridge.engine.items import Item, Member
 from ovnbridge.engine.reader import Reader, Unit
@@ -120,7 +121,8 @@ def _port_items(reader: Reader, opts: Options, shared: _Served, port: ServicePor
                 yield _placeholder(balancer.name)
             at_nodes = list(service_topology.node_ports(reader, service, port, balancer.name))
             yield from at_nodes
-            yield from underlay_node_ports.items(reader, balancer, at_nodes)
+            if shared.vpc == opts.cluster_router:
+                yield from underlay_node_ports.items(reader, balancer, at_nodes)
     if shared.by_node:
         by_node = {vip: shared.by_node[vip] for vip in served if vip in shared.by_node}
         yield from service_topology.entries(reader, service, port, shared.vpc, by_node)
@@ -197,8 +199,10 @@ def _per_node_balancers(reader: Reader, key: str) -> frozenset[vpc_lb.NearBalanc
 def _node_port_balancers(reader: Reader, key: str) -> frozenset[vpc_lb.OtherBalancer]:
     """Return the load balancers for a Service's NodePorts on node addresses. Memoised query."""
     service = _balanced_service(reader, key)
-    vpc = options(reader).cluster_router
-    if service is None or not by_asked_node(service) or vpc_of_service(reader, key) != vpc:
+    if service is None or not by_asked_node(service):
+        return frozenset()
+    vpc = vpc_of_service(reader, key)
+    if vpc != options(reader).cluster_router and not reader.query(has_access, vpc):
         return frozenset()
     protocols = {port.protocol.lower() for port in service.spec.ports or () if port.node_port} & {*PROTOCOLS}
     session = _has_affinity(service)
@@ -239,10 +243,9 @@ def _has_own_timeout(service: Service) -> bool:
 def extra_load_balancers(reader: Reader, vpc: str) -> frozenset[str]:
     """Return the load balancers that a VPC's pod switches need in addition to the six standard ones. Memoised query."""
     names: set[str] = set()
-    if vpc == options(reader).cluster_router:
-        names.update(reader.query(node_load_balancers))
     for index, balancers_of in (
         (TOPOLOGY_SERVICES, _per_node_balancers),
+        (LOCAL_NODE_PORT_SERVICES, _node_port_balancers),
         ("timed-services", _timed_balancers),
         ("outer-services", _outer_balancers),
     ):
@@ -261,7 +264,7 @@ def _all_node_port_balancers(reader: Reader) -> frozenset[vpc_lb.OtherBalancer]:
     balancers: set[vpc_lb.OtherBalancer] = set()
     for key in reader.by(LOCAL_NODE_PORT_SERVICES, ""):
         balancers |= reader.query(_node_port_balancers, key)
-    return frozenset(balancers)
+    return frozenset(balancer for balancer in balancers if balancer.vpc == options(reader).cluster_router)
 
 
 def extra_load_balancers_of_switch(reader: Reader, view: SubnetView) -> frozenset[str]:

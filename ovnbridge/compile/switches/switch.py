@@ -10,6 +10,7 @@ from ovnbridge.compile import deletion, priorities
 from ovnbridge.compile.indexes import IPS_BY_SUBNET
 from ovnbridge.compile.options import ROUTER_MAC, Options, external_id, options, ours, router_mac
 from ovnbridge.compile.ownership import acl_scope, marked_with, name_of, subnet_of, vpc_scope
+from ovnbridge.compile.policies import node_access
 from ovnbridge.compile.policies import subnet_acls as subnet_acl
 from ovnbridge.compile.rows import marked, router_policy, router_port, uplink_port
 from ovnbridge.compile.services import hairpin as service_hairpin
@@ -21,6 +22,7 @@ from ovnbridge.compile.subnets.spec import DISTRIBUTED, NO_EFFECT, SubnetProblem
 from ovnbridge.compile.subnets.view import SubnetView, checked, closing, clusters_own, leaving
 from ovnbridge.compile.subnets.vlan import Waiting
 from ovnbridge.compile.switches import dhcp, localnet, multicast, router_nodes
+from ovnbridge.compile.vpcs import cluster_access
 from ovnbridge.compile.vpcs._mtu import port_limit
 from ovnbridge.compile.vpcs.load_balancers import eip_balancers, shards
 from ovnbridge.compile.workloads.vip import balanced
@@ -31,6 +33,7 @@ from ovnbridge.engine.feature import Fact, Feature, Kind
 from ovnbridge.engine.items import Event, Fault, Finalizer, Hold, Item, Pool, Row, Spec, warning
 from ovnbridge.ipam import SubnetFacts
 from ovnbridge.model import address
+from ovnbridge.model.cluster_access import CLUSTER_ACCESS
 from ovnbridge.model.crd._applied import applied_fields
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.crd.ovn_nat import OvnEip
@@ -68,7 +71,10 @@ def _subnet(reader: Reader, name: str) -> Iterator[Item]:
     if not isinstance(view, SubnetView) or not isinstance(spec, SubnetSpec):
         return
     yield Finalizer("Subnet", name, FINALIZER)
-    config = SubnetFacts(name, view.cidr_block, view.gateway, view.exclude_ips, reader.query(closing, name))
+    # The kubelet's probes cannot tell two pods with one address apart, if they meet on a node.
+    avoids_twins = reader.query(cluster_access.has_access, view.vpc)
+    is_closing = reader.query(closing, name)
+    config = SubnetFacts(name, view.cidr_block, view.gateway, view.exclude_ips, is_closing, avoids_twins)
     yield Pool(name, config)
     yield from _write_defaults(name, subnet, opts)
     if view.is_ovn:
@@ -80,8 +86,10 @@ def _rows(reader: Reader, view: SubnetView, spec: SubnetSpec, opts: Options) -> 
     if reader.get(Vpc, view.vpc) is None:
         yield from _keep_rows(view.name, view.vpc)
         return
-    if view.nat_outgoing and view.vpc != opts.cluster_router:
-        message = f"natOutgoing has no effect in vpc {view.vpc}: use an OvnSnatRule or a gateway for its egress"
+    has_access = cluster_access.is_served(view) and reader.query(cluster_access.has_access, view.vpc)
+    if view.nat_outgoing and view.vpc != opts.cluster_router and not has_access:
+        advice = f"use an OvnSnatRule or a gateway for its egress, or annotate the Vpc with {CLUSTER_ACCESS}=true"
+        message = f"natOutgoing has no effect in vpc {view.vpc}: {advice}"
         yield warning("Subnet", view.name, NO_EFFECT, Fault("spec.natOutgoing", message, yields=True))
     yield _switch(reader, view, spec, opts)
     if view.needs_router:
@@ -92,6 +100,8 @@ def _rows(reader: Reader, view: SubnetView, spec: SubnetSpec, opts: Options) -> 
     yield from multicast.querier(reader, view, spec)
     yield from subnet_acl.rows(reader, view, spec)
     yield from service_hairpin.rows(reader, view)
+    if has_access:
+        yield from node_access.link_acls(reader, view)
     yield from dhcp.subnet_rows(reader, view, spec, opts)
 
 

@@ -8,6 +8,7 @@ from typing import Final
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view, subnets_of_vpc
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Catalogue
+from ovnbridge.model.cluster_access import CLUSTER_ACCESS
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import Node
 from ovnbridge.model.names import POD_MTU
@@ -48,13 +49,26 @@ def port_limit(reader: Reader, subnet: str) -> int:
         return 0
     vpcs = (view.vpc, *reader.query(_peers, view.vpc))
     largest = max(reader.query(_largest, vpc) for vpc in vpcs)
+    if reader.query(_has_link, view.vpc):
+        largest = max(largest, min(reader.by(INDEX.name, _OVERLAY), default=0))
     own = _of_pods(reader, view)
     return own if own < largest else 0
+
+
+def link_limit(reader: Reader, vpc: str) -> int:
+    """Return the overlay's MTU, which a VPC's link to the nodes has, if the VPC's pods send larger packets, or 0."""
+    overlay = min(reader.by(INDEX.name, _OVERLAY), default=0)
+    return overlay if overlay < reader.query(_largest, vpc) else 0
 
 
 def _peers(reader: Reader, name: str) -> tuple[str, ...]:
     vpc = reader.get(Vpc, name)
     return tuple(peering.remote_vpc for peering in vpc.spec.vpc_peerings) if vpc is not None else ()
+
+
+def _has_link(reader: Reader, name: str) -> bool:
+    vpc = reader.get(Vpc, name)
+    return vpc is not None and vpc.metadata.annotation(CLUSTER_ACCESS) == "true"
 
 
 def _largest(reader: Reader, vpc: str) -> int:

@@ -15,7 +15,7 @@ from ovnbridge.compile.subnets.foreign import ExistingRouter, foreign_ports, is_
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.subnets.view import SubnetView, broken_subnets, connects_underlay, subnet_view, subnets_of_vpc
 from ovnbridge.compile.unsupported import with_condition
-from ovnbridge.compile.vpcs import bfd, failover
+from ovnbridge.compile.vpcs import bfd, cluster_access, failover
 from ovnbridge.compile.vpcs import external as vpc_external
 from ovnbridge.compile.vpcs import load_balancers as vpc_lb
 from ovnbridge.compile.vpcs import peering as vpc_peering
@@ -87,6 +87,7 @@ def _accepted_vpc(reader: Reader, name: str) -> Iterator[Item]:
         yield from vpc_peering.exemptions(vpc, peered, subnets)
     yield from vpc_external.external_ports(reader, vpc)
     yield from bfd.bfd_port(reader, vpc)
+    yield from cluster_access.link_rows(reader, name)
     if broken:  # The source routes of an invalid subnet cannot be distinguished from other routes.
         yield Hold(vpc_scope(name))
     yield from _overlay_cidrs(name, subnets, complete=not broken)
@@ -161,8 +162,9 @@ def _status(reader: Reader, vpc: Vpc, opts: Options, subnets: list[str], peered:
         for protocol in PROTOCOLS:
             names[f"{protocol}_load_balancer"] = opts.load_balancer(name, protocol, False)
             names[f"{protocol}_session_load_balancer"] = opts.load_balancer(name, protocol, True)
+    conditions = cluster_access.conditions(reader, name, vpc_external.conditions(reader, vpc, opts))
     value = VpcStatus(
-        conditions=with_condition(reader, vpc, vpc_external.conditions(reader, vpc, opts)),
+        conditions=with_condition(reader, vpc, conditions),
         standby=True,
         default=name == opts.cluster_router,
         default_logical_switch=reader.query(default_switch, name),

@@ -15,7 +15,7 @@ from ovnbridge.compile import ecmp, source_routes
 from ovnbridge.compile.options import Options
 from ovnbridge.compile.rows import router_policy, static_route
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view
-from ovnbridge.compile.vpcs import _default_hops, external
+from ovnbridge.compile.vpcs import _default_hops, cluster_access, external
 from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.items import Fault, Hold, Item
 from ovnbridge.model import match
@@ -126,8 +126,9 @@ def static_routes(reader: Reader, vpc: Vpc, opts: Options, subnets: list[SubnetV
     """Yield the router's static routes. Several next hops for one prefix form an ECMP route."""
     router = vpc.metadata.name
     wanted: dict[_RouteKey, Columns] = {}
-    # On unpatched OVN, source routes would hide the route to the external gateway.
-    by_source = opts.vpc_source_routes and not _uses_external_gateway(reader, router)
+    # On unpatched OVN, source routes would hide the routes to the external gateway and to the nodes.
+    has_way_out = _uses_external_gateway(reader, router) or reader.query(cluster_access.has_access, router)
+    by_source = opts.vpc_source_routes and not has_way_out
     if router == opts.cluster_router:
         wanted |= dict.fromkeys(_default_routes(reader, vpc, opts), _PLAIN)
     elif by_source:
@@ -139,10 +140,12 @@ def static_routes(reader: Reader, vpc: Vpc, opts: Options, subnets: list[SubnetV
     if router != opts.cluster_router and not by_source and specified.is_complete:
         # An invalid route keeps its previous row. An additional default route would take half of its traffic.
         wanted |= dict(_external_routes(reader, vpc, subnets, wanted))
+        wanted |= dict.fromkeys(_link_defaults(reader, router, subnets, wanted), _PLAIN)
         halves = _halves_of_bfd_defaults(wanted)
         covered = _with_default_route(wanted) - set(map(_table_and_family, halves))
         wanted |= halves
         wanted |= dict.fromkeys(_last_resort_routes(subnets, covered), _PLAIN)
+    wanted |= dict.fromkeys(_unspecified(vpc, _link_service_routes(reader, router, subnets)), _PLAIN)
     wanted |= dict.fromkeys(_neighbour_routes(reader, router, subnets, wanted), _PLAIN)
     paths = Counter((key.table, key.policy, key.prefix) for key in wanted)
     for (table, policy, prefix, nexthop), columns in wanted.items():
@@ -244,9 +247,31 @@ def _external_routes(
     covered = _with_default_route(given)
     for version in (4, 6):
         for hop, session in external.default_next_hops(reader, vpc, version).items():
-            for table in dict.fromkeys(("", *(subnet.route_table for subnet in subnets))):
+            for table in _route_tables(subnets):
                 if (table, version) not in covered:
                     yield _RouteKey(table, "dst-ip", _EVERYWHERE[version], hop), {"bfd": session, "options": {}}
+
+
+def _route_tables(subnets: list[SubnetView]) -> list[str]:
+    return list(dict.fromkeys(("", *(subnet.route_table for subnet in subnets))))
+
+
+def _link_defaults(
+    reader: Reader, router: str, subnets: list[SubnetView], given: Collection[_RouteKey]
+) -> list[_RouteKey]:
+    """Return default routes to the nodes for a VPC with cluster access, where it has no way out of its own."""
+    covered = _with_default_route(given)
+    return [
+        _RouteKey(table, "dst-ip", _EVERYWHERE[link.version], link.node)
+        for link in reader.query(cluster_access.routed_links, router)
+        for table in _route_tables(subnets)
+        if (table, link.version) not in covered
+    ]
+
+
+def _link_service_routes(reader: Reader, router: str, subnets: list[SubnetView]) -> Iterator[_RouteKey]:
+    for cidr, hop in cluster_access.service_routes(reader, router):
+        yield from (_RouteKey(table, "dst-ip", cidr, hop) for table in _route_tables(subnets))
 
 
 def _neighbour_routes(

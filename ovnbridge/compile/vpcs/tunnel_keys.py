@@ -10,6 +10,7 @@ from typing import Any, Final
 
 from ovnbridge.compile.options import options
 from ovnbridge.compile.subnets.view import subnet_view
+from ovnbridge.compile.vpcs import cluster_access
 from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Fact, Feature
 from ovnbridge.engine.items import Event, Item
@@ -88,11 +89,12 @@ def _datapath_warning(reader: Reader, _: str) -> Iterator[Item]:
         return
     limit = reader.get(_MAX_DATAPATHS, "") or _VXLAN_DATAPATHS
     routers = len(reader.keys("Vpc"))
+    links = len(reader.by(cluster_access.ASKING.name, ""))
     subnets = reader.keys("Subnet")
-    if not _usage_level(routers + len(subnets), limit):
+    if not _usage_level(routers + links + len(subnets), limit):
         return
     switches = [name for name in subnets if reader.query(_has_switch, name)]
-    if level := _usage_level(routers + len(switches), limit):
+    if level := _usage_level(routers + links + len(switches), limit):
         message = (
             f"Subnets and Vpcs use {level} of the {limit} switches and routers that OVN can have with VXLAN."
             " Those beyond that limit forward nothing. Delete unused ones, or change the tunnel type to Geneve."

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from datetime import datetime
 from typing import Final
 
 from ovnbridge.controller._flow_names import frontends
 from ovnbridge.engine.world import Index, World
 from ovnbridge.model import address
+from ovnbridge.model.cluster_access import recorded_links
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.vpc import Vpc
@@ -45,10 +46,12 @@ class Directory:
         self._world, self._default_vpc = world, default_vpc
         self._subnets: dict[tuple[str, str], str] = {}
         self._frontends: dict[tuple[str, str, str], Frontends] = {}
+        self._links: dict[str, str] | None = None
 
     def _clear_cache(self) -> None:
         self._subnets.clear()
         self._frontends.clear()
+        self._links = None
 
     def _frontends_of(self, end: Endpoint) -> Frontends:
         """Return the Services and EIPs that forward to an end."""
@@ -75,6 +78,8 @@ class Directory:
         if holder is not None:
             return pod_endpoint(holder, text, port)
         node = self._node(text, own) if vpc == self._default_vpc or not own else ""
+        if vpc != self._default_vpc and not own:
+            node = self._link_names().get(text, node)
         return Endpoint(
             address=text,
             port=port,
@@ -85,6 +90,16 @@ class Directory:
             services=() if own else frontends.services_at(self._world, text),
             eip=frontends.eip_at(self._world, text, own),
         )
+
+    def _link_names(self) -> Mapping[str, str]:
+        """Name the addresses that nodes have in every VPC with cluster access. They are the same on all nodes."""
+        if self._links is None:
+            self._links = {}
+            for name in self.subnets(self._default_vpc):
+                subnet = self._world.get("Subnet", name)
+                for link in recorded_links(subnet) if isinstance(subnet, Subnet) else ():
+                    self._links |= {link.node: "own-node", link.forwarded: "forwarding-node"}
+        return self._links
 
     def _subnet_of(self, vpc: str, text: str) -> str:
         """Find an address's subnet in a VPC, then in its peers. Misses are cached too."""

@@ -34,6 +34,7 @@ from ovnbridge.node.compile import (
     untranslated,
     vpc_services,
 )
+from ovnbridge.node.compile.access import feature as access
 
 BUILT_IN: Final[tuple[Feature, ...]] = (
     switch.FEATURE,
@@ -57,6 +58,7 @@ BUILT_IN: Final[tuple[Feature, ...]] = (
     service_senders.FEATURE,
     underlay_addresses.FEATURE,
     vpc_services.FEATURE,
+    access.FEATURE,
 )
 
 FEATURES: Final = Features(BUILT_IN)

@@ -16,6 +16,7 @@ from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import Node
 from ovnbridge.model.ovn import Key
 from ovnbridge.model.resource import NODE, SUBNET
+from ovnbridge.node.compile.access import marks, records
 from ovnbridge.node.compile.options import OPTIONS, options, this_node
 from ovnbridge.node.compile.rows import chain, host_chain, sysctl
 from ovnbridge.node.compile.subnets import FAMILIES, interval_sets, ranges
@@ -26,6 +27,7 @@ LEAVING = "leaving"
 ARRIVING = "arriving"
 """The sets that count the packets from and to each subnet."""
 
+CLAMP_MSS: Final = "tcp flags & (syn | rst) == syn tcp option maxseg size set rt mtu"
 _FIREWALLS: Final = (
     ("ip", "filter", "INPUT", "FORWARD"),
     ("ip6", "filter", "INPUT", "FORWARD"),
@@ -43,9 +45,14 @@ _TO = f'oifname "{NODE_INTERFACE}"'
 def _forwarding(reader: Reader, _: str) -> Iterator[Item]:
     if not options(reader).primary:
         return
+    sources = [_FROM]
+    destinations = [_TO]
+    if records.is_in_use(reader):
+        sources.append(marks.FROM_LINK)
+        destinations.append(marks.TO_LINK)
     for family, table, arriving, passing in _FIREWALLS:
-        yield host_chain(family, table, arriving, [_FROM])
-        yield host_chain(family, table, passing, [_FROM, _TO])
+        yield host_chain(family, table, arriving, sources)
+        yield host_chain(family, table, passing, [*sources, *destinations])
     cidrs = [subnet_range.cidr for subnet_range in reader.query(ranges)]
     yield from interval_sets(LEAVING, cidrs, " counter;")
     yield from interval_sets(ARRIVING, cidrs, " counter;")
@@ -81,7 +88,7 @@ def _node_link(_uuid: str, _key: Key, row: Mapping[str, Any]) -> tuple[str, Any]
 
 def _rules() -> Iterator[str]:
     for way in (_FROM, _TO):
-        yield f"{way} tcp flags & (syn | rst) == syn tcp option maxseg size set rt mtu"
+        yield f"{way} {CLAMP_MSS}"
     for ending, word in FAMILIES:
         yield f"{_FROM} {word} saddr @{LEAVING}{ending}"
         yield f"{_TO} {word} daddr @{ARRIVING}{ending}"

@@ -22,15 +22,15 @@ from ovnbridge.model.service import OTHER_PROXY, by_asked_node
 from ovnbridge.node import plan
 from ovnbridge.node.compile.options import OPTIONS, options, this_node
 from ovnbridge.node.compile.outgoing import ALL_BITS, HAIRPINS, MASQUERADE_MARK, PODS_HERE
-from ovnbridge.node.compile.rows import chain, element, member, nft_set, route, rule
+from ovnbridge.node.compile.rows import EVERYTHING, chain, element, member, nft_set, route, rule
+from ovnbridge.node.compile.rows import PORT as PORT
 from ovnbridge.node.compile.subnets import FAMILIES, family, interval_sets, ranges
+from ovnbridge.node.compile.vpc_services import access_vpc
 from ovnbridge.node.names import NODE_INTERFACE
 
 _PORTS: Final = "local-node-ports"
 _BALANCED: Final = "balanced"
 """The sets of the subnets that use OVN's load balancers."""
-PORT: Final = "meta l4proto . th dport"
-"""The nft expression for a packet's protocol and destination port, used as a key of sets and maps."""
 _THROUGH_OVN: Final = 0x1000
 """Packet mark: route through OVN, not directly to the other node. The portmap plug-in masquerades mark 0x2000."""
 _FROM_OVN: Final = 0x2000
@@ -38,8 +38,8 @@ _FROM_OVN: Final = 0x2000
 _KEEP_SOURCE: Final = 0x1000
 """Connection mark: keep the source address even if kube-proxy marks the packet for masquerade."""
 _TABLE: Final = 1079
-"""The number of the route table that leads into OVN, and the priority of its ip rule."""
-_EVERYTHING: Final = {"4": "0.0.0.0/0", "6": "::/0"}
+"""The number of the route table that leads into OVN."""
+THROUGH_OVN_PRIORITY: Final = 1079
 
 
 def _rules(reader: Reader, _: str) -> Iterator[Item]:
@@ -66,8 +66,8 @@ def _rules(reader: Reader, _: str) -> Iterator[Item]:
     if port is None:
         return
     for gateway in port.gateways:
-        everything = _EVERYTHING[family(gateway)]
-        yield rule(everything, mark=_THROUGH_OVN, table=_TABLE, priority=_TABLE)
+        everything = EVERYTHING[int(family(gateway))]
+        yield rule(everything, mark=_THROUGH_OVN, table=_TABLE, priority=THROUGH_OVN_PRIORITY)
         yield route(everything, table=_TABLE, gateway=gateway)
 
 
@@ -106,7 +106,7 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
     service = reader.get(Service, key)
     if service is None or not by_asked_node(service) or service.metadata.label(OTHER_PROXY):
         return
-    if options(reader).primary:
+    if options(reader).primary and not access_vpc(reader, service):  # OVN's default VPC does not know that one.
         for port in service.spec.ports or ():
             if port.node_port:
                 yield member(_PORTS, element(port.protocol.lower(), port.node_port))

@@ -3,10 +3,11 @@
 With `--enable-tproxy`, connections from the host to such a pod's probe ports go to `node/probes/relay.py`, which
 connects from inside the pod's network namespace. The relay accepts before it knows whether the pod does, so a TCP probe
 would always succeed. TCP probes of ports that are not in `LISTENING` are therefore rejected here. Without the flag, all
-probes are rejected.
+probes are rejected. In a VPC with cluster access, probes need neither: they go through the VPC's link.
 
 The rules cannot tell the kubelet from other processes of the host. So they leave out an address that the host needs for
 something else, as `_may_take` decides. A probe would then reach that other holder, so such a pod does not start.
+Nor can the rules tell two pods with one address and probe port apart. If either has cluster access, the second waits.
 """
 
 from __future__ import annotations
@@ -24,12 +25,15 @@ from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Index
 from ovnbridge.model.address import contains
 from ovnbridge.model.crd.subnet import Subnet
-from ovnbridge.model.kube import Container, EndpointSlice, Pod
+from ovnbridge.model.kube import EndpointSlice, Pod
+from ovnbridge.model.probes import probed_ports
 from ovnbridge.model.resource import ENDPOINT_SLICE, POD, SUBNET
 from ovnbridge.model.service import service_of
+from ovnbridge.node.compile.access import links, marks, records
+from ovnbridge.node.compile.access.marks import Way
 from ovnbridge.node.compile.options import HOST_NETWORKS, OPTIONS, host_addresses, options, this_node
 from ovnbridge.node.compile.outgoing import other_nodes
-from ovnbridge.node.compile.rows import chain, element, member, nft_set
+from ovnbridge.node.compile.rows import chain, element, entry, member, nft_set
 from ovnbridge.node.compile.subnets import FAMILIES, family, prefixes
 from ovnbridge.node.compile.switch import PORTS_OF, PodPort
 from ovnbridge.node.compile.vpc_services import has_custom_vpc, is_unrouted
@@ -41,6 +45,7 @@ LISTENING: Final = "ListeningPort"
 SETS: Final = {f"{name}{ending}": word for name in ("probes", "probes-closed") for ending, word in FAMILIES}
 """The sets of relayed and of rejected targets, each with the nft keyword of its IP family."""
 _ADDRESSES: Final = ".kubernetes.io/ip_address"
+_PODS_BY_ADDRESS: Final = "pods-by-address"
 _LOOPBACK: Final = {"4": "127.0.0.1", "6": "[::1]"}
 _API_SERVER: Final = "default/kubernetes"
 _PRIVATE: Final = ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "fc00::/7")
@@ -64,7 +69,7 @@ class Target(msgspec.Struct, frozen=True):
 def targets(reader: Reader, key: str) -> tuple[Target, ...]:
     """Return the probe targets of a pod in a custom VPC that this node relays or rejects. This is a memoised query."""
     pod = reader.get(Pod, key)
-    ports = _probed_ports(pod) if pod is not None and pod.status.phase not in ("Succeeded", "Failed") else {}
+    ports = _probed_ports(reader, pod) if pod is not None and _is_alive(pod) else {}
     if pod is None or not ports:
         return ()
     addresses = _pod_ips(reader, pod)
@@ -78,7 +83,7 @@ def targets(reader: Reader, key: str) -> tuple[Target, ...]:
 def start_problem(reader: Reader, key: str, addresses: tuple[str, ...]) -> str:
     """Return an error if the probes of a pod with these addresses would reach another pod or host, otherwise ""."""
     pod = reader.get(Pod, key)
-    subnet = _custom_subnet(reader, pod, addresses) if pod is not None and _probed_ports(pod) else None
+    subnet = _custom_subnet(reader, pod, addresses) if pod is not None and _probed_ports(reader, pod) else None
     if pod is None or subnet is None or not is_unrouted(subnet):
         return ""
     # The kubelet probes one address: that in the family of the node's first.
@@ -86,11 +91,48 @@ def start_problem(reader: Reader, key: str, addresses: tuple[str, ...]) -> str:
     version = next(iter(internal_ips(node)), 4) if node is not None else 4
     probed = next((address for address in addresses if family(address) == str(version)), addresses[0])
     if _may_take(reader, pod.metadata.namespace, probed):
-        return ""
+        return _twin_problem(reader, pod, probed)
     return (
         f"the kubelet's probes would reach another pod or host, because the node uses {probed} outside vpc"
         f" {subnet.spec.vpc}: use exec probes, or give subnet {subnet.metadata.name} another private CIDR"
     )
+
+
+def _twin_problem(reader: Reader, pod: Pod, address: str) -> str:
+    """Return an error if a pod of another VPC on this node has the same probe target, and comes first."""
+    ports = _probed_ports(reader, pod)
+    for twin in _twins(reader, pod, address):
+        shared = sorted(ports.keys() & _probed_ports(reader, twin).keys())
+        has_access = any(reader.query(records.vpcs_of_pod, one.metadata.key) for one in (pod, twin))
+        if shared and has_access and _rank(reader, twin) < _rank(reader, pod):
+            return (
+                f"the kubelet's probes would reach a pod of another VPC, which has {address} and the probe port"
+                f" {shared[0]} on this node: delete this pod, so that it gets another address or node"
+            )
+    return ""
+
+
+def _twins(reader: Reader, pod: Pod, address: str) -> Iterator[Pod]:
+    """Yield the running or starting pods of this node that have an address in another custom subnet."""
+    own = _custom_subnet(reader, pod, (address,))
+    for other in filter(None, (reader.get(Pod, key) for key in reader.by(_PODS_BY_ADDRESS, address))):
+        subnet = _custom_subnet(reader, other, (address,))
+        if _is_alive(other) and subnet is not None and own is not None and subnet.spec.vpc != own.spec.vpc:
+            yield other
+
+
+def _rank(reader: Reader, pod: Pod) -> tuple[bool, str, str]:
+    """Order twins: a connected pod comes first, and then the older one."""
+    return not _pod_ips(reader, pod), pod.metadata.creation_timestamp, pod.metadata.key
+
+
+def _is_alive(pod: Pod) -> bool:
+    return pod.status.phase not in ("Succeeded", "Failed")
+
+
+def _annotated_addresses(pod: Pod) -> list[str]:
+    texts = (text for name, text in pod.metadata.all_annotations().items() if name.endswith(_ADDRESSES))
+    return [address for text in texts for address in text.split(",")]
 
 
 def _pod_ips(reader: Reader, pod: Pod) -> tuple[str, ...]:
@@ -105,13 +147,10 @@ def _pod_ips(reader: Reader, pod: Pod) -> tuple[str, ...]:
     return ()
 
 
-def _probed_ports(pod: Pod) -> dict[int, bool]:
+def _probed_ports(reader: Reader, pod: Pod) -> dict[int, bool]:
     """Return the ports that the kubelet connects to, each with `Target.only_opened`."""
-    ports: dict[int, bool] = {}
-    for container in (*(pod.spec.containers or ()), *(pod.spec.init_containers or ())):
-        for port, only_opened in _ports(container):
-            ports[port] = ports.get(port, False) or only_opened
-    return ports
+    with_hooks = records.is_in_use(reader) and bool(reader.query(records.vpcs_of_pod, pod.metadata.key))
+    return probed_ports(pod.spec, with_hooks=with_hooks)
 
 
 def _may_take(reader: Reader, namespace: str, address: str) -> bool:
@@ -158,19 +197,6 @@ def _custom_subnet(reader: Reader, pod: Pod, addresses: tuple[str, ...]) -> Subn
     return None
 
 
-def _ports(container: Container) -> Iterator[tuple[int, bool]]:
-    names = {port.name: port.container_port for port in container.ports or () if port.name}
-    for probe in (container.startup_probe, container.readiness_probe, container.liveness_probe):
-        if probe is None:
-            continue
-        for target in (probe.http_get, probe.tcp_socket, probe.grpc):
-            if target is None or target.host:
-                continue
-            port = target.port if isinstance(target.port, int) else names.get(target.port, 0)
-            if 0 < port < 65536:
-                yield port, target is probe.tcp_socket
-
-
 def waiting(reader: Reader) -> tuple[Target, ...]:
     """Return all targets of `tcpSocket` probes, whose listening state is needed. This is a memoised query."""
     if not options(reader).probe_relay:
@@ -195,8 +221,30 @@ def _rules(reader: Reader, _: str) -> Iterator[Item]:
     yield chain("probes-refused", reject, hook="filter output -110")
 
 
+def _way_to(reader: Reader, key: str, target: Target) -> Way | None:
+    """Return the link through which a probe reaches its pod, if it has one and no connected twin has the target."""
+    pod = reader.get(Pod, key)
+    if pod is None or not records.is_in_use(reader):
+        return None
+    if any(target.key in _target_keys(reader, twin) for twin in _twins(reader, pod, target.address)):
+        return None
+    vpcs = [one.vpc for one in reader.query(records.attachments, key) if one.address == target.address]
+    return reader.query(links.way_into, vpcs[0]) if vpcs else None
+
+
+def _target_keys(reader: Reader, pod: Pod) -> set[str]:
+    return {target.key for target in reader.query(targets, pod.metadata.key)}
+
+
 def _pod(reader: Reader, key: str) -> Iterator[Item]:
     for target in reader.query(targets, key):
+        if way := _way_to(reader, key, target):
+            name = f"probe.{way.interface}"
+            ending = family(target.address)
+            # An address mapped to itself keeps the rules of other programs from translating it.
+            yield chain(name, [f"{way.statement} dnat {word} to {word} daddr" for _, word in FAMILIES])
+            yield entry(f"{marks.PROBES}{ending}", element(target.address, "tcp", target.port), f"goto {name}")
+            continue
         served = options(reader).probe_relay and (not target.only_opened or reader.get(LISTENING, target.key))
         yield member(f"probes{'' if served else '-closed'}{family(target.address)}", target.key)
 
@@ -205,5 +253,9 @@ FEATURE = Feature(
     name="probes",
     kinds=(Kind(POD, Pod), Kind(SUBNET, Subnet), Kind(ENDPOINT_SLICE, EndpointSlice)),
     units=(Unit("probe-rules", OPTIONS, _rules), Unit("probes", "Pod", _pod)),
-    indexes=(Index("service-slices", "EndpointSlice", service_of), GRANTS),
+    indexes=(
+        Index("service-slices", "EndpointSlice", service_of),
+        GRANTS,
+        Index(_PODS_BY_ADDRESS, "Pod", _annotated_addresses),
+    ),
 )

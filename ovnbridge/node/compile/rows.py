@@ -39,6 +39,9 @@ PROTOCOL: Final = 79
 """The protocol number that identifies ovnbridge's ip rules and its routes outside the main table."""
 SCOPE_GLOBAL: Final = 0
 SCOPE_LINK: Final = 253
+EVERYTHING: Final = {4: "0.0.0.0/0", 6: "::/0"}
+PORT: Final = "meta l4proto . th dport"
+"""The nft expression for a packet's protocol and destination port, used as a key of sets and maps."""
 
 
 def element(*parts: str | int) -> str:
@@ -158,8 +161,9 @@ def route(
     scope: int = SCOPE_GLOBAL,
     protocol: int = PROTOCOL,
     metric: int = 0,
+    link: str = "",
 ) -> Row:
-    """Return a route. In the main table it uses `ovn0`; in other tables, the link that reaches the gateway."""
+    """Return a route. In the main table it uses `ovn0`; in others, `link` or else the one that reaches the gateway."""
     columns: dict[str, Value] = {
         "table": table,
         "gateway": gateway,
@@ -168,13 +172,24 @@ def route(
         "protocol": protocol,
         "metric": metric,
     }
+    if link:
+        columns["link"] = link
     return Row(ROUTE, (table, prefix), columns)
 
 
-def rule(source: str, *, table: int, priority: int, mark: int = 0) -> Row:
-    """Return an ip rule that looks up `table` for packets from `source` that have the `mark` bits set."""
+def rule(source: str, *, table: int, priority: int, mark: int = 0, mask: int = 0) -> Row:
+    """Return an ip rule that looks up `table` for packets from `source` that have the `mark` bits set.
+
+    With `mask`, those bits of the packet's mark must equal `mark`.
+    """
     network = ipaddress.ip_network(source, strict=False)
-    return Row(RULE, (priority, str(network), table), {"protocol": PROTOCOL, "mark": mark})
+    masked = {"mask": mask} if mask else {}
+    return Row(RULE, (priority, str(network), table), {"protocol": PROTOCOL, "mark": mark, **masked})
+
+
+def skipping_rule(source: str, *, priority: int, to: int, unless_mark: int, mask: int) -> Row:
+    """Return an ip rule that continues at the priority `to` for all packets but those with a mark."""
+    return Row(RULE, (priority, source, 0), {"protocol": PROTOCOL, "mark": unless_mark, "mask": mask, "skip_to": to})
 
 
 def link(name: str, **columns: Value) -> Row:

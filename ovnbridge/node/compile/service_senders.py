@@ -29,7 +29,9 @@ from ovnbridge.model.service import (
     service_of,
     slice_ports,
 )
+from ovnbridge.node.compile.access import aliases
 from ovnbridge.node.compile.rows import udp_service
+from ovnbridge.node.compile.vpc_services import access_vpc
 
 
 def _service(reader: Reader, key: str) -> Iterator[Item]:
@@ -41,16 +43,24 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
     if not (ports and addresses):
         return
     udp_ports = _udp_ports(reader, key)
+    alias_of = _udp_aliases(reader, key) if access_vpc(reader, service) else {}
     for port in ports:
         for family, anywhere in ANY_ADDRESS.items():
             serving = _serving(udp_ports, family, port.name)
             if not serving:
                 continue
+            serving |= {alias_of[endpoint] for endpoint in serving if endpoint in alias_of}
             for address in addresses:
                 if host_family(address) == family:
                     yield from udp_service(shortest(address), port.port, serving)
             if port.node_port:
                 yield from udp_service(anywhere, port.node_port, serving)
+
+
+def _udp_aliases(reader: Reader, key: str) -> dict[str, str]:
+    """Return the aliases of a Service's UDP endpoints in a VPC. The entry for an endpoint on another node has that."""
+    found = reader.query(aliases.of_service, key).items()
+    return {host_port(one.address, one.port): str(alias) for one, alias in found if one.protocol == "udp"}
 
 
 def _udp_ports(reader: Reader, key: str) -> list[SlicePort]:

@@ -15,6 +15,7 @@ from ovnbridge.engine.feature import Fact, Feature, Kind
 from ovnbridge.engine.items import Item, Row
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Index
+from ovnbridge.model.cluster_access import CLUSTER_RECORD
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import Node, Pod
 from ovnbridge.model.names import annotation
@@ -22,6 +23,7 @@ from ovnbridge.model.ovn import Key, Ref
 from ovnbridge.model.resource import NODE, POD, SUBNET
 from ovnbridge.node import plan
 from ovnbridge.node.compile import limits
+from ovnbridge.node.compile.access.marks import OVN_ZONES
 from ovnbridge.node.compile.options import DATAPATH, OPTIONS, TUNNEL_ENDS, options, this_node
 from ovnbridge.node.compile.provider_network import MAC_MAPPINGS, MAPPINGS, mac_mappings, mappings
 from ovnbridge.node.compile.rows import bridge, link, port, switch_settings
@@ -61,8 +63,17 @@ def _tunnels(reader: Reader, _: str) -> Iterator[Item]:
         checksum = options(reader).encap_checksum
         settings = plan.open_vswitch_ids(encapsulation, plan.node_networks(node), checksum=checksum)
         of_networks = {MAPPINGS: reader.query(mappings), MAC_MAPPINGS: reader.query(mac_mappings)}
+        if reader.query(_shares_zones):
+            settings["ct-zone-range"] = OVN_ZONES
         not_empty = {key: value for key, value in of_networks.items() if value}
         yield switch_settings(settings | plan.gateway_ids(node) | not_empty)
+
+
+def _shares_zones(reader: Reader) -> bool:
+    """Return whether cluster access needs conntrack zones of its own on this node. Memoised query."""
+    node = this_node(reader)
+    join = reader.get(Subnet, node.metadata.annotation(annotation("logical_switch"))) if node is not None else None
+    return join is not None and bool(join.metadata.annotation(CLUSTER_RECORD))
 
 
 def _tunnel_link(reader: Reader, _: str) -> Iterator[Item]:

@@ -2,7 +2,7 @@
 
 The node has no route into such a VPC. If it translated a node port or a Service's address to a pod's address, the
 packet would reach the pod or host with that address in the default VPC or on the physical network. The rules run
-before any translation, so they also stop kube-proxy's.
+before any translation, so they also stop kube-proxy's. In a VPC with cluster access, `access/services.py` takes over.
 """
 
 from __future__ import annotations
@@ -22,9 +22,9 @@ from ovnbridge.model.kube import EndpointSlice, Service
 from ovnbridge.model.names import ROUTED_FROM_NODES, is_ovn
 from ovnbridge.model.resource import ENDPOINT_SLICE, SERVICE, SUBNET
 from ovnbridge.model.service import OTHER_PROXY, VPC_NOTE, cluster_addresses, outer_addresses, service_of
-from ovnbridge.node.compile.node_ports import PORT
+from ovnbridge.node.compile.access import records
 from ovnbridge.node.compile.options import OPTIONS, options
-from ovnbridge.node.compile.rows import chain, element, member, nft_set
+from ovnbridge.node.compile.rows import PORT, chain, element, member, nft_set
 from ovnbridge.node.compile.subnets import FAMILIES, family, prefixes
 
 _UNROUTED: Final = "unrouted-cidrs"
@@ -65,6 +65,12 @@ def is_out_of_reach(reader: Reader, service: Service) -> bool:
     return not hosts or any(contains(cidr, host) for cidr in cidrs for host in hosts)
 
 
+def access_vpc(reader: Reader, service: Service) -> str:
+    """Return a Service's VPC if this node reaches its endpoints through cluster access, otherwise ""."""
+    vpc = records.vpc_of_service(reader, service) if records.is_in_use(reader) else ""
+    return vpc if vpc and is_out_of_reach(reader, service) else ""
+
+
 def _endpoint_addresses(reader: Reader, service: str) -> Iterator[str]:
     for key in reader.by("service-slices", service):
         endpoint_slice = reader.get(EndpointSlice, key)
@@ -88,6 +94,8 @@ def _rules(reader: Reader, _: str) -> Iterator[Item]:
 def _service(reader: Reader, key: str) -> Iterator[Item]:
     service = granted_service(reader, key)
     if service is None or service.metadata.label(OTHER_PROXY) or not is_out_of_reach(reader, service):
+        return
+    if access_vpc(reader, service):
         return
     addresses = [shortest(address) for address in (*cluster_addresses(service), *outer_addresses(service))]
     for port in service.spec.ports or ():

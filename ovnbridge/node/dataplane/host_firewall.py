@@ -1,4 +1,4 @@
-"""Adds accept rules for `ovn0` to the chains of the host's firewalls (see `compile/forwarding.py`).
+"""Adds accept rules for `ovn0` and the links of VPCs to the host's firewalls (see `compile/forwarding.py`).
 
 Chains of iptables-nft and firewalld are changed with `nft`. Legacy chains, if in use, are changed with
 `iptables-legacy`. A rule's position is not enforced, so other programs may insert rules before it.
@@ -72,7 +72,7 @@ def _insertion(key: tuple[str, str, str], match: str) -> list[str]:
         return ["nft", f'insert rule {family} {table} {chain} {match} counter accept comment "{_COMMENT}"']
     word, name = match.split()
     program = _LEGACY[family][0]
-    interface = name.strip('"')
+    interface = name.strip('"').replace("*", "+")
     return [program, "-w", "5", "-t", table, "-I", chain, _INTERFACES[word], interface, "-j", "ACCEPT"]
 
 
@@ -114,5 +114,5 @@ async def _legacy_rules(family: str, table: str, chain: str) -> list[str] | None
         words = line.split()
         for name, option in _INTERFACES.items():
             if line.startswith(f"-A {chain} {option} ") and line.endswith("-j ACCEPT") and len(words) == 6:
-                accepted.append(f'{name} "{words[3]}"')
+                accepted.append(f'{name} "{words[3].replace("+", "*")}"')
     return accepted

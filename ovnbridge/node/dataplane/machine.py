@@ -36,7 +36,7 @@ from ovnbridge.node.dataplane.reconciler import Reconciler
 from ovnbridge.node.dataplane.routing import Routing
 from ovnbridge.node.linux import snapshot
 from ovnbridge.node.linux.executor import Kernel
-from ovnbridge.node.names import NEXT_HOP_INTERFACE
+from ovnbridge.node.names import NEXT_HOP_INTERFACE, link_number
 from ovnbridge.node.ovs import LocalSwitch
 from ovnbridge.node.plan import Encapsulation
 from ovnbridge.observe.log import logger
@@ -153,6 +153,7 @@ class Machine:
         ports = self.switch.replica.keys("Port")
         next_hop_ports = [("Port", name) for name in ports if str(name).startswith(NEXT_HOP_INTERFACE)]
         self.switch.touch(next_hop_ports)
+        self.switch.touch([("Port", name) for name in ports if link_number(str(name)) is not None])
         with (
             socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, _NETFILTER) as monitor,
             snapshot.watching(sysctls.of_node, self.settings.look, sysctls.NOTIFICATIONS),
@@ -184,6 +185,12 @@ class Machine:
         """Wait until the nftables rules are written. Return at once if no reconciler runs, as in `plan`."""
         if self._running:
             await self.rules.settled.wait()
+
+    async def written(self) -> None:
+        """Wait until the rules, routes and sysctls that the present World asks for are in the kernel."""
+        await self._settle()
+        for reconciler in (self.routes, self.settings, self.rules):
+            await reconciler.settled.wait()
 
     async def compare(self) -> list[Change]:
         """Return the pending changes without applying them."""

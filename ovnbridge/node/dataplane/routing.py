@@ -59,7 +59,7 @@ def _read(wanted: Mapping[Any, Mapping[str, Any]], wanted_links: Iterable[Any]) 
             for message in sock.dump(netlink.get_routes(family), reply=RTM_NEWROUTE, keep=_may_concern):
                 prefix = _prefix(message, "RTA_DST", "dst_len")
                 table = message.get_attr("RTA_TABLE") or message["table"]
-                columns = _route(message, table)
+                columns = _route(message, table) | {"link": names.get(message.get_attr("RTA_OIF"), "")}
                 if ipaddress.ip_network(prefix).is_link_local:
                     continue
                 if table != MAIN_TABLE or names.get(message.get_attr("RTA_OIF")) == NODE_INTERFACE:
@@ -72,6 +72,8 @@ def _read(wanted: Mapping[Any, Mapping[str, Any]], wanted_links: Iterable[Any]) 
                     table = message.get_attr("FRA_TABLE") or message["table"]
                     key = (message.get_attr("FRA_PRIORITY") or 0, _prefix(message, "FRA_SRC", "src_len"), table)
                     rows[RULE, key] = {"protocol": message.get_attr("FRA_PROTOCOL") or 0, "mark": mark}
+                    rows[RULE, key]["mask"] = message.get_attr("FRA_FWMASK") or 0
+                    rows[RULE, key]["skip_to"] = message.get_attr("FRA_GOTO") or 0
     return elsewhere | rows
 
 
@@ -108,7 +110,7 @@ def _route(message: Any, table: int) -> dict[str, Any]:
 def _write(changes: Sequence[Change], desired: DesiredStore) -> dict[RowKey, str]:
     failed: dict[RowKey, str] = {}
     with Netlink() as sock:
-        index = {name: number for number, name in socket.if_nameindex()}.get(NODE_INTERFACE, 0)
+        indexes = {name: number for number, name in socket.if_nameindex()}
         for change in changes:
             at = change.table, change.key
             row = desired.row(*at)
@@ -119,15 +121,15 @@ def _write(changes: Sequence[Change], desired: DesiredStore) -> dict[RowKey, str
                 except OSError as error:
                     failed[at] = str(error)
                 continue
-            codes = sock.attempt(list(_requests(change, dict(row.columns) if row else {}, index)))
+            codes = sock.attempt(list(_requests(change, dict(row.columns) if row else {}, indexes)))
             code = codes[-1] if codes else errno.ENODEV
             if code and not (isinstance(change, Delete) and code in _MISSING):
                 failed[at] = os.strerror(code)
     return failed
 
 
-def _requests(change: Change, columns: Mapping[str, Any], link: int) -> Iterable[Any]:
-    """Yield the netlink requests for a change; only the last must succeed. Main-table routes need `ovn0` to exist."""
+def _requests(change: Change, columns: dict[str, Any], indexes: Mapping[str, int]) -> Iterable[Any]:
+    """Yield the netlink requests for a change; only the last must succeed. A route needs its link to exist."""
     assert isinstance(change.key, tuple)
     if change.table == RULE:
         priority = int(change.key[0])
@@ -140,9 +142,9 @@ def _requests(change: Change, columns: Mapping[str, Any], link: int) -> Iterable
         return
     table = int(change.key[0])
     prefix = str(change.key[1])
-    if table != MAIN_TABLE:
-        link = 0
-    elif not link:
+    name = NODE_INTERFACE if table == MAIN_TABLE else columns.pop("link", "")
+    link = indexes.get(name, 0)
+    if name and not link:
         return
     if isinstance(change, Delete):
         yield netlink.delete_route(link, prefix, table=table)

@@ -14,7 +14,7 @@ from ovnbridge.model.kernel import SYSCTL
 from ovnbridge.model.ovn import Key
 from ovnbridge.node.dataplane.tables import Rows, wanted_rows
 from ovnbridge.node.linux import netlink
-from ovnbridge.node.names import NODE_INTERFACE
+from ovnbridge.node.names import NODE_INTERFACE, link_number
 
 NOTIFICATIONS: Final = 1 << 23 | 1 << 24
 """The netlink groups RTNLGRP_IPV4_NETCONF and RTNLGRP_IPV6_NETCONF."""
@@ -52,11 +52,12 @@ def of_all_links(data: bytes) -> bool:
 
 
 def of_node(data: bytes) -> bool:
-    """Return whether a netconf notification concerns `all` links or `ovn0`."""
-    with suppress(OSError):  # ovn0 does not exist yet
-        index = socket.if_nametoindex(NODE_INTERFACE)
-        if any(netlink.index_in(payload, 8) == index for _, _, _, payload in netlink.split(data)):
-            return True
+    """Return whether a netconf notification concerns `all` links, `ovn0` or the link of a VPC."""
+    for _, _, _, payload in netlink.split(data):
+        with suppress(OSError, OverflowError, ValueError):  # The link is gone, or the index stands for several.
+            name = socket.if_indextoname(netlink.index_in(payload, 8))
+            if name == NODE_INTERFACE or link_number(name) is not None:
+                return True
     return of_all_links(data)
 
 

@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 
 from ovnbridge.model.address import host_family
+from ovnbridge.model.cluster_access import recorded_links
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.flows._traffic import APPLICATION, TCP, Traffic, is_gateway_check, protocol_name
 from ovnbridge.model.flows.wire import Holder
 from ovnbridge.model.kube import Node, Pod
 from ovnbridge.model.names import annotation
-from ovnbridge.node.compile.probes import _ports as probe_ports
+from ovnbridge.model.probes import probed_ports
 
 
 class Classifier:
@@ -19,6 +20,7 @@ class Classifier:
     def __init__(self, namespace: str) -> None:
         self._namespace = namespace
         self._kubelet: frozenset[str] = frozenset()
+        self._kubelet_on_links: frozenset[str] = frozenset()
         self._probed: set[tuple[str, str, int]] = set()
         """The subnet, address and port of each probe."""
         self._pingers: dict[str, tuple[str, ...]] = {}
@@ -28,6 +30,7 @@ class Classifier:
     def learn_subnets(self, subnets: Mapping[str, Subnet]) -> None:
         """Take all subnets."""
         self._gateways = {name: subnet.spec.gateway.split(",") for name, subnet in subnets.items()}
+        self._kubelet_on_links = frozenset(link.node for subnet in subnets.values() for link in recorded_links(subnet))
 
     def learn_pods(self, node: Node | None, holders: Iterable[Holder], pods: Mapping[str, Pod]) -> None:
         """Take this node, and its pods with their interfaces. A removed interface keeps its class for late records."""
@@ -37,8 +40,7 @@ class Classifier:
             pod = pods.get(f"{holder.namespace}/{holder.pod}")
             if pod is None:
                 continue
-            containers = (*(pod.spec.containers or ()), *(pod.spec.init_containers or ()))
-            ports = {port for container in containers for port, _ in probe_ports(container)}
+            ports = probed_ports(pod.spec)
             self._probed.update((holder.subnet, address, port) for address in holder.addresses for port in ports)
             if holder.namespace == self._namespace and pod.metadata.label("app") == "kube-ovn-pinger":
                 self._pingers[holder.subnet] = holder.addresses
@@ -50,7 +52,8 @@ class Classifier:
             return "check"
         if not allowed:  # a policy that drops probes or the pinger is a problem that operators must see
             return APPLICATION
-        if source in self._kubelet and protocol == TCP and (subnet, destination, port) in self._probed:
+        is_kubelet = source in self._kubelet or source in self._kubelet_on_links
+        if is_kubelet and protocol == TCP and (subnet, destination, port) in self._probed:
             return "probe"
         pinger = self._pingers.get(subnet, ())
         return "check" if source in pinger or destination in pinger else APPLICATION

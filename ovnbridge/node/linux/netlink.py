@@ -65,6 +65,8 @@ _COMPATIBLE_TABLE: Final = 252
 """RT_TABLE_COMPAT: the header value for a table whose number is given in an attribute."""
 _UNICAST: Final = 1
 _TO_TABLE: Final = 1
+_GOTO: Final = 2
+_INVERTED: Final = 2
 _NLMSG_ERROR: Final = 2
 _NLMSG_DONE: Final = 3
 _NLM_F_DUMP_INTR: Final = 0x10
@@ -371,30 +373,33 @@ def get_rules(family_: int) -> Any:
     return _message(fibmsg, RTM_GETRULE, 0, {"family": family_}, [])
 
 
-def _rule(kind: int, flags: int, source: str, table: int, priority: int, protocol: int = 0, mark: int = 0) -> Any:
+def _rule(kind: int, options: int, source: str, table: int, priority: int, more: list[Any], **header: int) -> Any:
     network, _, length = source.partition("/")
-    attrs: list[Any] = [("FRA_SRC", network), ("FRA_PRIORITY", priority), ("FRA_TABLE", table)]
-    if protocol:
-        attrs.append(("FRA_PROTOCOL", protocol))
+    attrs = [("FRA_SRC", network), ("FRA_PRIORITY", priority), ("FRA_TABLE", table), *more]
+    fields = {"family": family(network), "src_len": int(length), "table": min(table, _COMPATIBLE_TABLE), **header}
+    return _message(fibmsg, kind, options, fields, attrs)
+
+
+def new_rule(
+    source: str, *, table: int, priority: int, protocol: int, mark: int = 0, mask: int = 0, skip_to: int = 0
+) -> Any:
+    """Build a request for an ip rule that looks up `table` for a source prefix and, optionally, mark bits.
+
+    With `skip_to`, the rule instead sends the packets that do not match to the rule with that priority.
+    """
+    more: list[Any] = [("FRA_PROTOCOL", protocol)] if protocol else []
     if mark:
-        attrs += [("FRA_FWMARK", mark), ("FRA_FWMASK", mark)]
-    fields = {
-        "family": family(network),
-        "src_len": int(length),
-        "table": min(table, _COMPATIBLE_TABLE),
-        "action": _TO_TABLE,
-    }
-    return _message(fibmsg, kind, flags, fields, attrs)
-
-
-def new_rule(source: str, *, table: int, priority: int, protocol: int, mark: int = 0) -> Any:
-    """Build a request for an ip rule that looks up `table` for a source prefix and, optionally, mark bits."""
-    return _rule(RTM_NEWRULE, NLM_F_CREATE | NLM_F_EXCL, source, table, priority, protocol, mark)
+        more += [("FRA_FWMARK", mark), ("FRA_FWMASK", mask or mark)]
+    header = {"action": _TO_TABLE}
+    if skip_to:
+        more.append(("FRA_GOTO", skip_to))
+        header = {"action": _GOTO, "flags": _INVERTED}
+    return _rule(RTM_NEWRULE, NLM_F_CREATE | NLM_F_EXCL, source, table, priority, more, **header)
 
 
 def delete_rule(source: str, *, table: int, priority: int) -> Any:
-    """Build a request that deletes an ip rule."""
-    return _rule(RTM_DELRULE, 0, source, table, priority)
+    """Build a request that deletes an ip rule. The table 0 stands for a rule with `skip_to`."""
+    return _rule(RTM_DELRULE, 0, source, table, priority, [], action=_TO_TABLE if table else _GOTO)
 
 
 def use_neighbour(index: int, ip: str) -> Any:

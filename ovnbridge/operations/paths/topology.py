@@ -19,6 +19,7 @@ from ovnbridge.compile.subnets.view import SubnetView, subnet_view
 from ovnbridge.controller import ControllerState
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model import address
+from ovnbridge.model.cluster_access import vpc_of_link
 from ovnbridge.model.kube import EndpointSlice, Node, Pod, Service, ServicePort
 from ovnbridge.model.names import node_port_name
 from ovnbridge.model.ovn import Key, Ref
@@ -37,17 +38,19 @@ _NODE_ADDRESSES: Final = ("InternalIP", "ExternalIP")
 
 
 class Port(msgspec.Struct, frozen=True):
-    """A switch port. `owner` names its pod or node; `node` is where it is bound, or "" if that is unknown."""
+    """A switch port. `owner` names its pod, node or VPC; `node` is where it is bound, or "" if that is unknown."""
 
     name: str
     switch: str
-    kind: Literal["pod", "node", "localnet", "router", "port"]
+    kind: Literal["pod", "node", "localnet", "router", "link", "port"]
     owner: str = ""
     node: str = ""
     mac: str = ""
     addresses: tuple[str, ...] = ()
 
     def __str__(self) -> str:
+        if self.kind == "link":
+            return f"the nodes' link to vpc {self.owner}"
         return "the physical network" if self.kind == "localnet" else f"{self.kind} {self.owner or self.name}"
 
 
@@ -129,6 +132,8 @@ class Topology:
                 router_port = (columns.get("options") or {}).get("router-port", "")
                 port = Port(name, switch, "router")
                 uplinks[router_port] = port
+            elif vpc := vpc_of_link(name):
+                port = Port(name, switch, "link", vpc, "", mac, hosts)
             elif name in nodes:
                 port = Port(name, switch, "node", nodes[name], nodes[name], mac, hosts)
             else:
@@ -178,7 +183,7 @@ class Topology:
     def vpc(self, switch: str) -> str:
         """Return the VPC of a switch, or the default VPC for ""."""
         subnet = self.subnet(switch) if switch else None
-        return subnet.vpc if subnet is not None else self.default_vpc
+        return subnet.vpc if subnet is not None else vpc_of_link(switch) or self.default_vpc
 
     def on_link(self, switch: str, host: str) -> bool:
         """Return whether an address is in the CIDR of a switch's subnet."""

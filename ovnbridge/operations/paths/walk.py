@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from ovnbridge.model.names import node_port_name
 from ovnbridge.model.service import ANNOUNCED_BY, outer_addresses
+from ovnbridge.operations.paths.cluster_access import Admitted, ClusterAccess, IntoVpc
 from ovnbridge.operations.paths.gateways import Gateways, Passed
 from ovnbridge.operations.paths.node import Forwarded, Kernel, Origin, node_port, unserved
 from ovnbridge.operations.paths.path import ITSELF, Flow, Leg, Network, Path, Place
@@ -77,6 +78,8 @@ class Walker:
                 yield replace(path, verdict="unanswered", text=text, because=because)
             elif leg.port.kind == "node":
                 yield from self._at_node(path, leg.port.owner, "ovn")
+            elif leg.port.kind == "link":
+                yield from self._from_link(path, entry, leg.port.owner)
             elif leg.port.kind == "localnet":
                 yield from self._on_wire(path, "to the physical network", leg.port.switch)
             elif (passed := self._gateways.from_vpc(path, leg.port)) is not None:
@@ -114,7 +117,32 @@ class Walker:
         answers = self._network.carry(leg.port, leg.flow.answer())
         return next((answer for answer in answers if answer.verdict != "delivered"), None)
 
+    def _from_link(self, before: Path, sender: Port, vpc: str) -> Iterator[Path]:
+        """Continue at the sender's own node. In manifests, a pod has none, and any node stands for it."""
+        topology = self._topology
+        node = sender.node if sender.node in topology.nodes else next(iter(topology.nodes), "")
+        for result in ClusterAccess(topology, node).from_vpc(before, sender, vpc):
+            if not isinstance(result, Admitted):
+                yield from self._after_cluster_access(result)
+            elif node:
+                yield from self._in_kernel(result.path, node, "wire")
+            else:
+                yield replace(result.path, text="to its node, which forwards it")
+
+    def _after_cluster_access(self, result: Path | IntoVpc) -> Iterator[Path]:
+        if isinstance(result, IntoVpc):
+            yield from self._in_ovn(result.path, result.port)
+        else:
+            yield result
+
     def _at_node(self, before: Path, node: str, origin: Origin) -> Iterator[Path]:
+        taken = ClusterAccess(self._topology, node).into_vpc(before, origin)
+        for result in taken:
+            yield from self._after_cluster_access(result)
+        if not taken:
+            yield from self._in_kernel(before, node, origin)
+
+    def _in_kernel(self, before: Path, node: str, origin: Origin) -> Iterator[Path]:
         for result in Kernel(self._topology, node).handle(before, origin):
             if not isinstance(result, Forwarded):
                 yield result

@@ -9,6 +9,7 @@ from typing import Any, Final
 from msgspec.structs import replace
 
 from ovnbridge.compile.policies.network_policy import deciding_rule
+from ovnbridge.compile.policies.node_access import OWN_NODE_ACL
 from ovnbridge.engine.desired import UnitKey
 from ovnbridge.engine.items import Row
 from ovnbridge.model import address
@@ -142,7 +143,7 @@ class WantedNetwork:
 
     def _reason(self, unit: UnitKey, row: Row) -> str:
         """Name the object and the rule that produced an ACL."""
-        if unit.unit == "node-access":
+        if unit.unit == "node-access" or (unit.unit == "subnet" and row.columns.get("name") == OWN_NODE_ACL):
             return "a pod and its own node always reach each other"
         if unit.unit == "network-policy":
             rule = deciding_rule(self._topology.reader, unit.key, row)

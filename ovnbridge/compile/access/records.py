@@ -1,0 +1,171 @@
+"""Writes the records from which the node agents learn about cluster access (`model/cluster_access.py`)."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from ovnbridge.compile.indexes import _filtered_index
+from ovnbridge.compile.nodes.node import node_names, node_view
+from ovnbridge.compile.options import options, options_of, service_cidrs
+from ovnbridge.compile.subnets.spec import NO_EFFECT, described
+from ovnbridge.compile.subnets.view import CENTRALIZED, SubnetView, subnet_view
+from ovnbridge.compile.vpcs import cluster_access
+from ovnbridge.compile.vpcs.cluster_access import AccessOptions, has_access
+from ovnbridge.engine.items import Annotations, Event, Fault, Item, annotation_fault, warning
+from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.world import Catalogue, Index
+from ovnbridge.model import address
+from ovnbridge.model.cluster_access import (
+    CLUSTER_RECORD,
+    SUBNET_RECORD,
+    TENANT_SERVICES,
+    ClusterFacts,
+    SubnetAccess,
+    encoded,
+    required_labels,
+)
+from ovnbridge.model.crd.address import IP
+from ovnbridge.model.crd.subnet import Subnet
+from ovnbridge.model.crd.vpc import Vpc
+from ovnbridge.model.kube import Namespace
+
+_LARGEST_RECORD: Final = 128 * 1024
+"""In bytes. The annotations of the join subnet may have 256 KiB together."""
+_GATEWAYS: Final = "gateways-by-vpc"
+NAMESPACES_BY_SUBNET: Final = "namespaces-by-subnet"
+_RECORDED: Final = _filtered_index(
+    "subnets-with-access", "Subnet", lambda subnet: subnet.metadata.annotation(SUBNET_RECORD)
+)
+_PLATFORMS: Final = _filtered_index(
+    "platform-namespaces", "Namespace", lambda namespace: namespace.metadata.annotation(TENANT_SERVICES)
+)
+
+
+def has_own_egress(reader: Reader, name: str) -> bool:
+    """Return whether a VPC may send a pod's packets for an outside host elsewhere than to its link. Memoised query."""
+    vpc = reader.get(Vpc, name)
+    if vpc is None:
+        return False
+    spec = vpc.spec
+    has_route = any(route.policy == "policySrc" or route.cidr.endswith(("/0", "/1")) for route in spec.static_routes)
+    has_policy = any(route.action == "reroute" for route in spec.policy_routes)
+    return spec.enable_external or has_route or has_policy or reader.any(_GATEWAYS, name)
+
+
+def subnet_access(reader: Reader, name: str) -> SubnetAccess | None:
+    """Return the record of a valid subnet with cluster access, or None. Memoised query."""
+    view = reader.query(subnet_view, name)
+    if view is None or not cluster_access.is_served(view) or not reader.query(has_access, view.vpc):
+        return None
+    return SubnetAccess(
+        vpc=view.vpc,
+        cidrs=tuple(cidr for cidr, _ in view.pairs()),
+        nat_outgoing=view.nat_outgoing,
+        namespaces=tuple(reader.by(NAMESPACES_BY_SUBNET, name)),
+        imports=reader.query(cluster_access.imports, view.vpc),
+        has_own_egress=reader.query(has_own_egress, view.vpc),
+    )
+
+
+def _subnet(reader: Reader, name: str) -> Iterator[Item]:
+    subnet = reader.query(described, name)
+    if subnet is None:
+        return
+    view = reader.query(subnet_view, name)
+    record = reader.query(subnet_access, name)
+    if view is not None and record is not None:
+        yield Annotations("Subnet", name, {SUBNET_RECORD: encoded(record)})
+        if faults := list(_without_effect(view, subnet)):
+            yield warning("Subnet", name, NO_EFFECT, *faults)
+    elif view is None and reader.query(has_access, subnet.spec.vpc):
+        return  # The pods of a subnet with an invalid edit keep what they have.
+    elif reader.query(_has_record, name, SUBNET_RECORD):
+        yield Annotations("Subnet", name, {SUBNET_RECORD: None})
+
+
+def _has_record(reader: Reader, name: str, key: str) -> bool:
+    """Memoised query."""
+    subnet = reader.get(Subnet, name)
+    return subnet is not None and bool(subnet.metadata.annotation(key))
+
+
+def _without_effect(view: SubnetView, subnet: Subnet) -> Iterator[Fault]:
+    where = f"in vpc {view.vpc}, whose pods leave through their own nodes"
+    if subnet.spec.nat_outgoing_policy_rules:
+        message = f"natOutgoingPolicyRules have no effect {where}: use a NetworkPolicy"
+        yield Fault("spec.natOutgoingPolicyRules", message, yields=True)
+    if view.gateway_type == CENTRALIZED and view.nat_outgoing:
+        message = f"gatewayType has no effect {where}: use an OvnSnatRule for a fixed egress address"
+        yield Fault("spec.gatewayType", message, yields=True)
+
+
+def cluster_facts(reader: Reader) -> ClusterFacts | None:
+    """Return the record of the join subnet, or None while no VPC has cluster access. Memoised query."""
+    if not any(reader.query(has_access, name) for name in reader.by(cluster_access.ASKING.name, "")):
+        return None
+    given = options_of(reader, AccessOptions)
+    families = reader.query(cluster_access.node_families)
+    nodes = [view for name in reader.query(node_names) if (view := reader.query(node_view, name)) is not None]
+    grants = {name: reader.query(_platform_grant, name) for name in reader.by(_PLATFORMS.name, "")}
+    external = {host for view in nodes for host in view.addresses if host not in view.internal.split(",")}
+    return ClusterFacts(
+        link_cidrs=tuple(cidr for cidr in given.vpc_link_cidr if address.family(cidr) in families),
+        service_cidrs=reader.query(service_cidrs),
+        shared_services=given.shared_services,
+        platforms={name: grant for name, grant in grants.items() if required_labels(grant) is not None},
+        nodes={view.name: view.join for view in nodes if view.join},
+        external_addresses=tuple(sorted(external)),
+    )
+
+
+def _join_subnet(reader: Reader, _: str) -> Iterator[Item]:
+    name = options(reader).node_switch
+    if reader.query(described, name) is None:
+        return
+    facts = reader.query(cluster_facts)
+    if facts is None:
+        if reader.query(_has_record, name, CLUSTER_RECORD):
+            yield Annotations("Subnet", name, {CLUSTER_RECORD: None})
+    elif len(text := encoded(facts)) <= _LARGEST_RECORD:
+        yield Annotations("Subnet", name, {CLUSTER_RECORD: text})
+    else:
+        message = (
+            f"annotation {CLUSTER_RECORD} is full, so nodes do not reach the Services of custom VPCs on newer nodes:"
+            " use fewer nodes, or shorter node names"
+        )
+        yield Event("Subnet", name, "Warning", cluster_access.FAILED, message)
+
+
+def _platform_grant(reader: Reader, name: str) -> str:
+    """Memoised query."""
+    namespace = reader.get(Namespace, name)
+    return namespace.metadata.annotation(TENANT_SERVICES) if namespace is not None else ""
+
+
+def _namespace(reader: Reader, name: str) -> Iterator[Item]:
+    grant = reader.query(_platform_grant, name)
+    if grant and required_labels(grant) is None:
+        message = f"{grant!r} in annotation {TENANT_SERVICES} grants nothing: write * or labels such as app=importer"
+        yield warning("Namespace", name, "InvalidGrant", annotation_fault(TENANT_SERVICES, message))
+
+
+def _namespace_by_subnet(ip: IP) -> tuple[tuple[str, str], ...]:
+    return ((ip.spec.subnet, ip.spec.namespace),) if ip.spec.namespace else ()
+
+
+def _is_in_use(reader: Reader) -> bool:
+    return cluster_access.any_asks(reader) or reader.any(_RECORDED.name, "")
+
+
+UNITS: Final = (
+    Unit("access-record", "Subnet", _subnet, _is_in_use),
+    Unit("access-facts", "Options", _join_subnet),
+    Unit("platform-grant", "Namespace", _namespace, lambda reader: reader.any(_PLATFORMS.name, "")),
+)
+INDEXES: Final = (
+    _RECORDED,
+    _PLATFORMS,
+    Catalogue(NAMESPACES_BY_SUBNET, "IP", _namespace_by_subnet),
+    *(Index(_GATEWAYS, kind, lambda gateway: (gateway.spec.vpc,)) for kind in ("VpcNatGateway", "VpcEgressGateway")),
+)

@@ -1,0 +1,135 @@
+"""Reports the imports of a VPC, and the grants of a Service, that have no effect.
+
+The nodes enforce both (`node/compile/access/grants.py`). A Service of another VPC is open to a pod if the Service's
+annotation lists the pod's namespace, and the pod's VPC imports the Service. The default VPC needs no import.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from ovnbridge.compile.access.records import NAMESPACES_BY_SUBNET, has_own_egress
+from ovnbridge.compile.indexes import SUBNETS_IN_USE_BY_NAMESPACE, _filtered_index
+from ovnbridge.compile.options import options
+from ovnbridge.compile.services.placement import vpc_of_service
+from ovnbridge.compile.subnets.spec import NO_EFFECT
+from ovnbridge.compile.subnets.view import CENTRALIZED, subnet_view, subnets_of_vpc
+from ovnbridge.compile.vpcs import cluster_access
+from ovnbridge.compile.vpcs.cluster_access import has_access
+from ovnbridge.engine.items import Event, Fault, Item, annotation_fault, warning
+from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.model.cluster_access import CLUSTER_ACCESS, EVERYONE, EXPORTED_TO, IMPORTS, entries, is_exported_to
+from ovnbridge.model.crd.vpc import Vpc
+from ovnbridge.model.kube import Service
+from ovnbridge.model.service import cluster_addresses, keeps_client_address
+
+IMPORT_FAILED: Final = "ImportFailed"
+_IMPORTING: Final = _filtered_index("importing-vpcs", "Vpc", lambda vpc: vpc.metadata.annotation(IMPORTS))
+_EXPORTED: Final = _filtered_index(
+    "exported-services", "Service", lambda service: service.metadata.annotation(EXPORTED_TO)
+)
+
+
+def import_problems(reader: Reader, name: str) -> tuple[str, ...]:
+    """Return why imports of a VPC with cluster access do not work yet. Memoised query.
+
+    A missing Service and a missing grant have one message, so that a tenant learns nothing of another's Services.
+    """
+    namespaces: set[str] = set()
+    for subnet in reader.query(subnets_of_vpc, name):
+        namespaces.update(reader.by(NAMESPACES_BY_SUBNET, subnet))
+    problems = []
+    for key in reader.query(cluster_access.imports, name):
+        service = reader.get(Service, key)
+        is_exported = service is not None and bool(service.metadata.annotation(EXPORTED_TO))
+        if is_exported and namespaces:  # Before the first pod, the VPC's namespaces are not known.
+            is_exported = service is not None and any(is_exported_to(service, space) for space in namespaces)
+        if service is None or not is_exported:
+            advice = f"ask its owner to list your namespace in its annotation {EXPORTED_TO}"
+            problems.append(f"Service {key} does not exist, or is not shared with this network: {advice}")
+        elif problem := _export_problem(reader, service):
+            problems.append(f"Service {key} cannot be imported: {problem}")
+    return tuple(problems)
+
+
+def _export_problem(reader: Reader, service: Service) -> str:
+    if not any(cluster_addresses(service)):
+        return "only a Service with a cluster IP can be shared"
+    vpc = vpc_of_service(reader, service.metadata.key)
+    if vpc not in ("", options(reader).cluster_router) and not reader.query(has_access, vpc):
+        return f"its Vpc needs the annotation {CLUSTER_ACCESS}"
+    return ""
+
+
+def _vpc(reader: Reader, name: str) -> Iterator[Item]:
+    vpc = reader.get(Vpc, name)
+    given = entries(vpc.metadata.annotation(IMPORTS)) if vpc is not None else ()
+    if not given:
+        return
+    field = f"metadata.annotations[{IMPORTS}]"
+    faults = [
+        annotation_fault(IMPORTS, f"{entry!r} in annotation {IMPORTS} imports nothing: write namespace/name")
+        for entry in given
+        if not cluster_access.is_service_key(entry)
+    ]
+    if name == options(reader).cluster_router:
+        faults.append(annotation_fault(IMPORTS, f"the default VPC needs no imports: remove annotation {IMPORTS}"))
+    elif not reader.query(has_access, name):
+        faults.append(Fault(field, f"annotation {IMPORTS} has no effect without {CLUSTER_ACCESS}=true", yields=True))
+    else:
+        faults += [Fault(field, problem, waits=True) for problem in reader.query(import_problems, name)]
+    if faults:
+        yield warning("Vpc", name, IMPORT_FAILED, *faults)
+
+
+def _exported_service(reader: Reader, key: str) -> Iterator[Item]:
+    service = reader.get(Service, key)
+    namespaces = entries(service.metadata.annotation(EXPORTED_TO)) if service is not None else ()
+    if service is None or not namespaces:
+        return
+    problems = []
+    if problem := _export_problem(reader, service):
+        problems.append(f"annotation {EXPORTED_TO} has no effect: {problem}")
+    elif vpc_of_service(reader, key) != options(reader).cluster_router:
+        for namespace in namespaces:
+            problems += _default_vpc_problems(reader, namespace, is_open_to_all=EVERYONE in namespaces)
+    if problems:
+        field = f"metadata.annotations[{EXPORTED_TO}]"
+        yield warning("Service", key, NO_EFFECT, *(Fault(field, problem, yields=True) for problem in problems))
+
+
+def _default_vpc_problems(reader: Reader, namespace: str, *, is_open_to_all: bool) -> Iterator[str]:
+    """Yield the subnets of a namespace whose packets reach no node that knows their pod."""
+    for name in reader.by(SUBNETS_IN_USE_BY_NAMESPACE, namespace):
+        view = reader.query(subnet_view, name)
+        if view is None or not view.is_ovn or view.vpc != options(reader).cluster_router:
+            continue
+        if not view.logical:
+            yield f"the pods of {namespace} in the underlay subnet {name} do not reach the Service: use a LoadBalancer"
+        elif view.gateway_type == CENTRALIZED and not is_open_to_all:
+            yield (
+                f"the pods of {namespace} in subnet {name} reach the Service only from its gateway node:"
+                f" use a distributed gateway, or write {EVERYONE}"
+            )
+
+
+def _local_service(reader: Reader, key: str) -> Iterator[Item]:
+    service = reader.get(Service, key)
+    if service is None or not keeps_client_address(service):
+        return
+    vpc = vpc_of_service(reader, key)
+    if reader.query(has_access, vpc) and reader.query(has_own_egress, vpc):
+        message = (
+            f"endpoints see a node's link address in place of an outside client's, because vpc {vpc} has a way out of"
+            " its own, which would take their replies: use an OvnDnatRule or a RouterLBRule to keep the address"
+        )
+        yield Event("Service", key, "Warning", "KnownLimit", message)
+
+
+UNITS: Final = (
+    Unit("vpc-imports", "Vpc", _vpc, lambda reader: reader.any(_IMPORTING.name, "")),
+    Unit("service-export", "Service", _exported_service, lambda reader: reader.any(_EXPORTED.name, "")),
+    Unit("service-client-address", "Service", _local_service, cluster_access.any_asks),
+)
+INDEXES: Final = (_IMPORTING, _EXPORTED)

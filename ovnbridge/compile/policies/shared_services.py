@@ -1,0 +1,147 @@
+"""Applies egress rules to the Services that a VPC with cluster access shares or imports.
+
+OVN translates a VPC's own Services before it applies egress ACLs, so a rule sees the endpoint. A Service of another VPC
+is translated by the node, and OVN sees only its cluster IP. The endpoint's address would mean nothing in this VPC
+anyway. So the controller decides here whether a rule covers the Service's endpoints, and the rule then gets an ACL for
+the cluster IP and port.
+
+For example, a rule allows UDP port 53 to the pods with the label `k8s-app=kube-dns`. Every endpoint of that port of
+kube-dns is such a pod, so the rule gets the match `ip4.dst == 10.96.0.10 && udp.dst == 53`.
+
+The node may choose any endpoint. A rule that allows must therefore cover all of them, and one that denies needs one.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from typing import NamedTuple
+
+from ovnbridge.compile.indexes import SLICES_BY_SERVICE
+from ovnbridge.compile.options import options_of
+from ovnbridge.compile.policies.matches import Port
+from ovnbridge.compile.policies.sets import named_ports
+from ovnbridge.compile.selector import Labels, Selection, satisfied
+from ovnbridge.compile.vpcs import cluster_access
+from ovnbridge.engine.reader import Reader
+from ovnbridge.model import address
+from ovnbridge.model.kube import Endpoint, EndpointSlice, Namespace, Pod, Service, ServicePort
+from ovnbridge.model.service import FAMILIES, cluster_addresses, serves
+
+
+class Rule(NamedTuple):
+    """The destinations of an egress rule. `any_peer` means that it lists no peers. Without ports, it covers all."""
+
+    selections: tuple[Selection, ...]
+    cidrs: tuple[str, ...]
+    ports: tuple[Port, ...]
+    port_names: tuple[str, ...]
+    """Named ports, as `PROTOCOL/name`."""
+    any_peer: bool = False
+
+
+class _Target(NamedTuple):
+    """One port of an endpoint. `namespace` is "" if the endpoint is no pod with a network of its own."""
+
+    address: str
+    port: int
+    namespace: str = ""
+    labels: Labels = ()
+    port_names: tuple[str, ...] = ()
+
+
+class _Frontend(NamedTuple):
+    """A cluster IP and port, with its endpoints."""
+
+    address: str
+    protocol: str
+    port: int
+    targets: frozenset[_Target]
+
+
+def matches(reader: Reader, vpc: str, rule: Rule, *, allows: bool) -> Iterator[str]:
+    """Yield a match for each port of a VPC's shared and imported Services that a rule covers."""
+    if not vpc or not reader.query(cluster_access.has_access, vpc):
+        return
+    shared = options_of(reader, cluster_access.AccessOptions).shared_services
+    for key in dict.fromkeys((*shared, *reader.query(cluster_access.imports, vpc))):
+        yield from reader.query(_matches_of_service, key, rule, allows)
+
+
+def _matches_of_service(reader: Reader, key: str, rule: Rule, allows: bool) -> tuple[str, ...]:
+    """Memoised query. Tenants have equal rules for DNS, so a new DNS pod costs one evaluation and reruns no policy."""
+    found = []
+    for frontend in reader.query(_frontends, key):
+        covered = [_covers(reader, rule, frontend.protocol, target) for target in frontend.targets]
+        if covered and (all(covered) if allows else any(covered)):
+            destination = f"ip{address.family(frontend.address)}.dst == {frontend.address}"
+            found.append(f"{destination} && {frontend.protocol.lower()}.dst == {frontend.port}")
+    return tuple(found)
+
+
+def _covers(reader: Reader, rule: Rule, protocol: str, target: _Target) -> bool:
+    by_number = any(_has_port(port, protocol, target.port) for port in rule.ports)
+    by_name = not set(rule.port_names).isdisjoint(target.port_names)
+    if (rule.ports or rule.port_names) and not (by_number or by_name):
+        return False
+    if rule.any_peer or any(address.contains(cidr, target.address) for cidr in rule.cidrs):
+        return True
+    return any(_selects(reader, selected, target) for selected in rule.selections)
+
+
+def _has_port(port: Port, protocol: str, number: int) -> bool:
+    return port.protocol == protocol and (not port.first or port.first <= number <= port.last)
+
+
+def _selects(reader: Reader, selected: Selection, target: _Target) -> bool:
+    if not target.namespace or not satisfied(selected.objects, dict(target.labels)):
+        return False
+    if selected.namespace:
+        return selected.namespace == target.namespace
+    namespace = reader.get(Namespace, target.namespace)
+    return namespace is not None and satisfied(selected.namespaces, namespace.metadata.all_labels())
+
+
+def _frontends(reader: Reader, key: str) -> tuple[_Frontend, ...]:
+    """Memoised query."""
+    service = reader.get(Service, key)
+    if service is None:
+        return ()
+    slices = [found for name in reader.by(SLICES_BY_SERVICE, key) if (found := reader.get(EndpointSlice, name))]
+    frontends = []
+    for host in map(address.shortest, cluster_addresses(service)):
+        of_family = [found for found in slices if FAMILIES.get(found.address_type) == address.family(host)]
+        for port in service.spec.ports or ():
+            if port.protocol in ("TCP", "UDP", "SCTP"):
+                frontends.append(
+                    _Frontend(host, port.protocol, port.port, frozenset(_targets(reader, of_family, port)))
+                )
+    return tuple(frontends)
+
+
+def _targets(reader: Reader, slices: Iterable[EndpointSlice], wanted: ServicePort) -> Iterator[_Target]:
+    for found in slices:
+        for port in found.ports or ():
+            if not port.port or (port.name or "", port.protocol or "TCP") != (wanted.name, wanted.protocol):
+                continue
+            for endpoint in found.endpoints or ():
+                if endpoint.addresses and serves(endpoint) is not None:
+                    target = _target(reader, found.metadata.namespace, endpoint, wanted.protocol, port.port)
+                    if target is not None:
+                        yield target
+
+
+def _target(reader: Reader, namespace: str, endpoint: Endpoint, protocol: str, port: int) -> _Target | None:
+    """Return None for a deleted pod, which must not close the Service until its slice drops it."""
+    host = endpoint.addresses[0]
+    reference = endpoint.target_ref
+    if reference is None or reference.kind != "Pod":
+        return _Target(host, port)
+    pod = reader.get(Pod, f"{namespace}/{reference.name}")
+    if pod is None:
+        return None
+    # A slice can name a pod that does not have the address.
+    if pod.spec.host_network or all(entry.ip != host for entry in pod.status.pod_ips or ()):
+        return _Target(host, port)
+    numbers = named_ports(pod.spec)
+    names = tuple(name for name, number in numbers.items() if number == port and name.startswith(protocol))
+    return _Target(host, port, namespace, tuple(sorted(pod.metadata.all_labels().items())), names)

@@ -1,0 +1,292 @@
+"""Connects a custom VPC to the cluster: its link, the routes that lead there, and its condition.
+
+`model/cluster_access.py` explains the link. OVN only carries packets to and from the node. The node decides which of
+them pass (`node/compile/access`), from the records that `compile/access/records.py` writes.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Iterable, Iterator
+from typing import Annotated, Final
+
+import msgspec
+
+from ovnbridge.compile import priorities
+from ovnbridge.compile.indexes import _filtered_index
+from ovnbridge.compile.nodes.node import node_addresses
+from ovnbridge.compile.options import options, options_of, ours, router_mac, service_cidrs
+from ovnbridge.compile.ownership import marked_with, name_of
+from ovnbridge.compile.rows import marked, router_policy, router_port, switch_port, uplink_port
+from ovnbridge.compile.subnets.foreign import is_external
+from ovnbridge.compile.subnets.view import SubnetView, subnet_view, subnets_of_vpc
+from ovnbridge.compile.vpcs import _mtu
+from ovnbridge.engine.diff import ActualRow
+from ovnbridge.engine.feature import Feature
+from ovnbridge.engine.items import Fault, Item, Row, annotation_fault, presentable, warning
+from ovnbridge.engine.option import Option
+from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.model import address
+from ovnbridge.model.cluster_access import (
+    CLUSTER_ACCESS,
+    CONDITION,
+    IMPORTS,
+    LINK_MAC,
+    LinkAddresses,
+    entries,
+    link_addresses,
+    link_router_port,
+    link_switch,
+    link_uplink,
+    vpc_of_link,
+)
+from ovnbridge.model.crd.base import Condition
+from ovnbridge.model.crd.vpc import Vpc
+
+FAILED: Final = "ClusterAccessFailed"
+"""Reason of the events, and of the condition while it is False."""
+ASKING: Final = _filtered_index("vpcs-with-access", "Vpc", lambda vpc: vpc.metadata.annotation(CLUSTER_ACCESS))
+_MARK: Final = "cluster-access"
+
+
+class AccessOptions(msgspec.Struct, frozen=True, kw_only=True):
+    """The flags of cluster access."""
+
+    vpc_link_cidr: Annotated[
+        tuple[str, ...],
+        Option(
+            "CIDRs between the nodes and each VPC with cluster access, one of each family, with at least 8 addresses;"
+            " nothing else may use them (ovnbridge only)"
+        ),
+    ] = ("100.65.0.0/29", "fd00:100:65::/125")
+    shared_services: Annotated[
+        tuple[str, ...],
+        Option("Services, as namespace/name, that every VPC with cluster access reaches (ovnbridge only)"),
+    ] = ("default/kubernetes", "kube-system/kube-dns")
+
+
+def flag_problems(given: AccessOptions) -> Iterator[str]:
+    """Yield the errors in the flags."""
+    versions = [address.family(cidr) for cidr in given.vpc_link_cidr]
+    if not versions or None in versions or len(set(versions)) < len(versions):
+        yield f"--vpc-link-cidr {','.join(given.vpc_link_cidr)!r} must be one CIDR, or one of each family"
+    else:
+        try:
+            for cidr in given.vpc_link_cidr:
+                link_addresses(cidr)
+        except ValueError as error:
+            yield f"--vpc-link-cidr: {error}"
+    for key in given.shared_services:
+        if not is_service_key(key):
+            yield f"--shared-services: {key!r} is not of the form namespace/name"
+
+
+def is_service_key(text: str) -> bool:
+    """Return whether a text has the form `namespace/name`."""
+    parts = text.split("/")
+    return len(parts) == 2 and all(parts)
+
+
+# -- Which VPCs have it
+
+
+def any_asks(reader: Reader) -> bool:
+    """Return whether any Vpc has the annotation."""
+    return reader.any(ASKING.name, "")
+
+
+def _annotation(reader: Reader, name: str, key: str) -> str:
+    """Memoised query."""
+    vpc = reader.get(Vpc, name)
+    return vpc.metadata.annotation(key) if vpc is not None else ""
+
+
+def _refusal(reader: Reader, name: str) -> str:
+    """Return why a Vpc's annotation has no effect at all, or ""."""
+    value = reader.query(_annotation, name, CLUSTER_ACCESS)
+    opts = options(reader)
+    if value in ("", "false"):
+        return ""
+    if value != "true":
+        return f"annotation {CLUSTER_ACCESS} is {value!r}, which counts as false: write true or false"
+    if name == opts.cluster_router:
+        return f"the default VPC is a part of the cluster already: remove annotation {CLUSTER_ACCESS}"
+    if reader.query(is_external, name):
+        return f"another program owns the router, so annotation {CLUSTER_ACCESS} has no effect: remove it"
+    if opts.non_primary_cni_mode:
+        return f"annotation {CLUSTER_ACCESS} has no effect with --non-primary-cni-mode: use the primary network"
+    return next(flag_problems(options_of(reader, AccessOptions)), "")
+
+
+def has_access(reader: Reader, name: str) -> bool:
+    """Return whether a VPC has cluster access. Memoised query."""
+    return reader.query(_annotation, name, CLUSTER_ACCESS) == "true" and not _refusal(reader, name)
+
+
+def imports(reader: Reader, name: str) -> tuple[str, ...]:
+    """Return the well-formed keys of the Services that a VPC imports. Memoised query."""
+    return tuple(filter(is_service_key, entries(reader.query(_annotation, name, IMPORTS))))
+
+
+def is_served(view: SubnetView) -> bool:
+    """Return whether cluster access covers a subnet of such a VPC. An underlay subnet has its physical network."""
+    return view.is_ovn and view.logical and not view.vlan
+
+
+def _served_subnets(reader: Reader, name: str) -> Iterator[SubnetView]:
+    views = (reader.query(subnet_view, subnet) for subnet in reader.query(subnets_of_vpc, name))
+    return (view for view in views if view is not None and is_served(view))
+
+
+def links(reader: Reader, name: str) -> tuple[LinkAddresses, ...]:
+    """Return the addresses of a VPC's link in each family, or none without cluster access. Memoised query."""
+    if not reader.query(has_access, name):
+        return ()
+    return tuple(map(link_addresses, options_of(reader, AccessOptions).vpc_link_cidr))
+
+
+def routed_links(reader: Reader, name: str) -> tuple[LinkAddresses, ...]:
+    """Return the `links` in the families of the join subnet, which are those that nodes forward. Memoised query."""
+    all_links = reader.query(links, name)
+    return tuple(link for link in all_links if link.version in reader.query(node_families))
+
+
+def node_families(reader: Reader) -> frozenset[int]:
+    """Return the IP versions of the join subnet. Memoised query."""
+    opts = options(reader)
+    join = reader.query(subnet_view, opts.node_switch)
+    cidr_block = join.cidr_block if join is not None else opts.node_switch_cidr
+    return frozenset(filter(None, map(address.family, cidr_block.split(","))))
+
+
+# -- Rows
+
+
+def service_routes(reader: Reader, name: str) -> Iterator[tuple[str, str]]:
+    """Yield each Service CIDR with its next hop. That is the link, also in a VPC with a default route of its own."""
+    for link in reader.query(routed_links, name):
+        for cidr in reader.query(service_cidrs):
+            if address.family(cidr) == link.version:
+                yield address.normalise(cidr), link.node
+
+
+def link_rows(reader: Reader, name: str) -> Iterator[Item]:
+    """Yield a VPC's link, and the policies that keep its packets from gateways and NAT rules."""
+    routed = reader.query(routed_links, name)
+    if not routed:
+        return
+    switch = link_switch(name)
+    port = link_router_port(name)
+    mtu = _mtu.link_limit(reader, name)
+    networks = frozenset(link.with_length(link.router) for link in routed)
+    port_options = {"gateway_mtu": str(mtu)} if mtu else {}
+    of_nodes = " ".join([LINK_MAC, *(host for link in routed for host in (link.node, link.forwarded))])
+    yield Row("Logical_Switch", switch, {"name": switch, "external_ids": marked({_MARK: name})})
+    yield router_port(port, name, router_mac(reader, port), {"networks": networks, "options": port_options})
+    yield uplink_port(link_uplink(name), switch, port)
+    yield switch_port(switch, switch, {"type": "localport", "addresses": frozenset({of_nodes})})
+    for link in routed:
+        services = [cidr for cidr, hop in service_routes(reader, name) if hop == link.node]
+        match = f"ip{link.version}.dst == {{{', '.join([link.cidr, *services])}}}"
+        yield router_policy(name, priorities.CLUSTER_ACCESS, match, "allow", ids={_MARK: name})
+
+
+# -- Errors
+
+
+def subnet_problem(reader: Reader, name: str) -> str:
+    """Return why a subnet of a VPC with cluster access cannot use all of it, or "". Memoised query."""
+    view = reader.query(subnet_view, name)
+    if view is None or not is_served(view) or not reader.query(has_access, view.vpc):
+        return ""
+    advice = "give the subnet another CIDR"
+    for link in reader.query(links, view.vpc):
+        if address.overlaps(view.cidr_block, link.cidr):
+            return f"subnet {name} overlaps {link.cidr}, which connects its VPC to the nodes: {advice}"
+    for cidr in reader.query(service_cidrs):
+        if address.overlaps(view.cidr_block, cidr):
+            return f"subnet {name} overlaps the Service CIDR {cidr}: {advice}"
+    for cidr, _ in view.pairs():
+        if host := reader.query(_node_address_in, cidr):
+            return f"subnet {name} contains {host}, the address of a node: {advice}"
+    routed = {link.version for link in reader.query(routed_links, view.vpc)}
+    if routed.isdisjoint(address.family(cidr) for cidr, _ in view.pairs()):
+        return f"subnet {name} has no IP family in common with the join subnet: add a CIDR of that family"
+    return ""
+
+
+def _node_address_in(reader: Reader, cidr: str) -> str:
+    """Return the lowest address of a node in a CIDR, or "". Memoised query."""
+    network = address.network(cidr)
+    numbers = reader.query(_node_numbers, network.version)
+    place = bisect_left(numbers, int(network.network_address))
+    if place < len(numbers) and numbers[place] <= int(network.broadcast_address):
+        return address.text_of(numbers[place], network.version)
+    return ""
+
+
+def _node_numbers(reader: Reader, version: int) -> tuple[int, ...]:
+    """Return the nodes' addresses of one family as sorted numbers. Memoised query."""
+    hosts = (host for host in reader.query(node_addresses) if address.family(host) == version)
+    return tuple(sorted(map(address.number_of, hosts)))
+
+
+def _cluster_problem(reader: Reader) -> str:
+    """Return what keeps cluster access from working in every VPC, or "". Memoised query."""
+    opts = options(reader)
+    used = [*reader.query(service_cidrs)]
+    views = (reader.query(subnet_view, name) for name in reader.query(subnets_of_vpc, opts.cluster_router))
+    used += (view.cidr_block for view in views if view is not None and view.is_ovn)
+    for cidr in options_of(reader, AccessOptions).vpc_link_cidr:
+        taken = next((other for other in used if address.overlaps(cidr, other)), "")
+        if taken := taken or reader.query(_node_address_in, cidr):
+            return f"--vpc-link-cidr {cidr} overlaps {taken}, which the cluster uses: set the flag to unused addresses"
+    if opts.node_local_dns_ip:
+        return (
+            f"pods of the VPC cannot reach the node-local DNS cache at {opts.node_local_dns_ip}:"
+            " name the cluster IP of a Service in --shared-services in their dnsConfig"
+        )
+    return ""
+
+
+def _faults(reader: Reader, name: str) -> Iterator[Fault]:
+    if refusal := _refusal(reader, name):
+        yield annotation_fault(CLUSTER_ACCESS, refusal)
+    elif reader.query(has_access, name):
+        field = f"metadata.annotations[{CLUSTER_ACCESS}]"
+        problems = [reader.query(subnet_problem, view.name) for view in _served_subnets(reader, name)]
+        for problem in filter(None, (reader.query(_cluster_problem), *problems)):
+            yield Fault(field, problem, yields=True)
+
+
+def conditions(reader: Reader, name: str, present: Iterable[Condition]) -> tuple[Condition, ...]:
+    """Return a Vpc's conditions, with `ClusterAccess` if it asks for that."""
+    others = tuple(condition for condition in present if condition.type != CONDITION)
+    if reader.query(_annotation, name, CLUSTER_ACCESS) in ("", "false"):
+        return others
+    message = presentable("; ".join(fault.message for fault in _faults(reader, name)))
+    status, reason = ("False", FAILED) if message else ("True", "Connected")
+    return (*others, Condition(type=CONDITION, status=status, reason=reason, message=message))
+
+
+def _vpc(reader: Reader, name: str) -> Iterator[Item]:
+    if faults := list(_faults(reader, name)):
+        yield warning("Vpc", name, FAILED, *faults)
+
+
+def _subnet(reader: Reader, name: str) -> Iterator[Item]:
+    if problem := reader.query(subnet_problem, name):
+        yield warning("Subnet", name, FAILED, Fault("spec.cidrBlock", problem))
+
+
+def _is_localport(row: ActualRow) -> bool:
+    return ours(row) and row.columns.get("type") == "localport" and bool(vpc_of_link(name_of(row)))
+
+
+FEATURE: Final = Feature(
+    name="cluster-access",
+    units=(Unit("vpc-access", "Vpc", _vpc, any_asks), Unit("subnet-access", "Subnet", _subnet, any_asks)),
+    indexes=(ASKING,),
+    owns={"Logical_Switch_Port": _is_localport, "Logical_Router_Policy": marked_with(_MARK)},
+    options=AccessOptions,
+)

@@ -1,0 +1,175 @@
+"""The names and records that the controller and the node agents share for the cluster access of a custom VPC.
+
+Such a VPC has a link: a switch of its own between its router and a `localport`. A localport exists on every node that
+plugs an interface into it, and a packet to it never enters a tunnel. So a pod's packets for the cluster reach its own
+node, and a node without pods of the VPC needs nothing of it. All links have the same addresses, because a node tells
+VPCs apart by the interface.
+
+Agents watch neither Vpcs nor Namespaces, and cannot trust what a tenant may write on a Pod or a Service. The controller
+therefore writes its decisions on Subnets: a `SubnetAccess` on each subnet of such a VPC, and one `ClusterFacts` on the
+join subnet.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Final, NamedTuple, TypeVar
+
+import msgspec
+
+from ovnbridge.model import address
+from ovnbridge.model.crd.subnet import Subnet
+from ovnbridge.model.kube import Service
+
+CLUSTER_ACCESS: Final = "ovnbridge.io/cluster-access"
+"""Annotation of a Vpc: `true` connects it to the cluster."""
+IMPORTS: Final = "ovnbridge.io/imports"
+"""Annotation of a Vpc: the Services of other VPCs that its pods may use, each as `namespace/name`."""
+EXPORTED_TO: Final = "ovnbridge.io/namespaces"
+"""Annotation of a Service: the namespaces in other VPCs that may use it, or `*`."""
+TENANT_SERVICES: Final = "ovnbridge.io/tenant-services"
+"""Annotation of a Namespace: the labels of the Services in custom VPCs that its pods may use, or `*`."""
+SUBNET_RECORD: Final = "ovnbridge.io/subnet-access"
+CLUSTER_RECORD: Final = "ovnbridge.io/access-facts"
+CONDITION: Final = "ClusterAccess"
+EVERYONE: Final = "*"
+
+LINK_MAC: Final = "02:00:4f:00:00:02"
+"""The MAC address of the localport, and of each node's interface in it."""
+SMALLEST_LINK: Final = 8
+"""The number of addresses that the CIDR of a link needs."""
+_PREFIX: Final = "cluster_access"
+"""No Kubernetes name has an underscore, so the rows of a link collide with no other."""
+
+
+class _Record(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, rename="camel"):
+    """An agent ignores the fields that it does not know, so a record may gain optional ones."""
+
+
+class SubnetAccess(_Record, frozen=True, kw_only=True):
+    """What the nodes do for one subnet of a VPC with cluster access."""
+
+    vpc: str
+    cidrs: tuple[str, ...]
+    nat_outgoing: bool = False
+    namespaces: tuple[str, ...] = ()
+    """The namespaces that have addresses in the subnet. A pod or a Service of another one only claims to be there."""
+    imports: tuple[str, ...] = ()
+    has_own_egress: bool = False
+    """Whether replies to outside clients may bypass the link, so that the node must masquerade such clients."""
+
+
+class ClusterFacts(_Record, frozen=True, kw_only=True):
+    """What the nodes need for all VPCs with cluster access."""
+
+    link_cidrs: tuple[str, ...]
+    service_cidrs: tuple[str, ...] = ()
+    shared_services: tuple[str, ...] = ()
+    platforms: Mapping[str, str] = {}
+    """The value of `TENANT_SERVICES` by namespace."""
+    nodes: Mapping[str, str] = {}
+    """The join addresses by node name, as `v4,v6`."""
+    external_addresses: tuple[str, ...] = ()
+    """The addresses of nodes that an agent does not learn from its tunnels."""
+
+
+class LinkAddresses(NamedTuple):
+    """The addresses of a link in one IP family.
+
+    `node` is the next hop of the VPC's routes, and the source of the connections that a pod's own node opens. Policies
+    exempt it. `forwarded` is the source of all other connections through the node, to which policies apply.
+    """
+
+    cidr: str
+    version: int
+    router: str
+    node: str
+    forwarded: str
+
+    def with_length(self, host: str) -> str:
+        """Return one of the addresses with the link's prefix length."""
+        return f"{host}/{self.cidr.partition('/')[2]}"
+
+
+def link_addresses(cidr: str) -> LinkAddresses:
+    """Return the addresses of a link with this CIDR. Raises ValueError."""
+    network = address.network(cidr)
+    if network.num_addresses < SMALLEST_LINK:
+        raise ValueError(f"{cidr} has fewer than {SMALLEST_LINK} addresses")
+    return LinkAddresses(str(network), network.version, str(network[1]), str(network[2]), str(network[3]))
+
+
+def link_switch(vpc: str) -> str:
+    """Return the name of a VPC's link switch, which is also the name of its localport."""
+    return f"{_PREFIX}.{vpc}"
+
+
+def link_router_port(vpc: str) -> str:
+    """Return the name of the router's port on the link."""
+    return f"{vpc}-{_PREFIX}"
+
+
+def link_uplink(vpc: str) -> str:
+    """Return the name of the link switch's port to the router."""
+    return f"{_PREFIX}-{vpc}"
+
+
+def vpc_of_link(name: str) -> str:
+    """Return the VPC of a link switch or its localport, or "" for any other name."""
+    prefix, _, vpc = name.partition(".")
+    return vpc if prefix == _PREFIX else ""
+
+
+def entries(text: str) -> tuple[str, ...]:
+    """Return the distinct entries of a comma-separated annotation."""
+    return tuple(dict.fromkeys(filter(None, map(str.strip, text.split(",")))))
+
+
+def is_exported_to(service: Service, namespace: str) -> bool:
+    """Return whether a Service's own annotation admits the pods of a namespace in another VPC."""
+    return not {namespace, EVERYONE}.isdisjoint(entries(service.metadata.annotation(EXPORTED_TO)))
+
+
+def required_labels(text: str) -> dict[str, str] | None:
+    """Parse a value of `TENANT_SERVICES`: `*`, or a list such as `app=importer,tier=upload`. None means invalid."""
+    if text.strip() == EVERYONE:
+        return {}
+    pairs = [entry.split("=") for entry in entries(text)]
+    if not pairs or any(len(pair) != 2 or not pair[0] or pair[0].endswith("!") for pair in pairs):
+        return None
+    return {name.strip(): value.strip() for name, value in pairs}
+
+
+def is_open_to_platform(service: Service, grant: str) -> bool:
+    """Return whether a value of `TENANT_SERVICES` covers a Service."""
+    required = required_labels(grant)
+    return required is not None and required.items() <= service.metadata.all_labels().items()
+
+
+def encoded(record: SubnetAccess | ClusterFacts) -> str:
+    """Return a record as the value of its annotation."""
+    return msgspec.json.encode(record, order="deterministic").decode()
+
+
+_AnyRecord = TypeVar("_AnyRecord", SubnetAccess, ClusterFacts)
+
+
+def decoded(text: str, kind: type[_AnyRecord]) -> _AnyRecord | None:
+    """Return the record in an annotation, or None if it is absent or malformed."""
+    try:
+        record = msgspec.json.decode(text, type=kind) if text else None
+        if isinstance(record, SubnetAccess):
+            address.networks(",".join(record.cidrs))
+        elif isinstance(record, ClusterFacts):
+            address.networks(",".join((*record.service_cidrs, *record.external_addresses)))
+            for cidr in record.link_cidrs:
+                link_addresses(cidr)
+    except (msgspec.DecodeError, ValueError):
+        return None
+    return record
+
+
+def recorded_links(subnet: Subnet) -> tuple[LinkAddresses, ...]:
+    """Return the addresses of the links from the record of the join subnet. Any other subnet has none."""
+    facts = decoded(subnet.metadata.annotation(CLUSTER_RECORD), ClusterFacts)
+    return tuple(map(link_addresses, facts.link_cidrs)) if facts is not None else ()

@@ -1,0 +1,94 @@
+"""Names an endpoint of a VPC's Service on the way from one node to the endpoint's node.
+
+The endpoint's own address would not say which VPC is meant. The cluster IP would, but kube-proxy takes or rejects each
+packet that has one. So the packet carries an alias, which both nodes compute from the Service and its EndpointSlices:
+
+- The address derives from the cluster IP, which no tenant can share with another. It is in a range that no network
+  routes: 240.0.0.0/4 (RFC 1112) or 100::/64 (RFC 6666).
+- The port is a hash of the endpoint, so that it stays when other endpoints come and go.
+
+For example, the endpoint 10.40.0.10:80 of the Service 10.96.40.2 has an alias at 250.96.40.2.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Mapping
+from typing import Final, NamedTuple
+
+from ovnbridge.engine.reader import Reader
+from ovnbridge.model import address
+from ovnbridge.model.kube import EndpointSlice, Service
+from ovnbridge.model.service import HEADLESS, Backend, Destination, cluster_addresses, destinations
+from ovnbridge.node.compile.access import marks, records
+from ovnbridge.node.compile.access.marks import Way
+
+_IPV4_RANGE: Final = 0xF000_0000
+_IPV6_RANGE: Final = 0x100 << 112
+_PORTS: Final = range(1024, 30000)
+"""Below the node ports, whose UDP connections `dataplane/conntrack.py` recognises by their port alone."""
+_NODE_NUMBERS: Final = 1 << 16
+
+
+class Peer(NamedTuple):
+    """Another node: the way to it, and its join addresses as `v4,v6`."""
+
+    way: Way
+    addresses: str
+
+
+def of_service(reader: Reader, key: str) -> Mapping[Destination, Backend]:
+    """Return the alias of each port of each endpoint of a Service, ready or not. Memoised query."""
+    service = reader.get(Service, key)
+    if service is None:
+        return {}
+    hosts = {address.family(host): _alias_address(host) for host in cluster_addresses(service)}
+    slices = filter(None, (reader.get(EndpointSlice, name) for name in reader.by("service-slices", key)))
+    served = (found for found in slices if HEADLESS not in found.metadata.all_labels())
+    aliases = {}
+    taken: set[tuple[str, str, Backend]] = set()
+    for endpoint in sorted(set(destinations(served))):
+        host = hosts.get(address.family(endpoint.address))
+        if host is None:
+            continue
+        first = _hash(str(endpoint))
+        candidates = (Backend(host, _PORTS[(first + step) % len(_PORTS)]) for step in range(len(_PORTS)))
+        if free := next((one for one in candidates if (endpoint.node, endpoint.protocol, one) not in taken), None):
+            taken.add((endpoint.node, endpoint.protocol, free))
+            aliases[endpoint] = free
+    return aliases
+
+
+def _alias_address(cluster_ip: str) -> str:
+    number = address.number_of(cluster_ip)
+    if address.family(cluster_ip) == 4:
+        return address.text_of(_IPV4_RANGE | number, 4)
+    return address.text_of(_IPV6_RANGE | _hash(str(number)), 6)
+
+
+def _hash(text: str) -> int:
+    return int.from_bytes(hashlib.blake2s(text.encode(), digest_size=8).digest(), "big")
+
+
+def peer(reader: Reader, node: str) -> Peer | None:
+    """Return another node, or None while it has no join address. Memoised query."""
+    return reader.query(_peers).get(node)
+
+
+def _peers(reader: Reader) -> Mapping[str, Peer]:
+    """Number the nodes by the last bits of their join addresses, which stay while a node exists. Memoised query."""
+    record = reader.query(records.all_facts)
+    first_addresses = {}
+    for name, addresses in record.nodes.items() if record is not None else ():
+        if first := next(filter(None, address.split(addresses)), ""):
+            first_addresses[name] = address.number_of(first)
+    peers: dict[str, Peer] = {}
+    taken: set[int] = set()
+    for name in sorted(first_addresses, key=first_addresses.__getitem__):
+        number = first_addresses[name] % _NODE_NUMBERS
+        while number in taken:  # Only a join subnet of more than 65,536 addresses has such nodes.
+            number = (number + 1) % _NODE_NUMBERS
+        taken.add(number)
+        assert record is not None
+        peers[name] = Peer(Way(marks.NODE, number), record.nodes[name])
+    return peers

@@ -1,0 +1,25 @@
+"""Declares the units of this package. None of them runs while no VPC has cluster access."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from ovnbridge.engine.feature import Feature
+from ovnbridge.engine.reader import Unit
+from ovnbridge.node.compile.access import filters, grants, host_ports, links, records, services
+from ovnbridge.node.compile.options import OPTIONS
+
+FEATURE: Final = Feature(
+    name="cluster-access",
+    units=(
+        Unit("access-chains", OPTIONS, filters.chains, records.is_in_use),
+        Unit("access-sets", OPTIONS, filters.address_sets, records.is_in_use),
+        Unit("access-links", OPTIONS, links.all_links, records.is_in_use),
+        Unit("access-service", "Service", services.service, records.is_in_use),
+        Unit("access-grants", "Service", grants.service, records.is_in_use),
+        Unit("access-host-ports", "Pod", host_ports.pod, records.is_in_use),
+    ),
+    indexes=(*records.INDEXES, filters.INDEX),
+    facts=(links.FACT,),
+    owns={"Port": links.is_link},
+)

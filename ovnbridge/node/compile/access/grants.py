@@ -1,0 +1,64 @@
+"""Opens a Service to the pods of other VPCs that may use it.
+
+The client's node decides, because only it knows the pod behind a source address. `filters` looks every packet up in
+these sets, so a connection ends when its element goes.
+
+| the client is in | it needs |
+|---|---|
+| a custom VPC | the Service in `--shared-services`; or both the Service's grant to its namespace and its VPC's import |
+| the default VPC | the Service's grant to its namespace; or an administrator's grant on its namespace |
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from ovnbridge.engine.items import Item
+from ovnbridge.engine.reader import Reader
+from ovnbridge.model.cluster_access import EVERYONE, EXPORTED_TO, entries, is_exported_to, is_open_to_platform
+from ovnbridge.model.kube import Service
+from ovnbridge.model.service import cluster_addresses
+from ovnbridge.node.compile.access import links, marks, records
+from ovnbridge.node.compile.rows import element, member
+from ovnbridge.node.compile.subnets import family
+from ovnbridge.node.compile.vpc_services import access_vpc
+
+_DEFAULT_ZONE = 0
+
+
+def service(reader: Reader, key: str) -> Iterator[Item]:
+    """Yield the elements that admit a Service's clients."""
+    found = reader.get(Service, key)
+    facts = reader.query(records.facts)
+    if found is None or facts is None:
+        return
+    exported_to = entries(found.metadata.annotation(EXPORTED_TO))
+    clients = list(_importing_pods(reader, found)) if exported_to else []
+    is_in_vpc = bool(access_vpc(reader, found))
+    if is_in_vpc:
+        platforms = [name for name, grant in facts.platforms.items() if is_open_to_platform(found, grant)]
+        for namespace in (*exported_to, *platforms):
+            pods = reader.query(records.attachments_in, namespace)
+            clients += [(_DEFAULT_ZONE, host) for vpc, host in pods if not vpc]
+    for cluster_ip in cluster_addresses(found):
+        ending = family(cluster_ip)
+        if key in facts.shared_services:
+            yield member(f"{marks.SHARED}{ending}", element(cluster_ip))
+        if is_in_vpc and (EVERYONE in exported_to or key in facts.shared_services):
+            yield member(f"{marks.OPEN}{ending}", element(cluster_ip))
+        for zone, host in clients:
+            if family(host) == ending:
+                yield member(f"{marks.GRANTED}{ending}", element(zone, host, cluster_ip))
+
+
+def _importing_pods(reader: Reader, found: Service) -> Iterator[tuple[int, str]]:
+    """Yield the zone and address of each local pod whose VPC imports a Service that admits its namespace."""
+    for vpc in records.importers(reader, found.metadata.key):
+        way = reader.query(links.way_into, vpc)
+        if way is None:
+            continue
+        namespaces = {name for subnet in reader.query(records.vpc_records, vpc) for name in subnet.namespaces}
+        for namespace in namespaces:
+            if is_exported_to(found, namespace):
+                pods = reader.query(records.attachments_in, namespace)
+                yield from ((way.zone, host) for pod_vpc, host in pods if pod_vpc == vpc)

@@ -1,0 +1,103 @@
+"""The conntrack zones, marks and route tables of cluster access, and the names of its sets.
+
+A connection has a client and a server, and either can be in a VPC.
+
+- The client's link is the zone of the connection's original direction. Two VPCs can so use equal addresses and ports.
+- The connection mark says where the server is: behind one of this node's links, or on another node.
+
+Each packet gets the mark of the side to which it goes, and an ip rule for that mark chooses the route. A mark has a
+number in its upper half, and a kind in its low seven bits, which keeps it apart from other programs' marks. The bits of
+kube-proxy, Cilium and `node_ports.py` are in between.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final, NamedTuple
+
+from ovnbridge.engine.items import Row
+from ovnbridge.node.compile.rows import EVERYTHING, route, rule
+from ovnbridge.node.names import LINK_PREFIX
+
+LINK_NUMBERS: Final = range(1, 5001)
+_FIRST_ZONE: Final = 60000
+OVN_ZONES: Final = f"1-{_FIRST_ZONE - 1}"
+"""With the kernel datapath, OVN takes its zones from the same table."""
+
+LINK: Final = 0x4F
+NODE: Final = 0x4E
+"""The two kinds of mark. They differ in one bit."""
+KIND_BITS: Final = 0x7F
+EITHER_KIND_BITS: Final = 0x7E
+ROUTE_BITS: Final = 0xFFFF0000 | KIND_BITS
+KEEPS_SOURCE: Final = 0x80
+"""Bit of a connection mark: the server sees the client's address."""
+MAY_LEAVE: Final = 0x100
+"""Bit of a connection mark: the client's subnet has `natOutgoing`."""
+RULE_PRIORITY: Final = 1078
+
+FROM_LINK: Final = f'iifname "{LINK_PREFIX}*"'
+TO_LINK: Final = f'oifname "{LINK_PREFIX}*"'
+CLIENT_IN_VPC: Final = f"ct zone {_FIRST_ZONE}-65535"
+
+# Maps that lead a new connection into a VPC. Each name is followed by the IP version.
+MAPS: Final = "access-"
+"""The prefix for `service_chains.PortRules`, which fills `services`, `node-ports`, `refused` and `refused-ports`."""
+ALIASES: Final = "access-aliases"
+PROBES: Final = "access-probes"
+HOST_PORTS: Final = "access-host-ports"
+ADDRESSED_HOST_PORTS: Final = "access-addressed-host-ports"
+
+# Maps with an entry for each link.
+ZONES: Final = "access-zones"
+SOURCES: Final = "access-sources"
+CLIENTS: Final = "access-clients"
+
+# Sets that admit connections. All but `OWN_NODE_PORTS` are followed by the IP version.
+SHARED: Final = "access-shared"
+"""The cluster IPs that every VPC reaches."""
+OWN: Final = "access-own"
+"""A zone, and an address of a Service in its VPC."""
+OWN_NODE_PORTS: Final = "access-own-node-ports"
+BALANCERS: Final = "access-balancers"
+"""The addresses and ports of LoadBalancers, which a subnet with `natOutgoing` reaches as any outside client does."""
+GRANTED: Final = "access-granted"
+"""A zone, the address of a local pod, and a cluster IP. The default VPC has the zone 0."""
+OPEN: Final = "access-open"
+"""The cluster IPs that every pod of the default VPC reaches."""
+CLUSTER_IPS: Final = "access-cluster-ips"
+"""The cluster IPs that lead into a VPC."""
+
+
+class Way(NamedTuple):
+    """Where a mark leads: into the link with this number, or to the node with this number."""
+
+    kind: int
+    number: int
+
+    @property
+    def mark(self) -> int:
+        """The mark of the packets that go this way."""
+        return self.number << 16 | self.kind
+
+    @property
+    def zone(self) -> int:
+        """The conntrack zone of a link's clients."""
+        return _FIRST_ZONE + self.number
+
+    @property
+    def interface(self) -> str:
+        """The name of a link."""
+        return f"{LINK_PREFIX}{self.number}"
+
+    @property
+    def statement(self) -> str:
+        """The nft statement that sends a new connection this way. DNAT in `output` routes the packet by its mark."""
+        return f"ct mark set ct mark | {self.mark:#x} meta mark set {self.mark:#x}"
+
+    def routing(self, version: int, gateway: str) -> Iterator[Row]:
+        """Yield the ip rule and the route for one family."""
+        table = self.kind << 16 | self.number
+        interface = self.interface if self.kind == LINK else ""
+        yield route(EVERYTHING[version], table=table, gateway=gateway, link=interface)
+        yield rule(EVERYTHING[version], table=table, priority=RULE_PRIORITY, mark=self.mark, mask=ROUTE_BITS)

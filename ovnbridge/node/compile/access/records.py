@@ -1,0 +1,184 @@
+"""Reads the controller's records about cluster access, and finds the pods of this node that they cover.
+
+A tenant can write any annotation on its pods and Services, at least until the controller restores it. A claim to be in
+a VPC therefore counts only if the record of the subnet lists the namespace, and an address only if a port has it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final, NamedTuple
+
+from msgspec.structs import replace
+
+from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.world import Catalogue, Index
+from ovnbridge.model import address
+from ovnbridge.model.cluster_access import (
+    CLUSTER_RECORD,
+    SUBNET_RECORD,
+    ClusterFacts,
+    LinkAddresses,
+    SubnetAccess,
+    decoded,
+    link_addresses,
+)
+from ovnbridge.model.crd.subnet import Subnet
+from ovnbridge.model.kube import Pod, Service
+from ovnbridge.model.names import annotated_providers, annotation
+from ovnbridge.model.service import VPC_NOTE
+from ovnbridge.node.compile.options import options, this_node
+from ovnbridge.node.compile.switch import PORTS_OF, PodPort
+from ovnbridge.node.names import _configures, is_default_link, owners, provider_of
+
+_RECORDS: Final = "access-records"
+_IMPORTERS: Final = "access-importers"
+_PODS: Final = "access-pods"
+
+
+class Attachment(NamedTuple):
+    """An address of a local pod. `vpc` is "" in the default VPC, and `is_primary` means the pod's `eth0`."""
+
+    vpc: str
+    address: str
+    is_primary: bool
+
+
+# -- The cluster
+
+
+def all_facts(reader: Reader) -> ClusterFacts | None:
+    """Return the record of the join subnet, or None while no VPC has cluster access. Memoised query."""
+    node = this_node(reader)
+    join = reader.get(Subnet, node.metadata.annotation(annotation("logical_switch"))) if node is not None else None
+    if join is None or not options(reader).primary:
+        return None
+    return decoded(join.metadata.annotation(CLUSTER_RECORD), ClusterFacts)
+
+
+def facts(reader: Reader) -> ClusterFacts | None:
+    """Return `all_facts` without the lists of nodes, so that a new node reruns few units. Memoised query."""
+    record = reader.query(all_facts)
+    return replace(record, nodes={}, external_addresses=()) if record is not None else None
+
+
+def is_in_use(reader: Reader) -> bool:
+    """Return whether any VPC has cluster access."""
+    return reader.query(facts) is not None
+
+
+def link_families(reader: Reader) -> tuple[LinkAddresses, ...]:
+    """Return the addresses of every link, in each family. Memoised query."""
+    record = reader.query(facts)
+    return tuple(map(link_addresses, record.link_cidrs)) if record is not None else ()
+
+
+# -- VPCs
+
+
+def subnet_record(reader: Reader, name: str) -> SubnetAccess | None:
+    """Return the record of a subnet with cluster access. Memoised query."""
+    subnet = reader.get(Subnet, name)
+    if subnet is None or not is_in_use(reader):
+        return None
+    return decoded(subnet.metadata.annotation(SUBNET_RECORD), SubnetAccess)
+
+
+def vpc_records(reader: Reader, vpc: str) -> tuple[SubnetAccess, ...]:
+    """Return the records of a VPC's subnets. Memoised query."""
+    return tuple(filter(None, (reader.query(subnet_record, name) for name in reader.by(_RECORDS, vpc))))
+
+
+def importers(reader: Reader, service: str) -> list[str]:
+    """Return the VPCs that import a Service."""
+    return reader.by(_IMPORTERS, service)
+
+
+def vpc_of_service(reader: Reader, service: Service) -> str:
+    """Return a Service's VPC if that has cluster access and pods of the Service's namespace, otherwise ""."""
+    vpc = service.metadata.annotation(VPC_NOTE)
+    return vpc if vpc and reader.query(_has_namespace, vpc, service.metadata.namespace) else ""
+
+
+def _has_namespace(reader: Reader, vpc: str, namespace: str) -> bool:
+    """Memoised query."""
+    return any(namespace in record.namespaces for record in reader.query(vpc_records, vpc))
+
+
+# -- Pods
+
+
+def vpcs_of_pod(reader: Reader, key: str) -> frozenset[str]:
+    """Return the VPCs with cluster access in which a pod has, or is about to have, an interface. Memoised query."""
+    pod = reader.get(Pod, key)
+    if pod is None or pod.status.phase in ("Succeeded", "Failed"):
+        return frozenset()
+    providers = annotated_providers("logical_switch", pod.metadata.all_annotations())
+    records = (_record_of(reader, pod, provider) for provider in providers)
+    return frozenset(record.vpc for record in records if record is not None)
+
+
+def _record_of(reader: Reader, pod: Pod, provider: str) -> SubnetAccess | None:
+    record = reader.query(subnet_record, pod.metadata.annotation(annotation("logical_switch", provider)))
+    return record if record is not None and pod.metadata.namespace in record.namespaces else None
+
+
+def attachments(reader: Reader, key: str) -> tuple[Attachment, ...]:
+    """Return a connected pod's addresses in the default VPC and in VPCs with cluster access. Memoised query."""
+    pod = reader.get(Pod, key)
+    if pod is None:
+        return ()
+    found: list[Attachment] = []
+    for owner in sorted(owners([pod])):
+        for name in reader.by(PORTS_OF, owner):
+            port = reader.get(PodPort, name)
+            if port is not None and _configures(pod, port.ids):
+                found += _of_port(reader, pod, name, port)
+    return tuple(dict.fromkeys(found))
+
+
+def _of_port(reader: Reader, pod: Pod, name: str, port: PodPort) -> Iterator[Attachment]:
+    provider = provider_of(port.ids)
+    if record := _record_of(reader, pod, provider):
+        vpc = record.vpc
+        cidr_block = ",".join(record.cidrs)
+    else:
+        vpc = ""
+        subnet = pod.metadata.annotation(annotation("logical_switch", provider))
+        cidr_block = reader.query(_cidrs_in_default_vpc, subnet)
+    for host in map(address.shortest, filter(address.host_family, port.ids.get("ip", "").split(","))):
+        if address._valid_and_contains(cidr_block, host):
+            yield Attachment(vpc, host, is_default_link(name))
+
+
+def _cidrs_in_default_vpc(reader: Reader, name: str) -> str:
+    """Memoised query."""
+    subnet = reader.get(Subnet, name)
+    return subnet.spec.cidr_block if subnet is not None and subnet.spec.vpc == options(reader).cluster_router else ""
+
+
+def attachments_in(reader: Reader, namespace: str) -> frozenset[tuple[str, str]]:
+    """Return the VPC and address of each local pod of a namespace. Memoised query."""
+    found = (one for key in reader.by(_PODS, namespace) for one in reader.query(attachments, key))
+    return frozenset((one.vpc, one.address) for one in found)
+
+
+def _record_in(subnet: Subnet) -> SubnetAccess | None:
+    return decoded(subnet.metadata.annotation(SUBNET_RECORD), SubnetAccess)
+
+
+def _by_vpc(subnet: Subnet) -> tuple[str, ...]:
+    record = _record_in(subnet)
+    return (record.vpc,) if record is not None else ()
+
+
+def _by_import(subnet: Subnet) -> list[tuple[str, str]]:
+    record = _record_in(subnet)
+    return [(service, record.vpc) for service in record.imports] if record is not None else []
+
+
+INDEXES: Final = (
+    Index(_RECORDS, "Subnet", _by_vpc),
+    Catalogue(_IMPORTERS, "Subnet", _by_import),
+    Index(_PODS, "Pod", lambda pod: (pod.metadata.namespace,)),
+)

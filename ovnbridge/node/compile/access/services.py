@@ -1,0 +1,166 @@
+"""Leads the connections to a Service of a VPC with cluster access to its endpoints.
+
+These rules run before kube-proxy's, and take the place of `node/compile/service.py`: neither knows that an endpoint's
+address belongs to a VPC. A pod of the VPC itself rarely needs them, because OVN translates its connections.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator, Mapping
+
+from ovnbridge.engine.grants import granted_service
+from ovnbridge.engine.items import Item
+from ovnbridge.engine.reader import Reader
+from ovnbridge.model import address
+from ovnbridge.model.kube import Service, ServicePort
+from ovnbridge.model.service import (
+    OTHER_PROXY,
+    VPC_NOTE,
+    Backend,
+    SlicePort,
+    balancer_addresses,
+    by_asked_node,
+    cluster_addresses,
+    outer_addresses,
+)
+from ovnbridge.node import plan
+from ovnbridge.node.compile import service_chains
+from ovnbridge.node.compile.access import aliases, links, marks, records
+from ovnbridge.node.compile.options import options, this_node
+from ovnbridge.node.compile.rows import chain, disjoint, element, entry, member
+from ovnbridge.node.compile.service_chains import PROTOCOLS, WORDS, PortRules
+from ovnbridge.node.compile.subnets import family
+from ovnbridge.node.compile.vpc_services import access_vpc, is_out_of_reach
+from ovnbridge.node.names import NODE_INTERFACE
+
+_Statements = Mapping[tuple[str, Backend], str]
+"""The nft statement that reaches an endpoint, by its protocol and address."""
+
+
+def service(reader: Reader, key: str) -> Iterator[Item]:
+    """Yield the rules of a Service that leads into a VPC, and admit the clients of any Service's outer addresses."""
+    found = granted_service(reader, key)
+    if found is None or found.metadata.label(OTHER_PROXY):
+        return
+    yield from _balancer_ports(found)
+    if is_out_of_reach(reader, found):
+        yield from _own_clients(reader, found)
+    vpc = access_vpc(reader, found)
+    if not vpc:
+        return
+    for host in cluster_addresses(found):
+        yield member(f"{marks.CLUSTER_IPS}{family(host)}", element(host))
+    statements: dict[tuple[str, Backend], str] = {}
+    yield from _endpoints(reader, found, vpc, statements)
+    everywhere, here = service_chains.endpoints(reader, key)
+    for port in found.spec.ports or ():
+        if port.protocol in PROTOCOLS:
+            for number, word in WORDS:
+                rules = _PortRules(found, port, number, word, statements)
+                rules.keeps_source = reader.query(keep_source_rule, vpc, number, word)
+                rules.node_address = reader.query(_internal_ips).get(number, "")
+                yield from rules.items(_reachable(everywhere, statements), _reachable(here, statements))
+
+
+def _balancer_ports(found: Service) -> Iterator[Item]:
+    for host in balancer_addresses(found):
+        for port in found.spec.ports or ():
+            if port.protocol in PROTOCOLS:
+                yield member(f"{marks.BALANCERS}{family(host)}", element(host, port.protocol.lower(), port.port))
+
+
+def _own_clients(reader: Reader, found: Service) -> Iterator[Item]:
+    """Admit the pods of a Service's own VPC. Without endpoints, they get a rejection from the node."""
+    way = reader.query(links.way_into, found.metadata.annotation(VPC_NOTE))
+    if way is None:
+        return
+    for host in (*cluster_addresses(found), *outer_addresses(found)):
+        yield member(f"{marks.OWN}{family(host)}", element(way.zone, host))
+    if not by_asked_node(found):  # OVN has translated such a node port, unless the node has no endpoint.
+        for port in found.spec.ports or ():
+            if port.node_port and port.protocol in PROTOCOLS:
+                yield member(marks.OWN_NODE_PORTS, element(way.zone, port.protocol.lower(), port.node_port))
+
+
+def _endpoints(reader: Reader, found: Service, vpc: str, statements: dict[tuple[str, Backend], str]) -> Iterator[Item]:
+    """Fill `statements`. Yield the routes to the endpoints' nodes, and the aliases of this node's endpoints."""
+    meta = found.metadata
+    for endpoint, alias in reader.query(aliases.of_service, meta.key).items():
+        if endpoint.protocol.upper() not in PROTOCOLS:
+            continue
+        version = int(family(endpoint.address))
+        redirect = f"meta l4proto {endpoint.protocol} dnat {dict(WORDS)[version]} to"
+        backend = Backend(endpoint.address, endpoint.port)
+        if endpoint.node == options(reader).node_name:
+            way = reader.query(links.way_into, vpc)
+            if way is None or (vpc, endpoint.address) not in reader.query(records.attachments_in, meta.namespace):
+                continue
+            statement = f"{way.statement} {redirect} {backend}"
+            name = f"alias.{alias.address.replace(':', '-')}.{endpoint.protocol}.{alias.port}"
+            yield chain(name, [statement])
+            key = element(alias.address, endpoint.protocol, alias.port)
+            yield entry(f"{marks.ALIASES}{version}", key, f"goto {name}")
+        else:
+            peer = reader.query(aliases.peer, endpoint.node)
+            gateway = dict(zip((4, 6), address.split(peer.addresses)))[version] if peer is not None else ""
+            if peer is None or not gateway:
+                continue
+            statement = f"{peer.way.statement} {redirect} {alias}"
+            yield from peer.way.routing(version, gateway)
+        statements[endpoint.protocol, backend] = statement
+
+
+def _reachable(ports: Iterable[SlicePort], statements: _Statements) -> list[SlicePort]:
+    """Return the ports without the endpoints that are no pods of the Service's VPC on a known node."""
+
+    def kept(port: SlicePort, backends: Iterable[Backend]) -> tuple[Backend, ...]:
+        canonical = (Backend(address.shortest(host), number) for host, number in backends)
+        return tuple(backend for backend in canonical if (port.protocol.lower(), backend) in statements)
+
+    return [port._replace(ready=kept(port, port.ready), last=kept(port, port.last)) for port in ports]
+
+
+def keep_source_rule(reader: Reader, vpc: str, number: int, word: str) -> str:
+    """Return the rule that lets a client keep its address if the VPC routes the replies here, or "". Memoised query."""
+    subnets = reader.query(records.vpc_records, vpc)
+    facts = reader.query(records.facts)
+    if facts is None or any(subnet.has_own_egress for subnet in subnets):
+        return ""
+    inside = [*(cidr for subnet in subnets for cidr in subnet.cidrs), *facts.link_cidrs, "127.0.0.0/8", "::1"]
+    of_family = disjoint(cidr for cidr in inside if family(cidr) == str(number))
+    return f"{word} saddr != {{ {', '.join(of_family)} }} ct mark set ct mark | {marks.KEEPS_SOURCE:#x}"
+
+
+def _internal_ips(reader: Reader) -> Mapping[int, str]:
+    """Memoised query."""
+    node = this_node(reader)
+    return plan.internal_ips(node) if node is not None else {}
+
+
+class _PortRules(PortRules):
+    """The rules of one Service port whose endpoints are in a VPC. `filters` masquerades unless the mark says not to."""
+
+    maps = marks.MAPS
+    keeps_source = ""
+    node_address = ""
+
+    def __init__(self, found: Service, port: ServicePort, number: int, word: str, statements: _Statements) -> None:
+        super().__init__(found, port, number, word)
+        self._statements = statements
+
+    def to_backend(self, backend: Backend) -> str:
+        """Return the statement that leads into the link, or to the backend's node."""
+        return self._statements[self.protocol, backend]
+
+    def from_outside(self, any_backend: str, near: set[Backend]) -> Iterator[str]:
+        """Yield the rules for node ports and outer addresses. `Local` applies neither to pods nor to this node."""
+        if self.service.spec.external_traffic_policy != "Local":
+            yield f"goto {any_backend}"
+            return
+        yield f'iifname "{NODE_INTERFACE}" goto {any_backend}'
+        yield f"{marks.CLIENT_IN_VPC} goto {any_backend}"
+        not_from_node_address = f"{self.word} saddr != {self.node_address} " if near and self.node_address else ""
+        yield f"{not_from_node_address}fib saddr type local goto {any_backend}"
+        if self.keeps_source:
+            yield self.keeps_source
+        yield from self.spread(near)
