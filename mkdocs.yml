@@ -51,6 +51,7 @@ nav:
       - guide/subnets.md
       - guide/addresses.md
       - guide/vpcs.md
+      - guide/cluster-access.md
       - guide/underlay.md
       - guide/egress.md
       - guide/nat.md
@@ -108,6 +109,7 @@ nav:
       - reference/flow-format.md
       - reference/nat.md
       - reference/host-networking.md
+      - reference/cluster-access.md
       - reference/api-access.md
       - reference/differences.md
       - reference/limits.md

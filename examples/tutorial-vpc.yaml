@@ -8,6 +8,8 @@ apiVersion: kubeovn.io/v1
 kind: Vpc
 metadata:
   name: partner
+  annotations:
+    ovnbridge.io/cluster-access: "true"
 spec:
   namespaces:
     - partner
@@ -21,6 +23,7 @@ spec:
   cidrBlock: 10.81.0.0/24
   namespaces:
     - partner
+  natOutgoing: true
 ---
 apiVersion: v1
 kind: Pod

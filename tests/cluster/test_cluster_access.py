@@ -230,8 +230,8 @@ async def test_everything_else_stays_closed(lab):
 @LONGER
 async def test_the_condition_is_true_and_the_api_server_answers(lab):
     await lab.kubectl("wait", "--for=condition=ClusterAccess", "vpc", "red", "blue", "green")
-    url = "https://10.96.0.1/version"
-    assert "gitVersion" in await output(lab, "green/green-web", "curl", "-sk", "--noproxy", "*", "-m", "20", url)
+    url = "http://10.96.0.1:443/version"  # The embedded API server has no TLS.
+    assert "gitVersion" in await output(lab, "green/green-web", "curl", "-s", "--noproxy", "*", "-m", "20", url)
 
 
 @LONGER
@@ -255,7 +255,7 @@ async def test_a_pod_reaches_the_node_ports_of_its_own_vpc(lab, family):
 @FAMILIES
 async def test_equal_connections_of_two_vpcs_get_their_own_replies(lab, family):
     async def talk(space):
-        arguments = (space, DNS[family], str(ECHO_PORT), "20123")
+        arguments = (space, DNS[family], str(ECHO_PORT), str(20123 + family))
         return (await output(lab, f"{space}/client", "/usr/bin/python3", "-c", TWIN_CLIENT, *arguments)).split()
 
     assert await asyncio.gather(talk("red"), talk("blue")) == [["red"] * 10, ["blue"] * 10]

@@ -37,7 +37,7 @@ def link_of(engine, vpc):
 def rules_into(engine, vpc):
     """Return the rules that translate a connection to an address of a VPC."""
     chains = (str(row.columns["rules"]) for row in items_of(engine, Row) if row.table == "NftChain")
-    mark = f"meta mark set {link_of(engine, vpc).mark:#x}"
+    mark = f"ct mark set ct mark | {link_of(engine, vpc).mark:#x}"
     return {rule for text in chains for rule in text.splitlines() if mark in rule}
 
 

@@ -70,9 +70,11 @@ class ClusterAccess:
         else:
             end = topology.nodes.get(self._node)
             source = (end.address(flow.version) if end is not None else "") or flow.source
+            note = f"cluster access of vpc {vpc}"
             if found is None:
+                note += f": the source becomes {source}"
                 path = path.limited("the node also drops packets for its own networks, which no object describes")
-            place = Place("node", self._node, (f"cluster access of vpc {vpc}: the source becomes {source}",))
+            place = Place("node", self._node, (note,))
             yield Admitted(path.via(place, flow=replace(flow, source=source)))
 
     def _refusal(self, flow: Flow, sender: Port, subnet: SubnetView, found: tuple[Service, ServicePort] | None) -> str:

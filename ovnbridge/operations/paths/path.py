@@ -93,7 +93,12 @@ class Path(msgspec.Struct, frozen=True, kw_only=True):
         return self.verdict == "delivered"
 
     def via(self, *places: Place, **changes: Any) -> Path:
-        """Return the path with hops appended and fields replaced."""
+        """Return the path with hops appended and fields replaced. Two hops in a row on one node become one."""
+        if self.places and places and places[0].kind == "node" and self.places[-1].kind == "node":
+            *earlier, last = self.places
+            if last.name == places[0].name:
+                merged = replace(last, notes=(*last.notes, *places[0].notes))
+                return replace(self, places=(*earlier, merged, *places[1:]), **changes)
         return replace(self, places=(*self.places, *places), **changes)
 
     def limited(self, text: str) -> Path:

@@ -44,7 +44,7 @@ def _host_port(reader: Reader, attachment: records.Attachment, port: ContainerPo
     protocol = port.protocol.lower()
     backend = Backend(attachment.address, port.container_port)
     name = f"host-port.{way.number}.{attachment.address.replace(':', '-')}.{protocol}.{port.container_port}"
-    rules = [f"{way.statement} meta l4proto {protocol} dnat {word} to {backend}"]
+    rules = [way.translation(protocol, word, backend)]
     if keeps_source := reader.query(keep_source_rule, attachment.vpc, number, word):
         rules.insert(0, f"fib saddr type != local {keeps_source}")
     yield chain(name, rules)

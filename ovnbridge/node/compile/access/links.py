@@ -66,7 +66,7 @@ def way_into(reader: Reader, vpc: str) -> Way | None:
     return Way(marks.LINK, number) if number is not None else None
 
 
-def is_in_kernel(reader: Reader, way: Way) -> bool:
+def _is_in_kernel(reader: Reader, way: Way) -> bool:
     """Return whether ovs-vswitchd has created the interface of a link."""
     existing: _Existing | None = reader.get(_EXISTING, way.interface)
     return existing is not None and existing.is_in_kernel
@@ -93,12 +93,12 @@ def _interface(reader: Reader, vpc: str, way: Way) -> Iterator[Item]:
     encapsulation = reader.get(Encapsulation, "")
     mtu = encapsulation.mtu if encapsulation is not None else 0
     yield from port(name, {"iface-id": link_switch(vpc)}, type="internal", mtu_request=mtu or None)
-    if not is_in_kernel(reader, way):
-        return
     families = reader.query(records.link_families)
     addresses = frozenset(one.with_length(one.node) for one in families)
     link_local = {"link_local": True} if any(one.version == 6 for one in families) else {}
     yield link(name, mac=LINK_MAC, addresses=addresses, **link_local)
+    if not _is_in_kernel(reader, way):
+        return
     # The main table has no route to the VPC, so strict mode would drop every packet.
     yield sysctl(f"net.ipv4.conf.{name}.rp_filter", "2")
     # A host port may be bound to 127.0.0.1. `filters` admits no packet for that address from a link.

@@ -16,6 +16,7 @@ from collections.abc import Iterator
 from typing import Final, NamedTuple
 
 from ovnbridge.engine.items import Row
+from ovnbridge.model.service import Backend
 from ovnbridge.node.compile.rows import EVERYTHING, route, rule
 from ovnbridge.node.names import LINK_PREFIX
 
@@ -92,8 +93,15 @@ class Way(NamedTuple):
 
     @property
     def statement(self) -> str:
-        """The nft statement that sends a new connection this way. DNAT in `output` routes the packet by its mark."""
-        return f"ct mark set ct mark | {self.mark:#x} meta mark set {self.mark:#x}"
+        """The nft statement that sends a new connection this way."""
+        return f"ct mark set ct mark | {self.mark:#x}"
+
+    def translation(self, protocol: str, word: str, destination: Backend) -> str:
+        """Return the nft statements that send a new connection this way, to another destination.
+
+        DNAT in `output` routes the packet again at once. That fails for the source 127.0.0.1 without the packet's mark.
+        """
+        return f"{self.statement} meta mark set {self.mark:#x} meta l4proto {protocol} dnat {word} to {destination}"
 
     def routing(self, version: int, gateway: str) -> Iterator[Row]:
         """Yield the ip rule and the route for one family."""

@@ -89,13 +89,13 @@ def _endpoints(reader: Reader, found: Service, vpc: str, statements: dict[tuple[
         if endpoint.protocol.upper() not in PROTOCOLS:
             continue
         version = int(family(endpoint.address))
-        redirect = f"meta l4proto {endpoint.protocol} dnat {dict(WORDS)[version]} to"
+        word = dict(WORDS)[version]
         backend = Backend(endpoint.address, endpoint.port)
         if endpoint.node == options(reader).node_name:
             way = reader.query(links.way_into, vpc)
             if way is None or (vpc, endpoint.address) not in reader.query(records.attachments_in, meta.namespace):
                 continue
-            statement = f"{way.statement} {redirect} {backend}"
+            statement = way.translation(endpoint.protocol, word, backend)
             name = f"alias.{alias.address.replace(':', '-')}.{endpoint.protocol}.{alias.port}"
             yield chain(name, [statement])
             key = element(alias.address, endpoint.protocol, alias.port)
@@ -105,7 +105,7 @@ def _endpoints(reader: Reader, found: Service, vpc: str, statements: dict[tuple[
             gateway = dict(zip((4, 6), address.split(peer.addresses)))[version] if peer is not None else ""
             if peer is None or not gateway:
                 continue
-            statement = f"{peer.way.statement} {redirect} {alias}"
+            statement = peer.way.translation(endpoint.protocol, word, alias)
             yield from peer.way.routing(version, gateway)
         statements[endpoint.protocol, backend] = statement
 
