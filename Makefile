@@ -39,7 +39,7 @@ SCHEDULED_PARTS := test-kernel test-kernel-access test-kernel-access-ipvs test-k
 PARTS := test-image test-oldest-ovn test-features $(SCHEDULED_PARTS)
 
 .DEFAULT_GOAL := help
-.PHONY: help system bytecode demo test test-full test-live test-packages test-tools scheduled-parts $(PARTS) lint kube nodes multus conformance conformance-tools conformance-installed image release console manifests install-demo bench lock crds references annotations docs clean
+.PHONY: help system bytecode demo image-programs test test-full test-live test-packages test-tools scheduled-parts $(PARTS) lint kube nodes multus conformance conformance-tools conformance-installed image release console manifests install-demo bench lock crds references annotations docs clean
 
 help:
 	@echo "make demo       bring up a three-node cluster on this machine, run an example, tear down"
@@ -82,8 +82,13 @@ bytecode: $(VENV)/.installed
 demo: system $(VENV)/.installed $(SHIM)
 	@$(IMAGE) ovnbridge lab run --nodes 3 examples/first-light.yaml
 
-test:
-	@$(MAKE) --no-print-directory --keep-going test-image test-oldest-ovn
+test: test-packages
+	@$(MAKE) --no-print-directory --keep-going -j2 test-oldest-ovn image-programs; \
+		status=$$?; $(MAKE) --no-print-directory test-image && exit $$status
+
+# Their first download mostly waits, so `make test` runs its other half meanwhile.
+image-programs:
+	@$(IMAGE) true
 
 # All parts but test-oldest-ovn use the image's programs. A part that fails does not stop the others.
 test-full:

@@ -20,6 +20,8 @@ NODE: Final = 30000
 """Packets to a node's address, or to its local DNS cache, go to that node's join port."""
 CLUSTER_ACCESS: Final = 29900
 """In a VPC with cluster access, packets to the Service CIDRs and to the link follow the routing table."""
+REPLY_TO_NODE: Final = 29890
+"""In such a VPC with SNAT, the replies of `externalTrafficPolicy: Local` go to the link."""
 INTERCONNECTION: Final = 29500
 """Packets to another cluster follow the learned routes, not the egress policies."""
 SUBMARINER: Final = 29450

@@ -57,6 +57,8 @@ class SubnetAccess(_Record, frozen=True, kw_only=True):
     imports: tuple[str, ...] = ()
     has_own_egress: bool = False
     """Whether replies to outside clients may bypass the link, so that the node must masquerade such clients."""
+    returns_tcp: bool = False
+    """Whether the replies of the TCP ports of Services take the link despite that (`compile/access/replies.py`)."""
 
 
 class ClusterFacts(_Record, frozen=True, kw_only=True):

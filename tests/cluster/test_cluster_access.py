@@ -46,6 +46,7 @@ FORWARDED = ("100.65.0.3", "fd00:100:65::3")
 DNS = ("10.96.0.10", "fd00:10:96::10")
 NUMBERS = {"plain": 1, "red": 2, "blue": 3, "green": 4}
 BALANCER = {"red": "172.30.0.202", "blue": "172.30.0.203"}
+SHARED = "--shared-services=default/kubernetes,kube-system/kube-dns,kube-system/on-node"
 TWIN_CLIENT = """
 import socket, sys, time
 name, host, port, source_port = sys.argv[1:]
@@ -141,7 +142,9 @@ async def lab(request):
         subprocess.run(["modprobe", "-a", "ip_vs", "ip_vs_rr", "dummy"], check=True)
     cni_args = [] if proxy == "agent" else [kube_proxy.AGENT_FLAG]
     async with AsyncExitStack() as stack:
-        lab = chart_lab(nodes=2, network=DUAL_STACK, datapath=datapath or "userspace", cni_args=cni_args)
+        lab = chart_lab(
+            nodes=2, network=DUAL_STACK, datapath=datapath or "userspace", cni_args=cni_args, controller_args=[SHARED]
+        )
         await stack.enter_async_context(lab)
         if proxy != "agent":
             await stack.enter_async_context(kube_proxy.running(lab, proxy, DUAL_STACK.pods))
@@ -254,11 +257,55 @@ async def test_a_pod_reaches_the_node_ports_of_its_own_vpc(lab, family):
 @LONGER
 @FAMILIES
 async def test_equal_connections_of_two_vpcs_get_their_own_replies(lab, family):
+    await twins_talk_to(lab, DNS[family], 20123 + family)
+
+
+async def twins_talk_to(lab, host, source_port):
     async def talk(space):
-        arguments = (space, DNS[family], str(ECHO_PORT), str(20123 + family))
+        arguments = (space, host, str(ECHO_PORT), str(source_port))
         return (await output(lab, f"{space}/client", "/usr/bin/python3", "-c", TWIN_CLIENT, *arguments)).split()
 
     assert await asyncio.gather(talk("red"), talk("blue")) == [["red"] * 10, ["blue"] * 10]
+
+
+@LONGER
+async def test_a_shared_service_may_be_a_process_of_the_pods_own_node(lab):
+    """So is the API server for a pod on a control-plane node. Its other ports stay closed at the cluster IP."""
+    addresses = ["10.96.0.11", "fd00:10:96::11"]
+    on_node = server("kube-system/on-node", "node1")
+    on_node["spec"]["hostNetwork"] = True
+    shared = service("kube-system", "on-node", "on-node", clusterIP=addresses[0], clusterIPs=addresses)
+    shared["spec"]["ports"] = [{"port": ECHO_PORT, "name": "echo"}, {"port": 81, "targetPort": 80, "name": "http"}]
+    async with existing(lab, on_node, shared):
+        for family, host in enumerate(addresses):
+            await expect(lab, "red/client", host, ["on-node", FORWARDED[family]], 81)
+            await expect(lab, "red/red-web", host, ["on-node", NODE2[family]], 81)
+            await twins_talk_to(lab, host, 20125 + family)
+        assert await open_among(lab, [("red/client", host) for host in addresses]) == []
+
+
+@LONGER
+async def test_a_vpc_with_snat_keeps_its_address_and_its_clients(lab):
+    physical = {"cidrBlock": "172.31.0.0/24", "gateway": "172.31.0.1", "excludeIps": ["172.31.0.1..172.31.0.127"]}
+    await lab.kubectl("label", "--overwrite", "node", "node1", "ovn.kubernetes.io/external-gw=true")
+    await apply(
+        lab,
+        custom_resource("ProviderNetwork", "uplink", defaultInterface="eth1"),
+        custom_resource("Vlan", "uplink", provider="uplink", id=0),
+        custom_resource("Subnet", "external", vlan="uplink", **physical),
+        namespace("own"),
+        custom_resource("Vpc", "own", {"ovnbridge.io/cluster-access": "true"}, namespaces=["own"], enableExternal=True),
+        custom_resource("Subnet", "own-net", vpc="own", cidrBlock="10.40.0.0/24", namespaces=["own"]),
+        custom_resource("OvnEip", "own", v4Ip="172.31.0.200"),
+        custom_resource("OvnSnatRule", "own", ovnEip="own", vpcSubnet="own-net"),
+        server("own/own-web", "node2", "own-net"),
+        service("own", "local", "own-web", 30411, externalTrafficPolicy="Local", ipFamilyPolicy="SingleStack"),
+    )
+    await lab.wait_pods("own", timeout=PATIENCE)
+    await expect(lab, "own/own-web", OUTSIDE[0], ["172.31.0.200"])
+    await reaches(lab, "own/own-web", DNS[0], "dns", protocol="udp")
+    await expect(lab, "outside", NODE2[0], ["own-web", OUTSIDE[0]], 30411)
+    await expect(lab, "outside", NODE2[0], ["own-web", FORWARDED[0]], 30411, "udp")
 
 
 @LONGER

@@ -85,7 +85,7 @@ async def test_a_host_port_keeps_the_clients_address(cluster):
 async def test_the_api_server_calls_a_webhook_in_the_vpc(cluster):
     """agnhost's webhook denies every request at this path, with a message of its own."""
     pair = key_pair("judge.shop.svc")
-    certificate, key = (base64.b64encode(part if isinstance(part, bytes) else part.encode()).decode() for part in pair)
+    certificate, key = (base64.b64encode(part).decode() for part in (pair.certificate, pair.key))
     metadata = {"name": "judge", "namespace": "shop"}
     secret = {"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": {"crt": certificate, "key": key}}
     judge = agnhost(

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from ovnbridge.compile.access.replies import Replies, returning
 from ovnbridge.compile.indexes import _filtered_index
 from ovnbridge.compile.nodes.node import node_names, node_view
 from ovnbridge.compile.options import options, options_of, service_cidrs
@@ -14,7 +15,7 @@ from ovnbridge.compile.vpcs import cluster_access
 from ovnbridge.compile.vpcs.cluster_access import AccessOptions, has_access
 from ovnbridge.engine.items import Annotations, Event, Fault, Item, annotation_fault, warning
 from ovnbridge.engine.reader import Reader, Unit
-from ovnbridge.engine.world import Catalogue, Index
+from ovnbridge.engine.world import Catalogue
 from ovnbridge.model import address
 from ovnbridge.model.cluster_access import (
     CLUSTER_RECORD,
@@ -27,12 +28,10 @@ from ovnbridge.model.cluster_access import (
 )
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.crd.subnet import Subnet
-from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import Namespace
 
 _LARGEST_RECORD: Final = 128 * 1024
 """In bytes. The annotations of the join subnet may have 256 KiB together."""
-_GATEWAYS: Final = "gateways-by-vpc"
 NAMESPACES_BY_SUBNET: Final = "namespaces-by-subnet"
 _RECORDED: Final = _filtered_index(
     "subnets-with-access", "Subnet", lambda subnet: subnet.metadata.annotation(SUBNET_RECORD)
@@ -42,29 +41,20 @@ _PLATFORMS: Final = _filtered_index(
 )
 
 
-def has_own_egress(reader: Reader, name: str) -> bool:
-    """Return whether a VPC may send a pod's packets for an outside host elsewhere than to its link. Memoised query."""
-    vpc = reader.get(Vpc, name)
-    if vpc is None:
-        return False
-    spec = vpc.spec
-    has_route = any(route.policy == "policySrc" or route.cidr.endswith(("/0", "/1")) for route in spec.static_routes)
-    has_policy = any(route.action == "reroute" for route in spec.policy_routes)
-    return spec.enable_external or has_route or has_policy or reader.any(_GATEWAYS, name)
-
-
 def subnet_access(reader: Reader, name: str) -> SubnetAccess | None:
     """Return the record of a valid subnet with cluster access, or None. Memoised query."""
     view = reader.query(subnet_view, name)
     if view is None or not cluster_access.is_served(view) or not reader.query(has_access, view.vpc):
         return None
+    replies = reader.query(returning, view.vpc)
     return SubnetAccess(
         vpc=view.vpc,
         cidrs=tuple(cidr for cidr, _ in view.pairs()),
         nat_outgoing=view.nat_outgoing,
         namespaces=tuple(reader.by(NAMESPACES_BY_SUBNET, name)),
         imports=reader.query(cluster_access.imports, view.vpc),
-        has_own_egress=reader.query(has_own_egress, view.vpc),
+        has_own_egress=replies is not Replies.ALL,
+        returns_tcp=replies is Replies.OF_TCP_SERVICES,
     )
 
 
@@ -167,5 +157,4 @@ INDEXES: Final = (
     _RECORDED,
     _PLATFORMS,
     Catalogue(NAMESPACES_BY_SUBNET, "IP", _namespace_by_subnet),
-    *(Index(_GATEWAYS, kind, lambda gateway: (gateway.spec.vpc,)) for kind in ("VpcNatGateway", "VpcEgressGateway")),
 )

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from ovnbridge.compile.access.records import NAMESPACES_BY_SUBNET, has_own_egress
+from ovnbridge.compile.access.records import NAMESPACES_BY_SUBNET
 from ovnbridge.compile.indexes import SUBNETS_IN_USE_BY_NAMESPACE, _filtered_index
 from ovnbridge.compile.options import options
 from ovnbridge.compile.services.placement import vpc_of_service
@@ -17,12 +17,12 @@ from ovnbridge.compile.subnets.spec import NO_EFFECT
 from ovnbridge.compile.subnets.view import CENTRALIZED, subnet_view, subnets_of_vpc
 from ovnbridge.compile.vpcs import cluster_access
 from ovnbridge.compile.vpcs.cluster_access import has_access
-from ovnbridge.engine.items import Event, Fault, Item, annotation_fault, warning
+from ovnbridge.engine.items import Fault, Item, annotation_fault, warning
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.model.cluster_access import CLUSTER_ACCESS, EVERYONE, EXPORTED_TO, IMPORTS, entries, is_exported_to
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import Service
-from ovnbridge.model.service import cluster_addresses, keeps_client_address
+from ovnbridge.model.service import cluster_addresses
 
 IMPORT_FAILED: Final = "ImportFailed"
 _IMPORTING: Final = _filtered_index("importing-vpcs", "Vpc", lambda vpc: vpc.metadata.annotation(IMPORTS))
@@ -114,22 +114,8 @@ def _default_vpc_problems(reader: Reader, namespace: str, *, is_open_to_all: boo
             )
 
 
-def _local_service(reader: Reader, key: str) -> Iterator[Item]:
-    service = reader.get(Service, key)
-    if service is None or not keeps_client_address(service):
-        return
-    vpc = vpc_of_service(reader, key)
-    if reader.query(has_access, vpc) and reader.query(has_own_egress, vpc):
-        message = (
-            f"endpoints see a node's link address in place of an outside client's, because vpc {vpc} has a way out of"
-            " its own, which would take their replies: use an OvnDnatRule or a RouterLBRule to keep the address"
-        )
-        yield Event("Service", key, "Warning", "KnownLimit", message)
-
-
 UNITS: Final = (
     Unit("vpc-imports", "Vpc", _vpc, lambda reader: reader.any(_IMPORTING.name, "")),
     Unit("service-export", "Service", _exported_service, lambda reader: reader.any(_EXPORTED.name, "")),
-    Unit("service-client-address", "Service", _local_service, cluster_access.any_asks),
 )
 INDEXES: Final = (_IMPORTING, _EXPORTED)

@@ -1,4 +1,4 @@
-"""Rejects connections through this node to the Services of custom VPCs.
+"""Rejects connections through this node to the Services and host ports of custom VPCs.
 
 The node has no route into such a VPC. If it translated a node port or a Service's address to a pod's address, the
 packet would reach the pod or host with that address in the default VPC or on the physical network. The rules run
@@ -16,10 +16,11 @@ from ovnbridge.engine.grants import granted_service
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Catalogue, Index
-from ovnbridge.model.address import contains, shortest
+from ovnbridge.model.address import contains, host_family, shortest
 from ovnbridge.model.crd.subnet import Subnet
-from ovnbridge.model.kube import EndpointSlice, Service
-from ovnbridge.model.names import ROUTED_FROM_NODES, is_ovn
+from ovnbridge.model.kernel import ANY_ADDRESS
+from ovnbridge.model.kube import EndpointSlice, Pod, Service
+from ovnbridge.model.names import ROUTED_FROM_NODES, annotation, is_ovn
 from ovnbridge.model.resource import ENDPOINT_SLICE, SERVICE, SUBNET
 from ovnbridge.model.service import OTHER_PROXY, VPC_NOTE, cluster_addresses, outer_addresses, service_of
 from ovnbridge.node.compile.access import records
@@ -108,12 +109,34 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
             yield member(_NODE_PORTS, element(protocol, port.node_port))
 
 
+def _pod(reader: Reader, key: str) -> Iterator[Item]:
+    """Reject the host ports of a pod that the node cannot reach. The portmap plug-in would lead them to a twin."""
+    pod = reader.get(Pod, key)
+    if pod is None or pod.status.phase in ("Succeeded", "Failed"):
+        return
+    ports = [port for container in pod.spec.containers or () for port in container.ports or () if port.host_port]
+    subnet = reader.get(Subnet, pod.metadata.annotation(annotation("logical_switch"))) if ports else None
+    if subnet is None or subnet.spec.vpc in ("", options(reader).cluster_router) or not is_unrouted(subnet):
+        return
+    if not options(reader).primary or reader.query(records.subnet_record, subnet.metadata.name) is not None:
+        return
+    for port in ports:
+        if port.protocol not in _PROTOCOLS:
+            continue
+        if host_family(port.host_ip) and port.host_ip not in ANY_ADDRESS.values():
+            bound = element(port.host_ip, port.protocol.lower(), port.host_port)
+            yield member(f"{_ADDRESSES}{family(port.host_ip)}", bound)
+        else:
+            yield member(_NODE_PORTS, element(port.protocol.lower(), port.host_port))
+
+
 FEATURE: Final = Feature(
     name="vpc-services",
     kinds=(Kind(SERVICE, Service), Kind(ENDPOINT_SLICE, EndpointSlice), Kind(SUBNET, Subnet)),
     units=(
         Unit("vpc-service-rules", OPTIONS, _rules, needed=has_custom_vpc),
         Unit("vpc-service", "Service", _service, needed=has_custom_vpc),
+        Unit("vpc-host-ports", "Pod", _pod, needed=has_custom_vpc),
     ),
     indexes=(Catalogue(_UNROUTED, "Subnet", _unrouted), Index("service-slices", "EndpointSlice", service_of), GRANTS),
 )

@@ -8,7 +8,8 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from ovnbridge.compile.access.records import cluster_facts, has_own_egress
+from ovnbridge.compile.access.records import cluster_facts
+from ovnbridge.compile.access.replies import Replies, returning
 from ovnbridge.compile.services.placement import vpc_of_service
 from ovnbridge.compile.subnets.view import SubnetView, subnets_of_vpc
 from ovnbridge.compile.vpcs import cluster_access
@@ -201,7 +202,7 @@ class ClusterAccess:
         pod = topology.holder(backend.address, vpc)
         node = pod.node if pod is not None and pod.node else self._node
         link = self._link(vpc, path.flow.version)
-        if keeps_source and self._replies_return(vpc, path.flow.source):
+        if keeps_source and self._replies_return(vpc, path):
             source = path.flow.source
         else:
             source = link.node if origin == "process" and node == self._node else link.forwarded
@@ -217,10 +218,12 @@ class ClusterAccess:
         flow = replace(path.flow.to(backend), source=source)
         return IntoVpc(path.via(*places, flow=flow), replace(topology.ports[link_switch(vpc)], node=node))
 
-    def _replies_return(self, vpc: str, client: str) -> bool:
+    def _replies_return(self, vpc: str, path: Path) -> bool:
         views = filter(None, map(self._topology.subnet, self._reader.query(subnets_of_vpc, vpc)))
-        is_inside = any(address.contains(view.cidr_block, client) for view in views)
-        return not is_inside and not self._reader.query(has_own_egress, vpc)
+        is_inside = any(address.contains(view.cidr_block, path.flow.source) for view in views)
+        replies = self._reader.query(returning, vpc)
+        is_tcp_service = bool(path.service) and path.flow.protocol == "tcp"
+        return not is_inside and (replies is Replies.ALL or (replies is Replies.OF_TCP_SERVICES and is_tcp_service))
 
     # -- lookups
 

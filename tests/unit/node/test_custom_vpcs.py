@@ -141,3 +141,11 @@ def test_settings_that_need_a_node_are_reported(in_vpc, is_reported):
     )
     assert bool(events(cluster, "Subnet", "net", "NoEffectInVpc")) == is_reported
     assert bool(events(cluster, "Service", "app/web", "NoEffectInVpc")) == is_reported
+
+
+@pytest.mark.parametrize(("space", "is_rejected"), [("app", True), ("plain", False)])
+def test_a_host_port_in_a_custom_vpc(space, is_rejected):
+    container = {"name": "c", "ports": [{"containerPort": 80, "hostPort": 8080}]}
+    published = pod(f"{space}/p", "n-1", spec={"containers": [container]})
+    items = items_of(agent_of(settled(*GREEN, namespace("plain"), green_net(), published)))
+    assert (member("vpc-node-ports", element("tcp", 8080)) in items) == is_rejected

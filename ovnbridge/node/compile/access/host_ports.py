@@ -45,7 +45,7 @@ def _host_port(reader: Reader, attachment: records.Attachment, port: ContainerPo
     backend = Backend(attachment.address, port.container_port)
     name = f"host-port.{way.number}.{attachment.address.replace(':', '-')}.{protocol}.{port.container_port}"
     rules = [way.translation(protocol, word, backend)]
-    if keeps_source := reader.query(keep_source_rule, attachment.vpc, number, word):
+    if keeps_source := reader.query(keep_source_rule, attachment.vpc, number, False):
         rules.insert(0, f"fib saddr type != local {keeps_source}")
     yield chain(name, rules)
     if port.host_ip in _ANY_ADDRESS:

@@ -57,7 +57,7 @@ def service(reader: Reader, key: str) -> Iterator[Item]:
         if port.protocol in PROTOCOLS:
             for number, word in WORDS:
                 rules = _PortRules(found, port, number, word, statements)
-                rules.keeps_source = reader.query(keep_source_rule, vpc, number, word)
+                rules.keeps_source = reader.query(keep_source_rule, vpc, number, port.protocol == "TCP")
                 rules.node_address = reader.query(_internal_ips).get(number, "")
                 yield from rules.items(_reachable(everywhere, statements), _reachable(here, statements))
 
@@ -120,12 +120,13 @@ def _reachable(ports: Iterable[SlicePort], statements: _Statements) -> list[Slic
     return [port._replace(ready=kept(port, port.ready), last=kept(port, port.last)) for port in ports]
 
 
-def keep_source_rule(reader: Reader, vpc: str, number: int, word: str) -> str:
+def keep_source_rule(reader: Reader, vpc: str, number: int, is_tcp_service: bool) -> str:
     """Return the rule that lets a client keep its address if the VPC routes the replies here, or "". Memoised query."""
     subnets = reader.query(records.vpc_records, vpc)
     facts = reader.query(records.facts)
-    if facts is None or any(subnet.has_own_egress for subnet in subnets):
+    if facts is None or any(one.has_own_egress and not (is_tcp_service and one.returns_tcp) for one in subnets):
         return ""
+    word = dict(WORDS)[number]
     inside = [*(cidr for subnet in subnets for cidr in subnet.cidrs), *facts.link_cidrs, "127.0.0.0/8", "::1"]
     of_family = disjoint(cidr for cidr in inside if family(cidr) == str(number))
     return f"{word} saddr != {{ {', '.join(of_family)} }} ct mark set ct mark | {marks.KEEPS_SOURCE:#x}"
