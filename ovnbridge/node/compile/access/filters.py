@@ -54,6 +54,7 @@ _PHYSICAL: Final = "physical networks"
 _CIDRS: Final = "access-subnet-cidrs"
 _NEIGHBOUR_DISCOVERY: Final = "icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert } ip6 hoplimit 255"
 _IS_MARKED: Final = f"mark & {marks.EITHER_KIND_BITS:#x} == {marks.NODE:#x}"
+_TO_SERVER: Final = f"ct direction original ct {_IS_MARKED} meta mark set ct mark & {marks.ROUTE_BITS:#x}"
 
 
 def _cidrs_by_vpc(subnet: Subnet) -> Iterator[tuple[str, str]]:
@@ -134,6 +135,8 @@ def chains(reader: Reader, _: str) -> Iterator[Item]:
     yield chain("access-services-own", [*_only_own(), *_into_vpcs()], hook="nat output -106")
     yield chain("access-route-incoming", _route_marks(), hook="filter prerouting -95")
     yield chain("access-route-own", _route_marks(), hook="route output -95")
+    # DNAT routes each packet of a local process again, which fails for a loopback source without the mark.
+    yield chain("access-route-loopback", [f"ip saddr 127.0.0.0/8 {_TO_SERVER}"], hook="filter output -110")
     yield chain("access-passing", [f"{way} {CLAMP_MSS}" for way in (FROM_LINK, TO_LINK)], hook="filter forward -150")
     yield chain("access-leaving", _leaving(), hook="filter postrouting 80")
     yield chain("access-routed", _routed())
@@ -238,7 +241,7 @@ def _into_vpcs() -> Iterator[str]:
 
 
 def _route_marks() -> Iterator[str]:
-    yield f"ct direction original ct {_IS_MARKED} meta mark set ct mark & {marks.ROUTE_BITS:#x}"
+    yield _TO_SERVER
     yield f"ct direction reply meta mark set ct zone map @{marks.CLIENTS}"
 
 
