@@ -60,6 +60,10 @@ class SubnetAccess(_Record, frozen=True, kw_only=True):
     returns_tcp: bool = False
     """Whether the replies of the TCP ports of Services take the link despite that (`compile/access/replies.py`)."""
 
+    def check(self) -> None:
+        """Raise ValueError for an address that must not reach a rule."""
+        address.networks(",".join(self.cidrs))
+
 
 class ClusterFacts(_Record, frozen=True, kw_only=True):
     """What the nodes need for all VPCs with cluster access."""
@@ -73,6 +77,12 @@ class ClusterFacts(_Record, frozen=True, kw_only=True):
     """The join addresses by node name, as `v4,v6`."""
     external_addresses: tuple[str, ...] = ()
     """The addresses of nodes that an agent does not learn from its tunnels."""
+
+    def check(self) -> None:
+        """Raise ValueError for an address that must not reach a rule."""
+        address.networks(",".join((*self.service_cidrs, *self.external_addresses)))
+        for cidr in self.link_cidrs:
+            link_addresses(cidr)
 
 
 class LinkAddresses(NamedTuple):
@@ -158,14 +168,11 @@ _AnyRecord = TypeVar("_AnyRecord", SubnetAccess, ClusterFacts)
 
 def decoded(text: str, kind: type[_AnyRecord]) -> _AnyRecord | None:
     """Return the record in an annotation, or None if it is absent or malformed."""
+    if not text:
+        return None
     try:
-        record = msgspec.json.decode(text, type=kind) if text else None
-        if isinstance(record, SubnetAccess):
-            address.networks(",".join(record.cidrs))
-        elif isinstance(record, ClusterFacts):
-            address.networks(",".join((*record.service_cidrs, *record.external_addresses)))
-            for cidr in record.link_cidrs:
-                link_addresses(cidr)
+        record: _AnyRecord = msgspec.json.decode(text, type=kind)
+        record.check()
     except (msgspec.DecodeError, ValueError):
         return None
     return record
