@@ -57,6 +57,8 @@ def parse_peer(text):
 ANYWHERE = Block("0.0.0.0/0", "::/0")
 DEFAULT_SUBNET = Block("10.16.0.0/16", "fd00:10:16::/112")
 JOIN = Block("100.64.0.0/16", "fd00:100:64::/112")
+VPC_LINK = Block("100.65.0.0/29", "fd00:100:65::/125")
+"""Between a node and each VPC with cluster access."""
 SERVICES = Block("10.96.0.0/12", "fd00:10:96::/112")
 _PRIVATE = (Block("10.0.0.0/8", "fd00:10::/32"), Block("100.64.0.0/10", "fd00:100::/32"))
 
@@ -79,6 +81,8 @@ NODE_INTERFACES = {"external": "eth1", "plant": "eth2", "uplink": "eth3"}
 GATEWAY = 1
 PHYSICAL_HOST = 2
 U2O_ROUTER = 3
+OWN_NODE = 2
+FORWARDING_NODE = 3
 OUTSIDE_HOST = 10
 FIRST_GENERATED = 20
 LAST_GENERATED = 250

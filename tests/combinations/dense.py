@@ -6,7 +6,7 @@ import random
 from dataclasses import replace
 
 from tests.combinations import bystanders, collisions, settings, tenant
-from tests.combinations.generator import Feature, Generator
+from tests.combinations.generator import DRAWN_FEATURES, Feature, Generator, with_access
 from tests.combinations.model import DEFAULT_VPC, Attachment, Peering, Pod, PolicyRule, Subnet, Vpc
 from tests.combinations.trials import Drawing
 
@@ -17,7 +17,8 @@ _MTUS = (None, None, 1300, 1360)
 def features_of(seed):
     """Return most of the common features, and a few others."""
     draw = random.Random(f"dense features {seed}")
-    return tuple(feature for feature in Feature if draw.random() < (0.8 if feature in _COMMON else 0.15)) or _COMMON
+    drawn = tuple(feature for feature in DRAWN_FEATURES if draw.random() < (0.8 if feature in _COMMON else 0.15))
+    return with_access(seed, drawn or _COMMON)
 
 
 def generate(seed, features=()):

@@ -231,6 +231,9 @@ def _leaving(cluster, probe, route):
     # A generated rule with a protocol also has the server's port. The switch does not translate other forwarded ports.
     has_servers_port = route.hops in _BALANCED_ON_SWITCH or probe.port == SERVER_PORTS[probe.protocol]
     verdicts = _pod_verdicts(cluster, pod, Direction.EGRESS, destination, probe.protocol if has_servers_port else None)
+    if Hop.GRANT in route.hops and cluster.all(NetworkPolicy, namespace=pod.subnet, direction=Direction.EGRESS):
+        # A rule that covers every endpoint allows the cluster IP too.
+        verdicts |= {True}
     if firewall.admits(cluster.subnet_of(pod), destination):
         return verdicts
     return verdicts | {False} if route.receiver in NODES else {False}
@@ -249,7 +252,9 @@ def _entering(cluster, probe, route):
 
 
 def _pod_verdicts(cluster, pod, direction, remote, protocol):
-    if remote != node_address(pod.node, remote.version):
+    if remote == addresses.VPC_LINK.host(addresses.OWN_NODE, remote.version):
+        exemptions = (True,)
+    elif remote != node_address(pod.node, remote.version):
         exemptions = (False,)
     elif cluster.vpc_of(pod) == DEFAULT_VPC:
         exemptions = (True,)

@@ -5,7 +5,7 @@ The order is that of docs/reference/policies.md. Replies always pass, so only th
 
 from __future__ import annotations
 
-from tests.combinations.addresses import JOIN
+from tests.combinations.addresses import JOIN, VPC_LINK
 from tests.combinations.forwarding import pod_at
 from tests.combinations.model import SERVER_PORTS, Direction, NetworkPolicy, Subnet, SubnetAcl
 
@@ -53,7 +53,7 @@ def passes(cluster, pod, direction, remote, protocol, *, own_node):
 
 def admits(subnet, remote):
     """Return whether a subnet exchanges packets with an address, as far as `private` decides."""
-    return not subnet.private or any(remote in block for block in (subnet.block, JOIN, *subnet.allowed))
+    return not subnet.private or any(remote in block for block in (subnet.block, JOIN, VPC_LINK, *subnet.allowed))
 
 
 def _matches(cluster, pod, rule, remote, protocol):

@@ -6,7 +6,7 @@ import enum
 from dataclasses import dataclass, replace
 
 from tests.combinations import addresses
-from tests.combinations.addresses import ANYWHERE, JOIN, NODES, network_of, node_address
+from tests.combinations.addresses import ANYWHERE, JOIN, NODES, VPC_LINK, network_of, node_address
 from tests.combinations.model import (
     DEFAULT_VPC,
     SERVER_PORTS,
@@ -17,6 +17,7 @@ from tests.combinations.model import (
     Eip,
     Fip,
     GatewayNodes,
+    Grant,
     LostUplink,
     NatGateway,
     Pod,
@@ -44,6 +45,8 @@ class Hop(enum.StrEnum):
     CLUSTER_IP = "cluster IP"
     NODE_PORT = "node port"
     NAT_OUTGOING = "natOutgoing"
+    LINK = "link to the node"
+    GRANT = "shared Service"
     UNTRANSLATED = "no translation"
     OVN_SNAT = "OvnSnatRule"
     OVN_FIP = "OvnFip"
@@ -104,7 +107,7 @@ def ways_out(cluster, pod, family):
     if ways:
         return ways
     if subnet.vpc != DEFAULT_VPC:
-        return []
+        return _through_own_node(cluster, pod, family)
     if not subnet.nat_outgoing:
         return [untranslated]
     return [Route((Hop.NAT_OUTGOING,), _only(node_address(subnet.gateway_node or pod.node, family)))]
@@ -138,6 +141,24 @@ def pod_at(cluster, subnets, address):
 
 def _only(address):
     return (network_of(address),)
+
+
+def _from_link(number, family):
+    return _only(VPC_LINK.host(number, family))
+
+
+def _through_own_node(cluster, pod, family):
+    """Return the egress of a VPC with cluster access. A default route of the VPC's own takes the packets first."""
+    subnet = cluster.subnet_of(pod)
+    if not (cluster.has_access(subnet.vpc) and subnet.nat_outgoing):
+        return []
+    certain = not cluster.all(Attachment, vpc=subnet.vpc)
+    return [Route((Hop.NAT_OUTGOING, Hop.LINK), _only(node_address(pod.node, family)), certain=certain)]
+
+
+def _has_own_way_out(cluster, vpc):
+    gateways = cluster.all((Attachment, NatGateway, EgressGateway))
+    return any(cluster.vpc_of(gateway) == vpc for gateway in gateways)
 
 
 def _source_rule(cluster, holder, pod):
@@ -241,7 +262,9 @@ class _Packet:
             linked = _has_link(cluster, pod) and _has_link(cluster, neighbour)
             return [start.then(Hop.SUBNET, receiver=neighbour.name, certain=linked)]
         if service := self._at_address(Service):
-            return self._to_cluster_ip(start, service, pod) if cluster.vpc_of(service) == subnet.vpc else []
+            if cluster.vpc_of(service) != subnet.vpc:
+                return self._to_shared_service(service, pod)
+            return self._to_cluster_ip(start, service, pod)
         for own_route in pod.routes:
             if self.address in own_route.block:
                 return []  # Its next hop is another VPC's external port, which is isolated.
@@ -259,6 +282,11 @@ class _Packet:
         cluster = self.cluster
         subnet = cluster.subnet_of(pod)
         ways = [way for way in ways_out(cluster, pod, self.family) if way.sources]
+        if self._is_closed_to_vpcs():
+            ways = [way for way in ways if Hop.LINK not in way.hops]
+        elif self.address in addresses.UPLINK:
+            # The manual does not say whether the subnet of another CNI counts as an underlay subnet.
+            ways = [replace(way, certain=False) if Hop.LINK in way.hops else way for way in ways]
         if self._is_on_attached_network(subnet) and _nat_gateway_of(cluster, pod):
             # The route to the router's own network is more specific than the one to the gateway.
             ways = [replace(way, certain=False) for way in ways]
@@ -272,6 +300,8 @@ class _Packet:
         own = _only(node_address(node, self.family))
         through_join = Route((Hop.JOIN,), (*own, JOIN.cidr(self.family)))
         if service := self._at_address(Service):
+            if cluster.has_access(cluster.vpc_of(service)):
+                return self._from_node_into_vpc(node, service)
             return self._to_cluster_ip(through_join, service) if cluster.vpc_of(service) == DEFAULT_VPC else []
         # A peering gives routes to the default VPC's router, and none to the nodes.
         if pod := pod_at(cluster, cluster.all(Subnet, vpc=DEFAULT_VPC, routed=True), self.address):
@@ -306,6 +336,36 @@ class _Packet:
             return [start.then(Hop.JOIN, receiver=node)]
         return []
 
+    def _is_closed_to_vpcs(self):
+        underlays = [subnet.block for subnet in self.cluster.all(Subnet) if subnet.underlay]
+        return any(self.address in block for block in (addresses.NODE_NETWORK, *underlays))
+
+    def _to_shared_service(self, service, client):
+        cluster = self.cluster
+        subnet, vpc = cluster.subnet_of(client), cluster.vpc_of(service)
+        grant = cluster.first(Grant, service=service.name, namespace=subnet.name)
+        if grant is None or not (cluster.reaches_nodes(subnet.vpc) and cluster.reaches_nodes(vpc)):
+            return []
+        sources = _from_link(addresses.FORWARDING_NODE, self.family)
+        if vpc == DEFAULT_VPC:
+            sources = (JOIN.cidr(self.family),)
+        # A named grant to a namespace of the default VPC needs a distributed gateway.
+        certain = subnet.gateway_node is None
+        shared = Route((Hop.GRANT, Hop.LINK), sources, certain=certain, state=(grant, client.node))
+        return [self._with_node_of_server(route) for route in self._to_cluster_ip(shared, service)]
+
+    def _from_node_into_vpc(self, node, service):
+        to_backends = []
+        for route in self._to_cluster_ip(Route((Hop.LINK,), ()), service):
+            is_own = self.cluster[route.receiver].node == node
+            sources = _from_link(addresses.OWN_NODE if is_own else addresses.FORWARDING_NODE, self.family)
+            to_backends.append(self._with_node_of_server(replace(route, sources=sources)))
+        return to_backends
+
+    def _with_node_of_server(self, route):
+        """A connection through a link ends when its server migrates."""
+        return replace(route, state=(*route.state, self.cluster[route.receiver].node))
+
     def _is_on_attached_network(self, subnet):
         is_attached = self.cluster.first(Attachment, vpc=subnet.vpc) is not None
         return is_attached and self.address in addresses.PHYSICAL_NETWORKS["external"]
@@ -332,6 +392,8 @@ class _Packet:
         service = self.cluster.first(Service, node_port=self.port)
         if service is None or self.cluster.address_of(service, self.family) is None:
             return []
+        if self.cluster.vpc_of(service) != DEFAULT_VPC:
+            return self._node_port_of_vpc(route, node, service)
         to_backends = []
         for backend in backends_of(self.cluster, service):
             arrival = route.then(Hop.NODE_PORT, receiver=backend.name, state=(service.local,))
@@ -345,6 +407,23 @@ class _Packet:
                     arrival = replace(arrival, sources=(JOIN.cidr(self.family),), state=(True, "masqueraded"))
                 to_backends.append(arrival)
         return to_backends
+
+    def _node_port_of_vpc(self, route, node, service):
+        cluster = self.cluster
+        vpc = cluster.vpc_of(service)
+        if not cluster.has_access(vpc):
+            return []
+        sources = _from_link(addresses.FORWARDING_NODE, self.family)
+        backends = backends_of(cluster, service)
+        state = (service.local,)
+        if service.local:
+            backends = [backend for backend in backends if backend.node == node]
+            # With a way out of its own, the VPC's other objects decide whether the node must masquerade.
+            may_masquerade = _has_own_way_out(cluster, vpc)
+            sources = (*route.sources, *sources) if may_masquerade else route.sources
+            state = (True, tuple(cluster) if may_masquerade else ())
+        arrival = route.then(Hop.NODE_PORT, sources=sources, state=state).then(Hop.LINK)
+        return [self._with_node_of_server(replace(arrival, receiver=backend.name)) for backend in backends]
 
     def _replies_leave_through_ovn(self, server):
         """Return whether an OvnDnatRule leads to a server's port. It takes all replies to outside clients."""

@@ -15,12 +15,14 @@ from tests.combinations.model import (
     GATEWAY_NAMESPACE,
     Attachment,
     Cluster,
+    ClusterAccess,
     Direction,
     Dnat,
     EgressGateway,
     Eip,
     Fip,
     GatewayNodes,
+    Grant,
     GroupRule,
     LostUplink,
     NatGateway,
@@ -61,14 +63,23 @@ class Feature(enum.StrEnum):
     SUBNET_ACLS = "subnet-acls"
     SECURITY_GROUPS = "security-groups"
     MACHINES = "machines"
+    CLUSTER_ACCESS = "cluster-access"
+
+
+DRAWN_FEATURES = tuple(feature for feature in Feature if feature is not Feature.CLUSTER_ACCESS)
+
+
+def with_access(seed, features):
+    """Add cluster access to every fifth seed. It needs no random number, so all other seeds keep their scenarios."""
+    return (*features, Feature.CLUSTER_ACCESS) if seed % 5 == 4 else features
 
 
 def features_of(seed):
     """Return the features of a seed's scenario. A quarter of the scenarios have only one."""
     draw = random.Random(f"features {seed}")
-    count = draw.choice((1, 1, 2, 3, 4, 5, 7, len(Feature)))
-    chosen = draw.sample(list(Feature), count)
-    return tuple(feature for feature in Feature if feature in chosen)
+    count = draw.choice((1, 1, 2, 3, 4, 5, 7, len(DRAWN_FEATURES)))
+    chosen = draw.sample(DRAWN_FEATURES, count)
+    return with_access(seed, tuple(feature for feature in Feature if feature in chosen))
 
 
 def generate(seed, features=()):
@@ -103,6 +114,7 @@ class Generator:
             Feature.SUBNET_ACLS: self._add_subnet_acl,
             Feature.SECURITY_GROUPS: self._add_security_group,
             Feature.MACHINES: self._add_machine,
+            Feature.CLUSTER_ACCESS: self._add_access,
         }
 
     def scenario(self):
@@ -210,7 +222,8 @@ class Generator:
 
     def _with_egress(self, subnet):
         if subnet.vpc != DEFAULT_VPC:
-            return subnet
+            # It has no effect until the VPC gets cluster access.
+            return replace(subnet, nat_outgoing=Feature.CLUSTER_ACCESS in self._features and self._chance(0.7))
         return replace(subnet, nat_outgoing=self._chance(0.85), gateway_node=self._choose((None, None, None, *NODES)))
 
     def _add_pod(self, subnet, **fields):
@@ -318,13 +331,25 @@ class Generator:
             EgressGateway(name, subnet.name, number, source.name, app, self._choose((1, 1, 2)), self._chance(0.4))
         )
 
-    def _add_service(self):
-        subnet = self._choose([subnet for subnet in self._cluster.all(Subnet) if not subnet.underlay])
+    def _add_access(self):
+        """Connect a VPC to the nodes. Give it a Service, and share a Service between two VPCs."""
+        subnet = self._choose(self._custom_overlays())
+        if not self._cluster.has_access(subnet.vpc):
+            self._put(ClusterAccess(self._name("access")[0], subnet.vpc))
+        connected = [other for other in self._overlays() if self._cluster.reaches_nodes(other.vpc)]
+        other = self._choose(connected)
+        provider, client = self._draw.sample((subnet, other), 2)
+        service = self._add_service(provider)
+        if provider.vpc != client.vpc:
+            self._put(Grant(self._name("grant")[0], service.name, client.name))
+
+    def _add_service(self, subnet=None):
+        subnet = subnet or self._choose(self._overlays())
         name, number = self._name("service")
         service = Service(name, subnet.name, number, self._choose(_APPS))
-        if subnet.vpc == DEFAULT_VPC and self._chance(0.6):
+        if self._cluster.reaches_nodes(subnet.vpc) and self._chance(0.6):
             service = replace(service, node_port=30000 + number, local=self._chance(0.4))
-        self._put(service)
+        return self._put(service)
 
     def _add_network_policy(self):
         name = self._name("policy")[0]

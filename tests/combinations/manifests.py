@@ -21,6 +21,7 @@ from tests.combinations.model import (
     Eip,
     Fip,
     GatewayNodes,
+    Grant,
     NatGateway,
     NatRule,
     NetworkPolicy,
@@ -163,7 +164,16 @@ def _vpc(cluster, vpc):
         "enableExternal": attachment is not None,
         "enableBfd": attachment is not None and attachment.bfd,
     }
-    return keyed(kinds.VPC, vpc.name, {field: value for field, value in spec.items() if value})
+    spec = {field: value for field, value in spec.items() if value}
+    return keyed(kinds.VPC, vpc.name, spec, annotations=_access_annotations(cluster, vpc.name))
+
+
+def _access_annotations(cluster, vpc):
+    if not cluster.has_access(vpc):
+        return {}
+    imported = [cluster[grant.service] for grant in cluster.all(Grant) if cluster[grant.namespace].vpc == vpc]
+    keys = sorted({f"{service.subnet}/{service.name}" for service in imported})
+    return {"ovnbridge.io/cluster-access": "true"} | ({"ovnbridge.io/imports": joined(keys)} if keys else {})
 
 
 def _routes(block, next_hops):
@@ -182,6 +192,8 @@ def _subnet(cluster, subnet):
         spec |= {"u2oInterconnection": True, "u2oInterconnectionIP": joined(subnet.block.hosts(addresses.U2O_ROUTER))}
     if subnet.vpc == DEFAULT_VPC and not subnet.underlay:
         spec |= {"natOutgoing": subnet.nat_outgoing, "gatewayType": "distributed"}
+    elif subnet.nat_outgoing:
+        spec["natOutgoing"] = True
     if subnet.gateway_node:
         spec |= {"gatewayType": "centralized", "gatewayNode": subnet.gateway_node}
     if subnet.mtu:
@@ -372,7 +384,9 @@ def _service(cluster, service):
     }
     if service.node_port:
         spec |= {"type": "NodePort", "externalTrafficPolicy": "Local" if service.local else "Cluster"}
-    return keyed(kinds.SERVICE, service.name, spec, service.subnet)
+    clients = [grant.namespace for grant in cluster.all(Grant, service=service.name)]
+    annotations = {"ovnbridge.io/namespaces": joined(clients)} if clients else {}
+    return keyed(kinds.SERVICE, service.name, spec, service.subnet, annotations=annotations)
 
 
 def _selector(label, value):

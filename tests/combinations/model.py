@@ -45,6 +45,16 @@ class Vpc(Item):
 
 
 @dataclass(frozen=True)
+class ClusterAccess(Item):
+    """The annotation that connects a custom VPC to the nodes."""
+
+    vpc: str
+
+    def needs(self):
+        return (self.vpc,)
+
+
+@dataclass(frozen=True)
 class Subnet(Item):
     """A Subnet, and a namespace of the same name for its pods."""
 
@@ -209,6 +219,17 @@ class Service(Item):
 
 
 @dataclass(frozen=True)
+class Grant(Item):
+    """A Service's grant to a namespace of another VPC, and that VPC's import."""
+
+    service: str
+    namespace: str
+
+    def needs(self):
+        return (self.service, self.namespace)
+
+
+@dataclass(frozen=True)
 class PolicyRule:
     """A rule of a NetworkPolicy. Its peer is a block, or else the pods with `namespace` and `app`. None is any."""
 
@@ -318,6 +339,12 @@ class Cluster:
                 return self.vpc_of(self[item.eip])
         return self.subnet_of(item).vpc
 
+    def has_access(self, vpc):
+        return bool(self.all(ClusterAccess, vpc=vpc))
+
+    def reaches_nodes(self, vpc):
+        return vpc == DEFAULT_VPC or self.has_access(vpc)
+
     def holder_of(self, rule):
         return self[self[rule.eip].holder]
 
@@ -363,20 +390,21 @@ class Cluster:
         claims = []
         for vpc in (DEFAULT_VPC, *(vpc.name for vpc in self.all(Vpc))):
             claims += [("route", vpc, subnet.block) for subnet in self.routed_subnets(vpc)]
-        for item in self:
-            match item:
-                case Peering():
-                    claims.append(("peering", frozenset(item.vpcs)))
-                case Attachment() | NatGateway():
-                    claims.append((type(item), self.vpc_of(item)))
-                case EgressGateway():
-                    claims.append(("egress", item.source))
-                case Snat():
-                    claims.append(("snat", self.holder_of(item), item.internal))
-                case Fip():
-                    claims.append(("fip", item.eip))
-                case Dnat():
-                    claims.append(("dnat", item.eip, item.protocol, item.port))
-                case LostUplink():
-                    claims.append("lost uplink")
+        claims += filter(None, map(self._claim_of, self))
         return len(claims) == len(set(claims))
+
+    def _claim_of(self, item):
+        claims = {
+            Peering: lambda: frozenset(item.vpcs),
+            ClusterAccess: lambda: item.vpc,
+            Grant: lambda: (item.service, item.namespace),
+            Attachment: lambda: item.vpc,
+            NatGateway: lambda: self.vpc_of(item),
+            EgressGateway: lambda: item.source,
+            Snat: lambda: (self.holder_of(item), item.internal),
+            Fip: lambda: item.eip,
+            Dnat: lambda: (item.eip, item.protocol, item.port),
+            LostUplink: lambda: None,
+        }
+        kind = type(item)
+        return (kind, claims[kind]()) if kind in claims else None
