@@ -17,7 +17,6 @@ from tests.combinations.model import (
     Eip,
     Fip,
     GatewayNodes,
-    Grant,
     LostUplink,
     NatGateway,
     Pod,
@@ -342,16 +341,13 @@ class _Packet:
 
     def _to_shared_service(self, service, client):
         cluster = self.cluster
-        subnet, vpc = cluster.subnet_of(client), cluster.vpc_of(service)
-        grant = cluster.first(Grant, service=service.name, namespace=subnet.name)
-        if grant is None or not (cluster.reaches_nodes(subnet.vpc) and cluster.reaches_nodes(vpc)):
+        grants = cluster.working_grants(service=service.name, namespace=client.subnet)
+        if not grants:
             return []
         sources = _from_link(addresses.FORWARDING_NODE, self.family)
-        if vpc == DEFAULT_VPC:
+        if cluster.vpc_of(service) == DEFAULT_VPC:
             sources = (JOIN.cidr(self.family),)
-        # A named grant to a namespace of the default VPC needs a distributed gateway.
-        certain = subnet.gateway_node is None
-        shared = Route((Hop.GRANT, Hop.LINK), sources, certain=certain, state=(grant, client.node))
+        shared = Route((Hop.GRANT, Hop.LINK), sources, state=(*grants, client.node))
         return [self._with_node_of_server(route) for route in self._to_cluster_ip(shared, service)]
 
     def _from_node_into_vpc(self, node, service):

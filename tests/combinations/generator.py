@@ -222,7 +222,7 @@ class Generator:
 
     def _with_egress(self, subnet):
         if subnet.vpc != DEFAULT_VPC:
-            # It has no effect until the VPC gets cluster access.
+            # The manifest has it only while the VPC has cluster access.
             return replace(subnet, nat_outgoing=Feature.CLUSTER_ACCESS in self._features and self._chance(0.7))
         return replace(subnet, nat_outgoing=self._chance(0.85), gateway_node=self._choose((None, None, None, *NODES)))
 

@@ -21,7 +21,6 @@ from tests.combinations.model import (
     Eip,
     Fip,
     GatewayNodes,
-    Grant,
     NatGateway,
     NatRule,
     NetworkPolicy,
@@ -171,7 +170,7 @@ def _vpc(cluster, vpc):
 def _access_annotations(cluster, vpc):
     if not cluster.has_access(vpc):
         return {}
-    imported = [cluster[grant.service] for grant in cluster.all(Grant) if cluster[grant.namespace].vpc == vpc]
+    imported = [cluster[grant.service] for grant in cluster.working_grants() if cluster[grant.namespace].vpc == vpc]
     keys = sorted({f"{service.subnet}/{service.name}" for service in imported})
     return {"ovnbridge.io/cluster-access": "true"} | ({"ovnbridge.io/imports": joined(keys)} if keys else {})
 
@@ -192,7 +191,7 @@ def _subnet(cluster, subnet):
         spec |= {"u2oInterconnection": True, "u2oInterconnectionIP": joined(subnet.block.hosts(addresses.U2O_ROUTER))}
     if subnet.vpc == DEFAULT_VPC and not subnet.underlay:
         spec |= {"natOutgoing": subnet.nat_outgoing, "gatewayType": "distributed"}
-    elif subnet.nat_outgoing:
+    elif subnet.nat_outgoing and cluster.has_access(subnet.vpc):
         spec["natOutgoing"] = True
     if subnet.gateway_node:
         spec |= {"gatewayType": "centralized", "gatewayNode": subnet.gateway_node}
@@ -370,10 +369,11 @@ def _iptables_rule(cluster, rule):
 def _service(cluster, service):
     families = cluster.subnet_of(service).families
     cluster_ips = [str(cluster.address_of(service, family)) for family in families]
+    node_port = service.node_port if cluster.reaches_nodes(cluster.vpc_of(service)) else None
     ports = []
     for protocol, target_port in SERVER_PORTS.items():
         port = {"name": str(protocol), "protocol": protocol.upper(), "port": SERVICE_PORT, "targetPort": target_port}
-        ports.append(port | ({"nodePort": service.node_port} if service.node_port else {}))
+        ports.append(port | ({"nodePort": node_port} if node_port else {}))
     spec = {
         "selector": {"app": service.app},
         "ipFamilies": [f"IPv{family}" for family in families],
@@ -382,9 +382,9 @@ def _service(cluster, service):
         "clusterIPs": cluster_ips,
         "ports": ports,
     }
-    if service.node_port:
+    if node_port:
         spec |= {"type": "NodePort", "externalTrafficPolicy": "Local" if service.local else "Cluster"}
-    clients = [grant.namespace for grant in cluster.all(Grant, service=service.name)]
+    clients = [grant.namespace for grant in cluster.working_grants(service=service.name)]
     annotations = {"ovnbridge.io/namespaces": joined(clients)} if clients else {}
     return keyed(kinds.SERVICE, service.name, spec, service.subnet, annotations=annotations)
 

@@ -345,6 +345,15 @@ class Cluster:
     def reaches_nodes(self, vpc):
         return vpc == DEFAULT_VPC or self.has_access(vpc)
 
+    def working_grants(self, **fields):
+        """Return the grants that have an effect. The controller warns of all others, so no manifest has them."""
+
+        def works(service, client):
+            connected = self.reaches_nodes(self.vpc_of(service)) and self.reaches_nodes(client.vpc)
+            return connected and client.gateway_node is None
+
+        return [grant for grant in self.all(Grant, **fields) if works(self[grant.service], self[grant.namespace])]
+
     def holder_of(self, rule):
         return self[self[rule.eip].holder]
 

@@ -23,8 +23,7 @@ from ovnbridge.model.service import HEADLESS, Backend, Destination, cluster_addr
 from ovnbridge.node.compile.access import marks, records
 from ovnbridge.node.compile.access.marks import Way
 
-_IPV4_RANGE: Final = 0xF000_0000
-_IPV6_RANGE: Final = 0x100 << 112
+RANGES: Final = {4: address.network("240.0.0.0/4"), 6: address.network("100::/64")}
 _PORTS: Final = range(1024, 30000)
 """Below the node ports, whose UDP connections `dataplane/conntrack.py` recognises by their port alone."""
 _NODE_NUMBERS: Final = 1 << 16
@@ -62,8 +61,8 @@ def of_service(reader: Reader, key: str) -> Mapping[Destination, Backend]:
 def _alias_address(cluster_ip: str) -> str:
     number = address.number_of(cluster_ip)
     if address.family(cluster_ip) == 4:
-        return address.text_of(_IPV4_RANGE | number, 4)
-    return address.text_of(_IPV6_RANGE | _hash(str(number)), 6)
+        return address.text_of(int(RANGES[4].network_address) | number, 4)
+    return address.text_of(int(RANGES[6].network_address) | _hash(str(number)), 6)
 
 
 def _hash(text: str) -> int:

@@ -32,7 +32,7 @@ from ovnbridge.model.kube import EndpointSlice
 from ovnbridge.model.names import is_ovn
 from ovnbridge.node import plan
 from ovnbridge.node.compile import service_chains
-from ovnbridge.node.compile.access import marks, records
+from ovnbridge.node.compile.access import aliases, marks, records
 from ovnbridge.node.compile.access.marks import CLIENT_IN_VPC, FROM_LINK, TO_LINK
 from ovnbridge.node.compile.forwarding import CLAMP_MSS
 from ovnbridge.node.compile.node_ports import THROUGH_OVN_PRIORITY
@@ -138,7 +138,7 @@ def chains(reader: Reader, _: str) -> Iterator[Item]:
     # DNAT routes each packet of a local process again, which fails for a loopback source without the mark.
     yield chain("access-route-loopback", [f"ip saddr 127.0.0.0/8 {_TO_SERVER}"], hook="filter output -110")
     yield chain("access-passing", [f"{way} {CLAMP_MSS}" for way in (FROM_LINK, TO_LINK)], hook="filter forward -150")
-    yield chain("access-leaving", _leaving(), hook="filter postrouting 80")
+    yield chain("access-leaving", _leaving(joins), hook="filter postrouting 80")
     yield chain("access-routed", _routed())
     yield chain("access-destination", _destination(joins))
     yield chain("access-arriving", _to_this_node(), hook="filter input 110")
@@ -245,8 +245,12 @@ def _route_marks() -> Iterator[str]:
     yield f"ct direction reply meta mark set ct zone map @{marks.CLIENTS}"
 
 
-def _leaving() -> Iterator[str]:
+def _leaving(joins: dict[str, str]) -> Iterator[str]:
     yield f"meta {_IS_MARKED} goto access-routed"
+    for ending, word in FAMILIES:
+        if ending in joins:  # The default route takes a packet whose alias or conntrack entry is gone.
+            to_alias = f"{word} saddr {prefixes(joins[ending])[0]} {word} daddr {aliases.RANGES[int(ending)]}"
+            yield f'oifname != "{NODE_INTERFACE}" {to_alias} counter drop comment "an alias without a connection"'
     yield f"{TO_LINK} {_NEIGHBOUR_DISCOVERY} accept"
     yield f"{TO_LINK} drop"
     yield f'{CLIENT_IN_VPC} ct direction reply drop comment "the link of the client is gone"'
