@@ -1,8 +1,8 @@
 """Computes the changes that bring one database row to its desired state.
 
-The committer (`ovsdb/committer.py`) calls it per natural key. A `Change` is a plain value that can be printed, applied
-to an in-memory database or converted to OVSDB operations. Each call reads one row, so its cost does not depend on the
-size of the database.
+The committer (`ovsdb/commit/committer.py`) calls it per natural key. A `Change` is a plain value that can be printed,
+applied to an in-memory database or converted to OVSDB operations. Each call reads one row, so its cost does not depend
+on the size of the database.
 """
 
 from __future__ import annotations

@@ -420,6 +420,9 @@ NORTHBOUND: Final[Mapping[str, TableFacts]] = {t.name: t for t in _NB}
 TRAFFIC_RULES: Final = frozenset({"Address_Set", "Port_Group", "ACL", "Sample"})
 """The tables that together define the ACL rules. Related changes to them are committed atomically."""
 
+NAMED_SETS: Final = frozenset({"Address_Set", "Port_Group"})
+"""The tables whose rows a match refers to by name."""
+
 SERVICE_TABLES: Final = frozenset({"Load_Balancer", "Logical_Switch"})
 """The tables that define which VIPs a switch has. A full comparison writes them atomically, because VIPs can move."""
 
@@ -437,3 +440,13 @@ SOUTHBOUND: Final[Mapping[str, TableFacts]] = {t.name: t for t in _SB}
 
 OPEN_VSWITCH: Final[Mapping[str, TableFacts]] = {t.name: t for t in _OVS}
 """Open_vSwitch tables of one node."""
+
+
+def same_named(table: str, name: str) -> tuple[tuple[str, str], ...]:
+    """Return the rows that give SB an address set of the same name as this port group or address set does.
+
+    ovn-northd writes nothing to SB while both exist.
+    """
+    if table == "Port_Group":
+        return ("Address_Set", f"{name}_ip4"), ("Address_Set", f"{name}_ip6")
+    return (("Port_Group", name.removesuffix("_ip4").removesuffix("_ip6")),)

@@ -16,7 +16,7 @@ from ovnbridge.engine.desired import ObjectKey, RowKey
 from ovnbridge.engine.engine import Engine
 from ovnbridge.engine.items import Annotations, ObjectItem
 from ovnbridge.engine.world import World
-from ovnbridge.model.ovn import SERVICE_TABLES, TRAFFIC_RULES, Atom, Key
+from ovnbridge.model.ovn import NAMED_SETS, SERVICE_TABLES, TRAFFIC_RULES, Atom, Key, same_named
 from ovnbridge.observe.log import logger
 from ovnbridge.reactor.allocator import Allocator
 from ovnbridge.reactor.check import Checked, SelfCheck
@@ -147,8 +147,15 @@ class Reactor:
 
     def _compare_leftovers(self) -> None:
         if self._leftovers and self._rows is not None and self._rows.idle():
-            leftovers, self._leftovers = self._leftovers, {}
-            self._touch_rows(leftovers)
+            first = [row for row in self._leftovers if not self._may_be_named(row)] or list(self._leftovers)
+            for row in first:
+                del self._leftovers[row]
+            self._touch_rows(first)
+
+    def _may_be_named(self, row: RowKey) -> bool:
+        """Return whether the match of another undesired row may still need this set, which nothing replaces."""
+        table, key = row
+        return table in NAMED_SETS and not any(self.engine.desired.row(*twin) for twin in same_named(table, str(key)))
 
     def all_rows(self) -> Iterable[RowKey]:
         """Return the keys of all desired and existing rows, or none if this process is not writing."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from ipaddress import ip_address, ip_network
 
 import msgspec
@@ -102,6 +103,23 @@ def test_a_change_of_layout_keeps_each_set_and_leaves_no_row(old: str, new: str,
     assert cluster.run(batch=batch, each=unchanged)
     changed, fresh = cluster.memory.snapshot(), cluster_of(new).memory.snapshot()
     assert {key for key in changed.keys() | fresh.keys() if changed.get(key) != fresh.get(key)} <= {("NB_Global", ())}
+
+
+@pytest.mark.parametrize(("old", "new"), [(STANDARD, LARGE), (LARGE, STANDARD)])
+def test_no_match_names_a_missing_set_while_the_layout_changes(old, new):
+    def with_defaults(layout):
+        return msgspec.structs.replace(DUAL, nb_layout=layout)
+
+    def sets_exist():
+        matches = " ".join(row.get("match", "") for (row,) in cluster.memory.snapshot().values())
+        assert set(re.findall(r"\$([\w.]+)", matches)) <= address_sets(cluster).keys()
+
+    cluster = Cluster(options=with_defaults(old))
+    cluster.apply(*OBJECTS).run()
+    cluster.options = with_defaults(new)
+    cluster.start()
+
+    assert cluster.run(batch=1, each=sets_exist)
 
 
 @needs_ovn
