@@ -19,7 +19,10 @@ UNDERLAY_TO_PHYSICAL: Final = 30050
 NODE: Final = 30000
 """Packets to a node's address, or to its local DNS cache, go to that node's join port."""
 CLUSTER_ACCESS: Final = 29900
-"""In a VPC with cluster access, packets to the Service CIDRs and to the link follow the routing table."""
+"""In a VPC with cluster access, packets to the Service CIDRs and to the link follow the routing table.
+
+In the default VPC, packets to a Service that such a VPC grants go to the pod's own node.
+"""
 REPLY_TO_NODE: Final = 29890
 """In such a VPC with SNAT, the replies of `externalTrafficPolicy: Local` go to the link."""
 INTERCONNECTION: Final = 29500

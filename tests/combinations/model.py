@@ -349,8 +349,7 @@ class Cluster:
         """Return the grants that have an effect. The controller warns of all others, so no manifest has them."""
 
         def works(service, client):
-            connected = self.reaches_nodes(self.vpc_of(service)) and self.reaches_nodes(client.vpc)
-            return connected and client.gateway_node is None
+            return self.reaches_nodes(self.vpc_of(service)) and self.reaches_nodes(client.vpc)
 
         return [grant for grant in self.all(Grant, **fields) if works(self[grant.service], self[grant.namespace])]
 

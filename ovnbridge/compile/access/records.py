@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Final
 
 from ovnbridge.compile.access.replies import Replies, returning
@@ -36,7 +36,7 @@ NAMESPACES_BY_SUBNET: Final = "namespaces-by-subnet"
 _RECORDED: Final = _filtered_index(
     "subnets-with-access", "Subnet", lambda subnet: subnet.metadata.annotation(SUBNET_RECORD)
 )
-_PLATFORMS: Final = _filtered_index(
+PLATFORMS: Final = _filtered_index(
     "platform-namespaces", "Namespace", lambda namespace: namespace.metadata.annotation(TENANT_SERVICES)
 )
 
@@ -97,13 +97,12 @@ def cluster_facts(reader: Reader) -> ClusterFacts | None:
     given = options_of(reader, AccessOptions)
     families = reader.query(cluster_access.node_families)
     nodes = [view for name in reader.query(node_names) if (view := reader.query(node_view, name)) is not None]
-    grants = {name: reader.query(_platform_grant, name) for name in reader.by(_PLATFORMS.name, "")}
     external = {host for view in nodes for host in view.addresses if host not in view.internal.split(",")}
     return ClusterFacts(
         link_cidrs=tuple(cidr for cidr in given.vpc_link_cidr if address.family(cidr) in families),
         service_cidrs=reader.query(service_cidrs),
         shared_services=given.shared_services,
-        platforms={name: grant for name, grant in grants.items() if required_labels(grant) is not None},
+        platforms=dict(reader.query(platform_grants)),
         nodes={view.name: view.join for view in nodes if view.join},
         external_addresses=tuple(sorted(external)),
     )
@@ -125,6 +124,12 @@ def _join_subnet(reader: Reader, _: str) -> Iterator[Item]:
             " use fewer nodes, or shorter node names"
         )
         yield Event("Subnet", name, "Warning", cluster_access.FAILED, message)
+
+
+def platform_grants(reader: Reader) -> Mapping[str, str]:
+    """Return the valid grants of platforms, by namespace. Memoised query."""
+    grants = {name: reader.query(_platform_grant, name) for name in reader.by(PLATFORMS.name, "")}
+    return {name: grant for name, grant in grants.items() if required_labels(grant) is not None}
 
 
 def _platform_grant(reader: Reader, name: str) -> str:
@@ -151,10 +156,10 @@ def _is_in_use(reader: Reader) -> bool:
 UNITS: Final = (
     Unit("access-record", "Subnet", _subnet, _is_in_use),
     Unit("access-facts", "Options", _join_subnet),
-    Unit("platform-grant", "Namespace", _namespace, lambda reader: reader.any(_PLATFORMS.name, "")),
+    Unit("platform-grant", "Namespace", _namespace, lambda reader: reader.any(PLATFORMS.name, "")),
 )
 INDEXES: Final = (
     _RECORDED,
-    _PLATFORMS,
+    PLATFORMS,
     Catalogue(NAMESPACES_BY_SUBNET, "IP", _namespace_by_subnet),
 )

@@ -14,19 +14,19 @@ from ovnbridge.compile.indexes import SUBNETS_IN_USE_BY_NAMESPACE, _filtered_ind
 from ovnbridge.compile.options import options
 from ovnbridge.compile.services.placement import vpc_of_service
 from ovnbridge.compile.subnets.spec import NO_EFFECT
-from ovnbridge.compile.subnets.view import CENTRALIZED, subnet_view, subnets_of_vpc
+from ovnbridge.compile.subnets.view import subnet_view, subnets_of_vpc
 from ovnbridge.compile.vpcs import cluster_access
 from ovnbridge.compile.vpcs.cluster_access import has_access
 from ovnbridge.engine.items import Fault, Item, annotation_fault, warning
 from ovnbridge.engine.reader import Reader, Unit
-from ovnbridge.model.cluster_access import CLUSTER_ACCESS, EVERYONE, EXPORTED_TO, IMPORTS, entries, is_exported_to
+from ovnbridge.model.cluster_access import CLUSTER_ACCESS, EXPORTED_TO, IMPORTS, entries, is_exported_to
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import Service
 from ovnbridge.model.service import cluster_addresses
 
 IMPORT_FAILED: Final = "ImportFailed"
 _IMPORTING: Final = _filtered_index("importing-vpcs", "Vpc", lambda vpc: vpc.metadata.annotation(IMPORTS))
-_EXPORTED: Final = _filtered_index(
+EXPORTED: Final = _filtered_index(
     "exported-services", "Service", lambda service: service.metadata.annotation(EXPORTED_TO)
 )
 
@@ -93,13 +93,13 @@ def _exported_service(reader: Reader, key: str) -> Iterator[Item]:
         problems.append(f"annotation {EXPORTED_TO} has no effect: {problem}")
     elif vpc_of_service(reader, key) != options(reader).cluster_router:
         for namespace in namespaces:
-            problems += _default_vpc_problems(reader, namespace, is_open_to_all=EVERYONE in namespaces)
+            problems += _default_vpc_problems(reader, namespace)
     if problems:
         field = f"metadata.annotations[{EXPORTED_TO}]"
         yield warning("Service", key, NO_EFFECT, *(Fault(field, problem, yields=True) for problem in problems))
 
 
-def _default_vpc_problems(reader: Reader, namespace: str, *, is_open_to_all: bool) -> Iterator[str]:
+def _default_vpc_problems(reader: Reader, namespace: str) -> Iterator[str]:
     """Yield the subnets of a namespace whose packets reach no node that knows their pod."""
     for name in reader.by(SUBNETS_IN_USE_BY_NAMESPACE, namespace):
         view = reader.query(subnet_view, name)
@@ -107,15 +107,10 @@ def _default_vpc_problems(reader: Reader, namespace: str, *, is_open_to_all: boo
             continue
         if not view.logical:
             yield f"the pods of {namespace} in the underlay subnet {name} do not reach the Service: use a LoadBalancer"
-        elif view.gateway_type == CENTRALIZED and not is_open_to_all:
-            yield (
-                f"the pods of {namespace} in subnet {name} reach the Service only from its gateway node:"
-                f" use a distributed gateway, or write {EVERYONE}"
-            )
 
 
 UNITS: Final = (
     Unit("vpc-imports", "Vpc", _vpc, lambda reader: reader.any(_IMPORTING.name, "")),
-    Unit("service-export", "Service", _exported_service, lambda reader: reader.any(_EXPORTED.name, "")),
+    Unit("service-export", "Service", _exported_service, lambda reader: reader.any(EXPORTED.name, "")),
 )
-INDEXES: Final = (_IMPORTING, _EXPORTED)
+INDEXES: Final = (_IMPORTING, EXPORTED)

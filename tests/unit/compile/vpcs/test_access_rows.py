@@ -220,3 +220,18 @@ def test_policy_check_follows_a_connection_through_the_nodes(objects, source, ta
     checked = verdict(settled(*TWINS, *objects), source, target, port)
     assert checked.allowed == (not reason), checked
     assert reason in checked.because[0]
+
+
+@pytest.mark.parametrize(
+    ("grant", "platform", "granted"),
+    [("plain", "", ["red"]), ("*", "", ["red"]), ("blue", "", []), ("", "*", ["red", "blue"]), ("", "app=other", [])],
+)
+def test_the_default_vpc_sends_only_its_granted_services_to_the_own_node(grant, platform, granted):
+    cluster = settled(*TWINS)
+    cluster.api.patch("Service", "red/web", {"metadata": {"annotations": {"ovnbridge.io/namespaces": grant}}})
+    cluster.api.patch("Namespace", "plain", {"metadata": {"annotations": {"ovnbridge.io/tenant-services": platform}}})
+    cluster.run()
+
+    assert set(cluster.row("Address_Set", "granted_services_v4")["addresses"]) == {CLUSTER_IPS[one] for one in granted}
+    policies = [row for (table, _), (row,) in cluster.memory.snapshot().items() if table == "Logical_Router_Policy"]
+    assert sum("$granted_services_v4" in row["match"] for row in policies) == len(NODES)
