@@ -44,7 +44,7 @@ _TABLES: Final = (
     TableFacts(
         name=ROUTE,
         key=("table", "prefix"),
-        columns=("table", "gateway", "source", "scope", "protocol", "metric"),
+        columns=("table", "gateway", "source", "scope", "protocol", "metric", "mtu"),
         rank=40,
     ),
     TableFacts(name=RULE, key=("priority", "source", "table"), columns=("protocol", "mark"), rank=50),

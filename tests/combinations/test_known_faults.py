@@ -52,6 +52,15 @@ async def test_a_known_fault_occurs_and_is_reported(runner, fault):
         assert fault.reported_on in {name for name, _ in await reporting_objects(runner) - earlier}
 
 
+async def test_an_outside_host_learns_the_mtu_of_a_subnet_behind_a_node(runner):
+    cluster = (
+        Subnet("narrow", DEFAULT_VPC, overlay_block(31), nat_outgoing=True, gateway_node="node2", mtu=1360),
+        Pod("web", "narrow", 20, "node3"),
+    )
+
+    assert await runner.run([Step(tuple(map(Put, cluster)))]) == []
+
+
 async def test_a_local_node_port_serves_pods_with_another_way_out(runner):
     cluster = (
         Subnet("office", DEFAULT_VPC, overlay_block(31), nat_outgoing=True),

@@ -106,6 +106,20 @@ async def test_repairs(switch: Switch) -> None:
         await eventually(back, what="ovn0 is back")
 
 
+async def test_a_route_has_its_subnets_mtu_if_that_is_smaller(switch: Switch) -> None:
+    """The kernel then answers a larger packet that it forwards with an ICMP error."""
+
+    def mtu() -> int | None:
+        return routes().get("10.17.0.0/24", {}).get("metrics", [{}])[0].get("mtu")
+
+    async with Rig(switch) as rig:
+        rig.cluster.apply(SUBNET, "narrow", subnet_object("narrow", "10.17.0.0/24", mtu=1300))
+        await eventually(lambda: mtu() == 1300)
+        rig.cluster.apply(SUBNET, "narrow", subnet_object("narrow", "10.17.0.0/24", mtu=1500))
+        await eventually(lambda: mtu() is None)
+        assert "10.17.0.0/24" in routes()
+
+
 async def test_the_tunnels_link_is_set_up_when_it_appears(switch: Switch) -> None:
     """The kernel's datapath makes it; here a veth has its name."""
     name = "genev_sys_6081"

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import Final
 
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.feature import Feature, Kind
@@ -18,10 +19,25 @@ from ovnbridge.node.compile import rows
 from ovnbridge.node.compile.options import OPTIONS, host_addresses, options, this_node
 from ovnbridge.node.compile.subnets import prefixes
 
+_SMALLEST_MTU: Final = 68
+"""RFC 791."""
+
 
 def routed(reader: Reader) -> tuple[str, ...]:
     """Return the CIDRs that are routed through `ovn0`. This is a memoised query."""
     return tuple(plan.routed_cidrs(reader.all(Subnet), cluster_router=options(reader).cluster_router))
+
+
+def _small_mtus(reader: Reader) -> dict[str, int]:
+    """Return the MTU of each routed CIDR that has a smaller one than `ovn0`. This is a memoised query.
+
+    The node must send the ICMP error for a larger packet. OVN's router has no route on which its own could leave.
+    """
+    encapsulation = reader.get(plan.Encapsulation, "")
+    link_mtu = encapsulation.mtu if encapsulation is not None else 0
+    router = options(reader).cluster_router
+    narrow = (subnet for subnet in reader.all(Subnet) if _SMALLEST_MTU <= subnet.spec.mtu < link_mtu)
+    return {cidr: subnet.spec.mtu for subnet in narrow for cidr in plan.routed_cidrs([subnet], cluster_router=router)}
 
 
 def _own_eips(reader: Reader, node: Node) -> tuple[str, ...]:
@@ -36,6 +52,7 @@ def _routes(reader: Reader, _: str) -> Iterator[Item]:
     if node is None or port is None:
         return
     destinations = (*reader.query(routed), *_own_eips(reader, node))
+    mtus = reader.query(_small_mtus)
     for route in plan.host_routes(destinations, port, node, local_ips=host_addresses(reader)):
         yield rows.route(
             route.destination,
@@ -44,6 +61,7 @@ def _routes(reader: Reader, _: str) -> Iterator[Item]:
             scope=route.scope,
             protocol=route.protocol,
             metric=route.metric,
+            mtu=mtus.get(route.destination, 0) if route.gateway else 0,
         )
 
 

@@ -158,6 +158,7 @@ def route(
     scope: int = SCOPE_GLOBAL,
     protocol: int = PROTOCOL,
     metric: int = 0,
+    mtu: int = 0,
 ) -> Row:
     """Return a route. In the main table it uses `ovn0`; in other tables, the link that reaches the gateway."""
     columns: dict[str, Value] = {
@@ -167,6 +168,7 @@ def route(
         "scope": scope,
         "protocol": protocol,
         "metric": metric,
+        "mtu": mtu,
     }
     return Row(ROUTE, (table, prefix), columns)
 

@@ -95,6 +95,7 @@ def _prefix(message: Any, attribute: str, length: str) -> str:
 def _route(message: Any, table: int) -> dict[str, Any]:
     """Convert a route message to columns. The kernel's default IPv6 metric is reported as 0."""
     metric = message.get_attr("RTA_PRIORITY") or 0
+    limits = message.get_attr("RTA_METRICS")
     return {
         "table": table,
         "gateway": message.get_attr("RTA_GATEWAY") or "",
@@ -102,6 +103,7 @@ def _route(message: Any, table: int) -> dict[str, Any]:
         "scope": message["scope"],
         "protocol": message["proto"],
         "metric": 0 if message["family"] == socket.AF_INET6 and metric == _DEFAULT_METRIC_V6 else metric,
+        "mtu": (limits.get_attr("RTAX_MTU") or 0) if limits else 0,
     }
 
 

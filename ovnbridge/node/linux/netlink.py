@@ -63,6 +63,7 @@ _LOCAL: Final = 2
 _SCOPE_HOST: Final = 254
 _COMPATIBLE_TABLE: Final = 252
 """RT_TABLE_COMPAT: the header value for a table whose number is given in an attribute."""
+_LOCK_MTU: Final = 1 << 2  # RTAX_MTU
 _UNICAST: Final = 1
 _TO_TABLE: Final = 1
 _NLMSG_ERROR: Final = 2
@@ -339,6 +340,7 @@ def replace_route(
     protocol: int = 3,
     scope: int = 0,
     metric: int = 0,
+    mtu: int = 0,
     table: int = MAIN_TABLE,
 ) -> Any:
     """Build a request that adds or replaces a route. With `index` 0, the kernel finds the gateway's link."""
@@ -349,6 +351,10 @@ def replace_route(
         attrs.append(("RTA_PREFSRC", source))
     if metric:
         attrs.append(("RTA_PRIORITY", metric))
+    if mtu:
+        # Older kernels forward IPv6 by a route's MTU only if it is locked. For IPv4, a lock would clear the DF bit.
+        lock = [("RTAX_LOCK", _LOCK_MTU)] if ":" in destination else []
+        attrs.append(("RTA_METRICS", {"attrs": [*lock, ("RTAX_MTU", mtu)]}))
     fields = {"proto": protocol, "scope": scope, "table": table}
     return _route(RTM_NEWROUTE, NLM_F_CREATE | NLM_F_REPLACE, index, destination, fields, attrs)
 
