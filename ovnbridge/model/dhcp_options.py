@@ -29,7 +29,9 @@ _NUMBER_OPTIONS: Final = {
     6: "dns_server ia_addr server_id",
 }
 """Both are the names of OVN 26.03, by IP version. An address counts as a number."""
-_STRING: Final = re.compile(r'"[^"\\]*"')
+_STRING: Final = r'"(?:[^"\\]|\\["\\/bfnrt]|\\u(?!0000)[0-9a-fA-F]{4})*"'
+"""OVN's strings have the syntax of JSON."""
+_STRINGS: Final = re.compile(rf"{_STRING}|\{{ *(?:{_STRING} *(?:, *)?)+\}}")
 _INTEGER_OR_MAC: Final = re.compile(r"0|[1-9][0-9]{0,9}|0x[0-9a-f]{1,8}|[0-9a-f]{2}(:[0-9a-f]{2}){5}", re.IGNORECASE)
 
 
@@ -68,7 +70,7 @@ def problem(version: int, name: str, value: str) -> str:
         return "" if value.lower() in ("true", "false") else f"{name} must be true or false"
     forms = []
     if name in _TEXT_OPTIONS[version].split():
-        if _STRING.fullmatch(_without_braces(value)) and value.isprintable():
+        if _STRINGS.fullmatch(value) and value.isprintable():
             return ""
         forms.append("text in double quotes")
     if name in _NUMBER_OPTIONS[version].split():

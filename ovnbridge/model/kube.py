@@ -32,6 +32,7 @@ class ContainerPort(Struct, frozen=True, kw_only=True):
     name: str = ""
     container_port: int = 0
     protocol: str = "TCP"
+    host_port: int = 0
 
 
 class ProbeTarget(Struct, frozen=True, kw_only=True):

@@ -46,6 +46,8 @@ POD_MTU: Final = "ovnbridge.io/pod-mtu"
 """Annotation of a Node: the MTU of its overlay pods, unless their subnet sets one."""
 OWN_EIPS: Final = "ovnbridge.io/default-vpc-eips"
 """Annotation of the join Subnet: the comma-separated EIPs that nodes reach through `ovn0`."""
+HOST_PORT_PODS: Final = "ovnbridge.io/host-port-pods"
+"""Annotation of a centralized Subnet: the comma-separated addresses or CIDRs of its pods with a TCP `hostPort`."""
 NON_TUNNEL_IPS: Final = "ovnbridge.io/non-tunnel-ips"
 """Annotation with the comma-separated InternalIPs that are not tunnel endpoints.
 

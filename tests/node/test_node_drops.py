@@ -31,6 +31,8 @@ pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 
 ANY_PORT = 9000
 EPHEMERAL = 50051
+RESERVED = 700
+"""NFS clients connect from such a port."""
 OVN0 = {V4: "10.0.1.254", V6: "fd01::254"}
 DATABASE_PORTS = (6641, 6642, 6643, 6644, 6645, 6648, 16642)
 """NB, SB and their Raft ports, the first and the last port of OVN-IC, and SB for nodes."""
@@ -56,15 +58,16 @@ def net():
         yield net
 
 
-def become_node(net, *services, pods=(), **subnet_spec):
+def become_node(net, *services, pods=(), host_port_pods="", tunnel_ends=(V4.far, V6.far), **subnet_spec):
     """Load the rules of a node without kube-proxy. `services` are pairs of a Service and its EndpointSlice."""
     world = World(WITHOUT_KUBE_PROXY.indexes)
     world.put(OPTIONS, "", NodeOptions(node_name="n1", service_cidrs=("10.96.0.0/12", "fd00:96::/112")))
     subnet = subnet_object(cidr=f"{V4.cidr},{V6.cidr}", nat_outgoing=True)
-    world.put("Subnet", "ovn-default", replace(subnet, spec=replace(subnet.spec, **subnet_spec)))
+    metadata = replace(subnet.metadata, annotations={"ovnbridge.io/host-port-pods": host_port_pods})
+    world.put("Subnet", "ovn-default", replace(subnet, metadata=metadata, spec=replace(subnet.spec, **subnet_spec)))
     for key, address in pods:
         world.put("Pod", key, convert(pod(key, "n1") | {"status": {"podIPs": [{"ip": address}]}}, Pod))
-    world.replace(TUNNEL_ENDS, dict.fromkeys((V4.far, V6.far), True))
+    world.replace(TUNNEL_ENDS, dict.fromkeys(tunnel_ends, True))
     for manifest, endpoint_slice in services:
         world.put("Service", "app/web", convert(manifest, Service))
         world.put("EndpointSlice", "app/web-1", convert(endpoint_slice, EndpointSlice))
@@ -100,12 +103,47 @@ def test_an_invalid_reset_does_not_leave_with_a_pods_address(net, f):
 
 
 @both
-def test_a_connection_that_lost_its_node_shows_no_pods_address(net, f):
+@pytest.mark.parametrize("source_port", [RESERVED, EPHEMERAL])
+def test_a_connection_that_lost_its_node_shows_no_pods_address(net, f, source_port):
     """A new gateway node gets the middle of a connection, and so does any node after its Service is deleted."""
     become_node(net)
-    outward = Path(net.vpc, f.a, net.outside, f.remote, source_port=EPHEMERAL)
+    outward = Path(net.vpc, f.a, net.outside, f.remote, source_port=source_port)
     assert outward.seen_from(ANY_PORT, ACK) == f.own
     assert outward.drops(ANY_PORT + 1, FIN_ACK)
+
+
+@both
+def test_a_routed_connection_excuses_no_other_port_and_no_other_host(net, f):
+    become_node(net, tunnel_ends=())
+    replies = Path(net.vpc, f.a, net.outside, f.remote, source_port=EPHEMERAL)
+    assert replies.seen_from(ANY_PORT, SYN_ACK) == f.a
+    for other in (replies._replace(source_port=EPHEMERAL + 1), replies._replace(target=f.far)):
+        assert other.seen_from(ANY_PORT, ACK) == f.own
+        assert other.drops(ANY_PORT + 1, FIN_ACK)
+
+
+def test_a_pod_that_fills_the_set_of_clients_stops_no_other_pods_replies(net, tmp_path):
+    become_node(net)
+    clients = ",".join(f"{V4.b} . {port} . {V4.remote}" for port in range(1, 16385))
+    (tmp_path / "clients").write_text(f"add element inet ovnbridge routed-clients4 {{ {clients} }}\n")
+    net.inside(net.pod, "nft", "-f", str(tmp_path / "clients"))
+    replies = Path(net.vpc, V4.a, net.outside, V4.remote, source_port=80)
+    assert [replies.seen_from(ANY_PORT, flags) for flags in (SYN_ACK, ACK, FIN_ACK)] == [V4.a] * 3
+    assert V4.a in net.inside(net.pod, "nft", "list", "set", "inet", "ovnbridge", "routed-servers4")
+
+
+@both
+def test_a_gateway_node_passes_no_reply_of_another_nodes_host_port(net, f):
+    become_node(net, host_port_pods=f.b, gateway_type="centralized", gateway_node="n1")
+    assert Path(net.vpc, f.a, net.outside, f.remote, source_port=80).seen_from(ANY_PORT, SYN_ACK) == f.a
+    assert Path(net.vpc, f.b, net.outside, f.remote, source_port=80).drops(ANY_PORT, SYN_ACK)
+
+
+@both
+def test_a_routed_connection_to_a_pod_with_a_host_port_is_masqueraded_beside_the_gateway(net, f):
+    become_node(net, host_port_pods=f.b, gateway_type="centralized", gateway_node="n2")
+    seen = [Path(net.outside, f.remote, net.vpc, server).seen_from(80) for server in (f.b, f.a)]
+    assert seen == [OVN0[f], f.remote]
 
 
 @both

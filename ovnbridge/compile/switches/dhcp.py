@@ -5,8 +5,10 @@ The pod unit calls `port_rows` and `port_columns`.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from typing import Any, Final
+from collections.abc import Callable, Iterator, Mapping
+from functools import partial
+from itertools import starmap
+from typing import Any, Final, TypeAlias
 
 from ovnbridge.compile.bounds import LONGEST_OPTIONS
 from ovnbridge.compile.options import Options
@@ -14,8 +16,8 @@ from ovnbridge.compile.rows import marked
 from ovnbridge.compile.subnets.view import SubnetView
 from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.feature import Fact
-from ovnbridge.engine.items import Row
-from ovnbridge.model import address, dhcp_options
+from ovnbridge.engine.items import Fault, Row
+from ovnbridge.model import address, dhcp_options, router_advertisements
 from ovnbridge.model.crd.subnet import SubnetSpec
 from ovnbridge.model.dhcp_options import parsed as parsed
 from ovnbridge.model.ovn import Key, Ref
@@ -25,6 +27,9 @@ SERVER_MAC: Final = "DHCPServerMac"
 """World table: the server MAC address of each existing DHCP_Options row. Key: `dhcp_key`."""
 _OVERHEAD: Final = {"vxlan": 50, "stt": 72}
 """Tunnel overhead in bytes. It is 100 for the other network types, geneve and vlan."""
+_RA_DEFAULTS: Final = "address_mode=dhcpv6_stateful,max_interval=30,min_interval=5,send_periodic=true"
+_Check: TypeAlias = Callable[[str, str], str]
+"""Returns the error of an option's name and value, or ""."""
 
 
 def mtu(view: SubnetView, opts: Options) -> int:
@@ -51,6 +56,29 @@ def _server_mac(uuid: str, key: Any, row: Mapping[str, Any]) -> tuple[str, str |
 
 
 FACTS: Final = (Fact(TABLE, SERVER_MAC, _server_mac),)
+
+
+def _valid_options(text: str, problem: _Check) -> dict[str, str]:
+    """Return the options that OVN can take. `subnet_faults` reports a subnet's others, and `bounds.py` a pod's."""
+    return {name: value for name, value in parsed(text).items() if not problem(name, value)}
+
+
+def subnet_faults(spec: SubnetSpec) -> Iterator[Fault]:
+    """Yield an error for the first invalid option of each field that is in use."""
+    fields: list[tuple[str, str, _Check]] = []
+    if spec.enable_dhcp:
+        fields.append(("dhcpV4Options", spec.dhcp_v4_options, partial(dhcp_options.problem, 4)))
+        fields.append(("dhcpV6Options", spec.dhcp_v6_options, partial(dhcp_options.problem, 6)))
+    if spec.enable_ipv6_ra:
+        fields.append(("ipv6RAConfigs", spec.ipv6_ra_configs, router_advertisements.problem))
+    for field, text, problem in fields:
+        if message := next(filter(None, starmap(problem, parsed(text).items())), ""):
+            yield Fault(f"spec.{field}", f"{field}: {message}")
+
+
+def advertisement_options(spec: SubnetSpec) -> dict[str, str]:
+    """Return the valid options of a subnet's router advertisements."""
+    return _valid_options(spec.ipv6_ra_configs or _RA_DEFAULTS, router_advertisements.problem)
 
 
 def subnet_rows(reader: Reader, view: SubnetView, spec: SubnetSpec, opts: Options) -> Iterator[Row]:
@@ -111,8 +139,5 @@ def _rows(reader: Reader, view: SubnetView, texts: Mapping[int, str], port: str,
         ids = marked({"ls": view.name, "protocol": f"IPv{version}"})
         if port:
             ids["port"] = port
-        given = parsed(texts[version])
-        if port:  # `bounds.py` reports a pod's invalid options.
-            given = {name: value for name, value in given.items() if not dhcp_options.problem(version, name, value)}
-        options = {**defaults, **given}
+        options = {**defaults, **_valid_options(texts[version], partial(dhcp_options.problem, version))}
         yield Row(TABLE, key, {"cidr": cidr, "options": options, "external_ids": ids})

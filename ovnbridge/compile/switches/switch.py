@@ -20,7 +20,7 @@ from ovnbridge.compile.subnets.foreign import _ids_for_neutron, is_external
 from ovnbridge.compile.subnets.spec import DISTRIBUTED, NO_EFFECT, SubnetProblem, accepted_spec, default_spec, described
 from ovnbridge.compile.subnets.view import SubnetView, checked, closing, clusters_own, leaving
 from ovnbridge.compile.subnets.vlan import Waiting
-from ovnbridge.compile.switches import dhcp, localnet, multicast, router_nodes
+from ovnbridge.compile.switches import dhcp, host_ports, localnet, multicast, router_nodes
 from ovnbridge.compile.vpcs._mtu import port_limit
 from ovnbridge.compile.vpcs.load_balancers import eip_balancers, shards
 from ovnbridge.compile.workloads.vip import balanced
@@ -43,7 +43,6 @@ from ovnbridge.model.ovn import Key, Ref
 from ovnbridge.model.resource import IP as IP_RESOURCE
 from ovnbridge.model.resource import NODE, OVN_EIP, SUBNET
 
-_RA_DEFAULTS = "address_mode=dhcpv6_stateful,max_interval=30,min_interval=5,send_periodic=true"
 _APPLIED_IN_MEMORY = frozenset({"excludeIps", "gatewayNode", "enableEcmp"})
 """Fields whose defaults only the controller needs. It does not write them while a GitOps tool manages them."""
 
@@ -93,6 +92,8 @@ def _rows(reader: Reader, view: SubnetView, spec: SubnetSpec, opts: Options) -> 
     yield from subnet_acl.rows(reader, view, spec)
     yield from service_hairpin.rows(reader, view)
     yield from dhcp.subnet_rows(reader, view, spec, opts)
+    if faults := tuple(dhcp.subnet_faults(spec)):
+        yield warning("Subnet", view.name, "InvalidDHCPOptions", *faults)
 
 
 def _keep_rows(name: str, vpc: str) -> Iterator[Hold]:
@@ -178,7 +179,7 @@ def _router_advertisement(view: SubnetView, spec: SubnetSpec) -> Mapping[str, st
     """Return the router port's `ipv6_ra_configs`."""
     if not spec.enable_ipv6_ra or all(address.family(cidr) != 6 for cidr, _ in view.pairs()):
         return {}
-    return dhcp.parsed(spec.ipv6_ra_configs or _RA_DEFAULTS)
+    return dhcp.advertisement_options(spec)
 
 
 def _check(reader: Reader, request: Request) -> Iterator[Denial]:
@@ -246,8 +247,8 @@ def _linked_subnet(row: ActualRow, _: Key) -> tuple[str, ...]:
 FEATURE = Feature(
     name="subnet",
     kinds=(Kind(SUBNET, Subnet), Kind(IP_RESOURCE, IP), Kind(OVN_EIP, OvnEip), Kind(NODE, Node)),
-    units=(Unit("subnet", "Subnet", _subnet),),
-    indexes=(*subnets.INDEXES, *subnet_conflict.INDEXES),
+    units=(Unit("subnet", "Subnet", _subnet), host_ports.UNIT),
+    indexes=(*subnets.INDEXES, *subnet_conflict.INDEXES, host_ports.INDEX),
     # A `switch_lb_vip` uses its router port's MAC address, which Kube-OVN may have chosen.
     facts=(Fact("Logical_Router_Port", ROUTER_MAC, lambda uuid, key, row: (str(key), row.get("mac"))), *dhcp.FACTS),
     owns={"Logical_Switch": _own_switch, "ACL": _own_acl, "DHCP_Options": marked_with("ls")},

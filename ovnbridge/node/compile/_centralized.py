@@ -12,15 +12,27 @@ from typing import Final
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model.crd.subnet import Subnet
+from ovnbridge.model.names import HOST_PORT_PODS
 from ovnbridge.node.compile.options import options
-from ovnbridge.node.compile.subnets import interval_sets, ranges_of
+from ovnbridge.node.compile.subnets import interval_sets, prefixes, ranges_of
 
 _SET: Final = "gateway-elsewhere"
+HOST_PORTS: Final = "host-port-pods"
+"""The name prefix of the sets of the centralized subnets' pods that have a TCP `hostPort`, on any node."""
 
 
 def sets(reader: Reader) -> Iterator[Item]:
-    """Yield the sets of the centralized subnets whose egress does not always pass through this node."""
-    return interval_sets(_SET, reader.query(_cidrs))
+    """Yield the sets of the centralized subnets whose egress can pass through another node, and `HOST_PORTS`."""
+    yield from interval_sets(_SET, reader.query(_cidrs))
+    listed = (reader.query(_host_port_pods, name) for name in reader.keys("Subnet"))
+    yield from interval_sets(HOST_PORTS, (prefix for of_subnet in listed for prefix in of_subnet))
+
+
+def _host_port_pods(reader: Reader, name: str) -> tuple[str, ...]:
+    subnet = reader.get(Subnet, name)
+    if subnet is None or not reader.query(ranges_of, name):
+        return ()
+    return prefixes(subnet.metadata.annotation(HOST_PORT_PODS))
 
 
 def to_subnets(ending: str, word: str) -> str:

@@ -153,15 +153,17 @@ def _rules() -> Iterator[str]:
 
 
 def _to_local_endpoints(ending: str, word: str) -> Iterator[str]:
-    """Yield the rules for endpoints of `externalTrafficPolicy: Local` whose replies would not reach the client."""
+    """Yield the rules for endpoints of `externalTrafficPolicy: Local` and `hostPort` whose replies would be lost."""
     endpoint = f"{word} daddr . meta l4proto . th dport"
     for redirected in ("ct status dnat", f"ct original {word} daddr != @subnets{ending}"):  # the second is IPVS
         diverted = f"{redirected} {endpoint} @{local_endpoints.DIVERTED}{ending}"
         yield f'{diverted} {_MASQUERADE} comment "a NAT rule or a gateway pod would get the replies"'
     from_outside = f"{word} saddr != @subnets{ending} {word} saddr != @nodes{ending} fib saddr type != local"
     past_gateway = f"meta l4proto tcp {word} daddr @translated{ending} {_centralized.to_subnets(ending, word)}"
-    for name in (local_endpoints.HERE, local_endpoints.ELSEWHERE):
-        routed = f"{past_gateway} {endpoint} @{name}{ending} {from_outside}"
+    servers = [f"{endpoint} @{name}{ending}" for name in (local_endpoints.HERE, local_endpoints.ELSEWHERE)]
+    servers.append(f"{word} daddr @{_centralized.HOST_PORTS}{ending}")
+    for server in servers:
+        routed = f"{past_gateway} {server} {from_outside}"
         yield f'{routed} {_MASQUERADE} comment "the gateway node would drop the replies"'
 
 

@@ -7,9 +7,13 @@ A node can get a pod's packet of a connection that it does not track. That has t
   packet must not show the pod's address. It is translated, so that the peer resets the connection. If conntrack finds
   it invalid, NAT does not see it, and it is dropped.
 
-The chain `ROUTED_REPLIES` accepts the first kind. It takes a packet from an ephemeral port for the second, unless this
-node has seen the pod accept a routed connection on such a port. Routed connections to lower ports need no state here,
-so they survive a move to another node.
+The chain `ROUTED_REPLIES` accepts the first kind. Its invariant: a host gets a pod's address only from a port on which
+it has itself connected to that address. The pod's SYN-ACK shows that, and the node remembers pod, port and client.
+A SYN-ACK shows nothing if another node may have redirected the request, as for a `hostPort`. The chain accepts none
+from such a server, and `outgoing` masquerades the routed connections to it.
+
+Any pod can fill the set of clients. So that it cannot stop the connections of others, the node then remembers only
+the pod, and accepts all its packets.
 """
 
 from __future__ import annotations
@@ -21,15 +25,19 @@ from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.model.crd.subnet import Subnet
+from ovnbridge.node.compile._centralized import HOST_PORTS
 from ovnbridge.node.compile.local_endpoints import ELSEWHERE
 from ovnbridge.node.compile.options import OPTIONS, options
 from ovnbridge.node.compile.outgoing import PODS_HERE, ROUTED_REPLIES, exception_chain, exception_rules, remote_cidrs
 from ovnbridge.node.compile.rows import chain, element, entry, nft_map, nft_set
 from ovnbridge.node.compile.subnets import FAMILIES, interval_sets, prefixes, ranges_of
 
-_FIRST_EPHEMERAL_PORT: Final = 32768
-"""Linux begins here, and other systems at 49152 (RFC 6335)."""
-_HIGH_SERVERS: Final = "high-port-servers"
+_CLIENTS: Final = "routed-clients"
+_MOST_CLIENTS: Final = 16384
+"""The agent reads all elements whenever it compares its table."""
+_SERVERS: Final = "routed-servers"
+_REMEMBERED: Final = "flags dynamic,timeout; timeout 5d;"
+"""The timeout is that of conntrack for an established connection."""
 _CLUSTER_IPS: Final = "cluster-ips"
 _EXCEPTIONS: Final = "invalid-exceptions"
 
@@ -39,8 +47,8 @@ def _chains(reader: Reader, _: str) -> Iterator[Item]:
         return
     yield from interval_sets(_CLUSTER_IPS, prefixes(",".join(options(reader).service_cidrs)))
     for ending, word in FAMILIES:
-        # The timeout is that of conntrack for an established connection.
-        yield nft_set(f"{_HIGH_SERVERS}{ending}", f"typeof {word} saddr; flags dynamic,timeout; timeout 5d;")
+        yield nft_set(f"{_CLIENTS}{ending}", f"typeof {_client(word)}; size {_MOST_CLIENTS}; {_REMEMBERED}")
+        yield nft_set(f"{_SERVERS}{ending}", f"typeof {word} saddr; {_REMEMBERED}")
         yield nft_map(f"{_EXCEPTIONS}{ending}", f"typeof {word} saddr : verdict; flags interval;")
     yield chain(ROUTED_REPLIES, _routed_replies())
     yield chain("invalid", _invalid(has_remote=bool(reader.query(remote_cidrs))), hook="filter postrouting -150")
@@ -51,14 +59,28 @@ def _routed_replies() -> Iterator[str]:
         yield f'{word} daddr @{_CLUSTER_IPS}{ending} return comment "no client has a cluster IP"'
         endpoint = f"{word} saddr != @{PODS_HERE}{ending} {word} saddr . meta l4proto . th sport @{ELSEWHERE}{ending}"
         yield f'{endpoint} return comment "only the node of the endpoint can undo its DNAT"'
-    yield f"tcp sport < {_FIRST_EPHEMERAL_PORT} accept"
-    for ending, word in FAMILIES:
-        remember = f"update @{_HIGH_SERVERS}{ending} {{ {word} saddr }} accept"
-        yield f"tcp flags & (syn | ack) == syn | ack {remember}"
-        yield f"{word} saddr @{_HIGH_SERVERS}{ending} {remember}"
+        yield f'{word} saddr @{HOST_PORTS}{ending} return comment "the same for a hostPort"'
+    for name, key in _memories():
+        # `update` fails if the set is full.
+        yield f"tcp flags & (syn | ack) == syn | ack update @{name} {{ {key} }} accept"
+        yield f"{key} @{name} accept"
+
+
+def _client(word: str) -> str:
+    return f"{word} saddr . tcp sport . {word} daddr"
+
+
+def _memories() -> Iterator[tuple[str, str]]:
+    """Yield the name and the key of each set that remembers routed connections, with the exact ones first."""
+    yield from ((f"{_CLIENTS}{ending}", _client(word)) for ending, word in FAMILIES)
+    yield from ((f"{_SERVERS}{ending}", f"{word} saddr") for ending, word in FAMILIES)
 
 
 def _invalid(*, has_remote: bool) -> Iterator[str]:
+    yield "ct state established,related return"
+    for name, key in _memories():
+        # Conntrack sees one direction of a routed connection, so it stays new and expires after five idle minutes.
+        yield f"tcp flags & syn == 0x0 {key} @{name} update @{name} {{ {key} }}"
     yield "ct state != invalid return"
     yield "meta l4proto != tcp return"
     inside = ("subnets", "nodes", "remote") if has_remote else ("subnets", "nodes")

@@ -359,9 +359,10 @@ def test_what_users_wrote_stays_in_its_line(tmp_path: Path, capsys: pytest.Captu
     basics = PARITY / "01-basics"
     objects = json.loads((basics / "k8s.json").read_text())
     (subnet,) = [one for one in objects["subnets"] if one["metadata"]["name"] == "ovn-default"]
-    subnet["spec"] |= {"enableDHCP": True, "dhcpV4Options": "a=\x1b[2J\nforged: line"}
+    subnet["spec"] |= {"routeTable": "a\x1b[2J\nforged: line"}
     (tmp_path / "k8s.json").write_text(json.dumps(objects))
-    main(["explain", "DHCP_Options", "ovn-default", "--from-dir", str(tmp_path), "--nb", str(basics / "nb.db")])
+    inputs = ("--from-dir", str(tmp_path), "--nb", str(basics / "nb.db"))
+    main(["explain", "Logical_Router_Port", "ovn-cluster-ovn-default", *inputs])
     lines = capsys.readouterr().out.split("\n")
     assert any("forged" in line for line in lines)
     assert all(line.isprintable() and not line.lstrip().startswith("forged") for line in lines)

@@ -1,0 +1,51 @@
+"""Lists the pods with a TCP `hostPort` on their centralized subnet. Agents do not watch the pods of other nodes.
+
+Only the pod's node can undo the DNAT of a `hostPort`. After a change of the gateway node, it may not masquerade the
+clients yet. The gateway node must then drop the replies (`node/compile/untranslated.py`).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from ovnbridge.compile.options import options
+from ovnbridge.compile.subnets.spec import described
+from ovnbridge.compile.subnets.view import CENTRALIZED, has_gateways, subnet_view
+from ovnbridge.engine.items import Annotations, Item
+from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.world import Catalogue
+from ovnbridge.model import address
+from ovnbridge.model.kube import Pod
+from ovnbridge.model.names import HOST_PORT_PODS, annotation
+
+_MOST_LISTED: Final = 2000
+"""With more addresses, the annotation has the subnet's CIDRs. The API server limits its size."""
+
+
+def _addresses_by_subnet(pod: Pod) -> list[tuple[str, str]]:
+    containers = (*(pod.spec.containers or ()), *(pod.spec.init_containers or ()))
+    ports = (port for container in containers for port in container.ports or ())
+    if pod.spec.host_network or not any(port.host_port and port.protocol in ("", "TCP") for port in ports):
+        return []
+    if pod.status.phase in ("Succeeded", "Failed"):
+        return []
+    subnet = pod.metadata.annotation(annotation("logical_switch"))
+    return [(subnet, entry.ip) for entry in pod.status.pod_ips or ()]
+
+
+def _subnet(reader: Reader, name: str) -> Iterator[Item]:
+    subnet = reader.query(described, name)
+    view = reader.query(subnet_view, name)
+    if subnet is None or view is None:
+        return
+    listed = ""
+    if view.nat_outgoing and view.gateway_type == CENTRALIZED and has_gateways(view, options(reader)):
+        hosts = sorted(host for host in reader.by(INDEX.name, name) if address.contains(view.cidr_block, host))
+        listed = ",".join(hosts) if len(hosts) <= _MOST_LISTED else view.cidr_block
+    if listed or subnet.metadata.annotation(HOST_PORT_PODS):
+        yield Annotations("Subnet", name, {HOST_PORT_PODS: listed or None})
+
+
+INDEX: Final = Catalogue("host-port-addresses", "Pod", _addresses_by_subnet)
+UNIT: Final = Unit("host-port-pods", "Subnet", _subnet)
