@@ -121,7 +121,22 @@ class Comparisons:
 
         usual = of_others(self._usual)
         seen = await self._observer.observe(usual, self._patience(Violation(Symptom.TRAFFIC_LOST, trial.subject)))
-        return usual - seen, of_others(seen) - usual
+        return usual - seen, await self._within_recirculations(of_others(seen) - usual)
+
+    async def _within_recirculations(self, deliveries):
+        """Leave out the deliveries that have just occurred, and that the datapath now drops at its limit.
+
+        That is a known fault. While a router resolves its next hop, ovn-controller keeps the packet, and then injects
+        it with a new count of recirculations. So such a path delivers only the first packet after a flush.
+        """
+        missing = deliveries - await self._observer.look_for(deliveries, _LOOK_SECONDS)
+        for probe in {delivery.probe for delivery in missing}:
+            before = await self._testbed.recirculation_drops()
+            await self._observer.send([probe])
+            if await self._testbed.recirculation_drops() > before:
+                log.info("the datapath drops %s at its limit of recirculations", probe)
+                deliveries = deliveries - {delivery for delivery in missing if delivery.probe == probe}
+        return deliveries
 
     async def _confirmed(self, lost, gained, if_gained):
         """Back in the first state, return the lost deliveries that occur again, and the gained ones that do not."""
@@ -131,7 +146,7 @@ class Comparisons:
         seen |= await self._observer.look_for(gained - seen, self._patience(if_gained))
         log.info("lost: %d, of which %d return", len(lost), len(lost & seen))
         log.info("gained: %d, of which %d stay", len(gained), len(gained & seen))
-        return lost & seen, gained - seen
+        return await self._within_recirculations(lost & seen), gained - seen
 
     async def _compare_layouts(self, trial):
         first = self._testbed.nb_layout
@@ -145,11 +160,12 @@ class Comparisons:
         violations = await self._settle(trial)
         seconds = self._patience(Violation(Symptom.LAYOUTS_DIFFER, f"{trial.subject}, {first}"))
         in_second = await self._observer.observe(in_first, seconds)
+        only_in_second = await self._within_recirculations(in_second - in_first)
         await self._testbed.change_layout(first)
         violations += await self._settle(trial)
         if in_first != in_second:
             if_gained = Violation(Symptom.LAYOUTS_DIFFER, f"{trial.subject}, {second}")
-            differences = await self._confirmed(in_first - in_second, in_second - in_first, if_gained)
+            differences = await self._confirmed(in_first - in_second, only_in_second, if_gained)
             for layout, only in zip((first, second), differences):
                 if only:
                     violations.append(_about(Symptom.LAYOUTS_DIFFER, f"{trial.subject}, {layout}", only))

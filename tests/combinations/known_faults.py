@@ -82,6 +82,16 @@ def _u2o_pod_and_vlan(violation, cluster):
     return any(subnet and subnet.u2o for subnet in subnets) and not all(subnet and subnet.routed for subnet in subnets)
 
 
+def _changed_mtu(violation, cluster):
+    """Return whether the sender got an error whose MTU Open vSwitch has changed.
+
+    When its userspace connection tracker translates the address of an ICMPv6 error, it updates a checksum at the offset
+    that the connection's protocol has. For UDP, that is the MTU. It translates the errors for a server's replies even
+    without NAT, because OVN commits each connection with `nat(src)`.
+    """
+    return violation.symptom is Symptom.FULL_SIZE_LOST and violation.impossible_mtu is not None
+
+
 def _restart_and_hairpin(violation, cluster):
     fault = violation.fault
     if fault is None or fault.kind is not FaultKind.KILL or not fault.target.startswith("ovn-controller"):
@@ -127,6 +137,17 @@ KNOWN_FAULTS = (
         _created(*_ATTACHED, _FLOATING, *_RED),
         reported_on="floating",
         is_certain=False,
+    ),
+    KnownFault(
+        "the userspace datapath changes the MTU in an ICMPv6 error",
+        _changed_mtu,
+        _created(
+            *_ATTACHED,
+            Subnet("narrow", "blue", addresses.overlay_block(43), mtu=1300),
+            Dnat("port", "first", "web", Protocol.UDP, 8000),
+            *_RED,
+        ),
+        reported_on="narrow",
     ),
     KnownFault(
         "a full-size frame of the VLAN is too large for a pod with U2O",

@@ -42,7 +42,7 @@ class Observer:
         """Return the deliveries of all probes. The likely ones get `seconds`, and fill the neighbour caches."""
         seen = await self.look_for(likely, seconds)
         sent = {delivery.probe for delivery in likely}
-        return seen | await self._send([probe for probe in self._probes if probe not in sent])
+        return seen | await self.send([probe for probe in self._probes if probe not in sent])
 
     async def look_for(self, wanted, seconds):
         """Repeat the probes of these deliveries until all occur, or the time is over. Returns all that occurred."""
@@ -53,14 +53,15 @@ class Observer:
             if began > deadline and rounds >= _ROUNDS:
                 break
             copies = min(_COPIES, _SOCKETS // len(missing) + 1) if rounds else 1
-            seen |= await self._send(missing * copies)
+            seen |= await self.send(missing * copies)
             rounds += 1
             if wanted - seen:
                 # A rejected attempt returns at once.
                 await asyncio.sleep(began + _SECONDS - asyncio.get_running_loop().time())
         return seen
 
-    async def _send(self, probes):
+    async def send(self, probes):
+        """Send each probe once. Returns the deliveries."""
         messages = await asyncio.gather(*map(self._attempt, probes))
         seen = set()
         for probe, message in zip(probes, messages):

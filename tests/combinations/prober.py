@@ -26,6 +26,9 @@ _TYPES = {Protocol.TCP: socket.SOCK_STREAM, Protocol.UDP: socket.SOCK_DGRAM}
 _MTU_DISCOVER = {4: (socket.IPPROTO_IP, 10), 6: (socket.IPPROTO_IPV6, 23)}
 _TRANSPARENT = {4: (socket.IPPROTO_IP, 19), 6: (socket.IPPROTO_IPV6, 75)}
 _NEVER_FRAGMENT = 2
+_TOO_BIG = struct.Struct("!B3xI4xH42xQ")
+"""An ICMPv6 error (RFC 4443): its type and MTU, and the payload length and serial number of the quoted datagram."""
+_SMALLEST_IPV6_MTU = 1280
 _CLOSE_WITH_RESET = struct.pack("ii", 1, 0)
 
 
@@ -41,6 +44,8 @@ class Message:
     serial: int
     arrivals: list[Arrival] = field(default_factory=list)
     answered: bool = False
+    impossible_mtu: int | None = None
+    """The MTU of a "packet too big" for the message or its reply, if no link that rejects the datagram can have it."""
 
 
 class Prober:
@@ -133,6 +138,10 @@ class _Server:
                 self._watch(server, self._accept)
             else:
                 self._watch(server, self._answer_datagram)
+        if any(address.version == 6 for address in addresses):
+            with entered(namespace):
+                errors = socket.socket(socket.AF_INET6, socket.SOCK_RAW | socket.SOCK_NONBLOCK, socket.IPPROTO_ICMPV6)
+            self._watch(errors, self._read_error)
 
     def close(self):
         for opened in list(self._sockets):
@@ -153,6 +162,13 @@ class _Server:
         if message := self._messages.get(serial):
             message.arrivals.append(Arrival(self._name, parse_peer(peer[0])))
         return full_size
+
+    def _read_error(self, errors):
+        with contextlib.suppress(OSError, struct.error):
+            icmp_type, mtu, payload_length, serial = _TOO_BIG.unpack_from(errors.recv(2000))
+            is_possible = _SMALLEST_IPV6_MTU <= mtu < 40 + payload_length
+            if icmp_type == 2 and not is_possible and serial in self._messages:
+                self._messages[serial].impossible_mtu = mtu
 
     def _accept(self, server):
         with contextlib.suppress(OSError):

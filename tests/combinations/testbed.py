@@ -89,6 +89,11 @@ class Testbed:
             await self.lab.appctl(node, "ovs-vswitchd", "dpctl/flush-conntrack")
             await self.shell(node, "conntrack --flush")
 
+    async def recirculation_drops(self):
+        """Return the number of packets that the nodes' datapaths have dropped at their limit of recirculations."""
+        command = ("ovs-vswitchd", "coverage/read-counter", "datapath_drop_recirc_error")
+        return sum(map(int, await asyncio.gather(*(self.lab.appctl(node, *command) for node in NODES))))
+
     async def change_layout(self, nb_layout):
         """Restart the controller with a layout. The chart's `--nb-layout=auto` takes it from the default Vpc."""
         if nb_layout == self.nb_layout:

@@ -102,20 +102,26 @@ class StepTraffic:
 
     async def _insist(self, probe, expectation, symptom):
         violation = _violation(symptom, probe, expectation.routes)
-        deadline = asyncio.get_running_loop().time() + self._patience(violation)
+        first_attempt = asyncio.get_running_loop().time()
+        patience = self._patience(violation)
         seconds = 0.4
         while True:
             began = asyncio.get_running_loop().time()
             message = await self._attempt(probe, expectation, seconds)
             if message.answered:
                 return
-            if asyncio.get_running_loop().time() > deadline:
+            if asyncio.get_running_loop().time() > first_attempt + patience:
                 lost = "the reply is lost" if message.arrivals else "the request is lost"
+                if violation.impossible_mtu is not None:
+                    lost += f", and its sender gets an ICMPv6 error with the MTU {violation.impossible_mtu}"
                 self._violations.append(replace(violation, detail=f"{probe}: {lost}"))
                 return
             # A rejected attempt returns at once.
             await asyncio.sleep(began + seconds / 2 - asyncio.get_running_loop().time())
             seconds = min(1.5 * seconds, 3)
+            if message.impossible_mtu is not None:
+                violation = replace(violation, impossible_mtu=message.impossible_mtu)
+                patience = self._patience(violation)
 
     async def _use(self, connection, fault):
         probe, route = connection.probe, connection.route

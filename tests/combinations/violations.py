@@ -46,6 +46,8 @@ class Violation:
     probe: Probe | None = None
     fault: Fault | None = None
     """The fault of the step in which an open connection stopped."""
+    impossible_mtu: int | None = None
+    """The MTU of an ICMPv6 error that the sender of a lost datagram got, and could not use."""
 
     @property
     def signature(self):

@@ -4,12 +4,12 @@ from __future__ import annotations
 
 from typing import Final
 
-from ovnbridge.compile.limits import replies, rules, services, subnets
+from ovnbridge.compile.limits import datapaths, replies, rules, services, subnets
 from ovnbridge.engine.feature import Feature
 
 FEATURE: Final = Feature(
     name="known-limits",
     units=(services.UNIT, *rules.UNITS, *subnets.UNITS),
     indexes=(replies.INDEX, subnets.INDEX),
-    facts=(replies.FACT, rules.FACT),
+    facts=(replies.FACT, datapaths.FACT),
 )

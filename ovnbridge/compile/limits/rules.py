@@ -2,27 +2,21 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator
 from functools import partial
-from typing import Any, Final
+from typing import Final
 
 from ovnbridge.compile.lease import lease_of
-from ovnbridge.compile.limits import events, replies
+from ovnbridge.compile.limits import datapaths, events, replies
 from ovnbridge.compile.nat import contention
-from ovnbridge.compile.nodes.chassis import CHASSIS
 from ovnbridge.compile.subnets.view import subnet_view, subnets_of_vpc
 from ovnbridge.compile.vpcs import _nat_users
-from ovnbridge.engine.feature import Fact
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.model.crd.nat_gateway import IptablesDnatRule, IptablesFIPRule, VpcNatGateway
 from ovnbridge.model.crd.ovn_nat import OvnDnatRule, OvnFip
 from ovnbridge.model.names import abridged
 from ovnbridge.model.nat_gateway import port_number, translations
-from ovnbridge.model.ovn import Key
-
-_USERSPACE: Final = "UserspaceChassis"
-"""World table: True for each chassis with the userspace datapath. Key: name."""
 
 
 def _ovn_rule(kind: str, reader: Reader, name: str) -> Iterator[Item]:
@@ -85,7 +79,7 @@ def _u2o_subnets(reader: Reader, vpc: str) -> tuple[str, ...]:
 
 def _may_recirculate_too_often(reader: Reader) -> bool:
     """Return whether a node has the userspace datapath, and several VPCs have NAT. Memoised query."""
-    if not reader.keys(_USERSPACE):
+    if not reader.query(datapaths.has_userspace):
         return False
     return sum(reader.query(_nat_users.uses_nat, vpc) for vpc in reader.keys("Vpc")) > 1
 
@@ -105,10 +99,6 @@ def _gateway_rule(kind: str, reader: Reader, name: str) -> Iterator[Item]:
         yield events.failure(kind, name, _replies_are_taken(owner))
 
 
-def _is_userspace(_uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, bool | None]:
-    return str(key), (row.get("other_config") or {}).get("datapath-type") == "netdev" or None
-
-
 UNITS: Final = (
     *(Unit(f"{kind.lower()}-limits", kind, partial(_ovn_rule, kind)) for kind in ("OvnFip", "OvnDnatRule")),
     *(
@@ -116,4 +106,3 @@ UNITS: Final = (
         for kind in ("IptablesFIPRule", "IptablesDnatRule")
     ),
 )
-FACT: Final = Fact(CHASSIS, _USERSPACE, _is_userspace)

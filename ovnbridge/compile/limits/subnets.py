@@ -7,9 +7,9 @@ from functools import partial
 from typing import Final
 
 from ovnbridge.compile.indexes import _filtered_index
-from ovnbridge.compile.limits import events
+from ovnbridge.compile.limits import datapaths, events
 from ovnbridge.compile.options import options
-from ovnbridge.compile.subnets.spec import accepted_spec
+from ovnbridge.compile.subnets.spec import accepted_spec, described
 from ovnbridge.compile.subnets.view import has_gateways, subnet_view, subnets_of_vpc
 from ovnbridge.compile.vpcs.router import default_switch
 from ovnbridge.engine.items import Fault, Item, warning
@@ -17,12 +17,19 @@ from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.model import address
 from ovnbridge.model.crd.egress_gateway import VpcEgressGateway
 from ovnbridge.model.crd.nat_gateway import VpcNatGateway
-from ovnbridge.model.crd.subnet import SubnetSpec
+from ovnbridge.model.crd.subnet import Subnet, SubnetSpec
+from ovnbridge.model.names import HOST_PORT_PODS
 
-INDEX: Final = _filtered_index(
-    "limited-subnets", "Subnet", lambda subnet: subnet.spec.private or subnet.spec.u2o_interconnection
-)
 _ADVICE: Final = "add the outside networks to its allowSubnets"
+
+
+def _may_be_limited(subnet: Subnet) -> bool:
+    return bool(
+        subnet.spec.private or subnet.spec.vlan or subnet.spec.mtu or subnet.metadata.annotation(HOST_PORT_PODS)
+    )
+
+
+INDEX: Final = _filtered_index("limited-subnets", "Subnet", _may_be_limited)
 
 
 def _subnet(reader: Reader, name: str) -> Iterator[Item]:
@@ -36,6 +43,20 @@ def _subnet(reader: Reader, name: str) -> Iterator[Item]:
         message = (
             "the pods have the overlay's MTU, so a larger frame from the VLAN is lost without an ICMP error:"
             " lower the MTU of hosts that send large datagrams to them. TCP is not affected"
+        )
+        yield events.remark("Subnet", name, message)
+    has_own_mtu = view.mtu or (view.vlan and not view.needs_router)
+    if has_own_mtu and view.is_ovn and ":" in view.cidr_block and reader.query(datapaths.has_userspace):
+        message = (
+            "large IPv6 datagrams between this subnet and a network with another MTU can be lost, because the"
+            " userspace datapath changes the MTU in ICMPv6 errors: send datagrams that fit the smaller MTU"
+        )
+        yield events.remark("Subnet", name, message)
+    subnet = reader.query(described, name)
+    if subnet is not None and subnet.metadata.annotation(HOST_PORT_PODS):
+        message = (
+            "pods with a TCP hostPort see a node's join address in place of a host that routes to their own address:"
+            " route through the gateway node"
         )
         yield events.remark("Subnet", name, message)
 

@@ -117,6 +117,23 @@ def test_rules_of_two_vpcs_on_the_userspace_datapath():
     assert limits(cluster, "OvnFip", "f") == ""
 
 
+@pytest.mark.parametrize(
+    ("spec", "is_reported"),
+    [
+        ({"cidrBlock": "fd30::/112", "mtu": 1300}, True),
+        ({"cidrBlock": "fd30::/112", "vlan": "w"}, True),
+        ({"cidrBlock": "fd30::/112"}, False),
+        ({"cidrBlock": "10.30.0.0/24", "mtu": 1300}, False),
+    ],
+)
+def test_an_ipv6_subnet_with_its_own_mtu_on_the_userspace_datapath(spec, is_reported):
+    cluster = tenant(*underlay("w", 20), subnet("office", **spec))
+    assert limits(cluster, "Subnet", "office") == ""
+    cluster.world.put("UserspaceChassis", "c1", True)
+    cluster.state.reactor.settle()
+    assert ("ICMPv6" in limits(cluster, "Subnet", "office")) == is_reported
+
+
 def test_a_floating_ip_that_moves_to_the_gateway_node():
     cluster = tenant(eip("a", 100), fip("f", "a"))
     assert events(cluster, "OvnFip", "f", "TranslationMoved") == []
