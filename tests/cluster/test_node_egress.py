@@ -150,6 +150,19 @@ async def test_with_its_own_address(out: Cluster, family: int) -> None:
         assert await seen(out, name, URLS[family]) == address
 
 
+@FAMILIES
+async def test_a_routed_connection_whose_replies_leave_through_another_node(out: Cluster, family: int) -> None:
+    address = await address_of(out, "spread", family)
+    await out.lab.outside_exec("ip", "route", "add", address, "via", ("203.0.113.1", "2001:db8:113::1")[family])
+    await out.lab.node_exec("fabric", "ip", "route", "add", address, "via", NODES[2][family])
+    try:
+        async with echoing(out.lab, "spread"):
+            assert await megabyte(out.lab, "outside", address) == OUTSIDE[family]
+    finally:
+        await out.lab.outside_exec("ip", "route", "del", address)
+        await out.lab.node_exec("fabric", "ip", "route", "del", address)
+
+
 async def test_handed_to_an_external_gateway(out: Cluster) -> None:
     """The gateway is a machine that is no node and translates by itself."""
     await out.lab.central_exec("sysctl", "-qw", "net.ipv4.ip_forward=1", "net.ipv6.conf.all.forwarding=1")
