@@ -12,6 +12,8 @@ from typing import NamedTuple
 from tests.combinations.expectations import Probe
 
 _SECONDS = 0.6
+_LONGEST_SECONDS = 5
+"""Each round waits longer for a reply, up to this. On a loaded host, a round's packets queue for over a second."""
 _ROUNDS = 3
 """On a loaded host, one round can outlast a short deadline."""
 _COPIES = 6
@@ -47,22 +49,23 @@ class Observer:
     async def look_for(self, wanted, seconds):
         """Repeat the probes of these deliveries until all occur, or the time is over. Returns all that occurred."""
         deadline = asyncio.get_running_loop().time() + seconds
-        seen, rounds = set(), 0
+        seen, rounds, wait = set(), 0, _SECONDS
         while missing := list({delivery.probe for delivery in wanted - seen}):
             began = asyncio.get_running_loop().time()
             if began > deadline and rounds >= _ROUNDS:
                 break
             copies = min(_COPIES, _SOCKETS // len(missing) + 1) if rounds else 1
-            seen |= await self.send(missing * copies)
+            seen |= await self.send(missing * copies, wait)
             rounds += 1
+            wait = min(1.5 * wait, _LONGEST_SECONDS)
             if wanted - seen:
                 # A rejected attempt returns at once.
                 await asyncio.sleep(began + _SECONDS - asyncio.get_running_loop().time())
         return seen
 
-    async def send(self, probes):
+    async def send(self, probes, seconds=_SECONDS):
         """Send each probe once. Returns the deliveries."""
-        messages = await asyncio.gather(*map(self._attempt, probes))
+        messages = await asyncio.gather(*(self._attempt(probe, seconds) for probe in probes))
         seen = set()
         for probe, message in zip(probes, messages):
             for arrival in message.arrivals:
@@ -70,8 +73,8 @@ class Observer:
                 seen |= {Delivery(probe, receiver, False), Delivery(probe, receiver, message.answered)}
         return seen
 
-    async def _attempt(self, probe):
+    async def _attempt(self, probe, seconds):
         message = self._prober.new_message()
         with await self._prober.open(probe) as client:
-            await self._prober.send(probe, client, message, _SECONDS)
+            await self._prober.send(probe, client, message, seconds)
         return message
