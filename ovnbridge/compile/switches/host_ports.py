@@ -16,11 +16,15 @@ from ovnbridge.engine.items import Annotations, Item
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Catalogue
 from ovnbridge.model import address
+from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import Pod
 from ovnbridge.model.names import HOST_PORT_PODS, annotation
 
 _MOST_LISTED: Final = 2000
 """With more addresses, the annotation has the subnet's CIDRs. The API server limits its size."""
+_INDEX: Final = "host-port-addresses"
+_IN_USE: Final = ("", "")
+"""The entry of the index that exists while the unit has anything to write or to remove."""
 
 
 def _addresses_by_subnet(pod: Pod) -> list[tuple[str, str]]:
@@ -31,7 +35,11 @@ def _addresses_by_subnet(pod: Pod) -> list[tuple[str, str]]:
     if pod.status.phase in ("Succeeded", "Failed"):
         return []
     subnet = pod.metadata.annotation(annotation("logical_switch"))
-    return [(subnet, entry.ip) for entry in pod.status.pod_ips or ()]
+    return [_IN_USE, *((subnet, entry.ip) for entry in pod.status.pod_ips or ())]
+
+
+def _annotated(subnet: Subnet) -> list[tuple[str, str]]:
+    return [_IN_USE] if subnet.metadata.annotation(HOST_PORT_PODS) else []
 
 
 def _subnet(reader: Reader, name: str) -> Iterator[Item]:
@@ -41,11 +49,11 @@ def _subnet(reader: Reader, name: str) -> Iterator[Item]:
         return
     listed = ""
     if view.nat_outgoing and view.gateway_type == CENTRALIZED and has_gateways(view, options(reader)):
-        hosts = sorted(host for host in reader.by(INDEX.name, name) if address.contains(view.cidr_block, host))
+        hosts = sorted(host for host in reader.by(_INDEX, name) if address.contains(view.cidr_block, host))
         listed = ",".join(hosts) if len(hosts) <= _MOST_LISTED else view.cidr_block
     if listed or subnet.metadata.annotation(HOST_PORT_PODS):
         yield Annotations("Subnet", name, {HOST_PORT_PODS: listed or None})
 
 
-INDEX: Final = Catalogue("host-port-addresses", "Pod", _addresses_by_subnet)
-UNIT: Final = Unit("host-port-pods", "Subnet", _subnet)
+INDEXES: Final = (Catalogue(_INDEX, "Pod", _addresses_by_subnet), Catalogue(_INDEX, "Subnet", _annotated))
+UNIT: Final = Unit("host-port-pods", "Subnet", _subnet, needed=lambda reader: reader.any(_INDEX, ""))

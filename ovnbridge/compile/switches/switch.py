@@ -248,7 +248,7 @@ FEATURE = Feature(
     name="subnet",
     kinds=(Kind(SUBNET, Subnet), Kind(IP_RESOURCE, IP), Kind(OVN_EIP, OvnEip), Kind(NODE, Node)),
     units=(Unit("subnet", "Subnet", _subnet), host_ports.UNIT),
-    indexes=(*subnets.INDEXES, *subnet_conflict.INDEXES, host_ports.INDEX),
+    indexes=(*subnets.INDEXES, *subnet_conflict.INDEXES, *host_ports.INDEXES),
     # A `switch_lb_vip` uses its router port's MAC address, which Kube-OVN may have chosen.
     facts=(Fact("Logical_Router_Port", ROUTER_MAC, lambda uuid, key, row: (str(key), row.get("mac"))), *dhcp.FACTS),
     owns={"Logical_Switch": _own_switch, "ACL": _own_acl, "DHCP_Options": marked_with("ls")},

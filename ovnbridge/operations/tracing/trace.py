@@ -116,6 +116,10 @@ class Tracer:
         leg = self._leg(flow, hops)
         if flow.reply:
             return [self._untracked(packet, hops, leg)]
+        is_translated_to_sender = leg.flow.target != flow.target and leg.flow.target in entry.addresses
+        if is_translated_to_sender and entry.kind == "pod" and _picked_backends(hops[:1]):
+            # The switch's load balancer for an EIP. ovn-trace does not simulate hairpins.
+            return [Leg(flow=leg.flow, port=entry, places=leg.places[:1], because=(ITSELF,))]
         if _stopped_before_balancing(hops) or leg.flow.target != flow.target:
             return [leg]
         picked = _picked_backends(hops)
