@@ -147,7 +147,11 @@ class Reactor:
 
     def _compare_leftovers(self) -> None:
         if self._leftovers and self._rows is not None and self._rows.idle():
-            leftovers, self._leftovers = self._leftovers, {}
+            # A policy's match names sets, which NB does not know as references. So the sets must outlast it.
+            policies = [row for row in self._leftovers if row[0] == "Logical_Router_Policy"]
+            leftovers = policies or list(self._leftovers)
+            for row in leftovers:
+                del self._leftovers[row]
             self._touch_rows(leftovers)
 
     def all_rows(self) -> Iterable[RowKey]:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from ipaddress import ip_address, ip_network
 
 import msgspec
@@ -129,6 +130,22 @@ def test_northd_backs_off_unless_an_administrator_has_decided(given: dict[str, s
     cluster.memory.put("NB_Global", options=given)
     cluster.run()
     assert dict(cluster.row("NB_Global", ())["options"])[BACKOFF] == expected
+
+
+def test_a_policy_goes_before_the_set_that_it_names() -> None:
+    """ovn-controller cannot parse a match without its set."""
+    cluster = cluster_of(LARGE)
+
+    def check() -> None:
+        matches = " ".join(str(key) for key in keys(cluster, "Logical_Router_Policy"))
+        named = set(re.findall(r"\$([\w.]+)", matches))
+        assert named
+        assert named <= address_sets(cluster).keys()
+
+    cluster.options = msgspec.structs.replace(options(STANDARD), gateway_groups="subnet")
+    cluster.start()
+    cluster.run(batch=1, each=check)
+    assert not any(name.startswith("distributed_gateway") for name in address_sets(cluster))
 
 
 def test_an_invalid_subnet_keeps_its_memberships() -> None:

@@ -11,6 +11,7 @@ from ovnbridge.operations.tracing import command, ovn_trace
 from ovnbridge.ovsdb.transport import TlsFiles
 from tests.support.cluster import pod, subnet, underlay, vpc
 from tests.support.scenarios.nat import TENANT, config, custom, dnat, eip, fip, snat
+from tests.support.scenarios.policies import policy
 from tests.support.trace import cluster_of, needs_ovn, northd
 
 pytestmark = needs_ovn
@@ -68,6 +69,22 @@ def test_trace_names_each_translation(world, line, words):
     text = "\n".join(result.lines(result.value))
     assert text.startswith("DELIVERED"), text
     assert [part for part in words if part not in text] == [], text
+
+
+def test_a_policy_does_not_stop_a_pod_that_reaches_itself_through_an_eip():
+    closed = policy("closed", "app", {"podSelector": {}, "policyTypes": ["Ingress"]})
+    with northd() as ovn:
+        cluster = cluster_of(ovn, *TENANT, eip("ports", 22), dnat("db", "ports"), closed)
+        ovn.sync()
+        run = functools.partial(ovn_trace.run, [ovn.southbound_remote], TlsFiles("", "", ""))
+        results = [
+            command.trace(cluster.state, command.parse(sender, "172.16.0.22", ["tcp", "8080"]), run)
+            for sender in ("app/db", "app/web")
+        ]
+    assert [next(iter(result.lines(result.value))).split()[0].rstrip(":") for result in results] == [
+        "DELIVERED",
+        "DROPPED",
+    ]
 
 
 def test_explain_lists_the_translations_of_a_pod_and_of_an_eip(world):
