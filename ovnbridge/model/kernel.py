@@ -44,7 +44,7 @@ _TABLES: Final = (
     TableFacts(
         name=ROUTE,
         key=("table", "prefix"),
-        columns=("table", "gateway", "source", "scope", "protocol", "metric", "link"),
+        columns=("table", "gateway", "source", "scope", "protocol", "metric", "link", "mtu"),
         rank=40,
     ),
     TableFacts(

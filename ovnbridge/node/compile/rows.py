@@ -162,6 +162,7 @@ def route(
     protocol: int = PROTOCOL,
     metric: int = 0,
     link: str = "",
+    mtu: int = 0,
 ) -> Row:
     """Return a route. In the main table it uses `ovn0`; in others, `link` or else the one that reaches the gateway."""
     columns: dict[str, Value] = {
@@ -171,6 +172,7 @@ def route(
         "scope": scope,
         "protocol": protocol,
         "metric": metric,
+        "mtu": mtu,
     }
     if link:
         columns["link"] = link
