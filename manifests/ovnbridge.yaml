@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (0bcc1b1d74e70f02) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (b6bdfa10df0cab73) by `make manifests`; do not edit.
 ---
 apiVersion: v1
 kind: ServiceAccount
@@ -6901,7 +6901,7 @@ spec:
             - {name: databases, mountPath: /etc/ovn}  
             - {name: tls, mountPath: /var/run/tls, readOnly: true}
           livenessProbe:
-            exec: {command: [ovs-appctl, -T, "45", -t, /run/ovn/ovnnb_db.ctl, version]}
+            exec: {command: [sh, -c, 'ovs-appctl -T 45 -t "$0.ctl" version || { read -r pid < "$0.pid" && grep -q "^State:.R" "/proc/$pid/status"; }', /run/ovn/ovnnb_db]}
             initialDelaySeconds: 60
             periodSeconds: 30
             timeoutSeconds: 50
@@ -6947,7 +6947,7 @@ spec:
             - {name: databases, mountPath: /etc/ovn}  
             - {name: tls, mountPath: /var/run/tls, readOnly: true}
           livenessProbe:
-            exec: {command: [ovs-appctl, -T, "45", -t, /run/ovn/ovn-northd.ctl, version]}
+            exec: {command: [sh, -c, 'ovs-appctl -T 45 -t "$0.ctl" version || { read -r pid < "$0.pid" && grep -q "^State:.R" "/proc/$pid/status"; }', /run/ovn/ovn-northd]}
             initialDelaySeconds: 60
             periodSeconds: 30
             timeoutSeconds: 50
@@ -6985,7 +6985,7 @@ spec:
             - {name: databases, mountPath: /etc/ovn}  
             - {name: tls, mountPath: /var/run/tls, readOnly: true}
           livenessProbe:
-            exec: {command: [ovs-appctl, -T, "45", -t, /run/ovn/ovnsb_relay.ctl, version]}
+            exec: {command: [sh, -c, 'ovs-appctl -T 45 -t "$0.ctl" version || { read -r pid < "$0.pid" && grep -q "^State:.R" "/proc/$pid/status"; }', /run/ovn/ovnsb_relay]}
             initialDelaySeconds: 60
             periodSeconds: 30
             timeoutSeconds: 50
@@ -7023,7 +7023,7 @@ spec:
             - {name: databases, mountPath: /etc/ovn}  
             - {name: tls, mountPath: /var/run/tls, readOnly: true}
           livenessProbe:
-            exec: {command: [ovs-appctl, -T, "45", -t, /run/ovn/ovnsb_db.ctl, version]}
+            exec: {command: [sh, -c, 'ovs-appctl -T 45 -t "$0.ctl" version || { read -r pid < "$0.pid" && grep -q "^State:.R" "/proc/$pid/status"; }', /run/ovn/ovnsb_db]}
             initialDelaySeconds: 60
             periodSeconds: 30
             timeoutSeconds: 50
@@ -7133,7 +7133,7 @@ spec:
             - {name: configuration, mountPath: /etc/openvswitch}
             - {name: tls, mountPath: /var/run/tls}
           startupProbe: {exec: {command: [ovs-appctl, -T, "45", -t, /run/openvswitch/ovn-controller.ctl, version]}, periodSeconds: 2, timeoutSeconds: 50, failureThreshold: 300}
-          livenessProbe: {exec: {command: [ovs-appctl, -T, "45", -t, /run/openvswitch/ovn-controller.ctl, version]}, periodSeconds: 30, timeoutSeconds: 50, failureThreshold: 4}
+          livenessProbe: {exec: {command: [sh, -c, 'ovs-appctl -T 45 -t "$0.ctl" version || { read -r pid < "$0.pid" && grep -q "^State:.R" "/proc/$pid/status"; }', /run/openvswitch/ovn-controller]}, periodSeconds: 30, timeoutSeconds: 50, failureThreshold: 4}
           readinessProbe:
             exec:
               command:
@@ -7203,7 +7203,7 @@ spec:
             - {name: configuration, mountPath: /etc/openvswitch}
             - {name: modules, mountPath: /lib/modules, readOnly: true}
           startupProbe: {exec: {command: [ovs-appctl, -T, "45", -t, /run/openvswitch/ovs-vswitchd.ctl, version]}, periodSeconds: 2, timeoutSeconds: 50, failureThreshold: 300}
-          livenessProbe: {exec: {command: [ovs-appctl, -T, "45", -t, /run/openvswitch/ovs-vswitchd.ctl, version]}, periodSeconds: 30, timeoutSeconds: 50, failureThreshold: 4}
+          livenessProbe: {exec: {command: [sh, -c, 'ovs-appctl -T 45 -t "$0.ctl" version || { read -r pid < "$0.pid" && grep -q "^State:.R" "/proc/$pid/status"; }', /run/openvswitch/ovs-vswitchd]}, periodSeconds: 30, timeoutSeconds: 50, failureThreshold: 4}
           readinessProbe: {exec: {command: [ovs-appctl, -T, "45", -t, /run/openvswitch/ovs-vswitchd.ctl, version]}, periodSeconds: 30, timeoutSeconds: 50, failureThreshold: 1}
         - name: switch-db
           image: localhost/ovnbridge/ovnbridge:0.3.0
@@ -7234,7 +7234,7 @@ spec:
             - {name: run, mountPath: /run/openvswitch}
             - {name: configuration, mountPath: /etc/openvswitch}
           startupProbe: {exec: {command: [ovs-appctl, -T, "45", -t, /run/openvswitch/ovsdb-server.ctl, version]}, periodSeconds: 2, timeoutSeconds: 50, failureThreshold: 300}
-          livenessProbe: {exec: {command: [ovs-appctl, -T, "45", -t, /run/openvswitch/ovsdb-server.ctl, version]}, periodSeconds: 30, timeoutSeconds: 50, failureThreshold: 4}
+          livenessProbe: {exec: {command: [sh, -c, 'ovs-appctl -T 45 -t "$0.ctl" version || { read -r pid < "$0.pid" && grep -q "^State:.R" "/proc/$pid/status"; }', /run/openvswitch/ovsdb-server]}, periodSeconds: 30, timeoutSeconds: 50, failureThreshold: 4}
           readinessProbe: {exec: {command: [ovs-appctl, -T, "45", -t, /run/openvswitch/ovsdb-server.ctl, version]}, periodSeconds: 30, timeoutSeconds: 50, failureThreshold: 1}
       volumes:
         - {name: run, hostPath: {path: /run/openvswitch, type: DirectoryOrCreate}}

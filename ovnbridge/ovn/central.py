@@ -6,6 +6,7 @@ upgrades the schema. A member that the cluster has removed renames its file and 
 
 from __future__ import annotations
 
+import math
 import os
 import shutil
 import time
@@ -17,6 +18,7 @@ from ovnbridge.ovn import presence, raft, store
 from ovnbridge.ovn._leader_labels import LeaderLabel, Role, database_view, northd_view
 from ovnbridge.ovn._sockets import listens
 from ovnbridge.ovn.databases import DATABASES, NODES_PORT, NORTHBOUND, SOUTHBOUND, Database, run_directory
+from ovnbridge.ovn.inactivity import ProbeInterval
 from ovnbridge.ovn.members import latest, members_at_start, own_address
 from ovnbridge.ovn.supervise import Supervisor, wait_for
 from ovnbridge.ovn.tools import ToolError, log_line, reconnect, run
@@ -29,6 +31,8 @@ _CHECK_SECONDS: Final = 2.0
 """The seconds between cluster checks. A member that wants to join waits for the leader's next check."""
 _HOUSEKEEPING: Final = 10.0
 """The seconds between checks for stale members and for a newer schema."""
+_SUSPICION_SECONDS: Final = 180.0
+"""Longer than the short probe needs to end a connection, also one from before a quick reboot."""
 _EXIT_SECONDS: Final = 2.0
 _NORTHD_POLL_SECONDS: Final = 0.5
 _RESTART_BYTES: Final = 8 << 20
@@ -47,6 +51,8 @@ class DatabaseServer:
         self._alone_since: float | None = None
         self._leads = False
         self._maintained = 0.0
+        self._member_silent_at = -math.inf
+        self._suspects_client = False
 
     def run(self) -> int:
         """Run the server and return its exit status. If the file lacks this member's entry, rejoin instead."""
@@ -75,6 +81,7 @@ class DatabaseServer:
         wait_for(_CERTIFICATES, tls.have)
         self._members = latest(self._members) if self._members else members_at_start(self._own)
         self._outside_since = None
+        self._suspects_client = False
         store.prepare(database, self._members, self._own)
         listening = store.listeners(database.stem, database.port, listen_addresses())
         return [
@@ -106,6 +113,8 @@ class DatabaseServer:
         if not status.member:
             return self._outside(status)
         self._outside_since = None
+        if database is SOUTHBOUND:
+            self._watch_lock_holder(status)
         if self._leads and not led:
             presence.forget(database)
         elif self._leads:
@@ -114,6 +123,16 @@ class DatabaseServer:
                 self._maintained = time.monotonic()
                 self._maintain(status)
         return False
+
+    def _watch_lock_holder(self, status: raft.Status) -> None:
+        """Probe SB's clients sooner after a member was silent. The lost northd of its host may still hold the lock."""
+        now = time.monotonic()
+        if self._leads and any(server.silent > status.election for server in status.servers):
+            self._member_silent_at = now
+        suspects = now - self._member_silent_at < _SUSPICION_SECONDS
+        if suspects != self._suspects_client:
+            store.set_probe(self._database, short=suspects)
+            self._suspects_client = suspects
 
     def _can_write_again(self) -> bool:
         """Return whether to restart a member after a write error, which it never gets over by itself."""
@@ -188,7 +207,12 @@ class Relay:
 
     def run(self) -> int:
         """Run the relay and return its exit status."""
-        return Supervisor(self.command, self.look_after).run()
+        return Supervisor(self.command, self.look_after, started=self._stop_probing_source).run()
+
+    def _stop_probing_source(self) -> None:
+        """Keep the relay connected to a busy SB. Its Unix socket closes when the server exits. Raises ToolError."""
+        command = ("ovs-appctl", "-T", "2", "-t", run_directory() / "ovnsb_relay.ctl")
+        wait_for("the relay", lambda: run(*command, "ovsdb-server/set-relay-source-probe-interval", "0"), 0.1, 60.0)
 
     def command(self) -> Sequence[str]:
         """Return the relay's command line. Raises ToolError."""
@@ -255,6 +279,9 @@ class Northd:
         self._polls_as_leader = 0
         """The number of successive polls at which the local member has led SB."""
         self._reconnecting = False
+        configured = int(os.environ.get("OVN_NORTHD_PROBE_INTERVAL") or 5000)
+        self._probe = ProbeInterval(configured, run_directory() / "ovn-northd-log.sock")
+        self._written_probe = configured
 
     def run(self) -> int:
         """Run northd and return its exit status."""
@@ -266,16 +293,13 @@ class Northd:
         wait_for(_CERTIFICATES, tls.have)
         self._members = self._members or members_at_start()
         remotes = {database.kind: self.remotes(database) for database in (NORTHBOUND, SOUTHBOUND)}
-        settings = [f"options:northd_probe_interval={os.environ.get('OVN_NORTHD_PROBE_INTERVAL', '5000')}"]
-        settings += ["options:use_logical_dp_groups=true"]
-        client = ["ovn-nbctl", *tls.options(), f"--db={remotes['nb']}", "--timeout=5"]
         if not self._reconnecting:  # NB has the options then, and may still be electing its own leader
-            initialize = [*client, "init", "--", "set", "NB_Global", ".", *settings]
-            wait_for("a leader of OVN_Northbound", lambda: run(*initialize))
+            wait_for("a leader of OVN_Northbound", self._write_options)
         self._reconnecting = False
         return [
             "ovn-northd",
             *QUIET,
+            *self._probe.listen(),
             *tls.options(),
             f"--pidfile={run_directory() / 'ovn-northd.pid'}",
             f"--unixctl={run_directory() / 'ovn-northd.ctl'}",
@@ -283,6 +307,13 @@ class Northd:
             f"--ovnsb-db={remotes['sb']}",
             f"--n-threads={os.environ.get('OVN_NORTHD_N_THREADS', '1')}",
         ]
+
+    def _write_options(self) -> None:
+        """Create NB_Global unless it exists, and set northd's options. Raises ToolError."""
+        client = ["ovn-nbctl", *tls.options(), f"--db={self.remotes(NORTHBOUND)}", "--timeout=5"]
+        settings = [f"options:northd_probe_interval={self._probe.milliseconds}", "options:use_logical_dp_groups=true"]
+        run(*client, "init", "--", "set", "NB_Global", ".", *settings)
+        self._written_probe = self._probe.milliseconds
 
     def remotes(self, database: Database) -> str:
         """Return the remotes of all members, because only the leader accepts writes."""
@@ -323,6 +354,9 @@ class Northd:
         self._members = latest(before)
         if before != self._members:
             return True
+        self._probe.update()
+        if self._probe.milliseconds != self._written_probe:
+            self._write_options()
         for kind in DATABASES:
             reconnect(run_directory() / "ovn-northd.ctl", f"{kind}-connection-status", kind)
         return False

@@ -28,6 +28,7 @@ from ovnbridge.ovn.central import QUIET
 from ovnbridge.ovn.certificate import NodeCertificate
 from ovnbridge.ovn.databases import NODES_PORT, SOUTHBOUND
 from ovnbridge.ovn.flows import BRIDGE, SavedFlows
+from ovnbridge.ovn.inactivity import ProbeInterval
 from ovnbridge.ovn.members import get, member_addresses
 from ovnbridge.ovn.reboot import remove_stale_bridges
 from ovnbridge.ovn.supervise import Supervisor, wait_for
@@ -45,6 +46,7 @@ _REINSTALL_SECONDS: Final = 20.0
 _OUTLIVE_SECONDS: Final = 45.0
 """The longest time for which a stopping database waits for ovs-vswitchd. The pod's grace period is 60 s."""
 _DPDK_SECONDS: Final = 2.0
+_PROBE: Final = "ovn-remote-probe-interval"
 _RESTORING: Final = "flow-restore-wait"
 
 
@@ -116,13 +118,17 @@ def switch_command() -> Sequence[str]:
     return [*command, database_remote()]
 
 
+def _configured_probe() -> int:
+    return int(os.environ.get("OVN_REMOTE_PROBE_INTERVAL") or 10000)
+
+
 def _write_identity(*, userspace: bool) -> None:
     wait_for("Open vSwitch's database", lambda: vsctl("--no-wait", "init"))
     settings = {
         "system-id": system_id(),
         "hostname": os.environ.get("NODE_NAME") or os.uname().nodename,
         "ovn-encap-type": os.environ.get("TUNNEL_TYPE", "geneve"),
-        "ovn-remote-probe-interval": os.environ.get("OVN_REMOTE_PROBE_INTERVAL", "10000"),
+        _PROBE: str(_configured_probe()),
         "ovn-openflow-probe-interval": os.environ.get("OVN_REMOTE_OPENFLOW_INTERVAL", "180"),
         "ovn-match-northd-version": "true",
     }
@@ -292,6 +298,8 @@ class OvnController:
         """Whether ovn-controller is allowed to run although northd is older."""
         self._compared = -math.inf
         self._saved = -math.inf
+        self._probe = ProbeInterval(_configured_probe(), run_directory() / "ovn-controller-log.sock")
+        self._written_probe = self._probe.milliseconds
 
     def run(self) -> int:
         """Run ovn-controller and return its exit status."""
@@ -302,6 +310,7 @@ class OvnController:
         self._release = versions.release(run("ovn-controller", "--version"))
         wait_for("ovs-vswitchd", self._have_switch, 0.5)
         vsctl("--no-wait", "set", "Open_vSwitch", ".", *_external(_controller_settings()))
+        self._write_probe()  # an earlier supervisor may have left a longer one
         if tls.of_node():
             self._certificate = NodeCertificate(system_id())
             wait_for("this node's certificate, which ovnbridge's controller signs", self._certificate.have, 1.0)
@@ -311,10 +320,13 @@ class OvnController:
         except ToolError:  # start anyway, but hold back the rollout
             self._publish("ovn-controller has not reached the southbound database to compare its version")
         pid_file = os.environ.get("OVN_CONTROLLER_PIDFILE", "")
-        return [*_daemon_command("ovn-controller", pid_file), *tls.options(), database_remote()]
+        return [*_daemon_command("ovn-controller", pid_file), *self._probe.listen(), *tls.options(), database_remote()]
 
     def look_after(self) -> bool:
-        """Update the remotes, the certificate and the version check. No restart is ever needed. Raises ToolError."""
+        """Update the probe, the remotes, the certificate and the version check. It never restarts. Raises ToolError."""
+        self._probe.update()
+        if self._probe.milliseconds != self._written_probe:
+            self._write_probe()
         self._update_remotes()
         connected = reconnect(run_directory() / "ovn-controller.ctl", "connection-status", "sb")
         if self._certificate is not None:
@@ -327,6 +339,10 @@ class OvnController:
         elif self._mismatch != "" or time.monotonic() - self._compared > _COMPARE_SECONDS:
             self._compare_versions()
         return False
+
+    def _write_probe(self) -> None:
+        _set_or_remove("external_ids", _PROBE, str(self._probe.milliseconds))
+        self._written_probe = self._probe.milliseconds
 
     def _have_switch(self) -> None:
         """Raise ToolError unless ovs-vswitchd runs, in a pod without its own ovn-controller.

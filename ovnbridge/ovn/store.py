@@ -10,6 +10,7 @@ members report that they have no data, so that no other cluster can have a quoru
 
 from __future__ import annotations
 
+import json
 import os
 import re
 import secrets
@@ -26,8 +27,13 @@ from ovnbridge.ovn.raft import Other, ask, leader, patience, settled
 from ovnbridge.ovn.tools import ToolError, log_line, run
 from ovnbridge.pki import tls
 
-_PROBE: Final = 60_000
-"""The inactivity probe interval in milliseconds. It is long because a busy ovn-controller may not reply for a while."""
+_PROBE: Final = 3_600_000
+"""The inactivity probe interval in milliseconds.
+
+ovn-controller and ovn-northd answer no probe while they recompute, and recompute again after each disconnection. A dead
+client costs only its connection, which TCP ends when an update stays unacknowledged.
+"""
+_SHORT_PROBE: Final = 60_000
 LOCAL_SCHEMA: Final = "/usr/share/openvswitch/local-config.ovsschema"
 
 
@@ -219,6 +225,13 @@ def listeners(name: str, port: int, addresses: Sequence[str], role: str = "") ->
     config = f'{{"op":"insert","table":"Config","row":{{"connections":["set",[{names}]]}}}}'
     run("ovsdb-tool", "transact", file, f'["Local_Config",{rows},{config}]')
     return file
+
+
+def set_probe(database: Database, *, short: bool) -> None:
+    """Change the inactivity probe of a running server's listeners. Raises ToolError."""
+    row = {"inactivity_probe": _SHORT_PROBE if short else _PROBE}
+    update = json.dumps(["Local_Config", {"op": "update", "table": "Connection", "where": [], "row": row}])
+    run("ovsdb-client", "--timeout=3", "transact", f"unix:{database.socket}", update, timeout=5)
 
 
 # Former names, kept for compatibility.

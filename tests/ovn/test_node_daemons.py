@@ -276,3 +276,19 @@ def test_only_provider_bridges_of_the_kernel_datapath_are_removed_after_a_reboot
     remove_stale_bridges(node.vsctl)
     assert node.vsctl("list-br").split() == ["br-admin", "br-int", "br-user"]
     assert node.setting("external_ids:ovn-bridge-mappings") == "admin:br-admin"
+
+
+@pytest.mark.features
+def test_ovn_controller_gets_a_longer_probe_when_southbound_is_slow_again(node):
+    node.environment["OVN_REMOTE_PROBE_INTERVAL"] = "1000"
+    node.start_southbound()
+    southbound = node.processes[-1]
+    node.container("switch")
+    node.container("controller")
+    status = ("ovs-appctl", "-T2", "-t", node.directory / "ovn-controller.ctl", "connection-status")
+    for count in (1, 2):
+        until("ovn-controller is connected", lambda: node.run(*status, check=False) == "connected")
+        southbound.send_signal(signal.SIGSTOP)
+        until("it gives up", lambda n=count: (node.directory / "log").read_text().count("6642: no response") == n)
+        southbound.send_signal(signal.SIGCONT)
+    until("the probe is longer", lambda: node.setting("external_ids:ovn-remote-probe-interval") == "4000")

@@ -12,7 +12,7 @@
   {{- include "central.container" $root | nindent 2 }}
   {{- $control := printf "/run/ovn/%s.ctl" (get $controls $part) }}
   livenessProbe:
-    exec: {command: [ovs-appctl, -T, "45", -t, {{ $control }}, version]}
+    exec: {{ include "answersOrComputes" (trimSuffix ".ctl" $control) }}
     initialDelaySeconds: 60
     periodSeconds: 30
     timeoutSeconds: 50

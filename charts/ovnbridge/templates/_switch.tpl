@@ -36,9 +36,17 @@ its main loop, and one iteration can take many seconds in a large cluster.
 {command: [ovs-appctl, -T, "45", -t, /run/openvswitch/{{ . }}.ctl, version]}
 {{- end }}
 
+{{/*
+The liveness check of a daemon of OVN or Open vSwitch. The argument is the path of its control socket and its PID file, without
+the suffix. A daemon that does not answer passes while its main thread is runnable: a restart would begin its recompute again.
+*/}}
+{{- define "answersOrComputes" -}}
+{command: [sh, -c, 'ovs-appctl -T 45 -t "$0.ctl" version || { read -r pid < "$0.pid" && grep -q "^State:.R" "/proc/$pid/status"; }', {{ . }}]}
+{{- end }}
+
 {{- define "switch.probes" -}}
 startupProbe: {exec: {{ include "switch.question" . }}, periodSeconds: 2, timeoutSeconds: 50, failureThreshold: 300}
-livenessProbe: {exec: {{ include "switch.question" . }}, periodSeconds: 30, timeoutSeconds: 50, failureThreshold: 4}
+livenessProbe: {exec: {{ include "answersOrComputes" (printf "/run/openvswitch/%s" .) }}, periodSeconds: 30, timeoutSeconds: 50, failureThreshold: 4}
 {{- end }}
 
 {{- define "switch.volumes" -}}
