@@ -20,6 +20,7 @@ from bench.report import Measurement, Report
 from bench.rest import RequestRejected
 from bench.settings import Settings, profiled
 from bench.stack import DEFAULT_COMMAND
+from bench.tenants import scenario as tenants
 
 LONGEST = 7200.0
 """Timeout for one scenario, in seconds."""
@@ -68,21 +69,22 @@ SCENARIOS: dict[str, Callable[[Settings, Path], Awaitable[list[Measurement]]]] =
     "cni": cni.run,
     "cluster": cluster.run,
     "ovn-settings": ovn_settings.run,
+    "tenants": tenants.run,
 }
-_ONLY_BY_NAME = ("cluster", "ovn-settings")
+_ONLY_BY_NAME = ("cluster", "ovn-settings", "tenants")
 
 
 def main() -> int:
     """Run the scenarios. Returns status 1 if one failed; a missed target is reported but is not a failure."""
     parser = argparse.ArgumentParser(prog="python -m bench", description=__doc__)
     parser.add_argument(
-        "names", nargs="*", metavar="SCENARIO", help=f"some of {', '.join(SCENARIOS)}; by default all but the last two"
+        "names", nargs="*", metavar="SCENARIO", help=f"some of {', '.join(SCENARIOS)}; by default all but the last 3"
     )
     parser.add_argument("--scale", choices=("small", "full"), default="full", help="small finishes within a minute")
     parser.add_argument("--api", choices=("auto", "embedded", "real"), default="auto", help="API server to measure on")
     parser.add_argument("--seed", type=int, default=1, help="seed of the synthetic clusters")
     parser.add_argument("--counts", default="", help="sizes of bursts, comma separated")
-    parser.add_argument("--sizes", default="", help="numbers of pods for restart, change and cluster, comma separated")
+    parser.add_argument("--sizes", default="", help="numbers of pods, or of tenants for `tenants`, comma separated")
     parser.add_argument(
         "--controller-command",
         default=DEFAULT_COMMAND,
@@ -91,6 +93,9 @@ def main() -> int:
     parser.add_argument("--reference", default="", help="a commit whose controller `cluster` measures first")
     parser.add_argument("--reference-flags", default="", help="more flags for the controller of --reference")
     parser.add_argument("--wide-peers", action="store_true", help="`cluster` has policies that admit all namespaces")
+    parser.add_argument("--cluster-access", action="store_true", help="each VPC of `tenants` has cluster access")
+    parser.add_argument("--dual-stack", action="store_true", help="the subnets of `tenants` have IPv6 too")
+    parser.add_argument("--monitor-all", action="store_true", help="the nodes of `tenants` replicate all of SB")
     parser.add_argument("--at-rest", action="store_true", help="`cluster` measures only memory and OpenFlow rules")
     parser.add_argument("--subnets", type=int, default=10, help="subnets of `cluster`, and of a large `restart`")
     parser.add_argument("--ready-marker", default=None, help="text that the controller logs when it starts to write")
@@ -120,6 +125,9 @@ def main() -> int:
         subnets=arguments.subnets,
         wide_peers=arguments.wide_peers,
         at_rest=arguments.at_rest,
+        cluster_access=arguments.cluster_access,
+        dual_stack=arguments.dual_stack,
+        monitor_all=arguments.monitor_all,
     )
     names = arguments.names or [name for name in SCENARIOS if name not in _ONLY_BY_NAME]
     return asyncio.run(_run(settings, names, keep=arguments.keep))

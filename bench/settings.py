@@ -27,6 +27,9 @@ class Settings:
     subnets: int = 10
     wide_peers: bool = False
     at_rest: bool = False
+    cluster_access: bool = False
+    dual_stack: bool = False
+    monitor_all: bool = False
 
     @property
     def apis(self) -> tuple[str, ...]:
@@ -65,10 +68,8 @@ class Settings:
             parts.append(f"--reference {self.reference}")
         if self.reference_flags:
             parts.append(f"--reference-flags={shlex.quote(self.reference_flags)}")
-        if self.wide_peers:
-            parts.append("--wide-peers")
-        if self.at_rest:
-            parts.append("--at-rest")
+        switches = ("wide_peers", "at_rest", "cluster_access", "dual_stack", "monitor_all")
+        parts += [f"--{name.replace('_', '-')}" for name in switches if getattr(self, name)]
         if self.command != DEFAULT_COMMAND:
             parts.append("--controller-command " + shlex.quote(self.command).replace("{", "{{").replace("}", "}}"))
         return " ".join(parts)

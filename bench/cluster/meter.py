@@ -44,7 +44,7 @@ class Meter:
     async def idle(self) -> None:
         """Wait until no process is runnable, and none but ovs-vswitchd, which polls, has been busy for a while."""
         ends = time.monotonic() + self._deadline
-        watched = {name: pid for name, pid in self.pids.items() if name != "vswitchd"}
+        watched = {name: pid for name, pid in self.pids.items() if not name.endswith("vswitchd")}
         while time.monotonic() < ends:
             before = self.cpu()
             await asyncio.sleep(_WINDOW)

@@ -118,7 +118,7 @@ class Probes:
 
     def serve(self, pod: Probe) -> None:
         """Answer on `PORT` in a pod."""
-        server = _socket(pod)
+        server = udp_socket(pod)
         server.bind(("0.0.0.0", PORT))
         self._servers.append(server)
         asyncio.get_running_loop().add_reader(server, lambda: server.sendto(pod.name.encode(), server.recvfrom(64)[1]))
@@ -146,7 +146,7 @@ class Probes:
             async with asyncio.timeout(self._deadline):
                 while not answered.is_set():
                     if name or not opened:
-                        opened.append(one := _socket(client))
+                        opened.append(one := udp_socket(client))
                         loop.add_reader(one, read, one)
                     opened[-1].sendto(b"?", (host, PORT))
                     if len(opened) > 50:
@@ -170,6 +170,7 @@ def _sandbox(node: str, pod: str) -> str:
     return f"/run/netns/{pod.replace('probe-', f'{node}-')}"
 
 
-def _socket(pod: Probe) -> socket.socket:
+def udp_socket(pod: Probe) -> socket.socket:
+    """Open a socket in a pod's network namespace."""
     with netns.entered(pod.network):
         return socket.socket(socket.AF_INET, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)

@@ -27,7 +27,7 @@ from bench.stack import DEFAULT_COMMAND, ROOT
 RATE = 10
 """New pods a second."""
 LARGE_CLUSTER_FLAGS = " --nb-layout=large"
-_PATIENT_FLAGS = (
+PATIENT_FLAGS = (
     " --ovn-sb-addr={sb} --ovsdb-inactivity-timeout=600"
     " --leader-elect-lease-duration=600s --leader-elect-renew-deadline=500s"
 )
@@ -47,7 +47,7 @@ async def run(settings: Settings, directory: Path) -> list[Measurement]:
         baselines = {}
         if settings.reference:
             command = _reference(settings.reference, _made(directory / f"{pods}-source"))
-            command += f"{_PATIENT_FLAGS} {settings.reference_flags}"
+            command += f"{PATIENT_FLAGS} {settings.reference_flags}"
             measured = await _run_cluster(settings, pods, command, directory / f"{pods}-reference", tuned=False)
             baselines = {measurement.name: measurement.value for measurement in measured}
         for measurement in await _run_cluster(settings, pods, controller_command(settings), directory / str(pods)):
@@ -74,7 +74,7 @@ def generated(settings: Settings, pods: int) -> Cluster:
 def controller_command(settings: Settings) -> str:
     """Return the command of the measured controller. That of this tree gets the layout of a new installation."""
     layout = LARGE_CLUSTER_FLAGS if settings.command == DEFAULT_COMMAND else ""
-    return settings.command + _PATIENT_FLAGS + layout
+    return settings.command + PATIENT_FLAGS + layout
 
 
 def _made(directory: Path) -> Path:

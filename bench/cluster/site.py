@@ -1,4 +1,4 @@
-"""Starts a large cluster: a lab with two nodes, the bench's API server in place of the lab's, and simulated nodes."""
+"""Starts a large cluster: a lab with a few nodes, the bench's API server in place of the lab's, and simulated nodes."""
 
 from __future__ import annotations
 
@@ -10,6 +10,7 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 
 from ovnbridge_lab import Lab
+from ovnbridge_lab.options import Network
 
 from bench import generate, rest
 from bench.cluster.chassis import SimulatedChassis
@@ -45,6 +46,7 @@ class Site:
     meter: Meter
     workload: Workload
     directory: Path
+    chassis: SimulatedChassis
 
     @contextlib.asynccontextmanager
     async def controller(self, command: str) -> AsyncIterator[Controller]:
@@ -62,32 +64,42 @@ class Site:
             del self.meter.pids["controller"]
             await controller.stop()
 
-    async def openflow_rules(self) -> int:
+    async def openflow_rules(self, node: str = "node1") -> int:
         """Return the number of OpenFlow rules on a real node."""
-        bridge = f"unix:{self.lab.remote.paths.node('node1')}/run/br-int.mgmt"
-        done = await self.lab.node_exec("node1", "ovs-ofctl", "-O", "OpenFlow15", "dump-aggregate", bridge, timeout=120)
+        bridge = f"unix:{self.lab.remote.paths.node(node)}/run/br-int.mgmt"
+        done = await self.lab.node_exec(node, "ovs-ofctl", "-O", "OpenFlow15", "dump-aggregate", bridge, timeout=120)
         return int(done.stdout.rpartition("flow_count=")[2])
 
 
 @contextlib.asynccontextmanager
-async def site(cluster: Cluster, directory: Path, *, tuned: bool = True) -> AsyncIterator[Site]:
+async def site(
+    cluster: Cluster,
+    directory: Path,
+    *,
+    tuned: bool = True,
+    nodes: int = 2,
+    network: Network | None = None,
+    deadline: float = 0.0,
+) -> AsyncIterator[Site]:
     """Start everything but the controller. The agents leave Services to kube-proxy, which does not run.
 
     With `tuned`, ovn-controller has the chart's settings. Otherwise it has OVN's defaults, as up to release 0.2.0.
+    `nodes` is the number of real nodes, and `deadline` the seconds for one step, if the pods do not determine that.
     """
-    deadline = 120 + cluster.pods / 50
+    deadline = deadline or 120 + cluster.pods / 50
     async with contextlib.AsyncExitStack() as stack:
-        lab = await stack.enter_async_context(Lab(nodes=2, cni_args=("--kube-proxy-replacement=false",)))
+        lab = Lab(nodes=nodes, network=network, cni_args=("--kube-proxy-replacement=false",))
+        await stack.enter_async_context(lab)
         real_nodes = await lab.items(NODE)
-        for name in ("controller", "cni-node1", "cni-node2", "api"):
+        for name in ("controller", *(f"cni-{node}" for node in lab.node_names), "api"):
             await lab.component(name).stop()
         await _make_patient(lab)
         if not tuned:
             removal = ("remove", "Open_vSwitch", ".", "external_ids", "ovn-enable-lflow-cache", "ovn-monitor-all")
             for node in lab.node_names:
                 await lab.vsctl(node, *removal)
-        network = f"/proc/{lab.component('nb').pid}/ns/net"
-        api = await stack.enter_async_context(api_server("embedded", directory, network))
+        central = f"/proc/{lab.component('nb').pid}/ns/net"
+        api = await stack.enter_async_context(api_server("embedded", directory, central))
         await api.seed(cluster)
         socket = lab.remote.paths.central / "run" / "ovnsb_db.sock"
         southbound = Raw(*await asyncio.open_unix_connection(str(socket), limit=LIMIT))
@@ -106,7 +118,8 @@ async def site(cluster: Cluster, directory: Path, *, tuned: bool = True) -> Asyn
         stack.callback(probes.close)
         meter = Meter(pids, lab.remote.paths.log("northd"), deadline)
         try:
-            yield Site(lab, api, meter, Workload(cluster, Address(api.kubeconfig), chassis, probes), directory)
+            workload = Workload(cluster, Address(api.kubeconfig), chassis, probes)
+            yield Site(lab, api, meter, workload, directory, chassis)
         except Exception:
             shutil.copytree(lab.remote.paths.logs, directory / "lab-logs")
             raise

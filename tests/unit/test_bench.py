@@ -16,6 +16,7 @@ from bench.report import Measurement, Report, rounded, table
 from bench.settings import Settings
 from bench.stack import quantile
 from bench.tap import Tap
+from bench.tenants.scenario import compared
 from ovnbridge.model.address import valid_mac
 
 
@@ -131,3 +132,19 @@ def test_the_command_of_a_measurement_can_be_run_again() -> None:
     line = settings.command_line.format(scenario="burst")
     assert line.startswith("python -m bench burst --scale small --seed 3")
     assert "'other --kubeconfig={kubeconfig} --nb {nb}'" in line
+
+
+class TestTenants:
+    def test_the_smallest_size_is_the_baseline_of_the_ratios(self) -> None:
+        def size(rules: int, memory: int) -> list[Measurement]:
+            return [Measurement(name="gateway_rules", value=rules), Measurement(name="worker_mib", value=memory)]
+
+        results = {one.name: one.met for one in compared({100: size(1000, 80), 1000: size(10_900, 130)})}
+        assert results == {
+            "tenants_100_gateway_rules": None,
+            "tenants_100_worker_mib": True,
+            "tenants_1000_gateway_rules": None,
+            "tenants_1000_gateway_rules_ratio": True,
+            "tenants_1000_worker_mib": True,
+            "tenants_1000_worker_mib_ratio": False,
+        }

@@ -1,0 +1,1 @@
+"""The scenario `tenants`: many VPCs with NAT on one external subnet."""

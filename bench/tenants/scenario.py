@@ -1,0 +1,151 @@
+"""Grows one cluster to each number of tenants, and measures its nodes, one more tenant, and the loss of a gateway node.
+
+The first size is the baseline of the others.
+"""
+
+from __future__ import annotations
+
+import dataclasses
+import statistics
+import time
+from pathlib import Path
+from typing import Final
+
+from ovnbridge_lab.options import Network
+
+from bench.cluster.probes import Probe
+from bench.cluster.scenario import controller_command
+from bench.cluster.site import Site, site
+from bench.report import Measurement
+from bench.settings import Settings
+from bench.tenants import broadcasts, failover, objects
+from bench.tenants.population import ACTIVE, NODES, STANDBY, WORKER, Population
+
+_AS_THE_CHART: Final = " --tenancy=strict --port-security=true"
+_DEADLINE: Final = 1200.0
+_ROUNDS: Final = 3
+_WORKER_PROCESSES: Final = {"ovn_controller": "ovn-controller", "vswitchd": "vswitchd", "agent": "cni"}
+_STAGES: Final = (
+    *("api", "controller", "nb", "northd", "sb", "ovn_controller", "vswitchd"),
+    *(f"worker_{name}" for name in _WORKER_PROCESSES),
+)
+"""The processes that work on a new tenant until its first packet is answered. Those without a prefix are node1's."""
+_TARGETS: Final = {"gateway_mib": 500, "worker_mib": 150, "first_packet_estimate_s": 5}
+_FLAT: Final = ("worker_mib", "new_tenant_controller_ms")
+"""These may be 1.5 times their baseline."""
+_PROPORTIONAL: Final = ("gateway_rules", "worker_rules", "mac_bindings")
+"""These may grow a tenth faster than the tenants."""
+
+
+async def run(settings: Settings, directory: Path) -> list[Measurement]:
+    """Measure all sizes."""
+    sizes = sorted(settings.sizes_wanted or ((30,) if settings.small else (100, 1000)))
+    network = Network(external=objects.EXTERNAL_CIDRS[0])
+    by_size: dict[int, list[Measurement]] = {}
+    async with site(NODES, directory, nodes=3, network=network, deadline=_DEADLINE) as running:
+        await _prepare_nodes(running, settings)
+        server = _start_server(running)
+        async with running.controller(controller_command(settings) + _AS_THE_CHART):
+            population = Population(running, settings)
+            await population.start()
+            for size in sizes:
+                by_size[size] = await _measure_size(running, population, size, server, at_rest=settings.at_rest)
+            if not settings.at_rest:
+                gaps = await failover.silences(running.lab, ACTIVE, population.clients, server)
+                by_size[sizes[-1]].append(Measurement(name="failover_silence_s", value=max(gaps), unit="s", most=5))
+    return compared(by_size)
+
+
+def compared(by_size: dict[int, list[Measurement]]) -> list[Measurement]:
+    """Name the measurements by their size, and add the targets, of which some are ratios to the smallest size."""
+    smallest = min(by_size)
+    baselines = {measurement.name: measurement.value for measurement in by_size[smallest]}
+    named = []
+    for size, measurements in by_size.items():
+        most_ratios = dict.fromkeys(_FLAT, 1.5) | dict.fromkeys(_PROPORTIONAL, round(1.1 * size / smallest, 2))
+        for measurement in measurements:
+            name = measurement.name
+            baseline = baselines.get(name) if size != smallest else None
+            most = _TARGETS.get(name, measurement.most)
+            result = dataclasses.replace(measurement, name=f"tenants_{size}_{name}", baseline=baseline, most=most)
+            named.append(result)
+            if name in most_ratios and result.ratio is not None:
+                named.append(Measurement(name=f"{result.name}_ratio", value=result.ratio, most=most_ratios[name]))
+    return named
+
+
+async def _prepare_nodes(running: Site, settings: Settings) -> None:
+    """Give ovn-controller the setting of the chart's `examples/many-vpcs.yaml`, and measure node3's processes too."""
+    lab = running.lab
+    setting = f"external_ids:ovn-monitor-all={str(settings.monitor_all).lower()}"
+    for node in lab.node_names:
+        await lab.vsctl(node, "set", "Open_vSwitch", ".", setting)
+    for name, component in _WORKER_PROCESSES.items():
+        running.meter.pids[f"worker_{name}"] = lab.component(f"{component}-{WORKER}").pid or 0
+
+
+def _start_server(running: Site) -> str:
+    """Answer datagrams on the lab's external host, and return its address."""
+    lab = running.lab
+    namespace = f"/proc/{lab.component(f'cni-{STANDBY}').pid}/root/run/netns/outside"
+    server = Probe("outside", "outside", lab.options.outside_addresses[0], namespace, uid="")
+    running.workload.probes.serve(server)
+    return server.address
+
+
+async def _measure_size(
+    running: Site, population: Population, size: int, server: str, *, at_rest: bool
+) -> list[Measurement]:
+    began = time.monotonic()
+    cost = await running.meter.cost(population.grow(size))
+    await running.meter.settled()
+    for client in population.clients:
+        await running.workload.probes.until(client, server)
+    used = ", ".join(f"{name} {seconds:.0f}" for name, seconds in cost.cpu.items())
+    print(f"   {size} tenants after {time.monotonic() - began:.0f} s; CPU seconds: {used}", flush=True)
+    measurements = await _at_rest(running)
+    return measurements if at_rest else measurements + await _new_tenant(running, population, server)
+
+
+async def _at_rest(running: Site) -> list[Measurement]:
+    memory = running.meter.memory()
+    memory["gateway"] = memory["ovn_controller"] + memory["vswitchd"]
+    memory["worker"] = memory["worker_ovn_controller"] + memory["worker_vswitchd"]
+    bindings = await running.lab.sbctl("--bare", "--columns=_uuid", "list", "MAC_Binding")
+    dropped = await broadcasts.dropped(running.lab, ACTIVE, "br-uplink")
+    if dropped:
+        print(f"   over the limit of resubmits: {', '.join(dropped)}", flush=True)
+    shown = ("gateway", "worker", "controller", "northd", "nb", "sb", "agent")
+    return [
+        *(Measurement(name=f"{name}_mib", value=round(memory[name]), unit="MiB") for name in shown),
+        Measurement(name="gateway_rules", value=await running.openflow_rules(ACTIVE)),
+        Measurement(name="worker_rules", value=await running.openflow_rules(WORKER)),
+        Measurement(name="mac_bindings", value=len(bindings.split())),
+        Measurement(name="dropped_broadcast_kinds", value=len(dropped), most=0),
+    ]
+
+
+async def _new_tenant(running: Site, population: Population, server: str) -> list[Measurement]:
+    """Measure each process's CPU from a tenant's creation to its first answer, and the controller's until it rests."""
+    meter, probes = running.meter, running.workload.probes
+    await probes.prepare(_ROUNDS)
+    samples = []
+    for _ in range(_ROUNDS):
+        before = meter.cpu()
+        number, pod = await population.add_measured()
+        await probes.until(pod, server)
+        answered = meter.cpu()
+        await meter.settled()
+        at_rest = meter.cpu()
+        sample = {f"stage_{stage}": answered[stage] - before[stage] for stage in _STAGES}
+        samples.append(
+            sample | {f"new_tenant_{name}": at_rest[name] - before[name] for name in ("controller", "agent")}
+        )
+        await population.remove(number, pod)
+        await meter.settled()
+    medians = {name: statistics.median(sample[name] for sample in samples) for name in samples[0]}
+    estimate = sum(medians[f"stage_{stage}"] for stage in _STAGES)
+    return [
+        *(Measurement(name=f"{name}_ms", value=1000 * seconds, unit="ms") for name, seconds in medians.items()),
+        Measurement(name="first_packet_estimate_s", value=estimate, unit="s"),
+    ]
