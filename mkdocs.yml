@@ -88,6 +88,7 @@ nav:
       - operations/alerts.md
       - operations/failures.md
       - operations/sizing.md
+      - operations/many-vpcs.md
       - operations/databases.md
       - operations/controller.md
       - operations/webhook.md

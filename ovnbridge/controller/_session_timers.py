@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Final, NamedTuple
 
 from ovnbridge.compile.nodes.gateway_config import GatewayOptions
@@ -39,16 +39,18 @@ class SessionTimers:
         """Call `listener` with the key of each session whose status ovn-controller should write now."""
         self._wakeup_listeners.append(listener)
 
-    def sessions_changed(self) -> None:
-        """Start a timer for each session that has entered a state with a timeout, and stop the others."""
+    def sessions_changed(self, keys: Iterable[str] | None = None) -> None:
+        """Start a timer for each session that has entered a state with a timeout, and stop the others.
+
+        `keys` limits this to some sessions.
+        """
         world = self._engine.world
         retry_seconds = options_of(Reader(self._engine), GatewayOptions).gateway_retry_interval / 1000
-        for key, timer in list(self._timers.items()):
-            if world.get(failover.SESSIONS, key) != timer.state:
+        for key in [*self._timers, *world.keys(failover.SESSIONS)] if keys is None else keys:
+            state = world.get(failover.SESSIONS, key) or failover.Session()
+            if key in self._timers and self._timers[key].state != state:
                 del self._timers[key]
                 world.put(failover.TIMED_OUT, key, None)
-        for key in world.keys(failover.SESSIONS):
-            state = world.get(failover.SESSIONS, key) or failover.Session()
             seconds = failover.timeout(state, retry_seconds)
             if seconds is None or key in self._timers:
                 continue

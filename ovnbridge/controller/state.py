@@ -17,6 +17,7 @@ from ovnbridge.compile.pods.pod import compiled_port
 from ovnbridge.compile.services.topology import DISTRIBUTED_BALANCERS
 from ovnbridge.compile.vpcs import egress_events as gateway_edits
 from ovnbridge.compile.vpcs import routed_by_upgrade
+from ovnbridge.compile.vpcs.failover import session_key
 from ovnbridge.controller._port_deletions import PortDeletions
 from ovnbridge.controller._session_timers import SessionTimers
 from ovnbridge.controller.memberships import Memberships
@@ -146,7 +147,8 @@ class ControllerState:
         if self._facts.follow(changes):
             self.reactor.wake()
         if "BFD" in changes and self._schema is not None:
-            self.session_timers.sessions_changed()
+            sessions = (key for table, key in whole if table == "BFD")
+            self.session_timers.sessions_changed(session_key(*map(str, key)) for key in sessions)
         if self._schema is not None and self._database.schema is not self._schema:
             log.info("database schema changed: comparing all rows")
             self.describe_schema()
@@ -298,7 +300,10 @@ class ControllerState:
         parent = self.replica.key_of(*row.parent) if row.parent is not None else None
         if not FEATURES.own(table, row):
             return False
-        return not any(map(held, FEATURES.scopes(table, row, parent or "")))
+        held_scope = next(filter(held, FEATURES.scopes(table, row, parent or "")), None)
+        if held_scope is not None and key is not None:
+            self.reactor.spared((table, key), held_scope)
+        return held_scope is None
 
     def owned_rows(self) -> Iterable[tuple[str, Key]]:
         """Return the keys of all existing rows in the tables where features own rows."""

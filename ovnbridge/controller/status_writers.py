@@ -19,6 +19,7 @@ import time
 from collections.abc import Callable, Iterator
 from typing import Any, Final, NamedTuple
 
+from ovnbridge.controller.stale_bindings import ANNOUNCING_PORTS
 from ovnbridge.observe.log import logger
 from ovnbridge.ovsdb.client import Database
 from ovnbridge.ovsdb.errors import OvsdbError
@@ -98,7 +99,7 @@ class StatusWriters:
     async def _replicate_checked_ports(self) -> None:
         ports = {row["logical_port"] for row in self._southbound.rows["Service_Monitor"].values()}
         if ports != self._checked_ports:
-            conditions = [GATEWAY_PORTS, *(["logical_port", "==", port] for port in sorted(ports))]
+            conditions = [GATEWAY_PORTS, ANNOUNCING_PORTS, *(["logical_port", "==", port] for port in sorted(ports))]
             await self._southbound.replicate_only("Port_Binding", conditions)
             self._checked_ports = ports
 

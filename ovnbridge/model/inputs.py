@@ -295,6 +295,7 @@ ANNOTATIONS: Final = (
         ("ovnbridge.io/flow-records", _IN, "`none`, `policies` or `all`: which flows the agents record"),
         ("ovnbridge.io/flow-sampling", _MESSAGE, "For the agents: the subnet's mode and its switch's tunnel key"),
         ("ovnbridge.io/foreign-eips", _MESSAGE, "For the agents: IPv6 CIDRs for which its routers must not answer"),
+        ("ovnbridge.io/many-routers", _MESSAGE, "For the agents: OVN cannot flood a frame to all its routers"),
         ("ovnbridge.io/routed-from-nodes", _IN, "`true`: nodes have routes to this subnet of a custom VPC"),
         ("ovnbridge.io/router-nodes", _IN, "Nodes that may host the router port of an underlay subnet"),
         ("ovnbridge.io/total-ingress-rate", _IN, "Limit in Mbit/s for all pods together"),

@@ -14,7 +14,7 @@ import msgspec
 from ovnbridge.model.kube import Node
 from ovnbridge.model.names import NON_TUNNEL_IPS, POD_MTU, VERSION_MISMATCH
 from ovnbridge.node import plan
-from ovnbridge.node.cluster import PODS, ClusterView
+from ovnbridge.node.cluster import NODES, ClusterView
 from ovnbridge.node.dataplane.machine import Machine
 from ovnbridge.node.linux import reachability, snapshot
 from ovnbridge.node.linux._ipv6 import kernel_has_ipv6
@@ -116,7 +116,7 @@ class Host:
                 await self._dirty.wait()
 
     def _on_object(self, plural: str, _key: str) -> None:
-        if plural != PODS:
+        if plural == NODES:
             self._dirty.set()
 
     def _on_rows(self, changes: Changes) -> None:

@@ -219,8 +219,9 @@ class Allocator:
         return request is not None and request.mode is not Mode.KEEP
 
     def touch_unclaimed(self) -> None:
-        """Re-examine all unclaimed IP objects after a hold was released. They may now be deleted."""
-        self._dirty.update((owner, None) for owner in self._world.keys("IP") if self._desired.claim(owner) is None)
+        """Re-examine the unclaimed IP objects that a hold has kept. After its release, they may be deleted."""
+        for kind, key in list(self._kept):
+            self._touch_kept(kind, key)
 
     def touch_claims(self, owners: Iterable[str]) -> None:
         """Queue added, changed or removed claims. Claims for addresses that are already in use go first."""

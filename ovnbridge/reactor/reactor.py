@@ -77,6 +77,8 @@ class Reactor:
         self._owned_rows: Callable[[], Iterable[RowKey]] = tuple
         self._leftovers: dict[RowKey, None] = {}
         """Existing rows that are not desired. They are compared after all desired rows."""
+        self._spared: dict[str, set[RowKey]] = {}
+        """By scope, the undesired rows that a comparison has left in place because the scope is held."""
         self._waiting: dict[ObjectKey, None] = {}
         self._usage_due: float | None = None
         self._deciding = False
@@ -124,6 +126,7 @@ class Reactor:
         """Stop writing. The sources and the engine keep running, as a warm standby."""
         self._rows = self._objects = None
         self._leftovers = {}
+        self._spared = {}
         self._deciding = False
 
     @property
@@ -144,6 +147,11 @@ class Reactor:
         self._rows.touch([row for row in keys if row[0] in SERVICE_TABLES], together=True)
         self._touch_rows(keys)
         self._compare_leftovers()
+
+    def spared(self, row: RowKey, scope: str) -> None:
+        """Record that only the hold of a scope keeps a row. The row is compared again when that hold ends."""
+        if self._rows is not None:
+            self._spared.setdefault(scope, set()).add(row)
 
     def _compare_leftovers(self) -> None:
         if self._leftovers and self._rows is not None and self._rows.idle():
@@ -357,8 +365,9 @@ class Reactor:
         self.allocator.touch_claims(touched.claims)
         if self._rows is not None:
             self._hand_over(touched.rows)
+            for scope in touched.released:
+                self._leftovers.update(dict.fromkeys(self._spared.pop(scope, ())))
             if touched.released:
-                self.touch_all()
                 self.allocator.touch_unclaimed()
             self._compare_leftovers()  # The last desired row may have been rejected.
         for kind, key in touched.objects:

@@ -20,7 +20,7 @@ from typing import Any
 from ovnbridge.compile.problem import TABLE, problem_key
 from ovnbridge.compile.vpcs import tunnel_keys
 from ovnbridge.compile.workloads.networks import pod_annotation
-from ovnbridge.controller import NB_COLUMNS, SB_COLUMNS, ControllerState, Sinks, samples, status_writers
+from ovnbridge.controller import NB_COLUMNS, SB_COLUMNS, ControllerState, Sinks, samples, stale_bindings, status_writers
 from ovnbridge.controller._flow_names.serving import serve_names
 from ovnbridge.controller._health_metrics import publish_health
 from ovnbridge.controller._session_wakeups import SessionWakeups
@@ -121,10 +121,13 @@ class Controller:
         """The committers by database name. Empty unless this process is the leader."""
 
     def _southbound_database(self, remotes: Sequence[str]) -> Database:
-        if not enabled():  # Without TLS, SB has no RBAC.
-            return self._database("OVN_Southbound", remotes, SB_COLUMNS)
-        columns = {**SB_COLUMNS, **status_writers.COLUMNS}
-        return self._database("OVN_Southbound", remotes, columns, {"Port_Binding": [status_writers.GATEWAY_PORTS]})
+        columns = {**SB_COLUMNS, "Port_Binding": ("nat_addresses",)}
+        ports = [stale_bindings.ANNOUNCING_PORTS]
+        if enabled():  # Without TLS, SB has no RBAC.
+            columns |= status_writers.COLUMNS
+            columns["Port_Binding"] += ("nat_addresses",)
+            ports.append(status_writers.GATEWAY_PORTS)
+        return self._database("OVN_Southbound", remotes, columns, {"Port_Binding": ports})
 
     def _database(
         self,
@@ -248,6 +251,8 @@ class Controller:
                     wakeups = SessionWakeups(self.southbound, timeout=float(settings.ovn_timeout))
                     self.state.session_timers.on_wakeup(wakeups.request)
                     tasks.create_task(wakeups.run(), name="wakeups for BFD sessions")
+                    bindings = stale_bindings.StaleBindings(self.southbound, timeout=float(settings.ovn_timeout))
+                    tasks.create_task(bindings.run(), name="stale MAC bindings")
                 if self.southbound is not None and enabled():
                     writers = status_writers.StatusWriters(self.southbound, timeout=float(settings.ovn_timeout))
                     tasks.create_task(writers.run(), name="writers of statuses in SB")

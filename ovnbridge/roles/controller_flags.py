@@ -76,6 +76,8 @@ def flag_problems(settings: argparse.Namespace) -> Iterator[str]:
         yield "--network-type=vlan needs --default-interface-name"
     if settings.ovsdb_inactivity_timeout <= settings.ovsdb_con_timeout:
         yield "--ovsdb-inactivity-timeout must be longer than --ovsdb-con-timeout"
+    if settings.gateways_per_vpc < 0 or settings.gateways_per_vpc == 1:
+        yield f"--gateways-per-vpc {settings.gateways_per_vpc} leaves no standby: write 2 or more, or 0 for all nodes"
     if not 1 <= settings.flow_drop_one_in <= ALWAYS:
         yield f"--flow-drop-one-in {settings.flow_drop_one_in} must be 1 to {ALWAYS}"
     life, deadline = settings.leader_elect_lease_duration, settings.leader_elect_renew_deadline

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from functools import partial
+from itertools import islice
 from typing import Any, Final
 
 from ovnbridge.compile.lease import lease_of
@@ -87,7 +88,8 @@ def _may_recirculate_too_often(reader: Reader) -> bool:
     """Return whether a node has the userspace datapath, and several VPCs have NAT. Memoised query."""
     if not reader.keys(_USERSPACE):
         return False
-    return sum(reader.query(_nat_users.uses_nat, vpc) for vpc in reader.keys("Vpc")) > 1
+    with_nat = (vpc for vpc in reader.keys("Vpc") if reader.query(_nat_users.uses_nat, vpc))
+    return len(list(islice(with_nat, 2))) == 2
 
 
 def _gateway_rule(kind: str, reader: Reader, name: str) -> Iterator[Item]:

@@ -5,7 +5,8 @@ controller writes one: a floating IP comes before SNAT, and then the older objec
 OvnSnatRules, and pods with the annotation `eip` or `snat`.
 
 An index cannot resolve the name of an IP object or subnet. It therefore lists a rule under the names and addresses in
-its spec, and under the addresses in its status, which a winner always has.
+its spec, and under the addresses in its status, which a winner always has. An address is listed with its VPC where the
+object names one, because many VPCs use the same addresses.
 """
 
 from __future__ import annotations
@@ -26,6 +27,7 @@ from ovnbridge.model.kube import Pod
 from ovnbridge.model.names import annotation
 
 _CONTENDERS: Final = "nat-by-source"
+_UNKNOWN_VPC: Final = ""
 _POD_ADDRESSES: Final = annotation("ip_address")
 
 
@@ -57,6 +59,10 @@ def _canonical(internal: str) -> str:
     return address.normalise(internal)
 
 
+def _handle(vpc: str, internal: str) -> str:
+    return f"address {vpc} {_canonical(internal)}"
+
+
 def names_in(spec: RuleSpec) -> tuple[str, ...]:
     """Return the names by which a spec refers to its internal addresses."""
     subnet = spec.vpc_subnet if isinstance(spec, OvnSnatRuleSpec) else ""
@@ -66,7 +72,7 @@ def names_in(spec: RuleSpec) -> tuple[str, ...]:
 def conflict(reader: Reader, rank: Rank, source: Source, names: tuple[str, ...]) -> str | None:
     """Return a message that names the object which translates a source in place of the one with `rank`."""
     contenders: set[User] = set()
-    for handle in (source.internal, *names):
+    for handle in (_handle(source.vpc, source.internal), _handle(_UNKNOWN_VPC, source.internal), *names):
         contenders.update(reader.by(_CONTENDERS, handle))
     ranks = []
     for user in contenders:
@@ -132,17 +138,21 @@ def _handles_of_rule(rule: OvnFip | OvnSnatRule) -> set[tuple[str, User]]:
     if rule.metadata.deleting:
         return set()
     if isinstance(rule, OvnFip):
-        texts = (rule.spec.v4_ip, rule.spec.v6_ip, rule.status.v4_ip, rule.status.v6_ip)
+        in_spec = (rule.spec.v4_ip, rule.spec.v6_ip)
+        in_status = (rule.status.v4_ip, rule.status.v6_ip)
     else:
-        texts = (rule.spec.v4_ip_cidr, rule.spec.v6_ip_cidr, rule.status.v4_ip_cidr, rule.status.v6_ip_cidr)
-    handles = (*names_in(rule.spec), *map(_canonical, texts))
-    return {(handle, user_of(rule)) for handle in handles if handle}
+        in_spec = (rule.spec.v4_ip_cidr, rule.spec.v6_ip_cidr)
+        in_status = (rule.status.v4_ip_cidr, rule.status.v6_ip_cidr)
+    handles = [*names_in(rule.spec)]
+    handles += [_handle(rule.spec.vpc, text) for text in in_spec if address.family(text)]
+    handles += [_handle(rule.status.vpc, text) for text in in_status if address.family(text)]
+    return {(handle, user_of(rule)) for handle in handles}
 
 
 def _handles_of_pod(pod: Pod) -> list[tuple[str, User]]:
     if not contention.requests_nat(pod):
         return []
-    return [(_canonical(host), user_of(pod)) for host in _pod_hosts(pod)]
+    return [(_handle(_UNKNOWN_VPC, host), user_of(pod)) for host in _pod_hosts(pod)]
 
 
 INDEXES: Final = (

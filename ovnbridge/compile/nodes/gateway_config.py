@@ -44,6 +44,13 @@ class GatewayOptions(msgspec.Struct, frozen=True):
             " external gateway is down; it must exceed the time that OVN needs to move a port (ovnbridge only)"
         ),
     ] = 3000
+    gateways_per_vpc: Annotated[
+        int,
+        Option(
+            "number of ready gateway nodes that can have a VPC's external ports; each of them installs the VPC's"
+            " OpenFlow rules; 0 for all gateway nodes (ovnbridge only)"
+        ),
+    ] = 3
 
 
 class GatewayConfig(msgspec.Struct, frozen=True, kw_only=True):

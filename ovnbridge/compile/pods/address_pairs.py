@@ -16,7 +16,7 @@ from ovnbridge.compile.nodes.node import node_view
 from ovnbridge.compile.options import options
 from ovnbridge.compile.ownership import marked_with
 from ovnbridge.compile.rows import router_policy
-from ovnbridge.compile.subnets.view import DISTRIBUTED, SubnetView, has_gateways, subnet_view
+from ovnbridge.compile.subnets.view import DISTRIBUTED, SubnetView, has_gateways, subnet_view, subnets_of_vpc
 from ovnbridge.compile.workloads._holder import holds
 from ovnbridge.compile.workloads.networks import requested_annotations
 from ovnbridge.compile.workloads.sticky import alive, holder
@@ -71,11 +71,11 @@ def _routes(reader: Reader, view: SubnetView, source: str) -> bool:
     """
     if address.contains(view.cidr_block, source):
         return True
-    for name in reader.keys("Subnet"):
+    for name in reader.query(subnets_of_vpc, view.vpc):
         if name == view.name or source not in reader.query(_hops_by_source, name):
             continue
         other = reader.query(subnet_view, name)
-        if other is None or other.vpc != view.vpc:
+        if other is None:
             continue
         if name < view.name or address.contains(other.cidr_block, source):
             return False

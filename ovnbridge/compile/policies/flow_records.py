@@ -229,7 +229,9 @@ def _last_acls(subnet: str) -> Iterator[Item]:
 def _any_last_acls(reader: Reader) -> bool:
     if not reader.query(_is_active):
         return False
-    return any(reader.query(_mode, name) == ALL for name in reader.keys("Subnet"))
+    is_default = options_of(reader, FlowOptions).flow_records == ALL
+    names = reader.keys("Subnet") if is_default else reader.by(_ANNOTATED.name, MODE)
+    return any(reader.query(_mode, name) == ALL for name in names)
 
 
 def _pod_memberships(reader: Reader, key: str) -> Iterator[Item]:

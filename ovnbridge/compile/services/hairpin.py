@@ -13,6 +13,7 @@ from typing import Final
 from ovnbridge.compile.options import options, service_cidrs
 from ovnbridge.compile.policies.node_access import any_acl, hairpin_acls
 from ovnbridge.compile.services import health_checks as lb_health
+from ovnbridge.compile.services.by_vpc import candidates, service_index
 from ovnbridge.compile.services.permissions import permitted_service
 from ovnbridge.compile.services.placement import vpc_of_service
 from ovnbridge.compile.services.service import extra_load_balancers
@@ -21,13 +22,11 @@ from ovnbridge.compile.vpcs.load_balancers import HAIRPIN_SOURCES, eip_balancers
 from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader
-from ovnbridge.engine.world import Catalogue, Index
 from ovnbridge.model import address
 from ovnbridge.model.ovn import Ref
 from ovnbridge.model.service import given_addresses
 
-_NAMESPACES: Final = Catalogue("service-namespaces", "Service", lambda service: (("", service.metadata.namespace),))
-_SERVICES: Final = Index("namespace-services", "Service", lambda service: (service.metadata.namespace,))
+_SERVICES: Final = service_index("all-services", lambda _: True)
 
 
 def rows(reader: Reader, view: SubnetView) -> Iterator[Item]:
@@ -44,26 +43,18 @@ def _sources(reader: Reader, vpc: str) -> tuple[str, ...]:
     """Return the hairpin source addresses of a VPC that no other ACL allows. Memoised query."""
     has_own_source = reader.query(extra_load_balancers, vpc) or eip_balancers(reader, vpc)
     sources = set(HAIRPIN_SOURCES if has_own_source else ())
-    if vpc != options(reader).cluster_router and vpc in reader.query(_vpcs_with_services):
+    if vpc != options(reader).cluster_router and reader.query(_has_service, vpc):
         sources.update(reader.query(service_cidrs))
-    for key in reader.by(lb_health.INDEX.name, ""):
+    for key in candidates(reader, lb_health.INDEX.name, vpc):
         service = permitted_service(reader, key)
         if service is not None and vpc_of_service(reader, key) == vpc:
             sources.update(map(address.shortest, given_addresses(service)))
     return tuple(sorted(sources))
 
 
-def _vpcs_with_services(reader: Reader) -> frozenset[str]:
-    """Return the VPCs that have a Service. It queries per namespace, so adding a Service is cheap. Memoised query."""
-    vpcs: set[str] = set()
-    for namespace in reader.by(_NAMESPACES.name, ""):
-        vpcs.update(reader.query(_vpcs_of, namespace))
-    return frozenset(vpcs)
+def _has_service(reader: Reader, vpc: str) -> bool:
+    """Memoised query."""
+    return any(vpc_of_service(reader, key) == vpc for key in candidates(reader, _SERVICES.name, vpc))
 
 
-def _vpcs_of(reader: Reader, namespace: str) -> frozenset[str]:
-    """Return the VPCs of a namespace's Services. Memoised query."""
-    return frozenset(vpc_of_service(reader, key) for key in reader.by(_SERVICES.name, namespace))
-
-
-FEATURE: Final = Feature(name="service-hairpin", indexes=(lb_health.INDEX, _NAMESPACES, _SERVICES))
+FEATURE: Final = Feature(name="service-hairpin", indexes=(lb_health.INDEX, _SERVICES))

@@ -12,12 +12,12 @@ from typing import Final
 from ovnbridge.compile.indexes import SLICES_BY_SERVICE
 from ovnbridge.compile.lease import vip_lease
 from ovnbridge.compile.options import external_id, has_column, unknown
+from ovnbridge.compile.services.by_vpc import service_index
 from ovnbridge.compile.services.permissions import permitted_service, permitted_slice
 from ovnbridge.compile.services.placement import endpoint_port
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.items import Absent, Item, Member, Object, Row
 from ovnbridge.engine.reader import Reader, Unit
-from ovnbridge.engine.world import Index
 from ovnbridge.model.address import host_family
 from ovnbridge.model.crd.address import Vip
 from ovnbridge.model.kube import Service
@@ -57,12 +57,12 @@ def _probed_subnets(reader: Reader, key: str) -> frozenset[str]:
     return frozenset(subnet for _, _, subnet in _backend_pods(reader, service))
 
 
-def _may_be_of_rule(service: Service) -> tuple[str, ...]:
-    """Index the Services of rules. Match by name too: under strict tenancy the annotations come from the rule."""
-    return ("",) if of_rule(service) or service.metadata.name.startswith(("slr-", "rlr-")) else ()
+def _may_be_of_rule(service: Service) -> bool:
+    """Select the Services of rules. Match by name too: under strict tenancy the annotations come from the rule."""
+    return of_rule(service) or service.metadata.name.startswith(("slr-", "rlr-"))
 
 
-INDEX: Final = Index("rule-services", "Service", _may_be_of_rule)
+INDEX: Final = service_index("rule-services", _may_be_of_rule)
 UNIT: Final = Unit("lb-health-vip", "Vip", _delete_unused_vip)
 
 

@@ -9,14 +9,16 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
-from ovnbridge.compile.indexes import LOCAL_NODE_PORT_SERVICES, SLICES_BY_SERVICE, TOPOLOGY_SERVICES, _filtered_index
+from ovnbridge.compile.indexes import LOCAL_NODE_PORT_SERVICES, SLICES_BY_SERVICE, TOPOLOGY_SERVICES
 from ovnbridge.compile.options import PROTOCOLS, TIMEOUT, Options, options, unknown
 from ovnbridge.compile.services import health_checks as lb_health
 from ovnbridge.compile.services import topology as service_topology
 from ovnbridge.compile.services import underlay_node_ports
+from ovnbridge.compile.services.by_vpc import candidates, service_index
 from ovnbridge.compile.services.permissions import permitted_service, permitted_slice
 from ovnbridge.compile.services.placement import ROUTER_NOTE as ROUTER_NOTE
 from ovnbridge.compile.services.placement import _vpc_exists, reported, vpc_of_service
+from ovnbridge.compile.subnets.conflicts import candidates_around
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view
 from ovnbridge.compile.vpcs import load_balancers as vpc_lb
 from ovnbridge.engine.feature import Feature, Kind, Write
@@ -246,7 +248,7 @@ def extra_load_balancers(reader: Reader, vpc: str) -> frozenset[str]:
         ("timed-services", _timed_balancers),
         ("outer-services", _outer_balancers),
     ):
-        for key in reader.by(index, ""):
+        for key in candidates(reader, index, vpc):
             names.update(balancer.name for balancer in reader.query(balancers_of, key) if balancer.vpc == vpc)
     return frozenset(names)
 
@@ -320,7 +322,7 @@ def service_vpc(reader: Reader, service: Service, opts: Options) -> str:
 def subnets_around(reader: Reader, host: str) -> tuple[str, ...]:
     """Return the OVN subnets whose CIDR contains an address. Memoised query."""
     names = []
-    for name in reader.keys("Subnet"):
+    for name in candidates_around(reader, host):
         view = reader.query(subnet_view, name)
         if view is not None and view.is_ovn and address.contains(view.cidr_block, host):
             names.append(view.name)
@@ -334,8 +336,8 @@ FEATURE = Feature(
     owns={lb_health.CHECKS: lb_health.own},
     indexes=(
         Index(SLICES_BY_SERVICE, "EndpointSlice", service_of),
-        _filtered_index("outer-services", "Service", lambda service: any(outer_addresses(service))),
-        _filtered_index("timed-services", "Service", _has_own_timeout),
+        service_index("outer-services", lambda service: any(outer_addresses(service))),
+        service_index("timed-services", _has_own_timeout),
     ),
     writes=(Write(SERVICE, ("patch",)),),
 )

@@ -15,12 +15,12 @@ from ovnbridge.compile.services import rule_service as lb_service
 from ovnbridge.compile.services.placement import ROUTER_NOTE, SWITCH_NOTE, _vpc_exists, placement, vpc_of_service
 from ovnbridge.compile.services.rule_service import WRITES
 from ovnbridge.compile.services.service import subnets_around
-from ovnbridge.compile.subnets.view import subnet_view
+from ovnbridge.compile.subnets.view import subnet_view, subnets_of_vpc
 from ovnbridge.compile.workloads.vip import SWITCH_LB
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Fault, Item
 from ovnbridge.engine.reader import Reader, Unit
-from ovnbridge.model.address import host_family
+from ovnbridge.model.address import contains, host_family
 from ovnbridge.model.crd.address import Vip
 from ovnbridge.model.crd.loadbalancer import SwitchLBRule
 from ovnbridge.model.kube import EndpointSlice, Service
@@ -63,7 +63,7 @@ def _placement_faults(reader: Reader, rule: SwitchLBRule, key: str) -> Iterator[
     if not reader.any(SLICES_BY_SERVICE, key) or any(map(rule.metadata.annotation, (ROUTER_NOTE, SWITCH_NOTE))):
         return
     for endpoint in rule.spec.endpoints:
-        if reader.query(subnets_around, endpoint) and not _subnets(reader, vpc, endpoint):
+        if not _subnets(reader, vpc, endpoint) and reader.query(subnets_around, endpoint):
             message = (
                 f"the rule is in Vpc {vpc}, and endpoint {endpoint} is in none of its subnets: "
                 f"set the rule's Vpc in its annotation {ROUTER_NOTE}"
@@ -74,8 +74,8 @@ def _placement_faults(reader: Reader, rule: SwitchLBRule, key: str) -> Iterator[
 
 def _subnets(reader: Reader, vpc: str, host: str) -> list[str]:
     """Return a VPC's subnets whose CIDR contains an address."""
-    views = (reader.query(subnet_view, name) for name in reader.query(subnets_around, host))
-    return [view.name for view in views if view is not None and view.vpc == vpc]
+    views = (reader.query(subnet_view, name) for name in reader.query(subnets_of_vpc, vpc))
+    return [view.name for view in views if view and view.is_ovn and contains(view.cidr_block, host)]
 
 
 def _missing_vip_faults(reader: Reader, rule: SwitchLBRule, key: str) -> Iterator[Fault]:

@@ -14,11 +14,12 @@ import hashlib
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
-from ovnbridge.compile.indexes import LOCAL_NODE_PORT_SERVICES, SLICES_BY_SERVICE, TOPOLOGY_SERVICES, _filtered_index
+from ovnbridge.compile.indexes import LOCAL_NODE_PORT_SERVICES, SLICES_BY_SERVICE, TOPOLOGY_SERVICES
 from ovnbridge.compile.nodes.chassis import CHASSIS, chassis_of
 from ovnbridge.compile.nodes.node import node_names, node_view
 from ovnbridge.compile.options import TOPOLOGY_ALL, TOPOLOGY_OFF, has_column, options, ours
 from ovnbridge.compile.rows import marked
+from ovnbridge.compile.services.by_vpc import service_index
 from ovnbridge.compile.services.permissions import permitted_slice
 from ovnbridge.compile.vpcs.load_balancers import LocalBalancer, NearBalancer
 from ovnbridge.engine.feature import Fact, Feature, Kind
@@ -265,8 +266,8 @@ FEATURE = Feature(
     facts=(Fact(VARIABLES, _PRESENT, _present),),
     indexes=(
         Index("node-chassis", "Node", lambda node: (node.metadata.annotation(annotation("chassis")),)),
-        _filtered_index(TOPOLOGY_SERVICES, "Service", _wants_topology),
-        _filtered_index(LOCAL_NODE_PORT_SERVICES, "Service", by_asked_node),
+        service_index(TOPOLOGY_SERVICES, _wants_topology),
+        service_index(LOCAL_NODE_PORT_SERVICES, by_asked_node),
     ),
     owns={VARIABLES: ours},
 )

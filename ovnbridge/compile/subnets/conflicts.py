@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator
+from typing import Final
 
 from ovnbridge.compile import balancer_names, group_names
 from ovnbridge.compile.indexes import ADDRESSED_IPS_BY_SUBNET, VIPS_BY_SUBNET, VPCS_BY_NAMESPACE
@@ -17,11 +18,15 @@ from ovnbridge.compile.subnets import foreign
 from ovnbridge.compile.subnets.spec import INVALID, SubnetProblem, accepted_spec, described
 from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.items import Fault
-from ovnbridge.engine.world import Index
+from ovnbridge.engine.world import Catalogue, Index
 from ovnbridge.model import address
 from ovnbridge.model.crd.subnet import Subnet, SubnetSpec
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import Node
+
+_SUBNETS_BY_CIDR: Final = "subnet-cidr-of-any-vpc"
+_PREFIX_LENGTHS: Final = "subnet-prefix-lengths"
+"""The prefix lengths that Subnets have, by IP version."""
 
 
 def conflict(reader: Reader, name: str, spec: SubnetSpec) -> SubnetProblem | None:
@@ -150,10 +155,7 @@ def _prefixes(vpc: str, vlan: str, net: address.Network) -> list[str]:
 
 def _all_prefixes(subnet: Subnet) -> list[list[str]]:
     spec = subnet.spec
-    try:
-        return [_prefixes(spec.vpc, spec.vlan, net) for net in address.networks(spec.cidr_block)]
-    except ValueError:
-        return []
+    return [_prefixes(spec.vpc, spec.vlan, net) for net in _networks(subnet)]
 
 
 def _by_cidr(subnet: Subnet) -> Iterable[str]:
@@ -162,6 +164,23 @@ def _by_cidr(subnet: Subnet) -> Iterable[str]:
 
 def _by_supernet(subnet: Subnet) -> Iterable[str]:
     return [prefix for prefixes in _all_prefixes(subnet) for prefix in prefixes]
+
+
+def candidates_around(reader: Reader, host: str) -> list[str]:
+    """Return the Subnets of all VPCs whose `cidrBlock` contains an address. They may be invalid."""
+    version = address.host_family(host)
+    if version is None:
+        return []
+    lengths = reader.by(_PREFIX_LENGTHS, str(version))
+    cidrs = (address.normalise(f"{host}/{length}") for length in lengths)
+    return sorted(name for cidr in cidrs for name in reader.by(_SUBNETS_BY_CIDR, cidr))
+
+
+def _networks(subnet: Subnet) -> tuple[address.Network, ...]:
+    try:
+        return address.networks(subnet.spec.cidr_block)
+    except ValueError:
+        return ()
 
 
 def _by_egress_table(subnet: Subnet) -> Iterable[str]:
@@ -174,4 +193,6 @@ INDEXES = (
     Index("subnet-cidr", "Subnet", _by_cidr),
     Index("subnet-within", "Subnet", _by_supernet),
     Index("subnet-egress-table", "Subnet", _by_egress_table),
+    Index(_SUBNETS_BY_CIDR, "Subnet", lambda subnet: [str(net) for net in _networks(subnet)]),
+    Catalogue(_PREFIX_LENGTHS, "Subnet", lambda subnet: [(str(n.version), n.prefixlen) for n in _networks(subnet)]),
 )

@@ -41,6 +41,7 @@ class Attachment(msgspec.Struct, frozen=True):
     networks: tuple[str, ...]
     mac: str
     chassis: tuple[str, ...]
+    """The chassis of all gateway nodes, in the VPC's order of preference."""
     gateway: str
 
 

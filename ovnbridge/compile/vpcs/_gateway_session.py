@@ -19,7 +19,12 @@ def next_state(reader: Reader, port: str, gateway: str, chassis: tuple[str, ...]
     key = failover.session_key(port, gateway)
     stored = reader.get(failover.SESSIONS, key) or failover.Session()
     timed_out = reader.get(failover.TIMED_OUT, key) == stored
-    return failover.after(chassis, stored, reader.get(_HOST, port) or "", timed_out=timed_out)
+    return failover.after(chassis, stored, hosting_chassis(reader, port), timed_out=timed_out)
+
+
+def hosting_chassis(reader: Reader, port: str) -> str:
+    """Return the chassis that has a gateway port, or "" if OVN reports none."""
+    return reader.get(_HOST, port) or ""
 
 
 def _host(_uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, str | None]:

@@ -11,7 +11,7 @@ same ACLs drop those packets too.
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Final
 
 from ovnbridge.compile import rows
@@ -25,6 +25,7 @@ from ovnbridge.compile.vpcs import external, routed_by_upgrade
 from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.items import Annotations, Item, Member, Row, annotation_fault, warning
 from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.world import Index
 from ovnbridge.model import address
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.vpc import Vpc
@@ -42,6 +43,7 @@ from ovnbridge.model.ovn import Ref
 VPC_UNIT: Final = "vpc-isolation"
 _MARK: Final = "isolates"
 _EXTERNAL_VPCS: Final = _filtered_index("vpcs-with-external", "Vpc", lambda vpc: vpc.spec.enable_external)
+_VPCS_BY_EXTRA_SUBNET: Final = Index("vpcs-by-extra-subnet", "Vpc", lambda vpc: vpc.spec.extra_external_subnets)
 _U2O_SUBNETS: Final = _filtered_index("u2o-subnets", "Subnet", lambda subnet: subnet.spec.u2o_interconnection)
 _UNDERLAYS: Final = _filtered_index(
     "underlay-subnets", "Subnet", lambda subnet: subnet.spec.vlan or subnet.metadata.annotation(FOREIGN_EIPS)
@@ -233,7 +235,8 @@ def _external_neighbours(reader: Reader, view: SubnetView) -> Iterator[SubnetVie
     if not others or not view.is_ovn:
         return
     external_subnets: set[str] = set()
-    for vpc in (options(reader).cluster_router, *reader.by(_EXTERNAL_VPCS.name, "")):
+    # A router with two external ports has at least one of them by `extraExternalSubnets`.
+    for vpc in {options(reader).cluster_router, view.vpc, *_vpcs_that_list(reader, (view, *others))}:
         attached = reader.query(external.attached_subnets, vpc)
         if view.name in attached or (view.vpc == vpc and view.needs_router):
             external_subnets.update(attached)
@@ -243,17 +246,26 @@ def _external_neighbours(reader: Reader, view: SubnetView) -> Iterator[SubnetVie
 # -- Tenancy
 
 
-def foreign_vpcs(reader: Reader, name: str) -> tuple[str, ...]:
-    """Return the other VPCs that have a router port on a subnet, or on another subnet of its VLAN. Memoised query."""
+def has_foreign_vpc(reader: Reader, name: str) -> bool:
+    """Return whether another VPC has a router port on a subnet, or on another subnet of its VLAN. Memoised query."""
     view = reader.query(subnet_view, name)
     if view is None:
-        return ()
+        return False
+    opts = options(reader)
     segment = {other.name: other for other in same_vlan(reader, view)}
-    vpcs = {other.vpc for other in segment.values() if other.needs_router}
-    for vpc in (options(reader).cluster_router, *reader.by(_EXTERNAL_VPCS.name, "")):
-        if not segment.keys().isdisjoint(reader.query(external.attached_subnets, vpc)):
-            vpcs.add(vpc)
-    return tuple(sorted(vpcs - {view.vpc}))
+    if any(other.needs_router and other.vpc != view.vpc for other in segment.values()):
+        return True
+    if opts.external_gateway_switch in segment:
+        candidates = reader.by(_EXTERNAL_VPCS.name, "")
+    else:
+        candidates = _vpcs_that_list(reader, segment.values())
+    others = (vpc for vpc in (opts.cluster_router, *candidates) if vpc != view.vpc)
+    return any(not segment.keys().isdisjoint(reader.query(external.attached_subnets, vpc)) for vpc in others)
+
+
+def _vpcs_that_list(reader: Reader, subnets: Iterable[SubnetView]) -> list[str]:
+    """Return the VPCs that have one of the subnets in `extraExternalSubnets`."""
+    return [vpc for subnet in subnets for vpc in reader.by(_VPCS_BY_EXTRA_SUBNET.name, subnet.name)]
 
 
 def same_vlan(reader: Reader, view: SubnetView) -> Iterator[SubnetView]:
@@ -276,6 +288,6 @@ FEATURE: Final = Feature(
         Unit("routed-vpcs", "Options", routed_by_upgrade.record),
         Unit("u2o-isolation", "Subnet", _subnet, needed=lambda reader: reader.any(_U2O_SUBNETS.name, "")),
     ),
-    indexes=(_EXTERNAL_VPCS, _U2O_SUBNETS, _UNDERLAYS),
+    indexes=(_EXTERNAL_VPCS, _VPCS_BY_EXTRA_SUBNET, _U2O_SUBNETS, _UNDERLAYS),
     owns=dict.fromkeys(("Port_Group", "Address_Set"), marked_with(_MARK)),
 )

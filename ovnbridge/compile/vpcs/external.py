@@ -1,6 +1,6 @@
 """Compiles the rows and the status of a VPC's router ports on external switches, and creates their OvnEips.
 
-`_attachments.py` decides each port's settings, and `_default_hops.py` its BFD session.
+`_attachments.py` decides each port's settings, `chassis_group.py` its nodes, and `_default_hops.py` its BFD session.
 """
 
 from __future__ import annotations
@@ -23,9 +23,11 @@ from ovnbridge.compile.vpcs import (
     _mtu,
     _nat_users,
     bfd,
+    chassis_group,
     failover,
     next_hops,
     session_states,
+    shared_switch,
 )
 from ovnbridge.compile.vpcs._attachments import NETWORKS, config_of_port
 from ovnbridge.compile.vpcs._attachments import Attachment as Attachment
@@ -60,8 +62,6 @@ _UNUSED_TABLE: Final = "bfd_restart"
 """A route table of no port. Its route makes OVN run a BFD session that no other route refers to."""
 _RECREATION_SECONDS: Final = 10.0
 """How long the deleted OvnEip of an existing port stays away. Scripts delete it before its Vpc, and poll its name."""
-_MANY_ROUTERS: Final = 100
-"""With more routers on a switch, flooding an ARP request to all of them nears Open vSwitch's limit of resubmits."""
 
 
 def obstacles(reader: Reader, vpc: Vpc, opts: Options) -> Iterator[Fault]:
@@ -147,7 +147,8 @@ def external_ports(reader: Reader, vpc: Vpc) -> Iterator[Item]:
         watched = reader.query(gateway_session_of, router) if is_watched else None
         if isinstance(port, Attachment):
             lost_on = watched.state.lost_on if watched is not None else ()
-            yield from _port(reader, router, name, port, tuple(failover.ranked(port.chassis, lost_on)))
+            order = tuple(failover.ranked(port.chassis, lost_on))
+            yield from _port(reader, router, name, port, reader.query(chassis_group.members, name, order))
         else:
             yield Hold(port_scope(name))
         if watched is not None:
@@ -228,12 +229,7 @@ def _port(reader: Reader, router: str, name: str, port: Attachment, chassis_orde
     if len(chassis_order) > 1 and interval > 0 and not _shared_with_neutron(reader):
         for key in ("bfd-min-rx", "bfd-min-tx"):
             yield Member("NB_Global", (), "options", key, str(interval))
-    if reader.query(_has_many_routers, port.subnet):
-        yield Member("Logical_Switch", port.subnet, "other_config", "broadcast-arps-to-all-routers", "false")
-
-
-def _has_many_routers(reader: Reader, subnet: str) -> bool:
-    return len(reader.by(next_hops.EIPS_BY_TYPE, f"{subnet} lrp")) > _MANY_ROUTERS
+    yield from shared_switch.settings(reader, port.subnet)
 
 
 def _session(port: str, peer: str, opts: Options, ids: dict[str, str]) -> Row:
@@ -249,6 +245,7 @@ def _switch_port_scopes(row: ActualRow, _: Key) -> tuple[str, ...]:
 FEATURE = Feature(
     name="vpc-external",
     kinds=(Kind(OVN_EIP, OvnEip),),
+    units=(shared_switch.UNIT,),
     indexes=(*next_hops.INDEXES, *_nat_users.INDEXES, _mtu.INDEX),
     facts=(session_states.FACT, *_attachments.FACTS, _gateway_session.FACT, *_nat_users.FACTS),
     scopes={

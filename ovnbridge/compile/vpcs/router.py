@@ -15,7 +15,7 @@ from ovnbridge.compile.subnets.foreign import ExistingRouter, foreign_ports, is_
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.subnets.view import SubnetView, broken_subnets, connects_underlay, subnet_view, subnets_of_vpc
 from ovnbridge.compile.unsupported import with_condition
-from ovnbridge.compile.vpcs import bfd, failover
+from ovnbridge.compile.vpcs import bfd, failover, shared_switch
 from ovnbridge.compile.vpcs import external as vpc_external
 from ovnbridge.compile.vpcs import load_balancers as vpc_lb
 from ovnbridge.compile.vpcs import peering as vpc_peering
@@ -76,7 +76,7 @@ def _accepted_vpc(reader: Reader, name: str) -> Iterator[Item]:
     if missing:  # The spec is valid. Each incomplete part holds its own rows.
         yield warning("Vpc", name, "VpcIncomplete", *missing)
     on_wire = reader.query(connects_underlay, name) or bool(reader.query(vpc_external.attached_subnets, name))
-    yield _router(vpc, on_wire=on_wire)
+    yield _router(vpc, on_wire=on_wire, among_many=shared_switch.has_many_neighbours(reader, name))
     if opts.enable_lb:
         yield from vpc_lb.load_balancers(reader, name, opts)
     peered = vpc_peering.peerings(reader, vpc)
@@ -123,10 +123,10 @@ def _deletion_blocked(vpc: Vpc, opts: Options, users: list[str]) -> Event:
     return Event("Vpc", name, "Warning", "DeleteVpcFailed", f"vpc {name} cannot be deleted, {why}")
 
 
-def _router(vpc: Vpc, *, on_wire: bool) -> Row:
+def _router(vpc: Vpc, *, on_wire: bool, among_many: bool) -> Row:
     values = {"mac_binding_age_threshold": "300", "dynamic_neigh_routers": "true"}
     learns = vpc.spec.enable_external or vpc.spec.vpc_peerings or on_wire
-    if not learns:
+    if among_many or not learns:
         values["always_learn_from_arp_request"] = "false"
     return logical_router(vpc.metadata.name, values)
 

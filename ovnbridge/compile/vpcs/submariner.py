@@ -16,7 +16,7 @@ from ovnbridge.compile.nodes.node import NodeView, node_addresses, node_names, n
 from ovnbridge.compile.options import Options, options, options_of, service_cidrs
 from ovnbridge.compile.ownership import marked_with
 from ovnbridge.compile.rows import router_policy
-from ovnbridge.compile.subnets.view import subnet_view
+from ovnbridge.compile.subnets.view import subnet_view, subnets_of_vpc
 from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Annotations, Event, Item
@@ -41,9 +41,9 @@ def _own_cidrs(reader: Reader) -> tuple[tuple[str, str], ...]:
     """Return the CIDRs that this cluster routes itself, each with a description. Memoised query."""
     router = options(reader).cluster_router
     cidrs = []
-    for name in reader.keys("Subnet"):
+    for name in reader.query(subnets_of_vpc, router):
         view = reader.query(subnet_view, name)
-        if view is not None and view.vpc == router and view.cidr_block:
+        if view is not None and view.cidr_block:
             cidrs.append((view.cidr_block, f"subnet {view.name}"))
     cidrs += [(cidr, "the Service CIDR") for cidr in reader.query(service_cidrs)]
     cidrs += [(host, "a node's address") for host in sorted(reader.query(node_addresses))]

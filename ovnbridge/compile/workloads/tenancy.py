@@ -20,7 +20,7 @@ from ovnbridge.compile.lease import vip_subnet
 from ovnbridge.compile.options import STRICT, options
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view
-from ovnbridge.compile.vpcs._isolation import foreign_vpcs, same_vlan
+from ovnbridge.compile.vpcs._isolation import has_foreign_vpc, same_vlan
 from ovnbridge.compile.vpcs.router import vpc_of_namespace
 from ovnbridge.compile.workloads.namespace import namespace_subnets
 from ovnbridge.compile.workloads.networks import NETWORKS, Net, attached_subnet
@@ -224,7 +224,7 @@ def chosen_mac_problem(reader: Reader, namespace: str, subnet: str, mac: str) ->
 def _has_vlan_alone(reader: Reader, namespace: str, subnet: str) -> bool:
     """Return whether all subnets of a subnet's VLAN are this namespace's, and no other VPC uses it. Memoised query."""
     view = reader.query(subnet_view, subnet)
-    if view is None or reader.query(foreign_vpcs, subnet):
+    if view is None or reader.query(has_foreign_vpc, subnet):
         return False
     segment = same_vlan(reader, view)
     return all(has_alone(reader, namespace, one.name) or _is_of_own_attachment(namespace, one) for one in segment)
@@ -288,7 +288,7 @@ def subnet_problem(reader: Reader, namespace: str, name: str) -> str:
     advice = f"an administrator can list it in annotation {NAMESPACES}"
     if view is None or bound or view.vpc not in reader.query(namespace_vpcs, namespace):
         return f"{denied}: {advice}"
-    if reader.query(foreign_vpcs, name):
+    if reader.query(has_foreign_vpc, name):
         return f"{denied}, because the router of another VPC is on its network: {advice}"
     return ""
 

@@ -13,7 +13,7 @@ from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.node.compile.options import options
-from ovnbridge.node.compile.subnets import interval_sets, ranges_of
+from ovnbridge.node.compile.subnets import interval_sets, of_default_vpc, ranges_of
 
 _SET: Final = "gateway-elsewhere"
 
@@ -37,7 +37,7 @@ def matches(ending: str, word: str) -> Iterator[str]:
 
 def _cidrs(reader: Reader) -> tuple[str, ...]:
     cidrs: list[str] = []
-    for name in reader.keys("Subnet"):
+    for name in of_default_vpc(reader):
         if reader.query(_has_gateway_elsewhere, name):
             cidrs += (subnet_range.cidr for subnet_range in reader.query(ranges_of, name))
     return tuple(cidrs)

@@ -30,7 +30,7 @@ from ovnbridge.model.service import service_of
 from ovnbridge.node.compile.options import HOST_NETWORKS, OPTIONS, host_addresses, options, this_node
 from ovnbridge.node.compile.outgoing import other_nodes
 from ovnbridge.node.compile.rows import chain, element, member, nft_set
-from ovnbridge.node.compile.subnets import FAMILIES, family, prefixes
+from ovnbridge.node.compile.subnets import FAMILIES, family, of_default_vpc, prefixes
 from ovnbridge.node.compile.switch import PORTS_OF, PodPort
 from ovnbridge.node.compile.vpc_services import has_custom_vpc, is_unrouted
 from ovnbridge.node.names import is_default_link, owners
@@ -131,7 +131,7 @@ def _may_take(reader: Reader, namespace: str, address: str) -> bool:
 def _cluster_ranges(reader: Reader) -> tuple[str, ...]:
     """Return the addresses of nodes, the API server, Services and the default VPC. This is a memoised query."""
     cidrs = [*host_addresses(reader), *other_nodes(reader), *options(reader).service_cidrs]
-    for name in reader.keys("Subnet"):
+    for name in of_default_vpc(reader):
         cidrs += reader.query(_of_default_vpc, name)
     for key in reader.by("service-slices", _API_SERVER):
         endpoint_slice = reader.get(EndpointSlice, key)

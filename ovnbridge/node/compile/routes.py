@@ -16,12 +16,13 @@ from ovnbridge.model.resource import NODE, SUBNET
 from ovnbridge.node import plan
 from ovnbridge.node.compile import rows
 from ovnbridge.node.compile.options import OPTIONS, host_addresses, options, this_node
-from ovnbridge.node.compile.subnets import prefixes
+from ovnbridge.node.compile.subnets import of_default_vpc, prefixes
 
 
 def routed(reader: Reader) -> tuple[str, ...]:
     """Return the CIDRs that are routed through `ovn0`. This is a memoised query."""
-    return tuple(plan.routed_cidrs(reader.all(Subnet), cluster_router=options(reader).cluster_router))
+    subnets = filter(None, (reader.get(Subnet, name) for name in of_default_vpc(reader)))
+    return tuple(plan.routed_cidrs(subnets, cluster_router=options(reader).cluster_router))
 
 
 def _own_eips(reader: Reader, node: Node) -> tuple[str, ...]:

@@ -9,6 +9,7 @@ import msgspec
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.world import Index
 from ovnbridge.model._prefixes import prefixes as prefixes
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.names import is_ovn
@@ -19,6 +20,7 @@ from ovnbridge.node.plan import validated
 
 FAMILIES = (("4", "ip"), ("6", "ip6"))
 """For each IP family, the suffix of set names and the nft protocol keyword."""
+_BY_VPC = Index("subnets-by-vpc", "Subnet", lambda subnet: (subnet.spec.vpc,))
 
 
 class Range(msgspec.Struct, frozen=True):
@@ -42,10 +44,15 @@ def family(address: str) -> str:
     return "6" if ":" in address else "4"
 
 
+def of_default_vpc(reader: Reader) -> list[str]:
+    """Return the sorted names of the default VPC's Subnets. The reader does not depend on those of other VPCs."""
+    return sorted([*reader.by(_BY_VPC.name, ""), *reader.by(_BY_VPC.name, options(reader).cluster_router)])
+
+
 def ranges(reader: Reader) -> tuple[Range, ...]:
     """Return the CIDRs whose egress passes through nodes, including the join subnet. This is a memoised query."""
     all_ranges: list[Range] = []
-    for name in reader.keys("Subnet"):
+    for name in of_default_vpc(reader):
         all_ranges += reader.query(ranges_of, name)
     return tuple(all_ranges)
 
@@ -78,4 +85,6 @@ def _sets(reader: Reader, _: str) -> Iterator[Item]:
     yield from interval_sets("subnets", [subnet_range.cidr for subnet_range in reader.query(ranges)])
 
 
-FEATURE = Feature(name="subnets", kinds=(Kind(SUBNET, Subnet),), units=(Unit("subnets", OPTIONS, _sets),))
+FEATURE = Feature(
+    name="subnets", kinds=(Kind(SUBNET, Subnet),), units=(Unit("subnets", OPTIONS, _sets),), indexes=(_BY_VPC,)
+)

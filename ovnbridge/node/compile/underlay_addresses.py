@@ -36,7 +36,7 @@ from ovnbridge.node.names import localnet_patch_port
 
 _ZONE: Final = 65079
 """The conntrack zone. ovn-controller allocates its zones upwards from 1."""
-_PORT_NUMBERS: Final = "OpenFlowPort"
+PORT_NUMBERS: Final = "OpenFlowPort"
 """The World table with the OpenFlow port numbers of the interfaces that are no logical ports, by name."""
 _SUBNETS: Final = "subnets-with-balancer-addresses"
 _PODS: Final = "pods-by-address"
@@ -67,7 +67,7 @@ def _paths(reader: Reader) -> tuple[_Path, ...]:
         bridge = reader.get(ProviderBridge, network)
         if bridge is None or not bridge.mac:
             continue
-        uplink, patch = (reader.get(_PORT_NUMBERS, port) for port in (bridge.port, localnet_patch_port(name)))
+        uplink, patch = (reader.get(PORT_NUMBERS, port) for port in (bridge.port, localnet_patch_port(name)))
         if uplink and patch:
             match = f"dl_vlan={tag}" if tag else "vlan_tci=0/0xfff"
             paths.append(_Path(name, subnet.spec.cidr_block, bridge.name, bridge.mac, uplink, patch, match))
@@ -199,6 +199,6 @@ FEATURE: Final = Feature(
         Index(_SUBNETS, "Subnet", lambda subnet: ("",) if subnet.spec.enable_external_lb_address else ()),
         Index(_PODS, "Pod", lambda pod: {key for _, key in _addresses(pod)}),
     ),
-    facts=(Fact("Interface", _PORT_NUMBERS, _port_number),),
+    facts=(Fact("Interface", PORT_NUMBERS, _port_number),),
     owns={BRIDGE_FLOW: lambda row: True},
 )

@@ -25,9 +25,12 @@ class Classifier:
         """The addresses of this node's pinger, by subnet."""
         self._gateways: dict[str, list[str]] = {}
 
-    def learn_subnets(self, subnets: Mapping[str, Subnet]) -> None:
-        """Take all subnets."""
-        self._gateways = {name: subnet.spec.gateway.split(",") for name, subnet in subnets.items()}
+    def learn_subnet(self, name: str, subnet: Subnet | None) -> None:
+        """Take a subnet that has flow records. None forgets it."""
+        if subnet is None:
+            self._gateways.pop(name, None)
+        else:
+            self._gateways[name] = subnet.spec.gateway.split(",")
 
     def learn_pods(self, node: Node | None, holders: Iterable[Holder], pods: Mapping[str, Pod]) -> None:
         """Take this node, and its pods with their interfaces. A removed interface keeps its class for late records."""

@@ -16,7 +16,7 @@ from typing import Final
 
 import msgspec
 
-from ovnbridge.model.flows.sampling import APPLICATION, is_rule_number, sampling_of, verdict_of
+from ovnbridge.model.flows.sampling import APPLICATION, Sampling, is_rule_number, sampling_of, verdict_of
 from ovnbridge.model.flows.wire import Record
 from ovnbridge.node.cluster import NODES, PODS, SUBNETS, ClusterView
 from ovnbridge.node.compile.flow_export import TARGET
@@ -81,6 +81,9 @@ class Recorder:
         self._lost: Counter[str] = Counter()
         self._subnets: dict[int, str] = {}
         """The subnets with flow records, by tunnel key."""
+        self._samplings: dict[str, Sampling] = {}
+        self._drop_rates: Counter[int] = Counter()
+        """The number of those subnets that have each value of `drop_one_in`."""
         self._drop_one_in = 1
         self._wanted = asyncio.Event()
         self._pods_changed = True
@@ -99,15 +102,29 @@ class Recorder:
         malformed = decoder.malformed + self._lost["malformed"]
         return {"overflow": self._lost["overflow"], "malformed": malformed, "no_template": decoder.without_template}
 
-    def _cluster_changed(self, plural: str, _key: str) -> None:
+    def _cluster_changed(self, plural: str, key: str) -> None:
         self._pods_changed |= plural in (PODS, NODES)
-        if plural == SUBNETS:
-            subnets = self._cluster.subnets
-            found = {name: one for name in subnets if (one := sampling_of(subnets[name].metadata)) and one.tunnel_key}
-            self._subnets = {one.tunnel_key: name for name, one in found.items()}
-            self._drop_one_in = min((one.drop_one_in for one in found.values()), default=1)
-            self._classifier.learn_subnets(subnets if self._subnets else {})
-            (self._wanted.set if self._subnets else self._wanted.clear)()
+        if plural != SUBNETS:
+            return
+        for name in [key] if key else {*self._samplings, *self._cluster.subnets}:
+            self._subnet_changed(name)
+        self._drop_one_in = min(+self._drop_rates, default=1)
+        (self._wanted.set if self._subnets else self._wanted.clear)()
+
+    def _subnet_changed(self, name: str) -> None:
+        if previous := self._samplings.pop(name, None):
+            self._drop_rates[previous.drop_one_in] -= 1
+            if self._subnets.get(previous.tunnel_key) == name:  # Another switch may have the key by now.
+                del self._subnets[previous.tunnel_key]
+        subnet = self._cluster.subnets.get(name)
+        sampling = sampling_of(subnet.metadata) if subnet is not None else None
+        if sampling is None or not sampling.tunnel_key:
+            self._classifier.learn_subnet(name, None)
+            return
+        self._samplings[name] = sampling
+        self._drop_rates[sampling.drop_one_in] += 1
+        self._subnets[sampling.tunnel_key] = name
+        self._classifier.learn_subnet(name, subnet)
 
     def _switch_changed(self, changes: Changes) -> None:
         self._pods_changed |= "Interface" in changes

@@ -1,0 +1,65 @@
+"""Limits what the routers on one external switch cost each other.
+
+With OVN's defaults, two costs grow with the square of the routers:
+
+- Each router learns every address that another router announces or asks from. Each such MAC binding is four OpenFlow
+  rules on every node that has the router. 300 routers have 90,000 bindings.
+- The switch floods an ARP request or neighbour solicitation for a foreign address to all routers. Open vSwitch drops a
+  frame that needs more than 4,096 resubmits. With OVN 26.03, each router takes 20 to 37.
+  `node/compile/many_routers.py` handles the kinds of multicast that OVN always floods.
+
+A switch with few routers keeps the defaults, as in Kube-OVN.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from ovnbridge.compile.subnets.spec import described
+from ovnbridge.compile.vpcs._attachments import attached_subnets
+from ovnbridge.compile.vpcs.next_hops import EIPS_BY_TYPE
+from ovnbridge.engine.items import Annotations, Item, Member
+from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.model.crd.subnet import Subnet
+from ovnbridge.model.names import MANY_ROUTERS
+
+_MOST_LEARNING: Final = 16
+"""With more routers, each learns only the neighbours that it talks to. It still updates the bindings that it has."""
+_MOST_FLOODED: Final = 100
+"""With more routers, flooding a frame to all of them nears the limit of resubmits."""
+
+
+def has_many_neighbours(reader: Reader, vpc: str) -> bool:
+    """Return whether a VPC's router must not learn from every request on its external switches."""
+    subnets = reader.query(attached_subnets, vpc)
+    return any(reader.query(_has_more_routers, subnet, _MOST_LEARNING) for subnet in subnets)
+
+
+def settings(reader: Reader, subnet: str) -> Iterator[Item]:
+    """Yield the settings of an external switch."""
+    if reader.query(_has_more_routers, subnet, _MOST_FLOODED):
+        yield Member("Logical_Switch", subnet, "other_config", "broadcast-arps-to-all-routers", "false")
+
+
+def _annotation(reader: Reader, name: str) -> Iterator[Item]:
+    if reader.query(described, name) is None:
+        return
+    if reader.query(_has_more_routers, name, _MOST_FLOODED):
+        yield Annotations("Subnet", name, {MANY_ROUTERS: "true"})
+    elif reader.query(_is_annotated, name):
+        yield Annotations("Subnet", name, {MANY_ROUTERS: None})
+
+
+def _is_annotated(reader: Reader, name: str) -> bool:
+    """Memoised query."""
+    subnet = reader.get(Subnet, name)
+    return subnet is not None and bool(subnet.metadata.annotation(MANY_ROUTERS))
+
+
+def _has_more_routers(reader: Reader, subnet: str, limit: int) -> bool:
+    """Memoised query."""
+    return len(reader.by(EIPS_BY_TYPE, f"{subnet} lrp")) > limit
+
+
+UNIT: Final = Unit("many-routers", "Subnet", _annotation)
