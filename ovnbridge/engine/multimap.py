@@ -15,6 +15,31 @@ V = TypeVar("V")
 N = TypeVar("N", bound=Hashable)
 
 
+class _Several(dict[Any, Any]):
+    """The values of one key, by unit. It remembers the smallest unit, because each of 1,000 VPCs can desire one row."""
+
+    __slots__ = ("_winner",)
+
+    def __init__(self, values: Mapping[Any, Any]) -> None:
+        super().__init__(values)
+        self._winner: Any = None
+
+    def put(self, unit: Any, value: Any) -> None:
+        self[unit] = value
+        if self._winner is not None and unit < self._winner:
+            self._winner = unit
+
+    def discard(self, unit: Any) -> None:
+        self.pop(unit, None)
+        if unit == self._winner:
+            self._winner = None
+
+    def winner(self) -> Any:
+        if self._winner is None:
+            self._winner = min(self)
+        return self._winner
+
+
 class Owners(Generic[K, U, V]):
     """Maps each key to the units that desire it, with each unit's value. The smallest unit key wins."""
 
@@ -22,7 +47,7 @@ class Owners(Generic[K, U, V]):
 
     def __init__(self) -> None:
         self._of: dict[K, Any] = {}
-        """A (unit, value) pair, or a dict if there are several units."""
+        """A (unit, value) pair, or `_Several`."""
 
     def put(self, key: K, unit: U, value: V) -> None:
         """Set a unit's value for a key, in constant time."""
@@ -30,15 +55,15 @@ class Owners(Generic[K, U, V]):
         if found is None or (type(found) is tuple and found[0] == unit):
             self._of[key] = (unit, value)
         elif type(found) is tuple:
-            self._of[key] = {found[0]: found[1], unit: value}
+            self._of[key] = _Several({found[0]: found[1], unit: value})
         else:
-            found[unit] = value
+            found.put(unit, value)
 
     def discard(self, key: K, unit: U) -> None:
         """Remove a unit's value for a key."""
         found = self._of.get(key)
-        if type(found) is dict:
-            found.pop(unit, None)
+        if type(found) is _Several:
+            found.discard(unit)
             if len(found) == 1:
                 (self._of[key],) = found.items()
         elif found is not None and found[0] == unit:
@@ -49,7 +74,7 @@ class Owners(Generic[K, U, V]):
         found = self._of.get(key)
         if found is None:
             return None
-        value: V = found[min(found)] if type(found) is dict else found[1]
+        value: V = found[found.winner()] if type(found) is _Several else found[1]
         return value
 
     def owner(self, key: K) -> U | None:
@@ -57,7 +82,7 @@ class Owners(Generic[K, U, V]):
         found = self._of.get(key)
         if found is None:
             return None
-        unit: U = min(found) if type(found) is dict else found[0]
+        unit: U = found.winner() if type(found) is _Several else found[0]
         return unit
 
     def all(self, key: K) -> Mapping[U, V]:
@@ -69,7 +94,7 @@ class Owners(Generic[K, U, V]):
 
     def shared(self) -> list[K]:
         """Return the keys that have several units."""
-        return [key for key, found in self._of.items() if type(found) is dict]
+        return [key for key, found in self._of.items() if type(found) is _Several]
 
     def keys(self) -> KeysView[K]:
         """Return all keys."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from collections import Counter
 
 import pytest
@@ -16,6 +17,7 @@ from ovnbridge.engine.world import World
 from ovnbridge.model.crd.codec import convert
 from ovnbridge.node.compile import WITHOUT_KUBE_PROXY
 from ovnbridge.node.compile.options import OPTIONS, NodeOptions
+from ovnbridge.reactor import reactor
 from ovnbridge.validation import Judge
 from tests.support.admission import TYPES, accepted, review
 from tests.support.cluster import Cluster, key_of, node, subnet
@@ -70,6 +72,7 @@ def counted(action):
         patch.setattr(owner, method, counting)
 
     with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(reactor, "SLICE", math.inf)  # The end of a slice depends on the clock, and changes the order.
         for owner, method in ((Engine, "run"), (Reader, "query"), (World, "get"), (World, "lookup"), (Differ, "diff")):
             count(patch, owner, method)
         action()
