@@ -30,6 +30,8 @@ _STAGES: Final = (
     *(f"worker_{name}" for name in _WORKER_PROCESSES),
 )
 """The processes that work on a new tenant until its first packet is answered. Those without a prefix are node1's."""
+_SHOWN: Final = ("northd:", "lflow:")
+"""The steps of ovn-northd whose recomputes are printed."""
 _TARGETS: Final = {"gateway_mib": 500, "worker_mib": 150, "first_packet_estimate_s": 5}
 _FLAT: Final = ("worker_mib", "new_tenant_controller_ms")
 """These may be 1.5 times their baseline."""
@@ -112,12 +114,14 @@ async def _at_rest(running: Site) -> list[Measurement]:
     memory["gateway"] = memory["ovn_controller"] + memory["vswitchd"]
     memory["worker"] = memory["worker_ovn_controller"] + memory["worker_vswitchd"]
     bindings = await running.lab.sbctl("--bare", "--columns=_uuid", "list", "MAC_Binding")
+    listed = await running.lab.nbctl("--bare", "--columns=name", "find", "Gateway_Chassis", f"chassis_name={ACTIVE}")
     dropped = await broadcasts.dropped(running.lab, ACTIVE, "br-uplink")
     if dropped:
         print(f"   over the limit of resubmits: {', '.join(dropped)}", flush=True)
     shown = ("gateway", "worker", "controller", "northd", "nb", "sb", "agent")
     return [
         *(Measurement(name=f"{name}_mib", value=round(memory[name]), unit="MiB") for name in shown),
+        Measurement(name="gateway_vpcs", value=len(listed.split())),
         Measurement(name="gateway_rules", value=await running.openflow_rules(ACTIVE)),
         Measurement(name="worker_rules", value=await running.openflow_rules(WORKER)),
         Measurement(name="mac_bindings", value=len(bindings.split())),
@@ -129,20 +133,25 @@ async def _new_tenant(running: Site, population: Population, server: str) -> lis
     """Measure each process's CPU from a tenant's creation to its first answer, and the controller's until it rests."""
     meter, probes = running.meter, running.workload.probes
     await probes.prepare(_ROUNDS)
-    samples = []
-    for _ in range(_ROUNDS):
+    samples: list[dict[str, float]] = []
+    tenants: list[tuple[int, Probe]] = []
+
+    async def add_tenant() -> None:
         before = meter.cpu()
-        number, pod = await population.add_measured()
-        await probes.until(pod, server)
+        tenants.append(await population.add_measured())
+        await probes.until(tenants[-1][1], server)
         answered = meter.cpu()
+        samples.append({f"stage_{stage}": answered[stage] - before[stage] for stage in _STAGES})
+
+    for _ in range(_ROUNDS):
+        cost = await meter.cost(add_tenant())
+        samples[-1] |= {f"new_tenant_{name}": cost.cpu[name] for name in ("controller", "agent")}
+        causes = (f"{count} times {cause}" for cause, count in cost.recomputes.items() if cause.startswith(_SHOWN))
+        print(f"   one more tenant: ovn-northd recomputes {'; '.join(causes)}", flush=True)
         await meter.settled()
-        at_rest = meter.cpu()
-        sample = {f"stage_{stage}": answered[stage] - before[stage] for stage in _STAGES}
-        samples.append(
-            sample | {f"new_tenant_{name}": at_rest[name] - before[name] for name in ("controller", "agent")}
-        )
-        await population.remove(number, pod)
-        await meter.settled()
+    for tenant in tenants:
+        await population.remove(*tenant)
+    await meter.settled()
     medians = {name: statistics.median(sample[name] for sample in samples) for name in samples[0]}
     estimate = sum(medians[f"stage_{stage}"] for stage in _STAGES)
     return [

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 
-from ovnbridge.engine.desired import DesiredStore, MemberOwners, UnitKey
+from ovnbridge.engine.desired import Contested, DesiredStore, MemberOwners, UnitKey
 from ovnbridge.engine.items import STANDS, Absent, Annotations, Finalizer, Labels, Object, ObjectItem, Spec, Status
 from ovnbridge.model.ovn import Key
 
@@ -26,27 +26,41 @@ class Conflict(NamedTuple):
 
 def search(desired: DesiredStore) -> Iterator[Conflict | None]:
     """Yield each conflict, and None after each step. The store may change between two steps."""
-    for (table, key), rows in desired.shared_rows():
-        yield _conflict(table, key, "the row", rows)
-    for table, key in list(desired.member_keys()):
-        found = [
-            _conflict(table, key, f"{column}[{value}]", entries.all(value))
-            for column, entries in desired.members(table, key).items()
-            if _is_map(entries)
-            for value in entries.shared()
-        ]
-        yield from found or (None,)
-    for (kind, name), items in desired.shared_objects():
-        parts: dict[str, dict[UnitKey, Any]] = {}
-        for unit, wanted in items.items():
-            for part, value in (pair for item in wanted for pair in _parts(item)):
-                parts.setdefault(part, {})[unit] = value
-        yield from [_conflict(kind, name, part, values) for part, values in parts.items()]
+    places = all_places(desired)
+    for row in places.rows:
+        yield from of_row(desired, *row) or (None,)
+    for kind, name in places.objects:
+        yield from of_object(desired, kind, name) or (None,)
+
+
+def all_places(desired: DesiredStore) -> Contested:
+    """Return every row and object that can have a conflict."""
+    rows = {key for key, _ in desired.shared_rows()}.union(desired.member_keys())
+    return Contested(rows, {key for key, _ in desired.shared_objects()})
+
+
+def of_row(desired: DesiredStore, table: str, key: Key) -> list[Conflict]:
+    """Return the conflicts about a row and the entries of its maps."""
+    found = [_conflict(table, key, "the row", desired.versions(table, key))]
+    for column, entries in desired.members(table, key).items():
+        if _is_map(entries):
+            found += [_conflict(table, key, f"{column}[{value}]", entries.all(value)) for value in entries.shared()]
+    return [conflict for conflict in found if conflict is not None]
+
+
+def of_object(desired: DesiredStore, kind: str, name: str) -> list[Conflict]:
+    """Return the conflicts about the parts of an object."""
+    parts: dict[str, dict[UnitKey, Any]] = {}
+    for unit, wanted in desired.items_by_unit(kind, name).items():
+        for part, value in (pair for item in wanted for pair in _parts(item)):
+            parts.setdefault(part, {})[unit] = value
+    found = (_conflict(kind, name, part, values) for part, values in parts.items())
+    return [conflict for conflict in found if conflict is not None]
 
 
 def conflicts(desired: DesiredStore) -> list[Conflict]:
     """Return all conflicts."""
-    return [found for found in search(desired) if found is not None]
+    return sorted((found for found in search(desired) if found is not None), key=str)
 
 
 def _is_map(entries: MemberOwners) -> bool:

@@ -53,11 +53,20 @@ class Touched(msgspec.Struct):
         return bool(self.rows or self.objects or self.claims or self.pools or self.released)
 
 
+class Contested(msgspec.Struct):
+    """The rows and objects for which a unit has yielded an item that may differ from another unit's."""
+
+    rows: set[RowKey] = set()
+    objects: set[ObjectKey] = set()
+
+
 class DesiredStore:
     """The desired items, by unit and merged by target."""
 
     def __init__(self, origin: Callable[[UnitKey], Origin] = lambda unit: Origin("", *unit)) -> None:
         self.disputes = Disputes(origin)
+        self.contested: Contested | None = None
+        """Collects the places of possible conflicts while a reader has set it."""
         self._items: dict[UnitKey, tuple[Item, ...]] = {}
         self._rows_of: dict[UnitKey, Set[RowKey]] = {}
         """Cache of `rows_of` for the few units with many rows."""
@@ -113,6 +122,8 @@ class DesiredStore:
     def _put_objects(self, key: ObjectKey, unit: UnitKey, items: tuple[ObjectItem, ...]) -> None:
         if items:
             self._objects.put(key, unit, items)
+            if self.contested is not None and len(self._objects.all(key)) > 1:
+                self.contested.objects.add(key)
         else:
             self._objects.discard(key, unit)
         self._touched.objects[key] = None
@@ -129,6 +140,8 @@ class DesiredStore:
             owners = columns.get(item.column)
             if owners is None:
                 owners = columns[item.column] = Owners()
+            if self.contested is not None and item.value in owners and owners.first(item.value) != item.entry:
+                self.contested.rows.add(key)
             owners.put(item.value, unit, item.entry)
             self._touch_member(key, item)
             if item.table == "Port_Group" and isinstance(item.value, Ref) and self._rows.first(key) is None:
@@ -162,6 +175,8 @@ class DesiredStore:
         key = (row.table, row.key)
         wanted = self.row(*key)
         self._rows.put(key, unit, row)
+        if self.contested is not None and wanted is not None and row != wanted:
+            self.contested.rows.add(key)
         if wanted is not None and isinstance(row.key, str) and (row != wanted or key in self.disputes.owners):
             self.disputes.decide(key, self._rows.all(key))
         if wanted is None or self.row(*key) != wanted:
@@ -304,6 +319,14 @@ class DesiredStore:
     def held(self, scope: str | Ref) -> bool:
         """Return whether a `Hold` protects the undesired rows of a scope."""
         return scope in self._holds
+
+    def versions(self, table: str, key: Key) -> Mapping[UnitKey, Row]:
+        """Return each unit's version of a row."""
+        return self._rows.all((table, key))
+
+    def items_by_unit(self, kind: str, key: str) -> Mapping[UnitKey, tuple[ObjectItem, ...]]:
+        """Return each unit's items for an object."""
+        return self._objects.all((kind, key))
 
     def shared_rows(self) -> Iterator[tuple[RowKey, Mapping[UnitKey, Row]]]:
         """Iterate over the rows that several units yield, with each version. The store may change meanwhile."""

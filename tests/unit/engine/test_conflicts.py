@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
+
 import pytest
 
 from ovnbridge.controller.conflicts import ConflictWatch
@@ -16,26 +18,45 @@ from tests.support.everything import endpoints, service
 ONE, OTHER = UnitKey("one", "a"), UnitKey("other", "b")
 
 
-@pytest.mark.parametrize(
-    ("first", "second", "part"),
-    [
-        (Row("T", "k", {"c": 1}), Row("T", "k", {"c": 2}), "the row"),
-        (Row("T", "k", {"c": 1}), Row("T", "k", {"c": 1}), ""),
-        (Member("T", "k", "vips", "x", "1"), Member("T", "k", "vips", "x", "2"), "vips[x]"),
-        (Member("T", "k", "vips", "x", "1"), Member("T", "k", "vips", "y", "2"), ""),
-        (Member("T", "k", "ports", "x"), Member("T", "k", "ports", "x", STANDS), ""),
-        (Object("T", "k", {}), Absent("T", "k"), "whether it exists"),
-        (Annotations("T", "k", {"n": "1"}), Annotations("T", "k", {"n": None}), "annotation n"),
-        (Annotations("T", "k", {"n": "1"}), Labels("T", "k", {"n": "2"}), ""),
-        (Spec("T", "k", {"f": 1}), Spec("T", "k", {"f": 2, "g": 1}), "spec.f"),
-        (Finalizer("T", "k", "f"), Finalizer("T", "k", "f", present=False), "finalizer f"),
-    ],
-)
+PAIRS = [
+    (Row("T", "k", {"c": 1}), Row("T", "k", {"c": 2}), "the row"),
+    (Row("T", "k", {"c": 1}), Row("T", "k", {"c": 1}), ""),
+    (Member("T", "k", "vips", "x", "1"), Member("T", "k", "vips", "x", "2"), "vips[x]"),
+    (Member("T", "k", "vips", "x", "1"), Member("T", "k", "vips", "y", "2"), ""),
+    (Member("T", "k", "ports", "x"), Member("T", "k", "ports", "x", STANDS), ""),
+    (Object("T", "k", {}), Absent("T", "k"), "whether it exists"),
+    (Annotations("T", "k", {"n": "1"}), Annotations("T", "k", {"n": None}), "annotation n"),
+    (Annotations("T", "k", {"n": "1"}), Labels("T", "k", {"n": "2"}), ""),
+    (Spec("T", "k", {"f": 1}), Spec("T", "k", {"f": 2, "g": 1}), "spec.f"),
+    (Finalizer("T", "k", "f"), Finalizer("T", "k", "f", present=False), "finalizer f"),
+]
+
+
+@pytest.mark.parametrize(("first", "second", "part"), PAIRS)
 def test_what_is_a_conflict(first: Item, second: Item, part: str) -> None:
     desired = DesiredStore()
     desired.set(ONE, (first,))
     desired.set(OTHER, (second,))
     assert conflicts(desired) == ([Conflict("T", "k", part, (ONE, OTHER))] if part else [])
+
+
+@pytest.mark.parametrize(("first", "second", "part"), PAIRS)
+async def test_a_later_search_finds_a_new_conflict_and_visits_nothing_else(first, second, part, monkeypatch) -> None:
+    desired = DesiredStore()
+    for unit in (ONE, OTHER):
+        desired.set(unit._replace(key="old"), (Row("T", "old", {}), Labels("T", "old", {})))
+    desired.set(ONE, (first,))
+    watch = ConflictWatch(SimpleNamespace(engine=SimpleNamespace(desired=desired)))
+    await watch.once()
+    desired.set(OTHER, (second,))
+    for method in ("versions", "items_by_unit"):
+        read = getattr(desired, method)
+        monkeypatch.setattr(
+            desired, method, lambda *at, read=read: pytest.fail("visited") if "old" in at else read(*at)
+        )
+    await watch.once()
+    await watch.once()
+    assert [figure.value for figure in watch.figures()] == [1 if part else 0]
 
 
 def contested() -> Cluster:
