@@ -122,7 +122,7 @@ class Controller:
 
     def _southbound_database(self, remotes: Sequence[str]) -> Database:
         columns = {**SB_COLUMNS, "Port_Binding": ("nat_addresses",)}
-        ports = [stale_bindings.ANNOUNCING_PORTS]
+        ports: list[Any] = [stale_bindings.ANNOUNCING_PORTS]
         if enabled():  # Without TLS, SB has no RBAC.
             columns |= status_writers.COLUMNS
             columns["Port_Binding"] += ("nat_addresses",)

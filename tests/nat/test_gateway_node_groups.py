@@ -163,7 +163,10 @@ async def test_many_routers_neither_learn_each_other_nor_cost_the_host_a_broadca
         await lab.sbctl("--all", "destroy", "MAC_Binding")
         await lab.node_exec("fabric", "ip", "neighbour", "flush", "dev", "external")
         await blue_leaves_through(lab, "node1")
-        learners = await lab.sbctl("--bare", "--columns=logical_port", "list", "MAC_Binding")
-        assert [port for port in learners.split() if port.startswith("many")] == []
+        # A router can learn its own address, when another node returns its announcement.
+        learned = await lab.sbctl("--format=json", "--columns=logical_port,ip", "list", "MAC_Binding")
+        for port, address in json.loads(learned)["data"]:
+            if port.startswith("many"):
+                assert f'"{address}/' in await lab.nbctl("get", "Logical_Router_Port", port, "networks")
     finally:
         await delete(lab, *many)

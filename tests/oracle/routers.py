@@ -12,7 +12,7 @@ from tests.oracle.egress import policy
 from tests.oracle.rows import Ref, Row, dotted, row
 from tests.oracle.subnets import cidrs, gateway
 from tests.oracle.switches import router_port, uplink_pair
-from tests.oracle.world import OVN, Drawn, Json, World, chassis, labels, name, spec, status
+from tests.oracle.world import OVN, Drawn, Json, World, chassis, labels, name, ready, spec, status
 
 
 def router(vpc: Json, world: World) -> Iterator[Row]:
@@ -134,6 +134,9 @@ def externals(vpc: Json, world: World) -> Iterator[Row]:
         yield from (inner, outer)
         able = gateway_chassis(world)
         able.sort(key=lambda one: hashlib.sha256(f"{name(vpc)}{one}".encode()).hexdigest())
+        # Kube-OVN lists all of them: docs/reference/differences.md
+        working = [one for one in able if any(chassis(node) == one and ready(node) for node in world.nodes())]
+        able = [one for one in able if one in able[:3] or one in working[:3]]
         for index, one in enumerate(able):
             columns = {"name": f"{port}-{one}", "chassis_name": one, "priority": 100 - index}
             yield Row(

@@ -246,7 +246,7 @@ def test_a_chassis_that_loses_the_external_gateway_goes_last() -> None:
     set_bfd_status(cluster, "down")
     assert gateways(cluster) == [two, three, one], "the one that has lost it last goes last"
     cluster.apply(gateway("n-9", "192.168.0.19", "chassis-9", external_gw="true")).run()
-    assert gateways(cluster) == ["chassis-9", two, three, one], "nothing is known of this one"
+    assert gateways(cluster) == ["chassis-9", two, three], "nothing is known of this one, and a group has three"
     cluster.api.objects[("Node", "n-9")]["metadata"]["labels"] = {}
     cluster.apply(gateway("n-9", "192.168.0.19", "chassis-9")).run()
     cluster.apply(vpc("v1", enableExternal=True)).run()
