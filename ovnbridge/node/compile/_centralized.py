@@ -14,7 +14,7 @@ from ovnbridge.engine.reader import Reader
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.names import HOST_PORT_PODS
 from ovnbridge.node.compile.options import options
-from ovnbridge.node.compile.subnets import interval_sets, prefixes, ranges_of
+from ovnbridge.node.compile.subnets import interval_sets, of_default_vpc, prefixes, ranges_of
 
 _SET: Final = "gateway-elsewhere"
 HOST_PORTS: Final = "host-port-pods"
@@ -24,7 +24,7 @@ HOST_PORTS: Final = "host-port-pods"
 def sets(reader: Reader) -> Iterator[Item]:
     """Yield the sets of the centralized subnets whose egress can pass through another node, and `HOST_PORTS`."""
     yield from interval_sets(_SET, reader.query(_cidrs))
-    listed = (reader.query(_host_port_pods, name) for name in reader.keys("Subnet"))
+    listed = (reader.query(_host_port_pods, name) for name in of_default_vpc(reader))
     yield from interval_sets(HOST_PORTS, (prefix for of_subnet in listed for prefix in of_subnet))
 
 
@@ -49,7 +49,7 @@ def matches(ending: str, word: str) -> Iterator[str]:
 
 def _cidrs(reader: Reader) -> tuple[str, ...]:
     cidrs: list[str] = []
-    for name in reader.keys("Subnet"):
+    for name in of_default_vpc(reader):
         if reader.query(_has_gateway_elsewhere, name):
             cidrs += (subnet_range.cidr for subnet_range in reader.query(ranges_of, name))
     return tuple(cidrs)

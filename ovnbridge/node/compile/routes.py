@@ -17,7 +17,7 @@ from ovnbridge.model.resource import NODE, SUBNET
 from ovnbridge.node import plan
 from ovnbridge.node.compile import rows
 from ovnbridge.node.compile.options import OPTIONS, host_addresses, options, this_node
-from ovnbridge.node.compile.subnets import prefixes
+from ovnbridge.node.compile.subnets import of_default_vpc, prefixes
 
 _SMALLEST_MTU: Final = 68
 """RFC 791."""
@@ -25,7 +25,8 @@ _SMALLEST_MTU: Final = 68
 
 def routed(reader: Reader) -> tuple[str, ...]:
     """Return the CIDRs that are routed through `ovn0`. This is a memoised query."""
-    return tuple(plan.routed_cidrs(reader.all(Subnet), cluster_router=options(reader).cluster_router))
+    subnets = filter(None, (reader.get(Subnet, name) for name in of_default_vpc(reader)))
+    return tuple(plan.routed_cidrs(subnets, cluster_router=options(reader).cluster_router))
 
 
 def _small_mtus(reader: Reader) -> dict[str, int]:
@@ -36,7 +37,8 @@ def _small_mtus(reader: Reader) -> dict[str, int]:
     encapsulation = reader.get(plan.Encapsulation, "")
     link_mtu = encapsulation.mtu if encapsulation is not None else 0
     router = options(reader).cluster_router
-    narrow = (subnet for subnet in reader.all(Subnet) if _SMALLEST_MTU <= subnet.spec.mtu < link_mtu)
+    subnets = filter(None, (reader.get(Subnet, name) for name in of_default_vpc(reader)))
+    narrow = (subnet for subnet in subnets if _SMALLEST_MTU <= subnet.spec.mtu < link_mtu)
     return {cidr: subnet.spec.mtu for subnet in narrow for cidr in plan.routed_cidrs([subnet], cluster_router=router)}
 
 

@@ -27,10 +27,17 @@ class Classifier:
         """The addresses of this node's pinger, by subnet."""
         self._gateways: dict[str, list[str]] = {}
 
-    def learn_subnets(self, subnets: Mapping[str, Subnet]) -> None:
-        """Take all subnets."""
-        self._gateways = {name: subnet.spec.gateway.split(",") for name, subnet in subnets.items()}
-        self._kubelet_on_links = frozenset(link.node for subnet in subnets.values() for link in recorded_links(subnet))
+    def learn_subnet(self, name: str, subnet: Subnet | None) -> None:
+        """Take a subnet that has flow records. None forgets it."""
+        if subnet is None:
+            self._gateways.pop(name, None)
+        else:
+            self._gateways[name] = subnet.spec.gateway.split(",")
+
+    def learn_links(self, subnet: Subnet) -> None:
+        """Take the addresses from which the kubelet probes the pods of custom VPCs. Only the join subnet has them."""
+        if links := recorded_links(subnet):
+            self._kubelet_on_links = frozenset(link.node for link in links)
 
     def learn_pods(self, node: Node | None, holders: Iterable[Holder], pods: Mapping[str, Pod]) -> None:
         """Take this node, and its pods with their interfaces. A removed interface keeps its class for late records."""

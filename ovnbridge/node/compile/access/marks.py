@@ -39,7 +39,7 @@ RULE_PRIORITY: Final = 1078
 
 FROM_LINK: Final = f'iifname "{LINK_PREFIX}*"'
 TO_LINK: Final = f'oifname "{LINK_PREFIX}*"'
-CLIENT_IN_VPC: Final = f"ct zone {_FIRST_ZONE}-65535"
+CLIENT_IN_VPC: Final = f"ct zone {_FIRST_ZONE + LINK_NUMBERS[0]}-{_FIRST_ZONE + LINK_NUMBERS[-1]}"
 
 # Maps that lead a new connection into a VPC. Each name is followed by the IP version.
 MAPS: Final = "access-"
