@@ -311,6 +311,8 @@ ANNOTATIONS: Final = (
     *_of(
         "Vpc",
         ("ovnbridge.io/isolation", _IN, "`true` or `false`: whether the VPC is [isolated](nat.md#isolation)"),
+        ("ovnbridge.io/cluster-access", _RECORD, "`true`: the VPC has cluster access"),
+        ("ovnbridge.io/imports", _RECORD, "The shared Services that the VPC uses, as `NAMESPACE/NAME`"),
         ("ovnbridge.io/default-isolation", _IN, "On the default VPC: the value for VPCs without `isolation`"),
         ("ovnbridge.io/routed-vpcs", _RECORD, "On the default VPC: the VPCs without NAT that an upgrade left routed"),
         ("ovnbridge.io/nb-layout", _OUT, "On the default VPC: `large` with [that layout](../operations/sizing.md)"),
