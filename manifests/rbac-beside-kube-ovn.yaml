@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (0bcc1b1d74e70f02) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (9b8a41ff0dec434e) by `make manifests`; do not edit.
 # The permissions of the controller and the node agent, for Kube-OVN's ServiceAccounts in kube-system. The names differ
 # from those of Kube-OVN's roles, which an operator would restore. See docs/install/kube-ovn-manifests.md.
 ---
@@ -34,7 +34,7 @@ rules:
     verbs: [get, list, watch, create, delete]
   - apiGroups: [k8s.cni.cncf.io]
     resources: [network-attachment-definitions]
-    verbs: [get, list, watch]
+    verbs: [get, list, watch, create, delete]
   - apiGroups: [kubeovn.io]
     resources: [bgp-confs, dnsnameresolvers, evpn-confs, ippools, ips, iptables-dnat-rules, iptables-eips, iptables-fip-rules, iptables-snat-rules, ovn-dnat-rules, ovn-eips, ovn-fips, ovn-snat-rules, provider-networks, qos-policies, router-lb-rules, security-groups, subnets, switch-lb-rules, vips, vlans, vpc-dnses, vpc-egress-gateways, vpc-nat-gateways, vpcs]
     verbs: [get, list, watch, create, update, patch, delete]
@@ -50,6 +50,15 @@ rules:
   - apiGroups: [networking.k8s.io]
     resources: [networkpolicies, servicecidrs]
     verbs: [get, list, watch]
+  - apiGroups: [ovnbridge.io]
+    resources: [networkclasses]
+    verbs: [get, list, watch]
+  - apiGroups: [ovnbridge.io]
+    resources: [tenantnetworks]
+    verbs: [get, list, watch, patch]
+  - apiGroups: [ovnbridge.io]
+    resources: [networkclasses/status, tenantnetworks/status]
+    verbs: [patch]
   - apiGroups: [policy.networking.k8s.io]
     resources: [adminnetworkpolicies, baselineadminnetworkpolicies, clusternetworkpolicies]
     verbs: [get, list, watch]

@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (0bcc1b1d74e70f02) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (9b8a41ff0dec434e) by `make manifests`; do not edit.
 # The ServiceAccounts and RBAC permissions of the controller (ovn) and the node agent (kube-ovn-cni), for a cluster
 # whose workloads you deploy yourself. ovnbridge.yaml contains the same objects.
 ---
@@ -41,7 +41,7 @@ rules:
     verbs: [get, list, watch, create, delete]
   - apiGroups: [k8s.cni.cncf.io]
     resources: [network-attachment-definitions]
-    verbs: [get, list, watch]
+    verbs: [get, list, watch, create, delete]
   - apiGroups: [kubeovn.io]
     resources: [bgp-confs, dnsnameresolvers, evpn-confs, ippools, ips, iptables-dnat-rules, iptables-eips, iptables-fip-rules, iptables-snat-rules, ovn-dnat-rules, ovn-eips, ovn-fips, ovn-snat-rules, provider-networks, qos-policies, router-lb-rules, security-groups, subnets, switch-lb-rules, vips, vlans, vpc-dnses, vpc-egress-gateways, vpc-nat-gateways, vpcs]
     verbs: [get, list, watch, create, update, patch, delete]
@@ -57,6 +57,15 @@ rules:
   - apiGroups: [networking.k8s.io]
     resources: [networkpolicies, servicecidrs]
     verbs: [get, list, watch]
+  - apiGroups: [ovnbridge.io]
+    resources: [networkclasses]
+    verbs: [get, list, watch]
+  - apiGroups: [ovnbridge.io]
+    resources: [tenantnetworks]
+    verbs: [get, list, watch, patch]
+  - apiGroups: [ovnbridge.io]
+    resources: [networkclasses/status, tenantnetworks/status]
+    verbs: [patch]
   - apiGroups: [policy.networking.k8s.io]
     resources: [adminnetworkpolicies, baselineadminnetworkpolicies, clusternetworkpolicies]
     verbs: [get, list, watch]

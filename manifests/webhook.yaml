@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (0bcc1b1d74e70f02) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (9b8a41ff0dec434e) by `make manifests`; do not edit.
 # The ServiceAccount, RBAC permissions, Service and configuration of the webhook, for a Deployment of your own.
 # Its pods need the label app=kube-ovn-webhook, this ServiceAccount and the command `ovnbridge --role=webhook`, which
 # listens on port 8443. ovnbridge.yaml contains these objects and a Deployment.
@@ -39,6 +39,9 @@ rules:
     verbs: [get, list, watch]
   - apiGroups: [networking.k8s.io]
     resources: [networkpolicies, servicecidrs]
+    verbs: [get, list, watch]
+  - apiGroups: [ovnbridge.io]
+    resources: [networkclasses, tenantnetworks]
     verbs: [get, list, watch]
   - apiGroups: [policy.networking.k8s.io]
     resources: [adminnetworkpolicies, baselineadminnetworkpolicies, clusternetworkpolicies]
@@ -150,6 +153,10 @@ webhooks:
         apiGroups: [kubeovn.io]
         apiVersions: [v1]
         resources: [bgp-confs, evpn-confs, ips, iptables-dnat-rules, iptables-eips, iptables-fip-rules, iptables-snat-rules, qos-policies, router-lb-rules, security-groups, switch-lb-rules, vpc-dnses, vpc-egress-gateways, vpc-nat-gateways]
+      - operations: [CREATE, UPDATE]
+        apiGroups: [ovnbridge.io]
+        apiVersions: [v1alpha1]
+        resources: [networkclasses, tenantnetworks]
       - operations: [CREATE, UPDATE]
         apiGroups: [policy.networking.k8s.io]
         apiVersions: [v1alpha1]

@@ -40,6 +40,7 @@ from ovnbridge.compile.services import (
 )
 from ovnbridge.compile.subnets import provider_network, vlan
 from ovnbridge.compile.switches import status, switch, u2o
+from ovnbridge.compile.tenants import feature as tenants
 from ovnbridge.compile.vpcs import (
     _isolation,
     defaults,
@@ -113,6 +114,7 @@ BUILT_IN: Final[tuple[Feature, ...]] = (
     nat_gateway.FEATURE,
     iptables_eip.FEATURE,
     iptables_rules.FEATURE,
+    tenants.FEATURE,
     limits.FEATURE,
     problem.FEATURE,
     row_names.FEATURE,

@@ -16,6 +16,7 @@ from ovnbridge._gateway.nat.watch import KINDS as NAT_KINDS
 from ovnbridge.bgp.announce import FEATURE as ANNOUNCED
 from ovnbridge.compile import unsupported
 from ovnbridge.compile.pods import guest
+from ovnbridge.compile.tenants import removal
 from ovnbridge.engine.feature import Kind
 from ovnbridge.features import FEATURES
 from ovnbridge.model.crd.subnet import Subnet
@@ -132,8 +133,8 @@ def guarded() -> set[Resource]:
 
 def compiled() -> set[Resource]:
     """Return the other custom resources that a unit compiles. Built-in kinds are excluded."""
-    only_warn = (*unsupported.FEATURE.units, *guest.FEATURE.units)
-    tables = {unit.table for unit in FEATURES.units if unit not in only_warn} | {
+    reject_nothing = (*unsupported.FEATURE.units, *guest.FEATURE.units, *removal.UNITS)
+    tables = {unit.table for unit in FEATURES.units if unit not in reject_nothing} | {
         check.kind for check in FEATURES.checks
     }
     custom = {kind.resource for kind in FEATURES.kinds if kind.resource.group == OWN or kind.optional}

@@ -109,10 +109,15 @@ class Object(msgspec.Struct, frozen=True, gc=False):
 
 
 class Absent(msgspec.Struct, frozen=True, gc=False):
-    """An object that must not exist. It is deleted if present."""
+    """An object that must not exist. It is deleted if present.
+
+    The controller's finalizer is removed first. With `keeps_finalizers`, the object is deleted as a user would delete
+    it, and its other items apply until it is gone.
+    """
 
     kind: str
     key: str
+    keeps_finalizers: bool = False
 
 
 LONGEST_MESSAGE: Final = 1024
@@ -192,7 +197,10 @@ class Pool(msgspec.Struct, frozen=True, gc=False):
 
 
 class Claim(msgspec.Struct, frozen=True, gc=False):
-    """A request for addresses. `owner` is the name of the IP object, and `request` is an `ipam.AddressRequest`."""
+    """A request for addresses. `owner` is the name of the IP object, and `request` is an `ipam.AddressRequest`.
+
+    A request for the CIDRs of a new Subnet is an `ipam.prefixes.PrefixRequest`.
+    """
 
     owner: str
     request: msgspec.Struct

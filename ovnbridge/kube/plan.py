@@ -105,8 +105,11 @@ def plan_writes(
             wanted = next((item.body for item in items if isinstance(item, Object)), None)
         return () if wanted is None else (Write("create", dict(wanted)),)
     items = tuple(items)
-    if unwanted or any(isinstance(item, Absent) for item in items):
+    absences = [item for item in items if isinstance(item, Absent)]
+    if unwanted or not all(item.keeps_finalizers for item in absences):
         return _removal(actual.metadata, own_finalizers)
+    if absences and not actual.metadata.deleting:
+        return (Write("delete"),)
     metadata, guarded = _metadata_patch(items, actual.metadata, own_finalizers)
     patch: dict[str, Any] = {"metadata": metadata} if metadata else {}
     spec = _spec_patch(items, actual)

@@ -376,7 +376,7 @@ class Writer:
         if write.verb == "patch":
             body = await self._guarded(kind, key, write) if write.guarded else write.body
             reply = await self._connection.request("PATCH", path, body=encode(body), content_type=PATCH_TYPES["merge"])
-            if resource.group == "kubeovn.io":
+            if resource.group in ("kubeovn.io", "ovnbridge.io"):
                 self._pruned.compare((kind, key), write, reply)
             self._accept(kind, reply)
             return False

@@ -63,6 +63,12 @@ _WORKLOAD_HASHES: Final = (
 )
 _IPTABLES_RULES: Final = ("IptablesFIPRule", "IptablesDnatRule", "IptablesSnatRule")
 _BY_OWNER: Final = "anyone: only the pod that a VpcNatGateway owns is a gateway"
+_GENERATED: Final = ("Vpc", "Subnet", "OvnSnatRule")
+_OWN_ATTACHMENT: Final = "anyone: the controller can delete that attachment"
+_OWNER: Final = ("ovnbridge.io/owner", _RECORD, "The [TenantNetwork](../guide/network-classes.md) that it belongs to")
+_OWNER_UID: Final = ("ovnbridge.io/owner-uid", _RECORD, "The UID of its TenantNetwork. The controller can delete it")
+_OWNER_SUBNET: Final = ("ovnbridge.io/owner-subnet", _RECORD, "Its entry in the TenantNetwork's `subnets`")
+_BY_CLASS: Final = "anyone, within the limits of a NetworkClass that selects the namespace"
 _WORKLOAD: Final = ("ovnbridge.io/workload", _RECORD, "The controller owns it", "anyone: the controller can delete it")
 
 
@@ -291,7 +297,8 @@ ANNOTATIONS: Final = (
     ),
     *_of(
         "Subnet",
-        ("ovnbridge.io/namespaces", _IN, "Additional namespaces that may use the subnet, or `*`"),
+        ("ovnbridge.io/namespaces", _RECORD,
+         "Additional namespaces that may use the subnet, or `*`. For a TenantNetwork's attachments: its guests"),
         ("ovnbridge.io/flow-records", _IN, "`none`, `policies` or `all`: which flows the agents record"),
         ("ovnbridge.io/flow-sampling", _MESSAGE, "For the agents: the subnet's mode and its switch's tunnel key"),
         ("ovnbridge.io/foreign-eips", _MESSAGE, "For the agents: IPv6 CIDRs for which its routers must not answer"),
@@ -338,6 +345,16 @@ ANNOTATIONS: Final = (
             (f"{_OVN}vpc_eip", _OUT, "The OvnEip in force"),
             ("ovnbridge.io/applied-spec", _RECORD, "The spec in force, as JSON. It stays after an invalid edit"),
         )
+    ),
+    *(Entry(kind, *_OWNER) for kind in _GENERATED),
+    *(Entry(kind, *_OWNER_SUBNET) for kind in ("Subnet", "OvnSnatRule")),
+    *_of("NetworkAttachmentDefinition", (*_OWNER, _OWN_ATTACHMENT), (*_OWNER_SUBNET, _OWN_ATTACHMENT)),
+    *_of("Subnet", ("ovnbridge.io/subnet-request", _RECORD, "The entry of a TenantNetwork that it was created for")),
+    *_of(
+        "Vpc",
+        ("ovnbridge.io/network-class", _RECORD, "The NetworkClass of its TenantNetwork"),
+        ("ovnbridge.io/egress-mode", _RECORD, "The egress mode that its TenantNetwork has been granted"),
+        ("ovnbridge.io/joined-by", _RECORD, "The namespaces that have joined its TenantNetwork"),
     ),
     *_of("RouterLBRule", ("ovnbridge.io/applied-spec", _RECORD, "The spec that the rule's Service implements")),
     *_of("VpcNatGateway", ("ovnbridge.io/nat-plan", _RECORD, "The pod, routes and limits, for the node agent")),
@@ -398,6 +415,7 @@ LABELS: Final = (
     *_of(
         "Namespace",
         ("ovnbridge.io/network-admin", _IN, "`true`: strict tenancy does not apply to the namespace"),
+        ("ovnbridge.io/tenant-network", _IN, "`required`: pods start only in a tenant network"),
         ("kubernetes.io/metadata.name", _IN, "Set by the API server. Offline commands add it for selectors"),
     ),
     *_of(
@@ -453,6 +471,8 @@ LABELS: Final = (
         for kind in ("IptablesEIP", *_IPTABLES_RULES)
     ),
     *_of("VpcNatGateway", (f"{_OVN}vpc", _OUT, "The gateway's VPC"), (f"{_OVN}subnet", _OUT, "The gateway's subnet")),
+    *(Entry(kind, *_OWNER_UID) for kind in _GENERATED),
+    *_of("NetworkAttachmentDefinition", (*_OWNER_UID, _OWN_ATTACHMENT)),
     *_of("IptablesDnatRule", (f"{_OVN}vpc_dnat_eport", _OUT, "The external port")),
     *(Entry(kind, f"{_OVN}qos", _OUT, "The QoSPolicy in force") for kind in ("IptablesEIP", "VpcNatGateway")),
 )
@@ -536,6 +556,14 @@ FIELDS: Final = (
         ("spec.observability", _IN, "The metrics and the flow log of the gateway pods",
          "anyone: the Service and the ServiceMonitor are in this namespace"),
         ("status", _OUT, "The pods that are next hops, and the conditions", _RBAC),
+    ),
+    *_of(
+        "TenantNetwork",
+        ("spec.className spec.subnets spec.egress", _IN, "The network to create", _BY_CLASS),
+        ("spec.imports", _IN, "Services of other networks", "anyone, for a Service that is shared with the namespace"),
+        ("spec.sharedWith", _IN, "The namespaces that may join", _BY_CLASS),
+        ("spec.join", _IN, "The network of another namespace", "a namespace that it lists, and that its class selects"),
+        ("status", _OUT, "The CIDRs, the egress addresses and the conditions", _RBAC),
     ),
 )
 """`name` lists field paths, separated by spaces. A path includes the fields below it."""

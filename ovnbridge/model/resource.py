@@ -103,3 +103,6 @@ VPC_EGRESS_GATEWAY = Resource("kubeovn.io", "v1", "vpc-egress-gateways", "VpcEgr
 BGP_CONF = Resource("kubeovn.io", "v1", "bgp-confs", "BgpConf", False)
 EVPN_CONF = Resource("kubeovn.io", "v1", "evpn-confs", "EvpnConf", False)
 VPC_DNS = Resource("kubeovn.io", "v1", "vpc-dnses", "VpcDns", False)
+
+NETWORK_CLASS = Resource("ovnbridge.io", "v1alpha1", "networkclasses", "NetworkClass", False)
+TENANT_NETWORK = Resource("ovnbridge.io", "v1alpha1", "tenantnetworks", "TenantNetwork", True)

@@ -69,6 +69,7 @@ Check = Literal[
     "pod-without-lease",
     "pod-without-ovs-port",
     "pod-without-port",
+    "pool-nearly-full",
     "port-down",
     "port-on-wrong-chassis",
     "port-without-link",

@@ -22,7 +22,16 @@ from typing import Final
 import msgspec
 
 from ovnbridge.kube.connection import Connection
-from ovnbridge.model.resource import CUSTOM_RESOURCE_DEFINITION, NAMESPACE, NODE, POD, SERVICE, SERVICE_ACCOUNT
+from ovnbridge.model.resource import (
+    CUSTOM_RESOURCE_DEFINITION,
+    NAMESPACE,
+    NETWORK_ATTACHMENT_DEFINITION,
+    NODE,
+    POD,
+    SERVICE,
+    SERVICE_ACCOUNT,
+)
+from ovnbridge.model.tenant_objects import OWNER_UID
 from ovnbridge.operations.installation import accounts, databases, owners, parts, switches
 from ovnbridge.operations.installation.cleaner import CLEANER as CLEANER
 from ovnbridge.operations.installation.cleaner import KEEP_PODS, wait_until_ready
@@ -63,6 +72,7 @@ class Uninstaller:
             await steps.stop_cleaner()
         for definition in installation.of_kind(CUSTOM_RESOURCE_DEFINITION):
             await self._delete_custom_resources(definition)
+        await cluster.delete(*await cluster.items(NETWORK_ATTACHMENT_DEFINITION, "", labelSelector=OWNER_UID))
         await self._remove_annotations()
         await cluster.delete(*installation.objects, *await accounts.kept(cluster))
         await self._delete_own_account()

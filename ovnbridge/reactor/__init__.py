@@ -2,6 +2,7 @@
 
 - `reactor` runs the engine in slices and passes changed keys to the writers.
 - `allocator` turns claims into leases and IP objects.
+- `prefixes` turns the claims of tenant networks into Subnets.
 - `sources` copies watched objects into the World.
 - `overdue` detects terminating pods on lost nodes.
 - `check` runs the self-check.

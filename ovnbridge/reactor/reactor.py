@@ -20,6 +20,7 @@ from ovnbridge.model.ovn import SERVICE_TABLES, TRAFFIC_RULES, Atom, Key
 from ovnbridge.observe.log import logger
 from ovnbridge.reactor.allocator import Allocator
 from ovnbridge.reactor.check import Checked, SelfCheck
+from ovnbridge.reactor.prefixes import PrefixAllocator
 
 log = logger(__name__)
 
@@ -62,6 +63,7 @@ class Reactor:
         self.allocator = Allocator(
             world=world, desired=engine.desired, touch=self._touch_object, usage_changed=self._usage_changed
         )
+        self._prefixes = PrefixAllocator(world=world, desired=engine.desired, touch=self._touch_object)
         self._partial: dict[RowKey, set[tuple[str, Atom]]] = {}
         self._whole: set[RowKey] = set()
         self._unconfirmed: dict[RowKey, set[tuple[str, Atom]] | None] = {}
@@ -107,6 +109,7 @@ class Reactor:
         self._deciding = True
         desired = self.engine.desired
         self.allocator.touch_claims(dict.fromkeys((*desired.claims(), *self.world.keys("IP"))))
+        self._prefixes.touch_claims(desired.claims())
         self.touch_all()
         for kind, key in desired.object_keys():
             if not self._annotated(kind, key):
@@ -181,6 +184,7 @@ class Reactor:
     def object_changed(self, kind: str, key: str) -> None:
         """Queue a changed Kubernetes object for comparison if it has any desired items."""
         self.allocator._touch_kept(kind, key)
+        self._prefixes.observe(kind, key)
         if self._objects is not None and self.engine.desired.items(kind, key):
             self._touch_object(kind, key)
 
@@ -212,7 +216,9 @@ class Reactor:
         return self.engine.desired.items(kind, key)
 
     def lease_body(self, kind: str, key: str) -> Mapping[str, Any] | None:
-        """Return the IP object to create for a pending lease. Return None for other kinds."""
+        """Return the IP object of a pending lease, or the Subnet of a reserved prefix. Return None for other kinds."""
+        if kind == "Subnet":
+            return self._prefixes.body(key)
         return self.allocator.body(key) if kind == "IP" else None
 
     def owned(self, kind: str, key: str, actual: Any) -> bool:
@@ -295,6 +301,8 @@ class Reactor:
             self._touch_rows(self.engine.desired.take_early())
         if self._deciding:
             more = self.allocator.decide(256) or more
+            more = self._prefixes.decide(64) or more
+        self._prefixes.publish_use()
         return more or self.world.has_changes()
 
     def _holds(self, now: float) -> bool:
@@ -355,6 +363,7 @@ class Reactor:
         if touched.pools:
             self.allocator.follow_pools(touched.pools)
         self.allocator.touch_claims(touched.claims)
+        self._prefixes.touch_claims(touched.claims)
         if self._rows is not None:
             self._hand_over(touched.rows)
             if touched.released:

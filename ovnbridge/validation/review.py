@@ -56,11 +56,14 @@ def rejects_deletion(body: bytes, reply: bytes) -> bool:
 
 
 def may_be_stale(body: bytes, reply: bytes) -> bool:
-    """Return whether a rejection may be due to a write that the cache lacks: a deleted user, or a Vip's new subnet."""
+    """Return whether a rejection may be due to a write that the cache lacks.
+
+    That is a deleted user, a Vip's new subnet, or the new label or class of a TenantNetwork's namespace.
+    """
     if rejects_deletion(body, reply):
         return True
     rejected = msgspec.json.decode(reply)["response"].get("status", {}).get("details", {})
-    return bool(rejected.get("kind") == "Vip")
+    return rejected.get("kind") in ("Vip", "TenantNetwork")
 
 
 def _problems(judge: Judge, submitted: dict[str, Any]) -> tuple[Denial, ...]:

@@ -80,6 +80,8 @@ NETWORKS: tuple[Json, ...] = (
     made("IPPool", "pool", subnet="s1", ips=["10.21.0.64/28"], namespaces=["a"], enableAddressSet=True),
     made("Vip", "spare", subnet="s1", namespace="a", v4ip="10.21.0.40"),
     made("SecurityGroup", "group", _ALL, allowSameGroupTraffic=True),
+    made("NetworkClass", "standard", namespaceSelector={}, pools=[{"cidr": "10.128.0.0/12"}]),
+    made("TenantNetwork", "a/extra", className="standard", subnets=[{"name": "data"}]),
     made("OvnEip", "outer", **_EIP),
     made("OvnEip", "v1-edge", **_EIP | {"type": "lrp", "v4Ip": "172.31.0.2"}),
 )

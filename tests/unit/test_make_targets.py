@@ -45,6 +45,7 @@ FEATURES = {
     "services",
     "submariner",
     "subnets",
+    "tenant-networks",
     "u2o",
     "underlay",
     "vpc-load-balancers",

@@ -20,6 +20,7 @@ from ovnbridge.compile.vpcs.router import vpc_of_namespace
 from ovnbridge.compile.workloads.namespace import namespace_subnets
 from ovnbridge.compile.workloads.networks import Net, attached_subnet
 from ovnbridge.compile.workloads.sticky import VIRTUAL_MACHINE, _still_fits, keeps_address, ordinal
+from ovnbridge.compile.workloads.tenant_namespaces import waiting_reason
 from ovnbridge.compile.workloads.vip import vip_of
 from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.items import Fault, annotation_fault
@@ -239,6 +240,8 @@ def _without_subnet(reader: Reader, network: Asked) -> str | None:
     namespace = network.pod.metadata.namespace
     if reader.get(Namespace, namespace) is None:
         return None
+    if reason := reader.query(waiting_reason, namespace):
+        return f"NoSubnet: {reason}"
     vpc = reader.query(vpc_of_namespace, namespace)
     advice = "list the namespace in a Subnet of that VPC, or set the Vpc's defaultSubnet"
     return f"NoSubnet: vpc {vpc} has no subnet for namespace {namespace}: {advice}"
@@ -330,7 +333,8 @@ def _subnets(reader: Reader, network: Asked, pool_name: str) -> tuple[str, ...]:
     if not net.primary:
         subnet = attached_subnet(reader, net)
         return (subnet,) if subnet else ()
-    return reader.query(namespace_subnets, network.pod.metadata.namespace)
+    namespace = network.pod.metadata.namespace
+    return () if reader.query(waiting_reason, namespace) else reader.query(namespace_subnets, namespace)
 
 
 def _stays_in_subnet(reader: Reader, network: Asked, lease: IP) -> bool:

@@ -8,8 +8,10 @@ from ovnbridge.compile.addresses.ippool import namespace_pools
 from ovnbridge.compile.indexes import SUBNETS_BY_NAMESPACE, SUBNETS_WITH_SELECTORS
 from ovnbridge.compile.options import STRICT, options
 from ovnbridge.compile.selector import matches
+from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.compile.vpcs.router import default_switch, preferred_subnet, vpc_of_namespace
+from ovnbridge.compile.workloads.tenant_namespaces import requires_network, tenant_vpc
 from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Feature, Kind, Write
 from ovnbridge.engine.items import Annotations, Item
@@ -28,6 +30,14 @@ def namespace_subnets(reader: Reader, name: str) -> tuple[str, ...]:
     namespace = reader.get(Namespace, name)
     if namespace is None:
         return ()
+    if tenant := reader.query(tenant_vpc, name):
+        return _in_tenant_network(reader, name, *tenant)
+    return () if reader.query(requires_network, name) else _bound_subnets(reader, namespace)
+
+
+def _bound_subnets(reader: Reader, namespace: Namespace) -> tuple[str, ...]:
+    """Return the subnets of a namespace that has no tenant network."""
+    name = namespace.metadata.name
     opts = options(reader)
     bound: dict[str, None] = {}
     for subnet in reader.by(SUBNETS_BY_NAMESPACE, name):
@@ -54,6 +64,13 @@ def namespace_subnets(reader: Reader, name: str) -> tuple[str, ...]:
     if preferred in bound and written[0] != computed[0]:
         return computed
     return written
+
+
+def _in_tenant_network(reader: Reader, namespace: str, vpc: str, primary: str) -> tuple[str, ...]:
+    """Return the primary subnet, and those that an administrator has added to its VPC. A full one leads to no other."""
+    listing = (reader.query(described, name) for name in reader.by(SUBNETS_BY_NAMESPACE, namespace))
+    in_vpc = (subnet.metadata.name for subnet in listing if subnet is not None and subnet.spec.vpc == vpc)
+    return tuple(filter(None, dict.fromkeys((primary, *in_vpc))))
 
 
 def _namespace(reader: Reader, name: str) -> Iterator[Item]:

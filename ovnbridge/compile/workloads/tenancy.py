@@ -24,6 +24,7 @@ from ovnbridge.compile.vpcs._isolation import foreign_vpcs, same_vlan
 from ovnbridge.compile.vpcs.router import vpc_of_namespace
 from ovnbridge.compile.workloads.namespace import namespace_subnets
 from ovnbridge.compile.workloads.networks import NETWORKS, Net, attached_subnet
+from ovnbridge.compile.workloads.tenant_namespaces import requires_network
 from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.items import Fault, annotation_fault
 from ovnbridge.model import address
@@ -288,6 +289,8 @@ def subnet_problem(reader: Reader, namespace: str, name: str) -> str:
     advice = f"an administrator can list it in annotation {NAMESPACES}"
     if view is None or bound or view.vpc not in reader.query(namespace_vpcs, namespace):
         return f"{denied}: {advice}"
+    if view.vpc == options(reader).cluster_router and reader.query(requires_network, namespace):
+        return f"{denied}, because it is confined to tenant networks: {advice}"
     if reader.query(foreign_vpcs, name):
         return f"{denied}, because the router of another VPC is on its network: {advice}"
     return ""

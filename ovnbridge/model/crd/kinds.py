@@ -26,9 +26,10 @@ from ovnbridge.model.crd.ovn_nat import OvnDnatRule, OvnEip, OvnFip, OvnSnatRule
 from ovnbridge.model.crd.qos import QoSPolicy
 from ovnbridge.model.crd.security import SecurityGroup
 from ovnbridge.model.crd.subnet import Subnet
+from ovnbridge.model.crd.tenant import NetworkClass, TenantNetwork
 from ovnbridge.model.crd.underlay import ProviderNetwork, Vlan
 from ovnbridge.model.crd.vpc import Vpc
-from ovnbridge.model.resource import Resource
+from ovnbridge.model.resource import NETWORK_CLASS, TENANT_NETWORK, Resource
 
 GROUP = "kubeovn.io"
 VERSION = "v1"
@@ -392,7 +393,41 @@ _TABLE = (
 )
 
 KINDS: Mapping[str, KindInfo] = MappingProxyType({info.resource.kind: info for info in _TABLE})
+"""The kinds of `kubeovn.io`, whose CRDs equal Kube-OVN's."""
 
+_READY = '.status.conditions[?(@.type=="Ready")]'
+_OWN_TABLE = (
+    KindInfo(
+        resource=NETWORK_CLASS,
+        type=NetworkClass,
+        singular="networkclass",
+        columns=(
+            Column("Ready", f"{_READY}.status"),
+            Column("Pool", ".status.pools[0].cidr"),
+            Column("Used%", ".status.pools[0].usedPercent", "integer"),
+            _AGE,
+        ),
+    ),
+    KindInfo(
+        resource=TENANT_NETWORK,
+        type=TenantNetwork,
+        singular="tenantnetwork",
+        short_names=("tnet",),
+        columns=(
+            Column("Class", ".spec.className"),
+            Column("CIDR", ".status.subnets[0].cidr"),
+            Column("Available", ".status.subnets[0].availableIPs", "integer"),
+            Column("Egress", ".status.egressAddresses[0]"),
+            Column("Ready", f"{_READY}.status"),
+            Column("Reason", f"{_READY}.reason"),
+            Column("Vpc", ".status.vpc", priority=1),
+            _AGE,
+        ),
+    ),
+)
+OWN_KINDS: Mapping[str, KindInfo] = MappingProxyType({info.resource.kind: info for info in _OWN_TABLE})
+"""The kinds of `ovnbridge.io`, which Kube-OVN does not have."""
+ALL_KINDS: Mapping[str, KindInfo] = MappingProxyType({**KINDS, **OWN_KINDS})
 
 STATUS_WITH_OBJECT = frozenset(kind for kind, info in KINDS.items() if not info.status_subresource)
 """Kinds without a status subresource. Their status, if any, is written with the object."""

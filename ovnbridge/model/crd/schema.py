@@ -14,7 +14,7 @@ from msgspec import inspect
 
 from ovnbridge.model.crd.base import FIELD_SCHEMA, TYPE_KEYWORDS, FieldSchema, ObjectSchema, Rule
 from ovnbridge.model.crd.kind_info import KindInfo
-from ovnbridge.model.crd.kinds import KINDS
+from ovnbridge.model.crd.kinds import ALL_KINDS
 
 Json = dict[str, Any]
 
@@ -32,7 +32,7 @@ _TYPE_META: Json = {
 
 def manifests() -> dict[str, str]:
     """Return the YAML manifest of every kind, by file name."""
-    return {f"{info.resource.plural}.yaml": dump(definition(info)) for info in KINDS.values()}
+    return {f"{info.resource.plural}.yaml": dump(definition(info)) for info in ALL_KINDS.values()}
 
 
 def dump(crd: Json) -> str:

@@ -25,6 +25,7 @@ from ovnbridge.model.ovn import Key
 from ovnbridge.operations.checks import limits as doctor_limits
 from ovnbridge.operations.checks import matches as doctor_matches
 from ovnbridge.operations.checks import observed as doctor_observed
+from ovnbridge.operations.checks import tenants as doctor_tenants
 from ovnbridge.operations.checks._exposure import exposed_vpcs
 from ovnbridge.operations.checks._neutron import has_neutron, neutron_settings
 from ovnbridge.operations.checks._workarounds import active_workarounds
@@ -287,6 +288,7 @@ _COMPLETION: Final = {
         "never delete the IP of a running pod"
     ),
     "Vpc": "deletion completes when these subnets are deleted",
+    "TenantNetwork": "deletion completes when the pods and machines in its subnets are deleted: see its conditions",
     "IP": "deletion completes when the pod has terminated",
 }
 """What completes a deletion, for each kind that `_objects_using` handles."""
@@ -299,6 +301,8 @@ def _objects_using(facts: Facts, kind: str, key: str) -> list[str]:
         return sorted(leases + vips)
     if kind == "Vpc":
         return sorted(f"Subnet {name}" for name, subnet in facts.all("Subnet").items() if subnet.spec.vpc == key)
+    if kind == "TenantNetwork":
+        return doctor_tenants.generated_objects(facts, key)
     if kind == "IP":
         holder = facts.all("IP")[key].spec
         pod = f"{holder.namespace}/{holder.pod_name}"
@@ -352,6 +356,7 @@ CHECKS: Final[tuple[Callable[[Facts], Iterator[Finding]], ...]] = (
     doctor_observed.node_ports_down,
     unbound_ports,
     subnets_nearly_full,
+    doctor_tenants.pools_nearly_full,
     doctor_limits.tunnel_keys_low,
     doctor_limits.cluster_size,
     doctor_limits.unsupported_settings,
@@ -392,6 +397,7 @@ def examine_objects(facts: Facts) -> list[Finding]:
     checks = (
         double_addresses,
         subnets_nearly_full,
+        doctor_tenants.pools_nearly_full,
         doctor_limits.unsupported_settings,
         failing_conditions,
         refusals,

@@ -11,7 +11,7 @@ from collections.abc import Callable
 from typing import Final
 
 from ovnbridge.model.names import FINALIZER
-from ovnbridge.model.resource import DAEMON_SET, LEASE, PROVIDER_NETWORK, SERVICE, VLAN, Resource
+from ovnbridge.model.resource import DAEMON_SET, LEASE, PROVIDER_NETWORK, SERVICE, TENANT_NETWORK, VLAN, Resource
 from ovnbridge.operations.installation import cleaner, databases, parts, rows, switches
 from ovnbridge.operations.installation.cluster import FAILURES, Cluster, Json
 from ovnbridge.operations.installation.parts import Installation, Part
@@ -78,7 +78,7 @@ class HandOver:
 
     async def remove_finalizers(self, *resources: Resource) -> None:
         """Remove the controller's finalizer from the kinds from which Kube-OVN would never remove it."""
-        for resource in dict.fromkeys((VLAN, PROVIDER_NETWORK, *resources)):
+        for resource in dict.fromkeys((VLAN, PROVIDER_NETWORK, TENANT_NETWORK, *resources)):
             for manifest in await self._cluster.items(resource, ""):
                 finalizers = manifest["metadata"].get("finalizers") or ()
                 if FINALIZER in finalizers:

@@ -24,11 +24,13 @@ from ovnbridge.model.resource import (
     POD,
     SERVICE,
     SERVICE_ACCOUNT,
+    TENANT_NETWORK,
     Resource,
 )
 from ovnbridge.operations.installation.cluster import Cluster, Json, annotations_of, is_ready, labels_of, name_of
 
 GROUP: Final = "kubeovn.io"
+_GROUPS: Final = (GROUP, TENANT_NETWORK.group)
 RELEASE_NAME: Final = "meta.helm.sh/release-name"
 RELEASE_NAMESPACE: Final = "meta.helm.sh/release-namespace"
 _RBAC: Final = "rbac.authorization.k8s.io"
@@ -83,7 +85,7 @@ _OTHER_ROLES: Final = ("ovn-leases", "ovn-leader-labels", "kube-ovn-cni-config")
 PERMISSIONS: Final = (
     *((kind, name) for name in (*_ACCOUNTS, *_OTHER_ROLES) for kind in (BINDING, ROLE, CLUSTER_BINDING)),
     *((CLUSTER_ROLE, f"system:{name}") for name in _ACCOUNTS),
-    (CLUSTER_ROLE, "ovnbridge-console"),
+    *((CLUSTER_ROLE, f"ovnbridge-{name}") for name in ("console", "tenant-view", "tenant-edit")),
     (BINDING, "kube-ovn-cni-secret-reader"),
     (ROLE, "secret-reader-ovn-ipsec"),
     # manifests/rbac-beside-kube-ovn.yaml
@@ -207,7 +209,7 @@ async def find(cluster: Cluster) -> Installation:
         return _release(manifest) in other_releases or any(name.startswith(name_of(other)) for other in others)
 
     definitions = await cluster.items(CUSTOM_RESOURCE_DEFINITION)
-    objects = [definition for definition in definitions if definition["spec"]["group"] == GROUP]
+    objects = [definition for definition in definitions if definition["spec"]["group"] in _GROUPS]
     objects += [manifest for manifest in named if not is_foreign(manifest)]
     return Installation(objects, [manifest for manifest in named if is_foreign(manifest)])
 

@@ -15,7 +15,7 @@ from ovnbridge.engine.diff import Delete
 from ovnbridge.engine.items import Claim, Event, Hold, Pool
 from ovnbridge.engine.world import Cell
 from ovnbridge.features import FEATURES
-from ovnbridge.model.crd.kinds import KINDS as CRDS
+from ovnbridge.model.crd.kinds import ALL_KINDS as CRDS
 from ovnbridge.model.ovn import NORTHBOUND, Key, Ref
 from ovnbridge.operations.formatting import key_text, named, plain, unit_text
 from ovnbridge.operations.plans.summary import answer

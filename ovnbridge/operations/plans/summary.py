@@ -14,6 +14,7 @@ from ovnbridge.engine.items import Claim, Event
 from ovnbridge.ipam import AddressRequest
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.crd.subnet import Subnet
+from ovnbridge.model.crd.tenant import TenantNetwork
 from ovnbridge.model.kube import Pod
 from ovnbridge.model.names import annotation
 from ovnbridge.operations import translations
@@ -31,6 +32,8 @@ def answer(state: ControllerState, kind: str, key: str) -> dict[str, Any]:
         return {**known, **_pod_summary(state, key, value)}
     if isinstance(value, Subnet):
         known = _subnet_summary(state, key, value)
+    elif isinstance(value, TenantNetwork):
+        known = _network_summary(value)
     elif isinstance(value, IP):
         owner = "/".join(filter(None, (value.spec.namespace, value.spec.pod_name)))
         known = {"address": value.spec.ip_address, "subnet": value.spec.subnet, "held_for": owner}
@@ -102,3 +105,10 @@ def _subnet_summary(state: ControllerState, key: str, subnet: Subnet) -> dict[st
         free = ", ".join(f"{left} {family}" for family, left in families if left)
         counts = {"addresses": f"{usage.using} in use, {free or 'none'} free"}
     return {"cidr": subnet.spec.cidr_block, "vpc": subnet.spec.vpc, "gateway": subnet.spec.gateway, **counts}
+
+
+def _network_summary(network: TenantNetwork) -> dict[str, Any]:
+    status = network.status
+    subnets = {one.subnet: f"{one.cidr}, {one.available_ips} free" for one in status.subnets}
+    summary = {"vpc": status.vpc, "subnets": subnets, "egress": ", ".join(status.egress_addresses)}
+    return {name: value for name, value in summary.items() if value}

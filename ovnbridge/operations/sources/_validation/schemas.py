@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 import yaml
 
-from ovnbridge.model.crd.kinds import KINDS
+from ovnbridge.model.crd.kinds import ALL_KINDS
 from ovnbridge.model.crd.schema import object_schema
 
 if TYPE_CHECKING:
@@ -84,7 +84,7 @@ def _cluster_policies() -> _Schema:
 @functools.cache
 def _versions() -> dict[str, list[str]]:
     """Return the API versions of each kind that has a schema."""
-    versions = {kind: [info.resource.api_version] for kind, info in KINDS.items()}
+    versions = {kind: [info.resource.api_version] for kind, info in ALL_KINDS.items()}
     for name in (*_kubernetes()["kinds"], *_cluster_policies()):
         api_version, kind = name.split()
         versions.setdefault(kind, []).append(api_version)
@@ -99,7 +99,7 @@ def _validator(api_version: str, kind: str) -> Validator:
     if name in _kubernetes()["kinds"]:
         schema = {"$ref": _kubernetes()["kinds"][name]}
     else:
-        custom = _cluster_policies().get(name) or object_schema(KINDS[kind].type)
+        custom = _cluster_policies().get(name) or object_schema(ALL_KINDS[kind].type)
         common = {"apiVersion": {"type": "string"}, "kind": {"type": "string"}, "metadata": {"$ref": _METADATA}}
         schema = {**custom, "properties": custom["properties"] | common}
     complete = kind in _POLICY_KINDS or name in _cluster_policies()

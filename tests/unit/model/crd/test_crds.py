@@ -14,7 +14,7 @@ import pytest
 import yaml
 
 from ovnbridge.model.crd.kind_info import KindInfo
-from ovnbridge.model.crd.kinds import KINDS
+from ovnbridge.model.crd.kinds import ALL_KINDS, KINDS
 from ovnbridge.model.crd.schema import definition, differences, manifests
 from ovnbridge.model.meta import ObjectMeta
 from tests.support.kube_ovn_crds import (
@@ -33,7 +33,7 @@ from tests.support.reference import REFERENCE_FILES
 ROOT = Path(__file__).parents[4]
 REFERENCE = REFERENCE_FILES / "kube-ovn-crds.yaml"
 
-ANY_KIND = pytest.mark.parametrize("info", KINDS.values(), ids=KINDS)
+ANY_KIND = pytest.mark.parametrize("info", ALL_KINDS.values(), ids=ALL_KINDS)
 
 
 @pytest.fixture(scope="module")
@@ -56,7 +56,7 @@ class TestManifests:
         assert set(KINDS) == set(json.loads(DIGESTS.read_text()))
         assert len(KINDS) == 25
 
-    @ANY_KIND
+    @pytest.mark.parametrize("info", KINDS.values(), ids=KINDS)
     def test_a_crd_is_kube_ovns_apart_from_the_listed_additions(self, info: KindInfo) -> None:
         """Names, scope, subresources, printer columns, fields and their keywords. The next test shows a difference."""
         assert digest(rebuilt(info)) == json.loads(DIGESTS.read_text())[info.resource.kind]
@@ -125,7 +125,7 @@ class TestManifests:
         tool = [sys.executable, str(ROOT / "tools" / "generate_crds.py"), "--directory", str(tmp_path)]
         assert subprocess.run([*tool, "--check"], capture_output=True, check=False).returncode == 1
         subprocess.run(tool, check=True)
-        assert len(list(tmp_path.glob("*.yaml"))) == 25
+        assert len(list(tmp_path.glob("*.yaml"))) == 27
         (tmp_path / "vpcs.yaml").write_text("stale")
         (tmp_path / "leftovers.yaml").write_text("not a kind")
         result = subprocess.run([*tool, "--check"], capture_output=True, text=True, check=False)
@@ -140,7 +140,7 @@ class TestManifests:
         first = manifests()
         assert first == manifests()
         assert differences(first) == []
-        for info in KINDS.values():
+        for info in ALL_KINDS.values():
             assert yaml.safe_load(first[f"{info.resource.plural}.yaml"]) == definition(info)
 
 

@@ -1,0 +1,177 @@
+"""Validates a NetworkClass, reports its status, and decides whether a namespace may use it."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final, NamedTuple
+
+from ovnbridge.compile.selector import NOTHING, matches, terms
+from ovnbridge.compile.subnets.view import subnet_view
+from ovnbridge.compile.tenants import problems, ranges
+from ovnbridge.compile.tenants.problems import ASK, Problem
+from ovnbridge.engine.items import Fault, Item, Status, presentable, warning
+from ovnbridge.engine.reader import Reader
+from ovnbridge.ipam.prefixes import POOL_USE
+from ovnbridge.model import address
+from ovnbridge.model.crd.base import Condition
+from ovnbridge.model.crd.tenant import (
+    DEDICATED_EGRESS,
+    NetworkClass,
+    NetworkClassSpec,
+    NetworkClassStatus,
+    PrefixPool,
+    PrefixPoolStatus,
+)
+from ovnbridge.model.kube import Namespace, Service
+from ovnbridge.model.names import abridged
+from ovnbridge.model.service import cluster_addresses
+
+_KIND: Final = "NetworkClass"
+_DEFAULT_LENGTH: Final = {4: 24, 6: 64}
+_CLUSTER_DNS: Final = "kube-system/kube-dns"
+
+
+class Pool(NamedTuple):
+    """A pool with its defaults applied."""
+
+    network: address.Network
+    default_length: int
+    shortest_length: int
+
+
+def spec_of(reader: Reader, name: str) -> NetworkClassSpec | None:
+    """Return a class's spec. Its readers do not run again when the status changes. Memoised query."""
+    network_class = reader.get(NetworkClass, name)
+    return network_class.spec if network_class is not None else None
+
+
+def _pool(given: PrefixPool) -> Pool | str:
+    """Return a pool with its defaults, or an error message."""
+    network = ranges.parsed(given.cidr)
+    if isinstance(network, str):
+        return network
+    default = given.default_prefix_length or _DEFAULT_LENGTH[network.version]
+    shortest = given.min_prefix_length or default
+    longest = ranges.LONGEST_PREFIX[network.version]
+    if network.prefixlen <= shortest <= default <= longest:
+        return Pool(network, default, shortest)
+    return (
+        f"pool {network} has minPrefixLength {shortest} and defaultPrefixLength {default}:"
+        f" set both from {network.prefixlen} to {longest}, and the first not above the second"
+    )
+
+
+def pools_of(spec: NetworkClassSpec) -> list[Pool]:
+    """Return the well-formed pools of a class."""
+    return [pool for pool in map(_pool, spec.pools) if isinstance(pool, Pool)]
+
+
+def all_pools(reader: Reader) -> tuple[address.Network, ...]:
+    """Return the pools of all classes. Memoised query."""
+    specs = filter(None, (reader.query(spec_of, name) for name in reader.keys(_KIND)))
+    return tuple(pool.network for spec in specs for pool in pools_of(spec))
+
+
+def _errors(reader: Reader, name: str) -> tuple[Fault, ...]:
+    """Return the errors that keep a class from granting anything. Memoised query."""
+    spec = reader.query(spec_of, name)
+    return (*_range_errors(reader, spec), *_other_errors(spec)) if spec is not None else ()
+
+
+def _range_errors(reader: Reader, spec: NetworkClassSpec) -> Iterator[Fault]:
+    for number, pool in enumerate(map(_pool, spec.pools)):
+        field = f"spec.pools[{number}]"
+        if isinstance(pool, str):
+            yield Fault(field, pool)
+        elif reserved := reader.query(ranges.reserved_overlap, pool.network):
+            yield Fault(field, f"pool {pool.network} overlaps {reserved}: use another range")
+    for number, network in enumerate(map(ranges.parsed, spec.allowed_cidrs)):
+        field = f"spec.allowedCIDRs[{number}]"
+        if isinstance(network, str):
+            yield Fault(field, network)
+        elif any(ranges.is_inside(network, pool.network) for pool in pools_of(spec)):
+            yield Fault(field, f"{network} is inside a pool, where tenants may not choose: use another range")
+    if not spec.pools and not spec.allowed_cidrs:
+        yield Fault("spec.pools", "no subnet can get a CIDR: set pools or allowedCIDRs")
+
+
+def _other_errors(spec: NetworkClassSpec) -> Iterator[Fault]:
+    if spec.namespace_selector is None:
+        yield Fault("spec.namespaceSelector", "set namespaceSelector: {} selects all namespaces")
+    elif terms(spec.namespace_selector) == NOTHING:
+        yield Fault("spec.namespaceSelector", "namespaceSelector can match no namespace: correct its expressions")
+    if DEDICATED_EGRESS in spec.egress_modes and not spec.external_subnet:
+        yield Fault("spec.externalSubnet", "the egress mode Dedicated needs addresses: set externalSubnet")
+    for number, server in enumerate(spec.dns_servers):
+        if address.host_family(server) is None:
+            yield Fault(f"spec.dnsServers[{number}]", f"{server!r} in dnsServers is not an IP address")
+
+
+def permitted(reader: Reader, name: str, namespace: str) -> NetworkClassSpec | Problem:
+    """Return the spec of a class that a namespace may use now, or why it may not. Memoised query."""
+    spec = reader.query(spec_of, name)
+    resource = reader.get(Namespace, namespace)
+    if resource is None:
+        return problems.pending(f"namespace {namespace} is not known yet")
+    if resource.metadata.deleting:
+        return problems.pending(f"namespace {namespace} is being deleted", problems.DELETING)
+    if spec is None:
+        message = f"NetworkClass {name} does not exist: {_alternatives(reader, resource)}"
+        return problems.blocked(problems.CLASS_NOT_READY, "spec.className", message)
+    if not _selects(spec, resource):
+        message = f"namespace {namespace} may not use NetworkClass {name}: {_alternatives(reader, resource)}"
+        return problems.rejected(problems.NOT_PERMITTED, "spec.className", message)
+    if reader.query(_errors, name):
+        message = f"NetworkClass {name} is not valid: {ASK} to correct it"
+        return problems.blocked(problems.CLASS_NOT_READY, "spec.className", message)
+    return spec
+
+
+def _selects(spec: NetworkClassSpec | None, namespace: Namespace) -> bool:
+    selector = spec.namespace_selector if spec is not None else None
+    return selector is not None and matches(selector, namespace.metadata.all_labels())
+
+
+def _alternatives(reader: Reader, namespace: Namespace) -> str:
+    """Name the classes that a namespace may use. Its users cannot list them."""
+    names = [name for name in reader.keys(_KIND) if _selects(reader.query(spec_of, name), namespace)]
+    return f"the namespace may use {abridged(names, 10)}" if names else f"{ASK} for a class that selects the namespace"
+
+
+def dns_servers(reader: Reader, name: str) -> tuple[str, ...] | None:
+    """Return the name servers that DHCP announces, or None if they are not known. Memoised query."""
+    spec = reader.query(spec_of, name)
+    if spec is None:
+        return None
+    servers = spec.dns_servers or reader.query(_cluster_dns)
+    return tuple(map(address.canonical, filter(address.host_family, servers))) or None
+
+
+def _cluster_dns(reader: Reader) -> tuple[str, ...]:
+    service = reader.get(Service, _CLUSTER_DNS)
+    return tuple(cluster_addresses(service)) if service is not None else ()
+
+
+def _external_subnet_faults(reader: Reader, spec: NetworkClassSpec) -> Iterator[Fault]:
+    if spec.external_subnet and DEDICATED_EGRESS not in spec.egress_modes:
+        message = "externalSubnet has no effect: add Dedicated to egressModes, or remove it"
+        yield Fault("spec.externalSubnet", message, yields=True)
+    elif spec.external_subnet and reader.query(subnet_view, spec.external_subnet) is None:
+        message = f"subnet {spec.external_subnet} does not exist or is not valid: create it, or name another one"
+        yield Fault("spec.externalSubnet", message, waits=True)
+
+
+def report(reader: Reader, name: str) -> Iterator[Item]:
+    """Yield the status and the warning of a class."""
+    spec = reader.query(spec_of, name)
+    if spec is None:
+        return
+    errors = reader.query(_errors, name)
+    faults = errors or tuple(_external_subnet_faults(reader, spec))
+    ready = Condition(type="Ready", status="True", reason="Valid")
+    if faults:
+        event = warning(_KIND, name, problems.INVALID if errors else "ExternalSubnetNotUsed", *faults)
+        ready = Condition(type="Ready", status="False", reason=event.reason, message=presentable(event.message))
+        yield event
+    pools = (PrefixPoolStatus(cidr=pool.cidr, used_percent=reader.get(POOL_USE, pool.cidr) or 0) for pool in spec.pools)
+    yield Status(_KIND, name, NetworkClassStatus(conditions=(ready,), pools=tuple(pools)), after_commit=False)

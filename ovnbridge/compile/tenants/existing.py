@@ -1,0 +1,174 @@
+"""Finds the objects that a TenantNetwork has, and decides whether it may get more."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from functools import partial
+from typing import Any, Final, NamedTuple
+
+import msgspec
+
+from ovnbridge.compile.indexes import IPS_BY_SUBNET
+from ovnbridge.compile.subnets.spec import described
+from ovnbridge.compile.subnets.view import holders_of
+from ovnbridge.compile.tenants import classes, problems
+from ovnbridge.compile.tenants.problems import Problem
+from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.world import Catalogue
+from ovnbridge.model import tenant_objects
+from ovnbridge.model.crd.address import IP
+from ovnbridge.model.crd.subnet import Subnet
+from ovnbridge.model.crd.tenant import NetworkClassSpec, TenantNetwork, TenantNetworkStatus, TenantSubnet
+from ovnbridge.model.crd.vpc import Vpc, VpcStatus
+from ovnbridge.model.names import abridged
+from ovnbridge.model.tenant_objects import Owner, owner_of
+
+KIND: Final = "TenantNetwork"
+ATTACHMENT: Final = "NetworkAttachmentDefinition"
+RULE: Final = "OvnSnatRule"
+GENERATED_KINDS: Final = ("Vpc", "Subnet", RULE, ATTACHMENT)
+
+_OBJECTS: Final = "tenant-objects"
+"""The kind and key of each generated object by `Owner.text`. The key "" has an entry if there is any."""
+_OWNERS: Final = "tenant-owners"
+"""By namespace, the owners of generated Vpcs and Subnets."""
+_NETWORKS: Final = "tenant-networks"
+"""By namespace, the owners that exist."""
+_USERS: Final = "tenant-subnet-users"
+"""By Subnet, the namespaces that have IP objects in it."""
+
+
+class Network(NamedTuple):
+    """A TenantNetwork and the objects that it has, all without their statuses. `subnets` are by entry name."""
+
+    resource: TenantNetwork
+    vpc: Vpc | None
+    subnets: dict[str, Subnet]
+
+    @property
+    def key(self) -> str:
+        """The World key of the TenantNetwork."""
+        return self.resource.metadata.key
+
+    @property
+    def owner(self) -> Owner:
+        """The identity that the network's objects have in their marks."""
+        return _identity(self.resource)
+
+    @property
+    def is_guest(self) -> bool:
+        """Whether it only joins another network. One that has a Vpc stays a network of its own."""
+        return self.resource.spec.join is not None and self.vpc is None
+
+    @property
+    def class_name(self) -> str:
+        """The class with which the network was created, or will be."""
+        return self.recorded(tenant_objects.CLASS_NAME) or self.resource.spec.class_name
+
+    @property
+    def guests(self) -> tuple[str, ...]:
+        """The namespaces that the Vpc records as joined."""
+        return tuple(filter(None, self.recorded(tenant_objects.GUESTS).split(",")))
+
+    def recorded(self, annotation: str) -> str:
+        """Return an annotation of the Vpc, or ""."""
+        return self.vpc.metadata.annotation(annotation) if self.vpc is not None else ""
+
+
+def _identity(network: TenantNetwork) -> Owner:
+    return Owner(network.metadata.key, network.metadata.uid)
+
+
+def network_of(reader: Reader, key: str) -> Network | None:
+    """Return a TenantNetwork with its objects, or None. Memoised query."""
+    resource = reader.get(TenantNetwork, key)
+    if resource is None:
+        return None
+    owner = _identity(resource)
+    vpc = reader.get(Vpc, tenant_objects.vpc_name(key))
+    return Network(
+        msgspec.structs.replace(resource, status=TenantNetworkStatus()),
+        msgspec.structs.replace(vpc, status=VpcStatus()) if vpc is not None and owner_of(vpc) == owner else None,
+        subnets_of(reader, owner),
+    )
+
+
+def objects_of(reader: Reader, owner: Owner) -> list[tuple[str, str]]:
+    """Return the kind and key of each object that was generated for an owner."""
+    return reader.by(_OBJECTS, owner.text)
+
+
+def subnets_of(reader: Reader, owner: Owner) -> dict[str, Subnet]:
+    """Return the Subnets of an owner without their statuses, by entry name."""
+    subnets = (reader.query(described, key) for kind, key in objects_of(reader, owner) if kind == "Subnet")
+    return {subnet.metadata.annotation(tenant_objects.SUBNET_NAME): subnet for subnet in subnets if subnet is not None}
+
+
+def any_generated(reader: Reader) -> bool:
+    """Return whether the cluster has any generated object. Memoised query."""
+    return reader.any(_OBJECTS, "")
+
+
+def request_of(subnet: Subnet) -> TenantSubnet | None:
+    """Return the entry for which a Subnet was created, or None if that record is damaged."""
+    try:
+        return msgspec.json.decode(subnet.metadata.annotation(tenant_objects.SUBNET_REQUEST), type=TenantSubnet)
+    except (msgspec.DecodeError, RecursionError):
+        return None
+
+
+def is_in_use(reader: Reader, subnet: str) -> bool:
+    """Return whether any object has an address in a Subnet. Memoised query."""
+    return reader.any(IPS_BY_SUBNET, subnet) or bool(holders_of(reader, subnet))
+
+
+def users_of(reader: Reader, subnet: str) -> list[str]:
+    """Return the namespaces that have addresses in a generated Subnet."""
+    return reader.by(_USERS, subnet)
+
+
+def _former_networks(reader: Reader, namespace: str) -> tuple[str, ...]:
+    """Return the names of a namespace's TenantNetworks that are gone and have left objects. Memoised query."""
+    former = set(reader.by(_OWNERS, namespace)).difference(reader.by(_NETWORKS, namespace))
+    return tuple(sorted(owner.key.partition("/")[2] for owner in former))
+
+
+def permit(reader: Reader, network: Network) -> NetworkClassSpec | Problem:
+    """Return the class under which a network may get something new, or why it gets nothing."""
+    metadata = network.resource.metadata
+    if metadata.deleting:
+        return problems.pending("the network is being deleted", problems.DELETING)
+    spec = reader.query(classes.permitted, network.class_name, metadata.namespace)
+    # A tenant can remove the finalizer. The networks that it leaves behind must not escape the quota.
+    if not isinstance(spec, Problem) and (former := reader.query(_former_networks, metadata.namespace)):
+        message = (
+            f"the former TenantNetwork {abridged(former)} of this namespace still has subnets:"
+            f" delete the pods and machines that use them, or {problems.ASK} to assign them to this network"
+        )
+        return problems.blocked(problems.CONFLICT, "metadata.name", message)
+    return spec
+
+
+def _object_entries(kind: str, value: Any) -> Iterator[tuple[str, tuple[str, str]]]:
+    if owner := owner_of(value):
+        yield owner.text, (kind, value.metadata.key)
+        yield "", ("", "")
+
+
+def _owner_entries(value: Vpc | Subnet) -> Iterator[tuple[str, Owner]]:
+    if owner := owner_of(value):
+        yield owner.namespace, owner
+
+
+def _user_entries(ip: IP) -> tuple[tuple[str, str], ...]:
+    spec = ip.spec
+    is_relevant = spec.namespace and spec.subnet.startswith(tenant_objects.NAME_PREFIX)
+    return ((spec.subnet, spec.namespace),) if is_relevant else ()
+
+
+INDEXES: Final = (
+    *(Catalogue(_OBJECTS, kind, partial(_object_entries, kind)) for kind in GENERATED_KINDS),
+    *(Catalogue(_OWNERS, kind, _owner_entries) for kind in ("Vpc", "Subnet")),
+    Catalogue(_NETWORKS, KIND, lambda network: ((network.metadata.namespace, _identity(network)),)),
+    Catalogue(_USERS, "IP", _user_entries),
+)

@@ -1,0 +1,56 @@
+"""Declares the feature, and reports a namespace's label that has no effect."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from ovnbridge.compile.tenants import classes, existing, members, objects, ranges, removal, status, subnets
+from ovnbridge.compile.workloads import tenant_namespaces
+from ovnbridge.engine.feature import Feature, Kind, Write
+from ovnbridge.engine.items import Event, Item
+from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.model.crd.tenant import NetworkClass, TenantNetwork
+from ovnbridge.model.kube import Namespace, NetworkAttachmentDefinition
+from ovnbridge.model.resource import NETWORK_ATTACHMENT_DEFINITION, NETWORK_CLASS, TENANT_NETWORK
+from ovnbridge.model.tenant_objects import NAMESPACE_LABEL, REQUIRED
+
+
+def _report_label(reader: Reader, name: str) -> Iterator[Item]:
+    namespace = reader.get(Namespace, name)
+    value = namespace.metadata.all_labels().get(NAMESPACE_LABEL) if namespace is not None else None
+    if value is None or reader.query(tenant_namespaces.requires_network, name):
+        return
+    advice = "the cluster needs these pods in the default VPC" if value == REQUIRED else f"its only value is {REQUIRED}"
+    yield Event("Namespace", name, "Warning", "LabelHasNoEffect", f"label {NAMESPACE_LABEL} has no effect: {advice}")
+
+
+FEATURE: Final = Feature(
+    name="tenant-networks",
+    # An upgrade may start the controller before it installs these two CRDs.
+    kinds=(
+        Kind(NETWORK_CLASS, NetworkClass, optional=True),
+        Kind(TENANT_NETWORK, TenantNetwork, optional=True),
+        Kind(NETWORK_ATTACHMENT_DEFINITION, NetworkAttachmentDefinition, optional=True),
+    ),
+    units=(
+        Unit("network-class", NETWORK_CLASS.kind, classes.report),
+        Unit("tenant-network", TENANT_NETWORK.kind, objects.compile_network),
+        Unit("tenant-network-status", TENANT_NETWORK.kind, status.report),
+        Unit("tenant-label", "Namespace", _report_label),
+        *removal.UNITS,
+    ),
+    indexes=(
+        *existing.INDEXES,
+        *removal.INDEXES,
+        members.JOINS,
+        ranges.UNDERLAY_SUBNETS,
+        subnets.ATTACHMENT_NAMES,
+        tenant_namespaces.PRIMARY_NETWORKS,
+    ),
+    writes=(
+        Write(NETWORK_CLASS, status=True),
+        Write(TENANT_NETWORK, ("patch",), status=True),
+        Write(NETWORK_ATTACHMENT_DEFINITION, ("create", "delete")),
+    ),
+)

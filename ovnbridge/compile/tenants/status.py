@@ -1,0 +1,240 @@
+"""Computes a TenantNetwork's status and events, from its design and the statuses of its objects.
+
+This is a separate unit, so that allocating an address does not compile the network again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Any, Final
+
+from ovnbridge.compile.addresses.claim import REFUSED
+from ovnbridge.compile.indexes import SUBNETS_IN_USE_BY_NAMESPACE
+from ovnbridge.compile.options import options, unknown
+from ovnbridge.compile.subnets.view import holders_of
+from ovnbridge.compile.tenants import existing, members, objects, problems
+from ovnbridge.compile.tenants.design import Design, design_of
+from ovnbridge.compile.tenants.existing import ATTACHMENT, KIND, RULE, Network
+from ovnbridge.compile.tenants.problems import ASK, Problem
+from ovnbridge.compile.vpcs import external
+from ovnbridge.engine.items import Event, Fault, Item, Status, presentable, warning
+from ovnbridge.engine.reader import Reader
+from ovnbridge.ipam import SubnetUsage
+from ovnbridge.ipam.prefixes import EXHAUSTED
+from ovnbridge.model import address, cluster_access, tenant_objects
+from ovnbridge.model.crd.address import IP
+from ovnbridge.model.crd.base import Condition
+from ovnbridge.model.crd.ovn_nat import OvnEip
+from ovnbridge.model.crd.subnet import Subnet
+from ovnbridge.model.crd.tenant import DEDICATED_EGRESS, TenantNetworkStatus, TenantSubnetStatus
+from ovnbridge.model.crd.vpc import Vpc
+from ovnbridge.model.names import OVN_PROVIDER, abridged
+from ovnbridge.model.tenant_objects import owner_of
+
+_MOST_HOLDERS: Final = 10
+
+
+def report(reader: Reader, key: str) -> Iterator[Item]:
+    """Yield the status and the events of one TenantNetwork."""
+    network = reader.query(existing.network_of, key)
+    if network is None:
+        return
+    if network.resource.metadata.deleting:
+        if not existing.objects_of(reader, network.owner):
+            return
+        shown, found = network, [_deletion_problem(reader, network)]
+    elif network.is_guest:
+        shown, found = _as_guest(reader, network)
+    else:
+        design = reader.query(design_of, key)
+        shown, found = network, [*design.problems, *_pool_problems(reader, network, design)]
+        found = found or list(_object_problems(reader, network, design))[:1]
+        yield from _remarks(reader, network, design)
+    if found:
+        event = warning(KIND, key, found[0].reason, *(problem.fault for problem in found))
+        ready = Condition(type="Ready", status="False", reason=event.reason, message=event.message)
+        yield event
+    else:
+        ready = Condition(type="Ready", status="True", reason="Provisioned")
+        yield from _pods_elsewhere(reader, network, shown)
+    yield Status(KIND, key, _status(reader, shown, ready, with_guests=shown is network), after_commit=False)
+
+
+def _as_guest(reader: Reader, guest: Network) -> tuple[Network, list[Problem]]:
+    """Return the network that a guest may see, and its problems. Before it has joined, it sees nothing of its host."""
+    decision = reader.query(members.membership, guest.key)
+    join = guest.resource.spec.join
+    host = reader.query(existing.network_of, members.host_key(join)) if join and decision.is_guest else None
+    if decision.problem is not None or host is None or host.vpc is None:
+        return host or guest, [decision.problem or problems.pending("the namespace is joining")]
+    if host.resource.metadata.deleting:
+        message = f"TenantNetwork {host.key} is being deleted: delete the pods and machines that use it"
+        return host, [problems.blocked(problems.DELETING, "spec.join", message)]
+    namespace = guest.owner.namespace
+    if namespace not in host.guests or (decision.is_primary and namespace not in host.vpc.spec.namespaces):
+        return host, [problems.pending("the namespace is joining")]
+    return host, list(_object_problems(reader, host, reader.query(design_of, host.key)))[:1]
+
+
+# -- Why a network is not ready
+
+
+def _pool_problems(reader: Reader, network: Network, design: Design) -> Iterator[Problem]:
+    for new in design.new_subnets:
+        if choices := reader.get(EXHAUSTED, tenant_objects.subnet_name(network.key, new.entry.name)):
+            lack = f"NetworkClass {network.class_name} has no free /{choices[0].length} for subnet {new.entry.name}"
+            message = f"{lack}: request a smaller subnet, or {ASK} for a larger pool"
+            yield problems.blocked(problems.POOL_EXHAUSTED, "spec.subnets", message)
+
+
+def _condition(value: Any | None, condition_type: str) -> Condition | None:
+    conditions = value.status.conditions if value is not None else ()
+    return next((condition for condition in conditions if condition.type == condition_type), None)
+
+
+def _unready(value: Any | None, condition_type: str, subject: str) -> Iterator[Problem]:
+    """Yield a problem unless an object exists and has a true condition. Pass the message of a false one on."""
+    condition = _condition(value, condition_type)
+    if condition is None:
+        yield problems.pending(f"{subject} is being set up")
+    elif condition.status != "True":
+        yield problems.pending(f"{subject} is not ready. If this lasts, {ASK}: {condition.message}")
+
+
+def _object_problems(reader: Reader, network: Network, design: Design) -> Iterator[Problem]:
+    """Yield what the network's objects lack, the most basic first."""
+    if network.vpc is None or design.new_subnets:
+        yield problems.pending("the VPC and its subnets are being created")
+        return
+    vpc = reader.get(Vpc, network.vpc.metadata.name)
+    access = _condition(vpc, cluster_access.CONDITION)
+    if access is not None and access.status == "False":
+        yield problems.blocked(access.reason or "NoClusterAccess", "spec", f"no cluster access: {access.message}")
+    wanted = {name: subnet for name, subnet in network.subnets.items() if name not in design.removed}
+    for name, subnet in wanted.items():
+        yield from _unready(reader.get(Subnet, subnet.metadata.name), "Ready", f"subnet {name}")
+        if subnet.metadata.name == design.primary and subnet.spec.namespaces != design.namespaces:
+            yield problems.pending(f"subnet {name} is being bound to its namespaces")
+    if network.recorded(tenant_objects.EGRESS) != design.egress.mode:
+        yield problems.pending("egress is being changed")
+    if design.egress.mode == DEDICATED_EGRESS:
+        yield from _address_problems(reader, network, design)
+        yield from _unready(vpc, external.CONDITION, "egress")
+        for name, subnet in wanted.items():
+            yield from _missing(reader, network, RULE, subnet.metadata.name)
+            yield from _unready(reader.get(RULE, subnet.metadata.name), "Ready", f"the egress of subnet {name}")
+    for name in (name for name, subnet in wanted.items() if subnet.spec.provider != OVN_PROVIDER):
+        if unknown(reader, ATTACHMENT):
+            message = f"subnet {name} is not primary, so it needs Multus: remove it, or {ASK} to install Multus"
+            yield problems.blocked("MultusNotInstalled", "spec.subnets", message)
+        yield from _missing(reader, network, ATTACHMENT, tenant_objects.attachment_key(network.key, name))
+
+
+def _address_problems(reader: Reader, network: Network, design: Design) -> Iterator[Problem]:
+    ready = _condition(reader.get(OvnEip, objects.egress_eip(network, design)), "Ready")
+    if ready is not None and ready.reason == REFUSED:
+        message = f"no egress address is free: use another egress mode, or {ASK} for more addresses"
+        yield problems.blocked(problems.POOL_EXHAUSTED, "spec.egress", message)
+
+
+def _missing(reader: Reader, network: Network, kind: str, key: str) -> Iterator[Problem]:
+    value = reader.get(kind, key)
+    if value is None:
+        yield problems.pending(f"{kind} {key} is being created")
+    elif owner_of(value) != network.owner:
+        yield problems.blocked(problems.CONFLICT, "spec", f"{kind} {key} exists, and is not this network's: {ASK}")
+
+
+def _deletion_problem(reader: Reader, network: Network) -> Problem:
+    holders = [words for subnet in network.subnets.values() for words in _holders(reader, subnet.metadata.name)]
+    if holders:
+        message = f"the deletion waits for the addresses of {abridged(holders, _MOST_HOLDERS)}: delete them"
+        return problems.blocked(problems.DELETING, "", message)
+    remains = [f"{kind} {key}" for kind, key in existing.objects_of(reader, network.owner)]
+    return problems.pending(f"the deletion waits for {abridged(remains)}. If this lasts, {ASK}", problems.DELETING)
+
+
+def _holders(reader: Reader, subnet: str) -> list[str]:
+    """Name the objects that have addresses in a Subnet. Many are named by namespace, so that each is not read."""
+    usage = reader.get(SubnetUsage, subnet)
+    if usage is not None and usage.using > _MOST_HOLDERS and (namespaces := existing.users_of(reader, subnet)):
+        return [f"the pods and machines of namespace {namespace}" for namespace in namespaces]
+    return [_holder(reader, kind, key) for kind, keys in holders_of(reader, subnet).items() for key in keys]
+
+
+def _holder(reader: Reader, kind: str, key: str) -> str:
+    ip = reader.get(IP, key) if kind == "IP" else None
+    if ip is None or not ip.spec.namespace:
+        return f"{kind} {key}"
+    noun = {"": "pod", "StatefulSet": "StatefulSet pod"}.get(ip.spec.pod_type, ip.spec.pod_type)
+    return f"{noun} {ip.spec.namespace}/{ip.spec.pod_name}"
+
+
+# -- What works, and may surprise
+
+
+def _remarks(reader: Reader, network: Network, design: Design) -> Iterator[Event]:
+    members_now = {network.owner.namespace, *design.guests}
+    former: set[str] = set()
+    for name, subnet in network.subnets.items():
+        former.update(set(existing.users_of(reader, subnet.metadata.name)) - members_now)
+        if name in design.removed and reader.query(existing.is_in_use, subnet.metadata.name):
+            holders = abridged(_holders(reader, subnet.metadata.name))
+            message = f"the removed subnet {name} stays while it has the addresses of {holders}: delete them"
+            yield warning(KIND, network.key, "SubnetInUse", Fault("spec.subnets", message, yields=True))
+    former.discard(options(reader).namespace)  # An administrator's gateway or VpcDns has its pods there.
+    if former:
+        message = f"namespace {abridged(sorted(former))} has not joined, and has pods or machines in the network"
+        yield Event(KIND, network.key, "Warning", "FormerGuest", f"{message}: they stay until they are deleted")
+
+
+def _pods_elsewhere(reader: Reader, network: Network, shown: Network) -> Iterator[Event]:
+    namespace = network.owner.namespace
+    is_primary = shown.vpc is not None and namespace in shown.vpc.spec.namespaces
+    if is_primary and options(reader).default_ls in reader.by(SUBNETS_IN_USE_BY_NAMESPACE, namespace):
+        message = "pods that started before this network are still in the cluster's default subnet: recreate them"
+        yield Event(KIND, network.key, "Warning", "PodsInDefaultSubnet", message)
+
+
+# -- The status
+
+
+def _status(reader: Reader, network: Network, ready: Condition, *, with_guests: bool) -> TenantNetworkStatus:
+    if network.vpc is None:
+        return TenantNetworkStatus(conditions=(ready,))
+    conditions = [ready]
+    if access := _condition(reader.get(Vpc, network.vpc.metadata.name), cluster_access.CONDITION):
+        message = presentable(access.message)
+        conditions.append(Condition(type=access.type, status=access.status, reason=access.reason, message=message))
+    primary = network.vpc.spec.default_subnet
+    subnets = (_subnet_status(reader, network, name, subnet) for name, subnet in network.subnets.items())
+    return TenantNetworkStatus(
+        conditions=tuple(conditions),
+        vpc=network.vpc.metadata.name,
+        subnets=tuple(sorted(subnets, key=lambda subnet: (subnet.subnet != primary, subnet.name))),
+        egress_addresses=_egress_addresses(reader, network),
+        joined_by=network.guests if with_guests else (),
+    )
+
+
+def _subnet_status(reader: Reader, network: Network, name: str, subnet: Subnet) -> TenantSubnetStatus:
+    counted = (reader.get(Subnet, subnet.metadata.name) or subnet).status
+    counts = zip(address.split(subnet.spec.cidr_block), (counted.v4_available_ips, counted.v6_available_ips))
+    is_primary = subnet.spec.provider == OVN_PROVIDER
+    return TenantSubnetStatus(
+        name=name,
+        cidr=subnet.spec.cidr_block,
+        available_ips=min((count for cidr, count in counts if cidr), default=0),
+        subnet=subnet.metadata.name,
+        attachment="" if is_primary else tenant_objects.attachment_key(network.key, name),
+    )
+
+
+def _egress_addresses(reader: Reader, network: Network) -> tuple[str, ...]:
+    design = reader.query(design_of, network.key)
+    eip = reader.get(OvnEip, objects.egress_eip(network, design)) if design.egress.external_subnet else None
+    if eip is None:
+        return ()
+    families = [address.split(subnet.spec.cidr_block) for subnet in network.subnets.values()]
+    hosts = (eip.status.v4_ip, eip.status.v6_ip)
+    return tuple(host for index, host in enumerate(hosts) if host and any(cidrs[index] for cidrs in families))

@@ -1,0 +1,216 @@
+"""NetworkClass and TenantNetwork, the kinds of the group `ovnbridge.io`. A namespace orders its own VPC with them."""
+
+from __future__ import annotations
+
+from typing import Annotated, ClassVar, Final
+
+from ovnbridge.model.crd.base import (
+    Conditions,
+    Int32,
+    Int64,
+    Object,
+    ObjectSchema,
+    Rule,
+    Status,
+    Value,
+    doc,
+    names,
+    typed,
+)
+from ovnbridge.model.crd.cel import ADDRESS, ADDRESS_LENGTH, CIDR, PAIR_LENGTH
+from ovnbridge.model.crd.core import LabelSelector
+
+NO_EGRESS: Final = "None"
+NODE_EGRESS: Final = "Node"
+DEDICATED_EGRESS: Final = "Dedicated"
+EGRESS_MODES: Final = (NO_EGRESS, NODE_EGRESS, DEDICATED_EGRESS)
+
+DNS_LABEL: Final = "[a-z0-9]([-a-z0-9]*[a-z0-9])?"
+LONGEST_NETWORK_NAME: Final = 40
+LONGEST_SUBNET_NAME: Final = 20
+"""The two names form that of a NetworkAttachmentDefinition, which Multus limits to one DNS label."""
+NAME_ADVICE: Final = f"the name must have at most {LONGEST_NETWORK_NAME} characters, and no dot"
+_MOST_ENTRIES: Final = 64
+
+_Cidr = Annotated[str, typed(CIDR, maxLength=ADDRESS_LENGTH)]
+_Address = Annotated[str, typed(ADDRESS, maxLength=ADDRESS_LENGTH)]
+_Namespace = Annotated[str, typed(pattern=f"^{DNS_LABEL}$", maxLength=63)]
+_ServiceKey = Annotated[str, typed(pattern=f"^{DNS_LABEL}/{DNS_LABEL}$", maxLength=127)]
+_EgressMode = Annotated[str, typed(enum=list(EGRESS_MODES))]
+
+
+class PrefixPool(Value, frozen=True, kw_only=True):
+    """A range from which subnets get their CIDRs."""
+
+    cidr: Annotated[_Cidr, doc("The range.", required=True)] = ""
+    default_prefix_length: Annotated[
+        Int32, doc("Prefix length of a subnet that requests none; 24 or 64 when absent.", minimum=1, maximum=128)
+    ] = 0
+    min_prefix_length: Annotated[
+        Int32,
+        doc("Shortest prefix that a subnet may request; defaultPrefixLength when absent.", minimum=1, maximum=128),
+    ] = 0
+
+
+class NetworkClassSpec(Value, frozen=True, kw_only=True, rename=names(allowed_cidrs="allowedCIDRs")):
+    """What the TenantNetworks of the class may have. A change applies only to what they add afterwards."""
+
+    namespace_selector: Annotated[
+        LabelSelector | None, doc("Namespaces that may use the class. An empty selector selects all.", required=True)
+    ] = None
+    pools: Annotated[
+        tuple[PrefixPool, ...],
+        doc(
+            "Ranges for automatic CIDRs, which are unique in the cluster. A subnet gets one CIDR of each family that "
+            "has a pool, from the first pool that has room.",
+            maxItems=_MOST_ENTRIES,
+        ),
+    ] = ()
+    allowed_cidrs: Annotated[
+        tuple[_Cidr, ...],
+        doc("Ranges in which tenants may choose CIDRs. Those of different networks may overlap.", maxItems=256),
+    ] = ()
+    max_subnets: Annotated[
+        Int32, doc("Most subnets of one network.", defaulted=True, minimum=1, maximum=_MOST_ENTRIES)
+    ] = 8
+    max_namespaces: Annotated[
+        Int32,
+        doc("Most namespaces of one network, with its own. 1 forbids sharing.", defaulted=True, minimum=1, maximum=257),
+    ] = 16
+    egress_modes: Annotated[
+        tuple[_EgressMode, ...], doc("Values that a network may have in egress. None is always allowed.", maxItems=3)
+    ] = ()
+    external_subnet: Annotated[
+        str, doc("Subnet of the networks' egress addresses; required with the mode Dedicated.", maxLength=253)
+    ] = ""
+    dns_servers: Annotated[
+        tuple[_Address, ...],
+        doc("Name servers that DHCP announces; the cluster IPs of kube-system/kube-dns when empty.", maxItems=8),
+    ] = ()
+
+
+class PrefixPoolStatus(Status, frozen=True, kw_only=True):
+    """How full a pool is."""
+
+    cidr: Annotated[str, doc("The range.")] = ""
+    used_percent: Annotated[Int32, doc("Share of the range that Subnets have, rounded down.")] = 0
+
+
+class NetworkClassStatus(Status, frozen=True, kw_only=True):
+    """The observed state of a class."""
+
+    conditions: Annotated[Conditions, doc("Conditions of the class.")] = ()
+    pools: Annotated[tuple[PrefixPoolStatus, ...], doc("Use of each pool.")] = ()
+
+
+class NetworkClass(Object, frozen=True, kw_only=True):
+    """An administrator's rules for the networks that tenants order."""
+
+    schema: ClassVar[ObjectSchema] = ObjectSchema(required=("spec",))
+
+    spec: NetworkClassSpec = NetworkClassSpec()
+    status: NetworkClassStatus = NetworkClassStatus()
+
+
+class TenantSubnet(Value, frozen=True, kw_only=True):
+    """One subnet of a TenantNetwork. Its settings cannot change once it exists."""
+
+    name: Annotated[
+        str, doc("Name within the network.", required=True, pattern=f"^{DNS_LABEL}$", maxLength=LONGEST_SUBNET_NAME)
+    ] = ""
+    primary: Annotated[
+        bool,
+        doc(
+            "Whether the namespace's pods have their first interface here. Any other subnet gets the "
+            "NetworkAttachmentDefinition NETWORK-SUBNET."
+        ),
+    ] = False
+    cidr: Annotated[
+        str,
+        doc(
+            "A CIDR in the class's allowedCIDRs, or one of each family separated by a comma; allocated when empty.",
+            maxLength=PAIR_LENGTH,
+        ),
+    ] = ""
+    prefix_length: Annotated[
+        Int32, doc("Prefix length of an allocated IPv4 CIDR; the class's default when absent.", minimum=1, maximum=32)
+    ] = 0
+    ipv6_prefix_length: Annotated[Int32, doc("The same for IPv6.", minimum=1, maximum=128)] = 0
+
+
+class Join(Value, frozen=True, kw_only=True):
+    """The network of another namespace."""
+
+    namespace: Annotated[_Namespace, doc("Namespace of the TenantNetwork.", required=True)] = ""
+    name: Annotated[
+        str, doc("Name of the TenantNetwork.", required=True, pattern=f"^{DNS_LABEL}$", maxLength=LONGEST_NETWORK_NAME)
+    ] = ""
+    primary: Annotated[
+        bool,
+        doc("Whether pods have their first interface there. If not, they only use its attachments.", defaulted=True),
+    ] = True
+
+
+class TenantNetworkSpec(Value, frozen=True, kw_only=True):
+    """Either a network of the namespace's own, or with join, the use of another namespace's."""
+
+    class_name: Annotated[str, doc("The NetworkClass. It cannot change once the network exists.", maxLength=253)] = ""
+    subnets: Annotated[
+        tuple[TenantSubnet, ...],
+        doc(
+            "Subnets. The network's router connects them.", list_type="map", map_keys=("name",), maxItems=_MOST_ENTRIES
+        ),
+    ] = ()
+    egress: Annotated[
+        _EgressMode,
+        doc(
+            "Source address of traffic that leaves the cluster: that of the pod's node (Node), or one of the "
+            "network's own (Dedicated). With None, or when absent, no traffic leaves."
+        ),
+    ] = NO_EGRESS
+    imports: Annotated[
+        tuple[_ServiceKey, ...],
+        doc("Shared Services of other networks, as NAMESPACE/NAME.", list_type="set", maxItems=_MOST_ENTRIES),
+    ] = ()
+    shared_with: Annotated[
+        tuple[_Namespace, ...], doc("Other namespaces that may join the network.", list_type="set", maxItems=256)
+    ] = ()
+    join: Annotated[
+        Join | None, doc("A network that lists this namespace in sharedWith. It excludes all other fields.")
+    ] = None
+
+
+class TenantSubnetStatus(Status, frozen=True, kw_only=True, rename=names(available_ips="availableIPs")):
+    """The observed state of one subnet."""
+
+    name: Annotated[str, doc("Name within the network.")] = ""
+    cidr: Annotated[str, doc("The CIDR, or one of each family separated by a comma.")] = ""
+    available_ips: Annotated[Int64, doc("Number of interfaces that can still get an address.")] = 0
+    subnet: Annotated[str, doc("Name of the Subnet, for annotations of pods.")] = ""
+    attachment: Annotated[str, doc("The NetworkAttachmentDefinition, as NAMESPACE/NAME; empty if primary.")] = ""
+
+
+class TenantNetworkStatus(Status, frozen=True, kw_only=True):
+    """The observed state of a network."""
+
+    conditions: Annotated[Conditions, doc("Conditions of the network.")] = ()
+    vpc: Annotated[str, doc("Name of the Vpc.")] = ""
+    subnets: Annotated[tuple[TenantSubnetStatus, ...], doc("The subnets that exist, the primary one first.")] = ()
+    egress_addresses: Annotated[tuple[str, ...], doc("Source addresses of the egress mode Dedicated.")] = ()
+    joined_by: Annotated[tuple[str, ...], doc("Other namespaces that have joined.")] = ()
+
+
+class TenantNetwork(Object, frozen=True, kw_only=True):
+    """A VPC with subnets and egress, which a namespace orders for itself."""
+
+    schema: ClassVar[ObjectSchema] = ObjectSchema(
+        required=("spec",),
+        rules=(
+            Rule(
+                f"size(self.metadata.name) <= {LONGEST_NETWORK_NAME} && !self.metadata.name.contains('.')", NAME_ADVICE
+            ),
+        ),
+    )
+
+    spec: TenantNetworkSpec = TenantNetworkSpec()
+    status: TenantNetworkStatus = TenantNetworkStatus()
