@@ -51,6 +51,8 @@ nav:
       - guide/subnets.md
       - guide/addresses.md
       - guide/vpcs.md
+      - guide/tenant-networks.md
+      - guide/network-classes.md
       - guide/underlay.md
       - guide/egress.md
       - guide/nat.md

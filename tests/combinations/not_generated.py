@@ -28,6 +28,16 @@ NOT_GENERATED = {
         "Vpc": f"{_OWN}default-isolation {_OWN}routed-vpcs",
         "VpcNatGateway": f"{_OWN}nat-plan",
     },
+    "It belongs to tenant networks, which no scenario has yet.": {
+        "Namespace": f"{_OWN}tenant-network",
+        "NetworkAttachmentDefinition": f"{_OWN}owner {_OWN}owner-subnet {_OWN}owner-uid",
+        "NetworkClass": "spec",
+        "OvnSnatRule": f"{_OWN}owner {_OWN}owner-subnet {_OWN}owner-uid",
+        "Subnet": f"{_OWN}owner {_OWN}owner-subnet {_OWN}owner-uid {_OWN}subnet-request",
+        "TenantNetwork": "spec",
+        "Vpc": f"{_OWN}cluster-access {_OWN}egress-mode {_OWN}imports {_OWN}joined-by {_OWN}network-class {_OWN}owner"
+               f" {_OWN}owner-uid",
+    },
     "It has no effect on packets.": {
         "ConfigMap": f"{_OWN}changed",
         "Endpoints": f"{_OVN}generate-hash",

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import asyncio
+from pathlib import Path
 from typing import Any
 
 import pytest
+import yaml
 
 from ovnbridge.kube.connection import ApiError, Connection
 from ovnbridge.model.resource import (
@@ -13,12 +15,16 @@ from ovnbridge.model.resource import (
     DAEMON_SET,
     DEPLOYMENT,
     NAMESPACE,
+    NETWORK_ATTACHMENT_DEFINITION,
     NODE,
     POD,
     SERVICE_ACCOUNT,
     SUBNET,
+    TENANT_NETWORK,
 )
+from ovnbridge.operations.installation.parts import CLUSTER_ROLE
 from ovnbridge.operations.uninstall import CLEANER, Uninstaller, cleaner, is_mark
+from tests.support.scenarios.tenant_networks import OWNER_UID, network
 from tests.support.waiting import until
 
 SYSTEM = "kube-system"
@@ -149,3 +155,29 @@ def test_the_cleaner_reaches_nodes_that_are_not_ready() -> None:
     pod = cleaner("i")["spec"]["template"]["spec"]
     assert pod["tolerations"] == [{"operator": "Exists"}]
     assert pod["hostNetwork"]
+
+
+async def test_tenant_networks_lose_their_finalizers_for_kube_ovn_and_go_with_a_full_removal(
+    custom: Connection,
+) -> None:
+    await custom.create(
+        CUSTOM_RESOURCE_DEFINITION, "", yaml.safe_load(Path("examples/multus-lab-crd.yaml").read_text())
+    )
+    await custom.create(CLUSTER_ROLE, "", {"metadata": {"name": "ovnbridge-tenant-edit"}})
+    await custom.create(DEPLOYMENT, SYSTEM, workload("kube-ovn-controller", "kube-ovn-controller"))
+    ordered = network("default/main")
+    ordered["metadata"]["finalizers"] = ["kubeovn.io/kube-ovn-controller"]
+    await custom.create(TENANT_NETWORK, "default", ordered)
+    for name, labels in (("main-db", {OWNER_UID: "1"}), ("own", {})):
+        await custom.create(NETWORK_ATTACHMENT_DEFINITION, "default", {"metadata": {"name": name, "labels": labels}})
+
+    async def names(resource: Any) -> list[str]:
+        return [one["metadata"]["name"] for one in (await custom.list(resource, ""))["items"]]
+
+    await Uninstaller(custom, SYSTEM, print).hand_over()
+    assert not (await custom.get(TENANT_NETWORK, "default", "main"))["metadata"].get("finalizers")
+    assert await names(NETWORK_ATTACHMENT_DEFINITION) == ["main-db", "own"]
+    await Uninstaller(custom, SYSTEM, print).run()
+    assert await names(CUSTOM_RESOURCE_DEFINITION) == ["network-attachment-definitions.k8s.cni.cncf.io"]
+    assert await names(NETWORK_ATTACHMENT_DEFINITION) == ["own"]
+    assert "ovnbridge-tenant-edit" not in await names(CLUSTER_ROLE)

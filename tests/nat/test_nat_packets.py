@@ -24,6 +24,7 @@ from ovnbridge_lab import LabError
 from ovnbridge_lab.processes import SLOWDOWN
 
 from tests.support.manifests import custom_resource
+from tests.support.scenarios.tenant_networks import APPS, network, network_class, tenant
 from tests.support.traffic import (
     FAMILIES,
     PATIENCE,
@@ -455,3 +456,25 @@ async def test_nodes_reach_a_floating_ip_of_the_default_vpc(lab, edits, family):
         await expect(lab, f"node{number}", public(33)[family], ["plain", lab.options.node_addresses(number)[family]])
         replies = await output(lab, f"node{number}", "ping", "-nc1", f"-W{SILENCE}", public(33)[family])
         assert f"bytes from {public(33)[family]}:" in replies
+
+
+# -- Tenant networks
+
+
+@pytest.mark.packets("tenant-networks")
+async def test_two_tenants_order_one_cidr_and_leave_with_their_own_addresses(lab, edits):
+    spaces = ("north", "south")
+    subnet = {**APPS, "cidr": ",".join(INSIDE)}
+    networks = (network(f"{space}/main", subnet, egress="Dedicated") for space in spaces)
+    await edits.apply(network_class(allowedCIDRs=INSIDE), *map(tenant, spaces), *networks)
+    await lab.kubectl("wait", "--for=condition=Ready", "tenantnetworks", "--all", "-A", f"--timeout={PATIENCE}s")
+    await edits.apply(*(server(f"{space}/web", "node3") for space in spaces))
+    await settle(lab)
+    given = set()
+    for space in spaces:
+        template = "jsonpath={.status.egressAddresses[*]}"
+        addresses = (await lab.kubectl("get", "tenantnetwork", "-n", space, "main", "-o", template)).split()
+        given.update(addresses)
+        for outside, address in zip(OUTSIDE, addresses, strict=True):
+            await expect(lab, f"{space}/web", outside, [address])
+    assert len(given) == 4

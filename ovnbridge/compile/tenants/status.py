@@ -104,7 +104,7 @@ def _unready(value: Any | None, condition_type: str, subject: str) -> Iterator[P
 def _object_problems(reader: Reader, network: Network, design: Design) -> Iterator[Problem]:
     """Yield what the network's objects lack, the most basic first."""
     if network.vpc is None or design.new_subnets:
-        yield problems.pending("the VPC and its subnets are being created")
+        yield problems.pending(f"the VPC and its subnets are being created. If this lasts, {ASK}")
         return
     vpc = reader.get(Vpc, network.vpc.metadata.name)
     access = _condition(vpc, cluster_access.CONDITION)

@@ -107,7 +107,8 @@ CLASSES = [
     ({"externalSubnet": None}, "spec.externalSubnet", "set externalSubnet"),
     ({"dnsServers": ["1); drop;"]}, "spec.dnsServers[0]", "not an IP address"),
     ({"namespaceSelector": None}, "spec.namespaceSelector", "selects all"),
-    ({"namespaceSelector": {"matchExpressions": [{"key": "a", "operator": "in"}]}}, "spec.namespaceSelector", "no name"),
+    ({"namespaceSelector": {"matchExpressions": [{"key": "a", "operator": "in"}]}}, "spec.namespaceSelector",
+     "no namespace"),
 ]
 # fmt: on
 

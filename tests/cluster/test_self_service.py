@@ -1,0 +1,120 @@
+"""A user with only the role `edit` orders a network, on a real API server and controller manager."""
+
+from __future__ import annotations
+
+import json
+from pathlib import Path
+
+import pytest
+import pytest_asyncio
+from cluster_harness import settle
+from ovnbridge_lab import LabError
+
+from tests.support.labs import chart_lab
+from tests.support.scenarios.tenant_networks import APPS, OWNER_UID, network
+from tests.support.traffic import PATIENCE, expect, output, server
+from tests.support.waiting import until
+
+pytestmark = [pytest.mark.real_kubernetes, pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(400)]
+
+EXAMPLES = Path(__file__).parents[2] / "examples"
+OUTSIDE = "203.0.113.10"
+COUNT = "count/tenantnetworks.ovnbridge.io"
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def lab():
+    """With `supervisors`, the controller and the webhook have only the chart's permissions."""
+    async with chart_lab(nodes=2, kubernetes="real", supervisors=True) as lab:
+        await lab.apply(EXAMPLES / "multus-lab-crd.yaml")
+        await lab.kubectl("label", "node", "node1", "ovn.kubernetes.io/external-gw=true")
+        await lab.apply(EXAMPLES / "network-class.yaml")
+        for space in ("store", "store-reports"):
+            await lab.kubectl("create", "rolebinding", "alice", "-n", space, "--clusterrole=edit", "--user=alice")
+        await lab.kubectl("create", "rolebinding", "bob", "-n", "store-reports", "--clusterrole=view", "--user=bob")
+        await lab.kubectl("create", "quota", "networks", "-n", "store", f"--hard={COUNT}=1")
+
+        async def is_counted():
+            quota = json.loads(await lab.kubectl("get", "quota", "networks", "-n", "store", "-o", "json"))
+            return COUNT in quota.get("status", {}).get("used", {})
+
+        await until(is_counted, "the controller manager has discovered the kind", 120)
+        yield lab
+
+
+async def as_alice(lab, *arguments, objects=()):
+    manifest = json.dumps({"apiVersion": "v1", "kind": "List", "items": objects}) if objects else None
+    return await lab.kubectl("--as=alice", *arguments, *(("-f", "-") if objects else ()), input=manifest, timeout=120)
+
+
+async def test_one_manifest_gives_a_pod_with_its_own_egress_address_and_the_quota_refuses_a_second_network(lab):
+    main = network("store/main", APPS, {"name": "db", "cidr": "192.168.5.0/24"}, egress="Dedicated")
+    web = server("store/web", "node2")
+    web["metadata"]["annotations"]["k8s.v1.cni.cncf.io/networks"] = "main-db"
+    await as_alice(lab, "apply", "--server-side", objects=[web, main])
+    await as_alice(lab, "wait", "-n", "store", "--for=condition=Ready", "--timeout=90s", "tnet/main", "pod/web")
+    stored = json.loads(await as_alice(lab, "get", "-n", "store", "tnet", "main", "-o", "json"))
+    assert [subnet["cidr"] for subnet in stored["status"]["subnets"]] == ["10.128.0.0/24", "192.168.5.0/24"]
+    assert stored["status"]["egressAddresses"] == ["172.31.0.128"]
+    assert (stored["spec"], stored["metadata"]["generation"]) == (main["spec"], 1)
+    await settle(lab)
+    await expect(lab, "store/web", OUTSIDE, ["172.31.0.128"])
+    assert " 1 received" in await output(lab, "store/web", "ping", "-c1", "-W2", "-I", "net1", "192.168.5.1")
+
+    with pytest.raises(LabError, match="exceeded quota: networks"):
+        await as_alice(lab, "apply", objects=[network("store/second", {"name": "data"})])
+
+    await lab.kubectl("delete", "namespace", "store", "--timeout=90s", timeout=120)
+
+    async def nothing_is_left():
+        return not await lab.kubectl("get", "ovn-eips", "-o", "name")
+
+    await until(nothing_is_left, "the egress address is released", PATIENCE)
+    assert await lab.kubectl("get", "vpcs,subnets,ovn-snat-rules", "-l", OWNER_UID, "-o", "name") == ""
+
+
+async def test_the_roles_allow_the_namespaced_kind_and_nothing_else(lab):
+    await lab.kubectl("--as=bob", "get", "tnet", "-n", "store-reports")
+    stored = network("store-reports/misspelt", {"name": "data"}, className="standrad")
+    await as_alice(lab, "apply", objects=[stored])
+    status = (
+        "-n",
+        "store-reports",
+        "misspelt",
+        "--subresource=status",
+        "--type=merge",
+        "-p",
+        '{"status": {"vpc": "x"}}',
+    )
+    for user, *words in (
+        ("bob", "delete", "tnet", "-n", "store-reports", "misspelt"),
+        ("alice", "patch", "tnet", *status),
+        ("alice", "get", "tnet", "-n", "default"),
+        ("alice", "get", "networkclasses"),
+        ("alice", "get", "vpcs"),
+    ):
+        with pytest.raises(LabError, match="Forbidden"):
+            await lab.kubectl(f"--as={user}", *words)
+
+    async def is_told():
+        return "may use standard" in await as_alice(lab, "get", "events", "-n", "store-reports")
+
+    await until(is_told, "an event names the class", PATIENCE)
+    await as_alice(lab, "delete", objects=[stored])
+
+
+@pytest.mark.parametrize(
+    ("candidate", "words"),
+    [
+        (network("store-reports/a.b"), "no dot"),
+        (network("store-reports/n", egress="dedicated"), "Unsupported value"),
+        (network("store-reports/n", APPS, {"name": "apps"}), "Duplicate value"),
+        (network("store-reports/n", {"name": "Apps"}), "should match"),
+        (network("store-reports/n", imports=["registry"]), "should match"),
+        (network("store-reports/n", {**APPS, "acls": []}), "unknown field"),
+        (network("store-reports/n", {**APPS, "cidr": "10.16.0.0/24"}), "use a part of 192.168.0.0/16"),
+    ],
+)
+async def test_the_schema_or_the_webhook_rejects_a_mistake(lab, candidate, words):
+    with pytest.raises(LabError, match=words):
+        await as_alice(lab, "create", objects=[candidate])
