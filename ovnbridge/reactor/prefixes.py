@@ -96,10 +96,10 @@ class PrefixAllocator:
         if is_served or not isinstance(request, PrefixRequest):
             self._wait(name, None)
             return
-        prefixes = []
+        prefixes: list[address.Network] = []
         for choices in request.families:
             found = (self._tree.find(address.network(pool), length) for pool, length in choices)
-            prefix = next(filter(None, found), None)
+            prefix = next((one for one in found if one is not None), None)
             if prefix is None:
                 self._wait(name, choices)
                 return

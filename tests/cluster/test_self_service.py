@@ -32,9 +32,12 @@ async def lab():
         for space in ("store", "store-reports"):
             await lab.kubectl("create", "rolebinding", "alice", "-n", space, "--clusterrole=edit", "--user=alice")
         await lab.kubectl("create", "rolebinding", "bob", "-n", "store-reports", "--clusterrole=view", "--user=bob")
-        await lab.kubectl("create", "quota", "networks", "-n", "store", f"--hard={COUNT}=1")
 
         async def is_counted():
+            """The controller manager discovers new kinds every 30 s, and revisits a quota only every five minutes."""
+            await lab.kubectl("delete", "quota", "networks", "-n", "store", "--ignore-not-found")
+            await lab.kubectl("create", "quota", "networks", "-n", "store", f"--hard={COUNT}=1")
+            await lab.kubectl("wait", "quota", "networks", "-n", "store", "--for=jsonpath={.status.hard}")
             quota = json.loads(await lab.kubectl("get", "quota", "networks", "-n", "store", "-o", "json"))
             return COUNT in quota.get("status", {}).get("used", {})
 
