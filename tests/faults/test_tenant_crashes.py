@@ -137,7 +137,11 @@ async def test_the_controller_runs_without_the_crds_and_the_commands_know_the_ki
         harness._end_controller()
         for plural in ("networkclasses", "tenantnetworks"):
             harness._delete(*CRDS, "", f"{plural}.ovnbridge.io", None)
-        assert not [crd for crd in harness.objects(CRDS[0], CRDS[2]) if crd["spec"]["group"] == "ovnbridge.io"]
+
+        def groups():
+            return {crd["spec"]["group"] for crd in harness.objects(CRDS[0], CRDS[2])}
+
+        await harness.wait_for(lambda: groups() == {"kubeovn.io"}, "the two CRDs are gone", 40)
         harness.start()
         harness.pod("a", "p", "node-1")
         await harness.settle()
