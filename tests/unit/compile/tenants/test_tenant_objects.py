@@ -96,9 +96,9 @@ def test_a_subnet_gets_a_cidr_of_each_family_and_dhcp_names_the_clusters_dns():
 
 def test_two_tenants_may_choose_the_same_cidr():
     entry = {**APPS, "cidr": "192.168.5.0/24"}
-    pods = (pod("shop/p", "n-1"), pod("blog/p", "n-1"))
+    pods = (pod(key, "n-1", ip_address="192.168.5.9") for key in ("shop/p", "blog/p"))
     cluster = tenant_cluster(network(MAIN, entry), network("blog/main", entry), *pods)
-    assert address_of(cluster, "shop/p") == address_of(cluster, "blog/p") == "192.168.5.2"
+    assert address_of(cluster, "shop/p") == address_of(cluster, "blog/p") == "192.168.5.9"
 
 
 @pytest.mark.parametrize("keys", [("a-b/c", "a/b-c"), (f"{'n' * 62}1/main", f"{'n' * 62}2/main"), ("ts/x", "9/x")])
