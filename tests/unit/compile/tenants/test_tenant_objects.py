@@ -37,7 +37,7 @@ def snat_rows(cluster):
 
 def test_one_object_gives_a_vpc_subnets_an_attachment_and_an_egress_address():
     writer = noted(pod("shop/writer", "n-1"), {"k8s.v1.cni.cncf.io/networks": "main-db"})
-    cluster = tenant_cluster(network(MAIN, APPS, DB, egress="Dedicated", imports=["platform/registry"]), writer)
+    cluster = tenant_cluster(network(MAIN, APPS, DB, egress="Dedicated"), writer)
     assert ready(cluster, MAIN) == ("True", "")
     apps, db = status(cluster, MAIN)["subnets"]
     assert (apps["cidr"], apps["availableIPs"], apps["attachment"]) == ("10.128.0.0/24", 252, "")
@@ -51,12 +51,18 @@ def test_one_object_gives_a_vpc_subnets_an_attachment_and_an_egress_address():
     assert cluster.get("Subnet", "external")["status"]["v4usingIPs"] == 1
     assert {
         "ovnbridge.io/cluster-access": "true",
-        "ovnbridge.io/imports": "platform/registry",
         "ovnbridge.io/isolation": "true",
     }.items() <= vpc_of(cluster, MAIN)["metadata"]["annotations"].items()
     assert [at for at in cluster.api.objects if warnings(cluster, *at) and at[0] != "ProviderNetwork"] == []
     assert conflicts(cluster.engine.desired) == []
     assert cluster.engine.recompute().snapshot() == cluster.engine.desired.snapshot()
+
+
+def test_imports_reach_the_vpc_and_can_be_withdrawn():
+    cluster = tenant_cluster(network(MAIN, imports=["platform/registry", "platform/db"]))
+    assert vpc_of(cluster, MAIN)["metadata"]["annotations"]["ovnbridge.io/imports"] == "platform/registry,platform/db"
+    cluster.apply(network(MAIN)).run()
+    assert "ovnbridge.io/imports" not in vpc_of(cluster, MAIN)["metadata"]["annotations"]
 
 
 def test_a_restart_writes_nothing():
