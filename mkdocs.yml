@@ -52,6 +52,8 @@ nav:
       - guide/addresses.md
       - guide/vpcs.md
       - guide/cluster-access.md
+      - guide/tenant-networks.md
+      - guide/network-classes.md
       - guide/underlay.md
       - guide/egress.md
       - guide/nat.md

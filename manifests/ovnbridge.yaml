@@ -1104,6 +1104,217 @@ apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition
 metadata:
   annotations: {helm.sh/resource-policy: keep}
+  name: networkclasses.ovnbridge.io
+spec:
+  group: ovnbridge.io
+  names:
+    kind: NetworkClass
+    listKind: NetworkClassList
+    plural: networkclasses
+    singular: networkclass
+  scope: Cluster
+  versions:
+    - additionalPrinterColumns:
+        - jsonPath: .status.conditions[?(@.type=="Ready")].status
+          name: Ready
+          type: string
+        - jsonPath: .status.pools[0].cidr
+          name: Pool
+          type: string
+        - jsonPath: .status.pools[0].usedPercent
+          name: Used%
+          type: integer
+        - jsonPath: .metadata.creationTimestamp
+          name: Age
+          type: date
+      name: v1alpha1
+      schema:
+        openAPIV3Schema:
+          description: An administrator's rules for the networks that tenants order.
+          properties:
+            apiVersion:
+              description: Group and version of the schema that this object is written in; the server converts others.
+              type: string
+            kind:
+              description: Kind of the object, in CamelCase; cannot be changed.
+              type: string
+            metadata:
+              type: object
+            spec:
+              description: What the TenantNetworks of the class may have. A change applies only to what they add afterwards.
+              properties:
+                allowedCIDRs:
+                  description: Ranges in which tenants may choose CIDRs. Those of different networks may overlap.
+                  items:
+                    maxLength: 49
+                    type: string
+                    x-kubernetes-validations:
+                      - message: must be a CIDR
+                        rule: isCIDR(self)
+                  maxItems: 256
+                  type: array
+                dnsServers:
+                  description: Name servers that DHCP announces; the cluster IPs of kube-system/kube-dns when empty.
+                  items:
+                    maxLength: 49
+                    type: string
+                    x-kubernetes-validations:
+                      - message: must be an address
+                        rule: isIP(self)
+                  maxItems: 8
+                  type: array
+                egressModes:
+                  description: Values that a network may have in egress. None is always allowed.
+                  items:
+                    enum:
+                      - None
+                      - Node
+                      - Dedicated
+                    type: string
+                  maxItems: 3
+                  type: array
+                externalSubnet:
+                  description: Subnet of the networks' egress addresses; required with the mode Dedicated.
+                  maxLength: 253
+                  type: string
+                maxNamespaces:
+                  default: 16
+                  description: Most namespaces of one network, with its own. 1 forbids sharing.
+                  format: int32
+                  maximum: 257
+                  minimum: 1
+                  type: integer
+                maxSubnets:
+                  default: 8
+                  description: Most subnets of one network.
+                  format: int32
+                  maximum: 64
+                  minimum: 1
+                  type: integer
+                namespaceSelector:
+                  description: Namespaces that may use the class. An empty selector selects all.
+                  properties:
+                    matchExpressions:
+                      description: Expressions that an object's labels must satisfy.
+                      items:
+                        properties:
+                          key:
+                            description: Label that the expression applies to.
+                            type: string
+                          operator:
+                            description: 'How the label is compared: In, NotIn, Exists or DoesNotExist.'
+                            type: string
+                          values:
+                            description: Values to compare with; at least one for In and NotIn, none otherwise.
+                            items:
+                              type: string
+                            type: array
+                            x-kubernetes-list-type: atomic
+                        required:
+                          - key
+                          - operator
+                        type: object
+                      type: array
+                      x-kubernetes-list-type: atomic
+                    matchLabels:
+                      additionalProperties:
+                        type: string
+                      description: Labels that an object must have with exactly these values.
+                      type: object
+                  type: object
+                  x-kubernetes-map-type: atomic
+                pools:
+                  description: Ranges for automatic CIDRs, which are unique in the cluster. A subnet gets one CIDR of each
+                    family that has a pool, from the first pool that has room.
+                  items:
+                    properties:
+                      cidr:
+                        description: The range.
+                        maxLength: 49
+                        type: string
+                        x-kubernetes-validations:
+                          - message: must be a CIDR
+                            rule: isCIDR(self)
+                      defaultPrefixLength:
+                        description: Prefix length of a subnet that requests none; 24 or 64 when absent.
+                        format: int32
+                        maximum: 128
+                        minimum: 1
+                        type: integer
+                      minPrefixLength:
+                        description: Shortest prefix that a subnet may request; defaultPrefixLength when absent.
+                        format: int32
+                        maximum: 128
+                        minimum: 1
+                        type: integer
+                    required:
+                      - cidr
+                    type: object
+                  maxItems: 64
+                  type: array
+              required:
+                - namespaceSelector
+              type: object
+            status:
+              description: The observed state of a class.
+              properties:
+                conditions:
+                  description: Conditions of the class.
+                  items:
+                    properties:
+                      lastTransitionTime:
+                        description: When the condition's status last changed.
+                        format: date-time
+                        type: string
+                      lastUpdateTime:
+                        description: When anything in this condition last changed.
+                        format: date-time
+                        type: string
+                      message:
+                        description: Human-readable details.
+                        type: string
+                      observedGeneration:
+                        description: metadata.generation of the spec that this condition was derived from.
+                        format: int64
+                        type: integer
+                      reason:
+                        description: Machine-readable reason, in CamelCase.
+                        type: string
+                      status:
+                        description: 'Status of the condition: True, False or Unknown.'
+                        type: string
+                      type:
+                        description: 'Condition type: Ready, Validated, Init, Error, or one specific to the kind.'
+                        type: string
+                    type: object
+                  type: array
+                pools:
+                  description: Use of each pool.
+                  items:
+                    properties:
+                      cidr:
+                        description: The range.
+                        type: string
+                      usedPercent:
+                        description: Share of the range that Subnets have, rounded down.
+                        format: int32
+                        type: integer
+                    type: object
+                  type: array
+              type: object
+          required:
+            - spec
+          type: object
+      served: true
+      storage: true
+      subresources:
+        status: {}
+---
+# Generated by tools/generate_crds.py from ovnbridge/model/crd; do not edit.
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  annotations: {helm.sh/resource-policy: keep}
   name: ovn-dnat-rules.kubeovn.io
 spec:
   group: kubeovn.io
@@ -3173,6 +3384,235 @@ spec:
                   type: string
               type: object
           type: object
+      served: true
+      storage: true
+      subresources:
+        status: {}
+---
+# Generated by tools/generate_crds.py from ovnbridge/model/crd; do not edit.
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata:
+  annotations: {helm.sh/resource-policy: keep}
+  name: tenantnetworks.ovnbridge.io
+spec:
+  group: ovnbridge.io
+  names:
+    kind: TenantNetwork
+    listKind: TenantNetworkList
+    plural: tenantnetworks
+    shortNames:
+      - tnet
+    singular: tenantnetwork
+  scope: Namespaced
+  versions:
+    - additionalPrinterColumns:
+        - jsonPath: .spec.className
+          name: Class
+          type: string
+        - jsonPath: .status.subnets[0].cidr
+          name: CIDR
+          type: string
+        - jsonPath: .status.subnets[0].availableIPs
+          name: Available
+          type: integer
+        - jsonPath: .status.egressAddresses[0]
+          name: Egress
+          type: string
+        - jsonPath: .status.conditions[?(@.type=="Ready")].status
+          name: Ready
+          type: string
+        - jsonPath: .status.conditions[?(@.type=="Ready")].reason
+          name: Reason
+          type: string
+        - jsonPath: .status.vpc
+          name: Vpc
+          priority: 1
+          type: string
+        - jsonPath: .metadata.creationTimestamp
+          name: Age
+          type: date
+      name: v1alpha1
+      schema:
+        openAPIV3Schema:
+          description: A VPC with subnets and egress, which a namespace orders for itself.
+          properties:
+            apiVersion:
+              description: Group and version of the schema that this object is written in; the server converts others.
+              type: string
+            kind:
+              description: Kind of the object, in CamelCase; cannot be changed.
+              type: string
+            metadata:
+              type: object
+            spec:
+              description: Either a network of the namespace's own, or with join, the use of another namespace's.
+              properties:
+                className:
+                  description: The NetworkClass. It cannot change once the network exists.
+                  maxLength: 253
+                  type: string
+                egress:
+                  description: 'Source address of traffic that leaves the cluster: that of the pod''s node (Node), or one
+                    of the network''s own (Dedicated). With None, or when absent, no traffic leaves.'
+                  enum:
+                    - None
+                    - Node
+                    - Dedicated
+                  type: string
+                imports:
+                  description: Shared Services of other networks, as NAMESPACE/NAME.
+                  items:
+                    maxLength: 127
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?/[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                    type: string
+                  maxItems: 64
+                  type: array
+                  x-kubernetes-list-type: set
+                join:
+                  description: A network that lists this namespace in sharedWith. It excludes all other fields.
+                  properties:
+                    name:
+                      description: Name of the TenantNetwork.
+                      maxLength: 40
+                      pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                      type: string
+                    namespace:
+                      description: Namespace of the TenantNetwork.
+                      maxLength: 63
+                      pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                      type: string
+                    primary:
+                      default: true
+                      description: Whether pods have their first interface there. If not, they only use its attachments.
+                      type: boolean
+                  required:
+                    - name
+                    - namespace
+                  type: object
+                sharedWith:
+                  description: Other namespaces that may join the network.
+                  items:
+                    maxLength: 63
+                    pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                    type: string
+                  maxItems: 256
+                  type: array
+                  x-kubernetes-list-type: set
+                subnets:
+                  description: Subnets. The network's router connects them.
+                  items:
+                    properties:
+                      cidr:
+                        description: A CIDR in the class's allowedCIDRs, or one of each family separated by a comma; allocated
+                          when empty.
+                        maxLength: 99
+                        type: string
+                      ipv6PrefixLength:
+                        description: The same for IPv6.
+                        format: int32
+                        maximum: 128
+                        minimum: 1
+                        type: integer
+                      name:
+                        description: Name within the network.
+                        maxLength: 20
+                        pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                        type: string
+                      prefixLength:
+                        description: Prefix length of an allocated IPv4 CIDR; the class's default when absent.
+                        format: int32
+                        maximum: 32
+                        minimum: 1
+                        type: integer
+                      primary:
+                        description: Whether the namespace's pods have their first interface here. Any other subnet gets the
+                          NetworkAttachmentDefinition NETWORK-SUBNET.
+                        type: boolean
+                    required:
+                      - name
+                    type: object
+                  maxItems: 64
+                  type: array
+                  x-kubernetes-list-map-keys:
+                    - name
+                  x-kubernetes-list-type: map
+              type: object
+            status:
+              description: The observed state of a network.
+              properties:
+                conditions:
+                  description: Conditions of the network.
+                  items:
+                    properties:
+                      lastTransitionTime:
+                        description: When the condition's status last changed.
+                        format: date-time
+                        type: string
+                      lastUpdateTime:
+                        description: When anything in this condition last changed.
+                        format: date-time
+                        type: string
+                      message:
+                        description: Human-readable details.
+                        type: string
+                      observedGeneration:
+                        description: metadata.generation of the spec that this condition was derived from.
+                        format: int64
+                        type: integer
+                      reason:
+                        description: Machine-readable reason, in CamelCase.
+                        type: string
+                      status:
+                        description: 'Status of the condition: True, False or Unknown.'
+                        type: string
+                      type:
+                        description: 'Condition type: Ready, Validated, Init, Error, or one specific to the kind.'
+                        type: string
+                    type: object
+                  type: array
+                egressAddresses:
+                  description: Source addresses of the egress mode Dedicated.
+                  items:
+                    type: string
+                  type: array
+                joinedBy:
+                  description: Other namespaces that have joined.
+                  items:
+                    type: string
+                  type: array
+                subnets:
+                  description: The subnets that exist, the primary one first.
+                  items:
+                    properties:
+                      attachment:
+                        description: The NetworkAttachmentDefinition, as NAMESPACE/NAME; empty if primary.
+                        type: string
+                      availableIPs:
+                        description: Number of interfaces that can still get an address.
+                        format: int64
+                        type: integer
+                      cidr:
+                        description: The CIDR, or one of each family separated by a comma.
+                        type: string
+                      name:
+                        description: Name within the network.
+                        type: string
+                      subnet:
+                        description: Name of the Subnet, for annotations of pods.
+                        type: string
+                    type: object
+                  type: array
+                vpc:
+                  description: Name of the Vpc.
+                  type: string
+              type: object
+          required:
+            - spec
+          type: object
+          x-kubernetes-validations:
+            - message: the name must have at most 40 characters, and no dot
+              rule: size(self.metadata.name) <= 40 && !self.metadata.name.contains('.')
       served: true
       storage: true
       subresources:
@@ -6289,7 +6729,7 @@ rules:
     verbs: [get, list, watch, create, delete]
   - apiGroups: [k8s.cni.cncf.io]
     resources: [network-attachment-definitions]
-    verbs: [get, list, watch]
+    verbs: [get, list, watch, create, delete]
   - apiGroups: [kubeovn.io]
     resources: [bgp-confs, dnsnameresolvers, evpn-confs, ippools, ips, iptables-dnat-rules, iptables-eips, iptables-fip-rules, iptables-snat-rules, ovn-dnat-rules, ovn-eips, ovn-fips, ovn-snat-rules, provider-networks, qos-policies, router-lb-rules, security-groups, subnets, switch-lb-rules, vips, vlans, vpc-dnses, vpc-egress-gateways, vpc-nat-gateways, vpcs]
     verbs: [get, list, watch, create, update, patch, delete]
@@ -6305,6 +6745,15 @@ rules:
   - apiGroups: [networking.k8s.io]
     resources: [networkpolicies, servicecidrs]
     verbs: [get, list, watch]
+  - apiGroups: [ovnbridge.io]
+    resources: [networkclasses]
+    verbs: [get, list, watch]
+  - apiGroups: [ovnbridge.io]
+    resources: [tenantnetworks]
+    verbs: [get, list, watch, patch]
+  - apiGroups: [ovnbridge.io]
+    resources: [networkclasses/status, tenantnetworks/status]
+    verbs: [patch]
   - apiGroups: [policy.networking.k8s.io]
     resources: [adminnetworkpolicies, baselineadminnetworkpolicies, clusternetworkpolicies]
     verbs: [get, list, watch]
@@ -6401,6 +6850,24 @@ rules:
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:
+  name: ovnbridge-tenant-edit
+  labels:
+    rbac.authorization.k8s.io/aggregate-to-edit: "true"
+rules:
+  - {apiGroups: [ovnbridge.io], resources: [tenantnetworks], verbs: [get, list, watch, create, update, patch, delete, deletecollection]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: ovnbridge-tenant-view
+  labels:
+    rbac.authorization.k8s.io/aggregate-to-view: "true"
+rules:
+  - {apiGroups: [ovnbridge.io], resources: [tenantnetworks], verbs: [get, list, watch]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
   name: system:kube-ovn-webhook
 rules:
   # Generated by tools/generate_rbac.py from the features; do not edit.
@@ -6427,6 +6894,9 @@ rules:
     verbs: [get, list, watch]
   - apiGroups: [networking.k8s.io]
     resources: [networkpolicies, servicecidrs]
+    verbs: [get, list, watch]
+  - apiGroups: [ovnbridge.io]
+    resources: [networkclasses, tenantnetworks]
     verbs: [get, list, watch]
   - apiGroups: [policy.networking.k8s.io]
     resources: [adminnetworkpolicies, baselineadminnetworkpolicies, clusternetworkpolicies]
@@ -7624,6 +8094,10 @@ webhooks:
         apiGroups: [kubeovn.io]
         apiVersions: [v1]
         resources: [bgp-confs, evpn-confs, ips, iptables-dnat-rules, iptables-eips, iptables-fip-rules, iptables-snat-rules, qos-policies, router-lb-rules, security-groups, switch-lb-rules, vpc-dnses, vpc-egress-gateways, vpc-nat-gateways]
+      - operations: [CREATE, UPDATE]
+        apiGroups: [ovnbridge.io]
+        apiVersions: [v1alpha1]
+        resources: [networkclasses, tenantnetworks]
       - operations: [CREATE, UPDATE]
         apiGroups: [policy.networking.k8s.io]
         apiVersions: [v1alpha1]
