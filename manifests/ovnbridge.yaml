@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (b6bdfa10df0cab73) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (55e6bb8464190b30) by `make manifests`; do not edit.
 ---
 apiVersion: v1
 kind: ServiceAccount

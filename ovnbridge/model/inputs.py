@@ -327,8 +327,6 @@ ANNOTATIONS: Final = (
         ("ovnbridge.io/cluster-access", _IN, "`true`: [DNS, the API server and more](../guide/cluster-access.md)"),
         ("ovnbridge.io/imports", _IN, "Services of other VPCs that its pods may use, each as `namespace/name`"),
         ("ovnbridge.io/isolation", _IN, "`true` or `false`: whether the VPC is [isolated](nat.md#isolation)"),
-        ("ovnbridge.io/cluster-access", _RECORD, "`true`: the VPC has cluster access"),
-        ("ovnbridge.io/imports", _RECORD, "The shared Services that the VPC uses, as `NAMESPACE/NAME`"),
         ("ovnbridge.io/default-isolation", _IN, "On the default VPC: the value for VPCs without `isolation`"),
         ("ovnbridge.io/routed-vpcs", _RECORD, "On the default VPC: the VPCs without NAT that an upgrade left routed"),
         ("ovnbridge.io/nb-layout", _OUT, "On the default VPC: `large` with [that layout](../operations/sizing.md)"),

@@ -11,8 +11,9 @@ from typing import Final
 
 from ovnbridge.compile.indexes import _filtered_index
 from ovnbridge.compile.nodes.node import node_addresses
-from ovnbridge.compile.options import options, service_cidrs
+from ovnbridge.compile.options import options, options_of, service_cidrs
 from ovnbridge.compile.subnets.spec import described
+from ovnbridge.compile.vpcs.cluster_access import AccessOptions
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model import address
 
@@ -43,6 +44,7 @@ def _reserved(reader: Reader) -> tuple[tuple[address.Network, str], ...]:
     opts = options(reader)
     ranges = [(str(special), f"the special range {special}") for special in address.SPECIAL]
     ranges += [(cidr, f"the Service CIDR {cidr}") for cidr in reader.query(service_cidrs)]
+    ranges += [(cidr, f"the link to the nodes, {cidr}") for cidr in options_of(reader, AccessOptions).vpc_link_cidr]
     ranges += [(host, "the address of a node") for host in sorted(reader.query(node_addresses))]
     ranges.append((opts.kubernetes_service_host, "the address of the API server"))
     names = {*reader.by("subnet-vpc", opts.cluster_router), *reader.by("subnet-vpc", "")}

@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Final
 
+from ovnbridge.compile.access.sharing import IMPORT_FAILED, import_problems
 from ovnbridge.compile.addresses.claim import REFUSED
 from ovnbridge.compile.indexes import SUBNETS_IN_USE_BY_NAMESPACE
 from ovnbridge.compile.options import options, unknown
@@ -50,6 +51,7 @@ def report(reader: Reader, key: str) -> Iterator[Item]:
         shown, found = network, [*design.problems, *_pool_problems(reader, network, design)]
         found = found or list(_object_problems(reader, network, design))[:1]
         yield from _remarks(reader, network, design)
+        yield from _failed_imports(reader, network)
     if found:
         event = warning(KIND, key, found[0].reason, *(problem.fault for problem in found))
         ready = Condition(type="Ready", status="False", reason=event.reason, message=event.message)
@@ -110,6 +112,7 @@ def _object_problems(reader: Reader, network: Network, design: Design) -> Iterat
     access = _condition(vpc, cluster_access.CONDITION)
     if access is not None and access.status == "False":
         yield problems.blocked(access.reason or "NoClusterAccess", "spec", f"no cluster access: {access.message}")
+    yield from _unready(vpc, cluster_access.CONDITION, "cluster access")
     wanted = {name: subnet for name, subnet in network.subnets.items() if name not in design.removed}
     for name, subnet in wanted.items():
         yield from _unready(reader.get(Subnet, subnet.metadata.name), "Ready", f"subnet {name}")
@@ -186,6 +189,12 @@ def _remarks(reader: Reader, network: Network, design: Design) -> Iterator[Event
     if former:
         message = f"namespace {abridged(sorted(former))} has not joined, and has pods or machines in the network"
         yield Event(KIND, network.key, "Warning", "FormerGuest", f"{message}: they stay until they are deleted")
+
+
+def _failed_imports(reader: Reader, network: Network) -> Iterator[Event]:
+    messages = reader.query(import_problems, network.vpc.metadata.name) if network.vpc is not None else ()
+    if messages:
+        yield warning(KIND, network.key, IMPORT_FAILED, *(Fault("spec.imports", text, waits=True) for text in messages))
 
 
 def _pods_elsewhere(reader: Reader, network: Network, shown: Network) -> Iterator[Event]:
