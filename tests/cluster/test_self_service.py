@@ -11,15 +11,25 @@ from cluster_harness import settle
 from ovnbridge_lab import LabError
 
 from tests.support.labs import chart_lab
+from tests.support.manifests import apply, custom_resource
 from tests.support.scenarios.tenant_networks import APPS, OWNER_UID, network
-from tests.support.traffic import PATIENCE, expect, output, server
+from tests.support.traffic import PATIENCE, ask, expect, output, server
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.real_kubernetes, pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(400)]
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
 OUTSIDE = "203.0.113.10"
+DNS = "10.96.0.10"
+FORWARDED = "100.65.0.3"
+BALANCER = "172.30.0.200"
 COUNT = "count/tenantnetworks.ovnbridge.io"
+
+
+def service(space, name, pod, protocol, annotations=None, **spec):
+    spec = {"selector": {"name": pod}, "ports": [{"port": 80, "protocol": protocol}], **spec}
+    metadata = {"name": name, "namespace": space, "annotations": annotations or {}}
+    return {"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec}
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
@@ -29,6 +39,13 @@ async def lab():
         await lab.apply(EXAMPLES / "multus-lab-crd.yaml")
         await lab.kubectl("label", "node", "node1", "ovn.kubernetes.io/external-gw=true")
         await lab.apply(EXAMPLES / "network-class.yaml")
+        pool = {"provider": "lb.pool", "cidrBlock": "172.30.0.0/24", "excludeIps": ["172.30.0.1..172.30.0.199"]}
+        await apply(
+            lab,
+            custom_resource("Subnet", "public", {"ovnbridge.io/namespaces": "*"}, **pool),
+            server("kube-system/dns", "node1"),
+            service("kube-system", "kube-dns", "dns", "UDP", clusterIP=DNS),
+        )
         for space in ("store", "store-reports"):
             await lab.kubectl("create", "rolebinding", "alice", "-n", space, "--clusterrole=edit", "--user=alice")
         await lab.kubectl("create", "rolebinding", "bob", "-n", "store-reports", "--clusterrole=view", "--user=bob")
@@ -50,11 +67,13 @@ async def as_alice(lab, *arguments, objects=()):
     return await lab.kubectl("--as=alice", *arguments, *(("-f", "-") if objects else ()), input=manifest, timeout=120)
 
 
-async def test_one_manifest_gives_a_pod_with_its_own_egress_address_and_the_quota_refuses_a_second_network(lab):
+async def test_one_manifest_gives_dns_a_load_balancer_and_an_egress_address_and_the_quota_refuses_a_second_network(lab):
     main = network("store/main", APPS, {"name": "db", "cidr": "192.168.5.0/24"}, egress="Dedicated")
     web = server("store/web", "node2")
     web["metadata"]["annotations"]["k8s.v1.cni.cncf.io/networks"] = "main-db"
-    await as_alice(lab, "apply", "--server-side", objects=[web, main])
+    from_pool = {"ovn.kubernetes.io/service_external_ip_from_subnet": "public"}
+    balancer = service("store", "web", "web", "TCP", from_pool, type="LoadBalancer")
+    await as_alice(lab, "apply", "--server-side", objects=[web, balancer, main])
     await as_alice(lab, "wait", "-n", "store", "--for=condition=Ready", "--timeout=90s", "tnet/main", "pod/web")
     stored = json.loads(await as_alice(lab, "get", "-n", "store", "tnet", "main", "-o", "json"))
     assert [subnet["cidr"] for subnet in stored["status"]["subnets"]] == ["10.128.0.0/24", "192.168.5.0/24"]
@@ -62,6 +81,12 @@ async def test_one_manifest_gives_a_pod_with_its_own_egress_address_and_the_quot
     assert (stored["spec"], stored["metadata"]["generation"]) == (main["spec"], 1)
     await settle(lab)
     await expect(lab, "store/web", OUTSIDE, ["172.31.0.128"])
+    await expect(lab, "outside", BALANCER, ["web", FORWARDED])
+
+    async def dns_answers():
+        return (await ask(lab, "store/web", DNS, protocol="udp"))[:1] == ["dns"]
+
+    await until(dns_answers, "the cluster's DNS Service answers", PATIENCE)
     assert " 1 received" in await output(lab, "store/web", "ping", "-c1", "-W2", "-I", "net1", "192.168.5.1")
 
     with pytest.raises(LabError, match="exceeded quota: networks"):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import random
 from dataclasses import replace
 
-from tests.combinations import bystanders, collisions, settings, tenant
+from tests.combinations import bystanders, collisions, settings, tenant, tenant_networks
 from tests.combinations.generator import DRAWN_FEATURES, Feature, Generator, with_access
 from tests.combinations.model import DEFAULT_VPC, Attachment, Peering, Pod, PolicyRule, Subnet, Vpc
 from tests.combinations.trials import Drawing
@@ -40,7 +40,13 @@ class _DenseGenerator(Generator):
 
     def _trials(self):
         drawing = Drawing(self._draw, self._cluster)
-        return tenant.trial(drawing), *collisions.trials(drawing), bystanders.trial(drawing), settings.trial(drawing)
+        return (
+            tenant.trial(drawing),
+            *collisions.trials(drawing),
+            bystanders.trial(drawing),
+            settings.trial(drawing),
+            tenant_networks.trial(drawing),
+        )
 
     def _put(self, item):
         if item.name not in self._cluster:

@@ -28,15 +28,11 @@ NOT_GENERATED = {
         "Vpc": f"{_OWN}default-isolation {_OWN}routed-vpcs",
         "VpcNatGateway": f"{_OWN}nat-plan",
     },
-    "It belongs to tenant networks, which no scenario has yet.": {
-        "Namespace": f"{_OWN}tenant-network",
+    "The controller writes it on the objects of a TenantNetwork.": {
         "NetworkAttachmentDefinition": f"{_OWN}owner {_OWN}owner-subnet {_OWN}owner-uid",
-        "NetworkClass": "spec",
         "OvnSnatRule": f"{_OWN}owner {_OWN}owner-subnet {_OWN}owner-uid",
         "Subnet": f"{_OWN}owner {_OWN}owner-subnet {_OWN}owner-uid {_OWN}subnet-request",
-        "TenantNetwork": "spec",
-        "Vpc": f"{_OWN}cluster-access {_OWN}egress-mode {_OWN}imports {_OWN}joined-by {_OWN}network-class {_OWN}owner"
-               f" {_OWN}owner-uid",
+        "Vpc": f"{_OWN}egress-mode {_OWN}joined-by {_OWN}network-class {_OWN}owner {_OWN}owner-uid",
     },
     "It has no effect on packets.": {
         "ConfigMap": f"{_OWN}changed",
@@ -90,7 +86,8 @@ NOT_GENERATED = {
         "Subnet": "spec.default spec.nodeNetwork",
     },
     "It lets a tenant affect others on purpose, so the tenant's trial has no rule for it.": {
-        "Namespace": f"{_OWN}allow-databases {_OWN}external-ips {_OWN}mac-addresses {_OWN}mirror-targets",
+        "Namespace": f"{_OWN}allow-databases {_OWN}external-ips {_OWN}mac-addresses {_OWN}mirror-targets"
+                     f" {_OWN}tenant-services",
     },
     "It chooses the node, namespace or address of a gateway pod. The model accepts every node.": {
         "IptablesEIP": "spec.macAddress spec.namespace",

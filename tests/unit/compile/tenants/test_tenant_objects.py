@@ -61,6 +61,8 @@ def test_one_object_gives_a_vpc_subnets_an_attachment_and_an_egress_address():
 def test_imports_reach_the_vpc_and_can_be_withdrawn():
     cluster = tenant_cluster(network(MAIN, imports=["platform/registry", "platform/db"]))
     assert vpc_of(cluster, MAIN)["metadata"]["annotations"]["ovnbridge.io/imports"] == "platform/registry,platform/db"
+    assert ready(cluster, MAIN) == ("True", "")
+    assert "Service platform/db does not exist, or is not shared" in str(warnings(cluster, "TenantNetwork", MAIN))
     cluster.apply(network(MAIN)).run()
     assert "ovnbridge.io/imports" not in vpc_of(cluster, MAIN)["metadata"]["annotations"]
 

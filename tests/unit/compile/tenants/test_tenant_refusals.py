@@ -67,6 +67,7 @@ NETWORKS = [
     ((WIDE,), choosing("10.16.1.0/24"), CIDR, "the cluster's subnet 10.16.0.0/16"),
     ((WIDE,), choosing("100.64.0.0/10"), CIDR, "the cluster's subnet 100.64.0.0/16"),
     ((WIDE,), choosing("172.31.0.0/24"), CIDR, "the cluster's subnet 172.31.0.0/21"),
+    ((WIDE,), choosing("100.65.0.0/24"), CIDR, "the link to the nodes"),
     ((WIDE,), choosing("169.254.169.0/24"), CIDR, "special range"),
     ((WIDE,), choosing("0.0.0.0/0"), CIDR, "special range"),
     ((WIDE,), choosing("10.128.0.0/9"), CIDR, "from which CIDRs are allocated"),
