@@ -113,6 +113,13 @@ def test_a_connection_that_lost_its_node_shows_no_pods_address(net, f, source_po
 
 
 @both
+def test_a_routed_connection_to_a_low_port_continues_on_a_node_that_has_not_seen_it_begin(net, f):
+    become_node(net)
+    replies = Path(net.vpc, f.a, net.outside, f.remote, source_port=22)
+    assert [replies.seen_from(EPHEMERAL, flags) for flags in (ACK, FIN_ACK)] == [f.a, f.a]
+
+
+@both
 def test_a_routed_connection_excuses_no_other_port_and_no_other_host(net, f):
     become_node(net, tunnel_ends=())
     replies = Path(net.vpc, f.a, net.outside, f.remote, source_port=EPHEMERAL)

@@ -12,6 +12,9 @@ it has itself connected to that address. The pod's SYN-ACK shows that, and the n
 A SYN-ACK shows nothing if another node may have redirected the request, as for a `hostPort`. The chain accepts none
 from such a server, and `outgoing` masquerades the routed connections to it.
 
+After a migration or a fail-over, the new node has seen no SYN-ACK. So that routed connections survive that, the chain
+also accepts each packet from a low port to an ephemeral one, which are the ports of a server's reply.
+
 Any pod can fill the set of clients. So that it cannot stop the connections of others, the node then remembers only
 the pod, and accepts all its packets.
 """
@@ -32,6 +35,8 @@ from ovnbridge.node.compile.outgoing import PODS_HERE, ROUTED_REPLIES, exception
 from ovnbridge.node.compile.rows import chain, element, entry, nft_map, nft_set
 from ovnbridge.node.compile.subnets import FAMILIES, interval_sets, prefixes, ranges_of
 
+_FIRST_EPHEMERAL_PORT: Final = 32768
+"""Linux begins here, and other systems at 49152 (RFC 6335)."""
 _CLIENTS: Final = "routed-clients"
 _MOST_CLIENTS: Final = 16384
 """The agent reads all elements whenever it compares its table."""
@@ -60,6 +65,7 @@ def _routed_replies() -> Iterator[str]:
         endpoint = f"{word} saddr != @{PODS_HERE}{ending} {word} saddr . meta l4proto . th sport @{ELSEWHERE}{ending}"
         yield f'{endpoint} return comment "only the node of the endpoint can undo its DNAT"'
         yield f'{word} saddr @{HOST_PORTS}{ending} return comment "the same for a hostPort"'
+    yield f"tcp sport < {_FIRST_EPHEMERAL_PORT} tcp dport >= {_FIRST_EPHEMERAL_PORT} accept"
     for name, key in _memories():
         # `update` fails if the set is full.
         yield f"tcp flags & (syn | ack) == syn | ack update @{name} {{ {key} }} accept"
