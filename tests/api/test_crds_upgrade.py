@@ -293,7 +293,8 @@ async def upgraded(backend: Backend) -> AsyncIterator[Upgraded]:
             made = await api.patch(
                 f"{CRDS}/{crd['metadata']['name']}", APPLY, crd, fieldManager="upgrade", force="true"
             )
-            assert made.code == 200, made.body
+            is_new = crd["spec"]["names"]["kind"] not in KINDS
+            assert made.code == (201 if is_new else 200), made.body
         for kind in ONLY_THEIRS:
             await wait_for_new_crd(api, kind)
         yield cluster

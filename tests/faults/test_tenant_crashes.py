@@ -132,6 +132,7 @@ async def test_200_networks_come_and_go_while_the_controller_is_killed():
         assert network_class_now["status"]["pools"][0]["usedPercent"] == 0
 
 
+@pytest.mark.features
 async def test_the_controller_runs_without_the_crds_and_the_commands_know_the_kinds():
     async with Tenants() as harness:
         harness._end_controller()

@@ -42,6 +42,7 @@ def _definitions():
         one["metadata"]["name"]: one
         for path in (ROOT / "manifests" / "crds").iterdir()
         for one in load(path.read_text())
+        if one["spec"]["group"] == "kubeovn.io"
     }
 
 
