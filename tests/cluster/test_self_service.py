@@ -22,6 +22,7 @@ EXAMPLES = Path(__file__).parents[2] / "examples"
 OUTSIDE = "203.0.113.10"
 DNS = "10.96.0.10"
 FORWARDED = "100.65.0.3"
+NODE2 = "172.30.0.102"
 BALANCER = "172.30.0.200"
 COUNT = "count/tenantnetworks.ovnbridge.io"
 
@@ -88,6 +89,9 @@ async def test_one_manifest_gives_dns_a_load_balancer_and_an_egress_address_and_
 
     await until(dns_answers, "the cluster's DNS Service answers", PATIENCE)
     assert " 1 received" in await output(lab, "store/web", "ping", "-c1", "-W2", "-I", "net1", "192.168.5.1")
+
+    await as_alice(lab, "patch", "-n", "store", "tnet", "main", "--type=merge", "-p", '{"spec": {"egress": "Node"}}')
+    await expect(lab, "store/web", OUTSIDE, [NODE2])
 
     with pytest.raises(LabError, match="exceeded quota: networks"):
         await as_alice(lab, "apply", objects=[network("store/second", {"name": "data"})])
