@@ -9,7 +9,7 @@ from ovnbridge.model import resource as kinds
 from tests.combinations import addresses
 from tests.combinations.addresses import ANYWHERE, NODES
 from tests.combinations.manifests import cidrs, joined, keyed
-from tests.combinations.model import SERVER_PORTS, GatewayNodes, Pod, Service, Subnet
+from tests.combinations.model import DEFAULT_VPC, SERVER_PORTS, GatewayNodes, Pod, Service, Subnet
 from tests.combinations.trials import Part, Rule, Trial
 
 _NAMESPACE = "customer"
@@ -58,7 +58,9 @@ def _network(name, spec):
 def _twin(drawing, egress):
     """A primary network whose pod has the addresses of another tenant's, behind a node port."""
     cluster = drawing.cluster
-    original = drawing.choose(cluster.all(Pod))
+    # The controller rejects the CIDRs of all other pods.
+    of_vpcs = [pod for pod in cluster.all(Pod) if cluster.vpc_of(pod) != DEFAULT_VPC and pod.subnet != "plant"]
+    original = drawing.choose(of_vpcs or cluster.all(Pod))
     subnet = cluster.subnet_of(original)
     primary = {"name": "apps", "primary": True, "cidr": joined(cidrs(subnet.block, subnet.families))}
     spec = {"className": _CLASS, "egress": egress, "subnets": [primary]}
@@ -83,8 +85,8 @@ def _twin(drawing, egress):
 
 def _further_network(drawing, egress):
     block = drawing.choose((*_OF_CLUSTER, *(subnet.block for subnet in drawing.cluster.all(Subnet))))
-    sizes = {"prefixLength": drawing.choose((16, 20, 29)), "ipv6PrefixLength": drawing.choose((108, 120))}
-    subnet = drawing.choose(({"cidr": joined(cidrs(block))}, {"cidr": block.ipv4}, sizes))
+    sizes = {"prefixLength": drawing.choose((16, 20, 24, 29)), "ipv6PrefixLength": drawing.choose((108, 120))}
+    subnet = drawing.choose(({"cidr": joined(cidrs(block))}, {"cidr": block.ipv4}, sizes, sizes))
     spec = {"className": _CLASS, "egress": egress, "subnets": [{"name": "data", **subnet}]}
     # The names of the generated objects derive from this one.
     name = f"{drawing.choose(drawing.cluster).name}-{drawing.number()}"
