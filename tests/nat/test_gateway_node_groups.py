@@ -88,11 +88,18 @@ async def test_only_the_nodes_of_its_group_have_a_vpc(lab):
 
 
 async def test_a_vpc_of_another_group_follows_an_eip_to_its_next_vpc(lab):
+    async def has_no_other_binding(owner):
+        """With the old binding, the previous owner's router would forward the packets, as long as it exists."""
+        mac = await lab.nbctl("--bare", "--columns=mac", "list", "Logical_Router_Port", f"{owner}-external")
+        binding = ("find", "MAC_Binding", f"logical_port={BLUE}-external", f"ip={public(30)[0]}")
+        return await lab.sbctl("--bare", "--columns=mac", *binding) in (mac, "")
+
     await apply(lab, eip("moving", 30))
     for owner in (RED, GREEN):
         rule = fip("moving", f"{owner}.{owner}", type="centralized")
         await apply(lab, rule)
         await expect(lab, f"{BLUE}/{BLUE}", public(30)[0], [owner, public(8)[0]])
+        await until(lambda owner=owner: has_no_other_binding(owner), f"blue sends to {owner}", PATIENCE)
         await delete(lab, rule)
     await delete(lab, eip("moving", 30))
 
