@@ -324,8 +324,8 @@ ANNOTATIONS: Final = (
     *_of("SecurityGroup", ("ovnbridge.io/namespaces", _IN, "Namespaces whose pods may join the group, or `*`")),
     *_of(
         "Vpc",
-        ("ovnbridge.io/cluster-access", _IN, "`true`: [DNS, the API server and more](../guide/cluster-access.md)"),
-        ("ovnbridge.io/imports", _IN, "Services of other VPCs that its pods may use, each as `namespace/name`"),
+        ("ovnbridge.io/cluster-access", _RECORD, "Set `true` for [cluster access](../guide/cluster-access.md)"),
+        ("ovnbridge.io/imports", _RECORD, "Set it to the Services of other VPCs that its pods use: `namespace/name`"),
         ("ovnbridge.io/isolation", _IN, "`true` or `false`: whether the VPC is [isolated](nat.md#isolation)"),
         ("ovnbridge.io/default-isolation", _IN, "On the default VPC: the value for VPCs without `isolation`"),
         ("ovnbridge.io/routed-vpcs", _RECORD, "On the default VPC: the VPCs without NAT that an upgrade left routed"),

@@ -71,6 +71,8 @@ DRAWN_FEATURES = tuple(feature for feature in Feature if feature is not Feature.
 
 def with_access(seed, features):
     """Add cluster access to every fifth seed. It needs no random number, so all other seeds keep their scenarios."""
+    if seed % 50 == 4:
+        return (Feature.CLUSTER_ACCESS,)
     return (*features, Feature.CLUSTER_ACCESS) if seed % 5 == 4 else features
 
 

@@ -44,7 +44,6 @@ def _reserved(reader: Reader) -> tuple[tuple[address.Network, str], ...]:
     opts = options(reader)
     ranges = [(str(special), f"the special range {special}") for special in address.SPECIAL]
     ranges += [(cidr, f"the Service CIDR {cidr}") for cidr in reader.query(service_cidrs)]
-    ranges += [(cidr, f"the link to the nodes, {cidr}") for cidr in options_of(reader, AccessOptions).vpc_link_cidr]
     ranges += [(host, "the address of a node") for host in sorted(reader.query(node_addresses))]
     ranges.append((opts.kubernetes_service_host, "the address of the API server"))
     names = {*reader.by("subnet-vpc", opts.cluster_router), *reader.by("subnet-vpc", "")}
@@ -52,6 +51,7 @@ def _reserved(reader: Reader) -> tuple[tuple[address.Network, str], ...]:
         subnet = reader.query(described, name)
         cidrs = address.split(subnet.spec.cidr_block) if subnet is not None else ()
         ranges += [(cidr, f"the cluster's subnet {cidr}") for cidr in cidrs]
+    ranges += [(cidr, f"the link to the nodes, {cidr}") for cidr in options_of(reader, AccessOptions).vpc_link_cidr]
     return tuple((address.network(text), words) for text, words in ranges if address.family(text))
 
 

@@ -246,7 +246,7 @@ FEATURE = Feature(
     name="vpc-external",
     kinds=(Kind(OVN_EIP, OvnEip),),
     units=(shared_switch.UNIT,),
-    indexes=(*next_hops.INDEXES, *_nat_users.INDEXES, _mtu.INDEX),
+    indexes=(*next_hops.INDEXES, *_nat_users.INDEXES, *shared_switch.INDEXES, _mtu.INDEX),
     facts=(session_states.FACT, *_attachments.FACTS, _gateway_session.FACT, *_nat_users.FACTS),
     scopes={
         "Logical_Router_Port": lambda row, _: () if row.columns.get("peer") else (port_scope(name_of(row)),),
