@@ -18,6 +18,7 @@ from pyroute2.netlink.rtnl import RTM_NEWROUTE, RTM_NEWRULE
 from ovnbridge.engine.desired import DesiredStore, RowKey
 from ovnbridge.engine.diff import Change, Delete, Insert, Update
 from ovnbridge.model.kernel import LINK, ROUTE, RULE
+from ovnbridge.node.compile.rows import PROTOCOL
 from ovnbridge.node.dataplane.tables import Rows, wanted_rows
 from ovnbridge.node.linux import links, netlink
 from ovnbridge.node.linux.executor import Kernel
@@ -116,6 +117,8 @@ def _write(changes: Sequence[Change], desired: DesiredStore) -> dict[RowKey, str
         for change in changes:
             at = change.table, change.key
             row = desired.row(*at)
+            if row is None and not isinstance(change, Delete):
+                continue  # The row was withdrawn after the comparison. The next comparison handles that.
             if change.table == LINK:
                 try:
                     if row is not None and isinstance(change, Update):
@@ -138,7 +141,8 @@ def _requests(change: Change, columns: dict[str, Any], indexes: Mapping[str, int
         source = str(change.key[1])
         table = int(change.key[2])
         if not isinstance(change, Insert):
-            yield netlink.delete_rule(source, table=table, priority=priority)
+            # A rule with `skip_to` has no table, so only its protocol tells it from another program's.
+            yield netlink.delete_rule(source, table=table, priority=priority, protocol=0 if table else PROTOCOL)
         if not isinstance(change, Delete):
             yield netlink.new_rule(source, table=table, priority=priority, **columns)
         return

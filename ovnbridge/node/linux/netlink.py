@@ -403,9 +403,10 @@ def new_rule(
     return _rule(RTM_NEWRULE, NLM_F_CREATE | NLM_F_EXCL, source, table, priority, more, **header)
 
 
-def delete_rule(source: str, *, table: int, priority: int) -> Any:
-    """Build a request that deletes an ip rule. The table 0 stands for a rule with `skip_to`."""
-    return _rule(RTM_DELRULE, 0, source, table, priority, [], action=_TO_TABLE if table else _GOTO)
+def delete_rule(source: str, *, table: int, priority: int, protocol: int = 0) -> Any:
+    """Build a request that deletes an ip rule. The table 0 and the protocol 0 match any."""
+    more = [("FRA_PROTOCOL", protocol)] if protocol else []
+    return _rule(RTM_DELRULE, 0, source, table, priority, more, action=_TO_TABLE if table else 0)
 
 
 def use_neighbour(index: int, ip: str) -> Any:
