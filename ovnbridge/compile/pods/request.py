@@ -202,6 +202,8 @@ def address_request(reader: Reader, what: Asked) -> AddressRequest | str | None:
     subnets = _subnets(reader, what, pool_name)
     if not subnets:
         return _without_subnet(reader, what)
+    if problem := _switch_problem(reader, what):
+        return problem
     static = _static_addresses(what, "" if pool_name else pool)
     if isinstance(static, str):
         return static
@@ -245,6 +247,16 @@ def _without_subnet(reader: Reader, network: Asked) -> str | None:
     vpc = reader.query(vpc_of_namespace, namespace)
     advice = "list the namespace in a Subnet of that VPC, or set the Vpc's defaultSubnet"
     return f"NoSubnet: vpc {vpc} has no subnet for namespace {namespace}: {advice}"
+
+
+def _switch_problem(reader: Reader, network: Asked) -> str:
+    """Return an error if a new interface in OVN names a subnet that only gives out addresses, otherwise ""."""
+    name = annotation("logical_switch", network.net.provider)
+    subnet = network.pod.metadata.annotation(name)
+    view = reader.query(subnet_view, subnet) if subnet and network.net.is_ovn and not network.runs else None
+    if view is None or view.is_ovn:
+        return ""
+    return f"subnet {subnet} has another provider, and so no switch in OVN: name another subnet in annotation {name}"
 
 
 def _changes_in_place(reader: Reader, lease: IP, request: AddressRequest) -> bool:

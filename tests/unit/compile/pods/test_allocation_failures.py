@@ -76,6 +76,13 @@ def set_in(kind: str, key: str, **spec: Any) -> Callable[[Cluster], object]:
 
 Q = pod("a/q", "n-1")
 CASES = {
+    "the subnet has no switch": Case(
+        (FOUR, subnet("pool", cidrBlock="172.30.0.0/24", provider="lb.pool")),
+        {"logical_switch": "pool"},
+        "subnet pool has another provider",
+        annotated(logical_switch="s1"),
+        "10.21.0.6",
+    ),
     # no address left
     "subnet full, a pod goes": Case(
         (FOUR, Q), {}, "no available IPv4 address in subnet s1", gone("Pod", "a/q"), "10.21.0.6"
