@@ -7,19 +7,20 @@ from __future__ import annotations
 
 import asyncio
 import os
+import socket
 from contextlib import ExitStack
 
 import pytest
 from gateway_net import V4, V6, Net, both
 from msgspec.structs import replace
-from rig import inside, subnet_object
+from rig import inside, node_object, subnet_object
 from single_packets import ACK, FIN_ACK, RST, SYN_ACK, Path
 
 from ovnbridge.engine.engine import Engine
 from ovnbridge.engine.world import World
 from ovnbridge.model.crd.codec import convert
 from ovnbridge.model.crd.subnet import NatOutgoingPolicyRule
-from ovnbridge.model.kube import EndpointSlice, Pod, Service
+from ovnbridge.model.kube import EndpointSlice, NodeAddress, NodeStatus, Pod, Service
 from ovnbridge.node.compile import WITHOUT_KUBE_PROXY
 from ovnbridge.node.compile.options import OPTIONS, TUNNEL_ENDS, NodeOptions
 from ovnbridge.node.dataplane.nftables import Nftables
@@ -58,13 +59,15 @@ def net():
         yield net
 
 
-def become_node(net, *services, pods=(), host_port_pods="", tunnel_ends=(V4.far, V6.far), **subnet_spec):
+def become_node(net, *services, pods=(), host_port_pods="", tunnel_ends=(V4.far, V6.far), node=None, **subnet_spec):
     """Load the rules of a node without kube-proxy. `services` are pairs of a Service and its EndpointSlice."""
     world = World(WITHOUT_KUBE_PROXY.indexes)
     world.put(OPTIONS, "", NodeOptions(node_name="n1", service_cidrs=("10.96.0.0/12", "fd00:96::/112")))
     subnet = subnet_object(cidr=f"{V4.cidr},{V6.cidr}", nat_outgoing=True)
     metadata = replace(subnet.metadata, annotations={"ovnbridge.io/host-port-pods": host_port_pods})
     world.put("Subnet", "ovn-default", replace(subnet, metadata=metadata, spec=replace(subnet.spec, **subnet_spec)))
+    if node is not None:
+        world.put("Node", "n1", node)
     for key, address in pods:
         world.put("Pod", key, convert(pod(key, "n1") | {"status": {"podIPs": [{"ip": address}]}}, Pod))
     world.replace(TUNNEL_ENDS, dict.fromkeys(tunnel_ends, True))
@@ -117,6 +120,24 @@ def test_a_routed_connection_to_a_low_port_continues_on_a_node_that_has_not_seen
     become_node(net)
     replies = Path(net.vpc, f.a, net.outside, f.remote, source_port=22)
     assert [replies.seen_from(EPHEMERAL, flags) for flags in (ACK, FIN_ACK)] == [f.a, f.a]
+
+
+def test_an_icmpv6_error_shows_no_join_address_on_the_physical_network(net):
+    """The sender is a pod of a U2O subnet, to which the node has only its default route."""
+    node = node_object(ip_address=OVN0[V6], cidr=V6.cidr, gateway="fd01::1")
+    become_node(net, node=replace(node, status=NodeStatus(addresses=(NodeAddress(type="InternalIP", address=V6.own),))))
+    net.script(net.vpc, f"address add {V6.remote} dev lo")
+    net.script(net.pod, "route add unreachable 2001:db8:9::/64")
+    with inside(net.outside.name):
+        listener = socket.socket(socket.AF_INET6, socket.SOCK_RAW, socket.IPPROTO_ICMPV6)
+    with inside(net.vpc.name):
+        sender = socket.socket(socket.AF_INET6, socket.SOCK_DGRAM)
+    with listener, sender:
+        listener.settimeout(10)
+        sender.bind((V6.remote, 0))
+        sender.sendto(b"request", ("2001:db8:9::1", ANY_PORT))
+        packets = iter(lambda: listener.recvfrom(2000), None)
+        assert next(peer[0] for packet, peer in packets if packet.endswith(b"request")) == V6.own
 
 
 @both

@@ -28,12 +28,14 @@ from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.model.crd.subnet import Subnet
+from ovnbridge.node import plan
 from ovnbridge.node.compile._centralized import HOST_PORTS
 from ovnbridge.node.compile.local_endpoints import ELSEWHERE
-from ovnbridge.node.compile.options import OPTIONS, options
+from ovnbridge.node.compile.options import OPTIONS, options, this_node
 from ovnbridge.node.compile.outgoing import PODS_HERE, ROUTED_REPLIES, exception_chain, exception_rules, remote_cidrs
 from ovnbridge.node.compile.rows import chain, element, entry, nft_map, nft_set
 from ovnbridge.node.compile.subnets import FAMILIES, interval_sets, prefixes, ranges_of
+from ovnbridge.node.names import NODE_INTERFACE
 
 _FIRST_EPHEMERAL_PORT: Final = 32768
 """Linux begins here, and other systems at 49152 (RFC 6335)."""
@@ -57,6 +59,23 @@ def _chains(reader: Reader, _: str) -> Iterator[Item]:
         yield nft_map(f"{_EXCEPTIONS}{ending}", f"typeof {word} saddr : verdict; flags interval;")
     yield chain(ROUTED_REPLIES, _routed_replies())
     yield chain("invalid", _invalid(has_remote=bool(reader.query(remote_cidrs))), hook="filter postrouting -150")
+
+
+def _own_errors(reader: Reader, _: str) -> Iterator[Item]:
+    """Give the node's address to the ICMPv6 errors that it sends through the physical network.
+
+    Linux takes an error's source from the interface on which the packet arrived. A pod of a U2O subnet sends through
+    `ovn0`, and gets the error through its physical gateway. No NAT rule sees such an error.
+    """
+    node = this_node(reader)
+    port = plan.node_port(node) if node is not None and options(reader).primary else None
+    if node is None or port is None:
+        return
+    join = next((text.partition("/")[0] for text in port.addresses if ":" in text), "")
+    if join and (own := plan.internal_ips(node).get(6)):
+        errors = "icmpv6 type { destination-unreachable, packet-too-big, time-exceeded }"
+        rule = f'ip6 saddr {join} oifname != "{NODE_INTERFACE}" {errors} ip6 saddr set {own}'
+        yield chain("own-errors", [rule], hook="filter output 200")
 
 
 def _routed_replies() -> Iterator[str]:
@@ -113,5 +132,9 @@ def _subnet(reader: Reader, name: str) -> Iterator[Item]:
 
 FEATURE: Final = Feature(
     name="untranslated",
-    units=(Unit("untranslated", OPTIONS, _chains), Unit("subnet-untranslated", "Subnet", _subnet)),
+    units=(
+        Unit("untranslated", OPTIONS, _chains),
+        Unit("own-errors", OPTIONS, _own_errors),
+        Unit("subnet-untranslated", "Subnet", _subnet),
+    ),
 )
