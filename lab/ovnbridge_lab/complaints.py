@@ -10,7 +10,7 @@ from typing import Final
 _DEFECT: Final = re.compile(
     r"\|EMER\||assertion .* failed|SIG(?:ABRT|SEGV) detected|killed \((?:Aborted|Segmentation)"
     r"|ended with status -11|error parsing (?:match|actions)|tunnel (?:ids|keys) exhausted"
-    r"|RBAC rules .* prohibit"
+    r"|RBAC rules .* prohibit|Failed to initialize LB VIP"
 )
 _KNOWN: Final = re.compile(r"lib/conntrack\.c:\d+: assertion .* failed")
 """The only ignored defect: the userspace connection tracker of Open vSwitch 3.1 fails this assertion under load."""

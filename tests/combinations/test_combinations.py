@@ -7,14 +7,17 @@ from dataclasses import replace
 import pytest
 import pytest_asyncio
 
+from ovnbridge.model.resource import SERVICE
 from tests.combinations import dense
 from tests.combinations.addresses import Block
 from tests.combinations.fixed_seeds import DENSE_SEEDS, FIXED_SEEDS
 from tests.combinations.generator import generate
 from tests.combinations.known_faults import known_faults
+from tests.combinations.manifests import Key
 from tests.combinations.model import DEFAULT_VPC, Pod, Service, Subnet
 from tests.combinations.runner import Runner
 from tests.combinations.steps import Fault, FaultKind, Put, Step
+from tests.combinations.trials import Part, Rule, Trial
 
 pytestmark = [pytest.mark.features, pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(900)]
 
@@ -57,3 +60,15 @@ async def test_a_node_port_follows_a_gateway_change_that_its_node_missed(runner)
     ]
 
     assert await runner.run(steps) == []
+
+
+async def test_both_layouts_serve_a_local_service_with_ipv6_in_ovn(runner):
+    """The gateway node has no endpoint, so its proxy cannot stand in for OVN."""
+    subnet = Subnet("net020", DEFAULT_VPC, Block("10.33.0.0/24", "fd00:10:33::/112"), nat_outgoing=True)
+    subnet = replace(subnet, gateway_node="node2")
+    pods = (Pod("pod022", subnet.name, 22, "node1"), Pod("pod024", subnet.name, 24, "node1", "db"))
+    service = Service("service030", subnet.name, 30, "web")
+    local = (Key(SERVICE, subnet.name, service.name), {"spec": {"internalTrafficPolicy": "Local"}})
+    trial = Trial("a Local Service", Rule.LAYOUTS_AGREE, (Part("the policy", additions=(local,)),))
+
+    assert await runner.run([Step(tuple(map(Put, (subnet, *pods, service))), trials=(trial,))]) == []

@@ -26,7 +26,7 @@ from ovnbridge.engine.feature import Fact, Feature, Kind
 from ovnbridge.engine.items import Item, Member, Row
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Index
-from ovnbridge.model.address import host_family
+from ovnbridge.model.address import host_family, number_of, shortest
 from ovnbridge.model.kube import Endpoint, EndpointHints, Node, Service, ServicePort
 from ovnbridge.model.names import annotation, node_port_name
 from ovnbridge.model.ovn import VENDOR, Columns, Key
@@ -105,7 +105,10 @@ def entries(
             yield from _local_entries(reader, service, port, row.name, vip)
             continue
         variable = _variable(service, port, version, local=local)
-        yield Member("Load_Balancer", row.name, "vips", str(Backend(vip, port.port)), entry=f"^{variable}")
+        yield Member("Load_Balancer", row.name, "vips", template_key(Backend(vip, port.port)), entry=f"^{variable}")
+        if version == 6:
+            for chassis in filter(None, (reader.query(chassis_of, node) for node in reader.query(node_names))):
+                yield Member(VARIABLES, chassis, "variables", _address_variable(vip), entry=shortest(vip))
         used[version, local] = None
     for version, local in used:
         variable = _variable(service, port, version, local=local)
@@ -114,6 +117,15 @@ def entries(
             if chassis := reader.query(chassis_of, node):
                 on_node = ",".join(sorted(map(str, backends.of(node, reader.query(_zone, node)))))
                 yield Member(VARIABLES, chassis, "variables", variable, entry=on_node or _NOWHERE[version])
+
+
+def template_key(vip: Backend) -> str:
+    """Return the key of a VIP in a template load balancer. OVN splits it at each colon, so IPv6 needs a variable."""
+    return f"^{_address_variable(vip.address)}:{vip.port}" if ":" in vip.address else str(vip)
+
+
+def _address_variable(host: str) -> str:
+    return f"VIP_{number_of(host):x}"
 
 
 def _local_entries(reader: Reader, service: Service, port: ServicePort, row: str, vip: str) -> Iterator[Member]:

@@ -15,6 +15,7 @@ from ovnbridge.compile.gateways import egress_replicas, egress_rows, nat_progres
 from ovnbridge.compile.nodes.chassis import chassis_of
 from ovnbridge.compile.options import options, service_cidrs
 from ovnbridge.compile.services.permissions import permitted_service
+from ovnbridge.compile.services.topology import template_key
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view
 from ovnbridge.controller import ControllerState
 from ovnbridge.engine.reader import Reader
@@ -293,7 +294,8 @@ class Topology:
         """
         for balancer in self.balancers(table, name):
             row = self.state.engine.desired.row("Load_Balancer", balancer)
-            entry = self._entry("Load_Balancer", balancer, "vips", str(vip))
+            entries = (self._entry("Load_Balancer", balancer, "vips", key) for key in (str(vip), template_key(vip)))
+            entry = next((found for found in entries if found is not None), None)
             if row is None or entry is None or row.columns.get("protocol") != protocol:
                 continue
             if entry.startswith("^"):
