@@ -73,7 +73,8 @@ def test_the_label_follows_the_leader_of_a_real_cluster(tmp_path, monkeypatch):
 
 
 @pytest.mark.parametrize(("status", "restarts"), [("not connected", [False, True, False]), ("connected", [False] * 3)])
-def test_the_new_leader_of_sb_restarts_a_northd_that_still_waits(monkeypatch, status, restarts):
+def test_the_new_leader_of_sb_restarts_a_northd_that_still_waits(tmp_path, monkeypatch, status, restarts):
+    monkeypatch.setenv("OVN_RUNDIR", str(tmp_path))
     monkeypatch.setenv("NODE_IPS", "192.0.2.1,192.0.2.2,192.0.2.3")
     monkeypatch.setattr(central, "wait_for", lambda *_: None)
     monkeypatch.setattr(central, "database_view", lambda _: View(Role.LEADER))
