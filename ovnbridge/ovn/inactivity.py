@@ -48,7 +48,11 @@ class ProbeInterval:
         if self._socket is None:
             self._path.unlink(missing_ok=True)
             self._socket = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
-            self._socket.bind(os.fspath(self._path))
+            directory = os.open(self._path.parent, os.O_PATH)
+            try:  # A socket's address has at most 107 bytes, whereas the daemons accept any run directory.
+                self._socket.bind(f"/proc/self/fd/{directory}/{self._path.name}")
+            finally:
+                os.close(directory)
         return [f"--syslog-method=unix:{self._path}", "-vreconnect:syslog:err"]
 
     def update(self) -> None:
