@@ -64,9 +64,9 @@ class Ledger:
     def set_subnet(self, name: str, facts: SubnetFacts | None) -> None:
         """Add or update a subnet, or remove it with None. Its leases keep their addresses."""
         subnet = self._subnet(name)
-        step = _avoids_twins(facts) - _avoids_twins(subnet.facts)
-        for lease in subnet.leases.values() if step else ():
-            self._count_twin(lease, step)
+        if step := _avoids_twins(facts) - _avoids_twins(subnet.facts):
+            for lease in subnet.leases.values():
+                self._count_twin(lease, step)
         subnet.set_facts(facts)
         self._tidy(name)
 

@@ -107,8 +107,9 @@ def entries(
         variable = _variable(service, port, version, local=local)
         yield Member("Load_Balancer", row.name, "vips", template_key(Backend(vip, port.port)), entry=f"^{variable}")
         if version == 6:
-            for chassis in filter(None, (reader.query(chassis_of, node) for node in reader.query(node_names))):
-                yield Member(VARIABLES, chassis, "variables", _address_variable(vip), entry=shortest(vip))
+            for node in reader.query(node_names):
+                if chassis := reader.query(chassis_of, node):
+                    yield Member(VARIABLES, chassis, "variables", _address_variable(vip), entry=shortest(vip))
         used[version, local] = None
     for version, local in used:
         variable = _variable(service, port, version, local=local)

@@ -97,7 +97,9 @@ class Directory:
             self._links = {}
             for name in self.subnets(self._default_vpc):
                 subnet = self._world.get("Subnet", name)
-                for link in recorded_links(subnet) if isinstance(subnet, Subnet) else ():
+                if not isinstance(subnet, Subnet):
+                    continue
+                for link in recorded_links(subnet):
                     self._links |= {link.node: "own-node", link.forwarded: "forwarding-node"}
         return self._links
 

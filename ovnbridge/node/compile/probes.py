@@ -45,7 +45,7 @@ LISTENING: Final = "ListeningPort"
 SETS: Final = {f"{name}{ending}": word for name in ("probes", "probes-closed") for ending, word in FAMILIES}
 """The sets of relayed and of rejected targets, each with the nft keyword of its IP family."""
 _ADDRESSES: Final = ".kubernetes.io/ip_address"
-_PODS_BY_ADDRESS: Final = "pods-by-address"
+_PODS_BY_ADDRESS: Final = "pods-by-annotated-address"
 _LOOPBACK: Final = {"4": "127.0.0.1", "6": "[::1]"}
 _API_SERVER: Final = "default/kubernetes"
 _PRIVATE: Final = ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "fc00::/7")

@@ -23,10 +23,13 @@ _SMALLEST_MTU: Final = 68
 """RFC 791."""
 
 
+def _default_vpc_subnets(reader: Reader) -> Iterator[Subnet]:
+    return filter(None, (reader.get(Subnet, name) for name in of_default_vpc(reader)))
+
+
 def routed(reader: Reader) -> tuple[str, ...]:
     """Return the CIDRs that are routed through `ovn0`. This is a memoised query."""
-    subnets = filter(None, (reader.get(Subnet, name) for name in of_default_vpc(reader)))
-    return tuple(plan.routed_cidrs(subnets, cluster_router=options(reader).cluster_router))
+    return tuple(plan.routed_cidrs(_default_vpc_subnets(reader), cluster_router=options(reader).cluster_router))
 
 
 def _small_mtus(reader: Reader) -> dict[str, int]:
@@ -37,8 +40,7 @@ def _small_mtus(reader: Reader) -> dict[str, int]:
     encapsulation = reader.get(plan.Encapsulation, "")
     link_mtu = encapsulation.mtu if encapsulation is not None else 0
     router = options(reader).cluster_router
-    subnets = filter(None, (reader.get(Subnet, name) for name in of_default_vpc(reader)))
-    narrow = (subnet for subnet in subnets if _SMALLEST_MTU <= subnet.spec.mtu < link_mtu)
+    narrow = (subnet for subnet in _default_vpc_subnets(reader) if _SMALLEST_MTU <= subnet.spec.mtu < link_mtu)
     return {cidr: subnet.spec.mtu for subnet in narrow for cidr in plan.routed_cidrs([subnet], cluster_router=router)}
 
 

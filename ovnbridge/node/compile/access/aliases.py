@@ -77,8 +77,10 @@ def peer(reader: Reader, node: str) -> Peer | None:
 def _peers(reader: Reader) -> Mapping[str, Peer]:
     """Number the nodes by the last bits of their join addresses, which stay while a node exists. Memoised query."""
     record = reader.query(records.all_facts)
+    if record is None:
+        return {}
     first_addresses = {}
-    for name, addresses in record.nodes.items() if record is not None else ():
+    for name, addresses in record.nodes.items():
         if first := next(filter(None, address.split(addresses)), ""):
             first_addresses[name] = address.number_of(first)
     peers: dict[str, Peer] = {}
@@ -88,6 +90,5 @@ def _peers(reader: Reader) -> Mapping[str, Peer]:
         while number in taken:  # Only a join subnet of more than 65,536 addresses has such nodes.
             number = (number + 1) % _NODE_NUMBERS
         taken.add(number)
-        assert record is not None
         peers[name] = Peer(Way(marks.NODE, number), record.nodes[name])
     return peers

@@ -89,7 +89,9 @@ def address_sets(reader: Reader, _: str) -> Iterator[Item]:
 def _api_servers(reader: Reader) -> Iterator[str]:
     for key in reader.by("service-slices", "default/kubernetes"):
         endpoint_slice = reader.get(EndpointSlice, key)
-        for endpoint in (endpoint_slice.endpoints or ()) if endpoint_slice is not None else ():
+        if endpoint_slice is None:
+            continue
+        for endpoint in endpoint_slice.endpoints or ():
             yield from prefixes(",".join(endpoint.addresses))
 
 

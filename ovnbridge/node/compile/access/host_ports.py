@@ -29,7 +29,9 @@ def pod(reader: Reader, key: str) -> Iterator[Item]:
         return
     containers = (*(found.spec.containers or ()), *(found.spec.init_containers or ()))
     ports = [port for container in containers for port in container.ports or () if port.host_port]
-    for attachment in reader.query(records.attachments, key) if ports else ():
+    if not ports:
+        return
+    for attachment in reader.query(records.attachments, key):
         if attachment.vpc and attachment.is_primary:
             for port in ports:
                 yield from _host_port(reader, attachment, port)
