@@ -1,6 +1,6 @@
 {{- include "values" . -}}
 {{- if .Values.derived.modes.network -}}
-{{- /* Kubernetes adds these rules to its roles view, edit and admin. Without a NetworkClass, they let nobody order anything. */ -}}
+{{- /* Kubernetes adds these rules to its roles view, edit and admin. Without a NetworkClass, the controller creates no network. */ -}}
 {{- $verbs := dict "view" "get, list, watch" "edit" "get, list, watch, create, update, patch, delete, deletecollection" -}}
 {{- range $role, $allowed := $verbs }}
 ---
