@@ -93,7 +93,6 @@ def main() -> int:
     parser.add_argument("--reference", default="", help="a commit whose controller `cluster` measures first")
     parser.add_argument("--reference-flags", default="", help="more flags for the controller of --reference")
     parser.add_argument("--wide-peers", action="store_true", help="`cluster` has policies that admit all namespaces")
-    parser.add_argument("--cluster-access", action="store_true", help="each VPC of `tenants` has cluster access")
     parser.add_argument("--dual-stack", action="store_true", help="the subnets of `tenants` have IPv6 too")
     parser.add_argument("--monitor-all", action="store_true", help="the nodes of `tenants` replicate all of SB")
     parser.add_argument("--at-rest", action="store_true", help="`cluster` measures only memory and OpenFlow rules")
@@ -125,7 +124,6 @@ def main() -> int:
         subnets=arguments.subnets,
         wide_peers=arguments.wide_peers,
         at_rest=arguments.at_rest,
-        cluster_access=arguments.cluster_access,
         dual_stack=arguments.dual_stack,
         monitor_all=arguments.monitor_all,
     )

@@ -27,7 +27,6 @@ class Settings:
     subnets: int = 10
     wide_peers: bool = False
     at_rest: bool = False
-    cluster_access: bool = False
     dual_stack: bool = False
     monitor_all: bool = False
 
@@ -68,7 +67,7 @@ class Settings:
             parts.append(f"--reference {self.reference}")
         if self.reference_flags:
             parts.append(f"--reference-flags={shlex.quote(self.reference_flags)}")
-        switches = ("wide_peers", "at_rest", "cluster_access", "dual_stack", "monitor_all")
+        switches = ("wide_peers", "at_rest", "dual_stack", "monitor_all")
         parts += [f"--{name.replace('_', '-')}" for name in switches if getattr(self, name)]
         if self.command != DEFAULT_COMMAND:
             parts.append("--controller-command " + shlex.quote(self.command).replace("{", "{{").replace("}", "}}"))

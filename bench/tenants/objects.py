@@ -1,7 +1,8 @@
 """The objects of a cluster with many tenants.
 
-A tenant has a namespace, a VPC on the shared external subnet, two subnets with SNAT, a Service, a NetworkPolicy and
-five pods. All tenants use the same CIDRs. Pods have fixed addresses, so the EndpointSlice can be written with them.
+A tenant has a namespace, a VPC with cluster access on the shared external subnet, two subnets with SNAT, a Service, a
+NetworkPolicy and five pods. All tenants use the same CIDRs. Pods have fixed addresses, so the EndpointSlice can be
+written with them.
 """
 
 from __future__ import annotations
@@ -12,11 +13,11 @@ from typing import Any, Final
 
 from bench import generate
 from bench.generate import Object
+from ovnbridge.model.cluster_access import CLUSTER_ACCESS
 
 PODS: Final = 5
 EXTERNAL_CIDRS: Final = ("172.31.0.0/20", "fd00:172:31::/64")
 _SUBNETS: Final = {"front": ("10.0.0.0/24", "fd00:10::/112"), "back": ("10.0.1.0/24", "fd00:10:1::/112")}
-_CLUSTER_ACCESS: Final = "ovnbridge.io/cluster-access"
 _FIRST_VIP: Final = ipaddress.IPv4Address("10.100.0.1")
 
 
@@ -43,12 +44,11 @@ def tenant_name(number: int) -> str:
     return f"t{number}"
 
 
-def network(number: int, *, dual_stack: bool = False, cluster_access: bool = False) -> list[Object]:
+def network(number: int, *, dual_stack: bool = False) -> list[Object]:
     """Return a tenant's namespace, VPC, subnets and SNAT rules. The namespace's pods are in the subnet `front`."""
     name = tenant_name(number)
     vpc = _custom("Vpc", name, namespaces=[name], enableExternal=True, defaultSubnet=f"{name}-front")
-    if cluster_access:
-        vpc["metadata"]["annotations"] = {_CLUSTER_ACCESS: "true"}
+    vpc["metadata"]["annotations"] = {CLUSTER_ACCESS: "true"}
     objects: list[Object] = [{"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}}, vpc]
     for part, cidrs in _SUBNETS.items():
         subnet = f"{name}-{part}"

@@ -109,7 +109,7 @@ class Population:
         draws = (NODES.draw("node", number * objects.PODS + index) for index in range(objects.PODS))
         nodes = [_SIMULATED_WORKERS[draw % len(_SIMULATED_WORKERS)] for draw in draws]
         return [
-            *objects.network(number, dual_stack=settings.dual_stack, cluster_access=settings.cluster_access),
+            *objects.network(number, dual_stack=settings.dual_stack),
             *objects.application(number, nodes, dual_stack=settings.dual_stack),
         ]
 

@@ -9,6 +9,7 @@ from ovnbridge.compile.access.replies import Replies, returning
 from ovnbridge.compile.indexes import _filtered_index
 from ovnbridge.compile.nodes.node import node_names, node_view
 from ovnbridge.compile.options import options, options_of, service_cidrs
+from ovnbridge.compile.subnets import records
 from ovnbridge.compile.subnets.spec import NO_EFFECT, described
 from ovnbridge.compile.subnets.view import CENTRALIZED, SubnetView, subnet_view
 from ovnbridge.compile.vpcs import cluster_access
@@ -70,14 +71,8 @@ def _subnet(reader: Reader, name: str) -> Iterator[Item]:
             yield warning("Subnet", name, NO_EFFECT, *faults)
     elif view is None and reader.query(has_access, subnet.spec.vpc):
         return  # The pods of a subnet with an invalid edit keep what they have.
-    elif reader.query(_has_record, name, SUBNET_RECORD):
-        yield Annotations("Subnet", name, {SUBNET_RECORD: None})
-
-
-def _has_record(reader: Reader, name: str, key: str) -> bool:
-    """Memoised query."""
-    subnet = reader.get(Subnet, name)
-    return subnet is not None and bool(subnet.metadata.annotation(key))
+    else:
+        yield from records.record(reader, name, SUBNET_RECORD, "")
 
 
 def _without_effect(view: SubnetView, subnet: Subnet) -> Iterator[Fault]:
@@ -114,8 +109,7 @@ def _join_subnet(reader: Reader, _: str) -> Iterator[Item]:
         return
     facts = reader.query(cluster_facts)
     if facts is None:
-        if reader.query(_has_record, name, CLUSTER_RECORD):
-            yield Annotations("Subnet", name, {CLUSTER_RECORD: None})
+        yield from records.record(reader, name, CLUSTER_RECORD, "")
     elif len(text := encoded(facts)) <= _LARGEST_RECORD:
         yield Annotations("Subnet", name, {CLUSTER_RECORD: text})
     else:

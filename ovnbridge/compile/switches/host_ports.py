@@ -10,9 +10,10 @@ from collections.abc import Iterator
 from typing import Final
 
 from ovnbridge.compile.options import options
+from ovnbridge.compile.subnets import records
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.subnets.view import CENTRALIZED, has_gateways, subnet_view
-from ovnbridge.engine.items import Annotations, Item
+from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Catalogue
 from ovnbridge.model import address
@@ -51,8 +52,7 @@ def _subnet(reader: Reader, name: str) -> Iterator[Item]:
     if view.nat_outgoing and view.gateway_type == CENTRALIZED and has_gateways(view, options(reader)):
         hosts = sorted(host for host in reader.by(_INDEX, name) if address.contains(view.cidr_block, host))
         listed = ",".join(hosts) if len(hosts) <= _MOST_LISTED else view.cidr_block
-    if listed or subnet.metadata.annotation(HOST_PORT_PODS):
-        yield Annotations("Subnet", name, {HOST_PORT_PODS: listed or None})
+    yield from records.record(reader, name, HOST_PORT_PODS, listed)
 
 
 INDEXES: Final = (Catalogue(_INDEX, "Pod", _addresses_by_subnet), Catalogue(_INDEX, "Subnet", _annotated))

@@ -19,15 +19,15 @@ from ovnbridge.compile.indexes import IPS_BY_SUBNET, VLANS_BY_NETWORK, _filtered
 from ovnbridge.compile.lease import ip_object
 from ovnbridge.compile.options import has_column, options, router_mac
 from ovnbridge.compile.ownership import marked_with
+from ovnbridge.compile.subnets import records
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view, subnets_of_vpc
 from ovnbridge.compile.vpcs import external, routed_by_upgrade
 from ovnbridge.engine.feature import Feature
-from ovnbridge.engine.items import Annotations, Item, Member, Row, annotation_fault, warning
+from ovnbridge.engine.items import Item, Member, Row, annotation_fault, warning
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Index
 from ovnbridge.model import address
-from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.names import (
     DEFAULT_ISOLATION,
@@ -219,14 +219,7 @@ def _shared_vlan(reader: Reader, name: str) -> Iterator[Item]:
             yield _drop(reader, Ref("Logical_Switch", name), "from-lport", match)
         if v6_cidr:
             v6_cidrs.add(v6_cidr)
-    is_annotated = reader.query(_has_foreign_eips, name)
-    if v6_cidrs or is_annotated:
-        yield Annotations("Subnet", name, {FOREIGN_EIPS: ",".join(sorted(v6_cidrs)) or None})
-
-
-def _has_foreign_eips(reader: Reader, name: str) -> bool:
-    subnet = reader.get(Subnet, name)
-    return subnet is not None and bool(subnet.metadata.annotation(FOREIGN_EIPS))
+    yield from records.record(reader, name, FOREIGN_EIPS, ",".join(sorted(v6_cidrs)))
 
 
 def _external_neighbours(reader: Reader, view: SubnetView) -> Iterator[SubnetView]:

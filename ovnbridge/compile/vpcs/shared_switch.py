@@ -17,12 +17,12 @@ from collections.abc import Iterator
 from typing import Final
 
 from ovnbridge.compile.indexes import _filtered_index
+from ovnbridge.compile.subnets import records
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.vpcs._attachments import attached_subnets
 from ovnbridge.compile.vpcs.next_hops import EIPS_BY_TYPE
-from ovnbridge.engine.items import Annotations, Item, Member
+from ovnbridge.engine.items import Item, Member
 from ovnbridge.engine.reader import Reader, Unit
-from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.names import MANY_ROUTERS
 
 _MOST_LEARNING: Final = 16
@@ -46,16 +46,8 @@ def settings(reader: Reader, subnet: str) -> Iterator[Item]:
 def _annotation(reader: Reader, name: str) -> Iterator[Item]:
     if reader.query(described, name) is None:
         return
-    if reader.query(_has_more_routers, name, _MOST_FLOODED):
-        yield Annotations("Subnet", name, {MANY_ROUTERS: "true"})
-    elif reader.query(_is_annotated, name):
-        yield Annotations("Subnet", name, {MANY_ROUTERS: None})
-
-
-def _is_annotated(reader: Reader, name: str) -> bool:
-    """Memoised query."""
-    subnet = reader.get(Subnet, name)
-    return subnet is not None and bool(subnet.metadata.annotation(MANY_ROUTERS))
+    has_many = reader.query(_has_more_routers, name, _MOST_FLOODED)
+    yield from records.record(reader, name, MANY_ROUTERS, "true" if has_many else "")
 
 
 def _has_more_routers(reader: Reader, subnet: str, limit: int) -> bool:

@@ -35,7 +35,7 @@ SAME_VLAN = subnet("beside", vlan="uplink", cidrBlock="172.20.0.0/24")
 def tenant(number):
     """The bench's tenant, with the other features of a VPC."""
     name = objects.tenant_name(number)
-    network = objects.network(number, dual_stack=True, cluster_access=True)
+    network = objects.network(number, dual_stack=True)
     made = [*network, *objects.application(number, ["n-0"] * 4, dual_stack=True)]
     next(obj for obj in made if obj["kind"] == "Vpc")["spec"]["enableBfd"] = True
     forward = {"vpc": name, "v4Ip": "10.0.0.101", "externalPort": "80", "internalPort": "80"}
