@@ -21,7 +21,16 @@ from ovnbridge.compile.problem import TABLE, problem_key
 from ovnbridge.compile.vpcs import cluster_access, tunnel_keys
 from ovnbridge.compile.vpcs.cluster_access import AccessOptions
 from ovnbridge.compile.workloads.networks import pod_annotation
-from ovnbridge.controller import NB_COLUMNS, SB_COLUMNS, ControllerState, Sinks, samples, stale_bindings, status_writers
+from ovnbridge.controller import (
+    NB_COLUMNS,
+    SB_COLUMNS,
+    ControllerState,
+    Sinks,
+    new_datapaths,
+    samples,
+    stale_bindings,
+    status_writers,
+)
 from ovnbridge.controller._flow_names.serving import serve_names
 from ovnbridge.controller._health_metrics import publish_health
 from ovnbridge.controller._session_wakeups import SessionWakeups
@@ -315,6 +324,7 @@ class Controller:
             on_commit=self._committed,
             since=self.state.reactor.behind_since,
             companions=self.state.memberships.companions,
+            pauses=new_datapaths.pauses(self.state.engine.desired, database, replica),
         )
         committer.on_transaction(transaction_observer(self._shared.health.metrics, database.name))
         return committer

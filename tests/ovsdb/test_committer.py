@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 
 from ovnbridge.engine.diff import Mutate
@@ -231,6 +233,25 @@ async def test_companions_are_written_together(nb: Server) -> None:
         order = [str(key) for table, key in world.commits if table == "Logical_Switch_Port"]
         assert len(set(order)) == len(order) == 100
         assert all(len({name[-1] for name in order[start : start + 10]}) == 1 for start in range(0, 100, 10))
+
+
+async def test_the_rows_of_a_pause_are_one_transaction_and_new_pauses_do_not_starve_them(nb: Server) -> None:
+    async with World([nb.remote], max_items=10, pauses={"Logical_Switch": lambda _: 0.2}).up() as world:
+        await settled(world)
+        before = world.committer.stats.transactions
+        world.want("ls", switch("ls1"))
+        for number in range(30):
+            await asyncio.sleep(0)
+            world.want(f"p{number}", port(f"p{number}", "ls1"))
+        await settled(world)
+        assert len(nbctl(nb, "lsp-list", "ls1").splitlines()) == 30
+        assert world.committer.stats.transactions == before + 1
+
+        world.want("late", port("late", "ls1"))
+        async with asyncio.timeout(30):
+            while ("Logical_Switch_Port", "late") not in world.commits:
+                world.committer.touch([("Logical_Switch", "ls1")])
+                await asyncio.sleep(0)
 
 
 async def test_a_million_touches_of_a_key_are_one_diff(nb: Server) -> None:

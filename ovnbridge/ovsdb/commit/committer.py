@@ -76,11 +76,13 @@ class Committer:
         on_commit: Callable[[Sequence[RowKey]], None] | None = None,
         since: Callable[[], float] = time.monotonic,
         companions: Companions = lambda table, key, most: (),
+        pauses: Mapping[str, Callable[[Key], float]] | None = None,
     ) -> None:
         """Configure the committer.
 
         `since` returns the time of the change behind the current touch, for the commit lag. `companions` returns up to
-        a given number of rows that are cheaper to write in the same transaction as a row.
+        a given number of rows that are cheaper to write in the same transaction as a row. `pauses` returns, by table,
+        the seconds to wait when a key is touched. All keys that are queued after that time are written together.
         """
         self.stats = Stats()
         self._database = database
@@ -95,6 +97,7 @@ class Committer:
         self._on_commit = on_commit
         self._since = since
         self._companions = companions
+        self._pauses = pauses or {}
         self._touched: dict[RowKey, float] = {}  # pending key → time since which it may be outdated
         self._transaction_listeners: list[TransactionListener] = []
         self._dirty = DirtyKeys(facts)
@@ -138,6 +141,8 @@ class Committer:
                 self._again[key] = urgent or self._again.get(key, False)
             else:
                 self._dirty.add(key, urgent=urgent)
+                if key[0] in self._pauses:
+                    self._gather(*key)
         self._wake.set()
 
     def on_transaction(self, listener: TransactionListener) -> None:
@@ -216,6 +221,15 @@ class Committer:
             and self._database.synced.is_set()
             and bool(self._groups or (self._may_join() if self._together else self._dirty))
         )
+
+    def _gather(self, table: str, key: Key) -> None:
+        """Begin the pause that a key asks for. The keys of one pause are sent before the next begins."""
+        if self._pause_ends is None and not self._together and (seconds := self._pauses[table](key)):
+            self._pause_ends = asyncio.get_running_loop().call_later(seconds, self._write_gathered)
+
+    def _write_gathered(self) -> None:
+        self.touch(list(self._dirty.drain()), together=True)
+        self._resume()
 
     def _may_join(self) -> bool:
         """Return whether the `together` keys can be sent, which requires that none of them is in flight."""
