@@ -15,11 +15,12 @@ import time
 import xml.etree.ElementTree as xml
 from collections import Counter
 from collections.abc import Coroutine, Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
 from ovnbridge.model.resource import NODE
+from ovnbridge_lab import conformance_vpc
 from ovnbridge_lab.errors import LabError
 from ovnbridge_lab.kubernetes import find_binaries
 from ovnbridge_lab.lab import Lab
@@ -31,21 +32,6 @@ _NOT_HERE = r"SCTP|LoadBalancer|Ingress|Firewall|\[(Disruptive|Serial|Slow|Featu
 # never expires on the userspace datapath
 _KERNEL_ONLY = "session affinity timeout work for service with type clusterIP"
 _OTHERS = f"{_CONFORMANCE}|{_NOT_HERE}"
-# All namespaces share one VPC, because the tests of policies connect pods of several.
-_VPC = """
-apiVersion: kubeovn.io/v1
-kind: Vpc
-metadata: {name: e2e, annotations: {ovnbridge.io/cluster-access: "true"}}
----
-apiVersion: kubeovn.io/v1
-kind: Subnet
-metadata: {name: e2e-pods}
-spec:
-  vpc: e2e
-  cidrBlock: 10.40.0.0/16
-  natOutgoing: true
-  namespaceSelectors: [{matchExpressions: [{key: e2e-run, operator: Exists}]}]
-"""
 
 
 @dataclass(frozen=True)
@@ -188,16 +174,14 @@ def _column(result: Result, passing: set[str]) -> str:
     return "unfinished" if result.outcome == "unfinished" else "not built"
 
 
-def outside_vpc(path: Path) -> dict[str, str]:
-    """Read the tests that cannot pass in a VPC. Each line has the form `NAME  # REASON`."""
-    lines = path.read_text().splitlines()
-    return {name: reason for name, _, reason in (line.partition("  # ") for line in lines)}
-
-
 async def _main(values: argparse.Namespace) -> int:
     groups: Sequence[Group] = [group for group in GROUPS if not values.group or group.name in values.group]
     if values.focus:
         groups = (Group("chosen", values.focus, values.skip, values.limit),)
+    left_out = conformance_vpc.outside_vpc(values.passing.with_name("outside-vpc.txt")) if values.in_vpc else {}
+    groups = [replace(group, skip="|".join([group.skip, *map(re.escape, left_out)])) for group in groups]
+    for test, reason in left_out.items():
+        print(f"left out: {test}\n          {reason}")
     name = f"e2e-{values.kube_proxy}"
     lab = (
         await Lab.attach(values.lab)
@@ -213,8 +197,7 @@ async def _main(values: argparse.Namespace) -> int:
             print("bringing up a cluster of three nodes", flush=True)
             await lab.start()
         if values.in_vpc:
-            await lab.apply(_VPC)
-            await lab.kubectl("wait", "--for=condition=ClusterAccess", "vpc", "e2e")
+            await conformance_vpc.prepare(lab)
         for group in groups:
             started = time.monotonic()
             print(f"{group.name} …", end=" ", flush=True)
@@ -236,13 +219,9 @@ async def _main(values: argparse.Namespace) -> int:
 
 def _report(values: argparse.Namespace, passing: Passing, found: dict[str, list[Result]], crashed: list[str]) -> int:
     """Print the results, and return 1 if a required test failed."""
-    excused = outside_vpc(values.passing.with_name("outside-vpc.txt")) if values.in_vpc else {}
-    required = passing.names - excused.keys()
+    required = passing.names
     print(f"\n{table(found, required)}\n\nlogs and JUnit reports: {values.report}", *crashed, sep="\n")
     every = [result for tests in found.values() for result in tests]
-    for result in every:
-        if result.name in excused:
-            print(f"{result.outcome} {result.name}\n       {excused[result.name]}")
     new = [result for result in every if result.outcome == "passed" and result.name not in passing.names]
     if values.accept:
         passing.add(every)

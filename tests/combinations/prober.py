@@ -194,6 +194,8 @@ class _Server:
     def _answer_datagram(self, server):
         with contextlib.suppress(OSError):
             data, peer = server.recvfrom(2000)
+            if len(data) < _HEADER.size:  # a health check of a load balancer
+                return
             if self._record(data, peer):
                 _send_largest(server, data[: _HEADER.size], peer)
             else:
