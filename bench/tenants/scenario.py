@@ -5,6 +5,7 @@ The first size is the baseline of the others.
 
 from __future__ import annotations
 
+import asyncio
 import dataclasses
 import statistics
 import time
@@ -13,6 +14,7 @@ from typing import Final
 
 from ovnbridge_lab.options import Network
 
+from bench.cluster.meter import Meter
 from bench.cluster.probes import Probe
 from bench.cluster.scenario import controller_command
 from bench.cluster.site import Site, site
@@ -24,6 +26,7 @@ from bench.tenants.population import ACTIVE, NODES, STANDBY, WORKER, Population
 _AS_THE_CHART: Final = " --tenancy=strict --port-security=true"
 _DEADLINE: Final = 1200.0
 _ROUNDS: Final = 3
+_IDLE_SECONDS: Final = 10.0
 _WORKER_PROCESSES: Final = {"ovn_controller": "ovn-controller", "vswitchd": "vswitchd", "agent": "cni"}
 _STAGES: Final = (
     *("api", "controller", "nb", "northd", "sb", "ovn_controller", "vswitchd"),
@@ -130,22 +133,30 @@ async def _at_rest(running: Site) -> list[Measurement]:
 
 
 async def _new_tenant(running: Site, population: Population, server: str) -> list[Measurement]:
-    """Measure each process's CPU from a tenant's creation to its first answer, and the controller's until it rests."""
+    """Measure each process's CPU from a tenant's creation to its first answer, and the controller's until it rests.
+
+    With a core for each daemon, the answer takes at most the sum of that CPU, and at most the time that it takes here.
+    """
     meter, probes = running.meter, running.workload.probes
     await probes.prepare(_ROUNDS)
     samples: list[dict[str, float]] = []
     tenants: list[tuple[int, Probe]] = []
+    idle = await _idle_shares(meter)
 
     async def add_tenant() -> None:
         before = meter.cpu()
+        began = time.monotonic()
         tenants.append(await population.add_measured())
         await probes.until(tenants[-1][1], server)
         answered = meter.cpu()
         samples.append({f"stage_{stage}": answered[stage] - before[stage] for stage in _STAGES})
+        samples[-1]["first_packet_wall"] = time.monotonic() - began
 
     for _ in range(_ROUNDS):
+        began = time.monotonic()
         cost = await meter.cost(add_tenant())
-        samples[-1] |= {f"new_tenant_{name}": cost.cpu[name] for name in ("controller", "agent")}
+        seconds = time.monotonic() - began
+        samples[-1] |= {f"new_tenant_{name}": cost.cpu[name] - idle[name] * seconds for name in ("controller", "agent")}
         causes = (f"{count} times {cause}" for cause, count in cost.recomputes.items() if cause.startswith(_SHOWN))
         print(f"   one more tenant: ovn-northd recomputes {'; '.join(causes)}", flush=True)
         await meter.settled()
@@ -153,8 +164,15 @@ async def _new_tenant(running: Site, population: Population, server: str) -> lis
         await population.remove(*tenant)
     await meter.settled()
     medians = {name: statistics.median(sample[name] for sample in samples) for name in samples[0]}
-    estimate = sum(medians[f"stage_{stage}"] for stage in _STAGES)
+    estimate = min(medians["first_packet_wall"], sum(medians[f"stage_{stage}"] for stage in _STAGES))
     return [
         *(Measurement(name=f"{name}_ms", value=1000 * seconds, unit="ms") for name, seconds in medians.items()),
         Measurement(name="first_packet_estimate_s", value=estimate, unit="s"),
     ]
+
+
+async def _idle_shares(meter: Meter) -> dict[str, float]:
+    """Return the share of a core that each process uses while nothing changes. It uses that while it waits, too."""
+    before = meter.cpu()
+    await asyncio.sleep(_IDLE_SECONDS)
+    return {name: (seconds - before[name]) / _IDLE_SECONDS for name, seconds in meter.cpu().items()}
