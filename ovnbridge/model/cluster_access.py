@@ -75,12 +75,16 @@ class ClusterFacts(_Record, frozen=True, kw_only=True):
     """The value of `TENANT_SERVICES` by namespace."""
     nodes: Mapping[str, str] = {}
     """The join addresses by node name, as `v4,v6`."""
+    internal_ips: Mapping[str, str] = {}
+    """The InternalIPs by node name, as `v4,v6`. A record that would be too large omits them."""
     external_addresses: tuple[str, ...] = ()
     """The addresses of nodes that an agent does not learn from its tunnels."""
 
     def check(self) -> None:
         """Raise ValueError for an address that must not reach a rule."""
         address.networks(",".join((*self.service_cidrs, *self.external_addresses)))
+        if not all(address.host_family(host) for hosts in self.internal_ips.values() for host in hosts.split(",")):
+            raise ValueError("an InternalIP is no address")
         for cidr in self.link_cidrs:
             link_addresses(cidr)
 

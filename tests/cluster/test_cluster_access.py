@@ -325,9 +325,26 @@ async def test_the_local_policy_keeps_the_clients_address(lab):
     async with existing(lab, service("red", "local", "red-web", 30410, externalTrafficPolicy="Local")):
         for family in (0, 1):
             await expect(lab, "outside", NODE2[family], ["red-web", OUTSIDE[family]], 30410)
-            await expect(lab, "node1", NODE2[family], ["red-web", NODE1[family]], 30410)
+            for node in (NODE1, NODE2):
+                await expect(lab, "node1", node[family], ["red-web", NODE1[family]], 30410)
             await expect(lab, "red/client", NODE2[family], ["red-web", CLIENT[family]], 30410)
         assert await open_among(lab, [("outside", node, 30410) for node in NODE1]) == []
+
+
+@LONGER
+async def test_only_its_own_vpc_reaches_the_health_check_of_a_service(lab):
+    local = {"type": "LoadBalancer", "externalTrafficPolicy": "Local", "healthCheckNodePort": 30412}
+
+    async def status(place, host):
+        url = f"http://{host}:30412/healthz"
+        return await output(lab, place, "curl", "-s", "--noproxy", "*", "-m5", "-o/dev/null", "-w%{http_code}", url)
+
+    async def is_answered():
+        return [await status("red/client", node[0]) for node in (NODE1, NODE2)] == ["503", "200"]
+
+    async with existing(lab, service("red", "checked", "red-web", **local)):
+        await until(is_answered, "both nodes answer the health check", PATIENCE)
+        assert await open_among(lab, [("blue/client", node[0], 30412) for node in (NODE1, NODE2)]) == []
 
 
 @LONGER

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Final
 
+from msgspec.structs import replace
+
 from ovnbridge.compile.access.replies import Replies, returning
 from ovnbridge.compile.indexes import _filtered_index
 from ovnbridge.compile.nodes.node import node_names, node_view
@@ -99,6 +101,7 @@ def cluster_facts(reader: Reader) -> ClusterFacts | None:
         shared_services=given.shared_services,
         platforms=dict(reader.query(platform_grants)),
         nodes={view.name: view.join for view in nodes if view.join},
+        internal_ips={view.name: view.internal for view in nodes if view.internal},
         external_addresses=tuple(sorted(external)),
     )
 
@@ -110,7 +113,11 @@ def _join_subnet(reader: Reader, _: str) -> Iterator[Item]:
     facts = reader.query(cluster_facts)
     if facts is None:
         yield from records.record(reader, name, CLUSTER_RECORD, "")
-    elif len(text := encoded(facts)) <= _LARGEST_RECORD:
+        return
+    text = encoded(facts)
+    if len(text) > _LARGEST_RECORD:
+        text = encoded(replace(facts, internal_ips={}))
+    if len(text) <= _LARGEST_RECORD:
         yield Annotations("Subnet", name, {CLUSTER_RECORD: text})
     else:
         message = (

@@ -183,9 +183,9 @@ class PortRules:
         elif affinity_seconds(self.service):
             names = [self._clients_of(backend) for backend in ordered]
             yield from (f"{self.word} saddr @{name} goto {name}" for name in names)
-            yield from _one_of([f"goto {name}" for name in names])
+            yield from one_of([f"goto {name}" for name in names])
         else:
-            yield from _one_of([self.to_backend(backend) for backend in ordered])
+            yield from one_of([self.to_backend(backend) for backend in ordered])
 
     def _clients_of(self, backend: Backend) -> str:
         """Return the name of a backend's affinity set, which is also the name of its chain."""
@@ -203,7 +203,7 @@ class PortRules:
             yield chain(name, [f"update @{name} {{ {self.word} saddr }}", self.to_backend(backend)])
 
 
-def _one_of(statements: list[str]) -> Iterator[str]:
+def one_of(statements: list[str]) -> Iterator[str]:
     """Yield rules that run one of the terminal statements, each with the same probability.
 
     A map keyed by `numgen` would need only one rule. But nft 1.1.2 and later store its key in a form that crashes the

@@ -88,6 +88,8 @@ class ClusterAccess:
         if service is not None and vpc_of_service(self._reader, service.metadata.key) == subnet.vpc:
             is_local = topology.node_at(flow.target) and by_asked_node(service)
             return "externalTrafficPolicy is Local, and that node has no endpoint" if is_local else ""
+        if self._is_own_health_check(flow, subnet.vpc):
+            return ""
         if not subnet.nat_outgoing:
             return f"subnet {subnet.name} has no natOutgoing"
         if service is not None and flow.target in balancer_addresses(service):
@@ -95,6 +97,12 @@ class ClusterAccess:
         if self._is_closed(flow):
             return f"{flow.target} is a part of the cluster, which is closed to vpc {subnet.vpc}"
         return ""
+
+    def _is_own_health_check(self, flow: Flow, vpc: str) -> bool:
+        if flow.protocol != "tcp" or not self._topology.node_at(flow.target):
+            return False
+        services = (found for found in self._reader.all(Service) if found.spec.health_check_node_port == flow.port)
+        return any(vpc_of_service(self._reader, found.metadata.key) == vpc for found in services)
 
     def _sharing_refusal(self, service: Service, sender: Port, vpc: str) -> str:
         key = service.metadata.key
@@ -160,8 +168,9 @@ class ClusterAccess:
             is_local = spec.internal_traffic_policy == "Local"
             keeps_source = False
         else:
-            is_external = origin == "wire" or (origin == "process" and bool(near))
-            is_local = keeps_source = spec.external_traffic_policy == "Local" and is_external
+            has_policy = spec.external_traffic_policy == "Local"
+            is_local = has_policy and (origin == "wire" or (origin == "process" and bool(near)))
+            keeps_source = is_local or (has_policy and origin == "process" and bool(port.node_port))
         backends = near if is_local else everywhere
         if not everywhere:
             yield path.via(Place("node", self._node)).stopped("unanswered", f"{name} has no ready endpoint")

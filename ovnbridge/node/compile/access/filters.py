@@ -99,7 +99,8 @@ def _filled_by_others() -> Iterator[Item]:
     yield nft_map(marks.ZONES, "typeof iifname : verdict;")
     yield nft_map(marks.SOURCES, "typeof iifname : verdict;")
     yield nft_map(marks.CLIENTS, "typeof ct zone : meta mark;")
-    yield nft_set(marks.OWN_NODE_PORTS, f"typeof ct zone . {PORT};")
+    for name in (marks.OWN_NODE_PORTS, marks.OWN_HEALTH_PORTS):
+        yield nft_set(name, f"typeof ct zone . {PORT};")
     yield from service_chains.maps(marks.MAPS)
     for ending, word in FAMILIES:
         for name in (marks.ALIASES, marks.PROBES, marks.ADDRESSED_HOST_PORTS):
@@ -172,6 +173,7 @@ def _from_vpc() -> Iterator[str]:
     yield "ct state != new accept"
     for ending, word in FAMILIES:
         yield f"{word} daddr @{_NODES}{ending} ct zone . {PORT} @{marks.OWN_NODE_PORTS} accept"
+        yield f"{_is_health_check(ending, word)} accept"
         yield f"ct zone . {word} daddr @{marks.OWN}{ending} accept"
     yield f'ct mark & {marks.MAY_LEAVE:#x} == 0 counter drop comment "the subnet has no natOutgoing"'
     for ending, word in FAMILIES:
@@ -273,9 +275,14 @@ def _is_shared(ending: str, word: str) -> str:
     return f"ct original {word} daddr @{marks.SHARED}{ending} {word} daddr != @{_SERVICE_CIDRS}{ending}"
 
 
+def _is_health_check(ending: str, word: str) -> str:
+    return f"{word} daddr @{_NODES}{ending} ct zone . {PORT} @{marks.OWN_HEALTH_PORTS}"
+
+
 def _destination(joins: dict[str, str]) -> Iterator[str]:
     for ending, word in FAMILIES:
         yield f"{_is_shared(ending, word)} accept"
+        yield f"{_is_health_check(ending, word)} accept"
         if ending in joins:  # Only a Service that `_from_vpc` has admitted leads to a pod.
             yield f"{word} daddr @subnets{ending} {word} daddr != {prefixes(joins[ending])[0]} accept"
         yield f'{word} daddr @{_CLOSED}{ending} counter drop comment "an endpoint in the closed networks"'
@@ -287,6 +294,7 @@ def _to_this_node() -> Iterator[str]:
     yield f"meta {_IS_MARKED} drop"
     for ending, word in FAMILIES:
         yield f"{_is_shared(ending, word)} accept"
+        yield f"{_is_health_check(ending, word)} accept"
     yield f'{CLIENT_IN_VPC} ct state new counter drop comment "the ports of a node are closed to VPCs"'
 
 

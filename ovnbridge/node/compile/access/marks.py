@@ -54,12 +54,14 @@ ZONES: Final = "access-zones"
 SOURCES: Final = "access-sources"
 CLIENTS: Final = "access-clients"
 
-# Sets that admit connections. All but `OWN_NODE_PORTS` are followed by the IP version.
+# Sets that admit connections. All but those of ports are followed by the IP version.
 SHARED: Final = "access-shared"
 """The cluster IPs that every VPC reaches."""
 OWN: Final = "access-own"
 """A zone, and an address of a Service in its VPC."""
 OWN_NODE_PORTS: Final = "access-own-node-ports"
+OWN_HEALTH_PORTS: Final = "access-own-health-ports"
+"""A zone, and the `healthCheckNodePort` of a Service in its VPC. A process of the node answers there."""
 BALANCERS: Final = "access-balancers"
 """The addresses and ports of LoadBalancers, which a subnet with `natOutgoing` reaches as any outside client does."""
 GRANTED: Final = "access-granted"

@@ -59,7 +59,14 @@ def all_facts(reader: Reader) -> ClusterFacts | None:
 def facts(reader: Reader) -> ClusterFacts | None:
     """Return `all_facts` without the lists of nodes, so that a new node reruns few units. Memoised query."""
     record = reader.query(all_facts)
-    return replace(record, nodes={}, external_addresses=()) if record is not None else None
+    return replace(record, nodes={}, internal_ips={}, external_addresses=()) if record is not None else None
+
+
+def internal_ip(reader: Reader, node: str, version: int) -> str:
+    """Return a node's InternalIP in one family, or "". Memoised query."""
+    record = reader.query(all_facts)
+    hosts = record.internal_ips.get(node, "") if record is not None else ""
+    return next((host for host in hosts.split(",") if address.host_family(host) == version), "")
 
 
 def is_in_use(reader: Reader) -> bool:

@@ -6,7 +6,7 @@ address belongs to a VPC. A pod of the VPC itself rarely needs them, because OVN
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from ovnbridge.engine.grants import granted_service
 from ovnbridge.engine.items import Item
@@ -18,8 +18,10 @@ from ovnbridge.model.service import (
     VPC_NOTE,
     Backend,
     SlicePort,
+    affinity_seconds,
     balancer_addresses,
     by_asked_node,
+    chosen,
     cluster_addresses,
     outer_addresses,
 )
@@ -59,7 +61,10 @@ def service(reader: Reader, key: str) -> Iterator[Item]:
                 rules = _PortRules(found, port, number, word, statements)
                 rules.keeps_source = reader.query(keep_source_rule, vpc, number, port.protocol == "TCP")
                 rules.node_address = reader.query(_internal_ips).get(number, "")
-                yield from rules.items(_reachable(everywhere, statements), _reachable(here, statements))
+                reachable = _reachable(everywhere, statements)
+                if by_asked_node(found) and port.node_port:
+                    rules.serving_ports = _serving_ports(reader, key, port, number, reachable)
+                yield from rules.items(reachable, _reachable(here, statements))
 
 
 def _balancer_ports(found: Service) -> Iterator[Item]:
@@ -76,6 +81,8 @@ def _own_clients(reader: Reader, found: Service) -> Iterator[Item]:
         return
     for host in (*cluster_addresses(found), *outer_addresses(found)):
         yield member(f"{marks.OWN}{family(host)}", element(way.zone, host))
+    if found.spec.health_check_node_port:
+        yield member(marks.OWN_HEALTH_PORTS, element(way.zone, "tcp", found.spec.health_check_node_port))
     if not by_asked_node(found):  # OVN has translated such a node port, unless the node has no endpoint.
         for port in found.spec.ports or ():
             if port.node_port and port.protocol in PROTOCOLS:
@@ -120,6 +127,15 @@ def _reachable(ports: Iterable[SlicePort], statements: _Statements) -> list[Slic
     return [port._replace(ready=kept(port, port.ready), last=kept(port, port.last)) for port in ports]
 
 
+def _serving_ports(reader: Reader, key: str, port: ServicePort, number: int, ports: list[SlicePort]) -> list[Backend]:
+    """Return the node port on each node that has an endpoint."""
+    backends = chosen(ports, number, port.name, port.protocol)
+    endpoints = reader.query(aliases.of_service, key)
+    nodes = {endpoint.node for endpoint in endpoints if Backend(endpoint.address, endpoint.port) in backends}
+    hosts = (reader.query(records.internal_ip, node, number) for node in sorted(nodes))
+    return [Backend(host, port.node_port) for host in hosts if host]
+
+
 def keep_source_rule(reader: Reader, vpc: str, number: int, is_tcp_service: bool) -> str:
     """Return the rule that lets a client keep its address if the VPC routes the replies here, or "". Memoised query."""
     subnets = reader.query(records.vpc_records, vpc)
@@ -144,6 +160,7 @@ class _PortRules(PortRules):
     maps = marks.MAPS
     keeps_source = ""
     node_address = ""
+    serving_ports: Sequence[Backend] = ()
 
     def __init__(self, found: Service, port: ServicePort, number: int, word: str, statements: _Statements) -> None:
         super().__init__(found, port, number, word)
@@ -160,8 +177,17 @@ class _PortRules(PortRules):
             return
         yield f'iifname "{NODE_INTERFACE}" goto {any_backend}'
         yield f"{marks.CLIENT_IN_VPC} goto {any_backend}"
+        if not near and self.node_address and self.keeps_source:
+            yield from self._to_serving_node()
         not_from_node_address = f"{self.word} saddr != {self.node_address} " if near and self.node_address else ""
         yield f"{not_from_node_address}fib saddr type local goto {any_backend}"
         if self.keeps_source:
             yield self.keeps_source
         yield from self.spread(near)
+
+    def _to_serving_node(self) -> Iterator[str]:
+        """Send this node's own client to the node port of another node. Through an alias, it would lose its address."""
+        targets = self.serving_ports[:1] if affinity_seconds(self.service) else self.serving_ports
+        translations = [PortRules.to_backend(self, target) for target in targets]
+        for statement in service_chains.one_of(translations):
+            yield f"{self.word} saddr {self.node_address} {statement}"
