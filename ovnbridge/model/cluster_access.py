@@ -31,6 +31,8 @@ TENANT_SERVICES: Final = "ovnbridge.io/tenant-services"
 """Annotation of a Namespace: the labels of the Services in custom VPCs that its pods may use, or `*`."""
 SUBNET_RECORD: Final = "ovnbridge.io/subnet-access"
 CLUSTER_RECORD: Final = "ovnbridge.io/access-facts"
+ENDPOINT_NODES: Final = "ovnbridge.io/endpoint-nodes"
+"""Annotation of a Service: `ADDRESS=NODE` for its endpoints without a `nodeName`."""
 CONDITION: Final = "ClusterAccess"
 EVERYONE: Final = "*"
 
@@ -139,6 +141,12 @@ def vpc_of_link(name: str) -> str:
 def entries(text: str) -> tuple[str, ...]:
     """Return the distinct entries of a comma-separated annotation."""
     return tuple(dict.fromkeys(filter(None, map(str.strip, text.split(",")))))
+
+
+def endpoint_nodes(service: Service) -> dict[str, str]:
+    """Return the nodes in a Service's `ENDPOINT_NODES` by address. A node still checks that it has such a pod."""
+    pairs = (entry.partition("=") for entry in entries(service.metadata.annotation(ENDPOINT_NODES)))
+    return {host: node for host, _, node in pairs}
 
 
 def is_exported_to(service: Service, namespace: str) -> bool:

@@ -5,7 +5,7 @@ Both the controller's load balancers and the node agent's rules use these functi
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Final, NamedTuple
 
 from ovnbridge.model.address import host_family, host_port, shortest
@@ -95,14 +95,16 @@ class Destination(NamedTuple):
         return f"{host_port(self.address, self.port)}/{self.protocol}"
 
 
-def destinations(slices: Iterable[EndpointSlice]) -> Iterator[Destination]:
-    """Yield each port of each endpoint that is on a node."""
+def destinations(slices: Iterable[EndpointSlice], nodes: Mapping[str, str] | None = None) -> Iterator[Destination]:
+    """Yield each port of each endpoint that is on a node. `nodes` has, by address, those that a slice omits."""
     for found in slices:
         ports = [((port.protocol or "TCP").lower(), port.port) for port in found.ports or () if port.port]
         for endpoint in found.endpoints or ():
-            if endpoint.node_name and endpoint.addresses and host_family(endpoint.addresses[0]):
-                host = shortest(endpoint.addresses[0])
-                yield from (Destination(host, protocol, number, endpoint.node_name) for protocol, number in ports)
+            if not (endpoint.addresses and host_family(endpoint.addresses[0])):
+                continue
+            host = shortest(endpoint.addresses[0])
+            if node := endpoint.node_name or (nodes or {}).get(host):
+                yield from (Destination(host, protocol, number, node) for protocol, number in ports)
 
 
 def serves(endpoint: Endpoint) -> bool | None:

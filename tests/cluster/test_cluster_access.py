@@ -464,6 +464,18 @@ async def test_a_tenants_own_endpoints_open_no_way_out(lab):
 
 
 @LONGER
+async def test_nodes_reach_an_endpoint_that_has_only_an_address(lab):
+    manual = service("red", "manual", "", clusterIP="10.96.41.9")
+    manual["spec"] |= {"selector": None, "ipFamilyPolicy": "SingleStack"}
+    metadata = {"name": "manual", "namespace": "red", "labels": {"kubernetes.io/service-name": "manual"}}
+    body = {"addressType": "IPv4", "endpoints": [{"addresses": [WEB[0]]}], "ports": [{"name": "http", "port": 80}]}
+    endpoints = {"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "metadata": metadata, **body}
+    async with existing(lab, manual, endpoints):
+        for place in ("node1", "node2", "red/client"):
+            await reaches(lab, place, "10.96.41.9", "red-web")
+
+
+@LONGER
 async def test_a_node_without_pods_of_a_vpc_has_no_flows_for_it(lab):
     keys = set()
     for name in ("green", "green-net", "cluster_access.green"):

@@ -18,6 +18,7 @@ from typing import Final, NamedTuple
 
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model import address
+from ovnbridge.model.cluster_access import endpoint_nodes
 from ovnbridge.model.kube import EndpointSlice, Service
 from ovnbridge.model.service import HEADLESS, Backend, Destination, cluster_addresses, destinations
 from ovnbridge.node.compile.access import marks, records
@@ -46,7 +47,7 @@ def of_service(reader: Reader, key: str) -> Mapping[Destination, Backend]:
     served = (found for found in slices if HEADLESS not in found.metadata.all_labels())
     aliases = {}
     taken: set[tuple[str, str, Backend]] = set()
-    for endpoint in sorted(set(destinations(served))):
+    for endpoint in sorted(set(destinations(served, endpoint_nodes(service)))):
         host = hosts.get(address.family(endpoint.address))
         if host is None:
             continue
