@@ -23,7 +23,8 @@ from bench.settings import Settings
 from bench.tenants import broadcasts, failover, objects
 from bench.tenants.population import ACTIVE, NODES, STANDBY, WORKER, Population
 
-_AS_THE_CHART: Final = " --tenancy=strict --port-security=true"
+_AS_THE_CHART: Final = " --tenancy=strict --port-security=true --gateways-per-vpc=2"
+"""The chart's defaults, and its `examples/many-vpcs.yaml`."""
 _DEADLINE: Final = 1200.0
 _ROUNDS: Final = 3
 _IDLE_SECONDS: Final = 10.0

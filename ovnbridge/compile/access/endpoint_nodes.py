@@ -19,7 +19,7 @@ from ovnbridge.engine.world import Catalogue
 from ovnbridge.model import address
 from ovnbridge.model.cluster_access import ENDPOINT_NODES
 from ovnbridge.model.kube import EndpointSlice, Service
-from ovnbridge.model.service import service_of
+from ovnbridge.model.service import cluster_addresses, service_of
 
 _MAX_LISTED: Final = 1000
 """The API server limits the size of annotations. An EndpointSlice has at most as many endpoints."""
@@ -47,7 +47,7 @@ def _entries(reader: Reader, service: Service) -> Iterator[str]:
     """Yield `ADDRESS=NODE` for each such endpoint that is a pod of the Service's namespace and VPC."""
     key = service.metadata.key
     hosts = set(map(address.shortest, reader.by(_WITHOUT_NODE.name, key)))
-    if not hosts:
+    if not hosts or not any(cluster_addresses(service)):
         return
     vpc = vpc_of_service(reader, key)
     if not reader.query(cluster_access.has_access, vpc):
