@@ -26,10 +26,7 @@ async def _measure() -> dict[str, Any]:
         acls = [{"direction": way, "priority": 1000, "match": inside, "action": "allow-stateless"} for way in ways]
         await traffic.add_pair(lab, "no-services", 1, enableLb=False)
         await traffic.add_pair(lab, "services", 2)
-        await traffic.add_pair(lab, "two-passes", 4)
-        await traffic.keep_both_passes(lab, "two-passes", 4)
-        await asyncio.sleep(2)
-        without = await traffic.relative_cpu(lab, ("no-services", "services", "two-passes"), _ROUNDS)
+        without = await traffic.relative_cpu(lab, ("no-services", "services"), _ROUNDS)
         tracked = {name: await _tracked(lab, name) for name in without}
         await traffic.add_pair(lab, "stateless", 0, acls=acls)
         await traffic.add_pair(lab, "policy", 3)

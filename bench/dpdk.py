@@ -188,11 +188,8 @@ async def _measure(settings: argparse.Namespace) -> dict[str, Any]:
         pairs["enableLb: false"] = await _ovn_pair(lab, "no-services", 1, enableLb=False)
         pairs["default subnet"] = await _ovn_pair(lab, "services", 2)
         pairs["through a Service"] = await _through_service(lab, "services", pairs["default subnet"])
-        pairs["two passes"] = await _ovn_pair(lab, "two-passes", 4)
-        await traffic.keep_both_passes(lab, "two-passes", 4)
         without_policies = await _phase(lab, pairs, generator_core, settings)
         # The first ACL of a cluster brings those for the nodes, which turn on connection tracking in every subnet.
-        del pairs["two passes"]
         pairs["allow-stateless"] = await _ovn_pair(lab, "stateless", 3, acls=_stateless_acls("10.50.3.0/24"))
         await _isolate(lab, "services")
         with_policy = await _phase(lab, pairs, generator_core, settings)

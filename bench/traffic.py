@@ -51,13 +51,6 @@ async def add_pair(lab: Lab, name: str, number: int, annotations: Mapping[str, s
     await lab.wait_pods(name)
 
 
-async def keep_both_passes(lab: Lab, name: str, number: int) -> None:
-    """Put a VIP into a pair's subnet. Packets to that subnet then pass connection tracking at their sender too."""
-    ports = [{"name": "unused", "port": 9, "targetPort": 9, "protocol": "TCP"}]
-    spec = {"vip": f"10.50.{number}.200", "namespace": name, "endpoints": [f"10.50.{number}.201"], "ports": ports}
-    await apply(lab, {"apiVersion": "kubeovn.io/v1", "kind": "SwitchLBRule", "metadata": {"name": name}, "spec": spec})
-
-
 async def sink_address(lab: Lab, namespace: str) -> str:
     return await lab.kubectl("get", "pod", "-n", namespace, "sink", "-o", "jsonpath={.status.podIP}")
 

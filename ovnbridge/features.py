@@ -40,7 +40,7 @@ from ovnbridge.compile.services import (
     vpc_forwarder,
 )
 from ovnbridge.compile.subnets import provider_network, vlan
-from ovnbridge.compile.switches import single_pass, status, switch, u2o
+from ovnbridge.compile.switches import status, switch, u2o
 from ovnbridge.compile.tenants import feature as tenants
 from ovnbridge.compile.vpcs import (
     _isolation,
@@ -74,7 +74,6 @@ BUILT_IN: Final[tuple[Feature, ...]] = (
     flow_records.sampled(_isolation.FEATURE),
     u2o.FEATURE,
     _with_acls(switch.FEATURE),
-    single_pass.FEATURE,
     status.FEATURE,
     vlan.FEATURE,
     provider_network.FEATURE,

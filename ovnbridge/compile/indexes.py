@@ -44,8 +44,6 @@ TOPOLOGY_SERVICES: Final = "near-services"
 """Services that request per-node backends, all under the empty key."""
 LOCAL_NODE_PORT_SERVICES: Final = "near-node-ports"
 """Services whose NodePorts use only the backends of the destination node, all under the empty key."""
-EIP_BALANCER_ADDRESSES: Final = "EipBalancerAddresses"
-"""A World table, not an index: the addresses that each existing load balancer for EIPs serves. Key: name."""
 
 
 def _filtered_index(name: str, table: str, applies: Callable[[Any], object]) -> Index:

@@ -81,9 +81,9 @@ class Options(msgspec.Struct, frozen=True, kw_only=True):
     pod_nic_type: Annotated[str, Option("type of pod interfaces")] = "veth-pair"
     enable_lb: Annotated[bool, Option("implement Services with OVN load balancers")] = True
     ls_dnat_mod_dl_dst: Annotated[bool, Option("NB_Global option of the same name in Kube-OVN's patched OVN")] = True
-    ls_ct_skip_dst_lport_ips: Annotated[
-        bool, Option("track packets between pods only at the receiver, while the cluster has no policy or ACL")
-    ] = True
+    ls_ct_skip_dst_lport_ips: Annotated[bool, Option("NB_Global option of the same name in Kube-OVN's patched OVN")] = (
+        True
+    )
     skip_conntrack_dst_cidrs: Annotated[str, Option("destination CIDRs that bypass conntrack")] = ""
     node_local_dns_ip: Annotated[str, Option("addresses of the node-local DNS cache")] = ""
     prefer_local_backend: Annotated[

@@ -299,7 +299,7 @@ FLAGS: Final = (
     ),
     FlagSetting(
         "controller",
-        ("skip-conntrack-dst-cidrs",),
+        ("ls-ct-skip-dst-lport-ips", "skip-conntrack-dst-cidrs"),
         f"{_PATCHED}; the connections are tracked",
         "Size nf_conntrack_max for them, or add allow-stateless entries to spec.acls of the Subnet",
         read=True,

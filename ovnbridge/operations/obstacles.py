@@ -16,8 +16,8 @@ from ovnbridge.model.names import abridged
 from ovnbridge.model.unsupported import flags_of
 from ovnbridge.settings import requested
 
-_ON_BY_DEFAULT: Final = "ls-dnat-mod-dl-dst"
-"""Every installation of Kube-OVN has this flag. A Subnet whose traffic it changes has an obstacle of its own."""
+_ON_BY_DEFAULT: Final = frozenset({"ls-dnat-mod-dl-dst", "ls-ct-skip-dst-lport-ips"})
+"""Every installation of Kube-OVN has these flags. A Subnet whose traffic they change has an obstacle of its own."""
 
 
 class Obstacle(msgspec.Struct, frozen=True):
@@ -54,7 +54,7 @@ def _values(state: ControllerState, kind: str) -> list[tuple[str, Any]]:
 def of_flags(settings: argparse.Namespace) -> Iterator[Obstacle]:
     """Yield the unsupported flags on the controller's command line."""
     for name, entry in flags_of("controller").items():
-        if requested(settings, name) and name != _ON_BY_DEFAULT:
+        if requested(settings, name) and name not in _ON_BY_DEFAULT:
             yield Obstacle("flag", f"--{name}", (), entry.effect, entry.advice)
 
 

@@ -120,7 +120,7 @@ async def in_force(lab, denial):
             await apply(lab, subnet())
         else:
             await lab.kubectl("delete", "-f", "-", input=json.dumps(denial))
-        await wait_for_rows(lab, "ACL", "action!=allow-stateless", present=False)
+        await wait_for_rows(lab, "ACL", present=False)
 
 
 @pytest.mark.packets("admin-policies")

@@ -57,7 +57,7 @@ async def no_acls(lab):
     await lab.kubectl("delete", "networkpolicy,security-groups", "--all")
 
     async def none():
-        return not (await lab.nbctl("find", "ACL", "action!=allow-stateless")).strip()
+        return not (await lab.nbctl("list", "ACL")).strip()
 
     await until(none, "no ACL is left")
 

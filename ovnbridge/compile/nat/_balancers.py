@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
-from ovnbridge.compile.indexes import EIP_BALANCER_ADDRESSES
 from ovnbridge.compile.nat.translations import DNAT_MARK
 from ovnbridge.compile.options import options
 from ovnbridge.compile.vpcs.load_balancers import _EIPS_OF_SERVICES, EIPS, ROUTER, eip_balancers
@@ -21,6 +20,8 @@ from ovnbridge.model.names import OWN_EIPS
 from ovnbridge.model.ovn import Key
 from ovnbridge.model.service import Backend
 
+_VIPS: Final = "EipBalancerAddresses"
+"""World table: the addresses that each load balancer for EIPs serves. Key: name."""
 _LONGEST_ANNOTATION: Final = 32 * 1024
 """The join Subnet has other long annotations, and the API server accepts 256 KiB for all of them."""
 
@@ -80,7 +81,7 @@ def _eips_for_nodes(reader: Reader, _: str) -> Iterator[Item]:
         return
     hosts: set[str] = set()
     for balancer in eip_balancers(reader, opts.cluster_router):
-        hosts.update(reader.get(EIP_BALANCER_ADDRESSES, balancer.name) or ())
+        hosts.update(reader.get(_VIPS, balancer.name) or ())
     text = ",".join(sorted(hosts))
     if len(text) > _LONGEST_ANNOTATION:
         text = text[:_LONGEST_ANNOTATION].rpartition(",")[0]
@@ -123,7 +124,4 @@ def _vip_addresses(_uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, f
 
 UNIT: Final = Unit("eips-for-nodes", "Options", _eips_for_nodes)
 INDEXES: Final = (_BACKENDS, _UDP_BACKENDS, _ENDPOINTS)
-FACTS: Final = (
-    Fact("Load_Balancer", _BACKENDS.table, _router_balancer),
-    Fact("Load_Balancer", EIP_BALANCER_ADDRESSES, _vip_addresses),
-)
+FACTS: Final = (Fact("Load_Balancer", _BACKENDS.table, _router_balancer), Fact("Load_Balancer", _VIPS, _vip_addresses))

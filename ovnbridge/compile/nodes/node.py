@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from bisect import bisect_left
 from collections.abc import Iterable, Iterator
 from typing import Final
 
@@ -91,22 +90,6 @@ def node_addresses(reader: Reader) -> frozenset[str]:
         if view is not None:
             hosts.update(view.addresses)
     return frozenset(hosts)
-
-
-def node_address_in(reader: Reader, cidr: str) -> str:
-    """Return the lowest address of a node in a CIDR, or "". Memoised query."""
-    network = address.network(cidr)
-    numbers = reader.query(_node_numbers, network.version)
-    place = bisect_left(numbers, int(network.network_address))
-    if place < len(numbers) and numbers[place] <= int(network.broadcast_address):
-        return address.text_of(numbers[place], network.version)
-    return ""
-
-
-def _node_numbers(reader: Reader, version: int) -> tuple[int, ...]:
-    """Return the nodes' addresses of one family as sorted numbers. Memoised query."""
-    hosts = (host for host in reader.query(node_addresses) if address.family(host) == version)
-    return tuple(sorted(map(address.number_of, hosts)))
 
 
 def _node(reader: Reader, name: str) -> Iterator[Item]:

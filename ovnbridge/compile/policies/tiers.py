@@ -38,8 +38,6 @@ TRIAL_LOG: Final = 1
 """Dry-run policies only log, so they are below every enforcing ACL."""
 RECORD_ONLY: Final = 0
 """The ACLs of flow records match only what no other ACL does."""
-SINGLE_PASS: Final = 0
-"""The stateless ACLs for packets between pods. They do not exist together with those of flow records."""
 
 
 def has_tiers(reader: Reader) -> bool:

@@ -21,7 +21,7 @@ from ovnbridge.compile.subnets.foreign import _ids_for_neutron, is_external
 from ovnbridge.compile.subnets.spec import DISTRIBUTED, NO_EFFECT, SubnetProblem, accepted_spec, default_spec, described
 from ovnbridge.compile.subnets.view import SubnetView, checked, closing, clusters_own, leaving
 from ovnbridge.compile.subnets.vlan import Waiting
-from ovnbridge.compile.switches import dhcp, host_ports, localnet, multicast, router_nodes, single_pass
+from ovnbridge.compile.switches import dhcp, host_ports, localnet, multicast, router_nodes
 from ovnbridge.compile.vpcs import cluster_access
 from ovnbridge.compile.vpcs._mtu import port_limit
 from ovnbridge.compile.vpcs.load_balancers import eip_balancers, shards
@@ -99,7 +99,6 @@ def _rows(reader: Reader, view: SubnetView, spec: SubnetSpec, opts: Options) -> 
     yield from multicast.querier(reader, view, spec)
     yield from subnet_acl.rows(reader, view, spec)
     yield from service_hairpin.rows(reader, view)
-    yield from single_pass.rows(reader, view)
     if has_access:
         yield from node_access.link_acls(reader, view)
     yield from dhcp.subnet_rows(reader, view, spec, opts)
@@ -244,12 +243,6 @@ def _own_acl(row: ActualRow) -> bool:
     return ours(row) and row.parent is not None and row.parent[0] == "Logical_Switch"
 
 
-def _acl_scopes(row: ActualRow, parent: Key) -> tuple[str, ...]:
-    if external_id(row, single_pass.MARK):  # It must go when a policy comes, also from an invalid subnet.
-        return ()
-    return str(parent), acl_scope(str(parent))
-
-
 def _named_subnet(row: ActualRow, _: Key) -> tuple[str, ...]:
     """Return the subnet in a row's external_ids. A subnet's name is the hold scope of all its rows."""
     return (subnet_of(row),)
@@ -271,7 +264,7 @@ FEATURE = Feature(
     owns={"Logical_Switch": _own_switch, "ACL": _own_acl, "DHCP_Options": marked_with("ls")},
     scopes={
         "Logical_Switch": lambda row, _: (name_of(row),),
-        "ACL": _acl_scopes,
+        "ACL": lambda _, parent: (str(parent), acl_scope(str(parent))),
         "Logical_Router_Port": _linked_subnet,
         "Logical_Switch_Port": _named_subnet,
         "Logical_Router_Policy": _named_subnet,

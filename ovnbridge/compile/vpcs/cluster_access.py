@@ -6,6 +6,7 @@ them pass (`node/compile/access`), from the records that `compile/access/records
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Iterable, Iterator
 from typing import Annotated, Final
 
@@ -13,7 +14,7 @@ import msgspec
 
 from ovnbridge.compile import priorities
 from ovnbridge.compile.indexes import _filtered_index
-from ovnbridge.compile.nodes.node import node_address_in
+from ovnbridge.compile.nodes.node import node_addresses
 from ovnbridge.compile.options import options, options_of, ours, router_mac, service_cidrs
 from ovnbridge.compile.ownership import marked_with, name_of
 from ovnbridge.compile.rows import marked, router_policy, router_port, switch_port, uplink_port
@@ -206,12 +207,28 @@ def subnet_problem(reader: Reader, name: str) -> str:
         if address.overlaps(view.cidr_block, cidr):
             return f"subnet {name} overlaps the Service CIDR {cidr}: {advice}"
     for cidr, _ in view.pairs():
-        if host := reader.query(node_address_in, cidr):
+        if host := reader.query(_node_address_in, cidr):
             return f"subnet {name} contains {host}, the address of a node: {advice}"
     routed = {link.version for link in reader.query(routed_links, view.vpc)}
     if routed.isdisjoint(address.family(cidr) for cidr, _ in view.pairs()):
         return f"subnet {name} has no IP family in common with the join subnet: add a CIDR of that family"
     return ""
+
+
+def _node_address_in(reader: Reader, cidr: str) -> str:
+    """Return the lowest address of a node in a CIDR, or "". Memoised query."""
+    network = address.network(cidr)
+    numbers = reader.query(_node_numbers, network.version)
+    place = bisect_left(numbers, int(network.network_address))
+    if place < len(numbers) and numbers[place] <= int(network.broadcast_address):
+        return address.text_of(numbers[place], network.version)
+    return ""
+
+
+def _node_numbers(reader: Reader, version: int) -> tuple[int, ...]:
+    """Return the nodes' addresses of one family as sorted numbers. Memoised query."""
+    hosts = (host for host in reader.query(node_addresses) if address.family(host) == version)
+    return tuple(sorted(map(address.number_of, hosts)))
 
 
 def _cluster_problem(reader: Reader) -> str:
@@ -222,7 +239,7 @@ def _cluster_problem(reader: Reader) -> str:
     used += (view.cidr_block for view in views if view is not None and view.is_ovn)
     for cidr in options_of(reader, AccessOptions).vpc_link_cidr:
         taken = next((other for other in used if address.overlaps(cidr, other)), "")
-        if taken := taken or reader.query(node_address_in, cidr):
+        if taken := taken or reader.query(_node_address_in, cidr):
             return f"--vpc-link-cidr {cidr} overlaps {taken}, which the cluster uses: set the flag to unused addresses"
     if opts.node_local_dns_ip:
         return (

@@ -14,7 +14,6 @@ import msgspec
 
 from ovnbridge.compile.policies.flow_records import only_records
 from ovnbridge.compile.policies.sets import named_ports
-from ovnbridge.compile.switches.single_pass import is_single_pass
 from ovnbridge.compile.workloads.networks import pod_nets
 from ovnbridge.compile.workloads.sticky import alive, holder
 from ovnbridge.engine.desired import UnitKey
@@ -248,7 +247,7 @@ class Reach:
             for place in (switch, *self._of_port.get(port, ())):
                 rows += self._rows.get(place, ())
             rows += self._everywhere.get(switch, ())
-            unique = {row.key: row for row in rows if not (only_records(row) or is_single_pass(row))}.values()
+            unique = {row.key: row for row in rows if not only_records(row)}.values()
             stage = [
                 row for row in unique if row.columns["direction"] == direction and _is_after_balancing(row) == behind
             ]

@@ -8,9 +8,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from ovnbridge.compile.options import external_id
 from ovnbridge.compile.policies import flow_records
-from ovnbridge.compile.switches import single_pass
 from ovnbridge.compile.vpcs import _isolation
 from ovnbridge.controller import ControllerState
 from ovnbridge.engine.desired import UnitKey
@@ -291,7 +289,7 @@ class Tracer:
         if key is None:
             return None
         row = self._state.replica.find(table, key)
-        if row is None or external_id(row, single_pass.MARK):
+        if row is None:
             return None
         owner = self._state.engine.desired.row_owner(table, key)
         if owner is not None and owner.unit == flow_records.UNIT:  # its ACLs decide nothing
