@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (fc6827d731f9f866) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (4e1426be9d32af7b) by `make manifests`; do not edit.
 ---
 apiVersion: v1
 kind: ServiceAccount
