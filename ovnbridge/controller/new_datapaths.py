@@ -21,7 +21,7 @@ from ovnbridge.ovsdb.replica import Replica
 
 _TABLES: Final = ("Logical_Router", "Logical_Switch")
 _SECONDS_PER_DATAPATH: Final = 0.0001
-"""About a fifth of what ovn-northd needs for each router and switch."""
+"""About a tenth of what ovn-northd needs for each router and switch."""
 _MIN_DATAPATHS: Final = 1000
 """With fewer, the pause would be too short to gather a VPC."""
 _MAX_SECONDS: Final = 1.0
