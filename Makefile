@@ -33,6 +33,7 @@ IMAGE_PYTEST := $(IMAGE) python -m pytest
 CONFORMANCE := $(foreach proxy,nftables none,test-connections-$(proxy) test-services-$(proxy))
 # The parts of test-full; CONTRIBUTING.md describes them. .ci/run runs the first three, and a schedule the others.
 SCHEDULED_PARTS := test-kernel test-kernel-access test-kernel-access-ipvs test-kernel-cilium test-kernel-ipvs \
+  test-kernel-evpn test-kernel-evpn-reflector \
 	test-kernel-nat test-kernel-vlans test-kernel-dpdk test-dpdk test-hosted test-emulated test-cluster test-cluster-real \
 	test-integrations test-console test-faults test-failures test-components test-install test-guides test-upgrade test-conformance $(CONFORMANCE) test-matrices \
 	test-migration test-migration-charts test-properties test-properties-live test-combinations test-image-shuffled test-features-shuffled
@@ -104,7 +105,7 @@ test-packages: system $(VENV)/.installed $(SHIM)
 	@tools/helm version > /dev/null
 
 test-tools: test-packages
-	@tools/system-packages qemu-system-x86 busybox-static cpio kmod
+	@tools/system-packages qemu-system-x86 busybox-static cpio kmod gobgpd
 
 test-image: test-packages
 	@$(IMAGE_PYTEST) $(SIDE_BY_SIDE) $(SHORT)
@@ -129,11 +130,14 @@ test-combinations: test-packages
 test-kernel: KERNEL_TESTS := tests/kernel/test_kernel_datapath.py
 test-kernel-access: KERNEL_TESTS := tests/cluster/test_cluster_access.py -k kernel_agent
 test-kernel-access-ipvs: KERNEL_TESTS := tests/cluster/test_cluster_access.py -k kernel_ipvs
+test-kernel-evpn: KERNEL_TESTS := tests/cluster/test_evpn.py -k kernel_leaf
+test-kernel-evpn-reflector: KERNEL_TESTS := tests/cluster/test_evpn.py -k kernel_reflector
 test-kernel-cilium: KERNEL_TESTS := tests/kernel/test_cilium_filters.py
 test-kernel-ipvs: KERNEL_TESTS := tests/kernel/test_kube_proxy_ipvs.py
 test-kernel-nat: KERNEL_TESTS := tests/nat -k kernel
 test-kernel-vlans: KERNEL_TESTS := tests/kernel/test_host_vlans.py
-test-kernel test-kernel-access test-kernel-access-ipvs test-kernel-cilium test-kernel-ipvs test-kernel-nat test-kernel-vlans: test-tools
+test-kernel test-kernel-access test-kernel-access-ipvs test-kernel-cilium test-kernel-ipvs test-kernel-nat test-kernel-vlans \
+  test-kernel-evpn test-kernel-evpn-reflector: test-tools
 	@$(IMAGE) env -u PYTHONDONTWRITEBYTECODE python -m pytest --collect-only $(KERNEL_TESTS) > /dev/null
 	@$(IMAGE) $$(modprobe -q openvswitch 2> /dev/null || echo tools/emulated) python -m pytest -v --durations=5 $(KERNEL_TESTS)
 

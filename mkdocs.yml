@@ -74,6 +74,7 @@ nav:
       - guide/hardware-offload.md
       - guide/dpdk.md
       - guide/bgp.md
+      - guide/evpn.md
       - guide/interconnection.md
       - guide/kubevirt.md
       - guide/cilium.md

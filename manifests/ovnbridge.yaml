@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (4e1426be9d32af7b) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (999a9755488fccde) by `make manifests`; do not edit.
 ---
 apiVersion: v1
 kind: ServiceAccount
@@ -290,7 +290,7 @@ spec:
     - name: v1
       schema:
         openAPIV3Schema:
-          description: An EVPN configuration for egress gateways.
+          description: An EVPN configuration for egress gateways, or for one Vpc or Subnet.
           properties:
             apiVersion:
               description: Group and version of the schema that this object is written in; the server converts others.

@@ -55,6 +55,7 @@ from ovnbridge.compile.vpcs import (
     submariner,
     tunnel_keys,
 )
+from ovnbridge.compile.vpcs.evpn import feature as evpn
 from ovnbridge.compile.workloads import namespace, sticky, vip
 from ovnbridge.engine.feature import Feature, Features
 
@@ -72,6 +73,7 @@ BUILT_IN: Final[tuple[Feature, ...]] = (
     cluster_access.FEATURE,
     access.FEATURE,
     flow_records.sampled(_isolation.FEATURE),
+    flow_records.sampled(evpn.FEATURE),
     u2o.FEATURE,
     _with_acls(switch.FEATURE),
     status.FEATURE,

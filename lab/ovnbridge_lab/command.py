@@ -146,6 +146,14 @@ def _add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--tunnel", choices=("geneve", "vxlan"), default="geneve", help="the encapsulation")
     parser.add_argument("--bgp", action="store_true", help="run BGP on the nodes' router, and a speaker on each node")
     parser.add_argument(
+        "--evpn",
+        nargs="?",
+        const="leaf",
+        default="",
+        choices=("leaf", "reflector"),
+        help="run an EVPN leaf with hosts, and a speaker on each node; with `reflector`, GoBGP is between them",
+    )
+    parser.add_argument(
         "--chart-defaults",
         action="store_true",
         help="run as the chart does by default: with its flags, permissions and webhook, and OVN with TLS and RBAC",
@@ -216,6 +224,7 @@ def _make(values: argparse.Namespace) -> Lab:
         datapath=values.datapath,
         tunnel=values.tunnel,
         bgp=values.bgp,
+        evpn=values.evpn,
         chart_defaults=values.chart_defaults,
         webhook=not values.no_webhook,
         supervisors=not values.no_supervisors,

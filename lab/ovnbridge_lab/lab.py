@@ -106,6 +106,7 @@ class Lab:
         webhook: bool = True,
         supervisors: bool = True,
         progress: Callable[[dict[str, Any]], None] | None = None,
+        evpn: str = "",
     ) -> None:
         self.options = LabOptions(
             name=name or f"t{uuid.uuid4().hex[:8]}",
@@ -123,6 +124,7 @@ class Lab:
             datapath=datapath,
             tunnel=tunnel,
             bgp=bgp,
+            evpn=evpn,
             chart_defaults=chart_defaults,
             webhook=webhook,
             supervisors=supervisors and (not chart_defaults or runs_under_supervisors()),

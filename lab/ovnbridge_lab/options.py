@@ -49,6 +49,8 @@ class LabOptions(msgspec.Struct, frozen=True, kw_only=True):
     tunnel: str = "geneve"
     bgp: bool = False
     """Whether the nodes' router runs BGP, and each node a speaker. Bare nodes get none."""
+    evpn: str = ""
+    """`leaf` adds an EVPN leaf as the speakers' neighbour, and `reflector` puts a route reflector between them."""
     chart_defaults: bool = False
     """Whether the roles get the chart's default values, and the webhook runs. `controller_args` take precedence."""
     webhook: bool = True
@@ -91,6 +93,10 @@ class LabOptions(msgspec.Struct, frozen=True, kw_only=True):
     def node_interfaces(self, number: int) -> tuple[str, ...]:
         """Return a node's InternalIPs with their prefix lengths."""
         return self._with_prefix(100 + number)
+
+    def leaf_interface(self) -> str:
+        """Return the IPv4 address of the EVPN leaf, with its prefix length."""
+        return self._with_prefix(2)[0]
 
     def external_host(self, host: int) -> str:
         """Return an address of the external network, with its prefix length."""
@@ -169,8 +175,12 @@ class LabOptions(msgspec.Struct, frozen=True, kw_only=True):
             raise LabError(f"datapath {self.datapath!r}: userspace or kernel")
         if self.tunnel not in {"geneve", "vxlan"}:
             raise LabError(f"tunnel {self.tunnel!r}: geneve or vxlan")
+        if self.evpn not in {"", "leaf", "reflector"}:
+            raise LabError(f"evpn {self.evpn!r}: leaf or reflector")
 
     def _check_combinations(self) -> None:
+        if self.evpn and self.bgp:
+            raise LabError("--evpn and --bgp each give the speakers a neighbour: choose one")
         if self.datapath == "kernel" and self.ovs_root:
             raise LabError("--datapath kernel does not work with --ovs-root; use tools/with-image-programs")
         if self.real_nodes and self.kubernetes != "real":

@@ -44,7 +44,7 @@ class Outside:
 
     async def start(self) -> None:
         application = aiohttp.web.Application()
-        application.router.add_route("*", "/{path:.*}", _echo_client_address)
+        application.router.add_route("*", "/{path:.*}", echo_client_address)
         self._web = aiohttp.web.AppRunner(application, access_log=None)
         await self._web.setup()
         listening = await self._namespaces.listen(OUTSIDE, "::", HTTP_PORT)
@@ -74,7 +74,8 @@ async def wire(options: LabOptions, host: Holder) -> None:
     await run(*host.enter("ethtool", "-K", "eth0", "tx", "off"))
 
 
-async def _echo_client_address(request: aiohttp.web.Request) -> aiohttp.web.Response:
+async def echo_client_address(request: aiohttp.web.Request) -> aiohttp.web.Response:
+    """Respond with the client's address."""
     return aiohttp.web.Response(text=f"{_plain(request.remote or '')}\n")
 
 

@@ -14,7 +14,7 @@ import aiohttp
 
 from ovnbridge.model.address import host_port
 from ovnbridge.settings import FLAGS_VARIABLE
-from ovnbridge_lab import _chart_flags, manifest
+from ovnbridge_lab import _chart_flags, leaf, manifest
 from ovnbridge_lab.accounts import kubeconfig_of, role_container
 from ovnbridge_lab.bgp import CLUSTER_AS, ROUTER_AS
 from ovnbridge_lab.machine import Holder
@@ -144,12 +144,12 @@ def _flow_export_flags(options: LabOptions) -> list[str]:
 
 
 def speaker(options: LabOptions, paths: LabPaths, name: str, number: int, holder: Holder) -> Component:
-    """`ovnbridge --role=speaker` as the DaemonSet kube-ovn-speaker runs it, with the nodes' router as its neighbour."""
+    """`ovnbridge --role=speaker` as the DaemonSet kube-ovn-speaker runs it, with the lab's router or leaf."""
+    to_router = (f"--neighbor-as={ROUTER_AS}", f"--neighbor-address={options.router_addresses[0]}")
     arguments = (
         f"--kubeconfig={paths.nodes_kubeconfig}",
         f"--cluster-as={CLUSTER_AS}",
-        f"--neighbor-as={ROUTER_AS}",
-        f"--neighbor-address={options.router_addresses[0]}",
+        *(leaf.speaker_flags(options) if options.evpn else to_router),
     )
     environment = _environment(manifest.Pod(f"kube-ovn-speaker-{name}", name, options.node_addresses(number)))
     environment["TMPDIR"] = str(paths.node(name))  # process IDs, which name FRR's directory, repeat between labs

@@ -22,7 +22,7 @@ import msgspec
 import structlog
 
 from ovnbridge.model.resource import POD
-from ovnbridge_lab import _webhook, accounts, bgp, machine, outside, power, role_processes
+from ovnbridge_lab import _webhook, accounts, bgp, leaf, machine, outside, power, role_processes
 from ovnbridge_lab.client import Client
 from ovnbridge_lab.cluster import Cluster, RealCluster
 from ovnbridge_lab.control import ControlServer
@@ -64,6 +64,7 @@ class Supervisor:
         self._supervised: SupervisedOvn | None = None
         self._namespaces = Namespaces()
         self._outside = outside.Outside(options, self._namespaces)
+        self._leaf = leaf.Leaf(options, paths, self._namespaces)
         self._tasks = Tasks()
         self._phases: dict[str, float] = {}
         self._control = ControlServer(self, paths.control)
@@ -94,6 +95,8 @@ class Supervisor:
             await machine.address_machines(options, self._holders)
             await outside.wire(options, self._holders[machine.OUTSIDE])
             await self._outside.start()
+            if options.evpn:
+                self._holders |= await self._leaf.start()
         self._cluster = self._make_cluster()
         await asyncio.gather(self._kubernetes(self._cluster), self._central(daemons), self._nodes(daemons))
         if self._real_nodes is not None:
@@ -193,10 +196,7 @@ class Supervisor:
         if options.cni and options.ovn != "none":
             for number, name in enumerate(options.node_names, 1):
                 roles.append(role_processes.node_agent(options, paths, name, number, self._holders[name]))
-        if options.bgp:
-            roles += bgp.router(options, paths, self._holders[machine.FABRIC])
-            for number, name in enumerate(options.node_names if options.ovn != "none" else (), 1):
-                roles.append(role_processes.speaker(options, paths, name, number, self._holders[name]))
+        roles += await self._bgp()
         has_webhook = options.chart_defaults and options.webhook
         if has_webhook:
             assert self._client is not None
@@ -211,6 +211,17 @@ class Supervisor:
             await wait_ready(lambda: self._missing_agents(roles), _ROLES_TIMEOUT, self._paths.logs)
             if has_webhook:
                 await wait_ready(self._missing_webhook, _ROLES_TIMEOUT, self._paths.logs)
+
+    async def _bgp(self) -> list[Component]:
+        """Return the speakers and their router. An EVPN leaf is started here, because it is configured once it runs."""
+        options, paths = self._options, self._paths
+        components = list(bgp.router(options, paths, self._holders[machine.FABRIC])) if options.bgp else []
+        if options.evpn:
+            await self._leaf.start_routing(self._holders, self._register)
+        if (options.bgp or options.evpn) and options.ovn != "none":
+            for number, name in enumerate(options.node_names, 1):
+                components.append(role_processes.speaker(options, paths, name, number, self._holders[name]))
+        return components
 
     async def _connect_ovn(self, ovn: SupervisedOvn) -> None:
         """Wait for the controller's certificates, and for the databases. Then start each ovn-controller."""

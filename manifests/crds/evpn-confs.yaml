@@ -15,7 +15,7 @@ spec:
     - name: v1
       schema:
         openAPIV3Schema:
-          description: An EVPN configuration for egress gateways.
+          description: An EVPN configuration for egress gateways, or for one Vpc or Subnet.
           properties:
             apiVersion:
               description: Group and version of the schema that this object is written in; the server converts others.

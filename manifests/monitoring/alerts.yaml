@@ -176,6 +176,20 @@ groups:
         annotations:
           summary: "The speaker on {{ $labels.node }} has no session with {{ $labels.peer }}"
           runbook: docs/operations/alerts.md#ovnbridgebgpsessiondown
+      - alert: OvnbridgeEvpnSessionDown
+        expr: ovnbridge_evpn_session_up == 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "The speaker on {{ $labels.node }} exchanges no EVPN routes with {{ $labels.peer }}"
+          runbook: docs/operations/alerts.md#ovnbridgeevpnsessiondown
+      - alert: OvnbridgeEvpnRouteLimit
+        expr: ovnbridge_evpn_routes{state="over_limit"} > 0
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "The VPC of VNI {{ $labels.vni }} lacks {{ $value }} of the fabric's routes"
+          runbook: docs/operations/alerts.md#ovnbridgeevpnroutelimit
       - alert: OvnbridgeNodeUnreachable
         expr: >-
           sum by (target_node_name) (increase(pinger_node_ping_lost_total[5m]))

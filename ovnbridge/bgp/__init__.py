@@ -1,4 +1,4 @@
 """The BGP speaker. `announce` computes the prefixes; `frr` and `configuration` make FRR's bgpd advertise them.
 
-`roles/speaker.py` connects these parts.
+`evpn` adds the routes of VPCs and subnets in an EVPN fabric. `roles/speaker.py` connects these parts.
 """

@@ -21,7 +21,7 @@ from ovnbridge.engine.grants import INDEX as GRANTS
 from ovnbridge.engine.grants import published_grants
 from ovnbridge.engine.items import Item, Member
 from ovnbridge.engine.reader import Reader, Unit
-from ovnbridge.engine.world import Index, World
+from ovnbridge.engine.world import Catalogue, Index, World
 from ovnbridge.model import address
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.crd.nat_gateway import IptablesEIP
@@ -164,8 +164,8 @@ FEATURE: Final = Feature(
 class Announcements:
     """Holds the speaker's World and engine, and keeps the set of prefixes up to date."""
 
-    def __init__(self, speaker: Speaker) -> None:
-        self.world = World(FEATURE.indexes)
+    def __init__(self, speaker: Speaker, more_indexes: Iterable[Index | Catalogue] = ()) -> None:
+        self.world = World((*FEATURE.indexes, *more_indexes))
         self.world.put("Speaker", "", speaker)
         self._engine = Engine(self.world, FEATURE.units)
 

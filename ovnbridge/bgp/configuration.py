@@ -11,7 +11,11 @@ from ovnbridge.model.address import host_family
 
 VIA: Final = " via "
 _OWN_MAP: Final = " route-map next-hop-"
-_EVPN: Final = "address-family l2vpn evpn"
+EVPN_FAMILY: Final = "address-family l2vpn evpn"
+EVPN_MAP_PREFIX: Final = "evpn-"
+EVPN_IN: Final = f"{EVPN_MAP_PREFIX}in"
+EVPN_OUT: Final = f"{EVPN_MAP_PREFIX}out"
+"""The route maps that `evpn/commands.py` fills."""
 _OWN_TAG: Final = 1
 """The tag of routes whose next hop is a VPC's router. The neighbours' route maps leave that next hop unchanged."""
 
@@ -56,6 +60,10 @@ class Settings(msgspec.Struct, frozen=True, kw_only=True):
     bfd: Bfd | None = None
     vpn: Vpn | None = None
     """With it, the sessions carry only EVPN routes, and zebra installs the received ones in the VRF."""
+    evpn: bool = False
+    """Whether the sessions also carry the EVPN routes of VPCs and subnets."""
+    only_evpn: bool = False
+    """Whether FRR's default VRF belongs to a VPC, so that the sessions must carry no unicast routes."""
 
 
 class NextHop(msgspec.Struct, frozen=True):
@@ -91,9 +99,13 @@ def general(settings: Settings) -> list[str]:
             f"bgp graceful-restart select-defer-time {settings.deferral_time}",
         ]
     if (vpn := settings.vpn) is not None:
-        lines += [_EVPN, "advertise-all-vni", "exit-address-family", "exit"]
+        lines += [EVPN_FAMILY, "advertise-all-vni", "exit-address-family", "exit"]
         lines += [_prefix_instance(settings), f"bgp router-id {settings.router_id}", "no bgp network import-check"]
-        lines += [_EVPN, f"rd {vpn.distinguisher}", *(f"route-target both {target}" for target in vpn.route_targets)]
+        lines += [
+            EVPN_FAMILY,
+            f"rd {vpn.distinguisher}",
+            *(f"route-target both {target}" for target in vpn.route_targets),
+        ]
         lines += ["advertise ipv4 unicast", "advertise ipv6 unicast"]
     return lines
 
@@ -127,7 +139,8 @@ def configured_networks(running_config: str) -> set[str]:
     """Return the entries for `networks` that the output of `show running-config` contains."""
     start = "  network "
     lines = running_config.splitlines()
-    entries = (line.removeprefix(start) for line in lines if line.startswith(start))
+    of_vpcs = f" route-map {EVPN_MAP_PREFIX}"
+    entries = (line.removeprefix(start) for line in lines if line.startswith(start) and of_vpcs not in line)
     return {entry.strip().replace(_OWN_MAP, VIA) for entry in entries}
 
 
@@ -138,6 +151,8 @@ def neighbour(settings: Settings, peer: str) -> list[str]:
         f"timers connect {settings.connect_time}",
         "advertisement-interval 0",
     ]
+    if settings.evpn:  # After a restart, a first session without EVPN would make the neighbour drop those routes.
+        about.insert(1, "shutdown")
     if settings.password:
         about.append(f"password {settings.password}")
     if settings.multihop != 1:
@@ -166,7 +181,12 @@ def next_hops(settings: Settings, hops: Mapping[str, NextHop], before: Mapping[s
     changed = {peer: hop for peer, hop in hops.items() if before.get(peer) != hop}
     if settings.vpn is not None:  # The next hop of an EVPN route is the local address of the VXLAN link.
         for peer in changed:
-            yield from (f"router bgp {settings.local_as}", _EVPN, f"neighbor {peer} activate", "exit-address-family")
+            yield from (
+                f"router bgp {settings.local_as}",
+                EVPN_FAMILY,
+                f"neighbor {peer} activate",
+                "exit-address-family",
+            )
         return
     for hop in dict.fromkeys(changed.values()):
         yield from (f"route-map {hop.route_map} permit 5", f"match tag {_OWN_TAG}", "set ip next-hop unchanged")
@@ -175,11 +195,15 @@ def next_hops(settings: Settings, hops: Mapping[str, NextHop], before: Mapping[s
     for peer, hop in changed.items():
         yield f"router bgp {settings.local_as}"
         for family, version in (("ipv4", 4), ("ipv6", 6)):
-            if settings.both_families or host_family(peer) == version:
+            if not settings.only_evpn and (settings.both_families or host_family(peer) == version):
                 yield f"address-family {family} unicast"
                 yield f"neighbor {peer} route-map {hop.route_map} out"
                 yield f"neighbor {peer} activate"
                 yield "exit-address-family"
+        if settings.evpn:
+            about = (f"route-map {EVPN_IN} in", f"route-map {EVPN_OUT} out", "activate")
+            yield from (EVPN_FAMILY, *(f"neighbor {peer} {text}" for text in about), "exit-address-family")
+            yield f"no neighbor {peer} shutdown"
 
 
 def _set_clauses(settings: Settings, hop: NextHop) -> Iterator[str]:

@@ -13,7 +13,7 @@ import shutil
 import signal
 from collections.abc import Callable, Iterable, Mapping
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple, Protocol
 
 from ovnbridge.bgp import configuration
 from ovnbridge.bgp.configuration import NextHop, Settings, Vpn
@@ -28,7 +28,8 @@ PROGRAMS: Final = "/usr/lib/frr"
 _USER: Final = "frr"
 """The user that the daemons switch to after start-up."""
 _ANSWER_SECONDS: Final = 30.0
-_START_SECONDS: Final = 10.0
+_START_SECONDS: Final = 60.0
+"""mgmtd compiles its YANG models first. A busy node would never get past a restart after a short wait."""
 _END_SECONDS: Final = 3.0
 _IDLE_SECONDS: Final = 3.0
 _WITHOUT_BFD_SECONDS: Final = 9.0
@@ -97,11 +98,41 @@ def _without_secrets(line: str) -> str:
     return f"{head} password …" if separator else line
 
 
+class Daemons(NamedTuple):
+    """The sessions with a running FRR. `zebra_settings` is that with mgmtd, or with an older zebra."""
+
+    bgpd: Vty
+    zebra: Vty
+    zebra_settings: Vty
+
+
+class Extension(Protocol):
+    """More work for the same FRR. Its methods raise VtyError or OSError to have FRR restarted."""
+
+    @property
+    def zebra_arguments(self) -> tuple[str, ...]:
+        """More arguments of zebra."""
+
+    async def clear(self) -> None:
+        """Delete what a former FRR has left in the kernel, before a new one reads it."""
+
+    async def prepare(self, daemons: Daemons) -> None:
+        """Configure a new FRR, before it has neighbours."""
+
+    async def run(self, daemons: Daemons) -> None:
+        """Run until cancelled."""
+
+
 class Engine:
     """Runs bgpd; also zebra for BFD, for EVPN or for both address families on one session, and bfdd for BFD."""
 
-    def __init__(self, settings: Settings, directory: Path, programs: str = PROGRAMS) -> None:
+    def __init__(
+        self, settings: Settings, directory: Path, programs: str = PROGRAMS, extension: Extension | None = None
+    ) -> None:
         self._settings = settings
+        self._extension = extension
+        self._extension_task: asyncio.Task[None] | None = None
+        self._zebra_sessions: list[Vty] = []
         self._directory = directory
         self._programs = Path(programs)
         self._children: dict[str, asyncio.subprocess.Process] = {}
@@ -128,6 +159,8 @@ class Engine:
             assert self._bgpd is not None
             await self._bgpd.configure(configuration.general(self._settings))
             await self._reconcile_prefixes(wanted())
+            if self._extension is not None:
+                await self._start_extension(self._extension)
             for peer in self._settings.neighbours:
                 await self._bgpd.configure(configuration.neighbour(self._settings, peer))
             while True:
@@ -139,6 +172,14 @@ class Engine:
                 await self._pause(changed)
         finally:
             await self._stop()
+
+    async def _start_extension(self, extension: Extension) -> None:
+        assert self._bgpd is not None
+        for name in ("zebra", "mgmtd" if "mgmtd" in self._children else "zebra"):
+            self._zebra_sessions.append(await self._connect_to(name))
+        daemons = Daemons(self._bgpd, *self._zebra_sessions)
+        await extension.prepare(daemons)
+        self._extension_task = asyncio.create_task(extension.run(daemons), name="extension of FRR")
 
     async def _reconcile_prefixes(self, wanted: frozenset[str]) -> None:
         """Reconcile the announced prefixes with `wanted`. The current ones are read from bgpd each time."""
@@ -181,16 +222,19 @@ class Engine:
                 self._without_bfd[peer] = now
 
     async def _pause(self, changed: asyncio.Event) -> None:
-        """Wait up to 5 s for a change. Raises VtyError if a child process exits."""
+        """Wait up to 5 s for a change. Raises VtyError if a child process exits, and the extension's error."""
         waiting = asyncio.create_task(changed.wait())
         ends = {asyncio.create_task(child.wait(), name=name) for name, child in self._children.items()}
+        extension = (self._extension_task,) if self._extension_task is not None else ()
         try:
-            done, _ = await asyncio.wait((waiting, *ends), timeout=5.0, return_when=asyncio.FIRST_COMPLETED)
+            done, _ = await asyncio.wait((waiting, *ends, *extension), timeout=5.0, return_when=asyncio.FIRST_COMPLETED)
         finally:
             for task in (waiting, *ends):
                 task.cancel()
         if ended := [task.get_name() for task in done & ends]:
             raise VtyError(f"{', '.join(ended)} exited")
+        for failed in done.intersection(extension):
+            failed.result()
 
     # -- session state
 
@@ -218,16 +262,22 @@ class Engine:
         directory.mkdir(parents=True, mode=0o700)
         shutil.chown(directory, _USER, _USER)
         # FRR 10 rejects IPv6 routes on an IPv4 session unless zebra reports a local IPv6 address.
-        with_zebra = settings.bfd is not None or settings.both_families or settings.vpn is not None
+        has_vpns = settings.vpn is not None or settings.evpn
+        with_zebra = settings.bfd is not None or settings.both_families or has_vpns
+        if self._extension is not None:
+            await self._extension.clear()
+        if self._extension is not None and (self._programs / "mgmtd").exists():
+            await self._start_daemon("mgmtd")  # A zebra that does not find it tries again only later.
+            (await self._connect_to("mgmtd")).close()
         if with_zebra:
-            await self._start_daemon("zebra")
+            await self._start_daemon("zebra", *(self._extension.zebra_arguments if self._extension else ()))
             await _resolve_via_default(await self._connect_to("zebra"))
         if settings.vpn is not None:
             await self._assign_vni(settings.vpn)
         if settings.bfd is not None:
             await self._start_daemon("bfdd")
             self._bfdd = await self._connect_to("bfdd")
-        flags = (*(() if settings.vpn else ("-n",)), *(() if with_zebra else ("-Z",)))
+        flags = (*(() if has_vpns else ("-n",)), *(() if with_zebra else ("-Z",)))
         await self._start_daemon("bgpd", *flags, *(() if settings.passive else ("-p", "0")))
         self._bgpd = await self._connect_to("bgpd")
 
@@ -270,9 +320,16 @@ class Engine:
 
     async def _stop(self) -> None:
         """Stop the daemons, bgpd first, so that with graceful restart the neighbours keep its routes."""
-        for vty in (self._bgpd, self._bfdd):
+        if self._extension_task is not None:
+            self._extension_task.cancel()
+            await asyncio.gather(self._extension_task, return_exceptions=True)
+            self._extension_task = None
+        if self._settings.evpn and self._settings.restart_time:
+            await self._kill("zebra", "bgpd")
+        for vty in (self._bgpd, self._bfdd, *self._zebra_sessions):
             if vty is not None:
                 vty.close()
+        self._zebra_sessions = []
         self._bgpd = self._bfdd = None
         self._hops = {}
         self._idle_since = {}
@@ -288,6 +345,15 @@ class Engine:
                     child.kill()
                     await child.wait()
         self._children.clear()
+
+    async def _kill(self, *names: str) -> None:
+        """End daemons without their clean-up. zebra would delete its EVPN entries, also when only bgpd ends."""
+        running = [child for name in names if (child := self._children.get(name)) and child.returncode is None]
+        for child in running:
+            child.send_signal(signal.SIGSTOP)
+        for child in running:
+            child.kill()
+            await child.wait()
 
 
 async def _resolve_via_default(zebra: Vty) -> None:

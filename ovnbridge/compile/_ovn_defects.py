@@ -94,6 +94,12 @@ def _is_active(reader: Reader, defect: Defect) -> bool:
     return affects(defect, reader.get(_NORTHD_RELEASE, ""))
 
 
+def lacks_evpn(reader: Reader) -> bool:
+    """Return whether ovn-northd is known to be older than the first release whose EVPN the controller can use."""
+    release: Release | None = reader.get(_NORTHD_RELEASE, "")
+    return release is not None and release < (26, 3, 0)
+
+
 # -- ARP requests from the physical network
 
 _GATEWAY_PORT: Final = "GatewayPortSwitch"

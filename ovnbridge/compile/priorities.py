@@ -58,7 +58,7 @@ SUBNET_EGRESS: Final = 29000
 ADDRESS_PAIR_EGRESS: Final = 28900
 """Egress from a Vip that pods share. A pod that has the address as its own comes first."""
 VPC_NAT_ROUTED: Final = 26
-"""In a custom VPC, the packets of NAT rules follow every route but the default route."""
+"""In a custom VPC, the packets of NAT rules follow every route but the default route, also a learnt one."""
 VPC_NAT_EGRESS: Final = 2
 """The lowest of 24 priorities that send the packets of NAT rules in a custom VPC to the network of their EIP."""
 SOURCE_ROUTE: Final = 1

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from typing import Any, Final
 
-from ovnbridge.compile import ecmp, source_routes
+from ovnbridge.compile import _ovn_defects, ecmp, source_routes
 from ovnbridge.compile.deployment import is_owned
 from ovnbridge.compile.options import TOPOLOGY_OFF, options
 from ovnbridge.compile.subnets.foreign import is_external
@@ -53,6 +53,9 @@ class _Context:
 
     def hides_destinations(self, vpc: Vpc) -> bool:
         return source_routes.hides_destinations(self._reader, vpc)
+
+    def lacks_evpn(self) -> bool:
+        return _ovn_defects.lacks_evpn(self._reader)
 
     def runs_kube_ovn_pods(self, gateway: Any) -> bool:
         meta = gateway.metadata

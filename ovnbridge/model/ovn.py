@@ -134,7 +134,19 @@ _NB: Final = (
         key=("name",),
         columns=("name", "ports", "acls", "load_balancer", "other_config", "external_ids"),
         write_only=("ports",),
-        own_entries={"other_config": ("mcast_snoop", "mcast_querier", "mcast_ip4_src", "mcast_eth_src")},
+        own_entries={
+            "other_config": (
+                "mcast_snoop",
+                "mcast_querier",
+                "mcast_ip4_src",
+                "mcast_eth_src",
+                "dynamic-routing-vni",
+                "dynamic-routing-bridge-ifname",
+                "dynamic-routing-vxlan-ifname",
+                "dynamic-routing-advertise-ifname",
+                "dynamic-routing-redistribute",
+            )
+        },
         never_reuses_uuid=True,
         rank=20,
     ),
@@ -324,7 +336,10 @@ _OVS: Final = (
                 "ovn-encap-csum",
                 "ovn-encap-ip",
                 "ovn-encap-ip-default",
+                "ovn-evpn-local-ip",
+                "ovn-evpn-vxlan-ports",
                 "ovn-is-interconn",
+                "ovnbridge-evpn-port",
             )
         },
         inserted=False,

@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple, Protocol
 
+from ovnbridge.model.evpn import EVPN
 from ovnbridge.model.names import ROUTER_NODES, annotation
 
 REASON: Final = "NotSupported"
@@ -38,6 +39,9 @@ class Context(Protocol):
 
     def hides_destinations(self, vpc: Any) -> bool:
         """Return whether a source route of the Vpc captures packets that a destination route should get."""
+
+    def lacks_evpn(self) -> bool:
+        """Return whether OVN is too old to join a VPC or a subnet to an EVPN fabric."""
 
     def runs_kube_ovn_pods(self, gateway: Any) -> bool:
         """Return whether a VpcEgressGateway still has the Deployment that Kube-OVN created."""
@@ -253,6 +257,16 @@ SETTINGS: Final = (
         "unpatched OVN prefers the route to subnets and routes with a shorter prefix, which its sources cannot reach",
         "Use spec.policyRoutes instead",
         lambda vpc, c: c.hides_destinations(vpc),
+    ),
+    *(
+        Setting(
+            kind,
+            EVPN,
+            "this OVN cannot join an EVPN fabric",
+            "Upgrade to OVN 26.03",
+            lambda value, c: value.metadata.annotation(EVPN) and c.lacks_evpn(),
+        )
+        for kind in ("Vpc", "Subnet")
     ),
     Setting(
         "Service",

@@ -25,6 +25,7 @@ from ovnbridge.node.cni.verify import Ledger
 from ovnbridge.node.compile.options import NodeOptions
 from ovnbridge.node.compile.probes import start_problem
 from ovnbridge.node.dataplane.machine import Machine
+from ovnbridge.node.evpn_reports import EvpnReports
 from ovnbridge.node.flows.recorder import FlowLimits, Recorder
 from ovnbridge.node.host import GatewayWatch, Host, HostOptions
 from ovnbridge.node.ipsec.keys import KEYS, TunnelKeys
@@ -165,6 +166,7 @@ class Agent:
             cluster=cluster, machine=self.machine, switch=switch, kernel=self.kernel, port=options.probe_relay
         )
         self.links = VpcLinks(machine=self.machine, switch=switch)
+        self.evpn = EvpnReports(cluster=cluster, machine=self.machine, reporter=reporter)
         self.name_servers = NameServers(cluster=cluster, switch=switch, kernel=self.kernel, reporter=reporter)
         self.nat_gateways = NatGateways(
             cluster=cluster, ports=self.machine.ports, kernel=self.kernel, reporter=reporter, watch=watch_nat
@@ -221,6 +223,7 @@ class Agent:
                     ("traffic", self.traffic.run),
                     ("probes", self.probes.run),
                     ("vpc links", self.links.run),
+                    ("evpn reports", self.evpn.run),
                     ("name servers", self.name_servers.run),
                     ("nat gateways", self.nat_gateways.run),
                     ("flow records", self.flows.run),

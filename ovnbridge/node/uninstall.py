@@ -13,6 +13,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, Final
 
+from ovnbridge.model.evpn import links_of, vni_of_link
 from ovnbridge.node.cni.install import PLUGIN_NAME, STANDARD, STANDARD_DIRECTORY
 from ovnbridge.node.compile.provider_network import CARRIED, INTERFACE, NETWORK, ProviderBridge
 from ovnbridge.node.compile.rows import PROTOCOL
@@ -107,7 +108,10 @@ def _links() -> Iterator[str]:
         yield _attempt("ovs-system: datapath", "ovs-dpctl", "del-dp", "ovs-system")
     existing = {link["ifname"] for link in json.loads(_run("ip", "-j", "link") or "[]")}
     for name in sorted(existing):
-        if name in _LINKS or link_number(name) is not None or name.endswith("_h"):  # the host ends of pod veth pairs
+        if (vni := vni_of_link(name)) is not None:
+            if name != links_of(vni).peer:  # It goes with the other end of its veth pair.
+                yield _attempt(f"{name}: link", "ip", "link", "del", name)
+        elif name in _LINKS or link_number(name) is not None or name.endswith("_h"):  # the host ends of pod veth pairs
             yield _attempt(f"{name}: link", "ip", "link", "del", name)
 
 

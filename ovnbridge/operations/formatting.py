@@ -16,7 +16,7 @@ from ovnbridge.model.ovn import NORTHBOUND, Key, Ref
 from ovnbridge.model.text import printable
 
 _UUID: Final = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
-_FAILS: Final = {"Ready": "False", "Validated": "False", "Error": "True", "NetworkUnavailable": "True"}
+_FAILS: Final = {"Ready": "False", "Validated": "False", "Error": "True", "NetworkUnavailable": "True", "Evpn": "False"}
 """For each condition type, the status that indicates a failure."""
 _LONGEST: Final = 160
 """Maximum length of a value in text output. JSON is not truncated."""

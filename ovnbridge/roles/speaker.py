@@ -8,13 +8,15 @@ import os
 import tempfile
 from collections.abc import Iterable, Iterator
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final
 
 from ovnbridge.bgp.announce import FEATURE, Announcements, Speaker
 from ovnbridge.bgp.configuration import Bfd, Settings
+from ovnbridge.bgp.evpn import wanted as evpn_wanted
 from ovnbridge.bgp.frr import PROGRAMS, Engine, VtyError
 from ovnbridge.bgp.metrics import _peers, publish
 from ovnbridge.bgp.next_hop import NextHops
+from ovnbridge.engine.world import World
 from ovnbridge.model.address import host_family
 from ovnbridge.observe._refresh import without_blocking
 from ovnbridge.observe.http import Observation
@@ -23,6 +25,9 @@ from ovnbridge.reactor import KubeSource
 from ovnbridge.roles.serving import SERVING_FLAGS, problems, serve
 from ovnbridge.roles.shared import Shared
 from ovnbridge.settings import Flag, Unusable, boolean, comma_list, duration
+
+if TYPE_CHECKING:
+    from ovnbridge.bgp.evpn.fabric import Fabric
 
 log = logger(__name__)
 
@@ -56,6 +61,13 @@ FLAGS: Final = (
     Flag("bfd-min-rx", 1000, "interval of received BFD packets in ms", int),
     Flag("bfd-detection-multiplier", 3, "BFD packets missed until a neighbour counts as down", int),
     Flag("communities", (), "communities of all announced routes, such as 64512:100 (ovnbridge only)", comma_list),
+    Flag("enable-evpn", False, "serve the Vpcs and Subnets that join an EVPN fabric (ovnbridge only)", boolean),
+    Flag(
+        "evpn-without-vrf",
+        False,
+        "for a kernel without VRFs: serve at most one Vpc, and announce no unicast routes (ovnbridge only)",
+        boolean,
+    ),
     Flag("frr-dir", PROGRAMS, "directory of FRR's daemons (ovnbridge only)"),
     Flag("grpc-host", "127.0.0.1", "accepted, without effect: the speaker has no gRPC API"),
     Flag("grpc-port", 50051, "accepted, without effect", int),
@@ -91,6 +103,12 @@ def flag_problems(settings: argparse.Namespace) -> Iterator[str]:
             yield f"--{flag.replace('_', '-')} must be {low} to {high}"
     if " " in settings.auth_password:
         yield "--auth-password must not hold spaces"
+    if settings.evpn_without_vrf and not settings.enable_evpn:
+        yield "--evpn-without-vrf needs --enable-evpn"
+    if settings.enable_evpn and settings.nat_gw_mode:
+        yield "--enable-evpn is for the speaker of a node: remove it, or --nat-gw-mode"
+    if settings.enable_evpn and 4 not in map(host_family, _own_addresses(settings)):
+        yield "--enable-evpn needs an IPv4 address of the node in --pod-ips, because FRR has only IPv4 VTEPs"
 
 
 def _own_addresses(settings: argparse.Namespace) -> tuple[str, ...]:
@@ -113,6 +131,8 @@ def bgp_settings(settings: argparse.Namespace) -> Settings:
         multihop=settings.ebgp_multihop,
         both_families=settings.extended_nexthop,
         communities=settings.communities,
+        evpn=settings.enable_evpn,
+        only_evpn=settings.evpn_without_vrf,
         bfd=Bfd(settings.bfd_min_tx, settings.bfd_min_rx, settings.bfd_detection_multiplier)
         if settings.enable_bfd
         else None,
@@ -127,6 +147,21 @@ async def _lost_sessions(engine: Engine) -> list[Observation]:
         for address, state in states.items()
         if state != "Established"
     ]
+
+
+async def _start_fabric(settings: argparse.Namespace, shared: Shared, world: World, hops: NextHops) -> Fabric:
+    """Create the speaker's part of EVPN, and serve its reports. Only this needs pyroute2, so it is imported here."""
+    from ovnbridge.bgp.evpn import reports
+    from ovnbridge.bgp.evpn.fabric import Fabric
+
+    async def observations() -> list[Observation]:
+        return reports.observations(fabric.report())
+
+    fabric = Fabric(bgp_settings(settings), world, settings.node_name, hops)
+    await reports.serve(fabric.report)
+    shared.health.before_scrape(lambda: reports.publish(shared.health.metrics, fabric.report(), settings.node_name))
+    shared.health.observer(observations)
+    return fabric
 
 
 class _Role:
@@ -153,14 +188,22 @@ class _Role:
             cluster_ips=settings.announce_cluster_ip,
             gateway=settings.gateway_name if settings.nat_gw_mode else "",
         )
-        announcements, changed = Announcements(speaker), asyncio.Event()
-        shared.objects.subscribe(KubeSource(announcements.world, changed.set))
+        announcements = Announcements(speaker, evpn_wanted.INDEXES if settings.enable_evpn else ())
+        changed = asyncio.Event()
+        fabric = await _start_fabric(settings, shared, announcements.world, hops) if settings.enable_evpn else None
+
+        def wake() -> None:
+            changed.set()
+            if fabric is not None:
+                fabric.changed.set()
+
+        shared.objects.subscribe(KubeSource(announcements.world, wake))
         cache = await shared.cache()
         for kind in FEATURE.kinds:
             selector = "spec.hostNetwork=false" if kind.resource.kind == "Pod" else ""
             cache.want(kind.resource, kind.type, optional=kind.optional, consistent=False, field_selector=selector)
         directory = Path(tempfile.gettempdir()) / f"ovnbridge-bgp-{os.getpid()}"
-        engine = Engine(bgp_settings(settings), directory, settings.frr_dir)
+        engine = Engine(bgp_settings(settings), directory, settings.frr_dir, fabric)
         shared.health.ready("speaker", lambda: None if engine.up else "bgpd is not set up yet")
         node = settings.node_name or settings.gateway_name
         publish_metrics = without_blocking(lambda: publish(shared.health.metrics, engine, node))
@@ -169,9 +212,10 @@ class _Role:
         if settings.pprof_port:
             await serve(settings, shared, settings.pprof_port)
         await cache.synced()
+        prefixes = frozenset if settings.evpn_without_vrf else announcements.prefixes
         while True:
             try:
-                await engine.run(announcements.prefixes, hops, changed)
+                await engine.run(prefixes, hops, changed)
             except (VtyError, OSError) as error:
                 log.warning("bgpd failed, restarting it", error=error)
                 await asyncio.sleep(_RETRY_SECONDS)

@@ -35,7 +35,8 @@ async def test_the_commands_print_what_the_guide_shows(page):
         skip_without_sampling()
     needs_bgp = any("ovn.kubernetes.io/bgp" in example.read_text() for example in applied(page))
     flags = CONTROLLER_FLAGS.get(page.stem, [])
-    async with chart_lab(nodes=2, bgp=needs_bgp, controller_args=flags, supervisors=True) as lab:
+    evpn = "leaf" if page.stem == "evpn" else ""
+    async with chart_lab(nodes=2, bgp=needs_bgp, evpn=evpn, controller_args=flags, supervisors=True) as lab:
         for command in commands(page):
             await check(Shell(lab.name, ROOT), command, lambda: settle(lab))
 

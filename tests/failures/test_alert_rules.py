@@ -47,6 +47,9 @@ HEALTHY = {
     "uplink": ("ovnbridge_node_uplink_up", "1x30"),
     "api": ("pinger_apiserver_unhealthy", "0x30"),
     "bgp": ("kube_ovn_speaker_bgp_peer_up", "1x30"),
+    "evpn": ("ovnbridge_evpn_session_up", "1x30"),
+    "evpn routes": ('ovnbridge_evpn_routes{state="over_limit"}', "0x30"),
+    "learnt routes": ('ovnbridge_evpn_routes{state="learnt"}', "7x30"),
     "pings": ('pinger_node_ping_count_total{target_node_name="a"}', "0+30x30"),
     "lost pings": ('pinger_node_ping_lost_total{target_node_name="a"}', "0+1x30"),
 }
@@ -81,6 +84,8 @@ FAILING = [
     ("OvnbridgeSwitchDown", "daemon", "0x30"),
     ("OvnbridgeSwitchDown", "pinger's switch", "1x30"),
     ("OvnbridgeBgpSessionDown", "bgp", "0x30"),
+    ("OvnbridgeEvpnSessionDown", "evpn", "0x30"),
+    ("OvnbridgeEvpnRouteLimit", "evpn routes", "3x30"),
     ("OvnbridgeNodeUnreachable", "lost pings", "0+30x30"),
 ]
 """An alert, and the one series that differs from HEALTHY."""

@@ -20,7 +20,10 @@ pytestmark = [
     pytest.mark.skipif(BINARIES is None, reason="no Multus: kubernetes/build.sh multus"),
 ]
 
-CANNOT_RUN = {"kubevirt": "KubeVirt's images cannot be pulled, and the lab's stand-in for it needs simulated kubelets"}
+CANNOT_RUN = {
+    "kubevirt": "KubeVirt's images cannot be pulled, and the lab's stand-in for it needs simulated kubelets",
+    "evpn": "the pages share one lab, whose router is the speakers' neighbour and no EVPN leaf",
+}
 """The pages that cannot run on these nodes, with the reason."""
 VALUES = {
     "bgp": {"ovnbridge.speaker": ["--cluster-as=65000", "--neighbor-as=65001", "--neighbor-address=172.30.0.1"]},

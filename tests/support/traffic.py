@@ -28,6 +28,7 @@ DUAL_STACK = Network(
 )
 FAMILIES = pytest.mark.parametrize("family", [0, 1], ids=["IPv4", "IPv6"])
 ECHO_PORT = 7
+EVPN_HOSTS = ("red-host", "blue-host", "segment-host")
 
 SERVER = f"""
 import socket, sys, threading
@@ -110,7 +111,7 @@ def server(place, node, subnet="", addresses=(), **annotations):
 
 async def prefix_of(lab, place):
     """Return the words that run a command in a place. The command ends with its parent, which nsenter forks."""
-    if place in ("outside", "fabric", "central", *lab.node_names):
+    if place in ("outside", "fabric", "central", "leaf", *lab.node_names) or place in EVPN_HOSTS:
         prefix = await lab.remote.in_machine(place)
     else:
         space, _, name = place.rpartition("/")

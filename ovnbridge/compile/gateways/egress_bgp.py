@@ -9,13 +9,14 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from ovnbridge.compile.vpcs.evpn import owners
 from ovnbridge.engine.items import Fault, Item, warning
 from ovnbridge.engine.reader import Reader
 from ovnbridge.ipam import Lease
 from ovnbridge.model import address
-from ovnbridge.model.crd.bgp import BgpConf, BgpConfSpec, EvpnConf, EvpnConfSpec
+from ovnbridge.model.crd.bgp import BgpConf, BgpConfSpec, EvpnConf
 from ovnbridge.model.crd.egress_gateway import VpcEgressGatewaySpec
-from ovnbridge.model.egress_plan import LARGEST_VNI, Bgp, Evpn, is_password, is_route_target
+from ovnbridge.model.egress_plan import Bgp, Evpn, is_password
 
 _DURATION: Final = re.compile(r"(?:([0-9]{1,5})h)?(?:([0-9]{1,5})m)?(?:([0-9]{1,5})s)?")
 _LONGEST_SECONDS: Final = 65535
@@ -60,23 +61,12 @@ def report(reader: Reader, name: str) -> Iterator[Item]:
         yield warning("BgpConf", name, "ValidateBgpConfFailed", *faults)
 
 
-def _evpn_faults(spec: EvpnConfSpec) -> Iterator[Fault]:
-    if not 0 < spec.vni <= LARGEST_VNI:
-        yield Fault("spec.vni", f"vni {spec.vni} is not valid: write 1 to {LARGEST_VNI}")
-    if not spec.route_targets:
-        yield Fault("spec.routeTargets", "routeTargets is empty: list those of the VPN, such as 65000:100")
-    for text in spec.route_targets:
-        if not is_route_target(text):
-            advice = "write AS:NUMBER or IPV4:NUMBER, with at most one part above 65535"
-            yield Fault("spec.routeTargets", f"{text!r} is not a route target: {advice}")
-
-
 def report_evpn(reader: Reader, name: str) -> Iterator[Item]:
     """Yield the event of an invalid EvpnConf. The kind has no status."""
     conf = reader.get(EvpnConf, name)
     if conf is None:
         return
-    faults = list(_evpn_faults(conf.spec))
+    faults = list(owners.conf_faults(conf.spec))
     if faults:
         yield warning("EvpnConf", name, "ValidateEvpnConfFailed", *faults)
 
@@ -92,8 +82,10 @@ def settings(reader: Reader, gateway: VpcEgressGatewaySpec) -> Bgp | Fault | Non
     conf = reader.get(EvpnConf, name)
     if conf is None:
         return Fault("spec.evpnConf", f"EvpnConf {name} does not exist: create it, or name another one", waits=True)
-    if fault := next(_evpn_faults(conf.spec), None):
+    if fault := next(owners.conf_faults(conf.spec), None):
         return Fault("spec.evpnConf", f"EvpnConf {name}: {fault.message}", waits=True)
+    if fault := owners.gateway_fault(reader, conf.spec.vni):
+        return fault
     targets = tuple(sorted(set(conf.spec.route_targets)))
     return replace(bgp, evpn=Evpn(vni=conf.spec.vni, route_targets=targets, endpoint=""))
 

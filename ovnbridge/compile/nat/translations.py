@@ -69,7 +69,7 @@ def snat_row(one: Translation) -> Row:
 
 def _gateway_port(link: Uplink | None) -> Ref | None:
     """Name the router port only where ovn-northd cannot infer it from the external address."""
-    if link is None or not link.exists or link.ports <= 1 or link.on_link:
+    if link is None or not link.exists or (link.ports <= 1 and not link.has_fabric_port) or link.on_link:
         return None
     return Ref("Logical_Router_Port", link.port)
 

@@ -19,6 +19,7 @@ from ovnbridge.compile.selector import matches
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.compile.vpcs import external
+from ovnbridge.compile.vpcs.evpn.owners import has_vrf
 from ovnbridge.engine.items import Row
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model import address
@@ -50,6 +51,8 @@ class Uplink(msgspec.Struct, frozen=True, kw_only=True):
     position: int
     ports: int
     """The number of the VPC's external ports."""
+    has_fabric_port: bool = False
+    """Whether the router has one more gateway port, which leads to an EVPN fabric."""
 
     @property
     def port(self) -> str:
@@ -80,6 +83,7 @@ def uplink(reader: Reader, vpc: str, eip_subnet: str) -> Uplink | None:
         is_default=(v4, v6),
         position=attached.index(subnet),
         ports=len(attached),
+        has_fabric_port=has_vrf(reader, vpc),
     )
 
 

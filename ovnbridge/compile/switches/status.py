@@ -34,6 +34,8 @@ from ovnbridge.compile.subnets.vlan import Waiting
 from ovnbridge.compile.switches.dhcp import dhcp_key, row_key
 from ovnbridge.compile.switches.multicast import querier_lease
 from ovnbridge.compile.unsupported import with_condition
+from ovnbridge.compile.vpcs.evpn import status as evpn_status
+from ovnbridge.compile.vpcs.evpn.owners import Owner
 from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Fact, Feature, Kind
 from ovnbridge.engine.items import Event, Fault, Item, Status, warning
@@ -76,8 +78,8 @@ def _subnet_status(reader: Reader, name: str) -> Iterator[Item]:
         message = "the cluster requires this subnet: it is not deleted and keeps working"
         yield Event("Subnet", name, "Warning", "DeletionRefused", message)
     reason = _success_reason(view, spec)
-    conditions = with_condition(reader, subnet, _conditions(problem, reason, subnet))
-    status = msgspec.structs.replace(subnet.status, conditions=conditions)
+    conditions = evpn_status.conditions(reader, Owner("Subnet", name), _conditions(problem, reason, subnet))
+    status = msgspec.structs.replace(subnet.status, conditions=with_condition(reader, subnet, conditions))
     if problem is None:
         yield Event("Subnet", name, "Normal", reason, "")
     elif problem.reason == DELETING or (isinstance(view, SubnetView) and problem.reason not in (ACLS_FAILED, REFUSED)):

@@ -24,6 +24,7 @@ from ovnbridge.compile.subnets.vlan import Waiting
 from ovnbridge.compile.switches import dhcp, host_ports, localnet, multicast, router_nodes
 from ovnbridge.compile.vpcs import cluster_access
 from ovnbridge.compile.vpcs._mtu import port_limit
+from ovnbridge.compile.vpcs.evpn import rows as evpn_rows
 from ovnbridge.compile.vpcs.load_balancers import eip_balancers, shards
 from ovnbridge.compile.workloads.vip import balanced
 from ovnbridge.engine.admission import CONFLICT, CREATE, DELETE, FORBIDDEN, Caution, Check, Denial, Request
@@ -144,7 +145,10 @@ def _switch(reader: Reader, view: SubnetView, spec: SubnetSpec, opts: Options) -
             "name": view.name,
             "external_ids": marked(),
             "load_balancer": frozenset(Ref("Load_Balancer", lb) for lb in lbs),
-            "other_config": multicast.switch_config(reader, view, spec),
+            "other_config": {
+                **multicast.switch_config(reader, view, spec),
+                **evpn_rows.switch_config(reader, view.name),
+            },
         },
     )
 

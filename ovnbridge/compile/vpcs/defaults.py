@@ -145,6 +145,7 @@ def _nb_global(reader: Reader, opts: Options) -> Iterator[Item]:
     yield Row("NB_Global", (), columns)
     wanted = {
         "ls_dnat_mod_dl_dst": str(opts.ls_dnat_mod_dl_dst).lower(),
+        # Before OVN 26.03.2, stateful ACLs would otherwise also drop the packets to the hosts of an EVPN segment.
         "use_ct_inv_match": "false",
         "ls_ct_skip_dst_lport_ips": str(opts.ls_ct_skip_dst_lport_ips).lower(),
     }

@@ -224,12 +224,17 @@ def _port(reader: Reader, router: str, name: str, port: Attachment, chassis_orde
     uplink: dict[str, Value] = {"type": "router", "addresses": frozenset({"router"}), "options": peer}
     yield switch_port(switch_router_port_name(port.subnet, router), port.subnet, uplink)
     yield from gateway_chassis(name, chassis_order)
+    yield from failover_interval(reader, chassis_order)
+    yield from shared_switch.settings(reader, port.subnet)
+
+
+def failover_interval(reader: Reader, chassis_order: tuple[str, ...]) -> Iterator[Item]:
+    """Yield the interval of the BFD probes between gateway nodes, if a port has a standby."""
     interval = options_of(reader, GatewayOptions).gateway_failover_interval
     # The two options apply to all gateways of the database, and Neutron sets them too.
     if len(chassis_order) > 1 and interval > 0 and not _shared_with_neutron(reader):
         for key in ("bfd-min-rx", "bfd-min-tx"):
             yield Member("NB_Global", (), "options", key, str(interval))
-    yield from shared_switch.settings(reader, port.subnet)
 
 
 def _session(port: str, peer: str, opts: Options, ids: dict[str, str]) -> Row:

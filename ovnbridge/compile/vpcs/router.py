@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Any
 
 from ovnbridge.compile import balancer_names, deletion, row_names
@@ -20,6 +20,9 @@ from ovnbridge.compile.vpcs import external as vpc_external
 from ovnbridge.compile.vpcs import load_balancers as vpc_lb
 from ovnbridge.compile.vpcs import peering as vpc_peering
 from ovnbridge.compile.vpcs import routes as vpc_routes
+from ovnbridge.compile.vpcs.evpn import rows as evpn_rows
+from ovnbridge.compile.vpcs.evpn import status as evpn_status
+from ovnbridge.compile.vpcs.evpn.owners import Owner
 from ovnbridge.engine.admission import CONFLICT, CREATE, DELETE, FORBIDDEN, Caution, Check, Denial, Request
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.disputes import NAME_IN_USE
@@ -76,7 +79,8 @@ def _accepted_vpc(reader: Reader, name: str) -> Iterator[Item]:
     if missing:  # The spec is valid. Each incomplete part holds its own rows.
         yield warning("Vpc", name, "VpcIncomplete", *missing)
     on_wire = reader.query(connects_underlay, name) or bool(reader.query(vpc_external.attached_subnets, name))
-    yield _router(vpc, on_wire=on_wire, among_many=shared_switch.has_many_neighbours(reader, name))
+    among_many = shared_switch.has_many_neighbours(reader, name)
+    yield _router(vpc, evpn_rows.router_options(reader, name), on_wire=on_wire, among_many=among_many)
     if opts.enable_lb:
         yield from vpc_lb.load_balancers(reader, name, opts)
     peered = vpc_peering.peerings(reader, vpc)
@@ -124,8 +128,8 @@ def _deletion_blocked(vpc: Vpc, opts: Options, users: list[str]) -> Event:
     return Event("Vpc", name, "Warning", "DeleteVpcFailed", f"vpc {name} cannot be deleted, {why}")
 
 
-def _router(vpc: Vpc, *, on_wire: bool, among_many: bool) -> Row:
-    values = {"mac_binding_age_threshold": "300", "dynamic_neigh_routers": "true"}
+def _router(vpc: Vpc, more_options: Mapping[str, str], *, on_wire: bool, among_many: bool) -> Row:
+    values = {"mac_binding_age_threshold": "300", "dynamic_neigh_routers": "true", **more_options}
     learns = vpc.spec.enable_external or vpc.spec.vpc_peerings or on_wire
     if among_many or not learns:
         values["always_learn_from_arp_request"] = "false"
@@ -163,6 +167,7 @@ def _status(reader: Reader, vpc: Vpc, opts: Options, subnets: list[str], peered:
             names[f"{protocol}_load_balancer"] = opts.load_balancer(name, protocol, False)
             names[f"{protocol}_session_load_balancer"] = opts.load_balancer(name, protocol, True)
     conditions = cluster_access.conditions(reader, name, vpc_external.conditions(reader, vpc, opts))
+    conditions = evpn_status.conditions(reader, Owner("Vpc", name), conditions)
     value = VpcStatus(
         conditions=with_condition(reader, vpc, conditions),
         standby=True,

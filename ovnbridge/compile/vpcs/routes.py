@@ -16,6 +16,7 @@ from ovnbridge.compile.options import Options
 from ovnbridge.compile.rows import router_policy, static_route
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view
 from ovnbridge.compile.vpcs import _default_hops, cluster_access, external
+from ovnbridge.compile.vpcs.evpn.owners import has_vrf
 from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.items import Fault, Hold, Item
 from ovnbridge.model import match
@@ -126,9 +127,9 @@ def static_routes(reader: Reader, vpc: Vpc, opts: Options, subnets: list[SubnetV
     """Yield the router's static routes. Several next hops for one prefix form an ECMP route."""
     router = vpc.metadata.name
     wanted: dict[_RouteKey, Columns] = {}
-    # On unpatched OVN, source routes would hide the routes to the external gateway and to the nodes.
+    # On unpatched OVN, source routes would hide the routes to the external gateway, to the nodes and to a fabric.
     has_way_out = _uses_external_gateway(reader, router) or reader.query(cluster_access.has_access, router)
-    by_source = opts.vpc_source_routes and not has_way_out
+    by_source = opts.vpc_source_routes and not has_way_out and not has_vrf(reader, router)
     if router == opts.cluster_router:
         wanted |= dict.fromkeys(_default_routes(reader, vpc, opts), _PLAIN)
     elif by_source:

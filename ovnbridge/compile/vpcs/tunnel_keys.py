@@ -11,6 +11,7 @@ from typing import Any, Final
 from ovnbridge.compile.options import options
 from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.compile.vpcs import cluster_access
+from ovnbridge.compile.vpcs.evpn import owners as evpn
 from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Fact, Feature
 from ovnbridge.engine.items import Event, Item
@@ -89,7 +90,8 @@ def _datapath_warning(reader: Reader, _: str) -> Iterator[Item]:
         return
     limit = reader.get(_MAX_DATAPATHS, "") or _VXLAN_DATAPATHS
     routers = len(reader.keys("Vpc"))
-    links = len(reader.by(cluster_access.ASKING.name, ""))
+    with_one_more = (cluster_access.ASKING, evpn.ASKING_VPCS, evpn.ASKING_SUBNETS)
+    links = sum(len(reader.by(index.name, "")) for index in with_one_more)
     subnets = reader.keys("Subnet")
     if not _usage_level(routers + links + len(subnets), limit):
         return

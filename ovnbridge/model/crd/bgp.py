@@ -1,4 +1,4 @@
-"""BgpConf and EvpnConf: routing configurations that egress gateways refer to by name."""
+"""BgpConf and EvpnConf: routing configurations that egress gateways, Vpcs and Subnets refer to by name."""
 
 from __future__ import annotations
 
@@ -38,6 +38,6 @@ class EvpnConfSpec(Value, frozen=True, kw_only=True):
 
 
 class EvpnConf(Object, frozen=True, kw_only=True):
-    """An EVPN configuration for egress gateways."""
+    """An EVPN configuration for egress gateways, or for one Vpc or Subnet."""
 
     spec: EvpnConfSpec = EvpnConfSpec()

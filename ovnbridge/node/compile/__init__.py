@@ -13,6 +13,7 @@ from ovnbridge.engine.feature import Feature, Features
 from ovnbridge.node.compile import (
     databases,
     egress_gateway,
+    evpn,
     external_gateway,
     flow_export,
     forwarding,
@@ -47,6 +48,7 @@ BUILT_IN: Final[tuple[Feature, ...]] = (
     egress_gateway.FEATURE,
     forwarding.FEATURE,
     databases.FEATURE,
+    evpn.FEATURE,
     provider_network.FEATURE,
     shared_vlan.FEATURE,
     many_routers.FEATURE,

@@ -22,7 +22,7 @@ from ovnbridge.model.names import annotation
 from ovnbridge.model.ovn import Key, Ref
 from ovnbridge.model.resource import NODE, POD, SUBNET
 from ovnbridge.node import plan
-from ovnbridge.node.compile import limits
+from ovnbridge.node.compile import evpn, limits
 from ovnbridge.node.compile.access.marks import OVN_ZONES
 from ovnbridge.node.compile.options import DATAPATH, OPTIONS, TUNNEL_ENDS, options, this_node
 from ovnbridge.node.compile.provider_network import MAC_MAPPINGS, MAPPINGS, mac_mappings, mappings
@@ -66,7 +66,7 @@ def _tunnels(reader: Reader, _: str) -> Iterator[Item]:
         if reader.query(_shares_zones):
             settings["ct-zone-range"] = OVN_ZONES
         not_empty = {key: value for key, value in of_networks.items() if value}
-        yield switch_settings(settings | plan.gateway_ids(node) | not_empty)
+        yield switch_settings(settings | plan.gateway_ids(node) | not_empty | reader.query(evpn.switch_ids))
 
 
 def _shares_zones(reader: Reader) -> bool:

@@ -17,6 +17,7 @@ from pyroute2.netlink.rtnl import RTM_NEWROUTE, RTM_NEWRULE
 
 from ovnbridge.engine.desired import DesiredStore, RowKey
 from ovnbridge.engine.diff import Change, Delete, Insert, Update
+from ovnbridge.model import evpn
 from ovnbridge.model.kernel import LINK, ROUTE, RULE
 from ovnbridge.node.compile.rows import PROTOCOL
 from ovnbridge.node.dataplane.tables import Rows, wanted_rows
@@ -87,7 +88,7 @@ def _read_links(sock: Netlink, names: Iterable[Any]) -> Rows:
 
 
 def _may_concern(payload: bytes) -> bool:
-    return payload[7] == _UNICAST and payload[4] not in _OTHERS
+    return payload[7] == _UNICAST and payload[4] not in _OTHERS and netlink.table_in(payload) not in evpn.TABLES
 
 
 def _prefix(message: Any, attribute: str, length: str) -> str:

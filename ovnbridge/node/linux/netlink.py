@@ -286,6 +286,13 @@ def get_addresses() -> Any:
     return _message(ifaddrmsg, RTM_GETADDR, 0, {}, [])
 
 
+def table_in(payload: bytes) -> int:
+    """Return the table of a route message without decoding it. The kernel puts RTA_TABLE first."""
+    if payload[4] != _COMPATIBLE_TABLE or len(payload) < 20:
+        return payload[4]
+    return int(struct.unpack_from("=I", payload, 16)[0])
+
+
 def get_routes(family_: int) -> Any:
     """Build a dump request for routes."""
     return _message(rtmsg, RTM_GETROUTE, 0, {"family": family_}, [])

@@ -78,11 +78,17 @@ def _of_main_table(payload: bytes) -> bool:
 
 @contextlib.contextmanager
 def watching(
-    concerns: Callable[[bytes], bool], changed: Callable[[], None], groups: int = MONITOR_GROUPS, *, pods: bool = False
+    concerns: Callable[[bytes], bool],
+    changed: Callable[[], None],
+    groups: int = MONITOR_GROUPS,
+    *,
+    pods: bool = False,
+    lost: Callable[[], None] = lambda: None,
 ) -> Iterator[None]:
     """Call `changed`, while the context is open, for each notification that `concerns` accepts and after an overflow.
 
-    With `pods`, also listen to the namespaces that hold the peers of the host's veth pairs.
+    With `pods`, also listen to the namespaces that hold the peers of the host's veth pairs. After an overflow,
+    `lost` is called first.
     """
     with Netlink(groups=groups) as monitor:
         if pods:
@@ -97,6 +103,7 @@ def watching(
                 except BlockingIOError:
                     return
                 except OSError:  # ENOBUFS: notifications were lost
+                    lost()
                     changed()
                     continue
                 if concerns(data):

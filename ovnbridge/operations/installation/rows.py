@@ -20,6 +20,7 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from ovnbridge.compile import priorities
+from ovnbridge.model.evpn import is_segment_router
 from ovnbridge.model.ovn import VENDOR
 from ovnbridge.operations.installation.cluster import Json
 from ovnbridge.ovsdb.commit import fence
@@ -29,7 +30,7 @@ DISGUISE: Final = "ovnbridge"
 """The namespace in the key `np` of disguised groups and sets."""
 _OWN_OPTIONS: Final = ("bfd-min-rx", "bfd-min-tx")
 _OWN_KEYS: Final = frozenset(
-    {"ovn-workaround", "ovn-nat", "submariner", "isolates", "flow-records", "fragments-of-vpc"}
+    {"ovn-workaround", "ovn-nat", "submariner", "isolates", "flow-records", "fragments-of-vpc", "evpn"}
 )
 """The external_ids of features that Kube-OVN lacks, or implements with other rows."""
 _POLICY_KEYS: Final = frozenset({"selects", "cidrs"})
@@ -196,7 +197,8 @@ def _own_rows(tables: WireTables) -> Iterator[list[Json]]:
     for table in ("Logical_Router", "Load_Balancer", "Port_Group", "Address_Set"):
         for uuid, row in _marked(tables, table):
             name = row["name"]
-            is_own = bool(ids_of(row).keys() & _OWN_KEYS) or name == _DENY_LAST or name.startswith("arp_workaround.")
+            is_placeholder = name.startswith("arp_workaround.") or is_segment_router(name)
+            is_own = bool(ids_of(row).keys() & _OWN_KEYS) or name == _DENY_LAST or is_placeholder
             if table == "Load_Balancer" and name.startswith("vpc-") and name.endswith("-load"):
                 of_vpc = _VPC_BALANCER.fullmatch(name)
                 is_own = of_vpc is None or of_vpc[1] not in routers  # such as vpc-blue-eips-tcp-load

@@ -45,9 +45,9 @@ class Flow(msgspec.Struct, frozen=True):
 
 
 class Place(msgspec.Struct, frozen=True):
-    """One hop: a switch, a router, a node, a gateway pod or the physical network. `notes` name the rules there."""
+    """One hop: a switch, a router, a node, a gateway pod or a network outside. `notes` name the rules there."""
 
-    kind: Literal["subnet", "vpc", "node", "physical network", "VpcNatGateway", "VpcEgressGateway"]
+    kind: Literal["subnet", "vpc", "node", "physical network", "EVPN fabric", "VpcNatGateway", "VpcEgressGateway"]
     name: str = ""
     notes: tuple[str, ...] = ()
 

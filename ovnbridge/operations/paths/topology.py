@@ -17,10 +17,12 @@ from ovnbridge.compile.options import options, service_cidrs
 from ovnbridge.compile.services.permissions import permitted_service
 from ovnbridge.compile.services.topology import template_key
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view
+from ovnbridge.compile.vpcs.evpn.owners import VNI_OPTION
 from ovnbridge.controller import ControllerState
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model import address
 from ovnbridge.model.cluster_access import vpc_of_link
+from ovnbridge.model.evpn import is_segment_router, vpc_of_fabric
 from ovnbridge.model.kube import EndpointSlice, Node, Pod, Service, ServicePort
 from ovnbridge.model.names import node_port_name
 from ovnbridge.model.ovn import Key, Ref
@@ -39,11 +41,11 @@ _NODE_ADDRESSES: Final = ("InternalIP", "ExternalIP")
 
 
 class Port(msgspec.Struct, frozen=True):
-    """A switch port. `owner` names its pod, node or VPC; `node` is where it is bound, or "" if that is unknown."""
+    """A switch port. `owner` names its pod, node, VPC or VNI; `node` is where it is bound, or "" if unknown."""
 
     name: str
     switch: str
-    kind: Literal["pod", "node", "localnet", "router", "link", "port"]
+    kind: Literal["pod", "node", "localnet", "router", "link", "fabric", "port"]
     owner: str = ""
     node: str = ""
     mac: str = ""
@@ -52,6 +54,8 @@ class Port(msgspec.Struct, frozen=True):
     def __str__(self) -> str:
         if self.kind == "link":
             return f"the nodes' link to vpc {self.owner}"
+        if self.kind == "fabric":
+            return f"VNI {self.owner} of the EVPN fabric"
         return "the physical network" if self.kind == "localnet" else f"{self.kind} {self.owner or self.name}"
 
 
@@ -89,6 +93,12 @@ class Topology:
         self.router_ports: dict[str, RouterPort] = {}
         self.localnets: dict[str, Port] = {}
         """The localnet port of each switch."""
+        self.fabrics = {
+            str(name): Port("", str(name), "fabric", vni)
+            for name, columns, _ in self.rows("Logical_Switch")
+            if (vni := (columns.get("other_config") or {}).get(VNI_OPTION))
+        }
+        """For each switch with a VNI, a port that stands for the fabric's VTEPs. They have no row in NB."""
         self._gateways: dict[str, list[RouterPort]] = {}
         self._by_address: dict[str, list[Port]] = {}
         self._slices: dict[str, list[EndpointSlice]] = {}
@@ -164,7 +174,7 @@ class Topology:
 
     def _index_router_ports(self, uplinks: Mapping[str, Port]) -> None:
         for key, columns, router in self.rows("Logical_Router_Port"):
-            if is_placeholder(router):
+            if is_placeholder(router) or is_segment_router(router):
                 continue
             name = str(key)
             table = (columns.get("options") or {}).get("route_table", "")
@@ -184,7 +194,7 @@ class Topology:
     def vpc(self, switch: str) -> str:
         """Return the VPC of a switch, or the default VPC for ""."""
         subnet = self.subnet(switch) if switch else None
-        return subnet.vpc if subnet is not None else vpc_of_link(switch) or self.default_vpc
+        return subnet.vpc if subnet is not None else vpc_of_link(switch) or vpc_of_fabric(switch) or self.default_vpc
 
     def on_link(self, switch: str, host: str) -> bool:
         """Return whether an address is in the CIDR of a switch's subnet."""

@@ -17,6 +17,7 @@ from ovnbridge.operations.paths.reachability import End
 from ovnbridge.operations.paths.topology import Port, Topology
 
 _MOST_PLACES: Final = 32
+_OUTSIDE: Final = ("localnet", "fabric")
 _WIRE: Final = Place("physical network")
 
 
@@ -76,16 +77,23 @@ class Walker:
                 text = f"{leg.port} gets the packet, but its reply is dropped {lost.text}"
                 because = tuple(f"the reply is dropped: {line}" for line in lost.because) or (text,)
                 yield replace(path, verdict="unanswered", text=text, because=because)
-            elif leg.port.kind == "node":
-                yield from self._at_node(path, leg.port.owner, "ovn")
-            elif leg.port.kind == "link":
-                yield from self._from_link(path, entry, leg.port.owner)
-            elif leg.port.kind == "localnet":
-                yield from self._on_wire(path, "to the physical network", leg.port.switch)
-            elif (passed := self._gateways.from_vpc(path, leg.port)) is not None:
-                yield from self._after_gateway(passed)
             else:
-                yield replace(path, text=f"to {leg.port}", receiver=str(leg.port))
+                yield from self._beyond(path, entry, leg.port)
+
+    def _beyond(self, path: Path, entry: Port, port: Port) -> Iterator[Path]:
+        """Continue behind the port at which a packet leaves OVN."""
+        if port.kind == "node":
+            yield from self._at_node(path, port.owner, "ovn")
+        elif port.kind == "link":
+            yield from self._from_link(path, entry, port.owner)
+        elif port.kind == "fabric":
+            yield _in_fabric(path, port)
+        elif port.kind == "localnet":
+            yield from self._on_wire(path, "to the physical network", port.switch)
+        elif (passed := self._gateways.from_vpc(path, port)) is not None:
+            yield from self._after_gateway(passed)
+        else:
+            yield replace(path, text=f"to {port}", receiver=str(port))
 
     def _after_gateway(self, results: list[Passed]) -> Iterator[Path]:
         for path, to, port in results:
@@ -112,7 +120,7 @@ class Walker:
 
     def _lost_reply(self, entry: Port, leg: Leg) -> Leg | None:
         """Return the leg of the reply if OVN drops it. Routers and stateless ACLs treat each direction separately."""
-        if leg.port is None or leg.port == entry or leg.port.kind == "localnet" or entry.kind in ("localnet", "router"):
+        if leg.port is None or leg.port == entry or leg.port.kind in _OUTSIDE or entry.kind in ("localnet", "router"):
             return None
         answers = self._network.carry(leg.port, leg.flow.answer())
         return next((answer for answer in answers if answer.verdict != "delivered"), None)
@@ -238,6 +246,12 @@ class Walker:
                 return serving[:1]
             return serving[:1] + others[:1]
         return []
+
+
+def _in_fabric(before: Path, port: Port) -> Path:
+    """Finish the path of a packet that leaves OVN through VXLAN."""
+    path = before.via(Place("EVPN fabric", f"VNI {port.owner}"), text=f"to {port}")
+    return path.limited(f"the fabric must announce {path.flow.target} in VNI {port.owner}")
 
 
 def service_name(topology: Topology, flow: Flow) -> str:

@@ -13,6 +13,7 @@ from ovnbridge.compile.policies.node_access import OWN_NODE_ACL
 from ovnbridge.engine.desired import UnitKey
 from ovnbridge.engine.items import Row
 from ovnbridge.model import address
+from ovnbridge.model.evpn import fabric_switch
 from ovnbridge.model.ovn import Key
 from ovnbridge.model.service import Backend
 from ovnbridge.operations.paths.evaluate import Packet, compiled
@@ -78,8 +79,8 @@ class WantedNetwork:
         self, leg: Leg, sender: Port, entry: Port, hop: Port | RouterPort | None, host: str, ttl: int
     ) -> Iterator[Leg]:
         leg = self._filtered(leg, entry, entry, "from-lport", "leaving {}, after load balancing", behind=True)
-        localnet = self._topology.localnets.get(entry.switch)
-        out = hop.uplink if isinstance(hop, RouterPort) else hop or localnet
+        outside = self._topology.localnets.get(entry.switch) or self._topology.fabrics.get(entry.switch)
+        out = hop.uplink if isinstance(hop, RouterPort) else hop or outside
         if leg.verdict != "delivered":
             yield leg
         elif out is None:
@@ -192,7 +193,10 @@ class WantedNetwork:
             host = min(policy["nexthops"], default=host)
         out = next((port for port in self._ports[entry.router] if port.reaches(host)), None)
         lacks_node = entry.router == topology.default_vpc and sender.node not in topology.nodes
-        if out is not None and out.has(host) and lacks_node:
+        fabric = topology.fabrics.get(fabric_switch(entry.router))
+        if out is not None and out.has(host) and fabric is not None:
+            yield replace(leg, port=fabric)  # The last-resort route. The learnt ones are not in NB.
+        elif out is not None and out.has(host) and lacks_node:
             yield replace(leg, text="to its node, which forwards it")  # in manifests, pods have no nodes
         elif out is not None and out.uplink is not None and not out.has(host):
             yield from self._switch(leg, sender, out.uplink, topology.neighbour(out.uplink.switch, host), host, ttl)

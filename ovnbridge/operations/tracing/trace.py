@@ -12,6 +12,7 @@ from ovnbridge.compile.policies import flow_records
 from ovnbridge.compile.vpcs import _isolation
 from ovnbridge.controller import ControllerState
 from ovnbridge.engine.desired import UnitKey
+from ovnbridge.model.evpn import vpc_of_fabric
 from ovnbridge.model.names import abridged, switch_router_port_name
 from ovnbridge.model.ovn import Key
 from ovnbridge.model.service import Backend
@@ -100,7 +101,8 @@ class Tracer:
             return BROADCAST
         topology = self.topology
         hop = topology.neighbour(entry.switch, flow.target)
-        if hop is None and not (entry.switch in topology.localnets and topology.on_link(entry.switch, flow.target)):
+        has_outside_hosts = entry.switch in topology.localnets or entry.switch in topology.fabrics
+        if hop is None and not (has_outside_hosts and topology.on_link(entry.switch, flow.target)):
             hop = topology._default_hop(entry)
         return hop.mac if hop is not None else _EXTERNAL_MAC
 
@@ -213,10 +215,17 @@ class Tracer:
                 if step.stage == "lr_in_ip_input" and "<->" in step.actions:
                     return replace(leg, text=f"to the router of vpc {hop.datapath}")
             if hop.dropped:
-                return self._dropped(leg, hop, hop.steps)
+                return self._without_output(leg, hop)
             if port := self._output_port(hop, host):
                 return replace(leg, port=port)
         return self._dropped(leg, hops[-1], hops[-1].steps)
+
+    def _without_output(self, leg: Leg, hop: Hop) -> Leg:
+        """Finish a leg at a hop without an output. Only the nodes know the MAC addresses of an EVPN segment."""
+        fabric = self.topology.fabrics.get(hop.datapath)
+        if fabric is not None and hop.steps and hop.steps[-1].stage == "ls_in_l2_unknown":
+            return replace(leg, port=fabric)
+        return self._dropped(leg, hop, hop.steps)
 
     def _entered(self, leg: Leg, hop: Hop, *, translate: bool) -> Leg:
         """Return the leg with a hop's place added, and with the packet after the hop's NAT."""
@@ -241,7 +250,7 @@ class Tracer:
     def _unresolved(self, leg: Leg, rest: Sequence[Hop], host: str) -> Leg:
         """Finish a leg whose router must resolve its next hop's MAC.
 
-        Only the physical network can answer that request.
+        Only the physical network or an EVPN fabric can answer that request.
         """
         switch = rest[0].datapath if rest else ""
         if switch in self.topology.localnets:
@@ -256,6 +265,11 @@ class Tracer:
         if any(port.router == router and port.has(host) for port in self.topology.router_ports.values()):
             # A custom VPC's last resort is a route to its own address.
             return replace(leg, verdict="unanswered", text=f"vpc {router} has no route to {leg.flow.target}")
+        if switch in self.topology.fabrics:
+            *before, last = leg.places
+            note = f"a learnt route leads to VTEP {host}" if vpc_of_fabric(switch) else f"{host} is in subnet {switch}"
+            places = (*before, replace(last, notes=(*last.notes, note)))
+            return replace(leg, port=self.topology.fabrics[switch], places=places)
         text = no_port(host, switch) if switch else f"no port has the address {host}"
         return replace(leg, verdict="unanswered", text=text)
 
@@ -335,6 +349,8 @@ class Tracer:
             return replace(path, text=f"to OVN, which answers for the router of vpc {topology.vpc(entry.switch)}")
         ports = [self._port(name, entry.switch) for name, _ in hops[0].outputs]
         owners = [port for port in ports if flow.target in port.addresses or port.kind == "localnet"]
+        if not owners and entry.switch in topology.fabrics:
+            owners = [topology.fabrics[entry.switch]]
         if not owners and not flow.reply:
             return path.stopped("unanswered", no_port(flow.target, entry.switch))
         return replace(path, text=f"to {abridged([str(port) for port in owners or ports])}")

@@ -22,6 +22,7 @@ from ovnbridge.validation import Judge
 from tests.support.admission import TYPES, accepted, review
 from tests.support.cluster import Cluster, key_of, node, subnet
 from tests.support.memory import MemoryDatabase, publish_release, schema
+from tests.support.scenarios.evpn import conf, joined
 from tests.support.scenarios.nat import GATEWAY, custom
 
 FEW, MANY = 2, 6
@@ -38,6 +39,10 @@ def tenant(number):
     network = objects.network(number, dual_stack=True)
     made = [*network, *objects.application(number, ["n-0"] * 4, dual_stack=True)]
     next(obj for obj in made if obj["kind"] == "Vpc")["spec"]["enableBfd"] = True
+    for obj in made:
+        if obj["kind"] in ("Vpc", "Subnet"):
+            obj["metadata"] = joined(obj, f"{obj['kind'].lower()}-{number}")["metadata"]
+    made += [conf(f"vpc-{number}", 5000 + number), conf(f"subnet-{number}", 100 + number)]
     forward = {"vpc": name, "v4Ip": "10.0.0.101", "externalPort": "80", "internalPort": "80"}
     return [
         *made,

@@ -1,0 +1,52 @@
+"""Decides whether this node has a VNI's gateway port. Pure.
+
+ovn-controller advertises a route while the node has the port. That needs neither the controller nor the API server,
+which may be on the node that failed. But an ovn-controller that lost the port while it was down leaves the route.
+So while the controller's record names another node, the speaker deletes the route from time to time, and sees whether
+it returns.
+"""
+
+from __future__ import annotations
+
+from typing import Final
+
+_DOUBT_SECONDS: Final = 5.0
+"""How long the record may lag behind a fail-over."""
+_ANSWER_SECONDS: Final = 3.0
+"""How long ovn-controller may take to write the route again."""
+
+
+class Activity:
+    """The state of one VNI. Times are seconds since the epoch."""
+
+    def __init__(self) -> None:
+        self.since: int | None = None
+        """When the node became active, or None while it is not."""
+        self._is_trusted = False
+        """Whether the route cannot be older than this object."""
+        self._doubted_at: float | None = None
+        self._answer_by = 0.0
+
+    def observe(self, now: float, *, is_advertised: bool, is_disputed: bool) -> bool:
+        """Update `since`. Return whether the caller must delete the route."""
+        was_trusted = self._is_trusted
+        self._is_trusted = True
+        if not is_advertised:
+            self._doubted_at = None
+            if now >= self._answer_by:
+                self.since = None
+            return False
+        if is_disputed and not was_trusted:
+            return True
+        self._answer_by = 0.0
+        if self.since is None:
+            self.since = int(now)
+        if not is_disputed:
+            self._doubted_at = None
+        elif self._doubted_at is None:
+            self._doubted_at = now
+        elif now - self._doubted_at >= _DOUBT_SECONDS:
+            self._doubted_at = None
+            self._answer_by = now + _ANSWER_SECONDS
+            return True
+        return False

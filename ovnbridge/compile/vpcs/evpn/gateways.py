@@ -1,0 +1,103 @@
+"""Orders the gateway nodes of a VNI by what their speakers report.
+
+OVN moves a gateway port away from a node that is down. It does not know of BGP, so the order puts the nodes with a
+session first. Among those, the node that has the port keeps it: a node that returns from a reboot would take the port
+before its speaker has the routes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Final, NamedTuple
+
+from ovnbridge.compile.nodes.chassis import chassis_of, is_gateway, spread
+from ovnbridge.compile.nodes.node import node_names
+from ovnbridge.compile.vpcs import chassis_group
+from ovnbridge.compile.vpcs._gateway_session import hosting_chassis
+from ovnbridge.compile.vpcs.evpn.owners import Owner
+from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.world import Catalogue
+from ovnbridge.model.evpn import (
+    ESTABLISHED,
+    NODE_REPORT,
+    Report,
+    VniReport,
+    decoded,
+    fabric_port,
+    segment_router,
+)
+from ovnbridge.model.kube import Node
+from ovnbridge.model.names import router_port_name
+
+
+class Sessions(NamedTuple):
+    """The neighbours of a speaker. `down` has each one's address and state."""
+
+    up: int
+    down: tuple[str, ...]
+
+
+class Group(NamedTuple):
+    """The chassis of a gateway port and their nodes, highest priority first. `active` is the node that has the port."""
+
+    chassis: tuple[str, ...]
+    nodes: tuple[str, ...]
+    active: str
+
+
+def _reported(node: Node) -> Iterator[tuple[str, Sessions | VniReport]]:
+    """Split a report, so that the counts of one VNI concern no other."""
+    report = decoded(node.metadata.annotation(NODE_REPORT), Report)
+    if report is None:
+        return
+    down = tuple(f"{peer} is {state}" for peer, state in sorted(report.sessions.items()) if state != ESTABLISHED)
+    yield node.metadata.name, Sessions(len(report.sessions) - len(down), down)
+    for vni, entry in {entry.vni: entry for entry in report.vnis}.items():
+        yield f"{node.metadata.name} {vni}", entry
+
+
+INDEX: Final = Catalogue("evpn-reports", "Node", _reported)
+
+
+def sessions_of(reader: Reader, node: str) -> Sessions | None:
+    """Return the sessions of a node's speaker, or None if it reports nothing."""
+    return next(iter(reader.by(INDEX.name, node)), None)
+
+
+def has_session(reader: Reader, node: str) -> bool:
+    """Return whether a node's speaker has an EVPN session."""
+    sessions = sessions_of(reader, node)
+    return sessions is not None and sessions.up > 0
+
+
+def report_of(reader: Reader, node: str, vni: int) -> VniReport | None:
+    """Return what a node's speaker reports about a VNI."""
+    return next(iter(reader.by(INDEX.name, f"{node} {vni}")), None)
+
+
+def gateway_port(owner: Owner) -> str:
+    """Return the name of the router port that has the gateway chassis of an object's VNI."""
+    return fabric_port(owner.name) if owner.kind == "Vpc" else router_port_name(segment_router(owner.name), "port")
+
+
+def _nodes_by_chassis(reader: Reader) -> Mapping[str, str]:
+    """Return the gateway nodes that have a chassis. Memoised query."""
+    nodes = (name for name in reader.query(node_names) if reader.query(is_gateway, name))
+    return {chassis: name for name in nodes if (chassis := reader.query(chassis_of, name))}
+
+
+def group(reader: Reader, owner: Owner, vni: int) -> Group:
+    """Return the gateway nodes of a VNI. Memoised query."""
+    port = gateway_port(owner)
+    nodes = reader.query(_nodes_by_chassis)
+    hosting = hosting_chassis(reader, port)
+
+    def rank(chassis: str) -> tuple[bool, bool, bool]:
+        report = report_of(reader, nodes[chassis], vni)
+        has_failed = report is not None and bool(report.problem)
+        is_prepared = report is not None and not has_failed
+        return not has_session(reader, nodes[chassis]), chassis != hosting or has_failed, not is_prepared
+
+    order = sorted(spread(owner.name, tuple(nodes)), key=rank)
+    members = chassis_group.members(reader, port, tuple(order))
+    return Group(members, tuple(nodes[chassis] for chassis in members), nodes.get(hosting, ""))
