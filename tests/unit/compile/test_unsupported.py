@@ -20,6 +20,7 @@ from ovnbridge.features import FEATURES
 from ovnbridge.model import unsupported
 from ovnbridge.model.crd.core import Affinity, LabelSelector, Toleration
 from ovnbridge.model.crd.kinds import KINDS
+from ovnbridge.model.evpn import EVPN
 from ovnbridge.model.unsupported import SETTINGS, Setting
 from tests.support import egress, fields
 from tests.support.cluster import Cluster, Json, ip, key_of, merged, pod, settled, subnet, vpc
@@ -49,6 +50,7 @@ EIP = obj("OvnEip", spec={"externalSubnet": "s2", "v4Ip": "10.18.0.9"})
 GOING = {"metadata": {"deletionTimestamp": "2026-01-01T00:00:00Z", "finalizers": ["kubeovn.io/kube-ovn-controller"]}}
 RESERVED = merged(fields.RESERVED, {"spec": {"v4IpAddress": "10.18.0.7"}})
 NETWORK = obj("ProviderNetwork", spec={"defaultInterface": "eth1"})
+IN_FABRIC = {"metadata": {"annotations": {EVPN: "red"}}}
 EXAMPLES: dict[tuple[str, str], tuple[Json, ...]] = {
     ("ConfigMap", "ovn-vpc-nat-config"): (
         obj("ConfigMap", "ovn-vpc-nat-config", metadata={"namespace": "kube-system"}, data={"apiNadProvider": "a"}),
@@ -86,6 +88,8 @@ EXAMPLES: dict[tuple[str, str], tuple[Json, ...]] = {
         egress.gateway(bfd={"enabled": True}),
     ),
     ("Vpc", "spec.bfdPort"): (vpc("v1", bfdPort=BFD),),
+    ("Vpc", EVPN): (merged(vpc("v1"), IN_FABRIC),),
+    ("Subnet", EVPN): (vpc("v1"), merged(made(S2, vpc="v1"), IN_FABRIC)),
     ("Vpc", f"{OVN}/vpc_external"): (EXTERNAL,),
     ("Vpc", "spec.staticRoutes.ecmpMode"): (routes({"ecmpMode": "ecmp_symmetric_reply"}),),
     ("Vpc", "several next hops in spec.staticRoutes"): (routes({}, {"nextHopIP": "10.17.0.8"}),),
@@ -117,6 +121,8 @@ def test_an_object_gets_an_event_and_a_condition(setting: Setting) -> None:
     objects = EXAMPLES[setting.kind, setting.name]
     cluster = settled(*BASE, *objects, options=OPTIONS)  # fails if the writes do not end
     cluster.state.world.put("Schema", "Logical_Router_Static_Route.selection_fields", False)  # as in OVN 23.03
+    if setting.name == EVPN:
+        cluster.state.world.put("NorthdRelease", "", (25, 9, 0))
     cluster.run()
     kind, key = key_of(objects[-1])
     assert warnings(cluster, kind, key) == [setting.message]
