@@ -18,7 +18,7 @@ from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from ovnbridge_lab import Lab, _dpdk
+from ovnbridge_lab import Lab, dpdk
 
 from bench import traffic
 
@@ -63,14 +63,14 @@ async def _plain_bridge(lab: Lab) -> _Pair:
 
 async def _ovn_pair(lab: Lab, name: str, number: int, **spec: Any) -> _Pair:
     """Create a namespace with its own subnet, and the pods `client` and `server` with vhost-user interfaces."""
-    await traffic.apply(lab, *_dpdk.network(name, cidrBlock=f"10.50.{number}.0/24", **spec))
+    await traffic.apply(lab, *dpdk.network(name, cidrBlock=f"10.50.{number}.0/24", **spec))
     await lab.kubectl("wait", "--for=condition=Ready", f"subnet/{name}")
-    sockets = [await _dpdk.add_pod(lab, _dpdk.pod(pod, name, _NODE)) for pod in ("client", "server")]
+    sockets = [await dpdk.add_pod(lab, dpdk.pod(pod, name, _NODE)) for pod in ("client", "server")]
     pods = {pod["metadata"]["name"]: pod["metadata"]["annotations"] for pod in await lab.wait_pods(name, timeout=120)}
     client, server = pods["client"], pods["server"]
-    prefix = f"{_dpdk.provider(name)}.kubernetes.io"
+    prefix = f"{dpdk.provider(name)}.kubernetes.io"
     return _Pair(
-        sockets=(sockets[0] / _dpdk.SOCKET, sockets[1] / _dpdk.SOCKET),
+        sockets=(sockets[0] / dpdk.SOCKET, sockets[1] / dpdk.SOCKET),
         client_mac=client[f"{prefix}/mac_address"],
         server_mac=server[f"{prefix}/mac_address"],
         source=client[f"{prefix}/ip_address"],
@@ -181,8 +181,8 @@ async def _phase(lab: Lab, pairs: dict[str, _Pair], core: int, settings: argpars
 async def _measure(settings: argparse.Namespace) -> dict[str, Any]:
     generator_core, pmd_core, *_ = sorted(os.sched_getaffinity(0))
     other_config = {"pmd-cpu-mask": hex(1 << pmd_core), **dict(text.split("=", 1) for text in settings.other_config)}
-    lab = Lab(_LAB, nodes=1, chart_defaults=True, cni_args=_dpdk.agent_flags(_LAB))
-    async with lab, _dpdk.dpdk_node(lab, _NODE, other_config):
+    lab = Lab(_LAB, nodes=1, chart_defaults=True, cni_args=dpdk.agent_flags(_LAB))
+    async with lab, dpdk.dpdk_node(lab, _NODE, other_config):
         await lab.apply(_ROOT / "examples/multus-lab-crd.yaml")
         pairs = {"plain bridge": await _plain_bridge(lab)}
         pairs["enableLb: false"] = await _ovn_pair(lab, "no-services", 1, enableLb=False)

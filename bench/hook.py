@@ -98,7 +98,7 @@ def main() -> int:
     sampler.start()
     from ovnbridge import cli
 
-    serve, blocks = cli._serve, list[float]()
+    serve, blocks = cli.run_roles, list[float]()
 
     async def watched(*arguments: Any) -> int:
         task = asyncio.create_task(_lag(blocks))
@@ -107,7 +107,7 @@ def main() -> int:
         finally:
             task.cancel()
 
-    cli._serve = watched  # type: ignore[assignment]
+    cli.run_roles = watched  # type: ignore[assignment]
     try:
         return cli.main(sys.argv[1:])
     finally:

@@ -1,7 +1,7 @@
 """ovnbridge connects Kubernetes to OVN. See docs/develop/architecture.md for the design."""
 
-from ovnbridge import _moved
+from ovnbridge.compat import moved
 
 __version__ = "0.3.0"
 
-_moved.install()
+moved.install()

@@ -17,7 +17,7 @@ from collections.abc import Sequence
 from importlib.metadata import EntryPoint, entry_points
 from importlib.util import find_spec
 
-from ovnbridge import __version__, _completion
+from ovnbridge import __version__, completion
 from ovnbridge.observe.log import configure, logger
 from ovnbridge.roles import Role, Shared
 from ovnbridge.settings import KLOG_FLAGS, Flag, comma_list, parse, with_unsupported, without_effect
@@ -58,7 +58,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         if arguments[:1] == ["lab"]:
             print(_NO_LAB, file=sys.stderr)
             return 2
-    _completion.add_command(commands, parser)
+    completion.add_command(commands, parser)
     for name in sorted(points):
         points[name].load()(commands)
     values, rest = parser.parse_known_args(arguments)
@@ -86,7 +86,7 @@ def _roles() -> dict[str, EntryPoint]:
     return {point.name: point for point in entry_points(group="ovnbridge.roles")}
 
 
-_COMMON = (Flag("kubeconfig", "", "path of a kubeconfig file; in-cluster configuration when empty"), *KLOG_FLAGS)
+COMMON_FLAGS = (Flag("kubeconfig", "", "path of a kubeconfig file; in-cluster configuration when empty"), *KLOG_FLAGS)
 
 
 def _run_roles(names: tuple[str, ...], arguments: list[str]) -> int:
@@ -100,7 +100,7 @@ def _run_roles(names: tuple[str, ...], arguments: list[str]) -> int:
     roles: list[Role] = [known[name].load() for name in names]
     settings: dict[str, argparse.Namespace] = {}
     unread: set[str] | None = None
-    flags = {role.name: with_unsupported(role.name, (*_COMMON, *role.flags)) for role in roles}
+    flags = {role.name: with_unsupported(role.name, (*COMMON_FLAGS, *role.flags)) for role in roles}
     for role in roles:
         settings[role.name], rest = parse(flags[role.name], arguments, prog=f"ovnbridge --role={role.name}")
         unread = set(rest) if unread is None else unread & set(rest)
@@ -116,10 +116,10 @@ def _run_roles(names: tuple[str, ...], arguments: list[str]) -> int:
     configure(verbosity=first.v, json=first.log_format == "json")
     for name, text in without_effect((name, flags[name], settings[name]) for name in flags).items():
         log.warning("flag is not supported", flag=f"--{name}", detail=text)
-    return asyncio.run(_serve(roles, settings, first.kubeconfig))
+    return asyncio.run(run_roles(roles, settings, first.kubeconfig))
 
 
-async def _serve(roles: Sequence[Role], settings: dict[str, argparse.Namespace], kubeconfig: str) -> int:
+async def run_roles(roles: Sequence[Role], settings: dict[str, argparse.Namespace], kubeconfig: str) -> int:
     """Run all roles until a signal ends the process or one of them fails."""
     shared = Shared(kubeconfig=kubeconfig)
     tasks = [asyncio.create_task(role.run(settings[role.name], shared), name=role.name) for role in roles]

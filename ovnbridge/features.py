@@ -9,12 +9,12 @@ from importlib.metadata import entry_points
 from typing import Final
 
 from ovnbridge.compile import (
-    _database_clients,
-    _ovn_defects,
     announcement,
     balancer_names,
+    database_clients,
     grants,
     group_names,
+    ovn_defects,
     problem,
     row_names,
     unsupported,
@@ -26,7 +26,7 @@ from ovnbridge.compile.limits import feature as limits
 from ovnbridge.compile.nat import eip, gateway, router_lb_rule, rules
 from ovnbridge.compile.nodes import chassis, node
 from ovnbridge.compile.pods import address_pairs, guest, migration, pod, reservation
-from ovnbridge.compile.policies import _denials, admin_policy, flow_records, match_names, network_policy, security_group
+from ovnbridge.compile.policies import admin_policy, denials, flow_records, match_names, network_policy, security_group
 from ovnbridge.compile.qos import policy, shared_rate
 from ovnbridge.compile.services import (
     external_address,
@@ -43,13 +43,13 @@ from ovnbridge.compile.subnets import provider_network, vlan
 from ovnbridge.compile.switches import status, switch, u2o
 from ovnbridge.compile.tenants import feature as tenants
 from ovnbridge.compile.vpcs import (
-    _isolation,
     cluster_access,
     defaults,
     egress,
     egress_events,
     external,
     interconnection,
+    isolation,
     mirrored,
     router,
     submariner,
@@ -62,7 +62,7 @@ from ovnbridge.engine.feature import Feature, Features
 
 def _with_acls(feature: Feature) -> Feature:
     """Return a feature that yields ACLs, with what all ACLs need. Those that `_denials` adds are not sampled."""
-    return _denials.completed(flow_records.sampled(feature))
+    return denials.completed(flow_records.sampled(feature))
 
 
 BUILT_IN: Final[tuple[Feature, ...]] = (
@@ -72,7 +72,7 @@ BUILT_IN: Final[tuple[Feature, ...]] = (
     external.FEATURE,
     cluster_access.FEATURE,
     access.FEATURE,
-    flow_records.sampled(_isolation.FEATURE),
+    flow_records.sampled(isolation.FEATURE),
     flow_records.sampled(evpn.FEATURE),
     u2o.FEATURE,
     _with_acls(switch.FEATURE),
@@ -85,7 +85,7 @@ BUILT_IN: Final[tuple[Feature, ...]] = (
     chassis.FEATURE,
     namespace.FEATURE,
     grants.FEATURE,
-    _database_clients.FEATURE,
+    database_clients.FEATURE,
     pod.FEATURE,
     _with_acls(network_policy.FEATURE),
     _with_acls(security_group.FEATURE),
@@ -129,7 +129,7 @@ BUILT_IN: Final[tuple[Feature, ...]] = (
     match_names.FEATURE,
     tunnel_keys.FEATURE,
     unsupported.FEATURE,
-    _ovn_defects.FEATURE,
+    ovn_defects.FEATURE,
 )
 
 _INSTALLED: Final = (*BUILT_IN, *(point.load() for point in entry_points(group="ovnbridge.features")))

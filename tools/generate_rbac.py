@@ -12,13 +12,13 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Final
 
-from ovnbridge._gateway.nat.watch import KINDS as NAT_KINDS
 from ovnbridge.bgp.announce import FEATURE as ANNOUNCED
 from ovnbridge.compile import unsupported
 from ovnbridge.compile.pods import guest
 from ovnbridge.compile.tenants import removal
 from ovnbridge.engine.feature import Kind
 from ovnbridge.features import FEATURES
+from ovnbridge.gateway.nat.watch import KINDS as NAT_KINDS
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import Node, Pod
 from ovnbridge.model.resource import IP, NODE, OTHER_VERSIONS, POD, SUBNET, Resource

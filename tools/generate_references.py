@@ -22,7 +22,7 @@ os.environ.pop("OVN_TLS_DIR", None)  # it changes the defaults of flags
 
 from generate_metrics import metrics  # noqa: E402
 
-from ovnbridge.cli import _COMMON  # noqa: E402
+from ovnbridge.cli import COMMON_FLAGS  # noqa: E402
 from ovnbridge.settings import Flag, duration, with_unsupported  # noqa: E402
 
 CHART = ROOT / "charts" / "ovnbridge"
@@ -90,7 +90,7 @@ environment variable of a flag replaces its default. [Other variables](environme
 
 ## All roles
 """
-    yield from flag_table(_COMMON)
+    yield from flag_table(COMMON_FLAGS)
     points = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["entry-points"]["ovnbridge.roles"]
     controller: tuple[Flag, ...] = ()
     for name, target in points.items():

@@ -20,7 +20,7 @@ from ovnbridge_lab.kubernetes import RealControlPlane
 
 from ovnbridge.features import FEATURES
 
-OUTPUT = Path(__file__).parent.parent / "ovnbridge/operations/sources/_validation/kubernetes.json.gz"
+OUTPUT = Path(__file__).parent.parent / "ovnbridge/operations/sources/validation/kubernetes.json.gz"
 WORKLOADS = {("apps/v1", "DaemonSet"), ("batch/v1", "Job"), ("batch/v1", "CronJob")}
 """The kinds that the commands read for their pod template, although the controller does not watch them."""
 BUILT_IN = ("v1", "apps/v1", "batch/v1", "discovery.k8s.io/v1", "networking.k8s.io/v1")

@@ -220,7 +220,7 @@ def flag_entries(root: Path) -> Iterator[str]:
     for group, targets in points.items():
         yield from (f"entry-point {group} {name}" for name in targets)
     for role, target in points["ovnbridge.roles"].items():
-        for flag in (*cli._COMMON, *resolve(target).flags):
+        for flag in (*cli.COMMON_FLAGS, *resolve(target).flags):
             yield f"flag ovnbridge --role={role} --{flag.name}"
             if flag.env:
                 yield f"variable ovnbridge --role={role} {flag.env}"

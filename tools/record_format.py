@@ -99,7 +99,7 @@ async def exported_flows(package: Any, root: Path, target: Path) -> None:
 
 async def dpdk_node(package: Any, root: Path, target: Path) -> None:
     """Save the record and the Open vSwitch database of a DPDK node with one vhost-user port."""
-    dpdk = importlib.import_module("ovnbridge_lab._dpdk")
+    dpdk = importlib.import_module("ovnbridge_lab.dpdk")
     name = f"format{os.getpid()}"
     async with (
         package.Lab(name, nodes=2, cni_args=dpdk.agent_flags(name)) as lab,

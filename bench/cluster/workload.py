@@ -15,7 +15,7 @@ from bench.cluster.chassis import SimulatedChassis
 from bench.cluster.probes import NAMESPACE, PORT, VIP, Probe, Probes
 from bench.generate import Cluster, Object
 from bench.rest import Address
-from ovnbridge.controller import _port_deletions
+from ovnbridge.controller import port_deletions
 
 _SLICES = ("discovery.k8s.io", "v1", "endpointslices")
 _POLICIES = ("networking.k8s.io", "v1", "networkpolicies")
@@ -146,7 +146,7 @@ class Workload:
 
     async def wait_for_deletions(self) -> None:
         """Wait for as long as the controller collects the deleted ports of a large subnet."""
-        await asyncio.sleep(_port_deletions.SECONDS_PER_PORT * self._cluster.pods / self._cluster.subnets)
+        await asyncio.sleep(port_deletions.SECONDS_PER_PORT * self._cluster.pods / self._cluster.subnets)
 
     async def move_endpoint(self, node: str) -> float:
         """Point the Service at the server of a node."""

@@ -424,7 +424,7 @@ def _become(prefix: tuple[str, ...], command: list[str]) -> int:
 
 
 async def _copy_examples(values: argparse.Namespace) -> int:
-    from ovnbridge_lab._examples import copy_to
+    from ovnbridge_lab.examples import copy_to
 
     for file in copy_to(values.directory):
         print(f"kept {file}, which differs from the package's example", file=sys.stderr)
@@ -433,7 +433,7 @@ async def _copy_examples(values: argparse.Namespace) -> int:
 
 
 async def _run(values: argparse.Namespace) -> int:
-    from ovnbridge_lab._examples import locate
+    from ovnbridge_lab.examples import locate
     from ovnbridge_lab.show import run_manifests
 
     files = [locate(file) for file in values.files]

@@ -12,7 +12,7 @@ from ovnbridge_lab.api import ApiServer
 from ovnbridge_lab.cluster import API_PORT, write_kubeconfig
 from ovnbridge_lab.errors import LabError
 from ovnbridge_lab.machine import CENTRAL
-from ovnbridge_lab.namespaces import Namespaces, _enter_and
+from ovnbridge_lab.namespaces import Namespaces, enter_and
 from ovnbridge_lab.options import LabOptions
 from ovnbridge_lab.paths import LabPaths
 
@@ -21,7 +21,7 @@ API = "api"
 
 def _central_socket(address: AddrInfoType) -> socket.socket:
     family, kind, protocol, _, _ = address
-    return _enter_and(CENTRAL, lambda: socket.socket(family, kind, protocol))
+    return enter_and(CENTRAL, lambda: socket.socket(family, kind, protocol))
 
 
 class EmbeddedCluster:

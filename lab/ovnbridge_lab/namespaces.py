@@ -49,7 +49,7 @@ def _returning() -> Iterator[None]:
         os.close(own)
 
 
-def _enter_and(name: str, function: Callable[[], Result]) -> Result:
+def enter_and(name: str, function: Callable[[], Result]) -> Result:
     descriptor = os.open(NETNS_DIRECTORY / name, os.O_RDONLY | os.O_CLOEXEC)
     with _returning():
         try:
@@ -114,7 +114,7 @@ class Namespaces:
         self, name: str, address: str, port: int, kind: socket.SocketKind = socket.SOCK_STREAM
     ) -> socket.socket:
         """Return a socket bound in a namespace. `::` serves both address families."""
-        return await self._call(lambda: _enter_and(name, lambda: _bound((address, port), kind, address == "::")))
+        return await self._call(lambda: enter_and(name, lambda: _bound((address, port), kind, address == "::")))
 
     async def icmp(self, name: str, version: int) -> socket.socket:
         """Return a raw ICMP socket in a namespace."""
@@ -122,13 +122,13 @@ class Namespaces:
             (socket.AF_INET, socket.IPPROTO_ICMP) if version == 4 else (socket.AF_INET6, socket.IPPROTO_ICMPV6)
         )
         kind = socket.SOCK_RAW | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC
-        return await self._call(lambda: _enter_and(name, lambda: socket.socket(family, kind, protocol)))
+        return await self._call(lambda: enter_and(name, lambda: socket.socket(family, kind, protocol)))
 
     async def connect(self, name: str, address: str, port: int) -> socket.socket:
         """Open a TCP connection from a namespace. The caller sets the timeout, with `asyncio.timeout`."""
         family = socket.AF_INET6 if ":" in address else socket.AF_INET
         opened = await self._call(
-            lambda: _enter_and(
+            lambda: enter_and(
                 name, lambda: socket.socket(family, socket.SOCK_STREAM | socket.SOCK_NONBLOCK | socket.SOCK_CLOEXEC)
             )
         )

@@ -14,7 +14,7 @@ import aiohttp
 
 from ovnbridge.model.address import host_port
 from ovnbridge.settings import FLAGS_VARIABLE
-from ovnbridge_lab import _chart_flags, leaf, manifest
+from ovnbridge_lab import chart_flags, leaf, manifest
 from ovnbridge_lab.accounts import kubeconfig_of, role_container
 from ovnbridge_lab.bgp import CLUSTER_AS, ROUTER_AS
 from ovnbridge_lab.machine import Holder
@@ -46,14 +46,14 @@ def controller(options: LabOptions, paths: LabPaths, holder: Holder) -> Componen
     return _role("controller", "controller", arguments, environment, paths, holder)
 
 
-def _webhook(options: LabOptions, paths: LabPaths, holder: Holder) -> Component:
+def webhook_process(options: LabOptions, paths: LabPaths, holder: Holder) -> Component:
     """`ovnbridge --role=webhook` as the Deployment kube-ovn-webhook runs it, but on the port of its Service."""
     pod = manifest.Pod("kube-ovn-webhook-lab", "node1", options.central_addresses[:1])
     own_flags = (
         f"--kubeconfig={kubeconfig_of('webhook', options, paths)}",
         f"--cert-dir={paths.central / 'serving-certs'}",
         "--port=443",
-        *_chart_flags.webhook_flags(network_flags(options)),
+        *chart_flags.webhook_flags(network_flags(options)),
     )
     if options.supervised:
         container = role_container("webhook")
@@ -79,7 +79,7 @@ def network_flags(options: LabOptions) -> tuple[str, ...]:
         *_address_plan_flags(options),
         "--image=localhost/ovnbridge/ovnbridge",
         "--vpc-source-routes=false",  # the distribution's OVN lacks Kube-OVN's patches
-        *(_chart_flags.CONTROLLER_DEFAULTS if options.chart_defaults else ()),
+        *(chart_flags.CONTROLLER_DEFAULTS if options.chart_defaults else ()),
         *options.controller_args,
     )
 

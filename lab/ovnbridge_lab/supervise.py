@@ -22,7 +22,7 @@ import msgspec
 import structlog
 
 from ovnbridge.model.resource import POD
-from ovnbridge_lab import _webhook, accounts, bgp, leaf, machine, outside, power, role_processes
+from ovnbridge_lab import accounts, bgp, leaf, machine, outside, power, role_processes, webhook
 from ovnbridge_lab.client import Client
 from ovnbridge_lab.cluster import Cluster, RealCluster
 from ovnbridge_lab.control import ControlServer
@@ -200,8 +200,8 @@ class Supervisor:
         has_webhook = options.chart_defaults and options.webhook
         if has_webhook:
             assert self._client is not None
-            await _webhook.register(self._client, role_processes.network_flags(options))
-            roles.append(role_processes._webhook(options, paths, self._holders[machine.CENTRAL]))
+            await webhook.register(self._client, role_processes.network_flags(options))
+            roles.append(role_processes.webhook_process(options, paths, self._holders[machine.CENTRAL]))
         if not roles:
             return
         async with self._phase("roles"):
@@ -247,7 +247,7 @@ class Supervisor:
 
     async def _missing_webhook(self) -> list[str]:
         assert self._client is not None
-        return [] if await _webhook.is_called(self._client) else ["webhook"]
+        return [] if await webhook.is_called(self._client) else ["webhook"]
 
     async def _missing_agents(self, roles: list[Component]) -> list[str]:
         for role in roles:

@@ -129,7 +129,7 @@ class Engine:
     def __init__(
         self, settings: Settings, directory: Path, programs: str = PROGRAMS, extension: Extension | None = None
     ) -> None:
-        self._settings = settings
+        self.settings = settings
         self._extension = extension
         self._extension_task: asyncio.Task[None] | None = None
         self._zebra_sessions: list[Vty] = []
@@ -157,17 +157,17 @@ class Engine:
         try:
             await self._start()
             assert self._bgpd is not None
-            await self._bgpd.configure(configuration.general(self._settings))
+            await self._bgpd.configure(configuration.general(self.settings))
             await self._reconcile_prefixes(wanted())
             if self._extension is not None:
                 await self._start_extension(self._extension)
-            for peer in self._settings.neighbours:
-                await self._bgpd.configure(configuration.neighbour(self._settings, peer))
+            for peer in self.settings.neighbours:
+                await self._bgpd.configure(configuration.neighbour(self.settings, peer))
             while True:
                 changed.clear()
                 await self._reconcile_prefixes(wanted())
                 await self._set_next_hops(dict(hops()))
-                if self._settings.bfd is not None:
+                if self.settings.bfd is not None:
                     await self._restart_idle_sessions()
                 await self._pause(changed)
         finally:
@@ -185,13 +185,13 @@ class Engine:
         """Reconcile the announced prefixes with `wanted`. The current ones are read from bgpd each time."""
         assert self._bgpd is not None
         have = configuration.configured_networks(await self._bgpd.show("show running-config"))
-        if lines := configuration.networks(self._settings, have, wanted):
+        if lines := configuration.networks(self.settings, have, wanted):
             await self._bgpd.configure(lines)
             log.info("announcements changed", added=len(wanted - have), removed=len(have - wanted), total=len(wanted))
 
     async def _set_next_hops(self, hops: dict[str, NextHop]) -> None:
         assert self._bgpd is not None
-        if lines := list(configuration.next_hops(self._settings, hops, self._hops)):
+        if lines := list(configuration.next_hops(self.settings, hops, self._hops)):
             await self._bgpd.configure(lines)
             for peer, hop in hops.items():
                 if self._hops.get(peer) != hop:
@@ -207,17 +207,17 @@ class Engine:
         assert self._bgpd is not None
         now = asyncio.get_running_loop().time()
         sessions = await self.sessions()
-        states = {peer: sessions.get(shortest(peer), {}).get("bgpState") for peer in self._settings.neighbours}
+        states = {peer: sessions.get(shortest(peer), {}).get("bgpState") for peer in self.settings.neighbours}
         self._idle_since = {peer: self._idle_since.get(peer, now) for peer, state in states.items() if state == "Idle"}
         for peer, state in states.items():
             if peer in self._without_bfd:
                 if state == "Established" or now - self._without_bfd[peer] >= _WITHOUT_BFD_SECONDS:
-                    await self._bgpd.configure(configuration.bfd(self._settings, peer, enabled=True))
+                    await self._bgpd.configure(configuration.bfd(self.settings, peer, enabled=True))
                     del self._without_bfd[peer]
                     self._idle_since.pop(peer, None)
             elif now - self._idle_since.get(peer, now) >= _IDLE_SECONDS:
                 log.info("BGP session is idle, connecting without BFD first", neighbour=peer)
-                await self._bgpd.configure(configuration.bfd(self._settings, peer, enabled=False))
+                await self._bgpd.configure(configuration.bfd(self.settings, peer, enabled=False))
                 await self._bgpd.show(f"clear bgp {peer}")
                 self._without_bfd[peer] = now
 
@@ -254,7 +254,7 @@ class Engine:
 
     async def _start(self) -> None:
         """Start bgpd in a new directory, after zebra and bfdd if the settings need them. Raises Unusable."""
-        settings = self._settings
+        settings = self.settings
         directory = self._directory
         if not (self._programs / "bgpd").exists():
             raise Unusable(f"FRR's bgpd is not in {self._programs}: install the package frr, or set --frr-dir")
@@ -324,7 +324,7 @@ class Engine:
             self._extension_task.cancel()
             await asyncio.gather(self._extension_task, return_exceptions=True)
             self._extension_task = None
-        if self._settings.evpn and self._settings.restart_time:
+        if self.settings.evpn and self.settings.restart_time:
             await self._kill("zebra", "bgpd")
         for vty in (self._bgpd, self._bfdd, *self._zebra_sessions):
             if vty is not None:

@@ -26,7 +26,7 @@ _Sample = tuple[Sequence[str], float]
 
 async def publish(metrics: Metrics, engine: Engine, node: str) -> None:
     """Replace the speaker's metrics with the current values from FRR."""
-    peers = await _peers(engine)
+    peers = await peer_states(engine)
 
     def each(value: Any) -> Iterator[_Sample]:
         for address, peer in peers.items():
@@ -46,10 +46,10 @@ async def publish(metrics: Metrics, engine: Engine, node: str) -> None:
     await _publish_bfd(metrics, await engine.bfd_peers(), node)
 
 
-async def _peers(engine: Engine) -> dict[str, Any]:
+async def peer_states(engine: Engine) -> dict[str, Any]:
     """Return bgpd's neighbours by address. While bgpd does not answer, return the configured ones without a state."""
     sessions = await engine.sessions()
-    settings = engine._settings
+    settings = engine.settings
     reported = {address: peer for address, peer in sessions.items() if isinstance(peer, dict)}
     return reported or {shortest(address): {"remoteAs": settings.neighbour_as} for address in settings.neighbours}
 

@@ -10,7 +10,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from ovnbridge.compile.indexes import _filtered_index
+from ovnbridge.compile.indexes import filtered_index
 from ovnbridge.compile.options import STRICT, options
 from ovnbridge.compile.services.permissions import rule_addresses
 from ovnbridge.compile.subnets.spec import described
@@ -89,5 +89,5 @@ FEATURE: Final = Feature(
         Unit("namespace-grants", "Namespace", _report_invalid_grants),
         Unit("policy-grants", "NetworkPolicy", _report_log_rate),
     ),
-    indexes=(INDEX, _filtered_index(_GRANTED, "Namespace", lambda namespace: grants_of(namespace) != NOTHING)),
+    indexes=(INDEX, filtered_index(_GRANTED, "Namespace", lambda namespace: grants_of(namespace) != NOTHING)),
 )

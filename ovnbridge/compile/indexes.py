@@ -46,7 +46,7 @@ LOCAL_NODE_PORT_SERVICES: Final = "near-node-ports"
 """Services whose NodePorts use only the backends of the destination node, all under the empty key."""
 
 
-def _filtered_index(name: str, table: str, applies: Callable[[Any], object]) -> Index:
+def filtered_index(name: str, table: str, applies: Callable[[Any], object]) -> Index:
     """Return an index that lists the objects for which `applies` is true, all under the empty key."""
 
     def keys(value: Any) -> tuple[str, ...]:

@@ -37,11 +37,11 @@ RESERVATION: Final = "Reservation"
 """World table: user-created IP objects that are not allocated yet. Key: owner."""
 EDITED: Final = "Edited"
 """World table: the original `IPSpec` of an edited IP object, which the controller restores. Key: owner."""
-_AMENDED: Final = "ovnbridge.io/amended"
+AMENDED: Final = "ovnbridge.io/amended"
 """Annotation of an IP object: the addresses that the controller last changed it to."""
-_STATIC_POD: Final = "ovnbridge.io/static-pod"
+STATIC_POD: Final = "ovnbridge.io/static-pod"
 """Annotation of an IP object: `true` if it belongs to a static pod."""
-_AWAITED: Final = "AwaitedMirrorPod"
+AWAITED: Final = "AwaitedMirrorPod"
 """World table: the IP objects of static pods that this process first saw a short time ago. Key: owner."""
 POOL_USAGE: Final = "PoolUsage"
 """World table: `ipam.PoolUsage` of IPPools. Key: name."""
@@ -258,14 +258,14 @@ def _addresses(ip: IP) -> tuple[str, str]:
     return split(spec.ip_address) if spec.ip_address else ("", "")
 
 
-def _lease_text(lease: Lease) -> str:
-    """Return `MAC v4 v6`, which is the value of the annotation `_AMENDED` and the address of a switch port."""
+def lease_text(lease: Lease) -> str:
+    """Return `MAC v4 v6`, which is the value of the annotation `AMENDED` and the address of a switch port."""
     return " ".join(filter(None, (lease.mac, lease.v4, lease.v6)))
 
 
 def address_columns(lease: Lease) -> frozenset[str]:
     """Return the `addresses` column of a lease's switch port: the single element `MAC v4 v6`."""
-    return frozenset((_lease_text(lease),))
+    return frozenset((lease_text(lease),))
 
 
 def ip_body(

@@ -28,7 +28,7 @@ PER_SUBNET: Final = "subnet"
 PER_NODE: Final = "node"
 STANDARD: Final = "standard"
 LARGE: Final = "large"
-_AUTO: Final = "auto"
+AUTO_LAYOUT: Final = "auto"
 HASH: Final = "hash"
 TIMEOUT: Final = "timeout"
 TOPOLOGY_ALL: Final = "all"
@@ -104,7 +104,7 @@ class Options(msgspec.Struct, frozen=True, kw_only=True):
             "rows for nodes and Services: Kube-OVN's, or ones that cost OVN less in a large cluster; large implies"
             " --gateway-groups=node; auto is large in a new cluster, and keeps an existing cluster's layout"
             " (ovnbridge only; see docs/operations/sizing.md)",
-            choices=(STANDARD, LARGE, _AUTO),
+            choices=(STANDARD, LARGE, AUTO_LAYOUT),
         ),
     ] = STANDARD
     vpc_source_routes: Annotated[

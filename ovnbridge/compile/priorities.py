@@ -35,11 +35,11 @@ UNDERLAY_TO_SERVICE: Final = 29400
 """Packets from an underlay subnet without load balancers to a Service go to the pod's node."""
 TO_PEER: Final = 29300
 """Packets of the default VPC to a peered VPC follow the static routes, not the egress policies."""
-_POD_TO_NEIGHBOUR: Final = 29251
+POD_TO_NEIGHBOUR: Final = 29251
 """Packets from a pod with the annotation `eip` or `snat` to the external subnet follow the routing table."""
 POD_EGRESS: Final = 29250
 """Egress of a pod with the annotation `eip`, `snat` or `north_gateway`."""
-_NAT_TO_NEIGHBOUR: Final = 29234
+NAT_TO_NEIGHBOUR: Final = 29234
 """Packets of NAT rules in the default VPC to their external subnet follow the routing table."""
 NAT_EGRESS: Final = 29210
 """The lowest of 24 priorities that send the packets of NAT rules in the default VPC to the external gateway."""

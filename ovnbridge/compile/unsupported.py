@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Iterator
 from functools import partial
 from typing import Any, Final
 
-from ovnbridge.compile import _ovn_defects, ecmp, source_routes
+from ovnbridge.compile import ecmp, ovn_defects, source_routes
 from ovnbridge.compile.deployment import is_owned
 from ovnbridge.compile.options import TOPOLOGY_OFF, options
 from ovnbridge.compile.subnets.foreign import is_external
@@ -55,7 +55,7 @@ class _Context:
         return source_routes.hides_destinations(self._reader, vpc)
 
     def lacks_evpn(self) -> bool:
-        return _ovn_defects.lacks_evpn(self._reader)
+        return ovn_defects.lacks_evpn(self._reader)
 
     def runs_kube_ovn_pods(self, gateway: Any) -> bool:
         meta = gateway.metadata

@@ -12,16 +12,15 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from ovnbridge.console._edges import Edge as Edge
-from ovnbridge.console._edges import edges_of
-from ovnbridge.console._edges import port_text as port_text
-from ovnbridge.console._edges import workload_text as workload_text
+from ovnbridge.console.edges import Edge as Edge
+from ovnbridge.console.edges import edges_of
+from ovnbridge.console.edges import port_text as port_text
+from ovnbridge.console.edges import workload_text as workload_text
 from ovnbridge.console.time_axis import Axis, axis_of
 from ovnbridge.console.viewer import Viewer
-from ovnbridge.model.flows.wire import _Ring
+from ovnbridge.model.flows.wire import Ring
 from ovnbridge.operations.flows import timeline
-from ovnbridge.operations.flows._coverage import Covered, covered, note_left_out, ring_of, shortened
-from ovnbridge.operations.flows._tally import Tally
+from ovnbridge.operations.flows.coverage import Covered, covered, note_left_out, ring_of, shortened
 from ovnbridge.operations.flows.flow import (
     EVERY_FLOW,
     Endpoint,
@@ -31,6 +30,7 @@ from ovnbridge.operations.flows.flow import (
     NodeRecords,
     Policy,
 )
+from ovnbridge.operations.flows.tally import Tally
 from ovnbridge.operations.flows.timeline import Timeline
 
 MOST_KEPT: Final = 20_000
@@ -161,8 +161,8 @@ class Connections:
 
     def __init__(self, reader: FlowReader) -> None:
         self._reader = reader
-        self._rows: dict[_Ring, dict[_Key, _Kept]] = {"allowed": {}, "dropped": {}, "other": {}}
-        self._evicted: dict[_Ring, datetime] = {}
+        self._rows: dict[Ring, dict[_Key, _Kept]] = {"allowed": {}, "dropped": {}, "other": {}}
+        self._evicted: dict[Ring, datetime] = {}
         self._tally = Tally(timed=True)
         """The same flows by workload, for suggestions. It keeps a connection after its row is evicted."""
         self._nodes: tuple[NodeRecords, ...] = ()

@@ -26,7 +26,7 @@ from ovnbridge.model.names import node_port_name
 from ovnbridge.model.service import cluster_addresses, outer_addresses
 from ovnbridge.operations.findings import Facts, Finding
 from ovnbridge.operations.paths.topology import Topology
-from ovnbridge.operations.policy._selectors import Selector
+from ovnbridge.operations.policy.selectors import Selector
 from ovnbridge.operations.translations import RULES, of_object
 
 _OTHER_NETWORKS: Final = "Networks outside OVN"

@@ -11,7 +11,7 @@ import msgspec
 from aiohttp import hdrs, web
 from msgspec.structs import replace
 
-from ovnbridge.console import _completion, _suggest, tracing, what_if
+from ovnbridge.console import completion, suggest, tracing, what_if
 from ovnbridge.console.access import Access, Rejected, Sessions
 from ovnbridge.console.arrangement import Arrangement
 from ovnbridge.console.connections import Connections, port_text
@@ -19,10 +19,10 @@ from ovnbridge.console.graph import visible
 from ovnbridge.console.overview import overview
 from ovnbridge.console.snapshot import Snapshots
 from ovnbridge.console.viewer import Viewer
-from ovnbridge.operations.flows._coverage import covered
-from ovnbridge.operations.flows._filters import parse_filter
+from ovnbridge.operations.flows.coverage import covered
+from ovnbridge.operations.flows.filters import parse_filter
 from ovnbridge.operations.flows.flow import Flow, FlowFilter
-from ovnbridge.operations.policy._suggestion import Suggestion
+from ovnbridge.operations.policy.suggestion import Suggestion
 from ovnbridge.operations.sources.files import InputError
 
 T = TypeVar("T")
@@ -160,11 +160,11 @@ class Console:
 
     async def _flow_choices(self, request: web.Request) -> web.Response:
         viewer = await self._viewer(request)
-        return _json(_completion.choices(await self._connections.recent(viewer)))
+        return _json(completion.choices(await self._connections.recent(viewer)))
 
     async def _suggest(self, request: web.Request) -> web.Response:
         viewer = await self._viewer(request)
-        question = await _body(request, _suggest.Question)
+        question = await _body(request, suggest.Question)
         if not question.namespace:
             raise InputError("give the namespace to write policies for")
         if not viewer.sees(question.namespace):
@@ -175,7 +175,7 @@ class Console:
         nodes = self._connections._nodes_of_tally(viewer)
         suggestion = Suggestion(tally, question.namespace, viewer.sees)
         values = self._snapshots._values
-        work = functools.partial(_suggest.suggest, question=question, suggestion=suggestion, values=values)
+        work = functools.partial(suggest.suggest, question=question, suggestion=suggestion, values=values)
         suggested = await self._snapshots.compute(viewer, work)
         limits = tuple(tally.warnings())
         suggested = replace(suggested, warnings=limits + suggested.warnings, urgent=len(limits) + suggested.urgent)

@@ -17,9 +17,9 @@ from ovnbridge.console.snapshot import Snapshots
 from ovnbridge.kube.connection import ApiError
 from ovnbridge.model.resource import DEPLOYMENT
 from ovnbridge.operations import loading
-from ovnbridge.operations.flows import _files
-from ovnbridge.operations.flows._coverage import with_absent
 from ovnbridge.operations.flows.command import opened
+from ovnbridge.operations.flows.coverage import with_absent
+from ovnbridge.operations.flows.files import ExportedFiles, given
 from ovnbridge.operations.flows.flow import EVERY_FLOW, FlowFilter, FlowPage, NodeRecords
 from ovnbridge.operations.flows.reader import Scope
 from ovnbridge.operations.sources.files import InputError
@@ -46,7 +46,7 @@ async def started(
     async with AsyncExitStack() as stack:
         snapshots = Snapshots(values)
         stack.callback(snapshots.close)
-        if _files.given(values):
+        if given(values):
             connections = await _of_export(values, snapshots)
         else:
             connections = await _of_source(values, stack)
@@ -71,7 +71,7 @@ async def _of_source(values: argparse.Namespace, stack: AsyncExitStack) -> Conne
 
 async def _of_export(values: argparse.Namespace, snapshots: Snapshots) -> Connections:
     """Read exported files once. Raises InputError."""
-    files = _files.ExportedFiles(_files.given(values))
+    files = ExportedFiles(given(values))
     reader = _OnlyNodes()
     world = (await snapshots.get()).state.world
     connections = Connections(reader)

@@ -25,18 +25,18 @@ from ovnbridge.engine.items import Event
 from ovnbridge.features import FEATURES
 from ovnbridge.kube import kubectl_yaml
 from ovnbridge.model.crd.codec import convert
-from ovnbridge.model.flows._traffic import APPLICATION
+from ovnbridge.model.flows.traffic import APPLICATION
 from ovnbridge.model.flows.workload import workload_of
 from ovnbridge.model.kube import Pod
-from ovnbridge.operations.flows._coverage import Covered
 from ovnbridge.operations.flows.connections import Seen
+from ovnbridge.operations.flows.coverage import Covered
 from ovnbridge.operations.flows.flow import Flow, NodeRecords
 from ovnbridge.operations.paths.reachability import End, Reach
 from ovnbridge.operations.paths.topology import Topology
 from ovnbridge.operations.policy.check import Checker
 from ovnbridge.operations.policy.endpoints import Target
 from ovnbridge.operations.policy.recent import Replay
-from ovnbridge.operations.sources import _validation, manifests
+from ovnbridge.operations.sources import manifests, validation
 from ovnbridge.operations.sources.files import InputError, why
 
 MOST_BYTES: Final = 64 << 10
@@ -215,7 +215,7 @@ def _policies(question: Question, viewer: Viewer, cluster_policies: bool) -> Ite
             raise InputError(f"a {name} lacks metadata.name")
         if name in _CLUSTER_KINDS and not cluster_policies:
             raise InputError(f"the controller enforces {name} only with --enable-anp")
-        if reason := _validation.rejection(document):
+        if reason := validation.rejection(document):
             raise InputError(f"{name} {metadata['name']}: {reason}")
         namespace = metadata.get("namespace") or question.namespace or "default"
         metadata = {key: metadata[key] for key in ("name", "labels", "annotations") if key in metadata}

@@ -10,18 +10,18 @@ from typing import Any, Final
 
 import msgspec
 
-from ovnbridge.compile import _layout
-from ovnbridge.compile._ovn_defects import Deletions
+from ovnbridge.compile import layout
 from ovnbridge.compile.options import Options
+from ovnbridge.compile.ovn_defects import Deletions
 from ovnbridge.compile.pods.pod import compiled_port
 from ovnbridge.compile.services.topology import DISTRIBUTED_BALANCERS
 from ovnbridge.compile.vpcs import egress_events as gateway_edits
 from ovnbridge.compile.vpcs import routed_by_upgrade
 from ovnbridge.compile.vpcs.failover import session_key
-from ovnbridge.controller._port_deletions import PortDeletions
-from ovnbridge.controller._session_timers import SessionTimers
 from ovnbridge.controller.memberships import Memberships
+from ovnbridge.controller.port_deletions import PortDeletions
 from ovnbridge.controller.samples import with_acl
+from ovnbridge.controller.session_timers import SessionTimers
 from ovnbridge.controller.southbound import Southbound
 from ovnbridge.engine.desired import RowKey
 from ovnbridge.engine.diff import ActualRow, Change, Differ, Insert, Mutate
@@ -65,7 +65,7 @@ class ControllerState:
         self.replica = Replica(database, NORTHBOUND)
         self.memberships = Memberships(self.engine, self.replica)
         self._deletions = Deletions(self.replica, partial(secrets.token_hex, 8), self.replica.was_deleted)
-        self._port_deletions = PortDeletions(self.world, self.replica, self.reactor._touch_rows)
+        self._port_deletions = PortDeletions(self.world, self.replica, self.reactor.touch_rows)
         self._touched: set[RowKey] = set()
         self._schema: DatabaseSchema | None = None
         self._database = database
@@ -76,7 +76,7 @@ class ControllerState:
             self.world,
             self.reactor.wake,
             {
-                IP_RESOURCE.kind: self._observe_ip,
+                IP_RESOURCE.kind: self.observe_ip,
                 POD.kind: self.overdue.observe_pod,
                 NODE.kind: self.overdue.observe_node,
                 SUBNET.kind: partial(gateway_edits.observe, self.world),
@@ -92,15 +92,15 @@ class ControllerState:
             self.southbound = Southbound(southbound, self.world, self.engine.desired, self._southbound_changed)
         self.reactor.checks.compare = self._drift
 
-    def _observe_ip(self, name: str, ip: Any | None) -> Any | None:
-        self.overdue._observe_ip(name, ip)
+    def observe_ip(self, name: str, ip: Any | None) -> Any | None:
+        self.overdue.observe_ip(name, ip)
         return self.reactor.allocator.observe_ip(name, ip)
 
     async def start(self, options: Options) -> None:
         """Compile everything. Call this once all sources have synced."""
         self.describe_schema()
         default_vpc = self.world.get("Vpc", options.cluster_router)
-        self.world.put("Options", "", _layout.decided(options, default_vpc))
+        self.world.put("Options", "", layout.decided(options, default_vpc))
         self.session_timers.sessions_changed()
         await self.reactor.settled()
         log.info("state complete", evaluations=self.engine.evaluations)
@@ -228,7 +228,7 @@ class ControllerState:
             changes = self.compare(table, key, members)
             present = list(self.memberships.without_coming(changes))
             changes = self._record_comparison(table, key, members, present)
-            if _layout.is_replaced(self.engine.desired, table, key):
+            if layout.is_replaced(self.engine.desired, table, key):
                 return changes
             return self._deletions.rewritten(changes)
         changes = self.diff(table, key)
@@ -293,7 +293,7 @@ class ControllerState:
 
     def _owns(self, table: str, row: ActualRow, held: Callable[[str | Ref], bool]) -> bool:
         key = self.replica.key_of(table, row.uuid)
-        if key is not None and _layout.is_replaced(self.engine.desired, table, key):
+        if key is not None and layout.is_replaced(self.engine.desired, table, key):
             return FEATURES.own(table, row)
         if key is not None and held(Ref(table, key)):
             return False

@@ -74,7 +74,7 @@ class Check:
     def _unit(self, unit: UnitKey) -> list[Difference]:
         desired = self._engine.desired
         kept = desired.snapshot_of(unit)
-        right, _ = self._reader.noted(self._engine._run_if_needed, unit)
+        right, _ = self._reader.noted(self._engine.run_if_needed, unit)
         if kept == right and all(desired.merged(unit, item) for item in right):
             return []
         before, after = identified(kept), identified(right)

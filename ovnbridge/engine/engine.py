@@ -181,7 +181,7 @@ class Engine:
         """Run a unit with this reader and return its items."""
         return tuple(self._units[unit.unit].run(reader, unit.key))
 
-    def _run_if_needed(self, reader: Reader, unit: UnitKey) -> tuple[Item, ...]:
+    def run_if_needed(self, reader: Reader, unit: UnitKey) -> tuple[Item, ...]:
         """Run a unit as `run` does, unless its `needed` function is false for this reader."""
         needed = self._units[unit.unit].needed
         if needed is not None and not reader.query(needed):

@@ -65,9 +65,9 @@ class World:
         """The indexes of each table, with the `Cell.space` of each."""
         self._key_sets: dict[str, Cell] = {}
         self._changes: dict[Cell, None] = {}
-        self._add_indexes(indexes)
+        self.add_indexes(indexes)
 
-    def _add_indexes(self, indexes: Iterable[Index | Catalogue]) -> None:
+    def add_indexes(self, indexes: Iterable[Index | Catalogue]) -> None:
         """Maintain more indexes from now on. They also list the present values. A known index is skipped."""
         for index in indexes:
             space, entries = f"index:{index.name}", self._indexes.setdefault(index.name, {})

@@ -30,8 +30,8 @@ from ovnbridge.ipam.values import (
     Refusal,
     SubnetFacts,
     SubnetUsage,
-    _matches,
     answers,
+    request_matches,
 )
 from ovnbridge.model.address import IPV4, IPV6, derived_mac, host_family, number_of, split, text_of
 
@@ -206,7 +206,7 @@ class Ledger:
         request = msgspec.structs.replace(request, mac=request.mac or current.mac)
         candidates = request.addresses or ("",)
         if changes:  # The owner stays on its entry of a list of addresses.
-            candidates = tuple(group for group in candidates if _matches(group, current)) or candidates
+            candidates = tuple(group for group in candidates if request_matches(group, current)) or candidates
         for group in candidates:
             static = dict(zip(_FAMILIES, split(group)))
             by_family = (static[version] or kept.get(version, "") for version in _FAMILIES)

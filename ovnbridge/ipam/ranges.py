@@ -112,7 +112,7 @@ class RangeSet:
 
     def _without(self, low: int, high: int) -> RangeSet:
         """Return the integers in `low`..`high` that are not in the set."""
-        inside = self.clip(low, high)
+        inside: RangeSet = self.clip(low, high)
         lows = [low, *(value + 1 for value in inside._highs)]
         highs = [*(value - 1 for value in inside._lows), high]
         gaps = RangeSet()

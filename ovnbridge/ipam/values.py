@@ -169,12 +169,12 @@ def answers(lease: Lease, request: AddressRequest, cidr_block: str | None, pool:
             return False
         if pool is not None and not request.addresses and not pool.holds(text):
             return False  # A static address may be in any pool.
-    if request.addresses and not any(_matches(group, lease) for group in request.addresses):
+    if request.addresses and not any(request_matches(group, lease) for group in request.addresses):
         return False
     return not request.mac or request.mac.lower() == lease.mac.lower()
 
 
-def _matches(group: str, lease: Lease) -> bool:
+def request_matches(group: str, lease: Lease) -> bool:
     """Return whether each address of a static request equals the lease's address of that family."""
     pairs = zip(split(group), (lease.v4, lease.v6))
     return all(not text or _same(text, leased) for text, leased in pairs)

@@ -14,7 +14,7 @@ _PREFIX = "ovnbridge_kubernetes"
 
 def figures(cache: Cache, writer: Writer | None = None) -> Iterator[Figure]:
     """Yield the metrics of the reflectors and, if there is one, of the writer."""
-    yield from _watch_states(cache)
+    yield from watch_state_samples(cache)
     for kind_name, group in groupby(cache.reflectors(), lambda reflector: reflector.resource.kind):
         kind, watches = {"kind": kind_name}, list(group)
         cached = sum(len(one.objects) for one in watches)
@@ -34,7 +34,7 @@ def figures(cache: Cache, writer: Writer | None = None) -> Iterator[Figure]:
         yield from _writer(writer)
 
 
-def _watch_states(cache: Cache) -> Iterator[Figure]:
+def watch_state_samples(cache: Cache) -> Iterator[Figure]:
     """Yield the one metric of the reflectors that every role exports."""
     for kind, watches in groupby(cache.reflectors(), lambda reflector: reflector.resource.kind):
         connected = all(watch.connected for watch in watches)

@@ -18,7 +18,7 @@ from typing import Any, Generic, Protocol, TypeVar, runtime_checkable
 
 import msgspec
 
-from ovnbridge.kube import _permissions
+from ovnbridge.kube import permissions
 from ovnbridge.kube.connection import ApiError, Connection, encode
 from ovnbridge.kube.known import HasMetadata, Known, Rewound
 from ovnbridge.kube.wire import (
@@ -124,7 +124,7 @@ class Reflector(Generic[T]):
         - `consistent=False` lists from the API server's cache, which may lag; use it for roles that run on every node.
           A relist is never older than what the reflector has seen.
         - `optional` treats a kind that is not installed as empty until it is installed. That also applies to
-          some kinds that the role may not list (`_permissions.py`).
+          some kinds that the role may not list (`permissions.py`).
         """
         self.resource = resource
         self.namespace = namespace
@@ -220,9 +220,9 @@ class Reflector(Generic[T]):
             return False
         if error.status != 403 or self.lists:
             return error.status == 404
-        if await _permissions.is_unserved(self._connection, self.resource):
+        if await permissions.is_unserved(self._connection, self.resource):
             return True
-        feature = _permissions.FEATURES.get(self.resource.kind)
+        feature = permissions.FEATURES.get(self.resource.kind)
         if feature is not None and not self.synced.is_set():
             log.warning("permission is missing", resource=self._name, verbs="list,watch", feature=feature)
         return feature is not None

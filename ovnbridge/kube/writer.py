@@ -20,11 +20,11 @@ from typing import Any
 import msgspec
 
 from ovnbridge.engine.items import Event, Object, ObjectItem, Status
-from ovnbridge.kube._pruned import PrunedFields
 from ovnbridge.kube.connection import PATCH_TYPES, ApiError, Connection, delete_options, encode, object_path
 from ovnbridge.kube.events import EventPoster
 from ovnbridge.kube.lanes import Entry, Lanes, ObjectKey, Refusal
 from ovnbridge.kube.plan import DesiredObjects, Objects, PlanError, Write, plan_writes, timestamp
+from ovnbridge.kube.pruned import PrunedFields
 from ovnbridge.kube.repeats import Repeats
 from ovnbridge.kube.wire import UNREADABLE, Head, decode, heads
 from ovnbridge.model.resource import Resource

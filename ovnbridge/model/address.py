@@ -289,7 +289,7 @@ def contains(cidr_block: str, addresses: str) -> bool:
     return True
 
 
-def _valid_and_contains(cidr_block: str, host: str) -> bool:
+def valid_and_contains(cidr_block: str, host: str) -> bool:
     """Like `contains`, for the CIDRs of a Subnet that the controller may have rejected."""
     try:
         return contains(cidr_block, host)

@@ -21,7 +21,7 @@ LONGEST_LABEL: Final = 63
 LONGEST_NAME: Final = 253
 """Maximum length of an object's name."""
 
-_INTERFACE: Final = "interface"
+INTERFACE_SUFFIX: Final = "interface"
 """Suffix of the pod annotation that names the interface of a provider, if the provider's name does not."""
 
 U2O_GATEWAY: Final = "u2o-gateway"
@@ -69,7 +69,7 @@ def annotation(suffix: str, provider: str = OVN_PROVIDER) -> str:
 
 
 @lru_cache(maxsize=4096)
-def _own_annotation(suffix: str, provider: str) -> str:
+def own_annotation(suffix: str, provider: str) -> str:
     """Return the key `<provider>.ovnbridge.io/<suffix>` of a pod annotation that Kube-OVN does not have."""
     return f"{provider}.ovnbridge.io/{suffix}"
 

@@ -5,6 +5,6 @@ them into desired rows, which `dataplane/` reconciles. `cni/` serves the contain
 system calls. `agent` starts all of these.
 """
 
-from ovnbridge.node import _pyroute2
+from ovnbridge.node import pyroute2
 
-_pyroute2.postpone_package_import()
+pyroute2.postpone_package_import()

@@ -12,9 +12,9 @@ from typing import Any, Final
 
 import msgspec
 
-from ovnbridge._gateway.nat.agent import NatGateways
-from ovnbridge._gateway.nat.watch import Watch
 from ovnbridge.engine.reader import Reader
+from ovnbridge.gateway.nat.agent import NatGateways
+from ovnbridge.gateway.nat.watch import Watch
 from ovnbridge.node import kube_ovn_cleanup
 from ovnbridge.node.cluster import ClusterView
 from ovnbridge.node.cni import chain, install

@@ -40,7 +40,7 @@ async def observe(directories: Sequence[Path]) -> list[Observation]:
     return problems
 
 
-async def _publish(directories: Sequence[Path], metrics: Metrics, node: str) -> None:
+async def publish_metrics(directories: Sequence[Path], metrics: Metrics, node: str) -> None:
     """Export the state of the daemons. Prometheus reaches the agent even if the pods' network is down."""
     replies = await _ask_all(directories)
     for daemon, reply in replies.items():

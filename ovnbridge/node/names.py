@@ -24,10 +24,10 @@ _SHORTEST_ID_PART: Final = 4
 _VM_LABELS: Final = ("vmi.kubevirt.io/id", "vm.kubevirt.io/name")
 _VM_ANNOTATION: Final = "kubevirt.io/domain"
 _VIRTUAL_MACHINE_SUFFIX: Final = ".kubernetes.io/virtualmachine"
-_VHOST_USER: Final = "vhost-user"
+VHOST_USER: Final = "vhost-user"
 """The key in the external_ids of a vhost-user port. Its value is `VOLUME/NAME` of the socket."""
-_VHOST_MTU: Final = "vhost-mtu"
-_VHOST_SOCKETS: Final = "/run/openvswitch/vhost_sockets"
+VHOST_MTU: Final = "vhost-mtu"
+VHOST_SOCKETS: Final = "/run/openvswitch/vhost_sockets"
 """The directory in which the pod's volume of each vhost-user port is mounted, under the port's name."""
 
 
@@ -86,9 +86,9 @@ def pod_ids(
     return {name: value for name, value in ids.items() if value}
 
 
-def _vhost_path(host: str, socket: str) -> str:
+def vhost_path(host: str, socket: str) -> str:
     """Return the path at which ovs-vswitchd finds the socket `VOLUME/NAME` of a vhost-user port."""
-    return f"{_VHOST_SOCKETS}/{host}/{socket.partition('/')[2]}"
+    return f"{VHOST_SOCKETS}/{host}/{socket.partition('/')[2]}"
 
 
 def pod_of(ids: Mapping[str, str]) -> str:
@@ -116,7 +116,7 @@ def owners(pods: Iterable[Pod]) -> set[str]:
     return keys
 
 
-def _configures(pod: Pod, ids: Mapping[str, str]) -> bool:
+def configures(pod: Pod, ids: Mapping[str, str]) -> bool:
     """Return whether a pod's annotations apply to the interface with these `external_ids`.
 
     The interface of a virtual machine names the machine. The node can also have its finished launchers, pods that only
@@ -124,13 +124,13 @@ def _configures(pod: Pod, ids: Mapping[str, str]) -> bool:
     """
     meta = pod.metadata
     provider = provider_of(ids)
-    if _finished(pod) or meta.annotation(annotation("allocated", provider)) != "true":
+    if has_finished(pod) or meta.annotation(annotation("allocated", provider)) != "true":
         return False
     machine = meta.annotation(annotation("virtualmachine", provider))
     return pod_of(ids) in (meta.key, f"{meta.namespace}/{machine}")
 
 
-def _replaced(pod: Pod, others: Iterable[Pod]) -> bool:
+def is_replaced(pod: Pod, others: Iterable[Pod]) -> bool:
     """Return whether a terminating pod's virtual machine has a new launcher among the node's pods."""
     machines = _machines(pod) if pod.metadata.deleting else set()
     if not machines:
@@ -138,11 +138,11 @@ def _replaced(pod: Pod, others: Iterable[Pod]) -> bool:
     return any(
         other.metadata.namespace == pod.metadata.namespace and not machines.isdisjoint(_machines(other))
         for other in others
-        if not other.metadata.deleting and not _finished(other)
+        if not other.metadata.deleting and not has_finished(other)
     )
 
 
-def _finished(pod: Pod) -> bool:
+def has_finished(pod: Pod) -> bool:
     return pod.status.phase in ("Succeeded", "Failed")
 
 

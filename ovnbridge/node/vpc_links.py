@@ -8,7 +8,7 @@ from typing import Final
 from ovnbridge.node.compile.access import links, marks
 from ovnbridge.node.compile.access.marks import Way
 from ovnbridge.node.dataplane.machine import Machine
-from ovnbridge.node.linux import _commands
+from ovnbridge.node.linux import commands
 from ovnbridge.node.names import link_number
 from ovnbridge.node.ovs import Changes, LocalSwitch
 from ovnbridge.observe.log import logger
@@ -59,6 +59,6 @@ class VpcLinks:
             try:
                 for family in ("ipv4", "ipv6"):
                     for selection in (as_client, as_server):
-                        await _commands.complete("conntrack", "-D", "-f", family, *selection)
+                        await commands.complete("conntrack", "-D", "-f", family, *selection)
             except OSError as error:
                 log.warning("connections of a link not deleted", link=way.interface, error=error)

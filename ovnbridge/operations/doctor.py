@@ -17,7 +17,7 @@ from typing import Any, Final, TypeAlias
 import aiohttp
 import msgspec
 
-from ovnbridge.compile.vpcs._isolation import exposing_subnets
+from ovnbridge.compile.vpcs.isolation import exposing_subnets
 from ovnbridge.controller import SB_COLUMNS, ControllerState
 from ovnbridge.engine.conflicts import conflicts
 from ovnbridge.engine.items import Event

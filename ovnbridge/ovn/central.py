@@ -15,11 +15,11 @@ from pathlib import Path
 from typing import Final
 
 from ovnbridge.ovn import presence, raft, store
-from ovnbridge.ovn._leader_labels import LeaderLabel, Role, database_view, northd_view
-from ovnbridge.ovn._sockets import listens
 from ovnbridge.ovn.databases import DATABASES, NODES_PORT, NORTHBOUND, SOUTHBOUND, Database, run_directory
 from ovnbridge.ovn.inactivity import ProbeInterval
+from ovnbridge.ovn.leader_labels import LeaderLabel, Role, database_view, northd_view
 from ovnbridge.ovn.members import latest, members_at_start, own_address
+from ovnbridge.ovn.sockets import listens
 from ovnbridge.ovn.supervise import Supervisor, wait_for
 from ovnbridge.ovn.tools import ToolError, log_line, reconnect, run
 from ovnbridge.ovn.versions import newer

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from ovnbridge import output
-from ovnbridge.ovn import _one_container, central, node, operate
+from ovnbridge.ovn import central, node, one_container, operate
 from ovnbridge.ovn.databases import DATABASES, IC_DATABASES
 from ovnbridge.ovn.ic_server import SharedDatabaseServer
 from ovnbridge.ovn.tools import ToolError
@@ -59,12 +59,12 @@ def _fill(parser: argparse.ArgumentParser) -> None:
     add_database(add("ic-db", text, lambda v: SharedDatabaseServer(IC_DATABASES[v.database]).run()))
     add("relay", "run the southbound relay for nodes", lambda _: central.Relay().run())
     add("northd", "run northd", lambda _: central.Northd().run())
-    add("switch-db", "run Open vSwitch's database", lambda _: node._run_database())
+    add("switch-db", "run Open vSwitch's database", lambda _: node.run_database())
     add("switch", "run ovs-vswitchd", lambda _: node.Switch().run())
     add("dpdk-switch", "run ovs-vswitchd with DPDK", _run_dpdk_switch)
     add("controller", "run ovn-controller", lambda _: node.OvnController().run())
-    add("central", "run the databases and northd in one container", lambda _: _one_container.run_central())
-    add("node", "run Open vSwitch and ovn-controller in one container", lambda _: _one_container.run_node())
+    add("central", "run the databases and northd in one container", lambda _: one_container.run_central())
+    add("node", "run Open vSwitch and ovn-controller in one container", lambda _: one_container.run_node())
     add_query("status", "show the state of the databases and their Raft clusters", lambda _: operate.status())
     file = "file of the backup"
     backup = add_query("backup", "write a database to a file", lambda v: operate.back_up(DATABASES[v.database], v.file))
@@ -79,7 +79,7 @@ def _fill(parser: argparse.ArgumentParser) -> None:
 
 
 def _run_dpdk_switch(_: argparse.Namespace) -> int:
-    from ovnbridge.ovn._dpdk.switch import DpdkSwitch  # only DPDK nodes need it
+    from ovnbridge.ovn.dpdk.switch import DpdkSwitch  # only DPDK nodes need it
 
     return DpdkSwitch().run()
 

@@ -19,18 +19,18 @@ from pathlib import Path
 from typing import IO, Any, Final
 
 from ovnbridge.ovn import versions
-from ovnbridge.ovn._dpdk import standby
-from ovnbridge.ovn._local_ovs import database_directory as database_directory
-from ovnbridge.ovn._local_ovs import database_remote, dpdk_record, vsctl
-from ovnbridge.ovn._local_ovs import run_directory as run_directory
-from ovnbridge.ovn._sockets import kube_ovn_sockets, listens
 from ovnbridge.ovn.central import QUIET
 from ovnbridge.ovn.certificate import NodeCertificate
 from ovnbridge.ovn.databases import NODES_PORT, SOUTHBOUND
+from ovnbridge.ovn.dpdk import standby
 from ovnbridge.ovn.flows import BRIDGE, SavedFlows
 from ovnbridge.ovn.inactivity import ProbeInterval
+from ovnbridge.ovn.local_ovs import database_directory as database_directory
+from ovnbridge.ovn.local_ovs import database_remote, dpdk_record, vsctl
+from ovnbridge.ovn.local_ovs import run_directory as run_directory
 from ovnbridge.ovn.members import get, member_addresses
 from ovnbridge.ovn.reboot import remove_stale_bridges
+from ovnbridge.ovn.sockets import kube_ovn_sockets, listens
 from ovnbridge.ovn.supervise import Supervisor, wait_for
 from ovnbridge.ovn.tools import ToolError, log_line, reconnect, run
 from ovnbridge.pki import tls
@@ -66,7 +66,7 @@ def _userspace() -> bool:
     return os.environ.get("DATAPATH", "system") == "netdev"
 
 
-def _daemon_command(program: str, pid_file: str = "") -> list[str]:
+def daemon_command(program: str, pid_file: str = "") -> list[str]:
     """Return the common part of a daemon's command line. Control sockets have fixed names for other containers."""
     directory = run_directory()
     directory.mkdir(parents=True, exist_ok=True)
@@ -86,10 +86,10 @@ def database_command() -> Sequence[str]:
         f"--remote=punix:{run_directory() / 'db.sock'}",
         "--remote=db:Open_vSwitch,Open_vSwitch,manager_options",
     ]
-    return [*_daemon_command("ovsdb-server"), *remotes, os.fspath(file)]
+    return [*daemon_command("ovsdb-server"), *remotes, os.fspath(file)]
 
 
-def _run_database() -> int:
+def run_database() -> int:
     """Run ovsdb-server and return its exit status."""
     return Supervisor(database_command, stopping=_outlive_switch).run()
 
@@ -109,10 +109,10 @@ def _outlive_switch() -> None:
 def switch_command() -> Sequence[str]:
     """Write the node's identity to the database, and return ovs-vswitchd's command line. Raises ToolError."""
     userspace = _userspace()
-    _write_identity(userspace=userspace)
+    write_identity(userspace=userspace)
     if userspace and (interface := os.environ.get("TUNNEL_IFACE", "")):
         tunnel_bridge(interface)
-    command = _daemon_command("ovs-vswitchd")
+    command = daemon_command("ovs-vswitchd")
     if userspace:
         command.append("--disable-system")
     return [*command, database_remote()]
@@ -122,7 +122,7 @@ def _configured_probe() -> int:
     return int(os.environ.get("OVN_REMOTE_PROBE_INTERVAL") or 10000)
 
 
-def _write_identity(*, userspace: bool) -> None:
+def write_identity(*, userspace: bool) -> None:
     wait_for("Open vSwitch's database", lambda: vsctl("--no-wait", "init"))
     settings = {
         "system-id": system_id(),
@@ -320,7 +320,7 @@ class OvnController:
         except ToolError:  # start anyway, but hold back the rollout
             self._publish("ovn-controller has not reached the southbound database to compare its version")
         pid_file = os.environ.get("OVN_CONTROLLER_PIDFILE", "")
-        return [*_daemon_command("ovn-controller", pid_file), *self._probe.listen(), *tls.options(), database_remote()]
+        return [*daemon_command("ovn-controller", pid_file), *self._probe.listen(), *tls.options(), database_remote()]
 
     def look_after(self) -> bool:
         """Update the probe, the remotes, the certificate and the version check. It never restarts. Raises ToolError."""

@@ -2,7 +2,7 @@
 
 The Secret `kube-ovn-tls` has Kube-OVN's keys `cacert`, `cert` and `key`, and database clients mount it. The CA's key is
 in the Secret `ovnbridge-ovn-ca`, which only the controller reads. Mounted Secrets and copies update at different
-times, so a renewal never removes a valid CA (`pki/_renewal.py`).
+times, so a renewal never removes a valid CA (`pki/renewal.py`).
 
 A certificate of this CA grants full write access. Nodes get certificates from a separate CA (`pki/signer.py`), which is
 stored under the key `nodes` and is trusted by `ovnbridge ovn relay`.
@@ -27,12 +27,12 @@ from ovnbridge.kube.connection import ApiError, Connection
 from ovnbridge.model.resource import POD
 from ovnbridge.observe.log import logger
 from ovnbridge.ovsdb.transport import TlsFiles
-from ovnbridge.pki._renewal import Step, next_step, trust_bundle
 from ovnbridge.pki.openssl import DATABASE_CA, CertificateError
 from ovnbridge.pki.openssl import make_authority as make_authority
 from ovnbridge.pki.openssl import make_certificate as make_certificate
 from ovnbridge.pki.openssl import requested_name as requested_name
 from ovnbridge.pki.openssl import sign as sign
+from ovnbridge.pki.renewal import Step, next_step, trust_bundle
 from ovnbridge.pki.serving import SECRET
 from ovnbridge.pki.tls import enabled
 from ovnbridge.settings import duration
@@ -51,7 +51,7 @@ _NODE_DAYS: Final = "365"
 _CHECK_SECONDS: Final = 60.0
 
 
-class _CopyMissing(CertificateError):
+class CopyMissing(CertificateError):
     """The administrator has not copied the Secret of the hosted databases yet."""
 
 
@@ -151,7 +151,7 @@ class DatabaseCertificates:
         """Return the content of the copied Secret. Raises ApiError, and CertificateError if it is incomplete."""
         content = _content(await self._secrets.get(_TLS_SECRET) or {})
         if missing := sorted({*self._files, _NODES, _NODES_KEY} - content.keys()):
-            raise _CopyMissing(
+            raise CopyMissing(
                 f"the Secret {self._namespace}/{_TLS_SECRET} lacks {', '.join(missing)}: "
                 "copy it from the namespace of the databases in the management cluster"
             )

@@ -19,7 +19,7 @@ from typing import Any, Final, TypeAlias
 import msgspec
 
 from ovnbridge.compile.lease import (
-    _AMENDED,
+    AMENDED,
     COUNTED,
     EDITED,
     GRANT,
@@ -27,12 +27,12 @@ from ovnbridge.compile.lease import (
     POOL_USAGE,
     RESERVATION,
     STICKY,
-    _lease_text,
     addressed,
     by_hand,
     claimable,
     identity,
     ip_body,
+    lease_text,
     lease_value,
     occupies,
     readable,
@@ -132,7 +132,7 @@ class Allocator:
         if not isinstance(known, IP) or known.metadata.uid != ip.metadata.uid or not addressed(known):
             known = None
         # A replica that does not lead has no grants. The annotation shows it that the leader made the change.
-        amended = ip.metadata.annotation(_AMENDED) == _lease_text(lease_value(ip))
+        amended = ip.metadata.annotation(AMENDED) == lease_text(lease_value(ip))
         if known is None or self._world.get(GRANT, owner) == lease_value(ip):
             self._world.put(EDITED, owner, None)
             return ip
@@ -221,7 +221,7 @@ class Allocator:
     def touch_unclaimed(self) -> None:
         """Re-examine the unclaimed IP objects that a hold has kept. After its release, they may be deleted."""
         for kind, key in list(self._kept):
-            self._touch_kept(kind, key)
+            self.touch_kept(kind, key)
 
     def touch_claims(self, owners: Iterable[str]) -> None:
         """Queue added, changed or removed claims. Claims for addresses that are already in use go first."""
@@ -402,7 +402,7 @@ class Allocator:
         self._kept.setdefault(parent, set()).add(owner)
         return True
 
-    def _touch_kept(self, kind: str, key: str) -> None:
+    def touch_kept(self, kind: str, key: str) -> None:
         """Re-examine the unclaimed IP objects of a changed or deleted parent. No claim reports its deletion."""
         self._dirty.update(dict.fromkeys(self._kept.pop((kind, key), ())))
 

@@ -17,7 +17,7 @@ from collections.abc import Callable
 from datetime import datetime
 from typing import Any, Final
 
-from ovnbridge.compile.lease import _AWAITED, _STATIC_POD
+from ovnbridge.compile.lease import AWAITED, STATIC_POD
 from ovnbridge.engine.world import World
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.kube import OUT_OF_SERVICE, Node, Pod
@@ -71,7 +71,7 @@ class Overdue:
         self._deleted_mirrors: dict[str, float] = {}
         """The deleted mirror pods that are still in the World, with the time at which each expires."""
         self._awaited: dict[str, float] = {}
-        """The keys of the World table `_AWAITED`, with the time at which each expires."""
+        """The keys of the World table `AWAITED`, with the time at which each expires."""
         self._earlier = asyncio.Event()
 
     def observe_pod(self, key: str, pod: Any | None) -> Any | None:
@@ -98,11 +98,11 @@ class Overdue:
         self._earlier.set()
         return known
 
-    def _observe_ip(self, name: str, ip: Any | None) -> None:
+    def observe_ip(self, name: str, ip: Any | None) -> None:
         """Record an added, changed or deleted IP object, before the World has it."""
-        if isinstance(ip, IP) and ip.metadata.annotation(_STATIC_POD) and self._world.get("IP", name) is None:
+        if isinstance(ip, IP) and ip.metadata.annotation(STATIC_POD) and self._world.get("IP", name) is None:
             self._awaited[name] = self._now() + MIRROR_GRACE_SECONDS
-            self._world.put(_AWAITED, name, True)
+            self._world.put(AWAITED, name, True)
             self._earlier.set()
 
     def _last_seen(self, key: str, pod: Pod) -> Pod:
@@ -133,7 +133,7 @@ class Overdue:
                 self._wake()
         for name in [name for name, end in self._awaited.items() if end <= self._now()]:
             del self._awaited[name]
-            self._world.put(_AWAITED, name, None)
+            self._world.put(AWAITED, name, None)
             self._wake()
         times = [*self._deleted_mirrors.values(), *self._awaited.values(), *(when for when, _ in self._waiting[:1])]
         return min(times) - self._now() if times else None

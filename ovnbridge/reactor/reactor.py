@@ -148,7 +148,7 @@ class Reactor:
         keys = self._desired_rows()
         self._leftovers = {row: None for row in self._owned_rows() if row not in keys}
         self._rows.touch([row for row in keys if row[0] in SERVICE_TABLES], together=True)
-        self._touch_rows(keys)
+        self.touch_rows(keys)
         self._compare_leftovers()
 
     def spared(self, row: RowKey, scope: str) -> None:
@@ -161,7 +161,7 @@ class Reactor:
             first = [row for row in self._leftovers if not self._may_be_named(row)] or list(self._leftovers)
             for row in first:
                 del self._leftovers[row]
-            self._touch_rows(first)
+            self.touch_rows(first)
 
     def _may_be_named(self, row: RowKey) -> bool:
         """Return whether the match of another undesired row may still need this set, which nothing replaces."""
@@ -185,7 +185,7 @@ class Reactor:
         """Queue a full comparison of rows that changed in the database or failed to be written."""
         rows = dict.fromkeys(keys)
         self._suspect(rows)
-        self._touch_rows(rows)
+        self.touch_rows(rows)
 
     def members_changed(self, row: RowKey, members: set[tuple[str, Atom]]) -> None:
         """Queue a comparison of only these members of a row, which the database added or removed."""
@@ -198,7 +198,7 @@ class Reactor:
 
     def object_changed(self, kind: str, key: str) -> None:
         """Queue a changed Kubernetes object for comparison if it has any desired items."""
-        self.allocator._touch_kept(kind, key)
+        self.allocator.touch_kept(kind, key)
         self._prefixes.observe(kind, key)
         if self._objects is not None and self.engine.desired.items(kind, key):
             self._touch_object(kind, key)
@@ -313,7 +313,7 @@ class Reactor:
             self._held_since = None
             self._hand_over_touched()
         if not more:
-            self._touch_rows(self.engine.desired.take_early())
+            self.touch_rows(self.engine.desired.take_early())
         if self._deciding:
             more = self.allocator.decide(256) or more
             more = self._prefixes.decide(64) or more
@@ -367,7 +367,7 @@ class Reactor:
         else:
             self._unconfirmed.pop(row, None)
 
-    def _touch_rows(self, rows: Iterable[RowKey]) -> None:
+    def touch_rows(self, rows: Iterable[RowKey]) -> None:
         if self._rows is not None:
             self._whole.update(rows)
             self._rows.touch(rows)
@@ -395,7 +395,7 @@ class Reactor:
         if self._rows is not None and any(table in TRAFFIC_RULES for table, _ in whole):
             self._rows.touch([row for row in rows if row[0] in TRAFFIC_RULES], together=True)
         if whole:
-            self._touch_rows(whole)
+            self.touch_rows(whole)
         for row, members in rows.items():
             if members is not None:
                 self._touch_members(row, members)

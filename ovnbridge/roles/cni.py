@@ -11,8 +11,8 @@ from functools import partial
 from pathlib import Path
 from typing import Final
 
-from ovnbridge._gateway.nat.watch import watch
 from ovnbridge.engine.feature import Kind
+from ovnbridge.gateway.nat.watch import watch
 from ovnbridge.kube.connection import ApiError
 from ovnbridge.kube.guard import Guard
 from ovnbridge.model.crd.subnet import Subnet
@@ -32,13 +32,13 @@ from ovnbridge.node.flows.recorder import FlowLimits
 from ovnbridge.node.host import HostOptions
 from ovnbridge.node.ovs import LocalSwitch
 from ovnbridge.node.reporter import Reporter
-from ovnbridge.observe._refresh import without_blocking
 from ovnbridge.observe.http import Observation
 from ovnbridge.observe.log import logger
 from ovnbridge.observe.ovsdb import exchange_observer
+from ovnbridge.observe.refresh import without_blocking
 from ovnbridge.ovsdb.client import Database
 from ovnbridge.probe.answers import keep_answering
-from ovnbridge.roles import _flow_export
+from ovnbridge.roles import flow_export
 from ovnbridge.roles.cni_flags import FLAGS
 from ovnbridge.roles.requirements import check_kernel, check_kubernetes
 from ovnbridge.roles.serving import local_addresses, problems, serve
@@ -62,7 +62,7 @@ class CniRole:
     def problems(self, settings: argparse.Namespace) -> Iterable[str]:
         """Validate the flags that do not depend on the node."""
         yield from problems(settings)
-        yield from _flow_export.problems(settings)
+        yield from flow_export.problems(settings)
         if not 1 <= settings.flow_ring_size <= wire.MOST_RECORDS // 2:
             yield f"--flow-ring-size {settings.flow_ring_size} must be 1 to {wire.MOST_RECORDS // 2}"
         if settings.flow_sample_limit < 1:
@@ -113,8 +113,8 @@ class CniRole:
             tasks.create_task(check_kubernetes(connection), name="kubernetes version")
             tasks.create_task(database.run(), name="local open vswitch")
             tasks.create_task(agent.run(), name="node agent")
-            if _flow_export.is_on(settings):
-                from ovnbridge.node.flows._export.start import export  # an agent without an export does not load it
+            if flow_export.is_on(settings):
+                from ovnbridge.node.flows.export.start import export  # an agent without an export does not load it
 
                 tasks.create_task(export(settings, agent.flows, cluster, connection, shared.health), name="flow export")
             if settings.enable_verbose_conn_check:
@@ -152,19 +152,19 @@ def _export_health(settings: argparse.Namespace, shared: Shared, agent: Agent, n
         metrics.gauge("ovnbridge_node_agent_ready", "Whether the agent can connect pods", ready, {"node_name": node})
 
     async def publish_uplinks() -> None:
-        carriers = await agent.underlay._carriers()
+        carriers = await agent.underlay.carriers()
         samples = [((node, network), float(up)) for network, up in carriers.items()]
         doc = "Whether the interface of a provider network has a link"
         await metrics.family("ovnbridge_node_uplink_up", doc, ("node_name", "network"), samples)
 
     async def observe_uplinks() -> list[Observation]:
-        lost = (network for network, up in (await agent.underlay._carriers()).items() if not up)
+        lost = (network for network, up in (await agent.underlay.carriers()).items() if not up)
         return [Observation("uplink", f"the interface of provider network {network} has no link") for network in lost]
 
     shared.health.observer(observe_uplinks)
     shared.health.before_scrape(publish_readiness)
     shared.health.before_scrape(without_blocking(publish_uplinks))
-    shared.health.before_scrape(without_blocking(lambda: daemons._publish(directories, metrics, node)))
+    shared.health.before_scrape(without_blocking(lambda: daemons.publish_metrics(directories, metrics, node)))
 
 
 def _wildcards(pod_ips: tuple[str, ...]) -> tuple[str, ...]:

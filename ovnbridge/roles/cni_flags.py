@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from ovnbridge.roles import _flow_export
+from ovnbridge.roles import flow_export
 from ovnbridge.roles.serving import SERVING_FLAGS
 from ovnbridge.settings import Flag, boolean, with_unsupported
 
@@ -27,7 +27,7 @@ _DECLARED: Final = (
     Flag("mirror-iface", "mirror0", "interface that receives mirrored traffic"),
     Flag("flow-ring-size", 20000, "flow records to keep of allowed connections, and of drops (ovnbridge only)", int),
     Flag("flow-sample-limit", 5000, "samples per second above which flow records pause (ovnbridge only)", int),
-    *_flow_export.FLAGS,
+    *flow_export.FLAGS,
     Flag("bind-socket", "/run/openvswitch/kube-ovn-daemon.sock", "socket of the CNI server"),
     Flag("ovs-socket", "", "database of the local Open vSwitch"),
     Flag("service-cluster-ip-range", "10.96.0.0/12", "service CIDRs"),

@@ -31,12 +31,12 @@ from ovnbridge.controller import (
     stale_bindings,
     status_writers,
 )
-from ovnbridge.controller._flow_names.serving import serve_names
-from ovnbridge.controller._health_metrics import publish_health
-from ovnbridge.controller._session_wakeups import SessionWakeups
 from ovnbridge.controller.conflicts import ConflictWatch
+from ovnbridge.controller.flow_names.serving import serve_names
+from ovnbridge.controller.health_metrics import publish_health
 from ovnbridge.controller.metrics import publish
 from ovnbridge.controller.self_check import Checked, SelfChecks
+from ovnbridge.controller.session_wakeups import SessionWakeups
 from ovnbridge.controller.term import TermConnection, TermFence
 from ovnbridge.engine.desired import RowKey, UnitKey
 from ovnbridge.engine.items import Event, ObjectItem
@@ -52,7 +52,7 @@ from ovnbridge.model.crd.kinds import STATUS_WITH_OBJECT
 from ovnbridge.model.kube import Node, Pod
 from ovnbridge.model.ovn import NORTHBOUND, SOUTHBOUND, Key, TableFacts
 from ovnbridge.node.ipsec.keys import SIGNER as TUNNELS_SIGNER
-from ovnbridge.observe import _heap
+from ovnbridge.observe import heap
 from ovnbridge.observe.collectors import Figure, expose
 from ovnbridge.observe.log import logger
 from ovnbridge.observe.loop import settle_garbage_collector, watch_loop
@@ -66,7 +66,7 @@ from ovnbridge.ovsdb.errors import Deposed
 from ovnbridge.ovsdb.metrics import figures as database_figures
 from ovnbridge.ovsdb.replica import Replica
 from ovnbridge.pki.cert_manager import CertManagerAuthority
-from ovnbridge.pki.databases import DatabaseCertificates, _CopyMissing
+from ovnbridge.pki.databases import CopyMissing, DatabaseCertificates
 from ovnbridge.pki.ipsec import TunnelAuthority
 from ovnbridge.pki.signer import Issuer, NodeCertificates
 from ovnbridge.pki.tls import enabled
@@ -98,7 +98,7 @@ async def _ensure_certificates(certificates: DatabaseCertificates) -> None:
         except ApiError as error:
             if 400 <= error.status < 429:
                 raise
-        except _CopyMissing as error:
+        except CopyMissing as error:
             log.warning("waiting for the databases' certificate", error=error)
         await asyncio.sleep(backoff.next())
 
@@ -200,7 +200,7 @@ class Controller:
             await self.state.start(compile_options(settings))
             serve_names(shared.health, self.state.world, self.state.engine, connection, settings.cluster_router)
             settle_garbage_collector()
-            _heap.trim()
+            heap.trim()
             tasks.create_task(self.state.reactor.run(), name="reactor")
             tasks.create_task(self.state.overdue.run(), name="overdue pods")
             tasks.create_task(self.state.session_timers.run(), name="timers of BFD sessions")

@@ -7,8 +7,8 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
-from ovnbridge._egress_observer import observer
-from ovnbridge._gateway.egress import pod
+from ovnbridge.gateway.egress import pod
+from ovnbridge.gateway.observer import observer
 from ovnbridge.model.egress_plan import DIRECTORY, FILE
 from ovnbridge.roles.shared import Shared
 from ovnbridge.settings import Flag, boolean

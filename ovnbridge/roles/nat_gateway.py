@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 from collections.abc import Iterable
 
-from ovnbridge._gateway.nat import pod
+from ovnbridge.gateway.nat import pod
 from ovnbridge.roles.shared import Shared
 from ovnbridge.settings import Flag
 

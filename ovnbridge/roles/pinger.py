@@ -19,9 +19,9 @@ from ovnbridge.model.resource import DAEMON_SET, NODE, POD
 from ovnbridge.monitor.control import ControlError, ask, control_socket
 from ovnbridge.monitor.ovs import COLUMNS, SwitchMonitor
 from ovnbridge.monitor.switch_health import ports_without_flows, responds
-from ovnbridge.observe._refresh import without_blocking
 from ovnbridge.observe.http import Observation
 from ovnbridge.observe.log import logger
+from ovnbridge.observe.refresh import without_blocking
 from ovnbridge.ovsdb.client import Database
 from ovnbridge.probe import targets
 from ovnbridge.probe.answers import answer

@@ -11,7 +11,7 @@ from typing import Any
 
 from ovnbridge.kube.cache import Cache
 from ovnbridge.kube.connection import ApiError, Connection
-from ovnbridge.kube.metrics import _watch_states
+from ovnbridge.kube.metrics import watch_state_samples
 from ovnbridge.kube.reflector import Sink, SteppedSink
 from ovnbridge.model.resource import Resource
 from ovnbridge.observe.collectors import expose
@@ -93,7 +93,7 @@ class Shared:
         if self._cache is None:
             self._cache = Cache(connection=connection, sink=self.objects, on_malformed=_malformed)
             self._reading = asyncio.create_task(self._cache.run(), name="informer cache")
-            watch_states = partial(_watch_states, self._cache)
+            watch_states = partial(watch_state_samples, self._cache)
             self.health.before_scrape(expose(self.health.metrics, watch_states))
         return self._cache
 

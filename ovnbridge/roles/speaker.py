@@ -14,13 +14,13 @@ from ovnbridge.bgp.announce import FEATURE, Announcements, Speaker
 from ovnbridge.bgp.configuration import Bfd, Settings
 from ovnbridge.bgp.evpn import wanted as evpn_wanted
 from ovnbridge.bgp.frr import PROGRAMS, Engine, VtyError
-from ovnbridge.bgp.metrics import _peers, publish
+from ovnbridge.bgp.metrics import peer_states, publish
 from ovnbridge.bgp.next_hop import NextHops
 from ovnbridge.engine.world import World
 from ovnbridge.model.address import host_family
-from ovnbridge.observe._refresh import without_blocking
 from ovnbridge.observe.http import Observation
 from ovnbridge.observe.log import logger
+from ovnbridge.observe.refresh import without_blocking
 from ovnbridge.reactor import KubeSource
 from ovnbridge.roles.serving import SERVING_FLAGS, problems, serve
 from ovnbridge.roles.shared import Shared
@@ -141,7 +141,7 @@ def bgp_settings(settings: argparse.Namespace) -> Settings:
 
 async def _lost_sessions(engine: Engine) -> list[Observation]:
     """Return the neighbours without a session, for `status` and `doctor`."""
-    states = {address: peer.get("bgpState") for address, peer in (await _peers(engine)).items()}
+    states = {address: peer.get("bgpState") for address, peer in (await peer_states(engine)).items()}
     return [
         Observation("bgp", f"the BGP session with {address} is {state or 'unknown: bgpd does not answer'}")
         for address, state in states.items()

@@ -18,7 +18,7 @@ import msgspec
 
 from ovnbridge.compile.nodes.node import node_addresses
 from ovnbridge.compile.options import Options
-from ovnbridge.compile.pods._restored import without_records
+from ovnbridge.compile.pods.restored import without_records
 from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.engine.admission import ANNOTATIONS, CREATE, DELETE, Caution, Denial, Request
 from ovnbridge.engine.engine import Engine, Reader, Unit

@@ -18,7 +18,7 @@ from ovnbridge_lab.kubernetes import RealControlPlane, find_binaries
 
 from ovnbridge.features import FEATURES
 from ovnbridge.model.crd.kinds import KINDS
-from ovnbridge.operations.sources._validation import rejection
+from ovnbridge.operations.sources.validation import rejection
 from tests.support.invalid_policies import INVALID, policy
 
 ROOT = Path(__file__).parents[2]

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from ovnbridge_lab import Lab, _webhook
+from ovnbridge_lab import Lab, webhook
 
 from tests.support.waiting import until
 
@@ -130,7 +130,7 @@ async def discover_crds(lab: Lab) -> None:
     """Restart the controller and the webhook, which otherwise look for new CRDs only every 30 s."""
     await asyncio.gather(lab.component("controller").restart(), lab.component("webhook").restart())
     client = await lab.client()
-    await until(lambda: _webhook.is_called(client), "the webhook reviews again", timeout=60)
+    await until(lambda: webhook.is_called(client), "the webhook reviews again", timeout=60)
 
 
 def send_signal(process: asyncio.subprocess.Process, number: signal.Signals) -> None:

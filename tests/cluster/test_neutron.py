@@ -8,7 +8,7 @@ import json
 import pytest
 import pytest_asyncio
 from cluster_harness import settle
-from ovnbridge_lab import _neutron
+from ovnbridge_lab.neutron import running
 
 from tests.support import neutron as openstack
 from tests.support.commands import command, only_network
@@ -62,7 +62,7 @@ async def neutron(lab, northbound, tmp_path_factory):
         "ml2_type_vlan": {"network_vlan_ranges": "net1"},
     }
     prefix = await only_network(lab, "central")
-    async with _neutron.running(tmp_path_factory.mktemp("neutron"), prefix, settings) as neutron:
+    async with running(tmp_path_factory.mktemp("neutron"), prefix, settings) as neutron:
         yield neutron
 
 

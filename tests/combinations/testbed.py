@@ -7,7 +7,7 @@ import contextlib
 import sys
 from pathlib import Path
 
-from ovnbridge_lab import Network, _webhook
+from ovnbridge_lab import Network, webhook
 from ovnbridge_lab.kubevirt import objects as kubevirt
 from ovnbridge_lab.processes import run
 
@@ -160,7 +160,7 @@ class Testbed:
         await self.lab.component("webhook").restart()
         await kubevirt.install(self.lab, restart=True)
         client = await self.lab.client()
-        await until(lambda: _webhook.is_called(client), "the webhook answers", timeout=100)
+        await until(lambda: webhook.is_called(client), "the webhook answers", timeout=100)
         for key, manifest in manifests.permanent_manifests().items():
             await client.create(key.resource, manifest)
         await self.lab.kubectl(

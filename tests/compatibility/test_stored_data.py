@@ -18,14 +18,14 @@ from ovnbridge_lab.api import ApiServer
 from ovnbridge.kube.admission import SECRET
 from ovnbridge.kube.connection import Connection
 from ovnbridge.node.collect import orphans
-from ovnbridge.node.compile import _vhost_user
+from ovnbridge.node.compile import vhost_user
 from ovnbridge.node.names import pod_of
 from ovnbridge.node.ovs import LocalSwitch
 from ovnbridge.node.switch_keeper import COLUMNS
 from ovnbridge.ovn import store
-from ovnbridge.ovn._dpdk import bridges, record
-from ovnbridge.ovn._local_ovs import vsctl
 from ovnbridge.ovn.databases import NORTHBOUND, SOUTHBOUND
+from ovnbridge.ovn.dpdk import bridges, record
+from ovnbridge.ovn.local_ovs import vsctl
 from ovnbridge.ovn.tools import run
 from ovnbridge.ovsdb.client import Database
 from ovnbridge.ovsdb.transport import TlsFiles, tls_context
@@ -166,7 +166,7 @@ async def test_the_agent_keeps_a_vhost_user_port(sample: Path) -> None:
     (interface,) = (row for row in await interfaces_of(sample / "dpdk" / "conf.db") if pod_of(row["external_ids"]))
     assert pod_of(interface["external_ids"]) == "machines/guest"
     assert not orphans([interface], {"machines/guest"}, active=set(), namespace_exists=lambda path: True)
-    wanted = _vhost_user.rows(interface["name"], interface["external_ids"], "")
+    wanted = vhost_user.rows(interface["name"], interface["external_ids"], "")
     (columns,) = (row.columns for row in wanted if row.table == "Interface")
     assert (columns["type"], columns["options"]) == (interface["type"], interface["options"])
 

@@ -9,10 +9,10 @@ import json
 from pathlib import Path
 
 import pytest
-from ovnbridge_lab import LabError, _dpdk
+from ovnbridge_lab import LabError, dpdk
 from ovnbridge_lab.processes import SLOWDOWN
 
-from ovnbridge.ovn._dpdk.switch import PROGRAM
+from ovnbridge.ovn.dpdk.switch import PROGRAM
 from tests.support.labs import chart_lab
 from tests.support.manifests import apply, pod
 from tests.support.waiting import until
@@ -67,7 +67,7 @@ async def test_a_kernel_node_survives_a_failed_start_and_then_runs_dpdk():
         server = json.loads(await lab.kubectl("get", "pod", "server", "-o", "json"))["status"]["podIP"]
         await download(lab, "before", server)
         await lab.kubectl("label", "node", "node1", "ovn.kubernetes.io/ovs_dp_type=userspace")
-        node = _dpdk.DpdkNode(lab, "node1")
+        node = dpdk.DpdkNode(lab, "node1")
 
         node.configure(SETTINGS, device=DEVICE, address=TUNNEL_ADDRESSES["node1"])
         with pytest.raises(LabError, match=r"the node is unchanged.*vm\.nr_hugepages.*Load the module tun"):

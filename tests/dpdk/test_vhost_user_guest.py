@@ -13,11 +13,11 @@ from pathlib import Path
 
 import pytest
 import pytest_asyncio
-from ovnbridge_lab import Lab, _dpdk
+from ovnbridge_lab import Lab, dpdk
 from ovnbridge_lab.kubevirt.guest import ECHO_PORT
 from ovnbridge_lab.kubevirt.image import BOOTED, guest_image
 
-from ovnbridge.ovn._dpdk.switch import PROGRAM
+from ovnbridge.ovn.dpdk.switch import PROGRAM
 from tests.support import commands
 from tests.support.labs import chart_lab
 from tests.support.manifests import apply
@@ -33,7 +33,7 @@ pytestmark = [
 ROOT = Path(__file__).parents[2]
 LAB = "dpdk-guest"
 NAMESPACE = "machines"
-PROVIDER = _dpdk.provider(NAMESPACE)
+PROVIDER = dpdk.provider(NAMESPACE)
 OVN = f"{PROVIDER}.kubernetes.io"
 """The prefix of the annotations of a vhost-user interface."""
 SHARED_CPU = {"pmd-sleep-max": "2000"}
@@ -51,7 +51,7 @@ with socket.create_connection((sys.argv[1], int(sys.argv[2])), 5) as peer:
 @dataclass
 class Scene:
     lab: Lab
-    node: _dpdk.DpdkNode
+    node: dpdk.DpdkNode
     address: str
     """The guest's."""
 
@@ -88,17 +88,17 @@ async def guest(socket, annotations, *, address=""):
 
 async def add_machine(lab, name):
     """Create a pod with a vhost-user interface, and return its socket and its annotations."""
-    directory = await _dpdk.add_pod(lab, _dpdk.pod(name, NAMESPACE, "node1"))
+    directory = await dpdk.add_pod(lab, dpdk.pod(name, NAMESPACE, "node1"))
     await lab.kubectl("-n", NAMESPACE, "wait", "--for=condition=Ready", f"pod/{name}", "--timeout=90s", timeout=100)
-    return directory / _dpdk.SOCKET, (await pod_of(lab, name))["metadata"]["annotations"]
+    return directory / dpdk.SOCKET, (await pod_of(lab, name))["metadata"]["annotations"]
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def scene():
-    options = {"controller_args": ["--flow-records=all"], "cni_args": _dpdk.agent_flags(LAB)}
-    async with chart_lab(LAB, nodes=2, **options) as lab, _dpdk.dpdk_node(lab, "node1", SHARED_CPU) as node:
+    options = {"controller_args": ["--flow-records=all"], "cni_args": dpdk.agent_flags(LAB)}
+    async with chart_lab(LAB, nodes=2, **options) as lab, dpdk.dpdk_node(lab, "node1", SHARED_CPU) as node:
         await lab.apply(ROOT / "examples/multus-lab-crd.yaml")
-        await apply(lab, *_dpdk.network(NAMESPACE, cidrBlock="10.60.0.0/24"))
+        await apply(lab, *dpdk.network(NAMESPACE, cidrBlock="10.60.0.0/24"))
         for name in ("friend", "stranger"):
             await apply(lab, ordinary_pod(name, "node2", namespace=NAMESPACE, labels={"run": name}))
         await lab.wait_pods(NAMESPACE)
@@ -265,7 +265,7 @@ async def test_a_link_in_place_of_the_socket_leads_nowhere_and_deletion_removes_
 
 async def test_a_pod_on_an_ordinary_node_gets_an_event_with_the_remedy(scene):
     lab = scene.lab
-    await _dpdk.add_pod(lab, _dpdk.pod("misplaced", NAMESPACE, "node2"))
+    await dpdk.add_pod(lab, dpdk.pod("misplaced", NAMESPACE, "node2"))
 
     async def is_reported():
         events = await lab.kubectl("-n", NAMESPACE, "get", "events", "--field-selector=involvedObject.name=misplaced")

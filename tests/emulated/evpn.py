@@ -17,7 +17,7 @@ from pathlib import Path
 
 from msgspec.structs import replace
 
-from ovnbridge._gateway.egress.rules import VPN_RULES
+from ovnbridge.gateway.egress.rules import VPN_RULES
 from ovnbridge.model.egress_plan import READY_PORT, Bgp, Evpn, Plan, Side, encode
 from ovnbridge.node.linux import netns
 

@@ -6,7 +6,7 @@ import subprocess
 
 from one_host import run, start
 
-from ovnbridge.operations.checks import _offload
+from ovnbridge.operations.checks import offload
 
 POLICY = """
 ovn-nbctl acl-add pods to-lport 2 'outport == "port2" && ip4.src == 10.0.0.1' allow-related
@@ -26,11 +26,11 @@ def main():
     assert pings("pod1", 60)
     assert not pings("pod3", 10)
 
-    counts = _offload.count(run("ovs-appctl dpctl/dump-flows -m"))
-    print(_offload.summary(counts))
+    counts = offload.count(run("ovs-appctl dpctl/dump-flows -m"))
+    print(offload.summary(counts))
     in_tc = run("ovs-appctl dpctl/dump-flows type=tc").count("actions:")
-    assert counts[_offload._IN_SOFTWARE] == in_tc > 0
-    assert _offload.OFFLOADED not in counts
+    assert counts[offload._IN_SOFTWARE] == in_tc > 0
+    assert offload.OFFLOADED not in counts
     assert "not_in_hw" in run("tc filter show dev port1 ingress")
     print("as it should be")
 

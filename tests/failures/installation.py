@@ -125,7 +125,7 @@ class Installation:
         options, paths = self.lab.options, self.lab.remote.paths
         controller = role_processes.controller(options, paths, _NO_PREFIX)
         await self._add_role(controller, "central", OVN_TLS_DIR=self.directory / "controller")
-        await self._add_role(role_processes._webhook(options, paths, _NO_PREFIX), "central")
+        await self._add_role(role_processes.webhook_process(options, paths, _NO_PREFIX), "central")
         environment = {"POD_IP": self.central, "NODE_NAME": "node1", "OVN_TLS_DIR": self.mounted}
         for name in ("nb", "sb"):
             await self._add(name, "central", _supervisor("db", name), environment)

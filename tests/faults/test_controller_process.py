@@ -17,7 +17,7 @@ import aiohttp
 import pytest
 from ovnbridge_lab.api import ApiServer
 
-from ovnbridge.cli import _serve, main
+from ovnbridge.cli import main, run_roles
 from ovnbridge.controller.self_check import SelfChecks
 from ovnbridge.observe.http import HealthServer, _local
 from ovnbridge.ovn.remotes import northbound_remotes, southbound_remotes, tls_files
@@ -185,7 +185,7 @@ class _Role:
 )
 async def test_a_role_that_exits_stops_the_others_and_logs_why(end: Exception, status: int) -> None:
     other = _Role("other", None)
-    assert await _serve([_Role("controller", end), other], {"controller": None, "other": None}, "") == status  # type: ignore[dict-item]
+    assert await run_roles([_Role("controller", end), other], {"controller": None, "other": None}, "") == status  # type: ignore[dict-item]
     assert other.told
 
 

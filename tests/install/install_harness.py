@@ -11,7 +11,7 @@ from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Any
 
-from ovnbridge_lab import Lab, _webhook
+from ovnbridge_lab import Lab, webhook
 
 from tests.support.chart import CHART, HELM
 from tests.support.labs import chart_lab
@@ -60,7 +60,7 @@ async def rolled_out(lab: Lab, namespace: str = "kube-system") -> None:
 
 async def webhook_is_called(lab: Lab) -> None:
     """Wait until the API server calls the chart's webhook, which admits everything while it cannot be reached."""
-    await until(functools.partial(_webhook.is_called, await lab.client()), "a denial by the webhook", timeout=60)
+    await until(functools.partial(webhook.is_called, await lab.client()), "a denial by the webhook", timeout=60)
 
 
 async def pods_reach_each_other(lab: Lab, prefix: str, subnet: str) -> None:

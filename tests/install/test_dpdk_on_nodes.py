@@ -8,7 +8,7 @@ import re
 
 import pytest
 from install_harness import IMAGE, ROOT, bare_nodes, get, helm, pods_reach_each_other
-from ovnbridge_lab._dpdk import WITHOUT_HUGEPAGES
+from ovnbridge_lab.dpdk import WITHOUT_HUGEPAGES
 
 from tests.support.waiting import until
 

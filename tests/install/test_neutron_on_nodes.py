@@ -6,7 +6,7 @@ import base64
 
 import pytest
 from install_harness import IMAGE, bare_nodes, get, helm, rolled_out
-from ovnbridge_lab import _neutron
+from ovnbridge_lab.neutron import running
 
 from tests.support import neutron as openstack
 from tests.support.commands import only_network
@@ -60,7 +60,7 @@ async def test_neutron_creates_a_network_and_a_pod_reaches_its_port(tmp_path):
 
         sandbox = (await lab.remote.sandboxes())["openstack/server"]
         prefix = await only_network(lab, sandbox["netns"])
-        async with _neutron.running(tmp_path, prefix, {"ovn": await database_options(lab, tmp_path)}) as neutron:
+        async with running(tmp_path, prefix, {"ovn": await database_options(lab, tmp_path)}) as neutron:
             tenant = await openstack.create_tenant(neutron)
             await openstack.boot_machine(lab, neutron, tenant, "node1")
             await lab.apply(openstack.example_for(tenant))

@@ -6,8 +6,9 @@ from pathlib import Path
 
 import pytest
 import yaml
-from ovnbridge_lab import LabError, _chart_flags, _webhook, role_processes
+from ovnbridge_lab import LabError, chart_flags, role_processes
 from ovnbridge_lab.options import LabOptions
+from ovnbridge_lab.webhook import configuration
 
 from ovnbridge.kube.connection import Connection
 from ovnbridge.model.resource import SERVICE
@@ -54,31 +55,31 @@ def test_the_controller_has_the_charts_settings(rendered):
 
 
 def test_the_webhook_has_the_charts_settings(rendered):
-    in_lab = settings(webhook.role, _chart_flags.webhook_flags(LAB_FLAGS))
+    in_lab = settings(webhook.role, chart_flags.webhook_flags(LAB_FLAGS))
     assert in_lab == settings(webhook.role, rendered.arguments("kube-ovn-webhook"))
 
 
 def test_the_webhook_gets_the_controller_flags_that_the_chart_gives_it(rendered):
     of_controller = {argument.partition("=")[0] for argument in rendered.arguments("kube-ovn-controller")}
     of_webhook = {argument.partition("=")[0] for argument in rendered.arguments("kube-ovn-webhook")}
-    assert (of_controller & of_webhook) - {"--secure-serving"} == _chart_flags.SHARED_WITH_WEBHOOK
+    assert (of_controller & of_webhook) - {"--secure-serving"} == chart_flags.SHARED_WITH_WEBHOOK
 
 
 def test_a_flag_keeps_a_value_in_the_next_argument():
     flags = ["--image", "other", "--tenancy", "open", "--enable-anp", "--enable-np=false"]
-    assert _chart_flags.webhook_flags(flags) == ["--tenancy", "open", "--enable-anp"]
+    assert chart_flags.webhook_flags(flags) == ["--tenancy", "open", "--enable-anp"]
 
 
 def test_the_lab_registers_every_webhook_of_the_chart(rendered):
     in_chart = [obj for obj in rendered.objects if obj["kind"].endswith("WebhookConfiguration")]
-    assert in_chart == [_webhook.configuration(LAB_FLAGS)]
+    assert in_chart == [configuration(LAB_FLAGS)]
 
 
 @needs_helm
 def test_open_tenancy_leaves_out_the_same_webhooks_as_in_the_chart(tmp_path):
     rendered = Chart(tmp_path).render({"ovnbridge": {"tenancy": "open"}})
     in_chart = rendered.find("kube-ovn-webhook", "ValidatingWebhookConfiguration")
-    assert _webhook.configuration([*LAB_FLAGS, "--tenancy=open"]) == in_chart
+    assert configuration([*LAB_FLAGS, "--tenancy=open"]) == in_chart
 
 
 @pytest.mark.parametrize(

@@ -12,8 +12,8 @@ from gateway_net import LOST, V4, V6, Net, both, echoes
 from msgspec.structs import replace
 from rig import inside
 
-from ovnbridge._gateway.common import uplink
-from ovnbridge._gateway.egress import pod
+from ovnbridge.gateway.common import uplink
+from ovnbridge.gateway.egress import pod
 from ovnbridge.model.egress_plan import Plan, Side, encode
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")

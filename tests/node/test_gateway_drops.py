@@ -11,9 +11,9 @@ from gateway_net import V4, V6, Net, both
 from msgspec.structs import replace
 from single_packets import FIN_ACK, Path
 
-from ovnbridge._gateway.egress import rules
-from ovnbridge._gateway.nat.sandbox import NotRunning, Sandbox
-from ovnbridge._gateway.nat.wanted import Wanted
+from ovnbridge.gateway.egress import rules
+from ovnbridge.gateway.nat.sandbox import NotRunning, Sandbox
+from ovnbridge.gateway.nat.wanted import Wanted
 from ovnbridge.model import egress_plan, nat_gateway
 from ovnbridge.model.egress_plan import Evpn, Side
 

@@ -13,10 +13,10 @@ import pytest
 from rig import Sandbox as Namespace
 from rig import inside, run
 
-from ovnbridge._gateway.egress import failover as egress_failover
-from ovnbridge._gateway.nat import failover as nat_failover
-from ovnbridge._gateway.nat import pod as nat_pod
-from ovnbridge._gateway.nat import sandbox
+from ovnbridge.gateway.egress import failover as egress_failover
+from ovnbridge.gateway.nat import failover as nat_failover
+from ovnbridge.gateway.nat import pod as nat_pod
+from ovnbridge.gateway.nat import sandbox
 from ovnbridge.model import egress_plan, nat_gateway
 from tests.support.waiting import until
 
@@ -80,7 +80,7 @@ class Pair:
 
 @pytest.fixture
 def pair(monkeypatch):
-    monkeypatch.setattr("ovnbridge._gateway.common.uplink._INTERVAL_SECONDS", 0.2)
+    monkeypatch.setattr("ovnbridge.gateway.common.uplink._INTERVAL_SECONDS", 0.2)
     monkeypatch.setattr(nat_failover, "_START_SECONDS", 0.5)
     monkeypatch.setattr(nat_failover, "_RECOVERY_SECONDS", 1.0)
     with ExitStack() as stack:

@@ -13,9 +13,9 @@ import gateway_net
 import pytest
 from gateway_net import PORT, V4, V6
 
-from ovnbridge._gateway.nat import iptables_listing
-from ovnbridge._gateway.nat.sandbox import Sandbox
-from ovnbridge._gateway.nat.wanted import Interfaces, Wanted
+from ovnbridge.gateway.nat import iptables_listing
+from ovnbridge.gateway.nat.sandbox import Sandbox
+from ovnbridge.gateway.nat.wanted import Interfaces, Wanted
 from ovnbridge.model.nat_gateway import DNAT, FIP, SNAT, Binding, Plan, Translation
 
 pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")

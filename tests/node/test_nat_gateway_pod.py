@@ -14,9 +14,9 @@ from gateway_net import LOST, PORT, V4, V6, Family, both, echoes
 from msgspec.structs import replace
 from rig import inside
 
-from ovnbridge._gateway.nat.failover import held_addresses
-from ovnbridge._gateway.nat.sandbox import NotRunning, Sandbox
-from ovnbridge._gateway.nat.wanted import Wanted
+from ovnbridge.gateway.nat.failover import held_addresses
+from ovnbridge.gateway.nat.sandbox import NotRunning, Sandbox
+from ovnbridge.gateway.nat.wanted import Wanted
 from ovnbridge.model import address
 from ovnbridge.model.nat_gateway import (
     DNAT,

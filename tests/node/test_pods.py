@@ -22,7 +22,7 @@ from ovnbridge.node.cni.service import Limits
 from ovnbridge.node.dataplane.ports import PodPorts
 from ovnbridge.node.linux import reachability as probe
 from ovnbridge.node.linux import veth as pod_link
-from ovnbridge.node.linux._ipv6 import kernel_has_ipv6
+from ovnbridge.node.linux.ipv6 import kernel_has_ipv6
 from ovnbridge.node.names import nic_names
 from ovnbridge.node.ovs import SwitchError
 
@@ -384,7 +384,7 @@ async def test_nothing_is_left_of_a_failed_add(
         notes = address_annotations(20)
         request = rig.request(sandbox, "p")
         if step == "configure":
-            monkeypatch.setattr(pod_link, "_configure", _fail)
+            monkeypatch.setattr(pod_link, "configure_link", _fail)
         elif step == "port":
             monkeypatch.setattr(rig.agent.machine.ports, "add", _refuse)
         elif step == "installed":

@@ -7,9 +7,9 @@ import sys
 
 import pytest
 
-from ovnbridge.node.cni._vhost_user import socket_of
 from ovnbridge.node.cni.request import CniError, Request
-from ovnbridge.node.names import _vhost_path
+from ovnbridge.node.cni.vhost_user import socket_of
+from ovnbridge.node.names import vhost_path
 
 MOUNT_AND_CONNECT = """
 import errno, socket, sys
@@ -60,7 +60,7 @@ def test_kubevirt_has_a_fixed_volume_and_a_socket_for_each_interface():
 
 
 def test_the_longest_path_fits_the_address_of_a_socket():
-    assert len(_vhost_path("h" * 15, str(socket_of(request(name="a" * 60))))) <= 107
+    assert len(vhost_path("h" * 15, str(socket_of(request(name="a" * 60))))) <= 107
 
 
 def test_a_link_in_the_volume_does_not_lead_to_another_socket(tmp_path):

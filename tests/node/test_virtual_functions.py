@@ -9,9 +9,9 @@ import pytest
 from rig import Rig, address_annotations, eventually, pod_object, run
 
 from ovnbridge.node.cni.request import CniError
-from ovnbridge.node.linux import _sriov
+from ovnbridge.node.linux import sriov
 from ovnbridge.node.names import nic_names
-from ovnbridge.operations.checks import _offload
+from ovnbridge.operations.checks import offload
 from ovnbridge.operations.checks.node_facts import _offload_summary
 
 PHYSICAL = "0000:3b:00.1"
@@ -54,7 +54,7 @@ class Nic:
 
 @pytest.fixture
 def nic(switch, tmp_path, monkeypatch):
-    monkeypatch.setattr(_sriov, "SYSFS", tmp_path)
+    monkeypatch.setattr(sriov, "SYSFS", tmp_path)
     made = Nic(tmp_path)
     indexes = [socket.if_nametoindex(name) for name in ("uplink", "rep1")]
     yield made
@@ -231,4 +231,4 @@ async def test_doctor_counts_the_datapath_flows_only_with_offload(switch):
     ],
 )
 def test_why_a_flow_is_not_offloaded(flow, summary):
-    assert summary in _offload.summary(_offload.count(f"{flow}\n"))
+    assert summary in offload.summary(offload.count(f"{flow}\n"))

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from ovnbridge.ovn._dpdk import bridges, record, standby
-from ovnbridge.ovn._dpdk.configuration import Configuration
-from ovnbridge.ovn._dpdk.record import Record
-from ovnbridge.ovn._local_ovs import vsctl
+from ovnbridge.ovn.dpdk import bridges, record, standby
+from ovnbridge.ovn.dpdk.configuration import Configuration
+from ovnbridge.ovn.dpdk.record import Record
+from ovnbridge.ovn.local_ovs import vsctl
 from ovnbridge.ovn.tools import ToolError
 from tests.support import ovsdb
 from tests.support.dpdk import dpdk_database

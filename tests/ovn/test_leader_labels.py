@@ -7,8 +7,8 @@ from ovn_harness import Member, cluster, until
 
 from ovnbridge.kube import blocking
 from ovnbridge.ovn import central
-from ovnbridge.ovn._leader_labels import LeaderLabel, Role, View, database_view
 from ovnbridge.ovn.databases import NORTHBOUND
+from ovnbridge.ovn.leader_labels import LeaderLabel, Role, View, database_view
 
 LABEL = "ovn-nb-leader"
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from ovnbridge.ovn._dpdk import bridges
+from ovnbridge.ovn.dpdk import bridges
 from tests.support.ovsdb import Server
 
 

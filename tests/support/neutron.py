@@ -6,14 +6,14 @@ from pathlib import Path
 from typing import NamedTuple
 
 import pytest
-from ovnbridge_lab import _neutron
+from ovnbridge_lab.neutron import ENVIRONMENT
 
 from tests.support.waiting import until
 
 EXAMPLE = Path(__file__).parents[2] / "examples" / "openstack.yaml"
 EXAMPLE_ROUTER = "5f0c1c1e-7a55-4c0b-9d4e-3b6f8a21c7d0"
 MACHINE = "10.62.0.9"
-needs_neutron = pytest.mark.skipif(not _neutron.ENVIRONMENT.exists(), reason="no Neutron: run tools/neutron")
+needs_neutron = pytest.mark.skipif(not ENVIRONMENT.exists(), reason="no Neutron: run tools/neutron")
 
 
 class Tenant(NamedTuple):

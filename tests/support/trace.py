@@ -30,8 +30,8 @@ from typing import Any
 import msgspec
 import pytest
 
-from ovnbridge.compile._ovn_defects import is_placeholder
 from ovnbridge.compile.options import Options
+from ovnbridge.compile.ovn_defects import is_placeholder
 from ovnbridge.ovsdb.schema import DatabaseSchema
 from tests.support.cluster import Cluster, Json, ip, mac_of, namespace, node, pod
 from tests.support.memory import _SCHEMA, MemoryDatabase, publish_release

@@ -3,6 +3,6 @@
 set -eu
 # shellcheck source=image/files/kube-ovn/common.sh
 . /kube-ovn/common.sh
-image=$(python3 -m ovnbridge.ovn._own_image)
+image=$(python3 -m ovnbridge.ovn.own_image)
 exec ovnbridge --role=controller --vpc-source-routes=false "--image=$image" \
     --ovn-db-private-key=/tmp/tls/key --ovn-db-certificate=/tmp/tls/cert --ovn-db-ca-cert=/tmp/tls/cacert "$@"

@@ -16,7 +16,7 @@ import yaml
 from aiohttp import web
 
 from . import actions, errors, tables
-from ._admission import Admission, Apply, Write, user_of
+from .admission import Admission, Apply, Write, user_of
 from .documents import JSON, Documents, answer
 from .errors import ApiError, Cause, Object
 from .faults import Faults

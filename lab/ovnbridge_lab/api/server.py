@@ -16,8 +16,7 @@ import msgspec
 from aiohttp import SocketFactoryType, web
 
 from . import proxy
-from ._admission import Admission, user_of
-from ._webhook_client import WebhookClient
+from .admission import Admission, user_of
 from .authorization import Authorizer
 from .errors import ApiError, Object
 from .faults import Faults
@@ -28,6 +27,7 @@ from .requests import Requests
 from .resources import Registry
 from .services import ServiceAllocator
 from .store import Store
+from .webhook_client import WebhookClient
 
 LOG = logging.getLogger(__name__)
 NAMESPACES = ("default", "kube-system", "kube-public", "kube-node-lease")

@@ -79,7 +79,7 @@ class NamespaceGuest:
         self._process: asyncio.subprocess.Process | None = None
         self._launchers: list[Launcher] = []
         self._announcing: asyncio.Task[None] | None = None
-        self._cards: dict[str, _Card] = {}
+        self.cards: dict[str, _Card] = {}
         """By the name of the launcher's interface."""
 
     @property
@@ -93,7 +93,7 @@ class NamespaceGuest:
         return await run("nsenter", f"--net={self.netns}", *command, timeout=60)
 
     async def boot(self, launcher: Launcher, mac: str, settings: Mapping[str, str]) -> str:
-        self._cards, self._launchers = {}, [launcher]
+        self.cards, self._launchers = {}, [launcher]
         self._process = await asyncio.create_subprocess_exec(
             *("setpriv", "--pdeathsig=KILL", "unshare", "--net", "sh", "-c", 'echo; exec "$@" >&-', "sh", *ECHO_SERVER),
             stdout=asyncio.subprocess.PIPE,
@@ -111,15 +111,15 @@ class NamespaceGuest:
     async def _add_card(self, launcher: Launcher, mac: str) -> int:
         """Connect a new interface to the launcher's bridge, and return its number."""
         assert self._process is not None
-        number = max((card.number + 1 for card in self._cards.values()), default=0)
-        self._cards[launcher.link] = _Card(number, mac, launcher.bridge)
+        number = max((card.number + 1 for card in self.cards.values()), default=0)
+        self.cards[launcher.link] = _Card(number, mac, launcher.bridge)
         peer = ("peer", "name", f"eth{number}", "address", mac, "netns", str(self._process.pid))
         tap = (f"tap{number}", "master", launcher.bridge, "up")
         await run(*launcher.enter, "ip", "link", "add", *tap, "type", "veth", *peer)
         await self.run("ethtool", "-K", f"eth{number}", "tx", "off")  # The userspace datapath computes no checksums.
         return number
 
-    async def _plug(self, launcher: Launcher, mac: str, address: str, mtu: int) -> None:
+    async def plug(self, launcher: Launcher, mac: str, address: str, mtu: int) -> None:
         """Add a further interface with a static address. It answers even if another is in the same subnet."""
         number = await self._add_card(launcher, mac)
         host, name, table = ipaddress.ip_interface(address), f"eth{number}", 100 + number
@@ -132,9 +132,9 @@ class NamespaceGuest:
         """
         await self.run("sh", "-ec", script)
 
-    async def _unplug(self, link: str) -> None:
+    async def unplug(self, link: str) -> None:
         """Remove the interface that is connected to a link of the launcher, if the guest has it."""
-        if card := self._cards.pop(link, None):
+        if card := self.cards.pop(link, None):
             await self.run("ip", "link", "delete", f"eth{card.number}")
 
     async def prepare(self, target: Launcher) -> None:
@@ -143,7 +143,7 @@ class NamespaceGuest:
     async def move(self) -> float:
         source, target = self._launchers
         paused = asyncio.get_running_loop().time()
-        cards = self._cards.values()
+        cards = self.cards.values()
         leave = "".join(f"link set tap{card.number} netns {target.netns}\n" for card in cards)
         arrive = "".join(f"link set tap{card.number} master {card.bridge} up\n" for card in cards)
         await run(*source.enter, "ip", "-batch", "-", stdin=leave)
@@ -159,7 +159,7 @@ class NamespaceGuest:
         with sender:
             for pause in _RARP_PAUSES:
                 await asyncio.sleep(pause)
-                for card in self._cards.values():
+                for card in self.cards.values():
                     with contextlib.suppress(OSError):  # The interface is being plugged or unplugged.
                         sender.sendto(_announcement(card.mac), (f"eth{card.number}", 0))
 

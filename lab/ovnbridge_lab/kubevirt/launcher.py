@@ -11,7 +11,7 @@ from ovnbridge.model.names import OVN_PROVIDER, annotation
 from ovnbridge.model.resource import POD
 from ovnbridge_lab.client import Object
 from ovnbridge_lab.errors import LabError
-from ovnbridge_lab.kubevirt._networks import DEFAULT_LINK
+from ovnbridge_lab.kubevirt.networks import DEFAULT_LINK
 from ovnbridge_lab.lab import Lab
 from ovnbridge_lab.namespaces import NETNS_DIRECTORY
 from ovnbridge_lab.processes import SLOWDOWN, run

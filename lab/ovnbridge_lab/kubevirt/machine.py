@@ -14,9 +14,9 @@ from ovnbridge.model.resource import POD, VIRTUAL_MACHINE, VIRTUAL_MACHINE_INSTA
 from ovnbridge_lab.client import ApiError, Object
 from ovnbridge_lab.errors import LabError
 from ovnbridge_lab.kubevirt import objects
-from ovnbridge_lab.kubevirt._networks import Interface, interfaces, multus_annotations
 from ovnbridge_lab.kubevirt.guest import Guest, NamespaceGuest
 from ovnbridge_lab.kubevirt.launcher import PRIVATE_GUEST, Launcher, started, wait_for_phase
+from ovnbridge_lab.kubevirt.networks import Interface, interfaces, multus_annotations
 from ovnbridge_lab.lab import Lab
 from ovnbridge_lab.moments import now
 from ovnbridge_lab.processes import run
@@ -88,7 +88,7 @@ class Machine:
             self._instance = await client.create(VIRTUAL_MACHINE_INSTANCE, objects.instance(self._machine))
         except ApiError as error:
             raise LabError(f"cannot start {self.name}: {error}. If it has an instance, delete that") from None
-        if provisioning := objects._provisioning_pod(self._instance, node):
+        if provisioning := objects.provisioning_pod(self._instance, node):
             ended = await wait_for_phase(self._lab, await self._create_pod(provisioning), "Succeeded")
             await client.delete(POD, self.namespace, ended["metadata"]["name"])
         self.launcher = await self._started(await self._create_pod(objects.launcher(self._instance, node)))
@@ -120,7 +120,7 @@ class Machine:
             raise LabError(f"the lab supports `masquerade` only for the first interface of {self.name}")
         launcher = _with(self.launcher, interface)
         mac = interface.mac or launcher.annotation("mac_address")
-        await self._namespace_guest()._plug(launcher, mac, _with_prefix(launcher), mtu)
+        await self._namespace_guest().plug(launcher, mac, _with_prefix(launcher), mtu)
 
     def _namespace_guest(self) -> NamespaceGuest:
         if not isinstance(self.guest, NamespaceGuest):
@@ -141,7 +141,7 @@ class Machine:
             if entry["name"] == name:
                 entry["state"] = "absent"
         await self._edit(spec)
-        await self._namespace_guest()._unplug(link)
+        await self._namespace_guest().unplug(link)
 
     async def _edit(self, spec: Object) -> None:
         """Change the interfaces. virt-controller edits the running launcher's annotation at once."""
@@ -218,7 +218,7 @@ class Machine:
         await (await self._lab.client()).patch(POD, self.namespace, self.target.name, ready)
         await self._status(nodeName=self.target.node, migrationState={"completed": True})
         for interface in self._interfaces[1:]:
-            if interface.link not in self._namespace_guest()._cards:
+            if interface.link not in self._namespace_guest().cards:
                 await self._connect(interface, mtus[interface.link])
         await enter("Succeeded")
         await self._end(source)
@@ -266,7 +266,7 @@ class Machine:
     async def _started(self, pod: Object) -> Launcher:
         """Wait until a launcher and its volume pod run."""
         launcher = await started(self._lab, pod)
-        if volume_pod := objects._volume_pod(self._instance, pod):
+        if volume_pod := objects.hotplug_pod(self._instance, pod):
             await wait_for_phase(self._lab, await self._create_pod(volume_pod), "Running")
         return _with(launcher, self._interfaces[0])
 

@@ -18,7 +18,7 @@ from ovnbridge.model.resource import (
 )
 from ovnbridge_lab.client import Object
 from ovnbridge_lab.errors import LabError
-from ovnbridge_lab.kubevirt._networks import interfaces, multus_annotations
+from ovnbridge_lab.kubevirt.networks import interfaces, multus_annotations
 from ovnbridge_lab.processes import SLOWDOWN
 
 if TYPE_CHECKING:
@@ -164,7 +164,7 @@ def _volumes(of: Object) -> list[Object]:
     return [volume[kind] for volume in volumes for kind in ("dataVolume", "persistentVolumeClaim") if kind in volume]
 
 
-def _provisioning_pod(of: Object, node: str) -> Object | None:
+def provisioning_pod(of: Object, node: str) -> Object | None:
     """Return the pod that binds an instance's claims before its launcher is created, or None if it has no claim.
 
     It is a launcher without a guest. KubeVirt creates it for a storage class that waits for the first consumer.
@@ -177,7 +177,7 @@ def _provisioning_pod(of: Object, node: str) -> Object | None:
     return pod
 
 
-def _volume_pod(of: Object, launcher_pod: Object) -> Object | None:
+def hotplug_pod(of: Object, launcher_pod: Object) -> Object | None:
     """Return the pod that attaches an instance's hot-plugged volumes to a launcher's node, or None without any."""
     if not any(source.get("hotpluggable") for source in _volumes(of)):
         return None

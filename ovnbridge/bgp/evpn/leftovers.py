@@ -14,7 +14,7 @@ from ovnbridge.bgp.evpn.commands import Instance
 from ovnbridge.bgp.frr import Vty
 from ovnbridge.model import address
 from ovnbridge.model.evpn import links_of
-from ovnbridge.node.linux import _commands
+from ovnbridge.node.linux import commands
 
 _FLOOD: Final = "00:00:00:00:00:00"
 _ADDRESS: Final = re.compile(r'"([0-9a-f.:]{3,})"')
@@ -24,9 +24,9 @@ async def delete(instance: Instance, zebra: Vty) -> None:
     """Delete a VNI's entries that zebra does not know. Raises OSError, VtyError."""
     names = links_of(instance.vni)
     # The kernel comes first: zebra knows each entry of its own before the kernel has it.
-    macs = await asyncio.to_thread(_commands.listing, "bridge", "-json", "fdb", "show", "dev", names.vxlan)
+    macs = await asyncio.to_thread(commands.listing, "bridge", "-json", "fdb", "show", "dev", names.vxlan)
     neighbours = await asyncio.to_thread(
-        _commands.listing, "ip", "-json", "neigh", "show", "dev", names.bridge, "nud", "noarp"
+        commands.listing, "ip", "-json", "neigh", "show", "dev", names.bridge, "nud", "noarp"
     )
     known_macs = await _known(zebra, "rmac vni" if instance.is_routed else "mac vni", instance.vni)
     known_hosts = await _known(zebra, "next-hops vni" if instance.is_routed else "arp-cache vni", instance.vni)
@@ -40,8 +40,8 @@ async def delete(instance: Instance, zebra: Vty) -> None:
             stale_macs.append(f"fdb del {entry['mac']} dev {names.vxlan} {'self' if 'dst' in entry else 'master'}")
     hosts = (entry["dst"] for entry in neighbours if "extern_learn" in entry)
     stale_hosts = [f"neigh del {host} dev {names.bridge}" for host in hosts if _canonical(host) not in known_hosts]
-    await asyncio.to_thread(_commands.batch, "bridge", list(dict.fromkeys(stale_macs)))
-    await asyncio.to_thread(_commands.batch, "ip", stale_hosts)
+    await asyncio.to_thread(commands.batch, "bridge", list(dict.fromkeys(stale_macs)))
+    await asyncio.to_thread(commands.batch, "ip", stale_hosts)
 
 
 async def _known(zebra: Vty, subject: str, vni: int) -> Set[str]:

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from ovnbridge.model.evpn import FIRST_FRR_TABLE, UNUSED_PORT, links_of, vni_of_link
-from ovnbridge.node.linux import _commands
+from ovnbridge.node.linux import commands
 
 _GROUP: Final = 0x4F45
 """The link group, by which `ip` lists these links without those of all pods."""
@@ -40,7 +40,7 @@ def existing_vnis() -> set[int]:
 
 def read() -> Present:
     """Return the links of all VNIs. Raises OSError."""
-    listed = _commands.listing("ip", "-json", "-details", "link", "show", "group", str(_GROUP))
+    listed = commands.listing("ip", "-json", "-details", "link", "show", "group", str(_GROUP))
     return {link["ifname"]: link for link in listed if link}
 
 
@@ -77,10 +77,10 @@ def create(wanted: LinkSet) -> None:
     if wanted.mac and wanted.with_vrf:
         vrf = links_of(wanted.vni).vrf
         try:
-            _commands.run("ip", "link", "add", "name", vrf, "type", "vrf", "table", str(FIRST_FRR_TABLE + wanted.vni))
+            commands.run("ip", "link", "add", "name", vrf, "type", "vrf", "table", str(FIRST_FRR_TABLE + wanted.vni))
         except OSError as error:
             raise OSError(f"no VRF can be created, so load the kernel module vrf ({error})") from None
-    _commands.batch("ip", list(_creation(wanted)))
+    commands.batch("ip", list(_creation(wanted)))
 
 
 def delete(vni: int) -> None:
@@ -88,7 +88,7 @@ def delete(vni: int) -> None:
     names = links_of(vni)
     existing = {name for _, name in socket.if_nameindex()}
     in_order = (names.vxlan, names.local, names.bridge, names.vrf)
-    _commands.batch("ip", [f"link del {name}" for name in in_order if name in existing])
+    commands.batch("ip", [f"link del {name}" for name in in_order if name in existing])
 
 
 def forget_local_macs(vni: int) -> None:
@@ -97,6 +97,6 @@ def forget_local_macs(vni: int) -> None:
     ovn-controller leaves them when the node's last port of the switch goes in a full recomputation.
     """
     local = links_of(vni).local
-    entries = _commands.listing("bridge", "-json", "fdb", "show", "dev", local)
+    entries = commands.listing("bridge", "-json", "fdb", "show", "dev", local)
     macs = (entry["mac"] for entry in entries if entry.get("state") == "static")
-    _commands.batch("bridge", [f"fdb del {mac} dev {local} master" for mac in macs])
+    commands.batch("bridge", [f"fdb del {mac} dev {local} master" for mac in macs])

@@ -11,7 +11,7 @@ from pyroute2.netlink.rtnl import RTM_DELROUTE, RTM_NEWROUTE
 
 from ovnbridge.bgp.evpn.admission import Routes
 from ovnbridge.model.evpn import FIRST_OVN_TABLE, TABLES, links_of
-from ovnbridge.node.linux import _commands, netlink
+from ovnbridge.node.linux import commands, netlink
 from ovnbridge.node.linux.netlink import Netlink
 
 NOTIFICATIONS: Final = 0x40 | 0x400
@@ -69,7 +69,7 @@ def write(vni: int, installed: Routes, wanted: Routes) -> None:
         if installed.get(prefix) != hops:
             next_hops = " ".join(f"nexthop via {hop} dev {bridge} onlink" for hop in sorted(hops))
             lines.append(f"route replace {prefix} {place} {next_hops}")
-    _commands.batch("ip", lines)
+    commands.batch("ip", lines)
 
 
 def delete_routes_of_zebra(table: int) -> None:
@@ -79,7 +79,7 @@ def delete_routes_of_zebra(table: int) -> None:
 
 def _flush(table: int, protocol: int) -> None:
     for family in ("-4", "-6"):  # It fails for a table that does not exist.
-        _commands.run("ip", family, "route", "flush", "table", str(table), "proto", str(protocol), check=False)
+        commands.run("ip", family, "route", "flush", "table", str(table), "proto", str(protocol), check=False)
 
 
 def question_advertisement(vni: int) -> None:
@@ -90,4 +90,4 @@ def question_advertisement(vni: int) -> None:
     table = FIRST_OVN_TABLE + vni
     _flush(table, _OVN)
     other = f"blackhole 0.0.0.0/32 table {table} proto {_COPIED}"
-    _commands.batch("ip", [f"route replace {other}", f"route del {other}"])
+    commands.batch("ip", [f"route replace {other}", f"route del {other}"])

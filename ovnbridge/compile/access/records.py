@@ -8,7 +8,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from ovnbridge.compile.access.replies import Replies, returning
-from ovnbridge.compile.indexes import _filtered_index
+from ovnbridge.compile.indexes import filtered_index
 from ovnbridge.compile.nodes.node import node_names, node_view
 from ovnbridge.compile.options import options, options_of, service_cidrs
 from ovnbridge.compile.subnets import records
@@ -36,10 +36,10 @@ from ovnbridge.model.kube import Namespace
 _LARGEST_RECORD: Final = 128 * 1024
 """In bytes. The annotations of the join subnet may have 256 KiB together."""
 NAMESPACES_BY_SUBNET: Final = "namespaces-by-subnet"
-_RECORDED: Final = _filtered_index(
+_RECORDED: Final = filtered_index(
     "subnets-with-access", "Subnet", lambda subnet: subnet.metadata.annotation(SUBNET_RECORD)
 )
-PLATFORMS: Final = _filtered_index(
+PLATFORMS: Final = filtered_index(
     "platform-namespaces", "Namespace", lambda namespace: namespace.metadata.annotation(TENANT_SERVICES)
 )
 

@@ -22,7 +22,7 @@ from ovnbridge.compile.rows import address_set, router_policy
 from ovnbridge.compile.services.permissions import permitted_slice
 from ovnbridge.compile.services.placement import vpc_of_service
 from ovnbridge.compile.vpcs import cluster_access
-from ovnbridge.compile.vpcs._isolation import exposing_subnets, is_isolated
+from ovnbridge.compile.vpcs.isolation import exposing_subnets, is_isolated
 from ovnbridge.engine.items import Event, Item, Member
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Index

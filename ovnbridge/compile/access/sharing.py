@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from ovnbridge.compile.access.records import NAMESPACES_BY_SUBNET
-from ovnbridge.compile.indexes import SUBNETS_IN_USE_BY_NAMESPACE, _filtered_index
+from ovnbridge.compile.indexes import SUBNETS_IN_USE_BY_NAMESPACE, filtered_index
 from ovnbridge.compile.options import options
 from ovnbridge.compile.services.placement import vpc_of_service
 from ovnbridge.compile.subnets.spec import NO_EFFECT
@@ -25,8 +25,8 @@ from ovnbridge.model.kube import Service
 from ovnbridge.model.service import cluster_addresses
 
 IMPORT_FAILED: Final = "ImportFailed"
-_IMPORTING: Final = _filtered_index("importing-vpcs", "Vpc", lambda vpc: vpc.metadata.annotation(IMPORTS))
-EXPORTED: Final = _filtered_index(
+_IMPORTING: Final = filtered_index("importing-vpcs", "Vpc", lambda vpc: vpc.metadata.annotation(IMPORTS))
+EXPORTED: Final = filtered_index(
     "exported-services", "Service", lambda service: service.metadata.annotation(EXPORTED_TO)
 )
 

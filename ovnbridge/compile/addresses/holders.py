@@ -58,7 +58,7 @@ def holder(reader: Reader, subnet: str, text: str, *, own: Iterable[str] = ()) -
     return ""
 
 
-def _leases_with(reader: Reader, subnet: str, text: str) -> list[IP]:
+def leases_with(reader: Reader, subnet: str, text: str) -> list[IP]:
     """Return the IP objects that have an address."""
     lease_names = reader.by("admission-lease", f"{subnet} {address.canonical(text)}")
     leases = (ip_object(reader, name) for name in lease_names)

@@ -12,8 +12,8 @@ from typing import Any, Final
 
 from ovnbridge.compile.addresses.claim import claimed
 from ovnbridge.compile.deployment import KIND as DEPLOYMENTS
-from ovnbridge.compile.gateways import _egress_observability as observability
 from ovnbridge.compile.gateways import egress_bgp, egress_replicas, egress_rows, egress_sources, egress_workload
+from ovnbridge.compile.gateways import egress_observability as observability
 from ovnbridge.compile.gateways.egress_plans import plans
 from ovnbridge.compile.gateways.egress_replicas import Replica, replicas, serving
 from ovnbridge.compile.gateways.egress_rows import MARK

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 
-from ovnbridge.compile.gateways import _egress_observability, egress_bgp
+from ovnbridge.compile.gateways import egress_bgp, egress_observability
 from ovnbridge.compile.gateways.egress_replicas import Replica
 from ovnbridge.compile.gateways.egress_rows import forwards_family
 from ovnbridge.compile.gateways.egress_sources import Sources
@@ -44,7 +44,7 @@ def plans(
             router_mac="" if internal.vlan else router_mac(reader, router_port_name(internal.vpc, internal.name)),
             failover=_failover(gateway.spec.bfd, replica, next_hops),
             bgp=egress_bgp.for_pod(bgp, replica.external, prefixes) if bgp else None,
-            observer=_egress_observability.for_pod(gateway, replica),
+            observer=egress_observability.for_pod(gateway, replica),
         )
         yield Annotations("Pod", replica.key, {ANNOTATION: encode(plan)})
 

@@ -14,7 +14,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from ovnbridge.compile import ecmp, priorities
-from ovnbridge.compile.gateways._destinations import outbound
+from ovnbridge.compile.gateways.destinations import outbound
 from ovnbridge.compile.gateways.egress_replicas import Replica
 from ovnbridge.compile.gateways.egress_sources import Sources, group_name
 from ovnbridge.compile.options import has_column, options

@@ -13,12 +13,12 @@ import msgspec
 
 from ovnbridge.compile.addresses.ippool import pool_facts
 from ovnbridge.compile.deployment import is_owned, owner_reference, workload
-from ovnbridge.compile.gateways import _egress_observability as observability
+from ovnbridge.compile.gateways import egress_observability as observability
 from ovnbridge.compile.gateways.egress_replicas import deployment_key, owned_by
 from ovnbridge.compile.gateways.egress_sources import ADMIN_ONLY, KIND
 from ovnbridge.compile.options import options
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view
-from ovnbridge.compile.workloads._gateway_pods import image_of
+from ovnbridge.compile.workloads.gateway_pods import image_of
 from ovnbridge.compile.workloads.networks import NETWORKS, attachment_kind
 from ovnbridge.compile.workloads.tenancy import pool_problem, restricted, static_problem, subnet_problem
 from ovnbridge.engine.items import Absent, Annotations, Fault, Item, Spec

@@ -8,7 +8,7 @@ from typing import Final
 import msgspec
 
 from ovnbridge.compile import deletion
-from ovnbridge.compile.addresses import _eips
+from ovnbridge.compile.addresses import eips
 from ovnbridge.compile.addresses.claim import claimed
 from ovnbridge.compile.announcement import BGP
 from ovnbridge.compile.gateways import iptables_slots, nat_progress, nat_setup
@@ -62,9 +62,9 @@ def _eip(reader: Reader, name: str) -> Iterator[Item]:
     lease = iptables_eip_lease(eip)
     subnet = lease.subnet if lease else _requested_subnet(reader, eip)
     in_use = _blocked_deletion(reader, eip) if eip.metadata.deleting and lease else None
-    fault = _eips.edit_fault(eip, lease) if lease else _spec_fault(reader, eip, subnet)
+    fault = eips.edit_fault(eip, lease) if lease else _spec_fault(reader, eip, subnet)
     if lease or not (fault or eip.metadata.deleting):
-        request = _eips.request(eip, subnet, lease)
+        request = eips.request(eip, subnet, lease)
         claim = claimed(reader, (_KIND, name), iptables_eip_owner(name), request, recorded=lease)
         yield from claim.items
         lease = claim.lease
@@ -162,7 +162,7 @@ def _binding(reader: Reader, eip: IptablesEIP, lease: Lease, limits: tuple[Limit
 def _defaults(reader: Reader, eip: IptablesEIP, lease: Lease, gateway: str) -> Iterator[Item]:
     setup = reader.query(nat_setup.setup, gateway)
     namespace = setup.workload.partition("/")[0] if isinstance(setup, nat_setup.Setup) else ""
-    if missing := _eips.defaults(eip, lease, ("namespace", eip.spec.namespace, namespace)):
+    if missing := eips.defaults(eip, lease, ("namespace", eip.spec.namespace, namespace)):
         yield Spec(_KIND, eip.metadata.name, missing)
 
 
@@ -196,7 +196,7 @@ def _spec_fault(reader: Reader, eip: IptablesEIP, subnet: str) -> Fault | None:
     misplaced = _gateway_fault(reader, eip, subnet)
     if misplaced and misplaced.waits and eip.spec.external_subnet:
         misplaced = None  # A requested address is reserved before its gateway exists, so that no pod takes it.
-    return _eips.spec_fault(reader, eip, subnet) or misplaced or _eips.subnet_fault(reader, subnet)
+    return eips.spec_fault(reader, eip, subnet) or misplaced or eips.subnet_fault(reader, subnet)
 
 
 def _hosts(eip: IptablesEIP) -> tuple[str, ...]:

@@ -12,8 +12,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from ovnbridge.compile.addresses._slots import port_slot, refusal
-from ovnbridge.compile.nat._balancers import is_router_endpoint
+from ovnbridge.compile.addresses.slots import port_slot, refusal
+from ovnbridge.compile.nat.balancers import is_router_endpoint
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Catalogue
 from ovnbridge.model import address

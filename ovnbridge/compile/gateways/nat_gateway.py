@@ -8,7 +8,7 @@ from typing import Final
 
 import msgspec
 
-from ovnbridge.compile.gateways import _destinations, nat_progress, nat_replicas, nat_routes, nat_setup, nat_workload
+from ovnbridge.compile.gateways import destinations, nat_progress, nat_replicas, nat_routes, nat_setup, nat_workload
 from ovnbridge.compile.gateways.nat_setup import Setup
 from ovnbridge.compile.options import options, service_cidrs, unknown
 from ovnbridge.compile.ownership import marked_with
@@ -160,7 +160,7 @@ def _plan(reader: Reader, gateway: VpcNatGateway, setup: Setup, lan: tuple[str, 
         routes=_routes(reader, setup),
         failover=nat_replicas.failover(reader, gateway, setup, hops) if setup.replicas > 1 else None,
         speaker=setup.speaker if speaks else None,
-        direct=_destinations.reached_directly(reader, setup, lan),
+        direct=destinations.reached_directly(reader, setup, lan),
     )
 
 
@@ -234,7 +234,7 @@ FEATURE: Final = Feature(
         Unit("nat-gateway-workload", "StatefulSet", nat_workload.orphan),
         Unit("nat-gateway-input", "Options", nat_routes.incomplete_input),
     ),
-    indexes=(*nat_progress.INDEXES, _destinations.NODE_ADDRESSES),
+    indexes=(*nat_progress.INDEXES, destinations.NODE_ADDRESSES),
     owns=dict.fromkeys(nat_routes.TABLES, marked_with(nat_routes.MARK)),
     scopes=dict.fromkeys(nat_routes.TABLES, nat_routes.scopes),
     writes=(Write(STATEFUL_SET, ("create", "patch", "delete")), Write(POD, ("patch",))),

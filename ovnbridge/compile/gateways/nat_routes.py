@@ -8,7 +8,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from ovnbridge.compile import priorities
-from ovnbridge.compile.gateways._destinations import outbound
+from ovnbridge.compile.gateways.destinations import outbound
 from ovnbridge.compile.options import external_id, has_column, unknown
 from ovnbridge.compile.rows import router_policy
 from ovnbridge.compile.subnets.view import subnet_view

@@ -7,7 +7,7 @@ from typing import Final
 
 import msgspec
 
-from ovnbridge.compile import _nat_config
+from ovnbridge.compile import nat_config
 from ovnbridge.compile.addresses.holders import place_problem
 from ovnbridge.compile.gateways import nat_speaker
 from ovnbridge.compile.options import options
@@ -22,8 +22,8 @@ from ovnbridge.model.names import OVN_PROVIDER
 from ovnbridge.model.nat_gateway import Route, internals
 
 DEFAULT_EXTERNAL_SUBNET: Final = "ovn-vpc-external-network"
-CONFIG_MAPS: Final = _nat_config.KINDS
-DISABLED: Final = f"NAT gateways are turned off: set enable-vpc-nat-gw to true in ConfigMap {_nat_config.SWITCH}"
+CONFIG_MAPS: Final = nat_config.KINDS
+DISABLED: Final = f"NAT gateways are turned off: set enable-vpc-nat-gw to true in ConfigMap {nat_config.SWITCH}"
 _LONGEST_WORKLOAD: Final = 52
 """Kubernetes appends 11 characters to a StatefulSet's name in a label."""
 _DNS_LABEL: Final = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?")
@@ -44,7 +44,7 @@ class Setup(msgspec.Struct, frozen=True, kw_only=True):
 
 def enabled(reader: Reader) -> bool:
     """Return whether gateways may run. They may unless the ConfigMap turns them off."""
-    return _nat_config.setting(reader, _nat_config.SWITCH, "enable-vpc-nat-gw") != "false"
+    return nat_config.setting(reader, nat_config.SWITCH, "enable-vpc-nat-gw") != "false"
 
 
 def attachment_of(view: SubnetView) -> str:
@@ -59,14 +59,14 @@ def setup(reader: Reader, name: str) -> Setup | Fault | None:
     if gateway is None or gateway.metadata.deleting:
         return None
     spec = gateway.spec
-    prefix = _nat_config.setting(reader, _nat_config.SETTINGS, "natGwNamePrefix") or "vpc-nat-gw"
+    prefix = nat_config.setting(reader, nat_config.SETTINGS, "natGwNamePrefix") or "vpc-nat-gw"
     workload_name = f"{prefix}-{name}"
     if len(workload_name) > _LONGEST_WORKLOAD or not _DNS_LABEL.fullmatch(workload_name):
         advice = f"use a name without dots that gives at most {_LONGEST_WORKLOAD} characters"
         return Fault("metadata.name", f"{workload_name} cannot be the name of a StatefulSet: {advice}")
     if spec.namespace and not _DNS_LABEL.fullmatch(spec.namespace):
         return Fault("spec.namespace", f"{spec.namespace!r} is not the name of a namespace: correct or remove it")
-    selected = [_nat_config.NODE_LABEL.fullmatch(text) for text in spec.selector]
+    selected = [nat_config.NODE_LABEL.fullmatch(text) for text in spec.selector]
     if None in selected:
         return Fault("spec.selector", f"{spec.selector[selected.index(None)]!r} is not a label: write `key: value`")
     inner = _inner_subnet(reader, spec)

@@ -12,7 +12,7 @@ from typing import Any, Final
 
 import msgspec
 
-from ovnbridge.compile import _nat_config
+from ovnbridge.compile import nat_config
 from ovnbridge.compile.deployment import is_owned, owner_reference, workload
 from ovnbridge.compile.gateways.nat_setup import Setup, attachment_of, setup
 from ovnbridge.compile.lease import lease_value, own_lease
@@ -257,7 +257,7 @@ def _idle_container(reader: Reader) -> dict[str, Any]:
     """Return the container of a pod without a program. Any image with `sleep` will do."""
     return {
         "name": "vpc-nat-gw",
-        "image": _nat_config.setting(reader, _nat_config.SETTINGS, "image").strip() or options(reader).image,
+        "image": nat_config.setting(reader, nat_config.SETTINGS, "image").strip() or options(reader).image,
         "command": ["sleep", "infinity"],
         "resources": {"requests": {"cpu": "1m", "memory": "8Mi"}},
         "securityContext": {

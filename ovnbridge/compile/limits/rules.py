@@ -11,7 +11,7 @@ from ovnbridge.compile.lease import lease_of
 from ovnbridge.compile.limits import datapaths, events, replies
 from ovnbridge.compile.nat import contention
 from ovnbridge.compile.subnets.view import subnet_view, subnets_of_vpc
-from ovnbridge.compile.vpcs import _nat_users
+from ovnbridge.compile.vpcs import nat_users
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.model.crd.nat_gateway import IptablesDnatRule, IptablesFIPRule, VpcNatGateway
@@ -82,7 +82,7 @@ def _may_recirculate_too_often(reader: Reader) -> bool:
     """Return whether a node has the userspace datapath, and several VPCs have NAT. Memoised query."""
     if not reader.query(datapaths.has_userspace):
         return False
-    with_nat = (vpc for vpc in reader.keys("Vpc") if reader.query(_nat_users.uses_nat, vpc))
+    with_nat = (vpc for vpc in reader.keys("Vpc") if reader.query(nat_users.uses_nat, vpc))
     return len(list(islice(with_nat, 2))) == 2
 
 

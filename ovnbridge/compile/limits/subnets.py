@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from functools import partial
 from typing import Final
 
-from ovnbridge.compile.indexes import _filtered_index
+from ovnbridge.compile.indexes import filtered_index
 from ovnbridge.compile.limits import datapaths, events
 from ovnbridge.compile.options import options
 from ovnbridge.compile.subnets.spec import accepted_spec, described
@@ -29,7 +29,7 @@ def _may_be_limited(subnet: Subnet) -> bool:
     )
 
 
-INDEX: Final = _filtered_index("limited-subnets", "Subnet", _may_be_limited)
+INDEX: Final = filtered_index("limited-subnets", "Subnet", _may_be_limited)
 
 
 def _subnet(reader: Reader, name: str) -> Iterator[Item]:

@@ -18,9 +18,9 @@ from typing import Final, NamedTuple, TypeAlias
 
 import msgspec
 
-from ovnbridge.compile.addresses._slots import FLOATING as FLOATING
-from ovnbridge.compile.addresses._slots import port_slot as port_slot
-from ovnbridge.compile.addresses._slots import refusal
+from ovnbridge.compile.addresses.slots import FLOATING as FLOATING
+from ovnbridge.compile.addresses.slots import port_slot as port_slot
+from ovnbridge.compile.addresses.slots import refusal
 from ovnbridge.compile.lease import eip_addresses, eip_lease
 from ovnbridge.compile.nat.targets import RuleSpec, Target, target
 from ovnbridge.compile.options import options
@@ -88,7 +88,7 @@ def applied_spec(rule: Rule) -> RuleSpec | None:
     return spec if spec != rule.spec else None
 
 
-def _applied_balancer_spec(rule: RouterLBRule) -> RouterLBRuleSpec | None:
+def applied_balancer_spec(rule: RouterLBRule) -> RouterLBRuleSpec | None:
     """Return the spec that a RouterLBRule's Service implements, or None if the rule has no such record."""
     text = rule.metadata.annotation(APPLIED)
     if not text or not rule.status.service:  # a copied manifest has the annotation alone
@@ -209,7 +209,7 @@ def _vpc_of(reader: Reader, user: User, eip: str) -> str:
     if rule is None:
         return ""
     if isinstance(rule, RouterLBRule):
-        applied = _applied_balancer_spec(rule)
+        applied = applied_balancer_spec(rule)
         return applied.vpc if applied is not None and applied.ovn_eip == eip else rule.spec.vpc
     previous = applied_spec(rule)
     spec = previous if previous is not None and previous.ovn_eip == eip else rule.spec
@@ -238,7 +238,7 @@ def _slots_of_balancer(rule: RouterLBRule) -> Iterable[tuple[str, User]]:
     if rule.metadata.deleting:
         return ()
     entries: set[tuple[str, User]] = set()
-    for spec in (rule.spec, _applied_balancer_spec(rule)):
+    for spec in (rule.spec, applied_balancer_spec(rule)):
         if spec is not None:
             slots = (port_slot(port.protocol, port.port) for port in spec.ports)
             entries.update(_slot_entries(user_of(rule), spec.ovn_eip, slots, "lb"))

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from ovnbridge.compile import deletion
-from ovnbridge.compile.addresses import _eips, holders
+from ovnbridge.compile.addresses import eips, holders
 from ovnbridge.compile.addresses.claim import REFUSED, claimed
 from ovnbridge.compile.announcement import BGP, invalid_bgp_events
 from ovnbridge.compile.lease import eip_lease, eip_owner, others_lease
@@ -95,9 +95,9 @@ def _allocate(reader: Reader, eip: OvnEip, kind: str, subnet: str, recorded: Lea
     """Validate an OvnEip, claim its addresses, and yield the result. An invalid one only keeps those that it has."""
     name = eip.metadata.name
     if recorded:
-        fault = _eips.edit_fault(eip, recorded, ("type", eip.spec.type, kind))
+        fault = eips.edit_fault(eip, recorded, ("type", eip.spec.type, kind))
     else:
-        fault = _eips.spec_fault(reader, eip, subnet) or _eips.subnet_fault(reader, subnet)
+        fault = eips.spec_fault(reader, eip, subnet) or eips.subnet_fault(reader, subnet)
     lease = recorded
     failure = None
     if fault is not None:
@@ -105,7 +105,7 @@ def _allocate(reader: Reader, eip: OvnEip, kind: str, subnet: str, recorded: Lea
         failure = _not_ready(reason, fault.message)
         yield warning(_KIND, name, reason, fault)
     if recorded or fault is None:
-        request = _eips.request(eip, subnet, recorded)
+        request = eips.request(eip, subnet, recorded)
         claim = claimed(reader, (_KIND, name), eip_owner(name), request, recorded=recorded)
         yield from claim.items
         lease = claim.lease
@@ -167,7 +167,7 @@ def _is_of_attached_router(reader: Reader, name: str, subnet: str) -> bool:
 
 def _defaults_and_labels(name: str, eip: OvnEip, lease: Lease, kind: str) -> Iterator[Item]:
     """Yield the spec fields and labels that Kube-OVN writes."""
-    if missing := _eips.defaults(eip, lease, ("type", eip.spec.type, kind)):
+    if missing := eips.defaults(eip, lease, ("type", eip.spec.type, kind)):
         yield Spec(_KIND, name, missing)
     labels = {LABEL_SUBNET: label_value(lease.subnet), annotation("ovn_eip_type"): kind}
     yield Labels(_KIND, name, {**labels, **address_labels(lease.v4, lease.v6)})

@@ -9,14 +9,14 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from ovnbridge.compile import priorities
-from ovnbridge.compile.nat import _balancers, _sources, contention, translations, uplinks
+from ovnbridge.compile.nat import balancers, contention, sources, translations, uplinks
 from ovnbridge.compile.nat.eip import eip_type
 from ovnbridge.compile.nat.targets import Target
 from ovnbridge.compile.nodes.gateway_config import NAME, enabled_config
 from ovnbridge.compile.options import options, unknown
 from ovnbridge.compile.rows import router_policy
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view
-from ovnbridge.compile.vpcs._isolation import routed_address
+from ovnbridge.compile.vpcs.isolation import routed_address
 from ovnbridge.compile.workloads.tenancy import is_excluded
 from ovnbridge.engine.items import Event, Fault, Hold, Item, warning
 from ovnbridge.engine.reader import Reader
@@ -73,10 +73,10 @@ def items(reader: Reader, pod: Pod, lease: IP, view: SubnetView) -> Iterator[Ite
             yield router_policy(view.vpc, priorities.POD_EGRESS, match, "drop", ids=ids)
             continue
         yield router_policy(view.vpc, priorities.POD_EGRESS, match, "reroute", {link.gateway(version)}, ids)
-        yield from uplinks._to_neighbours(reader, link, version, match, priorities._POD_TO_NEIGHBOUR)
-        rank = _sources.Rank(is_snat=host not in floating, user=contention.user_of(pod))
-        source = _sources.source_of(view.vpc, link.subnet, internal)
-        if conflict := _sources.conflict(reader, rank, source, (f"name {target.port}",)):
+        yield from uplinks.to_neighbours(reader, link, version, match, priorities.POD_TO_NEIGHBOUR)
+        rank = sources.Rank(is_snat=host not in floating, user=contention.user_of(pod))
+        source = sources.source_of(view.vpc, link.subnet, internal)
+        if conflict := sources.conflict(reader, rank, source, (f"name {target.port}",)):
             problems.append(f"{host} is not used, because {conflict}")
             continue
         yield routed_address(link.subnet, host)
@@ -121,7 +121,7 @@ def _floating_ip_rows(reader: Reader, translation: translations.Translation, nod
         and reader.query(uplinks.reaches, node, subnet)
         and reader.query(eip_type, contention.eip_with(reader, translation.external)) != "lrp"
         and not reader.query(contention.host_shared, translation.external)
-        and not _balancers.is_router_backend(reader, translation.target.vpc, translation.internal)
+        and not balancers.is_router_backend(reader, translation.target.vpc, translation.internal)
     )
     yield translations.floating_row(translation, distributed=distributed, stateless=distributed)
     yield from translations.hairpin(reader, translation, "tcp", translation.external, translation.internal)

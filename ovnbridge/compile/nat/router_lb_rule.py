@@ -18,7 +18,7 @@ from ovnbridge.compile.options import unknown
 from ovnbridge.compile.services import rule_service as lb_service
 from ovnbridge.compile.services.placement import ROUTER_NOTE
 from ovnbridge.compile.services.rule_service import WRITES
-from ovnbridge.compile.vpcs._isolation import routed_address
+from ovnbridge.compile.vpcs.isolation import routed_address
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Absent, Annotations, Fault, Item
 from ovnbridge.engine.reader import Reader, Unit
@@ -100,7 +100,7 @@ def _serves_lost_port(reader: Reader, rule: RouterLBRule, key: str) -> bool:
     served = service.metadata.annotation(ROUTER_VIP_NOTE) if service is not None else ""
     if service is None or not served or unknown(reader, OVN_EIP.kind):
         return False
-    applied = contention._applied_balancer_spec(rule)
+    applied = contention.applied_balancer_spec(rule)
     eip = (applied or rule.spec).ovn_eip
     lease = reader.query(eip_addresses, eip)
     if lease is None or served != join(lease.v4, lease.v6):

@@ -13,7 +13,7 @@ import msgspec
 
 from ovnbridge.compile import ecmp
 from ovnbridge.compile.lease import eip_addresses
-from ovnbridge.compile.nat import _balancers, _fragments, _sources, contention, takeover, translations, uplinks
+from ovnbridge.compile.nat import balancers, contention, fragments, sources, takeover, translations, uplinks
 from ovnbridge.compile.nat.contention import APPLIED, Rule, user_of
 from ovnbridge.compile.nat.eip import address_labels, eip_type, is_announced
 from ovnbridge.compile.nat.targets import RuleSpec, Target, target
@@ -21,7 +21,7 @@ from ovnbridge.compile.nat.translations import DNAT_MARK, Forward, Translation
 from ovnbridge.compile.nodes.gateway_config import enabled_config
 from ovnbridge.compile.options import PROTOCOLS, options, ours, unknown
 from ovnbridge.compile.ownership import marked_with
-from ovnbridge.compile.vpcs import _isolation, external
+from ovnbridge.compile.vpcs import external, isolation
 from ovnbridge.engine.admission import CONFLICT, Check, Denial, Request
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.feature import Feature, Kind, RowTest
@@ -157,7 +157,7 @@ def _accept(reader: Reader, rule: Rule, spec: RuleSpec) -> _Accepted | Fault:
     lost = None
     for outer, inner in pairs:
         external_subnet = link.subnet if link is not None else eip.subnet
-        source = _sources.source_of(inside.vpc, external_subnet, inner)
+        source = sources.source_of(inside.vpc, external_subnet, inner)
         if conflict := _source_conflict(reader, rule, spec, source):
             lost = conflict
             preceded.append(Translation(outer, inner, inside, link))
@@ -172,11 +172,11 @@ def _accept(reader: Reader, rule: Rule, spec: RuleSpec) -> _Accepted | Fault:
     return _Accepted(spec, eip, inside, kept, blocker, lost)
 
 
-def _source_conflict(reader: Reader, rule: Rule, spec: RuleSpec, source: _sources.Source) -> str | None:
+def _source_conflict(reader: Reader, rule: Rule, spec: RuleSpec, source: sources.Source) -> str | None:
     if isinstance(spec, OvnDnatRuleSpec):
         return None
-    rank = _sources.Rank(is_snat=isinstance(spec, OvnSnatRuleSpec), user=user_of(rule))
-    return _sources.conflict(reader, rank, source, _sources.names_in(spec))
+    rank = sources.Rank(is_snat=isinstance(spec, OvnSnatRuleSpec), user=user_of(rule))
+    return sources.conflict(reader, rank, source, sources.names_in(spec))
 
 
 def _cluster_ip_fault(reader: Reader, spec: RuleSpec, kept: list[Translation]) -> Fault | None:
@@ -284,7 +284,7 @@ def _reason_to_centralize(reader: Reader, accepted: _Accepted) -> str | None:
         return "the internal address is not a pod's"
     if reader.query(eip_type, eip) == "lrp" or reader.query(contention.in_use, eip, contention.SHARED):
         return "the OvnEip has other users"
-    if any(_balancers.is_router_backend(reader, inside.vpc, host) for host in (inside.v4, inside.v6) if host):
+    if any(balancers.is_router_backend(reader, inside.vpc, host) for host in (inside.v4, inside.v6) if host):
         return "an OvnDnatRule or RouterLBRule leads to the same pod"
     if (link is not None and not link.on_link) or reader.query(is_announced, eip):
         return "the physical network routes the OvnEip to the router port"
@@ -297,7 +297,7 @@ def _rows(reader: Reader, name: str, accepted: _Accepted, *, distributed: bool) 
     spec = accepted.spec
     for translation in accepted.translations:
         if translation.link is not None and not translation.link.on_link:
-            yield _isolation.routed_address(translation.link.subnet, translation.external)
+            yield isolation.routed_address(translation.link.subnet, translation.external)
     if isinstance(spec, OvnDnatRuleSpec):
         yield from translations.forwarded(reader, name, accepted.translations, _forward(spec))
         return
@@ -396,7 +396,7 @@ def _unknown_scope(is_owned: RowTest, row: ActualRow, _: Key) -> tuple[str, ...]
 
 _OWNS: Final = {
     "NAT": ours,
-    "Load_Balancer": marked_with(DNAT_MARK, _fragments.MARK),
+    "Load_Balancer": marked_with(DNAT_MARK, fragments.MARK),
     "Logical_Router_Policy": marked_with(uplinks.MARK),
 }
 
@@ -409,11 +409,11 @@ FEATURE: Final = Feature(
         Unit("ovn-dnat-rule", "OvnDnatRule", partial(_rule, "OvnDnatRule")),
         Unit("ovn-nat-input", "Options", _incomplete_input),
         takeover.UNIT,
-        _balancers.UNIT,
-        _fragments.UNIT,
+        balancers.UNIT,
+        fragments.UNIT,
     ),
-    indexes=(*contention.INDEXES, *translations.INDEXES, *_sources.INDEXES, *_balancers.INDEXES),
-    facts=(*takeover.FACTS, *_balancers.FACTS),
+    indexes=(*contention.INDEXES, *translations.INDEXES, *sources.INDEXES, *balancers.INDEXES),
+    facts=(*takeover.FACTS, *balancers.FACTS),
     owns=_OWNS,
     scopes={table: partial(_unknown_scope, is_owned) for table, is_owned in _OWNS.items()},
     checks=tuple(Check(kind.resource.kind, _check) for kind in _KINDS),

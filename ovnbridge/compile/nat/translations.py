@@ -14,7 +14,7 @@ from ovnbridge.compile.nat.targets import Target
 from ovnbridge.compile.nat.uplinks import Uplink
 from ovnbridge.compile.services.permissions import permitted_slice
 from ovnbridge.compile.services.placement import vpc_of_service
-from ovnbridge.compile.vpcs.load_balancers import _EIPS_OF_SERVICES, EIPS, HAIRPIN_SOURCES, eip_balancers
+from ovnbridge.compile.vpcs.load_balancers import EIPS, EIPS_OF_SERVICES, HAIRPIN_SOURCES, eip_balancers
 from ovnbridge.engine.items import Item, Member, Row
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Index
@@ -105,7 +105,7 @@ def forwarded(reader: Reader, name: str, translations: list[Translation], ports:
         backends = _backends(reader, translation, ports, served)
         vips[vip] = ",".join(map(str, backends))
         drains = ports.protocol == "tcp" and served is not None
-        purpose = _EIPS_OF_SERVICES if drains else EIPS
+        purpose = EIPS_OF_SERVICES if drains else EIPS
         yield from hairpin(reader, translation, ports.protocol, vip, vips[vip], purpose)
         if translation.link is not None:
             for backend in backends:

@@ -144,13 +144,13 @@ def egress(reader: Reader, link: Uplink, source: str, level: int, more: str = ""
             errors = f"ip{version}.src == {network.partition('/')[0]} && icmp{version}"
             yield router_policy(link.vpc, lowest + rank, errors, "reroute", {gateway}, {MARK: "true"})
     if in_default_vpc:
-        yield from _to_neighbours(reader, link, version, match, priorities._NAT_TO_NEIGHBOUR)
+        yield from to_neighbours(reader, link, version, match, priorities.NAT_TO_NEIGHBOUR)
     elif routed := reader.query(_routed_destinations, link.vpc, version):
         match = f"ip{version}.dst == {{{routed}}}"
         yield router_policy(link.vpc, priorities.VPC_NAT_ROUTED, match, "allow", ids={MARK: "true"})
 
 
-def _to_neighbours(reader: Reader, link: Uplink, version: int, match: str, priority: int) -> Iterator[Row]:
+def to_neighbours(reader: Reader, link: Uplink, version: int, match: str, priority: int) -> Iterator[Row]:
     """Yield the policy that sends a source's packets for the port's own subnet directly, and not to its gateway.
 
     The other end sends directly. A firewall on the gateway, or the switch's ACLs, would see one direction only.

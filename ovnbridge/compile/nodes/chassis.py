@@ -12,7 +12,7 @@ from typing import Any, Final
 
 import msgspec
 
-from ovnbridge.compile.indexes import _filtered_index
+from ovnbridge.compile.indexes import filtered_index
 from ovnbridge.compile.nodes.gateway_config import enabled_config
 from ovnbridge.compile.nodes.node import node_names
 from ovnbridge.compile.options import has_column
@@ -66,7 +66,7 @@ def _has_label(node: Node) -> bool:
     return node.metadata.label(EXTERNAL_GATEWAY) == "true"
 
 
-_LABELLED: Final = _filtered_index("labelled-gateway-nodes", "Node", _has_label)
+_LABELLED: Final = filtered_index("labelled-gateway-nodes", "Node", _has_label)
 
 
 def spread(vpc: str, chassis: tuple[str, ...]) -> list[str]:

@@ -17,7 +17,7 @@ from ovnbridge.compile.options import options
 from ovnbridge.compile.ownership import marked_with
 from ovnbridge.compile.rows import router_policy
 from ovnbridge.compile.subnets.view import DISTRIBUTED, SubnetView, has_gateways, subnet_view, subnets_of_vpc
-from ovnbridge.compile.workloads._holder import holds
+from ovnbridge.compile.workloads.holder import holds
 from ovnbridge.compile.workloads.networks import requested_annotations
 from ovnbridge.compile.workloads.sticky import alive, holder
 from ovnbridge.compile.workloads.tenancy import extra_address_problem, restricted

@@ -7,12 +7,13 @@ from typing import Final
 
 import msgspec
 
-from ovnbridge.compile.addresses.holders import INDEXES, _leases_with, holder, place_problem
+from ovnbridge.compile.addresses.holders import INDEXES, holder, leases_with, place_problem
 from ovnbridge.compile.lease import of_pod, own_lease, reserved
 from ovnbridge.compile.pods.migration import created_as_target
-from ovnbridge.compile.pods.request import Asked, _subnets, groups, is_list
+from ovnbridge.compile.pods.request import Asked, candidate_subnets, groups, is_list
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view
-from ovnbridge.compile.workloads import _holder
+from ovnbridge.compile.workloads.holder import VIRTUAL_MACHINE, holds, ordinal, users
+from ovnbridge.compile.workloads.holder import holder as workload_of
 from ovnbridge.compile.workloads.networks import Net, pod_nets
 from ovnbridge.compile.workloads.sticky import keeps_address
 from ovnbridge.engine.admission import CONFLICT, CREATE, Caution, Check, Denial, Request
@@ -67,15 +68,15 @@ def _check_family(views: list[SubnetView], field: str, family: str) -> Iterator[
 def _candidate_subnets(reader: Reader, new: Pod) -> list[SubnetView]:
     """Return the valid subnets that the pod can get an address from, with its workload's IP object or without it."""
     namespace = new.metadata.namespace
-    holder_name, pod_type = _holder.holder(reader, new)
+    holder_name, pod_type = workload_of(reader, new)
     owner = port_name(holder_name, namespace)
     lease = own_lease(reader, owner, namespace, holder_name)
     with_lease = Asked(new, Net(OVN_PROVIDER), {}, holder_name, pod_type, owner, lease, runs=False)
     without_lease = msgspec.structs.replace(with_lease, lease=None)
     pool = new.metadata.annotation(annotation("ip_pool")).strip()
     pool_name = "" if is_list(pool) else pool
-    leased_subnets = _subnets(reader, with_lease, pool_name)
-    other_subnets = _subnets(reader, without_lease, pool_name)
+    leased_subnets = candidate_subnets(reader, with_lease, pool_name)
+    other_subnets = candidate_subnets(reader, without_lease, pool_name)
     names = dict.fromkeys(leased_subnets + other_subnets)
     views = (reader.query(subnet_view, name) for name in names)
     return [view for view in views if view is not None and view.cidr_block]
@@ -113,7 +114,7 @@ def _check_in_subnet(
             finding = Caution if is_gateway else Denial
             yield finding(field, f"{problem} of subnet {view.name}")
             continue
-        leases = _leases_with(reader, view.name, part)
+        leases = leases_with(reader, view.name, part)
         of_workload = {f"ip {lease.metadata.name}" for lease in leases if _is_own(reader, request, lease)}
         ending = {f"ip {lease.metadata.name}" for lease in leases if _is_ending(reader, lease)} - of_workload
         if other := holder(reader, view.name, part, own=of_workload | ending):
@@ -128,11 +129,11 @@ def _is_own(reader: Reader, request: Request, lease: IP) -> bool:
     """Return whether an IP object belongs to the pod's workload. The pods of a template are named after it."""
     new = request.value
     assert isinstance(new, Pod)
-    if _holder.holds(reader, new, lease):
+    if holds(reader, new, lease):
         return True
     spec = lease.spec
     meta = new.metadata
-    if not request.template or spec.pod_type == _holder.VIRTUAL_MACHINE:
+    if not request.template or spec.pod_type == VIRTUAL_MACHINE:
         return False
     return spec.namespace == meta.namespace and spec.pod_name.startswith(f"{meta.name}-")
 
@@ -141,7 +142,7 @@ def _is_ending(reader: Reader, lease: IP) -> bool:
     """Return whether the controller releases an IP object when its pods, which are ending, are gone."""
     if not of_pod(lease) or reserved(lease) or reader.query(keeps_address, lease.metadata.name):
         return False
-    if pods := _holder.users(reader, lease):
+    if pods := users(reader, lease):
         return all(pod.metadata.deleting for pod in pods)
     return reader.get(Pod, f"{lease.spec.namespace}/{lease.spec.pod_name}") is not None  # The pod has finished.
 
@@ -153,7 +154,7 @@ def _check_pool(reader: Reader, request: Request, views: list[SubnetView], field
             yield Caution(field, f"ippool {text} does not exist: the pod stays pending until it does")
         return
     problems = [list(_check_addresses(reader, request, views, field, entry)) for entry in groups(text)]
-    number = _holder.ordinal(request.value) if isinstance(request.value, Pod) else None
+    number = ordinal(request.value) if isinstance(request.value, Pod) else None
     if number is not None:
         problems = problems[number : number + 1]  # A StatefulSet's pod gets the entry of its ordinal.
     if not request.template and not all(problems):

@@ -9,7 +9,7 @@ from ovnbridge.compile.lease import own_lease
 from ovnbridge.compile.options import options
 from ovnbridge.compile.pods.migration import created_as_target, placement
 from ovnbridge.compile.subnets.view import subnet_view
-from ovnbridge.compile.workloads._holder import is_allocated
+from ovnbridge.compile.workloads.holder import is_allocated
 from ovnbridge.compile.workloads.networks import Net, pod_nets
 from ovnbridge.compile.workloads.sticky import launchers
 from ovnbridge.engine.engine import Reader, Unit
@@ -56,10 +56,10 @@ def _is_managed_tap(interface: GuestInterface) -> bool:
 
 def guest_mac(reader: Reader, machine: str) -> str:
     """Return the MAC address that a guest's spec sets for the pod network, or "". Memoised query."""
-    return _mac_in(reader, machine, Net(OVN_PROVIDER))
+    return mac_in(reader, machine, Net(OVN_PROVIDER))
 
 
-def _mac_in(reader: Reader, machine: str, net: Net) -> str:
+def mac_in(reader: Reader, machine: str, net: Net) -> str:
     """Return the MAC address that a guest's spec sets for a network, or "". Memoised query.
 
     For the default network, KubeVirt copies it to no annotation. With the bindings `masquerade` and `passt`, it never
@@ -97,7 +97,7 @@ def _network_warnings(reader: Reader, instance: VirtualMachineInstance, net: Net
     lease = own_lease(reader, port, meta.namespace, meta.name)
     if lease is None:
         return
-    mac = reader.query(_mac_in, meta.key, net)
+    mac = reader.query(mac_in, meta.key, net)
     if mac and mac != lease.spec.mac_address.lower():
         message = f"the guest has MAC address {mac}, but OVN delivers its packets to {lease.spec.mac_address}"
         advice = f"remove annotation {annotation('mac_address', net.provider)} if it is set, and restart the machine"

@@ -1,7 +1,7 @@
 """Compiles a Pod into address claims, switch ports, port group memberships, annotations and events.
 
-All networks of a pod (`workloads/networks.py`) pass the same steps: `_allocation.py` claims the addresses, `_port.py`
-and `_egress.py` build the rows, and `_annotations.py` records the result. The annotations of all networks are written
+All networks of a pod (`workloads/networks.py`) pass the same steps: `allocation.py` claims the addresses, `port.py`
+and `egress.py` build the rows, and `annotations.py` records the result. The annotations of all networks are written
 in one patch.
 
 This runs for every pod at startup, so the steps append to one list instead of chaining generators.
@@ -12,27 +12,27 @@ from __future__ import annotations
 from ovnbridge.compile import group_names
 from ovnbridge.compile.addresses.claim import REFUSED
 from ovnbridge.compile.announcement import BGP, invalid_bgp_events
-from ovnbridge.compile.lease import _STATIC_POD, own_lease
+from ovnbridge.compile.lease import STATIC_POD, own_lease
 from ovnbridge.compile.nodes import groups as node_groups
 from ovnbridge.compile.options import external_id, options, ours
 from ovnbridge.compile.ownership import name_of
-from ovnbridge.compile.pods import _restored, _static, migration, previous_cidr, u2o_gateway
 from ovnbridge.compile.pods import admission as pod_check
-from ovnbridge.compile.pods._allocation import allocate
-from ovnbridge.compile.pods._annotations import UnusableSubnet, network_annotations, pod_subnet, records_interface
-from ovnbridge.compile.pods._context import PodContext
-from ovnbridge.compile.pods._port import add_port
+from ovnbridge.compile.pods import migration, previous_cidr, restored, static, u2o_gateway
+from ovnbridge.compile.pods.allocation import allocate
+from ovnbridge.compile.pods.annotations import UnusableSubnet, network_annotations, pod_subnet, records_interface
+from ovnbridge.compile.pods.context import PodContext
+from ovnbridge.compile.pods.port import add_port
 from ovnbridge.compile.pods.request import Asked
 from ovnbridge.compile.switches import localnet
 from ovnbridge.compile.workloads import networks
-from ovnbridge.compile.workloads._holder import is_allocated, name_conflict
-from ovnbridge.compile.workloads._interfaces import LEASE_INTERFACE
+from ovnbridge.compile.workloads.holder import is_allocated, name_conflict
+from ovnbridge.compile.workloads.interfaces import LEASE_INTERFACE
 from ovnbridge.compile.workloads.networks import (
     Net,
-    _renamed_requests,
-    _requested_nets,
     detached,
+    renamed_requests,
     requested_annotations,
+    requested_nets,
 )
 from ovnbridge.compile.workloads.sticky import VIRTUAL_MACHINE, alive, holder
 from ovnbridge.engine.diff import ActualRow
@@ -65,14 +65,14 @@ def _pod_items(reader: Reader, key: str) -> list[Item]:
     current = pod.metadata.all_annotations()
     requested = requested_annotations(current, OVN_PROVIDER)
     context = PodContext(key, pod, holder_name, pod_type, options(reader), machine, requested)
-    nets, faults = _requested_nets(reader, pod)
+    nets, faults = requested_nets(reader, pod)
     items: list[Item] = [context.invalid(*faults)] if faults else []
     items += invalid_bgp_events("Pod", key, current.get(BGP, ""))
     annotations: dict[str, str | None] = {**detached(current, nets)}
     for net in nets:
         if conflict := name_conflict(reader, pod, net.provider):
             items.append(warning("Pod", key, REFUSED, conflict))
-        elif renamed := _renamed_requests(pod, net, nets):
+        elif renamed := renamed_requests(pod, net, nets):
             annotations.update(renamed)  # The address is allocated when the pod has them.
         elif _is_restored(reader, context, net):
             _add_restored_network(reader, context, net, items, annotations)
@@ -86,7 +86,7 @@ def _pod_items(reader: Reader, key: str) -> list[Item]:
 
 def _is_restored(reader: Reader, context: PodContext, net: Net) -> bool:
     """Return whether a pod that has not started is annotated with addresses, and has no IP object for them."""
-    if not (_restored.has_not_started(context.pod) and is_allocated(context.pod, net.provider)):
+    if not (restored.has_not_started(context.pod) and is_allocated(context.pod, net.provider)):
         return False
     namespace = context.pod.metadata.namespace
     owner = port_name(context.holder_name, namespace, net.provider)
@@ -98,14 +98,14 @@ def _add_restored_network(
 ) -> None:
     """Request a restored pod's recorded addresses, and remove the records if the pod cannot have them."""
     attempt: list[Item] = []
-    if not _restored.recorded_elsewhere(reader, context.pod, net):
+    if not restored.recorded_elsewhere(reader, context.pod, net):
         _add_network(reader, context, net, attempt, annotations)
         if not any(isinstance(item, Event) for item in attempt):
             items += attempt
             return
     # Without its claim, the allocator would forget the refusal before the pod is patched.
     items += [item for item in attempt if isinstance(item, Claim)]
-    annotations.update(_restored.records(reader, context.pod, net.provider))
+    annotations.update(restored.records(reader, context.pod, net.provider))
 
 
 def _add_network(
@@ -131,7 +131,7 @@ def _add_network(
     ):
         items.append(context.warning(u2o_gateway.REASON, f"{lost}: recreate the pod"))
     if "kubernetes.io/config.mirror" in context.pod.metadata.all_annotations():
-        items.append(Annotations("IP", network.owner, {_STATIC_POD: "true"}))
+        items.append(Annotations("IP", network.owner, {STATIC_POD: "true"}))
     if context.pod_type and owns_port and records_interface(context, net):
         items.append(Annotations("IP", network.owner, {LEASE_INTERFACE: net.interface}))
     annotations.update(network_annotations(context, network, lease, subnet))
@@ -191,9 +191,9 @@ FEATURE = Feature(
         Kind(NAMESPACE, Namespace),
         Kind(NETWORK_ATTACHMENT_DEFINITION, NetworkAttachmentDefinition, optional=True),
     ),
-    units=(Unit("pod", "Pod", _pod_items), _static.UNIT),
+    units=(Unit("pod", "Pod", _pod_items), static.UNIT),
     indexes=(*networks.INDEXES, *localnet.INDEXES, *previous_cidr.INDEXES),
-    facts=(_restored.FACT,),
+    facts=(restored.FACT,),
     owns={"Logical_Switch_Port": compiled_port},
     checks=(pod_check.CHECK,),
     writes=(Write(POD, ("patch",)),),

@@ -2,7 +2,7 @@
 
 A pod keeps its prefix length for as long as it runs. If a /30 grows to a /29, the older pods still treat the fourth
 address as broadcast and cannot reach a pod that has it. Dynamic allocation skips such addresses until those pods are
-gone. `_annotations.py` records the old CIDR on the pod, and `doctor` lists the affected pods.
+gone. `annotations.py` records the old CIDR on the pod, and `doctor` lists the affected pods.
 """
 
 from __future__ import annotations

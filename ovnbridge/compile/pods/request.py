@@ -12,14 +12,14 @@ from ovnbridge.compile.bounds import list_faults
 from ovnbridge.compile.lease import lease_value, reserved, vip_lease, vip_owner
 from ovnbridge.compile.nodes.node import node_addresses
 from ovnbridge.compile.options import ROUTER_MAC, options
-from ovnbridge.compile.pods.guest import _mac_in
+from ovnbridge.compile.pods.guest import mac_in
 from ovnbridge.compile.pods.migration import created_as_target
 from ovnbridge.compile.pods.previous_cidr import borders
 from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.compile.vpcs.router import vpc_of_namespace
 from ovnbridge.compile.workloads.namespace import namespace_subnets
 from ovnbridge.compile.workloads.networks import Net, attached_subnet
-from ovnbridge.compile.workloads.sticky import VIRTUAL_MACHINE, _still_fits, keeps_address, ordinal
+from ovnbridge.compile.workloads.sticky import VIRTUAL_MACHINE, keeps_address, ordinal, still_fits
 from ovnbridge.compile.workloads.tenant_namespaces import waiting_reason
 from ovnbridge.compile.workloads.vip import vip_of
 from ovnbridge.engine.engine import Reader
@@ -199,7 +199,7 @@ def address_request(reader: Reader, what: Asked) -> AddressRequest | str | None:
     pool_name = "" if not pool or is_list(pool) else pool
     if pool_name and not what.runs and reader.query(pool_facts, pool_name) is None:
         return f"ippool {pool_name} does not exist or is not valid"
-    subnets = _subnets(reader, what, pool_name)
+    subnets = candidate_subnets(reader, what, pool_name)
     if not subnets:
         return _without_subnet(reader, what)
     if problem := _switch_problem(reader, what):
@@ -209,7 +209,7 @@ def address_request(reader: Reader, what: Asked) -> AddressRequest | str | None:
         return static
     mac = _static_value(what, "mac_address", net.mac)
     if of_machine and net.is_ovn and not mac:
-        mac = reader.query(_mac_in, f"{pod.metadata.namespace}/{what.own}", net)
+        mac = reader.query(mac_in, f"{pod.metadata.namespace}/{what.own}", net)
     is_new_mac = lease is None or mac.lower() != lease.spec.mac_address.lower()
     if is_new_mac and net.is_ovn and (problem := mac_problem(reader, subnets, mac)):
         return problem
@@ -328,7 +328,7 @@ def mac_problem(reader: Reader, subnets: Iterable[str], mac: str) -> str:
     return ""
 
 
-def _subnets(reader: Reader, network: Asked, pool_name: str) -> tuple[str, ...]:
+def candidate_subnets(reader: Reader, network: Asked, pool_name: str) -> tuple[str, ...]:
     """Return the candidate subnets in order of preference."""
     net = network.net
     lease = network.lease
@@ -357,7 +357,7 @@ def _stays_in_subnet(reader: Reader, network: Asked, lease: IP) -> bool:
         return False
     if network.pod_type != VIRTUAL_MACHINE or reserved(lease):
         return True
-    return _still_fits(reader, network.owner, lease, network.pod.metadata.all_annotations())
+    return still_fits(reader, network.owner, lease, network.pod.metadata.all_annotations())
 
 
 def _static_value(network: Asked, suffix: str, requested: str) -> str:

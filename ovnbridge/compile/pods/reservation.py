@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from ovnbridge.compile.addresses import holders
 from ovnbridge.compile.addresses.claim import REFUSED, claimed
-from ovnbridge.compile.lease import _AMENDED, EDITED, GRANT, RESERVATION, _lease_text, ip_object, of_pod
+from ovnbridge.compile.lease import AMENDED, EDITED, GRANT, RESERVATION, ip_object, lease_text, of_pod
 from ovnbridge.compile.pods.request import mac_problem, skipped
 from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.compile.workloads.sticky import STATEFUL_SET, VIRTUAL_MACHINE
@@ -100,7 +100,7 @@ def _record_amendment(reader: Reader, owner: str) -> Iterator[Item]:
         return
     if granted is not None:
         yield Spec("IP", owner, _spec_fields(granted))
-        yield Annotations("IP", owner, {_AMENDED: _lease_text(granted)})
+        yield Annotations("IP", owner, {AMENDED: lease_text(granted)})
 
 
 def _spec_fields(lease: Lease) -> dict[str, str]:
@@ -182,7 +182,7 @@ def _former_names(reader: Reader, new: IP, host: str) -> list[str]:
         return []
     return [
         other.metadata.name
-        for other in holders._leases_with(reader, new.spec.subnet, host)
+        for other in holders.leases_with(reader, new.spec.subnet, host)
         if other.metadata.name != new.metadata.name
         and (other.spec.namespace, other.spec.pod_type) == (new.spec.namespace, new.spec.pod_type)
     ]

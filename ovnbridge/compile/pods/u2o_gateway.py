@@ -7,11 +7,11 @@ from __future__ import annotations
 
 from typing import Final
 
-from ovnbridge.compile.pods._restored import has_not_started
+from ovnbridge.compile.pods.restored import has_not_started
 from ovnbridge.compile.subnets.view import SubnetView
-from ovnbridge.compile.workloads._holder import is_allocated
+from ovnbridge.compile.workloads.holder import is_allocated
 from ovnbridge.model.kube import Pod
-from ovnbridge.model.names import U2O_GATEWAY, _own_annotation
+from ovnbridge.model.names import U2O_GATEWAY, own_annotation
 
 REASON: Final = "GatewayRemoved"
 _AWAITED: Final = "awaited"
@@ -23,7 +23,7 @@ def record(pod: Pod, provider: str, view: SubnetView) -> dict[str, str | None]:
 
     A takeover leaves the pods that have their addresses unchanged.
     """
-    key = _own_annotation(U2O_GATEWAY, provider)
+    key = own_annotation(U2O_GATEWAY, provider)
     recorded = pod.metadata.annotation(key)
     follows = bool(recorded) and (has_not_started(pod) or recorded == _AWAITED)
     if is_allocated(pod, provider) and not follows:
@@ -35,7 +35,7 @@ def record(pod: Pod, provider: str, view: SubnetView) -> dict[str, str | None]:
 
 def problem(pod: Pod, provider: str, subnet: str, u2o_ip: str) -> str:
     """Return an error if a running pod routes through a U2O address that is gone, otherwise ""."""
-    gateway = pod.metadata.annotation(_own_annotation(U2O_GATEWAY, provider))
+    gateway = pod.metadata.annotation(own_annotation(U2O_GATEWAY, provider))
     if gateway in ("", _AWAITED) or has_not_started(pod) or {*gateway.split(",")} <= {*u2o_ip.split(",")}:
         return ""
     return (

@@ -16,7 +16,7 @@ import msgspec
 from ovnbridge.compile.nodes.node import node_names, node_view
 from ovnbridge.compile.options import options
 from ovnbridge.compile.policies import shared_services
-from ovnbridge.compile.policies.matches import EGRESS, INGRESS, Port, Way, _direction_name, port_matches, remote_match
+from ovnbridge.compile.policies.matches import EGRESS, INGRESS, Port, Way, direction_name, port_matches, remote_match
 from ovnbridge.compile.policies.network_policy import LOG_ACTIONS, log_meter, log_rate
 from ovnbridge.compile.policies.sets import (
     PEERS,
@@ -171,7 +171,7 @@ def _fault(reader: Reader, policy: Policy) -> Fault | None:
     if not has_tiers(reader) and not baseline(policy) and priority(policy, longest) < _AFTER_GROUPS:
         return Fault("spec.priority", f"priority {spec.priority} needs an OVN with ACL tiers")
     for way, number, rule in _rules(policy):
-        name = f"{_direction_name(way)}[{number}]"
+        name = f"{direction_name(way)}[{number}]"
         peers = rule.sources if way is INGRESS else rule.targets
         if error := _rule_problem(reader, rule, peers):
             return Fault(f"spec.{name}", f"{name}: {error}")
@@ -198,7 +198,7 @@ def _unknown_peer(policy: Policy) -> str | None:
     for way, number, rule in _rules(policy):
         if Peer() in (*(rule.sources or ()), *(rule.targets or ())):
             matched = "no traffic" if _ACTIONS[rule.action] == "allow-related" else "all traffic and denies it"
-            return f"{_direction_name(way)}[{number}]: unknown peer type; it matches {matched}"
+            return f"{direction_name(way)}[{number}]: unknown peer type; it matches {matched}"
     return None
 
 
@@ -334,7 +334,7 @@ def _rule_acl(reader: Reader, policy: Policy, way: Way, number: int, rule: Rule,
         tier=tier(reader, place),
         ids={"parent": group},
         options=way.options,
-        name=acl_name(f"{policy.metadata.name}/{_direction_name(way)}/{rule.name or number}"),
+        name=acl_name(f"{policy.metadata.name}/{direction_name(way)}/{rule.name or number}"),
         log=logs,
         severity="warning" if logs else None,
         meter=log_meter(log_rate(policy.metadata)) if logs else None,

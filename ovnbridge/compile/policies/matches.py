@@ -37,7 +37,7 @@ INGRESS: Final = Way("to-lport", "outport", "src", {})
 EGRESS: Final = Way("from-lport", "inport", "dst", {"apply-after-lb": "true"})
 
 
-def _direction_name(way: Way) -> str:
+def direction_name(way: Way) -> str:
     """Return the name of a direction in Kubernetes objects."""
     return "ingress" if way is INGRESS else "egress"
 
@@ -100,7 +100,7 @@ def block_cidrs(blocks: Iterable[Block], version: int) -> tuple[str, ...]:
             covered.add_range(low, high)
     cidrs: list[str] = []
     for low, high in covered.ranges():
-        cidrs += _cidrs(low, high, version)
+        cidrs += cidrs_of_range(low, high, version)
     return tuple(cidrs)
 
 
@@ -113,7 +113,7 @@ def _span_in_family(cidr: str, version: int) -> tuple[int, int] | None:
     return first, last
 
 
-def _cidrs(low: int, high: int, version: int) -> list[str]:
+def cidrs_of_range(low: int, high: int, version: int) -> list[str]:
     if version == 4:
         return [str(net) for net in summarize_address_range(IPv4Address(low), IPv4Address(high))]
     return [str(net) for net in summarize_address_range(IPv6Address(low), IPv6Address(high))]

@@ -21,8 +21,8 @@ from ovnbridge.compile.policies.matches import (
     INGRESS,
     Port,
     Way,
-    _direction_name,
     block_cidrs,
+    direction_name,
     port_matches,
     remote_match,
 )
@@ -248,7 +248,7 @@ def deciding_rule(reader: Reader, key: str, row: Row) -> str:
         for way, rules in directions(in_vpc.policy):
             for number, rule in enumerate(rules):
                 if any(isinstance(item, Row) and item.key == row.key for item in rule_items(reader, in_vpc, way, rule)):
-                    return f"{_direction_name(way)}[{number}]"
+                    return f"{direction_name(way)}[{number}]"
     direction = "ingress" if row.columns["direction"] == INGRESS.direction else "egress"
     return f"no {direction} rule allows it"
 
@@ -411,7 +411,7 @@ FEATURE = Feature(
     units=(
         Unit("network-policy", NETWORK_POLICY.kind, _policy),
         Unit("pod-policies", "Pod", pod_sets, needed=any_policy),
-        Unit("subnet-policies", "Subnet", network_policy_sets._subnet_sets, network_policy_sets._has_wide_peer),
+        Unit("subnet-policies", "Subnet", network_policy_sets.subnet_sets, network_policy_sets.has_wide_peer),
         Unit("node-access", "Node", network_policy_nodes.node_access),
         Unit("node-access-group", "Options", network_policy_nodes.shared_group),
         Unit("node-access-switch", "Subnet", network_policy_nodes.switch_membership, network_policy_nodes.shares_group),

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
-from ovnbridge.compile.indexes import SUBNETS_IN_USE_BY_NAMESPACE, _filtered_index
+from ovnbridge.compile.indexes import SUBNETS_IN_USE_BY_NAMESPACE, filtered_index
 from ovnbridge.compile.nodes.groups import on_node
 from ovnbridge.compile.nodes.node import node_view
 from ovnbridge.compile.options import options, service_cidrs
@@ -31,7 +31,7 @@ from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.names import localnet_port_name, node_group, switch_router_port_name
 from ovnbridge.model.ovn import Key, Ref
 
-SUBNETS_WITH_ACLS: Final = _filtered_index(
+SUBNETS_WITH_ACLS: Final = filtered_index(
     "subnets-with-acls", "Subnet", lambda subnet: subnet.spec.private or subnet.spec.acls
 )
 OWN_NODE_ACL: Final = "own node"

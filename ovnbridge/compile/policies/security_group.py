@@ -15,7 +15,7 @@ import msgspec
 
 from ovnbridge.compile.bounds import listed
 from ovnbridge.compile.ownership import acl_scope, marked_with
-from ovnbridge.compile.policies.matches import EGRESS, INGRESS, Way, _direction_name
+from ovnbridge.compile.policies.matches import EGRESS, INGRESS, Way, direction_name
 from ovnbridge.compile.policies.tiers import (
     GROUP_ALWAYS,
     GROUP_DROP,
@@ -152,7 +152,7 @@ def deciding_rule(reader: Reader, name: str, row: Row) -> str:
         same = rule.policy != "pass" and (rule.policy == "allow") == (row.columns["action"] != "drop")
         ranked = GROUP_FIRST - rule.priority == row.columns["priority"]
         if same and ranked and str(row.columns["match"]).endswith(_match(way, name, rule)):
-            return f"{_direction_name(way)}Rules[{number}]"
+            return f"{direction_name(way)}Rules[{number}]"
     return "allowSameGroupTraffic" if row.columns["priority"] == GROUP_INSIDE else ""
 
 

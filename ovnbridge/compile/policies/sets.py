@@ -15,10 +15,10 @@ from typing import Final, NamedTuple
 from ovnbridge.compile.indexes import SUBNETS_IN_USE_BY_NAMESPACE
 from ovnbridge.compile.lease import own_lease
 from ovnbridge.compile.options import options
-from ovnbridge.compile.policies._wide_peers import EVERY_POD, cidrs_of_pods, is_in_cidrs
+from ovnbridge.compile.policies.wide_peers import EVERY_POD, cidrs_of_pods, is_in_cidrs
 from ovnbridge.compile.rows import address_set
 from ovnbridge.compile.selector import Selection, Terms, memberships
-from ovnbridge.compile.workloads._gateway_pods import is_egress_pod, is_nat_pod
+from ovnbridge.compile.workloads.gateway_pods import is_egress_pod, is_nat_pod
 from ovnbridge.compile.workloads.namespace import namespace_subnets
 from ovnbridge.compile.workloads.networks import Net, pod_nets
 from ovnbridge.compile.workloads.sticky import alive, holder
@@ -237,12 +237,12 @@ def _listing_peers(reader: Reader, peers: tuple[Selection, ...], subnet: str, ho
     return peers
 
 
-def _has_wide_peer(reader: Reader) -> bool:
+def has_wide_peer(reader: Reader) -> bool:
     """Return whether a policy has the peer "all pods of all namespaces". Memoised query."""
     return EVERY_POD in reader.query(memberships, PEERS, "", ())
 
 
-def _subnet_sets(reader: Reader, subnet: str) -> Iterator[Item]:
+def subnet_sets(reader: Reader, subnet: str) -> Iterator[Item]:
     """Yield a subnet's CIDRs as members of its VPC's address sets of all pods."""
     place = reader.query(subnet_place, subnet)
     for version in place.families:

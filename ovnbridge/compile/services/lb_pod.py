@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Final
 
-from ovnbridge.compile import _nat_config
+from ovnbridge.compile import nat_config
 from ovnbridge.compile.deployment import KIND as DEPLOYMENTS
 from ovnbridge.compile.deployment import is_owned, owner_reference, workload
 from ovnbridge.compile.indexes import SUBNETS_BY_PROVIDER
@@ -99,11 +99,11 @@ def _node_selector(reader: Reader) -> tuple[dict[str, str], Fault | None]:
     """Return the node labels that the pods require, and the error of an ignored line."""
     labels = {}
     fault = None
-    for line in _nat_config.setting(reader, _nat_config.SETTINGS, "nodeSelector").splitlines():
-        if label := _nat_config.NODE_LABEL.fullmatch(line):
+    for line in nat_config.setting(reader, nat_config.SETTINGS, "nodeSelector").splitlines():
+        if label := nat_config.NODE_LABEL.fullmatch(line):
             labels[label[1]] = label[2]
         elif line.strip():
-            where = f"nodeSelector of ConfigMap {_nat_config.SETTINGS}"
+            where = f"nodeSelector of ConfigMap {nat_config.SETTINGS}"
             fault = Fault("", f"the line {line!r} in {where} is ignored: write `key: value`, without quotes")
     return labels, fault
 
@@ -189,7 +189,7 @@ def _by_service(pod: Pod) -> tuple[str, ...]:
 
 FEATURE = Feature(
     name="service-pod",
-    kinds=(Kind(SERVICE, Service), Kind(POD, Pod), Kind(SUBNET, Subnet), DEPLOYMENTS, *_nat_config.KINDS),
+    kinds=(Kind(SERVICE, Service), Kind(POD, Pod), Kind(SUBNET, Subnet), DEPLOYMENTS, *nat_config.KINDS),
     units=(Unit("service-pod", "Service", _service), Unit("service-pod-deployment", "Deployment", _orphan)),
     indexes=(Index(_INDEX, "Pod", _by_service),),
     writes=(Write(SERVICE, status=True), Write(DEPLOYMENTS.resource, ("create", "patch", "delete"))),

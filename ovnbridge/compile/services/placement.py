@@ -109,13 +109,13 @@ def _annotated_placement(reader: Reader, service: Service, otherwise: str) -> Pl
     return Placement(view.vpc)
 
 
-def _vpc_exists(reader: Reader, vpc: str) -> bool:
+def vpc_exists(reader: Reader, vpc: str) -> bool:
     """Return whether a VPC exists. A subnet with pods can name one that does not."""
     return vpc == options(reader).cluster_router or reader.get(Vpc, vpc) is not None
 
 
 def _in_named_vpc(reader: Reader, key: str, vpc: str, otherwise: str) -> Placement:
-    if _vpc_exists(reader, vpc):
+    if vpc_exists(reader, vpc):
         return Placement(vpc)
     return _missing_object(key, f"Vpc {vpc!r}", otherwise)
 

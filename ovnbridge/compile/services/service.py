@@ -17,7 +17,7 @@ from ovnbridge.compile.services import underlay_node_ports
 from ovnbridge.compile.services.by_vpc import candidates, service_index
 from ovnbridge.compile.services.permissions import permitted_service, permitted_slice
 from ovnbridge.compile.services.placement import ROUTER_NOTE as ROUTER_NOTE
-from ovnbridge.compile.services.placement import _vpc_exists, reported, vpc_of_service
+from ovnbridge.compile.services.placement import reported, vpc_exists, vpc_of_service
 from ovnbridge.compile.subnets.conflicts import candidates_around
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view
 from ovnbridge.compile.vpcs import load_balancers as vpc_lb
@@ -128,7 +128,7 @@ def _port_items(reader: Reader, opts: Options, shared: _Served, port: ServicePor
     if shared.by_node:
         by_node = {vip: shared.by_node[vip] for vip in served if vip in shared.by_node}
         yield from service_topology.entries(reader, service, port, shared.vpc, by_node)
-    if of_rule(service) and _vpc_exists(reader, shared.vpc):
+    if of_rule(service) and vpc_exists(reader, shared.vpc):
         entries = {str(Backend(vip, port.port)): backends[family] for vip, family in served.items()}
         router = vpc_lb.OtherBalancer(shared.vpc, vpc_lb.ROUTER, protocol, _has_affinity(service))
         yield from _rule_items(reader, service, row, router, entries)

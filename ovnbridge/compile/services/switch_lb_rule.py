@@ -12,7 +12,7 @@ from typing import Final
 from ovnbridge.compile.indexes import SLICES_BY_SERVICE, VIPS_BY_ADDRESS
 from ovnbridge.compile.services import health_checks as lb_health
 from ovnbridge.compile.services import rule_service as lb_service
-from ovnbridge.compile.services.placement import ROUTER_NOTE, SWITCH_NOTE, _vpc_exists, placement, vpc_of_service
+from ovnbridge.compile.services.placement import ROUTER_NOTE, SWITCH_NOTE, placement, vpc_exists, vpc_of_service
 from ovnbridge.compile.services.rule_service import WRITES
 from ovnbridge.compile.services.service import subnets_around
 from ovnbridge.compile.subnets.view import subnet_view, subnets_of_vpc
@@ -58,7 +58,7 @@ def _placement_faults(reader: Reader, rule: SwitchLBRule, key: str) -> Iterator[
     vpc, fault = reader.query(placement, key)
     if fault is not None:
         yield fault
-    if vpc and not _vpc_exists(reader, vpc):
+    if vpc and not vpc_exists(reader, vpc):
         yield Fault("spec", f"the rule's subnet is in Vpc {vpc!r}, which does not exist: create it", waits=True)
     if not reader.any(SLICES_BY_SERVICE, key) or any(map(rule.metadata.annotation, (ROUTER_NOTE, SWITCH_NOTE))):
         return

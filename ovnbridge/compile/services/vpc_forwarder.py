@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from ovnbridge.compile.deployment import KIND as DEPLOYMENTS
 from ovnbridge.compile.deployment import owner_reference, workload
-from ovnbridge.compile.indexes import SUBNETS_BY_PROVIDER, _filtered_index
+from ovnbridge.compile.indexes import SUBNETS_BY_PROVIDER, filtered_index
 from ovnbridge.compile.options import options, service_cidrs
 from ovnbridge.compile.services.lb_pod import forwarding
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view
@@ -144,6 +144,6 @@ FEATURE: Final = Feature(
         Unit("vpc-forwarder", "Vpc", _vpc, lambda reader: reader.any(_INDEX, "")),
         Unit("vpc-forwarder-deployment", "Deployment", _orphan),
     ),
-    indexes=(_filtered_index(_INDEX, "Vpc", lambda vpc: vpc.metadata.annotation(NOTE)),),
+    indexes=(filtered_index(_INDEX, "Vpc", lambda vpc: vpc.metadata.annotation(NOTE)),),
     writes=(Write(DEPLOYMENT, ("create", "patch", "delete")),),
 )

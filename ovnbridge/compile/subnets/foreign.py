@@ -26,8 +26,8 @@ EXTERNAL_VPC: Final = annotation("vpc_external")
 _NEUTRON_SWITCH: Final = "NeutronSwitch"
 """World table: True for each of Neutron's switches, by name."""
 _NEUTRON_GROUP: Final = "NeutronGroup"
-"""World table: True for the port group `_NEUTRON_DROP_GROUP`, which Neutron creates when it first starts."""
-_NEUTRON_DROP_GROUP: Final = "neutron_pg_drop"
+"""World table: True for the port group `NEUTRON_DROP_GROUP`, which Neutron creates when it first starts."""
+NEUTRON_DROP_GROUP: Final = "neutron_pg_drop"
 _NETWORK_KEY: Final = "neutron:network_name"
 
 
@@ -66,12 +66,12 @@ def foreign_ports(reader: Reader, vpc: str) -> tuple[ForeignPort, ...]:
     return tuple(sorted(filter(None, ports), key=lambda port: port.name))
 
 
-def _shared_with_neutron(reader: Reader) -> bool:
+def shared_with_neutron(reader: Reader) -> bool:
     """Return whether Neutron uses the same northbound database."""
-    return bool(reader.get(_NEUTRON_GROUP, _NEUTRON_DROP_GROUP))
+    return bool(reader.get(_NEUTRON_GROUP, NEUTRON_DROP_GROUP))
 
 
-def _ids_for_neutron(reader: Reader, vpc: str) -> dict[str, str]:
+def ids_for_neutron(reader: Reader, vpc: str) -> dict[str, str]:
     """Return the external_ids that a subnet's port needs on a router of Neutron. Memoised query.
 
     Neutron reads the network of every port when the router's gateway changes, and fails unless it is one of its own.
@@ -126,5 +126,5 @@ FACTS: Final = (
     Fact("Logical_Router", ExistingRouter.__name__, _router),
     Fact("Logical_Router_Port", ForeignPort.__name__, _port),
     Fact("Logical_Switch", _NEUTRON_SWITCH, lambda _, key, row: (str(key), _of_neutron(row) or None)),
-    Fact("Port_Group", _NEUTRON_GROUP, lambda _, key, row: (str(key), key == _NEUTRON_DROP_GROUP or None)),
+    Fact("Port_Group", _NEUTRON_GROUP, lambda _, key, row: (str(key), key == NEUTRON_DROP_GROUP or None)),
 )

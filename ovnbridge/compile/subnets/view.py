@@ -176,7 +176,7 @@ def closing(reader: Reader, name: str) -> bool:
     return subnet is not None and subnet.metadata.deleting and not clusters_own(name, options(reader))
 
 
-def _closing_without_ips(reader: Reader, name: str) -> bool:
+def closing_without_ips(reader: Reader, name: str) -> bool:
     """Return whether a subnet is being deleted and has no IP object. Other objects may still block the deletion."""
     return reader.query(closing, name) and not reader.any(IPS_BY_SUBNET, name)
 
@@ -185,7 +185,7 @@ def leaving(reader: Reader, name: str) -> bool:
     """Return whether a subnet is being deleted and has no address in use, so that its rows can be removed. Memoised
     query.
     """
-    return _closing_without_ips(reader, name) and not reader.any(_HOLDERS, name)
+    return closing_without_ips(reader, name) and not reader.any(_HOLDERS, name)
 
 
 def subnet_holder(kind: str, subnets: Callable[[Any], Iterable[str]]) -> Catalogue:

@@ -9,7 +9,7 @@ from ovnbridge.compile.indexes import PODS_BY_ADDRESS_PAIR, VIPS_BY_ADDRESS
 from ovnbridge.compile.lease import lease_of
 from ovnbridge.compile.rows import switch_port
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view
-from ovnbridge.compile.workloads._holder import alive, holds
+from ovnbridge.compile.workloads.holder import alive, holds
 from ovnbridge.compile.workloads.networks import allocated_providers
 from ovnbridge.compile.workloads.sticky import holder
 from ovnbridge.compile.workloads.tenancy import extra_address_problem

@@ -17,15 +17,15 @@ from ovnbridge.compile.services import hairpin as service_hairpin
 from ovnbridge.compile.services.service import extra_load_balancers_of_switch, node_load_balancers
 from ovnbridge.compile.subnets import conflicts as subnet_conflict
 from ovnbridge.compile.subnets import view as subnets
-from ovnbridge.compile.subnets.foreign import _ids_for_neutron, is_external
+from ovnbridge.compile.subnets.foreign import ids_for_neutron, is_external
 from ovnbridge.compile.subnets.spec import DISTRIBUTED, NO_EFFECT, SubnetProblem, accepted_spec, default_spec, described
 from ovnbridge.compile.subnets.view import SubnetView, checked, closing, clusters_own, leaving
 from ovnbridge.compile.subnets.vlan import Waiting
 from ovnbridge.compile.switches import dhcp, host_ports, localnet, multicast, router_nodes
 from ovnbridge.compile.vpcs import cluster_access
-from ovnbridge.compile.vpcs._mtu import port_limit
 from ovnbridge.compile.vpcs.evpn import rows as evpn_rows
 from ovnbridge.compile.vpcs.load_balancers import eip_balancers, shards
+from ovnbridge.compile.vpcs.mtu import port_limit
 from ovnbridge.compile.workloads.vip import balanced
 from ovnbridge.engine.admission import CONFLICT, CREATE, DELETE, FORBIDDEN, Caution, Check, Denial, Request
 from ovnbridge.engine.diff import ActualRow
@@ -35,8 +35,8 @@ from ovnbridge.engine.items import Event, Fault, Finalizer, Hold, Item, Pool, Ro
 from ovnbridge.ipam import SubnetFacts
 from ovnbridge.model import address
 from ovnbridge.model.cluster_access import CLUSTER_ACCESS
-from ovnbridge.model.crd._applied import applied_fields
 from ovnbridge.model.crd.address import IP
+from ovnbridge.model.crd.applied import applied_fields
 from ovnbridge.model.crd.ovn_nat import OvnEip
 from ovnbridge.model.crd.subnet import Subnet, SubnetSpec
 from ovnbridge.model.crd.vpc import Vpc
@@ -167,7 +167,7 @@ def _uplink(reader: Reader, view: SubnetView, spec: SubnetSpec, opts: Options) -
             "peer": None,
             "ipv6_ra_configs": _router_advertisement(view, spec),
         },
-        reader.query(_ids_for_neutron, view.vpc),
+        reader.query(ids_for_neutron, view.vpc),
         # Clear `gateway_chassis` in case an external port had this name. The default external switch keeps it.
         members=() if view.name == opts.external_gateway_switch else ("gateway_chassis",),
     )

@@ -9,7 +9,7 @@ from __future__ import annotations
 import ipaddress
 from typing import Final
 
-from ovnbridge.compile.indexes import _filtered_index
+from ovnbridge.compile.indexes import filtered_index
 from ovnbridge.compile.nodes.node import node_addresses
 from ovnbridge.compile.options import options, options_of, service_cidrs
 from ovnbridge.compile.subnets.spec import described
@@ -19,7 +19,7 @@ from ovnbridge.model import address
 
 LONGEST_PREFIX: Final = {4: 29, 6: 125}
 """By IP version. Such a subnet has a gateway and five pods."""
-UNDERLAY_SUBNETS: Final = _filtered_index("underlay-subnets", "Subnet", lambda subnet: subnet.spec.vlan)
+UNDERLAY_SUBNETS: Final = filtered_index("underlay-subnets", "Subnet", lambda subnet: subnet.spec.vlan)
 
 
 def parsed(text: str) -> address.Network | str:

@@ -13,14 +13,14 @@ from typing import Annotated, Final
 import msgspec
 
 from ovnbridge.compile import priorities
-from ovnbridge.compile.indexes import _filtered_index
+from ovnbridge.compile.indexes import filtered_index
 from ovnbridge.compile.nodes.node import node_addresses
 from ovnbridge.compile.options import options, options_of, ours, router_mac, service_cidrs
 from ovnbridge.compile.ownership import marked_with, name_of
 from ovnbridge.compile.rows import marked, router_policy, router_port, switch_port, uplink_port
 from ovnbridge.compile.subnets.foreign import is_external
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view, subnets_of_vpc
-from ovnbridge.compile.vpcs import _mtu
+from ovnbridge.compile.vpcs.mtu import link_limit
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.items import Fault, Item, Row, annotation_fault, presentable, warning
@@ -45,7 +45,7 @@ from ovnbridge.model.crd.vpc import Vpc
 
 FAILED: Final = "ClusterAccessFailed"
 """Reason of the events, and of the condition while it is False."""
-ASKING: Final = _filtered_index("vpcs-with-access", "Vpc", lambda vpc: vpc.metadata.annotation(CLUSTER_ACCESS))
+ASKING: Final = filtered_index("vpcs-with-access", "Vpc", lambda vpc: vpc.metadata.annotation(CLUSTER_ACCESS))
 _MARK: Final = "cluster-access"
 
 
@@ -177,7 +177,7 @@ def link_rows(reader: Reader, name: str) -> Iterator[Item]:
         return
     switch = link_switch(name)
     port = link_router_port(name)
-    mtu = _mtu.link_limit(reader, name)
+    mtu = link_limit(reader, name)
     networks = frozenset(link.with_length(link.router) for link in routed)
     port_options = {"gateway_mtu": str(mtu)} if mtu else {}
     of_nodes = " ".join([LINK_MAC, *(host for link in routed for host in (link.node, link.forwarded))])

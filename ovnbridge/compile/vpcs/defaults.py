@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from ovnbridge.compile import _layout, _ovn_defects
+from ovnbridge.compile import ovn_defects
+from ovnbridge.compile.layout import ANNOTATION
 from ovnbridge.compile.options import Options, options
 from ovnbridge.compile.vpcs.interconnection import interconnection
 from ovnbridge.engine.engine import Reader, Unit
@@ -42,11 +43,11 @@ def _objects(opts: Options) -> Iterator[Item]:
     # The default Vpc of an upgraded cluster exists without the annotation, so its routed setups keep working.
     annotations = {DEFAULT_ISOLATION: "true", ROUTED_VPCS: ""}
     if opts.large:
-        annotations[_layout.ANNOTATION] = opts.nb_layout
+        annotations[ANNOTATION] = opts.nb_layout
     metadata = {"name": opts.cluster_router, "annotations": annotations}
     vpc_body = {**_body("Vpc", opts.cluster_router, {}), "metadata": metadata}
     yield Object("Vpc", opts.cluster_router, vpc_body)
-    layout = {_layout.ANNOTATION: annotations.get(_layout.ANNOTATION)}
+    layout = {ANNOTATION: annotations.get(ANNOTATION)}
     yield Annotations("Vpc", opts.cluster_router, layout)
     gateway = default_gateway(opts.node_switch_cidr, opts.node_switch_gateway)
     yield Object(
@@ -138,7 +139,7 @@ def _by_encryption(node: Node) -> tuple[str, ...]:
 def _nb_global(reader: Reader, opts: Options) -> Iterator[Item]:
     """Yield the controller's columns and options of NB_Global. All other content of the row is left unchanged."""
     columns: dict[str, Value] = {"ipsec": opts.encrypted and _can_encrypt(reader)}
-    columns.update(_ovn_defects.global_columns(reader))
+    columns.update(ovn_defects.global_columns(reader))
     connected = reader.query(interconnection)
     if connected is not None and connected.zone:
         columns["name"] = connected.zone

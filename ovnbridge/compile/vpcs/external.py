@@ -1,6 +1,6 @@
 """Compiles the rows and the status of a VPC's router ports on external switches, and creates their OvnEips.
 
-`_attachments.py` decides each port's settings, `chassis_group.py` its nodes, and `_default_hops.py` its BFD session.
+`attachments.py` decides each port's settings, `chassis_group.py` its nodes, and `default_hops.py` its BFD session.
 """
 
 from __future__ import annotations
@@ -14,34 +14,33 @@ from ovnbridge.compile.nodes.node import node_names
 from ovnbridge.compile.options import ROUTER_MAC, Options, external_id, options, options_of, router_mac
 from ovnbridge.compile.ownership import name_of, port_scope, router_port_of
 from ovnbridge.compile.rows import gateway_chassis, marked, router_port, static_route, switch_port
-from ovnbridge.compile.subnets.foreign import _shared_with_neutron
+from ovnbridge.compile.subnets.foreign import shared_with_neutron
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.subnets.view import closing, subnet_view
 from ovnbridge.compile.vpcs import (
-    _attachments,
-    _gateway_session,
-    _mtu,
-    _nat_users,
     bfd,
     chassis_group,
     failover,
+    gateway_session,
+    nat_users,
     next_hops,
     session_states,
     shared_switch,
 )
-from ovnbridge.compile.vpcs._attachments import NETWORKS, config_of_port
-from ovnbridge.compile.vpcs._attachments import Attachment as Attachment
-from ovnbridge.compile.vpcs._attachments import attached_subnets as attached_subnets
-from ovnbridge.compile.vpcs._attachments import attachment as attachment
-from ovnbridge.compile.vpcs._attachments import attachments as attachments
-from ovnbridge.compile.vpcs._attachments import external_subnets as external_subnets
-from ovnbridge.compile.vpcs._attachments import gateways as gateways
-from ovnbridge.compile.vpcs._attachments import has_port as has_port
-from ovnbridge.compile.vpcs._attachments import port_networks as port_networks
-from ovnbridge.compile.vpcs._default_hops import default_next_hops as default_next_hops
-from ovnbridge.compile.vpcs._default_hops import default_subnet as default_subnet
-from ovnbridge.compile.vpcs._default_hops import ecmp_nodes as ecmp_nodes
-from ovnbridge.compile.vpcs._default_hops import gateway_session_of, static_default_hops, wants_bfd
+from ovnbridge.compile.vpcs.attachments import FACTS, NETWORKS, config_of_port
+from ovnbridge.compile.vpcs.attachments import Attachment as Attachment
+from ovnbridge.compile.vpcs.attachments import attached_subnets as attached_subnets
+from ovnbridge.compile.vpcs.attachments import attachment as attachment
+from ovnbridge.compile.vpcs.attachments import attachments as attachments
+from ovnbridge.compile.vpcs.attachments import external_subnets as external_subnets
+from ovnbridge.compile.vpcs.attachments import gateways as gateways
+from ovnbridge.compile.vpcs.attachments import has_port as has_port
+from ovnbridge.compile.vpcs.attachments import port_networks as port_networks
+from ovnbridge.compile.vpcs.default_hops import default_next_hops as default_next_hops
+from ovnbridge.compile.vpcs.default_hops import default_subnet as default_subnet
+from ovnbridge.compile.vpcs.default_hops import ecmp_nodes as ecmp_nodes
+from ovnbridge.compile.vpcs.default_hops import gateway_session_of, static_default_hops, wants_bfd
+from ovnbridge.compile.vpcs.mtu import INDEX, smallest
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.feature import Feature, Kind
@@ -206,7 +205,7 @@ def _eip_body(reader: Reader, name: str, vpc: str, subnet: str) -> dict[str, Any
 
 def _port(reader: Reader, router: str, name: str, port: Attachment, chassis_order: tuple[str, ...]) -> Iterator[Item]:
     """Yield a router's port on an external subnet, its peer, and its gateway chassis in order of priority."""
-    mtu = _mtu.smallest(reader, router, port.subnet)
+    mtu = smallest(reader, router, port.subnet)
     columns: dict[str, Value] = {
         "networks": frozenset(port.networks),
         "peer": None,
@@ -232,7 +231,7 @@ def failover_interval(reader: Reader, chassis_order: tuple[str, ...]) -> Iterato
     """Yield the interval of the BFD probes between gateway nodes, if a port has a standby."""
     interval = options_of(reader, GatewayOptions).gateway_failover_interval
     # The two options apply to all gateways of the database, and Neutron sets them too.
-    if len(chassis_order) > 1 and interval > 0 and not _shared_with_neutron(reader):
+    if len(chassis_order) > 1 and interval > 0 and not shared_with_neutron(reader):
         for key in ("bfd-min-rx", "bfd-min-tx"):
             yield Member("NB_Global", (), "options", key, str(interval))
 
@@ -251,8 +250,8 @@ FEATURE = Feature(
     name="vpc-external",
     kinds=(Kind(OVN_EIP, OvnEip),),
     units=(shared_switch.UNIT,),
-    indexes=(*next_hops.INDEXES, *_nat_users.INDEXES, *shared_switch.INDEXES, _mtu.INDEX),
-    facts=(session_states.FACT, *_attachments.FACTS, _gateway_session.FACT, *_nat_users.FACTS),
+    indexes=(*next_hops.INDEXES, *nat_users.INDEXES, *shared_switch.INDEXES, INDEX),
+    facts=(session_states.FACT, *FACTS, gateway_session.FACT, *nat_users.FACTS),
     scopes={
         "Logical_Router_Port": lambda row, _: () if row.columns.get("peer") else (port_scope(name_of(row)),),
         "Logical_Switch_Port": _switch_port_scopes,

@@ -10,9 +10,9 @@ controller restarts the session in two phases, while the routes forward without 
 - `RESET`: no route refers to the session, so OVN sets it to `admin_down` and ovn-controller forgets its state.
 - `VERIFY`: a route that no packet uses refers to it, so it starts again from `down`.
 
-`_session_retry.py` has the phases of a port with a single chassis.
+`session_retry.py` has the phases of a port with a single chassis.
 
-The session's external_ids hold the state, so it survives a restart. `controller/_session_timers.py` measures the time.
+The session's external_ids hold the state, so it survives a restart. `controller/session_timers.py` measures the time.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
-from ovnbridge.compile.vpcs import _session_retry
+from ovnbridge.compile.vpcs import session_retry
 
 SESSIONS: Final = "ExternalSession"
 """World table: the BFD rows of NB as `Session`. Key: `session_key`."""
@@ -37,7 +37,7 @@ _TRIED_ON: Final = "tried-on"
 _PHASE: Final = "phase"
 MARKS: Final = frozenset({_UP_ON, _LOST_ON, _TRIED_ON, _PHASE})
 """The external_ids in which a BFD row stores its failover state."""
-_NOT_UP: Final = ("down", "init")
+NOT_UP: Final = ("down", "init")
 
 
 class Session(msgspec.Struct, frozen=True):
@@ -95,19 +95,19 @@ def after(chassis: Sequence[str], found: Session, host: str = "", *, timed_out: 
         return resetting
     if found.status == "up":
         return up
-    if found.phase in _session_retry.PHASES and tuple(chassis) == (found.tried_on,):
+    if found.phase in session_retry.PHASES and tuple(chassis) == (found.tried_on,):
         return _after_retry_phase(found) if timed_out else found
     if found.phase == VERIFY:
         # After a chassis' first failure the routes keep forwarding, so the next one need not wait for the session.
         failed = given_up if host in lost_on else replace(given_up, phase=VERIFY)
         return failed if timed_out else verifying
-    if found.status not in _NOT_UP:  # No route needs the session.
+    if found.status not in NOT_UP:  # No route needs the session.
         return Session(found.status, lost_on=lost_on)
     if has_moved:
         return trying
     if timed_out and given_up == found:
         # The port has nowhere to go. The chassis that had it before may have written `down`, or SB has lost an `up`.
-        return resetting if len(chassis) > 1 else replace(given_up, phase=_session_retry.WITHDRAW)
+        return resetting if len(chassis) > 1 else replace(given_up, phase=session_retry.WITHDRAW)
     return given_up if found.up_on or timed_out else trying
 
 
@@ -121,21 +121,21 @@ def _after_reset(trying: Session, *, is_over: bool) -> Session:
 
 def _after_retry_phase(expired: Session) -> Session:
     """Return the next state of a session whose phase of `_session_retry` has timed out."""
-    if expired.phase == _session_retry.WITHDRAW:
-        return replace(expired, phase=_session_retry.WAIT)
-    if expired.status not in _NOT_UP:  # No route needs the session.
+    if expired.phase == session_retry.WITHDRAW:
+        return replace(expired, phase=session_retry.WAIT)
+    if expired.status not in NOT_UP:  # No route needs the session.
         return Session(expired.status, lost_on=expired.lost_on)
-    return replace(expired, phase=_session_retry.WITHDRAW)
+    return replace(expired, phase=session_retry.WITHDRAW)
 
 
 def timeout(state: Session, retry_seconds: float) -> float | None:
     """Return for how many seconds a session may stay in a state, or None if it may stay for ever."""
     if not state.tried_on:
         return None
-    if state.phase in (RESET, _session_retry.WITHDRAW) and state.status == "admin_down":
+    if state.phase in (RESET, session_retry.WITHDRAW) and state.status == "admin_down":
         return retry_seconds / 3  # ovn-controller only has to see the status.
-    if state.phase == _session_retry.WAIT:
-        return retry_seconds * _session_retry.WAIT_INTERVALS
+    if state.phase == session_retry.WAIT:
+        return retry_seconds * session_retry.WAIT_INTERVALS
     return retry_seconds
 
 

@@ -23,7 +23,7 @@ NODE_PORTS: Final = "node-ports"
 AFFINITY: Final = "affinity"
 OUTER: Final = "outer"
 EIPS: Final = "eips"
-_EIPS_OF_SERVICES: Final = "eipservices"
+EIPS_OF_SERVICES: Final = "eipservices"
 HAIRPIN_SOURCES: Final = ("169.254.169.5", "fd69::5")
 """Source addresses of hairpin connections, in which a pod reaches itself through a VIP. No host has them.
 
@@ -114,7 +114,7 @@ def eip_balancers(reader: Reader, vpc: str) -> list[OtherBalancer]:
     if not options(reader).enable_lb or not reader.query(attached_subnets, vpc):
         return []
     of_rules = [OtherBalancer(vpc, EIPS, protocol, session=False) for protocol in PROTOCOLS]
-    return [*of_rules, OtherBalancer(vpc, _EIPS_OF_SERVICES, "tcp", session=False)]
+    return [*of_rules, OtherBalancer(vpc, EIPS_OF_SERVICES, "tcp", session=False)]
 
 
 class NearBalancer(NamedTuple):

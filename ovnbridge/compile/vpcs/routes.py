@@ -15,7 +15,7 @@ from ovnbridge.compile import ecmp, source_routes
 from ovnbridge.compile.options import Options
 from ovnbridge.compile.rows import router_policy, static_route
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view
-from ovnbridge.compile.vpcs import _default_hops, cluster_access, external
+from ovnbridge.compile.vpcs import cluster_access, default_hops, external
 from ovnbridge.compile.vpcs.evpn.owners import has_vrf
 from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.items import Fault, Hold, Item
@@ -193,8 +193,8 @@ def _specified_routes(reader: Reader, vpc: Vpc) -> _SpecifiedRoutes:
             holds.append(Hold(Ref("Logical_Router_Static_Route", (router, *key))))
         elif not given.bfd_id:
             routes[key] = _PLAIN
-        elif given.next_hop_ip != _default_hops.withdrawn_gateway(reader, router):
-            is_restarting = given.next_hop_ip == _default_hops.restarting_gateway(reader, router)
+        elif given.next_hop_ip != default_hops.withdrawn_gateway(reader, router):
+            is_restarting = given.next_hop_ip == default_hops.restarting_gateway(reader, router)
             routes[key] = {"bfd": None if is_restarting else given.bfd_id, "options": {_SYMMETRIC: "true"}}
     return _SpecifiedRoutes(routes, holds, is_complete=are_valid and not holds)
 

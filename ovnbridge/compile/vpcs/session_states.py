@@ -7,7 +7,7 @@ from typing import Any, Final, NamedTuple
 
 from ovnbridge.compile.options import options
 from ovnbridge.compile.vpcs import failover
-from ovnbridge.compile.vpcs._default_hops import ecmp_nodes, gateway_session_of
+from ovnbridge.compile.vpcs.default_hops import ecmp_nodes, gateway_session_of
 from ovnbridge.engine.feature import Fact
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model.crd.vpc import Vpc

@@ -16,10 +16,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from ovnbridge.compile.indexes import _filtered_index
+from ovnbridge.compile.indexes import filtered_index
 from ovnbridge.compile.subnets import records
 from ovnbridge.compile.subnets.spec import described
-from ovnbridge.compile.vpcs._attachments import attached_subnets
+from ovnbridge.compile.vpcs.attachments import attached_subnets
 from ovnbridge.compile.vpcs.next_hops import EIPS_BY_TYPE
 from ovnbridge.engine.items import Item, Member
 from ovnbridge.engine.reader import Reader, Unit
@@ -56,8 +56,8 @@ def _has_more_routers(reader: Reader, subnet: str, limit: int) -> bool:
 
 
 INDEXES: Final = (
-    _filtered_index("router-eips", "OvnEip", lambda eip: "lrp" in (eip.spec.type, eip.status.type)),
-    _filtered_index("many-routers", "Subnet", lambda subnet: subnet.metadata.annotation(MANY_ROUTERS)),
+    filtered_index("router-eips", "OvnEip", lambda eip: "lrp" in (eip.spec.type, eip.status.type)),
+    filtered_index("many-routers", "Subnet", lambda subnet: subnet.metadata.annotation(MANY_ROUTERS)),
 )
 UNIT: Final = Unit(
     "many-routers", "Subnet", _annotation, lambda reader: any(reader.any(index.name, "") for index in INDEXES)

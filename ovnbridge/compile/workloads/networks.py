@@ -11,27 +11,27 @@ import msgspec
 from ovnbridge.compile.bounds import MOST_NETWORKS
 from ovnbridge.compile.indexes import SUBNETS_BY_PROVIDER
 from ovnbridge.compile.options import options, unknown
-from ovnbridge.compile.workloads._holder import is_allocated, name_conflict
-from ovnbridge.compile.workloads._interfaces import with_short_name
+from ovnbridge.compile.workloads.holder import is_allocated, name_conflict
+from ovnbridge.compile.workloads.interfaces import with_short_name
 from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.items import Fault, annotation_fault
 from ovnbridge.engine.world import Index
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import NetworkAttachmentDefinition, Pod
 from ovnbridge.model.names import (
-    _INTERFACE,
+    INTERFACE_SUFFIX,
     OVN_PROVIDER,
     U2O_GATEWAY,
-    _own_annotation,
     annotated_providers,
     annotation,
+    own_annotation,
 )
 
 NETWORKS: Final = "k8s.v1.cni.cncf.io/networks"
 DEFAULT_NETWORK: Final = "v1.multus-cni.io/default-network"
 KUBE_OVN: Final = "kube-ovn"
 """The CNI `type` of an OVN attachment, and the `ipam.type` of an IPAM-only attachment."""
-_REQUESTED: Final = "requested"
+REQUESTED: Final = "requested"
 """Suffix of the pod annotation that lists which of the controller's annotations a user had set in advance."""
 _WRITTEN: Final = (
     *("allocated", "ip_address", "mac_address", "cidr", "gateway", "logical_switch", "logical_router"),
@@ -172,11 +172,11 @@ def pod_nets(reader: Reader, pod: Pod) -> tuple[tuple[Net, ...], tuple[Fault, ..
 
     The result omits a network in which another workload has the name of the pod's port.
     """
-    nets, faults = _requested_nets(reader, pod)
+    nets, faults = requested_nets(reader, pod)
     return tuple(net for net in nets if not name_conflict(reader, pod, net.provider)), faults
 
 
-def _requested_nets(reader: Reader, pod: Pod) -> tuple[tuple[Net, ...], tuple[Fault, ...]]:
+def requested_nets(reader: Reader, pod: Pod) -> tuple[tuple[Net, ...], tuple[Fault, ...]]:
     """Return the networks that a pod requests, and the errors in its network annotations.
 
     An allocated network stays attached while the pod names it, even if its definition is deleted or malformed.
@@ -275,10 +275,10 @@ def _allocated_kind(attachment: str, allocated: tuple[str, ...]) -> bool | None:
     return None
 
 
-def _renamed_requests(pod: Pod, net: Net, nets: Iterable[Net]) -> dict[str, str]:
+def renamed_requests(pod: Pod, net: Net, nets: Iterable[Net]) -> dict[str, str]:
     """Return a new interface's annotations that use Kube-OVN's name for it, under the name that it has.
 
-    The two names differ after an interface was added to the attachment or removed from it (`_interfaces.py`).
+    The two names differ after an interface was added to the attachment or removed from it (`interfaces.py`).
     """
     if not (net.is_ovn and net.interface) or is_allocated(pod, net.provider):
         return {}
@@ -336,14 +336,16 @@ def allocated_providers(notes: Mapping[str, str]) -> tuple[str, ...]:
 
 
 @lru_cache(maxsize=1024)
-def _written(provider: str) -> frozenset[str]:
+def written_keys(provider: str) -> frozenset[str]:
     keys = {annotation(suffix, provider) for suffix in _WRITTEN}
-    return frozenset({*(_own_annotation(suffix, provider) for suffix in (_INTERFACE, _REQUESTED, U2O_GATEWAY)), *keys})
+    return frozenset(
+        {*(own_annotation(suffix, provider) for suffix in (INTERFACE_SUFFIX, REQUESTED, U2O_GATEWAY)), *keys}
+    )
 
 
 def requested_annotations(notes: Mapping[str, str], provider: str) -> dict[str, str]:
     """Return the annotations for one provider that only users write, by suffix. Most pods have none."""
-    written = _written(provider)
+    written = written_keys(provider)
     prefix = annotation("", provider)
     return {key[len(prefix) :]: notes[key] for key in notes if key not in written and key.startswith(prefix)}
 
@@ -356,7 +358,7 @@ def detached(notes: Mapping[str, str], nets: Iterable[Net]) -> dict[str, None]:
     prefixes: tuple[str, ...] = ()
     for provider in allocated_providers(notes):
         if provider not in present:
-            prefixes += (annotation("", provider), _own_annotation("", provider))
+            prefixes += (annotation("", provider), own_annotation("", provider))
     return {key: None for key in notes if key.startswith(prefixes)}
 
 

@@ -14,16 +14,16 @@ from ovnbridge.compile.lease import STICKY, address_columns, lease_of, lease_val
 from ovnbridge.compile.options import options, unknown
 from ovnbridge.compile.rows import switch_port
 from ovnbridge.compile.subnets.view import subnet_view
-from ovnbridge.compile.workloads._holder import INDEXES as INDEXES
-from ovnbridge.compile.workloads._holder import INSTANCE, ORDINAL, users
-from ovnbridge.compile.workloads._holder import STATEFUL_SET as STATEFUL_SET
-from ovnbridge.compile.workloads._holder import VIRTUAL_MACHINE as VIRTUAL_MACHINE
-from ovnbridge.compile.workloads._holder import alive as alive
-from ovnbridge.compile.workloads._holder import holder as holder
-from ovnbridge.compile.workloads._holder import launchers as launchers
-from ovnbridge.compile.workloads._holder import ordinal as ordinal
-from ovnbridge.compile.workloads._holder import provider_of as provider_of
-from ovnbridge.compile.workloads._holder import virtual_machine as virtual_machine
+from ovnbridge.compile.workloads.holder import INDEXES as INDEXES
+from ovnbridge.compile.workloads.holder import INSTANCE, ORDINAL, users
+from ovnbridge.compile.workloads.holder import STATEFUL_SET as STATEFUL_SET
+from ovnbridge.compile.workloads.holder import VIRTUAL_MACHINE as VIRTUAL_MACHINE
+from ovnbridge.compile.workloads.holder import alive as alive
+from ovnbridge.compile.workloads.holder import holder as holder
+from ovnbridge.compile.workloads.holder import launchers as launchers
+from ovnbridge.compile.workloads.holder import ordinal as ordinal
+from ovnbridge.compile.workloads.holder import provider_of as provider_of
+from ovnbridge.compile.workloads.holder import virtual_machine as virtual_machine
 from ovnbridge.compile.workloads.namespace import namespace_subnets
 from ovnbridge.compile.workloads.networks import pod_nets
 from ovnbridge.engine.engine import Reader, Unit
@@ -66,10 +66,10 @@ def _stateful_set_keeps(reader: Reader, owner: str, lease: IP) -> bool:
     start = stateful_set.spec.ordinals.start if stateful_set.spec.ordinals is not None else 0
     if int(match[2]) >= start + stateful_set.spec.replicas:
         return False
-    return _still_fits(reader, owner, lease, stateful_set.spec.template.metadata.all_annotations())
+    return still_fits(reader, owner, lease, stateful_set.spec.template.metadata.all_annotations())
 
 
-def _still_fits(reader: Reader, owner: str, lease: IP, annotations: Mapping[str, str]) -> bool:
+def still_fits(reader: Reader, owner: str, lease: IP, annotations: Mapping[str, str]) -> bool:
     """Return whether a new pod with these annotations could get the subnet and the addresses of an IP object."""
     spec = lease.spec
     provider = provider_of(owner, lease)
@@ -118,7 +118,7 @@ def _vm_keeps(reader: Reader, owner: str, lease: IP) -> bool:
         template = vm.spec.template
         if template is None or users(reader, lease):
             return True  # The launcher's annotations decide. A mutating webhook may have added some.
-        return _still_fits(reader, owner, lease, template.metadata.all_annotations())
+        return still_fits(reader, owner, lease, template.metadata.all_annotations())
     if unknown(reader, VIRTUAL_MACHINE) or unknown(reader, INSTANCE):
         return True
     instance = reader.get(VirtualMachineInstance, key)

@@ -20,7 +20,7 @@ from ovnbridge.compile.lease import vip_subnet
 from ovnbridge.compile.options import STRICT, options
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view
-from ovnbridge.compile.vpcs._isolation import has_foreign_vpc, same_vlan
+from ovnbridge.compile.vpcs.isolation import has_foreign_vpc, same_vlan
 from ovnbridge.compile.vpcs.router import vpc_of_namespace
 from ovnbridge.compile.workloads.namespace import namespace_subnets
 from ovnbridge.compile.workloads.networks import NETWORKS, Net, attached_subnet

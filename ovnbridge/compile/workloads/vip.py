@@ -26,7 +26,7 @@ from ovnbridge.compile.rows import switch_port
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.subnets.view import SubnetView, subnet_holder, subnet_view
 from ovnbridge.compile.unsupported import with_condition
-from ovnbridge.compile.workloads._holder import holds
+from ovnbridge.compile.workloads.holder import holds
 from ovnbridge.compile.workloads.networks import allocated_providers, pod_nets
 from ovnbridge.compile.workloads.sticky import alive, holder
 from ovnbridge.compile.workloads.tenancy import restricted, vip_entitled

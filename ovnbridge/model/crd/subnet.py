@@ -7,7 +7,8 @@ from typing import Annotated, ClassVar
 from msgspec.structs import force_setattr, replace
 
 from ovnbridge.model import address
-from ovnbridge.model.crd import _applied, subnet_rules
+from ovnbridge.model.crd import subnet_rules
+from ovnbridge.model.crd.applied import Metadata, applied_fields, keep_applied
 from ovnbridge.model.crd.base import (
     BigInt,
     Conditions,
@@ -357,14 +358,14 @@ class Subnet(Object, frozen=True, kw_only=True):
 
     schema: ClassVar[ObjectSchema] = ObjectSchema(rules=(subnet_rules.NAME,))
 
-    metadata: _applied.Metadata
+    metadata: Metadata
     spec: SubnetSpec = SubnetSpec()
     status: SubnetStatus = SubnetStatus()
 
     def __post_init__(self) -> None:
         """Normalise the CIDRs and gateways that a GitOps tool manages, because the controller does not rewrite them."""
-        _applied.keep_applied(self)
-        spec, applied = self.spec, _applied.applied_fields(self.metadata)
+        keep_applied(self)
+        spec, applied = self.spec, applied_fields(self.metadata)
         written = spec.cidr_block + spec.gateway
         if not applied or not spec.cidr_block or written != written.lower():
             return

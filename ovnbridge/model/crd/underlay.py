@@ -6,7 +6,7 @@ from typing import Annotated
 
 from msgspec.structs import force_setattr
 
-from ovnbridge.model.crd import _applied
+from ovnbridge.model.crd import applied
 from ovnbridge.model.crd.base import Condition, Conditions, Object, Status, Value, doc
 from ovnbridge.model.crd.core import LabelSelector
 
@@ -38,14 +38,14 @@ class VlanStatus(Status, frozen=True, kw_only=True):
 class Vlan(Object, frozen=True, kw_only=True):
     """A VLAN of a physical network."""
 
-    metadata: _applied.Metadata
+    metadata: applied.Metadata
     spec: VlanSpec = VlanSpec()
     status: VlanStatus = VlanStatus()
 
     def __post_init__(self) -> None:
         """Move the deprecated fields that a GitOps tool manages, because the controller does not remove them."""
-        _applied.keep_applied(self)
-        if _applied.applied_fields(self.metadata) & {"vlanId", "providerInterfaceName"}:
+        applied.keep_applied(self)
+        if applied.applied_fields(self.metadata) & {"vlanId", "providerInterfaceName"}:
             spec = self.spec
             moved = VlanSpec(id=spec.id or spec.vlan_id, provider=spec.provider or spec.provider_interface_name)
             force_setattr(self, "spec", moved)

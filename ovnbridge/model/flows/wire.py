@@ -10,8 +10,8 @@ from typing import Annotated, Final, Literal, TypeAlias
 
 import msgspec
 
-from ovnbridge.model.flows._traffic import APPLICATION, Handshake, Traffic
 from ovnbridge.model.flows.sampling import verdict_of
+from ovnbridge.model.flows.traffic import APPLICATION, Handshake, Traffic
 
 PATH: Final = "flows"
 ACCOUNT: Final = "kube-ovn-flows"
@@ -41,10 +41,10 @@ class Record(msgspec.Struct, frozen=True, gc=False, array_like=True):
     handshake: Handshake = "new"
 
 
-_Ring: TypeAlias = Literal["allowed", "dropped", "other"]
+Ring: TypeAlias = Literal["allowed", "dropped", "other"]
 
 
-def _ring_of(record: Record) -> _Ring:
+def ring_of(record: Record) -> Ring:
     """Return the ring that keeps a record. `dropped` also has the drops of dry runs."""
     if record.traffic != APPLICATION:
         return "other"
@@ -117,4 +117,4 @@ class Answer(msgspec.Struct, frozen=True, kw_only=True):
     overwritten: int
     gaps: list[tuple[float, float | None]]
     started: float | None = None
-    incomplete: dict[_Ring, float] = {}
+    incomplete: dict[Ring, float] = {}

@@ -17,7 +17,7 @@ import msgspec
 
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import Node, Pod
-from ovnbridge.model.names import _INTERFACE, _own_annotation, annotation
+from ovnbridge.model.names import INTERFACE_SUFFIX, annotation, own_annotation
 from ovnbridge.node import plan
 from ovnbridge.node.cni.request import INVALID_CONFIG, INVALID_POD, CniError, Request, Route, route_problem
 from ovnbridge.node.cni.result import Address
@@ -152,7 +152,7 @@ def _has_long_name(request: Request, pod: Pod) -> bool:
     long_name = f"{request.provider}.{request.interface}"
     if meta.annotation(annotation("allocated", long_name)) == "true":
         return True
-    if with_short_name := meta.annotation(_own_annotation(_INTERFACE, request.provider)):
+    if with_short_name := meta.annotation(own_annotation(INTERFACE_SUFFIX, request.provider)):
         return with_short_name != request.interface
     return annotation("ip_address", long_name) in meta.all_annotations()
 

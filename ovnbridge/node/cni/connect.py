@@ -29,10 +29,10 @@ from ovnbridge.node.cni.request import (
 from ovnbridge.node.cni.result import Result
 from ovnbridge.node.cni.waiting import Waiting
 from ovnbridge.node.dataplane.ports import PodPorts
-from ovnbridge.node.linux import _virtual_function, netns, packets, reachability, veth
+from ovnbridge.node.linux import netns, packets, reachability, veth, virtual_function
 from ovnbridge.node.linux.executor import Kernel
 from ovnbridge.node.linux.veth import Built, Interface
-from ovnbridge.node.names import _VHOST_SOCKETS, localnet_patch_port, nic_names, pod_ids
+from ovnbridge.node.names import VHOST_SOCKETS, localnet_patch_port, nic_names, pod_ids
 from ovnbridge.node.ovs import LocalSwitch, SwitchError
 from ovnbridge.observe.log import logger
 
@@ -58,17 +58,17 @@ def interface_of(request: Request, attachment: Attachment, *, software_checksum:
     )
 
 
-def _is_vhost_user(request: Request) -> bool:
+def is_vhost_user(request: Request) -> bool:
     return bool(request.vhost_user_socket_volume or request.vhost_user_socket or request.vhost_user_consumption)
 
 
-def _remove_link(host: str) -> None:
+def remove_link(host: str) -> None:
     """Remove what a pod's port has in the kernel: a veth pair, a virtual function or a mount. Blocking."""
-    if (directory := Path(_VHOST_SOCKETS, host)).exists():
-        from ovnbridge.node.linux import _socket_mounts  # only DPDK nodes need it
+    if (directory := Path(VHOST_SOCKETS, host)).exists():
+        from ovnbridge.node.linux import socket_mounts  # only DPDK nodes need it
 
-        _socket_mounts.unmount(directory)
-    _virtual_function.remove(host)
+        socket_mounts.unmount(directory)
+    virtual_function.remove(host)
 
 
 class Doubted(Exception):
@@ -120,7 +120,7 @@ class Connector:
             if shared and not keep:
                 await self._drop_resets(request)
             with self._timed("interface"):
-                build = self._build_vhost_user if _is_vhost_user(request) else self._build
+                build = self._build_vhost_user if is_vhost_user(request) else self._build
                 built = await build(request, attachment, wanted, doubt)
             keep = keep and not built.created
             waiting.what = f"ovn-controller has not installed the flows of interface {wanted.host}"
@@ -191,7 +191,7 @@ class Connector:
         def on_pair() -> None:
             loop.call_soon_threadsafe(paired.set)
 
-        build = partial(_virtual_function.build, request.device_id) if request.device_id else veth.build
+        build = partial(virtual_function.build, request.device_id) if request.device_id else veth.build
         building = asyncio.create_task(self._kernel.run(build, wanted, request.netns, on_pair))
         waiting = asyncio.create_task(paired.wait())
         try:
@@ -220,13 +220,13 @@ class Connector:
         self, request: Request, attachment: Attachment, wanted: Interface, doubt: asyncio.Task[str] | None
     ) -> Built:
         """Mount the volume of the socket, and add the OVS port. The sandbox gets no link."""
-        from ovnbridge.node.cni import _vhost_user  # only DPDK nodes need it
+        from ovnbridge.node.cni import vhost_user  # only DPDK nodes need it
 
-        ids = _external_ids(request, attachment) | _vhost_user.port_ids(request, attachment, wanted.host, self._switch)
+        ids = _external_ids(request, attachment) | vhost_user.port_ids(request, attachment, wanted.host, self._switch)
         if doubt is not None and await doubt:
             raise Doubted
         is_new = self._switch.interface(wanted.host) is None
-        await self._kernel.run(_vhost_user.share_volume, request, attachment, wanted.host, self._kubelet_directory)
+        await self._kernel.run(vhost_user.share_volume, request, attachment, wanted.host, self._kubelet_directory)
         try:
             await self._ports.add(wanted.host, ids)
         except SwitchError as error:
@@ -323,7 +323,7 @@ class Connector:
         except SwitchError as error:
             log.warning("port not removed", interface=host, error=error)
         try:
-            await self._kernel.run(_remove_link, host)
+            await self._kernel.run(remove_link, host)
         except OSError as error:
             log.warning("link not removed", interface=host, error=error)
 

@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Any, Final
 
 from ovnbridge.node.cluster import PODS, ClusterView
-from ovnbridge.node.cni.connect import _remove_link
+from ovnbridge.node.cni.connect import remove_link
 from ovnbridge.node.dataplane.ports import PodPorts
 from ovnbridge.node.linux import netns
 from ovnbridge.node.linux.executor import Kernel
@@ -136,7 +136,7 @@ class Collector:
         """Remove the OVS port, then the link. If the port cannot be removed, the link stays."""
         try:
             await self._ports.remove(name)
-            await self._kernel.run(_remove_link, name)
+            await self._kernel.run(remove_link, name)
         except (SwitchError, OSError) as error:
             log.warning("orphaned interface not removed", interface=name, error=error)
             return

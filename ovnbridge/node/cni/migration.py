@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from ovnbridge.node.linux import _nft, netns
+from ovnbridge.node.linux import netns, nft
 
 _SECONDS: Final = 120
 """The lifetime of the filter, which exceeds the timeout of an ADD. The kernel ends it, also if the agent restarts."""
@@ -37,4 +37,4 @@ def drop_resets(path: str, interface: str) -> None:
     if '"' in interface:
         raise OSError(f"nftables cannot match the interface name {interface!r}")
     with netns.entered(path):
-        _nft.load(_RULES.format(interface=interface, seconds=_SECONDS))
+        nft.load(_RULES.format(interface=interface, seconds=_SECONDS))

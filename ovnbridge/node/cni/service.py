@@ -37,7 +37,7 @@ from ovnbridge.node.cni.result import Result
 from ovnbridge.node.cni.verify import Ledger
 from ovnbridge.node.cni.waiting import Waiting
 from ovnbridge.node.dataplane.ports import PodPorts
-from ovnbridge.node.linux import _virtual_function, netns, veth
+from ovnbridge.node.linux import netns, veth, virtual_function
 from ovnbridge.node.linux.executor import Kernel
 from ovnbridge.node.names import DEFAULT_INTERFACE, nic_names, pod_ids
 from ovnbridge.node.ovs import LocalSwitch, SwitchError
@@ -313,7 +313,7 @@ class CniService:
             return
         try:
             await self._ports.remove(host)
-            await self._kernel.run(connect._remove_link, host)
+            await self._kernel.run(connect.remove_link, host)
         except (SwitchError, OSError) as error:
             raise CniError(TRY_AGAIN_LATER, "del nic failed", str(error), stage="delete-nic") from None
 
@@ -400,12 +400,12 @@ class CniService:
 
 def _link_problems(request: Request, wanted: veth.Interface) -> list[str]:
     """Return how the kernel's part of an interface differs from what ADD configured. Blocking."""
-    if connect._is_vhost_user(request):
-        from ovnbridge.node.cni import _vhost_user  # only DPDK nodes need it
+    if connect.is_vhost_user(request):
+        from ovnbridge.node.cni import vhost_user  # only DPDK nodes need it
 
-        return _vhost_user.problems(wanted.host)
+        return vhost_user.problems(wanted.host)
     if request.device_id:
-        return _virtual_function.problems(request.device_id, wanted, request.netns)
+        return virtual_function.problems(request.device_id, wanted, request.netns)
     return veth.problems(wanted, request.netns)
 
 

@@ -2,7 +2,7 @@
 
 Such a packet enters a host through `ovn0`. That is the destination node or, for a node address that OVN does not know,
 the pod's own node, which would forward it. The controller publishes the addresses of the pods with a grant
-(`compile/_database_clients.py`).
+(`compile/database_clients.py`).
 """
 
 from __future__ import annotations

@@ -25,7 +25,7 @@ from ovnbridge.model.resource import POD
 from ovnbridge.node.compile.options import OPTIONS, options
 from ovnbridge.node.compile.rows import link, port
 from ovnbridge.node.compile.switch import PORTS_OF, PodPort
-from ovnbridge.node.names import INTEGRATION_BRIDGE, _configures, owners, provider_of
+from ovnbridge.node.names import INTEGRATION_BRIDGE, configures, owners, provider_of
 
 __all__ = ["FEATURE", "MIRROR", "tunnel"]
 
@@ -58,7 +58,7 @@ def _mirror_requests(reader: Reader, pod: Pod) -> Iterator[tuple[str, str]]:
     for owner in owners([pod]):
         for name in reader.by(PORTS_OF, owner):
             pod_port = reader.get(PodPort, name)
-            if pod_port and _configures(pod, pod_port.ids):
+            if pod_port and configures(pod, pod_port.ids):
                 yield name, pod.metadata.annotation(annotation("mirror", provider_of(pod_port.ids)))
 
 

@@ -1,4 +1,4 @@
-"""Declares the watch of VpcNatGateways. `_gateway/nat/agent.py` reads their plans from the World."""
+"""Declares the watch of VpcNatGateways. `gateway/nat/agent.py` reads their plans from the World."""
 
 from __future__ import annotations
 

@@ -22,7 +22,7 @@ from ovnbridge.model.names import NON_TUNNEL_IPS, annotation
 from ovnbridge.model.resource import NODE, SUBNET
 from ovnbridge.model.submariner import REMOTE_CIDRS
 from ovnbridge.node import plan
-from ovnbridge.node.compile import _centralized, local_endpoints
+from ovnbridge.node.compile import centralized, local_endpoints
 from ovnbridge.node.compile.options import OPTIONS, TUNNEL_ENDS, options, this_node
 from ovnbridge.node.compile.rows import chain, disjoint, element, entry, nft_map
 from ovnbridge.node.compile.subnets import FAMILIES, family, interval_sets, prefixes, ranges, ranges_of
@@ -48,7 +48,7 @@ def _outgoing(reader: Reader, _: str) -> Iterator[Item]:
     translated = [subnet_range.cidr for subnet_range in reader.query(ranges) if subnet_range.translated]
     yield from interval_sets("translated", translated)
     yield from interval_sets("nodes", other_nodes(reader))
-    yield from _centralized.sets(reader)
+    yield from centralized.sets(reader)
     for ending, word in FAMILIES:
         yield nft_map(f"exceptions{ending}", f"typeof {word} saddr : verdict; flags interval;")
         yield nft_map(f"sources{ending}", f"typeof {word} saddr : {word} saddr; flags interval;")
@@ -140,7 +140,7 @@ def _rules() -> Iterator[str]:
         yield f'{balanced} {to_node} {_MASQUERADE} comment "IPVS, to a node"'
         yield f'{redirected} {word} saddr {subnets} {_MASQUERADE} comment "a Service, from a pod"'
         yield f'{redirected} {word} saddr {nodes} {_MASQUERADE} comment "a Service, from a node"'
-        for match in _centralized.matches(ending, word):
+        for match in centralized.matches(ending, word):
             yield f'{match} {_MASQUERADE} comment "the gateway is another node"'
         yield from _to_local_endpoints(ending, word)
         yield f"{word} daddr {subnets} return"
@@ -159,9 +159,9 @@ def _to_local_endpoints(ending: str, word: str) -> Iterator[str]:
         diverted = f"{redirected} {endpoint} @{local_endpoints.DIVERTED}{ending}"
         yield f'{diverted} {_MASQUERADE} comment "a NAT rule or a gateway pod would get the replies"'
     from_outside = f"{word} saddr != @subnets{ending} {word} saddr != @nodes{ending} fib saddr type != local"
-    past_gateway = f"meta l4proto tcp {word} daddr @translated{ending} {_centralized.to_subnets(ending, word)}"
+    past_gateway = f"meta l4proto tcp {word} daddr @translated{ending} {centralized.to_subnets(ending, word)}"
     servers = [f"{endpoint} @{name}{ending}" for name in (local_endpoints.HERE, local_endpoints.ELSEWHERE)]
-    servers.append(f"{word} daddr @{_centralized.HOST_PORTS}{ending}")
+    servers.append(f"{word} daddr @{centralized.HOST_PORTS}{ending}")
     for server in servers:
         routed = f"{past_gateway} {server} {from_outside}"
         yield f'{routed} {_MASQUERADE} comment "the gateway node would drop the replies"'

@@ -57,7 +57,7 @@ class Uplink(msgspec.Struct, frozen=True):
     preserved: tuple[str, ...] = ()
     """The VLAN interfaces that may move in any case (`vlanInterfaces`)."""
 
-    def _is_preserved(self, name: str) -> bool:
+    def is_preserved(self, name: str) -> bool:
         return self.preserves_all or name in self.preserved
 
     @property

@@ -27,7 +27,7 @@ from ovnbridge.node.compile.access.marks import OVN_ZONES
 from ovnbridge.node.compile.options import DATAPATH, OPTIONS, TUNNEL_ENDS, options, this_node
 from ovnbridge.node.compile.provider_network import MAC_MAPPINGS, MAPPINGS, mac_mappings, mappings
 from ovnbridge.node.compile.rows import bridge, link, port, switch_settings
-from ovnbridge.node.names import _VHOST_USER, INTEGRATION_BRIDGE, NODE_INTERFACE, pod_of, provider_of
+from ovnbridge.node.names import INTEGRATION_BRIDGE, NODE_INTERFACE, VHOST_USER, pod_of, provider_of
 from ovnbridge.node.plan import Encapsulation
 
 PORTS_OF: Final = "pod-ports"
@@ -108,11 +108,11 @@ def _pod_port(reader: Reader, name: str) -> Iterator[Item]:
     wanted = _with_tunnel_address(reader, reader.get(PodPort, name))
     if wanted is None:
         return
-    if _VHOST_USER in wanted.ids:
-        from ovnbridge.node.compile import _vhost_user  # only DPDK nodes need it
+    if VHOST_USER in wanted.ids:
+        from ovnbridge.node.compile import vhost_user  # only DPDK nodes need it
 
         recorded = {LIMITS: wanted.limits} if wanted.limits else {}
-        yield from _vhost_user.rows(name, {**wanted.ids, **recorded}, wanted.limits or "")
+        yield from vhost_user.rows(name, {**wanted.ids, **recorded}, wanted.limits or "")
         return
     if wanted.limits is None:
         yield from port(name, wanted.ids)

@@ -29,7 +29,7 @@ from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.node import plan
-from ovnbridge.node.compile._centralized import HOST_PORTS
+from ovnbridge.node.compile.centralized import HOST_PORTS
 from ovnbridge.node.compile.local_endpoints import ELSEWHERE
 from ovnbridge.node.compile.options import OPTIONS, options, this_node
 from ovnbridge.node.compile.outgoing import PODS_HERE, ROUTED_REPLIES, exception_chain, exception_rules, remote_cidrs

@@ -14,7 +14,7 @@ from ovnbridge.engine.desired import DesiredStore, RowKey
 from ovnbridge.engine.diff import Change
 from ovnbridge.model.kernel import BRIDGE_FLOW, FLOW_COOKIE
 from ovnbridge.node.dataplane.tables import Rows, wanted_rows
-from ovnbridge.node.linux import _commands
+from ovnbridge.node.linux import commands
 from ovnbridge.node.names import INTEGRATION_BRIDGE
 from ovnbridge.node.ovs import LocalSwitch
 
@@ -61,7 +61,7 @@ class BridgeFlows:
 
 async def _ofctl(*arguments: str, text: str = "") -> str:
     """Run `ovs-ofctl` with `text` as its input, and return its output. Raises OSError."""
-    done = await _commands.complete("ovs-ofctl", "-t30", "-O", "OpenFlow15", "--no-names", *arguments, stdin=text)
+    done = await commands.complete("ovs-ofctl", "-t30", "-O", "OpenFlow15", "--no-names", *arguments, stdin=text)
     if done.status:
         raise OSError(done.error.strip() or "ovs-ofctl: no answer")
     return done.output.decode()

@@ -22,7 +22,7 @@ from ovnbridge.engine.diff import Change
 from ovnbridge.model.kernel import ANY_ADDRESS, UDP_SERVICE
 from ovnbridge.model.service import Backend
 from ovnbridge.node.dataplane.tables import Rows, wanted_rows
-from ovnbridge.node.linux import _commands
+from ovnbridge.node.linux import commands
 from ovnbridge.node.ovs import appctl
 
 _FLOW: Final = re.compile(
@@ -130,7 +130,7 @@ async def again(changed: asyncio.Event, look: Callable[[], None]) -> None:
 
 async def _run(*command: str) -> str:
     """Run a program and return its output. Raises OSError."""
-    return (await _commands.complete(*command)).output.decode()
+    return (await commands.complete(*command)).output.decode()
 
 
 def stale(

@@ -16,7 +16,7 @@ from ovnbridge.engine.desired import DesiredStore, RowKey
 from ovnbridge.engine.diff import Change
 from ovnbridge.model.kernel import HOST_CHAIN
 from ovnbridge.node.dataplane.tables import Rows
-from ovnbridge.node.linux import _commands
+from ovnbridge.node.linux import commands
 
 _COMMENT: Final = "ovnbridge"
 _LEGACY: Final = {"legacy ip": ("iptables-legacy", "ip"), "legacy ip6": ("ip6tables-legacy", "ip6")}
@@ -30,7 +30,7 @@ class HostFirewall:
 
     async def read(self, desired: DesiredStore) -> Rows:
         """Read the desired chains that exist. Raises OSError."""
-        done = await _commands.complete("nft", "-j", "list", "chains")
+        done = await commands.complete("nft", "-j", "list", "chains")
         listed = msgspec.json.decode(done.output or b'{"nftables": []}')["nftables"]
         chains = (entry["chain"] for entry in listed if entry.get("chain"))
         existing = {(chain["family"], chain["table"], chain["name"]) for chain in chains}
@@ -60,7 +60,7 @@ class HostFirewall:
             before: Any = getattr(change, "before", {}).get("accepted") or frozenset()
             wanted: Any = row.columns["accepted"]
             for match in sorted(wanted - before):
-                code, _, error = await _commands.complete(*_insertion(change.key, match))  # type: ignore[arg-type]
+                code, _, error = await commands.complete(*_insertion(change.key, match))  # type: ignore[arg-type]
                 if code:
                     failed[change.table, change.key] = " ".join(error.split())[:300]
         return failed
@@ -78,7 +78,7 @@ def _insertion(key: tuple[str, str, str], match: str) -> list[str]:
 
 async def _rules(family: str, table: str, chain: str) -> list[str]:
     """Return the matches of ovnbridge's rules in an nftables chain."""
-    _, output, _ = await _commands.complete("nft", "-j", "list", "chain", family, table, chain)
+    _, output, _ = await commands.complete("nft", "-j", "list", "chain", family, table, chain)
     listed = msgspec.json.decode(output or b'{"nftables": []}')["nftables"]
     rules = [entry["rule"] for entry in listed if "rule" in entry]
     return [_match(rule["expr"][0]) for rule in rules if rule.get("comment") == _COMMENT]
@@ -106,7 +106,7 @@ async def _legacy_rules(family: str, table: str, chain: str) -> list[str] | None
     program, _ = _LEGACY[family]
     if table not in _legacy_tables(family):
         return None
-    code, output, _ = await _commands.complete(program, "-w", "5", "-t", table, "-S", chain)
+    code, output, _ = await commands.complete(program, "-w", "5", "-t", table, "-S", chain)
     if code:
         return None
     accepted = []

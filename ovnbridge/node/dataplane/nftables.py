@@ -18,7 +18,7 @@ from ovnbridge.engine.diff import Change, Delete, Insert, Mutate, Update
 from ovnbridge.engine.items import Row
 from ovnbridge.model.kernel import NFT_CHAIN, NFT_MAP, NFT_SET, NFTABLES
 from ovnbridge.node.dataplane.tables import Rows
-from ovnbridge.node.linux import _commands
+from ovnbridge.node.linux import commands
 
 TABLE: Final = "ovnbridge"
 """The name of ovnbridge's table in the `inet` family."""
@@ -103,7 +103,7 @@ class Nftables:
             raise NftError(" ".join(error.split())[:500])
 
     async def _run(self, arguments: Sequence[str], text: str = "") -> tuple[int, bytes, str]:
-        return await _commands.complete(self._program, *arguments, stdin=text, started=self._remember)
+        return await commands.complete(self._program, *arguments, stdin=text, started=self._remember)
 
     def _remember(self, pid: int) -> None:
         self.own[pid] = None

@@ -16,7 +16,7 @@ from ovnbridge.model.kube import Pod
 from ovnbridge.model.ovn import OPEN_VSWITCH
 from ovnbridge.node.compile.switch import LIMITS, PORTS_OF, PodPort
 from ovnbridge.node.dataplane.ovs_reconciler import SwitchReconciler
-from ovnbridge.node.names import _configures, _replaced, owners, pod_of
+from ovnbridge.node.names import configures, is_replaced, owners, pod_of
 from ovnbridge.node.ovs import Changes, LocalSwitch
 
 TABLE: Final = PodPort.__name__
@@ -45,13 +45,13 @@ class PodPorts:
 
     def of(self, pod: Pod) -> dict[str, PodPort]:
         """Return the ports of a pod, or of the virtual machine that it runs, by name. A finished pod has none."""
-        if _replaced(pod, self._pods()):
+        if is_replaced(pod, self._pods()):
             return {}
         ports = {}
         for owner in owners([pod]):
             for name in self._world.lookup(PORTS_OF, owner):
                 port = self._world.get(TABLE, name)
-                if port and _configures(pod, port.ids):
+                if port and configures(pod, port.ids):
                     ports[name] = port
         return ports
 

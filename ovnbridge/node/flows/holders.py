@@ -17,7 +17,7 @@ from ovnbridge.model.flows.wire import Holder
 from ovnbridge.model.flows.workload import lasting_labels, workload_of
 from ovnbridge.model.kube import Pod
 from ovnbridge.model.names import annotation
-from ovnbridge.node.names import _finished, owners, pod_of, provider_of
+from ovnbridge.node.names import has_finished, owners, pod_of, provider_of
 
 MOST_DEPARTED: Final = 2000
 """The number of removed interfaces to remember."""
@@ -37,7 +37,7 @@ class Holders:
         for name in self._present.keys() - interfaces.keys():
             self.changes += 1
             self._departed.append((self.changes, replace(self._present.pop(name)[1], until=now)))
-        current_last = sorted(pods, key=lambda pod: (not _finished(pod), pod.metadata.creation_timestamp))
+        current_last = sorted(pods, key=lambda pod: (not has_finished(pod), pod.metadata.creation_timestamp))
         own = {pod.metadata.key: pod for pod in current_last}
         machines = {owner: pod for pod in current_last if _runs_machine(pod) for owner in owners([pod])}
         for name, ids in interfaces.items():
@@ -72,7 +72,7 @@ class Holders:
         """Return the holders that changed after the change with this number."""
         return [holder for number, holder in (*self._departed, *self._present.values()) if number > change]
 
-    def _since(self, time: float) -> list[Holder]:
+    def since(self, time: float) -> list[Holder]:
         """Return the holders that existed at some moment since a time, the present ones last."""
         departed = takewhile(lambda entry: (entry[1].until or time) >= time, reversed(self._departed))
         return [holder for _, holder in (*departed, *self._present.values())]

@@ -21,8 +21,8 @@ from ovnbridge.model.flows.wire import Record
 from ovnbridge.node.cluster import NODES, PODS, SUBNETS, ClusterView
 from ovnbridge.node.compile.flow_export import TARGET
 from ovnbridge.node.dataplane.machine import Machine
-from ovnbridge.node.flows._classifier import Classifier
-from ovnbridge.node.flows._handshakes import Handshakes
+from ovnbridge.node.flows.classifier import Classifier
+from ovnbridge.node.flows.handshakes import Handshakes
 from ovnbridge.node.flows.holders import Holders
 from ovnbridge.node.flows.ipfix import LONGEST_MESSAGE, Decoder, Sample
 from ovnbridge.node.flows.overload import Overload
@@ -169,7 +169,7 @@ class Recorder:
         rows = ((row["name"], row["external_ids"]) for row in self._switch.interfaces())
         interfaces = {name: ids for name, ids in rows if pod_of(ids)}
         self.holders.update(interfaces, self._cluster.pods.values(), time.time())
-        recent = self.holders._since(time.time() - _OLDEST_SECONDS)
+        recent = self.holders.since(time.time() - _OLDEST_SECONDS)
         self._classifier.learn_pods(self._cluster.node, recent, self._cluster.pods)
 
     def _export(self, target: str) -> None:

@@ -12,21 +12,21 @@ from itertools import chain, takewhile
 from operator import attrgetter
 
 from ovnbridge.model.address import contains
-from ovnbridge.model.flows._traffic import protocol_name
 from ovnbridge.model.flows.sampling import direction_of, verdict_of
-from ovnbridge.model.flows.wire import Record, Request, _Ring, _ring_of
+from ovnbridge.model.flows.traffic import protocol_name
+from ovnbridge.model.flows.wire import Record, Request, Ring, ring_of
 
 
 class Rings:
     """Two rings of `size` records for application traffic, and one of a tenth of that for probes and checks."""
 
     def __init__(self, size: int) -> None:
-        self._rings: dict[_Ring, deque[Record]] = {
+        self._rings: dict[Ring, deque[Record]] = {
             "allowed": deque(maxlen=size),
             "dropped": deque(maxlen=size),
             "other": deque(maxlen=max(size // 10, 1)),
         }
-        self._overwritten: dict[_Ring, Record] = {}
+        self._overwritten: dict[Ring, Record] = {}
         """The last record that each ring has lost."""
         self.added = 0
         """The serial number of the last record. Records are numbered from 1, without gaps."""
@@ -38,7 +38,7 @@ class Rings:
 
     def add(self, record: Record) -> None:
         """Keep a record, whose serial number must follow `added`."""
-        name = _ring_of(record)
+        name = ring_of(record)
         ring = self._rings[name]
         if len(ring) == ring.maxlen:
             self._overwritten[name] = ring[0]
@@ -50,7 +50,7 @@ class Rings:
         newer = (takewhile(lambda record: record.serial > serial, reversed(ring)) for ring in self._rings.values())
         return sorted(chain(*newer), key=attrgetter("serial"))
 
-    def _lost_after(self, serial: int) -> dict[_Ring, float]:
+    def lost_after(self, serial: int) -> dict[Ring, float]:
         """Return the rings that have lost a record after a serial number, each with the time of the last one."""
         return {ring: record.time for ring, record in self._overwritten.items() if record.serial > serial}
 

@@ -12,7 +12,7 @@ import msgspec
 
 from ovnbridge.model.address import family
 from ovnbridge.model.flows.sampling import direction_of, verdict_of
-from ovnbridge.model.flows.wire import AUDIENCE, PATH, Answer, Record, Request, _ring_of
+from ovnbridge.model.flows.wire import AUDIENCE, PATH, Answer, Record, Request, ring_of
 from ovnbridge.node.flows.recorder import Recorder
 from ovnbridge.node.flows.rings import selected
 from ovnbridge.observe.http import Guard
@@ -46,7 +46,7 @@ def _error(status: int, message: str) -> tuple[int, bytes]:
 def _answer(recorder: Recorder, request: Request) -> Answer:
     rings, known = recorder.rings, request.run == recorder.run_id
     after = request.after if known else 0
-    newer, lost = rings.after(after), rings._lost_after(after)
+    newer, lost = rings.after(after), rings.lost_after(after)
     records, omitted = _newest(list(selected(newer, request)), request)
     return Answer(
         run=recorder.run_id,
@@ -60,7 +60,7 @@ def _answer(recorder: Recorder, request: Request) -> Answer:
         overwritten=rings.added - after - len(newer) if known and lost.keys() - {"other"} else 0,
         gaps=list(recorder.gaps),
         started=recorder.started,
-        incomplete=lost | {_ring_of(record): record.time for record in omitted},
+        incomplete=lost | {ring_of(record): record.time for record in omitted},
     )
 
 
@@ -70,7 +70,7 @@ def _newest(records: list[Record], request: Request) -> tuple[list[Record], list
     kept: list[Record] = []
     omitted: list[Record] = []
     for record in reversed(records):
-        ring = _ring_of(record) if request.per_ring else ""
+        ring = ring_of(record) if request.per_ring else ""
         counts[ring] += 1
         (kept if counts[ring] <= request.limit else omitted).append(record)
     return kept[::-1], omitted[::-1]

@@ -44,7 +44,7 @@ from pyroute2.netlink.rtnl.ndmsg import ndmsg
 from pyroute2.netlink.rtnl.rtmsg import rtmsg
 from pyroute2.netlink.rtnl.tcmsg import tcmsg
 
-from ovnbridge.node.linux._ipv6 import kernel_has_ipv6
+from ovnbridge.node.linux.ipv6 import kernel_has_ipv6
 
 IFF_UP: Final = 1
 IFA_F_NODAD: Final = 0x02
@@ -152,17 +152,22 @@ class Netlink:
                 break
         return objects
 
-    def _dump_once(self, message: Any, reply: int, keep: Callable[[bytes], bool]) -> tuple[list[Any], bool]:
+    def send(self, message: Any, flags: int) -> int:
+        """Send one request, and return the sequence number that its replies will have."""
         self._sequence += 1
         message["header"]["sequence_number"] = self._sequence
-        message["header"]["flags"] = NLM_F_REQUEST | NLM_F_DUMP
+        message["header"]["flags"] = flags
         message.encode()
         self.socket.send(message.data)
+        return self._sequence
+
+    def _dump_once(self, message: Any, reply: int, keep: Callable[[bytes], bool]) -> tuple[list[Any], bool]:
+        sent = self.send(message, NLM_F_REQUEST | NLM_F_DUMP)
         objects: list[Any] = []
         consistent = True
         while True:
             for kind, flags, sequence, payload in self._receive():
-                if sequence != self._sequence:
+                if sequence != sent:
                     continue
                 consistent = consistent and not flags & _NLM_F_DUMP_INTR
                 if kind == _NLMSG_DONE:
@@ -438,14 +443,10 @@ def answer_for(index: int, ip: str, *, answer: bool = True) -> Any:
 
 def one(netlink: Netlink, message: Any) -> Any | None:
     """Send a get request and return the link, or None if it does not exist."""
-    netlink._sequence += 1
-    message["header"]["sequence_number"] = netlink._sequence
-    message["header"]["flags"] = NLM_F_REQUEST
-    message.encode()
-    netlink.socket.send(message.data)
+    sent = netlink.send(message, NLM_F_REQUEST)
     while True:
         for kind, flags, sequence, payload in split(netlink.socket.recv(_RECEIVE)):
-            if sequence != netlink._sequence:
+            if sequence != sent:
                 continue
             if kind == _NLMSG_ERROR:
                 code = -struct.unpack_from("=i", payload)[0]

@@ -15,7 +15,7 @@ import msgspec
 from pyroute2.netlink.rtnl import RTM_NEWADDR, RTM_NEWROUTE
 
 from ovnbridge.node.linux import netlink, netns
-from ovnbridge.node.linux._ipv6 import kernel_has_ipv6
+from ovnbridge.node.linux.ipv6 import kernel_has_ipv6
 from ovnbridge.node.linux.netlink import Netlink
 from ovnbridge.node.plan import HostLink, Route
 
@@ -70,7 +70,7 @@ def build(wanted: Interface, path: str, on_pair: Callable[[], None] = lambda: No
             if wanted.software_checksum:
                 with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as control:
                     netns.disable_tx_checksum(control, wanted.name)
-            _configure(inside, wanted, link, fresh=created)
+            configure_link(inside, wanted, link, fresh=created)
     return Built(link.index, wanted.mac or link.mac, wanted.mtu or link.mtu, created)
 
 
@@ -100,7 +100,7 @@ def _make_pair(outside: Netlink, inside: Netlink, wanted: Interface, target: int
     raise LinkTaken(f"interface {wanted.name} already exists in the sandbox")
 
 
-def _configure(inside: Netlink, wanted: Interface, link: HostLink, *, fresh: bool) -> None:
+def configure_link(inside: Netlink, wanted: Interface, link: HostLink, *, fresh: bool) -> None:
     """Configure the pod's link. A `fresh` one is known to have no addresses or routes, which saves reads."""
     requests: list[Any] = []
     present: set[str] = set()
@@ -166,7 +166,7 @@ def problems(wanted: Interface, path: str) -> list[str]:
         link = read_link(inside, wanted.name)
         if host is None or link is None:
             return [f"interface {wanted.host if host is None else wanted.name} does not exist"]
-        differences = _differences(inside, wanted, link)
+        differences = link_differences(inside, wanted, link)
     if host.peer_index != link.index:
         differences.append(f"{wanted.name} is not the peer of {wanted.host}")
     if link.up and not host.up:
@@ -174,7 +174,7 @@ def problems(wanted: Interface, path: str) -> list[str]:
     return differences
 
 
-def _differences(inside: Netlink, wanted: Interface, link: HostLink) -> list[str]:
+def link_differences(inside: Netlink, wanted: Interface, link: HostLink) -> list[str]:
     """Return how the link in the sandbox differs from its desired configuration."""
     differences = []
     if not link.up:

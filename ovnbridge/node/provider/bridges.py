@@ -37,16 +37,17 @@ from ovnbridge.node.linux.netlink import Netlink, NetlinkError
 from ovnbridge.node.linux.veth import read_addresses, read_link
 from ovnbridge.node.ovs import Changes, LocalSwitch, SwitchError, changed_names
 from ovnbridge.node.plan import HostLink, internal_ips
-from ovnbridge.node.provider import _record, _status, _vlan_moves
+from ovnbridge.node.provider import status, vlan_moves
 from ovnbridge.node.provider import uplink as uplink_link
-from ovnbridge.node.provider._dhcp import MovedLeases
+from ovnbridge.node.provider.dhcp import MovedLeases
+from ovnbridge.node.provider.record import decode, encode
 from ovnbridge.node.reporter import Reporter
 from ovnbridge.observe.log import logger
 from ovnbridge.retry import Backoff
 
 log = logger(__name__)
 
-SUFFIX: Final = _status.SUFFIX
+SUFFIX: Final = status.SUFFIX
 _LINK_SECONDS: Final = 5.0
 _FAILED_MOVE_SECONDS: Final = 600.0
 _TABLE: Final = ProviderBridge.__name__
@@ -83,7 +84,7 @@ class Underlay:
         self._failed: dict[str, _Failure] = {}
         self._ports: dict[str, str] = {}
         self._leases = MovedLeases(self._warn)
-        self._vlans = _vlan_moves.VlanMoves(switch, kernel)
+        self._vlans = vlan_moves.VlanMoves(switch, kernel)
         self._announced: dict[str, int] = {}
         """For each network, the ifindex on which this process has announced the addresses. A restart announces again.
         """
@@ -121,11 +122,9 @@ class Underlay:
     def _is_relevant(self, data: bytes) -> bool:
         return bool(self._links) and snapshot.concerns_host(data, self._links)
 
-    async def _carriers(self) -> dict[str, bool]:
+    async def carriers(self) -> dict[str, bool]:
         """Return, for each provider network that this node should have, whether its interface has a link."""
-        return {
-            network: await self._kernel.run(uplink_link._has_carrier, port) for network, port in self._ports.items()
-        }
+        return {network: await self._kernel.run(uplink_link.has_carrier, port) for network, port in self._ports.items()}
 
     # ---- one pass
 
@@ -172,14 +171,14 @@ class Underlay:
             log.info("host interface restored", what=action)
         return complete
 
-    async def _reconcile_network(self, uplink: Uplink) -> _status.State:
+    async def _reconcile_network(self, uplink: Uplink) -> status.State:
         if not uplink.interface:
-            return _status.State(uplink)
+            return status.State(uplink)
         problem = await self._attempt(uplink.network, self._set_up(uplink))
         link = await self._link(uplink.port)
-        return _status.State(uplink, link.mtu if link else 0, problem)
+        return status.State(uplink, link.mtu if link else 0, problem)
 
-    async def _add_external_gateway(self, node: Node, wanted: dict[str, Uplink]) -> _status.State | None:
+    async def _add_external_gateway(self, node: Node, wanted: dict[str, Uplink]) -> status.State | None:
         """Add the bridge of the default VPC's external gateway to `wanted`, or return why its interface is rejected.
 
         An existing bridge keeps its interface while the requested one is rejected.
@@ -202,7 +201,7 @@ class Underlay:
             return None
         if existing is not None:
             wanted[uplink.network] = msgspec.structs.replace(uplink, interface=existing.port)
-        return _status.State(uplink, problem=f"{problem}: set external-gw-nic to a spare interface")
+        return status.State(uplink, problem=f"{problem}: set external-gw-nic to a spare interface")
 
     def _bridges(self) -> dict[str, ProviderBridge]:
         """Return the managed bridges by network. Bridges from before a restart are adopted from their rows."""
@@ -286,9 +285,9 @@ class Underlay:
     async def _trunk(self, uplink: Uplink, interface: HostLink, bridge: HostLink) -> None:
         """Attach the interface with its tags. A VLAN interface of the host is on the bridge only while its tag is."""
         ports = _ports(self._switch).get(uplink.bridge, ())
-        tags = tuple(sorted({*uplink.tags, *_vlan_moves.kube_ovn_tags(uplink.bridge, ports)}))
+        tags = tuple(sorted({*uplink.tags, *vlan_moves.kube_ovn_tags(uplink.bridge, ports)}))
         if set(self._bridges()[uplink.network].tags) - set(tags):
-            for name in await self._kernel.run(_vlan_moves.move_back, bridge, interface, tags):
+            for name in await self._kernel.run(vlan_moves.move_back, bridge, interface, tags):
                 log.info("VLAN interface moved", interface=name, parent=interface.name)
         await self._change(uplink, tags=tags)
         for name in await self._vlans.move_to_bridge(uplink, interface, bridge):
@@ -308,7 +307,7 @@ class Underlay:
     def _has_joined(self, uplink: Uplink) -> bool:
         """Return whether the interface's addresses have moved to the bridge since the host's boot."""
         kept = self._bridges()[uplink.network]
-        return kept.served and _record.decode(kept.carried).is_of_this_boot()
+        return kept.served and decode(kept.carried).is_of_this_boot()
 
     def _own_addresses(self) -> list[str]:
         node = self._cluster.node
@@ -375,7 +374,7 @@ class Underlay:
 
     async def _restore(self, uplink: Uplink, bridge: HostLink, interface: HostLink, joined: bool) -> None:
         """Restore the recorded addresses and routes if the bridge's link was recreated during this boot."""
-        record = _record.decode(self._bridges()[uplink.network].carried)
+        record = decode(self._bridges()[uplink.network].carried)
         if record.things and record.is_of_this_boot() and record.ifindex != bridge.index:
             # A recorded route may lead through the subnet of a floating address, so that comes first.
             addresses = [thing for thing in record.things if thing[0] == RTM_NEWADDR]
@@ -393,7 +392,7 @@ class Underlay:
             if now is None or now.index != link.index or not now.up:
                 # A disappearing link has already lost its routes and addresses, so do not record this snapshot.
                 raise UnderlayError(f"link {link.name} disappeared while its addresses were being read")
-        await self._change(uplink, carried=_record.encode(bridge.index, things))
+        await self._change(uplink, carried=encode(bridge.index, things))
 
     async def _release(self, network: str, bridge: ProviderBridge) -> None:
         """Move the addresses back to the interface, and then remove the bridge."""
@@ -412,12 +411,12 @@ class Underlay:
             with contextlib.suppress(OSError):  # release the interface even if it cannot send
                 await self._kernel.run(_announce, link)  # now, because the link may be renamed next
 
-    async def _report(self, states: list[_status.State]) -> bool:
+    async def _report(self, states: list[status.State]) -> bool:
         """Report the states in the Node's labels and error annotations. Return False if the patch failed."""
         node = self._cluster.node
         if node is None:
             return True
-        return await _status.report(self._reporter, node, states)
+        return await status.report(self._reporter, node, states)
 
 
 def give_back(bridge: ProviderBridge) -> str:
@@ -429,13 +428,13 @@ def give_back(bridge: ProviderBridge) -> str:
     target = _read_link(bridge.port)
     if target is None:
         return ""
-    record = _record.decode(bridge.carried)
+    record = decode(bridge.carried)
     # Userspace links vanish with ovs-vswitchd.
     if record.is_of_this_boot() and (source is None or source.index != record.ifindex):
         link_move.restore(target.index, record.things)
     if source is not None:
         link_move.move(source.index, target.index)
-        _vlan_moves.move_back(source, target, ())
+        vlan_moves.move_back(source, target, ())
     return f"{bridge.name}: addresses and routes moved back to {target.name}"
 
 

@@ -18,8 +18,7 @@ from ovnbridge.model.external_gateway import NEXT_HOP, NEXT_HOP_READY, NextHop, 
 from ovnbridge.node.cluster import NODES, ClusterView
 from ovnbridge.node.compile.external_gateway import NEXT_HOP_LINK
 from ovnbridge.node.dataplane.machine import Machine
-from ovnbridge.node.linux import _bfd as bfd
-from ovnbridge.node.linux import netns, veth
+from ovnbridge.node.linux import bfd, netns, veth
 from ovnbridge.node.linux.executor import Kernel
 from ovnbridge.node.names import NEXT_HOP_INTERFACE
 from ovnbridge.node.ovs import LocalSwitch

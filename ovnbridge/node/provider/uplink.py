@@ -19,15 +19,15 @@ from ovnbridge.node.plan import HostLink
 
 _NAMED: Final = "provider-name:"
 _MADE: Final = "provider-vlan:"
-_ON_BRIDGE: Final = "provider-bridged"
-_REPLACES: Final = "provider-replaces:"
-"""These two mark the VLAN interfaces of `_host_vlans.py`."""
+ON_BRIDGE: Final = "provider-bridged"
+REPLACES: Final = "provider-replaces:"
+"""These two mark the VLAN interfaces of `host_vlans.py`."""
 _LOWER_UP: Final = 0x10000
 _BRIDGES: Final = ("tun", "openvswitch")
 """The link kinds that Open vSwitch creates."""
 
 
-def _vlan_tag(message: Any, parent: int) -> int | None:
+def vlan_tag(message: Any, parent: int) -> int | None:
     """Return the tag of the link in a netlink message, or None unless it is a VLAN interface of `parent`."""
     info = message.get_attr("IFLA_LINKINFO")
     if not info or info.get_attr("IFLA_INFO_KIND") != "vlan" or message.get_attr("IFLA_LINK") != parent:
@@ -44,7 +44,7 @@ def attach_error(interface: HostLink, tags: Collection[int]) -> str:
         for message in sock.dump(netlink.get_links(), reply=RTM_NEWLINK):
             if message["index"] == interface.index and message.get_attr("IFLA_MASTER"):
                 return f"interface {interface.name} is a member of a host bond or bridge: specify that instead"
-            tag = _vlan_tag(message, interface.index)
+            tag = vlan_tag(message, interface.index)
             if tag in tags:
                 name = message.get_attr("IFLA_IFNAME")
                 conflict = f"host VLAN interface {name} receives all frames with tag {tag}, so pods would get none"
@@ -63,7 +63,7 @@ def spare_error(name: str, node_addresses: Collection[str]) -> str:
     return f"interface {name} has the node's own address {of_node[0]}" if of_node else ""
 
 
-def _has_carrier(name: str) -> bool:
+def has_carrier(name: str) -> bool:
     """Return whether an interface exists, is up, and has a link."""
     with Netlink() as sock:
         message = netlink.one(sock, netlink.get_link(name))
@@ -81,7 +81,7 @@ def exchange(name: str, port: str) -> str:
             return ""
         if link is None or link.kind in _BRIDGES:
             return ""
-        _rename(sock, link, port, alias=f"{_NAMED}{name}")
+        rename_link(sock, link, port, alias=f"{_NAMED}{name}")
     return f"{name} renamed to {port}"
 
 
@@ -102,15 +102,15 @@ def restore(in_use: Collection[str]) -> tuple[list[str], bool]:
                 if read_link(sock, before) is not None:
                     complete = False
                     continue
-                _rename(sock, link, before, alias="")
+                rename_link(sock, link, before, alias="")
                 done.append(f"{link.name} renamed back to {before}")
     return done, complete
 
 
-def _has_moved_vlans() -> bool:
+def has_moved_vlans() -> bool:
     with Netlink() as sock:
         aliases = [message.get_attr("IFLA_IFALIAS") for message in sock.dump(netlink.get_links(), reply=RTM_NEWLINK)]
-    return any(alias.startswith((_ON_BRIDGE, _REPLACES)) for alias in aliases if alias)
+    return any(alias.startswith((ON_BRIDGE, REPLACES)) for alias in aliases if alias)
 
 
 def _marked_links(sock: Netlink) -> Iterator[HostLink]:
@@ -119,7 +119,7 @@ def _marked_links(sock: Netlink) -> Iterator[HostLink]:
             yield to_link(message)
 
 
-def _rename(sock: Netlink, link: HostLink, name: str, *, alias: str) -> None:
+def rename_link(sock: Netlink, link: HostLink, name: str, *, alias: str) -> None:
     """Rename a link. Before Linux 6.2 it must be down, so its addresses and routes are restored afterwards."""
 
     def change() -> Any:  # a message object can be sent only once

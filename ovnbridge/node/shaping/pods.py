@@ -17,10 +17,10 @@ from ovnbridge.node.cluster import PODS, ClusterView
 from ovnbridge.node.compile import limits
 from ovnbridge.node.compile.switch import PodPort
 from ovnbridge.node.dataplane.machine import Machine
-from ovnbridge.node.linux import _virtual_function, snapshot, tc
+from ovnbridge.node.linux import snapshot, tc, virtual_function
 from ovnbridge.node.linux.executor import Kernel
 from ovnbridge.node.linux.netns import NamespaceGone
-from ovnbridge.node.names import _VHOST_USER, provider_of
+from ovnbridge.node.names import VHOST_USER, provider_of
 from ovnbridge.node.ovs import LocalSwitch
 from ovnbridge.node.reporter import Reporter
 from ovnbridge.node.shaping import requests
@@ -144,13 +144,13 @@ class PodTraffic:
         before = limits.from_text(port.limits or "")
         settings, problems = requests.values(meta.all_annotations(), provider_of(port.ids), before)
         caps = self._shared.caps(name)
-        is_vhost_user = _VHOST_USER in port.ids  # Open vSwitch applies the recorded rates of such a port
+        is_vhost_user = VHOST_USER in port.ids  # Open vSwitch applies the recorded rates of such a port
         if is_vhost_user and (caps or settings.keys() & _NETEM):
             problems.append("a vhost-user interface gets only its own rates: netem and shared rates have no effect")
             settings = {key: text for key, text in settings.items() if key not in _NETEM}
             caps = {}
         is_limited = bool(settings or caps)
-        if is_limited and await self._kernel.run(_virtual_function.is_representor, name):
+        if is_limited and await self._kernel.run(virtual_function.is_representor, name):
             message = "limits have no effect on a virtual function, whose packets bypass the node's qdiscs"
             self._emit_event(pod, "Warning", "PodQoSUpdateFailed", message)
             return

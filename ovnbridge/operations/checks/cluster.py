@@ -26,10 +26,9 @@ from ovnbridge.operations.checks import limits as doctor_limits
 from ovnbridge.operations.checks import matches as doctor_matches
 from ovnbridge.operations.checks import observed as doctor_observed
 from ovnbridge.operations.checks import tenants as doctor_tenants
-from ovnbridge.operations.checks._exposure import exposed_vpcs
-from ovnbridge.operations.checks._neutron import has_neutron, neutron_settings
-from ovnbridge.operations.checks._workarounds import active_workarounds
 from ovnbridge.operations.checks.conflicts import conflicts
+from ovnbridge.operations.checks.exposure import exposed_vpcs
+from ovnbridge.operations.checks.neutron import has_neutron, neutron_settings
 from ovnbridge.operations.checks.pods import (
     addresses_that_differ,
     connected,
@@ -42,6 +41,7 @@ from ovnbridge.operations.checks.pods import (
     ports_without_pod,
     prefixes_of_before,
 )
+from ovnbridge.operations.checks.workarounds import active_workarounds
 from ovnbridge.operations.findings import CORRECT, Check, Facts, Finding
 from ovnbridge.operations.formatting import complaints, failing, key_text
 

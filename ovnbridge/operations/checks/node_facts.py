@@ -26,7 +26,7 @@ from ovnbridge.node.linux.veth import read_link
 from ovnbridge.node.names import NODE_INTERFACE, pod_of
 from ovnbridge.node.ovs import LocalSwitch
 from ovnbridge.node.plan import HostLink
-from ovnbridge.operations.checks import _offload
+from ovnbridge.operations.checks import offload
 from ovnbridge.operations.checks.node import NodeFacts, Port
 from ovnbridge.operations.findings import Facts
 from ovnbridge.operations.plans.node import ask_agent, change_line, node_rows
@@ -161,7 +161,7 @@ async def _offload_summary(remote: str) -> str | None:
             return None
         control = control_socket(Path(remote.removeprefix("unix:")).parent, "ovs-vswitchd")
         flows = await ask(control, "dpctl/dump-flows", "-m", seconds=SECONDS)
-        return _offload.summary(_offload.count(flows))
+        return offload.summary(offload.count(flows))
     except Unreadable:
         return None
     except ControlError as error:

@@ -9,7 +9,7 @@ from collections import OrderedDict
 from collections.abc import Iterable
 from typing import Final
 
-from ovnbridge.controller._flow_names.directory import INDEXES, Directory, nearest
+from ovnbridge.controller.flow_names.directory import INDEXES, Directory, nearest
 from ovnbridge.engine.world import World
 from ovnbridge.model.flows.wire import Holder
 

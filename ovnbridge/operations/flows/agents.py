@@ -13,8 +13,8 @@ from typing import Final, NamedTuple
 import aiohttp
 import msgspec
 
-from ovnbridge.kube._tokens import LIFETIME, request_token
 from ovnbridge.kube.connection import ApiError, Connection
+from ovnbridge.kube.tokens import LIFETIME, request_token
 from ovnbridge.model.address import host_port
 from ovnbridge.model.flows.wire import ACCOUNT, AUDIENCE, PATH, Answer, Request
 from ovnbridge.operations.flows.flow import NodeState

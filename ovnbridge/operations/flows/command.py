@@ -12,10 +12,10 @@ from typing import Final
 
 from ovnbridge.model.flows.wire import MOST_RECORDS
 from ovnbridge.operations import loading
-from ovnbridge.operations.flows import _files
-from ovnbridge.operations.flows._coverage import statements
-from ovnbridge.operations.flows._filters import FILTERS, parse_filter
 from ovnbridge.operations.flows.agents import AGENT_PORT
+from ovnbridge.operations.flows.coverage import statements
+from ovnbridge.operations.flows.files import ExportedFiles, add_option, given
+from ovnbridge.operations.flows.filters import FILTERS, parse_filter
 from ovnbridge.operations.flows.flow import Flow, FlowFilter, FlowPage, FlowReader
 from ovnbridge.operations.flows.reader import Scope, archived_flows, cluster_flows
 from ovnbridge.operations.flows.text import flow_line, is_today, shortcomings
@@ -43,7 +43,7 @@ def add_command(subparsers: argparse._SubParsersAction[argparse.ArgumentParser],
         "--last", type=_number(0, MOST_RECORDS), default=100, help="number of recent flows (default: %(default)s)"
     )
     parser.add_argument("-f", "--follow", action="store_true", help="also print new flows, until interrupted")
-    _files.add_option(parser)
+    add_option(parser)
     add_agent_port(parser)
     loading.add_options(parser)
 
@@ -128,7 +128,7 @@ def _describe(page: FlowPage, wanted: FlowFilter) -> list[str]:
 
 
 async def _exported_flows(values: argparse.Namespace, wanted: FlowFilter) -> AsyncGenerator[Flow, None]:
-    files = _files.ExportedFiles(_files.given(values))
+    files = ExportedFiles(given(values))
     page = files.newest(wanted, values.last)
     if not page.nodes:
         raise InputError("--flows: the files are empty")

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from ovnbridge.operations.flows._tally import Seen, Tally
 from ovnbridge.operations.flows.flow import Flow
+from ovnbridge.operations.flows.tally import Seen, Tally
 
 __all__ = ["Seen", "passed"]
 

@@ -17,7 +17,7 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
-from ovnbridge.model.flows._flow import Coverage, Flow
+from ovnbridge.model.flows.flow import Coverage, Flow
 
 Entry: TypeAlias = Flow | Coverage | str
 """A string is the reason why a line or a log record is neither of the others."""

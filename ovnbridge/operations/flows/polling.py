@@ -16,15 +16,15 @@ import msgspec
 from ovnbridge.compile.options import Options
 from ovnbridge.engine.world import Index, World
 from ovnbridge.model.address import host_family
-from ovnbridge.model.flows._flow import port_label
-from ovnbridge.model.flows._traffic import protocol_name
+from ovnbridge.model.flows.flow import port_label
 from ovnbridge.model.flows.sampling import direction_of, is_rule_number, sampling_of, verdict_of
-from ovnbridge.model.flows.wire import MOST_RECORDS, Answer, Record, Request, _Ring, _ring_of
+from ovnbridge.model.flows.traffic import protocol_name
+from ovnbridge.model.flows.wire import MOST_RECORDS, Answer, Record, Request, Ring, ring_of
 from ovnbridge.model.kube import Node, Pod
 from ovnbridge.model.names import annotation
 from ovnbridge.operations.flows import addresses
-from ovnbridge.operations.flows._coverage import note_left_out, shortened
 from ovnbridge.operations.flows.agents import AGENT_PORT, Agent, Agents, NoAnswer
+from ovnbridge.operations.flows.coverage import note_left_out, shortened
 from ovnbridge.operations.flows.flow import EVERY_FLOW, Flow, FlowFilter, FlowPage, Gap, NodeRecords, NodeState
 from ovnbridge.operations.flows.rules import Rules
 
@@ -70,7 +70,7 @@ class _Node:
     shown: NodeRecords
     cursor: Request = field(default_factory=Request)
     missed: int = 0
-    incomplete: dict[_Ring, datetime] = field(default_factory=dict)
+    incomplete: dict[Ring, datetime] = field(default_factory=dict)
     """The time of the last record of each ring that this reader has not received in the agent's current run."""
     asking: asyncio.Task[Answer] | None = None
     retry_at: float = 0.0
@@ -95,9 +95,9 @@ class ClusterFlows:
         """The number of flows that were ever added."""
         self._left_out = 0
         """The records of the first poll that exceeded the backlog."""
-        self._discarded: dict[_Ring, datetime] = {}
+        self._discarded: dict[Ring, datetime] = {}
         """The time of the newest flow of each ring that exceeded `keep` within one poll."""
-        self._forgotten: dict[_Ring, datetime] = {}
+        self._forgotten: dict[Ring, datetime] = {}
         """The same for the flows that later polls have displaced."""
         self._polled: float | None = None
         self._polling: asyncio.Task[None] | None = None
@@ -250,7 +250,7 @@ class ClusterFlows:
         counts: Counter[str] = Counter()
         kept = []
         for node, record in reversed(records):
-            ring = _ring_of(record)
+            ring = ring_of(record)
             group = ring if self._scope.per_ring else ""
             counts[group] += 1
             if counts[group] <= self._scope.keep:
@@ -269,7 +269,7 @@ class ClusterFlows:
         end = destination if direction == "ingress" else source
         policies, explanation = self._rules.decision(record.rule, end, record.time)
         protocol = protocol_name(record.protocol)
-        frontends = self._addresses._frontends_of(destination)
+        frontends = self._addresses.frontends_of(destination)
         return Flow(
             time=_moment(record.time),
             node=node,
@@ -320,12 +320,12 @@ def _node_records(name: str, answer: Answer, missed: int) -> NodeRecords:
     return shown
 
 
-def _ring_starts(answer: Answer) -> dict[_Ring, datetime]:
+def _ring_starts(answer: Answer) -> dict[Ring, datetime]:
     """Return where the answer's rings begin. An agent of 0.2.0 only counts the records that it leaves out."""
     if answer.started is not None or not (answer.omitted or answer.overwritten):
         return {ring: _moment(seconds) for ring, seconds in answer.incomplete.items()}
     seconds = answer.records[0].time if answer.records else time.time()
-    return dict.fromkeys(get_args(_Ring), _moment(seconds))
+    return dict.fromkeys(get_args(Ring), _moment(seconds))
 
 
 def _moment(seconds: float) -> datetime:

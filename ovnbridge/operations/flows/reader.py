@@ -17,9 +17,9 @@ from ovnbridge.features import FEATURES
 from ovnbridge.kube.access import in_cluster_url
 from ovnbridge.kube.cache import Cache
 from ovnbridge.kube.connection import Connection
-from ovnbridge.model.flows.wire import _Ring
-from ovnbridge.operations.flows._coverage import note_left_out, shortened
+from ovnbridge.model.flows.wire import Ring
 from ovnbridge.operations.flows.agents import AGENT_PORT, Agents
+from ovnbridge.operations.flows.coverage import note_left_out, shortened
 from ovnbridge.operations.flows.flow import EVERY_FLOW, FlowFilter, FlowPage, FlowReader
 from ovnbridge.operations.flows.polling import INDEXES, ClusterFlows, Scope
 from ovnbridge.operations.sources.archive import FLOWS, OBJECTS
@@ -89,7 +89,7 @@ class _Archived:
         flows = [flow for flow in all_flows[after:] if wanted.matches(flow)]
         beyond = max(len(flows) - limit, 0)
         omitted = beyond + (0 if after else self._page.omitted)
-        left_out: dict[_Ring, datetime] = {}
+        left_out: dict[Ring, datetime] = {}
         note_left_out(left_out, flows[:beyond])
         nodes = tuple(shortened(node, left_out) for node in self._page.nodes)
         return FlowPage(flows=tuple(flows[beyond:]), cursor=len(all_flows), nodes=nodes, omitted=omitted)

@@ -14,7 +14,7 @@ import msgspec
 from ovnbridge.compile.options import Options
 from ovnbridge.compile.policies.deciders import acls_numbered
 from ovnbridge.compile.policies.flow_records import UNIT, FlowOptions
-from ovnbridge.controller._flow_names.decisions import Acl, Decision, Decisions
+from ovnbridge.controller.flow_names.decisions import Acl, Decision, Decisions
 from ovnbridge.engine.engine import Engine
 from ovnbridge.engine.world import World
 from ovnbridge.features import FEATURES

@@ -23,7 +23,7 @@ def clock(moment: datetime) -> str:
     return moment.astimezone(UTC).strftime("%H:%M:%S")
 
 
-def _date_and_time(moment: datetime) -> str:
+def date_and_time(moment: datetime) -> str:
     """Return the date and the time of day in UTC."""
     return f"{moment.astimezone(UTC):%F %T}"
 
@@ -35,7 +35,7 @@ def is_today(moment: datetime) -> bool:
 
 def time_text(moment: datetime, *, dated: bool) -> str:
     """Return the time of day in UTC, after its date if `dated`."""
-    return _date_and_time(moment) if dated else clock(moment)
+    return date_and_time(moment) if dated else clock(moment)
 
 
 def name_of(end: Endpoint) -> str:
@@ -73,7 +73,7 @@ def shortcomings(nodes: Iterable[NodeRecords]) -> Iterator[str]:
             reasons.setdefault(node.reason, []).append(name)
         for gap in node.gaps:
             if gap.end is not None:
-                period = f"from {_date_and_time(gap.start)} to {_date_and_time(gap.end)}"
+                period = f"from {date_and_time(gap.start)} to {date_and_time(gap.end)}"
                 yield f"{name} recorded nothing {period}: {gap.reason}"
         if node.more_gaps:
             yield f"{name} has {node.more_gaps} shorter gaps"

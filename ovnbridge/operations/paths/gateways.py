@@ -7,10 +7,10 @@ from typing import Literal, NamedTuple
 
 from msgspec.structs import replace
 
-from ovnbridge._gateway.nat.wanted import Wanted
 from ovnbridge.compile.gateways import egress_sources, nat_progress, nat_workload
 from ovnbridge.compile.gateways.egress_replicas import Replica, replicas
 from ovnbridge.compile.gateways.egress_rows import address_of
+from ovnbridge.gateway.nat.wanted import Wanted
 from ovnbridge.model import address
 from ovnbridge.model.crd.egress_gateway import VpcEgressGateway
 from ovnbridge.model.crd.nat_gateway import VpcNatGateway
@@ -28,7 +28,7 @@ class Passed(NamedTuple):
 
 
 class _NatGateway:
-    """Follows the order of the table in `_gateway/nat/ruleset.py`."""
+    """Follows the order of the table in `gateway/nat/ruleset.py`."""
 
     def __init__(self, topology: Topology, name: str, plan: Plan) -> None:
         self.name = name

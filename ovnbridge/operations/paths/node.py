@@ -16,7 +16,7 @@ from ovnbridge.model import address
 from ovnbridge.model.kube import Service, ServicePort
 from ovnbridge.model.names import abridged, node_port_name
 from ovnbridge.model.service import Backend, balancer_addresses, by_asked_node, cluster_addresses
-from ovnbridge.operations.paths import _outgoing
+from ovnbridge.operations.paths import outgoing
 from ovnbridge.operations.paths.path import Flow, Path, Place
 from ovnbridge.operations.paths.topology import Topology
 
@@ -163,7 +163,7 @@ class Kernel:
 
     def _source_outside(self, flow: Flow, masquerade: bool) -> str:
         subnet = self._subnet(flow.source)
-        if subnet is not None and _outgoing.is_in_other_cluster(self._topology.reader, flow.target):
+        if subnet is not None and outgoing.is_in_other_cluster(self._topology.reader, flow.target):
             return flow.source
         if masquerade or (subnet is not None and self._translates(subnet, flow)):
             return self._end.address(flow.version) or flow.source
@@ -173,7 +173,7 @@ class Kernel:
         """Return whether `natOutgoing` applies to a packet from a subnet."""
         if not subnet.nat_outgoing or self._topology.node_at(flow.target):
             return False
-        return not _outgoing.is_forwarded(self._topology.reader, subnet.name, flow)
+        return not outgoing.is_forwarded(self._topology.reader, subnet.name, flow)
 
     def _join_address(self, flow: Flow) -> str:
         """Return the node's address on the join subnet in the packet's family. It is empty if the node has none."""

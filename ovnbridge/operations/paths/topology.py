@@ -10,10 +10,10 @@ from typing import Any, Final, Literal
 
 import msgspec
 
-from ovnbridge.compile._ovn_defects import is_placeholder
 from ovnbridge.compile.gateways import egress_replicas, egress_rows, nat_progress, nat_routes
 from ovnbridge.compile.nodes.chassis import chassis_of
 from ovnbridge.compile.options import options, service_cidrs
+from ovnbridge.compile.ovn_defects import is_placeholder
 from ovnbridge.compile.services.permissions import permitted_service
 from ovnbridge.compile.services.topology import template_key
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view
@@ -206,7 +206,7 @@ class Topology:
         vpc = self.vpc(switch)
         return next((port for port in self._gateways.get(switch, ()) if port.router == vpc), None)
 
-    def _default_hop(self, entry: Port) -> RouterPort | None:
+    def default_hop(self, entry: Port) -> RouterPort | None:
         """Return the router port to which a sender's default route leads, or None for a physical gateway."""
         subnet = self.subnet(entry.switch)
         if entry.kind == "pod" and subnet is not None and not subnet.needs_router:

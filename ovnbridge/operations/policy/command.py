@@ -23,17 +23,17 @@ from ovnbridge.features import FEATURES
 from ovnbridge.model.crd.codec import convert
 from ovnbridge.model.kube import Pod
 from ovnbridge.model.names import abridged
-from ovnbridge.operations.flows._tally import Tally
 from ovnbridge.operations.flows.command import add_agent_port
 from ovnbridge.operations.flows.connections import Seen
+from ovnbridge.operations.flows.tally import Tally
 from ovnbridge.operations.flows.text import name_of, time_text
 from ovnbridge.operations.paths.reachability import Reach
 from ovnbridge.operations.policy import recent
-from ovnbridge.operations.policy._selectors import read_selectors
-from ovnbridge.operations.policy._suggestion import Suggestion, parse_cidrs
 from ovnbridge.operations.policy.check import Checker, check
 from ovnbridge.operations.policy.endpoints import Target
+from ovnbridge.operations.policy.selectors import read_selectors
 from ovnbridge.operations.policy.suggest import manifest
+from ovnbridge.operations.policy.suggestion import Suggestion, parse_cidrs
 from ovnbridge.operations.sources import manifests
 from ovnbridge.operations.sources.files import InputError, Json, read_manifests
 from ovnbridge.output import NEGATIVE, Result, Runner, remark
@@ -214,7 +214,7 @@ async def _suggest(values: argparse.Namespace, compiled: State) -> Result[Any]:
     cidrs = parse_cidrs(values.cidr)
     tally = Tally()
     state = await compiled(values)
-    for message in (*await recent._read_into(tally.add, values, state.world), *tally.warnings()):
+    for message in (*await recent.read_into(tally.add, values, state.world), *tally.warnings()):
         remark(message)
     suggestion = Suggestion(tally, values.namespace)
     selectors = await read_selectors(values, suggestion.pods())
@@ -230,7 +230,7 @@ async def _recent_flows(values: argparse.Namespace, state: ControllerState) -> T
     is_required = bool(values.flows or values.since or values.until)
     try:
         wanted = is_required or recent.exist(values, state)
-        messages = await recent._read_into(tally.add, values, state.world) if wanted else []
+        messages = await recent.read_into(tally.add, values, state.world) if wanted else []
     except InputError as error:
         if is_required:
             raise

@@ -50,7 +50,7 @@ class WantedNetwork:
         topology = self._topology
         hop = topology.neighbour(entry.switch, flow.target)
         if hop is None and not topology.on_link(entry.switch, flow.target):
-            hop = topology._default_hop(entry)
+            hop = topology.default_hop(entry)
         return list(self._switch(Leg(flow=flow), entry, entry, hop, flow.target, _MOST_HOPS))
 
     # -- switches

@@ -12,19 +12,19 @@ from ovnbridge.controller import ControllerState
 from ovnbridge.engine.world import World
 from ovnbridge.model.address import host_family
 from ovnbridge.model.flows.workload import lasting_labels, workload_of
-from ovnbridge.operations.flows import _files
-from ovnbridge.operations.flows._coverage import statements, with_absent
-from ovnbridge.operations.flows._filters import parse_filter
-from ovnbridge.operations.flows._tally import ANYWHERE
 from ovnbridge.operations.flows.command import opened, require_records
 from ovnbridge.operations.flows.connections import Seen
+from ovnbridge.operations.flows.coverage import statements, with_absent
+from ovnbridge.operations.flows.files import ExportedFiles, add_option, given
+from ovnbridge.operations.flows.filters import parse_filter
 from ovnbridge.operations.flows.flow import Endpoint, Flow, FlowFilter
 from ovnbridge.operations.flows.polling import why_none
 from ovnbridge.operations.flows.reader import Scope, flows_file
+from ovnbridge.operations.flows.tally import ANYWHERE
 from ovnbridge.operations.paths.reachability import End
-from ovnbridge.operations.policy._exempt import is_exempt
 from ovnbridge.operations.policy.check import Checker
 from ovnbridge.operations.policy.endpoints import Target
+from ovnbridge.operations.policy.exempt import is_exempt
 
 _MOST_FLOWS: Final = 200_000
 _PROTOCOLS: Final = ("tcp", "udp", "sctp", "icmp")
@@ -39,7 +39,7 @@ class Recent(msgspec.Struct, frozen=True):
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Add `--flows`, `--since` and `--until`."""
-    _files.add_option(parser)
+    add_option(parser)
     about = "use only flows from this time on: an age such as 7d, or a time in UTC unless it has a zone"
     parser.add_argument("--since", default="", metavar="TIME", help=about)
     parser.add_argument("--until", default="", metavar="TIME", help="use only flows up to this time")
@@ -54,7 +54,7 @@ def exist(values: argparse.Namespace, state: ControllerState) -> bool:
 async def read(values: argparse.Namespace) -> Recent:
     """Return the flows with an end in `--namespace`. Raises InputError, also if no node records flows."""
     flows: list[Flow] = []
-    messages = await _read_into(flows.append, values, World())
+    messages = await read_into(flows.append, values, World())
     return Recent(tuple(flows), tuple(messages))
 
 
@@ -64,11 +64,11 @@ def _wanted(values: argparse.Namespace) -> FlowFilter:
     return parse_filter(filter_flags, "--")
 
 
-async def _read_into(take: Callable[[Flow], None], values: argparse.Namespace, world: World) -> list[str]:
+async def read_into(take: Callable[[Flow], None], values: argparse.Namespace, world: World) -> list[str]:
     """Pass on the wanted flows one by one. Return the period that they cover, and why some may be missing."""
     wanted = _wanted(values)
-    if paths := _files.given(values):
-        files = _files.ExportedFiles(paths)
+    if paths := given(values):
+        files = ExportedFiles(paths)
         for flow in filter(wanted.matches, files.flows()):
             take(flow)
         return [*statements(with_absent(files.nodes(), world), wanted), *files.warnings()]

@@ -24,7 +24,7 @@ from ovnbridge.kube import kubectl_yaml
 from ovnbridge.model.crd.codec import convert
 from ovnbridge.model.crd.subnet import Subnet, SubnetStatus
 from ovnbridge.model.resource import ENDPOINT_SLICE, SERVICE
-from ovnbridge.operations.sources import _validation, manifests
+from ovnbridge.operations.sources import manifests, validation
 from ovnbridge.ovsdb.dumps import documents
 from ovnbridge.ovsdb.file import NB_SCHEMA, SB_SCHEMA, FileDatabase
 from ovnbridge.settings import FLAGS_VARIABLE
@@ -243,7 +243,7 @@ def read_manifests(path: Path) -> list[Json]:
     for manifest in objects:
         if "metadata" not in manifest:
             continue
-        if reason := _validation.rejection(manifest):
+        if reason := validation.rejection(manifest):
             raise InputError(f"{path}: {manifest['kind']} {manifest['metadata']['name']}: {reason}")
     return objects
 
@@ -345,7 +345,7 @@ def _accepted(objects: Iterable[Json], notes: Notes) -> Iterator[Json]:
     for candidate in objects:
         metadata = candidate.get("metadata")
         needs_check = metadata is not None and (not metadata.get("uid") or candidate["kind"] == "NetworkPolicy")
-        reason = _validation.rejection(candidate) if needs_check else None
+        reason = validation.rejection(candidate) if needs_check else None
         if reason:
             malformed = Malformed(f"{candidate['kind']} {candidate['metadata']['name']}", reason)
             notes.problems.append(malformed)

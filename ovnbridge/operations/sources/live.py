@@ -15,7 +15,7 @@ from typing import Final
 
 from ovnbridge.controller import NB_COLUMNS, SB_COLUMNS, ControllerState
 from ovnbridge.features import FEATURES
-from ovnbridge.kube import _permissions
+from ovnbridge.kube import permissions
 from ovnbridge.kube.connection import ApiError, Connection
 from ovnbridge.kube.reflector import Reflector
 from ovnbridge.model.resource import Resource
@@ -134,7 +134,7 @@ async def open_connection(kubeconfig: str) -> Connection:
 
 
 async def _is_dispensable(connection: Connection, resource: Resource) -> bool:
-    return resource.kind in _permissions.FEATURES or await _permissions.is_unserved(connection, resource)
+    return resource.kind in permissions.FEATURES or await permissions.is_unserved(connection, resource)
 
 
 async def may_read(connection: Connection, resource: Resource) -> None:

@@ -9,7 +9,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from ovnbridge.compile.policies import flow_records
-from ovnbridge.compile.vpcs import _isolation
+from ovnbridge.compile.vpcs import isolation
 from ovnbridge.controller import ControllerState
 from ovnbridge.engine.desired import UnitKey
 from ovnbridge.model.evpn import vpc_of_fabric
@@ -103,7 +103,7 @@ class Tracer:
         hop = topology.neighbour(entry.switch, flow.target)
         has_outside_hosts = entry.switch in topology.localnets or entry.switch in topology.fabrics
         if hop is None and not (has_outside_hosts and topology.on_link(entry.switch, flow.target)):
-            hop = topology._default_hop(entry)
+            hop = topology.default_hop(entry)
         return hop.mac if hop is not None else _EXTERNAL_MAC
 
     def _hops(self, packet: Packet) -> list[Hop]:
@@ -315,7 +315,7 @@ class Tracer:
     def _isolated_vpc(self, hop: Hop, step: Step, acl: Key) -> UnitKey | None:
         """Return the unit of the VPC whose port a packet crosses. All isolated ports of a switch share their ACLs."""
         for unit in self._state.engine.desired.units_of_row("ACL", acl):
-            if unit.unit == _isolation.VPC_UNIT and switch_router_port_name(hop.datapath, unit.key) == step.port:
+            if unit.unit == isolation.VPC_UNIT and switch_router_port_name(hop.datapath, unit.key) == step.port:
                 return unit
         return None
 

@@ -14,7 +14,7 @@ from datetime import UTC, datetime, timedelta
 import msgspec
 import yaml
 
-from ovnbridge.model.flows._flow import Coverage, Endpoint, Flow, Period, Policy
+from ovnbridge.model.flows.flow import Coverage, Endpoint, Flow, Period, Policy
 from tests.support.scenarios import boutique
 
 START = datetime(2026, 1, 27, tzinfo=UTC)

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import Any
 
-from ovnbridge._gateway.nat.wanted import Wanted
-from ovnbridge._gateway.nat.watch import KINDS, Objects
 from ovnbridge.compile.options import Options
 from ovnbridge.engine.items import Event
+from ovnbridge.gateway.nat.wanted import Wanted
+from ovnbridge.gateway.nat.watch import KINDS, Objects
 from ovnbridge.model.crd.codec import convert
 from ovnbridge.model.nat_gateway import PLAN, REPORTS, Plan, Report, decode, encode, plan_digest
 from tests.support.cluster import Cluster, Json, merged, namespace, subnet, vpc

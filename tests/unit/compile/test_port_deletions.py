@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from ovnbridge.controller import _port_deletions
+from ovnbridge.controller import port_deletions
 from ovnbridge.engine.diff import Delete, Insert
 from tests.support.cluster import Cluster, namespace, node, pod
 from tests.support.trace import needs_ovn, northd, northd_version
@@ -24,7 +24,7 @@ def timers():
 
 @pytest.fixture
 def cluster(monkeypatch, timers):
-    monkeypatch.setattr(_port_deletions, "LEAST_PORTS", 6)
+    monkeypatch.setattr(port_deletions, "LEAST_PORTS", 6)
     cluster = Cluster(as_committer=True)
     cluster.state._port_deletions.call_later = timers
     pods = [pod(f"app/p{number}", "n-1", phase="Running") for number in range(8)]
@@ -54,7 +54,7 @@ def test_ports_lose_their_addresses_at_once_and_are_deleted_together(cluster, ti
 
 
 def test_each_later_batch_has_its_own_timer(cluster, timers, monkeypatch):
-    monkeypatch.setattr(_port_deletions, "LEAST_PORTS", 2)
+    monkeypatch.setattr(port_deletions, "LEAST_PORTS", 2)
     for batch in (["p0", "p1"], ["p2"], ["p3", "p4"]):
         for name in batch:
             assert port_changes(cluster.delete("Pod", f"app/{name}").run(), Delete) == []
@@ -72,7 +72,7 @@ def test_a_name_that_was_deleted_in_one_batch_waits_for_the_next(cluster, timers
 
 
 def test_a_small_switch_has_no_delay(cluster, timers, monkeypatch):
-    monkeypatch.setattr(_port_deletions, "LEAST_PORTS", 100)
+    monkeypatch.setattr(port_deletions, "LEAST_PORTS", 100)
     assert port_changes(cluster.delete("Pod", "app/p0").run(), Delete) == ["p0.app"]
     assert not timers
 
@@ -102,7 +102,7 @@ def test_the_next_leader_deletes_a_disconnected_port(cluster, timers):
 
 @needs_ovn
 def test_a_disconnected_port_neither_sends_nor_receives(monkeypatch, timers):
-    monkeypatch.setattr(_port_deletions, "LEAST_PORTS", 1)
+    monkeypatch.setattr(port_deletions, "LEAST_PORTS", 1)
     with northd() as ovn:
         cluster = Cluster(database=ovn.database, as_committer=True)
         cluster.state._port_deletions.call_later = timers

@@ -193,7 +193,7 @@ def warned_at_start(monkeypatch: pytest.MonkeyPatch, *arguments: str) -> list[st
     async def serve(*_: Any) -> int:
         return 0
 
-    monkeypatch.setattr(cli, "_serve", serve)
+    monkeypatch.setattr(cli, "run_roles", serve)
     monkeypatch.setattr(cli, "configure", lambda **_: None)
     monkeypatch.setattr(cli, "log", SimpleNamespace(warning=lambda _, flag, detail: found.append(flag)))
     for role in ROLES.values():

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from ovnbridge.node.linux._bfd import ADMIN_DOWN, DOWN, INIT, UP, Control, Session, Timers, decode
+from ovnbridge.node.linux.bfd import ADMIN_DOWN, DOWN, INIT, UP, Control, Session, Timers, decode
 
 POLL, FINAL = 0x20, 0x10
 # What ovn-controller sends first: Down, multiplier 3, and intervals of 100 ms.

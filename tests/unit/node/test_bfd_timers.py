@@ -9,10 +9,10 @@ from contextlib import closing
 
 import pytest
 
-from ovnbridge._gateway.egress.election import Peer
-from ovnbridge._gateway.egress.failover import Sessions
+from ovnbridge.gateway.egress.election import Peer
+from ovnbridge.gateway.egress.failover import Sessions
 from ovnbridge.model.egress_plan import Failover, Member
-from ovnbridge.node.linux import _bfd as bfd
+from ovnbridge.node.linux import bfd
 from tests.support.virtual_time import in_virtual_time, now
 
 PEER = "127.0.0.1"

@@ -7,7 +7,7 @@ import socket
 
 import pytest
 
-from ovnbridge.node.provider import _dhcp as dhcp
+from ovnbridge.node.provider import dhcp
 from tests.support.virtual_time import in_virtual_time, now
 
 LEASE = dhcp.Lease("br-net1", "198.51.100.7", "02:00:00:00:00:07")

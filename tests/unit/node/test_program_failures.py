@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from ovnbridge.node.linux import _commands
+from ovnbridge.node.linux import commands
 
 
 @pytest.mark.parametrize(
@@ -21,16 +21,16 @@ from ovnbridge.node.linux import _commands
     ids=["an error", "a silent error", "killed", "cut output", "not installed"],
 )
 def test_a_failed_listing_is_not_an_empty_one(command, words):
-    with pytest.raises(_commands.SetupError, match=words):
-        _commands.listing(*command)
+    with pytest.raises(commands.SetupError, match=words):
+        commands.listing(*command)
 
 
 async def test_a_program_that_does_not_end_is_killed():
     started = []
-    with pytest.raises(_commands.SetupError, match="no answer"):
-        await _commands.complete("sleep", "600", timeout=0, started=started.append)
+    with pytest.raises(commands.SetupError, match="no answer"):
+        await commands.complete("sleep", "600", timeout=0, started=started.append)
     assert not Path(f"/proc/{started[0]}").exists()
 
 
 async def test_the_status_of_a_killed_program_is_not_success():
-    assert (await _commands.complete("sh", "-c", "kill -KILL $$")).status == -9
+    assert (await commands.complete("sh", "-c", "kill -KILL $$")).status == -9

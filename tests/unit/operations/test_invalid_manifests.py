@@ -9,7 +9,7 @@ import pytest
 import yaml
 
 from ovnbridge.cli import main
-from ovnbridge.operations.sources._validation import rejection
+from ovnbridge.operations.sources.validation import rejection
 from tests.support.invalid_policies import INVALID, policy
 
 EXAMPLES = Path(__file__).parents[3] / "examples"

@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from ovnbridge.ovn._dpdk import configuration, requirements
+from ovnbridge.ovn.dpdk import configuration, requirements
 from ovnbridge.ovn.tools import ToolError
 
 VALID = "ENCAP_IP=192.0.2.5/24\nDPDK_DEV=0000:00:0b.0\n"

@@ -10,8 +10,8 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
-from ovnbridge.compile import _ovn_defects
-from ovnbridge.compile.indexes import _filtered_index
+from ovnbridge.compile import ovn_defects
+from ovnbridge.compile.indexes import filtered_index
 from ovnbridge.compile.options import STRICT, options
 from ovnbridge.compile.subnets.foreign import is_external
 from ovnbridge.compile.subnets.view import leaving, subnet_view
@@ -34,8 +34,8 @@ _SWITCH_VNI: Final = "SwitchVni"
 _USERS: Final = "evpn-conf-users"
 _SWITCHES: Final = Index("switches-by-vni", _SWITCH_VNI, lambda vni: (vni,))
 _CONFS: Final = Index("evpn-confs-by-vni", "EvpnConf", lambda conf: (str(conf.spec.vni),))
-ASKING_VPCS: Final = _filtered_index("evpn-vpcs", "Vpc", lambda vpc: vpc.metadata.annotation(EVPN))
-ASKING_SUBNETS: Final = _filtered_index("evpn-subnets", "Subnet", lambda subnet: subnet.metadata.annotation(EVPN))
+ASKING_VPCS: Final = filtered_index("evpn-vpcs", "Vpc", lambda vpc: vpc.metadata.annotation(EVPN))
+ASKING_SUBNETS: Final = filtered_index("evpn-subnets", "Subnet", lambda subnet: subnet.metadata.annotation(EVPN))
 
 
 class Owner(NamedTuple):
@@ -100,7 +100,7 @@ def _request(reader: Reader, owner: Owner) -> Membership | Fault | None:
         return None
     if fault := _vpc_fault(reader, owner.name) if owner.kind == "Vpc" else _subnet_fault(reader, owner.name):
         return fault
-    if _ovn_defects.lacks_evpn(reader):
+    if ovn_defects.lacks_evpn(reader):
         return Fault(_FIELD, "this OVN has no EVPN: upgrade to OVN 26.03", waits=True)
     conf = reader.get(EvpnConf, name)
     if conf is None:

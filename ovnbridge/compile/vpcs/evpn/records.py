@@ -8,7 +8,7 @@ from typing import Annotated, Final
 
 import msgspec
 
-from ovnbridge.compile.indexes import _filtered_index
+from ovnbridge.compile.indexes import filtered_index
 from ovnbridge.compile.options import options, options_of, router_mac
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.subnets.view import SubnetView, broken_subnets, subnet_view, subnets_of_vpc
@@ -22,7 +22,7 @@ from ovnbridge.model import address
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.evpn import SUBNET_RECORD, Network, SubnetRecord, Vrf, decoded, encoded, fabric_port
 
-RECORDED: Final = _filtered_index("evpn-records", "Subnet", lambda subnet: subnet.metadata.annotation(SUBNET_RECORD))
+RECORDED: Final = filtered_index("evpn-records", "Subnet", lambda subnet: subnet.metadata.annotation(SUBNET_RECORD))
 
 
 class EvpnOptions(msgspec.Struct, frozen=True, kw_only=True):

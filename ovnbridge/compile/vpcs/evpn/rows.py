@@ -12,9 +12,10 @@ from typing import Final
 
 from ovnbridge.compile import priorities, rows
 from ovnbridge.compile.options import router_mac
-from ovnbridge.compile.vpcs import _mtu, external
+from ovnbridge.compile.vpcs import external
 from ovnbridge.compile.vpcs.evpn import gateways, records
 from ovnbridge.compile.vpcs.evpn.owners import VNI_OPTION, Owner, membership
+from ovnbridge.compile.vpcs.mtu import smallest
 from ovnbridge.engine.items import Item, Row
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model import address
@@ -70,7 +71,7 @@ def of_vrf(reader: Reader, vpc: str, vni: int) -> Iterator[Item]:
     if not chassis:  # A port without gateway chassis would keep its learnt routes for ever.
         return
     port_options = {_REDISTRIBUTE: "connected", _NO_LEARNING: "false"}
-    if mtu := _mtu.smallest(reader, vpc, ""):
+    if mtu := smallest(reader, vpc, ""):
         port_options["gateway_mtu"] = str(mtu)
     columns: Columns = {"networks": _port_networks(reader, vpc), "options": port_options}
     yield rows.router_port(port, vpc, records.fabric_mac(reader, vpc), columns, members=("gateway_chassis",))

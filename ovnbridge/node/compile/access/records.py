@@ -29,7 +29,7 @@ from ovnbridge.model.names import annotated_providers, annotation
 from ovnbridge.model.service import VPC_NOTE
 from ovnbridge.node.compile.options import options, this_node
 from ovnbridge.node.compile.switch import PORTS_OF, PodPort
-from ovnbridge.node.names import _configures, is_default_link, owners, provider_of
+from ovnbridge.node.names import configures, is_default_link, owners, provider_of
 
 _RECORDS: Final = "access-records"
 _IMPORTERS: Final = "access-importers"
@@ -139,7 +139,7 @@ def attachments(reader: Reader, key: str) -> tuple[Attachment, ...]:
     for owner in sorted(owners([pod])):
         for name in reader.by(PORTS_OF, owner):
             port = reader.get(PodPort, name)
-            if port is not None and _configures(pod, port.ids):
+            if port is not None and configures(pod, port.ids):
                 found += _of_port(reader, pod, name, port)
     return tuple(dict.fromkeys(found))
 
@@ -154,7 +154,7 @@ def _of_port(reader: Reader, pod: Pod, name: str, port: PodPort) -> Iterator[Att
         subnet = pod.metadata.annotation(annotation("logical_switch", provider))
         cidr_block = reader.query(_cidrs_in_default_vpc, subnet)
     for host in map(address.shortest, filter(address.host_family, port.ids.get("ip", "").split(","))):
-        if address._valid_and_contains(cidr_block, host):
+        if address.valid_and_contains(cidr_block, host):
             yield Attachment(vpc, host, is_default_link(name))
 
 

@@ -8,8 +8,8 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from ovnbridge._gateway.nat.agent import outer_interface
 from ovnbridge.compile.options import STRICT, Options
+from ovnbridge.gateway.nat.agent import outer_interface
 from ovnbridge.model.crd.codec import convert
 from ovnbridge.model.kube import Pod
 from ovnbridge.model.nat_gateway import Translation

@@ -8,7 +8,7 @@ import re
 import msgspec
 import pytest
 
-from ovnbridge.compile.vpcs._isolation import exposing_subnets
+from ovnbridge.compile.vpcs.isolation import exposing_subnets
 from ovnbridge.engine.reader import Reader
 from ovnbridge.operations.checks.cluster import examine
 from ovnbridge.operations.findings import Facts

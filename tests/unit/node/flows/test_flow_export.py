@@ -20,17 +20,17 @@ from aiohttp.test_utils import TestServer
 from ipfix_messages import tcp_record
 from recording_node import ALLOWED, DROPPED, NODE_ADDRESS, PROBED, local_pod, recording
 
-from ovnbridge.model.flows._flow import Endpoint, Policy
-from ovnbridge.model.flows._naming import Frontends, Names, Question
+from ovnbridge.model.flows.flow import Endpoint, Policy
+from ovnbridge.model.flows.naming import Frontends, Names, Question
 from ovnbridge.model.resource import POD
-from ovnbridge.node.flows._export import exporter, namer, sink
-from ovnbridge.node.flows._export.exporter import Exporter
-from ovnbridge.node.flows._export.files import RotatedFile
-from ovnbridge.node.flows._export.namer import Namer
-from ovnbridge.node.flows._export.names import ControllerClient
-from ovnbridge.node.flows._export.otlp import Receiver
-from ovnbridge.node.flows._export.sink import Refused, Sink, Unavailable
-from ovnbridge.node.flows._export.templates import JsonLines, LogRecords
+from ovnbridge.node.flows.export import exporter, namer, sink
+from ovnbridge.node.flows.export.exporter import Exporter
+from ovnbridge.node.flows.export.files import RotatedFile
+from ovnbridge.node.flows.export.namer import Namer
+from ovnbridge.node.flows.export.names import ControllerClient
+from ovnbridge.node.flows.export.otlp import Receiver
+from ovnbridge.node.flows.export.sink import Refused, Sink, Unavailable
+from ovnbridge.node.flows.export.templates import JsonLines, LogRecords
 from ovnbridge.roles.cni import role
 from ovnbridge.settings import Unusable, parse
 from tests.support.waiting import until

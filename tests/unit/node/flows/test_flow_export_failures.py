@@ -13,11 +13,11 @@ import pytest
 from aiohttp import web
 
 from ovnbridge.kube.connection import ApiError
-from ovnbridge.model.flows._flow import Endpoint
-from ovnbridge.model.flows._naming import Names, Question
-from ovnbridge.node.flows._export import files, names
-from ovnbridge.node.flows._export.otlp import Receiver
-from ovnbridge.node.flows._export.sink import Refused, Unavailable
+from ovnbridge.model.flows.flow import Endpoint
+from ovnbridge.model.flows.naming import Names, Question
+from ovnbridge.node.flows.export import files, names
+from ovnbridge.node.flows.export.otlp import Receiver
+from ovnbridge.node.flows.export.sink import Refused, Unavailable
 from tests.support import tls
 
 BATCH = b'{"severityNumber":9},'

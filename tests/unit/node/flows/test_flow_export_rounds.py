@@ -10,12 +10,12 @@ from types import SimpleNamespace
 import pytest
 from recording_node import DROPPED, interface_ids, local_pod
 
-from ovnbridge.model.flows._flow import Endpoint
-from ovnbridge.model.flows._naming import Names
+from ovnbridge.model.flows.flow import Endpoint
+from ovnbridge.model.flows.naming import Names
 from ovnbridge.model.flows.wire import Record
 from ovnbridge.node.flows import holders
-from ovnbridge.node.flows._export import exporter, namer, sink
-from ovnbridge.node.flows._export.templates import JsonLines
+from ovnbridge.node.flows.export import exporter, namer, sink
+from ovnbridge.node.flows.export.templates import JsonLines
 from ovnbridge.node.flows.overload import Overload
 from tests.support.waiting import wait_until
 

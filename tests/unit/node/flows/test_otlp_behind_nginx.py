@@ -15,9 +15,9 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from ovnbridge.node.flows._export.otlp import Receiver
-from ovnbridge.node.flows._export.sink import Refused, Sink
-from ovnbridge.operations.flows._files import ExportedFiles
+from ovnbridge.node.flows.export.otlp import Receiver
+from ovnbridge.node.flows.export.sink import Refused, Sink
+from ovnbridge.operations.flows.files import ExportedFiles
 from tests.support import tls
 from tests.support.scenarios.flows import flow, pod_end
 from tests.support.waiting import until

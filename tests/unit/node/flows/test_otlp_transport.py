@@ -8,9 +8,9 @@ import time
 import pytest
 from aiohttp import web
 
-from ovnbridge.node.flows._export import otlp, sink
-from ovnbridge.node.flows._export.otlp import Receiver
-from ovnbridge.node.flows._export.sink import Refused, Sink, Unavailable
+from ovnbridge.node.flows.export import otlp, sink
+from ovnbridge.node.flows.export.otlp import Receiver
+from ovnbridge.node.flows.export.sink import Refused, Sink, Unavailable
 from tests.support import tls
 from tests.support.waiting import until
 

@@ -7,7 +7,7 @@ import os
 
 import pytest
 
-from ovnbridge.node.linux import _sriov
+from ovnbridge.node.linux import sriov
 
 FUNCTION = "0000:3b:02.0"
 FIRST_PORT = "0000:3b:00.0"
@@ -18,7 +18,7 @@ NO_DEVICE = "virtual"
 @pytest.fixture
 def host(tmp_path, monkeypatch):
     """Return a function that builds sysfs from the port names below each device, and returns them by ifindex."""
-    monkeypatch.setattr(_sriov, "SYSFS", tmp_path)
+    monkeypatch.setattr(sriov, "SYSFS", tmp_path)
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
 
     def build(devices, devlink=None):
@@ -64,7 +64,7 @@ LAYOUTS = {
 @pytest.mark.parametrize(("devices", "uplink", "representor"), LAYOUTS.values(), ids=LAYOUTS)
 def test_sysfs_leads_to_the_uplink_and_the_representor(host, devices, uplink, representor):
     names = host(devices)
-    found = _sriov.find(FUNCTION)
+    found = sriov.find(FUNCTION)
     assert names[found.uplink] == (next(iter(devices)), uplink)
     assert names[found.representor][1] == representor
     assert names[found.representor][0] != OTHER_SLOT
@@ -81,14 +81,14 @@ def test_devlink_finds_a_representor_that_sysfs_cannot_tell_from_others(host):
         f"pci/{FIRST_PORT}/3": port("eth5"),
     }
     host({FIRST_PORT: ["p0"], NO_DEVICE: ["pf0vf1", "c1pf0vf1", "pf0vf0", "pf0vf1"]}, {"port": ports})
-    assert _sriov.find(FUNCTION).representor == 5
+    assert sriov.find(FUNCTION).representor == 5
 
 
 def test_a_subfunction_gets_its_own_representor(host):
     names = host({FIRST_PORT: ["p0", "pf0vf1", "pf0sf2", "pf0sf1"]})
-    assert names[_sriov.find("mlx5_core.sf.2").representor] == (FIRST_PORT, "pf0sf1")
-    with pytest.raises(_sriov.DeviceError, match="has no subfunction"):
-        _sriov.find("mlx5_core.sf.3")
+    assert names[sriov.find("mlx5_core.sf.2").representor] == (FIRST_PORT, "pf0sf1")
+    with pytest.raises(sriov.DeviceError, match="has no subfunction"):
+        sriov.find("mlx5_core.sf.3")
 
 
 @pytest.mark.parametrize(
@@ -98,8 +98,8 @@ def test_a_subfunction_gets_its_own_representor(host):
 )
 def test_a_representor_that_may_be_another_functions_is_not_taken(host, others):
     host({FIRST_PORT: ["p0"], **others})
-    with pytest.raises(_sriov.DeviceError, match=r"has no representor.*mode switchdev"):
-        _sriov.find(FUNCTION)
+    with pytest.raises(sriov.DeviceError, match=r"has no representor.*mode switchdev"):
+        sriov.find(FUNCTION)
 
 
 @pytest.mark.parametrize(
@@ -107,5 +107,5 @@ def test_a_representor_that_may_be_another_functions_is_not_taken(host, others):
 )
 def test_the_remedy_follows_the_mode(host, mode, advice):
     host({FIRST_PORT: ["p0"]}, {"dev": {f"pci/{FIRST_PORT}": {"mode": mode}}})
-    with pytest.raises(_sriov.DeviceError, match=advice):
-        _sriov.find(FUNCTION)
+    with pytest.raises(sriov.DeviceError, match=advice):
+        sriov.find(FUNCTION)

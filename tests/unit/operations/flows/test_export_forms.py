@@ -17,8 +17,8 @@ from datetime import UTC, datetime, timedelta
 import pytest
 
 from ovnbridge.cli import main
-from ovnbridge.operations.flows._tally import Tally
 from ovnbridge.operations.flows.envelopes import Unwrapper
+from ovnbridge.operations.flows.tally import Tally
 from tests.support.scenarios.flows import flow, pod_end
 
 WEB, DB = pod_end("store/web", "10.0.0.1", app="wéb"), pod_end("store/db", "10.0.0.2", 5432)

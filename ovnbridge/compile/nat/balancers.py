@@ -1,0 +1,127 @@
+"""Reads two things from the existing load balancers: the backends on a VPC's router, and the default VPC's EIPs.
+
+Rules, Services and pods all add to these rows, so the rows are the one place that has all of them.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any, Final, NamedTuple
+
+from ovnbridge.compile.nat.translations import DNAT_MARK
+from ovnbridge.compile.options import options
+from ovnbridge.compile.vpcs.load_balancers import EIPS, EIPS_OF_SERVICES, ROUTER, eip_balancers
+from ovnbridge.engine.feature import Fact
+from ovnbridge.engine.items import Annotations, Event, Item
+from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.world import Catalogue
+from ovnbridge.model.crd.subnet import Subnet
+from ovnbridge.model.names import OWN_EIPS
+from ovnbridge.model.ovn import Key
+from ovnbridge.model.service import Backend
+
+_VIPS: Final = "EipBalancerAddresses"
+"""World table: the addresses that each load balancer for EIPs serves. Key: name."""
+_LONGEST_ANNOTATION: Final = 32 * 1024
+"""The join Subnet has other long annotations, and the API server accepts 256 KiB for all of them."""
+
+
+class _RouterBalancer(NamedTuple):
+    vpc: str
+    protocol: str
+    endpoints: frozenset[str]
+    """The backends with their ports."""
+
+    @property
+    def backends(self) -> set[str]:
+        return set(map(_host, self.endpoints))
+
+
+_BACKENDS: Final = Catalogue(
+    "router-backends", "RouterBalancer", lambda balancer: [(f"{balancer.vpc} {host}", "") for host in balancer.backends]
+)
+_UDP_BACKENDS: Final = Catalogue(
+    "router-udp-backends",
+    _BACKENDS.table,
+    lambda balancer: [(balancer.vpc, host) for host in balancer.backends if balancer.protocol == "udp"],
+)
+_ENDPOINTS: Final = Catalogue(
+    "router-endpoints",
+    _BACKENDS.table,
+    lambda balancer: [(f"{balancer.vpc} {balancer.protocol} {endpoint}", "") for endpoint in balancer.endpoints],
+)
+
+
+def is_router_endpoint(reader: Reader, vpc: str, protocol: str, endpoint: Backend) -> bool:
+    """Return whether a load balancer of a VPC's router forwards to a port, and so takes all replies from it."""
+    return reader.any(_ENDPOINTS.name, f"{vpc} {protocol} {endpoint}")
+
+
+def udp_backends(reader: Reader, vpc: str) -> list[str]:
+    """Return the addresses of the backends of the UDP load balancers on a VPC's router."""
+    return reader.by(_UDP_BACKENDS.name, vpc)
+
+
+def is_router_backend(reader: Reader, vpc: str, host: str) -> bool:
+    """Return whether a load balancer of a VPC's router has a backend with this address.
+
+    OVN sends everything from such a backend's port to the gateway chassis, also the replies for its floating IP.
+    """
+    return reader.any(_BACKENDS.name, f"{vpc} {host}")
+
+
+def _eips_for_nodes(reader: Reader, _: str) -> Iterator[Item]:
+    """Publish the default VPC's EIPs, which nodes route through `ovn0` to the join switch's load balancers.
+
+    Through the physical network they do not work: the router sends every reply to a node through the join subnet.
+    """
+    opts = options(reader)
+    join = reader.get(Subnet, opts.node_switch)
+    if join is None:
+        return
+    hosts: set[str] = set()
+    for balancer in eip_balancers(reader, opts.cluster_router):
+        hosts.update(reader.get(_VIPS, balancer.name) or ())
+    text = ",".join(sorted(hosts))
+    if len(text) > _LONGEST_ANNOTATION:
+        text = text[:_LONGEST_ANNOTATION].rpartition(",")[0]
+        message = f"nodes reach only the EIPs of the default VPC that fit into annotation {OWN_EIPS}"
+        yield Event("Subnet", opts.node_switch, "Warning", "TooManyEips", message)
+    if text or join.metadata.annotation(OWN_EIPS):
+        yield Annotations("Subnet", opts.node_switch, {OWN_EIPS: text or None})
+
+
+def _host(endpoint: str) -> str:
+    """Return the address of `10.0.0.1`, `10.0.0.1:80`, `fd00::1` or `[fd00::1]:80`."""
+    if endpoint.startswith("["):
+        return endpoint[1:].partition("]")[0]
+    return endpoint.partition(":")[0] if "." in endpoint else endpoint
+
+
+def _vpc_of(name: str, purpose: str) -> str | None:
+    """Return the VPC in the name of a load balancer, if that has this purpose."""
+    if not name.startswith("vpc-") or not name.endswith("-load"):
+        return None
+    vpc_and_purpose = name.removeprefix("vpc-").removesuffix("-load").removesuffix("-sess").rpartition("-")[0]
+    vpc, _, named_purpose = vpc_and_purpose.rpartition("-")
+    return vpc if named_purpose == purpose else None
+
+
+def _router_balancer(_uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, _RouterBalancer | None]:
+    vpc = (row.get("external_ids") or {}).get(DNAT_MARK) or _vpc_of(str(key), ROUTER)
+    if not vpc:
+        return str(key), None
+    endpoints = ",".join(row["vips"].values()).split(",")
+    protocol = row.get("protocol") or "tcp"
+    return str(key), _RouterBalancer(vpc, protocol, frozenset(filter(None, endpoints)))
+
+
+def _vip_addresses(_uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, frozenset[str] | None]:
+    name = str(key)
+    serves_eips = _vpc_of(name, EIPS) or _vpc_of(name, EIPS_OF_SERVICES)
+    return name, frozenset(map(_host, row["vips"])) if serves_eips else None
+
+
+UNIT: Final = Unit("eips-for-nodes", "Options", _eips_for_nodes)
+INDEXES: Final = (_BACKENDS, _UDP_BACKENDS, _ENDPOINTS)
+FACTS: Final = (Fact("Load_Balancer", _BACKENDS.table, _router_balancer), Fact("Load_Balancer", _VIPS, _vip_addresses))

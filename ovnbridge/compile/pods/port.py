@@ -1,0 +1,151 @@
+"""Compiles the switch port of one network of a pod, with its DHCP options and its security groups."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+
+import msgspec
+
+from ovnbridge.compile.bounds import listed
+from ovnbridge.compile.gateways import egress_replicas
+from ovnbridge.compile.gateways.nat_workload import is_gateway_pod
+from ovnbridge.compile.lease import address_columns, lease_value
+from ovnbridge.compile.nodes.chassis import chassis_of
+from ovnbridge.compile.pods import egress, migration
+from ovnbridge.compile.pods.address_pairs import extra_addresses
+from ovnbridge.compile.pods.context import PodContext
+from ovnbridge.compile.pods.request import Asked
+from ovnbridge.compile.policies import security_group
+from ovnbridge.compile.rows import switch_port
+from ovnbridge.compile.subnets.view import SubnetView
+from ovnbridge.compile.switches import dhcp
+from ovnbridge.compile.workloads.tenancy import denied_annotations, denied_groups
+from ovnbridge.engine.engine import Reader
+from ovnbridge.engine.items import STANDS, Fault, Item, Member, annotation_fault
+from ovnbridge.model.crd.address import IP
+from ovnbridge.model.names import annotation
+from ovnbridge.model.ovn import Ref, Value
+
+_DEFAULT_GROUP = "default-securitygroup"
+_CHASSIS_OPTION = ("options:requested-chassis",)
+"""Not added to the existing port of a running pod, so that a takeover from Kube-OVN does not rewrite every port."""
+_FORWARDING_COLUMNS = ("addresses", "port_security")
+"""The columns that annotation layer2_forward changes."""
+
+
+def add_port(
+    reader: Reader, context: PodContext, network: Asked, lease: IP, view: SubnetView, items: list[Item]
+) -> None:
+    """Add a network's switch port to `items`, with its group memberships and its egress rules."""
+    requested = network.wishes
+    addresses = address_columns(lease_value(lease))
+    vips, vips_problem = extra_addresses(reader, context.pod, requested, view)
+    dhcp_options = dhcp.own_options(requested) if requested else {}
+    # Only a running pod gets here with denied annotations. Its rows keep their values, and nothing is added.
+    denied = denied_annotations(reader, context.pod.metadata.namespace, network.net, requested)
+    forwards = requested.get("layer2_forward") == "true" and "layer2_forward" not in denied
+    port_security = _port_security(reader, context, network, addresses, vips, forwards=forwards)
+    initial = _initial_columns(reader, context, network, denied)
+    columns = {
+        "addresses": addresses | {"unknown"} if forwards else addresses,
+        "port_security": port_security,
+        **_options_column(reader, context, network),
+        **dhcp.port_columns(view, network.owner, dhcp_options, lease.spec.v4_ip_address, lease.spec.v6_ip_address),
+    }
+    external_ids = _external_ids(context, requested, view, vips)
+    if dhcp_options:
+        items += dhcp.port_rows(reader, view, network.owner, dhcp_options, context.opts)
+    items.append(switch_port(network.owner, view.name, columns, external_ids, initial=initial))
+
+    if denied:
+        items.append(context.invalid(*denied.values()))
+    if vips_problem:
+        name = annotation("port_vips", network.net.provider)
+        items.append(context.invalid(annotation_fault(name, f"annotation {name}: {vips_problem}")))
+
+    port = Ref("Logical_Switch_Port", network.owner)
+    if groups := requested.get("security_groups"):
+        items += _security_group_members(reader, context, port, groups, denied, port_security or addresses)
+    egress.add_items(reader, context, network, lease, view, port, denied, items)
+
+
+def _port_security(
+    reader: Reader,
+    context: PodContext,
+    network: Asked,
+    addresses: frozenset[str],
+    vips: tuple[str, ...],
+    *,
+    forwards: bool,
+) -> frozenset[str]:
+    """Return the `port_security` column. It is empty for a port that may send from any address."""
+    if network.wishes.get("port_security") != "true":
+        if not context.opts.port_security or forwards:
+            return frozenset()
+        if egress_replicas.forwards(reader, context.pod, network.net):
+            return frozenset()
+    if not addresses or is_gateway_pod(reader, context.pod):
+        return frozenset()
+    return frozenset(" ".join((element, *vips)) for element in addresses)
+
+
+def _initial_columns(
+    reader: Reader, context: PodContext, network: Asked, denied: Mapping[str, Fault]
+) -> tuple[str, ...]:
+    """Return the columns that are written only to a new port."""
+    columns: tuple[str, ...] = ()
+    if network.runs and (not context.machine or migration.has_one_launcher(reader, context.machine)):
+        columns = _CHASSIS_OPTION
+    if "layer2_forward" in denied:
+        columns += _FORWARDING_COLUMNS
+    return columns
+
+
+def _options_column(reader: Reader, context: PodContext, network: Asked) -> Mapping[str, Value]:
+    """Return the `requested-chassis` option, which binds the port to the pod's node.
+
+    Without it, a node with a stalled agent could still claim the port for an earlier pod of the same name.
+    """
+    if context.machine:
+        return {"options": migration.port_options(reader, context.machine, network.net.provider, network.owner)}
+    port_options = reader.query(_node_port_options, context.pod.spec.node_name)
+    return {"options": port_options} if port_options else {}
+
+
+def _node_port_options(reader: Reader, node: str) -> Mapping[str, str]:
+    """Return the port options for a node's pods, as one shared object. Memoised query."""
+    chassis = reader.query(chassis_of, node) if node else ""
+    return {"requested-chassis": chassis} if chassis else {}
+
+
+def _external_ids(
+    context: PodContext, requested: Mapping[str, str], view: SubnetView, vips: tuple[str, ...]
+) -> dict[str, str]:
+    ids = {"pod": f"{context.pod.metadata.namespace}/{context.holder_name}"}
+    groups = listed(requested.get("security_groups", ""))
+    if groups:
+        ids["security_groups"] = "/".join(groups)
+        ids |= {f"associated_sg_{group}": "true" for group in groups}
+    # Kube-OVN compares with the literal name, regardless of `--cluster-router`.
+    if view.vpc != "ovn-cluster" and _DEFAULT_GROUP not in groups:
+        ids[f"associated_sg_{_DEFAULT_GROUP}"] = "false"
+    if vips:
+        ids |= {"vips": ",".join(vips), "attach-vips": "true"}
+    return ids
+
+
+def _security_group_members(
+    reader: Reader, context: PodContext, port: Ref, groups: str, denied: Mapping[str, Fault], addresses: frozenset[str]
+) -> Iterator[Item]:
+    """Yield the port's security group memberships. Those in denied groups are preserved, but not added."""
+    keep_only: tuple[str, ...] = ()
+    if "security_groups" in denied:
+        keep_only = denied_groups(reader, context.pod.metadata.namespace, groups)
+    allowed = ",".join(name for name in listed(groups) if name not in keep_only)
+    members = list(security_group.members(reader, context.key, port, allowed, addresses))
+    yield from members
+    if not keep_only:
+        return
+    for item in security_group.members(reader, context.key, port, ",".join(keep_only), addresses):
+        if isinstance(item, Member) and item not in members:
+            yield msgspec.structs.replace(item, entry=STANDS)

@@ -1,0 +1,42 @@
+"""Adds the ACLs that every ACL which drops or rejects packets needs beside it, whichever object it comes from."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+
+import msgspec
+
+from ovnbridge.compile import ovn_defects
+from ovnbridge.compile.rows import acl
+from ovnbridge.engine.feature import Feature
+from ovnbridge.engine.items import Item, Row
+from ovnbridge.engine.reader import Reader, Unit
+
+
+def completed(feature: Feature) -> Feature:
+    """Return a feature whose denying ACLs let replies pass and stop open connections. Units of pods yield no ACLs."""
+
+    def complete(unit: Unit) -> Unit:
+        def run(reader: Reader, key: str) -> Iterable[Item]:
+            items = list(unit.run(reader, key))
+            acls = [item for item in items if isinstance(item, Row) and item.table == "ACL"]
+            denying = [row for row in acls if row.columns["action"] in ("drop", "reject")]
+            if not denying:
+                return items
+            return [*items, *_tracking_acls(acls, denying), *ovn_defects.pass_acls(reader, denying)]
+
+        return unit if unit.table == "Pod" else msgspec.structs.replace(unit, run=run)
+
+    return msgspec.structs.replace(feature, units=tuple(map(complete, feature.units)))
+
+
+def _tracking_acls(acls: list[Row], denying: list[Row]) -> Iterator[Row]:
+    """Yield an ACL that turns on connection tracking, for each port group or switch that denies and has none.
+
+    OVN recognises a reply only on a switch that has a load balancer with a VIP, or an `allow-related` ACL. This one
+    matches no packet.
+    """
+    tracking = {row.parent for row in acls if row.columns["action"] == "allow-related"}
+    for parent in dict.fromkeys(row.parent for row in denying):
+        if parent is not None and parent not in tracking:
+            yield acl(parent, "to-lport", 0, "0", "allow-related", ids={"parent": str(parent.key)})

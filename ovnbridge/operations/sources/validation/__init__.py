@@ -1,0 +1,42 @@
+"""Finds what an API server would reject in a manifest, so that no command evaluates an object that cannot exist."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Any, Final
+
+from ovnbridge.operations.sources.validation import network_policy, schemas
+
+_MOST_ERRORS: Final = 5
+_MOST_CHARACTERS: Final = 200
+
+
+def rejection(manifest: Mapping[str, Any]) -> str:
+    """Return the errors of an object, each with its field's path, or "" if it has none or its kind has no schema."""
+    try:
+        errors = list(_errors(manifest))
+    except RecursionError:
+        errors = ["nested too deeply"]
+    shown = [error[:_MOST_CHARACTERS] for error in errors[:_MOST_ERRORS]]
+    if len(errors) > _MOST_ERRORS:
+        shown.append(f"and {len(errors) - _MOST_ERRORS} more")
+    return "; ".join(shown)
+
+
+def _errors(manifest: Mapping[str, Any]) -> Iterator[str]:
+    # The API server ignores the status of a new object.
+    content = _without_nulls({name: value for name, value in manifest.items() if name != "status"})
+    errors = list(schemas.errors(content))
+    yield from errors
+    if not errors and network_policy.is_one(content):
+        yield from network_policy.errors(content)
+
+
+def _without_nulls(value: Any) -> Any:
+    """Remove null fields, which mean the same as absent ones, and the directives of a strategic merge patch."""
+    if isinstance(value, dict):
+        fields = ((str(name), field) for name, field in value.items() if field is not None)
+        return {name: _without_nulls(field) for name, field in fields if not name.startswith("$")}
+    if isinstance(value, list):
+        return [_without_nulls(item) for item in value]
+    return value
