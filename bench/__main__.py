@@ -22,7 +22,7 @@ from bench.settings import Settings, profiled
 from bench.stack import DEFAULT_COMMAND
 from bench.tenants import scenario as tenants
 
-LONGEST = 7200.0
+TIMEOUT_SECONDS = 7200.0
 """Timeout for one scenario, in seconds."""
 HEADLINES = ("ratio", "cpu_ms_per_pod", "p50_share", "loop_lag_p99_ms")
 
@@ -142,7 +142,7 @@ async def _run(settings: Settings, names: list[str], *, keep: bool) -> int:
             place.mkdir()
             began = time.monotonic()
             try:
-                async with asyncio.timeout(LONGEST):
+                async with asyncio.timeout(TIMEOUT_SECONDS):
                     report.add(name, await SCENARIOS[name](settings, place))
             except* (BenchError, RequestRejected, OSError) as errors:  # a time-out is an OSError
                 failed = True

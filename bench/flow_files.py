@@ -18,7 +18,8 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
 from ovnbridge.model.address import text_of
-from ovnbridge.operations.flows.flow import Endpoint, Flow, Policy, Verdict
+from ovnbridge.model.flows.flow import Endpoint, Flow, Policy
+from ovnbridge.operations.flows.flow import Verdict
 
 _WORKLOADS = 100
 _NODES = 20

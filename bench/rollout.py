@@ -26,7 +26,7 @@ from bench.settings import Settings
 
 REPLICAS = 10
 PORT, TARGET = 80, 8080
-LONGEST = 60.0
+MAX_SECONDS = 60.0
 
 
 async def run(settings: Settings, directory: Path) -> list[Measurement]:
@@ -41,7 +41,7 @@ async def run(settings: Settings, directory: Path) -> list[Measurement]:
         async with rest.connection(found.address) as client:
             for number in range(services):
                 await _create(client, cluster, number)
-        await start(found, LONGEST)
+        await start(found, MAX_SECONDS)
         machine, mark, before = Machine(), found.nb.mark(), await found.api.writes()
         cpu, began = found.controller.child.cpu(), time.monotonic()
         late = await asyncio.gather(*(_roll(found, vips, number) for number in range(services)))
@@ -148,18 +148,18 @@ async def _roll(found: World, vips: Vips, number: int) -> float:
             await publish({})
     wanted = {f"{ip}:{TARGET}" for ip in running.values()}
     while vips.backends(f"{_service_ip(number)}:{PORT}") != wanted:
-        if time.monotonic() > changed + LONGEST:
-            raise BenchError(f"the VIP of service-{number} is not right after {LONGEST:g} s")
+        if time.monotonic() > changed + MAX_SECONDS:
+            raise BenchError(f"the VIP of service-{number} is not right after {MAX_SECONDS:g} s")
         await asyncio.sleep(0.002)
     return time.monotonic() - changed
 
 
 async def _address(client: Rest, where: str) -> str:
     """Wait for a new pod's address, and return it."""
-    ends = time.monotonic() + LONGEST
+    ends = time.monotonic() + MAX_SECONDS
     while time.monotonic() < ends:
         annotations = msgspec.json.decode(await client.request("GET", where))["metadata"].get("annotations", {})
         if ADDRESS in annotations:
             return str(annotations[ADDRESS])
         await asyncio.sleep(0.01)
-    raise BenchError(f"no address for {where} after {LONGEST:g} s")
+    raise BenchError(f"no address for {where} after {MAX_SECONDS:g} s")

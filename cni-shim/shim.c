@@ -218,13 +218,13 @@ static bool is_container_id(const char *id)
 /* Check an interface name as the kernel does (dev_valid_name). Control characters are already rejected. */
 static bool is_interface_name(const char *name)
 {
-    enum { LONGEST = 15 };
+    enum { MAX_LENGTH = 15 };
     if (strcmp(name, ".") == 0 || strcmp(name, "..") == 0)
         return false;
     size_t length = 0;
     for (; name[length]; length++) {
         unsigned char c = (unsigned char)name[length];
-        if (length == LONGEST || c == '/' || c == ':' || c == ' ' || c == 0xa0 /* white space to the kernel */)
+        if (length == MAX_LENGTH || c == '/' || c == ':' || c == ' ' || c == 0xa0 /* white space to the kernel */)
             return false;
     }
     return length > 0;

@@ -1,7 +1,7 @@
 """ovnbridge connects Kubernetes to OVN. See docs/develop/architecture.md for the design."""
 
-from ovnbridge.compat import moved
+from ovnbridge.compat import finder
 
 __version__ = "0.3.0"
 
-moved.install()
+finder.install()

@@ -94,7 +94,6 @@ def values_for(struct: type[msgspec.Struct], settings: argparse.Namespace) -> di
     return {one.name: getattr(settings, one.flag.replace("-", "_")) for one in option_fields(struct)}
 
 
-NOT_BUILT: Final = "not built yet"
 _STDERR: Final = "logs always go to standard error"
 
 KLOG_FLAGS: Final = (
@@ -133,7 +132,7 @@ def requested(settings: argparse.Namespace, name: str) -> bool:
 def without_effect(roles: Iterable[tuple[str, Iterable[Flag], argparse.Namespace]]) -> dict[str, str]:
     """Return a warning, by flag name, for each requested flag that has its full effect in no role of a process.
 
-    `roles` holds the name, the flags and the parsed settings of each role.
+    `roles` has the name, the flags and the parsed settings of each role.
     """
     warnings: dict[str, str] = {}
     effective = set()

@@ -99,7 +99,8 @@ async def exported_flows(package: Any, root: Path, target: Path) -> None:
 
 async def dpdk_node(package: Any, root: Path, target: Path) -> None:
     """Save the record and the Open vSwitch database of a DPDK node with one vhost-user port."""
-    dpdk = importlib.import_module("ovnbridge_lab.dpdk")
+    is_renamed = (root / "lab" / "ovnbridge_lab" / "dpdk.py").exists()  # 0.3.0 has the name with an underscore
+    dpdk = importlib.import_module("ovnbridge_lab.dpdk" if is_renamed else "ovnbridge_lab._dpdk")
     name = f"format{os.getpid()}"
     async with (
         package.Lab(name, nodes=2, cni_args=dpdk.agent_flags(name)) as lab,
@@ -121,7 +122,7 @@ async def certificates(lab: Any, target: Path) -> None:
     """Let the release make its CAs and the databases' certificate, and save the Secrets."""
     from ovnbridge.ovsdb.transport import TlsFiles
     from ovnbridge.pki.databases import DatabaseCertificates
-    from ovnbridge.webhook.server import SECRET
+    from ovnbridge.pki.serving import SECRET
 
     os.environ["ENABLE_SSL"] = "true"
     connection = await lab.connection()

@@ -35,7 +35,7 @@ _STAGES = ("api", "controller", "nb", "northd", "sb", "agent", "ovn_controller",
 """The processes that work on a new pod until a pod on the other node answers it."""
 _FIRST_PACKET_TARGETS = {10_000: 1.0, 100_000: 5.0}
 _ROLLOUT_STEPS = 20
-_MOST_PORTS = 30_000
+_MAX_PORTS = 30_000
 _SHOWN_SHARE = 0.02
 """The share of northd's CPU from which a cause of recomputes is listed."""
 
@@ -66,8 +66,8 @@ def generated(settings: Settings, pods: int) -> Cluster:
         seed=settings.seed,
         wide_peers=settings.wide_peers,
     )
-    if cluster.namespace_count % cluster.subnets or pods > _MOST_PORTS * cluster.subnets:
-        raise BenchError(f"--subnets must divide {cluster.namespace_count}, and leave each at most {_MOST_PORTS} pods")
+    if cluster.namespace_count % cluster.subnets or pods > _MAX_PORTS * cluster.subnets:
+        raise BenchError(f"--subnets must divide {cluster.namespace_count}, and leave each at most {_MAX_PORTS} pods")
     return cluster
 
 

@@ -14,7 +14,7 @@ import msgspec
 
 from ovnbridge.bgp.configuration import VIA
 from ovnbridge.compile.announcement import BGP, CLUSTER, LOCAL, POLICIES
-from ovnbridge.compile.workloads.sticky import VIRTUAL_MACHINE, alive, virtual_machine
+from ovnbridge.compile.workloads.holder import VIRTUAL_MACHINE, alive, virtual_machine
 from ovnbridge.engine.engine import Engine
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.grants import INDEX as GRANTS
@@ -162,7 +162,7 @@ FEATURE: Final = Feature(
 
 
 class Announcements:
-    """Holds the speaker's World and engine, and keeps the set of prefixes up to date."""
+    """Owns the speaker's World and engine, and keeps the set of prefixes up to date."""
 
     def __init__(self, speaker: Speaker, more_indexes: Iterable[Index | Catalogue] = ()) -> None:
         self.world = World((*FEATURE.indexes, *more_indexes))

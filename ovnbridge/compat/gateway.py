@@ -1,6 +1,6 @@
 """The names that 0.2.0 had in `egress`, `nat_replica` and `node.nat_gateway`, and that `_gateway` has in another form.
 
-`compat/moved.py` resolves the former modules to this one. ovnbridge itself does not use it.
+`modules.py` resolves the former modules to this one. ovnbridge itself does not use it.
 """
 
 from __future__ import annotations
@@ -124,7 +124,7 @@ def own_addresses(link: dict[str, Any]) -> tuple[str, ...]:
 
 def set_addresses(addresses: set[str], link: dict[str, Any], *, again: bool = False) -> None:
     interface = linux_interfaces.read()[link["ifname"]]
-    floating.hold(interface, addresses, announced=addresses if again else addresses - interface.floating)
+    floating.assign(interface, addresses, announced=addresses if again else addresses - interface.floating)
 
 
 def set_routes(wanted: Wanted, names: Interfaces) -> None:

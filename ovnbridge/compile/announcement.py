@@ -50,7 +50,3 @@ FEATURE: Final = Feature(
         Unit(f"bgp-{kind.__name__.lower()}", kind.__name__, _unit_for(kind)) for kind in (Subnet, Service, IptablesEIP)
     ),
 )
-
-
-# Former names, kept for other packages.
-misunderstood = invalid_bgp_events

@@ -23,7 +23,7 @@ from ovnbridge.model.kube import Namespace
 from ovnbridge.model.resource import NAMESPACE, SUBNET
 
 _GRANTED: Final = "database-namespaces"
-_LONGEST: Final = 32 * 1024
+_MAX_BYTES: Final = 32 * 1024
 """Maximum size of the annotation in bytes. It shares the Subnet's 256 KiB with the summary of the other grants."""
 
 
@@ -65,7 +65,7 @@ def _publish(reader: Reader, _: str) -> Iterator[Item]:
     for namespace in (*sorted(reader.by(_GRANTED, ALLOW_DATABASES)), *sorted(reader.by(_GRANTED, NETWORK_ADMIN))):
         addresses = reader.query(_addresses, namespace)
         needed = sum(len(address) + 1 for address in addresses)
-        if size + needed <= _LONGEST:
+        if size + needed <= _MAX_BYTES:
             clients += addresses
             size += needed
         else:

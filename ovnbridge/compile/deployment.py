@@ -87,7 +87,7 @@ def workload(
 def deployment(
     reader: Reader, key: str, template: Mapping[str, Any], selector: Mapping[str, str], replicas: int, **spec: Any
 ) -> Iterator[Item]:
-    """Yield the `workload` items of a Deployment without an owner. `spec` holds additional fields."""
+    """Yield the `workload` items of a Deployment without an owner. `spec` has additional fields."""
     fields = {"replicas": replicas, "selector": {"matchLabels": selector}, "template": template, **spec}
     return workload(reader, Deployment, key, fields)
 

@@ -18,8 +18,8 @@ from typing import Final
 
 from ovnbridge.compile.options import has_column
 from ovnbridge.compile.rows import router_policy
-from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.items import Row
+from ovnbridge.engine.reader import Reader
 from ovnbridge.model.address import host_family
 from ovnbridge.model.ovn import Columns
 

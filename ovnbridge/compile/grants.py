@@ -27,7 +27,7 @@ from ovnbridge.model.resource import NAMESPACE, SUBNET
 
 _GRANTED: Final = "granted-namespaces"
 _LOG_RATE: Final = annotation("acl_log_meter_rate")
-_LONGEST: Final = 192 * 1024
+_MAX_BYTES: Final = 192 * 1024
 """Maximum size of the annotation in bytes. The API server accepts 256 KiB for all annotations of an object."""
 
 
@@ -49,7 +49,7 @@ def _publish(reader: Reader, _: str) -> Iterator[Item]:
             continue
         grants = replace(grants_of(namespace), rule_ips=of_rules.get(name, ()))
         needed = len(to_text({name: grants}))
-        if size + needed <= _LONGEST:
+        if size + needed <= _MAX_BYTES:
             summary[name] = grants
             size += needed
         else:

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 import msgspec
 
-from ovnbridge.engine.engine import Reader
+from ovnbridge.engine.reader import Reader
 from ovnbridge.ipam import AddressRequest, Lease
 from ovnbridge.model.address import canonical, host_family, join, split, valid_mac
 from ovnbridge.model.crd.address import IP, IPSpec, Vip
@@ -19,7 +19,7 @@ from ovnbridge.model.names import (
     LABEL_IP_RESERVED,
     LABEL_NODE_NAME,
     LABEL_SUBNET,
-    LONGEST_LABEL,
+    MAX_LABEL_LENGTH,
     MCAST_PREFIX,
     OVN_PROVIDER,
     U2O_PREFIX,
@@ -277,7 +277,7 @@ def ip_body(
         LABEL_NODE_NAME: label_value(request.node),
         LABEL_IP_RESERVED: "false",
     }
-    if len(lease.subnet) <= LONGEST_LABEL:
+    if len(lease.subnet) <= MAX_LABEL_LENGTH:
         labels[lease.subnet] = ""
     metadata: dict[str, Any] = {"name": owner, "labels": labels}
     if owner_reference is not None:

@@ -11,8 +11,8 @@ from typing import Annotated, Final, Protocol, TypeVar
 
 import msgspec
 
-from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.option import Option
+from ovnbridge.engine.reader import Reader
 from ovnbridge.model import address
 from ovnbridge.model.crd.base import shorten
 from ovnbridge.model.kube import ServiceCIDR
@@ -210,14 +210,14 @@ ROUTER_MAC: Final = "RouterMac"
 """World table: the MAC address of each existing router port. Key: port name."""
 
 
-def router_mac(reader: Reader, port: str, wished: str = "") -> str:
+def router_mac(reader: Reader, port: str, requested: str = "") -> str:
     """Return the MAC address for a router port.
 
-    An existing port keeps its address, because neighbours have cached it. A new port gets `wished`, or an address
+    An existing port keeps its address, because neighbours have cached it. A new port gets `requested`, or an address
     derived from its name.
     """
     known: str | None = reader.get(ROUTER_MAC, port)
-    return known or wished or address.derived_mac("router-port", port)
+    return known or requested or address.derived_mac("router-port", port)
 
 
 UNKNOWN_KINDS: Final = "UnknownKind"

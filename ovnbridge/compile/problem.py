@@ -9,9 +9,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.items import Event, Item
+from ovnbridge.engine.reader import Reader, Unit
 
 TABLE: Final = "RowProblem"
 """World table: the database's error for an object's row. Key: `problem_key`."""

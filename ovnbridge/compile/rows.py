@@ -1,6 +1,6 @@
 """Constructors of NB rows. Each sets the row's key, its parent and the vendor mark.
 
-The argument `ids` holds additional external_ids.
+The argument `ids` has additional external_ids.
 """
 
 from __future__ import annotations

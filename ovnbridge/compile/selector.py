@@ -14,8 +14,8 @@ import hashlib
 from collections.abc import Callable, Hashable, Iterable, Iterator
 from typing import Any, NamedTuple, TypeAlias
 
-from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.labels import NOTHING, Selector, Term, Terms, matches, satisfied, terms
+from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Catalogue
 from ovnbridge.model.kube import Namespace
 
@@ -34,7 +34,7 @@ def text(wanted: Terms) -> str:
 class Selection(NamedTuple):
     """Selects objects by label, in one `namespace` or in the namespaces that match `namespaces`.
 
-    Both are empty for cluster-scoped objects and for all namespaces. `narrowed` holds additional criteria, which the
+    Both are empty for cluster-scoped objects and for all namespaces. `narrowed` has additional criteria, which the
     unit that fills the set interprets.
     """
 
@@ -46,10 +46,10 @@ class Selection(NamedTuple):
     @property
     def name(self) -> str:
         """A stable name for the selected set that is valid for OVN port groups and address sets."""
-        return f"sel{hashlib.blake2s(self.said.encode(), digest_size=12).hexdigest()}"
+        return f"sel{hashlib.blake2s(self.description.encode(), digest_size=12).hexdigest()}"
 
     @property
-    def said(self) -> str:
+    def description(self) -> str:
         """The whole selection as text."""
         narrowed = "".join(f";{part}" for part in self.narrowed)
         return f"{self.scope};{text(self.objects)}{narrowed}"

@@ -15,8 +15,8 @@ from ovnbridge.compile import ecmp, priorities
 from ovnbridge.compile.options import options
 from ovnbridge.compile.rows import router_policy
 from ovnbridge.compile.subnets.view import subnet_view, subnets_of_vpc
-from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.items import Row
+from ovnbridge.engine.reader import Reader
 from ovnbridge.model.address import family, host_family
 from ovnbridge.model.crd.vpc import Vpc
 

@@ -11,9 +11,9 @@ from ovnbridge.compile.deployment import is_owned
 from ovnbridge.compile.options import TOPOLOGY_OFF, options
 from ovnbridge.compile.subnets.foreign import is_external
 from ovnbridge.compile.subnets.view import subnet_view
-from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.items import Event, Item, presentable
+from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Index
 from ovnbridge.model.crd.base import Condition
 from ovnbridge.model.crd.vpc import Vpc

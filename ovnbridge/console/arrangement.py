@@ -10,10 +10,10 @@ from typing import Any, Final
 import msgspec
 
 from ovnbridge.console.connections import Address, Group, Row, verdict_rank
-from ovnbridge.operations.flows.flow import Endpoint, Flow
+from ovnbridge.model.flows.flow import Endpoint, Flow
 from ovnbridge.operations.sources.files import InputError
 
-MOST_ADDRESSES: Final = 20
+MAX_ADDRESSES: Final = 20
 """The addresses that a group lists."""
 
 
@@ -85,7 +85,7 @@ def _joined(rows: list[Row]) -> Row:
     latest = max(rows, key=lambda row: row.flow.time)
     side = "source" if _is_outside(latest.flow.source) else "destination"
     busiest = sorted((row.flow for row in rows), key=lambda flow: (flow.packets, flow.time), reverse=True)
-    addresses = (Address(getattr(flow, side).address, flow.packets, flow.time) for flow in busiest[:MOST_ADDRESSES])
+    addresses = (Address(getattr(flow, side).address, flow.packets, flow.time) for flow in busiest[:MAX_ADDRESSES])
     return msgspec.structs.replace(
         latest,
         flow=replace(latest.flow, packets=sum(flow.packets for flow in busiest)),

@@ -8,7 +8,7 @@ from typing import Final
 
 from ovnbridge.console.connections import Row
 
-_MOST: Final = 500
+_MAX_VALUES: Final = 500
 
 
 def choices(rows: Iterable[Row]) -> dict[str, list[str]]:
@@ -18,7 +18,7 @@ def choices(rows: Iterable[Row]) -> dict[str, list[str]]:
         for name, value in _values(row):
             if value:
                 counts[name][value] += 1
-    return {name: sorted(value for value, _ in values.most_common(_MOST)) for name, values in counts.items()}
+    return {name: sorted(value for value, _ in values.most_common(_MAX_VALUES)) for name, values in counts.items()}
 
 
 def _values(row: Row) -> Iterator[tuple[str, str]]:

@@ -12,31 +12,21 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from ovnbridge.console.edges import Edge as Edge
-from ovnbridge.console.edges import edges_of
-from ovnbridge.console.edges import port_text as port_text
-from ovnbridge.console.edges import workload_text as workload_text
+from ovnbridge.console.edges import Edge, edges_of
 from ovnbridge.console.time_axis import Axis, axis_of
 from ovnbridge.console.viewer import Viewer
+from ovnbridge.model.flows.flow import Endpoint, Flow, Policy
 from ovnbridge.model.flows.wire import Ring
 from ovnbridge.operations.flows import timeline
 from ovnbridge.operations.flows.coverage import Covered, covered, note_left_out, ring_of, shortened
-from ovnbridge.operations.flows.flow import (
-    EVERY_FLOW,
-    Endpoint,
-    Flow,
-    FlowFilter,
-    FlowReader,
-    NodeRecords,
-    Policy,
-)
+from ovnbridge.operations.flows.flow import EVERY_FLOW, FlowFilter, FlowReader, NodeRecords
 from ovnbridge.operations.flows.tally import Tally
 from ovnbridge.operations.flows.timeline import Timeline
 
-MOST_KEPT: Final = 20_000
+MAX_KEPT: Final = 20_000
 """The rows of allowed connections in memory, and those of drops. Probes and checks have a tenth of that."""
-MOST_ROWS: Final = 300
-MOST_EDGES: Final = 150
+MAX_ROWS: Final = 300
+MAX_EDGES: Final = 150
 _WHOLE_POLL: Final = 1_000_000
 _SAME_ATTEMPT: Final = timedelta(seconds=3)
 _ORDER: Final = {"dropped": 0, "would-drop": 1, "allowed": 2}
@@ -188,9 +178,9 @@ class Connections:
         rows = arrange(connections)
         nodes = self._wanted_nodes(viewer, wanted)
         return Table(
-            rows=tuple(rows[:MOST_ROWS]),
-            edges=tuple(edges[:MOST_EDGES]),
-            more_edges=max(0, len(edges) - MOST_EDGES),
+            rows=tuple(rows[:MAX_ROWS]),
+            edges=tuple(edges[:MAX_EDGES]),
+            more_edges=max(0, len(edges) - MAX_EDGES),
             counts=dict.fromkeys(_ORDER, 0) | Counter(row.flow.verdict for row in rows),
             nodes=nodes,
             omitted=self._omitted,
@@ -245,7 +235,7 @@ class Connections:
     def _evict(self) -> None:
         """Remove the rows that were seen least recently, and limit the timelines of the others."""
         for ring, rows in self._rows.items():
-            excess = len(rows) - (MOST_KEPT // 10 if ring == "other" else MOST_KEPT)
+            excess = len(rows) - (MAX_KEPT // 10 if ring == "other" else MAX_KEPT)
             if excess > 0:
                 oldest = sorted(rows.items(), key=lambda entry: entry[1].latest.time)[:excess]
                 note_left_out(self._evicted, [rows.pop(key).row().flow for key, _ in oldest])

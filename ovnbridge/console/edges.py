@@ -7,10 +7,10 @@ from typing import Final
 
 import msgspec
 
-from ovnbridge.model.flows.flow import port_label
-from ovnbridge.operations.flows.flow import Endpoint, Flow, Verdict
+from ovnbridge.model.flows.flow import Endpoint, Flow, port_label
+from ovnbridge.operations.flows.flow import Verdict
 
-_MOST_MAPPED_ADDRESSES: Final = 6
+_MAX_MAPPED_ADDRESSES: Final = 6
 _OTHER_ADDRESSES: Final = "other addresses"
 _OTHER_CLIENTS: Final = "other clients"
 
@@ -39,7 +39,7 @@ def workload_text(end: Endpoint) -> str:
 def edges_of(flows: Sequence[Flow]) -> list[Edge]:
     """Many addresses without a name would fill the map, so they then share one box as sources and one as targets."""
     ends = (end for flow in flows for end in (flow.source, flow.destination))
-    are_many = len({end.address for end in ends if _map_name(end) == end.address}) > _MOST_MAPPED_ADDRESSES
+    are_many = len({end.address for end in ends if _map_name(end) == end.address}) > _MAX_MAPPED_ADDRESSES
 
     def name(end: Endpoint, shared: str) -> str:
         return shared if are_many and _map_name(end) == end.address else _map_name(end)

@@ -16,7 +16,7 @@ from ovnbridge.compile.policies.matches import INGRESS
 from ovnbridge.compile.policies.network_policy import directions
 from ovnbridge.compile.subnets.view import SubnetView
 from ovnbridge.compile.vpcs import cluster_access
-from ovnbridge.compile.vpcs.external import attached_subnets
+from ovnbridge.compile.vpcs.attachments import attached_subnets
 from ovnbridge.console.viewer import Viewer
 from ovnbridge.model.cluster_access import EXPORTED_TO, entries
 from ovnbridge.model.crd.vpc import Vpc
@@ -32,7 +32,7 @@ from ovnbridge.operations.translations import RULES, of_object
 _OTHER_NETWORKS: Final = "Networks outside OVN"
 _IPTABLES_RULES: Final = ("IptablesFIPRule", "IptablesDnatRule", "IptablesSnatRule")
 _CLUSTER_POLICIES: Final = ("AdminNetworkPolicy", "BaselineAdminNetworkPolicy", "ClusterNetworkPolicy", "SecurityGroup")
-_MOST_RULES: Final = 20
+_MAX_RULES: Final = 20
 
 
 class Replica(msgspec.Struct, frozen=True):
@@ -166,7 +166,7 @@ def _vpcs(topology: Topology) -> Iterator[Item]:
         name = vpc.metadata.name
         spec = vpc.spec
         routes = (
-            ("Static route", f"{route.cidr} via {route.next_hop_ip}") for route in spec.static_routes[:_MOST_RULES]
+            ("Static route", f"{route.cidr} via {route.next_hop_ip}") for route in spec.static_routes[:_MAX_RULES]
         )
         summary = "default VPC" if name == topology.default_vpc else ""
         imports = _comma_list(*topology.reader.query(cluster_access.imports, name))
@@ -229,7 +229,7 @@ def _ovn_eips(topology: Topology, facts: Facts) -> Iterator[Item]:
         for rule in facts.all(kind).values():
             vpcs[rule.spec.ovn_eip] = rule.status.vpc
     for name, eip in sorted(facts.all("OvnEip").items()):
-        rules = (("Translation", text) for text in of_object(topology.state, "OvnEip", name)[:_MOST_RULES])
+        rules = (("Translation", text) for text in of_object(topology.state, "OvnEip", name)[:_MAX_RULES])
         parent = f"Vpc {vpcs[name]}" if vpcs.get(name) else f"Subnet {eip.spec.external_subnet}"
         details = ("Type", eip.spec.type), ("External subnet", eip.spec.external_subnet), *rules
         eip_addresses = _comma_list(eip.status.v4_ip, eip.status.v6_ip)
@@ -242,7 +242,7 @@ def _iptables_eips(facts: Facts) -> Iterator[Item]:
         for name, rule in sorted(facts.all(kind).items()):
             rules.setdefault(rule.spec.eip, []).append((kind, name))
     for name, eip in sorted(facts.all("IptablesEIP").items()):
-        details = ("External subnet", eip.spec.external_subnet), *rules.get(name, [])[:_MOST_RULES]
+        details = ("External subnet", eip.spec.external_subnet), *rules.get(name, [])[:_MAX_RULES]
         yield _item("IptablesEIP", name, *details, parent=f"VpcNatGateway {eip.spec.nat_gw_dp}", summary=eip.status.ip)
 
 

@@ -16,7 +16,7 @@ from ovnbridge.operations.status import Status
 class SubnetUse(msgspec.Struct, frozen=True):
     """The addresses of a subnet that pods of the viewer use. `free` is that of the family with fewer free addresses.
 
-    It is text, because an IPv6 subnet's number exceeds what JavaScript can hold. It is None for a tenant.
+    It is text, because an IPv6 subnet's number exceeds what JavaScript can represent. It is None for a tenant.
     """
 
     name: str

@@ -14,14 +14,16 @@ from msgspec.structs import replace
 from ovnbridge.console import completion, suggest, tracing, what_if
 from ovnbridge.console.access import Access, Rejected, Sessions
 from ovnbridge.console.arrangement import Arrangement
-from ovnbridge.console.connections import Connections, port_text
+from ovnbridge.console.connections import Connections
+from ovnbridge.console.edges import port_text
 from ovnbridge.console.graph import visible
 from ovnbridge.console.overview import overview
 from ovnbridge.console.snapshot import Snapshots
 from ovnbridge.console.viewer import Viewer
+from ovnbridge.model.flows.flow import Flow
 from ovnbridge.operations.flows.coverage import covered
 from ovnbridge.operations.flows.filters import parse_filter
-from ovnbridge.operations.flows.flow import Flow, FlowFilter
+from ovnbridge.operations.flows.flow import FlowFilter
 from ovnbridge.operations.policy.suggestion import Suggestion
 from ovnbridge.operations.sources.files import InputError
 
@@ -38,7 +40,7 @@ HEADERS: Final = {
 }
 _TYPES: Final = {"html": "text/html", "js": "text/javascript", "css": "text/css", "svg": "image/svg+xml"}
 _LOOPBACK: Final = ("127.0.0.1", "localhost", "::1")
-_LARGEST_REQUEST: Final = 4 * what_if.MOST_BYTES
+_LARGEST_REQUEST: Final = 4 * what_if.MAX_BYTES
 """JSON escapes make a request longer than its manifest."""
 _COMPRESSED_FROM: Final = 16 << 10
 _APPLICATION: Final = FlowFilter(traffic="application")
@@ -96,7 +98,7 @@ class Console:
         except InputError as error:  # a question can be wrong; a view fails only because of the cluster
             return _json({"error": str(error)}, 422 if request.method == hdrs.METH_POST else 503)
         except web.HTTPRequestEntityTooLarge:
-            return _json({"error": f"The request is too large: the limit is {what_if.MOST_BYTES >> 10} KiB."}, 413)
+            return _json({"error": f"The request is too large: the limit is {what_if.MAX_BYTES >> 10} KiB."}, 413)
 
     # -- the session
 

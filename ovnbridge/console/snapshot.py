@@ -32,7 +32,7 @@ from ovnbridge.operations.tracing import ovn_trace
 from ovnbridge.ovn.remotes import northbound_remotes, southbound_remotes, tls_files
 
 T = TypeVar("T")
-_MOST_WAITING: Final = 8
+_MAX_WAITING: Final = 8
 _PER_VIEWER: Final = 2
 _WITHOUT_NB: Final = "OVN NB does not answer, so this shows only Kubernetes objects."
 _CHECK_DATABASE: Final = "Check the pods of ovn-central, and run `kubectl ko nb status`."
@@ -116,7 +116,7 @@ async def take(values: argparse.Namespace) -> Snapshot:
 
 
 class Snapshots:
-    """Holds the latest snapshot. Files are read once."""
+    """Keeps the latest snapshot. Files are read once."""
 
     def __init__(self, values: argparse.Namespace) -> None:
         self._values = values
@@ -144,7 +144,7 @@ class Snapshots:
 
     async def compute(self, viewer: Viewer, work: Callable[[Snapshot], T]) -> T:
         """Run a trace, a what-if or a suggestion, in turn. Raises Rejected if too many wait, and InputError."""
-        if len(self._waiting) >= _MOST_WAITING or self._waiting.count(viewer.name) >= _PER_VIEWER:
+        if len(self._waiting) >= _MAX_WAITING or self._waiting.count(viewer.name) >= _PER_VIEWER:
             raise Rejected(429, "The console is busy with other questions. Try again in a moment.")
         self._waiting.append(viewer.name)
         try:

@@ -11,7 +11,7 @@ import msgspec
 from ovnbridge.operations.flows.flow import VERDICTS, FlowFilter, NodeRecords
 from ovnbridge.operations.flows.timeline import FIRST_STEP, Timeline, longer_step
 
-MOST_BARS: Final = 200
+MAX_BARS: Final = 200
 _LEAST_BARS: Final = 40
 """The axis of a cluster that has just begun to record starts earlier, so that its bars stay narrow."""
 
@@ -38,7 +38,7 @@ def axis_of(timelines: Sequence[tuple[str, Timeline]], nodes: Iterable[NodeRecor
     if last < first:
         return Axis()
     step = max((timeline.step for _, timeline in timelines), default=FIRST_STEP)  # a cell must lie within one bar
-    while last // step - first // step >= MOST_BARS:
+    while last // step - first // step >= MAX_BARS:
         step = longer_step(step)
     start = first - first % step
     bars = int((last - start) // step) + 1

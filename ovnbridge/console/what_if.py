@@ -16,7 +16,7 @@ import msgspec
 import yaml
 
 from ovnbridge.console.access import Rejected
-from ovnbridge.console.connections import workload_text
+from ovnbridge.console.edges import workload_text
 from ovnbridge.console.snapshot import Snapshot
 from ovnbridge.console.viewer import Viewer
 from ovnbridge.controller import ControllerState
@@ -25,12 +25,13 @@ from ovnbridge.engine.items import Event
 from ovnbridge.features import FEATURES
 from ovnbridge.kube import kubectl_yaml
 from ovnbridge.model.crd.codec import convert
+from ovnbridge.model.flows.flow import Flow
 from ovnbridge.model.flows.traffic import APPLICATION
 from ovnbridge.model.flows.workload import workload_of
 from ovnbridge.model.kube import Pod
 from ovnbridge.operations.flows.connections import Seen
 from ovnbridge.operations.flows.coverage import Covered
-from ovnbridge.operations.flows.flow import Flow, NodeRecords
+from ovnbridge.operations.flows.flow import NodeRecords
 from ovnbridge.operations.paths.reachability import End, Reach
 from ovnbridge.operations.paths.topology import Topology
 from ovnbridge.operations.policy.check import Checker
@@ -39,11 +40,11 @@ from ovnbridge.operations.policy.recent import Replay
 from ovnbridge.operations.sources import manifests, validation
 from ovnbridge.operations.sources.files import InputError, why
 
-MOST_BYTES: Final = 64 << 10
-MOST_POLICIES: Final = 20
-MOST_DEPTH: Final = 32
-MOST_CHECKS: Final = 20_000
-MOST_SHOWN: Final = 500
+MAX_BYTES: Final = 64 << 10
+MAX_POLICIES: Final = 20
+MAX_DEPTH: Final = 32
+MAX_CHECKS: Final = 20_000
+MAX_SHOWN: Final = 500
 SECONDS: Final = 5.0
 """The time for checking connections with the new policies. Checking the same ones without them takes about as long."""
 _HIDDEN_PODS: Final = (
@@ -137,7 +138,7 @@ def what_if(snapshot: Snapshot, question: Question, viewer: Viewer, recent: Sequ
         checks = itertools.chain(_of_flows(near), _of_pairs(replay.checker, viewer, subjects))
         deadline = time.monotonic() + SECONDS
         after = []
-        for check in itertools.islice(checks, MOST_CHECKS):
+        for check in itertools.islice(checks, MAX_CHECKS):
             after.append((check, _allows(replay, check)))
             if time.monotonic() > deadline:
                 break
@@ -148,10 +149,10 @@ def what_if(snapshot: Snapshot, question: Question, viewer: Viewer, recent: Sequ
     flows = [change for change in changes if change.packets]
     pairs = [change for change in changes if not change.packets]
     return Outcome(
-        flows=tuple(flows[:MOST_SHOWN]),
-        pairs=tuple(pairs[:MOST_SHOWN]),
+        flows=tuple(flows[:MAX_SHOWN]),
+        pairs=tuple(pairs[:MAX_SHOWN]),
         checked=len(after),
-        complete=complete and max(len(flows), len(pairs)) <= MOST_SHOWN,
+        complete=complete and max(len(flows), len(pairs)) <= MAX_SHOWN,
         warnings=tuple(warnings),
     )
 
@@ -184,8 +185,8 @@ def _order(change: Change) -> tuple[bool, str, str, str]:
 
 def _documents(text: str) -> list[Any]:
     """Parse YAML. Aliases and deep nesting are rejected, because a short text can expand without bound through them."""
-    if len(text.encode(errors="replace")) > MOST_BYTES:
-        raise InputError(f"the manifest exceeds {MOST_BYTES >> 10} KiB: use `kubectl ko policy diff`")
+    if len(text.encode(errors="replace")) > MAX_BYTES:
+        raise InputError(f"the manifest exceeds {MAX_BYTES >> 10} KiB: use `kubectl ko policy diff`")
     try:
         depth = 0
         for event in yaml.parse(text, yaml.SafeLoader):
@@ -193,8 +194,8 @@ def _documents(text: str) -> list[Any]:
                 depth += 1
             elif isinstance(event, yaml.CollectionEndEvent):
                 depth -= 1
-            if isinstance(event, yaml.AliasEvent) or depth > MOST_DEPTH:
-                raise InputError(f"the manifest has a YAML alias or over {MOST_DEPTH} levels: write it out plainly")
+            if isinstance(event, yaml.AliasEvent) or depth > MAX_DEPTH:
+                raise InputError(f"the manifest has a YAML alias or over {MAX_DEPTH} levels: write it out plainly")
         return [document for document in kubectl_yaml.load_all(text) if document is not None]
     except (yaml.YAMLError, ValueError) as error:
         raise InputError(f"the manifest is not YAML: {why(error)}") from error
@@ -203,8 +204,8 @@ def _documents(text: str) -> list[Any]:
 def _policies(question: Question, viewer: Viewer, cluster_policies: bool) -> Iterator[_Policy]:
     """Parse and check the submitted policies. Raises InputError, or Rejected for another's namespace."""
     documents = _documents(question.manifest)
-    if not 0 < len(documents) <= MOST_POLICIES:
-        raise InputError(f"the manifest has {len(documents)} objects: give 1 to {MOST_POLICIES} policies")
+    if not 0 < len(documents) <= MAX_POLICIES:
+        raise InputError(f"the manifest has {len(documents)} objects: give 1 to {MAX_POLICIES} policies")
     for document in documents:
         if not isinstance(document, dict) or str(document.get("kind")) not in _KINDS or not manifests.is_read(document):
             raise InputError(f"each document must be one of {', '.join(_KINDS)}")

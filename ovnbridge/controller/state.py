@@ -15,8 +15,7 @@ from ovnbridge.compile.options import Options
 from ovnbridge.compile.ovn_defects import Deletions
 from ovnbridge.compile.pods.pod import compiled_port
 from ovnbridge.compile.services.topology import DISTRIBUTED_BALANCERS
-from ovnbridge.compile.vpcs import egress_events as gateway_edits
-from ovnbridge.compile.vpcs import routed_by_upgrade
+from ovnbridge.compile.vpcs import egress_events, routed_by_upgrade
 from ovnbridge.compile.vpcs.failover import session_key
 from ovnbridge.controller.memberships import Memberships
 from ovnbridge.controller.port_deletions import PortDeletions
@@ -79,7 +78,7 @@ class ControllerState:
                 IP_RESOURCE.kind: self.observe_ip,
                 POD.kind: self.overdue.observe_pod,
                 NODE.kind: self.overdue.observe_node,
-                SUBNET.kind: partial(gateway_edits.observe, self.world),
+                SUBNET.kind: partial(egress_events.observe, self.world),
                 VPC.kind: partial(routed_by_upgrade.observe, self.world),
                 **{record.kind: partial(self.reactor.allocator.observe_record, record) for record in FEATURES.leases},
             },

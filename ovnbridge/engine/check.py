@@ -13,8 +13,9 @@ from typing import Any
 import msgspec
 
 from ovnbridge.engine.desired import DesiredStore, UnitKey, identified, identity
-from ovnbridge.engine.engine import Engine, Query, Reader
+from ovnbridge.engine.engine import Engine
 from ovnbridge.engine.items import Item
+from ovnbridge.engine.reader import Query, Reader
 
 
 class Difference(msgspec.Struct, frozen=True):
@@ -43,7 +44,7 @@ class Check:
             self._answers.clear()
             self._version = self.world.version
         if query not in self._answers:
-            self._answers[query], _ = self._reader.noted(query.function, *query.arguments)
+            self._answers[query], _ = self._reader.call_and_record(query.function, *query.arguments)
         return self._answers[query]
 
     def steps(self) -> Iterator[list[Difference]]:
@@ -74,7 +75,7 @@ class Check:
     def _unit(self, unit: UnitKey) -> list[Difference]:
         desired = self._engine.desired
         kept = desired.snapshot_of(unit)
-        right, _ = self._reader.noted(self._engine.run_if_needed, unit)
+        right, _ = self._reader.call_and_record(self._engine.run_if_needed, unit)
         if kept == right and all(desired.merged(unit, item) for item in right):
             return []
         before, after = identified(kept), identified(right)

@@ -11,7 +11,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 
 from ovnbridge.engine.desired import Contested, DesiredStore, MemberOwners, UnitKey
-from ovnbridge.engine.items import STANDS, Absent, Annotations, Finalizer, Labels, Object, ObjectItem, Spec, Status
+from ovnbridge.engine.items import KEEP_ONLY, Absent, Annotations, Finalizer, Labels, Object, ObjectItem, Spec, Status
 from ovnbridge.model.ovn import Key
 
 
@@ -65,7 +65,7 @@ def conflicts(desired: DesiredStore) -> list[Conflict]:
 
 def _is_map(entries: MemberOwners) -> bool:
     """Return whether a member column is a map. Units cannot disagree about a value of a set column."""
-    return entries.first(next(iter(entries))) not in (None, STANDS)
+    return entries.first(next(iter(entries))) not in (None, KEEP_ONLY)
 
 
 def _conflict(where: str, key: Key, part: str, values: Mapping[UnitKey, Any]) -> Conflict | None:

@@ -13,7 +13,7 @@ from typing import Any, Final, Protocol, TypeAlias
 import msgspec
 
 from ovnbridge.engine.desired import DesiredStore, MemberOwners
-from ovnbridge.engine.items import STANDS, Row
+from ovnbridge.engine.items import KEEP_ONLY, Row
 from ovnbridge.model.ovn import Atom, Columns, Key, Ref, TableFacts, Value
 
 
@@ -149,7 +149,7 @@ class Differ:
         if members or None in columns.values() or not columns.keys() <= known:  # Otherwise reuse the row's dict.
             columns = {name: value for name, value in columns.items() if value is not None and name in known}
             for column, values in members.items():
-                if any(values.first(value) not in (None, STANDS) for value in values):
+                if any(values.first(value) not in (None, KEEP_ONLY) for value in values):
                     base = columns.get(column)
                     merged = _entries(values, values)
                     columns[column] = {**base, **merged} if isinstance(base, dict) else merged
@@ -212,10 +212,10 @@ class Differ:
                 # A set can contain every pod, so use the built-in set operations.
                 referring = isinstance(next(iter(values), None), Ref)
                 resolved = {self._atom(value): value for value in values} if referring else dict(zip(values, values))
-                held = _as_set(present)
-                lacking = (resolved[atom] for atom in resolved.keys() - held)
+                existing = _as_set(present)
+                lacking = (resolved[atom] for atom in resolved.keys() - existing)
                 add = frozenset(value for value in lacking if values.first(value) is None)
-                remove = frozenset(held - resolved.keys()) if column in owned else frozenset()
+                remove = frozenset(existing - resolved.keys()) if column in owned else frozenset()
                 change = Mutate(table, key, actual.uuid, column, add, remove)
             if change.add or change.remove:
                 changes.append(change)
@@ -249,10 +249,10 @@ class Differ:
                 gone = {str(v) for v in values - wanted.keys()} & present.keys() if column in owned else set()
                 change = msgspec.structs.replace(change, remove=change.remove | gone)
             else:
-                held = _as_set(present)
-                lacking = (v for v in values if v in wanted and self._atom(v) not in held)
+                existing = _as_set(present)
+                lacking = (v for v in values if v in wanted and self._atom(v) not in existing)
                 add = frozenset(v for v in lacking if wanted.first(v) is None)
-                remove = frozenset(atom for v in values if v not in wanted and (atom := self._atom(v)) in held)
+                remove = frozenset(atom for v in values if v not in wanted and (atom := self._atom(v)) in existing)
                 change = Mutate(table, key, actual.uuid, column, add, remove if column in owned else frozenset())
             if change.add or change.remove:
                 changes.append(change)

@@ -23,8 +23,6 @@ from ovnbridge.engine.multimap import Links
 from ovnbridge.engine.reader import Node, Query, Reader, Source, Unit
 from ovnbridge.engine.world import Cell, World
 
-__all__ = ["Engine", "Query", "Reader", "Source", "Unit"]
-
 _IDLE: Final = 100
 """Number of results kept for queries without readers. The next pod usually makes the same queries as the last."""
 
@@ -353,7 +351,7 @@ class Engine:
 
     def _evaluate_unit(self, node: UnitKey) -> None:
         self.evaluations += 1
-        items, reads = self._reader.noted(self.run, node) if node.unit not in self._asleep else ((), ())
+        items, reads = self._reader.call_and_record(self.run, node) if node.unit not in self._asleep else ((), ())
         self._link(node, reads if items or self._exists(node) else ())
         self.desired.set(node, items)
         while len(self._idle) > _IDLE:
@@ -374,7 +372,7 @@ class Engine:
 
     def _run(self, query: Query) -> tuple[Any, tuple[Source, ...]]:
         """Evaluate a query and return its result and its dependencies."""
-        return self._reader.noted(query.function, *query.arguments)
+        return self._reader.call_and_record(query.function, *query.arguments)
 
     def _link(self, node: Node, reads: tuple[Source, ...]) -> None:
         old = self._reads.get(node, ())

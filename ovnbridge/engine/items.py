@@ -33,7 +33,7 @@ class Row(msgspec.Struct, frozen=True, gc=False):
     initial: tuple[str, ...] = ()
 
 
-STANDS: Final = "\0"
+KEEP_ONLY: Final = "\0"
 """The `Member.entry` that marks a set member as keep-only: preserved if the row has it, but never added."""
 
 
@@ -120,15 +120,15 @@ class Absent(msgspec.Struct, frozen=True, gc=False):
     keeps_finalizers: bool = False
 
 
-LONGEST_MESSAGE: Final = 1024
+MAX_MESSAGE_LENGTH: Final = 1024
 """The API server's limit for an Event's message, in characters. Condition messages use the same limit."""
 
 
 def presentable(message: str) -> str:
     """Truncate a message and escape its control characters, because it can quote arbitrary user input."""
-    if len(message) > LONGEST_MESSAGE:
-        message = f"{message[: LONGEST_MESSAGE - 1]}…"
-    return printable(message)[:LONGEST_MESSAGE]
+    if len(message) > MAX_MESSAGE_LENGTH:
+        message = f"{message[: MAX_MESSAGE_LENGTH - 1]}…"
+    return printable(message)[:MAX_MESSAGE_LENGTH]
 
 
 class Fault(msgspec.Struct, frozen=True, gc=False):
@@ -170,7 +170,7 @@ class Event(msgspec.Struct, frozen=True, gc=False):
 
     def __post_init__(self) -> None:
         """Truncate and escape the message."""
-        if len(self.message) > LONGEST_MESSAGE or not self.message.isprintable():
+        if len(self.message) > MAX_MESSAGE_LENGTH or not self.message.isprintable():
             force_setattr(self, "message", presentable(self.message))
 
 

@@ -41,7 +41,7 @@ Node: TypeAlias = UnitKey | Query
 Source: TypeAlias = Cell | Query
 
 
-class Asked(Protocol):
+class QuerySource(Protocol):
     """The source of a Reader's World and query results."""
 
     world: World
@@ -53,12 +53,12 @@ class Asked(Protocol):
 class Reader:
     """Gives a unit or query access to the World, and records every read as a dependency."""
 
-    def __init__(self, engine: Asked) -> None:
+    def __init__(self, engine: QuerySource) -> None:
         self._engine = engine
         self._world = engine.world
         self._seen: dict[Source, None] = {}
 
-    def noted(self, function: Callable[..., V], *arguments: Any) -> tuple[V, tuple[Source, ...]]:
+    def call_and_record(self, function: Callable[..., V], *arguments: Any) -> tuple[V, tuple[Source, ...]]:
         """Call `function(reader, *arguments)`, and return its result and what it read."""
         outer, self._seen = self._seen, {}
         try:

@@ -1,4 +1,4 @@
-"""The ledger: tracks which owner holds which addresses, and allocates new ones.
+"""The ledger: tracks which owner has which addresses, and allocates new ones.
 
 An allocation depends on the order of requests, so it is the only decision that is not a function of the World. The
 caller writes each lease to an IP object before it is used. After a crash, the object either exists or the address is
@@ -37,7 +37,7 @@ from ovnbridge.model.address import IPV4, IPV6, derived_mac, host_family, number
 
 _REASON_ORDER: Final = (CONFLICT, NO_ADDRESS, NO_SUBNET, INVALID_FAMILY, OUT_OF_RANGE)
 """Reasons for a failed allocation, the most informative first."""
-_MOST_MESSAGES: Final = 3
+_MAX_MESSAGES: Final = 3
 _FAMILIES: Final = {4: IPV4, 6: IPV6}
 
 
@@ -92,7 +92,7 @@ class Ledger:
         return iter(state.named if state is not None else ())
 
     def restore(self, owner: str, lease: Lease) -> str | None:
-        """Record an existing lease. Return the owner that already holds one of its addresses, or None.
+        """Record an existing lease. Return the owner that already has one of its addresses, or None.
 
         The caller reports such a conflict. The conflicting lease is still recorded, and the address stays in use until
         both owners have released it.
@@ -188,7 +188,7 @@ class Ledger:
     def amend(self, owner: str, request: AddressRequest) -> Decision | None:
         """Replace the addresses of a lease that no longer fit, and add missing address families.
 
-        An address that another owner held first does not fit. A different MAC address alone is a reason only in mode
+        An address that another owner had first does not fit. A different MAC address alone is a reason only in mode
         CHANGE. Return None if nothing needs to change. If the result is a `Refusal`, the ledger is unchanged.
         """
         current = self._leases.get(owner)
@@ -369,9 +369,9 @@ def _most_informative(errors: list[Refusal]) -> Refusal:
     """
     reason = min((error.reason for error in errors), key=_REASON_ORDER.index)
     messages = dict.fromkeys(error.message for error in errors if error.reason == reason)
-    message = "; ".join(list(messages)[:_MOST_MESSAGES])
-    if len(messages) > _MOST_MESSAGES:
-        message += f"; and {len(messages) - _MOST_MESSAGES} more"
+    message = "; ".join(list(messages)[:_MAX_MESSAGES])
+    if len(messages) > _MAX_MESSAGES:
+        message += f"; and {len(messages) - _MAX_MESSAGES} more"
     return Refusal(reason, message)
 
 

@@ -12,7 +12,7 @@ from ovnbridge.model.address import Network, text_of, usable
 
 K = TypeVar("K", int, str)
 
-MOST_RANGES: Final = 4096
+MAX_RANGES: Final = 4096
 """Maximum number of ranges in a status field. Four such fields fit within etcd's object limit of 1.5 MiB."""
 _RAREST_AMONG: Final = 4096
 """Limits the time that `rarest` takes in a large subnet."""
@@ -178,7 +178,7 @@ class FamilyPool:
         return clash
 
     def give_back(self, value: int, owner: str) -> None:
-        """Release an address if `owner` holds it."""
+        """Release an address if `owner` has it."""
         if not self.using.give_back(value, owner):
             return
         self._taken.discard(value)
@@ -209,14 +209,14 @@ class FamilyPool:
         return sum(addresses.count() for addresses in sets), union(*sets)
 
     def text(self, ranges: Iterable[tuple[int, int]]) -> str:
-        """Format ranges as `a-b,c`. A list longer than `MOST_RANGES` is truncated with an ellipsis."""
+        """Format ranges as `a-b,c`. A list longer than `MAX_RANGES` is truncated with an ellipsis."""
         version = self.network.version if self.network is not None else 4
-        first = list(islice(ranges, MOST_RANGES + 1))
+        first = list(islice(ranges, MAX_RANGES + 1))
         parts = [
             text_of(low, version) if low == high else f"{text_of(low, version)}-{text_of(high, version)}"
-            for low, high in first[:MOST_RANGES]
+            for low, high in first[:MAX_RANGES]
         ]
-        return ",".join([*parts, "..."] if len(first) > MOST_RANGES else parts)
+        return ",".join([*parts, "..."] if len(first) > MAX_RANGES else parts)
 
     def free(self) -> Iterator[tuple[int, int]]:
         """Return the ranges of all pools that are allocated before any released address is reused."""

@@ -64,7 +64,7 @@ class AddressRequest(msgspec.Struct, frozen=True, gc=False):
 
 
 class Lease(msgspec.Struct, frozen=True, gc=False):
-    """The addresses that an owner holds. A missing family or MAC address is ""."""
+    """The addresses that an owner has. A missing family or MAC address is ""."""
 
     subnet: str
     v4: str = ""
@@ -102,7 +102,7 @@ class PoolFacts(msgspec.Struct, frozen=True, gc=False):
     subnet: str
     ranges: tuple[tuple[int, int, int], ...]
 
-    def holds(self, text: str) -> bool:
+    def contains(self, text: str) -> bool:
         """Return whether an address is in the pool."""
         version = host_family(text)
         value = number_of(text)
@@ -167,7 +167,7 @@ def answers(lease: Lease, request: AddressRequest, cidr_block: str | None, pool:
         low, high = usable_of.get(version or 0, (0, -1))
         if version is None or not low <= number_of(text) <= high:
             return False
-        if pool is not None and not request.addresses and not pool.holds(text):
+        if pool is not None and not request.addresses and not pool.contains(text):
             return False  # A static address may be in any pool.
     if request.addresses and not any(request_matches(group, lease) for group in request.addresses):
         return False

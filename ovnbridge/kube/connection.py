@@ -17,8 +17,8 @@ from typing import Any, Literal, TypeAlias
 import aiohttp
 import msgspec
 
+from ovnbridge.kube.access import CredentialsError
 from ovnbridge.kube.credentials import Credentials, load_credentials
-from ovnbridge.kube.kubeconfig import CredentialsError
 from ovnbridge.kube.wire import UNREADABLE, Status, StatusDetails, statuses
 from ovnbridge.model.resource import OTHER_VERSIONS, Resource
 from ovnbridge.observe.log import logger
@@ -36,7 +36,7 @@ PATCH_TYPES: Mapping[PatchKind, str] = {
     "json": "application/json-patch+json",
     "apply": "application/apply-patch+yaml",
 }
-LONGEST_LINE = 8 << 20
+MAX_LINE_BYTES = 8 << 20
 CONNECT_SECONDS = 10.0
 # The limit on buffered response data that the reader has not consumed.
 READ_BUFFER = 1 << 20
@@ -112,7 +112,7 @@ class Connection:
         self._credentials = credentials
         self._timeout = timeout
         self._on_request = on_request
-        # The pool must not be the limit: the writer bounds its own requests, and each watch holds a connection.
+        # The pool must not be the limit: the writer bounds its own requests, and each watch occupies a connection.
         connector = aiohttp.TCPConnector(limit=connections + 64, ssl=credentials.tls or True)
         self._session = aiohttp.ClientSession(
             connector=connector,
@@ -455,5 +455,5 @@ async def _lines(content: aiohttp.StreamReader) -> AsyncGenerator[bytes, None]:
         if rest:
             parts.append(rest)
             size += len(rest)
-            if size > LONGEST_LINE:
-                raise ApiError(500, "LineTooLong", f"a watch event of more than {LONGEST_LINE} bytes")
+            if size > MAX_LINE_BYTES:
+                raise ApiError(500, "LineTooLong", f"a watch event of more than {MAX_LINE_BYTES} bytes")

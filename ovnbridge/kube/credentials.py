@@ -18,9 +18,9 @@ import msgspec
 
 from ovnbridge.kube import access
 from ovnbridge.kube import kubeconfig as files
-from ovnbridge.kube.kubeconfig import Cluster, CredentialsError, User
-from ovnbridge.kube.login import Identity as Identity
-from ovnbridge.kube.login import Login
+from ovnbridge.kube.access import CredentialsError
+from ovnbridge.kube.kubeconfig import Cluster, User
+from ovnbridge.kube.login import Identity, Login
 from ovnbridge.observe.log import logger
 
 log = logger(__name__)
@@ -41,7 +41,7 @@ class Credentials:
         clock: Callable[[], float] = time.monotonic,
         impersonation: Sequence[tuple[str, str]] = (),
     ) -> None:
-        """`renew` returns a new identity; None means it never changes. `impersonation` holds extra request headers."""
+        """`renew` returns a new identity; None means it never changes. `impersonation` has extra request headers."""
         self.impersonation = tuple(impersonation)
         self.url = cluster.server.rstrip("/")
         self.tls_server_name = cluster.tls_server_name

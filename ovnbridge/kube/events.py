@@ -35,7 +35,7 @@ REMEMBERED = 4096
 # The seconds after which an event is posted even though the writer is busy.
 PATIENCE = 1.0
 ATTEMPTS = 6
-LONGEST_NAME = 253
+MAX_NAME_LENGTH = 253
 # As in client-go, each object may have a burst of 25 events and then one every 5 minutes.
 BURST = 25
 REFILL_SECONDS = 300.0
@@ -230,7 +230,7 @@ class EventPoster:
                 series.count += 1
                 return
         unique = f".{next(self._unique):x}"
-        series = _Series(name[: LONGEST_NAME - len(unique)] + unique, occurrence.uid)
+        series = _Series(name[: MAX_NAME_LENGTH - len(unique)] + unique, occurrence.uid)
         body = {
             "apiVersion": "v1",
             "kind": "Event",

@@ -125,6 +125,6 @@ class Known(Generic[T]):
         else:
             self.versions[key] = version
         if before is not None and before == value:
-            return False  # keep the World's instance, to hold only one copy
+            return False  # keep the World's instance, to store only one copy
         self.objects[key] = value
         return True

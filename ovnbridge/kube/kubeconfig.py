@@ -14,7 +14,7 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
-from ovnbridge.kube.access import CredentialsError as CredentialsError
+from ovnbridge.kube.access import CredentialsError
 
 _Value = TypeVar("_Value")
 

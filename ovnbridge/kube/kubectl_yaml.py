@@ -18,11 +18,11 @@ import yaml
 from yaml.composer import Composer, ComposerError
 from yaml.constructor import ConstructorError, SafeConstructor
 
-from ovnbridge.model.nesting import MOST_DEPTH, TOO_DEEP
+from ovnbridge.model.nesting import MAX_DEPTH, TOO_DEEP
 
 _ALWAYS_REPEATABLE: Final = 1000
-_MOST_REPEATED_FOR_EACH: Final = 100
-_MOST_REPEATED: Final = 100_000
+_MAX_REPEATED_FOR_EACH: Final = 100
+_MAX_REPEATED: Final = 100_000
 """Aliases may repeat 100 values for each written one, as in kubectl, and at most this many more than are written."""
 _CHARACTERS_OF_A_VALUE: Final = 64
 """A long string counts as several values."""
@@ -86,12 +86,12 @@ class _Loader(SafeConstructor, Composer):
             raise ComposerError(None, None, f"the anchor {event.anchor} contains itself", event.start_mark)
         self._reach(self._depth + extent.levels, event)
         self._repeated += extent.values
-        allowed = min(_MOST_REPEATED_FOR_EACH * self._written, _MOST_REPEATED + self._written)
+        allowed = min(_MAX_REPEATED_FOR_EACH * self._written, _MAX_REPEATED + self._written)
         if self._repeated > max(allowed, _ALWAYS_REPEATABLE):
             raise ComposerError(None, None, "the aliases repeat too many values: write them out", event.start_mark)
 
     def _reach(self, depth: int, event: Any) -> None:
-        if depth > MOST_DEPTH:
+        if depth > MAX_DEPTH:
             raise ComposerError(None, None, TOO_DEEP, event.start_mark)
         self._deepest = max(self._deepest, depth)
 

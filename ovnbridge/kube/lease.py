@@ -166,7 +166,7 @@ class Elector:
                 self._free.clear()
                 try:
                     async with asyncio.timeout(self._retry):
-                        if await self._hold():
+                        if await self._acquire_or_renew():
                             return
                     backoff.reset()
                     self._problem = ""
@@ -236,7 +236,7 @@ class Elector:
                 continue
             try:
                 async with asyncio.timeout(min(self._deadline() - now, self._retry)):
-                    if not await self._hold(leading=True):
+                    if not await self._acquire_or_renew(leading=True):
                         log.warning("leadership lost", lease=self._place)
                         self._renewed = -math.inf
                         return
@@ -246,7 +246,7 @@ class Elector:
                 due = self._clock() + self._retry / 3
         log.error("leadership ended: the renew deadline has passed", lease=self._place)
 
-    async def _hold(self, *, leading: bool = False, attempts: int = 2) -> bool:
+    async def _acquire_or_renew(self, *, leading: bool = False, attempts: int = 2) -> bool:
         """Acquire or renew the Lease. Return False if another candidate holds it. Raises ApiError if unknown."""
         started = self._clock()
         lease, self._mine = self._mine, None
@@ -274,7 +274,7 @@ class Elector:
             if error.status not in (404, 409) or attempts == 1:
                 raise
             # Another candidate changed the Lease, so read it again.
-            return await self._hold(leading=leading, attempts=attempts - 1)
+            return await self._acquire_or_renew(leading=leading, attempts=attempts - 1)
         return True
 
     async def _read(self) -> _Lease | None:

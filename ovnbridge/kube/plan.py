@@ -95,7 +95,7 @@ def plan_writes(
 
     - `body` is the object to create if it is absent.
     - `unwanted` deletes an owned object, after removing `own_finalizers`, the current and former finalizer names.
-    - `blocked` holds back statuses that wait for an OVN commit.
+    - `blocked` delays statuses that wait for an OVN commit.
     - `status_with_object` is for kinds without a status subresource.
     - Without `add_generations`, a status is not written only to add `observedGeneration` to its conditions.
     """

@@ -19,7 +19,7 @@ FREE: Final = 16
 ENDLESS: Final = 200
 """The length of a series after which every write waits `FIRST_DELAY`, even if the writes differ."""
 FIRST_DELAY: Final = 0.25
-LONGEST_DELAY: Final = 30.0
+MAX_DELAY_SECONDS: Final = 30.0
 _REMEMBERED: Final = 3.0
 """The seconds for which an object's last write is remembered. The next write of a series must finish within them."""
 _COMPARED: Final = 8
@@ -58,7 +58,7 @@ class Repeats:
         series.recent.append(write)
         if series.length < FREE or not (repeated or series.length >= ENDLESS):
             return 0.0
-        series.delay = min(max(2 * series.delay, FIRST_DELAY), LONGEST_DELAY) if repeated else FIRST_DELAY
+        series.delay = min(max(2 * series.delay, FIRST_DELAY), MAX_DELAY_SECONDS) if repeated else FIRST_DELAY
         self._delayed[key] = self._series.pop(key)
         return series.delay
 

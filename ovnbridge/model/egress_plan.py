@@ -45,7 +45,7 @@ class Side(_Part, frozen=True, kw_only=True):
 
 
 class Member(_Part, frozen=True, kw_only=True):
-    """A replica: the internal address of its BFD sessions, and the floating next hops that it normally holds."""
+    """A replica: the internal address of its BFD sessions, and the floating next hops that it normally has."""
 
     address: str
     next_hops: tuple[str, ...]

@@ -162,7 +162,7 @@ _FIELDS: Final[Mapping[str, _Field]] = dict(_fields())
 
 _DEEPEST: Final = 90
 """Maximum nesting of parentheses. OVN allows 100 levels and adds some of its own."""
-_LONGEST: Final = 1 << 16
+_MAX_LENGTH: Final = 1 << 16
 _NAME: Final = r"[A-Za-z_.][A-Za-z0-9_.]*"
 _BLANK: Final = re.compile(r"(?:[ \t\r\n\f\v]|/\*.*?\*/)*", re.DOTALL)
 _TOKEN: Final = re.compile(
@@ -233,8 +233,8 @@ class _Parser:
     """A recursive-descent parser with one method for each grammar rule. `token` is the lookahead."""
 
     def __init__(self, text: str) -> None:
-        if len(text) > _LONGEST:
-            raise MatchError(f"the match is longer than {_LONGEST} characters", _LONGEST)
+        if len(text) > _MAX_LENGTH:
+            raise MatchError(f"the match is longer than {_MAX_LENGTH} characters", _MAX_LENGTH)
         self.sets: list[str] = []
         self.groups: list[str] = []
         self._text = text

@@ -16,9 +16,9 @@ LABEL_SUBNET: Final = "ovn.kubernetes.io/subnet"
 LABEL_NODE_NAME: Final = "ovn.kubernetes.io/node-name"
 LABEL_IP_RESERVED: Final = "ovn.kubernetes.io/ip_reserved"
 
-LONGEST_LABEL: Final = 63
+MAX_LABEL_LENGTH: Final = 63
 """Maximum length of a label's value, and of its name after the slash."""
-LONGEST_NAME: Final = 253
+MAX_NAME_LENGTH: Final = 253
 """Maximum length of an object's name."""
 
 INTERFACE_SUFFIX: Final = "interface"
@@ -194,7 +194,7 @@ def distributed_group(node: str) -> str:
 
 def label_value(text: str) -> str:
     """Return a label value of at most 63 characters. A longer text is truncated and gets a hash suffix."""
-    if len(text) <= LONGEST_LABEL:
+    if len(text) <= MAX_LABEL_LENGTH:
         return text
     return f"{text[:54]}-{hashlib.sha256(text.encode()).hexdigest()[:8]}"
 

@@ -277,8 +277,3 @@ def plan_digest(plan: Plan) -> str:
 def digest(fingerprints: Iterable[int]) -> str:
     """Combine distinct fingerprints in any order."""
     return f"{sum(fingerprints) % 2**64:016x}"
-
-
-# Former names, kept for compatibility.
-Order = ReplicaConfig
-Standing = ReplicaStatus

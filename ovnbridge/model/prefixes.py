@@ -1,4 +1,4 @@
-"""Parses the lists of addresses and CIDRs that specs and annotations hold."""
+"""Parses the lists of addresses and CIDRs that specs and annotations have."""
 
 from __future__ import annotations
 

@@ -26,7 +26,7 @@ RESOLVING: Final = "ovn.kubernetes.io/resolving"
 SWITCH_VIP_NOTE: Final = "ovn.kubernetes.io/switch_lb_vip"
 ROUTER_VIP_NOTE: Final = "ovn.kubernetes.io/router_lb_vip"
 GIVEN_VIPS: Final = (SWITCH_VIP_NOTE, ROUTER_VIP_NOTE)
-"""The annotations that hold the addresses of a load balancer rule's Service."""
+"""The annotations that have the addresses of a load balancer rule's Service."""
 VPC_NOTE: Final = "ovn.kubernetes.io/vpc"
 DERIVED_NOTE: Final = "ovn.kubernetes.io/vpc_derived"
 """Repeats `VPC_NOTE` when the controller wrote that one. Only a different value of `VPC_NOTE` is an input."""

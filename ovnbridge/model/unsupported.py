@@ -91,7 +91,6 @@ class FlagSetting(NamedTuple):
 NUMEROUS: Final = frozenset({"Pod", "IP", "Node"})
 """Kinds whose entries are evaluated in an index, so that a cluster without such settings runs no unit for them."""
 
-_KEEP: Final = "Keep Kube-OVN if you need this"
 _PATCHED: Final = "only Kube-OVN's patched OVN reads this option"
 _UNUSED: Final = "nothing reads this field"
 

@@ -119,7 +119,7 @@ class LocalSwitch:
             raise SwitchError(f"the local Open vSwitch database did not commit the change of {what}")
 
     async def until(self, condition: Callable[[], bool], *, timeout: float | None) -> bool:
-        """Wait until `condition` holds. Return False on timeout."""
+        """Wait until `condition` is true. Return False on timeout."""
         if condition():
             return True
         event = asyncio.Event()

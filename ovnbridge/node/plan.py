@@ -131,7 +131,7 @@ def encapsulation(
 ) -> Encapsulation:
     """Choose the tunnel interface and address. Raises PlanError if there is none.
 
-    `bridges` maps each NIC that is attached to a provider bridge to that bridge, which holds its addresses.
+    `bridges` maps each NIC that is attached to a provider bridge to that bridge, which has its addresses.
     """
     # A labelled node keeps its ordinary interface until DPDK has started and created the bridge.
     uses_dpdk = node.metadata.label("ovn.kubernetes.io/ovs_dp_type") == "userspace" and dpdk_iface in links

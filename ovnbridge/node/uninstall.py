@@ -22,7 +22,7 @@ from ovnbridge.node.names import link_number
 from ovnbridge.node.provider.bridges import give_back
 from ovnbridge.node.provider.uplink import restore
 from ovnbridge.ovn.databases import directory
-from ovnbridge.ovn.node import database_directory, run_directory
+from ovnbridge.ovn.local_ovs import database_directory, run_directory
 
 TABLE: Final = "ovnbridge"
 _MARK: Final = "ovnbridge"

@@ -12,7 +12,7 @@ _INTERVAL = 0.1
 # Each pod adds dozens of Python containers. With the default threshold of 700, the collector would run constantly and
 # scan mostly short-lived objects. The other two thresholds limit the size of a collection, and so its pause.
 _THRESHOLDS = (5_000, 4, 2)
-_MOST = 5_000 * 5 * 3
+_MAX_SCANNED = 5_000 * 5 * 3
 """The maximum number of objects that a full collection scans."""
 _FULL = 2
 _SMALL = 100_000
@@ -61,7 +61,7 @@ def _freezer(settled: int) -> Callable[[str, dict[str, int]], None]:
                 settled = 0
         elif phase == "stop":
             gc.freeze()
-            added += _MOST
+            added += _MAX_SCANNED
             settled = settled or gc.get_freeze_count()
 
     return keep_survivors

@@ -17,7 +17,7 @@ from ovnbridge.operations.dry_run import dry_run
 from ovnbridge.operations.flows import command as flows_command
 from ovnbridge.operations.formatting import key_text, not_examined
 from ovnbridge.operations.migration import command as migration_command
-from ovnbridge.operations.plans import node as node_report
+from ovnbridge.operations.plans import node
 from ovnbridge.operations.plans.explain import (
     explain_object,
     explain_row,
@@ -52,7 +52,7 @@ def add_commands(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]
         description=FLAGS_TOO,
     )
     loading.add_options(plan)
-    node_report.add_arguments(plan)
+    node.add_arguments(plan)
     plan.set_defaults(run=_runner(_plan))
     explain = subparsers.add_parser(
         "explain",
@@ -64,7 +64,7 @@ def add_commands(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]
         "name", metavar="NAME", help="an object's name, or a row's natural key or parts of it, separated by |"
     )
     loading.add_options(explain)
-    node_report.add_arguments(explain)
+    node.add_arguments(explain)
     explain.set_defaults(run=_runner(_explain))
     health = subparsers.add_parser(
         "status",
@@ -141,18 +141,18 @@ async def _compiled(values: argparse.Namespace) -> ControllerState:
     return state
 
 
-async def _node_rows(values: argparse.Namespace) -> list[node_report.NodeRow]:
+async def _node_rows(values: argparse.Namespace) -> list[node.NodeRow]:
     if values.from_dir is not None:
         raise InputError("--node queries a running agent and cannot be used with --from-dir")
     loading.controller_settings(values)  # rejects unknown arguments
-    return await node_report.node_rows(values.agent_port, values.node)
+    return await node.node_rows(values.agent_port, values.node)
 
 
 async def _plan_node(values: argparse.Namespace) -> Result[Any]:
     rows = await _node_rows(values)
     differing = [row for row in rows if row.changes]
     document = {"operations": differing, "summary": {"rows": len(rows)}}
-    return Result(document, lambda _: node_report.plan_lines(rows), NEGATIVE if differing else 0)
+    return Result(document, lambda _: node.plan_lines(rows), NEGATIVE if differing else 0)
 
 
 async def _plan(values: argparse.Namespace) -> Result[Any]:
@@ -173,7 +173,7 @@ async def _plan(values: argparse.Namespace) -> Result[Any]:
 async def _explain(values: argparse.Namespace) -> Result[Any]:
     if values.node is not None:
         node_rows = await _node_rows(values)
-        return Result(node_report.explained(node_rows, values.what, values.name), _explanation_lines)
+        return Result(node.explained(node_rows, values.what, values.name), _explanation_lines)
     return Result(await _explanations(values), _explanation_lines)
 
 
@@ -192,7 +192,7 @@ async def _explanations(values: argparse.Namespace) -> list[dict[str, Any]]:
     if kind is not None:
         return [explain_object(state, kind, object_key(state, kind, values.name))]
     if state.unread_table(values.what) is None:
-        node_table = node_report.node_table(values.what)
+        node_table = node.node_table(values.what)
         if node_table:
             raise InputError(f"{node_table} is a node table: add --node NAME")
     raise unknown(state, values.what)

@@ -142,7 +142,7 @@ class Southbound(msgspec.Struct, frozen=True):
 class Observer(msgspec.Struct, frozen=True):
     """A node's agent, pinger or speaker, and its observations.
 
-    If it did not answer, `refused` marks a refused connection and `unknown` holds any other reason.
+    If it did not answer, `refused` marks a refused connection and `unknown` has any other reason.
     """
 
     role: Literal["agent", "pinger", "speaker"]

@@ -18,7 +18,7 @@ from ovnbridge.model.text import printable
 _UUID: Final = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 _FAILS: Final = {"Ready": "False", "Validated": "False", "Error": "True", "NetworkUnavailable": "True", "Evpn": "False"}
 """For each condition type, the status that indicates a failure."""
-_LONGEST: Final = 160
+_MAX_LENGTH: Final = 160
 """Maximum length of a value in text output. JSON is not truncated."""
 
 
@@ -147,4 +147,4 @@ def _short(value: Any) -> str:
 
 
 def _shortened(text: str) -> str:
-    return text if len(text) <= _LONGEST else f"{text[:_LONGEST]}…"
+    return text if len(text) <= _MAX_LENGTH else f"{text[:_MAX_LENGTH]}…"

@@ -27,7 +27,7 @@ from ovnbridge.compile.options import Options
 from ovnbridge.engine.feature import Kind
 from ovnbridge.features import FEATURES
 from ovnbridge.kube.connection import ApiError, Connection
-from ovnbridge.model.flows.wire import MOST_RECORDS
+from ovnbridge.model.flows.wire import MAX_RECORDS
 from ovnbridge.model.names import abridged
 from ovnbridge.model.resource import EVENT, POD
 from ovnbridge.operations.flows.reader import Scope, cluster_flows
@@ -222,7 +222,7 @@ class _Collector:
         scope = Scope(backlog=_FLOWS_OF_NODE, keep=_FLOWS_OF_RING, per_ring=True)
         namespace = self._sources.options.namespace
         async with cluster_flows(connection, self._sources.options, namespace=namespace, scope=scope) as reader:
-            page = await reader.read(limit=MOST_RECORDS)
+            page = await reader.read(limit=MAX_RECORDS)
         self._write(FLOWS, msgspec.json.encode(page))
         if failed := [node for node in page.nodes if node.state in ("unreachable", "forbidden")]:
             raise InputError(f"{abridged([node.node for node in failed])}: {failed[0].reason}")

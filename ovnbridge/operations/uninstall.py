@@ -33,12 +33,9 @@ from ovnbridge.model.resource import (
 )
 from ovnbridge.model.tenant_objects import OWNER_UID
 from ovnbridge.operations.installation import accounts, databases, owners, parts, switches
-from ovnbridge.operations.installation.cleaner import CLEANER as CLEANER
-from ovnbridge.operations.installation.cleaner import KEEP_PODS, wait_until_ready
-from ovnbridge.operations.installation.cleaner import cleaner as cleaner
+from ovnbridge.operations.installation.cleaner import CLEANER, KEEP_PODS, wait_until_ready
 from ovnbridge.operations.installation.cluster import FAILURES, Cluster, Json
 from ovnbridge.operations.installation.hand_over import HandOver
-from ovnbridge.operations.installation.parts import GROUP as GROUP
 from ovnbridge.operations.installation.parts import Installation
 from ovnbridge.output import FAILED, Result, add_option, show
 
@@ -92,7 +89,7 @@ class Uninstaller:
         await self._disown(installation)
         if leaves_kube_ovn:
             await self._keep_permissions(installation)
-            await switches.hold_flows(cluster)
+            await switches.freeze_flows(cluster)
             await steps.select_by_app()
             await steps.stop_cleaner()  # of an earlier return to Kube-OVN
         await steps.stop_pinger()

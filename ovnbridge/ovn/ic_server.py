@@ -18,7 +18,7 @@ from ovnbridge.ovn.central import DatabaseServer
 from ovnbridge.ovn.databases import IC_NORTHBOUND, Database
 from ovnbridge.ovn.tools import ToolError, log_line, run
 
-_MOST_SWITCHES: Final = 69
+_MAX_SWITCHES: Final = 69
 """The next one would have 169.254.169.0/24, which contains the hairpin source address and clouds' metadata address."""
 _NUMBERED: Final = re.compile(r"ts([1-9][0-9]*)?")
 _VENDOR: Final = "kube-ovn"
@@ -55,8 +55,8 @@ class SharedDatabaseServer(DatabaseServer):
 
 def transit_switches(count: str, addresses: Sequence[str]) -> dict[str, str]:
     """Return the subnets of `count` transit switches by name, in the IP families of `addresses`. Raises ToolError."""
-    if not (count.isdecimal() and 1 <= int(count) <= _MOST_SWITCHES):
-        raise ToolError(f"TS_NUM {count!r} must be 1 to {_MOST_SWITCHES}, or empty to create no transit switch")
+    if not (count.isdecimal() and 1 <= int(count) <= _MAX_SWITCHES):
+        raise ToolError(f"TS_NUM {count!r} must be 1 to {_MAX_SWITCHES}, or empty to create no transit switch")
     families = sorted({":" in address for address in addresses})
     return {
         f"ts{number or ''}": ",".join(

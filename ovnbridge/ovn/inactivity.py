@@ -25,7 +25,7 @@ from ovnbridge.ovn.tools import log_line
 
 _TIMEOUT_MESSAGE: Final = b"no response to inactivity probe"
 _FACTOR: Final = 4
-_LONGEST_MS: Final = 600_000
+_MAX_MS: Final = 600_000
 _REPEAT_SECONDS: Final = 600.0
 """A timeout repeats another if it follows within this time, plus the two intervals that it takes itself."""
 _FORGET_SECONDS: Final = 3600.0
@@ -65,7 +65,7 @@ class ProbeInterval:
             is_repeated |= self._last_timeouts.get(port, -math.inf) > repeats_after
             self._last_timeouts[port] = now
         if is_repeated:
-            self.milliseconds = max(min(before * _FACTOR, _LONGEST_MS), before)
+            self.milliseconds = max(min(before * _FACTOR, _MAX_MS), before)
         elif all(now - when > _FORGET_SECONDS for when in self._last_timeouts.values()):
             self.milliseconds = self._configured
         if self.milliseconds != before:

@@ -11,9 +11,7 @@ import os
 import urllib.parse
 from typing import Any
 
-from ovnbridge.kube.blocking import NotFound as NotFound
-from ovnbridge.kube.blocking import call as call
-from ovnbridge.kube.blocking import get as get
+from ovnbridge.kube.blocking import get
 from ovnbridge.ovn.supervise import wait_for
 from ovnbridge.ovn.tools import ToolError, log_line
 

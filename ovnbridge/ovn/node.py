@@ -18,6 +18,7 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import IO, Any, Final
 
+from ovnbridge.kube.blocking import get
 from ovnbridge.ovn import versions
 from ovnbridge.ovn.central import QUIET
 from ovnbridge.ovn.certificate import NodeCertificate
@@ -25,10 +26,8 @@ from ovnbridge.ovn.databases import NODES_PORT, SOUTHBOUND
 from ovnbridge.ovn.dpdk import standby
 from ovnbridge.ovn.flows import BRIDGE, SavedFlows
 from ovnbridge.ovn.inactivity import ProbeInterval
-from ovnbridge.ovn.local_ovs import database_directory as database_directory
-from ovnbridge.ovn.local_ovs import database_remote, dpdk_record, vsctl
-from ovnbridge.ovn.local_ovs import run_directory as run_directory
-from ovnbridge.ovn.members import get, member_addresses
+from ovnbridge.ovn.local_ovs import database_directory, database_remote, dpdk_record, run_directory, vsctl
+from ovnbridge.ovn.members import member_addresses
 from ovnbridge.ovn.reboot import remove_stale_bridges
 from ovnbridge.ovn.sockets import kube_ovn_sockets, listens
 from ovnbridge.ovn.supervise import Supervisor, wait_for
@@ -317,7 +316,7 @@ class OvnController:
         wait_for("an address of the southbound database", self._update_remotes, 1.0)
         try:
             self._compare_versions()
-        except ToolError:  # start anyway, but hold back the rollout
+        except ToolError:  # start anyway, but delay the rollout
             self._publish("ovn-controller has not reached the southbound database to compare its version")
         pid_file = os.environ.get("OVN_CONTROLLER_PIDFILE", "")
         return [*daemon_command("ovn-controller", pid_file), *self._probe.listen(), *tls.options(), database_remote()]

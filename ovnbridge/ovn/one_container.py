@@ -17,7 +17,7 @@ from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final
 
-from ovnbridge.ovn import databases, node
+from ovnbridge.ovn import databases, local_ovs
 from ovnbridge.ovn.flows import SavedFlows
 from ovnbridge.ovn.sockets import kube_ovn_sockets, listens
 from ovnbridge.ovn.tools import ToolError, log_line, run
@@ -89,7 +89,7 @@ def run_node() -> None:
     new pod stops the old daemons. A pod of ovnbridge stops its own when another has written the file `owner`.
     """
     _exit_on_signals()
-    directory = node.run_directory()
+    directory = local_ovs.run_directory()
     directory.mkdir(parents=True, exist_ok=True)
     owner = directory / "ovnbridge-owner"
     token = secrets.token_hex(8)

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from ovnbridge.output import Result, show
+from ovnbridge.output import Result
 from ovnbridge.ovn import raft, store
 from ovnbridge.ovn.databases import DATABASES, Database
 from ovnbridge.ovn.members import latest, own_address
@@ -58,11 +58,6 @@ def _status_lines(states: list[ServerState]) -> Iterator[str]:
     for server in states:
         yield f"{server.database}: {server.state}"
         yield from (f"  {address:<15} {text}" for address, text in server.members.items())
-
-
-def show_status() -> int:
-    """Print `status` and return its exit status."""
-    return show(status(), "text")
 
 
 def _status(database: Database) -> ServerState:

@@ -9,7 +9,6 @@ from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
 from typing import NamedTuple
 
-from ovnbridge.model.grown_tuples import also_unpacks_as
 from ovnbridge.ovn.databases import Database
 from ovnbridge.ovn.tools import ToolError, run
 from ovnbridge.pki import tls
@@ -77,7 +76,6 @@ class Server(NamedTuple):
     """The seconds since its last message, or infinity. Only the leader tracks this."""
 
 
-@also_unpacks_as(7)
 class Status(NamedTuple):
     """The parsed output of `cluster/status`."""
 

@@ -232,9 +232,3 @@ def set_probe(database: Database, *, short: bool) -> None:
     row = {"inactivity_probe": _SHORT_PROBE if short else _PROBE}
     update = json.dumps(["Local_Config", {"op": "update", "table": "Connection", "where": [], "row": row}])
     run("ovsdb-client", "--timeout=3", "transact", f"unix:{database.socket}", update, timeout=5)
-
-
-# Former names, kept for compatibility.
-found_anew = bootstrap_again
-join_or_found = join_or_bootstrap
-may_found = may_bootstrap

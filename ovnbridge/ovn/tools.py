@@ -8,7 +8,7 @@ from pathlib import Path
 
 from ovnbridge.programs import SECONDS, ToolError, run
 
-__all__ = ["SECONDS", "ToolError", "log_line", "reconnect", "run", "say"]
+__all__ = ["SECONDS", "ToolError", "log_line", "reconnect", "run"]
 
 
 def reconnect(control: Path, question: str, database: str) -> bool:
@@ -29,7 +29,3 @@ def log_line(text: str) -> None:
     now = time.time()
     stamp = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(now))
     print(f"{stamp}.{int(now % 1 * 1000):03d}Z|ovnbridge|INFO|{text}", file=sys.stderr, flush=True)
-
-
-# The former name, kept for compatibility.
-say = log_line

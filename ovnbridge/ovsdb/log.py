@@ -47,7 +47,7 @@ def _replayed(entries: Iterator[tuple[Any, Any]]) -> tuple[dict[str, Any], WireT
         if transaction is None:
             continue
         try:
-            # Such a record holds differences of sets and maps, not whole values (ovsdb(5)).
+            # Such a record has differences of sets and maps, not whole values (ovsdb(5)).
             differences = bool(transaction.get("_is_diff", False))
             for name, rows in transaction.items():
                 if not name.startswith("_"):

@@ -58,7 +58,3 @@ def unusable_reason(row: ServerRow, *, leader_only: bool, least_index: int, clus
     if cluster is not None and row.cid == cluster and row.index < least_index:
         return f"server is stale (index {row.index} < {least_index})"
     return None
-
-
-# The former name, kept for compatibility.
-refusal = unusable_reason

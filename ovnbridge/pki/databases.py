@@ -27,11 +27,7 @@ from ovnbridge.kube.connection import ApiError, Connection
 from ovnbridge.model.resource import POD
 from ovnbridge.observe.log import logger
 from ovnbridge.ovsdb.transport import TlsFiles
-from ovnbridge.pki.openssl import DATABASE_CA, CertificateError
-from ovnbridge.pki.openssl import make_authority as make_authority
-from ovnbridge.pki.openssl import make_certificate as make_certificate
-from ovnbridge.pki.openssl import requested_name as requested_name
-from ovnbridge.pki.openssl import sign as sign
+from ovnbridge.pki.openssl import DATABASE_CA, CertificateError, make_authority, make_certificate, sign
 from ovnbridge.pki.renewal import Step, next_step, trust_bundle
 from ovnbridge.pki.serving import SECRET
 from ovnbridge.pki.tls import enabled

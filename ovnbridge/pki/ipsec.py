@@ -1,7 +1,7 @@
 """Manages the CA that signs the nodes' IPsec certificates.
 
 The CA is in Kube-OVN's Secret `ovn-ipsec-ca` (`cacert`, `cakey`), which only the controller reads. The ConfigMap of the
-same name holds the nodes' trust bundle, with the current CA first. If the Secret is replaced or deleted, the previous
+same name has the nodes' trust bundle, with the current CA first. If the Secret is replaced or deleted, the previous
 CA stays in the bundle for a day, while nodes obtain new certificates (`node/ipsec/keys.py`).
 """
 

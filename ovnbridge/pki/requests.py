@@ -12,8 +12,6 @@ from pathlib import Path
 from typing import Any, Final
 
 from ovnbridge.kube.blocking import NotFound, call
-from ovnbridge.pki.openssl import each as each
-from ovnbridge.pki.openssl import have_key as have_key
 from ovnbridge.pki.openssl import make_request
 from ovnbridge.programs import ToolError
 

@@ -20,7 +20,6 @@ import msgspec
 
 from ovnbridge.kube.connection import ApiError, Connection
 from ovnbridge.kube.reflector import Reflector
-from ovnbridge.model.grown_tuples import also_unpacks_as
 from ovnbridge.model.kube import Node
 from ovnbridge.model.meta import ObjectMeta
 from ovnbridge.model.names import annotation
@@ -74,7 +73,6 @@ class Pending(Exception):
     """Another program has not signed a request yet."""
 
 
-@also_unpacks_as(3)
 class Issuer(NamedTuple):
     """One kind of node certificate."""
 
@@ -205,7 +203,3 @@ class NodeCertificates:
 
 def _issuer_text(cluster_issuer: str) -> str:
     return f"ClusterIssuer {cluster_issuer}" if cluster_issuer else "the built-in CA"
-
-
-# The former name, kept for compatibility.
-Refused = Denied

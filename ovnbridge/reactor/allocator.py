@@ -271,8 +271,8 @@ class Allocator:
                 self._touch("IP", owner)
         elif owner in self._pending:
             # The IP object may be in flight. Its addresses stay reserved until it appears and is re-examined.
-            held = self.ledger.lease(owner)
-            if request is not None and held is not None and self.ledger.fits(held, request):
+            lease = self.ledger.lease(owner)
+            if request is not None and lease is not None and self.ledger.fits(lease, request):
                 self._pending[owner] = request
         elif request is None or (request.mode in _OWN_RECORD and self.ledger.lease(owner) is not None):
             self._clear_failure(owner)

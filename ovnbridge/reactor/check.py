@@ -63,7 +63,7 @@ class Checkable(Protocol):
 
     engine: Engine
 
-    def pump(self) -> bool:
+    def run_slice(self) -> bool:
         """Run one slice of the reconcile loop. Return whether work is left."""
 
     def all_rows(self) -> Iterable[RowKey]:
@@ -105,7 +105,7 @@ class SelfCheck:
             found.cpu = self._cpu
             self.total.add(found)
             self._log_pass(found)
-        while self._reactor.pump():
+        while self._reactor.run_slice():
             await asyncio.sleep(0)
         return found
 
@@ -124,7 +124,7 @@ class SelfCheck:
         more = True
         while more:
             await asyncio.sleep(REST)
-            while self._reactor.pump():
+            while self._reactor.run_slice():
                 await asyncio.sleep(0)
             began, end = time.thread_time(), time.monotonic() + SLICE
             count, found, more = 0, list[T](), False

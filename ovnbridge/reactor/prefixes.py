@@ -28,7 +28,7 @@ class PrefixAllocator:
         self._desired = desired
         self._touch = touch
         self._tree = PrefixTree()
-        self._held: dict[str, tuple[address.Network, ...]] = {}
+        self._in_use: dict[str, tuple[address.Network, ...]] = {}
         """The prefixes of each existing or pending Subnet."""
         self._pending: dict[str, Mapping[str, Any]] = {}
         """The bodies of the Subnets that have yet to appear."""
@@ -46,7 +46,7 @@ class PrefixAllocator:
         elif kind == "Subnet":
             subnet = self._world.get(kind, key)
             self._pending.pop(key, None)
-            self._hold(key, _networks(subnet.spec.cidr_block) if subnet is not None else ())
+            self._set_in_use(key, _networks(subnet.spec.cidr_block) if subnet is not None else ())
             if subnet is None:
                 self._dirty[key] = None
 
@@ -105,7 +105,7 @@ class PrefixAllocator:
                 return
             prefixes.append(prefix)
         self._wait(name, None)
-        self._hold(name, tuple(prefixes))
+        self._set_in_use(name, tuple(prefixes))
         spec = {**request.body["spec"], "cidrBlock": ",".join(map(str, prefixes))}
         self._pending[name] = {**request.body, "spec": spec}
         self._touch("Subnet", name)
@@ -122,8 +122,8 @@ class PrefixAllocator:
         if choices is not None:
             self._queues.setdefault(choices, OrderedDict())[name] = None
 
-    def _hold(self, name: str, prefixes: tuple[address.Network, ...]) -> None:
-        before = self._held.get(name, ())
+    def _set_in_use(self, name: str, prefixes: tuple[address.Network, ...]) -> None:
+        before = self._in_use.get(name, ())
         if prefixes == before:
             return
         self._use_is_stale = True
@@ -134,9 +134,9 @@ class PrefixAllocator:
         if before:
             self._freed.update(dict.fromkeys(self._queues))
         if prefixes:
-            self._held[name] = prefixes
+            self._in_use[name] = prefixes
         else:
-            del self._held[name]
+            del self._in_use[name]
 
 
 def _networks(cidr_block: str) -> tuple[address.Network, ...]:

@@ -26,7 +26,7 @@ log = logger(__name__)
 
 SLICE: Final = 0.02
 """Seconds of evaluation before yielding to other tasks."""
-LONGEST_HOLD: Final = 1.0
+MAX_DELAY_SECONDS: Final = 1.0
 """Maximum seconds that a change to ACL rules is delayed while the engine is still busy."""
 _STEPS: Final = 16
 """Engine steps between two clock reads. A pod's step takes about 0.3 ms."""
@@ -84,7 +84,7 @@ class Reactor:
         self._waiting: dict[ObjectKey, None] = {}
         self._usage_due: float | None = None
         self._deciding = False
-        self._held_since: float | None = None
+        self._delayed_since: float | None = None
         """Since when changes are delayed because pods are still being added to a changed policy's groups."""
         self.idle = asyncio.Event()
         self.checks = SelfCheck(self)
@@ -225,7 +225,7 @@ class Reactor:
     def items(self, kind: str, key: str) -> Sequence[ObjectItem]:
         """Return an object's desired items. Its units run first, so a recreated object never gets stale items."""
         if self.engine.refresh(kind, key):
-            if self._held_since is None:
+            if self._delayed_since is None:
                 self._hand_over_touched()  # `blocked` must see the rows that this changed.
             self.wake()
         return self.engine.desired.items(kind, key)
@@ -249,7 +249,7 @@ class Reactor:
         rows = self._rows
         if rows is None:
             return True
-        if self._held_since is not None:
+        if self._delayed_since is not None:
             self._waiting[(kind, key)] = None
             return True
         doubtful = (self._partial.keys(), self._whole, self._unconfirmed.keys())
@@ -280,7 +280,7 @@ class Reactor:
             if self._usage_due is not None and loop.time() >= self._usage_due:
                 self._usage_due = None
                 self.allocator.publish_usage()
-            while self.pump():
+            while self.run_slice():
                 await asyncio.sleep(0)
             if not self._wake.is_set():
                 self._behind_since = None
@@ -289,28 +289,28 @@ class Reactor:
 
     def settle(self) -> None:
         """Reconcile until no work is left, without yielding. Dry runs and tests use this."""
-        while self.pump():
+        while self.run_slice():
             pass
         self.allocator.publish_usage()
-        while self.pump():
+        while self.run_slice():
             pass
 
     async def settled(self) -> None:
         """Reconcile until no work is left, and let other tasks run between slices."""
-        while self.pump():
+        while self.run_slice():
             await asyncio.sleep(0)
         self.allocator.publish_usage()
-        while self.pump():
+        while self.run_slice():
             await asyncio.sleep(0)
 
-    def pump(self) -> bool:
+    def run_slice(self) -> bool:
         """Evaluate one slice and pass the changes to the sinks. Return whether work is left."""
         end = time.monotonic() + SLICE
         more, now = self.engine.settle(_STEPS), end
         while more and (now := time.monotonic()) < end:
             more = self.engine.settle(_STEPS)
-        if not (more and self._holds(now)):
-            self._held_since = None
+        if not (more and self._delays(now)):
+            self._delayed_since = None
             self._hand_over_touched()
         if not more:
             self.touch_rows(self.engine.desired.take_early())
@@ -320,13 +320,13 @@ class Reactor:
         self._prefixes.publish_use()
         return more or self.world.has_changes()
 
-    def _holds(self, now: float) -> bool:
+    def _delays(self, now: float) -> bool:
         """Return whether to delay the changes, so that a policy is applied only once its sets are complete."""
         if self._rows is None or not self.engine.desired.rules_touched():
             return False
-        if self._held_since is None:
-            self._held_since = now
-        return now - self._held_since < LONGEST_HOLD
+        if self._delayed_since is None:
+            self._delayed_since = now
+        return now - self._delayed_since < MAX_DELAY_SECONDS
 
     async def self_check(self) -> Checked:
         """Run one self-check (`reactor/check.py`), repair all differences, and return its results.

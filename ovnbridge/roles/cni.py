@@ -63,8 +63,8 @@ class CniRole:
         """Validate the flags that do not depend on the node."""
         yield from problems(settings)
         yield from flow_export.problems(settings)
-        if not 1 <= settings.flow_ring_size <= wire.MOST_RECORDS // 2:
-            yield f"--flow-ring-size {settings.flow_ring_size} must be 1 to {wire.MOST_RECORDS // 2}"
+        if not 1 <= settings.flow_ring_size <= wire.MAX_RECORDS // 2:
+            yield f"--flow-ring-size {settings.flow_ring_size} must be 1 to {wire.MAX_RECORDS // 2}"
         if settings.flow_sample_limit < 1:
             yield f"--flow-sample-limit {settings.flow_sample_limit} must be at least 1"
         for flag, port in (("tcp", settings.tcp_conn_check_port), ("udp", settings.udp_conn_check_port)):

@@ -19,7 +19,7 @@ from ovnbridge.roles.controller_flags import compile_options, flag_problems
 from ovnbridge.roles.serving import problems, serve
 from ovnbridge.roles.shared import Shared
 from ovnbridge.settings import Flag, boolean
-from ovnbridge.validation import Judge, MalformedReview, answer
+from ovnbridge.validation import MalformedReview, Validator, answer
 from ovnbridge.validation.review import may_be_stale
 from ovnbridge.webhook.certificate import serve_with_certificate
 from ovnbridge.webhook.server import AdmissionServer
@@ -46,12 +46,12 @@ class Webhook:
     def __init__(self, settings: argparse.Namespace, shared: Shared) -> None:
         self._settings = settings
         self._shared = shared
-        self.judge = Judge(compile_options(settings))
+        self.validator = Validator(compile_options(settings))
         self._kinds = {kind.resource.kind for kind in FEATURES.kinds}
         self._cache: Cache | None = None
         self._changed = asyncio.Event()
         self.server = AdmissionServer(
-            lambda body: answer(self.judge, body),
+            lambda body: answer(self.validator, body),
             malformed=MalformedReview,
             unready=self.not_ready,
             may_be_stale=may_be_stale,
@@ -63,7 +63,7 @@ class Webhook:
         shared.health.ready("webhook", self.not_ready)
         if settings.health_probe_port:
             await serve(settings, shared, settings.health_probe_port)
-        shared.objects.subscribe(KubeSource(self.judge.world, self._changed.set))
+        shared.objects.subscribe(KubeSource(self.validator.world, self._changed.set))
         self._cache = await shared.cache()
         for kind in FEATURES.asked:
             self._cache.want(
@@ -93,7 +93,7 @@ class Webhook:
         while True:
             await self._changed.wait()
             self._changed.clear()
-            self.judge.settle()
+            self.validator.settle()
             await asyncio.sleep(0)
 
 

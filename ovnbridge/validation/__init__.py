@@ -5,7 +5,7 @@ units. A feature's `checks` add what units cannot see: forbidden updates, deleti
 conflicts. The package is pure, and `roles/webhook.py` serves it.
 """
 
-from ovnbridge.validation.judge import Judge
 from ovnbridge.validation.review import MalformedReview, answer
+from ovnbridge.validation.validator import Validator
 
-__all__ = ["Judge", "MalformedReview", "answer"]
+__all__ = ["MalformedReview", "Validator", "answer"]

@@ -10,7 +10,7 @@ from ovnbridge.engine.admission import CONFLICT, CREATE, DELETE, FORBIDDEN, INVA
 from ovnbridge.engine.items import presentable
 from ovnbridge.features import FEATURES
 from ovnbridge.model.crd.codec import convert
-from ovnbridge.validation.judge import Judge
+from ovnbridge.validation.validator import Validator
 from ovnbridge.validation.workload import TEMPLATES
 
 _TYPES: Final = {kind.resource.kind: kind.type for kind in FEATURES.kinds}
@@ -20,14 +20,14 @@ _GROUPS: Final = {
     **dict.fromkeys(("Job", "CronJob"), "batch"),
 }
 _REASONS: Final = {CONFLICT: "Conflict", INVALID: "Invalid", FORBIDDEN: "Forbidden"}
-_LONGEST: Final = 4096
+_MAX_LENGTH: Final = 4096
 
 
 class MalformedReview(Exception):
     """The body is not an AdmissionReview of version v1."""
 
 
-def answer(judge: Judge, body: bytes) -> bytes:
+def answer(validator: Validator, body: bytes) -> bytes:
     """Return the response to one AdmissionReview. Raise MalformedReview if the body is not one."""
     try:
         document = msgspec.json.decode(body)
@@ -38,7 +38,7 @@ def answer(judge: Judge, body: bytes) -> bytes:
         raise MalformedReview("no request with a uid")
     if document.get("apiVersion") != "admission.k8s.io/v1":
         raise MalformedReview(f"apiVersion {document.get('apiVersion')!r} is not admission.k8s.io/v1")
-    findings = _problems(judge, submitted)
+    findings = _problems(validator, submitted)
     problems = tuple(finding for finding in findings if not isinstance(finding, Caution))
     response: dict[str, Any] = {"uid": submitted["uid"], "allowed": not problems}
     if problems:
@@ -66,7 +66,7 @@ def may_be_stale(body: bytes, reply: bytes) -> bool:
     return rejected.get("kind") in ("Vip", "TenantNetwork")
 
 
-def _problems(judge: Judge, submitted: dict[str, Any]) -> tuple[Denial, ...]:
+def _problems(validator: Validator, submitted: dict[str, Any]) -> tuple[Denial, ...]:
     kind = _kind(submitted)
     operation = submitted.get("operation")
     if kind is None or operation not in (CREATE, UPDATE, DELETE) or submitted.get("subResource"):
@@ -74,7 +74,7 @@ def _problems(judge: Judge, submitted: dict[str, Any]) -> tuple[Denial, ...]:
     new = submitted.get("object")
     old = submitted.get("oldObject")
     try:
-        return judge.findings(
+        return validator.findings(
             Request(
                 kind=kind,
                 operation=operation,
@@ -123,8 +123,8 @@ def _readable(kind: str, document: Any) -> Any | None:
 def _status(submitted: dict[str, Any], problems: tuple[Denial, ...]) -> dict[str, Any]:
     """Return a Status in the format of the API server's own validation, with one cause per error."""
     code = problems[0].code
-    message = "; ".join(map(str, problems))[:_LONGEST]
-    causes = [{"field": problem.field, "message": problem.message[:_LONGEST]} for problem in problems[:50]]
+    message = "; ".join(map(str, problems))[:_MAX_LENGTH]
+    causes = [{"field": problem.field, "message": problem.message[:_MAX_LENGTH]} for problem in problems[:50]]
     kind = _kind(submitted)
     return {
         "status": "Failure",

@@ -10,7 +10,8 @@ from collections import Counter
 from collections.abc import Callable, Iterable
 from typing import Any, TypeVar
 
-from ovnbridge.engine.engine import Engine, Reader
+from ovnbridge.engine.engine import Engine
+from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Catalogue, Cell, Index
 
 V = TypeVar("V")

@@ -14,13 +14,8 @@ from aiohttp import web
 from ovnbridge.kube.connection import ApiError, Connection
 from ovnbridge.model.resource import Resource
 from ovnbridge.observe.log import logger
-from ovnbridge.pki.openssl import CertificateError as CertificateError
-from ovnbridge.pki.serving import SECRET as SECRET
-from ovnbridge.pki.serving import KeyPair as KeyPair
-from ovnbridge.pki.serving import load_key_pair
-from ovnbridge.pki.serving import make_key_pair as make_key_pair
-from ovnbridge.pki.serving import read_key_pair as read_key_pair
-from ovnbridge.pki.serving import shared_key_pair as shared_key_pair
+from ovnbridge.pki.openssl import CertificateError
+from ovnbridge.pki.serving import KeyPair, load_key_pair, read_key_pair
 
 log = logger(__name__)
 
@@ -32,7 +27,7 @@ CONFIGURATION: Final = Resource(
     False,
 )
 LARGEST_REVIEW: Final = 8 << 20
-"""The size limit of a review, which holds two JSON versions of an object of at most 1.5 MiB each."""
+"""The size limit of a review, which has two JSON versions of an object of at most 1.5 MiB each."""
 _CACHE_DELAY_SECONDS: Final = 0.5
 _RELOAD_SECONDS: Final = 30.0
 

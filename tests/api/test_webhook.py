@@ -18,10 +18,10 @@ import yaml
 from ovnbridge_lab.api import ApiServer
 from ovnbridge_lab.kubernetes import API_SERVER, ETCD, KUBECTL, ControlPlaneError, RealControlPlane, find_binaries
 
+from ovnbridge.pki.serving import KeyPair, make_key_pair
 from ovnbridge.roles.shared import Shared
 from ovnbridge.roles.webhook import FLAGS, Webhook
 from ovnbridge.settings import parse
-from ovnbridge.webhook.server import KeyPair, make_key_pair
 from tests.support.hostile import hostile
 from tests.support.waiting import until as eventually
 
@@ -197,23 +197,23 @@ async def test_a_vip_is_rejected_without_its_subnet_but_not_if_only_the_cache_la
         assert made.status == 201, await made.text()
     creation = review("CREATE", crd("Vip", "v", subnet="a"))
     async with serving(kubeconfig, tmp_path, port) as role:
-        stored = role.judge.world.get("Subnet", "a")
-        role.judge.world.put("Subnet", "a", None)
+        stored = role.validator.world.get("Subnet", "a")
+        role.validator.world.put("Subnet", "a", None)
         _, answer = await post(http, port, pair.certificate, creation)
         assert not answer["response"]["allowed"]
         assert "subnet a does not exist" in answer["response"]["status"]["message"]
 
-        findings = role.judge.findings
+        findings = role.validator.findings
         judged = asyncio.Event()
 
-        def judge_and_signal(request):
+        def validator_and_signal(request):
             judged.set()
             return findings(request)
 
-        role.judge.findings = judge_and_signal
+        role.validator.findings = validator_and_signal
         pending = asyncio.create_task(post(http, port, pair.certificate, creation))
         await judged.wait()
-        role.judge.world.put("Subnet", "a", stored)
+        role.validator.world.put("Subnet", "a", stored)
         _, answer = await pending
         assert answer["response"]["allowed"]
 

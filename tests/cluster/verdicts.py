@@ -16,8 +16,7 @@ import msgspec
 from ovnbridge.operations.dry_run import dry_run
 from ovnbridge.operations.policy.check import Checker, check
 from ovnbridge.operations.sources.live import from_cluster
-from ovnbridge.operations.tracing import command as trace_command
-from ovnbridge.operations.tracing import ovn_trace
+from ovnbridge.operations.tracing import command, ovn_trace
 from ovnbridge.ovn.remotes import tls_files
 from ovnbridge.roles.controller_flags import FLAGS, compile_options
 from ovnbridge.settings import FLAGS_VARIABLE, parse
@@ -37,7 +36,7 @@ async def main(questions: list[tuple[str, str, str, int]]) -> None:
         paths = [path for one in checker.ends.targets(target, asked, start) for path in checker.paths(start, one)]
         output = {"policy": {"status": check(checker, source, target, asked).status, "paths": paths}}
         if start.node:  # trace does not begin outside the cluster
-            traced = trace_command.trace(state, trace_command.Request(source, target, "", protocol, port), run)
+            traced = command.trace(state, command.Request(source, target, "", protocol, port), run)
             output["trace"] = {"status": traced.status, "paths": traced.value.paths}
         answers.append(output)
     sys.stdout.buffer.write(msgspec.json.encode(answers))

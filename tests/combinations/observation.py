@@ -12,7 +12,7 @@ from typing import NamedTuple
 from tests.combinations.expectations import Probe
 
 _SECONDS = 0.6
-_LONGEST_SECONDS = 5
+_MAX_SECONDS = 5
 """Each round waits longer for a reply, up to this. On a loaded host, a round's packets queue for over a second."""
 _ROUNDS = 3
 """On a loaded host, one round can outlast a short deadline."""
@@ -57,7 +57,7 @@ class Observer:
             copies = min(_COPIES, _SOCKETS // len(missing) + 1) if rounds else 1
             seen |= await self.send(missing * copies, wait)
             rounds += 1
-            wait = min(1.5 * wait, _LONGEST_SECONDS)
+            wait = min(1.5 * wait, _MAX_SECONDS)
             if wanted - seen:
                 # A rejected attempt returns at once.
                 await asyncio.sleep(began + _SECONDS - asyncio.get_running_loop().time())

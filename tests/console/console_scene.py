@@ -10,7 +10,8 @@ import yaml
 from ovnbridge.console.access import Rejected
 from ovnbridge.console.viewer import Viewer
 from ovnbridge.kube.connection import ApiError
-from ovnbridge.operations.flows.flow import EVERY_FLOW, Endpoint, Flow, FlowPage, NodeRecords, Policy
+from ovnbridge.model.flows.flow import Endpoint, Flow, Policy
+from ovnbridge.operations.flows.flow import EVERY_FLOW, FlowPage, NodeRecords
 from tests.support.manifests import custom_resource
 
 SECRET = "hush"

@@ -16,7 +16,7 @@ from console_scene import ADDRESSES, SECRET, START, Tokens, flow, manifests, pol
 
 from ovnbridge.console import connections
 from ovnbridge.console.start import started
-from ovnbridge.operations.flows.flow import Endpoint, Policy
+from ovnbridge.model.flows.flow import Endpoint, Policy
 
 SERVICES = [
     {
@@ -58,7 +58,7 @@ def at(second):
 
 
 async def test_allowed_connections_evict_no_drop_and_each_view_states_its_period(console, monkeypatch):
-    monkeypatch.setattr(connections, "MOST_KEPT", 1)
+    monkeypatch.setattr(connections, "MAX_KEPT", 1)
     allowed = (flow("shop/api", "shop/db", "allowed", second=9), flow("shop/web", "shop/api", "allowed", second=5))
     async with console(flow("shop/web", "shop/db", "dropped"), *allowed) as ask:
         table = await ask("operator", "flows")
@@ -220,7 +220,7 @@ async def test_the_time_axis_counts_the_viewers_flows_by_verdict(console):
 
 
 async def test_the_order_applies_to_all_rows_and_not_only_to_those_shown(console, monkeypatch):
-    monkeypatch.setattr(connections, "MOST_ROWS", 1)
+    monkeypatch.setattr(connections, "MAX_ROWS", 1)
     busy = [from_outside("203.0.113.10", second=second) for second in (0, 1, 2)]
     others = [from_outside("203.0.113.9", second=3), from_outside("203.0.113.200", "dropped", 1)]
     async with console(*busy, *others) as ask:

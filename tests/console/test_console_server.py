@@ -177,7 +177,7 @@ async def test_flows_are_folded_with_drops_first(ask):
 
 
 async def test_the_table_is_bounded(monkeypatch):
-    monkeypatch.setattr(connections, "MOST_KEPT", 2)
+    monkeypatch.setattr(connections, "MAX_KEPT", 2)
     flows = [flow("shop/web", target, "allowed") for target in ("shop/api", "shop/db", "shop/api", "hush/hush-vault")]
     rows = await Connections(Recorded(flows)).recent(Viewer(""))
     assert [row.flow.destination.pod for row in rows] == ["api", "hush-vault"]
@@ -213,7 +213,7 @@ async def test_a_what_if_checks_connections_from_the_selected_pods(ask):
     assert changes(outcome["flows"]) == {("shop/api", "shop/db", "tcp/5432", False)}
 
 
-@pytest.mark.parametrize(("limit", "value", "checked"), [("MOST_CHECKS", 3, 3), ("SECONDS", -1, 1)])
+@pytest.mark.parametrize(("limit", "value", "checked"), [("MAX_CHECKS", 3, 3), ("SECONDS", -1, 1)])
 async def test_a_what_if_reports_when_a_limit_ends_it(ask, monkeypatch, limit, value, checked):
     monkeypatch.setattr(what_if, limit, value)
     outcome = await ask("operator", "what-if", manifest=yaml.safe_dump(policy("shop/closed", "api")))

@@ -22,14 +22,14 @@ from unittest.mock import AsyncMock, patch
 
 from ovnbridge.node.dataplane.ovs_reconciler import COLUMNS
 from ovnbridge.node.ipsec import keys as tunnel_keys
-from ovnbridge.node.ipsec import strongswan as encryption
+from ovnbridge.node.ipsec import strongswan
 from ovnbridge.node.ipsec.keys import TunnelKeys
 from ovnbridge.node.ipsec.strongswan import Encryption, StrongSwan
 from ovnbridge.node.linux.executor import Kernel
 from ovnbridge.node.ovs import LocalSwitch
 from ovnbridge.ovsdb.client import Database
-from ovnbridge.pki import requests as signing
-from ovnbridge.pki.databases import make_authority, sign
+from ovnbridge.pki import requests
+from ovnbridge.pki.openssl import make_authority, sign
 
 ROOT = Path(__file__).parents[2]
 HOME = Path("/tmp/encrypted-tunnels")
@@ -93,10 +93,10 @@ def kubernetes(path: str, body: Any = None) -> Any:
 
 
 async def agent(node: int) -> None:
-    signing.call = tunnel_keys.get = kubernetes
+    requests.call = tunnel_keys.get = kubernetes
     # Unlike an assignment, patch.object fails if the product has no such name.
     patch.object(tunnel_keys, "_PROPAGATION_SECONDS", 15.0).start()
-    patch.object(encryption, "_KEYS_SECONDS", 2.0).start()
+    patch.object(strongswan, "_KEYS_SECONDS", 2.0).start()
     database = Database(
         name="Open_vSwitch", remotes=["unix:/run/openvswitch/db.sock"], columns=COLUMNS, leader_only=False
     )

@@ -96,14 +96,14 @@ def test_the_first_ports_in_another_vpc_are_not_there_before_its_rules(monkeypat
     def settle() -> None:
         more = True
         while more:
-            more = state.reactor.pump()
+            more = state.reactor.run_slice()
             rows = sorted(cluster.touched.rows, key=lambda row: row[0] not in TRAFFIC_RULES)
             cluster.touched.rows.clear()
             cluster.memory.commit(state.to_write, rows, each=check)
             state.reactor.committed(rows)
 
     monkeypatch.setattr(reactor, "SLICE", 0)
-    monkeypatch.setattr(reactor, "LONGEST_HOLD", 0)
+    monkeypatch.setattr(reactor, "MAX_DELAY_SECONDS", 0)
     monkeypatch.setattr(reactor, "_STEPS", 1)
     monkeypatch.setattr(state.reactor, "settle", settle)
     cluster.apply(*(pod(f"a/p{number}", "n1", logical_switch="there") for number in range(3))).run()

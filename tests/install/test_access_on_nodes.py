@@ -84,18 +84,25 @@ async def test_a_host_port_keeps_the_clients_address(cluster):
 
 async def test_the_api_server_calls_a_webhook_in_the_vpc(cluster):
     """agnhost's webhook denies every request at this path, with a message of its own."""
-    pair = key_pair("judge.shop.svc")
+    pair = key_pair("validator.shop.svc")
     certificate, key = (base64.b64encode(part).decode() for part in (pair.certificate, pair.key))
-    metadata = {"name": "judge", "namespace": "shop"}
+    metadata = {"name": "validator", "namespace": "shop"}
     secret = {"apiVersion": "v1", "kind": "Secret", "metadata": metadata, "data": {"crt": certificate, "key": key}}
-    judge = agnhost(
-        *("judge", "node2", "webhook", "--port=8443", "--tls-cert-file=/tls/crt", "--tls-private-key-file=/tls/key"),
+    validator = agnhost(
+        *(
+            "validator",
+            "node2",
+            "webhook",
+            "--port=8443",
+            "--tls-cert-file=/tls/crt",
+            "--tls-private-key-file=/tls/key",
+        ),
         volumeMounts=[{"name": "tls", "mountPath": "/tls"}],
         readinessProbe={"httpGet": {"port": 8443, "scheme": "HTTPS", "path": "/readyz"}, "periodSeconds": 2},
     )
-    judge["spec"]["volumes"] = [{"name": "tls", "secret": {"secretName": "judge"}}]
+    validator["spec"]["volumes"] = [{"name": "tls", "secret": {"secretName": "validator"}}]
     hook = {
-        "name": "judge.example.com",
+        "name": "validator.example.com",
         "admissionReviewVersions": ["v1"],
         "sideEffects": "None",
         "clientConfig": {"caBundle": certificate, "service": {**metadata, "path": "/always-deny"}},
@@ -103,9 +110,9 @@ async def test_the_api_server_calls_a_webhook_in_the_vpc(cluster):
         "rules": [{"apiGroups": [""], "apiVersions": ["v1"], "operations": ["UPDATE"], "resources": ["namespaces"]}],
     }
     configuration = {"apiVersion": "admissionregistration.k8s.io/v1", "kind": "ValidatingWebhookConfiguration"}
-    await apply(cluster.lab, secret, judge, service("judge", 443, 8443))
-    await cluster.output("kubectl wait -n shop --for=condition=Ready pod judge --timeout=180s")
-    await apply(cluster.lab, configuration | {"metadata": {"name": "judge"}, "webhooks": [hook]})
+    await apply(cluster.lab, secret, validator, service("validator", 443, 8443))
+    await cluster.output("kubectl wait -n shop --for=condition=Ready pod validator --timeout=180s")
+    await apply(cluster.lab, configuration | {"metadata": {"name": "validator"}, "webhooks": [hook]})
     await answer(cluster, "kubectl label --dry-run=server namespace shop judged=yes 2>&1 | grep 'denies all requests'")
 
 

@@ -16,9 +16,9 @@ import pytest
 from ovnbridge.kube.connection import ApiError, Connection
 from ovnbridge.model.resource import POD
 from ovnbridge.ovsdb.transport import TlsFiles, tls_context
-from ovnbridge.pki.databases import DatabaseCertificates, make_authority, make_certificate
-from ovnbridge.pki.openssl import CertificateError
-from ovnbridge.webhook.server import SECRET
+from ovnbridge.pki.databases import DatabaseCertificates
+from ovnbridge.pki.openssl import CertificateError, make_authority, make_certificate
+from ovnbridge.pki.serving import SECRET
 
 
 def files(directory: Path) -> TlsFiles:

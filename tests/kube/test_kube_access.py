@@ -17,9 +17,8 @@ from http_server import connected, server_context, serving
 from kube_harness import config, status
 from ovnbridge_lab.certificates import CertificateAuthority
 
-from ovnbridge.kube import access, login
+from ovnbridge.kube import access, blocking, login
 from ovnbridge.kube.connection import ApiError, Connection
-from ovnbridge.ovn import members
 
 PROXY = "http://proxy.invalid:3128"
 
@@ -167,10 +166,10 @@ async def test_blocking_requests(
         monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "127.0.0.1")
         monkeypatch.setenv("KUBERNETES_SERVICE_PORT", url.rpartition(":")[2])
         monkeypatch.setenv("HTTPS_PROXY", url)
-        assert await asyncio.to_thread(members.get, "/x") == ["GET", "Bearer secret", ""]
-        assert await asyncio.to_thread(members.call, "/x", {"a": 1}) == ["POST", "Bearer secret", '{"a": 1}']
-        with pytest.raises(members.NotFound, match="no such thing"):
-            await asyncio.to_thread(members.get, "/gone")
+        assert await asyncio.to_thread(blocking.get, "/x") == ["GET", "Bearer secret", ""]
+        assert await asyncio.to_thread(blocking.call, "/x", {"a": 1}) == ["POST", "Bearer secret", '{"a": 1}']
+        with pytest.raises(blocking.NotFound, match="no such thing"):
+            await asyncio.to_thread(blocking.get, "/gone")
     assert [context.verify_flags & ssl.VERIFY_X509_STRICT for context in contexts] == [0, 0, 0]
 
 

@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta
 from ovnbridge.kube.connection import Connection
 from ovnbridge.model.resource import CONFIG_MAP
 from ovnbridge.pki.ipsec import TunnelAuthority
-from ovnbridge.webhook.server import SECRET
+from ovnbridge.pki.serving import SECRET
 
 SPACE, NAME = "kube-system", "ovn-ipsec-ca"
 

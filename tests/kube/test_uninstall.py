@@ -22,8 +22,9 @@ from ovnbridge.model.resource import (
     SUBNET,
     TENANT_NETWORK,
 )
+from ovnbridge.operations.installation.cleaner import CLEANER, cleaner
 from ovnbridge.operations.installation.parts import CLUSTER_ROLE
-from ovnbridge.operations.uninstall import CLEANER, Uninstaller, cleaner, is_mark
+from ovnbridge.operations.uninstall import Uninstaller, is_mark
 from tests.support.scenarios.tenant_networks import OWNER_UID, network
 from tests.support.waiting import until
 

@@ -14,7 +14,8 @@ from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import Node, Pod
 from ovnbridge.node.cni.attachment import Attachment, Pending, connected_routes, decide
 from ovnbridge.node.cni.migration import drop_resets
-from ovnbridge.node.cni.request import CniError, Request, Route
+from ovnbridge.node.cni.request import CniError, Request
+from ovnbridge.node.plan import Route
 
 DEFAULT = {"ovn-default": subnet_object()}
 

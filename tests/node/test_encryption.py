@@ -20,7 +20,7 @@ from ovnbridge.node.ipsec.strongswan import StrongSwan, Tunnel, check_kernel, tu
 from ovnbridge.node.linux import netns
 from ovnbridge.node.ovs import LocalSwitch
 from ovnbridge.ovn.tools import ToolError
-from ovnbridge.pki.databases import make_authority, make_certificate
+from ovnbridge.pki.openssl import make_authority, make_certificate
 
 CONFIGURATION = Path(__file__).parents[2] / "image/files/kube-ovn/strongswan.conf"
 CHARON = Path("/usr/lib/ipsec/charon")

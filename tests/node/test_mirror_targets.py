@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from ovnbridge.node.compile.mirror import tunnel
-from ovnbridge.node.shaping import requests as wishes
+from ovnbridge.node.shaping import requests
 
 
 @pytest.mark.parametrize(
@@ -24,5 +24,5 @@ from ovnbridge.node.shaping import requests as wishes
 def test_an_annotation_names_a_host_or_is_rejected(text: str, remote: str | None, key: str | None) -> None:
     found = tunnel(text) or {}
     assert (found.get("remote_ip"), found.get("key")) == (remote, key)
-    _, problems = wishes.values({"ovn.kubernetes.io/mirror": text}, "ovn", {})
+    _, problems = requests.values({"ovn.kubernetes.io/mirror": text}, "ovn", {})
     assert bool(problems) == (remote is None)

@@ -14,7 +14,7 @@ from gateway_net import LOST, PORT, V4, V6, Family, both, echoes
 from msgspec.structs import replace
 from rig import inside
 
-from ovnbridge.gateway.nat.failover import held_addresses
+from ovnbridge.gateway.nat.failover import floating_addresses
 from ovnbridge.gateway.nat.sandbox import NotRunning, Sandbox
 from ovnbridge.gateway.nat.wanted import Wanted
 from ovnbridge.model import address
@@ -307,4 +307,4 @@ def test_only_the_other_replica_reaches_conntrackd(net: Net, f: Family) -> None:
 )
 def test_only_the_active_replica_holds_the_lan_address_and_the_eips(active: bool, held: dict) -> None:
     config = ReplicaConfig(plan=with_peer(""), inner="eth0", outer="net1", addresses=(f"{V4.eip}/24",))
-    assert held_addresses(config, active=active) == held
+    assert floating_addresses(config, active=active) == held

@@ -17,14 +17,14 @@ from rig import Rig, Sandbox, Switch, address_annotations, eventually, pod_objec
 
 from ovnbridge.model.resource import SUBNET
 from ovnbridge.node.cni import request as cni
-from ovnbridge.node.cni.request import CniError, Route
+from ovnbridge.node.cni.request import CniError
 from ovnbridge.node.cni.service import Limits
 from ovnbridge.node.dataplane.ports import PodPorts
-from ovnbridge.node.linux import reachability as probe
-from ovnbridge.node.linux import veth as pod_link
+from ovnbridge.node.linux import reachability, veth
 from ovnbridge.node.linux.ipv6 import kernel_has_ipv6
 from ovnbridge.node.names import nic_names
 from ovnbridge.node.ovs import SwitchError
+from ovnbridge.node.plan import Route
 
 New = Callable[[], Sandbox]
 
@@ -384,7 +384,7 @@ async def test_nothing_is_left_of_a_failed_add(
         notes = address_annotations(20)
         request = rig.request(sandbox, "p")
         if step == "configure":
-            monkeypatch.setattr(pod_link, "configure_link", _fail)
+            monkeypatch.setattr(veth, "configure_link", _fail)
         elif step == "port":
             monkeypatch.setattr(rig.agent.machine.ports, "add", _refuse)
         elif step == "installed":
@@ -392,7 +392,7 @@ async def test_nothing_is_left_of_a_failed_add(
         elif step == "gateway":
             notes["gateway"] = "10.16.255.254"
         elif step == "gateway-refused":
-            monkeypatch.setattr(probe, "_solicit", _fail)
+            monkeypatch.setattr(reachability, "_solicit", _fail)
         else:
             request = rig.request(sandbox, "p", netns="/tmp")
         rig.set_pod(pod_object("p", annotations=notes))
@@ -435,7 +435,7 @@ async def test_address_in_use_on_the_physical_network(
     switch: Switch, sandboxes: New, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     for name in ("_PROBE_WAIT", "_PROBE_MIN", "_PROBE_MAX", "_ANNOUNCE_WAIT"):
-        monkeypatch.setattr(probe, name, 0.05)
+        monkeypatch.setattr(reachability, name, 0.05)
     async with Rig(switch) as rig:
         rig.cluster.apply(SUBNET, "ovn-default", subnet_object(vlan="v"))
         run("ip", "-n", switch.gateway, "addr", "add", "10.16.0.80/16", "dev", "gw0")

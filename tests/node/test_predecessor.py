@@ -11,7 +11,7 @@ from contextlib import suppress
 import pytest
 from rig import inside, run
 
-from ovnbridge.node import kube_ovn_cleanup as predecessor
+from ovnbridge.node import kube_ovn_cleanup
 
 NAT = """*nat
 :OVN-POSTROUTING - [0:0]
@@ -65,7 +65,7 @@ def node() -> Iterator[None]:
 
 
 def test_only_its_rules_go(node: None) -> None:
-    done = predecessor.clean()
+    done = kube_ovn_cleanup.clean()
     assert [text.partition(":")[0] for text in done] == ["iptables", "ip6tables", "ipsets"]
     for program in ("iptables-save", "ip6tables-save"):
         saved = run(program)
@@ -73,7 +73,7 @@ def test_only_its_rules_go(node: None) -> None:
         assert "ovn" not in saved
         assert sorted(line for line in saved.splitlines() if line.startswith("-A")) == OTHERS
     assert run("ipset", "list", "-n") == ""
-    assert predecessor.clean() == []
+    assert kube_ovn_cleanup.clean() == []
 
 
 @pytest.mark.parametrize("program", ["iptables-save", "ip6tables-restore"])
@@ -82,6 +82,6 @@ def test_a_failure_is_reported_and_the_next_call_finishes(node: None, tmp_path, 
     (tmp_path / program).chmod(0o755)
     with monkeypatch.context() as patch:
         patch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
-        assert f"{program.partition('-')[0]} failed: another program holds the lock" in predecessor.clean()
-    assert predecessor.clean()[-1] == "ipsets: 4"
+        assert f"{program.partition('-')[0]} failed: another program holds the lock" in kube_ovn_cleanup.clean()
+    assert kube_ovn_cleanup.clean()[-1] == "ipsets: 4"
     assert "OVN" not in run("iptables-save") + run("ip6tables-save") + run("ipset", "list", "-n").upper()

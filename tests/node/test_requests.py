@@ -10,8 +10,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from ovnbridge.node.cni import request as cni
-from ovnbridge.node.cni.request import CniError, Dns, Request, Route, from_legacy, from_shim
+from ovnbridge.node.cni.request import CniError, Dns, Request, from_legacy, from_shim
 from ovnbridge.node.cni.result import Address, Result, chained, error_to_cni, to_cni, to_legacy
+from ovnbridge.node.plan import Route
 
 HEADERS = {
     "Cni-Command": "ADD",

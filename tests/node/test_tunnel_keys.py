@@ -13,8 +13,8 @@ import pytest
 from ovnbridge.node.ipsec import keys as tunnel_keys
 from ovnbridge.node.ipsec.keys import TunnelKeys
 from ovnbridge.ovn.tools import ToolError
-from ovnbridge.pki import requests as signing
-from ovnbridge.pki.databases import make_authority, sign
+from ovnbridge.pki import requests
+from ovnbridge.pki.openssl import make_authority, sign
 
 DAYS = 86400
 
@@ -46,7 +46,7 @@ class Cluster:
 @pytest.fixture
 def cluster(monkeypatch: pytest.MonkeyPatch) -> Cluster:
     made = Cluster()
-    monkeypatch.setattr(signing, "call", made.call)
+    monkeypatch.setattr(requests, "call", made.call)
     monkeypatch.setattr(tunnel_keys, "get", made.call)
     return made
 

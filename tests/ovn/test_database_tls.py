@@ -14,7 +14,7 @@ from ovn_harness import Member, cluster, until
 
 from ovnbridge.ovn.certificate import NodeCertificate
 from ovnbridge.ovn.databases import NODES_PORT
-from ovnbridge.pki.databases import make_authority, make_certificate, sign
+from ovnbridge.pki.openssl import make_authority, make_certificate, sign
 
 
 def write(directory: Path, files: dict[str, bytes]) -> None:

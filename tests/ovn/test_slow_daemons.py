@@ -15,7 +15,7 @@ import pytest
 import yaml
 from ovn_harness import cluster, until
 
-from ovnbridge.pki.databases import make_authority, make_certificate
+from ovnbridge.pki.openssl import make_authority, make_certificate
 
 MANIFEST = Path(__file__).parents[2] / "manifests" / "ovnbridge.yaml"
 

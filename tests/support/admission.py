@@ -8,7 +8,7 @@ from typing import Any
 from ovnbridge.compile.options import Options
 from ovnbridge.features import FEATURES
 from ovnbridge.model.crd.codec import convert
-from ovnbridge.validation import Judge, answer
+from ovnbridge.validation import Validator, answer
 from tests.support.cluster import Json, key_of, namespace, node, subnet, vpc
 
 GROUPS = {"Pod": "", "Namespace": "", "Deployment": "apps", "StatefulSet": "apps", "DaemonSet": "apps"}
@@ -18,9 +18,9 @@ GROUPS |= {"NetworkClass": "ovnbridge.io", "TenantNetwork": "ovnbridge.io"}
 TYPES = {kind.resource.kind: kind.type for kind in FEATURES.kinds}
 
 
-def judge(*objects: Json) -> Judge:
+def validator(*objects: Json) -> Validator:
     """Return a validator that knows the default VPC, ovn-default, join, and these objects."""
-    found = Judge(Options())
+    found = Validator(Options())
     basics = (
         vpc("ovn-cluster"),
         subnet("ovn-default", cidrBlock="10.16.0.0/16", gateway="10.16.0.1", vpc="ovn-cluster", default=True),
@@ -34,7 +34,7 @@ def judge(*objects: Json) -> Judge:
     return found
 
 
-def review(at: Judge, operation: str, obj: Json | None = None, old: Json | None = None) -> dict[str, Any]:
+def review(at: Validator, operation: str, obj: Json | None = None, old: Json | None = None) -> dict[str, Any]:
     """The response to one AdmissionReview."""
     subject = obj or old or {}
     meta = subject["metadata"]

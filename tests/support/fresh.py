@@ -18,7 +18,7 @@ from collections.abc import Collection, Mapping
 from typing import Any
 
 from ovnbridge.compile.pods.previous_cidr import CONNECTED_CIDR
-from ovnbridge.engine.items import STANDS, Member
+from ovnbridge.engine.items import KEEP_ONLY, Member
 from ovnbridge.model.names import DEFAULT_ISOLATION, ROUTED_VPCS, annotation
 from ovnbridge.model.ovn import Ref
 from tests.support.cluster import Api, Cluster, Json
@@ -126,7 +126,7 @@ def _wanted_rows(cluster: Cluster) -> dict[Any, list[dict[str, Any]]]:
     found = cluster.memory.snapshot()
     for items in cluster.engine.desired.snapshot().values():
         for item in items:
-            if isinstance(item, Member) and item.entry == STANDS and isinstance(item.value, Ref):
+            if isinstance(item, Member) and item.entry == KEEP_ONLY and isinstance(item.value, Ref):
                 for row in found.get((item.table, item.key), ()):
                     row[item.column] -= {(item.value.table, item.value.key)}
     return found

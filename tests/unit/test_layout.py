@@ -50,3 +50,23 @@ def test_tests_get_their_labs_from_chart_lab() -> None:
 def test_each_folder_of_unit_tests_is_named_after_a_package() -> None:
     folders = {path.parent.relative_to(UNIT) for path in UNIT.rglob("test_*.py")}
     assert [folder for folder in folders if not (ROOT / "ovnbridge" / folder / "__init__.py").exists()] == []
+
+
+def test_each_module_has_a_plain_name() -> None:
+    """An underscore marks a name that no other module uses, and a module exists to be imported."""
+    modules = [path for package in ("ovnbridge", "lab") for path in (ROOT / package).rglob("*.py")]
+    parts = {part for path in modules for part in path.relative_to(ROOT).with_suffix("").parts}
+    assert {part for part in parts if part.startswith("_")} == {"__init__", "__main__"}
+
+
+def private_imports(source: str) -> list[str]:
+    imports = [node for node in ast.walk(ast.parse(source)) if isinstance(node, ast.ImportFrom)]
+    imported = [alias.name for node in imports for alias in node.names]
+    return [name for name in imported if name.startswith("_") and not name.startswith("__")]
+
+
+def test_no_module_imports_a_private_name() -> None:
+    """ruff's PLC2701 allows that within one top-level package."""
+    assert private_imports("from a import _b, c, __version__") == ["_b"]
+    modules = [path for package in ("ovnbridge", "lab") for path in (ROOT / package).rglob("*.py")]
+    assert {path: names for path in modules if (names := private_imports(path.read_text()))} == {}

@@ -6,7 +6,7 @@ export interface Point {
 }
 
 const SAMPLE_DISTANCE = 8;
-const MOST_CANDIDATES = 16;
+const MAX_CANDIDATES = 16;
 /** A text is wider than high, so a horizontal distance counts less. */
 const TEXT_ASPECT = 2;
 const ENOUGH_ROOM = 14;
@@ -22,7 +22,7 @@ export function countPlaces(routes: Point[][], labels: Point[]): Point[] {
     const [start, end] = [line[0]!, line.at(-1)!];
     const middle = line[line.length >> 1]!;
     const inner = line.filter(({ x }) => Math.min(Math.abs(x - start.x), Math.abs(x - end.x)) >= END_MARGIN);
-    const candidates = inner.filter((_, at) => at % Math.ceil(inner.length / MOST_CANDIDATES) === 0);
+    const candidates = inner.filter((_, at) => at % Math.ceil(inner.length / MAX_CANDIDATES) === 0);
     const room = (point: Point) => Math.min(ENOUGH_ROOM, nearest(point, others), nearest(point, texts) - ENOUGH_ROOM);
     const rated = [middle, ...candidates].map((point) => ({ point, room: room(point), off: distance(point, middle) }));
     const best = rated.sort((a, b) => b.room - a.room || a.off - b.off)[0]!.point;

@@ -3,8 +3,8 @@ import { counted, dateAndTime, Notice } from "./parts";
 import { spanText } from "./period";
 import type { Recorded } from "./types";
 
-const MOST_REASONS = 3;
-const MOST_NAMES = 4;
+const MAX_REASONS = 3;
+const MAX_NAMES = 4;
 
 /** Names the nodes without records, once for each reason. */
 export function MissingNodes({ of }: { of: Recorded }) {
@@ -13,10 +13,10 @@ export function MissingNodes({ of }: { of: Recorded }) {
     if (state !== "recording") reasons.set(reason || state, [...(reasons.get(reason || state) ?? []), node]);
   }
   const groups = [...reasons];
-  const others = groups.slice(MOST_REASONS).flatMap(([, names]) => names);
+  const others = groups.slice(MAX_REASONS).flatMap(([, names]) => names);
   return (
     <>
-      {groups.slice(0, MOST_REASONS).map(([reason, names]) => (
+      {groups.slice(0, MAX_REASONS).map(([reason, names]) => (
         <Notice tone="warning">
           No records from {nodeNames(names)}: {reason}
         </Notice>
@@ -28,7 +28,7 @@ export function MissingNodes({ of }: { of: Recorded }) {
 
 /** A tenant gets no names. */
 function nodeNames(names: string[]): string {
-  return names.length <= MOST_NAMES && names.every(Boolean) ? names.join(", ") : counted(names.length, "node");
+  return names.length <= MAX_NAMES && names.every(Boolean) ? names.join(", ") : counted(names.length, "node");
 }
 
 /** Returns the sentences about the period, and about what is missing from it. */

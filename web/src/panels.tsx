@@ -7,7 +7,7 @@ import { Badge, counted, Findings, Notice, Progress } from "./parts";
 import { href, type Query } from "./route";
 import type { Item, Trace } from "./types";
 
-const MOST_LISTED = 100;
+const MAX_LISTED = 100;
 
 /** `focus` moves the keyboard focus into the panel whenever its value changes. */
 export function Panel(props: { title: string; focus?: string; close?: string; children: ComponentChildren }) {
@@ -34,7 +34,7 @@ export function Panel(props: { title: string; focus?: string; close?: string; ch
 function Items({ items, network }: { items: Item[]; network: Network }) {
   return (
     <ul class="list">
-      {items.slice(0, MOST_LISTED).map((item) => (
+      {items.slice(0, MAX_LISTED).map((item) => (
         <li key={item.id}>
           <a href={href("topology", { select: item.id })}>
             {fullName(item)}
@@ -46,8 +46,8 @@ function Items({ items, network }: { items: Item[]; network: Network }) {
           </a>
         </li>
       ))}
-      {items.length > MOST_LISTED && (
-        <li class="faint">{items.length - MOST_LISTED} more; use the search to find them.</li>
+      {items.length > MAX_LISTED && (
+        <li class="faint">{items.length - MAX_LISTED} more; use the search to find them.</li>
       )}
     </ul>
   );
@@ -108,7 +108,7 @@ export function Details({ network, name }: { network: Network; name: string }) {
       </div>
       {item.pods && <h3>{counted(item.pods.length, "pod")}</h3>}
       <ul class="list">
-        {item.pods?.slice(0, MOST_LISTED).map((pod) => (
+        {item.pods?.slice(0, MAX_LISTED).map((pod) => (
           <li key={pod.name}>
             {pod.name}
             <small class="address">{[...pod.addresses, pod.node].filter(Boolean).join(" · ")}</small>

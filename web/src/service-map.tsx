@@ -6,7 +6,7 @@ import { href } from "./route";
 import type { Edge } from "./types";
 import { Viewport } from "./viewport";
 
-const MOST_PORTS = 2;
+const MAX_PORTS = 2;
 const THINNEST = 1;
 const THICKEST = 5;
 const LEAST_FOR_THICKEST = 100;
@@ -51,7 +51,7 @@ export function ServiceMap({ edges, namespace }: { edges: Edge[]; namespace: str
 }
 
 function portsText(ports: string[]): string {
-  return `${ports.slice(0, MOST_PORTS).join(", ")}${ports.length > MOST_PORTS ? ", …" : ""}`;
+  return `${ports.slice(0, MAX_PORTS).join(", ")}${ports.length > MAX_PORTS ? ", …" : ""}`;
 }
 
 function Workload(props: { id: string; ports: string; omitted: string; point: (id: string) => void }) {

@@ -83,7 +83,7 @@ def _flush(table: int, protocol: int) -> None:
 
 
 def question_advertisement(vni: int) -> None:
-    """Delete what ovn-controller advertises, and make it write that again if it still holds. Raises OSError.
+    """Delete what ovn-controller advertises, and make it write that again if it still applies. Raises OSError.
 
     It ignores the notifications about its own routes, so another route comes and goes.
     """

@@ -13,7 +13,7 @@ from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.evpn import SUBNET_RECORD, Network, SubnetRecord, Vrf, decoded
 from ovnbridge.model.kube import Pod
 
-MOST_VNIS: Final = 32000
+MAX_VNIS: Final = 32000
 """Each VNI has a number up to this one, which gives it two entries of a route map."""
 _RECORDS: Final = "evpn-records"
 _POD_SUBNETS: Final = "evpn-pod-subnets"
@@ -86,9 +86,9 @@ def _from_records(texts: frozenset[tuple[str, str]], node: str) -> Mapping[int, 
 def _numbers(vnis: Iterable[int]) -> Iterator[tuple[int, int]]:
     """Give each VNI a number that a restart does not change. A small VNI is its own number."""
     taken: set[int] = set()
-    for vni in sorted(vnis)[:MOST_VNIS]:
-        number = (vni - 1) % MOST_VNIS + 1
+    for vni in sorted(vnis)[:MAX_VNIS]:
+        number = (vni - 1) % MAX_VNIS + 1
         while number in taken:
-            number = number % MOST_VNIS + 1
+            number = number % MAX_VNIS + 1
         taken.add(number)
         yield vni, number

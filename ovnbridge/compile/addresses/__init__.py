@@ -1,1 +1,1 @@
-"""Requests to IPAM, IPPools, and the objects that hold addresses of a subnet."""
+"""Requests to IPAM, IPPools, and the objects that have addresses of a subnet."""

@@ -28,8 +28,8 @@ from ovnbridge.compile.addresses.ippool import closing_pool, pool_facts
 from ovnbridge.compile.lease import GRANT, lease_of, lease_value, others_lease
 from ovnbridge.compile.options import options
 from ovnbridge.compile.subnets.view import subnet_view
-from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.items import Claim, Event, Item
+from ovnbridge.engine.reader import Reader
 from ovnbridge.ipam import AddressRequest, Lease, Mode, Refusal, answers, is_ip_object
 from ovnbridge.ipam.values import NO_SUBNET
 from ovnbridge.model.crd.subnet import Subnet
@@ -53,7 +53,7 @@ def claimed(
     reader: Reader,
     about: tuple[str, str],
     owner: str,
-    wish: AddressRequest,
+    request: AddressRequest,
     *,
     recorded: Lease | None = None,
     part: str = "",
@@ -63,26 +63,30 @@ def claimed(
     `recorded` is the lease that the owner already has. `part` prefixes error messages, for objects with several
     addresses.
     """
-    claim = Claim(owner, wish)
-    if wish.mode is Mode.KEEP and recorded is not None:
+    claim = Claim(owner, request)
+    if request.mode is Mode.KEEP and recorded is not None:
         return Claimed(recorded, (claim,))
-    error = others_lease(reader, owner, wish.namespace, wish.pod) if is_ip_object(owner) else ""
+    error = others_lease(reader, owner, request.namespace, request.pod) if is_ip_object(owner) else ""
     if error:  # Yield no claim: it would apply to the other object's lease.
         return Claimed(None, (_event(about, error),), error)
-    if wish.mode is Mode.GRANT or not is_ip_object(owner):
+    if request.mode is Mode.GRANT or not is_ip_object(owner):
         lease = recorded or reader.get(GRANT, owner)
     else:
-        lease = _matching_lease(reader, owner, wish)
+        lease = _matching_lease(reader, owner, request)
     if lease is not None:
         return Claimed(lease, (claim,))
-    if wish.pool and reader.query(closing_pool, wish.pool):
-        error = f"ippool {wish.pool} is being deleted: use another pool"
+    if request.pool and reader.query(closing_pool, request.pool):
+        error = f"ippool {request.pool} is being deleted: use another pool"
         return Claimed(None, (_event(about, error),), error)
     refusal = reader.get(Refusal, owner)
     if refusal is None:
         return Claimed(None, (claim,))
     error = ": ".join(filter(None, (part, refusal.reason, refusal.message)))
-    if refusal.reason == NO_SUBNET and wish.subnets and all(_not_created_yet(reader, name) for name in wish.subnets):
+    if (
+        refusal.reason == NO_SUBNET
+        and request.subnets
+        and all(_not_created_yet(reader, name) for name in request.subnets)
+    ):
         return Claimed(None, (claim,), error)
     return Claimed(None, (claim, _event(about, error)), error)
 

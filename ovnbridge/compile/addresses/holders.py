@@ -1,4 +1,4 @@
-"""Finds the object that holds an address, for the webhook's conflict checks."""
+"""Finds the object that has an address, for the webhook's conflict checks."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from collections.abc import Iterable, Iterator
 from ovnbridge.compile.lease import eip_lease, ip_object
 from ovnbridge.compile.subnets.view import SubnetView
 from ovnbridge.engine.admission import CONFLICT, Denial
-from ovnbridge.engine.engine import Reader
+from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Index
 from ovnbridge.model import address
 from ovnbridge.model.crd.address import IP, Vip

@@ -18,14 +18,14 @@ from ovnbridge.compile.rows import address_set
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.engine.admission import DELETE, Caution, Check, Denial, Request
-from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Fault, Finalizer, Hold, Item, Pool, Status, warning
+from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Index
 from ovnbridge.ipam import Lease, PoolFacts, PoolUsage, RangeSet
 from ovnbridge.model import address
 from ovnbridge.model.crd.address import IPPool, IPPoolStatus, Vip
-from ovnbridge.model.crd.base import MOST_COUNTED, Condition
+from ovnbridge.model.crd.base import MAX_COUNTED, Condition
 from ovnbridge.model.names import FINALIZER, set_name
 from ovnbridge.model.resource import IP_POOL
 
@@ -249,7 +249,7 @@ def _status(reader: Reader, name: str) -> Iterator[Item]:
             v4_available_ip_range=usage.v4_available_range,
             v4_using_ips=usage.v4_using,
             v4_using_ip_range=usage.v4_using_range,
-            v6_available_ips=min(usage.v6_available, MOST_COUNTED),
+            v6_available_ips=min(usage.v6_available, MAX_COUNTED),
             v6_available_ip_range=usage.v6_available_range,
             v6_using_ips=usage.v6_using,
             v6_using_ip_range=usage.v6_using_range,

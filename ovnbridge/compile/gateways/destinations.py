@@ -13,7 +13,7 @@ from typing import Any, Final
 from ovnbridge.compile.gateways.nat_setup import Setup
 from ovnbridge.compile.options import options
 from ovnbridge.compile.subnets.view import subnet_view, subnets_of_vpc
-from ovnbridge.compile.vpcs import external
+from ovnbridge.compile.vpcs import attachments
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Catalogue
 from ovnbridge.model import address
@@ -72,8 +72,8 @@ def reached_directly(reader: Reader, setup: Setup, lan: tuple[str, ...]) -> tupl
         networks += map(address.network, reader.by(NODE_ADDRESSES.name, ""))
     elif (vpc := reader.get(Vpc, name)) is not None:
         networks += _routed_networks(vpc, except_via=lan)
-        for subnet in reader.query(external.attached_subnets, name):  # The router has a connected route to each.
-            networks += map(address.network, reader.query(external.port_networks, name, subnet))
+        for subnet in reader.query(attachments.attached_subnets, name):  # The router has a connected route to each.
+            networks += map(address.network, reader.query(attachments.port_networks, name, subnet))
     if setup.outer.vpc == name and setup.outer.is_ovn and setup.outer.needs_router:
         networks += address.networks(setup.outer.cidr_block)
     for subnet in reader.query(subnets_of_vpc, name):  # Hosts and pods of a U2O subnet use the physical gateway.

@@ -19,7 +19,7 @@ from ovnbridge.model.crd.egress_gateway import VpcEgressGatewaySpec
 from ovnbridge.model.egress_plan import Bgp, Evpn, is_password
 
 _DURATION: Final = re.compile(r"(?:([0-9]{1,5})h)?(?:([0-9]{1,5})m)?(?:([0-9]{1,5})s)?")
-_LONGEST_SECONDS: Final = 65535
+_MAX_SECONDS: Final = 65535
 
 
 def whole_seconds(text: str) -> int | None:
@@ -47,8 +47,8 @@ def _bgp_faults(spec: BgpConfSpec) -> Iterator[Fault]:
         ("connectTime", spec.connect_time, 1),
     ):
         seconds = whole_seconds(text)
-        if seconds is None or (seconds and not least <= seconds <= _LONGEST_SECONDS):
-            yield Fault(f"spec.{field}", f"{field} {text!r} is not valid: write {least}s to {_LONGEST_SECONDS}s")
+        if seconds is None or (seconds and not least <= seconds <= _MAX_SECONDS):
+            yield Fault(f"spec.{field}", f"{field} {text!r} is not valid: write {least}s to {_MAX_SECONDS}s")
 
 
 def report(reader: Reader, name: str) -> Iterator[Item]:

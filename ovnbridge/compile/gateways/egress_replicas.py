@@ -10,17 +10,14 @@ from ovnbridge.compile.gateways.nat_setup import attachment_of
 from ovnbridge.compile.lease import lease_value, own_lease
 from ovnbridge.compile.subnets.view import node_ready, subnet_view
 from ovnbridge.compile.workloads.gateway_pods import EGRESS_BY_LABEL, belongs, is_egress_pod
-from ovnbridge.compile.workloads.gateway_pods import deployment_key as deployment_key
-from ovnbridge.compile.workloads.gateway_pods import owned_by as owned_by
+from ovnbridge.compile.workloads.holder import alive
 from ovnbridge.compile.workloads.networks import Net, pod_nets
-from ovnbridge.compile.workloads.sticky import alive
 from ovnbridge.compile.workloads.tenancy import restricted
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Index
 from ovnbridge.ipam import Lease
 from ovnbridge.model.crd.egress_gateway import VpcEgressGateway
 from ovnbridge.model.egress_plan import GATEWAY_LABEL
-from ovnbridge.model.grown_tuples import also_unpacks_as
 from ovnbridge.model.kube import Pod
 from ovnbridge.model.multus import attached_interfaces
 from ovnbridge.model.names import label_value, port_name
@@ -28,7 +25,6 @@ from ovnbridge.model.names import label_value, port_name
 _PODS: Final = "egress-pods"
 
 
-@also_unpacks_as(8)
 class Replica(NamedTuple):
     """A gateway pod with both of its addresses. `port` is its switch port in the internal subnet.
 

@@ -11,8 +11,8 @@ from ovnbridge.compile.lease import own_lease
 from ovnbridge.compile.options import options
 from ovnbridge.compile.selector import Selection, catalogues, memberships, terms
 from ovnbridge.compile.subnets.view import subnet_view, subnets_of_vpc
+from ovnbridge.compile.workloads.holder import alive, holder
 from ovnbridge.compile.workloads.networks import pod_nets
-from ovnbridge.compile.workloads.sticky import alive, holder
 from ovnbridge.compile.workloads.tenancy import has_alone, restricted
 from ovnbridge.engine.items import Fault, Item, Member
 from ovnbridge.engine.reader import Reader

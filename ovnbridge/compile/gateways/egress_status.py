@@ -8,13 +8,13 @@ from dataclasses import dataclass, field
 from msgspec.structs import replace
 
 from ovnbridge.compile.gateways import egress_observability as observability
-from ovnbridge.compile.gateways.egress_replicas import Replica, deployment_key, replicas
+from ovnbridge.compile.gateways.egress_replicas import Replica, replicas
 from ovnbridge.compile.gateways.egress_rows import forwards_family
 from ovnbridge.compile.gateways.egress_sources import KIND
 from ovnbridge.compile.gateways.egress_workload import labels
 from ovnbridge.compile.options import options
 from ovnbridge.compile.unsupported import with_condition
-from ovnbridge.compile.workloads.gateway_pods import image_of
+from ovnbridge.compile.workloads.gateway_pods import deployment_key, image_of
 from ovnbridge.engine.items import Fault, Item, Status, presentable, warning
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model.address import join

@@ -14,11 +14,10 @@ import msgspec
 from ovnbridge.compile.addresses.ippool import pool_facts
 from ovnbridge.compile.deployment import is_owned, owner_reference, workload
 from ovnbridge.compile.gateways import egress_observability as observability
-from ovnbridge.compile.gateways.egress_replicas import deployment_key, owned_by
 from ovnbridge.compile.gateways.egress_sources import ADMIN_ONLY, KIND
 from ovnbridge.compile.options import options
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view
-from ovnbridge.compile.workloads.gateway_pods import image_of
+from ovnbridge.compile.workloads.gateway_pods import deployment_key, image_of, owned_by
 from ovnbridge.compile.workloads.networks import NETWORKS, attachment_kind
 from ovnbridge.compile.workloads.tenancy import pool_problem, restricted, static_problem, subnet_problem
 from ovnbridge.engine.items import Absent, Annotations, Fault, Item, Spec
@@ -28,7 +27,7 @@ from ovnbridge.model.crd.core import ResourceRequirements
 from ovnbridge.model.crd.egress_gateway import EgressNodeSelector, VpcEgressGateway, VpcEgressGatewaySpec
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import Deployment
-from ovnbridge.model.names import LONGEST_NAME, OVN_PROVIDER, annotation, label_value
+from ovnbridge.model.names import MAX_NAME_LENGTH, OVN_PROVIDER, annotation, label_value
 from ovnbridge.model.resource import VPC_EGRESS_GATEWAY
 
 APP: Final = "vpc-egress-gateway"
@@ -175,8 +174,8 @@ def _pod_faults(reader: Reader, gateway: VpcEgressGateway) -> Iterator[Fault]:
     for name, limit in _limits(spec).items():
         if _megabits(limit) is None:
             yield Fault(f"spec.bandwidth.{name}", f"{limit!r} is not a bandwidth: write Mbit/s, or a quantity like 1G")
-    if len(spec.prefix + gateway.metadata.name) > LONGEST_NAME - 11:  # A ReplicaSet's name has a suffix.
-        yield Fault("spec.prefix", f"prefix and name have more than {LONGEST_NAME - 11} characters: shorten them")
+    if len(spec.prefix + gateway.metadata.name) > MAX_NAME_LENGTH - 11:  # A ReplicaSet's name has a suffix.
+        yield Fault("spec.prefix", f"prefix and name have more than {MAX_NAME_LENGTH - 11} characters: shorten them")
     present = reader.get(Deployment, key)
     if present is not None and not owned_by(present.metadata, KIND, gateway.metadata):
         message = f"Deployment {key} belongs to something else: delete it, or give the gateway another name or prefix"

@@ -53,12 +53,12 @@ def users(reader: Reader, eip: str, gateway: str, hosts: tuple[str, ...]) -> lis
 
 def is_used(reader: Reader, gateway: str, hosts: tuple[str, ...], use: str) -> bool:
     """Return whether a rule of one kind is in force for one of these addresses. Memoised query."""
-    return any(reader.any(_INDEX, f"held {gateway} {host} {use}") for host in hosts)
+    return any(reader.any(_INDEX, f"used {gateway} {host} {use}") for host in hosts)
 
 
 def _keys(eip: str, gateway: str, hosts: tuple[str, ...], use: str) -> Iterator[str]:
     yield f"named {eip} {use}"
-    yield from (f"held {gateway} {host} {use}" for host in hosts)
+    yield from (f"used {gateway} {host} {use}" for host in hosts)
 
 
 def conflict(reader: Reader, rule: Rule, gateway: str, wanted: Translation) -> str:
@@ -67,7 +67,7 @@ def conflict(reader: Reader, rule: Rule, gateway: str, wanted: Translation) -> s
         return ""
     this_user = _user(rule)
     slot = port_slot(wanted.protocol, wanted.external_port) if wanted.kind == DNAT else FIP
-    holders = reader.by(_INDEX, f"held {gateway} {wanted.external} {slot}")
+    holders = reader.by(_INDEX, f"used {gateway} {wanted.external} {slot}")
     if this_user in holders:  # An edit of `type` must not take the port from the rules that share it.
         rivals = [user for user in holders if user < this_user or user.shares]
     else:
@@ -84,7 +84,7 @@ def precedences(reader: Reader, rule: Rule) -> Iterator[str]:
     gateway = rule.status.nat_gw_dp
     for translation in translations(rule):
         if translation.kind == DNAT:
-            for user in reader.by(_INDEX, f"held {gateway} {translation.external} {FIP}"):
+            for user in reader.by(_INDEX, f"used {gateway} {translation.external} {FIP}"):
                 yield f"{user} takes all traffic of {translation.external}, so this rule has no effect: use another EIP"
             yield from _replies_through_ovn(reader, gateway, translation)
             continue
@@ -103,14 +103,14 @@ def _replies_through_ovn(reader: Reader, name: str, forward: Translation) -> Ite
 
 
 def _slots(rule: Rule) -> Iterator[tuple[str, User]]:
-    """Yield a rule's index keys: `held` and `source` from its status, `named` and `asked` from its spec."""
+    """Yield a rule's index keys: `used` and `source` from its status, `named` and `asked` from its spec."""
     if rule.metadata.deleting:
         return
     user = _user(rule)
     eip = rule.spec.eip
     yield f"named {eip} {KINDS[user.kind]}", user
     for translation in translations(rule):
-        prefix = f"held {rule.status.nat_gw_dp} {translation.external}"
+        prefix = f"used {rule.status.nat_gw_dp} {translation.external}"
         yield f"{prefix} {translation.kind}", user
         if translation.kind == FIP:
             yield f"source {rule.status.nat_gw_dp} {address.network(translation.internal)}", user

@@ -119,7 +119,7 @@ def _pod_annotations(reader: Reader, name: str, plan: Plan, setup: Setup | Fault
 
 def _keep_rows(reader: Reader, gateway: VpcNatGateway) -> Iterator[Item]:
     """Keep the rows and the floating addresses of a gateway that the controller cannot compile."""
-    yield nat_routes.held(gateway.metadata.name)
+    yield nat_routes.hold_rows(gateway.metadata.name)
     plan = nat_workload.previous_plan(gateway)
     if plan is not None and plan.failover is not None and plan.lan:
         yield from nat_replicas.kept(reader, gateway.metadata.name, plan)

@@ -33,7 +33,7 @@ KINDS: Final = ("IptablesEIP", "IptablesFIPRule", "IptablesDnatRule", "IptablesS
 
 
 class Outage(msgspec.Struct, frozen=True):
-    """Why a gateway cannot apply anything. `empty`: it has no pod that could still hold an address."""
+    """Why a gateway cannot apply anything. `empty`: it has no pod that could still have an address."""
 
     message: str
     empty: bool = False
@@ -50,7 +50,7 @@ class Placed(msgspec.Struct, frozen=True):
 
     @property
     def active(self) -> bool:
-        """Whether the pod has reported that it holds the addresses. A single pod always holds them."""
+        """Whether the pod has reported that it has the addresses. A single pod always has them."""
         report = self.report
         return report is not None and not report.problem and (report.standing is None or report.standing.active)
 

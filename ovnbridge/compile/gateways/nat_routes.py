@@ -60,7 +60,7 @@ def policies(reader: Reader, gateway: VpcNatGateway, cidrs: list[str], lan: tupl
         yield row
 
 
-def held(name: str) -> Hold:
+def hold_rows(name: str) -> Hold:
     """Return the hold on the rows of one gateway."""
     return Hold(f"nat-gateway:{name}")
 

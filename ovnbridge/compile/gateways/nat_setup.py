@@ -24,7 +24,7 @@ from ovnbridge.model.nat_gateway import Route, internals
 DEFAULT_EXTERNAL_SUBNET: Final = "ovn-vpc-external-network"
 CONFIG_MAPS: Final = nat_config.KINDS
 DISABLED: Final = f"NAT gateways are turned off: set enable-vpc-nat-gw to true in ConfigMap {nat_config.SWITCH}"
-_LONGEST_WORKLOAD: Final = 52
+_MAX_WORKLOAD_NAME_LENGTH: Final = 52
 """Kubernetes appends 11 characters to a StatefulSet's name in a label."""
 _DNS_LABEL: Final = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?")
 
@@ -61,8 +61,8 @@ def setup(reader: Reader, name: str) -> Setup | Fault | None:
     spec = gateway.spec
     prefix = nat_config.setting(reader, nat_config.SETTINGS, "natGwNamePrefix") or "vpc-nat-gw"
     workload_name = f"{prefix}-{name}"
-    if len(workload_name) > _LONGEST_WORKLOAD or not _DNS_LABEL.fullmatch(workload_name):
-        advice = f"use a name without dots that gives at most {_LONGEST_WORKLOAD} characters"
+    if len(workload_name) > _MAX_WORKLOAD_NAME_LENGTH or not _DNS_LABEL.fullmatch(workload_name):
+        advice = f"use a name without dots that gives at most {_MAX_WORKLOAD_NAME_LENGTH} characters"
         return Fault("metadata.name", f"{workload_name} cannot be the name of a StatefulSet: {advice}")
     if spec.namespace and not _DNS_LABEL.fullmatch(spec.namespace):
         return Fault("spec.namespace", f"{spec.namespace!r} is not the name of a namespace: correct or remove it")

@@ -1,6 +1,6 @@
 """Builds, adopts and recognises the StatefulSet and the pod of a VpcNatGateway.
 
-A single pod only holds a network namespace, which the node agent configures. Replacing the pod ends its connections.
+A single pod only provides a network namespace, which the node agent configures. Replacing the pod ends its connections.
 The controller therefore replaces it only when its networks, its placement or its annotations change, and not for a new
 image.
 """
@@ -120,7 +120,7 @@ def inner_port(found: Setup, number: int) -> str:
 
 
 def inner_lease(reader: Reader, found: Setup, number: int) -> Lease | None:
-    """Return the lease that a gateway pod holds in its subnet."""
+    """Return the lease that a gateway pod has in its subnet."""
     namespace, _, name = f"{found.workload}-{number}".partition("/")
     ip = own_lease(reader, inner_port(found, number), namespace, name)
     return lease_value(ip) if ip is not None and ip.spec.subnet == found.inner.name else None

@@ -7,6 +7,7 @@ from functools import partial
 from itertools import islice
 from typing import Final
 
+from ovnbridge.compile.addresses import slots
 from ovnbridge.compile.lease import lease_of
 from ovnbridge.compile.limits import datapaths, events, replies
 from ovnbridge.compile.nat import contention
@@ -62,7 +63,7 @@ def _replies_are_taken(owner: str) -> str:
 
 def _beside_floating_ip(reader: Reader, rule: OvnDnatRule) -> Iterator[Item]:
     own = (rule.status.v4_ip, rule.status.v6_ip)
-    for user in contention.users(reader, rule.spec.ovn_eip, contention.FLOATING):
+    for user in contention.users(reader, rule.spec.ovn_eip, slots.FLOATING):
         floating = reader.get(OvnFip, user.key)
         if floating is not None and floating.status.ready and (floating.status.v4_ip, floating.status.v6_ip) != own:
             message = (

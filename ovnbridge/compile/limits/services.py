@@ -22,7 +22,7 @@ from ovnbridge.model.kube import EndpointSlice, Service
 from ovnbridge.model.names import abridged
 from ovnbridge.model.service import EVERY_ENDPOINT, MASQUERADED, Destination, destinations, keeps_client_address
 
-_MOST_LISTED: Final = 1000
+_MAX_LISTED: Final = 1000
 """With more endpoints, the annotation stands for all. The API server limits its size."""
 
 
@@ -49,7 +49,7 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
 def _listed(diverted: set[Destination], endpoints: set[Destination]) -> str | None:
     if not diverted:
         return None
-    if diverted == endpoints or len(diverted) > _MOST_LISTED:
+    if diverted == endpoints or len(diverted) > _MAX_LISTED:
         return EVERY_ENDPOINT
     return ",".join(sorted(map(str, diverted)))
 

@@ -22,7 +22,7 @@ from ovnbridge.model.service import Backend
 
 _VIPS: Final = "EipBalancerAddresses"
 """World table: the addresses that each load balancer for EIPs serves. Key: name."""
-_LONGEST_ANNOTATION: Final = 32 * 1024
+_MAX_ANNOTATION_BYTES: Final = 32 * 1024
 """The join Subnet has other long annotations, and the API server accepts 256 KiB for all of them."""
 
 
@@ -83,8 +83,8 @@ def _eips_for_nodes(reader: Reader, _: str) -> Iterator[Item]:
     for balancer in eip_balancers(reader, opts.cluster_router):
         hosts.update(reader.get(_VIPS, balancer.name) or ())
     text = ",".join(sorted(hosts))
-    if len(text) > _LONGEST_ANNOTATION:
-        text = text[:_LONGEST_ANNOTATION].rpartition(",")[0]
+    if len(text) > _MAX_ANNOTATION_BYTES:
+        text = text[:_MAX_ANNOTATION_BYTES].rpartition(",")[0]
         message = f"nodes reach only the EIPs of the default VPC that fit into annotation {OWN_EIPS}"
         yield Event("Subnet", opts.node_switch, "Warning", "TooManyEips", message)
     if text or join.metadata.annotation(OWN_EIPS):

@@ -7,7 +7,7 @@ compete for these slots of an address:
 - the floating IP, which leads to one internal address;
 - each protocol and port.
 
-A floating IP, SNAT and forwarded ports of one VPC can share an address, as in Kube-OVN. The indexes hold the age of
+A floating IP, SNAT and forwarded ports of one VPC can share an address, as in Kube-OVN. The indexes have the age of
 each user, so the cost of a decision does not depend on the number of other addresses.
 """
 
@@ -18,14 +18,12 @@ from typing import Final, NamedTuple, TypeAlias
 
 import msgspec
 
-from ovnbridge.compile.addresses.slots import FLOATING as FLOATING
-from ovnbridge.compile.addresses.slots import port_slot as port_slot
-from ovnbridge.compile.addresses.slots import refusal
+from ovnbridge.compile.addresses.slots import FLOATING, port_slot, refusal
 from ovnbridge.compile.lease import eip_addresses, eip_lease
 from ovnbridge.compile.nat.targets import RuleSpec, Target, target
 from ovnbridge.compile.options import options
 from ovnbridge.compile.subnets.spec import described
-from ovnbridge.compile.workloads.sticky import alive
+from ovnbridge.compile.workloads.holder import alive
 from ovnbridge.compile.workloads.tenancy import granted
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Catalogue, Index
@@ -33,7 +31,6 @@ from ovnbridge.model import address
 from ovnbridge.model.crd.loadbalancer import RouterLBRule, RouterLBRuleSpec
 from ovnbridge.model.crd.ovn_nat import OvnDnatRule, OvnDnatRuleSpec, OvnEip, OvnFip, OvnFipSpec, OvnSnatRule
 from ovnbridge.model.crd.vpc import Vpc
-from ovnbridge.model.grown_tuples import also_unpacks_as
 from ovnbridge.model.kube import Pod
 from ovnbridge.model.names import annotation
 
@@ -51,7 +48,6 @@ _SNAT = annotation("snat")
 _SUBNET = annotation("logical_switch")
 
 
-@also_unpacks_as(3)
 class User(NamedTuple):
     """An object that uses an external address. Users sort by age."""
 

@@ -15,7 +15,7 @@ from ovnbridge.compile.options import options, unknown
 from ovnbridge.compile.ownership import port_scope
 from ovnbridge.compile.rows import switch_port
 from ovnbridge.compile.subnets.view import subnet_view
-from ovnbridge.compile.vpcs import external, next_hops
+from ovnbridge.compile.vpcs import attachments, external, next_hops
 from ovnbridge.engine.admission import DELETE, Caution, Check, Denial, Request
 from ovnbridge.engine.feature import Feature, Kind, LeaseRecord
 from ovnbridge.engine.items import (
@@ -162,7 +162,7 @@ def _is_of_attached_router(reader: Reader, name: str, subnet: str) -> bool:
     vpc = name.removesuffix(f"-{subnet}")
     if vpc == name:
         return False
-    return subnet in reader.query(external.attached_subnets, vpc) or unknown(reader, "ConfigMap")
+    return subnet in reader.query(attachments.attached_subnets, vpc) or unknown(reader, "ConfigMap")
 
 
 def _defaults_and_labels(name: str, eip: OvnEip, lease: Lease, kind: str) -> Iterator[Item]:
@@ -187,7 +187,7 @@ def _announcement(reader: Reader, eip: OvnEip, lease: Lease) -> Iterator[Item]:
     vpc = contention.vpc_of_eip(reader, name) if is_announced(reader, name) else ""
     link = reader.query(uplinks.uplink, vpc, lease.subnet) if vpc else None
     if link is not None and link.exists:
-        port = reader.query(external.attachment, vpc, link.subnet)
+        port = reader.query(attachments.attachment, vpc, link.subnet)
         if isinstance(port, str):
             return  # the port is held, and so is its announcement
         hops = ",".join(network.partition("/")[0] for network in port.networks)
@@ -208,7 +208,7 @@ def _port(name: str, lease: Lease) -> Item:
 
 
 def _check(reader: Reader, request: Request) -> Iterator[Denial]:
-    """Warn that a deletion will wait. Reject a requested address that another object holds."""
+    """Warn that a deletion will wait. Reject a requested address that another object has."""
     eip = request.old if request.operation == DELETE else request.value
     if not isinstance(eip, OvnEip):
         return

@@ -16,7 +16,7 @@ from ovnbridge.compile.options import Options, options, options_of, unknown
 from ovnbridge.compile.ownership import port_scope
 from ovnbridge.compile.rows import marked, switch_port
 from ovnbridge.compile.subnets.spec import described
-from ovnbridge.compile.vpcs import external, next_hops
+from ovnbridge.compile.vpcs import attachments, external, next_hops
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Annotations, Event, Hold, Item, Row, warning
 from ovnbridge.engine.reader import Reader, Unit
@@ -39,7 +39,7 @@ def _switch(reader: Reader, key: str) -> Iterator[Item]:
     subnet = reader.query(described, opts.external_gateway_switch)
     localnet = localnet_port_name(name)
     if enabled_config(reader) is None:
-        if unknown(reader, "ConfigMap") or name in reader.query(external.attached_subnets, opts.cluster_router):
+        if unknown(reader, "ConfigMap") or name in reader.query(attachments.attached_subnets, opts.cluster_router):
             yield Hold(port_scope(router_port_name(opts.cluster_router, name)))
             yield Hold(Ref("Logical_Switch", name))
             yield Hold(Ref("Logical_Switch_Port", localnet))

@@ -9,6 +9,7 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from ovnbridge.compile import priorities
+from ovnbridge.compile.addresses.slots import FLOATING
 from ovnbridge.compile.nat import balancers, contention, sources, translations, uplinks
 from ovnbridge.compile.nat.eip import eip_type
 from ovnbridge.compile.nat.targets import Target
@@ -30,9 +31,9 @@ SUFFIXES: Final = ("eip", "snat")
 _REASON: Final = "PodNatIncomplete"
 
 
-def requested(wishes: Mapping[str, str]) -> bool:
-    """Return whether a pod has one of the annotations. `wishes` are its annotations by suffix."""
-    return any(map(wishes.get, SUFFIXES))
+def requested(annotations: Mapping[str, str]) -> bool:
+    """Return whether a pod has one of the annotations. `annotations` are its annotations by suffix."""
+    return any(map(annotations.get, SUFFIXES))
 
 
 def ignored(reader: Reader, key: str, view: SubnetView) -> Iterator[Item]:
@@ -108,7 +109,7 @@ def _egress_problem(
         return f"the external gateway has no IPv{version} address: add it to the subnet, or to the ConfigMap {NAME}"
     if reader.query(eip_type, contention.eip_with(reader, host)) == "lsp" or host == link.gateway(version):
         return f"{host} is a next hop of the router: use another address"
-    slots = (contention.FLOATING,) if floating else ()
+    slots = (FLOATING,) if floating else ()
     return contention.conflict(reader, contention.user_of(pod), link.vpc, slots, host=host) or None
 
 

@@ -1,6 +1,6 @@
 """Compiles a RouterLBRule into the Service `rlr-<rule>`: a load balancer on an external address of a VPC's router.
 
-An annotation of the Service holds the address of the rule's OvnEip. `services/service.py` adds it to the VPC's switch
+An annotation of the Service has the address of the rule's OvnEip. `services/service.py` adds it to the VPC's switch
 load balancers, and to a separate router load balancer, so that no other Service is reachable from outside.
 """
 
@@ -11,11 +11,12 @@ from typing import Final
 
 import msgspec
 
+from ovnbridge.compile.addresses.slots import port_slot
 from ovnbridge.compile.lease import eip_addresses
 from ovnbridge.compile.nat import contention, uplinks
 from ovnbridge.compile.nat.rules import link_fault, usable_eip
 from ovnbridge.compile.options import unknown
-from ovnbridge.compile.services import rule_service as lb_service
+from ovnbridge.compile.services import rule_service
 from ovnbridge.compile.services.placement import ROUTER_NOTE
 from ovnbridge.compile.services.rule_service import WRITES
 from ovnbridge.compile.vpcs.isolation import routed_address
@@ -45,16 +46,16 @@ def _rule(reader: Reader, name: str) -> Iterator[Item]:
     lease = usable_eip(reader, spec.ovn_eip)
     if not spec.ovn_eip:  # Emptying the field detaches the rule, as in Kube-OVN.
         detached = Fault("spec.ovnEip", "the rule serves nothing until ovnEip names an OvnEip", waits=True)
-        yield from lb_service.outcome(rule, "", (*lb_service.faults(spec), detached))
+        yield from rule_service.outcome(rule, "", (*rule_service.faults(spec), detached))
         service = reader.get(Service, key)
         if service is not None and service.metadata.annotation(ROUTER_VIP_NOTE):
             yield Absent("Service", key)
         else:
             yield _record(name, None)
         return
-    faults = (*lb_service.faults(spec), *_conflicts(reader, rule)) or tuple(_missing_dependency(reader, rule, lease))
+    faults = (*rule_service.faults(spec), *_conflicts(reader, rule)) or tuple(_missing_dependency(reader, rule, lease))
     if faults or isinstance(lease, Fault):
-        yield from lb_service.outcome(rule, "", faults)
+        yield from rule_service.outcome(rule, "", faults)
         if reader.get(Service, key) is None:
             yield _record(name, None)
         elif _serves_lost_port(reader, rule, key):
@@ -65,10 +66,10 @@ def _rule(reader: Reader, name: str) -> Iterator[Item]:
     if link is not None and not link.on_link:
         yield from (routed_address(link.subnet, vip) for vip in vips)
     annotations = {ROUTER_VIP_NOTE: ",".join(vips), ROUTER_NOTE: spec.vpc}
-    yield from lb_service.items(reader, key, spec, annotations, [host_family(vip) or 4 for vip in vips])
+    yield from rule_service.items(reader, key, spec, annotations, [host_family(vip) or 4 for vip in vips])
     yield _record(name, msgspec.json.encode(spec).decode())
     unreachable = filter(None, [link_fault(reader, spec.vpc, lease.subnet, balancer=True)])
-    yield from lb_service.outcome(rule, key, (*lb_service.without_load_balancers(reader), *unreachable))
+    yield from rule_service.outcome(rule, key, (*rule_service.without_load_balancers(reader), *unreachable))
 
 
 def _missing_dependency(reader: Reader, rule: RouterLBRule, lease: Lease | Fault) -> Iterator[Fault]:
@@ -86,13 +87,13 @@ def _missing_dependency(reader: Reader, rule: RouterLBRule, lease: Lease | Fault
 def _conflicts(reader: Reader, rule: RouterLBRule) -> Iterator[Fault]:
     """Yield an error if the OvnEip belongs to another VPC, or an older object uses one of the ports."""
     spec = rule.spec
-    slots = [contention.port_slot(port.protocol, port.port) for port in spec.ports]
+    slots = [port_slot(port.protocol, port.port) for port in spec.ports]
     if taken := contention.conflict(reader, contention.user_of(rule), spec.vpc, slots, eip=spec.ovn_eip):
         yield Fault("spec.ports", taken, yields=True)
 
 
 def _serves_lost_port(reader: Reader, rule: RouterLBRule, key: str) -> bool:
-    """Return whether the Service of a rule with errors serves an address or port that the rule no longer holds.
+    """Return whether the Service of a rule with errors serves an address or port that the rule no longer has.
 
     Otherwise the Service stays as it was before the rejected edit.
     """
@@ -105,7 +106,7 @@ def _serves_lost_port(reader: Reader, rule: RouterLBRule, key: str) -> bool:
     lease = reader.query(eip_addresses, eip)
     if lease is None or served != join(lease.v4, lease.v6):
         return applied is not None  # Release 0.2.0 kept no record, so the Service may be that of an earlier spec.
-    slots = [contention.port_slot(port.protocol, port.port) for port in service.spec.ports or ()]
+    slots = [port_slot(port.protocol, port.port) for port in service.spec.ports or ()]
     vpc = service.metadata.annotation(ROUTER_NOTE)
     return bool(contention.conflict(reader, contention.user_of(rule), vpc, slots, eip=eip))
 
@@ -115,7 +116,7 @@ def _record(name: str, applied: str | None) -> Annotations:
 
 
 def _leftover_service(reader: Reader, key: str) -> Iterator[Item]:
-    return lb_service.leftover(reader, key, RouterLBRule, _PREFIX, ROUTER_VIP_NOTE)
+    return rule_service.leftover(reader, key, RouterLBRule, _PREFIX, ROUTER_VIP_NOTE)
 
 
 FEATURE = Feature(
@@ -123,7 +124,7 @@ FEATURE = Feature(
     kinds=(
         Kind(ROUTER_LB_RULE, RouterLBRule, optional=True),
         Kind(SERVICE, Service),
-        lb_service.ENDPOINTS_KIND,
+        rule_service.ENDPOINTS_KIND,
         Kind(OVN_EIP, OvnEip),
         Kind(VPC, Vpc),
     ),

@@ -21,7 +21,7 @@ from ovnbridge.compile.nat.translations import DNAT_MARK, Forward, Translation
 from ovnbridge.compile.nodes.gateway_config import enabled_config
 from ovnbridge.compile.options import PROTOCOLS, options, ours, unknown
 from ovnbridge.compile.ownership import marked_with
-from ovnbridge.compile.vpcs import external, isolation
+from ovnbridge.compile.vpcs import attachments, isolation
 from ovnbridge.engine.admission import CONFLICT, Check, Denial, Request
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.feature import Feature, Kind, RowTest
@@ -150,7 +150,7 @@ def _accept(reader: Reader, rule: Rule, spec: RuleSpec) -> _Accepted | Fault:
         return Fault("spec.ovnEip", taken, yields=True)
     link = reader.query(uplinks.uplink, inside.vpc, eip.subnet)
     blocker = link_fault(reader, inside.vpc, eip.subnet, balancer=isinstance(spec, OvnDnatRuleSpec))
-    if blocker is not None and link is None and reader.query(external.attached_subnets, inside.vpc):
+    if blocker is not None and link is None and reader.query(attachments.attached_subnets, inside.vpc):
         return blocker  # OVN would apply the rows on the port of another network
     kept: list[Translation] = []
     preceded: list[Translation] = []

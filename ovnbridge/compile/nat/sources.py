@@ -14,6 +14,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
+from ovnbridge.compile.addresses.slots import FLOATING
 from ovnbridge.compile.lease import eip_addresses
 from ovnbridge.compile.nat import contention, uplinks
 from ovnbridge.compile.nat.contention import User, user_of
@@ -123,7 +124,7 @@ def _claims_of_pod(reader: Reader, pod: Pod) -> Iterator[tuple[Source, bool]]:
         for suffix in ("eip", "snat"):
             hosts = contention.pod_addresses(pod, annotation(suffix))
             host = next((host for host in hosts if address.family(host) == address.family(internal)), "")
-            slots = (contention.FLOATING,) if suffix == "eip" else ()
+            slots = (FLOATING,) if suffix == "eip" else ()
             if not host or not contention.may_use(reader, pod.metadata.key, host):
                 continue
             if not contention.conflict(reader, user_of(pod), opts.cluster_router, slots, host=host):

@@ -2,7 +2,7 @@
 
 Kube-OVN's NAT rows and DNAT load balancers do not name their object, so the controller cannot distinguish them from
 rows that an administrator added. A row that a rule or pod wants gets a mark when it is adopted. Any other row is
-foreign, unless its rule no longer wants it or it translates a pod address that nothing holds. The functions here mark
+foreign, unless its rule no longer wants it or it translates a pod address that nothing has. The functions here mark
 such a row. The next reconcile deletes it like every marked row that no object wants.
 """
 

@@ -18,7 +18,7 @@ from ovnbridge.compile.rows import router_policy
 from ovnbridge.compile.selector import matches
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.subnets.view import subnet_view
-from ovnbridge.compile.vpcs import external
+from ovnbridge.compile.vpcs import attachments, default_hops
 from ovnbridge.compile.vpcs.evpn.owners import has_vrf
 from ovnbridge.engine.items import Row
 from ovnbridge.engine.reader import Reader
@@ -67,19 +67,19 @@ class Uplink(msgspec.Struct, frozen=True, kw_only=True):
 
 def uplink(reader: Reader, vpc: str, eip_subnet: str) -> Uplink | None:
     """Return the port through which a VPC can use the EIPs of a subnet, or None. Memoised query."""
-    attached = reader.query(external.attached_subnets, vpc)
+    attached = reader.query(attachments.attached_subnets, vpc)
     subnet = eip_subnet if eip_subnet in attached else _carrying_subnet(reader, attached, eip_subnet)
     if not subnet:
         return None
-    attachment = reader.query(external.attachment, vpc, subnet)
-    v4, v6 = (reader.query(external.default_subnet, vpc, version) == subnet for version in (4, 6))
+    attachment = reader.query(attachments.attachment, vpc, subnet)
+    v4, v6 = (reader.query(default_hops.default_subnet, vpc, version) == subnet for version in (4, 6))
     return Uplink(
         vpc=vpc,
         subnet=subnet,
         on_link=subnet == eip_subnet,
-        exists=external.has_port(reader, vpc, subnet),
+        exists=attachments.has_port(reader, vpc, subnet),
         problem=attachment if isinstance(attachment, str) else "",
-        gateways=reader.query(external.gateways, vpc, subnet),
+        gateways=reader.query(attachments.gateways, vpc, subnet),
         is_default=(v4, v6),
         position=attached.index(subnet),
         ports=len(attached),
@@ -139,7 +139,7 @@ def egress(reader: Reader, link: Uplink, source: str, level: int, more: str = ""
         return
     yield router_policy(link.vpc, priority, match, "reroute", {gateway}, {MARK: "true"})
     # The router's own errors, such as "fragmentation needed", have the port's address as their source.
-    for network in reader.query(external.port_networks, link.vpc, link.subnet):
+    for network in reader.query(attachments.port_networks, link.vpc, link.subnet):
         if address.family(network) == version:
             errors = f"ip{version}.src == {network.partition('/')[0]} && icmp{version}"
             yield router_policy(link.vpc, lowest + rank, errors, "reroute", {gateway}, {MARK: "true"})
@@ -155,7 +155,7 @@ def to_neighbours(reader: Reader, link: Uplink, version: int, match: str, priori
 
     The other end sends directly. A firewall on the gateway, or the switch's ACLs, would see one direction only.
     """
-    for network in reader.query(external.port_networks, link.vpc, link.subnet):
+    for network in reader.query(attachments.port_networks, link.vpc, link.subnet):
         if address.family(network) == version:
             on_link = f"{match} && ip{version}.dst == {address.normalise(network)}"
             yield router_policy(link.vpc, priority, on_link, "allow", ids={MARK: "true"})
@@ -167,7 +167,7 @@ def _routed_destinations(reader: Reader, name: str, version: int) -> str:
     if vpc is None:
         return ""
     cidrs: list[str] = []
-    for subnet in reader.query(external.attached_subnets, name):
+    for subnet in reader.query(attachments.attached_subnets, name):
         view = reader.query(subnet_view, subnet)
         if view is not None:
             cidrs += [cidr for cidr, _ in view.pairs()]

@@ -12,7 +12,7 @@ from typing import Final
 
 from ovnbridge.compile.options import STRICT, Options, options
 from ovnbridge.compile.rows import address_set, port_group
-from ovnbridge.engine.items import STANDS, Member, Row
+from ovnbridge.engine.items import KEEP_ONLY, Member, Row
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Catalogue
 from ovnbridge.model.crd.address import IP
@@ -34,7 +34,7 @@ def rows(opts: Options, name: str, node: str, ids: Mapping[str, str]) -> Iterato
 
 def members(opts: Options, name: str, lease: IP, port: Ref, *, keep_only: bool = False) -> list[Member]:
     """Return a port's memberships in a group. With `keep_only`, existing ones stay and none is added."""
-    entry = STANDS if keep_only else None
+    entry = KEEP_ONLY if keep_only else None
     if not opts.large:
         return [Member("Port_Group", name, "ports", port, entry)]
     hosts = (("_ip4", lease.spec.v4_ip_address), ("_ip6", lease.spec.v6_ip_address))

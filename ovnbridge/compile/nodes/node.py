@@ -15,9 +15,9 @@ from ovnbridge.compile.options import Options, options
 from ovnbridge.compile.ownership import marked_with
 from ovnbridge.compile.rows import router_policy, switch_port
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view
-from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Feature, Kind, Write
 from ovnbridge.engine.items import Annotations, Event, Item
+from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Catalogue, Index
 from ovnbridge.ipam import AddressRequest, Mode
 from ovnbridge.model import address

@@ -17,14 +17,13 @@ from ovnbridge.compile.options import options
 from ovnbridge.compile.ownership import marked_with
 from ovnbridge.compile.rows import router_policy
 from ovnbridge.compile.subnets.view import DISTRIBUTED, SubnetView, has_gateways, subnet_view, subnets_of_vpc
-from ovnbridge.compile.workloads.holder import holds
+from ovnbridge.compile.workloads.holder import alive, holder, is_holder
 from ovnbridge.compile.workloads.networks import requested_annotations
-from ovnbridge.compile.workloads.sticky import alive, holder
 from ovnbridge.compile.workloads.tenancy import extra_address_problem, restricted
 from ovnbridge.compile.workloads.vip import allowed_pairs
-from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.items import Item
+from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Index
 from ovnbridge.model import address
 from ovnbridge.model.crd.vpc import Vpc
@@ -35,11 +34,11 @@ _PAIRS: Final = annotation("aaps")
 
 
 def extra_addresses(
-    reader: Reader, pod: Pod, wished: Mapping[str, str], view: SubnetView
+    reader: Reader, pod: Pod, requested: Mapping[str, str], view: SubnetView
 ) -> tuple[tuple[str, ...], str]:
-    """Return a port's additional addresses, and an error message or "". `wished` is from `requested_annotations`."""
+    """Return a port's additional addresses, and an error message or "". `requested` is from `requested_annotations`."""
     pairs = pod.metadata.annotation(_PAIRS)
-    given = listed(wished.get("port_vips", ""))
+    given = listed(requested.get("port_vips", ""))
     if not (pairs or given):
         return (), ""
     namespace = pod.metadata.namespace
@@ -121,7 +120,7 @@ def _addresses_in_subnet(reader: Reader, pod: Pod, view: SubnetView) -> Iterator
     holder_name, _ = holder(reader, pod)
     for provider in _providers(pod):
         lease = lease_of(reader, port_name(holder_name, pod.metadata.namespace, provider))
-        if lease is not None and lease.spec.subnet == view.name and holds(reader, pod, lease):
+        if lease is not None and lease.spec.subnet == view.name and is_holder(reader, pod, lease):
             requested = requested_annotations(pod.metadata.all_annotations(), provider)
             hosts, _ = extra_addresses(reader, pod, requested, view)
             yield from hosts
@@ -148,7 +147,3 @@ FEATURE = Feature(
     indexes=(Index("pod-further", "Pod", _by_subnet),),
     owns={"Logical_Router_Policy": marked_with("subnet")},
 )
-
-
-# Former names, kept for other packages.
-further_addresses = extra_addresses

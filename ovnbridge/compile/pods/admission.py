@@ -10,14 +10,14 @@ import msgspec
 from ovnbridge.compile.addresses.holders import INDEXES, holder, leases_with, place_problem
 from ovnbridge.compile.lease import of_pod, own_lease, reserved
 from ovnbridge.compile.pods.migration import created_as_target
-from ovnbridge.compile.pods.request import Asked, candidate_subnets, groups, is_list
+from ovnbridge.compile.pods.request import PodNetwork, candidate_subnets, groups, is_list
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view
-from ovnbridge.compile.workloads.holder import VIRTUAL_MACHINE, holds, ordinal, users
+from ovnbridge.compile.workloads.holder import VIRTUAL_MACHINE, is_holder, ordinal, users
 from ovnbridge.compile.workloads.holder import holder as workload_of
 from ovnbridge.compile.workloads.networks import Net, pod_nets
 from ovnbridge.compile.workloads.sticky import keeps_address
 from ovnbridge.engine.admission import CONFLICT, CREATE, Caution, Check, Denial, Request
-from ovnbridge.engine.engine import Reader
+from ovnbridge.engine.reader import Reader
 from ovnbridge.model import address
 from ovnbridge.model.crd.address import IP, IPPool, Vip
 from ovnbridge.model.kube import Pod
@@ -71,7 +71,7 @@ def _candidate_subnets(reader: Reader, new: Pod) -> list[SubnetView]:
     holder_name, pod_type = workload_of(reader, new)
     owner = port_name(holder_name, namespace)
     lease = own_lease(reader, owner, namespace, holder_name)
-    with_lease = Asked(new, Net(OVN_PROVIDER), {}, holder_name, pod_type, owner, lease, runs=False)
+    with_lease = PodNetwork(new, Net(OVN_PROVIDER), {}, holder_name, pod_type, owner, lease, is_allocated=False)
     without_lease = msgspec.structs.replace(with_lease, lease=None)
     pool = new.metadata.annotation(annotation("ip_pool")).strip()
     pool_name = "" if is_list(pool) else pool
@@ -129,7 +129,7 @@ def _is_own(reader: Reader, request: Request, lease: IP) -> bool:
     """Return whether an IP object belongs to the pod's workload. The pods of a template are named after it."""
     new = request.value
     assert isinstance(new, Pod)
-    if holds(reader, new, lease):
+    if is_holder(reader, new, lease):
         return True
     spec = lease.spec
     meta = new.metadata

@@ -9,7 +9,7 @@ from ovnbridge.compile.gateways.nat_workload import is_gateway_pod
 from ovnbridge.compile.lease import lease_value, reserved
 from ovnbridge.compile.pods import restored
 from ovnbridge.compile.pods.context import PodContext
-from ovnbridge.compile.pods.request import Asked, address_request, annotation_faults, foreign_mac
+from ovnbridge.compile.pods.request import PodNetwork, address_request, annotation_faults, foreign_mac
 from ovnbridge.compile.pods.reservation import reservation_fault
 from ovnbridge.compile.workloads.holder import is_allocated, launchers
 from ovnbridge.compile.workloads.networks import Net
@@ -21,28 +21,28 @@ from ovnbridge.compile.workloads.tenancy import (
     static_problem,
 )
 from ovnbridge.compile.workloads.vip import vip_with_port
-from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.items import Event, Fault, Item, annotation_fault
+from ovnbridge.engine.reader import Reader
 from ovnbridge.ipam import AddressRequest
 from ovnbridge.model import address
 from ovnbridge.model.crd.address import IP
-from ovnbridge.model.names import LONGEST_NAME, annotation
+from ovnbridge.model.names import MAX_NAME_LENGTH, annotation
 
 
-def allocate(reader: Reader, context: PodContext, network: Asked, items: list[Item]) -> IP | None:
+def allocate(reader: Reader, context: PodContext, network: PodNetwork, items: list[Item]) -> IP | None:
     """Add a network's claim and events to `items`. Return its IP object once the pod may use the addresses."""
     pod = context.pod
     namespace = pod.metadata.namespace
-    requested = network.wishes
+    requested = network.annotations
     faults = annotation_faults(network)
-    if len(network.owner) > LONGEST_NAME:
-        faults = [Fault("metadata.name", f"{network.owner} is too long for the name of an IP object")]
+    if len(network.ip_name) > MAX_NAME_LENGTH:
+        faults = [Fault("metadata.name", f"{network.ip_name} is too long for the name of an IP object")]
     if faults:
         items.append(context.invalid(*faults))
         if network.lease is None:
             return None
 
-    is_running = network.runs and network.lease is not None
+    is_running = network.is_allocated and network.lease is not None
     # An administrator chose the networks of a NAT gateway's pod.
     checks_tenancy = not is_running and not is_gateway_pod(reader, pod)
     if checks_tenancy:
@@ -63,14 +63,14 @@ def allocate(reader: Reader, context: PodContext, network: Asked, items: list[It
 
 
 def _checked_request(
-    reader: Reader, context: PodContext, network: Asked, *, checks_tenancy: bool
+    reader: Reader, context: PodContext, network: PodNetwork, *, checks_tenancy: bool
 ) -> AddressRequest | Event | None:
     """Return the pod's address request, the event that rejects it, or None if it must wait."""
     request = address_request(reader, network)
     if network.lease is None:
-        vip = vip_with_port(reader, network.owner, context.holder_name)
+        vip = vip_with_port(reader, network.ip_name, context.holder_name)
         if vip:
-            message = f"the port name {network.owner} is already used by vip {vip}: rename one of them"
+            message = f"the port name {network.ip_name} is already used by vip {vip}: rename one of them"
             return context.warning(REFUSED, message)
     if isinstance(request, str):
         return context.warning(REFUSED, request)
@@ -84,7 +84,7 @@ def _checked_request(
     return request
 
 
-def _static_address_fault(reader: Reader, network: Asked, request: AddressRequest) -> Fault | None:
+def _static_address_fault(reader: Reader, network: PodNetwork, request: AddressRequest) -> Fault | None:
     """Return why the pod's namespace may not request one of its static addresses. An existing lease stays valid."""
     if not request.addresses or request.shares or not reader.query(restricted, request.namespace):
         return None
@@ -100,12 +100,12 @@ def _static_address_fault(reader: Reader, network: Asked, request: AddressReques
     return None
 
 
-def _mac_fault(reader: Reader, network: Asked, request: AddressRequest) -> Fault | None:
+def _mac_fault(reader: Reader, network: PodNetwork, request: AddressRequest) -> Fault | None:
     """Return why the pod's namespace may not request its MAC address. An existing lease, or a Vip's, stays valid."""
     mac = request.mac if network.net.is_ovn else foreign_mac(network)
     if not mac or request.shares:
         return None
-    if restored.is_in_use(reader, network.pod, network.net, network.owner, mac):
+    if restored.is_in_use(reader, network.pod, network.net, network.ip_name, mac):
         return None  # Its IP object is lost.
     lease = network.lease
     # The lease of another plugin's interface has no MAC address to compare with.
@@ -118,14 +118,14 @@ def _mac_fault(reader: Reader, network: Asked, request: AddressRequest) -> Fault
 
 
 def _claim(
-    reader: Reader, context: PodContext, network: Asked, request: AddressRequest | None, items: list[Item]
+    reader: Reader, context: PodContext, network: PodNetwork, request: AddressRequest | None, items: list[Item]
 ) -> IP | None:
     """Add the claim for a request to `items`. Return the IP object, unless it is missing or does not fit."""
     lease = network.lease
     is_ready = lease is not None
     if request is not None:
         recorded = lease_value(lease) if lease is not None else None
-        claim = claimed(reader, ("Pod", context.key), network.owner, request, recorded=recorded)
+        claim = claimed(reader, ("Pod", context.key), network.ip_name, request, recorded=recorded)
         if claim.lease is None:
             if lease is not None and _used_by_predecessor(reader, context, network.net):
                 return None  # The lease changes when the machine's previous launcher has ended.
@@ -133,7 +133,7 @@ def _claim(
         items += claim.items
     if is_ready:
         return lease
-    if problem := _reservation_problem(reader, network.owner, lease):
+    if problem := _reservation_problem(reader, network.ip_name, lease):
         items.append(context.warning(REFUSED, problem))
     return None  # Wait for the allocation, or for a previous pod's IP object to be replaced.
 

@@ -8,11 +8,11 @@ import msgspec
 
 from ovnbridge.compile.pods import previous_cidr, restored, u2o_gateway
 from ovnbridge.compile.pods.context import PodContext
-from ovnbridge.compile.pods.request import Asked, foreign_mac
+from ovnbridge.compile.pods.request import PodNetwork, foreign_mac
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view
 from ovnbridge.compile.workloads.holder import VIRTUAL_MACHINE, is_allocated
 from ovnbridge.compile.workloads.networks import Net
-from ovnbridge.engine.engine import Reader
+from ovnbridge.engine.reader import Reader
 from ovnbridge.model import address
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.crd.underlay import Vlan
@@ -60,7 +60,9 @@ def pod_subnet(reader: Reader, subnet: str, provider: str, is_ovn: bool) -> Usab
     return UsableSubnet(view, by_annotation)
 
 
-def network_annotations(context: PodContext, network: Asked, lease: IP, subnet: UsableSubnet) -> dict[str, str | None]:
+def network_annotations(
+    context: PodContext, network: PodNetwork, lease: IP, subnet: UsableSubnet
+) -> dict[str, str | None]:
     """Return the pod's annotations for one network."""
     net = network.net
     provider = net.provider

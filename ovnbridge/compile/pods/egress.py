@@ -12,13 +12,13 @@ from ovnbridge.compile import group_names, priorities
 from ovnbridge.compile.nat import pod as pod_nat
 from ovnbridge.compile.nodes import groups as node_groups
 from ovnbridge.compile.pods.context import PodContext
-from ovnbridge.compile.pods.request import Asked
+from ovnbridge.compile.pods.request import PodNetwork
 from ovnbridge.compile.rows import router_policy
 from ovnbridge.compile.subnets.view import DISTRIBUTED, SubnetView
 from ovnbridge.compile.switches.u2o import ungrouped
 from ovnbridge.compile.workloads.tenancy import restricted
-from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.items import Fault, Hold, Item, Member, annotation_fault
+from ovnbridge.engine.reader import Reader
 from ovnbridge.model import address
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.names import annotation, node_group
@@ -28,7 +28,7 @@ from ovnbridge.model.ovn import Ref
 def add_items(
     reader: Reader,
     context: PodContext,
-    network: Asked,
+    network: PodNetwork,
     lease: IP,
     view: SubnetView,
     port: Ref,
@@ -37,7 +37,7 @@ def add_items(
 ) -> None:
     """Add a port's memberships in its node's groups, and its egress rules, to `items`."""
     opts = context.opts
-    requests_nat = network.net.primary and pod_nat.requested(network.wishes)
+    requests_nat = network.net.primary and pod_nat.requested(network.annotations)
     if requests_nat:
         items += pod_nat.ignored(reader, context.key, view)
     node = context.pod.spec.node_name
@@ -60,7 +60,7 @@ def add_items(
 
 
 def _add_gateway(
-    reader: Reader, context: PodContext, network: Asked, lease: IP, view: SubnetView, port: Ref, items: list[Item]
+    reader: Reader, context: PodContext, network: PodNetwork, lease: IP, view: SubnetView, port: Ref, items: list[Item]
 ) -> None:
     """Send the packets of a port without NAT rules to the gateway on its node, or to the pod's `north_gateway`."""
     opts = context.opts

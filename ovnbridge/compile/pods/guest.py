@@ -9,14 +9,13 @@ from ovnbridge.compile.lease import own_lease
 from ovnbridge.compile.options import options
 from ovnbridge.compile.pods.migration import created_as_target, placement
 from ovnbridge.compile.subnets.view import subnet_view
-from ovnbridge.compile.workloads.holder import is_allocated
+from ovnbridge.compile.workloads.holder import is_allocated, launchers
 from ovnbridge.compile.workloads.networks import Net, pod_nets
-from ovnbridge.compile.workloads.sticky import launchers
-from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Event, Item
+from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.model.kube import GuestInterface, GuestNetwork, Pod, VirtualMachineInstance
-from ovnbridge.model.names import OVN_PROVIDER, annotation, port_name
+from ovnbridge.model.names import annotation, port_name
 from ovnbridge.model.resource import VIRTUAL_MACHINE_INSTANCE
 
 
@@ -52,11 +51,6 @@ def _pod_interface(network: GuestNetwork) -> str:
 def _is_managed_tap(interface: GuestInterface) -> bool:
     """Return whether the binding plug-in has the name under which KubeVirt's manual registers `managedTap`."""
     return interface.binding is not None and interface.binding.name.lower() == "managedtap"
-
-
-def guest_mac(reader: Reader, machine: str) -> str:
-    """Return the MAC address that a guest's spec sets for the pod network, or "". Memoised query."""
-    return mac_in(reader, machine, Net(OVN_PROVIDER))
 
 
 def mac_in(reader: Reader, machine: str, net: Net) -> str:

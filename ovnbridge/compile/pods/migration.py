@@ -14,11 +14,11 @@ import msgspec
 from ovnbridge.compile.lease import STICKY, lease_of
 from ovnbridge.compile.nodes.chassis import chassis_of
 from ovnbridge.compile.options import options
+from ovnbridge.compile.workloads.holder import VIRTUAL_MACHINE, launchers, provider_of
 from ovnbridge.compile.workloads.networks import pod_nets
-from ovnbridge.compile.workloads.sticky import VIRTUAL_MACHINE, launchers, provider_of
-from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Fact, Feature, Kind
 from ovnbridge.engine.items import Item, Labels, Spec
+from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.model.kube import MigrationState, Pod, VirtualMachineInstance
 from ovnbridge.model.names import LABEL_NODE_NAME, label_value
 from ovnbridge.model.ovn import Key

@@ -16,16 +16,15 @@ from ovnbridge.compile.lease import STATIC_POD, own_lease
 from ovnbridge.compile.nodes import groups as node_groups
 from ovnbridge.compile.options import external_id, options, ours
 from ovnbridge.compile.ownership import name_of
-from ovnbridge.compile.pods import admission as pod_check
-from ovnbridge.compile.pods import migration, previous_cidr, restored, static, u2o_gateway
+from ovnbridge.compile.pods import admission, migration, previous_cidr, restored, static, u2o_gateway
 from ovnbridge.compile.pods.allocation import allocate
 from ovnbridge.compile.pods.annotations import UnusableSubnet, network_annotations, pod_subnet, records_interface
 from ovnbridge.compile.pods.context import PodContext
 from ovnbridge.compile.pods.port import add_port
-from ovnbridge.compile.pods.request import Asked
+from ovnbridge.compile.pods.request import PodNetwork
 from ovnbridge.compile.switches import localnet
 from ovnbridge.compile.workloads import networks
-from ovnbridge.compile.workloads.holder import is_allocated, name_conflict
+from ovnbridge.compile.workloads.holder import VIRTUAL_MACHINE, alive, holder, is_allocated, name_conflict
 from ovnbridge.compile.workloads.interfaces import LEASE_INTERFACE
 from ovnbridge.compile.workloads.networks import (
     Net,
@@ -34,11 +33,10 @@ from ovnbridge.compile.workloads.networks import (
     requested_annotations,
     requested_nets,
 )
-from ovnbridge.compile.workloads.sticky import VIRTUAL_MACHINE, alive, holder
 from ovnbridge.engine.diff import ActualRow
-from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Feature, Kind, Write
 from ovnbridge.engine.items import Annotations, Claim, Event, Hold, Item, warning
+from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.interconnection import is_transit_switch
 from ovnbridge.model.kube import Namespace, NetworkAttachmentDefinition, Pod
@@ -119,7 +117,7 @@ def _add_network(
     subnet = reader.query(pod_subnet, lease.spec.subnet, net.provider, net.is_ovn)
     if isinstance(subnet, UnusableSubnet):
         _keep_rows(reader, context, network, lease, items)
-        if not network.runs:
+        if not network.is_allocated:
             items.append(context.warning("CreateOVNPortFailed", f"subnet {lease.spec.subnet}: {subnet.reason}"))
         return
     # Only one of a virtual machine's launchers compiles the machine's port.
@@ -131,32 +129,32 @@ def _add_network(
     ):
         items.append(context.warning(u2o_gateway.REASON, f"{lost}: recreate the pod"))
     if "kubernetes.io/config.mirror" in context.pod.metadata.all_annotations():
-        items.append(Annotations("IP", network.owner, {STATIC_POD: "true"}))
+        items.append(Annotations("IP", network.ip_name, {STATIC_POD: "true"}))
     if context.pod_type and owns_port and records_interface(context, net):
-        items.append(Annotations("IP", network.owner, {LEASE_INTERFACE: net.interface}))
+        items.append(Annotations("IP", network.ip_name, {LEASE_INTERFACE: net.interface}))
     annotations.update(network_annotations(context, network, lease, subnet))
 
 
-def _pod_network(reader: Reader, context: PodContext, net: Net) -> Asked:
+def _pod_network(reader: Reader, context: PodContext, net: Net) -> PodNetwork:
     """Return what the pod requests for a network, with its current allocation."""
     pod = context.pod
     current = pod.metadata.all_annotations()
     requested = context.primary_requested if net.primary else requested_annotations(current, net.provider)
     owner = port_name(context.holder_name, pod.metadata.namespace, net.provider)
     lease = own_lease(reader, owner, pod.metadata.namespace, context.holder_name)
-    runs = current.get(annotation("allocated", net.provider)) == "true"
-    if lease is not None and lease.metadata.deleting and not runs:
+    has_address = current.get(annotation("allocated", net.provider)) == "true"
+    if lease is not None and lease.metadata.deleting and not has_address:
         lease = None  # A previous pod's IP object is being deleted. The new one may have another address.
-    return Asked(pod, net, requested, context.holder_name, context.pod_type, owner, lease, runs)
+    return PodNetwork(pod, net, requested, context.holder_name, context.pod_type, owner, lease, has_address)
 
 
-def _keep_rows(reader: Reader, context: PodContext, network: Asked, lease: IP, items: list[Item]) -> None:
+def _keep_rows(reader: Reader, context: PodContext, network: PodNetwork, lease: IP, items: list[Item]) -> None:
     """Add the items that keep an unusable subnet's rows, and the port's existing group memberships."""
     items.append(Hold(lease.spec.subnet))
     node = context.pod.spec.node_name
     if not (network.net.is_ovn and node):
         return
-    port = Ref("Logical_Switch_Port", network.owner)
+    port = Ref("Logical_Switch_Port", network.ip_name)
     for group in (node_group(node), group_names.gateway_group(reader, lease.spec.subnet, node)):
         items += node_groups.members(context.opts, group, lease, port, keep_only=True)
 
@@ -195,6 +193,6 @@ FEATURE = Feature(
     indexes=(*networks.INDEXES, *localnet.INDEXES, *previous_cidr.INDEXES),
     facts=(restored.FACT,),
     owns={"Logical_Switch_Port": compiled_port},
-    checks=(pod_check.CHECK,),
+    checks=(admission.CHECK,),
     writes=(Write(POD, ("patch",)),),
 )

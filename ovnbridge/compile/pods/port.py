@@ -14,14 +14,14 @@ from ovnbridge.compile.nodes.chassis import chassis_of
 from ovnbridge.compile.pods import egress, migration
 from ovnbridge.compile.pods.address_pairs import extra_addresses
 from ovnbridge.compile.pods.context import PodContext
-from ovnbridge.compile.pods.request import Asked
+from ovnbridge.compile.pods.request import PodNetwork
 from ovnbridge.compile.policies import security_group
 from ovnbridge.compile.rows import switch_port
 from ovnbridge.compile.subnets.view import SubnetView
 from ovnbridge.compile.switches import dhcp
 from ovnbridge.compile.workloads.tenancy import denied_annotations, denied_groups
-from ovnbridge.engine.engine import Reader
-from ovnbridge.engine.items import STANDS, Fault, Item, Member, annotation_fault
+from ovnbridge.engine.items import KEEP_ONLY, Fault, Item, Member, annotation_fault
+from ovnbridge.engine.reader import Reader
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.names import annotation
 from ovnbridge.model.ovn import Ref, Value
@@ -34,10 +34,10 @@ _FORWARDING_COLUMNS = ("addresses", "port_security")
 
 
 def add_port(
-    reader: Reader, context: PodContext, network: Asked, lease: IP, view: SubnetView, items: list[Item]
+    reader: Reader, context: PodContext, network: PodNetwork, lease: IP, view: SubnetView, items: list[Item]
 ) -> None:
     """Add a network's switch port to `items`, with its group memberships and its egress rules."""
-    requested = network.wishes
+    requested = network.annotations
     addresses = address_columns(lease_value(lease))
     vips, vips_problem = extra_addresses(reader, context.pod, requested, view)
     dhcp_options = dhcp.own_options(requested) if requested else {}
@@ -50,12 +50,12 @@ def add_port(
         "addresses": addresses | {"unknown"} if forwards else addresses,
         "port_security": port_security,
         **_options_column(reader, context, network),
-        **dhcp.port_columns(view, network.owner, dhcp_options, lease.spec.v4_ip_address, lease.spec.v6_ip_address),
+        **dhcp.port_columns(view, network.ip_name, dhcp_options, lease.spec.v4_ip_address, lease.spec.v6_ip_address),
     }
     external_ids = _external_ids(context, requested, view, vips)
     if dhcp_options:
-        items += dhcp.port_rows(reader, view, network.owner, dhcp_options, context.opts)
-    items.append(switch_port(network.owner, view.name, columns, external_ids, initial=initial))
+        items += dhcp.port_rows(reader, view, network.ip_name, dhcp_options, context.opts)
+    items.append(switch_port(network.ip_name, view.name, columns, external_ids, initial=initial))
 
     if denied:
         items.append(context.invalid(*denied.values()))
@@ -63,7 +63,7 @@ def add_port(
         name = annotation("port_vips", network.net.provider)
         items.append(context.invalid(annotation_fault(name, f"annotation {name}: {vips_problem}")))
 
-    port = Ref("Logical_Switch_Port", network.owner)
+    port = Ref("Logical_Switch_Port", network.ip_name)
     if groups := requested.get("security_groups"):
         items += _security_group_members(reader, context, port, groups, denied, port_security or addresses)
     egress.add_items(reader, context, network, lease, view, port, denied, items)
@@ -72,14 +72,14 @@ def add_port(
 def _port_security(
     reader: Reader,
     context: PodContext,
-    network: Asked,
+    network: PodNetwork,
     addresses: frozenset[str],
     vips: tuple[str, ...],
     *,
     forwards: bool,
 ) -> frozenset[str]:
     """Return the `port_security` column. It is empty for a port that may send from any address."""
-    if network.wishes.get("port_security") != "true":
+    if network.annotations.get("port_security") != "true":
         if not context.opts.port_security or forwards:
             return frozenset()
         if egress_replicas.forwards(reader, context.pod, network.net):
@@ -90,24 +90,24 @@ def _port_security(
 
 
 def _initial_columns(
-    reader: Reader, context: PodContext, network: Asked, denied: Mapping[str, Fault]
+    reader: Reader, context: PodContext, network: PodNetwork, denied: Mapping[str, Fault]
 ) -> tuple[str, ...]:
     """Return the columns that are written only to a new port."""
     columns: tuple[str, ...] = ()
-    if network.runs and (not context.machine or migration.has_one_launcher(reader, context.machine)):
+    if network.is_allocated and (not context.machine or migration.has_one_launcher(reader, context.machine)):
         columns = _CHASSIS_OPTION
     if "layer2_forward" in denied:
         columns += _FORWARDING_COLUMNS
     return columns
 
 
-def _options_column(reader: Reader, context: PodContext, network: Asked) -> Mapping[str, Value]:
+def _options_column(reader: Reader, context: PodContext, network: PodNetwork) -> Mapping[str, Value]:
     """Return the `requested-chassis` option, which binds the port to the pod's node.
 
     Without it, a node with a stalled agent could still claim the port for an earlier pod of the same name.
     """
     if context.machine:
-        return {"options": migration.port_options(reader, context.machine, network.net.provider, network.owner)}
+        return {"options": migration.port_options(reader, context.machine, network.net.provider, network.ip_name)}
     port_options = reader.query(_node_port_options, context.pod.spec.node_name)
     return {"options": port_options} if port_options else {}
 
@@ -148,4 +148,4 @@ def _security_group_members(
         return
     for item in security_group.members(reader, context.key, port, ",".join(keep_only), addresses):
         if isinstance(item, Member) and item not in members:
-            yield msgspec.structs.replace(item, entry=STANDS)
+            yield msgspec.structs.replace(item, entry=KEEP_ONLY)

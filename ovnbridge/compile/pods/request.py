@@ -17,13 +17,14 @@ from ovnbridge.compile.pods.migration import created_as_target
 from ovnbridge.compile.pods.previous_cidr import borders
 from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.compile.vpcs.router import vpc_of_namespace
+from ovnbridge.compile.workloads.holder import VIRTUAL_MACHINE, ordinal
 from ovnbridge.compile.workloads.namespace import namespace_subnets
 from ovnbridge.compile.workloads.networks import Net, attached_subnet
-from ovnbridge.compile.workloads.sticky import VIRTUAL_MACHINE, keeps_address, ordinal, still_fits
+from ovnbridge.compile.workloads.sticky import keeps_address, still_fits
 from ovnbridge.compile.workloads.tenant_namespaces import waiting_reason
 from ovnbridge.compile.workloads.vip import vip_of
-from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.items import Fault, annotation_fault
+from ovnbridge.engine.reader import Reader
 from ovnbridge.ipam import AddressRequest, Mode, answers
 from ovnbridge.model import address
 from ovnbridge.model.crd.address import IP
@@ -36,29 +37,31 @@ _MAC: Final = annotation("mac_address")
 _CIDR: Final = annotation("cidr")
 
 
-class Asked(msgspec.Struct, frozen=True):
+class PodNetwork(msgspec.Struct, frozen=True):
     """One network of a pod, with its current allocation.
 
-    `wishes` are the user's annotations for the network. `owner` is the name of the IP object, and `own` and `pod_type`
-    are its `podName` and `podType`. `runs` means that the pod is annotated as allocated.
+    - `annotations`: what the user requests for this network, by the suffix of the annotation.
+    - `holder_name`, `pod_type`: the `podName` and `podType` of the IP object. They can name a virtual machine.
+    - `ip_name`, `lease`: the name of the IP object, and that object if it exists.
+    - `is_allocated`: the pod's annotations already record an address, so its sandbox may be using it.
     """
 
     pod: Pod
     net: Net
-    wishes: Mapping[str, str]
-    own: str
+    annotations: Mapping[str, str]
+    holder_name: str
     pod_type: str
-    owner: str
+    ip_name: str
     lease: IP | None
-    runs: bool
+    is_allocated: bool
 
 
-def annotation_faults(what: Asked) -> list[Fault]:
+def annotation_faults(network: PodNetwork) -> list[Fault]:
     """Return the validation errors of a pod's annotations for one network."""
-    net = what.net
-    requested = what.wishes
-    annotations = what.pod.metadata.all_annotations()
-    faults = _primary_faults(annotations, requested, what.lease) if net.primary else []
+    net = network.net
+    requested = network.annotations
+    annotations = network.pod.metadata.all_annotations()
+    faults = _primary_faults(annotations, requested, network.lease) if net.primary else []
     if not requested:
         return faults
     faults += list_faults(requested, net.provider)
@@ -181,60 +184,60 @@ def groups(text: str) -> tuple[str, ...]:
     return tuple(parts)
 
 
-def address_request(reader: Reader, what: Asked) -> AddressRequest | str | None:
+def address_request(reader: Reader, network: PodNetwork) -> AddressRequest | str | None:
     """Return the pod's address request, an error message, or None while its namespace or Vip is pending.
 
     A running pod keeps its addresses, even if its annotations or its subnet change. So does a migrating machine.
     """
-    pod = what.pod
-    net = what.net
-    lease = what.lease
-    of_machine = what.pod_type == VIRTUAL_MACHINE
-    if lease is not None and (what.runs or (of_machine and created_as_target(pod))):
-        return _keep_request(what, lease)
-    vip = what.wishes.get("vip", "") if net.primary else ""
+    pod = network.pod
+    net = network.net
+    lease = network.lease
+    of_machine = network.pod_type == VIRTUAL_MACHINE
+    if lease is not None and (network.is_allocated or (of_machine and created_as_target(pod))):
+        return _keep_request(network, lease)
+    vip = network.annotations.get("vip", "") if net.primary else ""
     if vip:
-        return _from_vip(reader, what, vip)
-    pool = what.wishes.get("ip_pool", "").strip()
+        return _from_vip(reader, network, vip)
+    pool = network.annotations.get("ip_pool", "").strip()
     pool_name = "" if not pool or is_list(pool) else pool
-    if pool_name and not what.runs and reader.query(pool_facts, pool_name) is None:
+    if pool_name and not network.is_allocated and reader.query(pool_facts, pool_name) is None:
         return f"ippool {pool_name} does not exist or is not valid"
-    subnets = candidate_subnets(reader, what, pool_name)
+    subnets = candidate_subnets(reader, network, pool_name)
     if not subnets:
-        return _without_subnet(reader, what)
-    if problem := _switch_problem(reader, what):
+        return _without_subnet(reader, network)
+    if problem := _switch_problem(reader, network):
         return problem
-    static = _static_addresses(what, "" if pool_name else pool)
+    static = _static_addresses(network, "" if pool_name else pool)
     if isinstance(static, str):
         return static
-    mac = _static_value(what, "mac_address", net.mac)
+    mac = _static_value(network, "mac_address", net.mac)
     if of_machine and net.is_ovn and not mac:
-        mac = reader.query(mac_in, f"{pod.metadata.namespace}/{what.own}", net)
+        mac = reader.query(mac_in, f"{pod.metadata.namespace}/{network.holder_name}", net)
     is_new_mac = lease is None or mac.lower() != lease.spec.mac_address.lower()
     if is_new_mac and net.is_ovn and (problem := mac_problem(reader, subnets, mac)):
         return problem
     request = AddressRequest(
         subnets=subnets,
         addresses=static,
-        family=_FAMILIES.get(what.wishes.get("ip_family", ""), ""),
+        family=_FAMILIES.get(network.annotations.get("ip_family", ""), ""),
         mac=mac if net.is_ovn and address.valid_mac(mac) else "",
         want_mac=net.is_ovn,
         # Omitted once allocated, so that node changes do not recompile the pod.
         skip=skipped(reader, subnets) if lease is None else frozenset(),
-        mode=Mode.RUN if what.runs else Mode.TAKE,
+        mode=Mode.RUN if network.is_allocated else Mode.TAKE,
         pool=pool_name,
         pools=() if pool or not net.primary else reader.query(namespace_pools, pod.metadata.namespace),
-        pod=what.own,
+        pod=network.holder_name,
         namespace=pod.metadata.namespace,
         node=pod.spec.node_name,
-        pod_type=what.pod_type,
+        pod_type=network.pod_type,
     )
     if lease is not None and _changes_in_place(reader, lease, request):
         return msgspec.structs.replace(request, mode=Mode.CHANGE, skip=skipped(reader, subnets))
     return request
 
 
-def _without_subnet(reader: Reader, network: Asked) -> str | None:
+def _without_subnet(reader: Reader, network: PodNetwork) -> str | None:
     """Return why a network of a pod has no subnet, or None if the pod's namespace is not known yet."""
     if not network.net.primary:
         provider = network.net.subnet_provider
@@ -249,11 +252,11 @@ def _without_subnet(reader: Reader, network: Asked) -> str | None:
     return f"NoSubnet: vpc {vpc} has no subnet for namespace {namespace}: {advice}"
 
 
-def _switch_problem(reader: Reader, network: Asked) -> str:
+def _switch_problem(reader: Reader, network: PodNetwork) -> str:
     """Return an error if a new interface in OVN names a subnet that only gives out addresses, otherwise ""."""
     name = annotation("logical_switch", network.net.provider)
     subnet = network.pod.metadata.annotation(name)
-    view = reader.query(subnet_view, subnet) if subnet and network.net.is_ovn and not network.runs else None
+    view = reader.query(subnet_view, subnet) if subnet and network.net.is_ovn and not network.is_allocated else None
     if view is None or view.is_ovn:
         return ""
     return f"subnet {subnet} has another provider, and so no switch in OVN: name another subnet in annotation {name}"
@@ -278,7 +281,7 @@ def _changes_in_place(reader: Reader, lease: IP, request: AddressRequest) -> boo
     return answers(current, rest, view.cidr_block, pool)
 
 
-def _keep_request(network: Asked, lease: IP) -> AddressRequest:
+def _keep_request(network: PodNetwork, lease: IP) -> AddressRequest:
     """Return the request that keeps a running pod's current addresses."""
     spec = lease.spec
     pod = network.pod
@@ -289,7 +292,7 @@ def _keep_request(network: Asked, lease: IP) -> AddressRequest:
         mac=spec.mac_address,
         want_mac=network.net.is_ovn,
         mode=Mode.KEEP,
-        pod=network.own,
+        pod=network.holder_name,
         namespace=pod.metadata.namespace,
         node=pod.spec.node_name,
         pod_type=network.pod_type,
@@ -328,12 +331,12 @@ def mac_problem(reader: Reader, subnets: Iterable[str], mac: str) -> str:
     return ""
 
 
-def candidate_subnets(reader: Reader, network: Asked, pool_name: str) -> tuple[str, ...]:
+def candidate_subnets(reader: Reader, network: PodNetwork, pool_name: str) -> tuple[str, ...]:
     """Return the candidate subnets in order of preference."""
     net = network.net
     lease = network.lease
     annotations = network.pod.metadata.all_annotations()
-    if net.is_ovn or not network.runs:
+    if net.is_ovn or not network.is_allocated:
         given = annotations.get(annotation("logical_switch", net.provider))
         if given:
             return (given,)
@@ -349,18 +352,18 @@ def candidate_subnets(reader: Reader, network: Asked, pool_name: str) -> tuple[s
     return () if reader.query(waiting_reason, namespace) else reader.query(namespace_subnets, namespace)
 
 
-def _stays_in_subnet(reader: Reader, network: Asked, lease: IP) -> bool:
+def _stays_in_subnet(reader: Reader, network: PodNetwork, lease: IP) -> bool:
     """Return whether a new pod that names no subnet stays in that of its workload's IP object."""
     if not lease.spec.pod_type:
         return True
-    if not reader.query(keeps_address, network.owner):
+    if not reader.query(keeps_address, network.ip_name):
         return False
     if network.pod_type != VIRTUAL_MACHINE or reserved(lease):
         return True
-    return still_fits(reader, network.owner, lease, network.pod.metadata.all_annotations())
+    return still_fits(reader, network.ip_name, lease, network.pod.metadata.all_annotations())
 
 
-def _static_value(network: Asked, suffix: str, requested: str) -> str:
+def _static_value(network: PodNetwork, suffix: str, requested: str) -> str:
     """Return a static IP or MAC address from the interface's annotation, the networks annotation or the provider's."""
     annotations = network.pod.metadata.all_annotations()
     net = network.net
@@ -369,13 +372,13 @@ def _static_value(network: Asked, suffix: str, requested: str) -> str:
     return specific or annotations.get(annotation(suffix, net.provider), "")
 
 
-def foreign_mac(what: Asked) -> str:
+def foreign_mac(network: PodNetwork) -> str:
     """Return the MAC address requested for an interface of another CNI plugin, or "". No IP object records it."""
-    mac = _static_value(what, "mac_address", what.net.mac)
+    mac = _static_value(network, "mac_address", network.net.mac)
     return mac if address.valid_mac(mac) else ""
 
 
-def _static_addresses(network: Asked, pool: str) -> tuple[str, ...] | str:
+def _static_addresses(network: PodNetwork, pool: str) -> tuple[str, ...] | str:
     """Return the static addresses to try in order, or an error message."""
     requested = _static_value(network, "ip_address", network.net.ips)
     hosts = (part.strip().partition("/")[0] for part in requested.split(","))
@@ -396,7 +399,7 @@ def _static_addresses(network: Asked, pool: str) -> tuple[str, ...] | str:
     return (entries[number],)
 
 
-def _from_vip(reader: Reader, network: Asked, name: str) -> AddressRequest | str | None:
+def _from_vip(reader: Reader, network: PodNetwork, name: str) -> AddressRequest | str | None:
     """Return the request for a Vip's addresses, an error message, or None until the Vip is assigned to a pod."""
     vip = vip_of(reader, name)
     lease = vip_lease(vip) if vip is not None else None
@@ -405,19 +408,15 @@ def _from_vip(reader: Reader, network: Asked, name: str) -> AddressRequest | str
     user = vip.metadata.label(LABEL_IP_RESERVED)
     if not user and network.lease is None and not vip.metadata.deleting:
         return None  # The Vip's label is about to name a pod.
-    if user != network.owner:
+    if user != network.ip_name:
         return f"vip {name} is used by {user}" if user else f"vip {name} is being taken over"
     return AddressRequest(
         subnets=(lease.subnet,),
         addresses=(address.join(lease.v4, lease.v6),),
         mac=lease.mac,
         shares=vip_owner(name),
-        pod=network.own,
+        pod=network.holder_name,
         namespace=network.pod.metadata.namespace,
         node=network.pod.spec.node_name,
         pod_type=network.pod_type,
     )
-
-
-# Former names, kept for other packages.
-asked = address_request

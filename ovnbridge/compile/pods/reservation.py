@@ -9,11 +9,11 @@ from ovnbridge.compile.addresses.claim import REFUSED, claimed
 from ovnbridge.compile.lease import AMENDED, EDITED, GRANT, RESERVATION, ip_object, lease_text, of_pod
 from ovnbridge.compile.pods.request import mac_problem, skipped
 from ovnbridge.compile.subnets.view import subnet_view
-from ovnbridge.compile.workloads.sticky import STATEFUL_SET, VIRTUAL_MACHINE
+from ovnbridge.compile.workloads.holder import STATEFUL_SET, VIRTUAL_MACHINE
 from ovnbridge.engine.admission import Caution, Check, Denial, Request
-from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Annotations, Event, Fault, Item, Labels, Spec, warning
+from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.ipam import AddressRequest, Lease, Mode
 from ovnbridge.model import address
 from ovnbridge.model.crd.address import IP, IPSpec
@@ -21,7 +21,7 @@ from ovnbridge.model.kube import Pod
 from ovnbridge.model.names import (
     LABEL_IP_RESERVED,
     LABEL_SUBNET,
-    LONGEST_LABEL,
+    MAX_LABEL_LENGTH,
     annotation,
     label_value,
     port_name,
@@ -86,7 +86,7 @@ def _record_lease(ip: IP, lease: Lease) -> Iterator[Item]:
     owner = ip.metadata.name
     mark = ip.metadata.label(LABEL_IP_RESERVED) or "true"
     labels: dict[str, str | None] = {LABEL_SUBNET: label_value(lease.subnet), LABEL_IP_RESERVED: mark}
-    if len(lease.subnet) <= LONGEST_LABEL:
+    if len(lease.subnet) <= MAX_LABEL_LENGTH:
         labels[lease.subnet] = ""
     yield Labels("IP", owner, labels)
     yield Spec("IP", owner, {name: value for name, value in _spec_fields(lease).items() if value})

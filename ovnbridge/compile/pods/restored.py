@@ -15,8 +15,8 @@ from ovnbridge.compile.bounds import listed
 from ovnbridge.compile.workloads.holder import VIRTUAL_MACHINE, holder, is_allocated
 from ovnbridge.compile.workloads.namespace import namespace_subnets
 from ovnbridge.compile.workloads.networks import REQUESTED, Net, allocated_providers, written_keys
-from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.feature import Fact
+from ovnbridge.engine.reader import Reader
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import Pod
 from ovnbridge.model.names import OVN_PROVIDER, annotation, own_annotation, port_name

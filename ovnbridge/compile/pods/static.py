@@ -10,8 +10,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from ovnbridge.compile.lease import AWAITED, lease_of
-from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.items import Claim, Item
+from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.ipam import AddressRequest, Mode
 from ovnbridge.model.kube import Pod
 

@@ -32,9 +32,9 @@ from ovnbridge.compile.policies.sets import (
 from ovnbridge.compile.policies.tiers import ADMIN, LAST, has_tiers, last_priorities, last_priority, tier
 from ovnbridge.compile.rows import acl, meter, port_group
 from ovnbridge.compile.selector import NOTHING, Selection, Terms, catalogues, satisfied, terms
-from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Feature, Kind, Write
 from ovnbridge.engine.items import Event, Fault, Item, Object, Status, warning
+from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Catalogue, Index
 from ovnbridge.model import address
 from ovnbridge.model.cluster_policy import (
@@ -275,7 +275,7 @@ def _rule_items(reader: Reader, policy: Policy, place: Place, way: Way, number: 
     names = _named_ports(rule)
     numbers = list(_ports(rule))
     group = set_of(subject, place.vpc)
-    yield port_group(group, {"selects": subject.said})
+    yield port_group(group, {"selects": subject.description})
     if Peer() in peers and _ACTIONS[rule.action] != "allow-related":  # The API requires failing closed.
         deny_rule = msgspec.structs.replace(rule, action="Deny")
         yield _rule_acl(reader, policy, way, number, deny_rule, group, "ip")
@@ -298,7 +298,7 @@ def _rule_items(reader: Reader, policy: Policy, place: Place, way: Way, number: 
             holders = group
             if way is INGRESS:
                 holders = set_of(narrowed, place.vpc, port_number)
-                items.append(port_group(holders, {"selects": narrowed.said}))
+                items.append(port_group(holders, {"selects": narrowed.description}))
                 remotes = _peer_matches(reader, policy, place, way, peers, items)
             else:
                 remotes = _peer_matches(reader, policy, place, way, peers, items, name, port_number)

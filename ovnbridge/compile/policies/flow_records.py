@@ -18,12 +18,12 @@ from ovnbridge.compile.ownership import marked_with
 from ovnbridge.compile.policies.matches import EGRESS, INGRESS
 from ovnbridge.compile.policies.tiers import LAST, RECORD_ONLY, TRIAL_LOG
 from ovnbridge.compile.rows import acl, marked, port_group
+from ovnbridge.compile.workloads.holder import alive, holder
 from ovnbridge.compile.workloads.networks import pod_nets
-from ovnbridge.compile.workloads.sticky import alive, holder
-from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Fact, Feature
 from ovnbridge.engine.items import Annotations, Event, Item, Member, Row, annotation_fault, warning
 from ovnbridge.engine.option import Option
+from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Index
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.flows.sampling import (

@@ -16,7 +16,7 @@ from ovnbridge.engine.items import Row
 from ovnbridge.ipam.ranges import RangeSet
 from ovnbridge.model import address
 
-LONGEST_LIST: Final = 16
+MAX_LIST_LENGTH: Final = 16
 """Maximum number of CIDRs in a match. A longer list becomes an address set."""
 
 
@@ -125,7 +125,7 @@ def remote_match(way: Way, version: int, sets: Iterable[str], cidrs: Sequence[st
         return f"ip{version}", None
     values = [f"${name}" for name in sets]
     row = None
-    if len(cidrs) > LONGEST_LIST:
+    if len(cidrs) > MAX_LIST_LENGTH:
         digest = hashlib.blake2s(",".join(cidrs).encode(), digest_size=12).hexdigest()
         row = address_set(f"cidrs{digest}", {"cidrs": f"v{version}"}, cidrs)
         values.append(f"${row.key}")

@@ -13,9 +13,7 @@ from typing import Final
 import msgspec
 
 from ovnbridge.compile.options import external_id, options, ours
-from ovnbridge.compile.policies import node_access as network_policy_nodes
-from ovnbridge.compile.policies import sets as network_policy_sets
-from ovnbridge.compile.policies import shared_services
+from ovnbridge.compile.policies import node_access, shared_services
 from ovnbridge.compile.policies.matches import (
     EGRESS,
     INGRESS,
@@ -27,17 +25,20 @@ from ovnbridge.compile.policies.matches import (
     remote_match,
 )
 from ovnbridge.compile.policies.sets import (
+    INDEXES,
     PEERS,
     TARGETS,
     Narrowed,
     Place,
     any_policy,
+    has_wide_peer,
     peer_sets,
     places,
     pod_sets,
     port_numbers,
     selection,
     set_of,
+    subnet_sets,
 )
 from ovnbridge.compile.policies.tiers import (
     LAST,
@@ -53,9 +54,9 @@ from ovnbridge.compile.rows import acl, meter, port_group
 from ovnbridge.compile.selector import NOTHING, Selection, catalogues, terms
 from ovnbridge.compile.workloads.tenancy import most_log_lines
 from ovnbridge.engine.diff import ActualRow
-from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Item, Row
+from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.model.kube import (
     NetworkPolicy,
     NetworkPolicyEgressRule,
@@ -285,7 +286,7 @@ def _items_in_vpc(reader: Reader, in_vpc: _Policy) -> Iterator[Item]:
 
 
 def _group(selected: Selection, name: str) -> Item:
-    return port_group(name, {"selects": selected.said})
+    return port_group(name, {"selects": selected.description})
 
 
 def rule_items(reader: Reader, me: _Policy, way: Way, rule: Rule) -> Iterator[Item]:
@@ -411,17 +412,17 @@ FEATURE = Feature(
     units=(
         Unit("network-policy", NETWORK_POLICY.kind, _policy),
         Unit("pod-policies", "Pod", pod_sets, needed=any_policy),
-        Unit("subnet-policies", "Subnet", network_policy_sets.subnet_sets, network_policy_sets.has_wide_peer),
-        Unit("node-access", "Node", network_policy_nodes.node_access),
-        Unit("node-access-group", "Options", network_policy_nodes.shared_group),
-        Unit("node-access-switch", "Subnet", network_policy_nodes.switch_membership, network_policy_nodes.shares_group),
+        Unit("subnet-policies", "Subnet", subnet_sets, has_wide_peer),
+        Unit("node-access", "Node", node_access.node_access),
+        Unit("node-access-group", "Options", node_access.shared_group),
+        Unit("node-access-switch", "Subnet", node_access.switch_membership, node_access.shares_group),
     ),
     indexes=(
-        *network_policy_sets.INDEXES,
-        network_policy_nodes.SUBNETS_WITH_ACLS,
+        *INDEXES,
+        node_access.SUBNETS_WITH_ACLS,
         *catalogues(TARGETS, NETWORK_POLICY.kind, _targets),
         *catalogues(PEERS, NETWORK_POLICY.kind, _peers),
     ),
-    facts=(network_policy_nodes.EXISTING,),
+    facts=(node_access.EXISTING,),
     owns={"Port_Group": _is_policy_set, "Address_Set": _is_policy_set, "ACL": _is_group_acl, "Meter": ours},
 )

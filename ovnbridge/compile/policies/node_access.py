@@ -23,9 +23,9 @@ from ovnbridge.compile.rows import acl, port_group
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view
 from ovnbridge.compile.vpcs.cluster_access import routed_links
-from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.feature import Fact
-from ovnbridge.engine.items import STANDS, Item, Member
+from ovnbridge.engine.items import KEEP_ONLY, Item, Member
+from ovnbridge.engine.reader import Reader
 from ovnbridge.model import address
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.names import localnet_port_name, node_group, switch_router_port_name
@@ -137,8 +137,8 @@ def switch_membership(reader: Reader, name: str) -> Iterator[Item]:
     uplink = switch_router_port_name(name, opts.cluster_router)
     localnet = localnet_port_name(name)
     if view is None:  # The switch of an invalid subnet stays as it is.
-        yield _member(uplink, STANDS)
-        yield _member(localnet, STANDS)
+        yield _member(uplink, KEEP_ONLY)
+        yield _member(localnet, KEEP_ONLY)
     elif view.is_ovn and view.vlan:
         if reader.query(_has_pods, name):  # The ACLs would turn on connection tracking for an external switch.
             yield _member(localnet)

@@ -31,12 +31,12 @@ from ovnbridge.compile.policies.tiers import (
 )
 from ovnbridge.compile.row_names import refused
 from ovnbridge.compile.rows import acl, address_set, port_group
-from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Event, Fault, Hold, Item, Member, Row, Status, warning
+from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.model import address
 from ovnbridge.model.crd.security import SecurityGroup, SecurityGroupRule, SecurityGroupSpec, SecurityGroupStatus
-from ovnbridge.model.names import LONGEST_NAME
+from ovnbridge.model.names import MAX_NAME_LENGTH
 from ovnbridge.model.names import security_group_name as group_name
 from ovnbridge.model.names import security_group_set as associated
 from ovnbridge.model.ovn import Ref
@@ -228,7 +228,7 @@ def _address_problem(rule: SecurityGroupRule, version: int) -> str | None:
             return f"remoteAddress {rule.remote_address!r} is not an {rule.ip_version} address or CIDR"
     elif rule.remote_type != "securityGroup" or not rule.remote_security_group:
         return "remoteType must be address, or securityGroup with remoteSecurityGroup"
-    elif len(rule.remote_security_group) > LONGEST_NAME or not _OBJECT_NAME.fullmatch(rule.remote_security_group):
+    elif len(rule.remote_security_group) > MAX_NAME_LENGTH or not _OBJECT_NAME.fullmatch(rule.remote_security_group):
         return f"remoteSecurityGroup {rule.remote_security_group!r} is not an object's name: write one group a rule"
     if rule.local_address and address.family(rule.local_address) != version:
         return f"localAddress {rule.local_address!r} is not an {rule.ip_version} address or CIDR"

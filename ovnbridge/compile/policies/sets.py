@@ -19,11 +19,11 @@ from ovnbridge.compile.policies.wide_peers import EVERY_POD, cidrs_of_pods, is_i
 from ovnbridge.compile.rows import address_set
 from ovnbridge.compile.selector import Selection, Terms, memberships
 from ovnbridge.compile.workloads.gateway_pods import is_egress_pod, is_nat_pod
+from ovnbridge.compile.workloads.holder import alive, holder
 from ovnbridge.compile.workloads.namespace import namespace_subnets
 from ovnbridge.compile.workloads.networks import Net, pod_nets
-from ovnbridge.compile.workloads.sticky import alive, holder
-from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.items import Item, Member
+from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Catalogue
 from ovnbridge.model import address
 from ovnbridge.model.crd.address import IP
@@ -85,7 +85,7 @@ def peer_sets(selections: Iterable[Selection], vpc: str, version: int, items: li
     names = []
     for selected in dict.fromkeys(selections):
         names.append(address_set_of(set_of(selected, vpc, number), version))
-        items.append(address_set(names[-1], {"selects": selected.said}))
+        items.append(address_set(names[-1], {"selects": selected.description}))
     return names
 
 

@@ -13,8 +13,8 @@ from ovnbridge.compile.ownership import acl_scope
 from ovnbridge.compile.rows import acl
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view
 from ovnbridge.compile.vpcs.cluster_access import routed_links
-from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.items import Fault, Hold, Item, Row, warning
+from ovnbridge.engine.reader import Reader
 from ovnbridge.model import match
 from ovnbridge.model.address import family
 from ovnbridge.model.crd.subnet import Acl, SubnetSpec

@@ -2,7 +2,7 @@
 
 ovn-controller installs OpenFlow rules for each entry of an address set, on each switch that has a selected pod. In an
 overlay subnet, only pods have addresses outside `excludeIps`, Vips and OvnEips. So a few CIDRs select the same traffic.
-That holds only in the subnet's own VPC: for a peer, the range may be that of outside hosts.
+That is true only in the subnet's own VPC: for a peer, the range may be that of outside hosts.
 """
 
 from __future__ import annotations

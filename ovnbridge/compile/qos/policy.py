@@ -30,8 +30,8 @@ _INNER = "eth0"
 _OUTER = "net1"
 _NUMBER: Final = re.compile(r"[0-9]{1,9}(\.[0-9]{1,18})?")
 _LEAST_RATE = 0.001
-_MOST_RATE = 1_000_000
-_MOST_BURST: Final = 4000
+_MAX_RATE = 1_000_000
+_MAX_BURST: Final = 4000
 """In MiB. The kernel stores a burst in 32 bits."""
 
 
@@ -102,10 +102,10 @@ def _limits(rules: Iterable[BandwidthLimit], binding: str) -> tuple[Limit, ...] 
 
 def _limit(rule: BandwidthLimit, binding: str) -> Limit | Fault:
     """Return a rule's limit, or an invalid field of the rule and what to do about it."""
-    if not (_NUMBER.fullmatch(rule.rate_max) and _LEAST_RATE <= float(rule.rate_max) <= _MOST_RATE):
-        return Fault("rateMax", f"set rateMax to a number of Mbit/s from {_LEAST_RATE} to {_MOST_RATE}")
-    if rule.burst_max and not (_NUMBER.fullmatch(rule.burst_max) and float(rule.burst_max) <= _MOST_BURST):
-        return Fault("burstMax", f"set burstMax to a number of MiB up to {_MOST_BURST}, or remove it")
+    if not (_NUMBER.fullmatch(rule.rate_max) and _LEAST_RATE <= float(rule.rate_max) <= _MAX_RATE):
+        return Fault("rateMax", f"set rateMax to a number of Mbit/s from {_LEAST_RATE} to {_MAX_RATE}")
+    if rule.burst_max and not (_NUMBER.fullmatch(rule.burst_max) and float(rule.burst_max) <= _MAX_BURST):
+        return Fault("burstMax", f"set burstMax to a number of MiB up to {_MAX_BURST}, or remove it")
     if rule.direction not in ("ingress", "egress"):
         return Fault("direction", "set direction to ingress or egress")
     if rule.interface not in ("", _INNER, _OUTER):

@@ -10,9 +10,9 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from ovnbridge.compile.subnets.view import node_ready
-from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Feature, Kind, Write
 from ovnbridge.engine.items import Annotations, Item, annotation_fault, warning
+from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Catalogue
 from ovnbridge.model import shared_rate
 from ovnbridge.model.crd.address import IP
@@ -25,7 +25,7 @@ from ovnbridge.model.shared_rate import DEMANDS, DIRECTIONS, SHARES, Share, from
 INVALID: Final = "TotalRateInvalid"
 _LIMITED: Final = "shared-rate"
 _NODES: Final = "shared-rate-nodes"
-_MOST: Final = 1_000_000
+_MAX_RATE: Final = 1_000_000
 """Maximum total rate in Mbit/s."""
 
 
@@ -60,7 +60,7 @@ def _rates(reader: Reader, group: str) -> dict[str, int | None]:
         text = value.metadata.annotation(total_rate(direction)).strip()
         if not text:
             continue
-        is_valid = text.isascii() and text.isdigit() and len(text) < 10 and int(text) <= _MOST
+        is_valid = text.isascii() and text.isdigit() and len(text) < 10 and int(text) <= _MAX_RATE
         if not is_valid:
             rates[direction] = None
         elif int(text) > 0:
@@ -122,7 +122,7 @@ def _faults(reader: Reader, _: str) -> Iterator[Item]:
         for direction, total in reader.query(_rates, group).items():
             if total is None:
                 key = total_rate(direction)
-                message = f"annotation {key} must be a whole number of Mbit/s, at most {_MOST}"
+                message = f"annotation {key} must be a whole number of Mbit/s, at most {_MAX_RATE}"
                 faults.append(annotation_fault(key, f"{message}; the previous limit remains in effect"))
         if faults:
             yield warning(kind, name, INVALID, *faults)

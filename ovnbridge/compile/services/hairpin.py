@@ -12,7 +12,7 @@ from typing import Final
 
 from ovnbridge.compile.options import options, service_cidrs
 from ovnbridge.compile.policies.node_access import any_acl, hairpin_acls
-from ovnbridge.compile.services import health_checks as lb_health
+from ovnbridge.compile.services import health_checks
 from ovnbridge.compile.services.by_vpc import candidates, service_index
 from ovnbridge.compile.services.permissions import permitted_service
 from ovnbridge.compile.services.placement import vpc_of_service
@@ -45,7 +45,7 @@ def _sources(reader: Reader, vpc: str) -> tuple[str, ...]:
     sources = set(HAIRPIN_SOURCES if has_own_source else ())
     if vpc != options(reader).cluster_router and reader.query(_has_service, vpc):
         sources.update(reader.query(service_cidrs))
-    for key in candidates(reader, lb_health.INDEX.name, vpc):
+    for key in candidates(reader, health_checks.INDEX.name, vpc):
         service = permitted_service(reader, key)
         if service is not None and vpc_of_service(reader, key) == vpc:
             sources.update(map(address.shortest, given_addresses(service)))
@@ -57,4 +57,4 @@ def _has_service(reader: Reader, vpc: str) -> bool:
     return any(vpc_of_service(reader, key) == vpc for key in candidates(reader, _SERVICES.name, vpc))
 
 
-FEATURE: Final = Feature(name="service-hairpin", indexes=(lb_health.INDEX, _SERVICES))
+FEATURE: Final = Feature(name="service-hairpin", indexes=(health_checks.INDEX, _SERVICES))

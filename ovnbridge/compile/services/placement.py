@@ -15,9 +15,9 @@ from ovnbridge.compile.options import options
 from ovnbridge.compile.services.permissions import permitted_service, permitted_slice
 from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.compile.vpcs.router import vpc_of_namespace
+from ovnbridge.compile.workloads.holder import holder
 from ovnbridge.compile.workloads.namespace import namespace_subnets
 from ovnbridge.compile.workloads.networks import pod_nets
-from ovnbridge.compile.workloads.sticky import holder
 from ovnbridge.engine.items import Annotations, Fault, Item, warning
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model import address

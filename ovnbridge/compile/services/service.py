@@ -11,16 +11,13 @@ from typing import NamedTuple
 
 from ovnbridge.compile.indexes import LOCAL_NODE_PORT_SERVICES, SLICES_BY_SERVICE, TOPOLOGY_SERVICES
 from ovnbridge.compile.options import PROTOCOLS, TIMEOUT, Options, options, unknown
-from ovnbridge.compile.services import health_checks as lb_health
-from ovnbridge.compile.services import topology as service_topology
-from ovnbridge.compile.services import underlay_node_ports
+from ovnbridge.compile.services import health_checks, topology, underlay_node_ports
 from ovnbridge.compile.services.by_vpc import candidates, service_index
 from ovnbridge.compile.services.permissions import permitted_service, permitted_slice
-from ovnbridge.compile.services.placement import ROUTER_NOTE as ROUTER_NOTE
 from ovnbridge.compile.services.placement import reported, vpc_exists, vpc_of_service
 from ovnbridge.compile.subnets.conflicts import candidates_around
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view
-from ovnbridge.compile.vpcs import load_balancers as vpc_lb
+from ovnbridge.compile.vpcs import load_balancers
 from ovnbridge.compile.vpcs.cluster_access import has_access
 from ovnbridge.engine.feature import Feature, Kind, Write
 from ovnbridge.engine.items import Item, Member
@@ -47,9 +44,6 @@ from ovnbridge.model.service import (
     service_of,
     slice_ports,
 )
-from ovnbridge.model.service import GIVEN_VIPS as GIVEN_VIPS
-from ovnbridge.model.service import SWITCH_VIP_NOTE as SWITCH_VIP_NOTE
-from ovnbridge.model.service import VPC_NOTE as VPC_NOTE
 
 
 class _Served(NamedTuple):
@@ -66,9 +60,9 @@ class _Served(NamedTuple):
     cluster_ips: set[str]
     slices: list[SlicePort]
     by_node: dict[str, bool]
-    node_ports: frozenset[vpc_lb.OtherBalancer]
-    timed: frozenset[vpc_lb.OtherBalancer]
-    outer: frozenset[vpc_lb.OtherBalancer]
+    node_ports: frozenset[load_balancers.OtherBalancer]
+    timed: frozenset[load_balancers.OtherBalancer]
+    outer: frozenset[load_balancers.OtherBalancer]
 
 
 def _service(reader: Reader, key: str) -> Iterator[Item]:
@@ -85,7 +79,7 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
     slices: list[SlicePort] = []
     for slice_key in reader.by(SLICES_BY_SERVICE, key):
         slices += reader.query(_slice_ports, slice_key)
-    by_node = service_topology.vips(reader, service, vips)
+    by_node = topology.vips(reader, service, vips)
     node_ports = reader.query(_node_port_balancers, key)
     timed = reader.query(_timed_balancers, key)
     for per_node in reader.query(_per_node_balancers, key):
@@ -121,16 +115,16 @@ def _port_items(reader: Reader, opts: Options, shared: _Served, port: ServicePor
         if balancer.protocol == protocol:
             if not served:
                 yield _placeholder(balancer.name)
-            at_nodes = list(service_topology.node_ports(reader, service, port, balancer.name))
+            at_nodes = list(topology.node_ports(reader, service, port, balancer.name))
             yield from at_nodes
             if shared.vpc == opts.cluster_router:
                 yield from underlay_node_ports.items(reader, balancer, at_nodes)
     if shared.by_node:
         by_node = {vip: shared.by_node[vip] for vip in served if vip in shared.by_node}
-        yield from service_topology.entries(reader, service, port, shared.vpc, by_node)
+        yield from topology.entries(reader, service, port, shared.vpc, by_node)
     if of_rule(service) and vpc_exists(reader, shared.vpc):
         entries = {str(Backend(vip, port.port)): backends[family] for vip, family in served.items()}
-        router = vpc_lb.OtherBalancer(shared.vpc, vpc_lb.ROUTER, protocol, _has_affinity(service))
+        router = load_balancers.OtherBalancer(shared.vpc, load_balancers.ROUTER, protocol, _has_affinity(service))
         yield from _rule_items(reader, service, row, router, entries)
 
 
@@ -141,10 +135,10 @@ def _main_balancer(opts: Options, shared: _Served, protocol: str) -> str:
     session = _has_affinity(shared.service)
     if of_rule(shared.service):  # The health checks of a rule are rows of the standard load balancer.
         return opts.load_balancer(shared.vpc, protocol, session)
-    return vpc_lb.balancer_of(shared.key, shared.vpc, protocol, opts, session=session)
+    return load_balancers.balancer_of(shared.key, shared.vpc, protocol, opts, session=session)
 
 
-def _name_for(balancers: frozenset[vpc_lb.OtherBalancer], protocol: str) -> str | None:
+def _name_for(balancers: frozenset[load_balancers.OtherBalancer], protocol: str) -> str | None:
     """Return the name of the load balancer for a protocol. A Service has at most one of each purpose."""
     for balancer in balancers:
         if balancer.protocol == protocol:
@@ -182,23 +176,25 @@ def _addressed_service(reader: Reader, key: str) -> Service | None:
     return service
 
 
-def _per_node_balancers(reader: Reader, key: str) -> frozenset[vpc_lb.NearBalancer | vpc_lb.LocalBalancer]:
+def _per_node_balancers(
+    reader: Reader, key: str
+) -> frozenset[load_balancers.NearBalancer | load_balancers.LocalBalancer]:
     """Return the load balancers with per-node backends that a Service uses. Memoised query."""
     service = _balanced_service(reader, key)
     if service is None:
         return frozenset()
-    vips = service_topology.vips(reader, service, _addresses(service))
+    vips = topology.vips(reader, service, _addresses(service))
     if not vips:
         return frozenset()
     vpc = vpc_of_service(reader, key)
     balancers = set()
     for protocol in _protocols(service):
         for vip, local in vips.items():
-            balancers.add(service_topology.balancer(reader, service, vpc, protocol, vip, local=local))
+            balancers.add(topology.balancer(reader, service, vpc, protocol, vip, local=local))
     return frozenset(balancers)
 
 
-def _node_port_balancers(reader: Reader, key: str) -> frozenset[vpc_lb.OtherBalancer]:
+def _node_port_balancers(reader: Reader, key: str) -> frozenset[load_balancers.OtherBalancer]:
     """Return the load balancers for a Service's NodePorts on node addresses. Memoised query."""
     service = _balanced_service(reader, key)
     if service is None or not by_asked_node(service):
@@ -208,10 +204,12 @@ def _node_port_balancers(reader: Reader, key: str) -> frozenset[vpc_lb.OtherBala
         return frozenset()
     protocols = {port.protocol.lower() for port in service.spec.ports or () if port.node_port} & {*PROTOCOLS}
     session = _has_affinity(service)
-    return frozenset(vpc_lb.OtherBalancer(vpc, vpc_lb.NODE_PORTS, protocol, session) for protocol in protocols)
+    return frozenset(
+        load_balancers.OtherBalancer(vpc, load_balancers.NODE_PORTS, protocol, session) for protocol in protocols
+    )
 
 
-def _timed_balancers(reader: Reader, key: str) -> frozenset[vpc_lb.OtherBalancer]:
+def _timed_balancers(reader: Reader, key: str) -> frozenset[load_balancers.OtherBalancer]:
     """Return the load balancers of a Service with a non-default session affinity timeout. Memoised query."""
     service = _balanced_service(reader, key)
     if service is None or options(reader).session_affinity != TIMEOUT or not _has_own_timeout(service):
@@ -220,18 +218,21 @@ def _timed_balancers(reader: Reader, key: str) -> frozenset[vpc_lb.OtherBalancer
     seconds = affinity_seconds(service)
     protocols = _protocols(service)
     return frozenset(
-        vpc_lb.OtherBalancer(vpc, vpc_lb.AFFINITY, protocol, session=True, seconds=seconds) for protocol in protocols
+        load_balancers.OtherBalancer(vpc, load_balancers.AFFINITY, protocol, session=True, seconds=seconds)
+        for protocol in protocols
     )
 
 
-def _outer_balancers(reader: Reader, key: str) -> frozenset[vpc_lb.OtherBalancer]:
+def _outer_balancers(reader: Reader, key: str) -> frozenset[load_balancers.OtherBalancer]:
     """Return the load balancers for a Service's `externalIPs` and LoadBalancer addresses. Memoised query."""
     service = _balanced_service(reader, key)
     if service is None or not _has_outer(service) or reader.query(_timed_balancers, key):
         return frozenset()
     vpc = vpc_of_service(reader, key)
     session = _has_affinity(service)
-    return frozenset(vpc_lb.OtherBalancer(vpc, vpc_lb.OUTER, protocol, session) for protocol in _protocols(service))
+    return frozenset(
+        load_balancers.OtherBalancer(vpc, load_balancers.OUTER, protocol, session) for protocol in _protocols(service)
+    )
 
 
 def _has_outer(service: Service) -> bool:
@@ -261,9 +262,9 @@ def node_load_balancers(reader: Reader) -> frozenset[str]:
     return frozenset(balancer.name for balancer in reader.query(_all_node_port_balancers))
 
 
-def _all_node_port_balancers(reader: Reader) -> frozenset[vpc_lb.OtherBalancer]:
+def _all_node_port_balancers(reader: Reader) -> frozenset[load_balancers.OtherBalancer]:
     """Memoised query."""
-    balancers: set[vpc_lb.OtherBalancer] = set()
+    balancers: set[load_balancers.OtherBalancer] = set()
     for key in reader.by(LOCAL_NODE_PORT_SERVICES, ""):
         balancers |= reader.query(_node_port_balancers, key)
     return frozenset(balancer for balancer in balancers if balancer.vpc == options(reader).cluster_router)
@@ -279,7 +280,7 @@ def extra_load_balancers_of_switch(reader: Reader, view: SubnetView) -> frozense
 
 
 def _rule_items(
-    reader: Reader, service: Service, row: str, router: vpc_lb.OtherBalancer, served: Mapping[str, str]
+    reader: Reader, service: Service, row: str, router: load_balancers.OtherBalancer, served: Mapping[str, str]
 ) -> Iterator[Item]:
     """Yield the additional items of a rule's Service: health checks, and for a RouterLBRule, a router load balancer."""
     balancers = [row]
@@ -289,10 +290,10 @@ def _rule_items(
         for vip, backends in served.items():
             yield Member("Load_Balancer", router.name, "vips", vip, entry=backends)
         balancers.append(router.name)
-    if lb_health.wanted(service):
+    if health_checks.wanted(service):
         probed = [vip for vip in served if not vip.startswith("[")]
         for balancer in balancers:
-            yield from lb_health.checks(reader, service, balancer, probed)
+            yield from health_checks.checks(reader, service, balancer, probed)
 
 
 def _slice_ports(reader: Reader, key: str) -> tuple[SlicePort, ...]:
@@ -317,11 +318,6 @@ def _addresses(service: Service) -> Iterator[str]:
         yield from outer_addresses(service)
 
 
-def service_vpc(reader: Reader, service: Service, opts: Options) -> str:
-    """Return the VPC of a Service, or the default VPC if it has none."""
-    return vpc_of_service(reader, service.metadata.key) or opts.cluster_router
-
-
 def subnets_around(reader: Reader, host: str) -> tuple[str, ...]:
     """Return the OVN subnets whose CIDR contains an address. Memoised query."""
     names = []
@@ -336,7 +332,7 @@ FEATURE = Feature(
     name="service",
     kinds=(Kind(SERVICE, Service), Kind(ENDPOINT_SLICE, EndpointSlice)),
     units=(Unit("service", "Service", _service),),
-    owns={lb_health.CHECKS: lb_health.own},
+    owns={health_checks.CHECKS: health_checks.own},
     indexes=(
         Index(SLICES_BY_SERVICE, "EndpointSlice", service_of),
         service_index("outer-services", lambda service: any(outer_addresses(service))),
@@ -344,7 +340,3 @@ FEATURE = Feature(
     ),
     writes=(Write(SERVICE, ("patch",)),),
 )
-
-
-# Former names, kept for other packages.
-further_load_balancers = extra_load_balancers

@@ -1,6 +1,6 @@
 """Compiles a SwitchLBRule into the Service `slr-<rule>`: a load balancer on an address inside a VPC.
 
-The Service is headless. An annotation holds its address, and `service.py` compiles it like any other Service.
+The Service is headless. An annotation has its address, and `service.py` compiles it like any other Service.
 Kubernetes finds the endpoints for a selector. The controller writes an EndpointSlice for endpoints that the rule lists.
 """
 
@@ -10,8 +10,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from ovnbridge.compile.indexes import SLICES_BY_SERVICE, VIPS_BY_ADDRESS
-from ovnbridge.compile.services import health_checks as lb_health
-from ovnbridge.compile.services import rule_service as lb_service
+from ovnbridge.compile.services import health_checks, rule_service
 from ovnbridge.compile.services.placement import ROUTER_NOTE, SWITCH_NOTE, placement, vpc_exists, vpc_of_service
 from ovnbridge.compile.services.rule_service import WRITES
 from ovnbridge.compile.services.service import subnets_around
@@ -30,7 +29,7 @@ from ovnbridge.model.service import SWITCH_VIP_NOTE
 PREFIX: Final = "slr-"
 """Name prefix of the rules' Services."""
 _KIND: Final = "SwitchLBRule"
-_COPIED: Final = (ROUTER_NOTE, SWITCH_NOTE, lb_health.NOTE)
+_COPIED: Final = (ROUTER_NOTE, SWITCH_NOTE, health_checks.NOTE)
 
 
 def _rule(reader: Reader, name: str) -> Iterator[Item]:
@@ -39,18 +38,18 @@ def _rule(reader: Reader, name: str) -> Iterator[Item]:
         return
     spec = rule.spec
     if faults := tuple(_faults(rule)):
-        yield from lb_service.outcome(rule, "", faults)
+        yield from rule_service.outcome(rule, "", faults)
         return
     annotations = {SWITCH_VIP_NOTE: spec.vip, **{note: rule.metadata.annotation(note) or None for note in _COPIED}}
     key = f"{spec.namespace or 'default'}/{PREFIX}{name}"
     vip_families = [host_family(vip) or 4 for vip in _vips(rule)]
-    yield from lb_service.items(reader, key, spec, annotations, vip_families)
+    yield from rule_service.items(reader, key, spec, annotations, vip_families)
     obstacles = (
-        *lb_service.without_load_balancers(reader),
+        *rule_service.without_load_balancers(reader),
         *_placement_faults(reader, rule, key),
         *_missing_vip_faults(reader, rule, key),
     )
-    yield from lb_service.outcome(rule, key, obstacles)
+    yield from rule_service.outcome(rule, key, obstacles)
 
 
 def _placement_faults(reader: Reader, rule: SwitchLBRule, key: str) -> Iterator[Fault]:
@@ -100,11 +99,11 @@ def _faults(rule: SwitchLBRule) -> Iterator[Fault]:
     for vip in _vips(rule):
         if host_family(vip) is None:
             yield Fault("spec.vip", f"vip {vip!r} is not an address")
-    yield from lb_service.faults(rule.spec)
+    yield from rule_service.faults(rule.spec)
 
 
 def _leftover_service(reader: Reader, key: str) -> Iterator[Item]:
-    return lb_service.leftover(reader, key, SwitchLBRule, PREFIX, SWITCH_VIP_NOTE)
+    return rule_service.leftover(reader, key, SwitchLBRule, PREFIX, SWITCH_VIP_NOTE)
 
 
 FEATURE = Feature(
@@ -113,14 +112,14 @@ FEATURE = Feature(
         Kind(SWITCH_LB_RULE, SwitchLBRule, optional=True),
         Kind(SERVICE, Service),
         Kind(ENDPOINT_SLICE, EndpointSlice),
-        lb_service.ENDPOINTS_KIND,
+        rule_service.ENDPOINTS_KIND,
         Kind(VIP, Vip),
     ),
     units=(
-        lb_health.UNIT,
+        health_checks.UNIT,
         Unit("switch-lb-rule", _KIND, _rule),
         Unit("switch-lb-service", "Service", _leftover_service),
     ),
-    indexes=(lb_health.INDEX,),
+    indexes=(health_checks.INDEX,),
     writes=WRITES,
 )

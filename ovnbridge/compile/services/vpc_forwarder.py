@@ -32,7 +32,7 @@ NOTE: Final = annotation("vpc_lb")
 """The annotation of the Vpc, and the label of its Deployment."""
 ATTACHMENT: Final = "ovn-vpc-lb"
 _INDEX: Final = "vpcs-with-forwarder"
-_LONGEST_LABEL: Final = 63
+_MAX_LABEL_LENGTH: Final = 63
 
 
 def _annotated_vpc(reader: Reader, name: str) -> Vpc | None:
@@ -91,7 +91,7 @@ def _attached_subnet(reader: Reader, namespace: str) -> str:
 def _problem(reader: Reader, deployment: str, inner: SubnetView | None, outer: SubnetView | None) -> str | None:
     """Return why the pod cannot work."""
     namespace = options(reader).namespace
-    if len(deployment) > _LONGEST_LABEL:
+    if len(deployment) > _MAX_LABEL_LENGTH:
         return f"{deployment} is too long for a label: use a Vpc with a shorter name"
     if inner is None:
         return "the VPC has no valid default subnet: set spec.defaultSubnet"

@@ -16,8 +16,8 @@ from ovnbridge.compile.options import Options, options
 from ovnbridge.compile.row_names import refused
 from ovnbridge.compile.subnets import foreign
 from ovnbridge.compile.subnets.spec import INVALID, SubnetProblem, accepted_spec, described
-from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.items import Fault
+from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Catalogue, Index
 from ovnbridge.model import address
 from ovnbridge.model.crd.subnet import Subnet, SubnetSpec

@@ -17,9 +17,9 @@ from ovnbridge.compile.options import options
 from ovnbridge.compile.selector import matches
 from ovnbridge.compile.subnets.vlan import subnets_on, vlan_view
 from ovnbridge.engine.admission import DELETE, Caution, Check, Denial, Request
-from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Feature, Kind, Write
 from ovnbridge.engine.items import Annotations, Event, Finalizer, Item, Spec, Status
+from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Index
 from ovnbridge.model.crd.underlay import (
     NodeNetworkCondition,

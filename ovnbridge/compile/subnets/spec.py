@@ -11,8 +11,8 @@ from typing import Final
 import msgspec
 
 from ovnbridge.compile.options import Options, options
-from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.items import Fault
+from ovnbridge.engine.reader import Reader
 from ovnbridge.model import address
 from ovnbridge.model.crd.subnet import NatOutgoingPolicyRule, Subnet, SubnetSpec, SubnetStatus
 from ovnbridge.model.names import OVN_PROVIDER, is_ovn

@@ -22,7 +22,7 @@ from ovnbridge.compile.indexes import (
 from ovnbridge.compile.lease import OWNER_NAMESPACE, eip_lease, own_lease
 from ovnbridge.compile.options import Options, options
 from ovnbridge.compile.selector import matches
-from ovnbridge.compile.subnets import conflicts as subnet_conflict
+from ovnbridge.compile.subnets import conflicts
 from ovnbridge.compile.subnets.spec import (
     CENTRALIZED,
     DISTRIBUTED,
@@ -31,7 +31,7 @@ from ovnbridge.compile.subnets.spec import (
     described,
 )
 from ovnbridge.compile.subnets.vlan import Waiting, vlan_problem, vlan_view
-from ovnbridge.engine.engine import Reader
+from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Catalogue, Index
 from ovnbridge.model import address
 from ovnbridge.model.crd.address import IP
@@ -45,7 +45,7 @@ __all__ = ["CENTRALIZED", "DISTRIBUTED"]
 
 
 HOLDERS: Final = {"IP": IPS_BY_SUBNET, "Vip": VIPS_BY_SUBNET, "OvnEip": "eip-subnet"}
-"""For extensions of release 0.1.0: the index that finds each kind's objects by their subnet."""
+"""The index that finds each kind's objects by their subnet."""
 _HOLDERS: Final = "subnet-holders"
 
 
@@ -118,7 +118,7 @@ def checked(reader: Reader, name: str) -> _Checked:
     blocker: SubnetProblem | Waiting | None = None
     if spec.vlan and is_ovn(spec.provider):
         blocker = reader.query(vlan_problem, spec.vlan)
-    blocker = blocker or subnet_conflict.conflict(reader, name, spec)
+    blocker = blocker or conflicts.conflict(reader, name, spec)
     return blocker or _view(reader, name, spec)
 
 

@@ -12,9 +12,9 @@ from ovnbridge.compile.indexes import VLANS_BY_NETWORK
 from ovnbridge.compile.options import options
 from ovnbridge.compile.subnets.spec import SubnetProblem
 from ovnbridge.engine.admission import DELETE, Caution, Check, Denial, Request
-from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Fault, Finalizer, Item, Spec, Status, warning
+from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Index
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.underlay import ProviderNetwork, Vlan

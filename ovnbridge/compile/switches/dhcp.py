@@ -10,16 +10,16 @@ from functools import partial
 from itertools import starmap
 from typing import Any, Final, TypeAlias
 
-from ovnbridge.compile.bounds import LONGEST_OPTIONS
+from ovnbridge.compile.bounds import MAX_OPTIONS_LENGTH
 from ovnbridge.compile.options import Options
 from ovnbridge.compile.rows import marked
 from ovnbridge.compile.subnets.view import SubnetView
-from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.feature import Fact
 from ovnbridge.engine.items import Fault, Row
+from ovnbridge.engine.reader import Reader
 from ovnbridge.model import address, dhcp_options, router_advertisements
 from ovnbridge.model.crd.subnet import SubnetSpec
-from ovnbridge.model.dhcp_options import parsed as parsed
+from ovnbridge.model.dhcp_options import parsed
 from ovnbridge.model.ovn import Key, Ref
 
 TABLE: Final = "DHCP_Options"
@@ -87,10 +87,10 @@ def subnet_rows(reader: Reader, view: SubnetView, spec: SubnetSpec, opts: Option
         yield from _rows(reader, view, {4: spec.dhcp_v4_options, 6: spec.dhcp_v6_options}, "", opts)
 
 
-def own_options(wishes: Mapping[str, str]) -> dict[int, str]:
+def own_options(requested: Mapping[str, str]) -> dict[int, str]:
     """Return the DHCP options in a pod's annotations for one network, by IP version."""
-    texts = {version: wishes.get(suffix, "") for suffix, version in dhcp_options.ANNOTATIONS.items()}
-    return {version: text for version, text in texts.items() if 0 < len(text) <= LONGEST_OPTIONS}
+    texts = {version: requested.get(suffix, "") for suffix, version in dhcp_options.ANNOTATIONS.items()}
+    return {version: text for version, text in texts.items() if 0 < len(text) <= MAX_OPTIONS_LENGTH}
 
 
 def port_rows(reader: Reader, view: SubnetView, port: str, own: Mapping[int, str], opts: Options) -> Iterator[Row]:

@@ -21,7 +21,7 @@ from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import Pod
 from ovnbridge.model.names import HOST_PORT_PODS, annotation
 
-_MOST_LISTED: Final = 2000
+_MAX_LISTED: Final = 2000
 """With more addresses, the annotation has the subnet's CIDRs. The API server limits its size."""
 _INDEX: Final = "host-port-addresses"
 _IN_USE: Final = ("", "")
@@ -51,7 +51,7 @@ def _subnet(reader: Reader, name: str) -> Iterator[Item]:
     listed = ""
     if view.nat_outgoing and view.gateway_type == CENTRALIZED and has_gateways(view, options(reader)):
         hosts = sorted(host for host in reader.by(_INDEX, name) if address.contains(view.cidr_block, host))
-        listed = ",".join(hosts) if len(hosts) <= _MOST_LISTED else view.cidr_block
+        listed = ",".join(hosts) if len(hosts) <= _MAX_LISTED else view.cidr_block
     yield from records.record(reader, name, HOST_PORT_PODS, listed)
 
 

@@ -9,13 +9,12 @@ from ovnbridge.compile.indexes import PODS_BY_ADDRESS_PAIR, VIPS_BY_ADDRESS
 from ovnbridge.compile.lease import lease_of
 from ovnbridge.compile.rows import switch_port
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view
-from ovnbridge.compile.workloads.holder import alive, holds
+from ovnbridge.compile.workloads.holder import alive, holder, is_holder
 from ovnbridge.compile.workloads.networks import allocated_providers
-from ovnbridge.compile.workloads.sticky import holder
 from ovnbridge.compile.workloads.tenancy import extra_address_problem
 from ovnbridge.compile.workloads.vip import allowed_pairs, vip_of
-from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.items import Item, Row
+from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Index
 from ovnbridge.model import address
 from ovnbridge.model.crd.subnet import SubnetSpec
@@ -73,7 +72,7 @@ def _virtual_parents(reader: Reader, subnet: str, vip: str) -> tuple[str, ...]:
             if vip in pairs or (is_permitted and vip in given.get(provider, ())):
                 owner = port_name(holder_name, namespace, provider)
                 lease = lease_of(reader, owner)
-                if lease is not None and lease.spec.subnet == subnet and alive(pod) and holds(reader, pod, lease):
+                if lease is not None and lease.spec.subnet == subnet and alive(pod) and is_holder(reader, pod, lease):
                     ports.add(owner)
     return tuple(sorted(ports))
 

@@ -8,8 +8,8 @@ from ovnbridge.compile.lease import OWNER_NAMESPACE, address_columns, own_lease
 from ovnbridge.compile.rows import switch_port
 from ovnbridge.compile.subnets.view import SubnetView
 from ovnbridge.compile.switches import u2o
-from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.items import Item
+from ovnbridge.engine.reader import Reader
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.crd.subnet import SubnetSpec
 from ovnbridge.model.names import mcast_owner

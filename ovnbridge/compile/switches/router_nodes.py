@@ -12,11 +12,11 @@ from ovnbridge.compile.nodes.chassis import chassis_of
 from ovnbridge.compile.rows import gateway_chassis
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.subnets.view import SubnetView
-from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.items import Fault, Item, warning
+from ovnbridge.engine.reader import Reader
 from ovnbridge.model.names import ROUTER_NODES
 
-_MOST = 16
+_MAX_NODES = 16
 
 
 def rows(reader: Reader, view: SubnetView, port: str) -> Iterator[Item]:
@@ -27,8 +27,10 @@ def rows(reader: Reader, view: SubnetView, port: str) -> Iterator[Item]:
         return
     field = f"metadata.annotations[{ROUTER_NODES}]"
     names = list(dict.fromkeys(name.strip() for name in text.split(",")))
-    if not view.vlan or len(names) > _MOST:
-        message = f"annotation {ROUTER_NODES} needs an underlay subnet and at most {_MOST} nodes: correct or remove it"
+    if not view.vlan or len(names) > _MAX_NODES:
+        message = (
+            f"annotation {ROUTER_NODES} needs an underlay subnet and at most {_MAX_NODES} nodes: correct or remove it"
+        )
         yield warning("Subnet", view.name, "InvalidRouterNodes", Fault(field, message))
         return
     chassis = {name: reader.query(chassis_of, name) for name in names}

@@ -36,12 +36,12 @@ from ovnbridge.compile.switches.multicast import querier_lease
 from ovnbridge.compile.unsupported import with_condition
 from ovnbridge.compile.vpcs.evpn import status as evpn_status
 from ovnbridge.compile.vpcs.evpn.owners import Owner
-from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Fact, Feature, Kind
 from ovnbridge.engine.items import Event, Fault, Item, Status, warning
+from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.ipam import Refusal, SubnetUsage
 from ovnbridge.model import address
-from ovnbridge.model.crd.base import MOST_COUNTED, Condition
+from ovnbridge.model.crd.base import MAX_COUNTED, Condition
 from ovnbridge.model.crd.subnet import (
     NatOutgoingPolicyRule,
     NatOutgoingPolicyRuleStatus,
@@ -55,7 +55,7 @@ from ovnbridge.model.resource import SUBNET
 
 DELETING: Final = "SubnetInUse"
 """Condition reason of a subnet whose deletion waits for addresses in use."""
-_MOST_HOLDERS: Final = 10
+_MAX_HOLDERS: Final = 10
 DHCP_ROWS: Final = "DHCPRow"
 """World table: the UUID of each existing DHCP_Options row. Key: `dhcp_key`."""
 
@@ -120,7 +120,7 @@ def _deletion_blocked(reader: Reader, name: str) -> SubnetProblem | None:
     if not reader.query(closing, name):
         return None
     usage = reader.get(SubnetUsage, name)
-    if usage is None or usage.using > _MOST_HOLDERS:
+    if usage is None or usage.using > _MAX_HOLDERS:
         # Listing holders would scan all of them again each time one is deleted.
         holders = f"more addresses than can be listed here: kubectl get ip,vip -l {LABEL_SUBNET}={label_value(name)}"
     else:
@@ -168,7 +168,7 @@ def _available_count(view: SubnetView, usage: SubnetUsage, cidr: str) -> int:
         return 0
     net = address.network(cidr)
     excluded = sum(high - low + 1 for low, high in address.exclude_ranges(view.exclude_ips, net))
-    return min(max(0, address.address_count(net) - excluded - usage.using_of(net.version)), MOST_COUNTED)
+    return min(max(0, address.address_count(net) - excluded - usage.using_of(net.version)), MAX_COUNTED)
 
 
 def _with_gateway(reader: Reader, view: SubnetView, status: SubnetStatus) -> SubnetStatus:

@@ -10,12 +10,11 @@ from ovnbridge.compile import deletion, priorities
 from ovnbridge.compile.indexes import IPS_BY_SUBNET
 from ovnbridge.compile.options import ROUTER_MAC, Options, external_id, options, ours, router_mac
 from ovnbridge.compile.ownership import acl_scope, marked_with, name_of, subnet_of, vpc_scope
-from ovnbridge.compile.policies import node_access
-from ovnbridge.compile.policies import subnet_acls as subnet_acl
+from ovnbridge.compile.policies import node_access, subnet_acls
 from ovnbridge.compile.rows import marked, router_policy, router_port, uplink_port
-from ovnbridge.compile.services import hairpin as service_hairpin
+from ovnbridge.compile.services import hairpin
 from ovnbridge.compile.services.service import extra_load_balancers_of_switch, node_load_balancers
-from ovnbridge.compile.subnets import conflicts as subnet_conflict
+from ovnbridge.compile.subnets import conflicts
 from ovnbridge.compile.subnets import view as subnets
 from ovnbridge.compile.subnets.foreign import ids_for_neutron, is_external
 from ovnbridge.compile.subnets.spec import DISTRIBUTED, NO_EFFECT, SubnetProblem, accepted_spec, default_spec, described
@@ -29,9 +28,9 @@ from ovnbridge.compile.vpcs.mtu import port_limit
 from ovnbridge.compile.workloads.vip import balanced
 from ovnbridge.engine.admission import CONFLICT, CREATE, DELETE, FORBIDDEN, Caution, Check, Denial, Request
 from ovnbridge.engine.diff import ActualRow
-from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Fact, Feature, Kind
 from ovnbridge.engine.items import Event, Fault, Finalizer, Hold, Item, Pool, Row, Spec, warning
+from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.ipam import SubnetFacts
 from ovnbridge.model import address
 from ovnbridge.model.cluster_access import CLUSTER_ACCESS
@@ -98,8 +97,8 @@ def _rows(reader: Reader, view: SubnetView, spec: SubnetSpec, opts: Options) -> 
         yield localnet.port(view)
     yield from localnet.virtual_ports(reader, view, spec)
     yield from multicast.querier(reader, view, spec)
-    yield from subnet_acl.rows(reader, view, spec)
-    yield from service_hairpin.rows(reader, view)
+    yield from subnet_acls.rows(reader, view, spec)
+    yield from hairpin.rows(reader, view)
     if has_access:
         yield from node_access.link_acls(reader, view)
     yield from dhcp.subnet_rows(reader, view, spec, opts)
@@ -262,7 +261,7 @@ FEATURE = Feature(
     name="subnet",
     kinds=(Kind(SUBNET, Subnet), Kind(IP_RESOURCE, IP), Kind(OVN_EIP, OvnEip), Kind(NODE, Node)),
     units=(Unit("subnet", "Subnet", _subnet), host_ports.UNIT),
-    indexes=(*subnets.INDEXES, *subnet_conflict.INDEXES, *host_ports.INDEXES),
+    indexes=(*subnets.INDEXES, *conflicts.INDEXES, *host_ports.INDEXES),
     # A `switch_lb_vip` uses its router port's MAC address, which Kube-OVN may have chosen.
     facts=(Fact("Logical_Router_Port", ROUTER_MAC, lambda uuid, key, row: (str(key), row.get("mac"))), *dhcp.FACTS),
     owns={"Logical_Switch": _own_switch, "ACL": _own_acl, "DHCP_Options": marked_with("ls")},

@@ -16,9 +16,9 @@ from ovnbridge.compile.ownership import marked_with
 from ovnbridge.compile.rows import address_set, port_group, router_policy
 from ovnbridge.compile.subnets.spec import accepted_spec, described
 from ovnbridge.compile.subnets.view import SubnetView, leaving, subnet_view
-from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Item, Row
+from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.ipam import AddressRequest, Mode
 from ovnbridge.model.address import family, split
 from ovnbridge.model.crd.subnet import Subnet, SubnetSpec

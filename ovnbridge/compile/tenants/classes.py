@@ -52,7 +52,7 @@ def _pool(given: PrefixPool) -> Pool | str:
         return network
     default = given.default_prefix_length or _DEFAULT_LENGTH[network.version]
     shortest = given.min_prefix_length or default
-    longest = ranges.LONGEST_PREFIX[network.version]
+    longest = ranges.MAX_PREFIX_LENGTH[network.version]
     if network.prefixlen <= shortest <= default <= longest:
         return Pool(network, default, shortest)
     return (

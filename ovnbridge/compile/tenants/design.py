@@ -93,7 +93,7 @@ def _identity_problems(reader: Reader, network: Network) -> Iterator[Problem]:
     """Yield the problems for which the rest of the spec is not examined."""
     spec = network.resource.spec
     name = network.resource.metadata.name
-    if len(name) > tenant.LONGEST_NETWORK_NAME or "." in name:
+    if len(name) > tenant.MAX_NETWORK_NAME_LENGTH or "." in name:
         yield problems.rejected(problems.INVALID, "metadata.name", tenant.NAME_ADVICE)
     elif network.vpc is not None and (spec.join is not None or spec.class_name != network.class_name):
         message = f"the network has the class {network.class_name}, and can neither change it nor join another"

@@ -1,4 +1,4 @@
-"""Creates the objects of a TenantNetwork, keeps the fields that follow from its spec, and holds its finalizer.
+"""Creates the objects of a TenantNetwork, keeps the fields that follow from its spec, and keeps its finalizer.
 
 Each object is created only when the ones that it names exist and are the network's. So none is invalid meanwhile, and
 none refers to an object of someone else. An administrator may set all other fields, such as a Vpc's routes.

@@ -17,7 +17,7 @@ from ovnbridge.compile.vpcs.cluster_access import AccessOptions
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model import address
 
-LONGEST_PREFIX: Final = {4: 29, 6: 125}
+MAX_PREFIX_LENGTH: Final = {4: 29, 6: 125}
 """By IP version. Such a subnet has a gateway and five pods."""
 UNDERLAY_SUBNETS: Final = filtered_index("underlay-subnets", "Subnet", lambda subnet: subnet.spec.vlan)
 
@@ -29,8 +29,8 @@ def parsed(text: str) -> address.Network | str:
     network = address.network(text)
     if ipaddress.ip_interface(text).ip != network.network_address:
         return f"{text} has host bits: write {network}"
-    if network.prefixlen > LONGEST_PREFIX[network.version]:
-        return f"{text} is too small: use a prefix length of at most {LONGEST_PREFIX[network.version]}"
+    if network.prefixlen > MAX_PREFIX_LENGTH[network.version]:
+        return f"{text} is too small: use a prefix length of at most {MAX_PREFIX_LENGTH[network.version]}"
     return network
 
 

@@ -32,7 +32,7 @@ from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.names import OVN_PROVIDER, abridged
 from ovnbridge.model.tenant_objects import owner_of
 
-_MOST_HOLDERS: Final = 10
+_MAX_HOLDERS: Final = 10
 
 
 def report(reader: Reader, key: str) -> Iterator[Item]:
@@ -151,7 +151,7 @@ def _missing(reader: Reader, network: Network, kind: str, key: str) -> Iterator[
 def _deletion_problem(reader: Reader, network: Network) -> Problem:
     holders = [words for subnet in network.subnets.values() for words in _holders(reader, subnet.metadata.name)]
     if holders:
-        message = f"the deletion waits for the addresses of {abridged(holders, _MOST_HOLDERS)}: delete them"
+        message = f"the deletion waits for the addresses of {abridged(holders, _MAX_HOLDERS)}: delete them"
         return problems.blocked(problems.DELETING, "", message)
     remains = [f"{kind} {key}" for kind, key in existing.objects_of(reader, network.owner)]
     return problems.pending(f"the deletion waits for {abridged(remains)}. If this lasts, {ASK}", problems.DELETING)
@@ -160,7 +160,7 @@ def _deletion_problem(reader: Reader, network: Network) -> Problem:
 def _holders(reader: Reader, subnet: str) -> list[str]:
     """Name the objects that have addresses in a Subnet. Many are named by namespace, so that each is not read."""
     usage = reader.get(SubnetUsage, subnet)
-    if usage is not None and usage.using > _MOST_HOLDERS and (namespaces := existing.users_of(reader, subnet)):
+    if usage is not None and usage.using > _MAX_HOLDERS and (namespaces := existing.users_of(reader, subnet)):
         return [f"the pods and machines of namespace {namespace}" for namespace in namespaces]
     return [_holder(reader, kind, key) for kind, keys in holders_of(reader, subnet).items() for key in keys]
 

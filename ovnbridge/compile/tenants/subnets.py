@@ -16,7 +16,7 @@ from ovnbridge.engine.world import Catalogue
 from ovnbridge.ipam.prefixes import PrefixChoice
 from ovnbridge.model import address, tenant_objects
 from ovnbridge.model.crd.subnet import Subnet
-from ovnbridge.model.crd.tenant import DNS_LABEL, LONGEST_SUBNET_NAME, NetworkClassSpec, TenantNetwork, TenantSubnet
+from ovnbridge.model.crd.tenant import DNS_LABEL, MAX_SUBNET_NAME_LENGTH, NetworkClassSpec, TenantNetwork, TenantSubnet
 from ovnbridge.model.kube import NetworkAttachmentDefinition
 from ovnbridge.model.names import abridged
 from ovnbridge.model.tenant_objects import owner_of
@@ -76,8 +76,8 @@ def _list_problems(entries: tuple[TenantSubnet, ...]) -> Iterator[Problem]:
     if len({entry.name for entry in entries}) < len(entries):
         yield _invalid("spec.subnets", "two subnets have the same name: rename one")
     for number, entry in enumerate(entries):
-        if len(entry.name) > LONGEST_SUBNET_NAME or not re.fullmatch(DNS_LABEL, entry.name):
-            advice = f"use at most {LONGEST_SUBNET_NAME} lower-case letters, digits and dashes"
+        if len(entry.name) > MAX_SUBNET_NAME_LENGTH or not re.fullmatch(DNS_LABEL, entry.name):
+            advice = f"use at most {MAX_SUBNET_NAME_LENGTH} lower-case letters, digits and dashes"
             yield _invalid(f"spec.subnets[{number}].name", f"{entry.name!r} is not a valid name: {advice}")
 
 
@@ -181,7 +181,7 @@ def _from_pools(class_name: str, spec: NetworkClassSpec, entry: TenantSubnet, fi
         (6, "ipv6PrefixLength", entry.ipv6_prefix_length),
     ):
         of_family = [pool for pool in pools if pool.network.version == version]
-        longest = ranges.LONGEST_PREFIX[version]
+        longest = ranges.MAX_PREFIX_LENGTH[version]
         fitting = [pool for pool in of_family if not length or pool.shortest_length <= length <= longest]
         if fitting:
             families.append(tuple(PrefixChoice(str(pool.network), length or pool.default_length) for pool in fitting))

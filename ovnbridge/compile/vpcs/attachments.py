@@ -20,8 +20,8 @@ from ovnbridge.compile.subnets.foreign import is_external
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.subnets.view import closing_without_ips, subnet_view, subnets_of_vpc
 from ovnbridge.compile.vpcs import nat_users
-from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.feature import Fact
+from ovnbridge.engine.reader import Reader
 from ovnbridge.ipam import Lease
 from ovnbridge.model import address
 from ovnbridge.model.crd.vpc import Vpc

@@ -13,15 +13,15 @@ from ovnbridge.compile.rows import marked, router_port
 from ovnbridge.compile.selector import matches
 from ovnbridge.compile.subnets.view import node_ready
 from ovnbridge.engine.diff import ActualRow
-from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.items import Fault, Hold, Item, Row
+from ovnbridge.engine.reader import Reader
 from ovnbridge.model.address import family
 from ovnbridge.model.crd.vpc import BfdPort, BfdPortStatus, Vpc
 from ovnbridge.model.kube import Node
 from ovnbridge.model.names import bfd_port_name
 from ovnbridge.model.ovn import Ref, Value
 
-_MOST_NODES: Final = 3
+_MAX_NODES: Final = 3
 """Maximum number of nodes that can host the port if it has no node selector."""
 
 
@@ -39,7 +39,7 @@ def bfd_nodes(reader: Reader, vpc: str) -> tuple[str, ...]:
     hosting = [name for name in reader.query(_current_hosts, vpc) if name in names]
     names = list(dict.fromkeys([*hosting, *names]))
     chosen = [name for name in names if reader.query(node_ready, name)] or names
-    return tuple(chosen if selector is not None else chosen[:_MOST_NODES])
+    return tuple(chosen if selector is not None else chosen[:_MAX_NODES])
 
 
 def _selected_nodes(reader: Reader, vpc: str) -> tuple[str, ...]:

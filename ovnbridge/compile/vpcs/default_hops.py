@@ -8,7 +8,7 @@ from ovnbridge.compile.options import Options, options
 from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.compile.vpcs import failover, gateway_session, next_hops, session_retry
 from ovnbridge.compile.vpcs.attachments import Attachment, attached_subnets, attachment, gateway_of_family, has_port
-from ovnbridge.engine.engine import Reader
+from ovnbridge.engine.reader import Reader
 from ovnbridge.model import address
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.names import router_port_name

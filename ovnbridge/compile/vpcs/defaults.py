@@ -8,9 +8,9 @@ from ovnbridge.compile import ovn_defects
 from ovnbridge.compile.layout import ANNOTATION
 from ovnbridge.compile.options import Options, options
 from ovnbridge.compile.vpcs.interconnection import interconnection
-from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Fact, Feature, Kind
 from ovnbridge.engine.items import Annotations, Item, Member, Object, Row
+from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Index
 from ovnbridge.model.address import default_gateway, protocol
 from ovnbridge.model.crd.subnet import Subnet

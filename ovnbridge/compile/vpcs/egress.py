@@ -33,9 +33,9 @@ from ovnbridge.compile.subnets.view import (
     subnet_view,
 )
 from ovnbridge.engine.diff import ActualRow
-from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Fact, Feature, Kind
 from ovnbridge.engine.items import Hold, Item
+from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.model.address import family, split
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.vpc import Vpc

@@ -27,24 +27,27 @@ from ovnbridge.compile.vpcs import (
     session_states,
     shared_switch,
 )
-from ovnbridge.compile.vpcs.attachments import FACTS, NETWORKS, config_of_port
-from ovnbridge.compile.vpcs.attachments import Attachment as Attachment
-from ovnbridge.compile.vpcs.attachments import attached_subnets as attached_subnets
-from ovnbridge.compile.vpcs.attachments import attachment as attachment
-from ovnbridge.compile.vpcs.attachments import attachments as attachments
-from ovnbridge.compile.vpcs.attachments import external_subnets as external_subnets
-from ovnbridge.compile.vpcs.attachments import gateways as gateways
-from ovnbridge.compile.vpcs.attachments import has_port as has_port
-from ovnbridge.compile.vpcs.attachments import port_networks as port_networks
-from ovnbridge.compile.vpcs.default_hops import default_next_hops as default_next_hops
-from ovnbridge.compile.vpcs.default_hops import default_subnet as default_subnet
-from ovnbridge.compile.vpcs.default_hops import ecmp_nodes as ecmp_nodes
-from ovnbridge.compile.vpcs.default_hops import gateway_session_of, static_default_hops, wants_bfd
+from ovnbridge.compile.vpcs.attachments import (
+    FACTS,
+    NETWORKS,
+    Attachment,
+    attached_subnets,
+    attachments,
+    config_of_port,
+    gateways,
+    has_port,
+)
+from ovnbridge.compile.vpcs.default_hops import (
+    ecmp_nodes,
+    gateway_session_of,
+    static_default_hops,
+    wants_bfd,
+)
 from ovnbridge.compile.vpcs.mtu import INDEX, smallest
 from ovnbridge.engine.diff import ActualRow
-from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Fault, Hold, Item, Member, Object, Row, presentable
+from ovnbridge.engine.reader import Reader
 from ovnbridge.model import address
 from ovnbridge.model.crd.base import Condition
 from ovnbridge.model.crd.ovn_nat import OvnEip

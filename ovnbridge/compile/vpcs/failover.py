@@ -12,7 +12,7 @@ controller restarts the session in two phases, while the routes forward without 
 
 `session_retry.py` has the phases of a port with a single chassis.
 
-The session's external_ids hold the state, so it survives a restart. `controller/session_timers.py` measures the time.
+The session's external_ids have the state, so it survives a restart. `controller/session_timers.py` measures the time.
 """
 
 from __future__ import annotations

@@ -19,9 +19,9 @@ from ovnbridge.compile.options import external_id, options, ours, router_mac
 from ovnbridge.compile.ownership import name_of
 from ovnbridge.compile.rows import gateway_chassis, router_policy, router_port, uplink_port
 from ovnbridge.engine.diff import ActualRow
-from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Fact, Feature, Kind, Write
 from ovnbridge.engine.items import Hold, Item, Labels, Member
+from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.model.address import family, normalise, overlaps, split
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.vpc import Vpc

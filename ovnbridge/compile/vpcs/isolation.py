@@ -22,7 +22,7 @@ from ovnbridge.compile.ownership import marked_with
 from ovnbridge.compile.subnets import records
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view, subnets_of_vpc
-from ovnbridge.compile.vpcs import external, routed_by_upgrade
+from ovnbridge.compile.vpcs import attachments, routed_by_upgrade
 from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.items import Item, Member, Row, annotation_fault, warning
 from ovnbridge.engine.reader import Reader, Unit
@@ -75,7 +75,7 @@ def exposing_subnets(reader: Reader, vpc: str) -> tuple[str, ...]:
     """Return the subnets from which hosts could route into a VPC, although it neither asks for that nor is isolated."""
     if reader.query(_setting, vpc, ISOLATION) or _closes_external_ports(reader, vpc):
         return ()
-    attached = reader.query(external.attached_subnets, vpc)
+    attached = reader.query(attachments.attached_subnets, vpc)
     if reader.query(is_isolated, vpc):
         return attached
     return (*attached, *(view.name for view in _views(reader, vpc) if _is_u2o(view)))
@@ -106,7 +106,7 @@ def _vpc(reader: Reader, name: str) -> Iterator[Item]:
             continue
         yield warning("Vpc", name, "InvalidIsolation", annotation_fault(setting, message))
     if _closes_external_ports(reader, name):
-        for subnet in reader.query(external.attached_subnets, name):
+        for subnet in reader.query(attachments.attached_subnets, name):
             yield from _external_port(reader, name, subnet)
 
 
@@ -129,7 +129,7 @@ def routed_address(subnet: str, eip: str) -> Member:
 
 def _external_port(reader: Reader, vpc: str, subnet: str) -> Iterator[Item]:
     """Yield the rows that limit a port to external addresses. All isolated ports of a switch share them."""
-    networks = reader.query(external.port_networks, vpc, subnet)
+    networks = reader.query(attachments.port_networks, vpc, subnet)
     if not networks:
         return
     group = Ref("Port_Group", _group_name(subnet))
@@ -230,7 +230,7 @@ def _external_neighbours(reader: Reader, view: SubnetView) -> Iterator[SubnetVie
     external_subnets: set[str] = set()
     # A router with two external ports has at least one of them by `extraExternalSubnets`.
     for vpc in {options(reader).cluster_router, view.vpc, *_vpcs_that_list(reader, (view, *others))}:
-        attached = reader.query(external.attached_subnets, vpc)
+        attached = reader.query(attachments.attached_subnets, vpc)
         if view.name in attached or (view.vpc == vpc and view.needs_router):
             external_subnets.update(attached)
     yield from (other for other in others if other.name in external_subnets)
@@ -253,7 +253,7 @@ def has_foreign_vpc(reader: Reader, name: str) -> bool:
     else:
         candidates = _vpcs_that_list(reader, segment.values())
     others = (vpc for vpc in (opts.cluster_router, *candidates) if vpc != view.vpc)
-    return any(not segment.keys().isdisjoint(reader.query(external.attached_subnets, vpc)) for vpc in others)
+    return any(not segment.keys().isdisjoint(reader.query(attachments.attached_subnets, vpc)) for vpc in others)
 
 
 def _vpcs_that_list(reader: Reader, subnets: Iterable[SubnetView]) -> list[str]:

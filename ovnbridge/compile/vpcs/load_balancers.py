@@ -11,7 +11,7 @@ from typing import Any, Final, NamedTuple
 
 from ovnbridge.compile.options import PROTOCOLS, TIMEOUT, Options, options, unknown
 from ovnbridge.compile.rows import load_balancer
-from ovnbridge.compile.vpcs.external import attached_subnets
+from ovnbridge.compile.vpcs.attachments import attached_subnets
 from ovnbridge.engine.feature import Fact
 from ovnbridge.engine.items import Item, Row
 from ovnbridge.engine.reader import Reader

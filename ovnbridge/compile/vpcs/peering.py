@@ -9,8 +9,8 @@ from ovnbridge.compile.options import options, router_mac
 from ovnbridge.compile.rows import router_policy, router_port
 from ovnbridge.compile.subnets.view import SubnetView
 from ovnbridge.compile.vpcs.routes import route_problem
-from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.items import Fault, Item
+from ovnbridge.engine.reader import Reader
 from ovnbridge.model.address import contains, family, normalise
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.vpc import Vpc, VpcPeering

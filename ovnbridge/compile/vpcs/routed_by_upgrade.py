@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from ovnbridge.compile.options import ROUTER_MAC, options
-from ovnbridge.compile.vpcs import external, nat_users
+from ovnbridge.compile.vpcs import attachments, nat_users
 from ovnbridge.engine.items import Annotations, Item
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import World
@@ -52,11 +52,11 @@ def _may_be_routed(reader: Reader, name: str) -> bool:
     vpc = reader.get(Vpc, name)
     if vpc is None or vpc.metadata.annotation(ISOLATION):
         return False
-    return bool(reader.query(external.attached_subnets, name)) and not reader.query(nat_users.uses_nat, name)
+    return bool(reader.query(attachments.attached_subnets, name)) and not reader.query(nat_users.uses_nat, name)
 
 
 def _has_external_port(reader: Reader, vpc: str) -> bool:
-    subnets = reader.query(external.attached_subnets, vpc)
+    subnets = reader.query(attachments.attached_subnets, vpc)
     return any(reader.get(ROUTER_MAC, router_port_name(vpc, subnet)) for subnet in subnets)
 
 

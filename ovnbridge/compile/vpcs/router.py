@@ -10,25 +10,30 @@ from ovnbridge.compile.indexes import VPCS_BY_NAMESPACE
 from ovnbridge.compile.options import PROTOCOLS, Options, external_id, options, ours
 from ovnbridge.compile.ownership import name_of, only_marked, subnet_of, vpc_scope
 from ovnbridge.compile.rows import address_set, logical_router
-from ovnbridge.compile.subnets.foreign import EXTERNAL_VPC as EXTERNAL_VPC
 from ovnbridge.compile.subnets.foreign import ExistingRouter, foreign_ports, is_external
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.subnets.view import SubnetView, broken_subnets, connects_underlay, subnet_view, subnets_of_vpc
 from ovnbridge.compile.unsupported import with_condition
-from ovnbridge.compile.vpcs import bfd, cluster_access, failover, shared_switch
-from ovnbridge.compile.vpcs import external as vpc_external
-from ovnbridge.compile.vpcs import load_balancers as vpc_lb
-from ovnbridge.compile.vpcs import peering as vpc_peering
-from ovnbridge.compile.vpcs import routes as vpc_routes
+from ovnbridge.compile.vpcs import (
+    attachments,
+    bfd,
+    cluster_access,
+    external,
+    failover,
+    load_balancers,
+    peering,
+    routes,
+    shared_switch,
+)
 from ovnbridge.compile.vpcs.evpn import rows as evpn_rows
 from ovnbridge.compile.vpcs.evpn import status as evpn_status
 from ovnbridge.compile.vpcs.evpn.owners import Owner
 from ovnbridge.engine.admission import CONFLICT, CREATE, DELETE, FORBIDDEN, Caution, Check, Denial, Request
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.disputes import NAME_IN_USE
-from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Fact, Feature, Kind
 from ovnbridge.engine.items import Event, Fault, Finalizer, Hold, Item, Member, Row, Status, warning
+from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Index
 from ovnbridge.model.address import split
 from ovnbridge.model.crd.subnet import Subnet
@@ -65,31 +70,31 @@ def _accepted_vpc(reader: Reader, name: str) -> Iterator[Item]:
     yield Finalizer("Vpc", name, FINALIZER)
     if vpc.metadata.deleting:
         yield _deletion_blocked(vpc, opts, users)
-    faults = [*vpc_routes.faults(vpc), *vpc_peering.faults(reader, vpc), *bfd.faults(vpc)]
+    faults = [*routes.faults(vpc), *peering.faults(reader, vpc), *bfd.faults(vpc)]
     if faults:
         yield Hold(vpc_scope(name))
         yield warning("Vpc", name, "ValidateVpcFailed", *faults)
     yield from row_names.report("Vpc", reader, name)
     missing = [
-        *vpc_routes.obstacles(reader, vpc),
-        *vpc_peering.obstacles(reader, vpc),
+        *routes.obstacles(reader, vpc),
+        *peering.obstacles(reader, vpc),
         *bfd.obstacles(reader, vpc),
-        *vpc_external.obstacles(reader, vpc, opts),
+        *external.obstacles(reader, vpc, opts),
     ]
     if missing:  # The spec is valid. Each incomplete part holds its own rows.
         yield warning("Vpc", name, "VpcIncomplete", *missing)
-    on_wire = reader.query(connects_underlay, name) or bool(reader.query(vpc_external.attached_subnets, name))
+    on_wire = reader.query(connects_underlay, name) or bool(reader.query(attachments.attached_subnets, name))
     among_many = shared_switch.has_many_neighbours(reader, name)
     yield _router(vpc, evpn_rows.router_options(reader, name), on_wire=on_wire, among_many=among_many)
     if opts.enable_lb:
-        yield from vpc_lb.load_balancers(reader, name, opts)
-    peered = vpc_peering.peerings(reader, vpc)
-    yield from vpc_routes.static_routes(reader, vpc, opts, subnets)
-    yield from vpc_routes.policy_routes(vpc)
-    yield from vpc_peering.peering_ports(reader, vpc, peered)
+        yield from load_balancers.load_balancers(reader, name, opts)
+    peered = peering.peerings(reader, vpc)
+    yield from routes.static_routes(reader, vpc, opts, subnets)
+    yield from routes.policy_routes(vpc)
+    yield from peering.peering_ports(reader, vpc, peered)
     if name == opts.cluster_router:
-        yield from vpc_peering.exemptions(vpc, peered, subnets)
-    yield from vpc_external.external_ports(reader, vpc)
+        yield from peering.exemptions(vpc, peered, subnets)
+    yield from external.external_ports(reader, vpc)
     yield from bfd.bfd_port(reader, vpc)
     yield from cluster_access.link_rows(reader, name)
     if broken:  # The source routes of an invalid subnet cannot be distinguished from other routes.
@@ -103,7 +108,7 @@ def _external_vpc(reader: Reader, vpc: Vpc, opts: Options, users: list[str]) -> 
     name = vpc.metadata.name
     yield Hold(vpc_scope(name))
     if opts.enable_lb and users:
-        yield from vpc_lb.load_balancers(reader, name, opts)
+        yield from load_balancers.load_balancers(reader, name, opts)
     if vpc.metadata.deleting:
         yield Finalizer("Vpc", name, FINALIZER, present=False)  # It may have been added before the label.
         return
@@ -166,7 +171,7 @@ def _status(reader: Reader, vpc: Vpc, opts: Options, subnets: list[str], peered:
         for protocol in PROTOCOLS:
             names[f"{protocol}_load_balancer"] = opts.load_balancer(name, protocol, False)
             names[f"{protocol}_session_load_balancer"] = opts.load_balancer(name, protocol, True)
-    conditions = cluster_access.conditions(reader, name, vpc_external.conditions(reader, vpc, opts))
+    conditions = cluster_access.conditions(reader, name, external.conditions(reader, vpc, opts))
     conditions = evpn_status.conditions(reader, Owner("Vpc", name), conditions)
     value = VpcStatus(
         conditions=with_condition(reader, vpc, conditions),
@@ -177,7 +182,7 @@ def _status(reader: Reader, vpc: Vpc, opts: Options, subnets: list[str], peered:
         subnets=tuple(subnets),
         vpc_peerings=peered,
         bfd_port=bfd.bfd_status(reader, vpc),
-        **vpc_external.external_status(reader, vpc, opts),
+        **external.external_status(reader, vpc, opts),
         **names,
     )
     return Status("Vpc", name, value)
@@ -260,8 +265,8 @@ FEATURE = Feature(
     units=(Unit("vpc", "Vpc", _vpc),),
     indexes=INDEXES,
     facts=(
-        *vpc_lb.FACTS,
-        Fact("BFD", vpc_routes.BFD_SESSIONS, lambda uuid, key, row: (uuid, True)),
+        *load_balancers.FACTS,
+        Fact("BFD", routes.BFD_SESSIONS, lambda uuid, key, row: (uuid, True)),
         Fact(
             "BFD",
             failover.SESSIONS,

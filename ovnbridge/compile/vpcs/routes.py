@@ -15,10 +15,10 @@ from ovnbridge.compile import ecmp, source_routes
 from ovnbridge.compile.options import Options
 from ovnbridge.compile.rows import router_policy, static_route
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view
-from ovnbridge.compile.vpcs import cluster_access, default_hops, external
+from ovnbridge.compile.vpcs import attachments, cluster_access, default_hops
 from ovnbridge.compile.vpcs.evpn.owners import has_vrf
-from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.items import Fault, Hold, Item
+from ovnbridge.engine.reader import Reader
 from ovnbridge.model import match
 from ovnbridge.model.address import family, host_family, split
 from ovnbridge.model.crd.vpc import PolicyRoute, StaticRoute, Vpc
@@ -155,7 +155,7 @@ def static_routes(reader: Reader, vpc: Vpc, opts: Options, subnets: list[SubnetV
 
 
 def _uses_external_gateway(reader: Reader, router: str) -> bool:
-    return any(reader.query(external.default_subnet, router, version) for version in (4, 6))
+    return any(reader.query(default_hops.default_subnet, router, version) for version in (4, 6))
 
 
 def _unspecified(vpc: Vpc, routes: Iterable[_RouteKey]) -> list[_RouteKey]:
@@ -176,7 +176,7 @@ def _specified_routes(reader: Reader, vpc: Vpc) -> _SpecifiedRoutes:
     """Return the routes of `staticRoutes`. They are incomplete if one is invalid or waits for its BFD row."""
     router = vpc.metadata.name
     as_policies = source_routes.replaced(reader, vpc)
-    nodes = external.ecmp_nodes(reader, vpc)
+    nodes = default_hops.ecmp_nodes(reader, vpc)
     routes: dict[_RouteKey, Columns] = {}
     holds = []
     are_valid = True
@@ -247,7 +247,7 @@ def _external_routes(
     """Yield default routes to the external gateway, for each route table and address family that has none."""
     covered = _with_default_route(given)
     for version in (4, 6):
-        for hop, session in external.default_next_hops(reader, vpc, version).items():
+        for hop, session in default_hops.default_next_hops(reader, vpc, version).items():
             for table in _route_tables(subnets):
                 if (table, version) not in covered:
                     yield _RouteKey(table, "dst-ip", _EVERYWHERE[version], hop), {"bfd": session, "options": {}}
@@ -284,9 +284,9 @@ def _neighbour_routes(
     next hop. The policies of NAT rules and of U2O subnets need the gateway's MAC address too.
     """
     gateways = set()
-    for name in reader.query(external.attached_subnets, router):
-        if external.has_port(reader, router, name):
-            _, gateway = reader.query(external.gateways, router, name)
+    for name in reader.query(attachments.attached_subnets, router):
+        if attachments.has_port(reader, router, name):
+            _, gateway = reader.query(attachments.gateways, router, name)
             gateways.add(gateway)
     for subnet in subnets:
         _, router_address = split(subnet.u2o_ip)

@@ -25,28 +25,28 @@ from ovnbridge.engine.items import Item, Member
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.model.names import MANY_ROUTERS
 
-_MOST_LEARNING: Final = 16
+_MAX_LEARNING: Final = 16
 """With more routers, each learns only the neighbours that it talks to. It still updates the bindings that it has."""
-_MOST_FLOODED: Final = 100
+_MAX_FLOODED: Final = 100
 """With more routers, flooding a frame to all of them nears the limit of resubmits."""
 
 
 def has_many_neighbours(reader: Reader, vpc: str) -> bool:
     """Return whether a VPC's router must not learn from every request on its external switches."""
     subnets = reader.query(attached_subnets, vpc)
-    return any(reader.query(_has_more_routers, subnet, _MOST_LEARNING) for subnet in subnets)
+    return any(reader.query(_has_more_routers, subnet, _MAX_LEARNING) for subnet in subnets)
 
 
 def settings(reader: Reader, subnet: str) -> Iterator[Item]:
     """Yield the settings of an external switch."""
-    if reader.query(_has_more_routers, subnet, _MOST_FLOODED):
+    if reader.query(_has_more_routers, subnet, _MAX_FLOODED):
         yield Member("Logical_Switch", subnet, "other_config", "broadcast-arps-to-all-routers", "false")
 
 
 def _annotation(reader: Reader, name: str) -> Iterator[Item]:
     if reader.query(described, name) is None:
         return
-    has_many = reader.query(_has_more_routers, name, _MOST_FLOODED)
+    has_many = reader.query(_has_more_routers, name, _MAX_FLOODED)
     yield from records.record(reader, name, MANY_ROUTERS, "true" if has_many else "")
 
 

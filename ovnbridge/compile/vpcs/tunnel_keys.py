@@ -12,9 +12,9 @@ from ovnbridge.compile.options import options
 from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.compile.vpcs import cluster_access
 from ovnbridge.compile.vpcs.evpn import owners as evpn
-from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Fact, Feature
 from ovnbridge.engine.items import Event, Item
+from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Index
 from ovnbridge.ipam import SubnetUsage
 from ovnbridge.model.ovn import Key

@@ -1,4 +1,4 @@
-"""Decides which workload holds an IP object. The controller and the webhook both use these rules."""
+"""Decides which workload has an IP object. The controller and the webhook both use these rules."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ from typing import Final
 from ovnbridge.compile.lease import own_lease, reserved
 from ovnbridge.compile.options import options
 from ovnbridge.compile.row_names import pod_port_problem
-from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.items import Fault
+from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Index
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.kube import Pod
@@ -74,7 +74,7 @@ def provider_of(owner: str, lease: IP) -> str:
 
 
 def users(reader: Reader, lease: IP) -> list[Pod]:
-    """Return the live pods of the workload that holds an IP object. A migrating virtual machine has two."""
+    """Return the live pods of the workload that has an IP object. A migrating virtual machine has two."""
     key = f"{lease.spec.namespace}/{lease.spec.pod_name}"
     if _of_machine(reader, lease):
         return launchers(reader, key)
@@ -82,7 +82,7 @@ def users(reader: Reader, lease: IP) -> list[Pod]:
     return [pod] if pod is not None and alive(pod) else []
 
 
-def holds(reader: Reader, pod: Pod, lease: IP) -> bool:
+def is_holder(reader: Reader, pod: Pod, lease: IP) -> bool:
     """Return whether an IP object belongs to a pod's workload. A pod and a virtual machine can have the same name."""
     name, pod_type = holder(reader, pod)
     if (lease.spec.namespace, lease.spec.pod_name) != (pod.metadata.namespace, name):
@@ -101,7 +101,7 @@ def name_conflict(reader: Reader, pod: Pod, provider: str) -> Fault | None:
     if problem := pod_port_problem(reader, port):
         return Fault("metadata.name", problem)
     lease = own_lease(reader, port, namespace, name)
-    if lease is None or holds(reader, pod, lease):
+    if lease is None or is_holder(reader, pod, lease):
         return None
     kind = "virtual machine" if _of_machine(reader, lease) else "pod"
     message = f"the port name {port} is already used by {kind} {namespace}/{name}: rename one of them"

@@ -11,8 +11,8 @@ from collections.abc import Mapping
 from typing import Final
 
 from ovnbridge.compile.lease import own_lease
-from ovnbridge.compile.workloads.holder import holder, holds, is_allocated
-from ovnbridge.engine.engine import Reader
+from ovnbridge.compile.workloads.holder import holder, is_allocated, is_holder
+from ovnbridge.engine.reader import Reader
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.kube import Pod
 from ovnbridge.model.names import INTERFACE_SUFFIX, annotation, own_annotation, port_name
@@ -62,4 +62,4 @@ def _kept_lease(reader: Reader, pod: Pod, provider: str) -> IP | None:
         return None
     namespace = pod.metadata.namespace
     lease = own_lease(reader, port_name(name, namespace, provider), namespace, name)
-    return lease if lease is not None and holds(reader, pod, lease) else None
+    return lease if lease is not None and is_holder(reader, pod, lease) else None

@@ -12,9 +12,9 @@ from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.compile.vpcs.router import default_switch, preferred_subnet, vpc_of_namespace
 from ovnbridge.compile.workloads.tenant_namespaces import requires_network, tenant_vpc
-from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Feature, Kind, Write
 from ovnbridge.engine.items import Annotations, Item
+from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import Namespace
 from ovnbridge.model.names import annotation

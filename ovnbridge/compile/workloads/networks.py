@@ -8,13 +8,13 @@ from typing import Any, Final
 
 import msgspec
 
-from ovnbridge.compile.bounds import MOST_NETWORKS
+from ovnbridge.compile.bounds import MAX_NETWORKS
 from ovnbridge.compile.indexes import SUBNETS_BY_PROVIDER
 from ovnbridge.compile.options import options, unknown
 from ovnbridge.compile.workloads.holder import is_allocated, name_conflict
 from ovnbridge.compile.workloads.interfaces import with_short_name
-from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.items import Fault, annotation_fault
+from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Index
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import NetworkAttachmentDefinition, Pod
@@ -97,7 +97,7 @@ def elements(text: str, namespace: str, name: str = NETWORKS) -> tuple[Element, 
     if text.startswith(("[", "{")):
         return _json_elements(text, namespace, name)
     parsed = []
-    for part in text.split(",", MOST_NETWORKS + 1)[: MOST_NETWORKS + 1]:  # One extra entry shows the excess.
+    for part in text.split(",", MAX_NETWORKS + 1)[: MAX_NETWORKS + 1]:  # One extra entry shows the excess.
         path, _, interface = part.strip().partition("@")
         segments = path.split("/")
         if len(segments) > 2 or not all(segments):
@@ -228,9 +228,9 @@ def _parse_annotations(annotations: Mapping[str, str], namespace: str) -> _Parse
             continue
         if name == DEFAULT_NETWORK and text.strip() and not entries:
             faults.append(annotation_fault(name, f"annotation {name} names no network"))
-    if len(entries) > MOST_NETWORKS:
-        faults.append(annotation_fault(NETWORKS, f"more than {MOST_NETWORKS} networks are requested"))
-    return _ParsedAnnotations(entries[:MOST_NETWORKS], faults, is_malformed)
+    if len(entries) > MAX_NETWORKS:
+        faults.append(annotation_fault(NETWORKS, f"more than {MAX_NETWORKS} networks are requested"))
+    return _ParsedAnnotations(entries[:MAX_NETWORKS], faults, is_malformed)
 
 
 def _attached_net(
@@ -373,8 +373,3 @@ def _by_provider(subnet: Subnet) -> tuple[str, ...]:
 
 
 INDEXES = (Index(SUBNETS_BY_PROVIDER, "Subnet", _by_provider),)
-
-
-# Former names, kept for other packages.
-wishes = requested_annotations
-pod_note = pod_annotation

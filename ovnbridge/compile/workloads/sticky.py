@@ -14,21 +14,20 @@ from ovnbridge.compile.lease import STICKY, address_columns, lease_of, lease_val
 from ovnbridge.compile.options import options, unknown
 from ovnbridge.compile.rows import switch_port
 from ovnbridge.compile.subnets.view import subnet_view
-from ovnbridge.compile.workloads.holder import INDEXES as INDEXES
-from ovnbridge.compile.workloads.holder import INSTANCE, ORDINAL, users
-from ovnbridge.compile.workloads.holder import STATEFUL_SET as STATEFUL_SET
-from ovnbridge.compile.workloads.holder import VIRTUAL_MACHINE as VIRTUAL_MACHINE
-from ovnbridge.compile.workloads.holder import alive as alive
-from ovnbridge.compile.workloads.holder import holder as holder
-from ovnbridge.compile.workloads.holder import launchers as launchers
-from ovnbridge.compile.workloads.holder import ordinal as ordinal
-from ovnbridge.compile.workloads.holder import provider_of as provider_of
-from ovnbridge.compile.workloads.holder import virtual_machine as virtual_machine
+from ovnbridge.compile.workloads.holder import (
+    INDEXES,
+    INSTANCE,
+    ORDINAL,
+    STATEFUL_SET,
+    VIRTUAL_MACHINE,
+    provider_of,
+    users,
+)
 from ovnbridge.compile.workloads.namespace import namespace_subnets
 from ovnbridge.compile.workloads.networks import pod_nets
-from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Claim, Hold, Item
+from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.ipam import AddressRequest, Mode
 from ovnbridge.model import address
 from ovnbridge.model.crd.address import IP
@@ -172,13 +171,3 @@ FEATURE = Feature(
     units=(Unit("sticky", STICKY, _kept_address),),
     indexes=INDEXES,
 )
-
-
-# No longer used here, and kept for other packages.
-def serving_pod(reader: Reader, machine: str) -> str:
-    """Return the key of a virtual machine's oldest live pod, or "". A migrating VM has two pods. Memoised query."""
-    by_age = [(pod.metadata.creation_timestamp, pod.metadata.key) for pod in launchers(reader, machine)]
-    if not by_age:
-        return ""
-    _, key = min(by_age)
-    return key

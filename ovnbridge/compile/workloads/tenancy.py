@@ -25,8 +25,8 @@ from ovnbridge.compile.vpcs.router import vpc_of_namespace
 from ovnbridge.compile.workloads.namespace import namespace_subnets
 from ovnbridge.compile.workloads.networks import NETWORKS, Net, attached_subnet
 from ovnbridge.compile.workloads.tenant_namespaces import requires_network
-from ovnbridge.engine.engine import Reader
 from ovnbridge.engine.items import Fault, annotation_fault
+from ovnbridge.engine.reader import Reader
 from ovnbridge.model import address
 from ovnbridge.model.crd.address import IPPool, Vip
 from ovnbridge.model.crd.security import SecurityGroup
@@ -67,15 +67,15 @@ def restricted(reader: Reader, namespace: str) -> bool:
 
 
 def choice_faults(
-    reader: Reader, namespace: str, net: Net, notes: Mapping[str, str], wishes: Mapping[str, str]
+    reader: Reader, namespace: str, net: Net, notes: Mapping[str, str], requested: Mapping[str, str]
 ) -> list[Fault]:
     """Return an error for each annotation of a new pod that requests something its namespace may not use.
 
-    `notes` are all of the pod's annotations. `wishes` are the user's annotations for this network, by suffix.
+    `notes` are all of the pod's annotations. `requested` are the user's annotations for this network, by suffix.
     """
     if not reader.query(restricted, namespace):
         return []
-    problems = _choice_problems(reader, namespace, net, notes, wishes)
+    problems = _choice_problems(reader, namespace, net, notes, requested)
     return [annotation_fault(name, message) for name, message in problems if message]
 
 
@@ -102,11 +102,11 @@ def _choice_problems(
         yield annotation(suffix, net.provider), problem
 
 
-def denied_annotations(reader: Reader, namespace: str, net: Net, wishes: Mapping[str, str]) -> dict[str, Fault]:
+def denied_annotations(reader: Reader, namespace: str, net: Net, requested: Mapping[str, str]) -> dict[str, Fault]:
     """Return the annotations that would change the port of a running pod and are not permitted, by suffix."""
-    if not wishes or not reader.query(restricted, namespace):
+    if not requested or not reader.query(restricted, namespace):
         return {}
-    problems = _port_problems(reader, namespace, net, wishes)
+    problems = _port_problems(reader, namespace, net, requested)
     return {suffix: annotation_fault(annotation(suffix, net.provider), problem) for suffix, problem in problems}
 
 
@@ -147,13 +147,13 @@ def denied_groups(reader: Reader, namespace: str, names: str) -> tuple[str, ...]
     return tuple(denied)
 
 
-def node_faults(reader: Reader, namespace: str, net: Net, wishes: Mapping[str, str]) -> Iterator[Fault]:
+def node_faults(reader: Reader, namespace: str, net: Net, requested: Mapping[str, str]) -> Iterator[Fault]:
     """Yield an error for each pod annotation that speakers and node agents ignore because it is not granted."""
-    if net.primary and wishes.get("bgp") in POLICIES:
+    if net.primary and requested.get("bgp") in POLICIES:
         problem = bgp_problem(reader, namespace)
         if problem:
             yield annotation_fault(annotation("bgp"), problem)
-    target = tunnel(wishes.get("mirror", ""))
+    target = tunnel(requested.get("mirror", ""))
     if target is not None and not reader.query(granted, namespace).may_mirror_to(target["remote_ip"]):
         advice = f"an administrator can list the address in annotation {MIRROR_TARGETS} of the Namespace"
         message = f"namespace {namespace} may not mirror packets to {target['remote_ip']}: {advice}"
@@ -193,7 +193,7 @@ def static_problem(reader: Reader, namespace: str, subnet: str, host: str, *, of
         pool = reader.get(IPPool, name)
         config = reader.query(pool_facts, name)
         is_foreign = pool is not None and pool.spec.namespaces and namespace not in pool.spec.namespaces
-        if is_foreign and config is not None and config.holds(host):
+        if is_foreign and config is not None and config.contains(host):
             return f"{host} is in ippool {name}, which is reserved for other namespaces: request another address"
     return ""
 
@@ -347,9 +347,3 @@ def has_vip(reader: Reader, namespace: str, subnet: str, text: str) -> bool:
 
 def _lists_name(text: str, name: str) -> bool:
     return name in listed(text) or text.strip() == "*"
-
-
-# Former names, kept for other packages.
-refused_wishes = denied_annotations
-refused_groups = denied_groups
-further_problem = extra_address_problem

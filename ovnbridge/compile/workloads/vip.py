@@ -26,14 +26,13 @@ from ovnbridge.compile.rows import switch_port
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.subnets.view import SubnetView, subnet_holder, subnet_view
 from ovnbridge.compile.unsupported import with_condition
-from ovnbridge.compile.workloads.holder import holds
+from ovnbridge.compile.workloads.holder import alive, holder, is_holder
 from ovnbridge.compile.workloads.networks import allocated_providers, pod_nets
-from ovnbridge.compile.workloads.sticky import alive, holder
 from ovnbridge.compile.workloads.tenancy import restricted, vip_entitled
 from ovnbridge.engine.admission import CREATE, DELETE, Caution, Check, Denial, Request
-from ovnbridge.engine.engine import Reader, Unit
 from ovnbridge.engine.feature import Feature, Kind, LeaseRecord
 from ovnbridge.engine.items import Event, Fault, Finalizer, Hold, Item, Labels, Spec, Status, presentable, warning
+from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Index
 from ovnbridge.ipam import AddressRequest, Lease, Mode
 from ovnbridge.model import address
@@ -342,7 +341,7 @@ def _ports_in_subnet(reader: Reader, pod: Pod, holder_name: str, subnet: str) ->
     for provider in sorted(allocated_providers(pod.metadata.all_annotations())):
         port = port_name(holder_name, namespace, provider)
         lease = own_lease(reader, port, namespace, holder_name)
-        if lease is not None and lease.spec.subnet == subnet and holds(reader, pod, lease):
+        if lease is not None and lease.spec.subnet == subnet and is_holder(reader, pod, lease):
             yield port
 
 

@@ -1,1 +1,1 @@
-"""What both kinds of gateway pod do: hold floating addresses, watch the uplink, and speak BGP."""
+"""What both kinds of gateway pod do: assign floating addresses, watch the uplink, and speak BGP."""

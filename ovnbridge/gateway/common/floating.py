@@ -1,4 +1,4 @@
-"""Holds the addresses that move between gateway pods, and announces them by ARP and neighbour discovery.
+"""Assigns the addresses that move between gateway pods, and announces them by ARP and neighbour discovery.
 
 The announcements update the caches of the external network, and make OVN bind a virtual port to this pod.
 """
@@ -19,7 +19,7 @@ from ovnbridge.retry import Backoff, wait_for_event
 log = logger(__name__)
 
 _FIRST_SECONDS: Final = 0.1
-_LONGEST_SECONDS: Final = 5.0
+_MAX_SECONDS: Final = 5.0
 
 
 def host_prefixes(hosts: Iterable[str]) -> set[str]:
@@ -27,7 +27,7 @@ def host_prefixes(hosts: Iterable[str]) -> set[str]:
     return {str(address.network(host)) for host in hosts}
 
 
-def hold(interface: Interface, addresses: Set[str], announced: Collection[str]) -> None:
+def assign(interface: Interface, addresses: Set[str], announced: Collection[str]) -> None:
     """Make `addresses` the only floating ones of an interface. Blocking. Raises OSError."""
     if announced:  # This comes first: the network is slower to react than the kernel is to add the addresses.
         try:
@@ -51,7 +51,7 @@ class FloatingAddresses:
         self._moved = asyncio.Event()
 
     async def follow(self, addresses: Mapping[str, Set[str]], *, moved: bool, silent: bool = False) -> None:
-        """Hold addresses, given by interface. `moved`: another pod may have announced them. `silent`: announce none."""
+        """Assign addresses by interface. `moved`: another pod may have announced them. `silent`: announce none."""
         self._addresses = addresses
         self._silent = silent
         await self._apply(announce_on=addresses if moved else ())
@@ -60,13 +60,13 @@ class FloatingAddresses:
 
     async def run(self) -> None:
         """Repair and announce the addresses until cancelled."""
-        backoff = Backoff(first=_FIRST_SECONDS, longest=_LONGEST_SECONDS, jitter=False)
+        backoff = Backoff(first=_FIRST_SECONDS, longest=_MAX_SECONDS, jitter=False)
         while True:
             pause = backoff.next()
             if await wait_for_event(self._moved, pause):
                 self._moved.clear()
                 backoff.reset()
-            elif pause < _LONGEST_SECONDS:
+            elif pause < _MAX_SECONDS:
                 await self._apply(announce_on=self._addresses)
             else:  # OVN misses every announcement that precedes the flows of its virtual port.
                 await self._apply(announce_on=[self._inner])
@@ -85,4 +85,4 @@ class FloatingAddresses:
         interfaces = read()
         for name, addresses in self._addresses.items():
             announced = addresses if name in announce_on else addresses - interfaces[name].floating
-            hold(interfaces[name], addresses, () if self._silent else announced)
+            assign(interfaces[name], addresses, () if self._silent else announced)

@@ -22,7 +22,7 @@ class Peer(Enum):
 
 
 class Assignment(NamedTuple):
-    """The next hops to hold, and whether to announce them."""
+    """The next hops to assign, and whether to announce them."""
 
     next_hops: frozenset[str]
     announces: bool

@@ -52,7 +52,7 @@ class Sessions(bfd.Endpoint):
 
     def _receive(self, peer: str, packet: bfd.Control) -> None:
         super()._receive(peer, packet)
-        # A peer that sends any other state is alive and holds its own next hops, even if the session restarts.
+        # A peer that sends any other state is alive and has its own next hops, even if the session restarts.
         self._set(peer, Peer.WITHDRAWN if packet.state == bfd.ADMIN_DOWN else Peer.UP)
 
     def _expire(self, peer: str) -> None:
@@ -71,7 +71,7 @@ def _timers(failover: Failover) -> bfd.Timers:
 
 
 class EgressFailover:
-    """Holds next hops on the interface `inner`. Without `failover` in the plan, it holds none."""
+    """Assigns next hops on the interface `inner`. Without `failover` in the plan, it assigns none."""
 
     def __init__(self, plan: Plan, inner: str) -> None:
         self.healthy = True

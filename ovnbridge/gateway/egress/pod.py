@@ -55,7 +55,7 @@ async def prepare(file: PlanFile) -> None:
     interfaces.set_sysctls(rules.sysctls(plan, links))
     if plan.failover is not None:  # The controller routes to the pod before the next container has started.
         next_hops = floating.host_prefixes(plan.failover.own.next_hops)
-        floating.hold(namespace.interface_on(plan.internal), next_hops, announced=next_hops)
+        floating.assign(namespace.interface_on(plan.internal), next_hops, announced=next_hops)
 
 
 async def serve(file: PlanFile) -> None:

@@ -46,7 +46,7 @@ log = logger(__name__)
 
 _REPAIR_SECONDS: Final = 10.0
 _RETRY_SECONDS: Final = 1.0
-_MOST_LISTED: Final = 200
+_MAX_LISTED: Final = 200
 """The length of each list in a report. All annotations of a Node share 256 KiB."""
 _FAILURES: Final = (OSError, NamespaceGone)
 
@@ -208,7 +208,7 @@ class NatGateways:
         await self._serve_listing(gateway, gateway.sandbox)
         eips = {host for eip in wanted.bindings for host in eip.hosts}
         newest_first = (*sorted(gateway.eips), *gateway.released)
-        gateway.released = tuple(host for host in newest_first if host not in eips)[:_MOST_LISTED]
+        gateway.released = tuple(host for host in newest_first if host not in eips)[:_MAX_LISTED]
         gateway.eips = eips
         lost_uplink = gateway.sandbox.lost_uplink
         gateway.report = Report(
@@ -216,7 +216,7 @@ class NatGateways:
             plan=plan_digest(plan),
             entries=entries_digest,
             standing=ReplicaStatus(active=True, warning=lost_uplink) if lost_uplink else gateway.sandbox.standing,
-            applied=tuple(waiting[:_MOST_LISTED]),
+            applied=tuple(waiting[:_MAX_LISTED]),
             released=gateway.released,
         )
 

@@ -1,4 +1,4 @@
-"""Holds `lanIp` and the EIPs while this replica is the active one, and keeps it ready to become that."""
+"""Assigns `lanIp` and the EIPs while this replica is the active one, and keeps it ready to become that."""
 
 from __future__ import annotations
 
@@ -111,10 +111,10 @@ class NatFailover:
             self._settings = config.plan.failover
             self._daemon.follow(_sync_ends(config))
             self._input_changed.set()
-            await self._hold_addresses(moved=False)
+            await self._assign_addresses(moved=False)
         # A takeover adds the addresses only after the commit, and the status must not report it before.
         while self._own.active and not self._has_addresses:
-            await self._hold_addresses(moved=False)
+            await self._assign_addresses(moved=False)
 
     def status(self) -> ReplicaStatus:
         """Return this replica's role, and what keeps it from taking over without a loss."""
@@ -136,12 +136,12 @@ class NatFailover:
                 while True:
                     await self._roles_changed.wait()
                     self._roles_changed.clear()
-                    await self._hold_addresses(moved=True)
+                    await self._assign_addresses(moved=True)
         finally:
             self._own = self._own._replace(active=False, leaving=True)
             self._send()
             self._heartbeats.close()
-            await self._hold_addresses(moved=False)
+            await self._assign_addresses(moved=False)
 
     @property
     def _detection_seconds(self) -> float:
@@ -191,15 +191,15 @@ class NatFailover:
         state = self._own._replace(uplink=has_uplink, preferred=self._config.plan.own.preferred)
         return decide(state, heard, starting=starting)
 
-    async def _hold_addresses(self, *, moved: bool) -> None:
+    async def _assign_addresses(self, *, moved: bool) -> None:
         if self._own.active:
             await wait_for_event(self._sync.committed, _COMMIT_SECONDS)
         active = self._own.active
-        await self._addresses.follow(held_addresses(self._config, active=active), moved=moved)
+        await self._addresses.follow(floating_addresses(self._config, active=active), moved=moved)
         self._has_addresses = active
 
 
-def held_addresses(config: ReplicaConfig, *, active: bool) -> dict[str, set[str]]:
+def floating_addresses(config: ReplicaConfig, *, active: bool) -> dict[str, set[str]]:
     """Return a replica's floating addresses by interface."""
     if not active or config.plan.failover is None:
         return {config.inner: set(), config.outer: set()}

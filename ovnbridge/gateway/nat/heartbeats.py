@@ -26,7 +26,7 @@ _FORMAT: Final = struct.Struct("!Q?Q???")
 _SIGNATURE: Final = 16
 _SOL_PACKET = 263
 _ADD_MEMBERSHIP = 1
-_MOST_FRAMES: Final = 256
+_MAX_FRAMES: Final = 256
 """The frames that one call reads from a link, so that a flood cannot keep this replica from sending."""
 
 
@@ -97,7 +97,7 @@ class Heartbeats:
 
     def _read(self, link: str) -> None:
         with contextlib.suppress(OSError):  # The loop ends when the socket is empty.
-            for _ in range(_MOST_FRAMES):
+            for _ in range(_MAX_FRAMES):
                 beat = decode(self._sockets[link].recv(64), self._key)
                 if beat is None:
                     continue

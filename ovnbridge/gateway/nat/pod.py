@@ -20,7 +20,7 @@ from ovnbridge.observe.log import logger
 
 log = logger(__name__)
 
-_LONGEST_CONFIG: Final = 1 << 24
+_MAX_CONFIG_BYTES: Final = 1 << 24
 
 
 class Program:
@@ -62,7 +62,7 @@ class Program:
             await self._failover.follow(config)
             status = self._failover.status()
         try:
-            # Both replicas announce next hops that the active one holds, so a failover needs no change in BGP.
+            # Both replicas announce next hops that the active one has, so a failover needs no change in BGP.
             self._speaker.announce(bgp_of(config, addresses), plan.failover.next_hops if plan.failover else addresses)
         except ValueError as error:
             return replace(status, warning=f"cannot use bgpSpeaker: {error}")
@@ -99,6 +99,6 @@ def bgp_of(config: ReplicaConfig, own: tuple[str, ...]) -> Bgp | None:
 async def serve() -> None:
     """Serve the agent until cancelled."""
     async with asyncio.TaskGroup() as tasks:
-        server = await asyncio.start_unix_server(Program(tasks).answer, SOCKET, limit=_LONGEST_CONFIG)
+        server = await asyncio.start_unix_server(Program(tasks).answer, SOCKET, limit=_MAX_CONFIG_BYTES)
         log.info("waiting for the node agent: if this lasts, see the events of the VpcNatGateway")
         await server.serve_forever()

@@ -17,7 +17,7 @@ from ovnbridge.node.linux.interfaces import Interface
 from ovnbridge.node.linux.tc import Rate
 
 _ANSWER_SECONDS: Final = 10.0
-_LONGEST_ANSWER: Final = 4096
+_MAX_ANSWER_BYTES: Final = 4096
 
 
 class NotRunning(SetupError):
@@ -76,7 +76,7 @@ class Sandbox:
             interfaces.set_sysctls(sysctls(names, failover=wanted.plan.failover is not None))
             if wanted.plan.failover is None:  # Otherwise the program of the active replica holds the EIPs.
                 eips = wanted.addresses()
-                floating.hold(links[outer], eips, announced=eips - links[outer].floating)
+                floating.assign(links[outer], eips, announced=eips - links[outer].floating)
             set_routes(wanted, links[names.inner], links[outer])
             self._queues.write(wanted.classes(), names, links)
             if wanted.plan.has_program:
@@ -180,7 +180,7 @@ def send(order: ReplicaConfig) -> ReplicaStatus:
             raise NotRunning("its container does not run yet, or has exited: see the pod's log") from None
         sock.sendall(f"{encode(order)}\n".encode())
         with sock.makefile(errors="replace") as answer:
-            status = decode(answer.readline(_LONGEST_ANSWER), ReplicaStatus)
+            status = decode(answer.readline(_MAX_ANSWER_BYTES), ReplicaStatus)
     if status is None or status.problem:
         raise SetupError(status.problem if status else "its container gave no valid answer: see the pod's log")
     return status

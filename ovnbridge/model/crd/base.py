@@ -117,7 +117,7 @@ Int32 = Annotated[int, typed(format="int32")]
 Int64 = Annotated[int, typed(format="int64")]
 Time = Annotated[str, typed(format="date-time")]
 
-MOST_COUNTED: Final = 2**53 - 1
+MAX_COUNTED: Final = 2**53 - 1
 """The largest address count in a status. A larger JSON number can lose precision, and kubectl prints it as a float."""
 
 if TYPE_CHECKING:

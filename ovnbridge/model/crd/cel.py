@@ -42,7 +42,7 @@ def within(address: str, cidrs: str) -> str:
     return f"isIP({address}) && {cidrs}.split(',').exists(c, isCIDR(c) && cidr(c).containsIP({address}))"
 
 
-def holds(field: str, container: str) -> str:
+def lies_in(field: str, container: str) -> str:
     """Return CEL that tests whether all addresses in `field` are in the CIDRs of `container`, if both are set."""
     each = within("a", f"self.{container}")
     return f"!{is_set(field)} || !{is_set(container)} || self.{field}.split(',').all(a, {each})"
@@ -72,6 +72,3 @@ V4_ADDRESS: Final = Rule("self == '' || (isIP(self) && ip(self).family() == 4)",
 V6_ADDRESS: Final = Rule("self == '' || (isIP(self) && ip(self).family() == 6)", "must be an IPv6 address")
 RANGE: Final = one_or_two("self", is_address, "..")
 """CEL that tests whether `self` is an address or a range `first..last`."""
-
-# Former name, kept for other packages.
-said = is_set

@@ -18,10 +18,10 @@ from ovnbridge.model.crd.cel import (
     LOWER_CASE,
     PAIR_LENGTH,
     RANGE,
-    holds,
     is_address,
     is_cidr,
     is_set,
+    lies_in,
     on,
     one_or_two,
 )
@@ -67,7 +67,7 @@ SPEC: Final = (
         "a subnet with vlan and without cidrBlock manages no addresses: gateway and excludeIps must be empty",
         ".cidrBlock",
     ),
-    Rule(holds("gateway", "cidrBlock"), "gateway must be an address in cidrBlock, one per family", ".gateway"),
+    Rule(lies_in("gateway", "cidrBlock"), "gateway must be an address in cidrBlock, one per family", ".gateway"),
     Rule(
         # CEL has no address arithmetic to find the IPv4 broadcast address, so only the network address is checked.
         f"!{is_set('gateway')} || !{is_set('cidrBlock')} || !self.cidrBlock.split(',').exists(c, isCIDR(c)"
@@ -99,7 +99,7 @@ SPEC: Final = (
         ".u2oFeatures",
     ),
     Rule(
-        f"!{on('u2oInterconnection')} || {holds('u2oInterconnectionIP', 'cidrBlock')}",
+        f"!{on('u2oInterconnection')} || {lies_in('u2oInterconnectionIP', 'cidrBlock')}",
         "u2oInterconnectionIP must be an address in cidrBlock, one per family",
         ".u2oInterconnectionIP",
     ),

@@ -26,11 +26,11 @@ DEDICATED_EGRESS: Final = "Dedicated"
 EGRESS_MODES: Final = (NO_EGRESS, NODE_EGRESS, DEDICATED_EGRESS)
 
 DNS_LABEL: Final = "[a-z0-9]([-a-z0-9]*[a-z0-9])?"
-LONGEST_NETWORK_NAME: Final = 40
-LONGEST_SUBNET_NAME: Final = 20
+MAX_NETWORK_NAME_LENGTH: Final = 40
+MAX_SUBNET_NAME_LENGTH: Final = 20
 """The two names form that of a NetworkAttachmentDefinition, which Multus limits to one DNS label."""
-NAME_ADVICE: Final = f"the name must have at most {LONGEST_NETWORK_NAME} characters, and no dot"
-_MOST_ENTRIES: Final = 64
+NAME_ADVICE: Final = f"the name must have at most {MAX_NETWORK_NAME_LENGTH} characters, and no dot"
+_MAX_ENTRIES: Final = 64
 
 _Cidr = Annotated[str, typed(CIDR, maxLength=ADDRESS_LENGTH)]
 _Address = Annotated[str, typed(ADDRESS, maxLength=ADDRESS_LENGTH)]
@@ -63,7 +63,7 @@ class NetworkClassSpec(Value, frozen=True, kw_only=True, rename=names(allowed_ci
         doc(
             "Ranges for automatic CIDRs, which are unique in the cluster. A subnet gets one CIDR of each family that "
             "has a pool, from the first pool that has room.",
-            maxItems=_MOST_ENTRIES,
+            maxItems=_MAX_ENTRIES,
         ),
     ] = ()
     allowed_cidrs: Annotated[
@@ -71,7 +71,7 @@ class NetworkClassSpec(Value, frozen=True, kw_only=True, rename=names(allowed_ci
         doc("Ranges in which tenants may choose CIDRs. Those of different networks may overlap.", maxItems=256),
     ] = ()
     max_subnets: Annotated[
-        Int32, doc("Most subnets of one network.", defaulted=True, minimum=1, maximum=_MOST_ENTRIES)
+        Int32, doc("Most subnets of one network.", defaulted=True, minimum=1, maximum=_MAX_ENTRIES)
     ] = 8
     max_namespaces: Annotated[
         Int32,
@@ -116,7 +116,7 @@ class TenantSubnet(Value, frozen=True, kw_only=True):
     """One subnet of a TenantNetwork. Its settings cannot change once it exists."""
 
     name: Annotated[
-        str, doc("Name within the network.", required=True, pattern=f"^{DNS_LABEL}$", maxLength=LONGEST_SUBNET_NAME)
+        str, doc("Name within the network.", required=True, pattern=f"^{DNS_LABEL}$", maxLength=MAX_SUBNET_NAME_LENGTH)
     ] = ""
     primary: Annotated[
         bool,
@@ -143,7 +143,8 @@ class Join(Value, frozen=True, kw_only=True):
 
     namespace: Annotated[_Namespace, doc("Namespace of the TenantNetwork.", required=True)] = ""
     name: Annotated[
-        str, doc("Name of the TenantNetwork.", required=True, pattern=f"^{DNS_LABEL}$", maxLength=LONGEST_NETWORK_NAME)
+        str,
+        doc("Name of the TenantNetwork.", required=True, pattern=f"^{DNS_LABEL}$", maxLength=MAX_NETWORK_NAME_LENGTH),
     ] = ""
     primary: Annotated[
         bool,
@@ -157,9 +158,7 @@ class TenantNetworkSpec(Value, frozen=True, kw_only=True):
     class_name: Annotated[str, doc("The NetworkClass. It cannot change once the network exists.", maxLength=253)] = ""
     subnets: Annotated[
         tuple[TenantSubnet, ...],
-        doc(
-            "Subnets. The network's router connects them.", list_type="map", map_keys=("name",), maxItems=_MOST_ENTRIES
-        ),
+        doc("Subnets. The network's router connects them.", list_type="map", map_keys=("name",), maxItems=_MAX_ENTRIES),
     ] = ()
     egress: Annotated[
         _EgressMode,
@@ -170,7 +169,7 @@ class TenantNetworkSpec(Value, frozen=True, kw_only=True):
     ] = NO_EGRESS
     imports: Annotated[
         tuple[_ServiceKey, ...],
-        doc("Shared Services of other networks, as NAMESPACE/NAME.", list_type="set", maxItems=_MOST_ENTRIES),
+        doc("Shared Services of other networks, as NAMESPACE/NAME.", list_type="set", maxItems=_MAX_ENTRIES),
     ] = ()
     shared_with: Annotated[
         tuple[_Namespace, ...], doc("Other namespaces that may join the network.", list_type="set", maxItems=256)
@@ -207,7 +206,8 @@ class TenantNetwork(Object, frozen=True, kw_only=True):
         required=("spec",),
         rules=(
             Rule(
-                f"size(self.metadata.name) <= {LONGEST_NETWORK_NAME} && !self.metadata.name.contains('.')", NAME_ADVICE
+                f"size(self.metadata.name) <= {MAX_NETWORK_NAME_LENGTH} && !self.metadata.name.contains('.')",
+                NAME_ADVICE,
             ),
         ),
     )

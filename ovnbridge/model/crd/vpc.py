@@ -13,9 +13,9 @@ from ovnbridge.model.crd.cel import (
     PAIR_LENGTH,
     address_or_cidr,
     is_cidr,
+    is_set,
     on,
     one_or_two,
-    said,
 )
 from ovnbridge.model.crd.core import LabelSelector
 
@@ -70,7 +70,7 @@ class PolicyRoute(Value, frozen=True, kw_only=True, rename=names(next_hop_ip="ne
         rules=(
             # Validating each address would exceed the CEL cost limit.
             Rule(
-                f"!(has(self.action) && self.action == 'reroute') || {said('nextHopIP')}",
+                f"!(has(self.action) && self.action == 'reroute') || {is_set('nextHopIP')}",
                 "reroute needs nextHopIP: addresses separated by commas",
                 ".nextHopIP",
             ),
@@ -124,7 +124,7 @@ class BfdPort(Value, frozen=True, kw_only=True):
     schema: ClassVar[ObjectSchema] = ObjectSchema(
         rules=(
             Rule(
-                f"!{on('enabled')} || ({said('ip')} && {one_or_two('self.ip', address_or_cidr)})",
+                f"!{on('enabled')} || ({is_set('ip')} && {one_or_two('self.ip', address_or_cidr)})",
                 "bfdPort needs ip: an address, one per family separated by a comma",
                 ".ip",
             ),

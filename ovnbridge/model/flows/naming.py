@@ -16,7 +16,7 @@ ACCOUNT: Final = "kube-ovn-flow-export"
 """The service account for which agents request tokens. It may read names, and no flow records."""
 AUDIENCE: Final = "flow-names.ovnbridge.io"
 RESOURCE: Final = {"group": "ovnbridge.io", "resource": "flownames"}
-MOST_QUESTIONS: Final = 200
+MAX_QUESTIONS: Final = 200
 
 
 class Question(msgspec.Struct, frozen=True):
@@ -34,7 +34,7 @@ class Request(msgspec.Struct, frozen=True):
     """The answer is a list with the `Names` of each question."""
 
     token: str
-    questions: Annotated[list[Question], msgspec.Meta(max_length=MOST_QUESTIONS)]
+    questions: Annotated[list[Question], msgspec.Meta(max_length=MAX_QUESTIONS)]
 
 
 class Frontends(msgspec.Struct, frozen=True):

@@ -20,7 +20,7 @@ AUDIENCE: Final = "flows.ovnbridge.io"
 """The audience of those tokens. The API server rejects them, so a node cannot use a reader's token there."""
 RESOURCE: Final = {"group": "ovnbridge.io", "resource": "flows"}
 """The resource that the token's account must be allowed to get, in all namespaces."""
-MOST_RECORDS: Final = 100_000
+MAX_RECORDS: Final = 100_000
 """The largest number of records in one answer."""
 
 
@@ -79,7 +79,7 @@ class Request(msgspec.Struct, frozen=True, kw_only=True):
     run: str = ""
     after: int = 0
     changes: int = 0
-    limit: Annotated[int, msgspec.Meta(ge=0, le=MOST_RECORDS)] = 1000
+    limit: Annotated[int, msgspec.Meta(ge=0, le=MAX_RECORDS)] = 1000
     per_ring: bool = False
     verdict: str = ""
     port: int = 0

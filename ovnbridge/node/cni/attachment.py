@@ -19,12 +19,13 @@ from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import Node, Pod
 from ovnbridge.model.names import INTERFACE_SUFFIX, annotation, own_annotation
 from ovnbridge.node import plan
-from ovnbridge.node.cni.request import INVALID_CONFIG, INVALID_POD, CniError, Request, Route, route_problem
+from ovnbridge.node.cni.request import INVALID_CONFIG, INVALID_POD, CniError, Request, route_problem
 from ovnbridge.node.cni.result import Address
 from ovnbridge.node.names import DEFAULT_INTERFACE, OVN_PROVIDER, port_name
+from ovnbridge.node.plan import Route
 
 IPAddress: TypeAlias = ipaddress.IPv4Address | ipaddress.IPv6Address
-_MOST_ROUTES = 256
+_MAX_ROUTES = 256
 """The limit for a pod's routes annotation. Routes use memory of the node's kernel."""
 _STATIC_POD_UIDS = ("kubernetes.io/config.hash", "kubernetes.io/config.mirror")
 
@@ -96,7 +97,7 @@ def decide(
     cidr = value("cidr")
     mac = value("mac_address")
     mac_only = not ip and not cidr and bool(mac)
-    # before allocation, these annotations may hold a user's request
+    # before allocation, these annotations may have a user's request
     if value("allocated") != "true" or not (ip or mac_only):
         return Pending("wait-address", f"no address allocated to pod {request.pod_key} provider {request.provider}")
     try:
@@ -279,8 +280,8 @@ def _routes(text: str, request: Request) -> tuple[tuple[Route, ...], tuple[str, 
         annotated = msgspec.json.decode(text, type=tuple[Route, ...]) if text else ()
     except (msgspec.DecodeError, UnicodeDecodeError) as error:
         raise CniError(INVALID_POD, "invalid routes", str(error), stage="parse-routes") from None
-    if len(annotated) > _MOST_ROUTES:
-        message = f"{len(annotated)} routes exceed the limit of {_MOST_ROUTES}"
+    if len(annotated) > _MAX_ROUTES:
+        message = f"{len(annotated)} routes exceed the limit of {_MAX_ROUTES}"
         raise CniError(INVALID_POD, "invalid routes", message, stage="parse-routes")
     warnings = []
     valid = []

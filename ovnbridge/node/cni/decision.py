@@ -47,7 +47,7 @@ class Decider:
         limits: tuple[float, float],
         waited: Callable[[str, float], None],
     ) -> None:
-        """`limits` holds the timeouts, in seconds, for the pod to appear and for its address."""
+        """`limits` has the timeouts, in seconds, for the pod to appear and for its address."""
         self._cluster = cluster
         self._reporter = reporter
         self._ledger = ledger

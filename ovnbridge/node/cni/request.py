@@ -14,7 +14,7 @@ from typing import Any, Final
 import msgspec
 
 from ovnbridge.node.names import DEFAULT_INTERFACE, OVN_PROVIDER, valid_link_name
-from ovnbridge.node.plan import Route as Route
+from ovnbridge.node.plan import Route
 
 VERSIONS: Final = ("0.1.0", "0.2.0", "0.3.0", "0.3.1", "0.4.0", "1.0.0", "1.1.0")
 COMMANDS: Final = ("ADD", "DEL", "CHECK", "STATUS", "GC")

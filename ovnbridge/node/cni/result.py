@@ -7,7 +7,8 @@ from typing import Any
 
 import msgspec
 
-from ovnbridge.node.cni.request import CniError, Dns, PreviousResult, Route
+from ovnbridge.node.cni.request import CniError, Dns, PreviousResult
+from ovnbridge.node.plan import Route
 
 
 class Address(msgspec.Struct, frozen=True):

@@ -318,7 +318,7 @@ class CniService:
             raise CniError(TRY_AGAIN_LATER, "del nic failed", str(error), stage="delete-nic") from None
 
     def _of_another_sandbox(self, request: Request, host: str) -> bool:
-        """Return whether another live sandbox uses this interface name, which holds only a container ID prefix."""
+        """Return whether another live sandbox uses this interface name, which has only a container ID prefix."""
         row = self._switch.interface(host)
         existing = row["external_ids"].get("pod_netns", "") if row is not None else ""
         return bool(request.netns and existing and existing != request.netns and netns.exists(existing))

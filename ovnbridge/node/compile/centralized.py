@@ -13,8 +13,9 @@ from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.names import HOST_PORT_PODS
+from ovnbridge.model.prefixes import prefixes
 from ovnbridge.node.compile.options import options
-from ovnbridge.node.compile.subnets import interval_sets, of_default_vpc, prefixes, ranges_of
+from ovnbridge.node.compile.subnets import interval_sets, of_default_vpc, ranges_of
 
 _SET: Final = "gateway-elsewhere"
 HOST_PORTS: Final = "host-port-pods"

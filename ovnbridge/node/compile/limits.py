@@ -16,10 +16,10 @@ SHARED: Final = "shared"
 """The recorded setting that lists which rates are part of a limit shared with other pods."""
 
 
-def buckets(name: str, netns: str, noted: str) -> Iterator[Row]:
+def buckets(name: str, netns: str, recorded: str) -> Iterator[Row]:
     """Yield the qdisc row of a rate-limited interface. A shared rate changes every second and is not compared."""
-    settings = from_text(noted)
-    if limited := [way for way in DIRECTIONS if f"{way}_rate" in noted]:
+    settings = from_text(recorded)
+    if limited := [way for way in DIRECTIONS if f"{way}_rate" in recorded]:
         fixed = (way for way in limited if way not in settings.get(SHARED, ""))
         yield qdisc(name, netns, limited, {way: own_rate(settings, way) for way in fixed})
 

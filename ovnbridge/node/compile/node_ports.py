@@ -22,8 +22,7 @@ from ovnbridge.model.service import OTHER_PROXY, by_asked_node
 from ovnbridge.node import plan
 from ovnbridge.node.compile.options import OPTIONS, options, this_node
 from ovnbridge.node.compile.outgoing import ALL_BITS, HAIRPINS, MASQUERADE_MARK, PODS_HERE
-from ovnbridge.node.compile.rows import EVERYTHING, chain, element, member, nft_set, route, rule
-from ovnbridge.node.compile.rows import PORT as PORT
+from ovnbridge.node.compile.rows import EVERYTHING, PORT, chain, element, member, nft_set, route, rule
 from ovnbridge.node.compile.subnets import FAMILIES, family, interval_sets, ranges
 from ovnbridge.node.compile.vpc_services import access_vpc
 from ovnbridge.node.names import NODE_INTERFACE

@@ -19,13 +19,14 @@ from ovnbridge.model.address import host_family, shortest
 from ovnbridge.model.crd.subnet import NatOutgoingPolicyRule, Subnet
 from ovnbridge.model.kube import Node
 from ovnbridge.model.names import NON_TUNNEL_IPS, annotation
+from ovnbridge.model.prefixes import prefixes
 from ovnbridge.model.resource import NODE, SUBNET
 from ovnbridge.model.submariner import REMOTE_CIDRS
 from ovnbridge.node import plan
 from ovnbridge.node.compile import centralized, local_endpoints
 from ovnbridge.node.compile.options import OPTIONS, TUNNEL_ENDS, options, this_node
 from ovnbridge.node.compile.rows import chain, disjoint, element, entry, nft_map
-from ovnbridge.node.compile.subnets import FAMILIES, family, interval_sets, prefixes, ranges, ranges_of
+from ovnbridge.node.compile.subnets import FAMILIES, family, interval_sets, ranges, ranges_of
 from ovnbridge.node.names import NODE_INTERFACE
 
 MASQUERADE_MARK: Final = 0x4000

@@ -26,6 +26,7 @@ from ovnbridge.engine.world import Index
 from ovnbridge.model.address import contains
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import EndpointSlice, Pod
+from ovnbridge.model.prefixes import prefixes
 from ovnbridge.model.probes import probed_ports
 from ovnbridge.model.resource import ENDPOINT_SLICE, POD, SUBNET
 from ovnbridge.model.service import service_of
@@ -34,7 +35,7 @@ from ovnbridge.node.compile.access.marks import Way
 from ovnbridge.node.compile.options import HOST_NETWORKS, OPTIONS, host_addresses, options, this_node
 from ovnbridge.node.compile.outgoing import other_nodes
 from ovnbridge.node.compile.rows import chain, element, entry, member, nft_set
-from ovnbridge.node.compile.subnets import FAMILIES, family, of_default_vpc, prefixes
+from ovnbridge.node.compile.subnets import FAMILIES, family, of_default_vpc
 from ovnbridge.node.compile.switch import PORTS_OF, PodPort
 from ovnbridge.node.compile.vpc_services import has_custom_vpc, is_unrouted
 from ovnbridge.node.names import is_default_link, owners

@@ -13,11 +13,12 @@ from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kernel import ROUTE
 from ovnbridge.model.kube import Node
 from ovnbridge.model.names import OWN_EIPS, annotation
+from ovnbridge.model.prefixes import prefixes
 from ovnbridge.model.resource import NODE, SUBNET
 from ovnbridge.node import plan
 from ovnbridge.node.compile import rows
 from ovnbridge.node.compile.options import OPTIONS, host_addresses, options, this_node
-from ovnbridge.node.compile.subnets import of_default_vpc, prefixes
+from ovnbridge.node.compile.subnets import of_default_vpc
 
 _SMALLEST_MTU: Final = 68
 """RFC 791."""

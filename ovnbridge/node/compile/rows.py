@@ -247,7 +247,7 @@ def port(
 ) -> Iterator[Row]:
     """Yield an OVS port and its interface, both with this name.
 
-    `ids` are ovnbridge's entries in the interface's external_ids. `more` holds columns of the Port row.
+    `ids` are ovnbridge's entries in the interface's external_ids. `more` has columns of the Port row.
     """
     yield Row("Interface", name, {"name": name, "external_ids": ids, **interface})
     columns: Columns = {"name": name, "interfaces": frozenset({Ref("Interface", name)}), **(more or {})}

@@ -16,9 +16,10 @@ from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.underlay import Vlan
 from ovnbridge.model.names import FOREIGN_EIPS
+from ovnbridge.model.prefixes import prefixes
 from ovnbridge.node.compile.provider_network import PATCH_PORTS, ProviderBridge, network_and_tag
 from ovnbridge.node.compile.rows import bridge_flow
-from ovnbridge.node.compile.subnets import family, prefixes
+from ovnbridge.node.compile.subnets import family
 from ovnbridge.node.names import localnet_patch_port
 
 _ADVERTISEMENT: Final = "icmp6,icmp_type=136,icmp_code=0"

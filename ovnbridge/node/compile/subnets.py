@@ -12,7 +12,7 @@ from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Index
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.names import is_ovn
-from ovnbridge.model.prefixes import prefixes as prefixes
+from ovnbridge.model.prefixes import prefixes
 from ovnbridge.model.resource import SUBNET
 from ovnbridge.node.compile.options import OPTIONS, options
 from ovnbridge.node.compile.rows import disjoint, member, nft_set

@@ -28,19 +28,20 @@ from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.model.crd.subnet import Subnet
+from ovnbridge.model.prefixes import prefixes
 from ovnbridge.node import plan
 from ovnbridge.node.compile.centralized import HOST_PORTS
 from ovnbridge.node.compile.local_endpoints import ELSEWHERE
 from ovnbridge.node.compile.options import OPTIONS, options, this_node
 from ovnbridge.node.compile.outgoing import PODS_HERE, ROUTED_REPLIES, exception_chain, exception_rules, remote_cidrs
 from ovnbridge.node.compile.rows import chain, element, entry, nft_map, nft_set
-from ovnbridge.node.compile.subnets import FAMILIES, interval_sets, prefixes, ranges_of
+from ovnbridge.node.compile.subnets import FAMILIES, interval_sets, ranges_of
 from ovnbridge.node.names import NODE_INTERFACE
 
 _FIRST_EPHEMERAL_PORT: Final = 32768
 """Linux begins here, and other systems at 49152 (RFC 6335)."""
 _CLIENTS: Final = "routed-clients"
-_MOST_CLIENTS: Final = 16384
+_MAX_CLIENTS: Final = 16384
 """The agent reads all elements whenever it compares its table."""
 _SERVERS: Final = "routed-servers"
 _REMEMBERED: Final = "flags dynamic,timeout; timeout 5d;"
@@ -54,7 +55,7 @@ def _chains(reader: Reader, _: str) -> Iterator[Item]:
         return
     yield from interval_sets(_CLUSTER_IPS, prefixes(",".join(options(reader).service_cidrs)))
     for ending, word in FAMILIES:
-        yield nft_set(f"{_CLIENTS}{ending}", f"typeof {_client(word)}; size {_MOST_CLIENTS}; {_REMEMBERED}")
+        yield nft_set(f"{_CLIENTS}{ending}", f"typeof {_client(word)}; size {_MAX_CLIENTS}; {_REMEMBERED}")
         yield nft_set(f"{_SERVERS}{ending}", f"typeof {word} saddr; {_REMEMBERED}")
         yield nft_map(f"{_EXCEPTIONS}{ending}", f"typeof {word} saddr : verdict; flags interval;")
     yield chain(ROUTED_REPLIES, _routed_replies())

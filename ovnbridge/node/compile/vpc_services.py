@@ -21,12 +21,13 @@ from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kernel import ANY_ADDRESS
 from ovnbridge.model.kube import EndpointSlice, Pod, Service
 from ovnbridge.model.names import ROUTED_FROM_NODES, annotation, is_ovn
+from ovnbridge.model.prefixes import prefixes
 from ovnbridge.model.resource import ENDPOINT_SLICE, SERVICE, SUBNET
 from ovnbridge.model.service import OTHER_PROXY, VPC_NOTE, cluster_addresses, outer_addresses, service_of
 from ovnbridge.node.compile.access import records
 from ovnbridge.node.compile.options import OPTIONS, options
 from ovnbridge.node.compile.rows import PORT, chain, element, member, nft_set
-from ovnbridge.node.compile.subnets import FAMILIES, family, prefixes
+from ovnbridge.node.compile.subnets import FAMILIES, family
 
 _UNROUTED: Final = "unrouted-cidrs"
 """Index: by VPC, the CIDRs of its overlay subnets. The key "" lists the VPCs that have any."""

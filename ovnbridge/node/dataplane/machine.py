@@ -17,7 +17,8 @@ import msgspec
 
 from ovnbridge.engine.desired import RowKey
 from ovnbridge.engine.diff import ActualRow, Change
-from ovnbridge.engine.engine import Engine, Query
+from ovnbridge.engine.engine import Engine
+from ovnbridge.engine.reader import Query
 from ovnbridge.model.kernel import LINK, NFTABLES
 from ovnbridge.node.cluster import ClusterView
 from ovnbridge.node.compile.options import HOST_ADDRESSES, HOST_NETWORKS, OPTIONS, NodeOptions

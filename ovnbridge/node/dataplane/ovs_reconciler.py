@@ -94,7 +94,3 @@ class SwitchReconciler:
         if table in _PAIRED:
             delay = self.committer.deferred.delay((table, key)) * _SOONER
             asyncio.get_running_loop().call_later(delay, self.touch, [(table, key)])
-
-
-# The former name, kept for compatibility.
-SwitchKeeper = SwitchReconciler

@@ -20,7 +20,7 @@ from ovnbridge.retry import Backoff
 
 log = logger(__name__)
 
-_LONGEST_DELAY: Final = 30.0
+_MAX_DELAY_SECONDS: Final = 30.0
 _REPETITIONS: Final = 5
 _CALM_SECONDS: Final = 2.0
 
@@ -79,7 +79,7 @@ class Reconciler:
 
     async def run(self) -> None:
         """Reconcile until cancelled."""
-        backoff = Backoff(first=0.2, longest=_LONGEST_DELAY, jitter=False)
+        backoff = Backoff(first=0.2, longest=_MAX_DELAY_SECONDS, jitter=False)
         while True:
             self._wake.clear()
             try:
@@ -142,7 +142,7 @@ class Reconciler:
             self._repeated = 0
         if self._repeated >= _REPETITIONS:
             names = ", ".join(f"{change.table} {change.key}" for change in changes[:3])
-            pause = min(2.0 ** (self._repeated - _REPETITIONS), _LONGEST_DELAY)
+            pause = min(2.0 ** (self._repeated - _REPETITIONS), _MAX_DELAY_SECONDS)
             log.warning("another process keeps reverting kernel rows", rows=names, pause_seconds=pause)
             await asyncio.sleep(pause)
             now += pause
@@ -154,8 +154,3 @@ class Reconciler:
             if self.problems.get(key) != reason:
                 log.warning("kernel rejected a row", table=key[0], key=key[1], reason=reason)
         self.problems = problems
-
-
-# Former names, kept for compatibility.
-Facility = Backend
-Keeper = Reconciler

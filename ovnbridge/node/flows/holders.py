@@ -19,7 +19,7 @@ from ovnbridge.model.kube import Pod
 from ovnbridge.model.names import annotation
 from ovnbridge.node.names import has_finished, owners, pod_of, provider_of
 
-MOST_DEPARTED: Final = 2000
+MAX_DEPARTED: Final = 2000
 """The number of removed interfaces to remember."""
 
 
@@ -29,7 +29,7 @@ class Holders:
     def __init__(self) -> None:
         self.changes = 0
         self._present: dict[str, tuple[int, Holder]] = {}
-        self._departed: deque[tuple[int, Holder]] = deque(maxlen=MOST_DEPARTED)
+        self._departed: deque[tuple[int, Holder]] = deque(maxlen=MAX_DEPARTED)
         self._first = True
 
     def update(self, interfaces: Mapping[str, Mapping[str, str]], pods: Iterable[Pod], now: float) -> None:

@@ -12,15 +12,13 @@ from collections.abc import Iterator
 from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
-from ovnbridge.model.grown_tuples import also_unpacks_as
-
-LONGEST_MESSAGE: Final = 4096
+MAX_MESSAGE_LENGTH: Final = 4096
 """In bytes. Open vSwitch sends at most about 1,500."""
-MOST_FIELDS: Final = 128
+MAX_FIELDS: Final = 128
 """The fields of one template."""
-MOST_TEMPLATES: Final = 32768
+MAX_TEMPLATES: Final = 32768
 """The templates of all observation domains together. A new one replaces the one that was announced longest ago."""
-MOST_LAYOUTS: Final = 512
+MAX_LAYOUTS: Final = 512
 """The distinct lists of fields among those templates. One more clears all templates."""
 
 _MESSAGE: Final = struct.Struct("!HHIII")
@@ -49,7 +47,6 @@ _ELEMENTS: Final[dict[int, tuple[int, dict[int, str]]]] = {
 """For each information element (RFC 7012), its place in `Sample` and its formats by length."""
 
 
-@also_unpacks_as(10)
 class Sample(NamedTuple):
     """One data record. The addresses are empty for a packet that is not IP.
 
@@ -137,7 +134,7 @@ class Decoder:
     def _decode(self, message: bytes) -> list[Sample]:
         """Learn a message's templates, and return its samples. Records without a template are only counted."""
         version, length, exported, _, domain = _MESSAGE.unpack_from(message)
-        if version != _VERSION or length != len(message) or length > LONGEST_MESSAGE:
+        if version != _VERSION or length != len(message) or length > MAX_MESSAGE_LENGTH:
             raise _Malformed
         samples: list[Sample] = []
         at = _MESSAGE.size
@@ -165,7 +162,7 @@ class Decoder:
             at += _PAIR.size
             if not count:  # RFC 7011, 8.4: a collector ignores withdrawals over UDP
                 continue
-            if name < _FIRST_TEMPLATE or count > MOST_FIELDS:
+            if name < _FIRST_TEMPLATE or count > MAX_FIELDS:
                 raise _Malformed
             start = at = at + 2 * options  # an options template also has the number of its scope fields
             fields = []
@@ -179,7 +176,7 @@ class Decoder:
     def _layout(self, specifiers: bytes, fields: list[tuple[int, int]]) -> _Layout:
         """Return a shared layout. Open vSwitch announces the same templates for each switch."""
         if specifiers not in self._layouts:
-            if len(self._layouts) >= MOST_LAYOUTS:
+            if len(self._layouts) >= MAX_LAYOUTS:
                 self._layouts.clear()
                 self._templates.clear()
             self._layouts[specifiers] = _Layout(fields)
@@ -188,5 +185,5 @@ class Decoder:
     def _keep(self, key: int, layout: _Layout | None) -> None:
         self._templates[key] = layout
         self._templates.move_to_end(key)
-        if len(self._templates) > MOST_TEMPLATES:
+        if len(self._templates) > MAX_TEMPLATES:
             self._templates.popitem(last=False)

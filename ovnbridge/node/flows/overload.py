@@ -10,7 +10,7 @@ from typing import Final
 BURST_SECONDS: Final = 2.0
 """A node takes the samples of this many seconds at once."""
 FIRST_PAUSE: Final = 10.0
-LONGEST_PAUSE: Final = 80.0
+MAX_PAUSE_SECONDS: Final = 80.0
 _CALM_SECONDS: Final = 30.0
 """A pause that starts sooner than this after the last one lasts twice as long."""
 
@@ -37,5 +37,5 @@ class Overload:
         self._counted = now
         if self._tokens < 0:
             again = self._pause and now - self._until < _CALM_SECONDS
-            self._pause = min(2 * self._pause, LONGEST_PAUSE) if again else FIRST_PAUSE
+            self._pause = min(2 * self._pause, MAX_PAUSE_SECONDS) if again else FIRST_PAUSE
             self._until, self._tokens = now + self._pause, 0.0

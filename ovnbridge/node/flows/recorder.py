@@ -24,7 +24,7 @@ from ovnbridge.node.dataplane.machine import Machine
 from ovnbridge.node.flows.classifier import Classifier
 from ovnbridge.node.flows.handshakes import Handshakes
 from ovnbridge.node.flows.holders import Holders
-from ovnbridge.node.flows.ipfix import LONGEST_MESSAGE, Decoder, Sample
+from ovnbridge.node.flows.ipfix import MAX_MESSAGE_LENGTH, Decoder, Sample
 from ovnbridge.node.flows.overload import Overload
 from ovnbridge.node.flows.rings import Rings
 from ovnbridge.node.names import pod_of
@@ -33,7 +33,7 @@ from ovnbridge.observe.log import logger
 
 log = logger(__name__)
 
-MOST_RULES: Final = 2000
+MAX_RULES: Final = 2000
 """The number of rules whose drops are counted. A new rule replaces the one whose last drop is the oldest."""
 _TICK: Final = 0.1
 _SLICE: Final = 200
@@ -188,7 +188,7 @@ class Recorder:
         now, samples, records = time.time(), 0.0, 0
         try:
             for _ in range(_SLICE):
-                for sample in self._decoder.decode(listener.recv(LONGEST_MESSAGE + 1)):
+                for sample in self._decoder.decode(listener.recv(MAX_MESSAGE_LENGTH + 1)):
                     samples += self._take(sample, now)
                     records += 1
                 if records >= _SLICE:
@@ -221,7 +221,7 @@ class Recorder:
                 self._for_export.append(record)
             if verdict != "allowed" and traffic != "check":
                 self.drops[rule] = self.drops.pop(rule, 0) + packets
-                if len(self.drops) > MOST_RULES:
+                if len(self.drops) > MAX_RULES:
                     del self.drops[next(iter(self.drops))]
         # Open vSwitch multiplies the count by the inverse of the collector's probability.
         return max(packets / self._drop_one_in, 1) if verdict == "dropped" else packets

@@ -16,10 +16,10 @@ MAJOR: Final = "4e41"
 """The major number of the qdisc and of its classes."""
 _QUEUE_SECONDS: Final = 0.05
 _LEAST_QUEUE: Final = 1 << 18
-"""In bytes. It holds four GSO packets."""
+"""In bytes. It has room for four GSO packets."""
 _BURST_SECONDS: Final = 0.01
 _LEAST_BURST: Final = 1 << 14
-_LONGEST_BURST_SECONDS: Final = 200
+_MAX_BURST_SECONDS: Final = 200
 """The kernel stores a burst as a time, in 32 bits of 64 ns."""
 _CLASS: Final = re.compile(rf"^class htb {MAJOR}:([0-9a-f]+) ", re.MULTILINE)
 
@@ -48,7 +48,7 @@ def write(link: str, classes: Mapping[int, Rate]) -> None:
         )
     for minor, limit in classes.items():
         burst = max(limit.burst or int(limit.rate * _BURST_SECONDS), _LEAST_BURST)
-        burst = min(burst, limit.rate * _LONGEST_BURST_SECONDS)
+        burst = min(burst, limit.rate * _MAX_BURST_SECONDS)
         queue = min(max(int(limit.rate * _QUEUE_SECONDS), _LEAST_QUEUE), 2**31)
         sizes = f"rate {limit.rate}bps burst {burst} cburst {burst} quantum 65536"
         lines.append(f"class replace dev {link} parent {MAJOR}: classid {MAJOR}:{minor:x} htb {sizes}")

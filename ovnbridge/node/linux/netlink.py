@@ -84,7 +84,7 @@ _DECODERS: Final[dict[int, Callable[[bytes], Any]]] = {
 
 
 class NetlinkError(OSError):
-    """The kernel rejected a request. `errno` holds the reason."""
+    """The kernel rejected a request. `errno` has the reason."""
 
 
 class Netlink:

@@ -38,7 +38,6 @@ _LISTEN_ALL_NSID = 8
 _SCOPE_LINK: Final = 253
 _UNICAST: Final = 1
 _RTA_OIF: Final = 4
-_BOOT: Final = 3  # RTPROT_BOOT, the protocol of manually added routes
 
 
 class HostState(msgspec.Struct, frozen=True, kw_only=True):
@@ -87,7 +86,7 @@ def watching(
 ) -> Iterator[None]:
     """Call `changed`, while the context is open, for each notification that `concerns` accepts and after an overflow.
 
-    With `pods`, also listen to the namespaces that hold the peers of the host's veth pairs. After an overflow,
+    With `pods`, also listen to the namespaces that have the peers of the host's veth pairs. After an overflow,
     `lost` is called first.
     """
     with Netlink(groups=groups) as monitor:

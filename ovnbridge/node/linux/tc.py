@@ -36,7 +36,7 @@ handle makes the kernel replace the qdisc and drop its queue, which TCP retransm
 NOTIFICATIONS: Final = 0x8
 """The netlink group RTMGRP_TC."""
 _OWN = 0xB0000000
-_MOST_REQUESTS = 16
+_MAX_REQUESTS = 16
 """The range of sequence numbers that `shape` uses. The kernel repeats them in its notifications."""
 _LINK_AND_HANDLE: Final = struct.Struct("=iI")
 _TICKS: Final = 1_000_000_000 // 64
@@ -44,7 +44,7 @@ _TICKS: Final = 1_000_000_000 // 64
 _ETHERNET: Final = 1
 _HEADER: Final = 22
 """The size in bytes of an Ethernet header with two VLAN tags."""
-_MOST: Final = 2**32 - 1
+_MAX_UINT32: Final = 2**32 - 1
 _SECONDS_QUEUED: Final = 0.05
 _SECONDS_SAVED: Final = 0.02
 _LEAST_QUEUE: Final = 1 << 16
@@ -122,7 +122,7 @@ def changed_by_others(data: bytes) -> bool:
     """Return whether notifications show that another process changed or removed one of these qdiscs."""
     return any(
         kind in (RTM_NEWQDISC, RTM_DELQDISC)
-        and not _OWN < sequence < _OWN + _MOST_REQUESTS
+        and not _OWN < sequence < _OWN + _MAX_REQUESTS
         and _link_and_handle(payload)[1] in (_BUCKET, _NETEM, _INNER_BUCKET)
         for kind, _, sequence, payload in split(data)
     )
@@ -178,11 +178,15 @@ def _bucket(index: int, limit: Rate, mtu: int, handle: int = _BUCKET, parent: in
     parameters = {
         "rate": limit.rate,
         "rate___reserved": _ETHERNET,
-        "limit": min(burst + max(int(limit.rate * _SECONDS_QUEUED), _LEAST_QUEUE), _MOST),
-        "buffer": min(burst * _TICKS // limit.rate, _MOST),
+        "limit": min(burst + max(int(limit.rate * _SECONDS_QUEUED), _LEAST_QUEUE), _MAX_UINT32),
+        "buffer": min(burst * _TICKS // limit.rate, _MAX_UINT32),
     }
     if limit.rate <= _SPLIT_BELOW:  # a peak rate makes tbf split segments larger than the MTU
-        parameters |= {"peak": _MOST, "peak___reserved": _ETHERNET, "mtu": (mtu + _HEADER) * _TICKS // _MOST + 1}
+        parameters |= {
+            "peak": _MAX_UINT32,
+            "peak___reserved": _ETHERNET,
+            "mtu": (mtu + _HEADER) * _TICKS // _MAX_UINT32 + 1,
+        }
         handle |= _SPLITS
     options = {"attrs": [("TCA_TBF_PARMS", parameters)]}
     return _message(RTM_NEWQDISC, handle, index, parent, _REPLACE, [("TCA_KIND", "tbf"), ("TCA_OPTIONS", options)])
@@ -190,9 +194,9 @@ def _bucket(index: int, limit: Rate, mtu: int, handle: int = _BUCKET, parent: in
 
 def _netem(index: int, wanted: Netem) -> Any:
     options = {
-        "delay": min(int(wanted.latency * _TICKS), _MOST),
-        "jitter": min(int(wanted.jitter * _TICKS), _MOST),
-        "loss": int(wanted.loss * _MOST),
+        "delay": min(int(wanted.latency * _TICKS), _MAX_UINT32),
+        "jitter": min(int(wanted.jitter * _TICKS), _MAX_UINT32),
+        "loss": int(wanted.loss * _MAX_UINT32),
         "limit": wanted.limit or _PACKETS,
     }
     attrs = [("TCA_KIND", "netem"), ("TCA_OPTIONS", options)]
@@ -211,8 +215,3 @@ def _message(kind: int, handle: int, index: int, parent: int, flags: int, attrs:
     message["parent"] = parent
     message["attrs"] = attrs
     return message
-
-
-# Former names, kept for compatibility.
-CannotDisturb = NetemUnavailable
-Disturbance = Netem

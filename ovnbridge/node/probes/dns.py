@@ -102,7 +102,3 @@ def is_conclusive(answer: bytes) -> bool:
     """Return whether a DNS message is a response with NOERROR or NXDOMAIN."""
     flags = _HEADER.unpack_from(answer)[1]
     return bool(flags & _RESPONSE) and flags & 0xF in (_NO_ERROR, _NO_SUCH_NAME)
-
-
-# The former name, kept for compatibility.
-tells = is_conclusive

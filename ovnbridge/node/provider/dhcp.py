@@ -35,7 +35,7 @@ _SHORTEST_MESSAGE: Final = 300
 _TRIES: Final = 4
 _REPLY_SECONDS: Final = 4.0
 _RETRY_SECONDS: Final = 60.0
-_LONGEST_PAUSE: Final = 86400
+_MAX_PAUSE_SECONDS: Final = 86400
 
 
 class Lease(NamedTuple):
@@ -80,7 +80,7 @@ class Renewals:
             else:
                 log.info("DHCP lease renewed", address=lease.address, bridge=lease.bridge, seconds=seconds)
                 failing = False
-                await asyncio.sleep(min(max(seconds / 2, 1), _LONGEST_PAUSE))
+                await asyncio.sleep(min(max(seconds / 2, 1), _MAX_PAUSE_SECONDS))
 
 
 class MovedLeases:

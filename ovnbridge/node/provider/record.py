@@ -1,4 +1,4 @@
-"""The record, in a bridge's OVS row, of the host's addresses, routes and neighbours that the bridge holds.
+"""The record, in a bridge's OVS row, of the host's addresses, routes and neighbours that the bridge has.
 
 A userspace datapath loses the bridge's link on every restart, and the record restores them.
 """

@@ -1,6 +1,6 @@
 """Checks, renames and creates the physical interface of a provider network. Blocking.
 
-Each change is recorded in the link's alias, so that a later run can undo it. `provider-name:eth1` holds the original
+Each change is recorded in the link's alias, so that a later run can undo it. `provider-name:eth1` has the original
 name, and `provider-vlan:NETWORK` marks a VLAN interface that was created for that network.
 """
 
@@ -88,7 +88,7 @@ def exchange(name: str, port: str) -> str:
 def restore(in_use: Collection[str]) -> tuple[list[str], bool]:
     """Restore the names of interfaces, and delete the created VLAN interfaces, that are not `in_use`.
 
-    Returns the actions taken and whether the work is complete. A bridge may still hold an original name.
+    Returns the actions taken and whether the work is complete. A bridge may still have an original name.
     """
     done = []
     complete = True
@@ -150,7 +150,3 @@ def make_vlan(name: str, network: str) -> str:
         if (made := read_link(sock, name)) is not None:  # the alias cannot be set at creation
             sock.apply([netlink.change_link(made.index, ifalias=f"{_MADE}{network}")])
     return f"{name} created on {below}"
-
-
-# The former name, kept for compatibility.
-refusal = attach_error

@@ -31,7 +31,7 @@ _DECREASE_AFTER: Final = 5
 _BEGIN: Final = 32_000
 """The minimum cap of an interface whose demand is met. It can start sending, which the next measurement detects."""
 _LEAST = 8_000
-_MOST = 2**32 - 1
+_MAX_RATE = 2**32 - 1
 """The range of qdisc rates. Below the minimum, a queued packet would wait long even after the rate is raised."""
 
 
@@ -71,7 +71,8 @@ class Division:
         before = self._demands.get(interface, {})
         caps = self.caps.get(interface, {})
         self._demands[interface] = {
-            way: demand(before.get(way, 0), used[way], min(caps.get(way, 0), own.get(way, _MOST))) for way in DIRECTIONS
+            way: demand(before.get(way, 0), used[way], min(caps.get(way, 0), own.get(way, _MAX_RATE)))
+            for way in DIRECTIONS
         }
 
     def divide(self, shares: Mapping[str, Share], members: Mapping[str, Member]) -> None:
@@ -89,7 +90,7 @@ class Division:
             self._needs[pool] = sum(demands.values())
             for name, rate in divide(share.rate, demands).items():
                 least = _BEGIN if demands[name] <= rate else _LEAST
-                self.caps[name][way] = min(self.caps[name].get(way, _MOST), max(rate, least))
+                self.caps[name][way] = min(self.caps[name].get(way, _MAX_RATE), max(rate, least))
 
     def needs(self, told: Mapping[str, int], shares: Mapping[str, Share]) -> dict[str, int]:
         """Return the node's demand for each pool, given its last report `told`. Call this after each measurement."""
@@ -112,4 +113,4 @@ def _highest_rate(member: Member, way: str, shares: Mapping[str, Share]) -> int:
     """Return the highest rate that an interface's own limit and its pools' totals allow."""
     pools = (f"{group}/{way}" for group in member.groups)
     totals = [shares[pool].total for pool in pools if pool in shares]
-    return min(member.own.get(way, _MOST), *totals, _MOST)
+    return min(member.own.get(way, _MAX_RATE), *totals, _MAX_RATE)

@@ -63,7 +63,7 @@ def _is_valid(name: str, text: str, most: int) -> bool:
 
 
 def shape(settings: Mapping[str, str], caps: Mapping[str, int]) -> Shape:
-    """Convert settings to a `Shape`. `caps` holds the shared limits by direction, in bytes per second."""
+    """Convert settings to a `Shape`. `caps` has the shared limits by direction, in bytes per second."""
 
     def rate(direction: str) -> Rate | None:
         limit = own_rate(settings, direction)

@@ -15,16 +15,14 @@ from ovnbridge.compile.lease import vip_subnet
 from ovnbridge.compile.limits.events import KNOWN_LIMIT
 from ovnbridge.compile.options import external_id, ours
 from ovnbridge.compile.pods import u2o_gateway
-from ovnbridge.compile.workloads.sticky import alive
+from ovnbridge.compile.workloads.holder import alive
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.model import address
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.kube import Node
 from ovnbridge.model.names import VERSION_MISMATCH, abridged, annotation, node_port_name
 from ovnbridge.model.ovn import Key
-from ovnbridge.operations.checks import limits as doctor_limits
-from ovnbridge.operations.checks import matches as doctor_matches
-from ovnbridge.operations.checks import observed as doctor_observed
+from ovnbridge.operations.checks import limits, matches, observed
 from ovnbridge.operations.checks import tenants as doctor_tenants
 from ovnbridge.operations.checks.conflicts import conflicts
 from ovnbridge.operations.checks.exposure import exposed_vpcs
@@ -232,7 +230,7 @@ def refusals(facts: Facts) -> Iterator[Finding]:
     """Report objects for which the controller currently emits a Warning event that no condition repeats."""
     for (kind, key), warnings in sorted(facts.warnings.items()):
         known = complaints(facts.all(kind).get(key))
-        elsewhere = (*doctor_limits.REASONS, "NotApplied:", KNOWN_LIMIT, u2o_gateway.REASON)  # in other checks
+        elsewhere = (*limits.REASONS, "NotApplied:", KNOWN_LIMIT, u2o_gateway.REASON)  # in other checks
         for text in (text for text in warnings if text not in known and not text.startswith(elsewhere)):
             yield Finding("refused", "error", (f"{kind} {key}",), text, CORRECT)
 
@@ -350,20 +348,20 @@ CHECKS: Final[tuple[Callable[[Facts], Iterator[Finding]], ...]] = (
     _duplicate_chassis,
     chassis_and_nodes,
     version_mismatches,
-    doctor_observed.observations,
-    doctor_observed.progress,
-    doctor_observed.pods_that_cannot_start,
-    doctor_observed.node_ports_down,
+    observed.observations,
+    observed.progress,
+    observed.pods_that_cannot_start,
+    observed.node_ports_down,
     unbound_ports,
     subnets_nearly_full,
     doctor_tenants.pools_nearly_full,
-    doctor_limits.tunnel_keys_low,
-    doctor_limits.cluster_size,
-    doctor_limits.unsupported_settings,
+    limits.tunnel_keys_low,
+    limits.cluster_size,
+    limits.unsupported_settings,
     active_workarounds,
     neutron_settings,
     exposed_vpcs,
-    doctor_matches.unresolved_matches,
+    matches.unresolved_matches,
     failing_conditions,
     gateways_not_ready,
     stuck_deletions,
@@ -398,7 +396,7 @@ def examine_objects(facts: Facts) -> list[Finding]:
         double_addresses,
         subnets_nearly_full,
         doctor_tenants.pools_nearly_full,
-        doctor_limits.unsupported_settings,
+        limits.unsupported_settings,
         failing_conditions,
         refusals,
         gateways_not_ready,

@@ -13,8 +13,8 @@ from typing import TYPE_CHECKING, Final
 
 import msgspec
 
-from ovnbridge.compile.workloads.networks import pod_note
-from ovnbridge.compile.workloads.sticky import alive
+from ovnbridge.compile.workloads.holder import alive
+from ovnbridge.compile.workloads.networks import pod_annotation
 from ovnbridge.model.address import overlaps
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import Node, Pod
@@ -178,7 +178,7 @@ def pods_without_port(facts: Facts, node: NodeFacts) -> _Found:
     known = {port.iface_id for port in node.ports}
     for key, pod in primary(facts):
         name = lease_name(facts, pod)
-        routed = pod_note(pod, "routed") == "true"
+        routed = pod_annotation(pod, "routed") == "true"
         here = pod.spec.node_name == node.name and pod.status.phase == "Running"
         if here and routed and name not in known and not node.switch_problem:
             message = f"no OVS interface has the iface-id {name}"
@@ -205,7 +205,7 @@ def mtu(facts: Facts, node: NodeFacts) -> _Found:
         if link is None or port.iface_id not in by_name or not link.mtu:
             continue
         key, pod = by_name[port.iface_id]
-        name = pod_note(pod, "logical_switch")
+        name = pod_annotation(pod, "logical_switch")
         subnet = facts.all("Subnet").get(name)
         if not isinstance(subnet, Subnet) or (subnet.spec.vlan and not subnet.spec.mtu):
             continue

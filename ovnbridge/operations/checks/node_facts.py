@@ -18,8 +18,7 @@ from ovnbridge.node.compile.options import NodeOptions
 from ovnbridge.node.dataplane.inspection import differences
 from ovnbridge.node.dataplane.nftables import NftError
 from ovnbridge.node.dataplane.ovs_reconciler import COLUMNS
-from ovnbridge.node.linux import netns
-from ovnbridge.node.linux import snapshot as host_kernel
+from ovnbridge.node.linux import netns, snapshot
 from ovnbridge.node.linux.netlink import Netlink
 from ovnbridge.node.linux.snapshot import HostState
 from ovnbridge.node.linux.veth import read_link
@@ -57,7 +56,7 @@ def ports_of(interfaces: Mapping[str, Mapping[str, Any]], exists: Callable[[str]
 
 async def collect(cluster: Facts, node: Node, remote: str, agent_port: int) -> NodeFacts:
     """Take a snapshot of this host."""
-    host = await asyncio.to_thread(host_kernel.read)
+    host = await asyncio.to_thread(snapshot.read)
     facts = NodeFacts(name=node.metadata.name, host=host, links=host.links)
     if agent_port:
         problem = await _agent_problem(agent_port)

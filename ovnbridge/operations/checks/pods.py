@@ -10,8 +10,8 @@ from ovnbridge.compile.lease import addressed, lease_value, occupies, reserved
 from ovnbridge.compile.options import external_id, ours
 from ovnbridge.compile.pods import u2o_gateway
 from ovnbridge.compile.pods.previous_cidr import CONNECTED_CIDR
-from ovnbridge.compile.workloads.networks import default_provider, pod_note
-from ovnbridge.compile.workloads.sticky import alive, virtual_machine
+from ovnbridge.compile.workloads.holder import alive, virtual_machine
+from ovnbridge.compile.workloads.networks import default_provider, pod_annotation
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.model import address
 from ovnbridge.model.kube import Pod
@@ -85,9 +85,9 @@ def _pod_holders(facts: Facts) -> _Holders:
     holders: _Holders = defaultdict(list)
     for key, pod in connected(facts):
         migrating = any(name.startswith("kubevirt.io/migrationJob") for name in pod.metadata.all_annotations())
-        subnet = pod_note(pod, "logical_switch")
-        if pod_note(pod, "allocated") == "true" and not migrating:
-            for text in hosts(pod_note(pod, "ip_address")):
+        subnet = pod_annotation(pod, "logical_switch")
+        if pod_annotation(pod, "allocated") == "true" and not migrating:
+            for text in hosts(pod_annotation(pod, "ip_address")):
                 holders[subnet, text].append(f"Pod {key}")
     return holders
 
@@ -168,9 +168,9 @@ def addresses_that_differ(facts: Facts) -> Iterator[Finding]:
         if lease is None or pod.metadata.deleting:
             continue
         leased = {*hosts(lease.spec.v4_ip_address, lease.spec.v6_ip_address)}
-        annotated = {*hosts(pod_note(pod, "ip_address"))}
+        annotated = {*hosts(pod_annotation(pod, "ip_address"))}
         objects = (f"Pod {key}", f"IP {name}")
-        if pod_note(pod, "allocated") == "true" and annotated != leased:
+        if pod_annotation(pod, "allocated") == "true" and annotated != leased:
             message = f"the annotation has {_addresses_text(annotated)}, the IP object has {_addresses_text(leased)}"
             yield facts.remedied("address-differs", "error", objects, message, ("Pod", key))
         port = {*hosts(*_port_addresses(facts.ports().get(name, {})))}
@@ -187,8 +187,8 @@ def addresses_that_differ(facts: Facts) -> Iterator[Finding]:
 def prefixes_of_before(facts: Facts) -> Iterator[Finding]:
     """Report pods that still use their subnet's previous CIDR. They cannot reach its first and last address."""
     for key, pod in connected(facts):
-        subnet = facts.all("Subnet").get(pod_note(pod, "logical_switch"))
-        was = pod_note(pod, CONNECTED_CIDR)
+        subnet = facts.all("Subnet").get(pod_annotation(pod, "logical_switch"))
+        was = pod_annotation(pod, CONNECTED_CIDR)
         if was and subnet is not None and was != subnet.spec.cidr_block:
             message = f"the pod runs with {was}, subnet {subnet.metadata.name} has {subnet.spec.cidr_block} now"
             action = "recreate the pod: until then the first and last address of the old CIDR are not allocated"
@@ -198,7 +198,7 @@ def prefixes_of_before(facts: Facts) -> Iterator[Finding]:
 def gateways_of_before(facts: Facts) -> Iterator[Finding]:
     """Report pods whose default route leads to a U2O address that their subnet no longer has."""
     for key, pod in primary(facts):
-        name = pod_note(pod, "logical_switch")
+        name = pod_annotation(pod, "logical_switch")
         subnet = facts.all("Subnet").get(name)
         if subnet is None or pod.metadata.deleting:
             continue

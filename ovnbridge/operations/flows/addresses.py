@@ -15,7 +15,7 @@ from ovnbridge.model.flows.wire import Holder
 
 __all__ = ["INDEXES", "Addresses"]
 
-_MOST_DEPARTED: Final = 50_000
+_MAX_DEPARTED: Final = 50_000
 
 
 class Addresses(Directory):
@@ -44,7 +44,7 @@ class Addresses(Directory):
             else:
                 self._present.get(node, {}).pop(key, None)
                 self._departed[key] = holder
-        while len(self._departed) > _MOST_DEPARTED:
+        while len(self._departed) > _MAX_DEPARTED:
             self._forget(*self._departed.popitem(last=False))
 
     def _forget(self, key: tuple[str, ...], holder: Holder) -> None:

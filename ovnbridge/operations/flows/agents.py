@@ -24,7 +24,7 @@ SECONDS: Final = 8.0
 """The timeout of one request."""
 _CONNECT_SECONDS: Final = 2.0
 _RETRY_SECONDS: Final = 5.0
-_LONGEST_ANSWER: Final = 64 << 20
+_MAX_ANSWER_BYTES: Final = 64 << 20
 _AT_ONCE: Final = 48
 _NO_API_SERVER: Final = "The Kubernetes API server does not answer, and the agents cannot be read without it."
 
@@ -120,7 +120,7 @@ class Agents:
         try:
             # An agent's certificate is self-signed, and cannot be verified.
             async with self._session.request(method, url, data=body, ssl=False, allow_redirects=False) as reply:
-                if (reply.content_length or 0) > _LONGEST_ANSWER or reply.content_length is None:
+                if (reply.content_length or 0) > _MAX_ANSWER_BYTES or reply.content_length is None:
                     raise ApiError(0, "TooLong", f"{url}: the reply has no length, or is too long")
                 content = await reply.read()
         except (aiohttp.ClientError, TimeoutError) as error:

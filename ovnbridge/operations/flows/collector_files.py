@@ -20,7 +20,7 @@ _PATH: Final = (1, 2, 2, 5, 1)
 _VARINT: Final = 0
 _WITH_LENGTH: Final = 2
 _FIXED_SIZES: Final = {1: 8, 5: 4}
-_LONGEST_VARINT: Final = 10
+_MAX_VARINT_BYTES: Final = 10
 _JSON_START: Final = b'{"resourceLogs":'
 
 
@@ -40,13 +40,13 @@ def messages(file: IO[bytes], report: Callable[[str], None]) -> Iterator[bytes]:
 
 def with_line_ends(chunks: Iterable[bytes]) -> Iterator[bytes]:
     """Begin a line at each request in JSON. Its start cannot occur in a string, where quotes are escaped."""
-    held = b""
+    incomplete = b""
     for chunk in chunks:
-        text = (held + chunk).replace(_JSON_START, b"\n" + _JSON_START)
+        text = (incomplete + chunk).replace(_JSON_START, b"\n" + _JSON_START)
         complete = max(0, len(text) - len(_JSON_START) + 1)
         yield text[:complete]
-        held = text[complete:]
-    yield held
+        incomplete = text[complete:]
+    yield incomplete
 
 
 def bodies(file: IO[bytes], report: Callable[[str], None]) -> Iterator[bytes]:
@@ -75,7 +75,7 @@ def _values(file: IO[bytes], path: Sequence[int]) -> Iterator[bytes]:
 def _varint(file: IO[bytes]) -> int | None:
     """Return the next number, or None at the end."""
     value = 0
-    for position in range(_LONGEST_VARINT):
+    for position in range(_MAX_VARINT_BYTES):
         byte = file.read(1)
         if not byte:
             return None

@@ -10,13 +10,14 @@ from dataclasses import replace
 from datetime import UTC, date
 from typing import Final
 
-from ovnbridge.model.flows.wire import MOST_RECORDS
+from ovnbridge.model.flows.flow import Flow
+from ovnbridge.model.flows.wire import MAX_RECORDS
 from ovnbridge.operations import loading
 from ovnbridge.operations.flows.agents import AGENT_PORT
 from ovnbridge.operations.flows.coverage import statements
 from ovnbridge.operations.flows.files import ExportedFiles, add_option, given
 from ovnbridge.operations.flows.filters import FILTERS, parse_filter
-from ovnbridge.operations.flows.flow import Flow, FlowFilter, FlowPage, FlowReader
+from ovnbridge.operations.flows.flow import FlowFilter, FlowPage, FlowReader
 from ovnbridge.operations.flows.reader import Scope, archived_flows, cluster_flows
 from ovnbridge.operations.flows.text import flow_line, is_today, shortcomings
 from ovnbridge.operations.sources.files import FLAGS_TOO, InputError
@@ -40,7 +41,7 @@ def add_command(subparsers: argparse._SubParsersAction[argparse.ArgumentParser],
         names = ("-n", "--namespace") if entry.name == "namespace" else (f"--{entry.name}",)
         parser.add_argument(*names, default="", metavar=entry.metavar, choices=entry.choices, help=f"only {entry.help}")
     parser.add_argument(
-        "--last", type=_number(0, MOST_RECORDS), default=100, help="number of recent flows (default: %(default)s)"
+        "--last", type=_number(0, MAX_RECORDS), default=100, help="number of recent flows (default: %(default)s)"
     )
     parser.add_argument("-f", "--follow", action="store_true", help="also print new flows, until interrupted")
     add_option(parser)
@@ -146,8 +147,8 @@ async def _flows(values: argparse.Namespace, wanted: FlowFilter) -> AsyncGenerat
     # An agent knows no names. It filters by address, so some of its records may be of other pods that had the address.
     backlog = 10 * values.last if wanted.namespace or wanted.pod else values.last
     reader_filters = bool(wanted.policy or wanted.service or wanted.family)
-    shared_backlog = MOST_RECORDS if reader_filters else 0
-    scope = Scope(only=wanted, backlog=backlog, keep=MOST_RECORDS, shared_backlog=shared_backlog)
+    shared_backlog = MAX_RECORDS if reader_filters else 0
+    scope = Scope(only=wanted, backlog=backlog, keep=MAX_RECORDS, shared_backlog=shared_backlog)
     async with opened(values, scope) as reader:
         page = await reader.read(0, wanted, values.last)
         messages = _describe(page, wanted)
@@ -163,6 +164,6 @@ async def _flows(values: argparse.Namespace, wanted: FlowFilter) -> AsyncGenerat
             if not values.follow:
                 return
             await asyncio.sleep(_POLL_SECONDS)
-            page = await reader.read(page.cursor, wanted, MOST_RECORDS)
+            page = await reader.read(page.cursor, wanted, MAX_RECORDS)
             printed = set(messages)
             messages = list(shortcomings(page.nodes))

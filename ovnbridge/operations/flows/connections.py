@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from ovnbridge.operations.flows.flow import Flow
+from ovnbridge.model.flows.flow import Flow
 from ovnbridge.operations.flows.tally import Seen, Tally
 
 __all__ = ["Seen", "passed"]

@@ -10,11 +10,12 @@ from typing import Final
 import msgspec
 
 from ovnbridge.engine.world import World
+from ovnbridge.model.flows.flow import Flow
 from ovnbridge.model.flows.traffic import APPLICATION
 from ovnbridge.model.flows.wire import Ring
 from ovnbridge.model.kube import Node
 from ovnbridge.model.names import abridged, annotation
-from ovnbridge.operations.flows.flow import Flow, FlowFilter, NodeRecords
+from ovnbridge.operations.flows.flow import FlowFilter, NodeRecords
 from ovnbridge.operations.flows.text import date_and_time, shortcomings
 
 _ABSENT: Final = "The files have no records of this node."

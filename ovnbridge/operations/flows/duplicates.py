@@ -1,6 +1,6 @@
 """Recognises the lines that an export has twice: in copies of different days, or after a repeated request.
 
-A week's export has more lines than memory can hold hashes. So a temporary SQLite table holds them, in the order of
+A week's export has more lines than memory has room for hashes. So a temporary SQLite table stores them, in the order of
 their times. Files are nearly in that order too, so few of its pages are in use at once.
 """
 

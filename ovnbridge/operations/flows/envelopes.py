@@ -29,9 +29,9 @@ _FLOW: Final = msgspec.json.Decoder(Flow)
 _PLAIN_FLOW: Final = b'{"time":'
 _CONTAINER_LOG: Final = re.compile(rb"\d{4}-\S+ (?P<stream>stdout|stderr) (?P<tag>[PF])\S* ")
 _OBJECT_START: Final = re.compile(rb'\{\s*"')
-_MOST_ENVELOPES: Final = 4
-_LONGEST_ENTRY: Final = 2 << 20
-_MOST_OBJECTS: Final = 500_000
+_MAX_ENVELOPES: Final = 4
+_MAX_ENTRY_BYTES: Final = 2 << 20
+_MAX_OBJECTS: Final = 500_000
 """These two limit the memory that decoding one line can take."""
 _NO_FLOW: Final = "it has no flow and no coverage line"
 
@@ -60,22 +60,22 @@ class Unwrapper:
 
     def entries(self, line: bytes) -> Iterable[Entry]:
         """Return what a line contains. A blank line has nothing."""
-        if line.startswith(_PLAIN_FLOW) and len(line) <= _LONGEST_ENTRY:
+        if line.startswith(_PLAIN_FLOW) and len(line) <= _MAX_ENTRY_BYTES:
             try:
                 return (_FLOW.decode(line),)  # the usual case, without the search for envelopes
             except (ValueError, RecursionError):
                 pass
         if prefix := _CONTAINER_LOG.match(line):
             line = self._parts.pop(prefix["stream"], b"") + line[prefix.end() :]
-            if prefix["tag"] == b"P" and len(line) < _LONGEST_ENTRY:
+            if prefix["tag"] == b"P" and len(line) < _MAX_ENTRY_BYTES:
                 self._parts[prefix["stream"]] = line
                 return ()
-        return _of_text(line, _MOST_ENVELOPES) if line and not line.isspace() else ()
+        return _of_text(line, _MAX_ENVELOPES) if line and not line.isspace() else ()
 
     def rest(self) -> Iterator[Entry]:
         """Yield what the lines contain whose last part is missing."""
         for line in self._parts.values():
-            yield from _of_text(line, _MOST_ENVELOPES)
+            yield from _of_text(line, _MAX_ENVELOPES)
 
 
 def _of_text(text: bytes, envelopes: int) -> Iterator[Entry]:
@@ -89,8 +89,8 @@ def _of_text(text: bytes, envelopes: int) -> Iterator[Entry]:
     try:
         if b'"resourceLogs"' in text[:32]:
             yield from _of_request(text, envelopes)
-        elif len(text) > _LONGEST_ENTRY:
-            yield f"it is longer than {_LONGEST_ENTRY >> 20} MiB"
+        elif len(text) > _MAX_ENTRY_BYTES:
+            yield f"it is longer than {_MAX_ENTRY_BYTES >> 20} MiB"
         else:
             yield from _of_json(text, envelopes)
     except RecursionError:
@@ -107,11 +107,11 @@ def _of_json(text: bytes, envelopes: int) -> list[Entry]:
 
 
 def _of_request(text: bytes, envelopes: int) -> Iterator[Entry]:
-    if text.count(b"{") > _MOST_OBJECTS:
-        raise ValueError(f"it has more than {_MOST_OBJECTS:,} objects")
+    if text.count(b"{") > _MAX_OBJECTS:
+        raise ValueError(f"it has more than {_MAX_OBJECTS:,} objects")
     for resource in msgspec.json.decode(text, type=_Request).resource_logs:
         for record in (record for scope in resource.scope_logs for record in scope.log_records):
-            body = msgspec.json.decode(record.body) if len(record.body) <= _LONGEST_ENTRY else None
+            body = msgspec.json.decode(record.body) if len(record.body) <= _MAX_ENTRY_BYTES else None
             yield from list(_of_value(_plain(body), envelopes)) or [_NO_FLOW]
 
 

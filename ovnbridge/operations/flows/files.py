@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Final, get_args
 
 from ovnbridge.model.address import host_family
-from ovnbridge.model.flows.flow import Coverage, Period
+from ovnbridge.model.flows.flow import Coverage, Flow, Period
 from ovnbridge.model.flows.traffic import TRAFFIC, Handshake
 from ovnbridge.model.flows.wire import Ring
 from ovnbridge.model.names import abridged
@@ -22,13 +22,13 @@ from ovnbridge.operations.flows import streams
 from ovnbridge.operations.flows.coverage import note_left_out, shortened
 from ovnbridge.operations.flows.duplicates import SeenLines
 from ovnbridge.operations.flows.envelopes import Entry, Unwrapper
-from ovnbridge.operations.flows.flow import VERDICTS, Direction, Flow, FlowFilter, FlowPage, Gap, NodeRecords
+from ovnbridge.operations.flows.flow import VERDICTS, Direction, FlowFilter, FlowPage, Gap, NodeRecords
 from ovnbridge.operations.sources.files import InputError
 
-_MOST_GAPS: Final = 5
-_MOST_NAMED_FILES: Final = 20
-_MOST_OTHER_LINES: Final = 50_000
-_MOST_OTHER_BYTES: Final = 64 << 20
+_MAX_GAPS: Final = 5
+_MAX_NAMED_FILES: Final = 20
+_MAX_OTHER_LINES: Final = 50_000
+_MAX_OTHER_BYTES: Final = 64 << 20
 """A recording agent writes a line every 30 seconds. So a file with this much else in a row is no export."""
 _KNOWN_VALUES: Final = {
     "verdict": VERDICTS,
@@ -36,7 +36,7 @@ _KNOWN_VALUES: Final = {
     "traffic": TRAFFIC,
     "handshake": get_args(Handshake),
 }
-_MOST_UNKNOWN_VALUES: Final = 100
+_MAX_UNKNOWN_VALUES: Final = 100
 _NOT_EXPORTED: Final = "the agent did not record, or a file is missing"
 _ADVICE: Final = (
     "give the agents' export or the output of `ovnbridge flows --output json`, with one record on each line"
@@ -120,7 +120,7 @@ class ExportedFiles:
     def _add_flow(self, flow: Flow) -> None:
         self._note_time(flow.node, flow.time)
         for name, known in _KNOWN_VALUES.items():
-            if getattr(flow, name) not in known and len(self._unknown_values) < _MOST_UNKNOWN_VALUES:
+            if getattr(flow, name) not in known and len(self._unknown_values) < _MAX_UNKNOWN_VALUES:
                 self._unknown_values[f"{name} {getattr(flow, name)}"] += 1
 
     def _note_time(self, name: str, time: datetime) -> _Node:
@@ -187,7 +187,7 @@ def _entries(lines: Iterable[bytes], report: streams.Report) -> Iterator[tuple[i
             if not isinstance(entry, str):
                 other_lines = other_bytes = 0
             yield number, entry
-        if other_lines > _MOST_OTHER_LINES or other_bytes > _MOST_OTHER_BYTES:
+        if other_lines > _MAX_OTHER_LINES or other_bytes > _MAX_OTHER_BYTES:
             report(f"its rest is not read, because lines {number - other_lines + 1} to {number} have no flow")
             return
     yield from ((number, entry) for entry in unwrapper.rest())
@@ -216,9 +216,9 @@ def _time_of(entry: Flow | Coverage) -> datetime:
 
 
 def _first_files(messages: list[str], predicate: str) -> Iterator[str]:
-    yield from messages[:_MOST_NAMED_FILES]
-    if len(messages) > _MOST_NAMED_FILES:
-        yield f"{len(messages) - _MOST_NAMED_FILES} more files {predicate}"
+    yield from messages[:_MAX_NAMED_FILES]
+    if len(messages) > _MAX_NAMED_FILES:
+        yield f"{len(messages) - _MAX_NAMED_FILES} more files {predicate}"
 
 
 def _node_records(name: str, node: _Node) -> NodeRecords:
@@ -230,7 +230,7 @@ def _node_records(name: str, node: _Node) -> NodeRecords:
         covered_until = max(earlier.until, covered_until or earlier.until)
         if later.since > covered_until:
             gaps.append((covered_until.astimezone(UTC), later.since.astimezone(UTC)))
-    longest = sorted(sorted(gaps, key=lambda gap: gap[0] - gap[1])[:_MOST_GAPS])
+    longest = sorted(sorted(gaps, key=lambda gap: gap[0] - gap[1])[:_MAX_GAPS])
     return NodeRecords(
         node=name,
         state="recording",

@@ -9,9 +9,7 @@ from typing import Final, Literal, Protocol, TypeAlias
 
 from ovnbridge.model.address import contains
 from ovnbridge.model.flows import sampling
-from ovnbridge.model.flows.flow import Endpoint as Endpoint
-from ovnbridge.model.flows.flow import Flow as Flow
-from ovnbridge.model.flows.flow import Policy as Policy
+from ovnbridge.model.flows.flow import Endpoint, Flow
 from ovnbridge.model.flows.traffic import Traffic
 
 Verdict: TypeAlias = sampling.Verdict

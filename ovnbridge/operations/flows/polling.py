@@ -16,16 +16,16 @@ import msgspec
 from ovnbridge.compile.options import Options
 from ovnbridge.engine.world import Index, World
 from ovnbridge.model.address import host_family
-from ovnbridge.model.flows.flow import port_label
+from ovnbridge.model.flows.flow import Flow, port_label
 from ovnbridge.model.flows.sampling import direction_of, is_rule_number, sampling_of, verdict_of
 from ovnbridge.model.flows.traffic import protocol_name
-from ovnbridge.model.flows.wire import MOST_RECORDS, Answer, Record, Request, Ring, ring_of
+from ovnbridge.model.flows.wire import MAX_RECORDS, Answer, Record, Request, Ring, ring_of
 from ovnbridge.model.kube import Node, Pod
 from ovnbridge.model.names import annotation
 from ovnbridge.operations.flows import addresses
 from ovnbridge.operations.flows.agents import AGENT_PORT, Agent, Agents, NoAnswer
 from ovnbridge.operations.flows.coverage import note_left_out, shortened
-from ovnbridge.operations.flows.flow import EVERY_FLOW, Flow, FlowFilter, FlowPage, Gap, NodeRecords, NodeState
+from ovnbridge.operations.flows.flow import EVERY_FLOW, FlowFilter, FlowPage, Gap, NodeRecords, NodeState
 from ovnbridge.operations.flows.rules import Rules
 
 _AGENTS: Final = Index(
@@ -45,7 +45,7 @@ _PATIENCE: Final = 0.5
 _RETRY_SECONDS: Final = 3.0
 _PER_POLL: Final = 10_000
 _SLICE: Final = 200
-_LONGEST_FILTER: Final = 10_000
+_MAX_FILTER_LENGTH: Final = 10_000
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -147,7 +147,7 @@ class ClusterFlows:
         await self._rules.settle(time.monotonic())
         request = await self._first_request(agents) if first else self._request(_PER_POLL)
         agent_share = self._scope.shared_backlog // max(len(agents), 1)
-        backlog = min(max(self._scope.backlog, agent_share), MOST_RECORDS)
+        backlog = min(max(self._scope.backlog, agent_share), MAX_RECORDS)
         for name, node in self._nodes.items():
             if node.asking is None and time.monotonic() >= node.retry_at:
                 cursor = {key: getattr(node.cursor, key) for key in ("run", "after", "changes")}
@@ -207,7 +207,7 @@ class ClusterFlows:
             if isinstance(answer, Answer):
                 self._addresses.learn(name, answer.holders, complete=True)
         known = self._addresses.of_pods(only.namespace, only.pod)
-        return msgspec.structs.replace(request, addresses=known) if len(known) <= _LONGEST_FILTER else request
+        return msgspec.structs.replace(request, addresses=known) if len(known) <= _MAX_FILTER_LENGTH else request
 
     def _take_answer(self, name: str, node: _Node) -> list[Record]:
         """Take an agent's answer if it has arrived, and return its records."""

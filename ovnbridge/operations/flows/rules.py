@@ -18,9 +18,9 @@ from ovnbridge.controller.flow_names.decisions import Acl, Decision, Decisions
 from ovnbridge.engine.engine import Engine
 from ovnbridge.engine.world import World
 from ovnbridge.features import FEATURES
+from ovnbridge.model.flows.flow import Endpoint
 from ovnbridge.model.flows.sampling import ALL
 from ovnbridge.model.ovn import NORTHBOUND
-from ovnbridge.operations.flows.flow import Endpoint
 
 REMEMBER_SECONDS: Final = 60.0
 """How long the policies of a removed ACL are still named."""

@@ -33,12 +33,12 @@ Report: TypeAlias = Callable[[str], None]
 Chunks: TypeAlias = Iterator[bytes]
 
 STANDARD_INPUT: Final = Path("-")
-LONGEST_LINE: Final = collector_files.LARGEST_MESSAGE
+MAX_LINE_BYTES: Final = collector_files.LARGEST_MESSAGE
 _CHUNK: Final = 64 << 10
 _HEAD: Final = 512
-_MOST_LAYERS: Final = 4
+_MAX_LAYERS: Final = 4
 _ZEROS: Final = bytes(_CHUNK)
-_MOST_DROPPED: Final = 256 << 20
+_MAX_DROPPED: Final = 256 << 20
 """After logrotate's `copytruncate`, a program that does not append continues behind a hole of the former size."""
 _ZSTD: Final = b"\x28\xb5\x2f\xfd"
 _OPENERS: Final[dict[bytes, Callable[[Any], Any]]] = {b"\x1f\x8b": gzip.open, b"BZh": bz2.open, b"\xfd7zXZ": lzma.open}
@@ -93,10 +93,10 @@ class _Search:
 
 
 def read_lines(path: Path, report: Report) -> Iterator[bytes]:
-    """Yield the lines of a file without their ends. A line that exceeds `LONGEST_LINE` is cut off."""
+    """Yield the lines of a file without their ends. A line that exceeds `MAX_LINE_BYTES` is cut off."""
     try:
         with contextlib.nullcontext(sys.stdin.buffer) if path == STANDARD_INPUT else path.open("rb") as file:
-            yield from _lines_of(_chunks_of(file, report), report, _MOST_LAYERS)
+            yield from _lines_of(_chunks_of(file, report), report, _MAX_LAYERS)
     except OSError as error:
         report(why(error))
 
@@ -178,17 +178,17 @@ def _feed(chunks: Chunks, pipe: IO[bytes]) -> None:
 
 
 def _split(chunks: Iterable[bytes], report: Report) -> Iterator[bytes]:
-    """Yield the lines, without zeros and without what exceeds `LONGEST_LINE`."""
+    """Yield the lines, without zeros and without what exceeds `MAX_LINE_BYTES`."""
     unfinished = bytearray()
     dropped = 0
     for chunk in chunks:
         text = b"" if _ZEROS.startswith(chunk) else chunk.replace(b"\0", b"")
         end, separator, others = text.partition(b"\n")
-        kept = end[: LONGEST_LINE - len(unfinished)]
+        kept = end[: MAX_LINE_BYTES - len(unfinished)]
         unfinished += kept
         dropped += len(chunk) - len(text) + len(end) - len(kept)
-        if dropped > _MOST_DROPPED:
-            report(f"its rest is not read, because it has over {_MOST_DROPPED >> 20} MiB of zeros or of one line")
+        if dropped > _MAX_DROPPED:
+            report(f"its rest is not read, because it has over {_MAX_DROPPED >> 20} MiB of zeros or of one line")
             return
         if separator:
             *lines, rest = others.split(b"\n")

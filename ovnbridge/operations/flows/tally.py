@@ -8,18 +8,18 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Final, TypeAlias
 
-from ovnbridge.model.flows.flow import port_label
+from ovnbridge.model.flows.flow import Endpoint, Flow, port_label
 from ovnbridge.model.flows.traffic import APPLICATION
 from ovnbridge.operations.flows import timeline
-from ovnbridge.operations.flows.flow import VERDICTS, Endpoint, Flow
+from ovnbridge.operations.flows.flow import VERDICTS
 from ovnbridge.operations.flows.timeline import Timeline
 
-MOST_CONNECTIONS: Final = 50_000
-MOST_ENDS: Final = 20_000
-MOST_OUTSIDE: Final = 256
+MAX_CONNECTIONS: Final = 50_000
+MAX_ENDS: Final = 20_000
+MAX_OUTSIDE: Final = 256
 """The outside addresses that are kept for one port of a workload. `ANYWHERE` stands for all further ones."""
 ANYWHERE: Final = ("0.0.0.0/0", "::/0")
-_MOST_NODES: Final = 10
+_MAX_NODES: Final = 10
 _DROPPED: Final = "dropped"
 _Key: TypeAlias = tuple[int, int, str, int, bool]
 """The numbers of both ends, the protocol, the port, and whether OVN picked the connections up in the middle."""
@@ -130,7 +130,7 @@ class Tally:
 
     def _count(self, counts: _Counts, flow: Flow) -> None:
         counts.last = max(counts.last, flow.time)
-        if flow.node not in counts.nodes and len(counts.nodes) < _MOST_NODES:
+        if flow.node not in counts.nodes and len(counts.nodes) < _MAX_NODES:
             counts.nodes += (flow.node,)
         is_repeated = flow.handshake == "unanswered"
         if flow.direction == "egress":
@@ -157,7 +157,7 @@ class Tally:
         if key in self._counts:
             return self._counts[key]
         new_ends = key[:2].count(-1)
-        if len(self._counts) >= MOST_CONNECTIONS or len(self._ends) + new_ends > MOST_ENDS:
+        if len(self._counts) >= MAX_CONNECTIONS or len(self._ends) + new_ends > MAX_ENDS:
             return None
         for end in (source, destination):
             if self._numbers.setdefault(self._identity(end), len(self._ends)) == len(self._ends):
@@ -174,7 +174,7 @@ class Tally:
         return None
 
     def _ends_within_limit(self, flow: Flow) -> tuple[Endpoint, Endpoint]:
-        if self._outside[self._outside_group(flow)] < MOST_OUTSIDE:
+        if self._outside[self._outside_group(flow)] < MAX_OUTSIDE:
             return flow.source, flow.destination
         any_address = Endpoint(address="::/0" if ":" in flow.source.address else "0.0.0.0/0")
         if _is_outside(flow.source):
@@ -204,7 +204,7 @@ class Tally:
     def warnings(self) -> Iterator[str]:
         """Yield a message if flows exceeded a limit."""
         if self.uncounted:
-            limits = f"{MOST_CONNECTIONS:,} kinds of connection or {MOST_ENDS:,} ends"
+            limits = f"{MAX_CONNECTIONS:,} kinds of connection or {MAX_ENDS:,} ends"
             yield f"{self.uncounted} flows were left out, because the records have more than {limits}"
 
 

@@ -7,8 +7,9 @@ from datetime import UTC, datetime
 from typing import Final
 
 from ovnbridge.model.address import host_port
+from ovnbridge.model.flows.flow import Endpoint, Flow
 from ovnbridge.model.names import abridged
-from ovnbridge.operations.flows.flow import Endpoint, Flow, NodeRecords
+from ovnbridge.operations.flows.flow import NodeRecords
 
 _REMARKS: Final = {
     "probe": " A kubelet's probe.",

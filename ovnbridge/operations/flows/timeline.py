@@ -16,7 +16,7 @@ from datetime import datetime
 from math import inf
 from typing import Final, NamedTuple
 
-MOST_CELLS: Final = 300_000
+MAX_CELLS: Final = 300_000
 """The cells of all timelines of one owner. Each takes 24 bytes."""
 FIT_EVERY: Final = 10_000
 """The number of additions after which an owner calls `fit`."""
@@ -100,9 +100,9 @@ class Timeline:
 
 
 def fit(timelines: Iterable[Timeline]) -> None:
-    """Coarsen the longest timelines until those with several cells have at most `MOST_CELLS`."""
+    """Coarsen the longest timelines until those with several cells have at most `MAX_CELLS`."""
     several = [timeline for timeline in timelines if len(timeline) > 1]
-    while sum(map(len, several)) > MOST_CELLS:
+    while sum(map(len, several)) > MAX_CELLS:
         longest = max(map(len, several))
         for timeline in several:
             if 2 * len(timeline) > longest:

@@ -11,10 +11,10 @@ from ovnbridge.operations.installation import parts
 from ovnbridge.operations.installation.cluster import Cluster, Json, is_running
 
 T = TypeVar("T")
-_HOLD: Final = "ovn-match-northd-version"
+_FREEZE: Final = "ovn-match-northd-version"
 """While this is true, an ovn-controller keeps its flows if ovn-northd has another version."""
 CHANGED_KEYS: Final = (
-    _HOLD,
+    _FREEZE,
     "ovn-version-mismatch",
     "ovn-enable-lflow-cache",
     "ovn-monitor-all",
@@ -56,13 +56,13 @@ async def settings(cluster: Cluster, pod: Json) -> dict[str, str]:
     return dict(json.loads(listed)["data"][0][0][1])
 
 
-async def hold_flows(cluster: Cluster) -> None:
+async def freeze_flows(cluster: Cluster) -> None:
     """Keep each node's ovn-controller from processing the flows of a newer northd. Kube-OVN does so since 1.15.10."""
 
-    async def hold(pod: Json) -> None:
-        await cluster.run(pod, *_VSCTL, "set", "Open_vSwitch", ".", f"external_ids:{_HOLD}=true")
+    async def freeze(pod: Json) -> None:
+        await cluster.run(pod, *_VSCTL, "set", "Open_vSwitch", ".", f"external_ids:{_FREEZE}=true")
 
-    await on_each((await by_node(cluster)).values(), hold)
+    await on_each((await by_node(cluster)).values(), freeze)
 
 
 async def end_wait(cluster: Cluster, pod: Json) -> None:

@@ -16,7 +16,7 @@ from ovnbridge.operations.migration.traffic import PROBE
 _SAVED_FLOWS: Final = "/run/openvswitch/saved-flows/flows"
 
 
-def held(switch: Json) -> Json:
+def updated_on_delete(switch: Json) -> Json:
     """Return the DaemonSet `ovs-ovn` with the strategy that replaces no pod."""
     return {**switch, "spec": {**switch["spec"], "updateStrategy": {"type": "OnDelete"}}}
 

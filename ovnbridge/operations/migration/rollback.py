@@ -169,7 +169,7 @@ class Rollback:
         for pod in await parts.pods_of(cluster, parts.SWITCH):  # so that the DaemonSet adopts it, and starts no second
             await cluster.patch(pod, {"metadata": {"labels": switch["spec"]["selector"]["matchLabels"]}})
         for workload in filter(chart.is_workload, self._kube_ovn.objects):
-            await self._restore(nodes.held(workload) if workload is switch else workload)
+            await self._restore(nodes.updated_on_delete(workload) if workload is switch else workload)
 
         await cluster.wait("Kube-OVN's databases and controller run", lambda: parts.unready_control_plane(cluster))
         await cluster.wait("Kube-OVN enforces every NetworkPolicy", self._unenforced_policies)

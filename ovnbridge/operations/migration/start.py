@@ -149,7 +149,7 @@ class Start:
             raise Blocked(f"--stop-after names {stop_after}, which is not a node with Open vSwitch.")
         steps: list[Step] = [
             ("take the objects away from their installer", functools.partial(self._disown, journal)),
-            ("hold the flows of each node", functools.partial(switches.hold_flows, self._cluster)),
+            ("hold the flows of each node", functools.partial(switches.freeze_flows, self._cluster)),
             ("stop Kube-OVN, except Open vSwitch", self._stop_kube_ovn),
             (_INSTALL, functools.partial(self._install, journal, objects)),
             ("wait until the controller has taken NB over", self._wait_for_controller),
@@ -193,7 +193,9 @@ class Start:
         self._directory.record(journal)
         for manifest in objects:
             is_switch = (manifest["kind"], name_of(manifest)) == (parts.SWITCH[0].kind, parts.SWITCH[1])
-            await chart.apply(self._cluster, nodes.held(manifest) if is_switch else manifest, _manager(journal))
+            await chart.apply(
+                self._cluster, nodes.updated_on_delete(manifest) if is_switch else manifest, _manager(journal)
+            )
 
     async def _wait_for_controller(self) -> None:
         cluster = self._cluster

@@ -14,8 +14,8 @@ import msgspec
 
 from ovnbridge.compile.policies.flow_records import only_records
 from ovnbridge.compile.policies.sets import named_ports
+from ovnbridge.compile.workloads.holder import alive, holder
 from ovnbridge.compile.workloads.networks import pod_nets
-from ovnbridge.compile.workloads.sticky import alive, holder
 from ovnbridge.engine.desired import UnitKey
 from ovnbridge.engine.engine import Engine
 from ovnbridge.engine.items import Row

@@ -161,7 +161,7 @@ class Topology:
         return uplinks
 
     def _gateway_pod(self, name: str, columns: Mapping[str, Any]) -> Port | None:
-        """Return the port of the gateway pod that holds the address of a virtual port, if that is a gateway's."""
+        """Return the port of the gateway pod that has the address of a virtual port, if that is a gateway's."""
         ids = columns.get("external_ids") or {}
         keys = []
         if nat_routes.MARK in ids:

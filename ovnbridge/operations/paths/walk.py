@@ -16,7 +16,7 @@ from ovnbridge.operations.paths.path import ITSELF, Flow, Leg, Network, Path, Pl
 from ovnbridge.operations.paths.reachability import End
 from ovnbridge.operations.paths.topology import Port, Topology
 
-_MOST_PLACES: Final = 32
+_MAX_PLACES: Final = 32
 _OUTSIDE: Final = ("localnet", "fabric")
 _WIRE: Final = Place("physical network")
 
@@ -64,7 +64,7 @@ class Walker:
 
     def _in_ovn(self, before: Path, entry: Port) -> Iterator[Path]:
         """Follow a packet through OVN, and continue at the node, network or gateway where it leaves."""
-        if len(before.places) > _MOST_PLACES:
+        if len(before.places) > _MAX_PLACES:
             yield before.stopped("dropped", "in a routing loop")
             return
         for leg in self._network.carry(entry, before.flow):
@@ -170,7 +170,7 @@ class Walker:
         underlay = next((port for port in topology.holders(target) if port.switch in topology.localnets), None)
         overlay = topology.holder(target, topology.default_vpc)
         path = before.via(_WIRE)
-        if len(path.places) > _MOST_PLACES:
+        if len(path.places) > _MAX_PLACES:
             yield before.stopped("dropped", "in a routing loop")
         elif (entry := self._eip_entry(before.flow)) is not None:
             yield from self._in_ovn(path, entry)

@@ -32,7 +32,7 @@ _SHORT: Final = {
     "vmi": "VirtualMachineInstance",
 }
 _INNER: Final = frozenset({"Options", "Schema", "SubnetUsage", "Refusal"})
-"""World tables that do not hold Kubernetes objects."""
+"""World tables that do not have Kubernetes objects."""
 _TABLES: Final = (*NORTHBOUND, CHASSIS)
 """The tables whose rows can be explained. In SB, the controller manages only chassis."""
 

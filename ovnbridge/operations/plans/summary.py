@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from ovnbridge.compile.workloads.networks import allocated_providers, default_provider, pod_note
+from ovnbridge.compile.workloads.networks import allocated_providers, default_provider, pod_annotation
 from ovnbridge.controller import ControllerState
 from ovnbridge.engine.items import Claim, Event
 from ovnbridge.ipam import AddressRequest
@@ -50,14 +50,14 @@ def _pod_summary(state: ControllerState, key: str, pod: Pod) -> dict[str, Any]:
     for claim in claims:
         if isinstance(claim, AddressRequest):
             wanted += claim.subnets
-    subnet = pod_note(pod, "logical_switch") or ", ".join(dict.fromkeys(wanted))
-    address = pod_note(pod, "ip_address")
-    if pod_note(pod, "allocated") != "true":  # until then, the annotation is only a request
+    subnet = pod_annotation(pod, "logical_switch") or ", ".join(dict.fromkeys(wanted))
+    address = pod_annotation(pod, "ip_address")
+    if pod_annotation(pod, "allocated") != "true":  # until then, the annotation is only a request
         address = f"none yet; it requests {address}" if address else ""
     summary = {
         "address": address or "none yet",
         "subnet": subnet or "none",
-        "vpc": pod_note(pod, "logical_router"),
+        "vpc": pod_annotation(pod, "logical_router"),
         "node": pod.spec.node_name or "none yet",
         "further_networks": _secondary_addresses(annotations, default_provider(pod)),
         "problems": list(_blockers(state, key, pod, wanted)),
@@ -78,7 +78,7 @@ def _blockers(state: ControllerState, key: str, pod: Pod, subnets: list[str]) ->
         yield from (f"subnet {name}: {words}" for words in failing(state.world.get("Subnet", name)))
     if not pod.spec.node_name:
         yield "no node yet: the scheduler has not placed it (`kubectl describe pod` shows why)"
-    elif pod_note(pod, "allocated") == "true" and pod.status.phase == "Pending":
+    elif pod_annotation(pod, "allocated") == "true" and pod.status.phase == "Pending":
         yield (
             f"the address is allocated, but the containers are not running: see `kubectl describe pod`, and "
             f"`ovnbridge doctor --node` on {pod.spec.node_name}"

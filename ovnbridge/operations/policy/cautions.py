@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 from ovnbridge.model.names import abridged
 
 _SUBJECT: Final = "SUBJECT"
-_MOST_SUBJECTS: Final = 20
+_MAX_SUBJECTS: Final = 20
 
 
 class Effect(IntEnum):
@@ -48,7 +48,7 @@ class Cautions:
         for caution in sorted(self._subjects, key=lambda caution: caution.effect):
             subjects = list(self._subjects[caution])
             if caution.many and len(subjects) > 1:
-                texts[caution.many.replace(_SUBJECT, abridged(sorted(subjects), _MOST_SUBJECTS))] = caution.effect
+                texts[caution.many.replace(_SUBJECT, abridged(sorted(subjects), _MAX_SUBJECTS))] = caution.effect
             else:
                 texts |= {caution.one.replace(_SUBJECT, subject): caution.effect for subject in subjects}
         return texts

@@ -15,7 +15,7 @@ from typing import Any, TypeAlias
 
 import msgspec
 
-from ovnbridge.compile.workloads.sticky import alive
+from ovnbridge.compile.workloads.holder import alive
 from ovnbridge.controller import ControllerState
 from ovnbridge.engine.items import Event
 from ovnbridge.engine.reader import Reader
@@ -119,14 +119,6 @@ def add_command(
     for command, work in ((single, _check), (matrix, _matrix)):
         add_inputs(command)
         command.set_defaults(run=with_state(work))
-
-
-def with_workloads(objects: Iterable[Json]) -> Iterator[Json]:
-    """Yield the objects, and one pod for each workload. Manifests rarely contain pods."""
-    for document in objects:
-        yield document
-        if (pod := manifests.pod_of(document)) is not None:
-            yield pod
 
 
 def _check(values: argparse.Namespace, state: ControllerState) -> Result[Any]:

@@ -6,9 +6,9 @@ from ovnbridge.compile.options import service_cidrs
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model import address
 from ovnbridge.model.crd.subnet import Subnet
+from ovnbridge.model.flows.flow import Endpoint
 from ovnbridge.model.flows.traffic import is_gateway_check
 from ovnbridge.operations.flows.connections import Seen
-from ovnbridge.operations.flows.flow import Endpoint
 
 
 def is_exempt(reader: Reader, seen: Seen) -> bool:

@@ -20,7 +20,7 @@ from ovnbridge.operations.paths.evaluate import Packet, compiled
 from ovnbridge.operations.paths.path import ITSELF, Flow, Leg, Place
 from ovnbridge.operations.paths.topology import Port, RouterPort, Topology
 
-_MOST_HOPS: Final = 16
+_MAX_HOPS: Final = 16
 _KINDS: Final = {"switch": "Subnet", "security-group": "SecurityGroup"}
 # The ranks of routes with equal prefix lengths. The highest wins.
 _BY_SOURCE: Final = 0
@@ -51,7 +51,7 @@ class WantedNetwork:
         hop = topology.neighbour(entry.switch, flow.target)
         if hop is None and not topology.on_link(entry.switch, flow.target):
             hop = topology.default_hop(entry)
-        return list(self._switch(Leg(flow=flow), entry, entry, hop, flow.target, _MOST_HOPS))
+        return list(self._switch(Leg(flow=flow), entry, entry, hop, flow.target, _MAX_HOPS))
 
     # -- switches
 

@@ -10,15 +10,15 @@ from ovnbridge.compile.options import options
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model import address
 from ovnbridge.model.crd.subnet import Subnet
+from ovnbridge.model.flows.flow import Endpoint
 from ovnbridge.model.flows.workload import lasting_labels, workload_of
 from ovnbridge.model.kube import Pod
-from ovnbridge.operations.flows.flow import Endpoint
-from ovnbridge.operations.flows.tally import ANYWHERE, MOST_OUTSIDE, Seen
+from ovnbridge.operations.flows.tally import ANYWHERE, MAX_OUTSIDE, Seen
 from ovnbridge.operations.policy.cautions import Caution, Effect
 from ovnbridge.operations.policy.published import Published
 from ovnbridge.operations.policy.selectors import Selector, Selectors, Workload, shared_labels, without_release
 
-_MANY: Final = f"more than {MOST_OUTSIDE} outside peers"
+_MANY: Final = f"more than {MAX_OUTSIDE} outside peers"
 _HIDDEN_PEER: Final = Caution(
     Effect.WIDER,
     "SUBJECT allows all pods, because its peer is outside your namespaces: ask for its labels",

@@ -11,7 +11,7 @@ from ovnbridge.controller.flow_names import frontends
 from ovnbridge.controller.flow_names.directory import INDEXES, Directory
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model.crd.address import IP
-from ovnbridge.operations.flows.flow import Endpoint
+from ovnbridge.model.flows.flow import Endpoint
 
 
 class Published(NamedTuple):

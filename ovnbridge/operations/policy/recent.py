@@ -11,13 +11,14 @@ import msgspec
 from ovnbridge.controller import ControllerState
 from ovnbridge.engine.world import World
 from ovnbridge.model.address import host_family
+from ovnbridge.model.flows.flow import Endpoint, Flow
 from ovnbridge.model.flows.workload import lasting_labels, workload_of
 from ovnbridge.operations.flows.command import opened, require_records
 from ovnbridge.operations.flows.connections import Seen
 from ovnbridge.operations.flows.coverage import statements, with_absent
 from ovnbridge.operations.flows.files import ExportedFiles, add_option, given
 from ovnbridge.operations.flows.filters import parse_filter
-from ovnbridge.operations.flows.flow import Endpoint, Flow, FlowFilter
+from ovnbridge.operations.flows.flow import FlowFilter
 from ovnbridge.operations.flows.polling import why_none
 from ovnbridge.operations.flows.reader import Scope, flows_file
 from ovnbridge.operations.flows.tally import ANYWHERE
@@ -26,7 +27,7 @@ from ovnbridge.operations.policy.check import Checker
 from ovnbridge.operations.policy.endpoints import Target
 from ovnbridge.operations.policy.exempt import is_exempt
 
-_MOST_FLOWS: Final = 200_000
+_MAX_FLOWS: Final = 200_000
 _PROTOCOLS: Final = ("tcp", "udp", "sctp", "icmp")
 
 
@@ -72,8 +73,8 @@ async def read_into(take: Callable[[Flow], None], values: argparse.Namespace, wo
         for flow in filter(wanted.matches, files.flows()):
             take(flow)
         return [*statements(with_absent(files.nodes(), world), wanted), *files.warnings()]
-    async with opened(values, Scope(only=wanted, backlog=_MOST_FLOWS, keep=_MOST_FLOWS)) as reader:
-        page = await reader.read(0, wanted, _MOST_FLOWS)
+    async with opened(values, Scope(only=wanted, backlog=_MAX_FLOWS, keep=_MAX_FLOWS)) as reader:
+        page = await reader.read(0, wanted, _MAX_FLOWS)
     require_records(page)
     for flow in page.flows:
         take(flow)

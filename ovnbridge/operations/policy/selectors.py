@@ -10,10 +10,10 @@ from typing import Any, Final, NamedTuple, TypeAlias
 import msgspec
 
 from ovnbridge.kube.connection import ApiError, Connection
+from ovnbridge.model.flows.flow import Endpoint
 from ovnbridge.model.flows.workload import CHANGING_LABELS
 from ovnbridge.model.kube import LabelSelector
 from ovnbridge.model.resource import DAEMON_SET, DEPLOYMENT, REPLICA_SET, STATEFUL_SET
-from ovnbridge.operations.flows.flow import Endpoint
 from ovnbridge.operations.sources.files import InputError, read_objects
 from ovnbridge.operations.sources.live import open_connection
 
@@ -51,7 +51,7 @@ class Selector(NamedTuple):
     def matches(self, labels: Mapping[str, str]) -> bool:
         """Return whether the selector matches a pod's labels."""
         has_labels = labels.items() >= set(self.labels)
-        return has_labels and all(_expression_holds(labels, *term) for term in self.expressions)
+        return has_labels and all(_expression_matches(labels, *term) for term in self.expressions)
 
     def spec(self) -> dict[str, Any]:
         """Return the selector as a manifest has it."""
@@ -68,7 +68,7 @@ class Selector(NamedTuple):
 Selectors: TypeAlias = Mapping[Workload, Selector]
 
 
-def _expression_holds(labels: Mapping[str, str], key: str, operator: str, values: tuple[str, ...]) -> bool:
+def _expression_matches(labels: Mapping[str, str], key: str, operator: str, values: tuple[str, ...]) -> bool:
     present = labels.get(key) in values if operator in ("In", "NotIn") else key in labels
     return present == (operator in ("In", "Exists"))
 

@@ -11,17 +11,17 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Any, Final, TypeAlias
 
 from ovnbridge.compile.policies.network_policy import TRIAL
-from ovnbridge.compile.workloads.sticky import alive
+from ovnbridge.compile.workloads.holder import alive
 from ovnbridge.engine.reader import Reader
 from ovnbridge.kube import kubectl_yaml
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.crd.subnet import Subnet
+from ovnbridge.model.flows.flow import Endpoint
 from ovnbridge.model.flows.sampling import ALL, MODE, sampling_of
 from ovnbridge.model.flows.workload import workload_of
 from ovnbridge.model.kube import NetworkPolicy, Pod
 from ovnbridge.model.names import abridged, is_ovn
 from ovnbridge.operations.flows.connections import Seen
-from ovnbridge.operations.flows.flow import Endpoint
 from ovnbridge.operations.flows.text import name_of
 from ovnbridge.operations.policy.cautions import Caution, Cautions, Effect
 from ovnbridge.operations.policy.exempt import is_exempt

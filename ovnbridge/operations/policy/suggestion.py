@@ -8,8 +8,8 @@ from typing import Any
 
 from ovnbridge.controller import ControllerState
 from ovnbridge.engine.reader import Reader
+from ovnbridge.model.flows.flow import Endpoint
 from ovnbridge.model.names import abridged
-from ovnbridge.operations.flows.flow import Endpoint
 from ovnbridge.operations.flows.tally import Seen, Tally
 from ovnbridge.operations.policy.cautions import Effect
 from ovnbridge.operations.policy.peers import Context

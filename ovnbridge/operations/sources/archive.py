@@ -30,7 +30,7 @@ FLOWS: Final = "flows.json"
 MISSING: Final = "MISSING.txt"
 
 _ALWAYS_UNPACKED: Final = 32 << 20
-_MOST_COMPRESSION: Final = 200
+_MAX_COMPRESSION: Final = 200
 _CONTAINERS: Final = frozenset({"containers", "initContainers", "ephemeralContainers"})
 _OF_CONTAINER: Final = frozenset({"name", "image", "ports", "resources", "restartPolicy"})
 _COPY: Final = "kubectl.kubernetes.io/last-applied-configuration"
@@ -110,14 +110,14 @@ def _unpacked(archive: Path, place: Path) -> Path:
 
     It is untrusted, so only regular files are written, and only as much as a real sysdump of its size can have.
     """
-    room = _ALWAYS_UNPACKED + _MOST_COMPRESSION * archive.stat().st_size
+    room = _ALWAYS_UNPACKED + _MAX_COMPRESSION * archive.stat().st_size
     try:
         with tarfile.open(archive) as packed:
             for member in packed:
                 room -= member.size + tarfile.BLOCKSIZE
                 if room < 0:
                     advice = "if you trust it, unpack it and give the directory"
-                    raise InputError(f"{archive}: it unpacks to over {_MOST_COMPRESSION} times its size: {advice}")
+                    raise InputError(f"{archive}: it unpacks to over {_MAX_COMPRESSION} times its size: {advice}")
                 content = packed.extractfile(member) if member.isfile() else None
                 if content is None:
                     continue

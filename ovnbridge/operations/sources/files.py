@@ -16,8 +16,8 @@ from ovnbridge.compile.lease import STICKY
 from ovnbridge.compile.options import UNKNOWN_KINDS
 from ovnbridge.compile.switches.dhcp import dhcp_key, row_key
 from ovnbridge.compile.switches.status import DHCP_ROWS
+from ovnbridge.compile.workloads.holder import STATEFUL_SET, VIRTUAL_MACHINE
 from ovnbridge.compile.workloads.networks import NETWORKS
-from ovnbridge.compile.workloads.sticky import STATEFUL_SET, VIRTUAL_MACHINE
 from ovnbridge.controller import NB_COLUMNS, SB_COLUMNS, ControllerState
 from ovnbridge.features import FEATURES
 from ovnbridge.kube import kubectl_yaml
@@ -33,7 +33,7 @@ Json: TypeAlias = dict[str, Any]
 _BY_KIND = {kind.resource.kind: (kind.resource, kind.type) for kind in FEATURES.kinds}
 _BY_PLURAL = {kind.resource.plural: kind.resource.kind for kind in FEATURES.kinds}
 _SUFFIXES = frozenset({".yaml", ".yml", ".json"})
-_MOST_WARNINGS = 10
+_MAX_WARNINGS = 10
 _KIND = re.compile(r'\bkind"?: *"?(\w+)')
 
 
@@ -130,9 +130,9 @@ def read_objects(
 def _few(warnings: Iterable[str], origin: str) -> list[str]:
     """Return the first distinct warnings about one file, and the number of the others."""
     distinct = list(dict.fromkeys(warnings))
-    if len(distinct) <= _MOST_WARNINGS:
+    if len(distinct) <= _MAX_WARNINGS:
         return distinct
-    return [*distinct[:_MOST_WARNINGS], f"{origin}: {len(distinct) - _MOST_WARNINGS} more entries of this file"]
+    return [*distinct[:_MAX_WARNINGS], f"{origin}: {len(distinct) - _MAX_WARNINGS} more entries of this file"]
 
 
 def _files(directory: Path, warn: Callable[[str], None]) -> Iterator[Path]:

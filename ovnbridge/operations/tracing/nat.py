@@ -11,7 +11,7 @@ from msgspec.structs import replace
 from ovnbridge.compile.nat import uplinks
 from ovnbridge.compile.nat.translations import DNAT_MARK
 from ovnbridge.compile.options import ROUTER_MAC
-from ovnbridge.compile.vpcs.external import attached_subnets
+from ovnbridge.compile.vpcs.attachments import attached_subnets
 from ovnbridge.model import address
 from ovnbridge.model.service import Backend
 from ovnbridge.operations.paths.path import Flow

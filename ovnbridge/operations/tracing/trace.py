@@ -38,7 +38,7 @@ _ACL_PRIORITY: Final = 1000
 """The offset that ovn-northd adds to the priority of an ACL."""
 _EXTERNAL_MAC: Final = "02:00:00:00:00:01"
 """A placeholder for a MAC address on the physical network, which OVN does not know."""
-_MOST_BACKENDS: Final = 8
+_MAX_BACKENDS: Final = 8
 """Each backend costs two runs of ovn-trace, and each run reads all of SB."""
 
 
@@ -133,14 +133,14 @@ class Tracer:
         if not backends:
             text = no_backend(vip, entry)
             return [Leg(flow=flow, verdict="unanswered", text=text, places=leg.places[:1], because=(text,))]
-        if len(backends) > _MOST_BACKENDS:
-            self.limits.append(f"{_MOST_BACKENDS} of the {len(backends)} backends of {vip} were traced")
+        if len(backends) > _MAX_BACKENDS:
+            self.limits.append(f"{_MAX_BACKENDS} of the {len(backends)} backends of {vip} were traced")
         name = service_name(self.topology, flow)
         names = backend_names(self.topology, backends, self.topology.vpc(entry.switch))
         balancer = f"Service {name}" if name else f"load balancer of {vip}"
         note = f"{balancer}: one of {names}"
         first = leg if picked else None
-        legs = self._to_backends(entry, packet, flow, backends[:_MOST_BACKENDS], first, only=len(backends) == 1)
+        legs = self._to_backends(entry, packet, flow, backends[:_MAX_BACKENDS], first, only=len(backends) == 1)
         return [_with_note(backend_leg, entry.switch, note) for backend_leg in legs]
 
     def eip_entry(self, flow: Flow) -> Port | None:

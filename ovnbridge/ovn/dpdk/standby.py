@@ -6,8 +6,8 @@ import os
 import urllib.parse
 from typing import Final
 
+from ovnbridge.kube.blocking import get
 from ovnbridge.ovn.dpdk import bridges, record
-from ovnbridge.ovn.members import get
 from ovnbridge.ovn.tools import ToolError, log_line
 
 _LABEL: Final = "ovn.kubernetes.io/ovs_dp_type=userspace"

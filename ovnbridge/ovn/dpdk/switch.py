@@ -12,7 +12,7 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from ovnbridge.ovn import node
+from ovnbridge.ovn import local_ovs, node
 from ovnbridge.ovn.dpdk import bridges, configuration, record, requirements
 from ovnbridge.ovn.dpdk.record import Record
 from ovnbridge.ovn.local_ovs import database_remote, vsctl
@@ -107,7 +107,7 @@ class DpdkSwitch(node.Switch):
     def _take_over(self) -> None:
         """Take the switch's lock. Raises ToolError while another ovs-vswitchd runs."""
         self._take_lock(fcntl.LOCK_EX | fcntl.LOCK_NB)
-        directory = node.run_directory()
+        directory = local_ovs.run_directory()
         if listens(directory / "ovs-vswitchd.ctl") or kube_ovn_sockets("ovs-vswitchd", directory):
             raise ToolError("an older pod of ovs-ovn still runs ovs-vswitchd. Delete that pod")
         self._record()  # the ordinary supervisor may have removed the record of an abandoned start meanwhile

@@ -309,7 +309,7 @@ class Committer:
         elif self._database.schema is not None and key[0] in self._database.schema.tables:
             transaction.add(key, changes)
         else:
-            self._hold(key, f"this version of OVN has no table {key[0]}")
+            self._defer(key, f"this version of OVN has no table {key[0]}")
             clean.append(key)
 
     def _release(self, keys: Iterable[RowKey], *, dirty: bool = False) -> None:
@@ -381,7 +381,7 @@ class Committer:
             self._again.setdefault(key, False)
         vanished = {key: uuid for key, uuid in transaction.inserted.items() if uuid not in rows[key[0]]}
         for key in vanished.keys() - self._again.keys():
-            self._hold(key, "the row vanished as soon as it was inserted")
+            self._defer(key, "the row vanished as soon as it was inserted")
         for key, uuid in transaction.deleted:
             if uuid not in rows[key[0]]:
                 self._still_there.discard(uuid)
@@ -389,7 +389,7 @@ class Committer:
                 self._still_there.add(uuid)
                 self._again.setdefault(key, False)
             else:
-                self._hold(key, "the row cannot be deleted: unknown rows refer to it")
+                self._defer(key, "the row cannot be deleted: unknown rows refer to it")
         self._release(transaction.keys)
 
     def _forget(self, transaction: Transaction, since: float | None = None) -> None:
@@ -416,7 +416,7 @@ class Committer:
                 self._still_there |= unsure
                 self._again.setdefault(key, False)
             else:
-                self._hold(key, str(error))
+                self._defer(key, str(error))
             self._release([key])
         else:
             self._bisect(transaction, index)
@@ -430,7 +430,7 @@ class Committer:
         else:
             (key,) = transaction.keys
             self._losses.isolate(key)
-            self._hold(key, f"the connection ends whenever this row is sent: {reason}")
+            self._defer(key, f"the connection ends whenever this row is sent: {reason}")
             self._release([key])
 
     def _bisect(self, transaction: Transaction, index: int | None) -> None:
@@ -444,10 +444,10 @@ class Committer:
         self._groups.appendleft([key for key in keys if key not in suspects])
         self._wake.set()
 
-    def _hold(self, key: RowKey, reason: str) -> None:
+    def _defer(self, key: RowKey, reason: str) -> None:
         """Defer a row that the database rejected, and report the reason."""
         self.stats.bad_rows += 1
-        delay = self._deferred.hold(key, reason)
+        delay = self._deferred.defer(key, reason)
         fields = {"table": key[0], "key": key[1], "reason": reason, "retry_seconds": delay}
         log.warning("database rejected a row", **fields)
         if self._on_error is not None:

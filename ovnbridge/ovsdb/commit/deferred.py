@@ -34,7 +34,7 @@ class Deferred:
     def __contains__(self, key: RowKey) -> bool:
         return key in self.refused or key in self.waiting
 
-    def hold(self, key: RowKey, reason: str) -> float:
+    def defer(self, key: RowKey, reason: str) -> float:
         """Record that the database rejected a key. Return the seconds until its retry."""
         self._failures[key] = self._failures.get(key, 0) + 1
         self.refused[key] = reason

@@ -21,7 +21,7 @@ _UNREAD: Final = "(not read)"
 
 
 class Fence:
-    """The fence of one term in one database. `epoch` must be unique to the term, and `table` holds the global row."""
+    """The fence of one term in one database. `epoch` must be unique to the term, and `table` has the global row."""
 
     def __init__(self, epoch: str, table: str = NORTHBOUND_TABLE) -> None:
         self.epoch = epoch

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from datetime import UTC, datetime, timedelta
 
-from ovnbridge.operations.flows.flow import Endpoint, Flow
+from ovnbridge.model.flows.flow import Endpoint, Flow
 
 START = datetime(2026, 1, 1, 9, 2, 14, tzinfo=UTC)
 

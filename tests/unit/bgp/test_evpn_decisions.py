@@ -135,10 +135,10 @@ def test_a_malformed_record_reaches_no_command(record):
 
 
 def test_vnis_with_the_same_low_bits_get_different_numbers():
-    vnis = (wanted.MOST_VNIS, 2 * wanted.MOST_VNIS, 1, 2**24 - 1)
+    vnis = (wanted.MAX_VNIS, 2 * wanted.MAX_VNIS, 1, 2**24 - 1)
     served = vnis_of(**{f"s{vni}": {"segment": {"vni": vni, "routeTargets": []}} for vni in vnis})
     numbers = {one.number for one in served.values()}
-    assert (len(numbers), min(numbers) >= 1, max(numbers) <= wanted.MOST_VNIS) == (4, True, True)
+    assert (len(numbers), min(numbers) >= 1, max(numbers) <= wanted.MAX_VNIS) == (4, True, True)
 
 
 def test_the_names_of_the_links_fit_linux():

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from ovnbridge.engine.items import LONGEST_MESSAGE, Event, Status, presentable
+from ovnbridge.engine.items import MAX_MESSAGE_LENGTH, Event, Status, presentable
 from tests.support.cluster import Cluster, Json, key_of, namespace, node, pod, subnet, vpc
 from tests.support.hostile_objects import SPECS, hostile_objects
 
@@ -55,11 +55,11 @@ def answered(cluster: Cluster, kind: str, key: str) -> bool:
     """Accepted whole, or rejected with a message and without rows."""
     items = cluster.engine.desired.items(kind, key)
     warnings = [i for i in items if isinstance(i, Event) and i.type == "Warning"]
-    assert all(w.reason.isalnum() and 5 < len(w.message) <= LONGEST_MESSAGE for w in warnings)
+    assert all(w.reason.isalnum() and 5 < len(w.message) <= MAX_MESSAGE_LENGTH for w in warnings)
     assert all(w.message.isprintable() for w in warnings)
     status = next((i.value for i in items if isinstance(i, Status)), None)
     conditions = getattr(status, "conditions", None) or ()
-    assert all(len(c.message) <= LONGEST_MESSAGE and c.message.isprintable() for c in conditions)
+    assert all(len(c.message) <= MAX_MESSAGE_LENGTH and c.message.isprintable() for c in conditions)
     text = {c.type: c.status for c in conditions}
     desired, spec = cluster.engine.desired, getattr(cluster.world.get(kind, key), "spec", None)
     if kind == "Subnet":
@@ -147,8 +147,8 @@ def test_huge_lists_and_texts(name: str) -> None:
 def test_a_message_is_for_people() -> None:
     assert presentable("plain, with ümlaut and 💥") == "plain, with ümlaut and 💥"
     assert presentable("a\nb\x1b[31m\u202e") == "a\\nb\\x1b[31m\\u202e"
-    assert len(presentable("x" * 5000)) == LONGEST_MESSAGE
+    assert len(presentable("x" * 5000)) == MAX_MESSAGE_LENGTH
     assert presentable("x" * 5000).endswith("…")
-    assert len(presentable("\x00" * 5000)) == LONGEST_MESSAGE
+    assert len(presentable("\x00" * 5000)) == MAX_MESSAGE_LENGTH
     event = Event("Pod", "a/b", "Warning", "Reason", "a\tb" + "c" * 5000)
     assert event.message == presentable("a\tb" + "c" * 5000)

@@ -23,7 +23,7 @@ from ovnbridge.engine.conflicts import conflicts
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model.crd.codec import convert
 from ovnbridge.model.names import FINALIZER
-from ovnbridge.validation import Judge
+from ovnbridge.validation import Validator
 from tests.support.addresses import events, ippool, notes, ready, vip
 from tests.support.admission import TYPES, rejected, review
 from tests.support.cluster import Cluster, Json, conditions, key_of, namespace, node, pod, subnet, underlay, vpc
@@ -136,10 +136,10 @@ def test_the_newer_object_gets_the_name_when_the_owner_is_deleted(pair: Pair) ->
 @pytest.mark.parametrize("pair", [case for case in BOTH_ORDERS if case.values[0].second["kind"] != "Node"])
 def test_the_webhook_rejects_the_newer_object(pair: Pair) -> None:
     cluster = ready(*pair.around, pair.first)
-    judge = Judge(cluster.options)
+    validator = Validator(cluster.options)
     for (kind, key), stored in cluster.api.objects.items():
-        judge.world.put(kind, key, convert(stored, TYPES[kind]))
-    rejected(review(judge, "CREATE", pair.second), "", pair.name, key_of(pair.first)[1])
+        validator.world.put(kind, key, convert(stored, TYPES[kind]))
+    rejected(review(validator, "CREATE", pair.second), "", pair.name, key_of(pair.first)[1])
 
 
 def test_a_rejected_subnet_is_not_ready_and_a_rejected_pod_has_no_address() -> None:
@@ -208,10 +208,10 @@ def ports_by_node(cluster: Cluster, name: str) -> dict[str, set[str]]:
 )
 def test_a_new_subnet_is_rejected_for_the_name_of_its_group_on_a_node(around, name: str, user: str) -> None:
     cluster = ready(*TWO_NODES, *around, options=PER_SUBNET)
-    judge = Judge(cluster.options)
+    validator = Validator(cluster.options)
     for (kind, key), stored in cluster.api.objects.items():
-        judge.world.put(kind, key, convert(stored, TYPES[kind]))
-    rejected(review(judge, "CREATE", routed(name, 2)), "metadata.name", f"already used by {user}:")
+        validator.world.put(kind, key, convert(stored, TYPES[kind]))
+    rejected(review(validator, "CREATE", routed(name, 2)), "metadata.name", f"already used by {user}:")
     before = cluster.memory.snapshot()
     add_later(cluster, routed(name, 2))
     for _ in ("running", "restarted"):

@@ -12,7 +12,8 @@ from ovnbridge_lab.workloads import selectors as oracle
 from ovnbridge.compile.policies import network_policy
 from ovnbridge.compile.policies.sets import TARGETS
 from ovnbridge.compile.selector import NOTHING, Selection, Term, matches, memberships, satisfied, terms, text
-from ovnbridge.engine.engine import Engine, Unit
+from ovnbridge.engine.engine import Engine
+from ovnbridge.engine.reader import Unit
 from ovnbridge.engine.world import World
 from ovnbridge.features import FEATURES
 from ovnbridge.model.crd.address import IP, IPSpec

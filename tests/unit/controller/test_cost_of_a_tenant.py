@@ -12,13 +12,14 @@ from bench.tenants import objects
 from ovnbridge.compile.options import Options
 from ovnbridge.compile.policies.flow_records import FlowOptions
 from ovnbridge.engine.diff import Differ
-from ovnbridge.engine.engine import Engine, Reader
+from ovnbridge.engine.engine import Engine
+from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import World
 from ovnbridge.model.crd.codec import convert
 from ovnbridge.node.compile import WITHOUT_KUBE_PROXY
 from ovnbridge.node.compile.options import OPTIONS, NodeOptions
 from ovnbridge.reactor import reactor
-from ovnbridge.validation import Judge
+from ovnbridge.validation import Validator
 from tests.support.admission import TYPES, accepted, review
 from tests.support.cluster import Cluster, key_of, node, subnet
 from tests.support.memory import MemoryDatabase, publish_release, schema
@@ -145,15 +146,15 @@ def test_a_published_address_runs_nothing_of_other_vpcs(clusters):
 
 def test_the_webhook_reviews_a_tenant(clusters):
     def work(cluster):
-        judge = Judge(AS_INSTALLED)
-        put(judge.world, stored(cluster), TYPES)
-        judge.settle()
+        validator = Validator(AS_INSTALLED)
+        put(validator.world, stored(cluster), TYPES)
+        validator.settle()
 
         def create():
             for obj in (*tenant(51), *published(51)):
                 if obj["kind"] not in ("Namespace", "NetworkPolicy", "EndpointSlice"):
-                    accepted(review(judge, "CREATE", obj))
-                put(judge.world, {key_of(obj): obj}, TYPES)
+                    accepted(review(validator, "CREATE", obj))
+                put(validator.world, {key_of(obj): obj}, TYPES)
 
         return counted(create)
 

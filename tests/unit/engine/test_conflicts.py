@@ -9,7 +9,7 @@ import pytest
 from ovnbridge.controller.conflicts import ConflictWatch
 from ovnbridge.engine.conflicts import Conflict, conflicts
 from ovnbridge.engine.desired import DesiredStore, UnitKey
-from ovnbridge.engine.items import STANDS, Absent, Annotations, Finalizer, Item, Labels, Member, Object, Row, Spec
+from ovnbridge.engine.items import KEEP_ONLY, Absent, Annotations, Finalizer, Item, Labels, Member, Object, Row, Spec
 from ovnbridge.operations.checks.cluster import examine
 from ovnbridge.operations.findings import Facts
 from tests.support.cluster import Cluster, namespace, settled
@@ -23,7 +23,7 @@ PAIRS = [
     (Row("T", "k", {"c": 1}), Row("T", "k", {"c": 1}), ""),
     (Member("T", "k", "vips", "x", "1"), Member("T", "k", "vips", "x", "2"), "vips[x]"),
     (Member("T", "k", "vips", "x", "1"), Member("T", "k", "vips", "y", "2"), ""),
-    (Member("T", "k", "ports", "x"), Member("T", "k", "ports", "x", STANDS), ""),
+    (Member("T", "k", "ports", "x"), Member("T", "k", "ports", "x", KEEP_ONLY), ""),
     (Object("T", "k", {}), Absent("T", "k"), "whether it exists"),
     (Annotations("T", "k", {"n": "1"}), Annotations("T", "k", {"n": None}), "annotation n"),
     (Annotations("T", "k", {"n": "1"}), Labels("T", "k", {"n": "2"}), ""),

@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 
 from ovnbridge.engine.desired import DesiredStore, UnitKey
 from ovnbridge.engine.diff import ActualRow, Change, Delete, Differ, Insert, Mutate, same
-from ovnbridge.engine.items import STANDS, Item, Member, Row
+from ovnbridge.engine.items import KEEP_ONLY, Item, Member, Row
 from ovnbridge.model.ovn import NORTHBOUND, Ref
 from ovnbridge.ovsdb.file import read_file
 from ovnbridge.ovsdb.schema import DatabaseSchema
@@ -272,7 +272,7 @@ def test_members_that_stand_where_they_are() -> None:
     """Neither added, nor removed while a unit marks them as keep-only; they do not interfere with other members."""
     ports = [switch("s"), *(port(name, "s") for name in "abc")]
     bench = Bench(*ports, group("g"), member("g", "a"))
-    stands = Member("Port_Group", "g", "ports", Ref("Logical_Switch_Port", "b"), STANDS)
+    stands = Member("Port_Group", "g", "ports", Ref("Logical_Switch_Port", "b"), KEEP_ONLY)
 
     def held() -> set[str]:
         return {name for _, name in bench.memory.snapshot()["Port_Group", "g"][0]["ports"]}

@@ -9,8 +9,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from ovnbridge.engine.desired import DesiredStore, UnitKey
-from ovnbridge.engine.engine import Engine, Reader, Unit
+from ovnbridge.engine.engine import Engine
 from ovnbridge.engine.items import Annotations, Claim, Item, Member, Row
+from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Cell, Index, World
 
 

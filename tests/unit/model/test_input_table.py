@@ -21,7 +21,7 @@ from ovnbridge.model.crd.codec import convert
 from ovnbridge.model.flows.workload import CHANGING_LABELS
 from ovnbridge.model.inputs import ANNOTATIONS, FIELDS, LABELS, STATUS_RECORDS, Entry, Use
 from ovnbridge.node.compile import WITHOUT_KUBE_PROXY
-from ovnbridge.node.shaping import requests as wishes
+from ovnbridge.node.shaping import requests
 from tests.support.cluster import Cluster
 from tests.support.everything import everything
 from tests.support.fields import paths
@@ -132,7 +132,7 @@ def test_every_annotation_that_a_unit_looks_up_is_listed_for_its_kind(cluster: C
             )
             world.put(kind, key, value)
         Engine(world, features.units).settle()
-    wishes.values(watched("Pod", {}), "ovn", {})
+    requests.values(watched("Pod", {}), "ovn", {})
     assert {"ovn.kubernetes.io/switch_lb_vip", "ovn.kubernetes.io/bgp"} <= seen["Service"]
     assert {
         (kind, key) for kind in seen for key in seen[kind] - {""} if entry_for(ANNOTATIONS, kind, key) is None

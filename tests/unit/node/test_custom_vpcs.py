@@ -5,7 +5,8 @@ from __future__ import annotations
 import pytest
 
 from ovnbridge.compile.options import Options
-from ovnbridge.engine.engine import Engine, Reader
+from ovnbridge.engine.engine import Engine
+from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import World
 from ovnbridge.model.crd.codec import convert
 from ovnbridge.node.compile import FEATURES, WITHOUT_KUBE_PROXY, probes

@@ -38,7 +38,7 @@ def flows(cluster):
 
 @pytest.fixture
 def one_router_is_the_limit(monkeypatch):
-    monkeypatch.setattr(shared_switch, "_MOST_FLOODED", 1)
+    monkeypatch.setattr(shared_switch, "_MAX_FLOODED", 1)
 
 
 @pytest.mark.usefixtures("one_router_is_the_limit")

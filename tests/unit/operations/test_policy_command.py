@@ -10,7 +10,7 @@ import pytest
 import yaml
 
 from ovnbridge.cli import main
-from ovnbridge.operations.flows.flow import Endpoint
+from ovnbridge.model.flows.flow import Endpoint
 from tests.support.scenarios.flows import flow, pod_end
 
 SHOP = """

@@ -9,8 +9,8 @@ import pytest
 import yaml
 
 from ovnbridge.cli import main
+from ovnbridge.model.flows.flow import Endpoint
 from ovnbridge.operations.flows import tally
-from ovnbridge.operations.flows.flow import Endpoint
 from tests.support.scenarios.flows import flow, pod_end
 
 
@@ -124,7 +124,7 @@ def test_a_published_port_without_a_recorded_client_gets_a_warning(shop):
 
 
 def test_very_many_outside_peers_become_one_block(shop, monkeypatch):
-    monkeypatch.setattr(tally, "MOST_OUTSIDE", 2)
+    monkeypatch.setattr(tally, "MAX_OUTSIDE", 2)
     servers = (Endpoint(address=f"203.0.113.{number}", port=443) for number in range(3))
     warnings = shop.apply_suggestion([flow(API, server, direction="egress") for server in servers])
     assert "the egress rule of api for tcp/443 allows all outside addresses" in warnings

@@ -13,8 +13,7 @@ import pytest
 from ovnbridge.controller import ControllerState
 from ovnbridge.operations.policy.check import Checker, check
 from ovnbridge.operations.sources.files import InputError
-from ovnbridge.operations.tracing import command as trace_command
-from ovnbridge.operations.tracing import ovn_trace
+from ovnbridge.operations.tracing import command, ovn_trace
 from ovnbridge.ovsdb.transport import TlsFiles
 from tests.support.cluster import Json, mac_of, merged, namespace, pod, subnet, underlay, vpc
 from tests.support.trace import at, cluster_of, needs_ovn, northd
@@ -82,7 +81,7 @@ def world() -> Iterator[tuple[ControllerState, Run]]:
 
 def traced(world: tuple[ControllerState, Run], line: str) -> tuple[int, str]:
     source, target, *words = line.split()
-    result = trace_command.trace(world[0], trace_command.parse(source, target, words), world[1])
+    result = command.trace(world[0], command.parse(source, target, words), world[1])
     return result.status, "\n".join(result.lines(result.value))
 
 
@@ -161,8 +160,8 @@ def test_bad_input(world: tuple[ControllerState, Run], line: str, text: str) -> 
 
 
 def test_the_text_of_ovn_trace_ends_with_the_delivery_of_the_request(world):
-    request = trace_command.parse("app/client", "10.16.0.7", ["tcp", "80"])
-    result = trace_command.trace(world[0], request, world[1], texts=True)
+    request = command.parse("app/client", "10.16.0.7", ["tcp", "80"])
+    result = command.trace(world[0], request, world[1], texts=True)
     lines = list(result.lines(result.value))
     assert sum(line.startswith("# tcp,") for line in lines) == 1
     assert 'output to "open.app"' in lines[-1]

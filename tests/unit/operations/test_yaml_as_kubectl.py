@@ -8,7 +8,7 @@ import subprocess
 
 import pytest
 
-from ovnbridge.kube import kubeconfig, kubectl_yaml
+from ovnbridge.kube import access, kubeconfig, kubectl_yaml
 from ovnbridge.operations.sources.files import InputError, read_objects
 
 needs_kubectl = pytest.mark.skipif(shutil.which("kubectl") is None, reason="kubectl is not installed")
@@ -113,6 +113,6 @@ def test_a_kubeconfig_means_what_it_means_to_kubectl(tmp_path, text):
     expected = subprocess.run(command, capture_output=True, text=True).stdout
     try:
         server = kubeconfig.read(str(path))[0].server
-    except kubeconfig.CredentialsError:
+    except access.CredentialsError:
         server = ""
     assert server == expected

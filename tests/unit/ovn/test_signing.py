@@ -10,6 +10,7 @@ import pytest
 from ovnbridge.kube import blocking
 from ovnbridge.kube.blocking import RequestError
 from ovnbridge.ovn.tools import ToolError
+from ovnbridge.pki import openssl
 from ovnbridge.pki import requests as signing
 
 
@@ -26,7 +27,7 @@ def test_the_status_shows_whether_a_request_is_gone(
         return {"metadata": {"name": "node404-x"}}
 
     monkeypatch.setattr(blocking, "request", request)
-    signing.have_key(tmp_path / "key")
+    openssl.have_key(tmp_path / "key")
     signer = signing.Signer("signer", "node404-")
     for _ in range(2):
         with pytest.raises(ToolError):

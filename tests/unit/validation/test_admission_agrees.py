@@ -14,7 +14,7 @@ import pytest
 from ovnbridge.compile.options import Options
 from ovnbridge.engine.items import Event
 from ovnbridge.model.crd.codec import convert
-from ovnbridge.validation import Judge
+from ovnbridge.validation import Validator
 from tests.support.admission import TYPES, review
 from tests.support.candidates import KINDS, LATER, candidate, stage
 from tests.support.cluster import Cluster, Json, key_of
@@ -32,9 +32,9 @@ ONLY_BEFORE = re.compile(
 """Rules that only the webhook has: about names, about what an update changes, about how it is written."""
 
 
-def follower(cluster: Cluster) -> Judge:
+def follower(cluster: Cluster) -> Validator:
     """Return a validator that knows the API server's objects."""
-    found = Judge(Options())
+    found = Validator(Options())
     for (kind, key), obj in cluster.api.objects.items():
         if kind in TYPES:
             found.world.put(kind, key, convert(obj, TYPES[kind]))

@@ -12,7 +12,7 @@ from ovnbridge.compile.options import Options
 from ovnbridge.engine.items import Event
 from ovnbridge.kube.events import reports_a_wait
 from ovnbridge.model.crd.codec import convert
-from ovnbridge.validation import Judge
+from ovnbridge.validation import Validator
 from tests.support.admission import TYPES, review
 from tests.support.cluster import key_of, namespace, node, settled, subnet, underlay
 
@@ -38,7 +38,7 @@ def with_vips_last(objects):
 
 
 def rejection(cluster, operation, obj):
-    webhook = Judge(OPTIONS)
+    webhook = Validator(OPTIONS)
     for (kind, key), stored in cluster.api.objects.items():
         if kind in TYPES:
             webhook.world.put(kind, key, convert(stored, TYPES[kind]))

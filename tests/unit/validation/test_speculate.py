@@ -8,7 +8,8 @@ from typing import Any
 import pytest
 
 from ovnbridge.compile.options import Options
-from ovnbridge.engine.engine import Engine, Reader
+from ovnbridge.engine.engine import Engine
+from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import World
 from ovnbridge.features import FEATURES
 from ovnbridge.model.crd.codec import convert

@@ -10,7 +10,7 @@ from ovnbridge.compile.options import Options
 from ovnbridge.engine.conflicts import conflicts
 from ovnbridge.model.crd.codec import convert
 from ovnbridge.model.resource import IP
-from ovnbridge.validation import Judge
+from ovnbridge.validation import Validator
 from tests.support.addresses import (
     address,
     events,
@@ -41,11 +41,11 @@ REQUESTS = [
 
 
 def verdict(cluster, obj):
-    judge = Judge(cluster.options)
+    validator = Validator(cluster.options)
     for (kind, key), stored in cluster.api.objects.items():
         if kind in TYPES:
-            judge.world.put(kind, key, convert(stored, TYPES[kind]))
-    return review(judge, "CREATE", obj)
+            validator.world.put(kind, key, convert(stored, TYPES[kind]))
+    return review(validator, "CREATE", obj)
 
 
 def create(cluster, new):

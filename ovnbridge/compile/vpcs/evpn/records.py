@@ -12,7 +12,7 @@ from ovnbridge.compile.indexes import filtered_index
 from ovnbridge.compile.options import options, options_of, router_mac
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.subnets.view import SubnetView, broken_subnets, subnet_view, subnets_of_vpc
-from ovnbridge.compile.vpcs import cluster_access, external
+from ovnbridge.compile.vpcs import attachments, cluster_access, default_hops
 from ovnbridge.compile.vpcs.evpn import gateways
 from ovnbridge.compile.vpcs.evpn.owners import Owner, membership
 from ovnbridge.engine.items import Annotations, Item
@@ -81,7 +81,7 @@ def reserved_cidrs(reader: Reader, vpc: str) -> tuple[str, ...]:
     """Return the other networks on a VPC's router, and the Service CIDRs of cluster access. Memoised query."""
     cidrs = {cidr for cidr, _ in cluster_access.service_routes(reader, vpc)}
     cidrs.update(link.cidr for link in reader.query(cluster_access.routed_links, vpc))
-    attached = reader.query(external.attached_subnets, vpc)
+    attached = reader.query(attachments.attached_subnets, vpc)
     for name in (*attached, *reader.query(subnets_of_vpc, vpc)):
         view = reader.query(subnet_view, name)
         if view is not None and (name in attached or (view.needs_router and not _is_routed(view))):
@@ -97,7 +97,7 @@ def _default_families(reader: Reader, name: str) -> tuple[int, ...]:
     taken = {address.family(route.cidr) for route in defaults}
     linked = {link.version for link in reader.query(cluster_access.routed_links, name)}
     free = (version for version in (4, 6) if version not in taken and version not in linked)
-    return tuple(version for version in free if not reader.query(external.default_subnet, name, version))
+    return tuple(version for version in free if not reader.query(default_hops.default_subnet, name, version))
 
 
 def _network(reader: Reader, owner: Owner) -> Network | None:

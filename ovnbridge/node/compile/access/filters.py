@@ -30,6 +30,7 @@ from ovnbridge.model.cluster_access import LinkAddresses
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import EndpointSlice
 from ovnbridge.model.names import is_ovn
+from ovnbridge.model.prefixes import prefixes
 from ovnbridge.node import plan
 from ovnbridge.node.compile import service_chains
 from ovnbridge.node.compile.access import aliases, marks, records
@@ -39,7 +40,7 @@ from ovnbridge.node.compile.node_ports import THROUGH_OVN_PRIORITY
 from ovnbridge.node.compile.options import HOST_NETWORKS, host_addresses, options, this_node
 from ovnbridge.node.compile.outgoing import ALL_BITS, MASQUERADE_MARK, other_nodes, remote_cidrs
 from ovnbridge.node.compile.rows import EVERYTHING, PORT, chain, nft_map, nft_set, skipping_rule
-from ovnbridge.node.compile.subnets import FAMILIES, family, interval_sets, prefixes
+from ovnbridge.node.compile.subnets import FAMILIES, family, interval_sets
 from ovnbridge.node.compile.vpc_services import is_unrouted
 from ovnbridge.node.names import NODE_INTERFACE
 

@@ -24,7 +24,7 @@ _BATCH: Final = 1000
 _REUSED_BYTES: Final = 4 << 20
 _COVERAGE_SECONDS: Final = 30.0
 _DELAY: Final = 2.0
-"""ovs-vswitchd can hold a record this long, so the export covers only the time before that."""
+"""ovs-vswitchd can delay a record this long, so the export covers only the time before that."""
 _CLOSE_SECONDS: Final = 2.0
 
 

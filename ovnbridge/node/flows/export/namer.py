@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import Final, TypeAlias
 
 from ovnbridge.model.flows.flow import Endpoint
-from ovnbridge.model.flows.naming import MOST_QUESTIONS, Names, Question, pod_endpoint
+from ovnbridge.model.flows.naming import MAX_QUESTIONS, Names, Question, pod_endpoint
 from ovnbridge.model.flows.sampling import direction_of
 from ovnbridge.model.flows.wire import Holder, Record
 from ovnbridge.node.flows.export.templates import Format, Key, Template, key_of, template_of
@@ -17,8 +17,8 @@ from ovnbridge.node.flows.holders import Holders
 Ask: TypeAlias = Callable[[Sequence[Question]], Awaitable[list[Names] | None]]
 NAMES_SECONDS: Final = 60.0
 """How long names are used before the controller is asked again."""
-MOST_KEYS: Final = 5000
-MOST_REQUESTS: Final = 10
+MAX_KEYS: Final = 5000
+MAX_REQUESTS: Final = 10
 """The requests to the controller in one round. A flood from many addresses must not load it, or delay the export."""
 _UNNAMED: Final = "Only this node's pod is named, because the controller gave no names."
 _LATE_SECONDS: Final = 30.0
@@ -42,11 +42,11 @@ class Namer:
         self._local: dict[tuple[str, str], Holder] = {}
         """This node's pods, by subnet and address."""
         self._changes = 0
-        self._requests_left = MOST_REQUESTS
+        self._requests_left = MAX_REQUESTS
 
     def start_round(self) -> None:
-        """Allow `MOST_REQUESTS` again."""
-        self._requests_left = MOST_REQUESTS
+        """Allow `MAX_REQUESTS` again."""
+        self._requests_left = MAX_REQUESTS
 
     async def templates(self, records: Sequence[Record]) -> dict[Format, list[Template]]:
         """Return each record's template, for each format."""
@@ -68,7 +68,7 @@ class Namer:
         return {form: list(map(known.__getitem__, keys)) for form, known in self._templates.items()}
 
     def _expire(self) -> None:
-        if time.monotonic() >= self._expires or len(self._names) > MOST_KEYS:
+        if time.monotonic() >= self._expires or len(self._names) > MAX_KEYS:
             self._expires = time.monotonic() + NAMES_SECONDS
             self._expired = dict(self._names)
             self._forget(self._expired)
@@ -93,8 +93,8 @@ class Namer:
     async def _learn(self, examples: Mapping[Key, Record]) -> set[Key]:
         """Make the templates of new keys, from one record of each. Return the keys that the controller did not name."""
         unnamed, entries = set(), list(examples.items())
-        for start in range(0, len(entries), MOST_QUESTIONS):
-            part = entries[start : start + MOST_QUESTIONS]
+        for start in range(0, len(entries), MAX_QUESTIONS):
+            part = entries[start : start + MAX_QUESTIONS]
             questions = [self._question(record) for _, record in part]
             self._requests_left -= 1
             answers = await self._ask(questions) if self._requests_left >= 0 else None

@@ -23,10 +23,10 @@ from ovnbridge.node.flows.export.otlp_settings import Settings
 from ovnbridge.node.flows.export.sink import Refused, Unavailable
 
 _PATH: Final = "/v1/logs"
-_MOST_BYTES: Final = 1_000_000
+_MAX_BYTES: Final = 1_000_000
 _LOWER_LIMIT_SECONDS: Final = 600.0
 """After this time, the agent tries whether the receiver's limit has been raised."""
-_LONGEST_PAUSE: Final = 3600.0
+_MAX_PAUSE_SECONDS: Final = 3600.0
 _RECORDS: Final = msgspec.json.Decoder(list[msgspec.Raw])
 _RETRIED: Final = (429, 502, 503, 504)
 """The statuses after which the specification lets a client send a request again."""
@@ -57,7 +57,7 @@ class Receiver:
         scope = b'"scope":{"name":"ovnbridge.flows"}'
         self._before = b'{"resourceLogs":[{"resource":%b,"scopeLogs":[{%b,"logRecords":[' % (resource, scope)
         self._after = b"]}]}]}"
-        self._limit = _MOST_BYTES
+        self._limit = _MAX_BYTES
         self._limited_until = self._paused_until = 0.0
         self._batch: bytes | None = None
         """The batch that is partly delivered. `_unsent` has its other records, and `_refusals` what was lost of it."""
@@ -88,7 +88,7 @@ class Receiver:
         now = time.monotonic()
         if now < self._paused_until:
             raise Unavailable("the receiver has asked for a pause", self._paused_until - now)
-        records = self._first_within(self._limit if now < self._limited_until else _MOST_BYTES)
+        records = self._first_within(self._limit if now < self._limited_until else _MAX_BYTES)
         body = b"".join((self._before, b",".join(records), self._after))
         try:
             reply = self._post(body)
@@ -126,7 +126,7 @@ class Receiver:
             reason = f"the receiver answers {reply.status}: {detail[:200]}"
             if reply.status not in _RETRIED:
                 raise Refused(reason)
-            pause = min(_retry_after(reply), _LONGEST_PAUSE)
+            pause = min(_retry_after(reply), _MAX_PAUSE_SECONDS)
             self._paused_until = time.monotonic() + pause
             raise Unavailable(reason, pause)
         partial = _partial_success(reply.content)

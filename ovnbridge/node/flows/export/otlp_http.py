@@ -13,11 +13,11 @@ from ovnbridge.node.flows.export.otlp_settings import Settings
 from ovnbridge.node.flows.export.sink import Refused, Unavailable
 from ovnbridge.settings import Unusable
 
-_LONGEST_REPLY: Final = 64 << 10
+_MAX_REPLY_BYTES: Final = 64 << 10
 _PERMANENT_REDIRECTS: Final = (301, 308)
 _REDIRECTS: Final = (*_PERMANENT_REDIRECTS, 307)
 """302 and 303 are missing, because they often lead to a login page, whose 200 would count as a delivery."""
-_MOST_REDIRECTS: Final = 5
+_MAX_REDIRECTS: Final = 5
 _DEFAULT_PORTS: Final = {"http": 80, "https": 443}
 _CLOSED: Final = (ConnectionError, ssl.SSLEOFError, ssl.SSLZeroReturnError)
 
@@ -59,7 +59,7 @@ class Client:
         """Return the first reply that is no redirect. Raises Unavailable and Refused."""
         url, self._url = self._url, self._configured_url  # A permanent redirect lasts while its target works.
         permanent_url = url
-        for _ in range(_MOST_REDIRECTS + 1):
+        for _ in range(_MAX_REDIRECTS + 1):
             credentials = self._settings.headers if self._is_trusted(_Origin.of(url)) else {}
             reply = self._post_once(url, body, {**credentials, **headers})
             if reply.status not in _REDIRECTS or "Location" not in reply.headers:
@@ -70,7 +70,7 @@ class Client:
             if reply.status in _PERMANENT_REDIRECTS and permanent_url == url:
                 permanent_url = target
             url = target
-        raise Refused(f"the receiver redirects more than {_MOST_REDIRECTS} times")
+        raise Refused(f"the receiver redirects more than {_MAX_REDIRECTS} times")
 
     def _is_trusted(self, origin: _Origin) -> bool:
         configured = _Origin.of(self._configured_url)
@@ -117,7 +117,7 @@ def _exchange(connection: http.client.HTTPConnection, path: str, body: bytes, he
         connection.request("POST", path, body, dict(headers))
         is_sent = True
     response = connection.getresponse()
-    content = response.read(_LONGEST_REPLY)
+    content = response.read(_MAX_REPLY_BYTES)
     if not (is_sent and response.isclosed()):  # the rest of a long reply would be read as the next one
         connection.close()
     return Reply(response.status, response.headers, content)

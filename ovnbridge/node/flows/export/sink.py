@@ -14,7 +14,7 @@ log = logger(__name__)
 QUEUE_BYTES: Final = 16 << 20
 """A batch is lost if this much already waits for its destination."""
 _FIRST_RETRY: Final = 1.0
-_LONGEST_RETRY: Final = 30.0
+_MAX_RETRY_SECONDS: Final = 30.0
 
 
 class Unavailable(Exception):
@@ -90,7 +90,7 @@ class Sink:
 
     def _deliver(self, batch: bytes, records: int) -> int:
         """Write one batch, and return the number of its records that are lost."""
-        backoff = Backoff(first=_FIRST_RETRY, longest=_LONGEST_RETRY)
+        backoff = Backoff(first=_FIRST_RETRY, longest=_MAX_RETRY_SECONDS)
         while True:
             try:
                 self._destination.write(batch)

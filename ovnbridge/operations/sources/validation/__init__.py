@@ -7,8 +7,8 @@ from typing import Any, Final
 
 from ovnbridge.operations.sources.validation import network_policy, schemas
 
-_MOST_ERRORS: Final = 5
-_MOST_CHARACTERS: Final = 200
+_MAX_ERRORS: Final = 5
+_MAX_CHARACTERS: Final = 200
 
 
 def rejection(manifest: Mapping[str, Any]) -> str:
@@ -17,9 +17,9 @@ def rejection(manifest: Mapping[str, Any]) -> str:
         errors = list(_errors(manifest))
     except RecursionError:
         errors = ["nested too deeply"]
-    shown = [error[:_MOST_CHARACTERS] for error in errors[:_MOST_ERRORS]]
-    if len(errors) > _MOST_ERRORS:
-        shown.append(f"and {len(errors) - _MOST_ERRORS} more")
+    shown = [error[:_MAX_CHARACTERS] for error in errors[:_MAX_ERRORS]]
+    if len(errors) > _MAX_ERRORS:
+        shown.append(f"and {len(errors) - _MAX_ERRORS} more")
     return "; ".join(shown)
 
 

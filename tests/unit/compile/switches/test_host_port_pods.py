@@ -38,6 +38,6 @@ def test_other_subnets_list_none(spec):
 
 
 def test_the_cidr_stands_for_too_many_pods(monkeypatch):
-    monkeypatch.setattr(host_ports, "_MOST_LISTED", 1)
+    monkeypatch.setattr(host_ports, "_MAX_LISTED", 1)
     pods = (server(5, hostPort=80), server(6, hostPort=81))
     assert listed(tenant(subnet("office", cidrBlock=CIDR, **CENTRALIZED), *pods)) == CIDR

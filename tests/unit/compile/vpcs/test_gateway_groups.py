@@ -13,7 +13,7 @@ from hypothesis import example, given
 
 from ovnbridge.compile.options import PER_NODE, PER_SUBNET, Options
 from ovnbridge.engine.diff import Delete
-from ovnbridge.engine.items import STANDS
+from ovnbridge.engine.items import KEEP_ONLY
 from tests.support import worlds
 from tests.support.cluster import Cluster, Json, ip, namespace, node, pod, subnet, vpc
 from tests.support.trace import needs_ovn, northd
@@ -86,7 +86,7 @@ def leaves(engine: Any) -> dict[str, set[str]]:
         held = engine.desired.members("Port_Group", group).get("ports", {})
         for hop in row.columns["nexthops"]:
             for ref in held:
-                if held.first(ref) == STANDS:
+                if held.first(ref) == KEEP_ONLY:
                     continue  # The controller does not add this port. The pod's subnet is unusable.
                 # ovn-nb(5), Port_Group: `$group_ip4` has only the IPv4 addresses of the group's ports.
                 spec = engine.world.get("IP", ref.key).spec

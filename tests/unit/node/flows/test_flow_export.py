@@ -160,8 +160,8 @@ async def test_without_the_controller_a_record_has_the_last_names_or_the_nodes_o
 
 
 async def test_records_beyond_the_limit_of_requests_are_exported_without_names(monkeypatch):
-    monkeypatch.setattr(namer, "MOST_REQUESTS", 1)
-    monkeypatch.setattr(namer, "MOST_QUESTIONS", 1)
+    monkeypatch.setattr(namer, "MAX_REQUESTS", 1)
+    monkeypatch.setattr(namer, "MAX_QUESTIONS", 1)
     output = Memory()
     async with exporting(output) as export:
         await export.send(tcp_record(DROPPED), tcp_record(DROPPED, "10.0.0.7"))

@@ -182,7 +182,7 @@ async def test_names_are_asked_for_again_once_in_each_minute(export):
 
 
 async def test_the_cache_of_names_is_emptied_each_time_it_is_full(export, monkeypatch):
-    monkeypatch.setattr(namer, "MOST_KEYS", 2)
+    monkeypatch.setattr(namer, "MAX_KEYS", 2)
     for _ in range(3):
         await export.tick(1, 1, 2, 3)
     assert export.asked == [1, 2, 3] * 3
@@ -190,15 +190,15 @@ async def test_the_cache_of_names_is_emptied_each_time_it_is_full(export, monkey
 
 
 async def test_each_round_has_its_own_requests_to_the_controller(export, monkeypatch):
-    monkeypatch.setattr(namer, "MOST_REQUESTS", 2)
-    monkeypatch.setattr(namer, "MOST_QUESTIONS", 1)
+    monkeypatch.setattr(namer, "MAX_REQUESTS", 2)
+    monkeypatch.setattr(namer, "MAX_QUESTIONS", 1)
     for first in (1, 4, 7):
         await export.tick(1, first, first + 1, first + 2)
     assert (export.asked, export.namer.unnamed) == ([1, 2, 4, 5, 7, 8], 3)
 
 
 def test_only_the_latest_departed_pods_are_remembered(monkeypatch):
-    monkeypatch.setattr(holders, "MOST_DEPARTED", 2)
+    monkeypatch.setattr(holders, "MAX_DEPARTED", 2)
     known = holders.Holders()
     for number in range(6):
         name = f"web{number}"

@@ -12,7 +12,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 from ipfix_messages import EXPORTED, IPV4_TCP, a_set, message, tcp_record, template, variable
 
-from ovnbridge.node.flows.ipfix import LONGEST_MESSAGE, MOST_FIELDS, MOST_LAYOUTS, MOST_TEMPLATES, Decoder
+from ovnbridge.node.flows.ipfix import MAX_FIELDS, MAX_LAYOUTS, MAX_MESSAGE_LENGTH, MAX_TEMPLATES, Decoder
 
 VALID = message(template(256), a_set(256, tcp_record(7)))
 
@@ -80,10 +80,10 @@ def test_the_records_of_an_options_template_are_skipped():
         message(a_set(5)),
         message(template(255)),
         message(template(256, [(1, 0)])),
-        message(template(256, [(1, 1)] * (MOST_FIELDS + 1))),
+        message(template(256, [(1, 1)] * (MAX_FIELDS + 1))),
         message(a_set(2, struct.pack("!HHHH", 256, 2, 1, 1))),
         message(template(256), a_set(256, tcp_record(7)[:10] + b"\xf0" + bytes(40))),
-        message(template(256), a_set(256, *[tcp_record(7)] * (LONGEST_MESSAGE // len(tcp_record(7))))),
+        message(template(256), a_set(256, *[tcp_record(7)] * (MAX_MESSAGE_LENGTH // len(tcp_record(7))))),
     ],
     ids=lambda bad: f"{len(bad)}-bytes",
 )
@@ -95,9 +95,9 @@ def test_a_malformed_or_oversized_message_is_counted_and_the_next_is_read(bad):
 
 def test_the_oldest_template_makes_room():
     decoder = Decoder()
-    for domain in range(MOST_TEMPLATES // 128 + 1):
+    for domain in range(MAX_TEMPLATES // 128 + 1):
         decoder.decode(message(*(template(256 + n, [(138, 4)]) for n in range(128)), domain=domain))
-    assert decoder.size == (MOST_TEMPLATES, 1)
+    assert decoder.size == (MAX_TEMPLATES, 1)
     assert not decoder.decode(message(a_set(256, bytes(4)), domain=0))
     assert decoder.decode(message(a_set(256, bytes(4)), domain=1))
 
@@ -106,10 +106,10 @@ def test_the_oldest_template_makes_room():
 def test_the_largest_distinct_templates_take_less_than_32_mib():
     decoder = Decoder()
     tracemalloc.start()
-    for number in range(2 * MOST_LAYOUTS):
-        fields = [(1, number + 1), *[(82, 0xFFFF)] * (MOST_FIELDS - 1)]
+    for number in range(2 * MAX_LAYOUTS):
+        fields = [(1, number + 1), *[(82, 0xFFFF)] * (MAX_FIELDS - 1)]
         decoder.decode(message(template(256, fields), domain=number))
-        assert decoder.size[1] <= MOST_LAYOUTS
+        assert decoder.size[1] <= MAX_LAYOUTS
     _, peak = tracemalloc.get_traced_memory()
     tracemalloc.stop()
     assert not decoder.malformed
@@ -120,7 +120,7 @@ def check_any(decoder, data):
     found = decoder.decode(data)
     assert len(found) <= len(data)
     assert all(len(one.source) in (0, 4, 16) and 0 <= one.destination_port <= 65535 for one in found)
-    assert decoder.size <= (MOST_TEMPLATES, MOST_LAYOUTS)
+    assert decoder.size <= (MAX_TEMPLATES, MAX_LAYOUTS)
     return found
 
 

@@ -56,7 +56,7 @@ async def test_the_drop_metric_counts_dropped_packets_and_those_of_dry_runs():
 
 
 async def test_the_rule_with_the_oldest_drop_makes_room(monkeypatch):
-    monkeypatch.setattr(recorder, "MOST_RULES", 2)
+    monkeypatch.setattr(recorder, "MAX_RULES", 2)
     async with recording() as node:
         await node.record(*(tcp_record(rule) for rule in (DROPPED, WOULD_DROP, DROPPED, DROPPED + 1)))
         assert node.recorder.drops == {DROPPED: 2, DROPPED + 1: 1}

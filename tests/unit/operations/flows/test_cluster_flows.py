@@ -14,13 +14,14 @@ from ovnbridge.engine.world import World
 from ovnbridge.features import FEATURES
 from ovnbridge.model.crd.codec import convert
 from ovnbridge.model.crd.ovn_nat import OvnEip, OvnFip
+from ovnbridge.model.flows.flow import Endpoint
 from ovnbridge.model.flows.sampling import SAMPLING, Sampling, rule_number
 from ovnbridge.model.flows.wire import Answer, Holder, Record
 from ovnbridge.operations.flows import polling
 from ovnbridge.operations.flows.addresses import Addresses
 from ovnbridge.operations.flows.agents import Agent, NoAnswer
 from ovnbridge.operations.flows.coverage import covered, statements
-from ovnbridge.operations.flows.flow import Endpoint, FlowFilter, Gap, NodeRecords
+from ovnbridge.operations.flows.flow import FlowFilter, Gap, NodeRecords
 from ovnbridge.operations.flows.polling import ClusterFlows, Scope
 from ovnbridge.operations.flows.text import flow_line, shortcomings
 from tests.support.cluster import ip, merged, namespace, node, pod, settled, subnet, vpc

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from ovnbridge.cli import main
-from ovnbridge.operations.flows.flow import Endpoint, Flow, Policy
+from ovnbridge.model.flows.flow import Endpoint, Flow, Policy
 from ovnbridge.operations.flows.tally import Tally
 from tests.support.scenarios.flows import flow, pod_end
 
@@ -123,7 +123,7 @@ def test_the_reference_has_every_field_and_its_examples_can_be_read(read):
 
 
 def test_replaced_pods_and_outside_clients_take_bounded_room(monkeypatch):
-    monkeypatch.setattr("ovnbridge.operations.flows.tally.MOST_OUTSIDE", 2)
+    monkeypatch.setattr("ovnbridge.operations.flows.tally.MAX_OUTSIDE", 2)
     tally = Tally()
     for number in range(50):
         tally.add(flow(replace(WEB, pod=f"web-{number}", address=f"10.0.1.{number}"), DB))
@@ -134,7 +134,7 @@ def test_replaced_pods_and_outside_clients_take_bounded_room(monkeypatch):
 
 
 def test_connections_beyond_the_limit_are_counted(monkeypatch):
-    monkeypatch.setattr("ovnbridge.operations.flows.tally.MOST_CONNECTIONS", 3)
+    monkeypatch.setattr("ovnbridge.operations.flows.tally.MAX_CONNECTIONS", 3)
     tally = Tally()
     for port in (1, 2, 3, 4, 5, 1):
         tally.add(flow(WEB, replace(DB, port=port)))

@@ -10,9 +10,10 @@ import pytest
 
 from ovnbridge.cli import main
 from ovnbridge.kube.connection import ApiError
+from ovnbridge.model.flows.flow import Endpoint, Policy
 from ovnbridge.model.flows.wire import Answer, Request
 from ovnbridge.operations.flows.agents import Agent, Agents, NoAnswer
-from ovnbridge.operations.flows.flow import Endpoint, FlowPage, NodeRecords, Policy
+from ovnbridge.operations.flows.flow import FlowPage, NodeRecords
 from ovnbridge.operations.sources.archive import FLOWS
 from tests.support.scenarios.flows import START, flow, pod_end
 

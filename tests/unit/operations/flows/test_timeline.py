@@ -24,7 +24,7 @@ def test_whole_steps_are_exact_also_after_coarsening(earlier, later, first_step,
     for additions in (earlier, later):
         for second, count in additions:
             times.add(at(second), count)
-        with mock.patch.object(timeline, "MOST_CELLS", most_cells):
+        with mock.patch.object(timeline, "MAX_CELLS", most_cells):
             timeline.fit([times])
     since = first_step * times.step
     until = since + steps * times.step - 1
@@ -35,7 +35,7 @@ def test_whole_steps_are_exact_also_after_coarsening(earlier, later, first_step,
 
 
 def test_a_rare_connection_keeps_its_times_beside_a_busy_one(monkeypatch):
-    monkeypatch.setattr(timeline, "MOST_CELLS", 100)
+    monkeypatch.setattr(timeline, "MAX_CELLS", 100)
     busy, rare = Timeline(), Timeline()
     for minute in range(1000):
         busy.add(at(60 * minute), 1)

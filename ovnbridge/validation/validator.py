@@ -21,8 +21,9 @@ from ovnbridge.compile.options import Options
 from ovnbridge.compile.pods.restored import without_records
 from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.engine.admission import ANNOTATIONS, CREATE, DELETE, Caution, Denial, Request
-from ovnbridge.engine.engine import Engine, Reader, Unit
+from ovnbridge.engine.engine import Engine
 from ovnbridge.engine.items import Event, Item
+from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import World
 from ovnbridge.features import FEATURES
 from ovnbridge.model.kube import Pod
@@ -46,7 +47,7 @@ def _keep_nodes(reader: Reader, _: str) -> Iterator[Item]:
     yield from ()
 
 
-class Judge:
+class Validator:
     """The admission validator. It has its own World, which is filled from the same watches as the controller's."""
 
     def __init__(self, options: Options) -> None:

@@ -10,25 +10,19 @@ Do not append a field to a released named tuple. Use a struct for a value that m
 from __future__ import annotations
 
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Iterator
 from opcode import opmap
-from typing import Any, TypeVar
-
-_Tuple = TypeVar("_Tuple", bound=tuple[Any, ...])
+from typing import Any
 
 
-def also_unpacks_as(former_length: int) -> Callable[[type[_Tuple]], type[_Tuple]]:
-    """Return a class decorator. An assignment to `former_length` names then gets the first fields."""
+def also_unpack_as(named_tuple: type[tuple[Any, ...]], former_length: int) -> None:
+    """Change a named tuple. An assignment to `former_length` names then gets the first fields."""
     former_unpacking = bytes((opmap["UNPACK_SEQUENCE"], former_length))
 
     def iterate(self: tuple[Any, ...]) -> Iterator[Any]:
-        caller = sys._getframe(1)
+        caller = sys._getframe(1)  # noqa: SLF001
         if caller.f_code.co_code.startswith(former_unpacking, caller.f_lasti):
             return iter(self[:former_length])
         return tuple.__iter__(self)
 
-    def decorate(named_tuple: type[_Tuple]) -> type[_Tuple]:
-        named_tuple.__iter__ = iterate  # type: ignore[method-assign]
-        return named_tuple
-
-    return decorate
+    named_tuple.__iter__ = iterate  # type: ignore[method-assign]
