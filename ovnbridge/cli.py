@@ -9,6 +9,7 @@ from __future__ import annotations
 import argparse
 import asyncio
 import contextlib
+import functools
 import logging
 import os
 import signal
@@ -17,7 +18,7 @@ from collections.abc import Sequence
 from importlib.metadata import EntryPoint, entry_points
 from importlib.util import find_spec
 
-from ovnbridge import __version__, completion
+from ovnbridge import __version__
 from ovnbridge.observe.log import configure, logger
 from ovnbridge.roles import Role, Shared
 from ovnbridge.settings import KLOG_FLAGS, Flag, comma_list, parse, with_unsupported, without_effect
@@ -58,7 +59,7 @@ def main(argv: Sequence[str] | None = None) -> int:
         if arguments[:1] == ["lab"]:
             print(_NO_LAB, file=sys.stderr)
             return 2
-    completion.add_command(commands, parser)
+    _add_completion(commands, parser)
     for name in sorted(points):
         points[name].load()(commands)
     values, rest = parser.parse_known_args(arguments)
@@ -161,3 +162,19 @@ def _expected(error: BaseException) -> BaseException | None:
     if isinstance(error, BaseExceptionGroup):
         return next(filter(None, map(_expected, error.exceptions)), None)
     return error if hasattr(error, "exit_status") else None
+
+
+def _add_completion(
+    commands: argparse._SubParsersAction[argparse.ArgumentParser], root: argparse.ArgumentParser
+) -> None:
+    """Add `completion`. Its script covers the commands that `root` has when it runs, also those of other packages."""
+    parser = commands.add_parser("completion", help="print the completion script for a shell")
+    parser.add_argument("shell", choices=("bash", "zsh", "fish"))
+    parser.set_defaults(run=functools.partial(_print_completion, root))
+
+
+def _print_completion(root: argparse.ArgumentParser, values: argparse.Namespace) -> int:
+    import shtab  # no other command needs it
+
+    print(shtab.complete(root, values.shell))
+    return 0

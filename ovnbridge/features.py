@@ -61,7 +61,7 @@ from ovnbridge.engine.feature import Feature, Features
 
 
 def _with_acls(feature: Feature) -> Feature:
-    """Return a feature that yields ACLs, with what all ACLs need. Those that `_denials` adds are not sampled."""
+    """Return a feature that yields ACLs, with what all ACLs need. Those that `denials.py` adds are not sampled."""
     return denials.completed(flow_records.sampled(feature))
 
 

@@ -9,12 +9,13 @@ from __future__ import annotations
 import shlex
 import sys
 from collections.abc import Sequence
+from typing import Final
 
 import aiohttp
 
 from ovnbridge.model.address import host_port
 from ovnbridge.settings import FLAGS_VARIABLE
-from ovnbridge_lab import chart_flags, leaf, manifest
+from ovnbridge_lab import leaf, manifest
 from ovnbridge_lab.accounts import kubeconfig_of, role_container
 from ovnbridge_lab.bgp import CLUSTER_AS, ROUTER_AS
 from ovnbridge_lab.machine import Holder
@@ -25,6 +26,24 @@ from ovnbridge_lab.processes import SLOWDOWN, Component
 from ovnbridge_lab.supervised_ovn import with_databases
 
 CONFLIST = "01-kube-ovn.conflist"
+CONTROLLER_DEFAULTS: Final = ("--tenancy=strict", "--port-security=true", "--default-vlan-id=100", "--nb-layout=auto")
+"""The chart's default values that differ from the controller's own."""
+
+SHARED_WITH_WEBHOOK: Final = frozenset(
+    {
+        "--default-ls",
+        "--default-cidr",
+        "--cluster-router",
+        "--node-switch",
+        "--node-switch-cidr",
+        "--service-cluster-ip-range",
+        "--enable-anp",
+        "--enable-dns-name-resolver",
+        "--tenancy",
+        "--port-security",
+    }
+)
+"""The controller's flags that the chart also gives to the webhook."""
 
 
 def controller(options: LabOptions, paths: LabPaths, holder: Holder) -> Component:
@@ -53,7 +72,7 @@ def webhook_process(options: LabOptions, paths: LabPaths, holder: Holder) -> Com
         f"--kubeconfig={kubeconfig_of('webhook', options, paths)}",
         f"--cert-dir={paths.central / 'serving-certs'}",
         "--port=443",
-        *chart_flags.webhook_flags(network_flags(options)),
+        *webhook_flags(network_flags(options)),
     )
     if options.supervised:
         container = role_container("webhook")
@@ -79,7 +98,7 @@ def network_flags(options: LabOptions) -> tuple[str, ...]:
         *_address_plan_flags(options),
         "--image=localhost/ovnbridge/ovnbridge",
         "--vpc-source-routes=false",  # the distribution's OVN lacks Kube-OVN's patches
-        *(chart_flags.CONTROLLER_DEFAULTS if options.chart_defaults else ()),
+        *(CONTROLLER_DEFAULTS if options.chart_defaults else ()),
         *options.controller_args,
     )
 
@@ -191,3 +210,15 @@ def _role(
 ) -> Component:
     command = holder.enter(sys.executable, "-m", "ovnbridge", f"--role={role}", *arguments)
     return Component(name, command, log=paths.log(name), environment=environment)
+
+
+def webhook_flags(controller_flags: Sequence[str]) -> list[str]:
+    """Return the flags of `SHARED_WITH_WEBHOOK`, each with its value, which may be a separate argument."""
+    kept = []
+    is_shared = False
+    for argument in controller_flags:
+        if argument.startswith("-"):
+            is_shared = argument.partition("=")[0] in SHARED_WITH_WEBHOOK
+        if is_shared:
+            kept.append(argument)
+    return kept

@@ -15,6 +15,7 @@ from ovnbridge.engine.option import Option
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model import address
 from ovnbridge.model.crd.base import shorten
+from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import ServiceCIDR
 from ovnbridge.model.names import distributed_group, subnet_node_group
 from ovnbridge.model.vendor import is_marked
@@ -38,6 +39,7 @@ TOPOLOGY_OFF: Final = "off"
 
 OPEN: Final = "open"
 STRICT: Final = "strict"
+LAYOUT_ANNOTATION: Final = "ovnbridge.io/nb-layout"
 
 
 class Options(msgspec.Struct, frozen=True, kw_only=True):
@@ -267,3 +269,15 @@ def external_id(row: _Row, name: str) -> str:
 def ours(row: _Row) -> bool:
     """Return whether a row has the vendor mark, `external_ids:vendor=kube-ovn`, or is Kube-OVN's from before it."""
     return is_marked(row.columns)
+
+
+def with_decided_layout(flags: Options, default_vpc: Vpc | None) -> Options:
+    """Return the options with `standard` or `large` in place of `--nb-layout=auto`.
+
+    A new cluster gets the large layout, and an existing one keeps its own. The default Vpc records the layout in an
+    annotation. Without it, the cluster has the standard layout.
+    """
+    if flags.nb_layout != AUTO_LAYOUT:
+        return flags
+    is_large = default_vpc is None or default_vpc.metadata.annotation(LAYOUT_ANNOTATION) == LARGE
+    return msgspec.structs.replace(flags, nb_layout=LARGE if is_large else STANDARD)

@@ -1,4 +1,4 @@
-"""The subnet metrics, computed at each scrape from the objects, the ledger and OVN."""
+"""The controller's metrics of subnets, nodes and gateways. Each scrape computes them from the objects and OVN."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from typing import TypeAlias
 
 from ovnbridge.compile import priorities
 from ovnbridge.compile.lease import eip_owner, vip_owner
+from ovnbridge.compile.nodes.chassis import chassis_of
 from ovnbridge.compile.options import Options
 from ovnbridge.compile.subnets.spec import CENTRALIZED
 from ovnbridge.compile.vpcs.tunnel_keys import port_keys_used
@@ -14,6 +15,8 @@ from ovnbridge.controller.state import ControllerState
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model import address
 from ovnbridge.model.crd.address import IP
+from ovnbridge.model.crd.egress_gateway import VpcEgressGateway
+from ovnbridge.model.crd.nat_gateway import VpcNatGateway
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.names import MCAST_PREFIX, U2O_PREFIX, is_ovn
 from ovnbridge.observe.metrics import Metrics
@@ -130,3 +133,24 @@ def _holder(state: ControllerState, owner: str) -> str:
     if isinstance(ip, IP) and ip.spec.namespace and not owner.startswith((U2O_PREFIX, MCAST_PREFIX)):
         return f"{ip.spec.namespace}/{ip.spec.pod_name}"
     return owner
+
+
+async def publish_health(metrics: Metrics, reader: Reader) -> None:
+    """Replace the samples of nodes and gateways."""
+    doc = "A node on which an agent has run, and its chassis"
+    await metrics.family("ovnbridge_node_info", doc, ("node_name", "chassis"), list(_node_chassis(reader)))
+    doc = "Whether a NAT gateway or an egress gateway is ready"
+    await metrics.family("ovnbridge_gateway_ready", doc, ("kind", "gateway"), list(_gateway_readiness(reader)))
+
+
+def _node_chassis(reader: Reader) -> Iterator[_Sample]:
+    for name in reader.keys("Node"):
+        if chassis := chassis_of(reader, name):
+            yield (name, chassis), 1
+
+
+def _gateway_readiness(reader: Reader) -> Iterator[_Sample]:
+    gateways: list[VpcNatGateway | VpcEgressGateway] = [*reader.all(VpcNatGateway), *reader.all(VpcEgressGateway)]
+    for gateway in gateways:
+        if not gateway.metadata.deleting:
+            yield (type(gateway).__name__, gateway.metadata.key), int(gateway.status.ready)

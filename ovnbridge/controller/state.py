@@ -10,13 +10,13 @@ from typing import Any, Final
 
 import msgspec
 
-from ovnbridge.compile import layout
-from ovnbridge.compile.options import Options
+from ovnbridge.compile import ownership
+from ovnbridge.compile.options import Options, with_decided_layout
 from ovnbridge.compile.ovn_defects import Deletions
 from ovnbridge.compile.pods.pod import compiled_port
 from ovnbridge.compile.services.topology import DISTRIBUTED_BALANCERS
 from ovnbridge.compile.vpcs import egress_events, routed_by_upgrade
-from ovnbridge.compile.vpcs.failover import session_key
+from ovnbridge.compile.vpcs.failover.states import session_key
 from ovnbridge.controller.memberships import Memberships
 from ovnbridge.controller.port_deletions import PortDeletions
 from ovnbridge.controller.samples import with_acl
@@ -99,7 +99,7 @@ class ControllerState:
         """Compile everything. Call this once all sources have synced."""
         self.describe_schema()
         default_vpc = self.world.get("Vpc", options.cluster_router)
-        self.world.put("Options", "", layout.decided(options, default_vpc))
+        self.world.put("Options", "", with_decided_layout(options, default_vpc))
         self.session_timers.sessions_changed()
         await self.reactor.settled()
         log.info("state complete", evaluations=self.engine.evaluations)
@@ -227,7 +227,7 @@ class ControllerState:
             changes = self.compare(table, key, members)
             present = list(self.memberships.without_coming(changes))
             changes = self._record_comparison(table, key, members, present)
-            if layout.is_replaced(self.engine.desired, table, key):
+            if ownership.is_replaced_set(self.engine.desired, table, key):
                 return changes
             return self._deletions.rewritten(changes)
         changes = self.diff(table, key)
@@ -292,7 +292,7 @@ class ControllerState:
 
     def _owns(self, table: str, row: ActualRow, held: Callable[[str | Ref], bool]) -> bool:
         key = self.replica.key_of(table, row.uuid)
-        if key is not None and layout.is_replaced(self.engine.desired, table, key):
+        if key is not None and ownership.is_replaced_set(self.engine.desired, table, key):
             return FEATURES.own(table, row)
         if key is not None and held(Ref(table, key)):
             return False

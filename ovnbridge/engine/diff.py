@@ -1,8 +1,23 @@
 """Computes the changes that bring one database row to its desired state.
 
-The committer (`ovsdb/commit/committer.py`) calls it per natural key. A `Change` is a plain value that can be printed,
-applied to an in-memory database or converted to OVSDB operations. Each call reads one row, so its cost does not depend
-on the size of the database.
+**The problem.** OVSDB identifies rows by UUID, but a unit must name a row before it exists. So each table has a natural
+key, such as a port's name, and the committer (`ovsdb/commit/committer.py`) asks for the changes of one such key. The
+database is also shared: OVN's daemons, Neutron or an administrator write other rows, and other columns of these rows.
+
+**The invariant.** The differ changes only what ovnbridge owns:
+
+- It compares the columns that the desired `Row` names, and leaves the others alone.
+- It adds the desired `Member` values to a set or map. It removes other values only if `Row.members` lists the column.
+- It deletes an undesired row only if `owns` says so. That is false for a foreign row, and for one under a `Hold`.
+
+**Example.** The desired state has the port group `web` with `members=("ports",)`, and members for the ports a and b.
+The database has the group with the ports b and c. The result is one `Mutate` that adds a and removes c. Without
+`members`, it would only add a.
+
+A call reads one row, so its cost does not depend on the size of the database. A group with thousands of ports would
+still be costly for each new pod, so the caller can limit the comparison to the members that changed.
+
+A `Change` is a plain value. `plan` prints it, tests apply it to a database in memory, and the committer encodes it.
 """
 
 from __future__ import annotations

@@ -1,13 +1,31 @@
-"""The incremental engine: runs units through a recording `Reader` and stores their items in a `DesiredStore`.
+"""The incremental engine: keeps the desired state equal to what all units would yield for the current World.
 
-It guarantees the following:
+**The problem.** A unit is a pure function that compiles one object, such as a Pod, into desired rows. Running all units
+after each change would be correct, but too slow for thousands of pods. Event handlers would be fast, but each of them
+would have to know which rows an event affects. So the engine finds that out itself. It runs a unit through a `Reader`,
+which records what the unit reads, and runs the unit again when one of those values changes.
 
-- A unit or query runs again only if a value that it read has changed. If a query returns the same result as before, its
-  readers do not run.
-- Evaluation is a pure function of the World, so a full recomputation gives the same desired state. Tests and the
-  self-check verify this.
-- `settle` works in bounded slices. Units of a changed object run before units that a shared value invalidated.
-- All units of one World value run in one step, so no consumer sees only some of their items.
+A unit reads cells and queries. A cell is one value of the World, or one key of an index. A query is a memoised function
+that reads cells and other queries. If a query returns the same result as before, its readers do not run again.
+
+**The invariant.** When `settle` returns False, `desired` equals the result of `recompute`, whatever the order of the
+changes was. The tests and the self-check (`engine/check.py`) compare the two.
+
+**Example.** A thousand pods read their Subnet through the query `subnet_view`:
+
+    cell Subnet/blue  <-  query subnet_view("blue")  <-  units pod a/web, pod a/db, ...
+
+The Subnet's address counts change. The query runs again and returns an equal view, so no pod is compiled. Then the
+Subnet's gateway changes. Now the view differs, and all thousand pods are compiled.
+
+**The order of work.** `settle` takes one step at a time from the first of four queues that is not empty:
+
+1. `_urgent`: units whose own object changed. A new pod thus does not wait for the thousand pods of the example.
+2. `_suspects`: queries that may be stale. Refreshing them finds all stale units, so none of those runs twice.
+3. `_crowds`: large sets of stale units that are not queued yet. Queueing them at once would block the event loop.
+4. `_normal`: units that read a changed value.
+
+All units of one object run in the same step, so that no consumer sees a Subnet's status without its rows.
 """
 
 from __future__ import annotations
@@ -27,7 +45,7 @@ _IDLE: Final = 100
 """Number of results kept for queries without readers. The next pod usually makes the same queries as the last."""
 
 _CROWD: Final = 200
-"""Number of units marked for evaluation in one step."""
+"""Number of units that one step queues. A value with more readers is spread over several steps."""
 
 _UNKNOWN: Final = object()
 
@@ -53,6 +71,7 @@ class Engine:
         self._readers: Links[Source, Node] = Links()
         self._answers: dict[Query, Any] = {}
         self._idle: OrderedDict[Query, None] = OrderedDict()
+        """Queries that have a result but no reader, oldest first."""
         self._suspects: OrderedDict[Query, None] = OrderedDict()
         """Queries that may be stale because a direct or indirect input changed. They are refreshed before use."""
         self._changed: set[Source] = set()
@@ -242,7 +261,8 @@ class Engine:
     def _wake_units(self) -> None:
         """Schedule the units whose `needed` result changed, to produce or to withdraw their items."""
         for unit, needed in self._needs:
-            if self.ask(needed) is (unit.name in self._asleep):
+            is_asleep = unit.name in self._asleep
+            if self.ask(needed) is is_asleep:  # needed but asleep, or awake but not needed
                 self._asleep ^= {unit.name}
                 self._crowds.append({UnitKey(unit.name, key): None for key in self.world.keys(unit.table)})
 
@@ -286,6 +306,8 @@ class Engine:
         if query not in self._readers:
             self._forget_query(query)
             return
+        # Stop at the first changed input. The query may no longer read the later ones, and their arguments may name
+        # objects that are gone.
         for source in self._reads.get(query, ()):
             if isinstance(source, Query) and source in self._suspects:
                 self._refresh(source)

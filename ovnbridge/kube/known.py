@@ -1,12 +1,18 @@
 """Tracks the newest known version of each object. This is the pure part of a reflector.
 
-Lists, watch events and the replies to this process's writes report the same objects at different times. Their
-resourceVersions increase across all objects of a kind, which gives these rules:
+**The problem.** The writer stores the reply to each write at once. If it waited for the watch, it would compare the
+desired state with the old object, and send the same write again. So lists, watch events and replies report the same
+object at different times, and an older report can arrive after a newer one.
 
-- The watch has delivered everything up to `position`. A reply that is not newer is ignored, even for an absent object,
-  which must have been deleted.
+**The invariant.** An object is never replaced by an older version of itself, and a deleted object does not return.
+resourceVersions increase across all objects of a kind, and the watch has delivered everything up to `position`:
+
+- A reply that is not newer than `position` is ignored. That includes an absent object, which must have been deleted.
 - A newer reply takes precedence until the watch passes it.
 - A list replaces everything, except newer replies that arrived while it was being read.
+
+**Example.** The position is 10. The reply to a patch has version 12, and is stored. The watch then delivers another
+client's change with version 11, which only advances the position. The event with version 12 is an `echo`.
 
 A server that is restored from a backup restarts at lower versions. An event with a lower version therefore raises
 `Rewound`, which triggers a relist. A resumed watch delivers no such event, so the reflector also asks for the server's

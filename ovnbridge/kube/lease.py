@@ -1,14 +1,24 @@
 """Leader election with a coordination.k8s.io Lease and a fencing epoch.
 
-`Elector.run` is one term. It acquires the Lease, runs the leader's coroutine, and has cancelled and awaited it before
-another candidate can lead.
+**The problem.** Two controllers that allocate at once could give one address to two pods. A leader that cannot reach
+the API server cannot be told that it was replaced, and the clocks of two hosts may differ by any amount.
 
-The clocks of different hosts are never compared. A candidate considers the Lease expired only after seeing it unchanged
-for its whole duration. A leader stops earlier: after `renew_deadline`, counted from the start of its last successful
-request. A failed renewal is retried until that deadline, but a reply that names another holder ends the term at once.
+**The invariant.** A leader stops before any candidate can take over, and each measures that on its own clock. The
+leader stops `renew_deadline` after the start of its last successful request. A candidate takes over only after it has
+seen the Lease unchanged for `duration`, which is longer. It cannot have seen a renewal before that request started.
 
-Renewal continues while the coroutine shuts down. The Lease is then released, and the other candidates, which watch it,
-take over.
+**Example**, with the default times and a leader that is cut off at second 1:
+
+     0 s  the leader sends its last successful renewal, and the candidate sees it
+     6 s  the next renewal fails; the leader keeps trying
+    20 s  the leader cancels its work
+    30 s  the candidate writes its own name into the Lease
+
+A reply that names another holder ends the term at once. A process that was suspended may still send a write after its
+deadline. So each term has an epoch, by which OVN's databases reject such writes (`ovsdb/commit/fence.py`).
+
+`Elector.run` is one term. At a shutdown, it keeps renewing until the leader's coroutine has ended. It then releases the
+Lease, and the other candidates, which watch it, take over without waiting for `duration`.
 """
 
 from __future__ import annotations

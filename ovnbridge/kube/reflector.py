@@ -1,9 +1,24 @@
 """Lists and watches one kind, and keeps a sink in sync with the API server.
 
-The sink is notified only of changes. After a failure the watch resumes, with backoff. The kind is listed again if
-continuity is lost, or if etcd may have been restored from a backup. An object that cannot be decoded is reported and
-keeps its previous value. Large lists and bursts of events are processed in slices, so the event loop is never blocked
-for long.
+**The problem.** The controller deletes the rows of each object that its cache lacks. A cache that has silently missed
+an event therefore does damage, and stays wrong until the object changes again. Watches end all the time: by their
+timeout, when an API server restarts, or when etcd has discarded the history that they need.
+
+**The invariant.** The sink gets a complete list, and then every later change. Whenever the reflector cannot be sure of
+that, it lists again, and the sink keeps its objects until the last page of the new list has arrived.
+
+    list -> watch from the list's version -> check the server's history -> watch from the last version -> ...
+     ^                 |                                  |
+     +-----------------+----------------------------------+
+       version expired, or unreadable event       server was unavailable, or went back in time
+
+**Example.** The list has version 100, and the watch delivers events up to 130. Then an administrator restores etcd from
+a backup at version 110. A watch from 130 would be accepted, and would skip the next twenty changes without an error.
+So `_check_history` asks the server for its version first. It lists again if that is lower, and after any outage.
+
+An object that cannot be decoded is reported and keeps its previous value, because dropping it would look like a
+deletion. `known.py` orders the versions that lists, watches and the replies to writes report. Large lists and bursts of
+events are processed in slices, because the same event loop renews the leader's Lease and answers probes.
 """
 
 from __future__ import annotations
@@ -44,9 +59,11 @@ T_contra = TypeVar("T_contra", contravariant=True)
 
 # The longest time for which the event loop is blocked.
 SLICE_SECONDS = 0.02
+# The objects between two readings of the clock.
 SLICE_STEP = 16
 # As in client-go, each watch has a random timeout, so that watches spread over the API server's replicas.
 WATCH_SECONDS = (300, 600)
+# A watch that is still silent this long after its timeout has lost its connection without notice.
 IDLE_MARGIN_SECONDS = 30
 # A watch that lasts this long counts as successful.
 STABLE_SECONDS = 1.0
@@ -56,7 +73,9 @@ PAGED_ATTEMPTS = 3
 TRANSIENT = frozenset({401, 403, 408, 429, 500, 502, 503})
 # The number of consecutive watches without progress that triggers a relist.
 FRUITLESS = 8
+# The interval of the lists that find out whether an optional kind has been installed.
 OPTIONAL_RETRY_SECONDS = 30.0
+# The timeout of one page.
 LIST_SECONDS = 60.0
 
 

@@ -1,11 +1,21 @@
 """Reconciles Kubernetes objects with their desired state.
 
-The writer is level-triggered: `touch` only marks an object as possibly outdated. When a worker takes it, `plan`
-compares the desired items with the cached object, and the difference is sent. A failed request therefore loses nothing,
-repeated touches merge, and a plan is always current. Replies go into the World at once through `observe`.
+**The problem.** Units say what an object should have: annotations, a finalizer, a status. Users and other controllers
+write the same objects, and the API server can be slow, throttle, or reject a write. A request that was prepared earlier
+could undo a newer change when it is finally sent.
 
-Each object has one request in flight at most, and urgent objects such as new pods come first. An object that needs the
-same write repeatedly is delayed (`repeats.py`).
+**The invariant.** The queue has only keys. When a worker takes one, `plan.py` compares the desired items with the
+cached object as they are now, and the worker sends the difference. An object has at most one request in flight, and the
+reply enters the World at once through `observe`. So the next plan starts from the result of the last one, repeated
+touches merge, and a failed request loses nothing.
+
+**Example.** A Subnet is touched three times while it is queued. One plan finds that it lacks the finalizer. A user
+edits the Subnet at that moment, so the patch gets 409 Conflict. The worker reads the Subnet and plans again. After
+`CONFLICTS` such rounds, the Subnet backs off and other objects go first.
+
+Urgent objects are taken first, because a new pod cannot start without its annotations. While the API server is down,
+one request at a time probes it. An object that needs the same write again and again is delayed (`repeats.py`), so that
+two controllers that disagree do not flood the server.
 """
 
 from __future__ import annotations

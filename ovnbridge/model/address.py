@@ -333,3 +333,14 @@ def derived_mac(*parts: str) -> str:
 def host_port(address: str, port: int | str) -> str:
     """Format `address:port`, with an IPv6 address in brackets."""
     return f"[{address}]:{port}" if ":" in address else f"{address}:{port}"
+
+
+def prefixes(text: str) -> tuple[str, ...]:
+    """Parse a comma-separated list of addresses and CIDRs into canonical CIDRs, skipping invalid entries."""
+    cidrs = []
+    for part in text.split(","):
+        try:
+            cidrs.append(str(ipaddress.ip_network(part.strip(), strict=False)))
+        except ValueError:
+            continue
+    return tuple(cidrs)

@@ -1,13 +1,33 @@
 """Turns address claims into leases and IP objects.
 
-The allocator is level-triggered per owner. `decide` compares the claim with the IP object and determines which object
-must exist. The writer creates it, and the create acts as a compare-and-swap. Once the object appears in the World, the
-claiming unit yields its port.
+**The problem.** A unit is a pure function, so it cannot choose a free address: the choice depends on all earlier
+choices. It yields a `Claim` instead. The allocator chooses, and the choice must survive a crash or a new leader at any
+moment, without two pods ever having one address.
 
-A Vip or a user-created reservation exists before its addresses. Its lease is stored in the World table `Grant`, and the
-claiming unit writes it to the object.
+**The invariant.** The IP objects are the only durable record, and the ledger in memory is rebuilt from them. A unit
+uses an address only after its IP object exists. The address is free again only after that object is gone. In between
+lie two short states, in which the address is neither usable nor free:
 
-The allocator does no I/O. Its only state that the objects do not contain is the leases whose write is pending.
+    free -> pending -> leased -> Ended -> free
+            chosen     the IP    the deletion
+            in memory  exists    is decided
+
+A crash loses only the pending leases, which nothing has used yet. The IP object is named after its owner, so the API
+server rejects a second one, and a write that is repeated after a lost reply does no harm.
+
+**Example.** The pod a/web yields a claim with the owner `web.a`.
+
+1. `decide` finds no IP object. It reserves 10.16.0.5 in the ledger, and queues the object in the writer.
+2. The writer creates what `body` returns. The reply reaches `observe_ip`, and then the World.
+3. The pod's unit has read that object, so it runs again, and yields the port with the address.
+4. The pod is deleted, and its claim goes. The writer asks `end`, and deletes the object.
+5. The watch reports the deletion. The ledger frees the address, and claims that failed in this subnet are retried.
+
+`decide` compares an owner's claim with its IP object as they are now, so it needs no history of events. A failure is
+stored in the World table `Refusal`, where the unit reads it and reports it on its object.
+
+A Vip, or an IP object that a user created as a reservation, exists before its addresses. The allocator stores its lease
+in the World table `Grant`, and the claiming unit writes it to the object. The allocator itself does no I/O.
 """
 
 from __future__ import annotations
@@ -89,6 +109,7 @@ class Allocator:
         self._touch = touch
         self._usage_changed = usage_changed
         self._pending: dict[str, AddressRequest] = {}
+        """By owner, the requests whose lease is in the ledger but not yet in an object."""
         self._ended: dict[str, str] = {}
         """By owner, the UID of the IP object that is being deleted."""
         self._replacing: set[str] = set()
@@ -103,6 +124,7 @@ class Allocator:
         self._queues: dict[str, tuple[_Queue, ...]] = {}
         """The queues that each owner waits in."""
         self._freed_queues: dict[_Queue, None] = {}
+        """The queues of subnets in which an address was released. Retrying all their claims would be quadratic."""
         self._stale_usage: dict[str, None] = {}
 
     # -- Observation
@@ -116,14 +138,14 @@ class Allocator:
                     self._dirty[owner] = None
                 return Ended(ip.metadata, ip.spec)
             del self._ended[owner]
-        found = self._unedited(owner, ip) if isinstance(ip, IP) else None
-        if found is None:
+        original = self._unedited(owner, ip) if isinstance(ip, IP) else None
+        if original is None:
             self._world.put(EDITED, owner, None)
-        pod_type = found.spec.pod_type if found is not None and found.spec.pod_type else None
+        pod_type = original.spec.pod_type if original is not None and original.spec.pod_type else None
         self._world.put(STICKY, owner, pod_type)
-        self._world.put(RESERVATION, owner, True if found is not None and by_hand(found) else None)
-        occupied = lease_value(found) if found is not None and occupies(found) else None
-        self._observe(owner, occupied, found is None)
+        self._world.put(RESERVATION, owner, True if original is not None and by_hand(original) else None)
+        occupied = lease_value(original) if original is not None and occupies(original) else None
+        self._observe(owner, occupied, original is None)
         return ip
 
     def _unedited(self, owner: str, ip: IP) -> IP:
@@ -224,7 +246,10 @@ class Allocator:
             self.touch_kept(kind, key)
 
     def touch_claims(self, owners: Iterable[str]) -> None:
-        """Queue added, changed or removed claims. Claims for addresses that are already in use go first."""
+        """Queue added, changed or removed claims. Claims for addresses that are already in use go first.
+
+        Otherwise a new pod could get the address of a running pod whose IP object is missing.
+        """
         for owner in owners:
             self._dirty[owner] = None
             request = self._request(owner)

@@ -1,7 +1,28 @@
-"""The reconcile loop: runs the engine, and passes changed keys to the committer, object writer and allocator.
+"""The reconcile loop: runs the engine, and passes changed keys to the committer, the object writer and the allocator.
 
-Sources wake it. It works in short slices and never waits for a sink. A sink computes the difference for a key only when
-it processes that key. Bursts therefore coalesce, and a failed write needs to remember only its key.
+    watches, OVSDB monitors -> World -> engine -> desired items -> committer -> OVN
+                                 ^                              -> writer    -> API server
+                                 +----------------------------- <- allocator
+
+**The problem.** Changes arrive faster than OVN and the API server accept writes, and any write can fail. A queue of
+writes would grow without a limit, and its entries would be outdated when their turn came. So the reactor passes on only
+keys, and never waits for a sink. A sink computes the difference for a key when it is ready to write. A burst of changes
+to one key thus costs one write, and after a failure the sink only has to remember the key.
+
+**The invariant.** A row or an object that differs from its desired state is queued in a sink, or waits for one of the
+three orderings that the reactor adds:
+
+- An object's status waits until the object's rows are committed (`blocked`), so that `Ready` is true when users see it.
+- A changed ACL waits until the engine has compiled the pods that it selects, for at most `MAX_DELAY_SECONDS`. An ACL
+  with an incomplete address set would drop allowed traffic.
+- After a start, the undesired rows wait until the desired ones are written (`touch_all`). The rows of an earlier
+  controller thus forward until their replacements exist.
+
+**Example.** A pod is created. Its unit yields a claim, and the allocator has the writer create an IP object. The reply
+enters the World, the unit runs again, and now yields a port and annotations. The reactor queues the port in the
+committer and the pod in the writer.
+
+A replica that does not lead runs the same loop without sinks, so it has the desired state when it takes over.
 """
 
 from __future__ import annotations
@@ -65,7 +86,9 @@ class Reactor:
         )
         self._prefixes = PrefixAllocator(world=world, desired=engine.desired, touch=self._touch_object)
         self._partial: dict[RowKey, set[tuple[str, Atom]]] = {}
+        """Queued rows of which only these (column, value) members can differ."""
         self._whole: set[RowKey] = set()
+        """Queued rows that must be compared completely."""
         self._unconfirmed: dict[RowKey, set[tuple[str, Atom]] | None] = {}
         """Compared rows whose commit is not confirmed, with the members that differed, or None for the whole row."""
         self.repaired: Counter[str] = Counter()
@@ -82,6 +105,7 @@ class Reactor:
         self._spared: dict[str, set[RowKey]] = {}
         """By scope, the undesired rows that a comparison has left in place because the scope is held."""
         self._waiting: dict[ObjectKey, None] = {}
+        """Objects whose status waits for a commit."""
         self._usage_due: float | None = None
         self._deciding = False
         self._delayed_since: float | None = None

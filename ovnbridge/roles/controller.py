@@ -33,10 +33,9 @@ from ovnbridge.controller import (
 )
 from ovnbridge.controller.conflicts import ConflictWatch
 from ovnbridge.controller.flow_names.serving import serve_names
-from ovnbridge.controller.health_metrics import publish_health
-from ovnbridge.controller.metrics import publish
+from ovnbridge.controller.metrics import publish, publish_health
 from ovnbridge.controller.self_check import Checked, SelfChecks
-from ovnbridge.controller.session_wakeups import SessionWakeups
+from ovnbridge.controller.session_timers import SessionWakeups
 from ovnbridge.controller.term import TermConnection, TermFence
 from ovnbridge.engine.desired import RowKey, UnitKey
 from ovnbridge.engine.items import Event, ObjectItem

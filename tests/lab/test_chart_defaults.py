@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 import yaml
-from ovnbridge_lab import LabError, chart_flags, role_processes
+from ovnbridge_lab import LabError, role_processes
 from ovnbridge_lab.options import LabOptions
 from ovnbridge_lab.webhook import configuration
 
@@ -55,19 +55,19 @@ def test_the_controller_has_the_charts_settings(rendered):
 
 
 def test_the_webhook_has_the_charts_settings(rendered):
-    in_lab = settings(webhook.role, chart_flags.webhook_flags(LAB_FLAGS))
+    in_lab = settings(webhook.role, role_processes.webhook_flags(LAB_FLAGS))
     assert in_lab == settings(webhook.role, rendered.arguments("kube-ovn-webhook"))
 
 
 def test_the_webhook_gets_the_controller_flags_that_the_chart_gives_it(rendered):
     of_controller = {argument.partition("=")[0] for argument in rendered.arguments("kube-ovn-controller")}
     of_webhook = {argument.partition("=")[0] for argument in rendered.arguments("kube-ovn-webhook")}
-    assert (of_controller & of_webhook) - {"--secure-serving"} == chart_flags.SHARED_WITH_WEBHOOK
+    assert (of_controller & of_webhook) - {"--secure-serving"} == role_processes.SHARED_WITH_WEBHOOK
 
 
 def test_a_flag_keeps_a_value_in_the_next_argument():
     flags = ["--image", "other", "--tenancy", "open", "--enable-anp", "--enable-np=false"]
-    assert chart_flags.webhook_flags(flags) == ["--tenancy", "open", "--enable-anp"]
+    assert role_processes.webhook_flags(flags) == ["--tenancy", "open", "--enable-anp"]
 
 
 def test_the_lab_registers_every_webhook_of_the_chart(rendered):

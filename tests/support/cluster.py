@@ -12,8 +12,7 @@ from collections.abc import Callable, Iterable, Mapping
 from datetime import datetime
 from typing import Any
 
-from ovnbridge.compile import layout
-from ovnbridge.compile.options import Options
+from ovnbridge.compile.options import Options, with_decided_layout
 from ovnbridge.controller import ControllerState
 from ovnbridge.engine.desired import RowKey
 from ovnbridge.engine.diff import Change
@@ -242,7 +241,9 @@ class Cluster:
             known = {key: obj for (k, key), obj in self.api.objects.items() if k == kind}
             self.state.source.replace(resource, {key: _typed(kind, obj) for key, obj in known.items()})
         self.state.describe_schema()
-        self.world.put("Options", "", layout.decided(self.options, self.world.get("Vpc", self.options.cluster_router)))
+        self.world.put(
+            "Options", "", with_decided_layout(self.options, self.world.get("Vpc", self.options.cluster_router))
+        )
         self.state.session_timers.sessions_changed()
         self.state.reactor.settle()
         self.touched = _Touched()

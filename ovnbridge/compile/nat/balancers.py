@@ -1,6 +1,7 @@
-"""Reads two things from the existing load balancers: the backends on a VPC's router, and the default VPC's EIPs.
+"""Compiles what depends on all of a VPC's load balancers: NAT of UDP fragments, and the default VPC's EIPs.
 
-Rules, Services and pods all add to these rows, so the rows are the one place that has all of them.
+Rules, Services and pods all add to the rows of load balancers. So this module reads the existing rows, which are the
+one place that has all backends and VIPs.
 """
 
 from __future__ import annotations
@@ -8,22 +9,28 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
+from ovnbridge.compile import rows
 from ovnbridge.compile.nat.translations import DNAT_MARK
 from ovnbridge.compile.options import options
 from ovnbridge.compile.vpcs.load_balancers import EIPS, EIPS_OF_SERVICES, ROUTER, eip_balancers
 from ovnbridge.engine.feature import Fact
-from ovnbridge.engine.items import Annotations, Event, Item
+from ovnbridge.engine.items import Annotations, Event, Item, Member
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Catalogue
+from ovnbridge.model import address
 from ovnbridge.model.crd.subnet import Subnet
+from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.names import OWN_EIPS
-from ovnbridge.model.ovn import Key
+from ovnbridge.model.ovn import Key, Ref
 from ovnbridge.model.service import Backend
 
 _VIPS: Final = "EipBalancerAddresses"
 """World table: the addresses that each load balancer for EIPs serves. Key: name."""
 _MAX_ANNOTATION_BYTES: Final = 32 * 1024
 """The join Subnet has other long annotations, and the API server accepts 256 KiB for all of them."""
+FRAGMENTS_MARK: Final = "fragments-of-vpc"
+_UNUSED_VIPS: Final = {4: "0.0.0.1", 6: "100::"}
+"""Addresses of "this network" (RFC 1122) and of the discard prefix (RFC 6666)."""
 
 
 class _RouterBalancer(NamedTuple):
@@ -120,6 +127,31 @@ def _vip_addresses(_uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, f
     name = str(key)
     serves_eips = _vpc_of(name, EIPS) or _vpc_of(name, EIPS_OF_SERVICES)
     return name, frozenset(map(_host, row["vips"])) if serves_eips else None
+
+
+def _fragments_balancer(reader: Reader, vpc: str) -> Iterator[Item]:
+    """Make a VPC's router translate the fragmented UDP replies of its load balancers' backends.
+
+    OVN recognises a backend's reply by its source port, and Open vSwitch sees no ports in a fragment. For a VIP without
+    a port, OVN sends every packet of the backend to the connection tracker, which reassembles and translates it. So one
+    more load balancer lists all UDP backends under such a VIP. No packet has that address.
+    """
+    backends = udp_backends(reader, vpc)
+    if not backends or reader.get(Vpc, vpc) is None:
+        return
+    vips = {}
+    for version, vip in _UNUSED_VIPS.items():
+        if hosts := sorted(host for host in backends if address.family(host) == version):
+            vips[vip] = ",".join(hosts)
+    # An OvnDnatRule's load balancer has the rule's name, in which `_` cannot occur.
+    name = f"fragments_{vpc}"
+    yield rows.load_balancer(
+        name, "udp", {"neighbor_responder": "none"}, {FRAGMENTS_MARK: vpc}, complete=False, vips=vips
+    )
+    yield Member("Logical_Router", vpc, "load_balancer", Ref("Load_Balancer", name))
+
+
+FRAGMENTS_UNIT: Final = Unit("udp-fragments", "Vpc", _fragments_balancer)
 
 
 UNIT: Final = Unit("eips-for-nodes", "Options", _eips_for_nodes)

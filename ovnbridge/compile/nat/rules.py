@@ -13,7 +13,7 @@ import msgspec
 
 from ovnbridge.compile import ecmp
 from ovnbridge.compile.lease import eip_addresses
-from ovnbridge.compile.nat import balancers, contention, fragments, sources, takeover, translations, uplinks
+from ovnbridge.compile.nat import balancers, contention, sources, takeover, translations, uplinks
 from ovnbridge.compile.nat.contention import APPLIED, Rule, user_of
 from ovnbridge.compile.nat.eip import address_labels, eip_type, is_announced
 from ovnbridge.compile.nat.targets import RuleSpec, Target, target
@@ -396,7 +396,7 @@ def _unknown_scope(is_owned: RowTest, row: ActualRow, _: Key) -> tuple[str, ...]
 
 _OWNS: Final = {
     "NAT": ours,
-    "Load_Balancer": marked_with(DNAT_MARK, fragments.MARK),
+    "Load_Balancer": marked_with(DNAT_MARK, balancers.FRAGMENTS_MARK),
     "Logical_Router_Policy": marked_with(uplinks.MARK),
 }
 
@@ -410,7 +410,7 @@ FEATURE: Final = Feature(
         Unit("ovn-nat-input", "Options", _incomplete_input),
         takeover.UNIT,
         balancers.UNIT,
-        fragments.UNIT,
+        balancers.FRAGMENTS_UNIT,
     ),
     indexes=(*contention.INDEXES, *translations.INDEXES, *sources.INDEXES, *balancers.INDEXES),
     facts=(*takeover.FACTS, *balancers.FACTS),

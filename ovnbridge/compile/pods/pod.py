@@ -9,14 +9,16 @@ This runs for every pod at startup, so the steps append to one list instead of c
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+
 from ovnbridge.compile import group_names
 from ovnbridge.compile.addresses.claim import REFUSED
 from ovnbridge.compile.announcement import BGP, invalid_bgp_events
-from ovnbridge.compile.lease import STATIC_POD, own_lease
+from ovnbridge.compile.lease import AWAITED, STATIC_POD, lease_of, own_lease
 from ovnbridge.compile.nodes import groups as node_groups
 from ovnbridge.compile.options import external_id, options, ours
 from ovnbridge.compile.ownership import name_of
-from ovnbridge.compile.pods import admission, migration, previous_cidr, restored, static, u2o_gateway
+from ovnbridge.compile.pods import admission, migration, previous_cidr, restored, u2o_gateway
 from ovnbridge.compile.pods.allocation import allocate
 from ovnbridge.compile.pods.annotations import UnusableSubnet, network_annotations, pod_subnet, records_interface
 from ovnbridge.compile.pods.context import PodContext
@@ -25,8 +27,8 @@ from ovnbridge.compile.pods.request import PodNetwork
 from ovnbridge.compile.switches import localnet
 from ovnbridge.compile.workloads import networks
 from ovnbridge.compile.workloads.holder import VIRTUAL_MACHINE, alive, holder, is_allocated, name_conflict
-from ovnbridge.compile.workloads.interfaces import LEASE_INTERFACE
 from ovnbridge.compile.workloads.networks import (
+    LEASE_INTERFACE,
     Net,
     detached,
     renamed_requests,
@@ -37,6 +39,7 @@ from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.feature import Feature, Kind, Write
 from ovnbridge.engine.items import Annotations, Claim, Event, Hold, Item, warning
 from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.ipam import AddressRequest, Mode
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.interconnection import is_transit_switch
 from ovnbridge.model.kube import Namespace, NetworkAttachmentDefinition, Pod
@@ -182,6 +185,25 @@ def compiled_port(row: ActualRow) -> bool:
     return name.startswith(node_port_name("")) or "." in name
 
 
+def _awaited_static_pod(reader: Reader, owner: str) -> Iterator[Item]:
+    """Keep a static pod's address when the controller starts while the pod has no mirror pod.
+
+    The kubelet recreates a deleted mirror pod and keeps the sandbox. A controller that saw the deletion keeps the pod
+    in its World (`reactor/overdue.py`). A controller that starts later has only the IP object, which is therefore
+    marked. It keeps no port for it, because it does not know the pod's labels and so could enforce no policy.
+    """
+    lease = lease_of(reader, owner) if reader.get(AWAITED, owner) else None
+    if lease is None:
+        return
+    spec = lease.spec
+    if reader.get(Pod, f"{spec.namespace}/{spec.pod_name}") is None:
+        request = AddressRequest(subnets=(spec.subnet,), mode=Mode.KEEP, pod=spec.pod_name, namespace=spec.namespace)
+        yield Claim(owner, request)
+
+
+_STATIC_POD_UNIT = Unit("static-pod", AWAITED, _awaited_static_pod)
+
+
 FEATURE = Feature(
     name="pod",
     kinds=(
@@ -189,7 +211,7 @@ FEATURE = Feature(
         Kind(NAMESPACE, Namespace),
         Kind(NETWORK_ATTACHMENT_DEFINITION, NetworkAttachmentDefinition, optional=True),
     ),
-    units=(Unit("pod", "Pod", _pod_items), static.UNIT),
+    units=(Unit("pod", "Pod", _pod_items), _STATIC_POD_UNIT),
     indexes=(*networks.INDEXES, *localnet.INDEXES, *previous_cidr.INDEXES),
     facts=(restored.FACT,),
     owns={"Logical_Switch_Port": compiled_port},

@@ -1,4 +1,27 @@
-"""Validates a pod's annotations for one network and turns them into an address request."""
+"""Validates a pod's annotations for one network, and turns them into an address request.
+
+**The problem.** Many things can choose a pod's address: its annotations, Multus' networks annotation, a Vip, an IPPool,
+its namespace, and the address that its StatefulSet or virtual machine had before. Any of them can change at any time.
+But the CNI plug-in configures the pod's interface only once.
+
+**The invariant.** A pod that has an address keeps it, whatever changes. For any other pod, the request depends only on
+the objects as they are now. `address_request` takes the first case that applies:
+
+1. The pod is allocated, or is the target of a migration, and the IP object exists: keep that lease (`Mode.KEEP`).
+2. The pod names a Vip: share the Vip's addresses.
+3. The pod is allocated, but the IP object is missing: record the addresses that the annotations name (`Mode.RUN`).
+4. The workload's kept lease differs only in the MAC, or in a machine's address: change that part (`Mode.CHANGE`).
+5. Otherwise take a static address if the pod requests one, and else a free one (`Mode.TAKE`).
+
+The subnet is the first of: the annotation `logical_switch`, the subnet of a lease that may be kept, the subnet of the
+named IPPool, and the subnets of the attachment or the namespace (`candidate_subnets`).
+
+**Example.** The StatefulSet pod db-1 has `ip_pool: 10.16.0.10,10.16.0.11`. Its ordinal selects 10.16.0.11 (case 5). The
+controller then annotates the pod as allocated. If a user now edits `ip_pool`, db-1 keeps its address (case 1). The
+next pod of that name gets the new one.
+
+A request is not an allocation: `reactor/allocator.py` decides whether the addresses are free.
+"""
 
 from __future__ import annotations
 

@@ -23,7 +23,7 @@ from ovnbridge.compile.nodes.gateway_config import GatewayOptions
 from ovnbridge.compile.nodes.node import node_names
 from ovnbridge.compile.options import options_of
 from ovnbridge.compile.subnets.view import node_ready
-from ovnbridge.compile.vpcs.gateway_session import hosting_chassis
+from ovnbridge.compile.vpcs.failover.observed import hosting_chassis
 from ovnbridge.engine.reader import Reader
 
 

@@ -6,8 +6,9 @@ import msgspec
 
 from ovnbridge.compile.options import Options, options
 from ovnbridge.compile.subnets.view import subnet_view
-from ovnbridge.compile.vpcs import failover, gateway_session, next_hops, session_retry
+from ovnbridge.compile.vpcs import next_hops
 from ovnbridge.compile.vpcs.attachments import Attachment, attached_subnets, attachment, gateway_of_family, has_port
+from ovnbridge.compile.vpcs.failover import observed, states
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model import address
 from ovnbridge.model.crd.vpc import Vpc
@@ -20,7 +21,7 @@ class _WatchedSession(msgspec.Struct, frozen=True):
 
     row: Ref
     gateway: str
-    state: failover.Session
+    state: states.Session
 
 
 def gateway_session_of(reader: Reader, name: str) -> _WatchedSession | None:
@@ -34,18 +35,18 @@ def gateway_session_of(reader: Reader, name: str) -> _WatchedSession | None:
     if not isinstance(attached, Attachment) or not attached.gateway:
         return None
     port = router_port_name(name, subnet)
-    state = gateway_session.next_state(reader, port, attached.gateway, attached.chassis)
+    state = observed.state_to_store(reader, port, attached.gateway, attached.chassis)
     return _WatchedSession(Ref("BFD", (port, attached.gateway)), attached.gateway, state)
 
 
 def restarting_gateway(reader: Reader, vpc: str) -> str:
     """Return the next hop whose BFD session is being restarted, or "". No route may depend on the session then."""
-    return _gateway_in_phase(reader, vpc, failover.RESET, failover.VERIFY)
+    return _gateway_in_phase(reader, vpc, states.RESET, states.VERIFY)
 
 
 def withdrawn_gateway(reader: Reader, vpc: str) -> str:
     """Return the next hop whose routes with BFD must be absent from NB, or ""."""
-    return _gateway_in_phase(reader, vpc, session_retry.WITHDRAW)
+    return _gateway_in_phase(reader, vpc, states.WITHDRAW)
 
 
 def _gateway_in_phase(reader: Reader, vpc: str, *phases: str) -> str:

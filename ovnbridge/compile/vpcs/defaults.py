@@ -5,8 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from ovnbridge.compile import ovn_defects
-from ovnbridge.compile.layout import ANNOTATION
-from ovnbridge.compile.options import Options, options
+from ovnbridge.compile.options import LAYOUT_ANNOTATION, Options, options
 from ovnbridge.compile.vpcs.interconnection import interconnection
 from ovnbridge.engine.feature import Fact, Feature, Kind
 from ovnbridge.engine.items import Annotations, Item, Member, Object, Row
@@ -43,11 +42,11 @@ def _objects(opts: Options) -> Iterator[Item]:
     # The default Vpc of an upgraded cluster exists without the annotation, so its routed setups keep working.
     annotations = {DEFAULT_ISOLATION: "true", ROUTED_VPCS: ""}
     if opts.large:
-        annotations[ANNOTATION] = opts.nb_layout
+        annotations[LAYOUT_ANNOTATION] = opts.nb_layout
     metadata = {"name": opts.cluster_router, "annotations": annotations}
     vpc_body = {**_body("Vpc", opts.cluster_router, {}), "metadata": metadata}
     yield Object("Vpc", opts.cluster_router, vpc_body)
-    layout = {ANNOTATION: annotations.get(ANNOTATION)}
+    layout = {LAYOUT_ANNOTATION: annotations.get(LAYOUT_ANNOTATION)}
     yield Annotations("Vpc", opts.cluster_router, layout)
     gateway = default_gateway(opts.node_switch_cidr, opts.node_switch_gateway)
     yield Object(

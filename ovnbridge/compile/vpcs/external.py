@@ -17,16 +17,7 @@ from ovnbridge.compile.rows import gateway_chassis, marked, router_port, static_
 from ovnbridge.compile.subnets.foreign import shared_with_neutron
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.subnets.view import closing, subnet_view
-from ovnbridge.compile.vpcs import (
-    bfd,
-    chassis_group,
-    failover,
-    gateway_session,
-    nat_users,
-    next_hops,
-    session_states,
-    shared_switch,
-)
+from ovnbridge.compile.vpcs import bfd, chassis_group, nat_users, next_hops, session_states, shared_switch
 from ovnbridge.compile.vpcs.attachments import (
     FACTS,
     NETWORKS,
@@ -43,6 +34,7 @@ from ovnbridge.compile.vpcs.default_hops import (
     static_default_hops,
     wants_bfd,
 )
+from ovnbridge.compile.vpcs.failover import observed, states
 from ovnbridge.compile.vpcs.mtu import INDEX, smallest
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.feature import Feature, Kind
@@ -149,13 +141,13 @@ def external_ports(reader: Reader, vpc: Vpc) -> Iterator[Item]:
         watched = reader.query(gateway_session_of, router) if is_watched else None
         if isinstance(port, Attachment):
             lost_on = watched.state.lost_on if watched is not None else ()
-            order = tuple(failover.ranked(port.chassis, lost_on))
+            order = tuple(states.ranked(port.chassis, lost_on))
             yield from _port(reader, router, name, port, reader.query(chassis_group.members, name, order))
         else:
             yield Hold(port_scope(name))
         if watched is not None:
-            yield _session(name, watched.gateway, opts, failover.marks(watched.state))
-        if watched is not None and watched.state.phase == failover.VERIFY:
+            yield _session(name, watched.gateway, opts, states.marks(watched.state))
+        if watched is not None and watched.state.phase == states.VERIFY:
             yield static_route(router, f"{watched.gateway}/32", watched.gateway, table=_UNUSED_TABLE, bfd=watched.row)
         if is_watched and has_port(reader, router, subnet):
             yield from (_session(name, hop, opts, {}) for hop in ecmp_nodes(reader, vpc))
@@ -181,7 +173,7 @@ def conditions(reader: Reader, vpc: Vpc, opts: Options) -> tuple[Condition, ...]
     sessions = reader.query(session_states.of_next_hops, vpc.metadata.name)
     if message:
         condition = Condition(type=CONDITION, status="False", reason="VpcIncomplete", message=message)
-    elif watched is not None and failover.is_outage(watched.state):
+    elif watched is not None and states.is_outage(watched.state):
         message = (
             f"the BFD session with {watched.gateway} is down, and the controller tries each gateway node in turn:"
             " check the nodes' uplinks, and that the gateway answers BFD"
@@ -254,7 +246,7 @@ FEATURE = Feature(
     kinds=(Kind(OVN_EIP, OvnEip),),
     units=(shared_switch.UNIT,),
     indexes=(*next_hops.INDEXES, *nat_users.INDEXES, *shared_switch.INDEXES, INDEX),
-    facts=(session_states.FACT, *FACTS, gateway_session.FACT, *nat_users.FACTS),
+    facts=(session_states.FACT, *FACTS, observed.FACT, *nat_users.FACTS),
     scopes={
         "Logical_Router_Port": lambda row, _: () if row.columns.get("peer") else (port_scope(name_of(row)),),
         "Logical_Switch_Port": _switch_port_scopes,

@@ -19,7 +19,6 @@ from ovnbridge.compile.vpcs import (
     bfd,
     cluster_access,
     external,
-    failover,
     load_balancers,
     peering,
     routes,
@@ -28,6 +27,7 @@ from ovnbridge.compile.vpcs import (
 from ovnbridge.compile.vpcs.evpn import rows as evpn_rows
 from ovnbridge.compile.vpcs.evpn import status as evpn_status
 from ovnbridge.compile.vpcs.evpn.owners import Owner
+from ovnbridge.compile.vpcs.failover import states
 from ovnbridge.engine.admission import CONFLICT, CREATE, DELETE, FORBIDDEN, Caution, Check, Denial, Request
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.disputes import NAME_IN_USE
@@ -269,8 +269,8 @@ FEATURE = Feature(
         Fact("BFD", routes.BFD_SESSIONS, lambda uuid, key, row: (uuid, True)),
         Fact(
             "BFD",
-            failover.SESSIONS,
-            lambda uuid, key, row: (failover.session_key(*map(str, key)), failover.session(row)),
+            states.SESSIONS,
+            lambda uuid, key, row: (states.session_key(*map(str, key)), states.session(row)),
         ),
     ),
     owns={
@@ -281,7 +281,7 @@ FEATURE = Feature(
         "Load_Balancer": _own_load_balancer,
         "HA_Chassis_Group": bfd.own_group,
         "HA_Chassis": bfd.own_group,
-        "BFD": lambda row: only_marked(row, failover.MARKS) or bfd.own_session(row),
+        "BFD": lambda row: only_marked(row, states.MARKS) or bfd.own_session(row),
     },
     scopes={
         "Logical_Router": lambda row, _: (vpc_scope(name_of(row)),),

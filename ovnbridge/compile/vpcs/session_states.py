@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from typing import Any, Final, NamedTuple
 
 from ovnbridge.compile.options import options
-from ovnbridge.compile.vpcs import failover
 from ovnbridge.compile.vpcs.default_hops import ecmp_nodes, gateway_session_of
+from ovnbridge.compile.vpcs.failover import states
 from ovnbridge.engine.feature import Fact
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model.crd.vpc import Vpc
@@ -43,10 +43,10 @@ def of_next_hops(reader: Reader, name: str) -> SessionStates:
     routes = (route for route in vpc.spec.static_routes if route.bfd_id)
     statuses = {route.next_hop_ip: reader.get(_STATUS_BY_UUID, route.bfd_id) for route in routes}
     for hop in ecmp_nodes(reader, vpc):
-        session = reader.get(failover.SESSIONS, failover.session_key(port, hop))
+        session = reader.get(states.SESSIONS, states.session_key(port, hop))
         statuses[hop] = session.status if session is not None else None
     if watched := reader.query(gateway_session_of, name):
-        statuses.pop(watched.gateway, None)  # `failover.py` restarts that session, and decides when it has failed.
+        statuses.pop(watched.gateway, None)  # `failover` restarts that session, and decides when it has failed.
     up = sorted(hop for hop, status in statuses.items() if status == "up")
     down = sorted(hop for hop, status in statuses.items() if status in ("down", "init"))
     return SessionStates(tuple(up), tuple(down))

@@ -10,12 +10,13 @@ import msgspec
 
 from ovnbridge.compile.bounds import MAX_NETWORKS
 from ovnbridge.compile.indexes import SUBNETS_BY_PROVIDER
+from ovnbridge.compile.lease import own_lease
 from ovnbridge.compile.options import options, unknown
-from ovnbridge.compile.workloads.holder import is_allocated, name_conflict
-from ovnbridge.compile.workloads.interfaces import with_short_name
+from ovnbridge.compile.workloads.holder import holder, is_allocated, is_holder, name_conflict
 from ovnbridge.engine.items import Fault, annotation_fault
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Index
+from ovnbridge.model.crd.address import IP
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import NetworkAttachmentDefinition, Pod
 from ovnbridge.model.names import (
@@ -25,6 +26,7 @@ from ovnbridge.model.names import (
     annotated_providers,
     annotation,
     own_annotation,
+    port_name,
 )
 
 NETWORKS: Final = "k8s.v1.cni.cncf.io/networks"
@@ -38,6 +40,8 @@ _WRITTEN: Final = (
     *("pod_nic_type", "vlan_id", "provider_network", "virtualmachine", "routed", "connected_cidr"),
 )
 """Suffixes of the pod annotations that the controller writes. Users can set some of them in advance."""
+LEASE_INTERFACE: Final = "ovnbridge.io/interface"
+"""Annotation of an IP object that outlives its pod: the interface that it belongs to."""
 
 
 class Net(msgspec.Struct, frozen=True):
@@ -278,7 +282,7 @@ def _allocated_kind(attachment: str, allocated: tuple[str, ...]) -> bool | None:
 def renamed_requests(pod: Pod, net: Net, nets: Iterable[Net]) -> dict[str, str]:
     """Return a new interface's annotations that use Kube-OVN's name for it, under the name that it has.
 
-    The two names differ after an interface was added to the attachment or removed from it (`interfaces.py`).
+    The two names differ after an interface was added to the attachment or removed from it (`with_short_name`).
     """
     if not (net.is_ovn and net.interface) or is_allocated(pod, net.provider):
         return {}
@@ -370,6 +374,55 @@ def attached_subnet(reader: Reader, net: Net) -> str:
 
 def _by_provider(subnet: Subnet) -> tuple[str, ...]:
     return (subnet.spec.provider,) if subnet.spec.provider not in ("", OVN_PROVIDER) else ()
+
+
+def with_short_name(reader: Reader, pod: Pod, short: str, macs: Mapping[str, str]) -> str | None:
+    """Return the interface that has the provider `short`, or None if each one has its long name.
+
+    A pod can have several interfaces on one OVN attachment. An interface's provider is `<attachment>.ovn`, or that name
+    followed by the interface's. A new interface gets the name that Kube-OVN gives it: the short one if it is alone on
+    the attachment. It then keeps its name, and so its port and its addresses, when other interfaces are added or
+    removed. Two annotations record which interface has the short name.
+
+    `macs` has the pod's interfaces on the attachment in order, each with its requested MAC address or "". An entry of
+    the networks annotation that names no interface is "", and has no long name.
+    """
+    in_use = is_allocated(pod, short)
+    recorded = pod.metadata.annotation(own_annotation(INTERFACE_SUFFIX, short))
+    if in_use and recorded in macs and recorded:
+        return recorded
+    if "" in macs:
+        return ""
+    if in_use and recorded:
+        return None  # The interface was unplugged. No other interface of the running pod gets its port.
+    unnamed = [interface for interface in macs if not is_allocated(pod, f"{short}.{interface}")]
+    lease = _kept_lease(reader, pod, short)
+    recorded = lease.metadata.annotation(LEASE_INTERFACE) if lease is not None else ""
+    if recorded in unnamed:
+        return recorded
+    unnamed = [interface for interface in unnamed if _kept_lease(reader, pod, f"{short}.{interface}") is None]
+    if not unnamed:
+        return None
+    if len(macs) == 1:
+        return unnamed[0]
+    if recorded or (lease is None and not in_use):
+        return None
+    # Kube-OVN and earlier releases wrote no record. KubeVirt and Multus append a new interface to the list.
+    mac = lease.spec.mac_address if lease is not None else pod.metadata.annotation(annotation("mac_address", short))
+    for interface in unnamed:
+        if mac and macs[interface].lower() == mac.lower():
+            return interface
+    return unnamed[0]
+
+
+def _kept_lease(reader: Reader, pod: Pod, provider: str) -> IP | None:
+    """Return the IP object that a pod's StatefulSet or virtual machine has in a network."""
+    name, pod_type = holder(reader, pod)
+    if not pod_type:
+        return None
+    namespace = pod.metadata.namespace
+    lease = own_lease(reader, port_name(name, namespace, provider), namespace, name)
+    return lease if lease is not None and is_holder(reader, pod, lease) else None
 
 
 INDEXES = (Index(SUBNETS_BY_PROVIDER, "Subnet", _by_provider),)

@@ -1,4 +1,4 @@
-"""Decides which floating next hops a replica holds. Every replica computes this from its own BFD sessions. Pure."""
+"""Decides which floating next hops a replica has. Every replica computes this from its own BFD sessions. Pure."""
 
 from __future__ import annotations
 

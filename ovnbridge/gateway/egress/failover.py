@@ -1,4 +1,21 @@
-"""Keeps a replica's floating next hops in line with its uplink, and with its BFD sessions to the other replicas."""
+"""Keeps a replica's floating next hops in line with its uplink, and with its BFD sessions to the other replicas.
+
+**The problem.** A VPC's router spreads connections over the next hops of an egress gateway by a hash. If a failed
+replica's next hop were removed, the hash would change, and connections of the healthy replicas would move too. They
+would break, because each replica translates to its own address.
+
+**The invariant.** The router's next hops never change in a failover. Each is a floating address, and each is assigned
+to a replica that works. Every replica runs BFD to all others, and computes its share from the same rule
+(`election.py`). So the failover needs neither the API server nor the controller.
+
+**Example.** The replicas a, b and c each have their own next hops, and the node of b loses power. Both a and c see its
+session expire, and both compute that c is the successor of b. c assigns b's next hops and announces them by ARP, so
+the router sends those packets to c. The connections through b end, and those through a and c continue.
+
+A replica that terminates, or whose external gateway does not answer, sends AdminDown, so that the others take over at
+once. A replica that has lost most of its peers is probably the one that is cut off. It then takes no next hops over
+and announces none, so that it cannot attract the traffic of the others.
+"""
 
 from __future__ import annotations
 

@@ -1,4 +1,27 @@
-"""Assigns `lanIp` and the EIPs while this replica is the active one, and keeps it ready to become that."""
+"""Assigns `lanIp` and the EIPs while this replica is the active one, and keeps it ready to become that.
+
+**The problem.** A NAT gateway translates each connection by an entry in the kernel's connection tracker. Both
+directions must therefore pass one replica, and a replica that takes over needs the other's entries, or it drops all
+open TCP connections. The failover must also work while the API server and the controller are down.
+
+**The invariant.** Only the active replica has the addresses, and it loads the other's connections before it assigns
+them. The replicas elect the active one among themselves (`heartbeats.py`, `election.py`). conntrackd copies the active
+replica's entries into a cache on the standby. A commit writes that cache into the kernel, which takes time. So the
+standby begins the commit when the active replica is merely late.
+
+**Example**, with the default heartbeat of 250 ms and a detection time of three heartbeats:
+
+      0 ms  the last heartbeat arrives, and the active replica's node loses power
+    375 ms  the standby is PREPARING, and starts the commit
+    750 ms  the standby becomes ACTIVE. It waits for the commit, at most `_COMMIT_SECONDS`
+            it assigns the addresses, and announces them by ARP and neighbour discovery
+
+If a heartbeat arrives in between, the standby stays one and copies the connections again. A replica that terminates
+sends a last heartbeat with `leaving`, so the other does not wait for the detection time.
+
+Both replicas are active during a partition of both links. When they hear each other again, the one with the lower rank
+gives way. The other announces the addresses again, because neighbours may have learnt the wrong MAC address.
+"""
 
 from __future__ import annotations
 

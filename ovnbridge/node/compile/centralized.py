@@ -11,9 +11,9 @@ from typing import Final
 
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader
+from ovnbridge.model.address import prefixes
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.names import HOST_PORT_PODS
-from ovnbridge.model.prefixes import prefixes
 from ovnbridge.node.compile.options import options
 from ovnbridge.node.compile.subnets import interval_sets, of_default_vpc, ranges_of
 

@@ -15,11 +15,10 @@ from typing import Final
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader, Unit
-from ovnbridge.model.address import host_family, shortest
+from ovnbridge.model.address import host_family, prefixes, shortest
 from ovnbridge.model.crd.subnet import NatOutgoingPolicyRule, Subnet
 from ovnbridge.model.kube import Node
 from ovnbridge.model.names import NON_TUNNEL_IPS, annotation
-from ovnbridge.model.prefixes import prefixes
 from ovnbridge.model.resource import NODE, SUBNET
 from ovnbridge.model.submariner import REMOTE_CIDRS
 from ovnbridge.node import plan

@@ -23,10 +23,9 @@ from ovnbridge.engine.grants import published_grants
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Index
-from ovnbridge.model.address import contains
+from ovnbridge.model.address import contains, prefixes
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import EndpointSlice, Pod
-from ovnbridge.model.prefixes import prefixes
 from ovnbridge.model.probes import probed_ports
 from ovnbridge.model.resource import ENDPOINT_SLICE, POD, SUBNET
 from ovnbridge.model.service import service_of

@@ -9,11 +9,11 @@ from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.model.address import prefixes
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kernel import ROUTE
 from ovnbridge.model.kube import Node
 from ovnbridge.model.names import OWN_EIPS, annotation
-from ovnbridge.model.prefixes import prefixes
 from ovnbridge.model.resource import NODE, SUBNET
 from ovnbridge.node import plan
 from ovnbridge.node.compile import rows

@@ -13,10 +13,10 @@ from typing import Final
 from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.model.address import prefixes
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.underlay import Vlan
 from ovnbridge.model.names import FOREIGN_EIPS
-from ovnbridge.model.prefixes import prefixes
 from ovnbridge.node.compile.provider_network import PATCH_PORTS, ProviderBridge, network_and_tag
 from ovnbridge.node.compile.rows import bridge_flow
 from ovnbridge.node.compile.subnets import family

@@ -10,9 +10,9 @@ from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Index
+from ovnbridge.model.address import prefixes
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.names import is_ovn
-from ovnbridge.model.prefixes import prefixes
 from ovnbridge.model.resource import SUBNET
 from ovnbridge.node.compile.options import OPTIONS, options
 from ovnbridge.node.compile.rows import disjoint, member, nft_set

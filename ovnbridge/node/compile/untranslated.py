@@ -27,8 +27,8 @@ from typing import Final
 from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.model.address import prefixes
 from ovnbridge.model.crd.subnet import Subnet
-from ovnbridge.model.prefixes import prefixes
 from ovnbridge.node import plan
 from ovnbridge.node.compile.centralized import HOST_PORTS
 from ovnbridge.node.compile.local_endpoints import ELSEWHERE

@@ -16,12 +16,11 @@ from ovnbridge.engine.grants import granted_service
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Catalogue, Index
-from ovnbridge.model.address import contains, host_family, shortest
+from ovnbridge.model.address import contains, host_family, prefixes, shortest
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kernel import ANY_ADDRESS
 from ovnbridge.model.kube import EndpointSlice, Pod, Service
 from ovnbridge.model.names import ROUTED_FROM_NODES, annotation, is_ovn
-from ovnbridge.model.prefixes import prefixes
 from ovnbridge.model.resource import ENDPOINT_SLICE, SERVICE, SUBNET
 from ovnbridge.model.service import OTHER_PROXY, VPC_NOTE, cluster_addresses, outer_addresses, service_of
 from ovnbridge.node.compile.access import records

@@ -5,8 +5,8 @@ from __future__ import annotations
 from ovnbridge.compile.options import options
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model import address
+from ovnbridge.model.address import prefixes
 from ovnbridge.model.crd.subnet import Subnet
-from ovnbridge.model.prefixes import prefixes
 from ovnbridge.model.submariner import REMOTE_CIDRS
 from ovnbridge.operations.paths.path import Flow
 

@@ -1,16 +1,28 @@
 """Reconciles the database with the desired rows, one batch of natural keys at a time.
 
-`touch` only marks keys as possibly outdated. A key is diffed when its turn comes, so the write is always current and
-repeated touches cost nothing. The committer guarantees:
+**The problem.** One transaction for each row is too slow, because each costs a round trip and a run of ovn-northd. But
+a transaction is atomic, so one bad row fails the whole batch. And when the connection breaks before the reply, the
+client cannot know whether the transaction was committed.
 
-- Every touched key is diffed after the touch. A key in flight is diffed again only after its transaction ends.
-- A transaction with an unknown outcome is not resent. Its keys are diffed again after the next sync.
-- A rejected transaction is bisected until the bad key is isolated. The others are committed, and the bad key is
-  reported and retried.
-- A transaction that repeatedly breaks the connection is bisected too (`losses.py`).
-- A row that refers to a missing row is written as soon as that row appears.
-- Rows that are touched `together` are written in one transaction of any size, before rows that are touched later.
-- A replaced leader does not write (`fence.py`): `run` raises Deposed.
+**The invariant.** Every touched key is diffed after the touch, against a replica that includes all earlier transactions
+of that key. `touch` therefore stores only the key, and the committer never sends an operation twice: after any failure,
+it diffs the keys again. A key is in at most one transaction, and goes through these states:
+
+    touch -> _dirty -> _taken -> committed
+               ^         |-> touched meanwhile (`_again`), or outcome unknown: back to `_dirty`
+               |         |-> batch rejected: a smaller batch in `_groups`
+               +---------+-> rejected alone, or refers to a missing row: `_deferred`, until a retry or that row
+
+**Example.** A batch has the ports a, b and c, and the server rejects an operation of b. The committer sends a and c,
+and then b alone. If the server names no operation, it sends two halves, and so on. b fails again, so the committer
+reports it and retries it with a growing delay. One tenant's bad row thus delays no other row for long.
+
+Three more rules cover rarer cases:
+
+- A transaction that repeatedly breaks the connection is bisected like a rejected one (`losses.py`).
+- Rows that are touched `together` are written in one transaction of any size, before rows that are touched later. A
+  policy's ACLs need that: with only its drop rule in force, allowed packets would be lost.
+- The database rejects the writes of a replaced leader (`fence.py`), and `run` then raises Deposed.
 """
 
 from __future__ import annotations
@@ -40,6 +52,7 @@ Companions: TypeAlias = Callable[[str, Key, int], Iterable[RowKey]]
 TransactionListener: TypeAlias = Callable[[int, float, float], None]
 
 _SLICE = 0.01
+"""Seconds of diffing for one transaction. Keys without changes do not fill it, and would block the event loop."""
 _SERVER_ERRORS = frozenset({"I/O error", "resources exhausted", "not allowed", "unknown database", "canceled"})
 """The errors that are caused by the server, not by a row."""
 
@@ -79,6 +92,9 @@ class Committer:
         pauses: Mapping[str, Callable[[Key], float]] | None = None,
     ) -> None:
         """Configure the committer.
+
+        `max_items` limits the rows of a transaction, and so the work of bisecting it. `window` transactions may be in
+        flight, so that the server works while the next one is diffed. `deadline` is the timeout of a reply in seconds.
 
         `since` returns the time of the change behind the current touch, for the commit lag. `companions` returns up to
         a given number of rows that are cheaper to write in the same transaction as a row. `pauses` returns, by table,

@@ -1,8 +1,25 @@
 """Turns the changes of many natural keys into the operations of one OVSDB transaction.
 
-The order is: the fence's waits, inserts by table rank, updates, one merged mutate for each row, and deletes in reverse
-rank. Reference sets are only mutated, never overwritten. A row of a non-root table is deleted by removing the
-references to it. Changes that need a missing row are omitted and recorded in `missing`.
+**The problem.** The differ looks at one row, but rows refer to each other. A switch port exists only while a switch
+lists it in `ports`: OVSDB deletes a row of such a non-root table when the last reference to it goes. Other clients
+write the same lists, and a row may refer to one that is not written yet.
+
+**The invariant.** A transaction never overwrites a set of references, and never refers to a row that it does not know
+to exist. It adds and removes single references with `mutate`, so another client's entries survive. A change that needs
+a missing row is left out and recorded in `missing`, and the committer tries it again when that row appears.
+
+**Example.** The ports a and b are new on the switch `blue`, and its port c is deleted:
+
+    wait    NB_Global has this leader's epoch (`fence.py`)
+    insert  Logical_Switch_Port a
+    insert  Logical_Switch_Port b
+    mutate  Logical_Switch blue: add a and b to `ports`, and remove c
+
+The order is always the same: waits, inserts by the table's rank, updates, one merged mutate for each row, and deletes
+in reverse rank. The client chooses the UUID of an insert, so later operations can use it at once.
+
+`owners` records which keys caused each operation. The server reports the position of a failed operation, so the
+committer can tell which keys to separate from the rest.
 """
 
 from __future__ import annotations

@@ -6,7 +6,7 @@ from typing import Any
 
 from ovnbridge.compile.options import ROUTER_MAC
 from ovnbridge.compile.switches.status import DHCP_ROWS, dhcp_key
-from ovnbridge.compile.vpcs.failover import SESSIONS, Session
+from ovnbridge.compile.vpcs.failover.states import SESSIONS, Session
 from ovnbridge.compile.vpcs.routes import BFD_SESSIONS
 from ovnbridge.engine.world import World
 from ovnbridge.features import FEATURES

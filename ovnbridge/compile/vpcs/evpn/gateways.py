@@ -14,7 +14,7 @@ from ovnbridge.compile.nodes.chassis import chassis_of, is_gateway, spread
 from ovnbridge.compile.nodes.node import node_names
 from ovnbridge.compile.vpcs import chassis_group
 from ovnbridge.compile.vpcs.evpn.owners import Owner
-from ovnbridge.compile.vpcs.gateway_session import hosting_chassis
+from ovnbridge.compile.vpcs.failover.observed import hosting_chassis
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Catalogue
 from ovnbridge.model.evpn import (

@@ -26,11 +26,11 @@ from typing import Final
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Catalogue
+from ovnbridge.model.address import prefixes
 from ovnbridge.model.cluster_access import LinkAddresses
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import EndpointSlice
 from ovnbridge.model.names import is_ovn
-from ovnbridge.model.prefixes import prefixes
 from ovnbridge.node import plan
 from ovnbridge.node.compile import service_chains
 from ovnbridge.node.compile.access import aliases, marks, records

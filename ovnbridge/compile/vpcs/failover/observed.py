@@ -1,11 +1,11 @@
-"""Reads the observed state that `failover.py` decides on: an external port's BFD session, and where OVN bound it."""
+"""Reads the inputs of the state machine: an external port's BFD session, its timeout, and where OVN bound the port."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping
 from typing import Any, Final
 
-from ovnbridge.compile.vpcs import failover
+from ovnbridge.compile.vpcs.failover import states
 from ovnbridge.engine.feature import Fact
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model.ovn import Key
@@ -14,12 +14,12 @@ _HOST: Final = "GatewayPortHost"
 """World table: the chassis that has each gateway port. OVN reports it since 23.09. Key: port name."""
 
 
-def next_state(reader: Reader, port: str, gateway: str, chassis: tuple[str, ...]) -> failover.Session:
+def state_to_store(reader: Reader, port: str, gateway: str, chassis: tuple[str, ...]) -> states.Session:
     """Return the failover state to store for a port's session with the external gateway."""
-    key = failover.session_key(port, gateway)
-    stored = reader.get(failover.SESSIONS, key) or failover.Session()
-    timed_out = reader.get(failover.TIMED_OUT, key) == stored
-    return failover.after(chassis, stored, hosting_chassis(reader, port), timed_out=timed_out)
+    key = states.session_key(port, gateway)
+    stored = reader.get(states.SESSIONS, key) or states.Session()
+    timed_out = reader.get(states.TIMED_OUT, key) == stored
+    return states.next_state(chassis, stored, hosting_chassis(reader, port), timed_out=timed_out)
 
 
 def hosting_chassis(reader: Reader, port: str) -> str:
