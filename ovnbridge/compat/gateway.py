@@ -1,4 +1,4 @@
-"""The names that 0.2.0 had in `egress`, `nat_replica` and `node.nat_gateway`, and that `_gateway` has in another form.
+"""The names that 0.2.0 had in `egress`, `nat_replica` and `node.nat_gateway`, and that `gateway` has in another form.
 
 `modules.py` resolves the former modules to this one. ovnbridge itself does not use it.
 """

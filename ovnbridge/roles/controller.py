@@ -106,7 +106,7 @@ class LeadershipLost(Exception):
     """Another controller is, or may be, the leader. The process exits and restarts as a candidate.
 
     All writing has stopped by then. Either `Elector.run` cancelled and awaited it before the Lease could expire, or NB
-    rejected the last write (`ovsdb/fence.py`).
+    rejected the last write (`ovsdb/commit/fence.py`).
     """
 
     exit_status = 3

@@ -82,7 +82,7 @@ class Validator:
             return ()
         self.settle()
         if request.operation == CREATE and isinstance(request.value, Pod):
-            # A restored pod is judged by its requests. The controller drops the records that it cannot fulfil.
+            # Only a restored pod's requests count. The controller drops the records that it cannot fulfil.
             request = msgspec.structs.replace(request, value=without_records(Reader(self._engine), request.value))
         value = None if request.operation == DELETE else _newest(request.value)
         reader = Speculation(self._engine, _INDEXES, request.kind, request.key, value)

@@ -36,7 +36,7 @@ def owned_by(meta: ObjectMeta, kind: str, owner: ObjectMeta) -> bool:
 
 
 def belongs(reader: Reader, pod: Pod, gateway: VpcEgressGateway) -> bool:
-    """Follow a pod's owners through its ReplicaSet and Deployment. A dump without ReplicaSets is judged by name."""
+    """Follow a pod's owners through its ReplicaSet and Deployment. Without ReplicaSets, the names decide."""
     deployment = reader.get(Deployment, deployment_key(gateway))
     if deployment is None or not owned_by(deployment.metadata, VpcEgressGateway.__name__, gateway.metadata):
         return False

@@ -1,12 +1,12 @@
 """Keeps a replica's floating next hops in line with its uplink, and with its BFD sessions to the other replicas.
 
-**The problem.** A VPC's router spreads connections over the next hops of an egress gateway by a hash. If a failed
-replica's next hop were removed, the hash would change, and connections of the healthy replicas would move too. They
-would break, because each replica translates to its own address.
+**The problem.** A VPC's router spreads connections over the next hops of an egress gateway by a hash. The controller
+removes the next hop of a failed replica, but learns of a lost node only when Kubernetes does, after tens of seconds.
+The failed node may also be the one that ran the controller or the API server.
 
-**The invariant.** The router's next hops never change in a failover. Each is a floating address, and each is assigned
-to a replica that works. Every replica runs BFD to all others, and computes its share from the same rule
-(`election.py`). So the failover needs neither the API server nor the controller.
+**The invariant.** Each next hop of the router is a floating address, and is assigned to a replica that works. Every
+replica runs BFD to all others, and computes its share by the same rule (`election.py`). So the replicas fail over
+without a change of the router, and need neither the API server nor the controller.
 
 **Example.** The replicas a, b and c each have their own next hops, and the node of b loses power. Both a and c see its
 session expire, and both compute that c is the successor of b. c assigns b's next hops and announces them by ARP, so
