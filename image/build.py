@@ -43,7 +43,7 @@ PACKAGES: Final = SOURCE / "image" / "packages"
 CHOOSE_PACKAGES: Final = SOURCE / "image" / "choose-packages"
 CHOOSE_DPDK_PACKAGES: Final = SOURCE / "image" / "choose-dpdk-packages"
 DPKG_DATABASE: Final = SOURCE / "image" / "dpkg_database.py"
-SWITCH_MODULES: Final = ("node.py", "_local_ovs.py", "flows.py", "reboot.py", "supervise.py")
+SWITCH_MODULES: Final = ("node.py", "local_ovs.py", "flows.py", "reboot.py", "supervise.py")
 """The modules that configure and supervise the daemons of the DaemonSet ovs-ovn."""
 
 

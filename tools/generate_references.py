@@ -28,8 +28,8 @@ from ovnbridge.settings import Flag, duration, with_unsupported  # noqa: E402
 CHART = ROOT / "charts" / "ovnbridge"
 METRIC_SECTIONS = {
     "Controller": ("controller.", "roles.controller", "compile."),
-    "Node agent": ("node.", "roles.cni", "_gateway.nat."),
-    "Egress gateway": ("_egress_observer.",),
+    "Node agent": ("node.", "roles.cni", "gateway.nat."),
+    "Egress gateway": ("gateway.observer.",),
     "Pinger": ("probe.", "roles.pinger", "monitor.ovs"),
     "Monitor": ("monitor.",),
     "Speaker": ("bgp.",),

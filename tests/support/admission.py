@@ -18,7 +18,7 @@ GROUPS |= {"NetworkClass": "ovnbridge.io", "TenantNetwork": "ovnbridge.io"}
 TYPES = {kind.resource.kind: kind.type for kind in FEATURES.kinds}
 
 
-def validator(*objects: Json) -> Validator:
+def validator_of(*objects: Json) -> Validator:
     """Return a validator that knows the default VPC, ovn-default, join, and these objects."""
     found = Validator(Options())
     basics = (

@@ -57,10 +57,10 @@ FEATURE = Feature(
 '''
 REVIEW = """
 import json, sys
-from tests.support.admission import GROUPS, judge, review
+from tests.support.admission import GROUPS, validator_of, review
 GROUPS["Lamp"] = "example.org"
 lamp = {"kind": "Lamp", "metadata": {"name": "hall"}, "spec": {"colour": sys.argv[2]}}
-print(json.dumps(review(judge(), sys.argv[1], **{"old" if sys.argv[1] == "DELETE" else "obj": lamp})))
+print(json.dumps(review(validator_of(), sys.argv[1], **{"old" if sys.argv[1] == "DELETE" else "obj": lamp})))
 """
 ALLOCATE = """
 from tests.support.cluster import Cluster, namespace, node, pod

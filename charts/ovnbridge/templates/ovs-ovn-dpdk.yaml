@@ -39,7 +39,7 @@ spec:
       {{- with $given.affinity }}
       affinity: {{ toJson . }}
       {{- end }}
-      {{- include "token" "ovn-ovs" | nindent 6 }}
+      serviceAccountName: ovn-ovs
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 60
       containers:

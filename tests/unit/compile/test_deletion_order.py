@@ -9,7 +9,7 @@ import pytest
 from ovnbridge.model.crd.codec import convert
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.node import plan
-from tests.support.admission import accepted, judge, rejected, review, warned
+from tests.support.admission import accepted, rejected, review, validator_of, warned
 from tests.support.cluster import Cluster, key_of, namespace, node, pod, settled, subnet, vpc
 from tests.support.everything import made
 from tests.support.scenarios.tenancy import reported
@@ -38,7 +38,9 @@ def test_networks_that_are_deleted_first_work_until_their_pods_are_gone(seed: in
     keys = [key_of(obj) for obj in NETWORKS]
     random.Random(seed).shuffle(keys)
     for kind, key in keys:
-        warned(review(judge(*cluster.api.objects.values()), "DELETE", old=cluster.get(kind, key)), "is in use by")
+        warned(
+            review(validator_of(*cluster.api.objects.values()), "DELETE", old=cluster.get(kind, key)), "is in use by"
+        )
         cluster.delete(kind, key).run()
         assert reported(cluster, key, kind), f"{kind} {key} says what it waits for"
     assert cluster.memory.snapshot() == rows
@@ -82,5 +84,5 @@ def test_a_vip_that_pods_only_list_as_an_address_pair_is_deleted_at_once() -> No
 
 def test_a_vip_needs_its_subnet_as_in_kube_ovn() -> None:
     requested = made("Vip", "v", subnet="s")
-    rejected(review(judge(), "CREATE", requested), "spec.subnet", "subnet s does not exist")
-    accepted(review(judge(subnet("s", cidrBlock="10.22.0.0/24")), "CREATE", requested))
+    rejected(review(validator_of(), "CREATE", requested), "spec.subnet", "subnet s does not exist")
+    accepted(review(validator_of(subnet("s", cidrBlock="10.22.0.0/24")), "CREATE", requested))

@@ -8,7 +8,7 @@ import pytest
 
 from ovnbridge.engine.items import Event
 from tests.support.addresses import events
-from tests.support.admission import judge, review, warned
+from tests.support.admission import review, validator_of, warned
 from tests.support.cluster import Cluster, Json, namespace, node, pod, settled, subnet
 from tests.support.everything import attachment, everything, made, noted
 from tests.support.scenarios.tenancy import reported
@@ -94,7 +94,7 @@ def test_a_macvlan_attachment_has_its_requested_mac_in_the_annotation_only(notes
 
 def test_a_family_that_the_subnet_lacks_is_admitted_and_named() -> None:
     requested = pod("app/p", "n-1", ip_family="ipv6")
-    warned(review(judge(), "CREATE", requested), "no ipv6 addresses in subnet ovn-default")
+    warned(review(validator_of(), "CREATE", requested), "no ipv6 addresses in subnet ovn-default")
     cluster = settled(*BASE, requested)
     assert "requested ip family IPv6 does not match subnet ovn-default protocol IPv4" in reported(cluster, "app/p")
 

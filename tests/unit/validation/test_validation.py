@@ -14,7 +14,7 @@ import pytest
 from ovnbridge.compile.options import Options
 from ovnbridge.model.crd.codec import convert
 from ovnbridge.validation import MalformedReview, answer
-from tests.support.admission import TYPES, accepted, judge, rejected, review, warned
+from tests.support.admission import TYPES, accepted, rejected, review, validator_of, warned
 from tests.support.cluster import Json, ip, merged, pod, subnet, underlay, vpc
 from tests.support.hostile import hostile, pool, vip, workload
 
@@ -45,10 +45,10 @@ BAD_SUBNETS: list[tuple[dict[str, Any], str, tuple[str, ...]]] = [
 
 @pytest.mark.parametrize(("spec", "field", "words"), BAD_SUBNETS, ids=[json.dumps(s) for s, _, _ in BAD_SUBNETS])
 def test_invalid_subnets_are_rejected(spec: dict[str, Any], field: str, words: tuple[str, ...]) -> None:
-    rejected(review(judge(), "CREATE", subnet("s", **spec)), field, *words)
+    rejected(review(validator_of(), "CREATE", subnet("s", **spec)), field, *words)
     good = subnet("s", cidrBlock="10.99.0.0/24")
-    accepted(review(judge(), "CREATE", good))
-    rejected(review(judge(good), "UPDATE", subnet("s", **spec), good), field, *words)
+    accepted(review(validator_of(), "CREATE", good))
+    rejected(review(validator_of(good), "UPDATE", subnet("s", **spec), good), field, *words)
 
 
 GOOD_SUBNETS: list[dict[str, Any]] = [
@@ -65,16 +65,16 @@ GOOD_SUBNETS: list[dict[str, Any]] = [
 
 @pytest.mark.parametrize("spec", GOOD_SUBNETS, ids=map(json.dumps, GOOD_SUBNETS))
 def test_good_subnets_are_accepted(spec: dict[str, Any]) -> None:
-    accepted(review(judge(vpc("other")), "CREATE", subnet("s", **spec)))
+    accepted(review(validator_of(vpc("other")), "CREATE", subnet("s", **spec)))
 
 
 def test_objects_of_one_manifest_may_come_in_any_order() -> None:
-    accepted(review(judge(), "CREATE", subnet("s", vpc="not-yet-there", **CIDR)))
-    accepted(review(judge(), "CREATE", pool("p", "not-yet-there", "10.20.0.9")))
+    accepted(review(validator_of(), "CREATE", subnet("s", vpc="not-yet-there", **CIDR)))
+    accepted(review(validator_of(), "CREATE", pool("p", "not-yet-there", "10.20.0.9")))
 
 
 def test_a_review_changes_nothing() -> None:
-    at = judge()
+    at = validator_of()
     new = subnet("s", cidrBlock="10.20.0.0/24")
     accepted(review(at, "CREATE", new))
     accepted(review(at, "CREATE", subnet("t", cidrBlock="10.20.0.0/24")))
@@ -89,7 +89,7 @@ def test_a_review_changes_nothing() -> None:
 def test_many_subnets_are_not_asked_again() -> None:
     """The cost of a review does not follow the number of subnets: none of the others is evaluated."""
     others = [subnet(f"s{i}", cidrBlock=f"10.{100 + i // 250}.{i % 250}.0/24") for i in range(500)]
-    at = judge(*others)
+    at = validator_of(*others)
     at.settle()
     accepted(review(at, "CREATE", subnet("s", cidrBlock="10.20.0.0/24")))
     before = at.evaluations
@@ -105,33 +105,35 @@ class TestSubnetChanges:
         return merged(self.old, {"spec": spec})  # type: ignore[no-any-return]
 
     def test_gateway_stays_while_addresses_are_used(self) -> None:
-        used = judge(self.old, ip("app/p", "s", "10.20.0.5"))
+        used = validator_of(self.old, ip("app/p", "s", "10.20.0.5"))
         rejected(review(used, "UPDATE", self.changed(gateway="10.20.0.2"), self.old), "spec.gateway", "p.app")
-        accepted(review(judge(self.old), "UPDATE", self.changed(gateway="10.20.0.2"), self.old))
+        accepted(review(validator_of(self.old), "UPDATE", self.changed(gateway="10.20.0.2"), self.old))
 
     def test_the_controllers_own_defaults_pass(self) -> None:
         bare = subnet("s", cidrBlock="10.20.0.0/24")
-        used = judge(bare, ip("app/p", "s", "10.20.0.5"))
+        used = validator_of(bare, ip("app/p", "s", "10.20.0.5"))
         accepted(review(used, "UPDATE", self.old, bare))
 
     def test_vpc_and_kind_of_addresses_stay(self) -> None:
-        rejected(review(judge(self.old), "UPDATE", self.changed(vpc="other"), self.old), "spec.vpc", "ovn-cluster")
+        rejected(
+            review(validator_of(self.old), "UPDATE", self.changed(vpc="other"), self.old), "spec.vpc", "ovn-cluster"
+        )
         macs = subnet("s", vlan="v1")
-        rejected(review(judge(macs), "UPDATE", self.changed(vlan="v1"), macs), "spec.cidrBlock")
+        rejected(review(validator_of(macs), "UPDATE", self.changed(vlan="v1"), macs), "spec.cidrBlock")
 
     def test_status_metadata_and_objects_in_deletion_pass(self) -> None:
         broken = subnet("s", cidrBlock="10.16.0.0/24")
         labelled = merged(broken, {"metadata": {"labels": {"a": "b"}}, "status": {"v4usingIPs": 3}})
-        accepted(review(judge(broken), "UPDATE", labelled, broken))
+        accepted(review(validator_of(broken), "UPDATE", labelled, broken))
         dying = merged(broken, {"metadata": {"deletionTimestamp": "2026-01-01T00:00:00Z"}, "spec": {"vpc": "q"}})
-        accepted(review(judge(broken), "UPDATE", dying, broken))
+        accepted(review(validator_of(broken), "UPDATE", dying, broken))
 
     def test_names(self) -> None:
-        rejected(review(judge(vpc("v")), "CREATE", subnet("v", **CIDR)), "metadata.name", "vpc v")
-        rejected(review(judge(subnet("v", **CIDR)), "CREATE", vpc("v")), "metadata.name", "subnet v")
+        rejected(review(validator_of(vpc("v")), "CREATE", subnet("v", **CIDR)), "metadata.name", "vpc v")
+        rejected(review(validator_of(subnet("v", **CIDR)), "CREATE", vpc("v")), "metadata.name", "subnet v")
 
     def test_namespaces_of_the_vpc(self) -> None:
-        at = judge(vpc("v", namespaces=["a", "b"]))
+        at = validator_of(vpc("v", namespaces=["a", "b"]))
         accepted(review(at, "CREATE", subnet("s", vpc="v", namespaces=["a"], **CIDR)))
         wrong = subnet("s", vpc="v", namespaces=["a", "c"], **CIDR)
         rejected(review(at, "CREATE", wrong), "spec", "c", "vpc v")
@@ -141,39 +143,39 @@ class TestDeletion:
     def test_subnet_with_addresses(self) -> None:
         old = subnet("s", **CIDR)
         leases = [ip(f"app/p{i}", "s", f"10.20.0.{i}") for i in range(2, 7)]
-        warned(review(judge(old, *leases), "DELETE", old=old), "p2.app, p3.app, p4.app and 2 more")
-        accepted(review(judge(old), "DELETE", old=old))
+        warned(review(validator_of(old, *leases), "DELETE", old=old), "p2.app, p3.app, p4.app and 2 more")
+        accepted(review(validator_of(old), "DELETE", old=old))
         for name in ("join", "ovn-default"):
-            rejected(review(judge(), "DELETE", old=subnet(name, **CIDR)), "", "the cluster requires")
+            rejected(review(validator_of(), "DELETE", old=subnet(name, **CIDR)), "", "the cluster requires")
 
     def test_vpc_with_subnets(self) -> None:
         old = vpc("v")
-        warned(review(judge(old, subnet("s", vpc="v", **CIDR)), "DELETE", old=old), "subnet s")
+        warned(review(validator_of(old, subnet("s", vpc="v", **CIDR)), "DELETE", old=old), "subnet s")
         broken = subnet("b", vpc="v", cidrBlock="nonsense")
-        warned(review(judge(old, broken), "DELETE", old=old), "subnet b")
-        rejected(review(judge(), "DELETE", old=vpc("ovn-cluster")), "", "subnet join")
-        accepted(review(judge(old, subnet("s", **CIDR)), "DELETE", old=old))
+        warned(review(validator_of(old, broken), "DELETE", old=old), "subnet b")
+        rejected(review(validator_of(), "DELETE", old=vpc("ovn-cluster")), "", "subnet join")
+        accepted(review(validator_of(old, subnet("s", **CIDR)), "DELETE", old=old))
 
     def test_vlan_and_provider_network(self) -> None:
         network = {"kind": "ProviderNetwork", "metadata": {"name": "pn"}, "spec": {"defaultInterface": "eth1"}}
         vlan = {"kind": "Vlan", "metadata": {"name": "v100"}, "spec": {"id": 100, "provider": "pn"}}
-        at = judge(network, vlan, subnet("s", vlan="v100", **CIDR))
+        at = validator_of(network, vlan, subnet("s", vlan="v100", **CIDR))
         warned(review(at, "DELETE", old=vlan), "subnet s")
         warned(review(at, "DELETE", old=network), "subnet s")
-        accepted(review(judge(network, vlan), "DELETE", old=vlan))
-        accepted(review(judge(network), "DELETE", old=network))
+        accepted(review(validator_of(network, vlan), "DELETE", old=vlan))
+        accepted(review(validator_of(network), "DELETE", old=network))
 
     def test_ippool_with_leases(self) -> None:
         old = pool("p", "s", "10.20.0.10..10.20.0.19")
         inside, outside = ip("app/a", "s", "10.20.0.15"), ip("app/b", "s", "10.20.0.20")
-        warned(review(judge(subnet("s", **CIDR), old, inside), "DELETE", old=old), "a.app")
-        accepted(review(judge(subnet("s", **CIDR), old, outside), "DELETE", old=old))
+        warned(review(validator_of(subnet("s", **CIDR), old, inside), "DELETE", old=old), "a.app")
+        accepted(review(validator_of(subnet("s", **CIDR), old, outside), "DELETE", old=old))
 
     def test_vip_in_use(self) -> None:
         old = vip("v", "s", v4ip="10.20.0.9")
-        at = judge(subnet("s", **CIDR), old, pod("app/p", vip="v"))
+        at = validator_of(subnet("s", **CIDR), old, pod("app/p", vip="v"))
         warned(review(at, "DELETE", old=old), "app/p")
-        accepted(review(judge(subnet("s", **CIDR), old, pod("app/p", aaps="v")), "DELETE", old=old))
+        accepted(review(validator_of(subnet("s", **CIDR), old, pod("app/p", aaps="v")), "DELETE", old=old))
 
 
 class TestVpc:
@@ -192,7 +194,7 @@ class TestVpc:
         ],
     )  # fmt: skip
     def test_bad_routes(self, spec: dict[str, Any], field: str, word: str) -> None:
-        rejected(review(judge(), "CREATE", vpc("v", **spec)), field, word)
+        rejected(review(validator_of(), "CREATE", vpc("v", **spec)), field, word)
 
     def test_good_routes(self) -> None:
         spec = {
@@ -202,7 +204,7 @@ class TestVpc:
                 {"priority": 11, "match": "ip4", "action": "reroute", "nextHopIP": "10.1.1.1, 10.1.1.2"},
             ],
         }
-        accepted(review(judge(), "CREATE", vpc("v", **spec)))
+        accepted(review(validator_of(), "CREATE", vpc("v", **spec)))
 
     @pytest.mark.parametrize(
         "spec",
@@ -214,7 +216,7 @@ class TestVpc:
     )
     def test_what_may_still_come_is_no_reason(self, spec: dict[str, Any]) -> None:
         """BFD sessions, addresses and chassis are not known here, or come later."""
-        accepted(review(judge(), "CREATE", vpc("v", **spec)))
+        accepted(review(validator_of(), "CREATE", vpc("v", **spec)))
 
 
 class TestLedger:
@@ -240,11 +242,11 @@ class TestLedger:
         ],
     )
     def test_bad_ips(self, spec: dict[str, Any], field: str, word: str) -> None:
-        at = judge(self.s, self.held, vip("v", "s", v4ip="10.20.0.77"))
+        at = validator_of(self.s, self.held, vip("v", "s", v4ip="10.20.0.77"))
         rejected(review(at, "CREATE", self.lease(**spec)), field, word)
 
     def test_good_ip_and_its_immutable_fields(self) -> None:
-        at = judge(self.s, self.held)
+        at = validator_of(self.s, self.held)
         accepted(review(at, "CREATE", self.lease()))
         accepted(review(at, "UPDATE", self.lease(nodeName="n-2"), self.lease()))
         for field, value in (("v4IpAddress", "10.20.0.7"), ("macAddress", "00:00:00:00:00:09"), ("podName", "z")):
@@ -264,31 +266,31 @@ class TestLedger:
     )
     def test_bad_vips(self, spec: dict[str, Any], field: str, word: str) -> None:
         requested = merged(vip("v", "s"), {"spec": spec})
-        rejected(review(judge(self.s, self.held), "CREATE", requested), field, word)
+        rejected(review(validator_of(self.s, self.held), "CREATE", requested), field, word)
 
     def test_the_last_address_of_an_ipv6_network_is_not_given(self) -> None:
         """The last usable one is before it; that a gateway may have it is another matter."""
-        at = judge(subnet("d", cidrBlock="10.21.0.0/24,fd21::/112"))
+        at = validator_of(subnet("d", cidrBlock="10.21.0.0/24,fd21::/112"))
         rejected(review(at, "CREATE", vip("v", "d", v6ip="fd21::ffff")), "spec.v6ip", "broadcast")
         accepted(review(at, "CREATE", vip("v", "d", v6ip="fd21::fffe")))
 
     def test_a_vlan_whose_tag_is_taken(self) -> None:
         """The second vlan with a tag on a provider network is in conflict."""
         network, vlan = underlay("v1", 10)
-        at = judge(network, vlan)
+        at = validator_of(network, vlan)
         warned(review(at, "CREATE", underlay("v2", 10)[1]), "spec.id", "vlan v1")
         accepted(review(at, "CREATE", underlay("v2", 11)[1]))
 
     def test_an_assigned_vip_stays(self) -> None:
         old = merged(vip("v", "s", v4ip="10.20.0.9"), {"status": {"v4ip": "10.20.0.9"}})
         new = merged(old, {"spec": {"v4ip": "10.20.0.10"}})
-        rejected(review(judge(self.s, old), "UPDATE", new, old), "spec.v4ip", "assigned")
-        accepted(review(judge(self.s, old), "UPDATE", merged(old, {"spec": {"selector": ["a:b"]}}), old))
+        rejected(review(validator_of(self.s, old), "UPDATE", new, old), "spec.v4ip", "assigned")
+        accepted(review(validator_of(self.s, old), "UPDATE", merged(old, {"spec": {"selector": ["a:b"]}}), old))
 
     def test_the_controller_fills_in_what_it_assigned(self) -> None:
         old = merged(vip("v", "s"), {"status": {"v4ip": "10.20.0.9", "mac": "00:00:00:00:00:09"}})
         new = merged(old, {"spec": {"v4ip": "10.20.0.9", "macAddress": "00:00:00:00:00:09"}})
-        accepted(review(judge(self.s, old), "UPDATE", new, old))
+        accepted(review(validator_of(self.s, old), "UPDATE", new, old))
 
     @pytest.mark.parametrize(
         ("ips", "field", "word"),
@@ -301,11 +303,11 @@ class TestLedger:
         ],
     )
     def test_bad_pools(self, ips: list[str], field: str, word: str) -> None:
-        at = judge(self.s, pool("other", "s", "10.20.0.10..10.20.0.19"))
+        at = validator_of(self.s, pool("other", "s", "10.20.0.10..10.20.0.19"))
         rejected(review(at, "CREATE", pool("p", "s", *ips)), field, word)
 
     def test_good_pool(self) -> None:
-        at = judge(self.s, pool("other", "s", "10.20.0.10..10.20.0.19"), pool("far", "t", "10.20.0.20"))
+        at = validator_of(self.s, pool("other", "s", "10.20.0.10..10.20.0.19"), pool("far", "t", "10.20.0.20"))
         accepted(review(at, "CREATE", pool("p", "s", "10.20.0.20..10.20.0.29", "10.20.0.64/28", "10.20.0.9")))
 
 
@@ -326,7 +328,7 @@ class TestWorkloads:
     @pytest.mark.parametrize(("notes", "name", "word"), ANNOTATIONS, ids=[json.dumps(n) for n, _, _ in ANNOTATIONS])
     @pytest.mark.parametrize("kind", ["Pod", "Deployment", "StatefulSet", "DaemonSet", "Job", "CronJob"])
     def test_bad_annotations(self, kind: str, notes: dict[str, str], name: str, word: str) -> None:
-        at = judge(ip("other/p", "ovn-default", "10.16.0.5"))
+        at = validator_of(ip("other/p", "ovn-default", "10.16.0.5"))
         subject = pod("app/web", **notes) if kind == "Pod" else workload(kind, **notes)
         where = {"Pod": "", "CronJob": "spec.jobTemplate.spec.template."}.get(kind, "spec.template.")
         rejected(review(at, "CREATE", subject), f"{where}metadata.annotations[ovn.kubernetes.io/{name}]", word)
@@ -346,7 +348,7 @@ class TestWorkloads:
     @pytest.mark.parametrize("kind", ["Pod", "StatefulSet"])
     def test_good_annotations(self, kind: str, notes: dict[str, str]) -> None:
         """10.16.0.5 is the workload's own, from before."""
-        at = judge(ip("app/web-0", "ovn-default", "10.16.0.5"), pool("pool", "ovn-default", "10.16.0.40"))
+        at = validator_of(ip("app/web-0", "ovn-default", "10.16.0.5"), pool("pool", "ovn-default", "10.16.0.40"))
         accepted(review(at, "CREATE", pod("app/web-0", **notes) if kind == "Pod" else workload(kind, **notes)))
 
     @pytest.mark.parametrize(
@@ -355,10 +357,10 @@ class TestWorkloads:
     @pytest.mark.parametrize("kind", ["Pod", "Deployment"])
     def test_a_request_that_another_edit_can_satisfy_gets_a_warning(self, kind, notes, word) -> None:
         subject = pod("app/web", **notes) if kind == "Pod" else workload(kind, **notes)
-        warned(review(judge(), "CREATE", subject), word)
+        warned(review(validator_of(), "CREATE", subject), word)
 
     def test_a_pod_of_a_workload_needs_one_free_address_of_the_list(self) -> None:
-        at = judge(ip("app/web-1", "ovn-default", "10.16.0.5"), ip("other/q", "ovn-default", "10.16.0.6"))
+        at = validator_of(ip("app/web-1", "ovn-default", "10.16.0.5"), ip("other/q", "ovn-default", "10.16.0.6"))
         owned = {"metadata": {"ownerReferences": [{"kind": "ReplicaSet", "name": "web", "uid": "1"}]}}
         accepted(review(at, "CREATE", merged(pod("app/web-2", ip_pool="10.16.0.5,10.16.0.7"), owned)))
         full = merged(pod("app/web-2", ip_pool="10.16.0.5,10.16.0.6"), owned)
@@ -366,7 +368,7 @@ class TestWorkloads:
 
     def test_a_pod_needs_one_free_address_of_a_list_and_a_workload_all(self) -> None:
         """The pod would take the free one; a workload's pods would all need one."""
-        at = judge(ip("other/q", "ovn-default", "10.16.0.6"))
+        at = validator_of(ip("other/q", "ovn-default", "10.16.0.6"))
         lists = {"10.16.0.6,10.16.0.7": "ip q.other", "10.16.0.7,10.17.0.8": "10.17.0.8"}
         for text, word in lists.items():
             notes = {"ip_pool": text}
@@ -376,14 +378,14 @@ class TestWorkloads:
         rejected(review(at, "CREATE", pod("app/w", ip_pool="10.16.0.6,10.17.0.8")), "metadata.annotations", "q.other")
 
     def test_a_pod_that_takes_over_a_vip_has_its_address(self) -> None:
-        at = judge(merged(vip("v", "ovn-default", v4ip="10.16.0.9"), {"status": {"v4ip": "10.16.0.9"}}))
+        at = validator_of(merged(vip("v", "ovn-default", v4ip="10.16.0.9"), {"status": {"v4ip": "10.16.0.9"}}))
         accepted(review(at, "CREATE", pod("app/w", vip="v", ip_address="10.99.0.1", ip_pool="nobody")))
         rejected(
             review(at, "CREATE", pod("app/w", vip="none", ip_address="10.99.0.1")), "metadata.annotations", "10.99"
         )
 
     def test_host_network_and_live_migration_pass(self) -> None:
-        at = judge(ip("other/p", "ovn-default", "10.16.0.5"))
+        at = validator_of(ip("other/p", "ovn-default", "10.16.0.5"))
         accepted(review(at, "CREATE", pod("app/w", spec={"hostNetwork": True}, ip_address="10.16.0.5")))
         moving = merged(
             pod("app/w", ip_address="10.16.0.5"), {"metadata": {"annotations": {"kubevirt.io/migrationJobName": "m"}}}
@@ -392,20 +394,20 @@ class TestWorkloads:
 
 
 def test_other_kinds_subresources_and_connects_pass() -> None:
-    accepted(review(judge(), "CREATE", {"kind": "Widget", "metadata": {"name": "w"}}))
-    accepted(review(judge(), "CONNECT", pod("app/p", ip_address="nonsense")))
+    accepted(review(validator_of(), "CREATE", {"kind": "Widget", "metadata": {"name": "w"}}))
+    accepted(review(validator_of(), "CONNECT", pod("app/p", ip_address="nonsense")))
 
 
 @pytest.mark.parametrize("body", [b"", b"{", b"[]", b"{}", b'{"request": {}}', b'{"request": {"uid": "x"}}', b"\xff"])
 def test_a_body_that_is_no_review_gets_an_error(body: bytes) -> None:
     with pytest.raises(MalformedReview):
-        answer(judge(), body)
+        answer(validator_of(), body)
 
 
 @pytest.mark.parametrize("seed", range(40))
 def test_hostile_objects_get_an_answer(seed: int) -> None:
     """400 of them: accepted, or rejected with a message that names the field or what cannot be read."""
-    at = judge(subnet("b", cidrBlock="nonsense"), ip("other/p", "ovn-default", "10.16.0.5"))
+    at = validator_of(subnet("b", cidrBlock="nonsense"), ip("other/p", "ovn-default", "10.16.0.5"))
     for obj in hostile(seed):
         for operation, old in (("CREATE", None), ("UPDATE", obj), ("DELETE", obj)):
             response = review(at, operation, obj if operation != "DELETE" else None, old)
@@ -416,7 +418,7 @@ def test_hostile_objects_get_an_answer(seed: int) -> None:
 
 def test_the_most_specific_rejection_of_several_subnets_is_reported() -> None:
     pair = [subnet(f"pair-{s}", cidrBlock=f"10.{n}.0.0/28", namespaces=["app"]) for s, n in (("a", 24), ("b", 25))]
-    at = judge(*pair, ip("app/q", "pair-a", "10.24.0.2"))
+    at = validator_of(*pair, ip("app/q", "pair-a", "10.24.0.2"))
     response = review(at, "CREATE", pod("app/p", ip_address="10.24.0.2"))
     rejected(response, "metadata.annotations", "held by ip q.app")
     assert "pair-b" not in response["status"]["message"]
@@ -444,7 +446,7 @@ ACL = {"direction": "to-lport", "priority": 1, "match": "ip", "action": "pass"}
 )
 def test_rules_are_rejected_for_their_own_errors_only(kind: str, spec: Json, field: str, wrong: object) -> None:
     """Not for what the webhook cannot know: `pass` needs ACL tiers, and it does not see OVN's schema."""
-    at, obj = judge(), {"kind": kind, "metadata": {"name": "x"}, "spec": spec}
+    at, obj = validator_of(), {"kind": kind, "metadata": {"name": "x"}, "spec": spec}
     at.world.put("Options", "", Options(enable_anp=True))
     accepted(review(at, "CREATE", obj))
     rejected(review(at, "UPDATE", obj | {"spec": spec | {field: wrong}}, obj), f"spec.{field}")

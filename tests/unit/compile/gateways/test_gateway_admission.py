@@ -5,13 +5,13 @@ from __future__ import annotations
 import pytest
 
 from tests.support import egress
-from tests.support.admission import judge, review
+from tests.support.admission import review, validator_of
 from tests.support.cluster import namespace, node, settled, subnet, vpc
 from tests.support.scenarios.nat_gateways import created, dnat, eip, gateway, start_pod
 
 
 def answer(cluster, new):
-    response = review(judge(*cluster.api.objects.values()), "CREATE", new)
+    response = review(validator_of(*cluster.api.objects.values()), "CREATE", new)
     return response["allowed"], " ".join(response.get("warnings", ()))
 
 

@@ -9,7 +9,7 @@ import pytest
 
 from ovnbridge.compile.options import STRICT, Options
 from tests.support import egress
-from tests.support.admission import judge, review
+from tests.support.admission import review, validator_of
 from tests.support.cluster import merged, namespace, node, pod, settled, subnet, vpc
 from tests.support.scenarios import nat_gateways as nat
 
@@ -134,6 +134,6 @@ def test_a_new_egress_gateway_gets_the_cpu_of_a_nat_gateway_and_time_for_its_pro
 def test_the_webhook_admits_a_nat_gateways_stateful_set_in_a_tenants_namespace(name, allowed):
     cluster = nat.created(namespace("tenant"), nat.gateway(namespace="tenant"))
     stateful_set = merged(cluster.get("StatefulSet", "tenant/vpc-nat-gw-g"), {"metadata": {"name": name}})
-    validator = judge(*nat.NETWORKS, namespace("tenant"), cluster.get("VpcNatGateway", "g"))
+    validator = validator_of(*nat.NETWORKS, namespace("tenant"), cluster.get("VpcNatGateway", "g"))
     validator.world.put("Options", "", Options(tenancy=STRICT))
     assert review(validator, "CREATE", stateful_set)["allowed"] == allowed

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.support.admission import judge, review
+from tests.support.admission import review, validator_of
 from tests.support.cluster import merged
 from tests.support.scenarios.nat import created, dnat, eip, fip, tenant
 
@@ -18,7 +18,7 @@ def cluster():
 
 
 def answer(cluster, *request):
-    response = review(judge(*cluster.api.objects.values()), *request)
+    response = review(validator_of(*cluster.api.objects.values()), *request)
     return response["allowed"], response.get("status", {}).get("message", "") + " ".join(response.get("warnings", ()))
 
 

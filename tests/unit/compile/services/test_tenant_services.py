@@ -14,7 +14,7 @@ from ovnbridge.engine.world import World
 from ovnbridge.model.crd.codec import convert
 from ovnbridge.node.compile import WITHOUT_KUBE_PROXY
 from ovnbridge.node.compile.options import OPTIONS, NodeOptions
-from tests.support.admission import accepted, judge, rejected, review
+from tests.support.admission import accepted, rejected, review, validator_of
 from tests.support.cluster import Cluster, Json, ip, namespace, pod, subnet
 from tests.support.scenarios.services import vips
 from tests.support.scenarios.tenancy import cluster, listing, reported
@@ -80,7 +80,7 @@ def test_a_service_keeps_its_cluster_ip_and_takes_nothing_else(requested: Json, 
     found = running(requested, endpoints(OWN, target="mine/web"))
     assert vips(found) == SERVED
     assert message in warned(found)
-    at = judge(*found.api.objects.values())
+    at = validator_of(*found.api.objects.values())
     at.world.put("Options", "", Options(tenancy=STRICT))
     rejected(review(at, "CREATE", requested), "", message)
     rejected(review(at, "UPDATE", requested, service()), "", message)
@@ -88,7 +88,7 @@ def test_a_service_keeps_its_cluster_ip_and_takes_nothing_else(requested: Json, 
 
 
 def test_a_service_that_is_being_deleted_gains_no_external_ip() -> None:
-    at = judge(namespace("mine"))
+    at = validator_of(namespace("mine"))
     at.world.put("Options", "", Options(tenancy=STRICT))
     old, new = service(externalIPs=[OUTSIDE, "203.0.113.11"]), service(externalIPs=[OUTSIDE, "203.0.113.12"])
     new["metadata"]["deletionTimestamp"] = "2026-01-01T00:00:00Z"
@@ -204,7 +204,7 @@ def test_endpoints_lead_to_no_other_namespace(written: Json, served: str, messag
     assert vips(found) == ({"cluster-tcp-loadbalancer": {"10.96.0.9:80": f"{served}:80"}} if served else {})
     assert message in warned(found)
     assert bool(warned(found)) == bool(message)
-    at = judge(*found.api.objects.values())
+    at = validator_of(*found.api.objects.values())
     at.world.put("Options", "", Options(tenancy=STRICT))
     response = review(at, "CREATE", written)
     assert response["allowed"] != bool(message)

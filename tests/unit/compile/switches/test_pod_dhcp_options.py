@@ -9,7 +9,7 @@ import pytest
 from ovnbridge.compile.bounds import list_faults
 from ovnbridge.engine.items import Event
 from ovnbridge.model import dhcp_options
-from tests.support.admission import judge, rejected, review
+from tests.support.admission import rejected, review, validator_of
 from tests.support.cluster import settled, subnet
 from tests.support.trace import at, cluster_of, needs_ovn
 
@@ -104,7 +104,7 @@ def test_a_subnet_reports_an_invalid_option(field, text, words):
 
 def test_the_webhook_rejects_a_subnet_with_an_invalid_option():
     created = subnet_with(dhcpV4Options="hostname=web")
-    rejected(review(judge(), "CREATE", created), "spec.dhcpV4Options", "double quotes")
+    rejected(review(validator_of(), "CREATE", created), "spec.dhcpV4Options", "double quotes")
 
 
 def test_options_that_a_subnet_does_not_use_are_no_error():

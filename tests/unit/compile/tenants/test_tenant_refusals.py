@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from ovnbridge.model.tenant_objects import subnet_name, vpc_name
-from tests.support.admission import accepted, judge, rejected, review, warned
+from tests.support.admission import accepted, rejected, review, validator_of, warned
 from tests.support.cluster import key_of, namespace, subnet, vpc
 from tests.support.everything import attachment
 from tests.support.scenarios.tenant_networks import (
@@ -117,7 +117,7 @@ CLASSES = [
 @pytest.mark.parametrize(("others", "candidate", "field", "words"), NETWORKS, ids=[case[3] for case in NETWORKS])
 def test_a_bad_network_is_refused(others, candidate, field, words):
     cluster = tenant_cluster(*others)
-    rejected(review(judge(*cluster.api.objects.values()), "CREATE", candidate), field, words)
+    rejected(review(validator_of(*cluster.api.objects.values()), "CREATE", candidate), field, words)
     before = dict(cluster.api.objects)
     assert cluster.apply(candidate).run() == []
     kind, key = key_of(candidate)
@@ -131,32 +131,32 @@ def test_a_bad_network_is_refused(others, candidate, field, words):
 
 @pytest.mark.parametrize(("spec", "field", "words"), CLASSES, ids=[case[2] for case in CLASSES])
 def test_a_bad_class_is_refused_and_grants_nothing(spec, field, words):
-    rejected(review(judge(*BASE), "CREATE", network_class("new", **spec)), field, words)
+    rejected(review(validator_of(*BASE), "CREATE", network_class("new", **spec)), field, words)
     cluster = tenant_cluster(network_class(**spec), network(MAIN))
     assert words in ready(cluster, "standard", "NetworkClass")[1]
     assert (ready(cluster, MAIN)[0] in ("ClassNotReady", "NotPermitted"), generated(cluster)) == (True, [])
 
 
 def test_the_objects_of_one_manifest_are_admitted_in_any_order():
-    accepted(review(judge(), "CREATE", network_class()))
-    accepted(review(judge(), "CREATE", network(MAIN, egress="Dedicated")))
-    warned(review(judge(*BASE), "CREATE", guest("blog/main", MAIN)), "its sharedWith must list blog")
+    accepted(review(validator_of(), "CREATE", network_class()))
+    accepted(review(validator_of(), "CREATE", network(MAIN, egress="Dedicated")))
+    warned(review(validator_of(*BASE), "CREATE", guest("blog/main", MAIN)), "its sharedWith must list blog")
 
 
 def test_a_misspelt_class_is_named_and_can_be_corrected():
     misspelt = network(MAIN, className="standrad")
-    warned(review(judge(*BASE), "CREATE", misspelt), "does not exist", "may use standard")
+    warned(review(validator_of(*BASE), "CREATE", misspelt), "does not exist", "may use standard")
     cluster = tenant_cluster(misspelt)
     stored = cluster.get("TenantNetwork", MAIN)
     corrected = {**stored, "spec": network(MAIN)["spec"]}
-    accepted(review(judge(*cluster.api.objects.values()), "UPDATE", corrected, stored))
+    accepted(review(validator_of(*cluster.api.objects.values()), "UPDATE", corrected, stored))
     cluster.apply(corrected).run()
     assert ready(cluster, MAIN) == ("True", "")
 
 
 def test_the_webhook_admits_an_addition_and_rejects_a_change_of_what_exists():
     cluster = tenant_cluster(network(MAIN), network_class("other"))
-    validator = judge(*cluster.api.objects.values())
+    validator = validator_of(*cluster.api.objects.values())
     stored = cluster.get("TenantNetwork", MAIN)
 
     def edit(*entries, **spec):

@@ -8,7 +8,7 @@ import pytest
 
 from ovnbridge.compile.options import Options
 from ovnbridge.operations.policy.check import Checker, check
-from tests.support.admission import accepted, judge, rejected, review, warned
+from tests.support.admission import accepted, rejected, review, validator_of, warned
 from tests.support.cluster import Cluster, namespace, node, pod, settled, subnet, underlay, vpc
 from tests.support.memory import MemoryDatabase, publish_release
 from tests.support.scenarios import tenant_networks
@@ -151,12 +151,12 @@ def test_an_object_that_cannot_join_gets_an_error(asking, words):
     assert vnis(cluster) == {}
     assert words in condition(cluster, *at)
     assert words in str(events(cluster, *at))
-    rejected(review(judge(*others), "CREATE", joined(asking, "red")), f"metadata.annotations[{EVPN}]", words)
+    rejected(review(validator_of(*others), "CREATE", joined(asking, "red")), f"metadata.annotations[{EVPN}]", words)
 
 
 def test_the_webhook_admits_a_vpc_before_its_conf_and_warns_of_a_taken_vni():
-    accepted(review(judge(), "CREATE", joined(vpc("red"), "red")))
-    taken = judge(conf("red", 5000), joined(vpc("red"), "red"))
+    accepted(review(validator_of(), "CREATE", joined(vpc("red"), "red")))
+    taken = validator_of(conf("red", 5000), joined(vpc("red"), "red"))
     warned(review(taken, "CREATE", joined(vpc("blue"), "red")), "VNI 5000 belongs to Vpc red")
 
 

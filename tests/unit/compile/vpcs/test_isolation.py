@@ -14,7 +14,7 @@ from ovnbridge.operations.checks.cluster import examine
 from ovnbridge.operations.findings import Facts
 from ovnbridge.operations.tracing import command, ovn_trace
 from ovnbridge.ovsdb.transport import TlsFiles
-from tests.support.admission import judge, review, warned
+from tests.support.admission import review, validator_of, warned
 from tests.support.cluster import Cluster, ip, namespace, pod, subnet, underlay, vpc
 from tests.support.everything import noted
 from tests.support.scenarios.nat import EXTERNAL, TENANT, UNPATCHED, custom, eip, events, fip, snat, tenant
@@ -244,5 +244,5 @@ def test_a_subnet_with_the_router_of_another_vpc_needs_a_grant(objects, wanted, 
 
 def test_the_webhook_warns_that_pods_lose_their_u2o_gateway():
     without = subnet("plant", vpc="blue", vlan="w", cidrBlock="172.17.0.0/24")
-    validator = judge(BLUE, *PLANT, ip("app/under", "plant", "172.17.0.9"))
+    validator = validator_of(BLUE, *PLANT, ip("app/under", "plant", "172.17.0.9"))
     warned(review(validator, "UPDATE", without, PLANT[-1]), "recreate", "under.app")

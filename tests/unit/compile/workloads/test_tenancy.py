@@ -6,7 +6,7 @@ import msgspec
 import pytest
 
 from ovnbridge.compile.options import OPEN, STRICT, Options
-from tests.support.admission import judge, review
+from tests.support.admission import review, validator_of
 from tests.support.cluster import Json, mac_of, namespace, pod, subnet
 from tests.support.everything import everything
 from tests.support.scenarios.tenancy import VICTIM, cluster, listing, reported, vip
@@ -151,7 +151,7 @@ def test_replies_from_a_secondary_address_leave_by_the_pods_node(ovn: Ovn, group
 
 @pytest.mark.parametrize("tenancy", [OPEN, STRICT])
 def test_the_webhook_agrees_with_the_controller(tenancy: str) -> None:
-    at = judge(namespace("mine"), namespace("victim"), subnet("theirs", **VICTIM))
+    at = validator_of(namespace("mine"), namespace("victim"), subnet("theirs", **VICTIM))
     at.world.put("Options", "", Options(tenancy=tenancy))
     for place, right in (("theirs", tenancy == OPEN), ("join", tenancy == OPEN), ("ovn-default", True)):
         response = review(at, "CREATE", pod("mine/p", logical_switch=place))
