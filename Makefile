@@ -28,6 +28,7 @@ MIGRATE_ON_NODES := tests/install/test_migrate_on_nodes.py
 GUIDES_ON_NODES := tests/install/test_guides_on_nodes.py
 DPDK_ON_NODES := tests/install/test_dpdk_on_nodes.py
 KERNEL_TO_DPDK := tests/dpdk/test_kernel_handover.py
+QUIETLY := tools/quietly
 IMAGE := tools/with-image-programs
 IMAGE_PYTEST := $(IMAGE) python -m pytest
 CONFORMANCE := $(foreach proxy,nftables none,test-connections-$(proxy) test-services-$(proxy))
@@ -67,14 +68,14 @@ system:
 $(VENV)/.installed: requirements-dev.lock pyproject.toml setup.py
 	@echo "== virtual environment: installing pinned Python packages into $(VENV)"
 	@$(PYTHON) -m venv $(VENV)
-	@$(BIN)/pip install --quiet --disable-pip-version-check --require-hashes -r requirements-dev.lock
+	@$(QUIETLY) $(BIN)/pip install --disable-pip-version-check --require-hashes -r requirements-dev.lock
 	@rm -rf ovnbridge.egg-info  # one of an older version would hide the commands that have come since
-	@$(BIN)/pip install --quiet --disable-pip-version-check --no-index --no-deps --no-build-isolation -e .
+	@$(QUIETLY) $(BIN)/pip install --disable-pip-version-check --no-index --no-deps --no-build-isolation -e .
 	@touch $@
 
 $(SHIM): $(wildcard cni-shim/*.c cni-shim/*.h cni-shim/Makefile)
 	@echo "== compiling the CNI plug-in"
-	@$(MAKE) --no-print-directory -C cni-shim all OUT=$(abspath build/cni-shim)
+	@$(QUIETLY) $(MAKE) --no-print-directory -C cni-shim all OUT=$(abspath build/cni-shim)
 
 # Tests start hundreds of processes. Where PYTHONDONTWRITEBYTECODE is set, each would compile its modules again.
 bytecode: $(VENV)/.installed
@@ -168,7 +169,7 @@ test-integrations: test-tools nodes image
 	@kubernetes/build.sh metallb
 	@$(IMAGE_PYTEST) $(INTEGRATIONS)
 
-test-console: test-tools kube
+test-console: test-tools kube docs
 	@tools/system-packages chromium fonts-inter
 	@tools/build-console --check
 	@$(IMAGE_PYTEST) -s $(LONG) tests/console
