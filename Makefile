@@ -83,6 +83,7 @@ bytecode: $(VENV)/.installed
 
 demo: system $(VENV)/.installed $(SHIM)
 	@$(IMAGE) ovnbridge lab run --nodes 3 examples/first-light.yaml
+	@echo "== the demo has passed, and its cluster is removed. docs/tutorial.md starts one that keeps running"
 
 test: test-packages
 	@$(MAKE) --no-print-directory --keep-going -j2 test-oldest-ovn image-programs; \

@@ -1,8 +1,9 @@
 site_name: ovnbridge
 site_description: A Kubernetes network built on OVN, and a replacement for Kube-OVN
 site_dir: build/site
-hooks: [tools/mkdocs_hooks.py]
+hooks: [tools/mkdocs_hooks.py, tools/mkdocs_offline.py]
 plugins: [search]
+extra_css: [style.css]
 
 theme:
   name: material
@@ -38,96 +39,113 @@ nav:
       - install/distributions.md
       - install/hosted.md
       - install/upgrade.md
-      - install/migrate-from-kube-ovn.md
-      - install/migrate-by-hand.md
-      - install/kube-ovn-values.md
-      - install/kube-ovn-manifests.md
-      - install/cozystack.md
-      - install/harvester.md
-      - install/genestack.md
       - install/uninstall.md
+      - Replace Kube-OVN:
+          - install/migrate-from-kube-ovn.md
+          - install/migrate-by-hand.md
+          - install/kube-ovn-values.md
+          - install/kube-ovn-manifests.md
+          - install/cozystack.md
+          - install/harvester.md
+          - install/genestack.md
   - Guides:
-      - guide/index.md
-      - guide/subnets.md
-      - guide/addresses.md
-      - guide/vpcs.md
-      - guide/cluster-access.md
-      - guide/tenant-networks.md
-      - guide/network-classes.md
-      - guide/underlay.md
-      - guide/egress.md
-      - guide/nat.md
-      - guide/egress-gateway.md
-      - guide/nat-gateway.md
-      - guide/services.md
-      - guide/load-balancers.md
-      - guide/vpc-services.md
-      - guide/network-policies.md
-      - guide/domain-names.md
-      - guide/flow-records.md
-      - guide/flow-export.md
-      - guide/console.md
-      - guide/security-groups.md
-      - guide/qos.md
-      - guide/mirroring.md
-      - guide/multus.md
-      - guide/hardware-offload.md
-      - guide/dpdk.md
-      - guide/bgp.md
-      - guide/evpn.md
-      - guide/interconnection.md
-      - guide/kubevirt.md
-      - guide/cilium.md
-      - guide/submariner.md
-      - guide/metallb.md
-      - guide/openstack.md
-      - guide/monitoring.md
+      - All guides: guide/index.md
+      - Give pods a network:
+          - guide/subnets.md
+          - guide/addresses.md
+          - guide/underlay.md
+          - guide/multus.md
+      - Separate tenants:
+          - guide/vpcs.md
+          - guide/cluster-access.md
+          - guide/tenant-networks.md
+          - guide/network-classes.md
+      - Reach the outside:
+          - guide/egress.md
+          - guide/nat.md
+          - guide/nat-gateway.md
+          - guide/egress-gateway.md
+          - guide/bgp.md
+          - guide/evpn.md
+      - Publish Services:
+          - guide/services.md
+          - guide/load-balancers.md
+          - guide/vpc-services.md
+          - guide/metallb.md
+      - Restrict traffic:
+          - guide/network-policies.md
+          - guide/domain-names.md
+          - guide/security-groups.md
+          - guide/qos.md
+      - Observe traffic:
+          - guide/console.md
+          - guide/flow-records.md
+          - guide/flow-export.md
+          - guide/mirroring.md
+          - guide/monitoring.md
+      - Run virtual machines and fast NICs:
+          - guide/kubevirt.md
+          - guide/hardware-offload.md
+          - guide/dpdk.md
+      - Connect other systems:
+          - guide/interconnection.md
+          - guide/submariner.md
+          - guide/cilium.md
+          - guide/openstack.md
   - Operate:
-      - operations/troubleshooting.md
-      - operations/kubectl-ko.md
-      - operations/doctor.md
-      - operations/plan.md
-      - operations/policy.md
-      - operations/sysdump.md
-      - operations/alerts.md
-      - operations/failures.md
-      - operations/sizing.md
-      - operations/many-vpcs.md
-      - operations/databases.md
-      - operations/controller.md
-      - operations/webhook.md
-      - operations/security.md
-      - SECURITY.md
-      - operations/tenancy.md
-      - operations/encrypted-tunnels.md
+      - Diagnose:
+          - operations/troubleshooting.md
+          - reference/limits.md
+          - operations/kubectl-ko.md
+          - operations/doctor.md
+          - operations/plan.md
+          - operations/policy.md
+          - operations/sysdump.md
+      - Keep it running:
+          - operations/alerts.md
+          - operations/failures.md
+          - operations/databases.md
+          - operations/controller.md
+          - operations/sizing.md
+          - operations/many-vpcs.md
+      - Secure:
+          - operations/security.md
+          - operations/tenancy.md
+          - operations/webhook.md
+          - operations/encrypted-tunnels.md
+          - SECURITY.md
   - Reference:
-      - reference/flags.md
-      - reference/environment.md
-      - reference/chart-values.md
-      - reference/custom-resources.md
-      - reference/annotations.md
-      - reference/metrics.md
-      - reference/logs.md
-      - reference/services.md
-      - reference/policies.md
-      - reference/flow-format.md
-      - reference/nat.md
-      - reference/host-networking.md
-      - reference/cluster-access.md
-      - reference/api-access.md
-      - reference/differences.md
-      - reference/limits.md
-      - reference/unsupported.md
-      - reference/compatibility.md
-      - reference/performance.md
       - reference/glossary.md
-      - CHANGELOG.md
+      - Settings and output:
+          - reference/flags.md
+          - reference/environment.md
+          - reference/chart-values.md
+          - reference/custom-resources.md
+          - reference/annotations.md
+          - reference/metrics.md
+          - reference/logs.md
+          - reference/flow-format.md
+      - Behaviour:
+          - reference/services.md
+          - reference/policies.md
+          - reference/nat.md
+          - reference/host-networking.md
+          - reference/cluster-access.md
+          - reference/api-access.md
+          - reference/performance.md
+      - Kube-OVN and releases:
+          - reference/differences.md
+          - reference/unsupported.md
+          - reference/compatibility.md
+          - CHANGELOG.md
   - Develop:
-      - develop/lab.md
-      - develop/combinations.md
       - develop/architecture.md
+      - develop/feature-design.md
+      - develop/ovn.md
       - develop/features.md
       - develop/extending.md
+      - develop/lab.md
+      - develop/combinations.md
       - CONTRIBUTING.md
       - CNI plug-in: cni-shim/README.md
       - Benchmarks: bench/README.md
