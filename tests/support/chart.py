@@ -27,6 +27,15 @@ WORKLOADS: Final = ("Deployment", "DaemonSet")
 Key = tuple[str, ...]
 
 
+class _WithoutDuplicates(yaml.CSafeLoader):
+    """Rejects a key that a template writes twice. helm takes the last one, but a strict parser fails."""
+
+    def construct_mapping(self, node, deep=False):
+        keys = [key.value for key, _ in node.value]
+        assert len(keys) == len(set(keys)), f"duplicate key in {keys}"
+        return super().construct_mapping(node, deep)
+
+
 @dataclass(frozen=True)
 class Rendered:
     """The output of `helm template`. `error` is empty if helm succeeded."""
@@ -37,7 +46,7 @@ class Rendered:
     @cached_property
     def objects(self) -> list[dict[str, Any]]:
         assert not self.error, self.error
-        return [one for one in yaml.load_all(self.text, yaml.CSafeLoader) if one]
+        return [one for one in yaml.load_all(self.text, _WithoutDuplicates) if one]
 
     @property
     def warnings(self) -> list[str]:
