@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import re
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
@@ -70,3 +71,13 @@ def test_no_module_imports_a_private_name() -> None:
     assert private_imports("from a import _b, c, __version__") == ["_b"]
     modules = [path for package in ("ovnbridge", "lab") for path in (ROOT / package).rglob("*.py")]
     assert {path: names for path in modules if (names := private_imports(path.read_text()))} == {}
+
+
+def test_each_file_that_a_comment_or_a_page_names_exists() -> None:
+    folders = ("bench", "docs", "image", "lab", "ovnbridge", "tests", "tools")
+    files = [path for folder in folders for path in (ROOT / folder).rglob("*") if path.suffix in (".py", ".md")]
+    files += [*ROOT.glob("*.py"), ROOT / "CONTRIBUTING.md"]
+    endings = {"/".join(path.parts[start:]) for path in files for start in range(len(path.parts))}
+    named = {(path, name) for path in files for name in re.findall(r"`([\w/]+\.py)`", path.read_text())}
+    assert len(named) > 100
+    assert {(str(path.relative_to(ROOT)), name) for path, name in named if name not in endings} == set()
