@@ -78,6 +78,7 @@ MOVED = {
     "ovnbridge.kube.backoff": "ovnbridge.retry",
     "ovnbridge.kube.figures": "ovnbridge.kube.metrics",
     "ovnbridge.lab": "ovnbridge_lab",
+    "ovnbridge.monitor.control": "ovnbridge.ovn.control",
     "ovnbridge.nat_replica.conntrackd": "ovnbridge.gateway.nat.conntrackd",
     "ovnbridge.nat_replica.election": "ovnbridge.gateway.nat.election",
     "ovnbridge.nat_replica.failover": "ovnbridge.compat.gateway",

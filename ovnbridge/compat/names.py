@@ -113,6 +113,7 @@ NAMES = {
     "ovnbridge.engine.items": {"LONGEST_MESSAGE": "MAX_MESSAGE_LENGTH", "STANDS": "KEEP_ONLY"},
     "ovnbridge.engine.reader": {"Asked": "QuerySource"},
     "ovnbridge.ipam.pool": {"MOST_RANGES": "MAX_RANGES"},
+    "ovnbridge.kube.blocking": {"call": "request", "get": "request"},
     "ovnbridge.kube.connection": {"LONGEST_LINE": "MAX_LINE_BYTES"},
     "ovnbridge.kube.credentials": {"Identity": "ovnbridge.kube.login:Identity"},
     "ovnbridge.kube.events": {"LONGEST_NAME": "MAX_NAME_LENGTH"},
@@ -153,8 +154,8 @@ NAMES = {
     },
     "ovnbridge.ovn.members": {
         "NotFound": "ovnbridge.kube.blocking:NotFound",
-        "call": "ovnbridge.kube.blocking:call",
-        "get": "ovnbridge.kube.blocking:get",
+        "call": "ovnbridge.kube.blocking:request",
+        "get": "ovnbridge.kube.blocking:request",
     },
     "ovnbridge.ovn.node": {
         "database_directory": "ovnbridge.ovn.local_ovs:database_directory",

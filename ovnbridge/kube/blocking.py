@@ -20,12 +20,16 @@ from ovnbridge.programs import ToolError
 _SECONDS: Final = 10
 
 
-class RequestError(Exception):
+class RequestError(ToolError):
     """A failed request. `status` is the HTTP status, or 0 if there was no usable reply."""
 
     def __init__(self, message: str, status: int = 0) -> None:
         super().__init__(message)
         self.status = status
+
+
+class NotFound(RequestError):
+    """The API server has no such object."""
 
 
 def request(path: str, body: Mapping[str, Any] | None = None) -> Any:
@@ -53,27 +57,11 @@ def _send(method: str, path: str, body: Mapping[str, Any] | None, content_type: 
             reply = connection.getresponse()
             content = reply.read()
         if not 200 <= reply.status < 300:
-            raise RequestError(f"{server}{path}: HTTP {reply.status}: {_message(content)}", reply.status)
+            kind = NotFound if reply.status == 404 else RequestError
+            raise kind(f"{server}{path}: HTTP {reply.status}: {_message(content)}", reply.status)
         return json.loads(content)
     except (OSError, ValueError, http.client.HTTPException, access.CredentialsError) as error:
         raise RequestError(f"{server}{path}: {error}") from None
-
-
-def get(path: str) -> Any:
-    """GET `path` and return the decoded reply. Raises ToolError."""
-    return call(path)
-
-
-class NotFound(ToolError):
-    """The API server has no such object."""
-
-
-def call(path: str, body: Mapping[str, Any] | None = None) -> Any:
-    """Send a request like `request`, but raise ToolError, which the retry loops of the supervisors catch."""
-    try:
-        return request(path, body)
-    except RequestError as error:
-        raise (NotFound if error.status == 404 else ToolError)(str(error)) from None
 
 
 def _connection(server: str) -> http.client.HTTPSConnection:

@@ -14,11 +14,11 @@ from typing import Any, Final
 
 import msgspec
 
-from ovnbridge.monitor.control import ControlError, ask
 from ovnbridge.monitor.ovs import publish_files
 from ovnbridge.monitor.query import Row, select
 from ovnbridge.monitor.resources import publish_certificates, publish_disks
 from ovnbridge.observe.metrics import Metrics
+from ovnbridge.ovn.control import ControlError, ask
 from ovnbridge.ovsdb.client import Database
 from ovnbridge.ovsdb.errors import OvsdbError
 from ovnbridge.ovsdb.transport import TlsFiles

@@ -7,9 +7,9 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
-from ovnbridge.monitor.control import ControlError, ask, control_socket
 from ovnbridge.monitor.query import Row, select
 from ovnbridge.observe.metrics import Metrics
+from ovnbridge.ovn.control import ControlError, ask, control_socket
 from ovnbridge.ovsdb.client import Database
 from ovnbridge.ovsdb.errors import OvsdbError
 

@@ -7,8 +7,8 @@ import time
 from pathlib import Path
 from typing import Final
 
-from ovnbridge.monitor.control import ControlError, ask, control_socket
 from ovnbridge.monitor.query import select
+from ovnbridge.ovn.control import ControlError, ask, control_socket
 from ovnbridge.ovsdb.client import Database
 from ovnbridge.ovsdb.errors import OvsdbError
 

@@ -6,17 +6,17 @@ The OVN databases do not show that ovn-controller has died: its chassis remains,
 from __future__ import annotations
 
 import asyncio
-import json
 import os
 from collections.abc import Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 from ovnbridge.observe.http import Observation
 from ovnbridge.observe.metrics import Metrics
+from ovnbridge.ovn.control import ControlError, ask, control_socket
 
 _SECONDS: Final = 3.0
-_REPLY_BYTES: Final = 65536
 _COMMANDS: Final = {"ovs-vswitchd": "version", "ovsdb-server": "version", "ovn-controller": "connection-status"}
 
 
@@ -62,28 +62,7 @@ async def _ask_all(directories: Sequence[Path]) -> dict[str, str | None]:
 async def _ask(directories: Sequence[Path], daemon: str, command: str) -> str | None:
     """Send a command to a daemon's control socket. Return the reply, or None if the daemon does not respond."""
     for directory in directories:
-        try:
-            path = directory / f"{daemon}.ctl"
-            if not path.exists():
-                path = directory / f"{daemon}.{(directory / f'{daemon}.pid').read_text().strip()}.ctl"
-            async with asyncio.timeout(_SECONDS):
-                return await _call(path, command)
-        except (OSError, TimeoutError):
-            continue
+        with suppress(ControlError):
+            reply = await ask(control_socket(directory, daemon), command, seconds=_SECONDS)
+            return reply.strip()
     return None
-
-
-async def _call(path: Path, command: str) -> str:
-    reader, writer = await asyncio.open_unix_connection(path)
-    try:
-        writer.write(json.dumps({"method": command, "params": [], "id": 0}).encode())
-        reply = b""
-        while part := await reader.read(_REPLY_BYTES):
-            reply += part
-            try:
-                return str(json.loads(reply).get("result")).strip()
-            except ValueError:
-                continue  # the reply is incomplete
-        raise ConnectionResetError(path)
-    finally:
-        writer.close()

@@ -6,19 +6,20 @@ Writes go through `dataplane/ovs_reconciler`.
 from __future__ import annotations
 
 import asyncio
-import os
 from collections.abc import Callable, Iterable, Mapping
-from pathlib import Path
 from typing import Any, Final, TypeAlias
 
 from ovnbridge.model.ovn import VENDOR
 from ovnbridge.node.names import INTEGRATION_BRIDGE
+from ovnbridge.ovn.control import ControlError, ask, control_socket
+from ovnbridge.ovn.local_ovs import run_directory
 from ovnbridge.ovsdb.client import Database
 from ovnbridge.ovsdb.tables import Rows
 
 INSTALLED: Final = "ovn-installed"
 """The key that ovn-controller sets in an Interface's external_ids after it has installed the flows."""
 _WRITE_SECONDS: Final = 30.0
+_COMMAND_SECONDS: Final = 30.0
 
 Changes: TypeAlias = Mapping[str, Mapping[str, Any]]
 """Changes by table and UUID. `old` is None for an inserted row, and `new` is None for a deleted one."""
@@ -159,14 +160,7 @@ def changed_names(changes: Changes, table: str, *, also_modified: bool = True) -
 
 async def appctl(*arguments: str) -> str:
     """Run an `ovs-appctl` command against ovs-vswitchd and return its output. Raises OSError."""
-    # ovnbridge starts ovs-vswitchd with a fixed socket name (`ovn/node.py`). Any other is found by its PID file.
-    fixed = Path(os.environ.get("OVS_RUNDIR", "/run/openvswitch"), "ovs-vswitchd.ctl")
-    target = str(fixed) if fixed.exists() else "ovs-vswitchd"
-    pipe = asyncio.subprocess.PIPE
-    process = await asyncio.create_subprocess_exec(
-        "ovs-appctl", "-T30", "-t", target, *arguments, stdout=pipe, stderr=pipe
-    )
-    output, error = await process.communicate()
-    if process.returncode:
-        raise OSError(f"ovs-appctl {arguments[0]}: {error.decode().strip() or 'no answer'}")
-    return output.decode()
+    try:
+        return await ask(control_socket(run_directory(), "ovs-vswitchd"), *arguments, seconds=_COMMAND_SECONDS)
+    except ControlError as error:
+        raise OSError(str(error)) from None

@@ -15,11 +15,11 @@ from pathlib import Path
 from typing import Final
 
 from ovnbridge.ovn import presence, raft, store
+from ovnbridge.ovn.control import Busy, call, listens
 from ovnbridge.ovn.databases import DATABASES, NODES_PORT, NORTHBOUND, SOUTHBOUND, Database, run_directory
 from ovnbridge.ovn.inactivity import ProbeInterval
 from ovnbridge.ovn.leader_labels import LeaderLabel, Role, database_view, northd_view
 from ovnbridge.ovn.members import latest, members_at_start, own_address
-from ovnbridge.ovn.sockets import listens
 from ovnbridge.ovn.supervise import Supervisor, wait_for
 from ovnbridge.ovn.tools import ToolError, log_line, reconnect, run
 from ovnbridge.ovn.versions import newer
@@ -68,7 +68,7 @@ class DatabaseServer:
         """Stop the server with `exit`, at which a leader names a successor. After SIGTERM an election would be due."""
         control = self._database.control
         try:
-            run("ovs-appctl", "-T", "2", "-t", control, "exit")
+            call(control, "exit")
         except ToolError:
             return
         deadline = time.monotonic() + _EXIT_SECONDS
@@ -211,8 +211,8 @@ class Relay:
 
     def _stop_probing_source(self) -> None:
         """Keep the relay connected to a busy SB. Its Unix socket closes when the server exits. Raises ToolError."""
-        command = ("ovs-appctl", "-T", "2", "-t", run_directory() / "ovnsb_relay.ctl")
-        wait_for("the relay", lambda: run(*command, "ovsdb-server/set-relay-source-probe-interval", "0"), 0.1, 60.0)
+        control = run_directory() / "ovnsb_relay.ctl"
+        wait_for("the relay", lambda: call(control, "ovsdb-server/set-relay-source-probe-interval", "0"), 0.1, 60.0)
 
     def command(self) -> Sequence[str]:
         """Return the relay's command line. Raises ToolError."""
@@ -339,14 +339,14 @@ class Northd:
         """
         try:
             leads = database_view(SOUTHBOUND).role is Role.LEADER
-        except TimeoutError:
+        except Busy:
             return False
         self._polls_as_leader = self._polls_as_leader + 1 if leads else 0
         # At the first poll, northd may still be following a leader that handed over without an election.
         if self._polls_as_leader != 2 or len(self._members) < 2:
             return False
         control = run_directory() / "ovn-northd.ctl"
-        return run("ovs-appctl", "-T", "2", "-t", control, "sb-connection-status") != "connected"
+        return call(control, "sb-connection-status") != "connected"
 
     def look_after(self) -> bool:
         """Return whether the members changed, which requires a restart of northd. Raises ToolError."""

@@ -8,10 +8,8 @@ pod of an older release sets no label, so a follower labels it when it leads.
 from __future__ import annotations
 
 import enum
-import json
 import math
 import os
-import socket
 import threading
 import time
 from collections.abc import Callable
@@ -20,6 +18,7 @@ from typing import Any, Final, NamedTuple
 
 from ovnbridge.kube import access, blocking
 from ovnbridge.ovn import raft
+from ovnbridge.ovn.control import Busy, ControlError, Rejected, call
 from ovnbridge.ovn.databases import Database
 from ovnbridge.ovn.tools import log_line
 
@@ -52,13 +51,15 @@ class _Pod(NamedTuple):
 
 
 def database_view(database: Database) -> View:
-    """Ask a database server for its role. Raises TimeoutError if it is busy."""
-    reply = _ask(database.control, "cluster/status", database.name)
-    if reply is None:
-        return View(Role.FOLLOWER)
-    if reply.get("error"):  # only a Raft member has this command
+    """Ask a database server for its role. Raises Busy if it is busy."""
+    try:
+        status = raft.status(database)
+    except Busy:
+        raise
+    except Rejected:  # only a Raft member has this command
         return View(Role.LEADER)
-    status = raft.parse_status(reply["result"])
+    except ControlError:
+        return View(Role.FOLLOWER)
     if status.member and status.role == "leader":
         return View(Role.LEADER)
     addresses = (raft.host(server.address) for server in status.servers if server.id == status.leader)
@@ -66,31 +67,14 @@ def database_view(database: Database) -> View:
 
 
 def northd_view(control: Path) -> View:
-    """Ask northd whether it holds the lock in SB. Raises TimeoutError if it is busy."""
-    reply = _ask(control, "status")
-    active = reply is not None and "active" in (reply.get("result") or "")
-    return View(Role.LEADER if active else Role.FOLLOWER)
-
-
-def _ask(control: Path, command: str, *arguments: str) -> dict[str, Any] | None:
-    """Return a daemon's JSON-RPC reply, or None if it does not run. ovs-appctl would cost a process for each poll."""
-    with socket.socket(socket.AF_UNIX) as client:
-        client.settimeout(_REPLY_SECONDS)
-        try:
-            client.connect(os.fspath(control))
-            client.sendall(json.dumps({"id": 0, "method": command, "params": arguments}).encode())
-            received = b""
-            while chunk := client.recv(65536):
-                received += chunk
-                try:
-                    return dict(json.loads(received))
-                except ValueError:  # the reply is incomplete
-                    continue
-        except (TimeoutError, BlockingIOError):
-            raise TimeoutError from None
-        except OSError:
-            return None
-    return None
+    """Ask northd whether it holds the lock in SB. Raises Busy if it is busy."""
+    try:
+        status = call(control, "status", seconds=_REPLY_SECONDS)
+    except Busy:
+        raise
+    except ControlError:
+        return View(Role.FOLLOWER)
+    return View(Role.LEADER if "active" in status else Role.FOLLOWER)
 
 
 class LeaderLabel:
@@ -125,7 +109,7 @@ class LeaderLabel:
                     last_error = ""
                     leads = view.role is Role.LEADER
                     due = time.monotonic() + (_RESYNC_SECONDS if leads else _FOLLOWER_RESYNC_SECONDS)
-            except TimeoutError:  # a busy daemon keeps its role, and a successor would remove the label
+            except Busy:  # a busy daemon keeps its role, and a successor would remove the label
                 continue
             except blocking.RequestError as error:
                 if str(error) != last_error:

@@ -11,7 +11,7 @@ import os
 import urllib.parse
 from typing import Any
 
-from ovnbridge.kube.blocking import get
+from ovnbridge.kube import blocking
 from ovnbridge.ovn.supervise import wait_for
 from ovnbridge.ovn.tools import ToolError, log_line
 
@@ -27,7 +27,7 @@ def member_addresses() -> tuple[str, ...]:
     if not selector:
         return ()
     query = urllib.parse.urlencode({"labelSelector": selector, "resourceVersion": "0"})
-    nodes = [address(node) for node in get(f"/api/v1/nodes?{query}")["items"]]
+    nodes = [address(node) for node in blocking.request(f"/api/v1/nodes?{query}")["items"]]
     return tuple(sorted(filter(None, nodes)))
 
 

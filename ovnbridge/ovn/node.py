@@ -18,10 +18,11 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import IO, Any, Final
 
-from ovnbridge.kube.blocking import get
+from ovnbridge.kube import blocking
 from ovnbridge.ovn import versions
 from ovnbridge.ovn.central import QUIET
 from ovnbridge.ovn.certificate import NodeCertificate
+from ovnbridge.ovn.control import call, kube_ovn_sockets, listens
 from ovnbridge.ovn.databases import NODES_PORT, SOUTHBOUND
 from ovnbridge.ovn.dpdk import standby
 from ovnbridge.ovn.flows import BRIDGE, SavedFlows
@@ -29,7 +30,6 @@ from ovnbridge.ovn.inactivity import ProbeInterval
 from ovnbridge.ovn.local_ovs import database_directory, database_remote, dpdk_record, run_directory, vsctl
 from ovnbridge.ovn.members import member_addresses
 from ovnbridge.ovn.reboot import remove_stale_bridges
-from ovnbridge.ovn.sockets import kube_ovn_sockets, listens
 from ovnbridge.ovn.supervise import Supervisor, wait_for
 from ovnbridge.ovn.tools import ToolError, log_line, reconnect, run
 from ovnbridge.pki import tls
@@ -55,10 +55,6 @@ def _set_or_remove(column: str, key: str, value: str) -> None:
         vsctl("--no-wait", "set", "Open_vSwitch", ".", f"{column}:{key}={json.dumps(value)}")
     else:
         vsctl("--no-wait", "remove", "Open_vSwitch", ".", column, key)
-
-
-def _version(control: Path) -> str:
-    return run("ovs-appctl", "-T", "2", "-t", control, "version")
 
 
 def _userspace() -> bool:
@@ -260,7 +256,7 @@ class Switch:
 
     def _restore_address(self) -> None:
         if _userspace() and (interface := os.environ.get("TUNNEL_IFACE", "")):
-            wait_for("ovs-vswitchd", lambda: _version(run_directory() / "ovs-vswitchd.ctl"))
+            wait_for("ovs-vswitchd", lambda: call(run_directory() / "ovs-vswitchd.ctl", "version"))
             wait_for("br-phy", lambda: move_addresses(interface, "br-phy"), seconds=_RESTORE_SECONDS)
 
     def stopping(self) -> None:
@@ -351,7 +347,7 @@ class OvnController:
         """
         directory = run_directory()
         if not (listens(directory / "ovn-controller.ctl") or kube_ovn_sockets("ovs-vswitchd", directory)):
-            _version(directory / "ovs-vswitchd.ctl")
+            call(directory / "ovs-vswitchd.ctl", "version")
             # The setting alone says nothing: on a gateway node, ovn-controller 26.03 keeps it for the next boot.
             waits = vsctl("--if-exists", "get", "Open_vSwitch", ".", f"other_config:{_RESTORING}")
             if waits and SavedFlows(directory).usable():
@@ -416,8 +412,9 @@ def southbound_addresses() -> tuple[str, ...]:
         # ovn-sb selects only the leader. The headless Service ovn-central has all members, if it exists.
         selector = "kubernetes.io/service-name in (ovn-central,ovn-sb)"
         query = urllib.parse.urlencode({"labelSelector": selector, "resourceVersion": "0"})
+        path = f"/apis/discovery.k8s.io/v1/namespaces/{namespace}/endpointslices?{query}"
         try:
-            slices = get(f"/apis/discovery.k8s.io/v1/namespaces/{namespace}/endpointslices?{query}")["items"]
+            slices = blocking.request(path)["items"]
         except ToolError as error:
             log_line(f"endpoints of ovn-central: {error}")
         else:

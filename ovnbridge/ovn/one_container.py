@@ -18,13 +18,14 @@ from pathlib import Path
 from typing import Final
 
 from ovnbridge.ovn import databases, local_ovs
+from ovnbridge.ovn.control import call, kube_ovn_sockets, listens
 from ovnbridge.ovn.flows import SavedFlows
-from ovnbridge.ovn.sockets import kube_ovn_sockets, listens
-from ovnbridge.ovn.tools import ToolError, log_line, run
+from ovnbridge.ovn.tools import ToolError, log_line
 from ovnbridge.pki import tls
 
 _POLL_SECONDS: Final = 0.5
 _RESTART_SECONDS: Final = 5.0
+_EXIT_SECONDS: Final = 20.0
 _STARTED: Final = Path(os.environ.get("TMPDIR") or "/tmp", "ovnbridge-started")
 """A file of this container, which `ovs-healthcheck.sh` requires. Until it exists, the daemons are another pod's."""
 
@@ -122,7 +123,7 @@ def run_node() -> None:
 def _stop_kube_ovn(directory: Path) -> None:
     """Stop the daemons of a pod of Kube-OVN. The flows are saved, and the chassis stays in SB."""
     for control in kube_ovn_sockets("ovn-controller", databases.run_directory()):
-        run("ovs-appctl", "-T", "20", "-t", control, "exit", "--restart")
+        call(control, "exit", "--restart", seconds=_EXIT_SECONDS)
     if kube_ovn_sockets("ovs-vswitchd", directory):
         try:
             SavedFlows(directory).save()
@@ -130,7 +131,7 @@ def _stop_kube_ovn(directory: Path) -> None:
             log_line(f"cannot save the flows of the previous pod: {error}")
     for daemon in ("ovs-vswitchd", "ovsdb-server"):
         for control in kube_ovn_sockets(daemon, directory):
-            run("ovs-appctl", "-T", "20", "-t", control, "exit")
+            call(control, "exit", seconds=_EXIT_SECONDS)
             while listens(control):
                 time.sleep(0.1)
 

@@ -7,11 +7,14 @@ import os
 import re
 from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
+from ovnbridge.ovn.control import call
 from ovnbridge.ovn.databases import Database
 from ovnbridge.ovn.tools import ToolError, run
 from ovnbridge.pki import tls
+
+_CONTROL_SECONDS: Final = 5.0
 
 
 def patience() -> float:
@@ -137,12 +140,12 @@ def parse_status(text: str) -> Status:
 
 def status(database: Database) -> Status:
     """Return the status of the local server. Raises ToolError."""
-    return parse_status(run("ovs-appctl", "-T", "5", "-t", database.control, "cluster/status", database.name))
+    return parse_status(call(database.control, "cluster/status", database.name, seconds=_CONTROL_SECONDS))
 
 
 def kick(database: Database, server: Server) -> None:
     """Remove a member from the cluster's list. Raises ToolError."""
-    run("ovs-appctl", "-T", "5", "-t", database.control, "cluster/kick", database.name, server.id)
+    call(database.control, "cluster/kick", database.name, server.id, seconds=_CONTROL_SECONDS)
 
 
 def host(address: str) -> str:

@@ -6,6 +6,7 @@ import sys
 import time
 from pathlib import Path
 
+from ovnbridge.ovn.control import call
 from ovnbridge.programs import SECONDS, ToolError, run
 
 __all__ = ["SECONDS", "ToolError", "log_line", "reconnect", "run"]
@@ -17,10 +18,9 @@ def reconnect(control: Path, question: str, database: str) -> bool:
     A daemon rejects a server whose index is lower than the one it has seen. Without the reset it would wait forever
     after a cluster was bootstrapped again or lost its latest records. Raises ToolError.
     """
-    command = ("ovs-appctl", "-T", "2", "-t", control)
-    if run(*command, question) == "connected":
+    if call(control, question) == "connected":
         return True
-    run(*command, f"{database}-cluster-state-reset")
+    call(control, f"{database}-cluster-state-reset")
     return False
 
 

@@ -11,7 +11,7 @@ import time
 from pathlib import Path
 from typing import Any, Final
 
-from ovnbridge.kube.blocking import NotFound, call
+from ovnbridge.kube import blocking
 from ovnbridge.pki.openssl import make_request
 from ovnbridge.programs import ToolError
 
@@ -53,14 +53,14 @@ class Signer:
         request = make_request(key, chassis)
         spec = {**self._spec, "request": base64.b64encode(request.encode()).decode()}
         head = {"apiVersion": "certificates.k8s.io/v1", "kind": "CertificateSigningRequest"}
-        made = call(_REQUESTS, {**head, "metadata": self._metadata, "spec": spec})
+        made = blocking.request(_REQUESTS, {**head, "metadata": self._metadata, "spec": spec})
         return str(made["metadata"]["name"])
 
     def _read_certificate(self) -> str:
         name = self._pending
         try:
-            status: dict[str, Any] = call(f"{_REQUESTS}/{name}").get("status") or {}
-        except NotFound:  # Kubernetes deletes a request that is pending for a day
+            status: dict[str, Any] = blocking.request(f"{_REQUESTS}/{name}").get("status") or {}
+        except blocking.NotFound:  # Kubernetes deletes a request that is pending for a day
             self._pending = ""
             raise
         for condition in status.get("conditions") or ():

@@ -10,9 +10,9 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Final
 
-from ovnbridge.monitor.control import ControlError, control_socket
 from ovnbridge.monitor.ovn import OvnMonitor
 from ovnbridge.observe.refresh import without_blocking
+from ovnbridge.ovn.control import ControlError, control_socket
 from ovnbridge.ovn.remotes import TLS_FLAGS, northbound_remotes, remote_problems, southbound_remotes, tls_files
 from ovnbridge.roles.serving import SERVING_FLAGS, problems, serve
 from ovnbridge.roles.shared import Shared

@@ -16,12 +16,12 @@ from ovnbridge.kube.connection import ApiError, Connection
 from ovnbridge.model.address import host_family
 from ovnbridge.model.kube import Node, Pod
 from ovnbridge.model.resource import DAEMON_SET, NODE, POD
-from ovnbridge.monitor.control import ControlError, ask, control_socket
 from ovnbridge.monitor.ovs import COLUMNS, SwitchMonitor
 from ovnbridge.monitor.switch_health import ports_without_flows, responds
 from ovnbridge.observe.http import Observation
 from ovnbridge.observe.log import logger
 from ovnbridge.observe.refresh import without_blocking
+from ovnbridge.ovn.control import ControlError, ask, control_socket
 from ovnbridge.ovsdb.client import Database
 from ovnbridge.probe import targets
 from ovnbridge.probe.answers import answer

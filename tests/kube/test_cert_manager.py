@@ -16,11 +16,11 @@ from typing import Any
 import msgspec
 import pytest
 
+from ovnbridge.kube import blocking
 from ovnbridge.kube.connection import Connection
 from ovnbridge.model.resource import CONFIG_MAP, CUSTOM_RESOURCE_DEFINITION, POD, Resource
-from ovnbridge.node.ipsec import keys as tunnel_keys
 from ovnbridge.node.ipsec.keys import SIGNER, TunnelKeys
-from ovnbridge.pki import requests, signer
+from ovnbridge.pki import signer
 from ovnbridge.pki.cert_manager import CERTIFICATE_REQUEST, CertManagerAuthority
 from ovnbridge.pki.databases import Secrets
 from ovnbridge.pki.openssl import CertificateError, make_authority, sign
@@ -61,8 +61,10 @@ class Scene:
             return self.asked[-1].setdefault("status", {}).update(change["status"])
 
         monkeypatch.setattr(connection, "patch", patched)
-        monkeypatch.setattr(requests, "call", self._call)
-        monkeypatch.setattr(tunnel_keys, "get", lambda _: self.bundle)
+        monkeypatch.setattr(blocking, "request", self._request)
+
+    def _request(self, path, body=None):
+        return self.bundle if "/configmaps/" in path else self._call(path, body)
 
     def _call(self, _: str, body: Any = None) -> Any:
         if body is not None:

@@ -166,10 +166,10 @@ async def test_blocking_requests(
         monkeypatch.setenv("KUBERNETES_SERVICE_HOST", "127.0.0.1")
         monkeypatch.setenv("KUBERNETES_SERVICE_PORT", url.rpartition(":")[2])
         monkeypatch.setenv("HTTPS_PROXY", url)
-        assert await asyncio.to_thread(blocking.get, "/x") == ["GET", "Bearer secret", ""]
-        assert await asyncio.to_thread(blocking.call, "/x", {"a": 1}) == ["POST", "Bearer secret", '{"a": 1}']
+        assert await asyncio.to_thread(blocking.request, "/x") == ["GET", "Bearer secret", ""]
+        assert await asyncio.to_thread(blocking.request, "/x", {"a": 1}) == ["POST", "Bearer secret", '{"a": 1}']
         with pytest.raises(blocking.NotFound, match="no such thing"):
-            await asyncio.to_thread(blocking.get, "/gone")
+            await asyncio.to_thread(blocking.request, "/gone")
     assert [context.verify_flags & ssl.VERIFY_X509_STRICT for context in contexts] == [0, 0, 0]
 
 

@@ -91,7 +91,7 @@ async def test_a_server_that_cannot_be_verified_gets_no_token(in_pod, presented,
         with pytest.raises(ApiError, match="CERTIFICATE_VERIFY_FAILED"):
             await connection.get(POD, "a", "web")
         with pytest.raises(ToolError, match="CERTIFICATE_VERIFY_FAILED"):
-            await asyncio.to_thread(blocking.get, "/api/v1/nodes")
+            await asyncio.to_thread(blocking.request, "/api/v1/nodes")
     assert api.tokens == []
 
 
@@ -99,10 +99,10 @@ async def test_the_blocking_client_takes_only_success_for_an_object_and_only_404
     async with in_pod() as (api, _):
         for api.status in (NO_REPLY, 301, 401, 403, 404, 409, 429, 500, 503):
             with pytest.raises(ToolError) as raised:
-                await asyncio.to_thread(blocking.get, "/api/v1/nodes")
+                await asyncio.to_thread(blocking.request, "/api/v1/nodes")
             assert isinstance(raised.value, blocking.NotFound) == (api.status == 404), api.status
         api.status = 200
-        assert await asyncio.to_thread(blocking.get, "/api/v1/nodes") == LEASE
+        assert await asyncio.to_thread(blocking.request, "/api/v1/nodes") == LEASE
     assert set(api.tokens) == {"Bearer secret"}
 
 

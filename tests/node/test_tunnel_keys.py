@@ -10,10 +10,9 @@ from typing import Any
 
 import pytest
 
-from ovnbridge.node.ipsec import keys as tunnel_keys
+from ovnbridge.kube import blocking
 from ovnbridge.node.ipsec.keys import TunnelKeys
 from ovnbridge.ovn.tools import ToolError
-from ovnbridge.pki import requests
 from ovnbridge.pki.openssl import make_authority, sign
 
 DAYS = 86400
@@ -46,8 +45,7 @@ class Cluster:
 @pytest.fixture
 def cluster(monkeypatch: pytest.MonkeyPatch) -> Cluster:
     made = Cluster()
-    monkeypatch.setattr(requests, "call", made.call)
-    monkeypatch.setattr(tunnel_keys, "get", made.call)
+    monkeypatch.setattr(blocking, "request", made.call)
     return made
 
 

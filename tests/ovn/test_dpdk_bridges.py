@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from ovnbridge.kube import blocking
 from ovnbridge.ovn.dpdk import bridges, record, standby
 from ovnbridge.ovn.dpdk.configuration import Configuration
 from ovnbridge.ovn.dpdk.record import Record
@@ -100,7 +101,7 @@ def test_a_node_returns_only_without_its_label_or_after_a_failed_start(
             raise ToolError("the API server does not answer")
         return {"items": [{}] if labelled else []}
 
-    monkeypatch.setattr(standby, "get", list_nodes)
+    monkeypatch.setattr(blocking, "request", list_nodes)
     bridges.configure(ONE_NIC, None)
     record.write(CONFIGURED._replace(abandoned=abandoned))
     if returns:

@@ -78,7 +78,7 @@ def test_the_new_leader_of_sb_restarts_a_northd_that_still_waits(tmp_path, monke
     monkeypatch.setenv("NODE_IPS", "192.0.2.1,192.0.2.2,192.0.2.3")
     monkeypatch.setattr(central, "wait_for", lambda *_: None)
     monkeypatch.setattr(central, "database_view", lambda _: View(Role.LEADER))
-    monkeypatch.setattr(central, "run", lambda *_: status)
+    monkeypatch.setattr(central, "call", lambda *_: status)
     northd = central.Northd()
     northd.command()
     assert [northd._misses_new_leader() for _ in restarts] == restarts

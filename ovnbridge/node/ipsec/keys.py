@@ -14,7 +14,7 @@ from hashlib import sha256
 from pathlib import Path
 from typing import Final
 
-from ovnbridge.kube.blocking import get
+from ovnbridge.kube import blocking
 from ovnbridge.pki import openssl
 from ovnbridge.pki.requests import IPSEC_CA, Signer
 from ovnbridge.programs import ToolError
@@ -80,7 +80,7 @@ class TunnelKeys:
     def _trust(self) -> list[Path]:
         """Write the trusted CAs to files and return their paths, the current CA first. Raises ToolError."""
         namespace = os.environ.get("POD_NAMESPACE", "kube-system")
-        config_map = get(f"/api/v1/namespaces/{namespace}/configmaps/{AUTHORITY}?resourceVersion=0")
+        config_map = blocking.request(f"/api/v1/namespaces/{namespace}/configmaps/{AUTHORITY}?resourceVersion=0")
         trusted = []
         for text in openssl.each(config_map["data"]["cacert"]):
             file = self._ca_directory / f"{sha256(text.encode()).hexdigest()[:16]}.pem"

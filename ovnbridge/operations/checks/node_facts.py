@@ -12,7 +12,6 @@ import msgspec
 
 from ovnbridge.model.kube import Node
 from ovnbridge.model.ovn import Key
-from ovnbridge.monitor.control import ControlError, ask, control_socket
 from ovnbridge.node.cni.chain import InForce
 from ovnbridge.node.compile.options import NodeOptions
 from ovnbridge.node.dataplane.inspection import differences
@@ -31,6 +30,8 @@ from ovnbridge.operations.findings import Facts
 from ovnbridge.operations.plans.node import ask_agent, change_line, node_rows
 from ovnbridge.operations.sources.files import InputError
 from ovnbridge.operations.sources.live import SECONDS, Unreadable, loaded
+from ovnbridge.ovn.control import ControlError, ask, control_socket
+from ovnbridge.ovn.databases import run_directory
 from ovnbridge.ovsdb.client import Database
 
 _AGENT_SECONDS: Final = 2.0
@@ -81,7 +82,7 @@ async def collect(cluster: Facts, node: Node, remote: str, agent_port: int) -> N
         kernel=await _pending_changes(cluster, _guessed_options(cluster, node, ids), database, agent_port),
         mtu_request=requests.get(NODE_INTERFACE, 0),
         links=await asyncio.to_thread(_with_links, host, ports),
-        controller=await _controller_status() or "",
+        controller=await _controller_status(),
         offload=await _offload_summary(remote) or "",
     )
 
@@ -167,15 +168,10 @@ async def _offload_summary(remote: str) -> str | None:
         return f"the datapath flows cannot be read: {error}"
 
 
-async def _controller_status() -> str | None:
-    """Return the output of `ovn-appctl -t ovn-controller connection-status`, or None without that program."""
+async def _controller_status() -> str:
+    """Return ovn-controller's `connection-status`, or "" if it does not answer."""
     try:
-        process = await asyncio.create_subprocess_exec(
-            *("ovn-appctl", f"--timeout={int(SECONDS)}", "-t", "ovn-controller", "connection-status"),
-            stdout=asyncio.subprocess.PIPE,
-            stderr=asyncio.subprocess.DEVNULL,
-        )
-    except FileNotFoundError:
-        return None
-    output, _ = await process.communicate()
-    return output.decode(errors="replace").strip()
+        status = await ask(control_socket(run_directory(), "ovn-controller"), "connection-status", seconds=SECONDS)
+    except ControlError:
+        return ""
+    return status.strip()

@@ -6,7 +6,7 @@ import os
 import urllib.parse
 from typing import Final
 
-from ovnbridge.kube.blocking import get
+from ovnbridge.kube import blocking
 from ovnbridge.ovn.dpdk import bridges, record
 from ovnbridge.ovn.tools import ToolError, log_line
 
@@ -29,4 +29,4 @@ def _has_label() -> bool:
     this_node = f"metadata.name={os.environ.get('NODE_NAME') or os.uname().nodename}"
     list_options = {"labelSelector": _LABEL, "fieldSelector": this_node, "resourceVersion": "0"}
     query = urllib.parse.urlencode(list_options)
-    return bool(get(f"/api/v1/nodes?{query}")["items"])
+    return bool(blocking.request(f"/api/v1/nodes?{query}")["items"])

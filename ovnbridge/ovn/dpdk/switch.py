@@ -13,10 +13,10 @@ from pathlib import Path
 from typing import Final
 
 from ovnbridge.ovn import local_ovs, node
+from ovnbridge.ovn.control import kube_ovn_sockets, listens
 from ovnbridge.ovn.dpdk import bridges, configuration, record, requirements
 from ovnbridge.ovn.dpdk.record import Record
 from ovnbridge.ovn.local_ovs import database_remote, vsctl
-from ovnbridge.ovn.sockets import kube_ovn_sockets, listens
 from ovnbridge.ovn.supervise import Supervisor, wait_for
 from ovnbridge.ovn.tools import ToolError, log_line, run
 

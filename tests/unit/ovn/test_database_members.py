@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from ovnbridge.kube import blocking
 from ovnbridge.ovn import members, supervise
 from ovnbridge.ovn.tools import ToolError
 
@@ -30,7 +31,7 @@ def test_a_member_waits_until_the_api_server_knows_it(monkeypatch: pytest.Monkey
     monkeypatch.delenv("NODE_IPS", raising=False)
     monkeypatch.delenv("OVN_DB_IPS", raising=False)
     monkeypatch.setenv("OVN_DB_NODES", "node-role.kubernetes.io/control-plane=")
-    monkeypatch.setattr(members, "get", get)
+    monkeypatch.setattr(blocking, "request", get)
     monkeypatch.setattr(supervise.time, "sleep", lambda seconds: None)
     assert members.members_at_start("192.0.2.1") == ("192.0.2.1", "192.0.2.2")
     assert not answers

@@ -14,15 +14,15 @@ from ovnbridge.pki import openssl
 from ovnbridge.pki import requests as signing
 
 
-@pytest.mark.parametrize(("status", "requests"), [(404, 2), (503, 1)])
+@pytest.mark.parametrize(("error", "requests"), [(blocking.NotFound("gone", 404), 2), (RequestError("busy", 503), 1)])
 def test_the_status_shows_whether_a_request_is_gone(
-    status: int, requests: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    error: RequestError, requests: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     posted: list[Any] = []
 
-    def request(path: str, body: Any) -> Any:
+    def request(path: str, body: Any = None) -> Any:
         if body is None:
-            raise RequestError(path, status)
+            raise error
         posted.append(body)
         return {"metadata": {"name": "node404-x"}}
 
