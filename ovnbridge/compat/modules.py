@@ -148,6 +148,7 @@ MOVED = {
     "ovnbridge.operations.doctor_observed": "ovnbridge.operations.checks.observed",
     "ovnbridge.operations.doctor_pods": "ovnbridge.operations.checks.pods",
     "ovnbridge.operations.explain": "ovnbridge.operations.plans.explain",
+    "ovnbridge.operations.flows.connections": "ovnbridge.operations.flows.tally",
     "ovnbridge.operations.foreign": "ovnbridge.operations.plans.foreign",
     "ovnbridge.operations.inputs": "ovnbridge.operations.sources.files",
     "ovnbridge.operations.live": "ovnbridge.operations.sources.live",

@@ -90,9 +90,9 @@ NAMES = {
         "further_problem": "extra_address_problem",
     },
     "ovnbridge.console.connections": {
-        "Edge": "ovnbridge.console.edges:Edge",
-        "port_text": "ovnbridge.console.edges:port_text",
-        "workload_text": "ovnbridge.console.edges:workload_text",
+        "Edge": "ovnbridge.console.charts:Edge",
+        "port_text": "ovnbridge.console.charts:port_text",
+        "workload_text": "ovnbridge.console.charts:workload_text",
         "MOST_KEPT": "MAX_KEPT",
         "MOST_ROWS": "MAX_ROWS",
         "MOST_EDGES": "MAX_EDGES",
@@ -141,12 +141,21 @@ NAMES = {
     "ovnbridge.node.linux.tc": {"CannotDisturb": "NetemUnavailable", "Disturbance": "Netem"},
     "ovnbridge.node.probes.dns": {"tells": "is_conclusive"},
     "ovnbridge.node.provider.uplink": {"refusal": "attach_error"},
+    "ovnbridge.operations.flows.command": {
+        "opened": "ovnbridge.operations.flows.source:open_reader",
+        "require_records": "ovnbridge.compat.unused:require_records",
+    },
     "ovnbridge.operations.flows.flow": {
         "Endpoint": "ovnbridge.model.flows.flow:Endpoint",
         "Flow": "ovnbridge.model.flows.flow:Flow",
         "Policy": "ovnbridge.model.flows.flow:Policy",
     },
+    "ovnbridge.operations.flows.tally": {"passed": "ovnbridge.compat.unused:passed"},
     "ovnbridge.operations.policy.command": {"with_workloads": "ovnbridge.compat.unused:with_workloads"},
+    "ovnbridge.operations.policy.recent": {
+        "Recent": "ovnbridge.compat.unused:Recent",
+        "read": "ovnbridge.compat.unused:read_recent",
+    },
     "ovnbridge.operations.uninstall": {
         "CLEANER": "ovnbridge.operations.installation.cleaner:CLEANER",
         "cleaner": "ovnbridge.operations.installation.cleaner:cleaner",

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import argparse
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
@@ -13,9 +14,15 @@ from ovnbridge.compile.services.placement import vpc_of_service
 from ovnbridge.compile.workloads.holder import launchers
 from ovnbridge.compile.workloads.networks import Net
 from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.world import World
 from ovnbridge.model.crd.address import IP
+from ovnbridge.model.flows.flow import Flow
 from ovnbridge.model.kube import Pod, Service
 from ovnbridge.model.names import OVN_PROVIDER
+from ovnbridge.operations.flows.flow import FlowPage
+from ovnbridge.operations.flows.source import require_recording
+from ovnbridge.operations.flows.tally import Seen, Tally
+from ovnbridge.operations.policy.recent import read_into
 from ovnbridge.operations.sources import manifests
 from ovnbridge.operations.sources.files import Json
 from ovnbridge.output import show
@@ -73,3 +80,30 @@ class Asked(msgspec.Struct, frozen=True):
     holder_name = property(lambda self: self.own)
     ip_name = property(lambda self: self.owner)
     is_allocated = property(lambda self: self.runs)
+
+
+def passed(flows: Iterable[Flow]) -> list[Seen]:
+    """Return the application's connections that no ACL dropped, for each pair of pods."""
+    tally = Tally(apart=lambda _: True)
+    for flow in flows:
+        tally.add(flow)
+    return tally.passed()
+
+
+def require_records(page: FlowPage) -> None:
+    """Raise InputError if no node records flows."""
+    require_recording(page.nodes)
+
+
+class Recent(msgspec.Struct, frozen=True):
+    """Flows, and a message for each reason why some may be missing."""
+
+    flows: tuple[Flow, ...] = ()
+    warnings: tuple[str, ...] = ()
+
+
+async def read_recent(values: argparse.Namespace) -> Recent:
+    """Return the flows with an end in `--namespace`. Raises InputError, also if no node records flows."""
+    flows: list[Flow] = []
+    messages = await read_into(flows.append, values, World())
+    return Recent(tuple(flows), tuple(messages))

@@ -1,8 +1,9 @@
-"""Groups and sorts the rows of the table of flows, before the table is cut to its limit. Pure."""
+"""Prepares the rows of flows for the page: groups them, sorts them, and lists the values for each filter. Pure."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Iterable
+from collections import Counter, defaultdict
+from collections.abc import Callable, Hashable, Iterable, Iterator
 from dataclasses import replace
 from ipaddress import ip_address
 from typing import Any, Final
@@ -15,6 +16,7 @@ from ovnbridge.operations.sources.files import InputError
 
 MAX_ADDRESSES: Final = 20
 """The addresses that a group lists."""
+_MAX_VALUES: Final = 500
 
 
 def _end_order(end: Endpoint) -> tuple[Any, ...]:
@@ -92,3 +94,25 @@ def _joined(rows: list[Row]) -> Row:
         first=min(row.first for row in rows),
         group=Group(side, len(rows), tuple(addresses)),
     )
+
+
+def filter_choices(rows: Iterable[Row]) -> dict[str, list[str]]:
+    """Return the most frequent values of each filter, sorted. They come from the viewer's rows alone."""
+    counts: defaultdict[str, Counter[str]] = defaultdict(Counter)
+    for row in rows:
+        for name, value in _filter_values(row):
+            if value:
+                counts[name][value] += 1
+    return {name: sorted(value for value, _ in values.most_common(_MAX_VALUES)) for name, values in counts.items()}
+
+
+def _filter_values(row: Row) -> Iterator[tuple[str, str]]:
+    flow = row.flow
+    yield from (("vpc", flow.vpc), ("node", flow.node), ("protocol", flow.protocol))
+    yield "port", str(flow.destination.port or "")
+    for end in (flow.source, flow.destination):
+        yield from (("namespace", end.namespace), ("address", end.address))
+        yield "pod", f"{end.namespace}/{end.workload}" if end.pod else ""
+        yield from (("service", key) for key in end.services)
+    for policy in (*flow.policies, *row.egress):
+        yield "policy", f"{policy.namespace}/{policy.name}".removeprefix("/")

@@ -10,7 +10,7 @@ from typing import Final
 
 from ovnbridge.observe.log import configure
 from ovnbridge.operations import doctor, loading
-from ovnbridge.operations.flows import files
+from ovnbridge.operations.flows import source
 from ovnbridge.operations.sources import archive
 from ovnbridge.operations.sources.files import FLAGS_TOO, InputError
 from ovnbridge.output import FAILED, remark
@@ -33,7 +33,7 @@ def add_commands(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]
         default="",
         help="namespace of ovnbridge (default: $KUBE_OVN_NS, $POD_NAMESPACE or kube-system)",
     )
-    files.add_option(parser)
+    source.add_option(parser)
     doctor.add_agent_port(parser)
     parser.add_argument("--port", type=int, default=PORT, help="port on 127.0.0.1; 0 takes a free one (%(default)s)")
     parser.add_argument("--socket-fd", type=int, metavar="FD", help="serve on this inherited socket, not on --port")

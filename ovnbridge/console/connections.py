@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 from datetime import UTC, datetime, timedelta
 from functools import lru_cache
@@ -12,14 +12,14 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from ovnbridge.console.edges import Edge, edges_of
-from ovnbridge.console.time_axis import Axis, axis_of
+from ovnbridge.console.charts import Axis, Edge, axis_of, edges_of
 from ovnbridge.console.viewer import Viewer
 from ovnbridge.model.flows.flow import Endpoint, Flow, Policy
 from ovnbridge.model.flows.wire import Ring
 from ovnbridge.operations.flows import timeline
 from ovnbridge.operations.flows.coverage import Covered, covered, note_left_out, ring_of, shortened
 from ovnbridge.operations.flows.flow import EVERY_FLOW, FlowFilter, FlowReader, NodeRecords
+from ovnbridge.operations.flows.source import Extent, FlowSource, ReaderSource
 from ovnbridge.operations.flows.tally import Tally
 from ovnbridge.operations.flows.timeline import Timeline
 
@@ -27,7 +27,6 @@ MAX_KEPT: Final = 20_000
 """The rows of allowed connections in memory, and those of drops. Probes and checks have a tenth of that."""
 MAX_ROWS: Final = 300
 MAX_EDGES: Final = 150
-_WHOLE_POLL: Final = 1_000_000
 _SAME_ATTEMPT: Final = timedelta(seconds=3)
 _ORDER: Final = {"dropped": 0, "would-drop": 1, "allowed": 2}
 
@@ -147,36 +146,52 @@ class Table(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class Connections:
-    """Polls the agents while a viewer requests flows, once for all viewers."""
+    """Reads the source while a viewer requests flows, once for all viewers."""
 
-    def __init__(self, reader: FlowReader) -> None:
-        self._reader = reader
+    def __init__(self, reader: FlowSource | FlowReader) -> None:
+        self._source = reader if isinstance(reader, FlowSource) else ReaderSource(reader)
+        self._extent = Extent(())
+        self._omitted = 0
         self._rows: dict[Ring, dict[_Key, _Kept]] = {"allowed": {}, "dropped": {}, "other": {}}
         self._evicted: dict[Ring, datetime] = {}
+        self._added_since_eviction = 0
         self._tally = Tally(timed=True)
         """The same flows by workload, for suggestions. It keeps a connection after its row is evicted."""
-        self._nodes: tuple[NodeRecords, ...] = ()
-        self._warnings: tuple[str, ...] = ()
-        """What limits the exported files, if the flows come from such files."""
-        self._from_export = False
-        self._cursor = self._omitted = 0
         self._lock = asyncio.Lock()
+
+    @property
+    def is_export(self) -> bool:
+        """Whether the flows come from exported files."""
+        return self._source.is_export
+
+    async def refresh(self) -> None:
+        """Add the source's new flows. Raises InputError."""
+        async with self._lock:
+            self._extent = await self._source.read_new(self._add, EVERY_FLOW)
+            self._omitted += self._extent.omitted
+            if self._added_since_eviction:
+                self._evict()
+
+    async def tally(self, viewer: Viewer, period: FlowFilter) -> tuple[Tally, tuple[NodeRecords, ...]]:
+        """Return all namespaces' connections in a period, and the nodes' records as the viewer may see them."""
+        await self.refresh()
+        return self._tally.within(period.since, period.until), self._visible_nodes(viewer)
 
     async def recent(self, viewer: Viewer, wanted: FlowFilter = EVERY_FLOW) -> list[Row]:
         """Return the rows that a viewer may see, as they may see them."""
-        await self._poll()
+        await self.refresh()
         return [row for row, _ in self._visible(viewer, wanted)]
 
     async def table(
         self, viewer: Viewer, wanted: FlowFilter, arrange: Callable[[list[Row]], list[Row]] = _drops_first
     ) -> Table:
         """Return the table and the map. The filter sees only what the viewer sees, so it reveals no hidden name."""
-        await self._poll()
+        await self.refresh()
         visible = list(self._visible(viewer, wanted))
         connections = [row for row, _ in visible]
         edges = edges_of([row.flow for row in _drops_first(connections)])
         rows = arrange(connections)
-        nodes = self._wanted_nodes(viewer, wanted)
+        nodes = self.nodes(viewer, wanted)
         return Table(
             rows=tuple(rows[:MAX_ROWS]),
             edges=tuple(edges[:MAX_EDGES]),
@@ -185,45 +200,27 @@ class Connections:
             nodes=nodes,
             omitted=self._omitted,
             covered=covered(nodes, wanted),
-            warnings=() if viewer.is_tenant else self._warnings,
+            warnings=() if viewer.is_tenant else self._extent.warnings,
             step=max((times.step for _, times in visible), default=timeline.FIRST_STEP),
         )
 
     async def axis(self, viewer: Viewer, wanted: FlowFilter) -> Axis:
         """Return the counts of the table's rows over time."""
-        await self._poll()
+        await self.refresh()
         timelines = [(row.flow.verdict, times) for row, times in self._visible(viewer, wanted)]
-        return axis_of(timelines, self._wanted_nodes(viewer, wanted), wanted)
+        return axis_of(timelines, self.nodes(viewer, wanted), wanted)
 
-    def _wanted_nodes(self, viewer: Viewer, wanted: FlowFilter) -> tuple[NodeRecords, ...]:
-        return tuple(node for node in self._nodes_of_rows(viewer) if wanted.node in ("", node.node))
+    def nodes(self, viewer: Viewer, wanted: FlowFilter = EVERY_FLOW) -> tuple[NodeRecords, ...]:
+        """Return the nodes' records as the viewer may see them. Their periods begin after the evicted rows."""
+        nodes = (node for node in self._visible_nodes(viewer) if wanted.node in ("", node.node))
+        return tuple(shortened(node, self._evicted) for node in nodes)
 
-    async def _poll(self) -> None:
-        async with self._lock:
-            page = await self._reader.read(self._cursor, EVERY_FLOW, _WHOLE_POLL)
-            self._cursor = page.cursor
-            self._nodes = page.nodes
-            self._omitted += page.omitted
-            self._take(page.flows)
-
-    def _nodes_of_tally(self, viewer: Viewer) -> tuple[NodeRecords, ...]:
-        return tuple(map(_anonymous, self._nodes)) if viewer.is_tenant else self._nodes
-
-    def _nodes_of_rows(self, viewer: Viewer) -> tuple[NodeRecords, ...]:
-        return tuple(shortened(node, self._evicted) for node in self._nodes_of_tally(viewer))
-
-    def _take(self, flows: Iterable[Flow]) -> None:
-        """Add flows in any order."""
-        count = 0
-        for count, flow in enumerate(flows, 1):
-            self._tally.add(flow)
-            self._add(flow)
-            if not count % timeline.FIT_EVERY:
-                self._evict()
-        if count:
-            self._evict()
+    def _visible_nodes(self, viewer: Viewer) -> tuple[NodeRecords, ...]:
+        return tuple(map(_anonymous, self._extent.nodes)) if viewer.is_tenant else self._extent.nodes
 
     def _add(self, flow: Flow) -> None:
+        """Take flows in any order."""
+        self._tally.add(flow)
         rows = self._rows[ring_of(flow)]
         key = _Key(_connection(flow), flow.direction, flow.verdict)
         kept = rows.pop(key, None)
@@ -231,9 +228,13 @@ class Connections:
             kept = _Kept(_compact(flow), flow.time, Latest(flow.time, flow.source.port, flow.packets), Timeline())
         kept.add(flow)
         rows[key] = kept
+        self._added_since_eviction += 1
+        if self._added_since_eviction >= timeline.FIT_EVERY:
+            self._evict()
 
     def _evict(self) -> None:
         """Remove the rows that were seen least recently, and limit the timelines of the others."""
+        self._added_since_eviction = 0
         for ring, rows in self._rows.items():
             excess = len(rows) - (MAX_KEPT // 10 if ring == "other" else MAX_KEPT)
             if excess > 0:

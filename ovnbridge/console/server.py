@@ -11,11 +11,11 @@ import msgspec
 from aiohttp import hdrs, web
 from msgspec.structs import replace
 
-from ovnbridge.console import completion, suggest, tracing, what_if
+from ovnbridge.console import suggest, tracing, what_if
 from ovnbridge.console.access import Access, Rejected, Sessions
-from ovnbridge.console.arrangement import Arrangement
+from ovnbridge.console.arrangement import Arrangement, filter_choices
+from ovnbridge.console.charts import port_text
 from ovnbridge.console.connections import Connections
-from ovnbridge.console.edges import port_text
 from ovnbridge.console.graph import visible
 from ovnbridge.console.overview import overview
 from ovnbridge.console.snapshot import Snapshots
@@ -117,7 +117,7 @@ class Console:
     def _about(self, viewer: Viewer) -> web.Response:
         namespaces = sorted(viewer.namespaces) if viewer.namespaces is not None else None
         live = self._snapshots.live
-        exported = self._connections._from_export
+        exported = self._connections.is_export
         return _json({"user": viewer.name, "namespaces": namespaces, "live": live, "exported": exported})
 
     async def _session(self, request: web.Request) -> web.Response:
@@ -162,7 +162,7 @@ class Console:
 
     async def _flow_choices(self, request: web.Request) -> web.Response:
         viewer = await self._viewer(request)
-        return _json(completion.choices(await self._connections.recent(viewer)))
+        return _json(filter_choices(await self._connections.recent(viewer)))
 
     async def _suggest(self, request: web.Request) -> web.Response:
         viewer = await self._viewer(request)
@@ -172,12 +172,9 @@ class Console:
         if not viewer.sees(question.namespace):
             raise Rejected(403, f"{question.namespace} is not one of your namespaces.")
         period = parse_filter({"since": question.since, "until": question.until})
-        await self._connections._poll()
-        tally = self._connections._tally.within(period.since, period.until)
-        nodes = self._connections._nodes_of_tally(viewer)
+        tally, nodes = await self._connections.tally(viewer, period)
         suggestion = Suggestion(tally, question.namespace, viewer.sees)
-        values = self._snapshots._values
-        work = functools.partial(suggest.suggest, question=question, suggestion=suggestion, values=values)
+        work = functools.partial(suggest.suggest, question=question, suggestion=suggestion)
         suggested = await self._snapshots.compute(viewer, work)
         limits = tuple(tally.warnings())
         suggested = replace(suggested, warnings=limits + suggested.warnings, urgent=len(limits) + suggested.urgent)
@@ -197,7 +194,7 @@ class Console:
         period = parse_filter({"since": question.since, "until": question.until})
         recent = [row.flow for row in await self._connections.recent(viewer, period)]
         work = functools.partial(what_if.what_if, question=question, viewer=viewer, recent=recent)
-        nodes = self._connections._nodes_of_rows(viewer)
+        nodes = self._connections.nodes(viewer)
         outcome = await self._snapshots.compute(viewer, work)
         return _json(replace(outcome, covered=covered(nodes, _APPLICATION), nodes=nodes))
 

@@ -13,7 +13,7 @@ import shutil
 import time
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import UTC, datetime
 from typing import Final, TypeVar
 
@@ -65,6 +65,8 @@ class Snapshot:
     limits: tuple[str, ...]
     cluster_policies: bool
     ovn_trace: Callable[[ovn_trace.Packet], str] | None
+    inputs: argparse.Namespace = field(default_factory=argparse.Namespace)
+    """The options that name the cluster or the files, for a question that must read more of them."""
 
 
 async def take(values: argparse.Namespace) -> Snapshot:
@@ -112,6 +114,7 @@ async def take(values: argparse.Namespace) -> Snapshot:
         limits=tuple(limits),
         cluster_policies=settings.enable_anp,
         ovn_trace=run,
+        inputs=values,
     )
 
 

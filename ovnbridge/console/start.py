@@ -17,11 +17,9 @@ from ovnbridge.console.snapshot import Snapshots
 from ovnbridge.kube.connection import ApiError
 from ovnbridge.model.resource import DEPLOYMENT
 from ovnbridge.operations import loading
-from ovnbridge.operations.flows.command import opened
-from ovnbridge.operations.flows.coverage import with_absent
-from ovnbridge.operations.flows.files import ExportedFiles, given
-from ovnbridge.operations.flows.flow import EVERY_FLOW, FlowFilter, FlowPage, NodeRecords
-from ovnbridge.operations.flows.reader import Scope
+from ovnbridge.operations.flows.flow import FlowPage, NodeRecords
+from ovnbridge.operations.flows.reader import FixedFlows, Scope
+from ovnbridge.operations.flows.source import FlowSource, ReaderSource, given, open_source
 from ovnbridge.operations.sources.files import InputError
 from ovnbridge.operations.sources.live import open_connection
 from ovnbridge.output import remark
@@ -46,10 +44,10 @@ async def started(
     async with AsyncExitStack() as stack:
         snapshots = Snapshots(values)
         stack.callback(snapshots.close)
-        if given(values):
-            connections = await _of_export(values, snapshots)
-        else:
-            connections = await _of_source(values, stack)
+        connections = Connections(await _flow_source(values, snapshots, stack))
+        if connections.is_export:  # a wrong file is reported here, and not in the browser
+            remark("reading the exported flows")
+            await connections.refresh()
         console = Console(access, snapshots, connections, local=local)
         runner = web.AppRunner(console.application(), access_log=None, shutdown_timeout=1)
         await runner.setup()
@@ -57,30 +55,16 @@ async def started(
         yield runner, snapshots
 
 
-async def _of_source(values: argparse.Namespace, stack: AsyncExitStack) -> Connections:
-    """Open the flows of the agents, or of a sysdump. Raises InputError."""
+async def _flow_source(values: argparse.Namespace, snapshots: Snapshots, stack: AsyncExitStack) -> FlowSource:
+    """Open the flows. The other views also work for files of objects that have no flows. Raises InputError."""
+    world = (await snapshots.get()).state.world if given(values) else None
     try:
-        return Connections(await stack.enter_async_context(opened(values, _SCOPE)))
+        return await stack.enter_async_context(open_source(values, _SCOPE, world))
     except InputError as error:
-        if values.from_dir is None:
+        if values.from_dir is None or given(values):
             raise
-        reader = _OnlyNodes()
-        reader.nodes = (NodeRecords(node="the files", state="off", reason=str(error)),)
-        return Connections(reader)
-
-
-async def _of_export(values: argparse.Namespace, snapshots: Snapshots) -> Connections:
-    """Read exported files once. Raises InputError."""
-    files = ExportedFiles(given(values))
-    reader = _OnlyNodes()
-    world = (await snapshots.get()).state.world
-    connections = Connections(reader)
-    remark("reading the exported flows")
-    connections._take(files.flows())
-    connections._from_export = True
-    connections._warnings = tuple(files.warnings())
-    reader.nodes = with_absent(files.nodes(), world)
-    return connections
+        without_records = NodeRecords(node="the files", state="off", reason=str(error))
+        return ReaderSource(FixedFlows(FlowPage(flows=(), cursor=0, nodes=(without_records,))))
 
 
 async def _running_flags(values: argparse.Namespace) -> list[str]:
@@ -99,13 +83,3 @@ async def _running_flags(values: argparse.Namespace) -> list[str]:
     for container in deployment["spec"]["template"]["spec"]["containers"]:
         flags += flags_of([*container.get("command", ()), *container.get("args", ())])
     return flags
-
-
-class _OnlyNodes:
-    """A `FlowReader` that has the state of some nodes, and no flows."""
-
-    def __init__(self) -> None:
-        self.nodes: tuple[NodeRecords, ...] = ()
-
-    async def read(self, after: int = 0, wanted: FlowFilter = EVERY_FLOW, limit: int = 1000) -> FlowPage:
-        return FlowPage(flows=(), cursor=0, nodes=self.nodes)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import argparse
 import asyncio
 
 import msgspec
@@ -40,10 +39,10 @@ class Suggested(msgspec.Struct, frozen=True, kw_only=True):
     nodes: tuple[NodeRecords, ...] = ()
 
 
-def suggest(snapshot: Snapshot, question: Question, suggestion: Suggestion, values: argparse.Namespace) -> Suggested:
-    """Write the policies. Call it in the worker thread. `values` name the cluster or the files. Raises InputError."""
+def suggest(snapshot: Snapshot, question: Question, suggestion: Suggestion) -> Suggested:
+    """Write the policies. Call it in the worker thread. Raises InputError."""
     cidrs = parse_cidrs([question.cidrs])
-    selectors = asyncio.run(read_selectors(values, suggestion.pods()))
+    selectors = asyncio.run(read_selectors(snapshot.inputs, suggestion.pods()))
     policies, warnings = suggestion.policies(snapshot.state, selectors, cidrs, dry_run=question.dry_run)
     return Suggested(
         manifest="\n".join([*manifest({"items": policies}), ""]),

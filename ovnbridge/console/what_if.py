@@ -16,7 +16,7 @@ import msgspec
 import yaml
 
 from ovnbridge.console.access import Rejected
-from ovnbridge.console.edges import workload_text
+from ovnbridge.console.charts import workload_text
 from ovnbridge.console.snapshot import Snapshot
 from ovnbridge.console.viewer import Viewer
 from ovnbridge.controller import ControllerState
@@ -29,9 +29,9 @@ from ovnbridge.model.flows.flow import Flow
 from ovnbridge.model.flows.traffic import APPLICATION
 from ovnbridge.model.flows.workload import workload_of
 from ovnbridge.model.kube import Pod
-from ovnbridge.operations.flows.connections import Seen
 from ovnbridge.operations.flows.coverage import Covered
 from ovnbridge.operations.flows.flow import NodeRecords
+from ovnbridge.operations.flows.tally import Seen
 from ovnbridge.operations.paths.reachability import End, Reach
 from ovnbridge.operations.paths.topology import Topology
 from ovnbridge.operations.policy.check import Checker

@@ -28,6 +28,7 @@ from ovnbridge.node.compile import FEATURES, WITHOUT_KUBE_PROXY
 from ovnbridge.node.dataplane import metrics as dataplane_metrics
 from ovnbridge.node.dataplane.ovs_reconciler import COLUMNS
 from ovnbridge.node.flows import serving as flow_serving
+from ovnbridge.node.flows.export.exporter import export
 from ovnbridge.node.flows.recorder import FlowLimits
 from ovnbridge.node.host import HostOptions
 from ovnbridge.node.ovs import LocalSwitch
@@ -38,8 +39,7 @@ from ovnbridge.observe.ovsdb import exchange_observer
 from ovnbridge.observe.refresh import without_blocking
 from ovnbridge.ovsdb.client import Database
 from ovnbridge.probe.answers import keep_answering
-from ovnbridge.roles import flow_export
-from ovnbridge.roles.cni_flags import FLAGS
+from ovnbridge.roles.cni_flags import FLAGS, export_problems, exports_flows
 from ovnbridge.roles.requirements import check_kernel, check_kubernetes
 from ovnbridge.roles.serving import local_addresses, problems, serve
 from ovnbridge.roles.shared import Shared
@@ -62,7 +62,7 @@ class CniRole:
     def problems(self, settings: argparse.Namespace) -> Iterable[str]:
         """Validate the flags that do not depend on the node."""
         yield from problems(settings)
-        yield from flow_export.problems(settings)
+        yield from export_problems(settings)
         if not 1 <= settings.flow_ring_size <= wire.MAX_RECORDS // 2:
             yield f"--flow-ring-size {settings.flow_ring_size} must be 1 to {wire.MAX_RECORDS // 2}"
         if settings.flow_sample_limit < 1:
@@ -113,9 +113,7 @@ class CniRole:
             tasks.create_task(check_kubernetes(connection), name="kubernetes version")
             tasks.create_task(database.run(), name="local open vswitch")
             tasks.create_task(agent.run(), name="node agent")
-            if flow_export.is_on(settings):
-                from ovnbridge.node.flows.export.start import export  # an agent without an export does not load it
-
+            if exports_flows(settings):
                 tasks.create_task(export(settings, agent.flows, cluster, connection, shared.health), name="flow export")
             if settings.enable_verbose_conn_check:
                 for address in local_addresses(options.pod_ips) or _wildcards(options.pod_ips):

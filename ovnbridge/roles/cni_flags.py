@@ -2,14 +2,38 @@
 
 from __future__ import annotations
 
+import argparse
+from collections.abc import Iterator
 from typing import Final
+from urllib.parse import urlsplit
 
-from ovnbridge.roles import flow_export
 from ovnbridge.roles.serving import SERVING_FLAGS
 from ovnbridge.settings import Flag, boolean, with_unsupported
 
 _OBJECTS: Final = "the agent reads it from the ProviderNetwork"
 
+_EXPORT_DESTINATIONS: Final = (
+    Flag("flow-export-stdout", False, "write flow records to standard output (ovnbridge only)", boolean),
+    Flag("flow-export-dir", "", "directory in which to write flow records to NODE.jsonl (ovnbridge only)"),
+    Flag("flow-export-otlp", "", "URL of an OTLP/HTTP receiver of flow records (ovnbridge only)"),
+)
+_EXPORT_TO_FILES: Final = (
+    Flag("flow-export-file-mib", 100, "size at which the file of flow records is rotated (ovnbridge only)", int),
+    Flag("flow-export-files", 10, "files of flow records to keep, with the current one (ovnbridge only)", int),
+)
+_EXPORT_TO_ANY: Final = (
+    Flag(
+        "flow-export-traffic",
+        "application",
+        "all also exports kubelet probes and ovnbridge's checks (ovnbridge only)",
+        choices=("application", "all"),
+    ),
+    Flag(
+        "flow-export-controller",
+        "",
+        "URL of the controller that names exported records; found by its pods when empty (ovnbridge only)",
+    ),
+)
 _DECLARED: Final = (
     Flag("install-cni-config", False, "install plug-in and network configuration, then exit", boolean),
     Flag("cni-conf-dir", "/etc/cni/net.d", "directory of the network configuration"),
@@ -27,7 +51,9 @@ _DECLARED: Final = (
     Flag("mirror-iface", "mirror0", "interface that receives mirrored traffic"),
     Flag("flow-ring-size", 20000, "flow records to keep of allowed connections, and of drops (ovnbridge only)", int),
     Flag("flow-sample-limit", 5000, "samples per second above which flow records pause (ovnbridge only)", int),
-    *flow_export.FLAGS,
+    *_EXPORT_DESTINATIONS,
+    *_EXPORT_TO_FILES,
+    *_EXPORT_TO_ANY,
     Flag("bind-socket", "/run/openvswitch/kube-ovn-daemon.sock", "socket of the CNI server"),
     Flag("ovs-socket", "", "database of the local Open vSwitch"),
     Flag("service-cluster-ip-range", "10.96.0.0/12", "service CIDRs"),
@@ -64,3 +90,37 @@ _DECLARED: Final = (
     Flag("pod-ips", "", "addresses of this node", env="POD_IPS"),
 )
 FLAGS: Final = with_unsupported("cni", _DECLARED)
+
+
+def exports_flows(settings: argparse.Namespace) -> bool:
+    """Return whether the export of flow records has a destination."""
+    return any(_changed(settings, _EXPORT_DESTINATIONS))
+
+
+def export_problems(settings: argparse.Namespace) -> Iterator[str]:
+    """Yield a message for each flag of the export that is invalid or has no effect."""
+    for name in ("otlp", "controller"):
+        url = getattr(settings, f"flow_export_{name}")
+        if url and not _is_url(url):
+            yield f"--flow-export-{name} must be a URL such as http://HOST:PORT, without a user or a query"
+    if settings.flow_export_file_mib < 1 or settings.flow_export_files < 2:
+        yield "--flow-export-file-mib must be at least 1, and --flow-export-files at least 2"
+    if not settings.flow_export_dir:
+        yield from (f"--{name} needs --flow-export-dir" for name in _changed(settings, _EXPORT_TO_FILES))
+    if not exports_flows(settings):
+        destinations = "--flow-export-stdout, --flow-export-dir or --flow-export-otlp"
+        yield from (f"--{name} needs {destinations}" for name in _changed(settings, _EXPORT_TO_ANY))
+
+
+def _changed(settings: argparse.Namespace, flags: tuple[Flag, ...]) -> Iterator[str]:
+    return (flag.name for flag in flags if getattr(settings, flag.name.replace("-", "_")) != flag.default)
+
+
+def _is_url(text: str) -> bool:
+    try:
+        parts = urlsplit(text)
+        has_server = bool(parts.hostname) and parts.port != 0
+    except ValueError:
+        return False
+    is_plain = text.isascii() and text.isprintable() and not any(sign in text for sign in " @?#")
+    return parts.scheme in ("http", "https") and has_server and is_plain

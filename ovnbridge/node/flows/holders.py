@@ -53,7 +53,9 @@ class Holders:
         self._first = False
 
     def _new(self, ids: Mapping[str, str], pod: Pod, now: float) -> Holder:
-        meta, provider, (kind, workload) = pod.metadata, provider_of(ids), workload_of(pod)
+        meta = pod.metadata
+        provider = provider_of(ids)
+        (kind, workload) = workload_of(pod)
         providers = (provider, provider.rpartition(".")[0])  # the port's name may end in the interface's
         subnets = (meta.annotation(annotation("logical_switch", one)) for one in providers if one)
         earlier = self._first and meta.creation_timestamp

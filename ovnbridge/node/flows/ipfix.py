@@ -78,7 +78,8 @@ class _Layout:
     __slots__ = ("_pick", "_runs", "shortest")
 
     def __init__(self, fields: list[tuple[int, int]]) -> None:
-        runs, places = ["!"], list[int]()
+        runs = ["!"]
+        places = list[int]()
         for element, length in fields:
             place, formats = _ELEMENTS.get(element, (0, {}))
             if length == _VARIABLE:
@@ -95,7 +96,8 @@ class _Layout:
 
     def records(self, body: bytes, defaults: tuple[Any, ...]) -> Iterator[tuple[Any, ...]]:
         """Yield the records of a set, with `defaults` for absent fields. A shorter rest is padding."""
-        at, end = 0, len(body)
+        at = 0
+        end = len(body)
         while end - at >= self.shortest:
             values = defaults
             for number, run in enumerate(self._runs):
@@ -142,7 +144,8 @@ class Decoder:
             name, size = _PAIR.unpack_from(message, at)
             if size < _PAIR.size or at + size > length:
                 raise _Malformed
-            body, at = message[at + _PAIR.size : at + size], at + size
+            body = message[at + _PAIR.size : at + size]
+            at = at + size
             if name in (_TEMPLATES, _OPTIONS_TEMPLATES):
                 self._learn(domain, body, options=name == _OPTIONS_TEMPLATES)
             elif name < _FIRST_TEMPLATE:

@@ -38,4 +38,5 @@ class Overload:
         if self._tokens < 0:
             again = self._pause and now - self._until < _CALM_SECONDS
             self._pause = min(2 * self._pause, MAX_PAUSE_SECONDS) if again else FIRST_PAUSE
-            self._until, self._tokens = now + self._pause, 0.0
+            self._until = now + self._pause
+            self._tokens = 0.0

@@ -1,6 +1,22 @@
 """Receives the ACL samples of ovs-vswitchd on loopback, while any Subnet has flow records.
 
-The socket is read at intervals and in bounded amounts. Under a flood the kernel drops the rest, and counts it.
+The problem: any pod can cause samples, by opening connections or by sending packets that an ACL drops. OVN has no limit
+for them. Each costs CPU in ovs-vswitchd and in this agent, whose event loop also connects new pods.
+
+The invariant: the work for samples is bounded, and each loss is known, so that no reader takes missing records for
+missing traffic. There are three limits:
+
+1. The socket is read ten times a second, in slices between which other tasks run. One round reads about twice as much
+   as `FlowLimits.samples` allows. The kernel drops what no longer fits into the socket, and `lost` counts it.
+2. When the samples exceed that limit, `overload.py` starts a pause. The recorder then withdraws its address from the
+   World, so the engine removes the collector set and ovs-vswitchd stops sampling. `gaps` has each pause.
+3. The rings have a fixed size, and know the time of the last record that they overwrote.
+
+Example: with the default limit of 5,000 samples a second, a pod opens 9,000 connections a second. The allowance of two
+seconds, 10,000 samples, is used up after 2.5 s. The node records nothing for 10 s, and `ovnbridge flows` says so.
+
+A datagram passes through `ipfix.py`, `classifier.py` and `rings.py`. Beside that, `holders.py` remembers which pod had
+which address, because a reader may ask after the pod is gone.
 """
 
 from __future__ import annotations
@@ -21,8 +37,7 @@ from ovnbridge.model.flows.wire import Record
 from ovnbridge.node.cluster import NODES, PODS, SUBNETS, ClusterView
 from ovnbridge.node.compile.flow_export import TARGET
 from ovnbridge.node.dataplane.machine import Machine
-from ovnbridge.node.flows.classifier import Classifier
-from ovnbridge.node.flows.handshakes import Handshakes
+from ovnbridge.node.flows.classifier import Classifier, Handshakes
 from ovnbridge.node.flows.holders import Holders
 from ovnbridge.node.flows.ipfix import MAX_MESSAGE_LENGTH, Decoder, Sample
 from ovnbridge.node.flows.overload import Overload
@@ -36,15 +51,20 @@ log = logger(__name__)
 MAX_RULES: Final = 2000
 """The number of rules whose drops are counted. A new rule replaces the one whose last drop is the oldest."""
 _TICK: Final = 0.1
+"""The seconds between two rounds of reading."""
 _SLICE: Final = 200
 """The number of datagrams to read before other tasks run."""
 _BUFFER: Final = 8 << 20
+"""The socket's size in bytes. It keeps the datagrams between two rounds, and while the event loop is busy."""
 _SO_RCVBUFFORCE: Final = 33
 _SO_MEMINFO: Final = 55
 _MEMINFO: Final = struct.Struct("=9I")
 """The last of these numbers counts the datagrams that the socket dropped (`SK_MEMINFO_DROPS`)."""
 _OLDEST_SECONDS: Final = 10.0
-_GAPS: Final = 20
+"""A record is at most this old when it arrives. Any process of the host can send a sample, with any time."""
+_MAX_GAPS: Final = 20
+_MAX_PACKETS: Final = 2**32
+"""The limit of one record's count, because such a process can also send any count."""
 
 
 class FlowLimits(msgspec.Struct, frozen=True, kw_only=True):
@@ -68,10 +88,13 @@ class Recorder:
         self.holders = Holders()
         self.drops: dict[int, int] = {}
         """The packets that each rule dropped or would drop, by rule number."""
-        self.gaps: deque[tuple[float, float | None]] = deque(maxlen=_GAPS)
+        self.gaps: deque[tuple[float, float | None]] = deque(maxlen=_MAX_GAPS)
         self.started: float | None = None
         """The time at which the recording began, or None while no Subnet has flow records."""
-        self._cluster, self._switch, self._machine, self._limits = cluster, switch, machine, limits
+        self._cluster = cluster
+        self._switch = switch
+        self._machine = machine
+        self._limits = limits
         self._decoder = Decoder()
         self._classifier = Classifier(limits.namespace)
         self._handshakes = Handshakes()
@@ -102,14 +125,29 @@ class Recorder:
         malformed = decoder.malformed + self._lost["malformed"]
         return {"overflow": self._lost["overflow"], "malformed": malformed, "no_template": decoder.without_template}
 
+    def keep_for_export(self) -> None:
+        """Keep each new record until `take_for_export` returns it, even if its ring overwrites it."""
+        self._for_export = []
+
+    def take_for_export(self) -> list[Record]:
+        """Return the records since the last call."""
+        records = self._for_export or []
+        self._for_export = []
+        return records
+
     def _cluster_changed(self, plural: str, key: str) -> None:
         self._pods_changed |= plural in (PODS, NODES)
         if plural != SUBNETS:
             return
-        for name in [key] if key else {*self._samplings, *self._cluster.subnets}:
+        names = {key} if key else {*self._samplings, *self._cluster.subnets}  # no key: any subnet may have changed
+        for name in names:
             self._subnet_changed(name)
-        self._drop_one_in = min(+self._drop_rates, default=1)
-        (self._wanted.set if self._subnets else self._wanted.clear)()
+        rates_in_use = (rate for rate, subnets in self._drop_rates.items() if subnets)
+        self._drop_one_in = min(rates_in_use, default=1)
+        if self._subnets:
+            self._wanted.set()
+        else:
+            self._wanted.clear()
 
     def _subnet_changed(self, name: str) -> None:
         if previous := self._samplings.pop(name, None):
@@ -141,27 +179,32 @@ class Recorder:
                 log.info("flow records started", port=listener.getsockname()[1])
                 self.started = time.time()
                 await self._record(listener)
-            self._export("")
+            self._set_target("")
             self._note_pause(paused=False)
-            self.started, self.rings, self.run_id = None, Rings(self._limits.ring), secrets.token_hex(8)
+            self.started = None
+            self.rings = Rings(self._limits.ring)
+            self.run_id = secrets.token_hex(8)  # tells readers that the serial numbers begin again
             log.info("flow records stopped")
 
     async def _record(self, listener: socket.socket) -> None:
         # The port is new with each start, so ovs-vswitchd makes a new exporter, which sends its templates first.
-        target, overflows = "{}:{}".format(*listener.getsockname()), 0
+        host, port = listener.getsockname()
+        # A round reads more than the limit allows. Otherwise `Overload` would never see that it is exceeded.
+        slices = 1 + int(2 * self._limits.samples * _TICK / _SLICE)
+        overflows = 0
         while self._wanted.is_set():
             paused = self._overload.paused(time.monotonic())
             self._note_pause(paused=paused)
-            self._export("" if paused else target)
+            self._set_target("" if paused else f"{host}:{port}")
             await asyncio.sleep(_TICK)
             if self._pods_changed:
                 self._learn_pods()
-            for _ in range(1 + int(2 * self._limits.samples * _TICK / _SLICE)):
+            for _ in range(slices):
                 if not self._read(listener):
                     break
                 await asyncio.sleep(0)
             dropped = _MEMINFO.unpack(listener.getsockopt(socket.SOL_SOCKET, _SO_MEMINFO, _MEMINFO.size))[-1]
-            self._lost["overflow"] += (dropped - overflows) % 2**32
+            self._lost["overflow"] += (dropped - overflows) % 2**32  # the kernel's counter wraps
             overflows = dropped
 
     def _learn_pods(self) -> None:
@@ -172,7 +215,8 @@ class Recorder:
         recent = self.holders.since(time.time() - _OLDEST_SECONDS)
         self._classifier.learn_pods(self._cluster.node, recent, self._cluster.pods)
 
-    def _export(self, target: str) -> None:
+    def _set_target(self, target: str) -> None:
+        """Make ovs-vswitchd send its samples to an address. "" stops them."""
         if self._machine.world.put(TARGET, "", target or None):
             self._machine.wake()
 
@@ -185,10 +229,13 @@ class Recorder:
 
     def _read(self, listener: socket.socket) -> bool:
         """Read a slice of datagrams, and return whether more may be waiting."""
-        now, samples, records = time.time(), 0.0, 0
+        now = time.time()
+        samples = 0.0
+        records = 0
         try:
             for _ in range(_SLICE):
-                for sample in self._decoder.decode(listener.recv(MAX_MESSAGE_LENGTH + 1)):
+                datagram = listener.recv(MAX_MESSAGE_LENGTH + 1)  # the extra byte shows the decoder a longer one
+                for sample in self._decoder.decode(datagram):
                     samples += self._take(sample, now)
                     records += 1
                 if records >= _SLICE:
@@ -201,30 +248,50 @@ class Recorder:
 
     def _take(self, sample: Sample, now: float) -> float:
         """Keep a record if its subnet has flow records. Return the number of samples that it stands for."""
-        rule, packets = sample.point, min(max(sample.packets, 1), 2**32)
-        if sample.domain >> 24 != APPLICATION or not is_rule_number(rule):
+        rule = sample.point
+        application, tunnel_key = divmod(sample.domain, 1 << 24)  # as `model/flows/sampling.py` defines it
+        if application != APPLICATION or not is_rule_number(rule):
             self._lost["malformed"] += 1
             return 1
-        subnet, verdict = self._subnets.get(sample.domain & 0xFFFFFF), verdict_of(rule)
-        handshake = self._handshakes.of(sample)
+        packets = min(max(sample.packets, 1), _MAX_PACKETS)
+        verdict = verdict_of(rule)
+        handshake = self._handshakes.of(sample)  # also without a record, because it compares successive samples
         if verdict == "dropped" and handshake == "unanswered":  # the verdict implies it
             handshake = "new"
+        subnet = self._subnets.get(tunnel_key)
         if subnet and sample.source and sample.destination:
-            when = min(max(sample.exported - sample.age / 1e6, now - _OLDEST_SECONDS), now)
             ends = _text(sample.source), _text(sample.destination)
-            ports = sample.source_port, sample.destination_port
-            traffic = self._classifier.traffic(subnet, ends, sample.protocol, ports[1], allowed=verdict == "allowed")
-            serial = self.rings.added + 1
-            record = Record(serial, when, subnet, rule, *ends, sample.protocol, *ports, packets, traffic, handshake)
+            is_allowed = verdict == "allowed"
+            traffic = self._classifier.traffic(
+                subnet, ends, sample.protocol, sample.destination_port, allowed=is_allowed
+            )
+            first_packet_at = sample.exported - sample.age / 1e6
+            record = Record(
+                serial=self.rings.added + 1,
+                time=min(max(first_packet_at, now - _OLDEST_SECONDS), now),
+                subnet=subnet,
+                rule=rule,
+                source=ends[0],
+                destination=ends[1],
+                protocol=sample.protocol,
+                source_port=sample.source_port,
+                destination_port=sample.destination_port,
+                packets=packets,
+                traffic=traffic,
+                handshake=handshake,
+            )
             self.rings.add(record)
             if self._for_export is not None:
                 self._for_export.append(record)
-            if verdict != "allowed" and traffic != "check":
-                self.drops[rule] = self.drops.pop(rule, 0) + packets
-                if len(self.drops) > MAX_RULES:
-                    del self.drops[next(iter(self.drops))]
+            if not is_allowed and traffic != "check":
+                self._count_drops(rule, packets)
         # Open vSwitch multiplies the count by the inverse of the collector's probability.
         return max(packets / self._drop_one_in, 1) if verdict == "dropped" else packets
+
+    def _count_drops(self, rule: int, packets: int) -> None:
+        self.drops[rule] = self.drops.pop(rule, 0) + packets  # moves the rule to the end
+        if len(self.drops) > MAX_RULES:
+            del self.drops[next(iter(self.drops))]
 
 
 @lru_cache(maxsize=4096)

@@ -57,7 +57,9 @@ class Rings:
 
 def selected(records: list[Record], request: Request) -> Iterator[Record]:
     """Yield the records that a request selects."""
-    subnets, addresses, cidr = request.subnets, request.addresses, request.cidr
+    subnets = request.subnets
+    addresses = request.addresses
+    cidr = request.cidr
     for record in records:
         if (
             request.port in (0, record.destination_port)

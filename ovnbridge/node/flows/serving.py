@@ -44,9 +44,11 @@ def _error(status: int, message: str) -> tuple[int, bytes]:
 
 
 def _answer(recorder: Recorder, request: Request) -> Answer:
-    rings, known = recorder.rings, request.run == recorder.run_id
+    rings = recorder.rings
+    known = request.run == recorder.run_id
     after = request.after if known else 0
-    newer, lost = rings.after(after), rings.lost_after(after)
+    newer = rings.after(after)
+    lost = rings.lost_after(after)
     records, omitted = _newest(list(selected(newer, request)), request)
     return Answer(
         run=recorder.run_id,

@@ -4,9 +4,7 @@ from __future__ import annotations
 
 import argparse
 import asyncio
-from collections.abc import AsyncGenerator, AsyncIterator, Callable
-from contextlib import asynccontextmanager
-from dataclasses import replace
+from collections.abc import AsyncGenerator, Callable
 from datetime import UTC, date
 from typing import Final
 
@@ -15,15 +13,18 @@ from ovnbridge.model.flows.wire import MAX_RECORDS
 from ovnbridge.operations import loading
 from ovnbridge.operations.flows.agents import AGENT_PORT
 from ovnbridge.operations.flows.coverage import statements
-from ovnbridge.operations.flows.files import ExportedFiles, add_option, given
 from ovnbridge.operations.flows.filters import FILTERS, parse_filter
-from ovnbridge.operations.flows.flow import FlowFilter, FlowPage, FlowReader
-from ovnbridge.operations.flows.reader import Scope, archived_flows, cluster_flows
+from ovnbridge.operations.flows.flow import FlowFilter
+from ovnbridge.operations.flows.reader import Scope
+from ovnbridge.operations.flows.source import (
+    Extent,
+    add_option,
+    open_source,
+    require_recording,
+)
 from ovnbridge.operations.flows.text import flow_line, is_today, shortcomings
 from ovnbridge.operations.sources.files import FLAGS_TOO, InputError
-from ovnbridge.operations.sources.live import open_connection
 from ovnbridge.output import Runner, Stream, remark
-from ovnbridge.roles.controller_flags import compile_options
 
 _POLL_SECONDS: Final = 0.5
 _NO_MATCH: Final = "no flow matches"
@@ -59,8 +60,7 @@ def add_command(subparsers: argparse._SubParsersAction[argparse.ArgumentParser],
         if values.flows and values.from_dir is not None:
             raise InputError("--flows and --from-dir both name flows: remove one of them")
         loading.controller_settings(values)  # rejects unknown arguments
-        flow_source = _exported_flows(values, wanted) if values.flows else _flows(values, wanted)
-        return Stream(flow_source, _Lines().line)
+        return Stream(_flows(values, wanted), _Lines().line)
 
     parser.set_defaults(run=runner(run), takes_rest=True)
 
@@ -79,7 +79,7 @@ class _Lines:
 
 
 def add_agent_port(parser: argparse.ArgumentParser) -> None:
-    """Add `--agent-port`, which `opened` reads."""
+    """Add `--agent-port`, which `open_source` reads."""
     about = "port of node agents whose pods specify none"
     parser.add_argument("--agent-port", type=_number(1, 65535), default=AGENT_PORT, help=about)
 
@@ -93,70 +93,40 @@ def _number(least: int, most: int) -> Callable[[str], int]:
     return parse
 
 
-@asynccontextmanager
-async def opened(values: argparse.Namespace, scope: Scope) -> AsyncIterator[FlowReader]:
-    """Open the flows of the sysdump or of the cluster that a command line names. Raises InputError."""
-    options = compile_options(loading.controller_settings(values))
-    if values.from_dir is not None:
-        yield archived_flows(values.from_dir)
-        return
-    connection = await open_connection(values.kubeconfig)
-    try:
-        port = getattr(values, "agent_port", AGENT_PORT)
-        async with cluster_flows(connection, options, scope=scope, agent_port=port) as reader:
-            yield reader
-    finally:
-        await connection.close()
-
-
-def require_records(page: FlowPage) -> None:
-    """Raise InputError if no node records flows."""
-    if not any(node.state in ("recording", "paused") for node in page.nodes):
-        reasons = {node.reason for node in page.nodes} or {"No node has an agent."}
-        raise InputError(reasons.pop() if len(reasons) == 1 else " ".join(shortcomings(page.nodes)))
-
-
-def _describe(page: FlowPage, wanted: FlowFilter) -> list[str]:
-    """Return the messages that say what a page covers. Raises InputError if it covers nothing."""
-    nodes = tuple(node for node in page.nodes if wanted.node in ("", node.node))
+def _describe(extent: Extent, wanted: FlowFilter) -> list[str]:
+    """Return the messages that say what the printed flows cover. Raises InputError if they cover nothing."""
+    nodes = tuple(node for node in extent.nodes if wanted.node in ("", node.node))
     if wanted.node and not nodes:
         raise InputError(f"--node {wanted.node}: there are no records of a node of this name")
-    require_records(replace(page, nodes=nodes))
+    require_recording(nodes)
     messages = list(statements(nodes, wanted))
-    if page.omitted:
+    if extent.omitted:
         messages.append("older flows are left out: raise --last, or narrow the filter")
-    return messages
+    return [*messages, *extent.warnings]
 
 
-async def _exported_flows(values: argparse.Namespace, wanted: FlowFilter) -> AsyncGenerator[Flow, None]:
-    files = ExportedFiles(given(values))
-    page = files.newest(wanted, values.last)
-    if not page.nodes:
-        raise InputError("--flows: the files are empty")
-    messages = _describe(page, wanted)
-    for flow in page.flows:
-        yield flow
-    if not page.flows and not page.omitted:
-        remark(_NO_MATCH)
-    for message in (*messages, *files.warnings()):
-        remark(message)
+def _scope(wanted: FlowFilter, last: int) -> Scope:
+    """Return how many records to get from the agents, so that `last` flows remain after the reader's own filters."""
+    # An agent knows no names. It filters by address, so some of its records may be of other pods that had the address.
+    backlog = 10 * last if wanted.namespace or wanted.pod else last
+    reader_filters = bool(wanted.policy or wanted.service or wanted.family)
+    shared_backlog = MAX_RECORDS if reader_filters else 0
+    return Scope(only=wanted, backlog=backlog, keep=MAX_RECORDS, shared_backlog=shared_backlog)
 
 
 async def _flows(values: argparse.Namespace, wanted: FlowFilter) -> AsyncGenerator[Flow, None]:
     """Yield the recent flows, and new ones with `--follow`. A node's problem is printed when it begins."""
-    # An agent knows no names. It filters by address, so some of its records may be of other pods that had the address.
-    backlog = 10 * values.last if wanted.namespace or wanted.pod else values.last
-    reader_filters = bool(wanted.policy or wanted.service or wanted.family)
-    shared_backlog = MAX_RECORDS if reader_filters else 0
-    scope = Scope(only=wanted, backlog=backlog, keep=MAX_RECORDS, shared_backlog=shared_backlog)
-    async with opened(values, scope) as reader:
-        page = await reader.read(0, wanted, values.last)
-        messages = _describe(page, wanted)
+    async with open_source(values, _scope(wanted, values.last)) as source:
+        flows: list[Flow] = []
+        extent = await source.read_new(flows.append, wanted, values.last)
+        if source.is_export and not extent.nodes:
+            raise InputError("--flows: the files are empty")
+        messages = _describe(extent, wanted)
         printed = set[str]()
-        if not (page.flows or page.omitted or values.follow):
+        if not (flows or extent.omitted or values.follow):
             remark(_NO_MATCH)
         while True:
-            for flow in page.flows:
+            for flow in flows:
                 yield flow
             for message in messages:
                 if message not in printed:
@@ -164,6 +134,7 @@ async def _flows(values: argparse.Namespace, wanted: FlowFilter) -> AsyncGenerat
             if not values.follow:
                 return
             await asyncio.sleep(_POLL_SECONDS)
-            page = await reader.read(page.cursor, wanted, MAX_RECORDS)
+            flows.clear()
+            extent = await source.read_new(flows.append, wanted, MAX_RECORDS)
             printed = set(messages)
-            messages = list(shortcomings(page.nodes))
+            messages = list(shortcomings(extent.nodes))

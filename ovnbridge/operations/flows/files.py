@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-import argparse
-import heapq
+import sqlite3
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import Hashable, Iterable, Iterator
 from contextlib import closing
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
@@ -16,13 +15,10 @@ from typing import Final, get_args
 from ovnbridge.model.address import host_family
 from ovnbridge.model.flows.flow import Coverage, Flow, Period
 from ovnbridge.model.flows.traffic import TRAFFIC, Handshake
-from ovnbridge.model.flows.wire import Ring
 from ovnbridge.model.names import abridged
 from ovnbridge.operations.flows import streams
-from ovnbridge.operations.flows.coverage import note_left_out, shortened
-from ovnbridge.operations.flows.duplicates import SeenLines
 from ovnbridge.operations.flows.envelopes import Entry, Unwrapper
-from ovnbridge.operations.flows.flow import VERDICTS, Direction, FlowFilter, FlowPage, Gap, NodeRecords
+from ovnbridge.operations.flows.flow import VERDICTS, Direction, Gap, NodeRecords
 from ovnbridge.operations.sources.files import InputError
 
 _MAX_GAPS: Final = 5
@@ -41,18 +37,6 @@ _NOT_EXPORTED: Final = "the agent did not record, or a file is missing"
 _ADVICE: Final = (
     "give the agents' export or the output of `ovnbridge flows --output json`, with one record on each line"
 )
-
-
-def add_option(parser: argparse.ArgumentParser) -> None:
-    """Add `--flows`."""
-    about = "read exported flows in place of the agents: a file, a directory, or - for standard input; can be repeated"
-    parser.add_argument("--flows", type=Path, action="append", metavar="PATH", help=about)
-
-
-def given(values: argparse.Namespace) -> list[Path]:
-    """Return the paths of `--flows`."""
-    paths = getattr(values, "flows", None) or []
-    return [paths] if isinstance(paths, Path) else list(paths)
 
 
 @dataclass(slots=True)
@@ -83,7 +67,7 @@ class ExportedFiles:
 
     def flows(self) -> Iterator[Flow]:
         """Yield each flow once, one file after the other. Raises InputError if no file can be used."""
-        with closing(SeenLines()) as seen:
+        with closing(_SeenLines()) as seen:
             for path in self._files:
                 name = "standard input" if path == streams.STANDARD_INPUT else str(path)
                 for entry in self._read(path, name):
@@ -162,19 +146,6 @@ class ExportedFiles:
         if any(not node.periods for node in self._nodes.values()):
             yield "a node has no coverage lines, so its period is only that from its first flow to its last"
 
-    def newest(self, wanted: FlowFilter, limit: int) -> FlowPage:
-        """Read the files, and return the newest wanted flows. Raises InputError."""
-        kept: list[tuple[datetime, int, Flow]] = []
-        left_out: dict[Ring, datetime] = {}
-        count = 0
-        for count, flow in enumerate(filter(wanted.matches, self.flows()), 1):
-            heapq.heappush(kept, (flow.time, count, flow))
-            if len(kept) > limit:
-                note_left_out(left_out, (heapq.heappop(kept)[2],))
-        flows = tuple(flow for _, _, flow in sorted(kept))
-        nodes = tuple(shortened(node, left_out) for node in self.nodes())
-        return FlowPage(flows=flows, cursor=len(flows), nodes=nodes, omitted=count - len(flows))
-
 
 def _entries(lines: Iterable[bytes], report: streams.Report) -> Iterator[tuple[int, Entry]]:
     """Yield what the lines contain, each with its line's number."""
@@ -240,3 +211,30 @@ def _node_records(name: str, node: _Node) -> NodeRecords:
         gaps=tuple(Gap(start=start, end=end, reason=_NOT_EXPORTED) for start, end in longest),
         more_gaps=len(gaps) - len(longest),
     )
+
+
+class _SeenLines:
+    """Recognises the lines that an export has twice: in copies of different days, or after a repeated request.
+
+    A week's export has more lines than memory has room for hashes. So a temporary SQLite table stores them, in the
+    order of their times. Files are nearly in that order too, so few of its pages are in use at once. The table takes
+    about 20 bytes of a temporary file for each line, and 2 MiB of memory.
+    """
+
+    def __init__(self) -> None:
+        self._database = sqlite3.connect("")
+        self._cursor = self._database.cursor()
+        self._cursor.execute("PRAGMA journal_mode = OFF")
+        self._cursor.execute("CREATE TABLE seen (second, hash, PRIMARY KEY (second, hash)) WITHOUT ROWID")
+
+    def add(self, time: datetime, line: Hashable) -> bool:
+        """Add a line, and return whether it is new. Raises InputError."""
+        try:
+            self._cursor.execute("INSERT OR IGNORE INTO seen VALUES (?, ?)", (int(time.timestamp()), hash(line)))
+        except sqlite3.OperationalError as error:
+            raise InputError(f"cannot write a temporary file: {error}; set TMPDIR to a directory with room") from error
+        return self._cursor.rowcount > 0
+
+    def close(self) -> None:
+        """Delete the file."""
+        self._database.close()

@@ -76,7 +76,7 @@ async def cluster_flows(
         await agents.close()
 
 
-class _Archived:
+class FixedFlows:
     """A `FlowReader` of flows that do not change."""
 
     def __init__(self, page: FlowPage) -> None:
@@ -103,7 +103,7 @@ def flows_file(directory: Path) -> Path:
 def archived_flows(directory: Path) -> FlowReader:
     """Read the flows of an unpacked sysdump, given as for `flows_file`. Raises InputError."""
     try:
-        return _Archived(msgspec.json.decode(flows_file(directory).read_bytes(), type=FlowPage))
+        return FixedFlows(msgspec.json.decode(flows_file(directory).read_bytes(), type=FlowPage))
     except (FileNotFoundError, NotADirectoryError):
         raise InputError(f"there is no {FLOWS}: only an archive of `ovnbridge sysdump` has flow records") from None
     except (OSError, ValueError, RecursionError) as error:

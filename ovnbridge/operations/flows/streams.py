@@ -3,6 +3,9 @@
 The first bytes of a file decide how it is read, because names such as `node1.jsonl.2` say nothing. Each layer turns
 chunks into chunks, so memory does not grow with a file. A layer that meets damage reports it and ends, which keeps the
 lines before the damage.
+
+With `format: proto` or with `compression`, the file exporter of an OpenTelemetry Collector writes each request after
+its length, in four bytes. Of a request in protobuf, only the path to the body of each log record is decoded.
 """
 
 from __future__ import annotations
@@ -20,12 +23,11 @@ import sys
 import tarfile
 import threading
 import zlib
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from itertools import chain
 from pathlib import Path
 from typing import IO, Any, Final, TypeAlias
 
-from ovnbridge.operations.flows import collector_files
 from ovnbridge.operations.sources.files import InputError, why
 
 Report: TypeAlias = Callable[[str], None]
@@ -33,7 +35,9 @@ Report: TypeAlias = Callable[[str], None]
 Chunks: TypeAlias = Iterator[bytes]
 
 STANDARD_INPUT: Final = Path("-")
-MAX_LINE_BYTES: Final = collector_files.LARGEST_MESSAGE
+_MAX_REQUEST_BYTES: Final = 24 << 20
+"""A collector accepts requests of 20 MiB, and its batch processor joins 8,192 records by default."""
+MAX_LINE_BYTES: Final = _MAX_REQUEST_BYTES
 _CHUNK: Final = 64 << 10
 _HEAD: Final = 512
 _MAX_LAYERS: Final = 4
@@ -43,6 +47,16 @@ _MAX_DROPPED: Final = 256 << 20
 _ZSTD: Final = b"\x28\xb5\x2f\xfd"
 _OPENERS: Final[dict[bytes, Callable[[Any], Any]]] = {b"\x1f\x8b": gzip.open, b"BZh": bz2.open, b"\xfd7zXZ": lzma.open}
 _DAMAGE: Final = (OSError, EOFError, ValueError, zlib.error, lzma.LZMAError, tarfile.TarError)
+_LENGTH_BYTES: Final = 4
+_REQUEST_STARTS: Final = (b"\x0a", b'{"', _ZSTD)
+"""The first bytes of a request in protobuf, in JSON, and compressed with zstd."""
+_BODY_PATH: Final = (1, 2, 2, 5, 1)
+"""resource_logs, scope_logs, log_records, body and string_value in opentelemetry-proto's logs.proto."""
+_VARINT: Final = 0
+_WITH_LENGTH: Final = 2
+_FIXED_SIZES: Final = {1: 8, 5: 4}
+_MAX_VARINT_BYTES: Final = 10
+_JSON_START: Final = b'{"resourceLogs":'
 
 
 def find_files(paths: Iterable[Path], skip: Callable[[Path, str], None]) -> list[Path]:
@@ -122,7 +136,7 @@ def _lines_of(chunks: Chunks, report: Report, layers: int) -> Iterator[bytes]:
         yield from _lines_of_tar(chunks, report, layers - 1)
     elif head.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):  # as PowerShell redirects output
         yield from _split((text.encode() for text in codecs.iterdecode(chunks, "utf-16", "replace")), report)
-    elif collector_files.is_framed(head):
+    elif _is_framed(head):
         yield from _lines_of_collector(head, chunks, report)
     else:
         yield from _split(chunks, report)
@@ -140,15 +154,15 @@ def _lines_of_tar(chunks: Chunks, report: Report, layers: int) -> Iterator[bytes
 
 
 def _lines_of_collector(head: bytes, chunks: Chunks, report: Report) -> Iterator[bytes]:
-    messages = collector_files.messages(_as_file(chunks), report)
-    if head[collector_files.LENGTH_BYTES :].startswith(_ZSTD):
+    messages = _requests(_as_file(chunks), report)
+    if head[_LENGTH_BYTES:].startswith(_ZSTD):
         head, messages = _peek(_without_zstd(messages, report))
     else:
         head, messages = _peek(messages)
     if head.startswith(b"{"):
-        yield from _split(collector_files.with_line_ends(messages), report)
+        yield from _split(_with_line_ends(messages), report)
     else:
-        yield from collector_files.bodies(_as_file(messages), report)
+        yield from _bodies(_as_file(messages), report)
 
 
 def _without_zstd(chunks: Chunks, report: Report) -> Chunks:
@@ -225,3 +239,78 @@ class _ChunkReader(io.RawIOBase):
         buffer[:size] = self._rest[:size]
         self._rest = self._rest[size:]
         return size
+
+
+# ---- the binary files of an OpenTelemetry Collector
+
+
+def _is_framed(head: bytes) -> bool:
+    """Return whether a file begins with a length and a request."""
+    return 0 < int.from_bytes(head[:_LENGTH_BYTES]) <= _MAX_REQUEST_BYTES and head[_LENGTH_BYTES:].startswith(
+        _REQUEST_STARTS
+    )
+
+
+def _requests(file: IO[bytes], report: Report) -> Iterator[bytes]:
+    """Yield each request without its length."""
+    try:
+        while prefix := file.read(_LENGTH_BYTES):
+            yield _exactly(file, int.from_bytes(prefix))
+    except ValueError as error:
+        report(f"its rest is lost: {error}")
+
+
+def _with_line_ends(chunks: Iterable[bytes]) -> Iterator[bytes]:
+    """Begin a line at each request in JSON. Its start cannot occur in a string, where quotes are escaped."""
+    incomplete = b""
+    for chunk in chunks:
+        text = (incomplete + chunk).replace(_JSON_START, b"\n" + _JSON_START)
+        complete = max(0, len(text) - len(_JSON_START) + 1)
+        yield text[:complete]
+        incomplete = text[complete:]
+    yield incomplete
+
+
+def _bodies(file: IO[bytes], report: Report) -> Iterator[bytes]:
+    """Yield the text of each log record. In protobuf, several requests in a row read as one."""
+    try:
+        yield from _values(file, _BODY_PATH)
+    except ValueError as error:
+        report(f"its rest is lost: {error}")
+
+
+def _values(file: IO[bytes], path: Sequence[int]) -> Iterator[bytes]:
+    while (tag := _varint(file)) is not None:
+        number, wire_type = divmod(tag, 8)
+        if wire_type == _VARINT and number:
+            _varint(file)
+        elif wire_type in _FIXED_SIZES:
+            _exactly(file, _FIXED_SIZES[wire_type])
+        elif wire_type != _WITH_LENGTH:
+            raise ValueError("a request is not OTLP in protobuf")
+        else:
+            value = _exactly(file, _varint(file) or 0)
+            if number == path[0]:
+                yield from _values(io.BytesIO(value), path[1:]) if path[1:] else (value,)
+
+
+def _varint(file: IO[bytes]) -> int | None:
+    """Return the next number, or None at the end."""
+    value = 0
+    for position in range(_MAX_VARINT_BYTES):
+        byte = file.read(1)
+        if not byte:
+            return None
+        value |= (byte[0] & 0x7F) << (7 * position)
+        if byte[0] < 0x80:
+            return value
+    raise ValueError("a request is not OTLP in protobuf")
+
+
+def _exactly(file: IO[bytes], size: int) -> bytes:
+    if size > _MAX_REQUEST_BYTES:
+        raise ValueError(f"a request claims more than {_MAX_REQUEST_BYTES >> 20} MiB")
+    content = file.read(size)
+    if len(content) < size:
+        raise ValueError("a request is cut off")
+    return content

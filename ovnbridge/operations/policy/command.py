@@ -24,8 +24,7 @@ from ovnbridge.model.crd.codec import convert
 from ovnbridge.model.kube import Pod
 from ovnbridge.model.names import abridged
 from ovnbridge.operations.flows.command import add_agent_port
-from ovnbridge.operations.flows.connections import Seen
-from ovnbridge.operations.flows.tally import Tally
+from ovnbridge.operations.flows.tally import Seen, Tally
 from ovnbridge.operations.flows.text import name_of, time_text
 from ovnbridge.operations.paths.reachability import Reach
 from ovnbridge.operations.policy import recent

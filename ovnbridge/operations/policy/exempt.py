@@ -8,7 +8,7 @@ from ovnbridge.model import address
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.flows.flow import Endpoint
 from ovnbridge.model.flows.traffic import is_gateway_check
-from ovnbridge.operations.flows.connections import Seen
+from ovnbridge.operations.flows.tally import Seen
 
 
 def is_exempt(reader: Reader, seen: Seen) -> bool:

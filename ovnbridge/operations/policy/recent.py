@@ -13,15 +13,17 @@ from ovnbridge.engine.world import World
 from ovnbridge.model.address import host_family
 from ovnbridge.model.flows.flow import Endpoint, Flow
 from ovnbridge.model.flows.workload import lasting_labels, workload_of
-from ovnbridge.operations.flows.command import opened, require_records
-from ovnbridge.operations.flows.connections import Seen
-from ovnbridge.operations.flows.coverage import statements, with_absent
-from ovnbridge.operations.flows.files import ExportedFiles, add_option, given
+from ovnbridge.operations.flows.coverage import statements
 from ovnbridge.operations.flows.filters import parse_filter
 from ovnbridge.operations.flows.flow import FlowFilter
 from ovnbridge.operations.flows.polling import why_none
 from ovnbridge.operations.flows.reader import Scope, flows_file
-from ovnbridge.operations.flows.tally import ANYWHERE
+from ovnbridge.operations.flows.source import (
+    add_option,
+    open_source,
+    require_recording,
+)
+from ovnbridge.operations.flows.tally import ANYWHERE, Seen
 from ovnbridge.operations.paths.reachability import End
 from ovnbridge.operations.policy.check import Checker
 from ovnbridge.operations.policy.endpoints import Target
@@ -29,13 +31,6 @@ from ovnbridge.operations.policy.exempt import is_exempt
 
 _MAX_FLOWS: Final = 200_000
 _PROTOCOLS: Final = ("tcp", "udp", "sctp", "icmp")
-
-
-class Recent(msgspec.Struct, frozen=True):
-    """Flows, and a message for each reason why some may be missing."""
-
-    flows: tuple[Flow, ...] = ()
-    warnings: tuple[str, ...] = ()
 
 
 def add_arguments(parser: argparse.ArgumentParser) -> None:
@@ -52,13 +47,6 @@ def exist(values: argparse.Namespace, state: ControllerState) -> bool:
     return values.flows is not None or (archived and why_none(state.world) is None)
 
 
-async def read(values: argparse.Namespace) -> Recent:
-    """Return the flows with an end in `--namespace`. Raises InputError, also if no node records flows."""
-    flows: list[Flow] = []
-    messages = await read_into(flows.append, values, World())
-    return Recent(tuple(flows), tuple(messages))
-
-
 def _wanted(values: argparse.Namespace) -> FlowFilter:
     """Return the filter of the application's traffic that the options select. Raises InputError."""
     filter_flags = {name: getattr(values, name, "") for name in ("namespace", "since", "until")}
@@ -68,17 +56,12 @@ def _wanted(values: argparse.Namespace) -> FlowFilter:
 async def read_into(take: Callable[[Flow], None], values: argparse.Namespace, world: World) -> list[str]:
     """Pass on the wanted flows one by one. Return the period that they cover, and why some may be missing."""
     wanted = _wanted(values)
-    if paths := given(values):
-        files = ExportedFiles(paths)
-        for flow in filter(wanted.matches, files.flows()):
-            take(flow)
-        return [*statements(with_absent(files.nodes(), world), wanted), *files.warnings()]
-    async with opened(values, Scope(only=wanted, backlog=_MAX_FLOWS, keep=_MAX_FLOWS)) as reader:
-        page = await reader.read(0, wanted, _MAX_FLOWS)
-    require_records(page)
-    for flow in page.flows:
-        take(flow)
-    return list(statements(page.nodes, wanted))
+    scope = Scope(only=wanted, backlog=_MAX_FLOWS, keep=_MAX_FLOWS)
+    async with open_source(values, scope, world) as source:
+        extent = await source.read_new(take, wanted)
+    if not source.is_export:
+        require_recording(extent.nodes)
+    return [*statements(extent.nodes, wanted), *extent.warnings]
 
 
 class Replay:

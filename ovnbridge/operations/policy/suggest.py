@@ -21,7 +21,7 @@ from ovnbridge.model.flows.sampling import ALL, MODE, sampling_of
 from ovnbridge.model.flows.workload import workload_of
 from ovnbridge.model.kube import NetworkPolicy, Pod
 from ovnbridge.model.names import abridged, is_ovn
-from ovnbridge.operations.flows.connections import Seen
+from ovnbridge.operations.flows.tally import Seen
 from ovnbridge.operations.flows.text import name_of
 from ovnbridge.operations.policy.cautions import Caution, Cautions, Effect
 from ovnbridge.operations.policy.exempt import is_exempt

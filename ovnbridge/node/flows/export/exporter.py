@@ -2,26 +2,33 @@
 
 from __future__ import annotations
 
+import argparse
 import asyncio
 import contextlib
+import os
 import time
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
+from pathlib import Path
 from typing import Final
 
+from ovnbridge.kube.connection import Connection
 from ovnbridge.model.flows.flow import Coverage, Period
 from ovnbridge.model.flows.traffic import APPLICATION
 from ovnbridge.model.flows.wire import Record
-from ovnbridge.node.flows.export.namer import Namer
+from ovnbridge.node.cluster import ClusterView
+from ovnbridge.node.flows.export.files import RotatedFile, StandardOutput
+from ovnbridge.node.flows.export.namer import ControllerClient, Namer
+from ovnbridge.node.flows.export.otlp import Receiver
 from ovnbridge.node.flows.export.sink import Sink
-from ovnbridge.node.flows.export.templates import Format
+from ovnbridge.node.flows.export.templates import Format, JsonLines, LogRecords
 from ovnbridge.node.flows.recorder import Recorder
+from ovnbridge.observe.http import HealthServer
 from ovnbridge.observe.metrics import Metrics
 
 _TICK: Final = 1.0
 _BATCH: Final = 1000
 """The records that are formatted without a pause for the agent's other work."""
-_REUSED_BYTES: Final = 4 << 20
 _COVERAGE_SECONDS: Final = 30.0
 _DELAY: Final = 2.0
 """ovs-vswitchd can delay a record this long, so the export covers only the time before that."""
@@ -32,15 +39,15 @@ class Exporter:
     """Exports the records of one recorder. Without `all_traffic`, it leaves out probes and checks."""
 
     def __init__(self, recorder: Recorder, namer: Namer, sinks: Mapping[Sink, Format], *, all_traffic: bool) -> None:
-        self._recorder, self._namer, self._sinks, self._all_traffic = recorder, namer, sinks, all_traffic
+        self._recorder = recorder
+        self._namer = namer
+        self._sinks = sinks
+        self._all_traffic = all_traffic
         self._covered_until: float | None = None
         """The end of the last period, or None while the node does not record."""
         self._reported_lost = dict.fromkeys(sinks, 0)
         self._batches: list[list[Record]] = []
-        recorder._for_export = []
-        # After it has freed a block of this size, glibc reuses the memory of batches. Otherwise each batch gets new
-        # pages from the kernel, which costs more than formatting its records.
-        bytes(_REUSED_BYTES)
+        recorder.keep_for_export()
 
     async def run(self) -> None:
         """Export until cancelled, and then deliver the rest."""
@@ -57,7 +64,7 @@ class Exporter:
             await asyncio.gather(*(asyncio.to_thread(sink.close, _CLOSE_SECONDS) for sink in self._sinks))
 
     async def _export_new(self) -> None:
-        records, self._recorder._for_export = self._recorder._for_export or [], []
+        records = self._recorder.take_for_export()
         if not self._all_traffic:
             records = [record for record in records if record.traffic == APPLICATION]
         self._batches += (records[start : start + _BATCH] for start in range(0, len(records), _BATCH))
@@ -75,7 +82,8 @@ class Exporter:
 
     def _cover(self, *, closing: bool) -> None:
         """Write a period when recording starts, when it ends, and at intervals."""
-        recorder, now = self._recorder, time.time()
+        recorder = self._recorder
+        now = time.time()
         recording = recorder.started is not None and not recorder.paused
         if self._covered_until is None:
             if recording:
@@ -83,7 +91,8 @@ class Exporter:
                 self._covered_until = max(recorder.started or now, resumed or 0)
                 self._write_period(self._covered_until, self._covered_until)
             return
-        since, until = self._covered_until, max(now - _DELAY, self._covered_until)
+        since = self._covered_until
+        until = max(now - _DELAY, self._covered_until)
         if closing or not recording or until - since >= _COVERAGE_SECONDS:
             self._write_period(since, until)
             self._covered_until = until if recording else None
@@ -124,3 +133,37 @@ class Exporter:
 
 def _moment(seconds: float) -> datetime:
     return datetime.fromtimestamp(round(seconds, 3), UTC)
+
+
+async def export(
+    settings: argparse.Namespace, recorder: Recorder, cluster: ClusterView, connection: Connection, health: HealthServer
+) -> None:
+    """Export the recorder's records until cancelled. Raises Unusable."""
+
+    def vpc_of(name: str) -> str:
+        subnet = cluster.subnets.get(name)
+        return (subnet.spec.vpc or settings.cluster_router) if subnet is not None else ""
+
+    sinks = _sinks(settings, recorder.node_name)
+    controller = ControllerClient(connection, settings.pod_namespace, settings.flow_export_controller)
+    namer = Namer(recorder.node_name, recorder.holders, sinks.values(), controller.names, vpc_of)
+    exporter = Exporter(recorder, namer, sinks, all_traffic=settings.flow_export_traffic == "all")
+    health.before_scrape(lambda: exporter.publish(health.metrics))
+    try:
+        await exporter.run()
+    finally:
+        await controller.close()
+
+
+def _sinks(settings: argparse.Namespace, node: str) -> dict[Sink, Format]:
+    sinks: dict[Sink, Format] = {}
+    lines = JsonLines()
+    if settings.flow_export_otlp:
+        sinks[Sink("otlp", Receiver(settings.flow_export_otlp, node, os.environ))] = LogRecords()
+    if settings.flow_export_stdout:
+        sinks[Sink("stdout", StandardOutput())] = lines
+    if settings.flow_export_dir:
+        size = settings.flow_export_file_mib << 20
+        files = settings.flow_export_files
+        sinks[Sink("file", RotatedFile(Path(settings.flow_export_dir), node, size=size, files=files))] = lines
+    return sinks

@@ -36,7 +36,8 @@ class RotatedFile:
     def __init__(self, directory: Path, node: str, *, size: int, files: int) -> None:
         self._path = directory / f"{node}.jsonl"
         self._rotated = re.compile(rf"{re.escape(node)}\.\d{{8}}T\d{{6}}\.\d{{6}}Z\.jsonl")
-        self._size, self._files = size, files
+        self._size = size
+        self._files = files
 
     def write(self, batch: bytes) -> None:
         """Implement `Destination.write`. The file is opened for each batch, so another program may move it."""

@@ -3,16 +3,25 @@
 from __future__ import annotations
 
 import asyncio
+import random
 import time
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
-from typing import Final, TypeAlias
+from typing import Any, Final, TypeAlias
 
+import aiohttp
+import msgspec
+
+from ovnbridge.kube.connection import ApiError, Connection
+from ovnbridge.kube.tokens import LIFETIME, request_token
+from ovnbridge.model.address import host_port
 from ovnbridge.model.flows.flow import Endpoint
-from ovnbridge.model.flows.naming import MAX_QUESTIONS, Names, Question, pod_endpoint
+from ovnbridge.model.flows.naming import ACCOUNT, AUDIENCE, MAX_QUESTIONS, PATH, Names, Question, Request, pod_endpoint
 from ovnbridge.model.flows.sampling import direction_of
 from ovnbridge.model.flows.wire import Holder, Record
+from ovnbridge.model.resource import POD
 from ovnbridge.node.flows.export.templates import Format, Key, Template, key_of, template_of
 from ovnbridge.node.flows.holders import Holders
+from ovnbridge.observe.log import logger
 
 Ask: TypeAlias = Callable[[Sequence[Question]], Awaitable[list[Names] | None]]
 NAMES_SECONDS: Final = 60.0
@@ -23,6 +32,10 @@ MAX_REQUESTS: Final = 10
 _UNNAMED: Final = "Only this node's pod is named, because the controller gave no names."
 _LATE_SECONDS: Final = 30.0
 """A record can come this long after its pod has gone."""
+log = logger(__name__)
+
+_REQUEST_SECONDS: Final = 3.0
+_RETRY_SECONDS: Final = 5.0
 
 
 class Namer:
@@ -33,7 +46,10 @@ class Namer:
     ) -> None:
         self.unnamed = 0
         """The records that lack the controller's names."""
-        self._node, self._holders, self._ask, self._vpc_of = node, holders, ask, vpc_of
+        self._node = node
+        self._holders = holders
+        self._ask = ask
+        self._vpc_of = vpc_of
         self._templates: dict[Format, dict[Key, Template]] = {form: {} for form in formats}
         self._names: dict[Key, Names] = {}
         self._expired: dict[Key, Names] = {}
@@ -92,7 +108,8 @@ class Namer:
 
     async def _learn(self, examples: Mapping[Key, Record]) -> set[Key]:
         """Make the templates of new keys, from one record of each. Return the keys that the controller did not name."""
-        unnamed, entries = set(), list(examples.items())
+        unnamed = set()
+        entries = list(examples.items())
         for start in range(0, len(entries), MAX_QUESTIONS):
             part = entries[start : start + MAX_QUESTIONS]
             questions = [self._question(record) for _, record in part]
@@ -118,5 +135,91 @@ class Namer:
             holder = self._local.get((question.subnet, address))
             return pod_endpoint(holder, address) if holder is not None else Endpoint(address=address)
 
-        source, destination = end(question.source), end(question.destination)
+        source = end(question.source)
+        destination = end(question.destination)
         return Names(vpc=self._vpc_of(question.subnet), source=source, destination=destination, explanation=_UNNAMED)
+
+
+class _NoNames(Exception):
+    """The controller gave no names."""
+
+
+class ControllerClient:
+    """Asks any replica of the controller for names. End it with `close`.
+
+    `url` is the controller's address, or "" to find its pods in `namespace`.
+    """
+
+    def __init__(self, connection: Connection, namespace: str, url: str) -> None:
+        self._connection = connection
+        self._namespace = namespace
+        self._given_url = url.rstrip("/")
+        self._session = aiohttp.ClientSession(timeout=aiohttp.ClientTimeout(total=_REQUEST_SECONDS))
+        self._urls: list[str] = []
+        self._token = ""
+        self._renew_at = self._retry_at = 0.0
+        self._failing = False
+
+    async def close(self) -> None:
+        """Close the connections to the controller."""
+        await self._session.close()
+
+    async def names(self, questions: Sequence[Question]) -> list[Names] | None:
+        """Return the names for each question, or None if no replica answers. It then asks none for some seconds."""
+        if time.monotonic() < self._retry_at:
+            return None
+        try:
+            answers = await self._ask_any(questions)
+        except (ApiError, _NoNames) as error:
+            if not self._failing:
+                log.warning("exported flows lack policies and other nodes' pods", reason=str(error))
+            self._failing = True
+            self._retry_at = time.monotonic() + _RETRY_SECONDS
+            self._renew_at = 0.0
+            return None
+        self._failing = False
+        return answers
+
+    async def _ask_any(self, questions: Sequence[Question]) -> list[Names]:
+        if time.monotonic() >= self._renew_at:
+            self._token = await request_token(self._connection, self._namespace, ACCOUNT, AUDIENCE, _REQUEST_SECONDS)
+            self._renew_at = time.monotonic() + LIFETIME / 2
+        self._urls = self._urls or await self._find_replicas()
+        body = msgspec.json.encode(Request(self._token, list(questions)))
+        reason = f"namespace {self._namespace} has no running pod of kube-ovn-controller"
+        while self._urls:
+            try:
+                return await self._ask(self._urls[-1], body, len(questions))
+            except (aiohttp.ClientError, TimeoutError, msgspec.DecodeError, _NoNames) as error:
+                reason = f"{self._urls.pop()}: {str(error) or 'timed out'}"
+        raise _NoNames(reason)
+
+    async def _ask(self, url: str, body: bytes, count: int) -> list[Names]:
+        # The controller's certificate is self-signed, and cannot be verified.
+        async with self._session.post(f"{url}/{PATH}", data=body, ssl=False, allow_redirects=False) as reply:
+            content = await reply.read()
+        if reply.status != 200:
+            raise _NoNames(f"status {reply.status}: {content[:200].decode(errors='replace')}")
+        answers = msgspec.json.decode(content, type=list[Names])
+        if len(answers) != count:
+            raise _NoNames(f"{len(answers)} answers to {count} questions")
+        return answers
+
+    async def _find_replicas(self) -> list[str]:
+        """Return the replicas in a random order, which spreads the nodes over them. Raises ApiError."""
+        if self._given_url:
+            return [self._given_url]
+        selection = {"labelSelector": "app=kube-ovn-controller", "resourceVersion": "0"}
+        pods = (await self._connection.list(POD, self._namespace, params=selection))["items"]
+        urls = list(filter(None, map(_url_of, pods)))
+        random.shuffle(urls)
+        return urls
+
+
+def _url_of(pod: dict[str, Any]) -> str | None:
+    """Return the address that a pod's readiness probe uses, or None."""
+    address = pod.get("status", {}).get("podIP")
+    probe = pod["spec"]["containers"][0].get("readinessProbe", {}).get("httpGet")
+    if not address or not probe:
+        return None
+    return f"{probe.get('scheme', 'HTTP').lower()}://{host_port(address, probe['port'])}"

@@ -18,8 +18,7 @@ from typing import Any, Final
 import msgspec
 
 from ovnbridge import __version__
-from ovnbridge.node.flows.export.otlp_http import Client, Reply
-from ovnbridge.node.flows.export.otlp_settings import Settings
+from ovnbridge.node.flows.export.otlp_http import Client, Reply, Settings
 from ovnbridge.node.flows.export.sink import Refused, Unavailable
 
 _PATH: Final = "/v1/logs"

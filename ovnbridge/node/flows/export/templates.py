@@ -1,7 +1,12 @@
-"""Formats records. Pure.
+"""Formats records as JSON lines or as OTLP log records. Pure.
 
-Encoding a whole flow takes longer than receiving it. So all records with the same names share a template, in which
-only the time, the ports and the packet count are left to fill in.
+Building and encoding a `Flow` takes longer than receiving its record. But the records between two pods differ only in
+their time, their ports and their packet count. So one flow is encoded for all of them, with conversions of Python's `%`
+operator in place of those values. Each record then costs one `%`:
+
+    {"time":"%b.%bZ",…,"source":{"address":"10.16.0.4","port":%d,…},…,"packets":%d,…}
+
+The values must be given in the order of the fields of `Flow`.
 """
 
 from __future__ import annotations
@@ -11,7 +16,7 @@ from dataclasses import replace
 from datetime import UTC, datetime
 from functools import lru_cache
 from operator import attrgetter
-from typing import Final, Protocol, TypeAlias
+from typing import Any, Final, Protocol, TypeAlias
 
 import msgspec
 
@@ -30,6 +35,8 @@ key_of: Final[Callable[[Record], Key]] = attrgetter(
 
 _EPOCH: Final = datetime.fromtimestamp(0, UTC)
 _MILLISECONDS: Final = tuple(b"%03d" % number for number in range(1000))
+_CONVERSION_MARK: Final = b"\0"
+"""Stands for the `%` of a conversion while those in names are doubled. JSON escapes this byte in a name."""
 _INFO: Final = 9
 _WARN: Final = 13
 """OpenTelemetry's severity numbers."""
@@ -41,7 +48,7 @@ class Format(Protocol):
     """JSON lines, or OTLP's log records."""
 
     def format_string(self, flow: Flow) -> bytes:
-        """Return the format string of a flow whose time, ports and packet count are 0."""
+        """Return the format string for all flows that differ from this one only in time, ports and packet count."""
 
     def render(self, records: Iterable[Record], templates: Iterable[Template]) -> bytes:
         """Fill in each record's template."""
@@ -59,10 +66,11 @@ class JsonLines:
 
     def render(self, records: Iterable[Record], templates: Iterable[Template]) -> bytes:
         """Implement `Format.render`."""
-        lines, second, text = [], 0.0, _second(0)
+        lines = []
+        second, text = 0.0, _second(0)
         for record, (by_port, default) in zip(records, templates):
             time, port = record.time, record.destination_port
-            if not 0.0 <= time - second < 1.0:
+            if not 0.0 <= time - second < 1.0:  # most records are of the same second as the previous one
                 second, text = time // 1, _second(int(time))
             milliseconds = _MILLISECONDS[int((time - second) * 1000.0)]
             lines.append(by_port.get(port, default) % (text, milliseconds, record.source_port, port, record.packets))
@@ -88,7 +96,8 @@ class LogRecords:
 
     def render(self, records: Iterable[Record], templates: Iterable[Template]) -> bytes:
         """Implement `Format.render`."""
-        entries, second, digits, text = [], 0.0, b"0", _second(0)
+        entries = []
+        second, digits, text = 0.0, b"0", _second(0)
         for record, (by_port, default) in zip(records, templates):
             time, port = record.time, record.destination_port
             if not 0.0 <= time - second < 1.0:
@@ -142,10 +151,17 @@ def _forwarded_ports(names: Names, protocol: str) -> Iterator[int]:
 
 
 def _json_format(flow: Flow) -> bytes:
-    """Replace the zeros by conversions. A name cannot contain these patterns, because JSON escapes its quotes."""
-    text = flow.to_json().replace(b"%", b"%%")
-    text = text.replace(b'"time":"1970-01-01T00:00:00Z"', b'"time":"%b.%bZ"', 1)
-    return text.replace(b'"port":0,', b'"port":%d,').replace(b'"packets":0,', b'"packets":%d,')
+    """Encode a flow with conversions in place of its time, its ports and its packet count."""
+    number = _conversion(b"%d")
+    source = replace(flow.source, port=number)
+    destination = replace(flow.destination, port=number)
+    pattern = replace(flow, time=_conversion(b'"%b.%bZ"'), source=source, destination=destination, packets=number)
+    return pattern.to_json().replace(b"%", b"%%").replace(_CONVERSION_MARK, b"%")
+
+
+def _conversion(text: bytes) -> Any:
+    """Return a value that the encoder writes unchanged."""
+    return msgspec.Raw(text.replace(b"%", _CONVERSION_MARK))
 
 
 @lru_cache(maxsize=32)

@@ -6,7 +6,6 @@ import asyncio
 import json
 import socket
 import subprocess
-import sys
 import threading
 from contextlib import asynccontextmanager
 from datetime import datetime
@@ -26,8 +25,7 @@ from ovnbridge.model.resource import POD
 from ovnbridge.node.flows.export import exporter, namer, sink
 from ovnbridge.node.flows.export.exporter import Exporter
 from ovnbridge.node.flows.export.files import RotatedFile
-from ovnbridge.node.flows.export.namer import Namer
-from ovnbridge.node.flows.export.names import ControllerClient
+from ovnbridge.node.flows.export.namer import ControllerClient, Namer
 from ovnbridge.node.flows.export.otlp import Receiver
 from ovnbridge.node.flows.export.sink import Refused, Sink, Unavailable
 from ovnbridge.node.flows.export.templates import JsonLines, LogRecords
@@ -359,8 +357,3 @@ def test_an_invalid_or_idle_flag_is_rejected(flags, words):
 def test_an_invalid_variable_is_named(environment):
     with pytest.raises(Unusable, match=next(iter(environment))):
         Receiver("https://127.0.0.1", "n1", environment)
-
-
-def test_an_agent_without_an_export_does_not_load_it():
-    program = "import sys, ovnbridge.roles.cni; print([name for name in sys.modules if 'flows._export' in name])"
-    assert subprocess.check_output([sys.executable, "-c", program], text=True) == "[]\n"

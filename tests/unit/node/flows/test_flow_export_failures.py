@@ -15,7 +15,7 @@ from aiohttp import web
 from ovnbridge.kube.connection import ApiError
 from ovnbridge.model.flows.flow import Endpoint
 from ovnbridge.model.flows.naming import Names, Question
-from ovnbridge.node.flows.export import files, names
+from ovnbridge.node.flows.export import files, namer
 from ovnbridge.node.flows.export.otlp import Receiver
 from ovnbridge.node.flows.export.sink import Refused, Unavailable
 from tests.support import tls
@@ -130,8 +130,8 @@ class Tokens:
 @pytest.fixture
 def clock(monkeypatch):
     clock = SimpleNamespace(now=1000.0)
-    monkeypatch.setattr(names, "time", SimpleNamespace(monotonic=lambda: clock.now))
-    monkeypatch.setattr(names, "_SECONDS", 60.0)
+    monkeypatch.setattr(namer, "time", SimpleNamespace(monotonic=lambda: clock.now))
+    monkeypatch.setattr(namer, "_REQUEST_SECONDS", 60.0)
     return clock
 
 
@@ -140,7 +140,7 @@ async def test_after_each_bad_reply_the_controller_gets_a_pause_and_then_a_new_t
     bad = [(401, ANSWER), (500, ANSWER), (307, ANSWER), (200, b"<html>"), (200, b"[]")]
     replies = Replies(*(reply for failure in bad for reply in (failure, (200, ANSWER))))
     async with tls.server(replies.handle, tls.key_pair("controller") if secure else None) as url:
-        client = names.ControllerClient(Tokens(), "ovn", url)
+        client = namer.ControllerClient(Tokens(), "ovn", url)
         for failure in bad:
             assert await client.names([QUESTION]) is None, failure
             assert await client.names([QUESTION]) is None, "during the pause"
@@ -155,7 +155,7 @@ async def test_a_token_is_renewed_before_it_expires_and_also_after_an_outage(clo
     replies = Replies(*[(200, ANSWER)] * 5)
     tokens = Tokens()
     async with tls.server(replies.handle, None) as url:
-        client = names.ControllerClient(tokens, "ovn", url)
+        client = namer.ControllerClient(tokens, "ovn", url)
         for seconds in (0, 100, 400, 500):
             clock.now += seconds
             assert await client.names([QUESTION]) == [NAMES]

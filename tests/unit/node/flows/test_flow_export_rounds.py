@@ -92,6 +92,7 @@ class Export:
         monkeypatch.setattr(exporter, "time", clock)
         monkeypatch.setattr(namer, "time", clock)
         self.recorder = SimpleNamespace(started=self.now, paused=False, gaps=[], lost={}, node_name="n1")
+        self.recorder.keep_for_export = lambda: None
         form = JsonLines()
         self.namer = namer.Namer("n1", holders.Holders(), [form], self.names, lambda _: "own")
         self.exporter = exporter.Exporter(self.recorder, self.namer, {self: form}, all_traffic=True)
@@ -107,7 +108,7 @@ class Export:
     async def tick(self, seconds, *clients):
         """Let time pass, and export one record of each client, given by the last byte of its address."""
         self.now += seconds
-        self.recorder._for_export += [record(f"10.0.0.{client}") for client in clients]
+        self.recorder.take_for_export = lambda: [record(f"10.0.0.{client}") for client in clients]
         await self.exporter._export_new()
         self.exporter._cover(closing=False)
 

@@ -8,7 +8,7 @@ import pytest
 from ipfix_messages import IPV4_TCP, tcp_record
 from recording_node import ALLOWED, recording
 
-from ovnbridge.node.flows.handshakes import Handshakes
+from ovnbridge.node.flows.classifier import Handshakes
 from ovnbridge.node.flows.ipfix import Sample
 
 REQUEST, REPLY, HIGH_PORTS = (40000, 80), (5432, 40000), (41000, 50051)
