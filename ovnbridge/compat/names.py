@@ -141,6 +141,10 @@ NAMES = {
     "ovnbridge.node.linux.tc": {"CannotDisturb": "NetemUnavailable", "Disturbance": "Netem"},
     "ovnbridge.node.probes.dns": {"tells": "is_conclusive"},
     "ovnbridge.node.provider.uplink": {"refusal": "attach_error"},
+    "ovnbridge.operations.checks.cluster": {
+        "databases": "ovnbridge.operations.checks.ovn:databases",
+        "version_mismatches": "ovnbridge.operations.checks.ovn:version_mismatches",
+    },
     "ovnbridge.operations.flows.command": {
         "opened": "ovnbridge.operations.flows.source:open_reader",
         "require_records": "ovnbridge.compat.unused:require_records",

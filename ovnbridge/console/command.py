@@ -8,6 +8,10 @@ import signal
 import socket
 from typing import Final
 
+from aiohttp import web
+
+from ovnbridge.console.access import LocalAccess
+from ovnbridge.console.start import started
 from ovnbridge.observe.log import configure
 from ovnbridge.operations import doctor, loading
 from ovnbridge.operations.flows import source
@@ -67,12 +71,6 @@ def _socket(values: argparse.Namespace) -> socket.socket:
 
 
 async def _serve(values: argparse.Namespace, listening: socket.socket) -> None:
-    # Imported late: every command of `ovnbridge` loads this module.
-    from aiohttp import web
-
-    from ovnbridge.console.access import LocalAccess
-    from ovnbridge.console.start import started
-
     access = LocalAccess()
     stop = asyncio.Event()
     async with started(values, access, local=True) as (runner, snapshots):

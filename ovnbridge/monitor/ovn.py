@@ -7,7 +7,9 @@ connection, so each has its own sample even when it has left the cluster.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import re
+import shutil
 from collections.abc import Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
@@ -16,12 +18,12 @@ import msgspec
 
 from ovnbridge.monitor.ovs import publish_files
 from ovnbridge.monitor.query import Row, select
-from ovnbridge.monitor.resources import publish_certificates, publish_disks
 from ovnbridge.observe.metrics import Metrics
 from ovnbridge.ovn.control import ControlError, ask
 from ovnbridge.ovsdb.client import Database
 from ovnbridge.ovsdb.errors import OvsdbError
 from ovnbridge.ovsdb.transport import TlsFiles
+from ovnbridge.pki.openssl import CertificateError, validity
 
 DATABASES: Final = {"OVN_Northbound": "ovsdb-server-northbound", "OVN_Southbound": "ovsdb-server-southbound"}
 """Kube-OVN's `component` label for each database."""
@@ -142,8 +144,8 @@ class OvnMonitor:
         labels = ("db_name", "member", "role")
         members = [member.sample() for member in self._members]
         await metrics.family("ovnbridge_ovn_member_up", "Whether a member serves its database", labels, members)
-        await publish_disks(metrics, self._node, self._data)
-        await publish_certificates(metrics, self._node, self._tls)
+        await _publish_disks(metrics, self._node, self._data)
+        await _publish_certificates(metrics, self._node, self._tls)
         await self._publish_daemons(metrics)
         await publish_files(metrics, self._node, self._logs, self._data)
         try:
@@ -298,3 +300,29 @@ def port_addresses(addresses: Iterable[str]) -> tuple[str, str]:
         mac, _, ips = text.partition(" ")
         return mac, ips
     return "", ""
+
+
+async def _publish_disks(metrics: Metrics, node: str, files: Mapping[str, Path]) -> None:
+    """Export the free space beside each database file of this host."""
+    samples = []
+    for database, file in files.items():
+        with contextlib.suppress(OSError):  # the database is on another host
+            samples.append(((node, database), float(shutil.disk_usage(file).free)))
+    doc = "Free space in the file system of a database"
+    await metrics.family("ovnbridge_ovn_disk_free_bytes", doc, ("hostname", "db_name"), samples)
+
+
+async def _publish_certificates(metrics: Metrics, node: str, tls: TlsFiles | None) -> None:
+    """Export when the databases' certificate and its CA expire. The monitor mounts the same Secret as they do."""
+    files = {"certificate": Path(tls.certificate), "ca": Path(tls.ca_certificate)} if tls else {}
+    samples = []
+    for name, file in files.items():
+        if not file.exists():
+            continue
+        try:
+            _, expiry = await asyncio.to_thread(validity, file)
+        except CertificateError:
+            expiry = 0  # an unreadable certificate is as useless as an expired one
+        samples.append(((node, name), float(expiry)))
+    doc = "When the databases' certificate or its CA expires, in seconds since the epoch"
+    await metrics.family("ovnbridge_ovn_certificate_expiry_seconds", doc, ("hostname", "file"), samples)

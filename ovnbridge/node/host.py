@@ -18,7 +18,7 @@ from ovnbridge.node.cluster import NODES, ClusterView
 from ovnbridge.node.dataplane.machine import Machine
 from ovnbridge.node.linux import reachability, snapshot
 from ovnbridge.node.linux.executor import Kernel
-from ovnbridge.node.linux.ipv6 import kernel_has_ipv6
+from ovnbridge.node.linux.netlink import kernel_has_ipv6
 from ovnbridge.node.linux.snapshot import HostState
 from ovnbridge.node.names import NODE_INTERFACE
 from ovnbridge.node.ovs import Changes, LocalSwitch, changed_names

@@ -1,6 +1,10 @@
 """Lets the agent import pyroute2's message codecs without the rest of that library.
 
-Importing any module of pyroute2 runs the package's `__init__`, which imports all its clients, SQLite and unittest.
+Importing any module of pyroute2 runs the package's `__init__`, which imports all its clients, SQLite and unittest. That
+would cost the agent 8 MiB on every node, about a seventh of its memory (`python -m bench.imports`).
+
+So this module puts the package into `sys.modules` without running its `__init__`. Submodules are found as usual. A
+program that shares the process can still write `from pyroute2 import IPRoute`: the first such name runs the `__init__`.
 """
 
 from __future__ import annotations

@@ -28,11 +28,11 @@ from ovnbridge.model.names import abridged
 from ovnbridge.model.ovn import NORTHBOUND, Key
 from ovnbridge.model.resource import LEASE, POD
 from ovnbridge.operations import obstacles
-from ovnbridge.operations.checks import node as doctor_node
-from ovnbridge.operations.checks import observers
+from ovnbridge.operations.checks import node, observers
 from ovnbridge.operations.checks.cluster import examine, examine_objects
 from ovnbridge.operations.checks.denied_writes import denied_writes
 from ovnbridge.operations.checks.matches import switches_of_ports
+from ovnbridge.operations.checks.node_facts import collect
 from ovnbridge.operations.dry_run import DryRun, dry_run
 from ovnbridge.operations.findings import Binding, DatabaseState, Facts, Finding, Planned, Southbound
 from ovnbridge.operations.formatting import as_text, change_text, key_text, not_examined, write_text
@@ -125,13 +125,11 @@ async def _doctor(values: argparse.Namespace, read: Read) -> Result[Any]:
     if values.from_dir is None:
         findings += await _findings_in_logs(values)
     if values.node:
-        node = facts.all("Node").get(values.node)
-        if node is None:
+        this_node = facts.all("Node").get(values.node)
+        if this_node is None:
             known = ", ".join(sorted(facts.all("Node"))) or "none"
             raise InputError(f"there is no node called {values.node!r}: give --node NAME (nodes: {known})")
-        from ovnbridge.operations.checks.node_facts import collect  # pyroute2 takes a third of a second to import
-
-        here = doctor_node.examine(facts, await collect(facts, node, values.ovs, values.agent_port))
+        here = node.examine(facts, await collect(facts, this_node, values.ovs, values.agent_port))
         # The local findings replace the shorter ones that the agent reported.
         local = {(finding.check, (f"Node {values.node}",)) for finding in here}
         findings = [finding for finding in findings if (finding.check, finding.objects) not in local] + here

@@ -32,6 +32,7 @@ from ovnbridge.model.resource import (
     SERVICE_ACCOUNT,
 )
 from ovnbridge.model.tenant_objects import OWNER_UID
+from ovnbridge.node.uninstall import clean_node, clean_rules
 from ovnbridge.operations.installation import accounts, databases, owners, parts, switches
 from ovnbridge.operations.installation.cleaner import CLEANER, KEEP_PODS, wait_until_ready
 from ovnbridge.operations.installation.cluster import FAILURES, Cluster, Json
@@ -203,8 +204,6 @@ def _run(values: argparse.Namespace) -> int:
         print(step, file=sys.stderr if values.output == "json" else sys.stdout)
 
     if values.node:
-        from ovnbridge.node.uninstall import clean_node, clean_rules
-
         cleanup = clean_rules() if values.keep_pods else clean_node(values.cni_conf_dir, values.cni_bin_dir)
         for step in cleanup:
             report_step(step)

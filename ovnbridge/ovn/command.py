@@ -15,6 +15,7 @@ from typing import Any
 from ovnbridge import output
 from ovnbridge.ovn import central, node, one_container, operate
 from ovnbridge.ovn.databases import DATABASES, IC_DATABASES
+from ovnbridge.ovn.dpdk.switch import DpdkSwitch
 from ovnbridge.ovn.ic_server import SharedDatabaseServer
 from ovnbridge.ovn.tools import ToolError
 
@@ -79,8 +80,6 @@ def _fill(parser: argparse.ArgumentParser) -> None:
 
 
 def _run_dpdk_switch(_: argparse.Namespace) -> int:
-    from ovnbridge.ovn.dpdk.switch import DpdkSwitch  # only DPDK nodes need it
-
     return DpdkSwitch().run()
 
 

@@ -27,7 +27,7 @@ from ovnbridge.node.cni.verify import Ledger
 from ovnbridge.node.compile import FEATURES, WITHOUT_KUBE_PROXY
 from ovnbridge.node.dataplane import metrics as dataplane_metrics
 from ovnbridge.node.dataplane.ovs_reconciler import COLUMNS
-from ovnbridge.node.flows import serving as flow_serving
+from ovnbridge.node.flows import serving
 from ovnbridge.node.flows.export.exporter import export
 from ovnbridge.node.flows.recorder import FlowLimits
 from ovnbridge.node.host import HostOptions
@@ -132,9 +132,9 @@ class CniRole:
         shared.health.observer(observe)
         shared.health.before_scrape(lambda: dataplane_metrics.publish(agent.machine, shared.health.metrics))
         shared.health.before_scrape(lambda: agent.nat_gateways.publish(shared.health.metrics))
-        shared.health.before_scrape(lambda: flow_serving.publish(agent.flows, shared.health.metrics))
+        shared.health.before_scrape(lambda: serving.publish(agent.flows, shared.health.metrics))
         guard = Guard(await shared.connection(), audience=wire.AUDIENCE, resource=wire.RESOURCE)
-        shared.health.query(wire.PATH, partial(flow_serving.answer, agent.flows, guard))
+        shared.health.query(wire.PATH, partial(serving.answer, agent.flows, guard))
         shared.health.action("rows", agent.machine.report, refusal="run this on the node itself: ovnbridge plan --node")
         shared.health.action("cni", agent.configuration, refusal="run this on the node itself: ovnbridge doctor --node")
         if settings.pprof_port:

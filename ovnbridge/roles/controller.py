@@ -51,7 +51,6 @@ from ovnbridge.model.crd.kinds import STATUS_WITH_OBJECT
 from ovnbridge.model.kube import Node, Pod
 from ovnbridge.model.ovn import NORTHBOUND, SOUTHBOUND, Key, TableFacts
 from ovnbridge.node.ipsec.keys import SIGNER as TUNNELS_SIGNER
-from ovnbridge.observe import heap
 from ovnbridge.observe.collectors import Figure, expose
 from ovnbridge.observe.log import logger
 from ovnbridge.observe.loop import settle_garbage_collector, watch_loop
@@ -199,7 +198,6 @@ class Controller:
             await self.state.start(compile_options(settings))
             serve_names(shared.health, self.state.world, self.state.engine, connection, settings.cluster_router)
             settle_garbage_collector()
-            heap.trim()
             tasks.create_task(self.state.reactor.run(), name="reactor")
             tasks.create_task(self.state.overdue.run(), name="overdue pods")
             tasks.create_task(self.state.session_timers.run(), name="timers of BFD sessions")

@@ -18,7 +18,7 @@ from ovnbridge_lab.api import ApiServer
 from ovnbridge.kube.admission import SECRET
 from ovnbridge.kube.connection import Connection
 from ovnbridge.node.collect import orphans
-from ovnbridge.node.compile import vhost_user
+from ovnbridge.node.compile.switch import vhost_user_rows
 from ovnbridge.node.names import pod_of
 from ovnbridge.node.ovs import LocalSwitch
 from ovnbridge.node.switch_keeper import COLUMNS
@@ -166,7 +166,7 @@ async def test_the_agent_keeps_a_vhost_user_port(sample: Path) -> None:
     (interface,) = (row for row in await interfaces_of(sample / "dpdk" / "conf.db") if pod_of(row["external_ids"]))
     assert pod_of(interface["external_ids"]) == "machines/guest"
     assert not orphans([interface], {"machines/guest"}, active=set(), namespace_exists=lambda path: True)
-    wanted = vhost_user.rows(interface["name"], interface["external_ids"], "")
+    wanted = vhost_user_rows(interface["name"], interface["external_ids"], "")
     (columns,) = (row.columns for row in wanted if row.table == "Interface")
     assert (columns["type"], columns["options"]) == (interface["type"], interface["options"])
 

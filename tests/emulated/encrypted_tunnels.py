@@ -20,6 +20,7 @@ from pathlib import Path
 from typing import Any
 from unittest.mock import AsyncMock, patch
 
+from ovnbridge.kube import blocking
 from ovnbridge.node.dataplane.ovs_reconciler import COLUMNS
 from ovnbridge.node.ipsec import keys as tunnel_keys
 from ovnbridge.node.ipsec import strongswan
@@ -28,7 +29,6 @@ from ovnbridge.node.ipsec.strongswan import Encryption, StrongSwan
 from ovnbridge.node.linux.executor import Kernel
 from ovnbridge.node.ovs import LocalSwitch
 from ovnbridge.ovsdb.client import Database
-from ovnbridge.pki import requests
 from ovnbridge.pki.openssl import make_authority, sign
 
 ROOT = Path(__file__).parents[2]
@@ -93,7 +93,7 @@ def kubernetes(path: str, body: Any = None) -> Any:
 
 
 async def agent(node: int) -> None:
-    requests.call = tunnel_keys.get = kubernetes
+    blocking.request = kubernetes
     # Unlike an assignment, patch.object fails if the product has no such name.
     patch.object(tunnel_keys, "_PROPAGATION_SECONDS", 15.0).start()
     patch.object(strongswan, "_KEYS_SECONDS", 2.0).start()

@@ -133,7 +133,7 @@ def test_a_node_writes_its_own_chassis_and_nothing_else(tmp_path: Path, monkeypa
         return {"status": {"certificate": base64.b64encode(chain).decode()}}
 
     asked: list[bytes] = []
-    monkeypatch.setattr("ovnbridge.pki.requests.call", api_server)
+    monkeypatch.setattr("ovnbridge.kube.blocking.request", api_server)
     with cluster(tmp_path / "members", 1, "91.5", ENABLE_SSL="true", OVN_TLS_DIR=str(files)) as made:
         address, member = made.addresses[0], made[0]
         for part in (("db", "sb"), ("relay",), ("northd",)):

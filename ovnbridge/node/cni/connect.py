@@ -14,7 +14,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
 
-from ovnbridge.node.cni import migration
+from ovnbridge.node.cni import migration, vhost_user
 from ovnbridge.node.cni.attachment import Attachment, connected_routes
 from ovnbridge.node.cni.request import (
     ADDRESS_CONFLICT,
@@ -29,7 +29,7 @@ from ovnbridge.node.cni.request import (
 from ovnbridge.node.cni.result import Result
 from ovnbridge.node.cni.waiting import Waiting
 from ovnbridge.node.dataplane.ports import PodPorts
-from ovnbridge.node.linux import netns, packets, reachability, veth, virtual_function
+from ovnbridge.node.linux import netns, packets, reachability, socket_mounts, veth, virtual_function
 from ovnbridge.node.linux.executor import Kernel
 from ovnbridge.node.linux.veth import Built, Interface
 from ovnbridge.node.names import VHOST_SOCKETS, localnet_patch_port, nic_names, pod_ids
@@ -65,8 +65,6 @@ def is_vhost_user(request: Request) -> bool:
 def remove_link(host: str) -> None:
     """Remove what a pod's port has in the kernel: a veth pair, a virtual function or a mount. Blocking."""
     if (directory := Path(VHOST_SOCKETS, host)).exists():
-        from ovnbridge.node.linux import socket_mounts  # only DPDK nodes need it
-
         socket_mounts.unmount(directory)
     virtual_function.remove(host)
 
@@ -220,8 +218,6 @@ class Connector:
         self, request: Request, attachment: Attachment, wanted: Interface, doubt: asyncio.Task[str] | None
     ) -> Built:
         """Mount the volume of the socket, and add the OVS port. The sandbox gets no link."""
-        from ovnbridge.node.cni import vhost_user  # only DPDK nodes need it
-
         ids = _external_ids(request, attachment) | vhost_user.port_ids(request, attachment, wanted.host, self._switch)
         if doubt is not None and await doubt:
             raise Doubted

@@ -19,7 +19,7 @@ import msgspec
 
 from ovnbridge.model.kube import Pod
 from ovnbridge.node.cluster import ClusterView
-from ovnbridge.node.cni import connect
+from ovnbridge.node.cni import connect, vhost_user
 from ovnbridge.node.cni.attachment import Attachment, Pending, connected_routes
 from ovnbridge.node.cni.connect import interface_of
 from ovnbridge.node.cni.decision import Decider
@@ -401,8 +401,6 @@ class CniService:
 def _link_problems(request: Request, wanted: veth.Interface) -> list[str]:
     """Return how the kernel's part of an interface differs from what ADD configured. Blocking."""
     if connect.is_vhost_user(request):
-        from ovnbridge.node.cni import vhost_user  # only DPDK nodes need it
-
         return vhost_user.problems(wanted.host)
     if request.device_id:
         return virtual_function.problems(request.device_id, wanted, request.netns)

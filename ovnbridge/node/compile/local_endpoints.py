@@ -1,7 +1,7 @@
 """Lists the endpoints of Services with `externalTrafficPolicy: Local`, whose replies must return to their own node.
 
 Only that node can undo its DNAT. If OVN sends the replies elsewhere, `outgoing` masquerades the client, so that they
-are addressed to the node. `_centralized` knows the subnets with a gateway node. For NAT rules and gateway pods, the
+are addressed to the node. `outgoing` knows the subnets with a gateway node. For NAT rules and gateway pods, the
 controller names the endpoints in the Service's annotation `MASQUERADED`.
 """
 

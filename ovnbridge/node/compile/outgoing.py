@@ -3,6 +3,10 @@
 These rules see the packets that OVN delivers to this node's `ovn0`. Traffic between pods and to nodes stays in OVN. The
 exception is a connection that this node's Service rules have redirected: it is masqueraded so that replies return
 through this node.
+
+With `externalTrafficPolicy: Local` or a `hostPort`, the client keeps its address. The reply of a pod in a centralized
+subnet then goes to the subnet's gateway node, which cannot undo this node's DNAT. So this node masquerades those
+connections too.
 """
 
 from __future__ import annotations
@@ -18,14 +22,14 @@ from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.model.address import host_family, prefixes, shortest
 from ovnbridge.model.crd.subnet import NatOutgoingPolicyRule, Subnet
 from ovnbridge.model.kube import Node
-from ovnbridge.model.names import NON_TUNNEL_IPS, annotation
+from ovnbridge.model.names import HOST_PORT_PODS, NON_TUNNEL_IPS, annotation
 from ovnbridge.model.resource import NODE, SUBNET
 from ovnbridge.model.submariner import REMOTE_CIDRS
 from ovnbridge.node import plan
-from ovnbridge.node.compile import centralized, local_endpoints
+from ovnbridge.node.compile import local_endpoints
 from ovnbridge.node.compile.options import OPTIONS, TUNNEL_ENDS, options, this_node
 from ovnbridge.node.compile.rows import chain, disjoint, element, entry, nft_map
-from ovnbridge.node.compile.subnets import FAMILIES, family, interval_sets, ranges, ranges_of
+from ovnbridge.node.compile.subnets import FAMILIES, family, interval_sets, of_default_vpc, ranges, ranges_of
 from ovnbridge.node.names import NODE_INTERFACE
 
 MASQUERADE_MARK: Final = 0x4000
@@ -39,6 +43,9 @@ ROUTED_REPLIES: Final = "routed-replies"
 """The chain that accepts a pod's replies to a connection that entered through another node (`untranslated`)."""
 _MASQUERADE: Final = "masquerade fully-random"
 _SNAT_CHAIN: Final = "translate"
+_GATEWAY_ELSEWHERE: Final = "gateway-elsewhere"
+HOST_PORTS: Final = "host-port-pods"
+"""The name prefix of the sets of the centralized subnets' pods that have a TCP `hostPort`, on any node."""
 
 
 def _outgoing(reader: Reader, _: str) -> Iterator[Item]:
@@ -48,7 +55,7 @@ def _outgoing(reader: Reader, _: str) -> Iterator[Item]:
     translated = [subnet_range.cidr for subnet_range in reader.query(ranges) if subnet_range.translated]
     yield from interval_sets("translated", translated)
     yield from interval_sets("nodes", other_nodes(reader))
-    yield from centralized.sets(reader)
+    yield from _centralized_sets(reader)
     for ending, word in FAMILIES:
         yield nft_map(f"exceptions{ending}", f"typeof {word} saddr : verdict; flags interval;")
         yield nft_map(f"sources{ending}", f"typeof {word} saddr : {word} saddr; flags interval;")
@@ -140,7 +147,7 @@ def _rules() -> Iterator[str]:
         yield f'{balanced} {to_node} {_MASQUERADE} comment "IPVS, to a node"'
         yield f'{redirected} {word} saddr {subnets} {_MASQUERADE} comment "a Service, from a pod"'
         yield f'{redirected} {word} saddr {nodes} {_MASQUERADE} comment "a Service, from a node"'
-        for match in centralized.matches(ending, word):
+        for match in _redirected_to_centralized(ending, word):
             yield f'{match} {_MASQUERADE} comment "the gateway is another node"'
         yield from _to_local_endpoints(ending, word)
         yield f"{word} daddr {subnets} return"
@@ -159,9 +166,9 @@ def _to_local_endpoints(ending: str, word: str) -> Iterator[str]:
         diverted = f"{redirected} {endpoint} @{local_endpoints.DIVERTED}{ending}"
         yield f'{diverted} {_MASQUERADE} comment "a NAT rule or a gateway pod would get the replies"'
     from_outside = f"{word} saddr != @subnets{ending} {word} saddr != @nodes{ending} fib saddr type != local"
-    past_gateway = f"meta l4proto tcp {word} daddr @translated{ending} {centralized.to_subnets(ending, word)}"
+    past_gateway = f"meta l4proto tcp {word} daddr @translated{ending} {_to_centralized(ending, word)}"
     servers = [f"{endpoint} @{name}{ending}" for name in (local_endpoints.HERE, local_endpoints.ELSEWHERE)]
-    servers.append(f"{word} daddr @{centralized.HOST_PORTS}{ending}")
+    servers.append(f"{word} daddr @{HOST_PORTS}{ending}")
     for server in servers:
         routed = f"{past_gateway} {server} {from_outside}"
         yield f'{routed} {_MASQUERADE} comment "the gateway node would drop the replies"'
@@ -241,3 +248,47 @@ FEATURE = Feature(
     kinds=(Kind(SUBNET, Subnet), Kind(NODE, Node)),
     units=(Unit("outgoing", OPTIONS, _outgoing), Unit("subnet-outgoing", "Subnet", _subnet)),
 )
+
+
+def _centralized_sets(reader: Reader) -> Iterator[Item]:
+    """Yield the sets of the centralized subnets whose egress can pass through another node, and `HOST_PORTS`."""
+    yield from interval_sets(_GATEWAY_ELSEWHERE, reader.query(_cidrs_with_gateway_elsewhere))
+    listed = (reader.query(_host_port_pods, name) for name in of_default_vpc(reader))
+    yield from interval_sets(HOST_PORTS, (prefix for of_subnet in listed for prefix in of_subnet))
+
+
+def _host_port_pods(reader: Reader, name: str) -> tuple[str, ...]:
+    subnet = reader.get(Subnet, name)
+    if subnet is None or not reader.query(ranges_of, name):
+        return ()
+    return prefixes(subnet.metadata.annotation(HOST_PORT_PODS))
+
+
+def _to_centralized(ending: str, word: str) -> str:
+    """Return the match of one IP family for all packets to centralized subnets with a gateway on another node."""
+    return f"{word} daddr @{_GATEWAY_ELSEWHERE}{ending}"
+
+
+def _redirected_to_centralized(ending: str, word: str) -> Iterator[str]:
+    """Yield the matches of one IP family for redirected connections to those subnets."""
+    to_subnet = _to_centralized(ending, word)
+    yield f"ct status dnat {to_subnet}"
+    yield f"ct original {word} daddr != @subnets{ending} {to_subnet}"  # IPVS sets no DNAT status.
+
+
+def _cidrs_with_gateway_elsewhere(reader: Reader) -> tuple[str, ...]:
+    cidrs: list[str] = []
+    for name in of_default_vpc(reader):
+        if reader.query(_has_gateway_elsewhere, name):
+            cidrs += (subnet_range.cidr for subnet_range in reader.query(ranges_of, name))
+    return tuple(cidrs)
+
+
+def _has_gateway_elsewhere(reader: Reader, name: str) -> bool:
+    subnet = reader.get(Subnet, name)
+    if subnet is None or subnet.spec.gateway_type != "centralized":
+        return False
+    # With ECMP, no gateway is the active one, and each of the spec's can get a reply.
+    gateways = subnet.status.activate_gateway or subnet.spec.gateway_node
+    nodes = {gateway.partition(":")[0].strip() for gateway in gateways.split(",")}
+    return nodes != {options(reader).node_name}

@@ -32,7 +32,8 @@ from ovnbridge.node.compile.rows import (
     disjoint,
     health_port,
 )
-from ovnbridge.node.compile.service_chains import MASQUERADE, PROTOCOLS, WORDS, PortRules
+from ovnbridge.node.compile.service_chains import MASQUERADE, PROTOCOLS, PortRules
+from ovnbridge.node.compile.subnets import keyword
 from ovnbridge.node.compile.vpc_services import access_vpc, is_out_of_reach
 
 _HEALTH_PORT: Final = 10256
@@ -63,7 +64,8 @@ def _node(reader: Reader, _: str) -> Iterator[Item]:
 
 def _from_non_pods(cidrs: Iterable[str]) -> Iterator[str]:
     """Yield rules that masquerade non-pod clients of cluster IPs, so that replies return through this node."""
-    for number, word in WORDS:
+    for number in (4, 6):
+        word = keyword(number)
         if of_family := [cidr for cidr in cidrs if family(cidr) == number]:
             yield f"{word} daddr {{ {', '.join(disjoint(of_family))} }} {word} saddr != @subnets{number} {MASQUERADE}"
 
@@ -84,8 +86,8 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
         return  # `access/services.py` has its rules.
     for port in service.spec.ports or ():
         if port.protocol in PROTOCOLS:
-            for number, word in WORDS:
-                yield from PortRules(service, port, number, word).items(everywhere, here)
+            for number in (4, 6):
+                yield from PortRules(service, port, number).items(everywhere, here)
 
 
 FEATURE = Feature(

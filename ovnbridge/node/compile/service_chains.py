@@ -31,17 +31,18 @@ from ovnbridge.model.service import (
 from ovnbridge.node.compile.options import options
 from ovnbridge.node.compile.outgoing import PODS_HERE
 from ovnbridge.node.compile.rows import PORT, chain, disjoint, element, entry, member, nft_map, nft_set
+from ovnbridge.node.compile.subnets import keyword
 
 MASQUERADE: Final = "meta mark set meta mark | 0x4000"
 """Marks a packet for masquerade, so that the reply returns through this node. kube-proxy uses the same mark."""
 REJECT: Final = "reject with icmpx port-unreachable"
-WORDS: Final = ((4, "ip"), (6, "ip6"))
 PROTOCOLS: Final = ("TCP", "UDP", "SCTP")
 
 
 def maps(prefix: str) -> Iterator[Item]:
     """Yield the maps and sets that `PortRules` fills."""
-    for number, word in WORDS:
+    for number in (4, 6):
+        word = keyword(number)
         yield nft_map(f"{prefix}services{number}", f"typeof {word} daddr . {PORT} : verdict;")
         yield nft_map(f"{prefix}node-ports{number}", f"typeof {PORT} : verdict;")
         yield nft_set(f"{prefix}refused{number}", f"typeof {word} daddr . {PORT};")
@@ -50,7 +51,8 @@ def maps(prefix: str) -> Iterator[Item]:
 
 def lookups(prefix: str) -> Iterator[str]:
     """Yield the rules that lead a new connection to the chain of its Service port."""
-    for number, word in WORDS:
+    for number in (4, 6):
+        word = keyword(number)
         yield f"{word} daddr . {PORT} vmap @{prefix}services{number}"
         yield f"meta nfproto ipv{number} {_to_this_node(number)} {PORT} vmap @{prefix}node-ports{number}"
 
@@ -64,7 +66,8 @@ def _to_this_node(number: int) -> str:
 def rejects(prefix: str) -> Iterator[str]:
     """Yield rules that reject new connections to ports without endpoints. As with kube-proxy, open ones continue."""
     yield "ct state != new return"
-    for number, word in WORDS:
+    for number in (4, 6):
+        word = keyword(number)
         yield f"{word} daddr . {PORT} @{prefix}refused{number} {REJECT}"
         yield f"meta nfproto ipv{number} {PORT} @{prefix}refused-ports{number} {_to_this_node(number)} {REJECT}"
 
@@ -91,11 +94,11 @@ class PortRules:
     maps = ""
     """The prefix of the maps and sets that lead to these rules."""
 
-    def __init__(self, service: Service, port: ServicePort, number: int, word: str) -> None:
+    def __init__(self, service: Service, port: ServicePort, number: int) -> None:
         self.service = service
         self._port = port
         self._number = number
-        self.word = word
+        self.word = keyword(number)
         self.protocol = port.protocol.lower()
         meta = service.metadata
         self._name = f"{meta.namespace}.{meta.name}.{port.port}.{self.protocol}.{number}"

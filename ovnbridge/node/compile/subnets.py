@@ -20,6 +20,7 @@ from ovnbridge.node.plan import validated
 
 FAMILIES = (("4", "ip"), ("6", "ip6"))
 """For each IP family, the suffix of set names and the nft protocol keyword."""
+_KEYWORDS = dict(FAMILIES)
 _BY_VPC = Index("subnets-by-vpc", "Subnet", lambda subnet: (subnet.spec.vpc,))
 
 
@@ -42,6 +43,11 @@ class Range(msgspec.Struct, frozen=True):
 def family(address: str) -> str:
     """Return the IP family of an address or CIDR, `4` or `6`."""
     return "6" if ":" in address else "4"
+
+
+def keyword(version: int | str) -> str:
+    """Return the nft protocol keyword of an IP family."""
+    return _KEYWORDS[str(version)]
 
 
 def of_default_vpc(reader: Reader) -> list[str]:

@@ -19,15 +19,24 @@ from ovnbridge.model.cluster_access import CLUSTER_RECORD
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import Node, Pod
 from ovnbridge.model.names import annotation
-from ovnbridge.model.ovn import Key, Ref
+from ovnbridge.model.ovn import Columns, Key, Ref
 from ovnbridge.model.resource import NODE, POD, SUBNET
+from ovnbridge.model.shared_rate import MEGABIT
 from ovnbridge.node import plan
 from ovnbridge.node.compile import evpn, limits
 from ovnbridge.node.compile.access.marks import OVN_ZONES
 from ovnbridge.node.compile.options import DATAPATH, OPTIONS, TUNNEL_ENDS, options, this_node
 from ovnbridge.node.compile.provider_network import MAC_MAPPINGS, MAPPINGS, mac_mappings, mappings
 from ovnbridge.node.compile.rows import bridge, link, port, switch_settings
-from ovnbridge.node.names import INTEGRATION_BRIDGE, NODE_INTERFACE, VHOST_USER, pod_of, provider_of
+from ovnbridge.node.names import (
+    INTEGRATION_BRIDGE,
+    NODE_INTERFACE,
+    VHOST_MTU,
+    VHOST_USER,
+    pod_of,
+    provider_of,
+    vhost_path,
+)
 from ovnbridge.node.plan import Encapsulation
 
 PORTS_OF: Final = "pod-ports"
@@ -41,6 +50,10 @@ _BETWEEN_NODES: Final = frozenset({"geneve", "vxlan", "stt"})
 _TUNNEL_LINKS: Final = {"geneve": "genev_sys_6081", "vxlan": "vxlan_sys_4789"}
 """The link that the kernel datapath creates for all tunnels of each type."""
 _QUEUE_LENGTH: Final = 1000
+_POLICER: Final = "egress-policer"
+_BURST_SECONDS: Final = 0.1
+"""A policer has no queue, so TCP reaches the rate only with a larger burst than a token bucket needs."""
+_BYTES_IN_KILOBIT: Final = 125
 
 
 class PodPort(msgspec.Struct, frozen=True):
@@ -109,10 +122,8 @@ def _pod_port(reader: Reader, name: str) -> Iterator[Item]:
     if wanted is None:
         return
     if VHOST_USER in wanted.ids:
-        from ovnbridge.node.compile import vhost_user  # only DPDK nodes need it
-
         recorded = {LIMITS: wanted.limits} if wanted.limits else {}
-        yield from vhost_user.rows(name, {**wanted.ids, **recorded}, wanted.limits or "")
+        yield from vhost_user_rows(name, {**wanted.ids, **recorded}, wanted.limits or "")
         return
     if wanted.limits is None:
         yield from port(name, wanted.ids)
@@ -186,3 +197,33 @@ FEATURE = Feature(
     facts=(Fact("Interface", TUNNEL_ENDS, _tunnel_end), Fact("Open_vSwitch", DATAPATH, _datapath)),
     owns={"Port": _removable, "QoS": _of_a_pod, "Queue": _of_a_pod},
 )
+
+
+def vhost_user_rows(name: str, ids: Mapping[str, str], recorded_limits: str) -> Iterator[Row]:
+    """Yield a vhost-user port, its interface and its QoS row.
+
+    Its packets bypass the kernel, so Open vSwitch polices its rates. The pod's egress is the ingress of Open vSwitch.
+    """
+    settings = limits.from_text(recorded_limits)
+    qos = None
+    if rate := limits.own_rate(settings, "ingress"):
+        qos = Ref("QoS", (name, _POLICER))
+        bucket = {"cir": str(rate), "cbs": str(_policer_burst(settings, "ingress"))}
+        policer: Columns = {"type": _POLICER, "external_ids": {"pod": name}, "other_config": bucket}
+        yield Row(qos.table, qos.key, policer)
+    yield from port(
+        name,
+        ids,
+        {"qos": qos},
+        type="dpdkvhostuserclient",
+        options={"vhost-server-path": vhost_path(name, ids[VHOST_USER])},
+        mtu_request=int(ids.get(VHOST_MTU, 0)) or None,
+        ingress_policing_rate=limits.own_rate(settings, "egress") // _BYTES_IN_KILOBIT,
+        ingress_policing_burst=_policer_burst(settings, "egress") // _BYTES_IN_KILOBIT,
+    )
+
+
+def _policer_burst(settings: Mapping[str, str], direction: str) -> int:
+    """Return the burst in bytes."""
+    requested = int(settings.get(f"{direction}_burst", 0)) * MEGABIT
+    return requested or int(limits.own_rate(settings, direction) * _BURST_SECONDS)

@@ -30,10 +30,16 @@ from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.model.address import prefixes
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.node import plan
-from ovnbridge.node.compile.centralized import HOST_PORTS
 from ovnbridge.node.compile.local_endpoints import ELSEWHERE
 from ovnbridge.node.compile.options import OPTIONS, options, this_node
-from ovnbridge.node.compile.outgoing import PODS_HERE, ROUTED_REPLIES, exception_chain, exception_rules, remote_cidrs
+from ovnbridge.node.compile.outgoing import (
+    HOST_PORTS,
+    PODS_HERE,
+    ROUTED_REPLIES,
+    exception_chain,
+    exception_rules,
+    remote_cidrs,
+)
 from ovnbridge.node.compile.rows import chain, element, entry, nft_map, nft_set
 from ovnbridge.node.compile.subnets import FAMILIES, interval_sets, ranges_of
 from ovnbridge.node.names import NODE_INTERFACE

@@ -14,6 +14,7 @@ import os
 import socket
 import struct
 from collections.abc import Callable, Iterable, Sequence
+from functools import cache
 from types import TracebackType
 from typing import Any, Final
 
@@ -43,8 +44,6 @@ from pyroute2.netlink.rtnl.ifinfmsg import ifinfmsg
 from pyroute2.netlink.rtnl.ndmsg import ndmsg
 from pyroute2.netlink.rtnl.rtmsg import rtmsg
 from pyroute2.netlink.rtnl.tcmsg import tcmsg
-
-from ovnbridge.node.linux.ipv6 import kernel_has_ipv6
 
 IFF_UP: Final = 1
 IFA_F_NODAD: Final = 0x02
@@ -454,3 +453,15 @@ def one(netlink: Netlink, message: Any) -> Any | None:
                     return None
                 raise NetlinkError(code, f"{os.strerror(code)} ({describe(message)})")
             return decode(kind, flags, sequence, payload)
+
+
+@cache
+def kernel_has_ipv6() -> bool:
+    """Return whether the kernel has IPv6 at all. The sysctl `disable_ipv6` does not affect this."""
+    try:
+        socket.socket(socket.AF_INET6, socket.SOCK_DGRAM).close()
+    except OSError as error:
+        if error.errno != errno.EAFNOSUPPORT:
+            raise
+        return False
+    return True

@@ -15,8 +15,7 @@ import msgspec
 from pyroute2.netlink.rtnl import RTM_NEWADDR, RTM_NEWROUTE
 
 from ovnbridge.node.linux import netlink, netns
-from ovnbridge.node.linux.ipv6 import kernel_has_ipv6
-from ovnbridge.node.linux.netlink import Netlink
+from ovnbridge.node.linux.netlink import Netlink, kernel_has_ipv6
 from ovnbridge.node.plan import HostLink, Route
 
 _NEIGHBOUR_GROUP: Final = 1 << 2

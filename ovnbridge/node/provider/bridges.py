@@ -37,10 +37,10 @@ from ovnbridge.node.linux.netlink import Netlink, NetlinkError
 from ovnbridge.node.linux.veth import read_addresses, read_link
 from ovnbridge.node.ovs import Changes, LocalSwitch, SwitchError, changed_names
 from ovnbridge.node.plan import HostLink, internal_ips
-from ovnbridge.node.provider import status, vlan_moves
-from ovnbridge.node.provider import uplink as uplink_link
+from ovnbridge.node.provider import host_vlans, status
 from ovnbridge.node.provider.dhcp import MovedLeases
 from ovnbridge.node.provider.record import decode, encode
+from ovnbridge.node.provider.uplink import attach_error, exchange, has_carrier, make_vlan, restore, spare_error
 from ovnbridge.node.reporter import Reporter
 from ovnbridge.observe.log import logger
 from ovnbridge.retry import Backoff
@@ -84,7 +84,7 @@ class Underlay:
         self._failed: dict[str, _Failure] = {}
         self._ports: dict[str, str] = {}
         self._leases = MovedLeases(self._warn)
-        self._vlans = vlan_moves.VlanMoves(switch, kernel)
+        self._vlans = host_vlans.VlanMoves(switch, kernel)
         self._announced: dict[str, int] = {}
         """For each network, the ifindex on which this process has announced the addresses. A restart announces again.
         """
@@ -124,7 +124,7 @@ class Underlay:
 
     async def carriers(self) -> dict[str, bool]:
         """Return, for each provider network that this node should have, whether its interface has a link."""
-        return {network: await self._kernel.run(uplink_link.has_carrier, port) for network, port in self._ports.items()}
+        return {network: await self._kernel.run(has_carrier, port) for network, port in self._ports.items()}
 
     # ---- one pass
 
@@ -166,7 +166,7 @@ class Underlay:
     async def _restore_unused_interfaces(self, wanted: dict[str, Uplink]) -> bool:
         """Undo the changes to interfaces that no network uses any more. Return whether all are undone."""
         in_use = {name for uplink in wanted.values() if uplink.interface for name in (uplink.network, uplink.port)}
-        done, complete = await self._kernel.run(uplink_link.restore, in_use)
+        done, complete = await self._kernel.run(restore, in_use)
         for action in done:
             log.info("host interface restored", what=action)
         return complete
@@ -195,7 +195,7 @@ class Underlay:
             if holder not in (None, uplink.bridge):
                 problem = f"interface {uplink.interface} is a port of the OVS bridge {holder}"
             else:
-                problem = await self._kernel.run(uplink_link.spare_error, uplink.interface, node_addresses)
+                problem = await self._kernel.run(spare_error, uplink.interface, node_addresses)
         if not problem:
             wanted[uplink.network] = uplink
             return None
@@ -254,7 +254,7 @@ class Underlay:
             raise UnderlayError(f"interface {uplink.interface} is a port of the OVS bridge {holder}")
         if holder is None:
             tags_for_pods = set(uplink.tags) - await self._vlans.movable_tags(uplink, interface)
-            if reason := await self._kernel.run(uplink_link.attach_error, interface, tags_for_pods):
+            if reason := await self._kernel.run(attach_error, interface, tags_for_pods):
                 raise UnderlayError(reason)
         await self._check_earlier_failure(uplink, interface)
         # With a userspace datapath, the kernel also receives the interface's frames, and would reply twice if the
@@ -285,9 +285,9 @@ class Underlay:
     async def _trunk(self, uplink: Uplink, interface: HostLink, bridge: HostLink) -> None:
         """Attach the interface with its tags. A VLAN interface of the host is on the bridge only while its tag is."""
         ports = _ports(self._switch).get(uplink.bridge, ())
-        tags = tuple(sorted({*uplink.tags, *vlan_moves.kube_ovn_tags(uplink.bridge, ports)}))
+        tags = tuple(sorted({*uplink.tags, *host_vlans.kube_ovn_tags(uplink.bridge, ports)}))
         if set(self._bridges()[uplink.network].tags) - set(tags):
-            for name in await self._kernel.run(vlan_moves.move_back, bridge, interface, tags):
+            for name in await self._kernel.run(host_vlans.move_back, bridge, interface, tags):
                 log.info("VLAN interface moved", interface=name, parent=interface.name)
         await self._change(uplink, tags=tags)
         for name in await self._vlans.move_to_bridge(uplink, interface, bridge):
@@ -345,12 +345,12 @@ class Underlay:
     async def _interface(self, uplink: Uplink) -> HostLink:
         """Return the physical interface, after renaming or creating it if necessary."""
         if uplink.exchanged:
-            action = await self._kernel.run(uplink_link.exchange, uplink.interface, uplink.port)
+            action = await self._kernel.run(exchange, uplink.interface, uplink.port)
             if action:
                 log.info("host interface renamed", what=action)
         link = await self._link(uplink.port)
         if link is None and uplink.made:
-            if action := await self._kernel.run(uplink_link.make_vlan, uplink.port, uplink.network):
+            if action := await self._kernel.run(make_vlan, uplink.port, uplink.network):
                 log.info("VLAN interface created", what=action)
             link = await self._link(uplink.port)
         if link is None:
@@ -434,7 +434,7 @@ def give_back(bridge: ProviderBridge) -> str:
         link_move.restore(target.index, record.things)
     if source is not None:
         link_move.move(source.index, target.index)
-        vlan_moves.move_back(source, target, ())
+        host_vlans.move_back(source, target, ())
     return f"{bridge.name}: addresses and routes moved back to {target.name}"
 
 

@@ -1,6 +1,6 @@
 """The doctor's cluster-wide checks. Each is a pure function from the snapshot to findings.
 
-Address checks are in `pods.py`, and checks that run on a node are in `node.py`. `CHECKS` lists all cluster-wide ones.
+`CHECKS` lists them all, also those of `pods.py`, `ovn.py` and `tenants.py`. Checks that run on a node are in `node.py`.
 """
 
 from __future__ import annotations
@@ -20,13 +20,17 @@ from ovnbridge.engine.diff import ActualRow
 from ovnbridge.model import address
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.kube import Node
-from ovnbridge.model.names import VERSION_MISMATCH, abridged, annotation, node_port_name
+from ovnbridge.model.names import abridged, annotation, node_port_name
 from ovnbridge.model.ovn import Key
 from ovnbridge.operations.checks import limits, matches, observed
-from ovnbridge.operations.checks import tenants as doctor_tenants
 from ovnbridge.operations.checks.conflicts import conflicts
-from ovnbridge.operations.checks.exposure import exposed_vpcs
-from ovnbridge.operations.checks.neutron import has_neutron, neutron_settings
+from ovnbridge.operations.checks.ovn import (
+    active_workarounds,
+    databases,
+    has_neutron,
+    neutron_settings,
+    version_mismatches,
+)
 from ovnbridge.operations.checks.pods import (
     addresses_that_differ,
     connected,
@@ -39,7 +43,7 @@ from ovnbridge.operations.checks.pods import (
     ports_without_pod,
     prefixes_of_before,
 )
-from ovnbridge.operations.checks.workarounds import active_workarounds
+from ovnbridge.operations.checks.tenants import exposed_vpcs, generated_objects, pools_nearly_full
 from ovnbridge.operations.findings import CORRECT, Check, Facts, Finding
 from ovnbridge.operations.formatting import complaints, failing, key_text
 
@@ -144,15 +148,6 @@ def _duplicate_chassis(facts: Facts) -> Iterator[Finding]:
         )
         node_names = tuple(f"Node {name}" for name in nodes)
         yield Finding("duplicate-chassis", "error", node_names, message, action)
-
-
-def version_mismatches(facts: Facts) -> Iterator[Finding]:
-    """Report nodes whose ovn-controller ignores changes because its version differs from northd's."""
-    for name, node in sorted(facts.all("Node").items()):
-        if mismatch := node.metadata.annotation(VERSION_MISMATCH):
-            message = f"{mismatch}: new pods and changes of Services and policies may wait there"
-            action = "finish the rollout of ovn-central, ovs-ovn and ovn-controller with one image"
-            yield Finding("ovn-version-mismatch", "error", (f"Node {name}",), message, action)
 
 
 def _nodes_of_chassis(facts: Facts) -> Mapping[str, str]:
@@ -300,40 +295,12 @@ def _objects_using(facts: Facts, kind: str, key: str) -> list[str]:
     if kind == "Vpc":
         return sorted(f"Subnet {name}" for name, subnet in facts.all("Subnet").items() if subnet.spec.vpc == key)
     if kind == "TenantNetwork":
-        return doctor_tenants.generated_objects(facts, key)
+        return generated_objects(facts, key)
     if kind == "IP":
         holder = facts.all("IP")[key].spec
         pod = f"{holder.namespace}/{holder.pod_name}"
         return [f"Pod {pod}"] if pod in facts.all("Pod") else []
     return []
-
-
-def databases(facts: Facts) -> Iterator[Finding]:
-    """Report NB and SB servers that are unreachable or not in a working Raft cluster."""
-    for server in facts.databases:
-        where = (f"{server.name} {server.remote}",)
-        if not server.reached:
-            yield Finding("database-unreachable", "error", where, server.reason or "no answer", _START)
-        elif not server.connected:
-            message = "the server is not connected to its cluster (no leader, or it was removed)"
-            status_command = _raft_status_command(server.name)
-            yield Finding("database-disconnected", "error", where, message, status_command)
-    for name in sorted({server.name for server in facts.databases if server.clustered}):
-        members = [server for server in facts.databases if server.name == name and server.clustered and server.reached]
-        leaders = [server.remote for server in members if server.leader]
-        if len(members) > 1 and len(leaders) != 1:
-            message = f"{len(leaders)} of {len(members)} servers report that they are the leader"
-            servers = tuple(f"{name} {server.remote}" for server in members)
-            yield Finding("database-leader", "error", servers, message, _raft_status_command(name))
-
-
-_START: Final = "start it (ovn-central), or correct the address; running pods keep working, but new pods get no network"
-
-
-def _raft_status_command(name: str) -> str:
-    """Return the command that shows a server's Raft status."""
-    socket = "ovnnb_db" if name == "OVN_Northbound" else "ovnsb_db"
-    return f"on each server: ovn-appctl -t /run/ovn/{socket}.ctl cluster/status {name}"
 
 
 CHECKS: Final[tuple[Callable[[Facts], Iterator[Finding]], ...]] = (
@@ -354,7 +321,7 @@ CHECKS: Final[tuple[Callable[[Facts], Iterator[Finding]], ...]] = (
     observed.node_ports_down,
     unbound_ports,
     subnets_nearly_full,
-    doctor_tenants.pools_nearly_full,
+    pools_nearly_full,
     limits.tunnel_keys_low,
     limits.cluster_size,
     limits.unsupported_settings,
@@ -395,7 +362,7 @@ def examine_objects(facts: Facts) -> list[Finding]:
     checks = (
         double_addresses,
         subnets_nearly_full,
-        doctor_tenants.pools_nearly_full,
+        pools_nearly_full,
         limits.unsupported_settings,
         failing_conditions,
         refusals,

@@ -9,7 +9,7 @@ import itertools
 import re
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
 import msgspec
 
@@ -21,13 +21,11 @@ from ovnbridge.model.kube import Node, Pod
 from ovnbridge.model.names import annotation, is_ovn
 from ovnbridge.node import plan
 from ovnbridge.node.cni.chain import CILIUM, USERSPACE, InForce
+from ovnbridge.node.linux.snapshot import HostState
 from ovnbridge.node.names import INTEGRATION_BRIDGE, NODE_INTERFACE, owners
 from ovnbridge.node.plan import HostLink
 from ovnbridge.operations.checks.pods import lease_name, primary
 from ovnbridge.operations.findings import Facts, Finding
-
-if TYPE_CHECKING:
-    from ovnbridge.node.linux.snapshot import HostState
 
 _COLLECTED: Final = "the agent removes it within a minute"
 _REPAIRED: Final = "the agent repairs this immediately; if it persists, see the agent's log"

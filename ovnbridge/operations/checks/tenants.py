@@ -1,4 +1,4 @@
-"""The doctor's checks of tenant networks. Their conditions and events are reported like those of any kind."""
+"""The doctor's checks of VPCs and tenant networks. Their conditions and events are reported like those of any kind."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from typing import Final
 
 from ovnbridge.compile.tenants.existing import GENERATED_KINDS
 from ovnbridge.model import address
+from ovnbridge.model.names import DEFAULT_ISOLATION, ISOLATION, ROUTED_VPCS
 from ovnbridge.model.tenant_objects import Owner, owner_of
 from ovnbridge.operations.findings import Facts, Finding
 
@@ -28,3 +29,15 @@ def generated_objects(facts: Facts, key: str) -> list[str]:
     owner = Owner(key, facts.all("TenantNetwork")[key].metadata.uid)
     objects = ((kind, name, value) for kind in GENERATED_KINDS for name, value in facts.all(kind).items())
     return sorted(f"{kind} {name}" for kind, name, value in objects if owner_of(value) == owner)
+
+
+def exposed_vpcs(facts: Facts) -> Iterator[Finding]:
+    """Report each VPC that is not isolated and does not say that it is routed."""
+    for vpc, subnets in sorted(facts.exposures.items()):
+        message = f"any host on subnet {', '.join(subnets)} can route to every pod of the VPC"
+        action = (
+            f"annotate the Vpc with {ISOLATION}=true, or with false if hosts are meant to route to it;"
+            f" {DEFAULT_ISOLATION}=true on Vpc {facts.options.cluster_router} isolates all others,"
+            f" except those that its annotation {ROUTED_VPCS} lists"
+        )
+        yield Finding("vpc-exposed", "warning", (f"Vpc {vpc}",), message, action)

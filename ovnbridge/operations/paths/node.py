@@ -11,12 +11,16 @@ from typing import Final, Literal
 import msgspec
 from msgspec.structs import replace
 
+from ovnbridge.compile.options import options
 from ovnbridge.compile.subnets.view import CENTRALIZED, SubnetView, active_gateways
+from ovnbridge.engine.reader import Reader
 from ovnbridge.model import address
+from ovnbridge.model.address import prefixes
+from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import Service, ServicePort
 from ovnbridge.model.names import abridged, node_port_name
 from ovnbridge.model.service import Backend, balancer_addresses, by_asked_node, cluster_addresses
-from ovnbridge.operations.paths import outgoing
+from ovnbridge.model.submariner import REMOTE_CIDRS
 from ovnbridge.operations.paths.path import Flow, Path, Place
 from ovnbridge.operations.paths.topology import Topology
 
@@ -163,7 +167,7 @@ class Kernel:
 
     def _source_outside(self, flow: Flow, masquerade: bool) -> str:
         subnet = self._subnet(flow.source)
-        if subnet is not None and outgoing.is_in_other_cluster(self._topology.reader, flow.target):
+        if subnet is not None and _is_in_other_cluster(self._topology.reader, flow.target):
             return flow.source
         if masquerade or (subnet is not None and self._translates(subnet, flow)):
             return self._end.address(flow.version) or flow.source
@@ -173,7 +177,7 @@ class Kernel:
         """Return whether `natOutgoing` applies to a packet from a subnet."""
         if not subnet.nat_outgoing or self._topology.node_at(flow.target):
             return False
-        return not outgoing.is_forwarded(self._topology.reader, subnet.name, flow)
+        return not _is_forwarded(self._topology.reader, subnet.name, flow)
 
     def _join_address(self, flow: Flow) -> str:
         """Return the node's address on the join subnet in the packet's family. It is empty if the node has none."""
@@ -221,3 +225,27 @@ def backend_names(topology: Topology, backends: list[Backend], vpc: str) -> str:
         str(topology.holder(backend.address, vpc) or f"{backend.address} port {backend.port}") for backend in backends
     ]
     return abridged(names, 8)
+
+
+def _is_in_other_cluster(reader: Reader, host: str) -> bool:
+    """Return whether an address belongs to a cluster that Submariner connects."""
+    join = reader.get(Subnet, options(reader).node_switch)
+    return join is not None and _covers(join.metadata.annotation(REMOTE_CIDRS), host)
+
+
+def _is_forwarded(reader: Reader, subnet_name: str, flow: Flow) -> bool:
+    """Return whether the first of a subnet's `natOutgoingPolicyRules` that matches a packet keeps its source."""
+    subnet = reader.get(Subnet, subnet_name)
+    if subnet is None:
+        return False
+    for rule in subnet.spec.nat_outgoing_policy_rules:
+        source_matches = not rule.match.src_ips or _covers(rule.match.src_ips, flow.source)
+        target_matches = not rule.match.dst_ips or _covers(rule.match.dst_ips, flow.target)
+        if source_matches and target_matches:
+            return rule.action == "forward"
+    return False
+
+
+def _covers(text: str, host: str) -> bool:
+    """Return whether a comma-separated list of addresses and CIDRs has an address."""
+    return any(address.contains(cidr, host) for cidr in prefixes(text))

@@ -2,20 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
 
 from ovnbridge.compile.options import options
+from ovnbridge.controller import ControllerState
+from ovnbridge.controller.flow_names import frontends
+from ovnbridge.controller.flow_names.directory import INDEXES, Directory
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model import address
+from ovnbridge.model.crd.address import IP
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.flows.flow import Endpoint
 from ovnbridge.model.flows.workload import lasting_labels, workload_of
 from ovnbridge.model.kube import Pod
 from ovnbridge.operations.flows.tally import ANYWHERE, MAX_OUTSIDE, Seen
 from ovnbridge.operations.policy.cautions import Caution, Effect
-from ovnbridge.operations.policy.published import Published
 from ovnbridge.operations.policy.selectors import Selector, Selectors, Workload, shared_labels, without_release
 
 _MANY: Final = f"more than {MAX_OUTSIDE} outside peers"
@@ -214,3 +217,28 @@ class Peers:
         if other.subnet or self._is_in_overlay(local, other):
             return _UNKNOWN_POD, other.address
         return _RECORDED_ADDRESSES, rule
+
+
+class Published(NamedTuple):
+    """A pod's port in the form `tcp/80`, or "" for all its ports, and the object that publishes it."""
+
+    pod: str
+    port: str
+    kind: str
+    name: str
+
+
+def published_ports(state: ControllerState, namespace: str) -> Iterator[Published]:
+    """Yield the published ports of the present pods."""
+    world = state.world
+    reader = Reader(state.engine)
+    world.add_indexes(INDEXES)
+    directory = Directory(world, options(reader).cluster_router)
+    for spec in (ip.spec for ip in reader.all(IP) if ip.spec.namespace == namespace):
+        for host in filter(None, (spec.v4_ip_address, spec.v6_ip_address)):
+            end = Endpoint(address=host, namespace=namespace, pod=spec.pod_name, subnet=spec.subnet)
+            for service, _, port in frontends.service_ports(world, end):
+                if service.spec.type in ("NodePort", "LoadBalancer") or service.spec.external_ips:
+                    yield Published(spec.pod_name, port, "Service", service.metadata.name)
+            for port, eip in directory.frontends_of(end).eips.items():
+                yield Published(spec.pod_name, port, "EIP", eip)

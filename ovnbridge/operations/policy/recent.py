@@ -8,10 +8,15 @@ from typing import Final
 
 import msgspec
 
+from ovnbridge.compile.options import service_cidrs
 from ovnbridge.controller import ControllerState
+from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import World
+from ovnbridge.model import address
 from ovnbridge.model.address import host_family
+from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.flows.flow import Endpoint, Flow
+from ovnbridge.model.flows.traffic import is_gateway_check
 from ovnbridge.model.flows.workload import lasting_labels, workload_of
 from ovnbridge.operations.flows.coverage import statements
 from ovnbridge.operations.flows.filters import parse_filter
@@ -27,7 +32,6 @@ from ovnbridge.operations.flows.tally import ANYWHERE, Seen
 from ovnbridge.operations.paths.reachability import End
 from ovnbridge.operations.policy.check import Checker
 from ovnbridge.operations.policy.endpoints import Target
-from ovnbridge.operations.policy.exempt import is_exempt
 
 _MAX_FLOWS: Final = 200_000
 _PROTOCOLS: Final = ("tcp", "udp", "sctp", "icmp")
@@ -106,3 +110,26 @@ class Replay:
             return None
         host = pod.address(host_family(recorded.address) or 4)
         return msgspec.structs.replace(pod, addresses=(host,)) if host else None
+
+
+def is_exempt(reader: Reader, seen: Seen) -> bool:
+    """Return whether a connection is a pod's own through a Service, or a gateway check in a record without a class."""
+    source = seen.source
+    destination = seen.destination
+    if _is_hairpin_source(reader, source):
+        return True
+    subnet = reader.get(Subnet, destination.subnet or source.subnet)
+    gateways = subnet.spec.gateway.split(",") if subnet is not None else []
+    return is_gateway_check(seen.protocol, source.address, destination.address, gateways)
+
+
+def _is_hairpin_source(reader: Reader, source: Endpoint) -> bool:
+    """A deleted Service has no name in the record, so an address in the range of cluster IPs counts too."""
+    if source.subnet or source.workload:
+        return False
+    if source.services:
+        return True
+    if not any(address.contains(cidr, source.address) for cidr in reader.query(service_cidrs)):
+        return False
+    cidr_blocks = (subnet.spec.cidr_block for subnet in reader.all(Subnet))
+    return not any(address.valid_and_contains(block, source.address) for block in cidr_blocks)

@@ -24,8 +24,8 @@ from ovnbridge.model.names import abridged, is_ovn
 from ovnbridge.operations.flows.tally import Seen
 from ovnbridge.operations.flows.text import name_of
 from ovnbridge.operations.policy.cautions import Caution, Cautions, Effect
-from ovnbridge.operations.policy.exempt import is_exempt
 from ovnbridge.operations.policy.peers import Context, Peer, Peers
+from ovnbridge.operations.policy.recent import is_exempt
 from ovnbridge.operations.sources.files import InputError
 
 Json: TypeAlias = dict[str, Any]

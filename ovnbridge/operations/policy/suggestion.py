@@ -12,8 +12,7 @@ from ovnbridge.model.flows.flow import Endpoint
 from ovnbridge.model.names import abridged
 from ovnbridge.operations.flows.tally import Seen, Tally
 from ovnbridge.operations.policy.cautions import Effect
-from ovnbridge.operations.policy.peers import Context
-from ovnbridge.operations.policy.published import published_ports
+from ovnbridge.operations.policy.peers import Context, published_ports
 from ovnbridge.operations.policy.selectors import Selectors
 from ovnbridge.operations.policy.suggest import Suggester
 from ovnbridge.operations.sources.files import InputError

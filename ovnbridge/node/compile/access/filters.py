@@ -40,7 +40,7 @@ from ovnbridge.node.compile.node_ports import THROUGH_OVN_PRIORITY
 from ovnbridge.node.compile.options import HOST_NETWORKS, host_addresses, options, this_node
 from ovnbridge.node.compile.outgoing import ALL_BITS, MASQUERADE_MARK, other_nodes, remote_cidrs
 from ovnbridge.node.compile.rows import EVERYTHING, PORT, chain, nft_map, nft_set, skipping_rule
-from ovnbridge.node.compile.subnets import FAMILIES, family, interval_sets
+from ovnbridge.node.compile.subnets import FAMILIES, family, interval_sets, keyword
 from ovnbridge.node.compile.vpc_services import is_unrouted
 from ovnbridge.node.names import NODE_INTERFACE
 
@@ -147,7 +147,7 @@ def chains(reader: Reader, _: str) -> Iterator[Item]:
     yield chain("access-destination", _destination(joins))
     yield chain("access-arriving", _to_this_node(), hook="filter input 110")
     yield chain("access-snat", _snat(links, joins), hook="nat postrouting 90")
-    here = [f"{CLIENT_IN_VPC} snat {dict(FAMILIES)[str(link.version)]} to {link.forwarded}" for link in links]
+    here = [f"{CLIENT_IN_VPC} snat {keyword(link.version)} to {link.forwarded}" for link in links]
     yield chain("access-snat-here", here, hook="nat input 90")
     for link in links:
         # There is an ip rule for each link and each node. Other packets skip them all.
@@ -302,7 +302,7 @@ def _to_this_node() -> Iterator[str]:
 def _snat(links: tuple[LinkAddresses, ...], joins: dict[str, str]) -> Iterator[str]:
     for link in links:
         ending = str(link.version)
-        word = dict(FAMILIES)[ending]
+        word = keyword(ending)
         # An address mapped to itself ends the search for a translation. An `accept` would let other programs add one.
         yield f"{TO_LINK} ct mark & {marks.KEEPS_SOURCE:#x} != 0 snat {word} to {word} saddr"
         yield f"{TO_LINK} fib saddr type local snat {word} to {link.node}"

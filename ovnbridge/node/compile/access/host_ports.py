@@ -16,8 +16,8 @@ from ovnbridge.model.service import Backend
 from ovnbridge.node.compile.access import links, marks, records
 from ovnbridge.node.compile.access.services import keep_source_rule
 from ovnbridge.node.compile.rows import chain, element, entry
-from ovnbridge.node.compile.service_chains import PROTOCOLS, WORDS
-from ovnbridge.node.compile.subnets import family
+from ovnbridge.node.compile.service_chains import PROTOCOLS
+from ovnbridge.node.compile.subnets import family, keyword
 
 _ANY_ADDRESS = ("", "0.0.0.0", "::")
 
@@ -42,7 +42,7 @@ def _host_port(reader: Reader, attachment: records.Attachment, port: ContainerPo
     way = reader.query(links.way_into, attachment.vpc)
     if way is None or port.protocol not in PROTOCOLS or (port.host_ip and address.host_family(port.host_ip) != number):
         return
-    word = dict(WORDS)[number]
+    word = keyword(number)
     protocol = port.protocol.lower()
     backend = Backend(attachment.address, port.container_port)
     name = f"host-port.{way.number}.{attachment.address.replace(':', '-')}.{protocol}.{port.container_port}"

@@ -6,7 +6,8 @@ address belongs to a VPC. A pod of the VPC itself rarely needs them, because OVN
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from functools import partial
 
 from ovnbridge.engine.grants import granted_service
 from ovnbridge.engine.items import Item
@@ -30,8 +31,8 @@ from ovnbridge.node.compile import service_chains
 from ovnbridge.node.compile.access import aliases, links, marks, records
 from ovnbridge.node.compile.options import options, this_node
 from ovnbridge.node.compile.rows import chain, disjoint, element, entry, member
-from ovnbridge.node.compile.service_chains import PROTOCOLS, WORDS, PortRules
-from ovnbridge.node.compile.subnets import family
+from ovnbridge.node.compile.service_chains import PROTOCOLS, PortRules
+from ovnbridge.node.compile.subnets import family, keyword
 from ovnbridge.node.compile.vpc_services import access_vpc, is_out_of_reach
 from ovnbridge.node.names import NODE_INTERFACE
 
@@ -57,13 +58,13 @@ def service(reader: Reader, key: str) -> Iterator[Item]:
     everywhere, here = service_chains.endpoints(reader, key)
     for port in found.spec.ports or ():
         if port.protocol in PROTOCOLS:
-            for number, word in WORDS:
-                rules = _PortRules(found, port, number, word, statements)
+            for number in (4, 6):
+                rules = _PortRules(found, port, number, statements)
                 rules.keeps_source = reader.query(keep_source_rule, vpc, number, port.protocol == "TCP")
                 rules.node_address = reader.query(_internal_ips).get(number, "")
                 reachable = _reachable(everywhere, statements)
                 if by_asked_node(found) and port.node_port:
-                    rules.serving_ports = _serving_ports(reader, key, port, number, reachable)
+                    rules.serving_ports = partial(_serving_ports, reader, key, port, number, reachable)
                 yield from rules.items(reachable, _reachable(here, statements))
 
 
@@ -96,7 +97,7 @@ def _endpoints(reader: Reader, found: Service, vpc: str, statements: dict[tuple[
         if endpoint.protocol.upper() not in PROTOCOLS:
             continue
         version = int(family(endpoint.address))
-        word = dict(WORDS)[version]
+        word = keyword(version)
         backend = Backend(endpoint.address, endpoint.port)
         if endpoint.node == options(reader).node_name:
             way = reader.query(links.way_into, vpc)
@@ -142,7 +143,7 @@ def keep_source_rule(reader: Reader, vpc: str, number: int, is_tcp_service: bool
     facts = reader.query(records.facts)
     if facts is None or any(one.has_own_egress and not (is_tcp_service and one.returns_tcp) for one in subnets):
         return ""
-    word = dict(WORDS)[number]
+    word = keyword(number)
     inside = [*(cidr for subnet in subnets for cidr in subnet.cidrs), *facts.link_cidrs, "127.0.0.0/8", "::1"]
     of_family = disjoint(cidr for cidr in inside if family(cidr) == str(number))
     return f"{word} saddr != {{ {', '.join(of_family)} }} ct mark set ct mark | {marks.KEEPS_SOURCE:#x}"
@@ -160,11 +161,12 @@ class _PortRules(PortRules):
     maps = marks.MAPS
     keeps_source = ""
     node_address = ""
-    serving_ports: Sequence[Backend] = ()
 
-    def __init__(self, found: Service, port: ServicePort, number: int, word: str, statements: _Statements) -> None:
-        super().__init__(found, port, number, word)
+    def __init__(self, found: Service, port: ServicePort, number: int, statements: _Statements) -> None:
+        super().__init__(found, port, number)
         self._statements = statements
+        self.serving_ports: Callable[[], Sequence[Backend]] = tuple
+        """Only a node without an endpoint calls this, so the rules of the others do not depend on its inputs."""
 
     def to_backend(self, backend: Backend) -> str:
         """Return the statement that leads into the link, or to the backend's node."""
@@ -187,7 +189,9 @@ class _PortRules(PortRules):
 
     def _to_serving_node(self) -> Iterator[str]:
         """Send this node's own client to the node port of another node. Through an alias, it would lose its address."""
-        targets = self.serving_ports[:1] if affinity_seconds(self.service) else self.serving_ports
+        targets = self.serving_ports()
+        if affinity_seconds(self.service):
+            targets = targets[:1]
         translations = [PortRules.to_backend(self, target) for target in targets]
         for statement in service_chains.one_of(translations):
             yield f"{self.word} saddr {self.node_address} {statement}"

@@ -12,16 +12,15 @@ import gzip
 import json
 from collections.abc import Iterable, Iterator, Mapping
 from importlib.resources import files
-from typing import TYPE_CHECKING, Any, Final, TypeAlias
+from typing import Any, Final, TypeAlias
 
+import jsonschema
 import yaml
+from jsonschema import ValidationError
+from jsonschema.protocols import Validator
 
 from ovnbridge.model.crd.kinds import ALL_KINDS
 from ovnbridge.model.crd.schema import object_schema
-
-if TYPE_CHECKING:
-    from jsonschema import ValidationError
-    from jsonschema.protocols import Validator
 
 _Schema: TypeAlias = dict[str, Any]
 _METADATA: Final = "io.k8s.apimachinery.pkg.apis.meta.v1.ObjectMeta"
@@ -93,8 +92,6 @@ def _versions() -> dict[str, list[str]]:
 
 @functools.cache
 def _validator(api_version: str, kind: str) -> Validator:
-    import jsonschema  # Only here, so that the roles do not pay for the import.
-
     name = f"{api_version} {kind}"
     if name in _kubernetes()["kinds"]:
         schema = {"$ref": _kubernetes()["kinds"][name]}
