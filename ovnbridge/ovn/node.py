@@ -2,6 +2,26 @@
 
 ovs-vswitchd keeps forwarding when everything else is down, and nothing here restarts it. Each container's checks cover
 only its own process.
+
+The problem: an upgrade must restart ovs-vswitchd, which has its OpenFlow rules only in memory. With the kernel
+datapath, open connections survive the stop, because the kernel keeps forwarding by its cached flows. But a new
+ovs-vswitchd compares that cache with its own empty tables, and deletes it. The node then drops all pod traffic until
+ovn-controller has installed the rules again.
+
+The invariant: the new ovs-vswitchd leaves the kernel's cache alone until br-int has its rules, or until a bounded wait
+for them has ended. The setting `flow-restore-wait` does that. A restart of the pod has these steps:
+
+1. The kubelet signals both containers. ovsdb-server stays (`_outlive_switch`), because step 2 needs it.
+2. `Switch.stopping` saves the rules of br-int in a directory of the host (`flows.py`), and ovs-vswitchd stops.
+3. In the new pod, `Switch.command` finds them, sets `flow-restore-wait`, and starts ovs-vswitchd.
+4. `Switch.started` installs the saved rules, and removes the setting. It does so after a failure too, because the
+   setting also keeps new connections from working.
+
+For example, a running download continues through all four steps, whereas a new connection has to wait from step 2 to
+step 4. The userspace datapath has no cache in the kernel, so there all traffic waits.
+
+After a crash, nothing was saved. If ovn-controller runs, it still has the rules, and step 4 waits for it to install
+them. A reboot clears both the saved rules and the cache, so ovs-vswitchd then starts without the setting.
 """
 
 from __future__ import annotations
@@ -40,6 +60,7 @@ _CHECK_SECONDS: Final = 10.0
 _COMPARE_SECONDS: Final = 60.0
 """The seconds between version comparisons while the versions match. Each opens a connection to SB."""
 _RESTORE_SECONDS: Final = 60.0
+"""The longest wait for a new ovs-vswitchd to create a bridge."""
 _REINSTALL_SECONDS: Final = 20.0
 """The longest wait for ovn-controller's flows. It reconnects within 8 s, and no bridge gets a new flow meanwhile."""
 _OUTLIVE_SECONDS: Final = 45.0
@@ -261,7 +282,7 @@ class Switch:
 
     def stopping(self) -> None:
         """Save the flows for the next ovs-vswitchd."""
-        if self._restoring:
+        if self._restoring:  # The bridge may have only some flows, and they would replace the saved ones.
             return
         if not listens(run_directory() / "db.sock"):
             log_line(f"cannot save the flows of {BRIDGE}: without its database, ovs-vswitchd does not answer")

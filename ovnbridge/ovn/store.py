@@ -4,8 +4,26 @@ An unreadable file is renamed, never deleted. The server then proceeds as with a
 others, and a standalone server starts empty. The controller rewrites NB from Kubernetes, and northd and the nodes
 rewrite SB.
 
-Bootstrapping must never create a second cluster. Only the first member bootstraps, and only when a majority of all
-members report that they have no data, so that no other cluster can have a quorum.
+The problem: a Raft member without a file must create one that either bootstraps a new cluster or joins an existing one.
+An empty disk does not tell which is right. It looks the same in a new installation and after a disk was replaced. If
+the member wrongly bootstraps, there are two clusters, and clients write to whichever they reach.
+
+The invariant: there is never a second cluster with a quorum. So the member asks all others (`join_or_bootstrap`):
+
+    the answers                            the first member                      any other member
+    one has data                           joins                                 joins
+    all are empty                          bootstraps                            joins the first
+    a majority is empty, the rest silent   bootstraps after `raft.patience`      joins the first
+    no majority answers                    waits                                 joins the first
+
+Only the first member of the list may bootstrap, so two empty members cannot both do it. The others can always choose
+to join, because a joining server only waits. It answers "empty" meanwhile, which the first member needs to hear. An
+empty majority is enough, because the silent members are then too few for a quorum. The first member still waits for
+them for a while, since they may be booting and have the data.
+
+Example: of the members A, B and C, A gets a new disk while B and C are rebooting. Only A is known to be empty, so it
+waits. When B answers with a cluster ID, A joins that cluster. Before that, it has the leader remove A's former entry,
+which would otherwise count as a voter that never votes (`presence.py`).
 """
 
 from __future__ import annotations
@@ -34,6 +52,7 @@ ovn-controller and ovn-northd answer no probe while they recompute, and recomput
 client costs only its connection, which TCP ends when an update stays unacknowledged.
 """
 _SHORT_PROBE: Final = 60_000
+"""The interval after a member was lost. The connection of its host's northd must end, to release northd's lock."""
 LOCAL_SCHEMA: Final = "/usr/share/openvswitch/local-config.ovsschema"
 
 
@@ -134,7 +153,7 @@ def join_or_bootstrap(
 
 def may_bootstrap(answers: Sequence[Other], waited: float) -> bool:
     """Return whether the first member may bootstrap: all members are empty or, after a timeout, a majority is."""
-    empty = 1 + sum(other.answers and not other.cluster for other in answers)
+    empty = 1 + sum(other.answers and not other.cluster for other in answers)  # with this member
     total = len(answers) + 1
     return empty == total or (waited > patience() and 2 * empty > total)
 
@@ -174,7 +193,7 @@ def _join(database: Database, own: str, holders: Sequence[Other], first_member: 
 def _bootstrap(database: Database, own: str) -> None:
     """Bootstrap a cluster, with the data of the standalone file if there is one."""
     file = database.file
-    new = file.with_suffix(".new")
+    new = file.with_suffix(".new")  # The file gets its name only when it is complete.
     new.unlink(missing_ok=True)
     contents = file if file.exists() else database.schema
     election = os.environ.get("OVN_ELECTION_TIMER", "5000")  # the default of 1 s is too short for a busy disk

@@ -1,8 +1,32 @@
-"""Executes CNI requests.
+"""Executes CNI requests: the ADD, DEL and CHECK with which the container runtime sets up a pod's interface.
 
-An ADD waits for the pod's annotations, creates the interface, and waits for `ovn-installed` and the gateway. Requests
-for the same interface of a sandbox run one at a time, and a DEL cancels a pending ADD. A failed ADD removes what it
-created.
+The problem: the runtime calls ADD as soon as the pod is on this node, and starts its containers when ADD returns. But
+the agent can finish nothing alone. The controller allocates the address, and ovn-controller installs the flows. Either
+may be late or down. Meanwhile the pod can be deleted, and the runtime can repeat the ADD or send a DEL.
+
+The invariants:
+
+- A successful ADD has used the addresses of the pod's IP object, and OVN has installed the port's flows.
+- A failed ADD removes the link and the port, unless they worked before it. The runtime can simply try again.
+- Requests for one interface of one sandbox run one at a time. Those of other sandboxes do not wait for them.
+
+An ADD has these steps:
+
+1. Wait until the controller has annotated the pod with its address (`decision.py`).
+2. Compare the annotations with the IP object, because anyone who can edit the pod can also write them (`verify.py`).
+3. Create the link, and add its port to Open vSwitch (`connect.py`).
+4. Wait until ovn-controller marks the port `ovn-installed`. Until then, OVN would drop the pod's first packets.
+5. Check from inside the pod that its gateway answers, unless the attachment has no gateway to check.
+
+If the pod is already annotated, the link is created during step 2. Only the port waits for the IP object, since a link
+without a port carries no traffic.
+
+Example: the controller is down, and a user deletes a pod whose ADD waits in step 1.
+
+    0 s    ADD takes the sandbox's lock, and waits for the annotations.
+    10 s   An event on the pod says what the ADD is waiting for.
+    20 s   The pod is deleted. The ADD fails, or the runtime's DEL cancels it if that comes first.
+           The DEL gets the lock after the ADD has cleaned up, finds nothing to remove, and succeeds.
 """
 
 from __future__ import annotations
@@ -57,6 +81,7 @@ class _Sandbox:
         self.lock = asyncio.Lock()
         self.adding: asyncio.Task[Result] | None = None
         self.users = 0
+        """The requests that have the lock or wait for it. The last one removes this entry."""
 
 
 class Limits(msgspec.Struct, frozen=True, kw_only=True):
@@ -67,11 +92,15 @@ class Limits(msgspec.Struct, frozen=True, kw_only=True):
     """
 
     pod: float = 5.0
+    """For the pod to appear in the agent's watch. The kubelet has its own watch, which can be ahead."""
     address: float = 60.0
+    """For the controller's annotations, and for an IP object that confirms them."""
     port: float = 30.0
+    """For ovn-controller to install the port's flows."""
     gateway_tries: int = 200
     """The number of gateway checks, one each second, within the total timeout."""
     add: float = 110.0
+    """For all steps together."""
     tell: float = 10.0
     """The delay after which an event on the pod reports what the ADD is waiting for."""
 
@@ -143,6 +172,7 @@ class CniService:
         sandbox = self._enter(request)
         try:
             async with sandbox.lock:
+                # In a task of its own, the work can be cancelled by a DEL while this request still gets an answer.
                 sandbox.adding = asyncio.create_task(self._add(request), name=f"add {request.pod_key}")
                 try:
                     result = await _outcome(sandbox.adding)
@@ -166,7 +196,7 @@ class CniService:
         started = time.monotonic()
         sandbox = self._enter(request)
         try:
-            if sandbox.adding is not None:
+            if sandbox.adding is not None:  # it could keep the lock until its timeout
                 sandbox.adding.cancel()
             async with sandbox.lock:
                 if not request.address_only:
@@ -416,5 +446,5 @@ async def _outcome(task: asyncio.Task[T]) -> T:
         if task.cancelled() and not (current and current.cancelling()):
             raise CniError(INTERRUPTED, "interrupted by a DEL of the same sandbox") from None
         task.cancel()
-        await asyncio.wait((task,))
+        await asyncio.wait((task,))  # The ADD must clean up before the next request gets the lock.
         raise

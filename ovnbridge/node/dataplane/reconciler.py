@@ -1,7 +1,21 @@
-"""Reconciles one kernel backend with the desired rows.
+"""Makes one part of the kernel, such as its routes or its nftables, match the desired rows.
 
-`machine` reports rows whose desired state changed (`touch`), and kernel notifications trigger a resync (`look`). The
-reconciler computes the difference and passes it to the backend. Rejected rows are retried with exponential backoff.
+The problem: the agent is not the only writer. A firewall reload or an administrator can remove a rule at any time, and
+the kernel can reject one. Yet reading all of a large nftables ruleset for each changed endpoint would be too slow.
+
+So a `Backend` presents its part of the kernel as rows, and the reconciler keeps a copy of them. A round compares the
+desired rows with that copy, writes the difference, and applies it to the copy too. Two calls cause a round:
+
+- `touch`: desired rows have changed. Only those are compared, and the kernel is not read.
+- `look`: the kernel may have changed. All rows are read again and compared.
+
+The invariant: a row that may differ is in `_dirty`, or else `_stale` is set, and the loop does not rest while either
+remains. A round clears both before it begins, so a change during the round causes another one. A rejected row becomes
+dirty again, and an exception sets `_stale`, because it leaves unknown what was written.
+
+Example: routes A and B become desired, and the kernel rejects B because its next hop is not reachable yet. A is
+written. B is in `problems`, is logged once, and is tried again after 0.2 s, 0.4 s and so on, or at once with the next
+`touch` or `look`. `settled` is set meanwhile, so nobody waits for a row that may never succeed.
 """
 
 from __future__ import annotations
@@ -21,8 +35,11 @@ from ovnbridge.retry import Backoff
 log = logger(__name__)
 
 _MAX_DELAY_SECONDS: Final = 30.0
+"""The longest pause before a retry. Not every repair of a row's cause sends a notification."""
 _REPETITIONS: Final = 5
+"""How often the same changes are repeated without a pause. A single reload of a firewall is thus repaired at once."""
 _CALM_SECONDS: Final = 2.0
+"""Equal changes count as a repetition only if they follow within this time."""
 
 
 class Backend(Protocol):
@@ -55,10 +72,12 @@ class Reconciler:
         self._differ = Differ(desired=desired, actual=self.rows, facts=KERNEL, owns=owns)
         self._always_read = always_read
         self._stale = True
+        """Whether `rows` may differ from the kernel."""
         self._written: list[Change] = []
         self._repeated = 0
         self._calm_at = 0.0
         self._dirty: dict[RowKey, set[tuple[str, Atom]] | None] = {}
+        """The rows to compare, each with the members of its sets that changed. None stands for the whole row."""
         self._wake = asyncio.Event()
 
     def touch(self, rows: Mapping[RowKey, set[tuple[str, Atom]] | None]) -> None:
@@ -134,7 +153,10 @@ class Reconciler:
         return failed
 
     async def _back_off_if_undone(self, changes: list[Change]) -> None:
-        """Back off if the same changes are needed repeatedly, which means that another process reverts them."""
+        """Back off if the same changes are needed repeatedly, which means that another process reverts them.
+
+        Each write wakes the other process, and each of its writes wakes this one. Without a pause, both would spin.
+        """
         now = asyncio.get_running_loop().time()
         if changes == self._written and now < self._calm_at:
             self._repeated += 1

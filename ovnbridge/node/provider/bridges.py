@@ -1,10 +1,27 @@
 """Sets up provider networks on this node: creates each bridge, attaches its interface, and moves the host's addresses.
 
-Changes in Kubernetes, Open vSwitch and the kernel trigger a full pass, so the next pass completes an interrupted one.
-Each step updates the network's `ProviderBridge` in the World, and the engine writes the OVS rows.
+The problem: once an interface is a port of an OVS bridge, the host receives through the bridge's own link. Addresses
+and routes that stay on the interface stop working. It is often the node's only interface, so a mistake cuts the agent
+off from the API server, and nobody can repair it from outside. The agent or ovs-vswitchd can also stop at any step.
 
-Other modules of this package keep the record of the moved addresses (`_record`), renew their DHCP leases (`_dhcp`),
-move VLAN interfaces (`_vlan_moves`), and report the result on the Node (`_status`).
+The invariant: each address and route is at all times on the interface, on the bridge, or in the record in the bridge's
+OVS row (`record.py`). Every step can be repeated. Changes in Kubernetes, Open vSwitch and the kernel each trigger a
+full pass, so the next pass completes an interrupted one.
+
+Example: eth1 has 192.0.2.10/24 and the default route, and the ProviderNetwork net1 names it. `_set_up` then does this:
+
+1. Create br-net1 and set it up, so that it can receive as soon as eth1 is attached. With the kernel datapath it gets
+   the MAC address of eth1, which keeps the neighbours' ARP entries valid.
+2. Attach eth1, with the network's VLAN tags. The host's traffic on eth1 is interrupted from here until step 4.
+3. Record the address and the route. The link of a userspace bridge vanishes with ovs-vswitchd, and they with it.
+4. Copy them to br-net1, and then remove them from eth1 (`linux/link_move.py`). If the kernel rejects one, undo all.
+5. Take over the DHCP lease, whose client still watches eth1 (`dhcp.py`), and announce the address to the neighbours.
+6. Record the result, and add the bridge to `ovn-bridge-mappings`. Only now does OVN connect pods to it.
+
+`_release` removes the mapping, moves the addresses back, and deletes the bridge last, because its row has the record.
+
+No step writes to Open vSwitch itself. It puts a `ProviderBridge` into the World, and waits for the engine to write the
+rows. `host_vlans.py` moves the host's VLAN interfaces, and `status.py` reports the result on the Node.
 """
 
 from __future__ import annotations
@@ -49,7 +66,9 @@ log = logger(__name__)
 
 SUFFIX: Final = status.SUFFIX
 _LINK_SECONDS: Final = 5.0
+"""How long a pass waits for ovs-vswitchd to create a bridge's link. A later pass tries again."""
 _FAILED_MOVE_SECONDS: Final = 600.0
+"""The pause after a rejected move, unless the interface's addresses or routes change. An attempt interrupts traffic."""
 _TABLE: Final = ProviderBridge.__name__
 _PLURALS: Final = frozenset({"provider-networks", "vlans", NODES})
 
@@ -270,6 +289,7 @@ class Underlay:
         joined = self._has_joined(uplink)
         await self._restore(uplink, bridge, interface, joined)
         await self._write_record(uplink, bridge, interface, joined)  # first, because the bridge's link can vanish
+        # A leased address that is still on the interface after the move is a floating one, which needs no renewal.
         dynamic = await self._kernel.run(link_move.leased, interface.index)
         if moved := await self._move(uplink, interface, bridge, joined):
             log.info("moved to the bridge", interface=uplink.interface, bridge=uplink.bridge, things=moved)

@@ -52,7 +52,7 @@ class NodeFacts(msgspec.Struct, frozen=True, kw_only=True):
 
     - `switch_problem`: why Open vSwitch cannot be read, or "".
     - `ids`: the external_ids of Open vSwitch.
-    - `controller`: the output of `ovn-appctl connection-status`, or "" if there is none.
+    - `controller`: ovn-controller's answer to `connection-status`, or "" if there is none.
     - `agent`: why the agent is not ready, or "".
     """
 
