@@ -66,7 +66,7 @@ def call(path: Path, command: str, *arguments: str, seconds: float = SECONDS) ->
 
 async def ask(path: Path, command: str, *arguments: str, seconds: float = SECONDS) -> str:
     """Run a command on a daemon and return its output. Raises ControlError."""
-    import asyncio  # The supervisors have no event loop. `python -m bench.imports` shows what this saves them.
+    import asyncio  # Each of the three supervisors of a node would pay 1.4 MiB for it (`python -m bench.imports`).
 
     loop = asyncio.get_running_loop()
     readable = asyncio.Event()
