@@ -14,7 +14,7 @@ from ovnbridge.node.names import vhost_path
 MOUNT_AND_CONNECT = """
 import errno, socket, sys
 from pathlib import Path
-from ovnbridge.node.linux import _socket_mounts
+from ovnbridge.node.linux import socket_mounts
 
 def connect(path):
     with socket.socket(socket.AF_UNIX) as client:
@@ -27,12 +27,12 @@ for server, path in zip(servers, ("volume/own", "foreign")):
     server.bind(path)
     server.listen()
 (volume / "link").symlink_to(Path("foreign").absolute())
-_socket_mounts.mount(volume, target)
-_socket_mounts.mount(volume, target)
+socket_mounts.mount(volume, target)
+socket_mounts.mount(volume, target)
 for path in (target / "own", volume / "link", target / "link"):
     connect(path)
-print(_socket_mounts.is_mounted(target))
-_socket_mounts.unmount(target)
+print(socket_mounts.is_mounted(target))
+socket_mounts.unmount(target)
 print(target.exists(), (volume / "own").exists())
 """
 
