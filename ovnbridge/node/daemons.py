@@ -53,6 +53,11 @@ async def publish_metrics(directories: Sequence[Path], metrics: Metrics, node: s
     metrics.gauge("ovnbridge_node_southbound_connected", doc, connected, {"node_name": node})
 
 
+async def southbound_status(directories: Sequence[Path]) -> str | None:
+    """Return ovn-controller's `connection-status`, or None if it does not answer."""
+    return await _ask(directories, "ovn-controller", _COMMANDS["ovn-controller"])
+
+
 async def _ask_all(directories: Sequence[Path]) -> dict[str, str | None]:
     requests = (_ask(directories, daemon, command) for daemon, command in _COMMANDS.items())
     replies = await asyncio.gather(*requests)

@@ -7,6 +7,7 @@ import json
 import os
 import re
 import subprocess
+import sys
 import tarfile
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -113,6 +114,12 @@ async def test_where_packets_go(cluster: Lab) -> None:
             client.partition("/")[2], "ping", "-c1", "-W1", address, namespace="first-light", check=False
         )
     assert f"{address}: ICMP echo request" in await capture
+
+
+async def test_doctor_on_a_node_finds_the_daemons_of_the_chart(cluster: Lab) -> None:
+    doctor = (sys.executable, "-m", "ovnbridge", "doctor", "--node", "node2", f"--kubeconfig={cluster.kubeconfig}")
+    done = await cluster.node_exec("node2", *doctor, check=False, timeout=120)
+    assert "0 errors" in done.stdout, done.stdout + done.stderr
 
 
 async def test_probes_and_measurements(cluster: Lab) -> None:

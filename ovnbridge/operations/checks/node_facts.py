@@ -12,6 +12,7 @@ import msgspec
 
 from ovnbridge.model.kube import Node
 from ovnbridge.model.ovn import Key
+from ovnbridge.node import daemons
 from ovnbridge.node.cni.chain import InForce
 from ovnbridge.node.compile.options import NodeOptions
 from ovnbridge.node.dataplane.inspection import differences
@@ -31,7 +32,6 @@ from ovnbridge.operations.plans.node import ask_agent, change_line, node_rows
 from ovnbridge.operations.sources.files import InputError
 from ovnbridge.operations.sources.live import SECONDS, Unreadable, loaded
 from ovnbridge.ovn.control import ControlError, ask, control_socket
-from ovnbridge.ovn.databases import run_directory
 from ovnbridge.ovsdb.client import Database
 
 _AGENT_SECONDS: Final = 2.0
@@ -82,7 +82,7 @@ async def collect(cluster: Facts, node: Node, remote: str, agent_port: int) -> N
         kernel=await _pending_changes(cluster, _guessed_options(cluster, node, ids), database, agent_port),
         mtu_request=requests.get(NODE_INTERFACE, 0),
         links=await asyncio.to_thread(_with_links, host, ports),
-        controller=await _controller_status(),
+        controller=await daemons.southbound_status(daemons.run_directories(remote)) or "",
         offload=await _offload_summary(remote) or "",
     )
 
@@ -166,12 +166,3 @@ async def _offload_summary(remote: str) -> str | None:
         return None
     except ControlError as error:
         return f"the datapath flows cannot be read: {error}"
-
-
-async def _controller_status() -> str:
-    """Return ovn-controller's `connection-status`, or "" if it does not answer."""
-    try:
-        status = await ask(control_socket(run_directory(), "ovn-controller"), "connection-status", seconds=SECONDS)
-    except ControlError:
-        return ""
-    return status.strip()
