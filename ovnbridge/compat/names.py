@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     from typing import Any
 
 NAMES = {
+    "ovnbridge.compile": {"BUILT_IN": "ovnbridge.features:BUILT_IN"},
     "ovnbridge.compile.announcement": {"misunderstood": "invalid_bgp_events"},
     "ovnbridge.compile.bounds": {
         "MOST_NETWORKS": "MAX_NETWORKS",
