@@ -76,7 +76,7 @@ class Asked(msgspec.Struct, frozen=True):
     lease: IP | None
     runs: bool
 
-    annotations = property(lambda self: self.wishes)
+    requested = property(lambda self: self.wishes)
     holder_name = property(lambda self: self.own)
     ip_name = property(lambda self: self.owner)
     is_allocated = property(lambda self: self.runs)

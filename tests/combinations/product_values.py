@@ -12,7 +12,7 @@ from ovnbridge.compile import priorities
 from ovnbridge.compile.policies import tiers
 from ovnbridge.model import names
 
-_NOT_ROW_NAMES = {"annotation", "label_value", "acl_name", "abridged"}
+_NOT_ROW_NAMES = {"annotation", "own_annotation", "label_value", "acl_name", "abridged"}
 _JOINING_TEXT = re.compile(r"[a-z0-9_.@-]*")
 
 

@@ -76,7 +76,7 @@ def test_a_former_struct_and_a_former_keyword():
     fields = {"pod": pod, "net": Net("ovn"), "pod_type": "", "lease": None}
     former = Asked(wishes={"ip_address": "ten"}, own="web", owner="web.a", runs=False, **fields)
     present = request.PodNetwork(
-        annotations={"ip_address": "ten"}, holder_name="web", ip_name="web.a", is_allocated=False, **fields
+        requested={"ip_address": "ten"}, holder_name="web", ip_name="web.a", is_allocated=False, **fields
     )
     (fault,) = annotation_faults(what=former)
     assert fault.field == "metadata.annotations[ovn.kubernetes.io/ip_address]"

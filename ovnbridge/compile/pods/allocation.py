@@ -33,7 +33,7 @@ def allocate(reader: Reader, context: PodContext, network: PodNetwork, items: li
     """Add a network's claim and events to `items`. Return its IP object once the pod may use the addresses."""
     pod = context.pod
     namespace = pod.metadata.namespace
-    requested = network.annotations
+    requested = network.requested
     faults = annotation_faults(network)
     if len(network.ip_name) > MAX_NAME_LENGTH:
         faults = [Fault("metadata.name", f"{network.ip_name} is too long for the name of an IP object")]

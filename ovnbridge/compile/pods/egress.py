@@ -37,7 +37,7 @@ def add_items(
 ) -> None:
     """Add a port's memberships in its node's groups, and its egress rules, to `items`."""
     opts = context.opts
-    requests_nat = network.net.primary and pod_nat.requested(network.annotations)
+    requests_nat = network.net.primary and pod_nat.requested(network.requested)
     if requests_nat:
         items += pod_nat.ignored(reader, context.key, view)
     node = context.pod.spec.node_name

@@ -37,7 +37,7 @@ def add_port(
     reader: Reader, context: PodContext, network: PodNetwork, lease: IP, view: SubnetView, items: list[Item]
 ) -> None:
     """Add a network's switch port to `items`, with its group memberships and its egress rules."""
-    requested = network.annotations
+    requested = network.requested
     addresses = address_columns(lease_value(lease))
     vips, vips_problem = extra_addresses(reader, context.pod, requested, view)
     dhcp_options = dhcp.own_options(requested) if requested else {}
@@ -79,7 +79,7 @@ def _port_security(
     forwards: bool,
 ) -> frozenset[str]:
     """Return the `port_security` column. It is empty for a port that may send from any address."""
-    if network.annotations.get("port_security") != "true":
+    if network.requested.get("port_security") != "true":
         if not context.opts.port_security or forwards:
             return frozenset()
         if egress_replicas.forwards(reader, context.pod, network.net):

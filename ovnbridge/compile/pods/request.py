@@ -63,7 +63,7 @@ _CIDR: Final = annotation("cidr")
 class PodNetwork(msgspec.Struct, frozen=True):
     """One network of a pod, with its current allocation.
 
-    - `annotations`: what the user requests for this network, by the suffix of the annotation.
+    - `requested`: the user's annotations for this network, by the part of their key after the slash.
     - `holder_name`, `pod_type`: the `podName` and `podType` of the IP object. They can name a virtual machine.
     - `ip_name`, `lease`: the name of the IP object, and that object if it exists.
     - `is_allocated`: the pod's annotations already record an address, so its sandbox may be using it.
@@ -71,7 +71,7 @@ class PodNetwork(msgspec.Struct, frozen=True):
 
     pod: Pod
     net: Net
-    annotations: Mapping[str, str]
+    requested: Mapping[str, str]
     holder_name: str
     pod_type: str
     ip_name: str
@@ -82,7 +82,7 @@ class PodNetwork(msgspec.Struct, frozen=True):
 def annotation_faults(network: PodNetwork) -> list[Fault]:
     """Return the validation errors of a pod's annotations for one network."""
     net = network.net
-    requested = network.annotations
+    requested = network.requested
     annotations = network.pod.metadata.all_annotations()
     faults = _primary_faults(annotations, requested, network.lease) if net.primary else []
     if not requested:
@@ -218,10 +218,10 @@ def address_request(reader: Reader, network: PodNetwork) -> AddressRequest | str
     of_machine = network.pod_type == VIRTUAL_MACHINE
     if lease is not None and (network.is_allocated or (of_machine and created_as_target(pod))):
         return _keep_request(network, lease)
-    vip = network.annotations.get("vip", "") if net.primary else ""
+    vip = network.requested.get("vip", "") if net.primary else ""
     if vip:
         return _from_vip(reader, network, vip)
-    pool = network.annotations.get("ip_pool", "").strip()
+    pool = network.requested.get("ip_pool", "").strip()
     pool_name = "" if not pool or is_list(pool) else pool
     if pool_name and not network.is_allocated and reader.query(pool_facts, pool_name) is None:
         return f"ippool {pool_name} does not exist or is not valid"
@@ -242,7 +242,7 @@ def address_request(reader: Reader, network: PodNetwork) -> AddressRequest | str
     request = AddressRequest(
         subnets=subnets,
         addresses=static,
-        family=_FAMILIES.get(network.annotations.get("ip_family", ""), ""),
+        family=_FAMILIES.get(network.requested.get("ip_family", ""), ""),
         mac=mac if net.is_ovn and address.valid_mac(mac) else "",
         want_mac=net.is_ovn,
         # Omitted once allocated, so that node changes do not recompile the pod.

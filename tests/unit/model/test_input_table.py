@@ -68,7 +68,7 @@ def keys_in(source: str) -> Iterator[str]:
         if not (isinstance(found, ast.Call) and found.args and isinstance(first := found.args[0], ast.Constant)):
             continue
         called = ast.unparse(found.func)
-        if called == "annotation" or re.search(r"\b(wishes|wished|requested|user_annotations)\.get$", called):
+        if called == "annotation" or re.search(r"\b(requested|user_annotations)\.get$", called):
             yield f"ovn.kubernetes.io/{first.value!s}"
         elif called.endswith((".annotation", ".label", "notes.get", "annotations.get", "labels.get")):
             yield str(first.value)
@@ -81,9 +81,7 @@ def unlisted(source: str) -> set[str]:
 def test_every_key_in_the_source_is_listed() -> None:
     """Add a missing key to `model/inputs.py` with its rule, then run `make references`."""
     files = (path for path in Path(ovnbridge.__file__).parent.rglob("*.py") if path.name != "inputs.py")
-    sources = {
-        path: text for path in files if re.search(r"\.io/|annotation|label|wish|requested", text := path.read_text())
-    }
+    sources = {path: text for path in files if re.search(r"\.io/|annotation|label|requested", text := path.read_text())}
     assert {path.name: found for path, text in sources.items() if (found := unlisted(text))} == {}
 
 
