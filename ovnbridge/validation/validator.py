@@ -3,9 +3,9 @@
 The controller's units run on the submitted object first, and their validation errors reject it. If none does, the
 features' checks run.
 
-An update is validated only if it changes the spec. Metadata, status and terminating objects always pass, so that
-finalizers can be removed and an invalid object can be repaired in steps. Services and EndpointSlices are the exception
-(`_EVERY_EDIT`).
+An update is validated only if it changes the spec. Metadata, status and terminating objects pass, so that finalizers
+can be removed and an invalid object can be repaired in steps. The exceptions are Services and EndpointSlices
+(`_EVERY_EDIT`), and the annotations that are settings of a Vpc or a Subnet (`_SETTINGS`).
 """
 
 from __future__ import annotations
@@ -26,6 +26,8 @@ from ovnbridge.engine.items import Event, Item
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import World
 from ovnbridge.features import FEATURES
+from ovnbridge.model import inputs
+from ovnbridge.model.cluster_access import CLUSTER_ACCESS, IMPORTS
 from ovnbridge.model.kube import Pod
 from ovnbridge.validation import workload
 from ovnbridge.validation.speculate import Speculation
@@ -33,6 +35,12 @@ from ovnbridge.validation.speculate import Speculation
 _INDEXES: Final = tuple(dict.fromkeys(chain(FEATURES.indexes, *(check.indexes for check in FEATURES.checks))))
 _EVERY_EDIT: Final = frozenset({"Service", "EndpointSlice"})
 """Kinds whose metadata has an effect, even while they terminate. An update is rejected only for errors that it adds."""
+_SETTINGS: Final = tuple(
+    entry
+    for entry in inputs.ANNOTATIONS
+    if entry.kind in ("Vpc", "Subnet") and (entry.use is inputs.Use.INPUT or entry.name in (CLUSTER_ACCESS, IMPORTS))
+)
+"""Annotations that users set. An update without a new spec is rejected only for errors in those that it changes."""
 _LAST: Final = "9999-12-31T23:59:59Z"
 
 
@@ -79,7 +87,7 @@ class Validator:
             request = workload.as_pod(request)
         edited = request.kind in _EVERY_EDIT and request.old is not None
         if request.operation not in (CREATE, DELETE) and not (edited or request.changes_spec):
-            return ()
+            return self._findings_in_settings(request)
         self.settle()
         if request.operation == CREATE and isinstance(request.value, Pod):
             # Only a restored pod's requests count. The controller drops the records that it cannot fulfil.
@@ -95,6 +103,23 @@ class Validator:
             checks = (check for check in FEATURES.checks if check.kind == request.kind)
             denials |= dict.fromkeys(denial for check in checks for denial in check.run(reader, request))
         return tuple(denials)
+
+    def _findings_in_settings(self, request: Request) -> tuple[Denial, ...]:
+        fields = {f"{ANNOTATIONS}[{name}]" for name in _changed_settings(request)}
+        if not fields:
+            return ()
+        self.settle()
+        reader = Speculation(self._engine, _INDEXES, request.kind, request.key, _newest(request.value))
+        return tuple(dict.fromkeys(finding for finding in _compiled(reader, request) if finding.field in fields))
+
+
+def _changed_settings(request: Request) -> Iterator[str]:
+    """Yield the annotations of `_SETTINGS` to which an update gives a new value."""
+    if request.value is None or request.old is None or request.value.metadata.deleting:
+        return
+    for name in (entry.name for entry in _SETTINGS if entry.kind == request.kind):
+        if request.value.metadata.annotation(name) not in ("", request.old.metadata.annotation(name)):
+            yield name
 
 
 def _newest(value: Any) -> Any:
