@@ -94,6 +94,8 @@ class VniReport(_Message, frozen=True, kw_only=True):
 
     vni: int
     problem: str = ""
+    took_over_at: int = 0
+    """The Unix time at which the node last got the gateway port and then kept it for some seconds, or 0."""
     announced: int = 0
     learnt: int = 0
     """The routes of a VPC, or the MAC addresses of a segment."""

@@ -11,6 +11,8 @@ from machines import running, settled_on
 from ovnbridge_lab.kubevirt.objects import install
 from ovnbridge_lab.kubevirt.traffic import watched
 
+from ovnbridge.compile.vpcs.evpn.gateways import gateway_port
+from ovnbridge.compile.vpcs.evpn.owners import Owner
 from tests.support import commands
 from tests.support.manifests import apply
 from tests.support.traffic import PATIENCE, expect, output, server
@@ -46,6 +48,11 @@ def moves(lab):
     return "\n".join(sorted(f"{line} ({node})" for line, node in lines if "BFD state" in line or "lport cr-" in line))
 
 
+async def has_highest_priority(lab, port, node):
+    chassis = await lab.sbctl("--bare", "--columns=name", "find", "Chassis", f"hostname={node}")
+    return (await lab.nbctl("lrp-get-gateway-chassis", port)).split()[0] == f"{port}-{chassis.strip()}"
+
+
 async def with_survivor(lab, failing):
     node = next(name for name in lab.node_names if name != failing)
     await apply(lab, server("red/survivor", node, "red-net", [SURVIVOR]))
@@ -71,6 +78,8 @@ async def test_traffic_returns_within_3_s_after_the_active_node_loses_power(neig
         assert silence < 3
         await lab.component("controller").start()
         successor = (await reports(lab, kind, name, rf"^Connected: VNI \d+ on node (?!{active})(\w+)"))[1]
+        port = gateway_port(Owner(kind.capitalize(), name))
+        await until(lambda: has_highest_priority(lab, port, successor), f"{successor} is first in NB", PATIENCE)
         await plug("up")
         await asyncio.sleep(10)
         assert await active_node(lab, kind, name) == successor, f"{active} failed:\n{moves(lab)}"

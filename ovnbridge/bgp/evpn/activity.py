@@ -14,6 +14,8 @@ _DOUBT_SECONDS: Final = 5.0
 """How long the record may lag behind a fail-over."""
 _ANSWER_SECONDS: Final = 3.0
 """How long ovn-controller may take to write the route again."""
+_HOLD_SECONDS: Final = 5.0
+"""How long a node must have the port to keep it. It exceeds the time in which a report changes the order of nodes."""
 
 
 class Activity:
@@ -22,13 +24,16 @@ class Activity:
     def __init__(self) -> None:
         self.since: int | None = None
         """When the node became active, or None while it is not."""
+        self.took_over_at = 0
+        """The latest `since` that lasted. It stays after the node has lost the port."""
+        self._lasts_at = 0.0
         self._is_trusted = False
         """Whether the route cannot be older than this object."""
         self._doubted_at: float | None = None
         self._answer_by = 0.0
 
     def observe(self, now: float, *, is_advertised: bool, is_disputed: bool) -> bool:
-        """Update `since`. Return whether the caller must delete the route."""
+        """Update `since` and `took_over_at`. Return whether the caller must delete the route."""
         was_trusted = self._is_trusted
         self._is_trusted = True
         if not is_advertised:
@@ -41,6 +46,10 @@ class Activity:
         self._answer_by = 0.0
         if self.since is None:
             self.since = int(now)
+            # After a restart of the speaker, the first report must keep the port on this node.
+            self._lasts_at = now + _HOLD_SECONDS if was_trusted else now
+        if now >= self._lasts_at:
+            self.took_over_at = self.since
         if not is_disputed:
             self._doubted_at = None
         elif self._doubted_at is None:

@@ -14,6 +14,8 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 from typing import Any, Final
 
+from msgspec.structs import replace
+
 from ovnbridge.bgp.configuration import NextHop, Settings
 from ovnbridge.bgp.evpn import commands, leftovers, links, reports, tables, wanted
 from ovnbridge.bgp.evpn.activity import Activity
@@ -315,13 +317,16 @@ class Fabric:
 
 def _vni_report(served: _Served, macs: Mapping[str, Any]) -> VniReport:
     vni = served.wanted.vni
-    if served.announcement is None or served.problem:
+    if served.problem:
         return VniReport(vni=vni, problem=served.problem)
+    report = VniReport(vni=vni, took_over_at=served.activity.took_over_at)
+    if served.announcement is None:
+        return report
     if served.wanted.vrf is None:
-        return VniReport(vni=vni, learnt=sum(entry.get("type") == "remote" for entry in macs.get("macs", {}).values()))
+        return replace(report, learnt=sum(entry.get("type") == "remote" for entry in macs.get("macs", {}).values()))
     routes, overriding, over_limit = served.routes
     announced = len(served.announcement.cidrs)
-    return VniReport(vni=vni, announced=announced, learnt=len(routes), overriding=overriding, over_limit=over_limit)
+    return replace(report, announced=announced, learnt=len(routes), overriding=overriding, over_limit=over_limit)
 
 
 async def _show_json(vty: Vty, command: str) -> Mapping[str, Any]:

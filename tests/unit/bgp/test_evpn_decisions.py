@@ -92,6 +92,27 @@ def test_a_disputed_route_from_before_the_start_does_not_count():
     assert timeline((100, True, True), (101, False, True)) == [(None, True), (None, False)]
 
 
+def takeovers(*observations):
+    """Observe (time, is_advertised), and return `took_over_at` after each."""
+    activity = Activity()
+    results = []
+    for now, is_advertised in observations:
+        activity.observe(now, is_advertised=is_advertised, is_disputed=False)
+        results.append(activity.took_over_at)
+    return results
+
+
+def test_a_takeover_counts_once_it_has_lasted_and_outlives_a_gap():
+    short_claim = [(100, False), (101, True), (102, True), (103, False), (110, False)]
+    assert takeovers(*short_claim) == [0] * 5
+    with_a_gap = [(100, False), (101, True), (106, True), (120, False), (121, True), (126, True)]
+    assert takeovers(*with_a_gap) == [0, 0, 101, 101, 101, 121]
+
+
+def test_a_speaker_that_starts_on_the_active_node_reports_a_takeover_at_once():
+    assert takeovers((100, True)) == [100]
+
+
 def test_a_later_takeover_has_the_better_metric():
     earlier, later = (Announcement(frozenset(), time).metric for time in (1_800_000_000, 1_800_000_001))
     assert 0 < later < earlier < 2**31

@@ -1,8 +1,12 @@
 """Orders the gateway nodes of a VNI by what their speakers report.
 
 OVN moves a gateway port away from a node that is down. It does not know of BGP, so the order puts the nodes with a
-session first. Among those, the node that has the port keeps it: a node that returns from a reboot would take the port
-before its speaker has the routes.
+session first. Among those, the node that took the port over last keeps it: a node that returns from a reboot would take
+the port before its speaker has the routes.
+
+The speakers report those take-overs, because the chassis that NB names is not steady. A node that returns claims the
+port while it has a BFD session with some node and none yet with the active one. It can also send a late release, which
+leaves the port without a chassis. An order that followed NB would give that node the port for good.
 """
 
 from __future__ import annotations
@@ -92,11 +96,12 @@ def group(reader: Reader, owner: Owner, vni: int) -> Group:
     nodes = reader.query(_nodes_by_chassis)
     hosting = hosting_chassis(reader, port)
 
-    def rank(chassis: str) -> tuple[bool, bool, bool]:
+    def rank(chassis: str) -> tuple[bool, int, bool]:
         report = report_of(reader, nodes[chassis], vni)
-        has_failed = report is not None and bool(report.problem)
-        is_prepared = report is not None and not has_failed
-        return not has_session(reader, nodes[chassis]), chassis != hosting or has_failed, not is_prepared
+        took_over_at = report.took_over_at if report is not None else 0
+        # The port of a new VNI stays on its node until that node's first report.
+        is_prepared = not report.problem if report is not None else chassis == hosting
+        return not has_session(reader, nodes[chassis]), -took_over_at, not is_prepared
 
     order = sorted(spread(owner.name, tuple(nodes)), key=rank)
     members = chassis_group.members(reader, port, tuple(order))

@@ -151,13 +151,17 @@ def test_an_object_that_cannot_join_gets_an_error(asking, words):
     assert vnis(cluster) == {}
     assert words in condition(cluster, *at)
     assert words in str(events(cluster, *at))
-    rejected(review(validator_of(*others), "CREATE", joined(asking, "red")), f"metadata.annotations[{EVPN}]", words)
+    rejected(review(judge(*others), "CREATE", joined(asking, "red")), f"metadata.annotations[{EVPN}]", words)
+    annotated = review(judge(*others, asking), "UPDATE", joined(asking, "red"), asking)
+    rejected(annotated, f"metadata.annotations[{EVPN}]", words)
+    accepted(review(judge(*others, joined(asking, "red")), "UPDATE", asking, joined(asking, "red")))
 
 
 def test_the_webhook_admits_a_vpc_before_its_conf_and_warns_of_a_taken_vni():
     accepted(review(validator_of(), "CREATE", joined(vpc("red"), "red")))
     taken = validator_of(conf("red", 5000), joined(vpc("red"), "red"))
     warned(review(taken, "CREATE", joined(vpc("blue"), "red")), "VNI 5000 belongs to Vpc red")
+    warned(review(taken, "UPDATE", joined(vpc("blue"), "red"), vpc("blue")), "VNI 5000 belongs to Vpc red")
 
 
 @pytest.mark.parametrize(("spec", "words"), [(None, "does not exist"), ({"vni": 0}, "vni 0 is not valid")])
@@ -197,11 +201,32 @@ def test_a_node_with_a_session_comes_first_and_the_active_one_keeps_the_port():
     reported(cluster, third)
     assert order(cluster)[0] == third
     bind(cluster, third)
+    reported(cluster, third, tookOverAt=100)
     for name in (first, second):
         reported(cluster, name)
     assert order(cluster) == [third, first, second]
     reported(cluster, third, state="down")
     assert order(cluster)[:2] == [first, second]
+
+
+def test_a_node_that_returns_does_not_get_the_port_by_a_late_release_or_a_short_claim():
+    cluster = red()
+    failed, successor, third = order(cluster)
+    for name, took_over_at in ((failed, 100), (successor, 200), (third, 0)):
+        reported(cluster, name, tookOverAt=took_over_at)
+    for hosting in (successor, "", failed, third, successor):
+        bind(cluster, hosting)
+        assert order(cluster) == [successor, failed, third], hosting
+
+
+def test_the_port_of_a_new_vni_does_not_move_to_the_node_that_reports_first():
+    cluster = red()
+    first, second, third = order(cluster)
+    bind(cluster, first)
+    for name in (first, second, third):
+        reported(cluster, name, vni=7)
+    reported(cluster, second)
+    assert order(cluster)[0] == first
 
 
 def test_nodes_that_cannot_set_up_a_vni_lose_it_and_do_not_take_turns():
