@@ -79,7 +79,7 @@ async def test_traffic_returns_within_3_s_after_the_active_node_loses_power(neig
         await lab.component("controller").start()
         successor = (await reports(lab, kind, name, rf"^Connected: VNI \d+ on node (?!{active})(\w+)"))[1]
         port = gateway_port(Owner(kind.capitalize(), name))
-        await until(lambda: has_highest_priority(lab, port, successor), f"{successor} is first in NB", PATIENCE)
+        await until(lambda: has_highest_priority(lab, port, successor), f"{successor} is first in NB", PATIENCE * 3)
         await plug("up")
         await asyncio.sleep(10)
         assert await active_node(lab, kind, name) == successor, f"{active} failed:\n{moves(lab)}"

@@ -103,10 +103,22 @@ def takeovers(*observations):
 
 
 def test_a_takeover_counts_once_it_has_lasted_and_outlives_a_gap():
-    short_claim = [(100, False), (101, True), (102, True), (103, False), (110, False)]
+    short_claim = [(1000, False), (1001, True), (1002, True), (1003, False), (1010, False)]
     assert takeovers(*short_claim) == [0] * 5
-    with_a_gap = [(100, False), (101, True), (106, True), (120, False), (121, True), (126, True)]
-    assert takeovers(*with_a_gap) == [0, 0, 101, 101, 101, 121]
+    with_a_gap = [(1000, False), (1001, True), (1006, True), (2000, False), (2001, True), (2006, True)]
+    assert takeovers(*with_a_gap) == [0, 0, 1001, 1001, 1001, 2001]
+
+
+@pytest.mark.parametrize("delay", [2, 10, 40])
+def test_two_nodes_stop_passing_the_port_although_their_order_takes_effect_late(delay):
+    """The first node's report is missing for 8 s. Each second, the port goes to the first node of an earlier order."""
+    nodes = [Activity(), Activity()]
+    holders = [0] * delay
+    for second in range(600):
+        for number, activity in enumerate(nodes):
+            activity.observe(1000 + second, is_advertised=holders[second] == number, is_disputed=False)
+        holders.append(int(100 <= second < 108 or nodes[1].took_over_at > nodes[0].took_over_at))
+    assert len(set(holders[300:])) == 1
 
 
 def test_a_speaker_that_starts_on_the_active_node_reports_a_takeover_at_once():
