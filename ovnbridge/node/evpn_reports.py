@@ -1,4 +1,7 @@
-"""Copies the report of this node's speaker to the Node, and withdraws it when the speaker falls silent."""
+"""Copies the report of this node's speaker to the Node, and withdraws it when the speaker falls silent.
+
+Without a report, the node is no VTEP and loses its gateway ports. So a speaker that is only slow must keep it.
+"""
 
 from __future__ import annotations
 
@@ -16,17 +19,22 @@ from ovnbridge.node.cluster import ClusterView
 from ovnbridge.node.compile import evpn
 from ovnbridge.node.dataplane.machine import Machine
 from ovnbridge.node.reporter import Reporter
+from ovnbridge.observe.log import logger
+
+log = logger(__name__)
 
 _INTERVAL_SECONDS: Final = 1.0
-_MAX_REPORT_BYTES: Final = 1 << 20
+_ANSWER_SECONDS: Final = 30.0
+"""How long a running speaker may take. Without a speaker, the connection fails at once."""
+_LONGEST_REPORT: Final = 1 << 20
 _CREDENTIALS: Final = struct.Struct("=iII")
 
 
 async def ask_speaker() -> Report | None:
     """Return the speaker's report, or None if it has none. Any process could have the socket, so check its user."""
     with contextlib.suppress(OSError, ValueError):
-        async with asyncio.timeout(_INTERVAL_SECONDS):
-            reader, writer = await asyncio.open_unix_connection(REPORT_SOCKET, limit=_MAX_REPORT_BYTES)
+        async with asyncio.timeout(_ANSWER_SECONDS):
+            reader, writer = await asyncio.open_unix_connection(REPORT_SOCKET, limit=_LONGEST_REPORT)
             with contextlib.closing(writer):
                 peer = writer.get_extra_info("socket").getsockopt(
                     socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size
@@ -73,6 +81,7 @@ class EvpnReports:
                 report = fresh
                 heard_at = time.monotonic()
             elif report is not None and time.monotonic() - heard_at > report.valid_seconds:
+                log.warning("the speaker reports no EVPN state", seconds=round(time.monotonic() - heard_at))
                 report = None
             if report != self._published():
                 await self._reporter.annotate_node({NODE_REPORT: encoded(report) if report is not None else None})

@@ -77,7 +77,6 @@ class Fabric:
         self._keeps_until: float | None = None
         """While the former speaker's entries are kept: the time at which that ends in any case."""
         self._report: Report | None = None
-        self._reported_at = 0.0
 
     @property
     def zebra_arguments(self) -> tuple[str, ...]:
@@ -85,8 +84,8 @@ class Fabric:
         return () if self._with_vrf else ("-R", str(FIRST_FRR_TABLE))
 
     def report(self) -> Report | None:
-        """Return the latest report, or None while FRR does not answer or is starting again."""
-        return self._report if time.monotonic() - self._reported_at < _LINK_SECONDS else None
+        """Return the latest report, or None while FRR is starting. It does not expire: a slow FRR still works."""
+        return self._report
 
     async def clear(self) -> None:
         """Empty zebra's tables. A new zebra may adopt a route that the fabric has withdrawn. OVN has its own copies."""
@@ -112,6 +111,12 @@ class Fabric:
 
     async def run(self, daemons: Daemons) -> None:
         """Reconcile until cancelled. Raises VtyError, OSError."""
+        try:
+            await self._keep_reconciling(daemons)
+        finally:
+            self._report = None
+
+    async def _keep_reconciling(self, daemons: Daemons) -> None:
         links_due = poll_due = 0.0
         with snapshot.watching(self._note_tables, self.changed.set, tables.NOTIFICATIONS, lost=self._doubt_all):
             self._doubt_all()
@@ -302,7 +307,6 @@ class Fabric:
         vnis = [_vni_report(served, counts.get(str(vni), {})) for vni, served in sorted(self._served.items())]
         vnis += (VniReport(vni=vni, problem=_ONLY_ONE_VPC) for vni in sorted(self._unserved))
         self._report = Report(vtep=self._vtep, sessions=sessions, vnis=tuple(vnis), valid_seconds=self._patience())
-        self._reported_at = time.monotonic()
 
     async def _delete_leftovers(self, daemons: Daemons) -> None:
         self._keeps_until = None

@@ -90,6 +90,26 @@ async def test_the_report_follows_the_speaker_and_outlives_its_restart():
         task.cancel()
 
 
+async def test_a_speaker_that_answers_slowly_keeps_its_report():
+    answers = []
+
+    async def answer(_, writer):
+        await asyncio.sleep(0.15 if answers else 0)  # three intervals
+        answers.append(writer.write(b'{"vtep": "192.0.2.11", "validSeconds": 0}\n'))
+        writer.close()
+
+    agent = Agent()
+    agent.use_evpn(True)
+    follower = evpn_reports.EvpnReports(
+        cluster=agent.cluster, machine=SimpleNamespace(engine=agent.engine), reporter=agent
+    )
+    async with await asyncio.start_unix_server(answer, evpn_reports.REPORT_SOCKET):
+        task = asyncio.create_task(follower.run())
+        await until(lambda: len(answers) >= 3)
+        task.cancel()
+    assert agent.written == ["192.0.2.11"]
+
+
 async def test_the_settings_of_ovn_controller_change_when_its_tunnel_port_gets_a_number():
     agent = Agent()
     await agent.annotate_node({NODE_REPORT: json.dumps({"vtep": "192.0.2.11"})})
