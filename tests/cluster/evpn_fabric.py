@@ -11,6 +11,7 @@ import pytest
 from cluster_harness import settle
 from ovnbridge_lab import leaf
 from ovnbridge_lab.emulation import kernel_datapath
+from ovnbridge_lab.processes import SLOWDOWN
 
 from tests.support.labs import chart_lab
 from tests.support.manifests import apply, custom_resource
@@ -71,6 +72,8 @@ async def fabric_lab(variant, nodes=2, **options):
     flags = [f"--evpn-max-routes={MAX_ROUTES}", "--flow-records=policies"]
     options |= {"network": DUAL_STACK, "datapath": datapath or "userspace", "controller_args": flags}
     async with chart_lab(nodes=nodes, evpn=neighbour, **options) as lab:
+        if SLOWDOWN > 1:  # An emulated ovs-vswitchd can pause for longer than three BFD probes.
+            await lab.nbctl("set", "NB_Global", ".", f"options:bfd-mult={10 * SLOWDOWN:.0f}")
         await lab.kubectl("label", "node", *lab.node_names, "ovn.kubernetes.io/external-gw=true")
         await apply(lab, *tenant("red"), *segment(), *(tenant("blue") if leaf.has_vrfs() else ()))
         await lab.wait_pods(timeout=PATIENCE * 3)

@@ -1,6 +1,7 @@
 """Packets between VPCs and the hosts behind an EVPN leaf. The leaf is FRR with Linux's VXLAN.
 
-The same tests run with GoBGP as a route reflector, and on the kernel datapath with VRFs.
+The same tests run with GoBGP as a route reflector, and on the kernel datapath with VRFs. With both, only those run
+in which the reflector makes a difference.
 """
 
 from __future__ import annotations
@@ -8,6 +9,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import json
+import re
 
 import pytest
 import pytest_asyncio
@@ -35,6 +37,7 @@ from evpn_fabric import (
 from ovnbridge_lab import leaf
 from ovnbridge_lab.processes import SLOWDOWN
 
+from ovnbridge.model.evpn import FIRST_OVN_TABLE
 from tests.support import commands
 from tests.support.manifests import apply, custom_resource
 from tests.support.traffic import FAMILIES, PATIENCE, ask, background, expect, output, server
@@ -47,8 +50,8 @@ VARIANTS = [
     "leaf",
     pytest.param("reflector", marks=pytest.mark.slow),
     pytest.param("kernel_leaf", marks=ON_KERNEL),
-    pytest.param("kernel_reflector", marks=ON_KERNEL),
 ]
+KERNEL_REFLECTOR = pytest.param("kernel_reflector", marks=ON_KERNEL)
 HOST_NETWORKS = {"198.51.100.0/24", "2001:db8:100::/64"}
 COUNTER = """
 import socket, sys
@@ -77,7 +80,16 @@ socket.socket(type=socket.SOCK_DGRAM).sendto(struct.pack("!II", 8 << 24, int(vni
 """
 
 
-@pytest_asyncio.fixture(scope="module", loop_scope="module", params=VARIANTS)
+def depends_on_the_neighbour(test):
+    test.variants = [*VARIANTS, KERNEL_REFLECTOR]
+    return test
+
+
+def pytest_generate_tests(metafunc):
+    metafunc.parametrize("lab", getattr(metafunc.function, "variants", VARIANTS), indirect=True, scope="module")
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def lab(request):
     async with fabric_lab(request.param, supervisors=request.param == "leaf") as lab:
         yield lab
@@ -119,6 +131,7 @@ async def applied(lab, *objects):
 # -- A VPC in a VRF
 
 
+@depends_on_the_neighbour
 @FAMILIES
 async def test_the_pods_and_the_hosts_of_a_vrf_reach_each_other_without_nat(lab, family):
     await expect(lab, "red/client", HOST[family], ["red-host", CLIENT[family]])
@@ -127,6 +140,7 @@ async def test_the_pods_and_the_hosts_of_a_vrf_reach_each_other_without_nat(lab,
     await expect(lab, "red-host", CLIENT[family], ["client", HOST[family]])
 
 
+@depends_on_the_neighbour
 @LONGER
 @FAMILIES
 async def test_two_vpcs_with_one_cidr_reach_only_the_hosts_of_their_own_vrf(lab, family):
@@ -139,6 +153,7 @@ async def test_two_vpcs_with_one_cidr_reach_only_the_hosts_of_their_own_vrf(lab,
     assert await ask(lab, "blue-host", FIRST[family]) == []
 
 
+@depends_on_the_neighbour
 @FAMILIES
 async def test_a_full_size_packet_passes_and_a_larger_one_gets_an_icmp_error(lab, family):
     for place, host in (("red/client", HOST), ("red/red-web", HOST), ("segment-host", FIRST), ("segment-host", SECOND)):
@@ -232,6 +247,7 @@ async def test_the_fabric_works_beside_nat_and_cluster_access(lab):
 # -- A subnet in a segment
 
 
+@depends_on_the_neighbour
 @FAMILIES
 async def test_the_pods_and_the_hosts_of_a_segment_reach_each_other(lab, family):
     for name, addresses in (("first", FIRST), ("second", SECOND)):
@@ -241,6 +257,7 @@ async def test_the_pods_and_the_hosts_of_a_segment_reach_each_other(lab, family)
     await expect(lab, "red/client", SEGMENT_HOST[family], ["segment-host", CLIENT[family]])
 
 
+@depends_on_the_neighbour
 async def test_each_frame_of_a_segment_arrives_once(lab):
     members = {"red/first": FIRST, "red/second": SECOND, "segment-host": SEGMENT_HOST}
     async with contextlib.AsyncExitStack() as stack:
@@ -328,15 +345,24 @@ async def test_trace_follows_a_packet_to_the_fabric(lab):
 # -- Changes
 
 
+@depends_on_the_neighbour
 @LONGER
 async def test_a_vpc_and_a_subnet_leave_the_fabric_and_join_it_again(lab):
-    async def nothing_is_left():
-        links = [await output(lab, node, "ip", "-brief", "link") for node in lab.node_names]
+    async def traces():
+        """Return the links and routing tables of both VNIs on the nodes, and the cluster's routes on the leaf."""
+        found = set()
+        for node in lab.node_names:
+            listing = await output(lab, node, "sh", "-c", "ip -brief link; ip route show table all")
+            found.update(re.findall(rf"evpn-\w\w(?:5000|100)\b|table {FIRST_OVN_TABLE + 5000}", listing))
         routes = await vtysh(lab, "show bgp l2vpn evpn route")
-        return not any(
-            vni in text for text in links for vni in ("evpn-br5000", "evpn-br100")
-        ) and "10.50.0" not in routes.replace(SEGMENT_HOST[0], "")
+        found.update(text for text in ("10.50.0.0", FIRST[0], SECOND[0]) if f"[{text}]" in routes)
+        return found
 
+    async def nothing_is_left():
+        return not await traces()
+
+    links = {"evpn-br5000", "evpn-vx5000", "evpn-br100", "evpn-vx100", *(["evpn-vr5000"] if leaf.has_vrfs() else [])}
+    assert await traces() >= {*links, f"table {FIRST_OVN_TABLE + 5000}", "10.50.0.0"}
     for target in (("vpc", "red"), ("subnet", "stretched")):
         await lab.kubectl("annotate", *target, f"{EVPN}-")
     try:
@@ -344,6 +370,8 @@ async def test_a_vpc_and_a_subnet_leave_the_fabric_and_join_it_again(lab):
         await settle(lab)
         assert await asyncio.gather(ask(lab, "red/client", HOST[0]), ask(lab, "red/first", SEGMENT_HOST[0])) == [[], []]
         assert await ask(lab, "red/client", FIRST[0]) == ["first", CLIENT[0]]
+        if leaf.has_vrfs():
+            assert await ask(lab, "blue/client", HOST[0]) == ["blue-host", CLIENT[0]]
     finally:
         await lab.kubectl("annotate", "vpc", "red", f"{EVPN}=red")
         await lab.kubectl("annotate", "subnet", "stretched", f"{EVPN}=segment")
@@ -369,11 +397,11 @@ async def losing_no_ping(lab, *pairs):
         print(f"{pair}: {len(numbers)} replies, none lost")
 
 
+@depends_on_the_neighbour
 @LONGER
 @pytest.mark.parametrize("role", ["cni", "speaker"])
-async def test_a_restart_loses_no_packet(lab, role):
-    if role == "speaker" and lab.options.evpn != "reflector":
-        pytest.skip("the lab's speakers have --graceful-restart only with the reflector")
+async def test_a_restart_loses_no_packet_and_keeps_no_withdrawn_route(lab, role):
+    """Only the reflector keeps the routes of a speaker that restarts. With the leaf, the traffic only has to return."""
 
     async def has_routes(prefixes):
         return await learnt_routes(lab) == prefixes
@@ -388,7 +416,8 @@ async def test_a_restart_loses_no_packet(lab, role):
     mac = ("02:00:00:00:77:77", "dev", "to-segment", "master")
     pairs = [("red-host", WEB[0]), ("red-host", CLIENT[1]), ("segment-host", FIRST[0]), ("segment-host", SECOND[0])]
     components = [lab.component(f"{role}-{node}") for node in lab.node_names]
-    async with losing_no_ping(lab, *pairs):
+    is_lossless = role == "cni" or lab.options.evpn == "reflector"
+    async with losing_no_ping(lab, *pairs) if is_lossless else contextlib.nullcontext():
         async with announced(lab, "172.21.0.0/16"):
             await lab.node_exec("leaf", "bridge", "fdb", "add", *mac, "static", timeout=PATIENCE)
             await until(lambda: has_routes({*HOST_NETWORKS, "172.21.0.0/16"}), "the route is learnt", PATIENCE)
