@@ -2,6 +2,9 @@
 
 Each workaround applies only while ovn-northd has an affected release. ovn-northd publishes its release in NB_Global, so
 the controller removes a workaround's rows as soon as an upgraded ovn-northd runs. `doctor` lists the active ones.
+
+Two settings for EVPN apply with every release, so they are not here: `use_ct_inv_match` (`compile/vpcs/defaults.py`),
+and the number of the tunnel port (`node/compile/evpn.py`).
 """
 
 from __future__ import annotations

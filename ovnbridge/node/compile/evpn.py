@@ -44,8 +44,9 @@ def switch_ids(reader: Reader) -> dict[str, str]:
     if report is None:
         return {}
     ids = {"ovn-evpn-local-ip": report.vtep, "ovn-evpn-vxlan-ports": str(VXLAN_PORT)}
-    # OVN 26.03.1 does not notice when its tunnel port gets a number, and has no flows for the VTEPs that it learnt
-    # before. Any change of these settings makes it look again.
+    # ovn-controller 26.03.1 does not notice when its tunnel port gets a number: it marks the Port, and then looks for
+    # the mark on the Interface. It has no flows for the VTEPs that it learnt before. Any change of these settings makes
+    # it look again. No release is known to have a fix.
     if number := reader.get(PORT_NUMBERS, _TUNNEL_PORT):
         ids["ovnbridge-evpn-port"] = str(number)
     return ids
