@@ -98,10 +98,12 @@ def group(reader: Reader, owner: Owner, vni: int) -> Group:
 
     def rank(chassis: str) -> tuple[bool, int, bool]:
         report = report_of(reader, nodes[chassis], vni)
+        if not has_session(reader, nodes[chassis]):  # No move helps while no node has a session.
+            return True, int(chassis != hosting), False
         took_over_at = report.took_over_at if report is not None else 0
         # The port of a new VNI stays on its node until that node's first report.
         is_prepared = not report.problem if report is not None else chassis == hosting
-        return not has_session(reader, nodes[chassis]), -took_over_at, not is_prepared
+        return False, -took_over_at, not is_prepared
 
     order = sorted(spread(owner.name, tuple(nodes)), key=rank)
     members = chassis_group.members(reader, port, tuple(order))

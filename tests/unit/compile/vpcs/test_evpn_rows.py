@@ -219,6 +219,15 @@ def test_a_node_that_returns_does_not_get_the_port_by_a_late_release_or_a_short_
         assert order(cluster) == [successor, failed, third], hosting
 
 
+def test_the_port_stays_on_its_node_when_the_last_session_ends():
+    cluster = red()
+    former, active, _ = order(cluster)
+    bind(cluster, active)
+    reported(cluster, former, state="down", tookOverAt=100)
+    reported(cluster, active, state="down")
+    assert order(cluster)[0] == active
+
+
 def test_the_port_of_a_new_vni_does_not_move_to_the_node_that_reports_first():
     cluster = red()
     first, second, third = order(cluster)
