@@ -26,7 +26,7 @@ log = logger(__name__)
 _INTERVAL_SECONDS: Final = 1.0
 _ANSWER_SECONDS: Final = 30.0
 """How long a running speaker may take. Without a speaker, the connection fails at once."""
-_LONGEST_REPORT: Final = 1 << 20
+_MAX_REPORT_BYTES: Final = 1 << 20
 _CREDENTIALS: Final = struct.Struct("=iII")
 
 
@@ -34,7 +34,7 @@ async def ask_speaker() -> Report | None:
     """Return the speaker's report, or None if it has none. Any process could have the socket, so check its user."""
     with contextlib.suppress(OSError, ValueError):
         async with asyncio.timeout(_ANSWER_SECONDS):
-            reader, writer = await asyncio.open_unix_connection(REPORT_SOCKET, limit=_LONGEST_REPORT)
+            reader, writer = await asyncio.open_unix_connection(REPORT_SOCKET, limit=_MAX_REPORT_BYTES)
             with contextlib.closing(writer):
                 peer = writer.get_extra_info("socket").getsockopt(
                     socket.SOL_SOCKET, socket.SO_PEERCRED, _CREDENTIALS.size

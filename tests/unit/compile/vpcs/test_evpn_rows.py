@@ -151,10 +151,10 @@ def test_an_object_that_cannot_join_gets_an_error(asking, words):
     assert vnis(cluster) == {}
     assert words in condition(cluster, *at)
     assert words in str(events(cluster, *at))
-    rejected(review(judge(*others), "CREATE", joined(asking, "red")), f"metadata.annotations[{EVPN}]", words)
-    annotated = review(judge(*others, asking), "UPDATE", joined(asking, "red"), asking)
+    rejected(review(validator_of(*others), "CREATE", joined(asking, "red")), f"metadata.annotations[{EVPN}]", words)
+    annotated = review(validator_of(*others, asking), "UPDATE", joined(asking, "red"), asking)
     rejected(annotated, f"metadata.annotations[{EVPN}]", words)
-    accepted(review(judge(*others, joined(asking, "red")), "UPDATE", asking, joined(asking, "red")))
+    accepted(review(validator_of(*others, joined(asking, "red")), "UPDATE", asking, joined(asking, "red")))
 
 
 def test_the_webhook_admits_a_vpc_before_its_conf_and_warns_of_a_taken_vni():
