@@ -85,6 +85,12 @@ def depends_on_the_neighbour(test):
     return test
 
 
+def on_one_datapath(test):
+    """For a test that sends no packet. Each command that it starts takes over a minute on an emulated host."""
+    test.variants = VARIANTS[:2]
+    return test
+
+
 def pytest_generate_tests(metafunc):
     metafunc.parametrize("lab", getattr(metafunc.function, "variants", VARIANTS), indirect=True, scope="module")
 
@@ -332,6 +338,7 @@ async def test_a_pod_cannot_send_vxlan_with_the_address_of_its_node(lab):
         assert await received() == ["end"]
 
 
+@on_one_datapath
 @LONGER
 async def test_trace_follows_a_packet_to_the_fabric(lab):
     for source, target, vni in (("client", HOST, 5000), ("first", SEGMENT_HOST, 100), ("client", SEGMENT_HOST, 100)):

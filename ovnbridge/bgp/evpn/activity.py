@@ -14,9 +14,9 @@ _DOUBT_SECONDS: Final = 5.0
 """How long the record may lag behind a fail-over."""
 _ANSWER_SECONDS: Final = 3.0
 """How long ovn-controller may take to write the route again."""
-_HOLD_SECONDS: Final = 5.0
+_LASTING_SECONDS: Final = 5.0
 """How long a node must have the port before its take-over counts in the order of the gateway nodes."""
-_REPEATED_HOLD_SECONDS: Final = 60.0
+_REPEATED_LASTING_SECONDS: Final = 60.0
 _RECENT_SECONDS: Final = 600.0
 """A take-over soon after another must last longer. If the order takes effect later than a take-over counts, two nodes
 would otherwise pass the port back and forth."""
@@ -50,9 +50,9 @@ class Activity:
         self._answer_by = 0.0
         if self.since is None:
             self.since = int(now)
-            hold = _REPEATED_HOLD_SECONDS if now - self.took_over_at < _RECENT_SECONDS else _HOLD_SECONDS
+            needed = _REPEATED_LASTING_SECONDS if now - self.took_over_at < _RECENT_SECONDS else _LASTING_SECONDS
             # After a restart of the speaker, the first report must keep the port on this node.
-            self._lasts_at = now + hold if was_trusted else now
+            self._lasts_at = now + needed if was_trusted else now
         if now >= self._lasts_at:
             self.took_over_at = self.since
         if not is_disputed:
