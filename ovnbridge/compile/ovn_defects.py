@@ -3,8 +3,7 @@
 Each workaround applies only while ovn-northd has an affected release. ovn-northd publishes its release in NB_Global, so
 the controller removes a workaround's rows as soon as an upgraded ovn-northd runs. `doctor` lists the active ones.
 
-Two settings for EVPN apply with every release, so they are not here: `use_ct_inv_match` (`compile/vpcs/defaults.py`),
-and the number of the tunnel port (`node/compile/evpn.py`).
+The workarounds for EVPN apply with every release, so they are not here. docs/guide/evpn.md lists them.
 """
 
 from __future__ import annotations

@@ -181,6 +181,18 @@ async def test_the_fabric_cannot_take_the_addresses_of_the_vpc(lab):
     await reports(lab, "vpc", "red", " 2 learnt; standby")
 
 
+async def test_learnt_routes_return_that_ovn_northd_has_deleted(lab):
+    """It deletes them when the former gateway node releases the port late."""
+    await expect(lab, "red/client", HOST[0], ["red-host", CLIENT[0]])
+    await lab.sbctl("--all", "destroy", "Learned_Route")
+
+    async def are_back():
+        return await learnt_routes(lab) == HOST_NETWORKS
+
+    await until(are_back, "the routes are in SB again", PATIENCE)
+    await expect(lab, "red/client", HOST[0], ["red-host", CLIENT[0]])
+
+
 @LONGER
 async def test_a_vpc_keeps_its_routes_at_the_limit_and_takes_no_more(lab):
     async with announced(lab, *(f"172.20.{number}.0/24" for number in range(MAX_ROUTES + 3))):

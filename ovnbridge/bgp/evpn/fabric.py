@@ -40,6 +40,10 @@ _PATIENCE_SECONDS: Final = 10
 """How long a report is valid without graceful restart."""
 _NOTICE_SECONDS: Final = 10.0
 """How long zebra may take to tell bgpd about a VNI."""
+_EXCHANGE_SECONDS: Final = 5.0
+"""How long SB may lack the learnt routes. Each repair makes ovn-controller read the tables of all its VPCs."""
+_MOVE_SECONDS: Final = 10.0
+"""For how long after a take-over each poll repairs them, because the former node usually releases the port then."""
 _ONLY_ONE_VPC: Final = "with --evpn-without-vrf, a speaker serves only one VPC"
 
 
@@ -77,6 +81,7 @@ class Fabric:
         self._keeps_until: float | None = None
         """While the former speaker's entries are kept: the time at which that ends in any case."""
         self._report: Report | None = None
+        self._exchanged_at = 0.0
 
     @property
     def zebra_arguments(self) -> tuple[str, ...]:
@@ -132,6 +137,7 @@ class Fabric:
                 if now >= poll_due:
                     poll_due = now + _POLL_SECONDS
                     await self._poll(daemons)
+                    await self._restore_learnt_routes()
                 with contextlib.suppress(TimeoutError):
                     await asyncio.wait_for(self.changed.wait(), _POLL_SECONDS)
                 await asyncio.sleep(_BURST_SECONDS)
@@ -262,6 +268,20 @@ class Fabric:
             except OSError as error:  # The links may be gone. The other VNIs must not suffer.
                 log.warning("routes of a VNI not written", vni=one.vni, error=error)
                 served.problem = str(error)
+
+    async def _restore_learnt_routes(self) -> None:
+        """Make ovn-controller write the learnt routes to SB again, in case ovn-northd has deleted them.
+
+        A node that has lost a gateway port can release it after the next node has claimed it. The port then has no
+        chassis for a moment, and ovn-northd deletes its learnt routes. ovn-controller does not watch those rows, so the
+        VPC would lack its routes until the fabric changes one.
+        """
+        routed = {vni: served.activity.since for vni, served in self._served.items() if served.routes.routes}
+        active = {vni: since for vni, since in routed.items() if since is not None}
+        has_just_moved = any(time.time() - since < _MOVE_SECONDS for since in active.values())
+        if active and (has_just_moved or time.monotonic() - self._exchanged_at >= _EXCHANGE_SECONDS):
+            self._exchanged_at = time.monotonic()
+            await asyncio.to_thread(tables.request_exchange, min(active))
 
     async def _announce(self, daemons: Daemons) -> None:
         floods_changed = False

@@ -83,11 +83,15 @@ def _flush(table: int, protocol: int) -> None:
 
 
 def question_advertisement(vni: int) -> None:
-    """Delete what ovn-controller advertises, and make it write that again if it still applies. Raises OSError.
+    """Delete what ovn-controller advertises, and make it write that again if it still applies. Raises OSError."""
+    _flush(FIRST_OVN_TABLE + vni, _OVN)
+    request_exchange(vni)
 
-    It ignores the notifications about its own routes, so another route comes and goes.
+
+def request_exchange(vni: int) -> None:
+    """Make ovn-controller compare SB with the tables of all VNIs whose port it has. Raises OSError.
+
+    It does that when one of those tables changes. It ignores its own routes, so another route comes and goes.
     """
-    table = FIRST_OVN_TABLE + vni
-    _flush(table, _OVN)
-    other = f"blackhole 0.0.0.0/32 table {table} proto {_COPIED}"
+    other = f"blackhole 0.0.0.0/32 table {FIRST_OVN_TABLE + vni} proto {_COPIED}"
     commands.batch("ip", [f"route replace {other}", f"route del {other}"])
