@@ -403,12 +403,15 @@ async def test_a_vpc_and_a_subnet_leave_the_fabric_and_join_it_again(lab):
 async def losing_no_ping(lab, *pairs):
     """Ping from each place to its host while the block lasts, and fail for a gap in the replies."""
     async with contextlib.AsyncExitStack() as stack:
+        # The leaf replaces a next hop within microseconds, so a ping only rarely shows that.
+        monitor = await stack.enter_async_context(background(lab, "leaf", "stdbuf", "-oL", "ip", "monitor", "neigh"))
         command = ("ping", "-n", f"-i{0.05 * SLOWDOWN}")
         processes = [await stack.enter_async_context(background(lab, place, *command, host)) for place, host in pairs]
         for process in processes:
             await asyncio.wait_for(process.stdout.readuntil(b"bytes from"), PATIENCE)
         yield
         await asyncio.sleep(0.5 * SLOWDOWN)
+    assert re.findall(r"Deleted \S+ dev br5000", (await monitor.stdout.read()).decode()) == []
     for pair, process in zip(pairs, processes):
         lines = (await process.stdout.read()).decode().splitlines()
         numbers = {int(line.split("icmp_seq=")[1].split()[0]) for line in lines if "bytes from" in line}

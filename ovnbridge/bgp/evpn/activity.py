@@ -23,9 +23,14 @@ would otherwise pass the port back and forth."""
 
 
 class Activity:
-    """The state of one VNI. Times are seconds since the epoch."""
+    """The state of one VNI. Times are seconds since the epoch.
 
-    def __init__(self) -> None:
+    `former_since` is the previous speaker's `since`. A node that has stayed active keeps it, because it decides the
+    routes' metric. An FRR leaf deletes a next hop for a moment when the metric of its routes changes.
+    """
+
+    def __init__(self, former_since: int | None = None) -> None:
+        self._former_since = former_since
         self.since: int | None = None
         """When the node became active, or None while it is not."""
         self.took_over_at = 0
@@ -49,7 +54,7 @@ class Activity:
             return True
         self._answer_by = 0.0
         if self.since is None:
-            self.since = int(now)
+            self.since = int(now) if was_trusted or self._former_since is None else self._former_since
             needed = _REPEATED_LASTING_SECONDS if now - self.took_over_at < _RECENT_SECONDS else _LASTING_SECONDS
             # After a restart of the speaker, the first report must keep the port on this node.
             self._lasts_at = now + needed if was_trusted else now

@@ -82,6 +82,7 @@ class Fabric:
         """While the former speaker's entries are kept: the time at which that ends in any case."""
         self._report: Report | None = None
         self._exchanged_at = 0.0
+        self._formerly_active: dict[int, int] = {}
 
     @property
     def zebra_arguments(self) -> tuple[str, ...]:
@@ -102,6 +103,7 @@ class Fabric:
         self._served = {}
         is_restart = bool(links.existing_vnis())
         self._keeps_until = time.monotonic() + self._patience() if is_restart else None
+        self._formerly_active = await asyncio.to_thread(links.recorded_activity) if is_restart else {}
         self._choose_vtep()
         await daemons.zebra.configure(["no zebra nexthop kernel enable"])
         for one in self._wanted().values():  # Otherwise bgpd would at first take a VPC's VXLAN link for a segment's.
@@ -177,6 +179,7 @@ class Fabric:
         new = [one for vni, one in all_wanted.items() if vni not in self._served]
         for one in new:
             served = self._served[one.vni] = _Served(one, self._instance(one), self._link_set(one))
+            served.activity = Activity(self._formerly_active.pop(one.vni, None))
             await daemons.zebra_settings.configure(commands.in_zebra(served.instance, present=True))
             await daemons.bgpd.configure(commands.added(self._settings, served.instance))
             self._dirty.add(one.vni)
@@ -308,6 +311,8 @@ class Fabric:
         elif (before is None) != (after is None):
             await daemons.bgpd.configure(commands.flood_route(served.instance, announced=after is not None))
         served.announcement = after
+        with contextlib.suppress(OSError):  # Links that are missing have no routes to keep.
+            await asyncio.to_thread(links.record_activity, served.wanted.vni, after.active_since if after else None)
         log.info("announcement of a VNI changed", vni=served.wanted.vni, active=after is not None)
 
     # -- reports

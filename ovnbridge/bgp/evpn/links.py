@@ -11,6 +11,7 @@ from ovnbridge.node.linux import commands
 
 _GROUP: Final = 0x4F45
 """The link group, by which `ip` lists these links without those of all pods."""
+_ACTIVE_SINCE: Final = "active-since:"
 Present: TypeAlias = Mapping[str, Mapping[str, Any]]
 """The output of `ip -details link`, by name."""
 
@@ -89,6 +90,22 @@ def delete(vni: int) -> None:
     existing = {name for _, name in socket.if_nameindex()}
     in_order = (names.vxlan, names.local, names.bridge, names.vrf)
     commands.batch("ip", [f"link del {name}" for name in in_order if name in existing])
+
+
+def record_activity(vni: int, since: int | None) -> None:
+    """Store in the alias of a VNI's bridge when this node became active, for the next speaker. Raises OSError."""
+    alias = "" if since is None else f"{_ACTIVE_SINCE}{since}"
+    commands.run("ip", "link", "set", "dev", links_of(vni).bridge, "alias", alias)
+
+
+def recorded_activity() -> dict[int, int]:
+    """Return what `record_activity` has stored, by VNI. Raises OSError."""
+    recorded = {}
+    for name, link in read().items():
+        since = link.get("ifalias", "").removeprefix(_ACTIVE_SINCE)
+        if since.isdecimal() and (vni := vni_of_link(name)) is not None:
+            recorded[vni] = int(since)
+    return recorded
 
 
 def forget_local_macs(vni: int) -> None:

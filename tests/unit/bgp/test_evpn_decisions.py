@@ -125,6 +125,14 @@ def test_a_speaker_that_starts_on_the_active_node_reports_a_takeover_at_once():
     assert takeovers((100, True)) == [100]
 
 
+@pytest.mark.parametrize(("has_stayed_active", "since"), [(True, 40), (False, 101)])
+def test_a_restart_keeps_the_time_of_the_takeover_only_on_a_node_that_has_the_port(has_stayed_active, since):
+    activity = Activity(former_since=40)
+    activity.observe(100, is_advertised=has_stayed_active, is_disputed=False)
+    activity.observe(101, is_advertised=True, is_disputed=False)
+    assert activity.since == since
+
+
 def test_a_later_takeover_has_the_better_metric():
     earlier, later = (Announcement(frozenset(), time).metric for time in (1_800_000_000, 1_800_000_001))
     assert 0 < later < earlier < 2**31
