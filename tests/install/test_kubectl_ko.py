@@ -117,8 +117,13 @@ async def test_where_packets_go(cluster: Lab) -> None:
 
 
 async def test_doctor_on_a_node_finds_the_daemons_of_the_chart(cluster: Lab) -> None:
-    doctor = (sys.executable, "-m", "ovnbridge", "doctor", "--node", "node2", f"--kubeconfig={cluster.kubeconfig}")
-    done = await cluster.node_exec("node2", *doctor, check=False, timeout=120)
+    kubeconfig = cluster.directory / "on-node.kubeconfig"  # The lab's own names a port on the host's loopback.
+    kubeconfig.write_text(re.sub(r"127\.0\.0\.1:\d+", "172.30.0.10:6443", Path(cluster.kubeconfig).read_text()))
+    doctor = (sys.executable, "-m", "ovnbridge", "doctor", "--node", "node2", f"--kubeconfig={kubeconfig}")
+    central = ("-n", "kube-system", "get", "pod", "-l", "app=ovn-central", "-o", "jsonpath={.items[0].status.hostIP}")
+    host = await cluster.kubectl(*central)
+    databases = (f"--nb=tcp:{host}:6641", f"--sb=tcp:{host}:6642")
+    done = await cluster.node_exec("node2", *doctor, *databases, check=False, timeout=120)
     assert "0 errors" in done.stdout, done.stdout + done.stderr
 
 
