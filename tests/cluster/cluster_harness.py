@@ -14,6 +14,7 @@ from typing import Any
 
 import pytest
 from ovnbridge_lab import Lab, webhook
+from ovnbridge_lab.processes import SLOWDOWN
 
 from tests.support.waiting import until
 
@@ -86,7 +87,7 @@ class Cluster:
             await asyncio.sleep(1.5)
             return before == (self.transactions(), await self.versions())
 
-        await until(still, timeout=60, what="nothing being written")
+        await until(still, timeout=60 * SLOWDOWN, what="nothing being written")
 
     async def versions(self) -> dict[str, str]:
         """Return the resourceVersion of every object that the product writes. Equal versions mean no writes."""
