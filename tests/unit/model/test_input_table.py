@@ -86,7 +86,7 @@ def test_every_key_in_the_source_is_listed() -> None:
 
 
 @pytest.mark.parametrize(
-    "line", ['annotation("new")', 'wished.get("new")', 'NEW = "ovnbridge.io/new"', 'pod.metadata.label("new")']
+    "line", ['annotation("new")', 'requested.get("new")', 'NEW = "ovnbridge.io/new"', 'pod.metadata.label("new")']
 )
 def test_a_new_key_is_found(line: str) -> None:
     assert len(unlisted(line)) == 1
