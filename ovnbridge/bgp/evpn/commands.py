@@ -154,8 +154,10 @@ def prefix_routes(
     settings: Settings, instance: Instance, before: Announcement | None, after: Announcement | None
 ) -> Iterator[str]:
     """Yield the commands that change a VPC's routes of type 5. FRR applies only a new route map at once."""
-    old_map, new_map = (f"{EVPN_MAP_PREFIX}{instance.vni}-{one.metric}" if one else "" for one in (before, after))
-    old_cidrs, new_cidrs = (one.cidrs if one else frozenset() for one in (before, after))
+    old_map = _metric_map(instance, before)
+    new_map = _metric_map(instance, after)
+    old_cidrs = before.cidrs if before is not None else frozenset()
+    new_cidrs = after.cidrs if after is not None else frozenset()
     if after is not None and new_map != old_map:
         yield from (f"route-map {new_map} permit 1", f"set metric {after.metric}", "exit")
     yield _router(settings, instance)
@@ -166,3 +168,8 @@ def prefix_routes(
     yield "exit"
     if old_map not in ("", new_map):
         yield f"no route-map {old_map}"
+
+
+def _metric_map(instance: Instance, announcement: Announcement | None) -> str:
+    """Return the name of the route map that sets an announcement's metric, or "" without one."""
+    return f"{EVPN_MAP_PREFIX}{instance.vni}-{announcement.metric}" if announcement is not None else ""

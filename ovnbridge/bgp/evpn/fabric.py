@@ -28,6 +28,7 @@ from ovnbridge.engine.world import World
 from ovnbridge.model.evpn import ESTABLISHED, FIRST_FRR_TABLE, FIRST_OVN_TABLE, Report, VniReport
 from ovnbridge.node.linux import snapshot
 from ovnbridge.observe.log import logger
+from ovnbridge.retry import wait_for_event
 
 log = logger(__name__)
 
@@ -106,8 +107,9 @@ class Fabric:
         self._formerly_active = await asyncio.to_thread(links.recorded_activity) if is_restart else {}
         self._choose_vtep()
         await daemons.zebra.configure(["no zebra nexthop kernel enable"])
-        for one in self._wanted().values():  # Otherwise bgpd would at first take a VPC's VXLAN link for a segment's.
-            await daemons.zebra_settings.configure(commands.in_zebra(self._instance(one), present=True))
+        # zebra comes first. Otherwise bgpd would at first take a VPC's VXLAN link for a segment's.
+        for desired in self._wanted().values():
+            await daemons.zebra_settings.configure(commands.in_zebra(self._instance(desired), present=True))
         await daemons.bgpd.configure(commands.general(self._settings))
         await self._reconcile_vnis(daemons, check_links=True)
         await self._reconcile_routes()
@@ -140,8 +142,7 @@ class Fabric:
                     poll_due = now + _POLL_SECONDS
                     await self._poll(daemons)
                     await self._restore_learnt_routes()
-                with contextlib.suppress(TimeoutError):
-                    await asyncio.wait_for(self.changed.wait(), _POLL_SECONDS)
+                await wait_for_event(self.changed, _POLL_SECONDS)
                 await asyncio.sleep(_BURST_SECONDS)
 
     def _patience(self) -> int:
@@ -157,33 +158,36 @@ class Fabric:
         of_node = wanted.of_node(self._world, self._node)
         if self._with_vrf:
             return of_node
-        routed = sorted((vni not in self._served, vni) for vni, one in of_node.items() if one.vrf is not None)
+        routed = sorted((vni not in self._served, vni) for vni, desired in of_node.items() if desired.vrf is not None)
         self._unserved = {vni for _, vni in routed[1:]}
-        return {vni: one for vni, one in of_node.items() if vni not in self._unserved}
+        return {vni: desired for vni, desired in of_node.items() if vni not in self._unserved}
 
-    def _instance(self, one: Wanted) -> Instance:
-        return commands.instance_of(one, self._settings, self._vtep, with_vrf=self._with_vrf)
+    def _instance(self, desired: Wanted) -> Instance:
+        return commands.instance_of(desired, self._settings, self._vtep, with_vrf=self._with_vrf)
 
-    def _link_set(self, one: Wanted) -> LinkSet:
-        return LinkSet(one.vni, self._vtep, one.vrf.mac if one.vrf is not None else "", self._with_vrf)
+    def _link_set(self, desired: Wanted) -> LinkSet:
+        return LinkSet(desired.vni, self._vtep, desired.vrf.mac if desired.vrf is not None else "", self._with_vrf)
 
     async def _reconcile_vnis(self, daemons: Daemons, *, check_links: bool) -> None:
         all_wanted = self._wanted()
         for vni, served in list(self._served.items()):
-            one = all_wanted.get(vni)
-            if one is None or (self._instance(one), self._link_set(one)) != (served.instance, served.link_set):
+            desired = all_wanted.get(vni)
+            if desired is None or (self._instance(desired), self._link_set(desired)) != (
+                served.instance,
+                served.link_set,
+            ):
                 await self._remove(daemons, served)
-            elif one != served.wanted:
-                served.wanted = one
+            elif desired != served.wanted:
+                served.wanted = desired
                 self._dirty.add(vni)
-        new = [one for vni, one in all_wanted.items() if vni not in self._served]
-        for one in new:
-            served = self._served[one.vni] = _Served(one, self._instance(one), self._link_set(one))
-            served.activity = Activity(self._formerly_active.pop(one.vni, None))
+        new = [desired for vni, desired in all_wanted.items() if vni not in self._served]
+        for desired in new:
+            served = self._served[desired.vni] = _Served(desired, self._instance(desired), self._link_set(desired))
+            served.activity = Activity(self._formerly_active.pop(desired.vni, None))
             await daemons.zebra_settings.configure(commands.in_zebra(served.instance, present=True))
             await daemons.bgpd.configure(commands.added(self._settings, served.instance))
-            self._dirty.add(one.vni)
-            log.info("VNI added", vni=one.vni, routed=served.instance.is_routed)
+            self._dirty.add(desired.vni)
+            log.info("VNI added", vni=desired.vni, routed=served.instance.is_routed)
         if new or check_links:
             self._dirty.update(vni for vni, served in self._served.items() if served.problem)
             await asyncio.to_thread(self._reconcile_links)
@@ -259,17 +263,17 @@ class Fabric:
         numbers = {number for served in dirty for number in self._tables_of(served.wanted.vni)}
         by_number = await asyncio.to_thread(tables.read, numbers)
         for served in dirty:
-            one = served.wanted
-            of_ovn, of_zebra = (by_number[number] for number in self._tables_of(one.vni))
+            desired = served.wanted
+            of_ovn, of_zebra = (by_number[number] for number in self._tables_of(desired.vni))
             served.is_advertised = of_ovn.is_advertised
-            if one.vrf is None or served.problem:
+            if desired.vrf is None or served.problem:
                 continue
             offered = of_zebra.routes if self._keeps_until is None else of_ovn.routes | of_zebra.routes
-            served.routes = admitted(offered, of_ovn.routes, one.vrf, one.cidrs)
+            served.routes = admitted(offered, of_ovn.routes, desired.vrf, desired.cidrs)
             try:
-                await asyncio.to_thread(tables.write, one.vni, of_ovn.routes, served.routes.routes)
+                await asyncio.to_thread(tables.write, desired.vni, of_ovn.routes, served.routes.routes)
             except OSError as error:  # The links may be gone. The other VNIs must not suffer.
-                log.warning("routes of a VNI not written", vni=one.vni, error=error)
+                log.warning("routes of a VNI not written", vni=desired.vni, error=error)
                 served.problem = str(error)
 
     async def _restore_learnt_routes(self) -> None:
@@ -289,14 +293,14 @@ class Fabric:
     async def _announce(self, daemons: Daemons) -> None:
         floods_changed = False
         for served in self._served.values():
-            one = served.wanted
-            is_disputed = one.network.active not in ("", self._node)
+            desired = served.wanted
+            is_disputed = desired.network.active not in ("", self._node)
             if served.activity.observe(time.time(), is_advertised=served.is_advertised, is_disputed=is_disputed):
                 served.is_advertised = False
-                await asyncio.to_thread(tables.question_advertisement, one.vni)
+                await asyncio.to_thread(tables.question_advertisement, desired.vni)
             since = served.activity.since
-            announcement = Announcement(frozenset(one.cidrs), since) if since is not None else None
-            floods_changed |= one.vrf is None and (announcement is None) != (served.announcement is None)
+            announcement = Announcement(frozenset(desired.cidrs), since) if since is not None else None
+            floods_changed |= desired.vrf is None and (announcement is None) != (served.announcement is None)
             await self._set_announcement(daemons, served, announcement)
         if floods_changed:
             with contextlib.suppress(VtyError):  # It fails without an established session.

@@ -50,11 +50,11 @@ async def publish(metrics: Metrics, report: Report | None, node: str) -> None:
     vnis = report.vnis if report is not None else ()
     up = [((node, peer), float(state == ESTABLISHED)) for peer, state in sessions.items()]
     await metrics.family("ovnbridge_evpn_session_up", "Whether the session carries EVPN routes", ("node", "peer"), up)
-    ready = [((node, str(one.vni)), float(not one.problem)) for one in vnis]
+    ready = [((node, str(entry.vni)), float(not entry.problem)) for entry in vnis]
     await metrics.family("ovnbridge_evpn_vni_ready", "Whether the node has set up the VNI", ("node", "vni"), ready)
     routes = [
-        ((node, str(one.vni), state), float(getattr(one, state)))
-        for one in vnis
+        ((node, str(entry.vni), state), float(getattr(entry, state)))
+        for entry in vnis
         for state in ("announced", "learnt", "overriding", "over_limit")
     ]
     doc = "Routes of a VNI on its active node: announced, learnt, overriding (ignored) or over_limit"

@@ -10,12 +10,13 @@ import msgspec
 
 from ovnbridge.compile.indexes import filtered_index
 from ovnbridge.compile.options import options, options_of, router_mac
+from ovnbridge.compile.subnets.records import record
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.subnets.view import SubnetView, broken_subnets, subnet_view, subnets_of_vpc
 from ovnbridge.compile.vpcs import attachments, cluster_access, default_hops
 from ovnbridge.compile.vpcs.evpn import gateways
 from ovnbridge.compile.vpcs.evpn.owners import Owner, membership
-from ovnbridge.engine.items import Annotations, Item
+from ovnbridge.engine.items import Item
 from ovnbridge.engine.option import Option
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model import address
@@ -63,8 +64,8 @@ def _placement(reader: Reader, name: str) -> tuple[str, tuple[str, ...]] | None:
     if view is not None:
         return (view.vpc, tuple(cidr for cidr, _ in view.pairs())) if _is_routed(view) else None
     subnet = reader.query(described, name)
-    record = decoded(subnet.metadata.annotation(SUBNET_RECORD), SubnetRecord) if subnet is not None else None
-    return (record.vpc, record.cidrs) if record is not None else None
+    stored = decoded(subnet.metadata.annotation(SUBNET_RECORD), SubnetRecord) if subnet is not None else None
+    return (stored.vpc, stored.cidrs) if stored is not None else None
 
 
 def announced_cidrs(reader: Reader, vpc: str) -> tuple[str, ...]:
@@ -137,10 +138,5 @@ def _record(reader: Reader, name: str) -> SubnetRecord | None:
 
 def of_subnet(reader: Reader, name: str) -> Iterator[Item]:
     """Yield a Subnet's record, or its removal."""
-    subnet = reader.query(described, name)
-    if subnet is None:
-        return
-    if record := _record(reader, name):
-        yield Annotations("Subnet", name, {SUBNET_RECORD: encoded(record)})
-    elif subnet.metadata.annotation(SUBNET_RECORD):
-        yield Annotations("Subnet", name, {SUBNET_RECORD: None})
+    decided = _record(reader, name)
+    yield from record(reader, name, SUBNET_RECORD, encoded(decided) if decided is not None else "")

@@ -59,10 +59,17 @@ def _state(reader: Reader, owner: Owner) -> _State | None:
     if report.over_limit:
         advice = "announce fewer routes to the VRF, or raise the controller's --evpn-max-routes"
         return _State("TooManyRoutes", f"{summary}; routes over the limit: {report.over_limit}; {advice}")
-    for node in reader.query(_nodes_with_pods, owner.name) if owner.kind == "Subnet" else ():
-        if reader.query(node_ready, node) and (failure := _node_failure(reader, node, joined.vni)):
-            return _State(failure.reason, f"the pods on node {node} do not reach the fabric: {failure.message}")
+    if owner.kind == "Subnet" and (failure := _pod_node_failure(reader, owner.name, joined.vni)):
+        return failure
     return _State(_CONNECTED, summary)
+
+
+def _pod_node_failure(reader: Reader, subnet: str, vni: int) -> _State | None:
+    """Return why a ready node that has a pod of a segment does not serve its VNI."""
+    for node in reader.query(_nodes_with_pods, subnet):
+        if reader.query(node_ready, node) and (failure := _node_failure(reader, node, vni)):
+            return _State(failure.reason, f"the pods on node {node} do not reach the fabric: {failure.message}")
+    return None
 
 
 def _node_failure(reader: Reader, node: str, vni: int) -> _State | None:
