@@ -7,15 +7,12 @@ without the vendor mark and to rows of unimplemented features.
 from __future__ import annotations
 
 from collections.abc import Mapping, Set
-from typing import Final
 
 from ovnbridge.compile.options import external_id, ours
 from ovnbridge.engine.desired import DesiredStore
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.feature import RowTest
-from ovnbridge.model.ovn import Key
-
-_SET_SUFFIXES: Final = ("_ip4", "_ip6")
+from ovnbridge.model.ovn import Key, same_named
 
 
 def marked_with(*names: str) -> RowTest:
@@ -68,10 +65,4 @@ def is_replaced_set(desired: DesiredStore, table: str, key: Key) -> bool:
     ovn-northd derives the address sets NAME_ip4 and NAME_ip6 from a port group. While NB also has an address set with
     such a name, SB rejects every transaction of ovn-northd. So the deletion of the replaced row must wait for nothing.
     """
-    name = str(key)
-    if table == "Port_Group":
-        return any(desired.row("Address_Set", name + suffix) is not None for suffix in _SET_SUFFIXES)
-    if table == "Address_Set" and name.endswith(_SET_SUFFIXES):
-        group = name.rpartition("_")[0]
-        return desired.row("Port_Group", group) is not None
-    return False
+    return any(desired.row(*twin) is not None for twin in same_named(table, str(key)))

@@ -464,4 +464,6 @@ def same_named(table: str, name: str) -> tuple[tuple[str, str], ...]:
     """
     if table == "Port_Group":
         return ("Address_Set", f"{name}_ip4"), ("Address_Set", f"{name}_ip6")
-    return (("Port_Group", name.removesuffix("_ip4").removesuffix("_ip6")),)
+    if table == "Address_Set" and name.endswith(("_ip4", "_ip6")):
+        return (("Port_Group", name.rpartition("_")[0]),)
+    return ()

@@ -40,7 +40,7 @@ def read(numbers: Set[int]) -> dict[int, Table]:
     """Return the tables with these numbers. Raises OSError."""
 
     def is_wanted(payload: bytes) -> bool:
-        return payload[5] in (_OVN, _BGP, _COPIED) and netlink.table_in(payload) in numbers
+        return payload[netlink.ROUTE_PROTOCOL] in (_OVN, _BGP, _COPIED) and netlink.table_in(payload) in numbers
 
     tables = {number: Table() for number in numbers}
     with Netlink() as sock:

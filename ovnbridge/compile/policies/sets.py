@@ -43,7 +43,7 @@ PEERS: Final = "policy-peers"
 """Index of the selections that are peers in rules. Their pods are in address sets."""
 KINDS: Final = ("NetworkPolicy", "AdminNetworkPolicy", "BaselineAdminNetworkPolicy", "ClusterNetworkPolicy")
 """Kinds whose policies select pods by their labels."""
-EVERY_POD: Final = Selection(objects=())
+_EVERY_POD: Final = Selection(objects=())
 
 
 class Narrowed(NamedTuple):
@@ -237,22 +237,22 @@ def _memberships(reader: Reader, pod: Pod, targets: tuple[Selection, ...], peers
 
 def _listing_peers(reader: Reader, peers: tuple[Selection, ...], subnet: str, host: str) -> tuple[Selection, ...]:
     """Return the peers whose address sets must list a pod's address, because no CIDR there includes it."""
-    if EVERY_POD in peers and is_in_cidrs(reader, subnet, host):
-        return tuple(selected for selected in peers if selected != EVERY_POD)
+    if _EVERY_POD in peers and _is_in_cidrs(reader, subnet, host):
+        return tuple(selected for selected in peers if selected != _EVERY_POD)
     return peers
 
 
 def has_wide_peer(reader: Reader) -> bool:
     """Return whether a policy has the peer "all pods of all namespaces". Memoised query."""
-    return EVERY_POD in reader.query(memberships, PEERS, "", ())
+    return _EVERY_POD in reader.query(memberships, PEERS, "", ())
 
 
 def subnet_sets(reader: Reader, subnet: str) -> Iterator[Item]:
     """Yield a subnet's CIDRs as members of its VPC's address sets of all pods."""
     place = reader.query(subnet_place, subnet)
     for version in place.families:
-        name = address_set_of(set_of(EVERY_POD, place.vpc), version)
-        yield from (Member("Address_Set", name, "addresses", cidr) for cidr in cidrs_of_pods(reader, subnet, version))
+        name = address_set_of(set_of(_EVERY_POD, place.vpc), version)
+        yield from (Member("Address_Set", name, "addresses", cidr) for cidr in _cidrs_of_pods(reader, subnet, version))
 
 
 def _is_namespace_default(selected: Selection) -> bool:
@@ -287,13 +287,13 @@ def _subnet_of_pods(reader: Reader, name: str) -> SubnetView | None:
     return view
 
 
-def is_in_cidrs(reader: Reader, subnet: str, host: str) -> bool:
+def _is_in_cidrs(reader: Reader, subnet: str, host: str) -> bool:
     """Return whether the subnet's CIDRs include a pod's address. That of a Vip, or in `excludeIps`, is not there."""
     view = reader.query(_subnet_of_pods, subnet)
     return view is not None and not is_excluded(view, host) and host not in reader.query(_other_addresses, subnet)
 
 
-def cidrs_of_pods(reader: Reader, subnet: str, version: int) -> tuple[str, ...]:
+def _cidrs_of_pods(reader: Reader, subnet: str, version: int) -> tuple[str, ...]:
     """Return the CIDRs that replace a subnet's pods in the set of all pods of all namespaces, in the large layout.
 
     ovn-controller installs OpenFlow rules for each entry of an address set, on each switch that has a selected pod. In

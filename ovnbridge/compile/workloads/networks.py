@@ -261,7 +261,7 @@ def _attached_net(
     if is_ovn is None:
         return None
     provider = f"{attachment}.{OVN_PROVIDER}" if is_ovn else attachment
-    if is_ovn and element.interface != with_short_name(reader, pod, provider, macs):
+    if is_ovn and element.interface != _with_short_name(reader, pod, provider, macs):
         if not element.interface:
             faults.append(annotation_fault(annotation_name, f"attachment {key} is listed twice: name each interface"))
             return None
@@ -282,7 +282,7 @@ def _allocated_kind(attachment: str, allocated: tuple[str, ...]) -> bool | None:
 def renamed_requests(pod: Pod, net: Net, nets: Iterable[Net]) -> dict[str, str]:
     """Return a new interface's annotations that use Kube-OVN's name for it, under the name that it has.
 
-    The two names differ after an interface was added to the attachment or removed from it (`with_short_name`).
+    The two names differ after an interface was added to the attachment or removed from it (`_with_short_name`).
     """
     if not (net.is_ovn and net.interface) or is_allocated(pod, net.provider):
         return {}
@@ -376,7 +376,7 @@ def _by_provider(subnet: Subnet) -> tuple[str, ...]:
     return (subnet.spec.provider,) if subnet.spec.provider not in ("", OVN_PROVIDER) else ()
 
 
-def with_short_name(reader: Reader, pod: Pod, short: str, macs: Mapping[str, str]) -> str | None:
+def _with_short_name(reader: Reader, pod: Pod, short: str, macs: Mapping[str, str]) -> str | None:
     """Return the interface that has the provider `short`, or None if each one has its long name.
 
     A pod can have several interfaces on one OVN attachment. An interface's provider is `<attachment>.ovn`, or that name

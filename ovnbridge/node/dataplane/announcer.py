@@ -63,7 +63,7 @@ def _read() -> Rows:
 
 
 def _is_owned(payload: bytes) -> bool:
-    return payload[4] == LOCAL_TABLE and payload[5] == PROTOCOL
+    return payload[netlink.ROUTE_TABLE] == LOCAL_TABLE and payload[netlink.ROUTE_PROTOCOL] == PROTOCOL
 
 
 def _write(changes: Sequence[Change]) -> None:

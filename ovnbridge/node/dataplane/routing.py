@@ -88,7 +88,9 @@ def _read_links(sock: Netlink, names: Iterable[Any]) -> Rows:
 
 
 def _may_concern(payload: bytes) -> bool:
-    return payload[7] == _UNICAST and payload[4] not in _OTHERS and netlink.table_in(payload) not in evpn.TABLES
+    if payload[netlink.ROUTE_TYPE] != _UNICAST or payload[netlink.ROUTE_TABLE] in _OTHERS:
+        return False
+    return netlink.table_in(payload) not in evpn.TABLES
 
 
 def _prefix(message: Any, attribute: str, length: str) -> str:

@@ -140,7 +140,7 @@ def leased(link: int) -> list[str]:
     with Netlink() as sock:
         addresses = _dump(sock, netlink.get_addresses(), RTM_NEWADDR)
         payloads = [payload for payload in addresses if _is_movable(payload, link)]
-    return [str(_prefix(payload).ip) for payload in payloads if not payload[2] & _PERMANENT]
+    return [str(_prefix(payload).ip) for payload in payloads if not payload[netlink.ADDRESS_FLAGS] & _PERMANENT]
 
 
 def restore(link: int, things: Things) -> None:
@@ -186,7 +186,7 @@ def _floating(
             return False
         if joined:
             return True
-        if not payload[2] & _PERMANENT:
+        if not payload[netlink.ADDRESS_FLAGS] & _PERMANENT:
             return False
         if prefix.network.num_addresses > 1:
             return prefix.network in moved
@@ -259,7 +259,7 @@ def _read(sock: Netlink, link: int, without: Collection[bytes] = ()) -> Things:
     routes = _routes_to(sock, link)
     neighbours = _permanent_neighbours(sock, link)
     # Routes to gateways must come first. The narrowest scope has the highest number.
-    routes.sort(key=lambda payload: -payload[6])
+    routes.sort(key=lambda payload: -payload[netlink.ROUTE_SCOPE])
     return [
         *((RTM_NEWADDR, payload) for payload in addresses),
         *((RTM_NEWROUTE, payload) for payload in routes),
@@ -273,8 +273,9 @@ def _routes_to(sock: Netlink, link: int) -> list[bytes]:
     for family in _FAMILIES:
         for route in _dump(sock, netlink.get_routes(family), RTM_NEWROUTE):
             for payload in _separate_hops(route):
-                is_configured = payload[4] != netlink.LOCAL_TABLE and payload[5] not in (_BY_KERNEL, _COPY_PROTOCOL)
-                if is_configured and _leads_to(payload, link):
+                is_local = payload[netlink.ROUTE_TABLE] == netlink.LOCAL_TABLE
+                is_derived = payload[netlink.ROUTE_PROTOCOL] in (_BY_KERNEL, _COPY_PROTOCOL)
+                if not is_local and not is_derived and _leads_to(payload, link):
                     routes.append(payload)
     return routes
 
@@ -313,12 +314,13 @@ def _is_movable(payload: bytes, link: int) -> bool:
     """Return whether an address is on the link and is neither a copy nor IPv6 link-local."""
     if _index(payload) != link or _is_copy(payload):
         return False
-    return payload[0] != _INET6 or not _prefix(payload).ip.is_link_local
+    return payload[netlink.FAMILY] != _INET6 or not _prefix(payload).ip.is_link_local
 
 
 def _prefix(payload: bytes) -> _Prefix:
     attributes = dict(_attributes(payload, _ADDRESS_HEADER))
-    return ipaddress.ip_interface((attributes.get(_IFA_LOCAL) or attributes[_IFA_ADDRESS], payload[1]))
+    address = attributes.get(_IFA_LOCAL) or attributes[_IFA_ADDRESS]
+    return ipaddress.ip_interface((address, payload[netlink.ADDRESS_PREFIX_LENGTH]))
 
 
 def _is_copy(payload: bytes) -> bool:
@@ -333,16 +335,17 @@ def _address(payload: bytes, _source: int, link: int, *, copy: bool = False) -> 
     if copy:
         by_kind[_IFA_PRIORITY] = _COPY_METRIC
         flags = _NO_PREFIX_ROUTE
-    if payload[0] == _INET6:
+    if payload[netlink.FAMILY] == _INET6:
         flags |= netlink.IFA_F_NODAD
-    header = struct.pack("=BBBBi", payload[0], payload[1], 0, payload[3], link)
+    prefix_length, scope = payload[netlink.ADDRESS_PREFIX_LENGTH], payload[netlink.ADDRESS_SCOPE]
+    header = struct.pack("=BBBBi", payload[netlink.FAMILY], prefix_length, 0, scope, link)
     attributes = [(kind, value) for kind, value in by_kind.items() if kind in kept]
     return header + _encoded([*attributes, (_IFA_FLAGS, struct.pack("=I", flags))])
 
 
 def _separate_hops(payload: bytes) -> Iterator[bytes]:
     """Split an IPv6 multipath route into one route for each next hop, as the kernel adds and deletes them."""
-    attributes = dict(_attributes(payload, _ROUTE_HEADER)) if payload[0] == _INET6 else {}
+    attributes = dict(_attributes(payload, _ROUTE_HEADER)) if payload[netlink.FAMILY] == _INET6 else {}
     hops = attributes.pop(_RTA_MULTIPATH, b"")
     if not hops:
         yield payload

@@ -56,6 +56,15 @@ NUD_REACHABLE: Final = 0x02
 NUD_FAILED: Final = 0x20
 NUD_PERMANENT: Final = 0x80
 NUD_NONE: Final = 0x00
+# Offsets of the one-byte fields of `struct rtmsg` and `struct ifaddrmsg`, for filters that do not decode a message.
+FAMILY: Final = 0
+ROUTE_TABLE: Final = 4
+ROUTE_PROTOCOL: Final = 5
+ROUTE_SCOPE: Final = 6
+ROUTE_TYPE: Final = 7
+ADDRESS_PREFIX_LENGTH: Final = 1
+ADDRESS_FLAGS: Final = 2
+ADDRESS_SCOPE: Final = 3
 MAIN_TABLE: Final = 254
 LOCAL_TABLE: Final = 255
 _LOCAL: Final = 2
@@ -292,8 +301,8 @@ def get_addresses() -> Any:
 
 def table_in(payload: bytes) -> int:
     """Return the table of a route message without decoding it. The kernel puts RTA_TABLE first."""
-    if payload[4] != _COMPATIBLE_TABLE or len(payload) < 20:
-        return payload[4]
+    if payload[ROUTE_TABLE] != _COMPATIBLE_TABLE or len(payload) < 20:
+        return payload[ROUTE_TABLE]
     return int(struct.unpack_from("=I", payload, 16)[0])
 
 

@@ -59,7 +59,7 @@ def read() -> HostState:
     """Take a snapshot of the host's addresses and links. Blocking."""
     names = dict(socket.if_nameindex())
     with Netlink() as sock:
-        messages = sock.dump(netlink.get_addresses(), reply=RTM_NEWADDR, keep=lambda payload: payload[3] != _SCOPE_LINK)
+        messages = sock.dump(netlink.get_addresses(), reply=RTM_NEWADDR, keep=_is_not_link_local)
         addresses = tuple(
             HostAddress(link=names[message["index"]], address=netlink.address_of(message))
             for message in messages
@@ -71,8 +71,12 @@ def read() -> HostState:
     return HostState(links=links | {link.name: link for link in detailed if link is not None}, addresses=addresses)
 
 
+def _is_not_link_local(payload: bytes) -> bool:
+    return payload[netlink.ADDRESS_SCOPE] != _SCOPE_LINK
+
+
 def _of_main_table(payload: bytes) -> bool:
-    return payload[4] == netlink.MAIN_TABLE and payload[7] == _UNICAST
+    return payload[netlink.ROUTE_TABLE] == netlink.MAIN_TABLE and payload[netlink.ROUTE_TYPE] == _UNICAST
 
 
 @contextlib.contextmanager
@@ -124,12 +128,13 @@ def concerns_host(data: bytes, links: Iterable[int], names: Collection[str] = ()
             if netlink.index_in(payload) in indexes or any(name.encode() + b"\0" in payload for name in names):
                 return True
         elif kind in (RTM_NEWADDR, RTM_DELADDR):
-            if payload[3] != _SCOPE_LINK:
+            if _is_not_link_local(payload):
                 return True
-        elif kind in (RTM_NEWRULE, RTM_DELRULE) or (
-            kind in (RTM_NEWROUTE, RTM_DELROUTE)
-            and (payload[5] == PROTOCOL or (_of_main_table(payload) and _output(payload) in indexes))
-        ):
+        elif kind in (RTM_NEWROUTE, RTM_DELROUTE):
+            is_managed = payload[netlink.ROUTE_PROTOCOL] == PROTOCOL
+            if is_managed or (_of_main_table(payload) and _output(payload) in indexes):
+                return True
+        elif kind in (RTM_NEWRULE, RTM_DELRULE):
             return True
     return False
 
