@@ -75,13 +75,19 @@ async def test_nodes_go_on_without_databases(cluster: Cluster) -> None:
     for node in lab.node_names:
         run = lab.remote.paths.node(node) / "run"
         for probe in probes:
-            # The lab's daemons have their process id in the names of their sockets.
-            words = [str(next(run.glob(f"{Path(w).stem}.*.ctl"))) if w.endswith(".ctl") else w for w in probe]
-            await lab.node_exec(node, *words)
+            await lab.node_exec(node, *(_in_lab(word, run) for word in probe))
     assert [server.pid for server in servers] == [None, None]
     for server in servers:
         await server.start()
     assert _pids(cluster) == {**pids, "nb": servers[0].pid, "sb": servers[1].pid}, "something was restarted"
+
+
+def _in_lab(word: str, run: Path) -> str:
+    """Translate a probe's path of a control socket. The lab's daemons have their process id in that name."""
+    if not word.startswith("/run/"):
+        return word
+    socket = next(run.glob(f"{Path(word).stem}.*.ctl"))
+    return str(socket.with_suffix(Path(word).suffix))
 
 
 def _liveness(*names: str) -> list[list[str]]:
