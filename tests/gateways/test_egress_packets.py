@@ -184,8 +184,8 @@ async def test_other_pods_and_the_traffic_inside_the_cluster_do_not_use_the_gate
 
 
 @slow
-async def test_a_selected_pods_reply_returns_only_if_the_request_was_translated(lab, fixed):
-    """With `externalTrafficPolicy: Local`, the reply is for the outside host's address. The guide lists this limit."""
+async def test_a_selected_pod_answers_through_node_ports_of_both_traffic_policies(lab, fixed):
+    """With `externalTrafficPolicy: Local`, the node translates the client, so that the reply avoids the gateway."""
 
     async def answers(port):
         urls = (url(host, port) for host in lab.options.node_addresses(4))
@@ -202,7 +202,7 @@ async def test_a_selected_pods_reply_returns_only_if_the_request_was_translated(
     await lab.kubectl("label", "pod", "web", "egress=fixed")
     for family, wanted in enumerate(FIXED):
         await eventually(lambda family=family: seen(lab, "web", family), wanted.__eq__)
-    assert (await answers(30080), await answers(30081)) == ([True, True], [False, False])
+    assert (await answers(30080), await answers(30081)) == ([True, True], [True, True])
 
 
 @features
