@@ -506,10 +506,9 @@ EDITS: list[tuple[str, str, dict[str, Any], tuple[str, ...]]] = [
     ("ippool", "pool", {"subnet": "x", "ips": ["10.9.0.9"]}, ("spec.subnet",)),
     ("ippool", "pool", {"ips": ["10.9.0.1"]}, ("ips", "10.1.0.0/16")),
 ]
-DELETIONS = [
-    ("subnet", "ovn-default", "requires subnet ovn-default"),
+DELETIONS_WITH_WARNING = [
     ("vlan", "vl", "subnet u"),
-    ("provider-network", "pn", "vlan vl"),
+    ("provider-network", "pn", "subnet u"),
 ]
 
 
@@ -552,8 +551,11 @@ async def test_every_rule_of_the_spec_on_a_real_api_server(tmp_path: Path) -> No
                 patch = json.dumps({"spec": spec})
                 output = await kubectl("patch", kind, name, "--type=merge", "--dry-run=server", "-p", patch)
                 assert all(word in output for word in words), (kind, name, spec, output)
-            for kind, name, user in DELETIONS:
-                output = await kubectl("delete", kind, name, "--dry-run=server")
+            output = await kubectl("delete", "subnet", "ovn-default", "--dry-run=server")
+            assert "requires subnet ovn-default" in output
+            for kind, name, user in DELETIONS_WITH_WARNING:
+                assert await kubectl("delete", kind, name, "--dry-run=server") == ""
+                output = await kubectl("delete", kind, name, "--dry-run=server", "--warnings-as-errors")
                 assert user in output, (kind, name, output)
             for obj in (crd("Subnet", "n", **C), annotated("Pod", "n", ip_address="10.1.0.9"), annotated("Job", "n")):
                 assert await kubectl("create", "--dry-run=server", "-f", "-", obj=obj) == ""
