@@ -168,14 +168,14 @@ class Fabric:
     def _link_set(self, desired: Wanted) -> LinkSet:
         return LinkSet(desired.vni, self._vtep, desired.vrf.mac if desired.vrf is not None else "", self._with_vrf)
 
+    def _needs_new_setup(self, served: _Served, desired: Wanted) -> bool:
+        return self._instance(desired) != served.instance or self._link_set(desired) != served.link_set
+
     async def _reconcile_vnis(self, daemons: Daemons, *, check_links: bool) -> None:
         all_wanted = self._wanted()
         for vni, served in list(self._served.items()):
             desired = all_wanted.get(vni)
-            if desired is None or (self._instance(desired), self._link_set(desired)) != (
-                served.instance,
-                served.link_set,
-            ):
+            if desired is None or self._needs_new_setup(served, desired):
                 await self._remove(daemons, served)
             elif desired != served.wanted:
                 served.wanted = desired

@@ -26,7 +26,6 @@ from ovnbridge.node.linux.executor import Kernel
 from ovnbridge.node.linux.netlink import MAIN_TABLE, Netlink
 from ovnbridge.node.names import NODE_INTERFACE
 
-_UNICAST: Final = 1
 _DEFAULT_METRIC_V6: Final = 1024
 _OTHERS: Final = frozenset({253, 255})  # default, local
 _FAMILIES: Final = (socket.AF_INET, socket.AF_INET6)
@@ -88,7 +87,7 @@ def _read_links(sock: Netlink, names: Iterable[Any]) -> Rows:
 
 
 def _may_concern(payload: bytes) -> bool:
-    if payload[netlink.ROUTE_TYPE] != _UNICAST or payload[netlink.ROUTE_TABLE] in _OTHERS:
+    if payload[netlink.ROUTE_TYPE] != netlink.UNICAST or payload[netlink.ROUTE_TABLE] in _OTHERS:
         return False
     return netlink.table_in(payload) not in evpn.TABLES
 

@@ -48,8 +48,6 @@ _COPY_PROTOCOL: Final = 179
 """The protocol that marks a route to the subnet of a floating address."""
 _RTA_DST = 1
 _RTA_PRIORITY = 6
-_MAIN_TABLE = 254
-_UNICAST = 1
 _LINK_SCOPE = 253
 _RTA_OIF = 4
 _RTA_MULTIPATH = 9
@@ -226,7 +224,8 @@ def _subnet_route(subnet: _Network, link: int) -> bytes:
         family = 2
         scope = _LINK_SCOPE
         metric = 0
-    header = struct.pack("=8BI", family, subnet.prefixlen, 0, 0, _MAIN_TABLE, _COPY_PROTOCOL, scope, _UNICAST, 0)
+    table, kind = netlink.MAIN_TABLE, netlink.UNICAST
+    header = struct.pack("=8BI", family, subnet.prefixlen, 0, 0, table, _COPY_PROTOCOL, scope, kind, 0)
     attributes = [
         (_RTA_DST, subnet.network_address.packed),
         (_RTA_OIF, struct.pack("=i", link)),

@@ -72,7 +72,7 @@ _SCOPE_HOST: Final = 254
 _COMPATIBLE_TABLE: Final = 252
 """RT_TABLE_COMPAT: the header value for a table whose number is given in an attribute."""
 _LOCK_MTU: Final = 1 << 2  # RTAX_MTU
-_UNICAST: Final = 1
+UNICAST: Final = 1
 _TO_TABLE: Final = 1
 _GOTO: Final = 2
 _INVERTED: Final = 2
@@ -343,7 +343,7 @@ def _route(kind: int, flags: int, index: int, destination: str, fields: dict[str
         "family": family(network),
         "dst_len": int(length),
         "table": min(table, _COMPATIBLE_TABLE),
-        "type": _UNICAST,
+        "type": UNICAST,
     } | fields
     if int(length):
         attrs.append(("RTA_DST", network))

@@ -36,7 +36,6 @@ MONITOR_GROUPS: Final = 0x1 | 0x10 | 0x40 | 0x80 | 0x100 | 0x400 | 0x40000
 _SOL_NETLINK = 270
 _LISTEN_ALL_NSID = 8
 _SCOPE_LINK: Final = 253
-_UNICAST: Final = 1
 _RTA_OIF: Final = 4
 
 
@@ -76,7 +75,7 @@ def _is_not_link_local(payload: bytes) -> bool:
 
 
 def _of_main_table(payload: bytes) -> bool:
-    return payload[netlink.ROUTE_TABLE] == netlink.MAIN_TABLE and payload[netlink.ROUTE_TYPE] == _UNICAST
+    return payload[netlink.ROUTE_TABLE] == netlink.MAIN_TABLE and payload[netlink.ROUTE_TYPE] == netlink.UNICAST
 
 
 @contextlib.contextmanager
