@@ -18,13 +18,14 @@ import msgspec
 import yaml
 
 from ovnbridge.model.resource import Resource
+from ovnbridge_lab.processes import SLOWDOWN
 
 Object = dict[str, Any]
 """A Kubernetes object as decoded JSON."""
 
 MERGE = "application/merge-patch+json"
 STRATEGIC = "application/strategic-merge-patch+json"
-_TIMEOUT = aiohttp.ClientTimeout(total=30)
+_TIMEOUT = aiohttp.ClientTimeout(total=30 * SLOWDOWN)
 _WATCH_SECONDS = 300
 
 

@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import platform
+import time
+from collections.abc import Awaitable, Callable
 from pathlib import Path
 
 import yaml
@@ -116,3 +119,21 @@ async def _wait_served(client: Client, definition: Object) -> None:
                 await asyncio.sleep(0.05)
     except TimeoutError:
         raise LabError(f"the CRD of {kind} is not served after {_ESTABLISHED_TIMEOUT:g} s") from None
+
+
+async def wait_for_crds(kubectl: Callable[..., Awaitable[str]]) -> None:
+    """Wait until all CRDs are established. `kubectl wait` fails instead while a new one has no conditions yet."""
+    deadline = time.monotonic() + _ESTABLISHED_TIMEOUT
+    while True:
+        definitions = json.loads(await kubectl("get", "crd", "--output=json"))["items"]
+        pending = [crd["metadata"]["name"] for crd in definitions if not _is_established(crd)]
+        if not pending:
+            return
+        if time.monotonic() > deadline:
+            raise LabError(f"not established after {_ESTABLISHED_TIMEOUT:g} s: {', '.join(pending)}")
+        await asyncio.sleep(0.05)
+
+
+def _is_established(definition: Object) -> bool:
+    conditions = definition["status"].get("conditions") or ()
+    return any((condition["type"], condition["status"]) == ("Established", "True") for condition in conditions)

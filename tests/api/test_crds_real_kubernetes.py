@@ -15,6 +15,7 @@ from api_harness import MERGE, Client, backend_from_kubeconfig, eventually
 from crd_rules import CASES, CHANGES, Case, Change, made
 from hypothesis import HealthCheck, assume, given, settings
 from ovnbridge_lab.kubernetes import ControlPlaneError, RealControlPlane, find_binaries
+from ovnbridge_lab.objects import wait_for_crds
 
 from ovnbridge.model.crd.base import Condition, Object
 from ovnbridge.model.crd.codec import Decoder, convert
@@ -44,7 +45,7 @@ async def plane(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[RealC
     directory = tmp_path_factory.mktemp("plane")
     async with RealControlPlane(directory=directory, controller_manager=False, scheduler=False) as started:
         await started.kubectl("create", "-f", str(ROOT / "manifests" / "crds"))
-        await started.kubectl("wait", "--for=condition=Established", "crd", "--all", "--timeout=60s")
+        await wait_for_crds(started.kubectl)
         yield started
 
 

@@ -15,6 +15,7 @@ import pytest_asyncio
 import yaml
 from api_harness import Client, backend_from_kubeconfig
 from ovnbridge_lab.kubernetes import RealControlPlane, find_binaries
+from ovnbridge_lab.objects import wait_for_crds
 
 from ovnbridge.features import FEATURES
 from ovnbridge.model.crd.kinds import KINDS
@@ -45,7 +46,7 @@ async def plane(tmp_path_factory):
     directory = tmp_path_factory.mktemp("plane")
     async with RealControlPlane(directory=directory, controller_manager=False, scheduler=False) as started:
         await started.kubectl("create", "-f", str(ROOT / "manifests" / "crds"))
-        await started.kubectl("wait", "--for=condition=Established", "crd", "--all", "--timeout=60s")
+        await wait_for_crds(started.kubectl)
         await started.kubectl("create", "serviceaccount", "default")
         yield started
 

@@ -17,6 +17,7 @@ import pytest
 import yaml
 from ovnbridge_lab.api import ApiServer
 from ovnbridge_lab.kubernetes import API_SERVER, ETCD, KUBECTL, ControlPlaneError, RealControlPlane, find_binaries
+from ovnbridge_lab.objects import wait_for_crds
 
 from ovnbridge.pki.serving import KeyPair, make_key_pair
 from ovnbridge.roles.shared import Shared
@@ -305,7 +306,7 @@ async def test_a_real_api_server_asks_and_obeys(tmp_path: Path) -> None:
         everything = shipped()
         plain = [d for d in everything if d["kind"] != "ValidatingWebhookConfiguration"]
         assert await apply(*crds(), *plain) == ""
-        await plane.kubectl("wait", "--for=condition=Established", "crd", "--all", "--timeout=30s")
+        await wait_for_crds(plane.kubectl)
         async with serving(plane.kubeconfig_path, tmp_path / "none", port, "--tenancy=strict"):
             assert await apply(configuration(port)) == ""
             assert await apply(everything[-1] | {"metadata": {"name": "as-shipped"}, "webhooks": []}) == ""
@@ -533,7 +534,7 @@ async def test_every_rule_of_the_spec_on_a_real_api_server(tmp_path: Path) -> No
         everything = shipped()
         plain = [d for d in everything if d["kind"] != "ValidatingWebhookConfiguration"]
         assert await kubectl("apply", "-f", "-", obj=listed(*crds(), *plain)) == ""
-        await plane.kubectl("wait", "--for=condition=Established", "crd", "--all", "--timeout=30s")
+        await wait_for_crds(plane.kubectl)
         assert await kubectl("create", "serviceaccount", "default", "-n", "default") == ""
         assert await kubectl("apply", "-f", "-", obj=listed(*BASICS)) == ""
         async with serving(plane.kubeconfig_path, tmp_path / "none", port):

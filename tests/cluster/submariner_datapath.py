@@ -9,6 +9,7 @@ from pathlib import Path
 
 import pytest
 from ovnbridge_lab import Lab
+from ovnbridge_lab.objects import wait_for_crds
 
 from ovnbridge.node.linux import netns
 from tests.support.manifests import apply, pod
@@ -26,7 +27,7 @@ iptables -t nat -F; ip6tables -t nat -F"""
 async def prepare(lab: Lab, *cluster_ips: str) -> None:
     """Create Submariner's CRD, a pod `on-NODE` on each node, and a Service of the pod on node2."""
     await lab.apply(EXAMPLES / "submariner-lab-crd.yaml")
-    await lab.kubectl("wait", "--for=condition=Established", "crd", "endpoints.submariner.io")
+    await wait_for_crds(lab.kubectl)
     await lab.component("controller").restart()  # a running one looks for a new CRD only every 30 s
     ports = {"ports": [{"containerPort": 80}]}
     await apply(lab, *(pod(f"on-{node}", node, labels={"on": node}, container=ports) for node in lab.node_names))

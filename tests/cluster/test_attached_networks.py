@@ -14,6 +14,7 @@ import pytest
 import pytest_asyncio
 from cluster_harness import discover_crds
 from ovnbridge_lab import Lab
+from ovnbridge_lab.objects import wait_for_crds
 from ovnbridge_lab.processes import complete
 
 from tests.support import manifests
@@ -56,7 +57,7 @@ def pod(name: str, node: str, **notes: str) -> Json:
 async def define(lab: Lab) -> None:
     """The second network: a definition for Multus, and a subnet of its provider."""
     await lab.apply(json.dumps(ATTACHMENTS))
-    await lab.kubectl("wait", "--for=condition=Established", "crd", ATTACHMENTS["metadata"]["name"])
+    await wait_for_crds(lab.kubectl)
     await discover_crds(lab)
     await apply(
         lab,

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 from ovnbridge_lab.kubernetes import find_binaries
+from ovnbridge_lab.objects import wait_for_crds
 from ovnbridge_lab.processes import Component
 
 from tests.support.commands import only_network
@@ -66,7 +67,7 @@ def setting(kind, **spec):
 async def metallb(lab, logs, **advertisement):
     """Run MetalLB's controller on the central machine, and a speaker on each node."""
     await apply(lab, namespace(SYSTEM), *(definition(kind, *names) for kind, names in KINDS.items()))
-    await lab.kubectl("wait", "--for=condition=Established", "crd", "--all")
+    await wait_for_crds(lab.kubectl)
     pool = setting("IPAddressPool", addresses=["-".join(RANGE)], autoAssign=True)
     await apply(lab, pool, setting("L2Advertisement", **advertisement))
     await until(lambda: lab.kubectl("get", "-n", SYSTEM, "serviceaccounts", "-o", "name"), timeout=PATIENCE)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 from cluster_harness import ROOT, discover_crds
+from ovnbridge_lab.objects import wait_for_crds
 
 from tests.support.labs import chart_lab
 from tests.support.waiting import until
@@ -16,9 +17,7 @@ SERVICE, POD = "10.96.71.10", "10.71.0.10"
 async def test_a_host_beyond_the_gateway_reaches_the_service_and_not_its_pod() -> None:
     async with chart_lab(nodes=1) as lab:
         await lab.apply(ROOT / "examples/multus-lab-crd.yaml")
-        await lab.kubectl(
-            "wait", "--for=condition=Established", "crd", "network-attachment-definitions.k8s.cni.cncf.io"
-        )
+        await wait_for_crds(lab.kubectl)
         await discover_crds(lab)
         await lab.apply(ROOT / "examples/vpc-lb.yaml")
         for address in (SERVICE, POD):

@@ -14,6 +14,7 @@ from pathlib import Path
 
 from install_harness import NODES
 from ovnbridge_lab.nodes.node import find_node_binaries
+from ovnbridge_lab.objects import wait_for_crds
 
 from ovnbridge.model.names import annotation
 from ovnbridge.operations.installation import parts
@@ -190,7 +191,7 @@ async def start(lab, chart):
     await cluster.put(_programs())
     release = (lab.kubeconfig, "kube-system", "kube-ovn", _runnable(objects, image), lab.directory)
     await asyncio.to_thread(kube_ovn.install_release, *release)
-    await lab.kubectl("wait", "--for=condition=Established", "crd", "--all")
+    await wait_for_crds(lab.kubectl)
     recorded = kube_ovn.recorded_objects("Namespace", *kube_ovn.CUSTOM_KINDS, "NetworkPolicy", "Service", "ConfigMap")
     for manifest in recorded:
         name, namespace = manifest["metadata"]["name"], manifest["metadata"].get("namespace")

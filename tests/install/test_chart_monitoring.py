@@ -8,6 +8,7 @@ import re
 
 import pytest
 from ovnbridge_lab.kubernetes import RealControlPlane
+from ovnbridge_lab.objects import wait_for_crds
 
 from tests.support.chart import Chart, needs_helm, nested
 
@@ -95,7 +96,7 @@ async def test_the_labels_are_those_that_the_clusters_prometheus_selects(chart, 
     }
     async with RealControlPlane(directory=tmp_path, scheduler=False, controller_manager=False) as plane:
         await plane.kubectl("create", "-f", "-", stdin=json.dumps(definition))
-        await plane.kubectl("wait", "--for=condition=Established", "crd", "--all")
+        await wait_for_crds(plane.kubectl)
         await plane.kubectl("create", "-f", "-", stdin=json.dumps(prometheus))
         # Unlike an installation, `helm template` does not ask the server for its kinds.
         served = "--api-versions=monitoring.coreos.com/v1/Prometheus"

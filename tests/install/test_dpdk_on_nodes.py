@@ -9,6 +9,7 @@ import re
 import pytest
 from install_harness import IMAGE, ROOT, bare_nodes, get, helm, pods_reach_each_other
 from ovnbridge_lab.dpdk import WITHOUT_HUGEPAGES
+from ovnbridge_lab.objects import wait_for_crds
 
 from tests.support.waiting import until
 
@@ -126,7 +127,7 @@ async def test_a_node_changes_to_dpdk_and_back_and_errors_leave_its_network():
         await still_reach_each_other(lab)
 
         await lab.apply(ROOT / "examples/multus-lab-crd.yaml")
-        await lab.kubectl("wait", "--for=condition=Established", "crd/network-attachment-definitions.k8s.cni.cncf.io")
+        await wait_for_crds(lab.kubectl)
         await lab.apply(ROOT / "examples/vhost-user.yaml")
         forwarder = ("-n", "packet-core", "pod/forwarder")
         await lab.kubectl("wait", "--for=condition=Ready", *forwarder, "--timeout=240s", timeout=250)

@@ -18,6 +18,7 @@ import pytest
 import pytest_asyncio
 import yaml
 from ovnbridge_lab.kubernetes import ControlPlaneError, RealControlPlane, find_binaries
+from ovnbridge_lab.objects import wait_for_crds
 
 from ovnbridge.kube import access
 from ovnbridge.kube.connection import ApiError, Connection
@@ -102,7 +103,7 @@ async def installed(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[I
         chart += ["--set", "ovnbridge.speaker={--cluster-as=65000}"]
         rendered = subprocess.run(chart, capture_output=True, text=True, check=True).stdout
         await plane.kubectl("apply", "--server-side", "-f", "-", stdin=rendered)
-        await plane.kubectl("wait", "--for=condition=Established", "crd", "--all", "--timeout=60s")
+        await wait_for_crds(plane.kubectl)
         nodes = [{"apiVersion": "v1", "kind": "Node", "metadata": {"name": name}} for name in ("n1", "n2")]
         await plane.kubectl("apply", "-f", "-", stdin=json.dumps({"apiVersion": "v1", "kind": "List", "items": nodes}))
         await plane.kubectl("create", "-f", "-", stdin=json.dumps(LEASE))

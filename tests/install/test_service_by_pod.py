@@ -7,6 +7,7 @@ import json
 import pytest
 from install_harness import IMAGE
 from multus import BINARIES, SOCKET, install_multus
+from ovnbridge_lab.objects import wait_for_crds
 
 from ovnbridge import __version__
 from tests.support.attachments import ATTACHMENTS
@@ -72,7 +73,7 @@ async def test_the_pod_forwards_what_arrives_at_its_second_network() -> None:
         for node in lab.node_names:
             await install_multus(lab, node)
         await lab.apply(json.dumps(ATTACHMENTS))
-        await lab.kubectl("wait", "--for=condition=Established", "crd", "--all")
+        await wait_for_crds(lab.kubectl)
         await lab.apply(json.dumps({"apiVersion": "v1", "kind": "List", "items": OBJECTS}))
         address = "jsonpath={.status.loadBalancer.ingress[0].ip}=172.31.0.50"
         await lab.kubectl("wait", f"--for={address}", "service", "web", "--timeout=120s", timeout=130)

@@ -16,6 +16,7 @@ from contextlib import asynccontextmanager
 import pytest
 import yaml
 from install_harness import IMAGE, NODES, bare_nodes, get, pods_reach_each_other, rolled_out
+from ovnbridge_lab.objects import wait_for_crds
 from ovnbridge_lab.processes import run
 
 from tests.support.chart import CHART, HELM
@@ -174,7 +175,7 @@ async def start_as_kube_ovn_left_it(lab):
     manifest = yaml.safe_load_all(await helm(lab, "template", FIRST_RELEASE.chart, AS_KUBE_OVN))
     left_out = ("Deployment", "ValidatingWebhookConfiguration")
     await create(lab, *(one for one in manifest if one and one["kind"] not in left_out))
-    await lab.kubectl("wait", "--for=condition=Established", "crd", "--all")
+    await wait_for_crds(lab.kubectl)
     await create(
         lab,
         *recorded(objects, "namespaces", "Namespace", "v1", "sv"),

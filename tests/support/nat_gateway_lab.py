@@ -11,6 +11,7 @@ from typing import Any
 
 import yaml
 from ovnbridge_lab import Lab
+from ovnbridge_lab.objects import wait_for_crds
 
 from tests.support.manifests import custom_resource
 from tests.support.waiting import until
@@ -66,7 +67,7 @@ async def source_of(lab: Lab, pod: str, family: int) -> str:
 
 async def install_multus(lab: Lab) -> None:
     await lab.apply(ROOT / "examples/multus-lab-crd.yaml")
-    await lab.kubectl("wait", "--for=condition=Established", "crd", "network-attachment-definitions.k8s.cni.cncf.io")
+    await wait_for_crds(lab.kubectl)
     running = {component["name"] for component in (await lab.status())["components"]}
     roles = [role for role in ("controller", "webhook") if role in running]
     await asyncio.gather(*(lab.component(role).restart() for role in roles))  # they look for a new CRD only every 30 s

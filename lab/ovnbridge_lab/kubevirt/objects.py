@@ -19,6 +19,7 @@ from ovnbridge.model.resource import (
 from ovnbridge_lab.client import Object
 from ovnbridge_lab.errors import LabError
 from ovnbridge_lab.kubevirt.networks import interfaces, multus_annotations
+from ovnbridge_lab.objects import wait_for_crds
 from ovnbridge_lab.processes import SLOWDOWN
 
 if TYPE_CHECKING:
@@ -50,7 +51,7 @@ async def install(lab: Lab, *, restart: bool = False) -> None:
             "versions": [{"name": resource.version, "served": True, "storage": True, "schema": schema}],
         }
         await client.create_once(CUSTOM_RESOURCE_DEFINITION, {"metadata": {"name": name}, "spec": spec})
-        await lab.kubectl("wait", "--for=condition=Established", "crd", name)
+    await wait_for_crds(lab.kubectl)
     if lab.options.controller and restart:
         await lab.component("controller").restart()
     elif lab.options.controller:
