@@ -321,6 +321,7 @@ ANNOTATIONS: Final = (
         (f"{_OVN}bgp", _IN, "`true`, `cluster` or `local`: speakers announce the subnet or its pods"),
         ("ovnbridge.io/database-clients", _MESSAGE, "On the join subnet: the pods that may connect to OVN NB and SB"),
         ("ovnbridge.io/default-vpc-eips", _MESSAGE, "On the join subnet: the EIPs that nodes reach through `ovn0`"),
+        ("ovnbridge.io/removed-translations", _MESSAGE, "On the join subnet: deleted NAT rules, for the agents"),
         ("ovnbridge.io/host-port-pods", _MESSAGE, "With a centralized gateway: the pods that have a TCP `hostPort`"),
         ("ovnbridge.io/non-tunnel-ips", _MESSAGE, "On the join subnet: those addresses of all nodes"),
         ("ovnbridge.io/remote-cidrs", _MESSAGE, "On the join subnet: the CIDRs that Submariner connects"),

@@ -36,6 +36,7 @@ from ovnbridge.node.probes.dns import NameServers
 from ovnbridge.node.probes.relay import ProbeRelay
 from ovnbridge.node.provider.bridges import Underlay
 from ovnbridge.node.provider.next_hop import NextHopPort
+from ovnbridge.node.removed_translations import RemovedTranslations
 from ovnbridge.node.reporter import Reporter
 from ovnbridge.node.shaping.pods import PodTraffic
 from ovnbridge.node.vpc_links import VpcLinks
@@ -171,6 +172,7 @@ class Agent:
         self.nat_gateways = NatGateways(
             cluster=cluster, ports=self.machine.ports, kernel=self.kernel, reporter=reporter, watch=watch_nat
         )
+        self.removed_translations = RemovedTranslations(cluster=cluster, userspace=lambda: switch.userspace)
         self.flows = Recorder(cluster=cluster, switch=switch, machine=self.machine, limits=options.flows)
         self.service = CniService(
             cluster=cluster,
@@ -226,6 +228,7 @@ class Agent:
                     ("evpn reports", self.evpn.run),
                     ("name servers", self.name_servers.run),
                     ("nat gateways", self.nat_gateways.run),
+                    ("removed translations", self.removed_translations.run),
                     ("flow records", self.flows.run),
                     ("reporter", self.reporter.run),
                     ("ready", self._become_ready),

@@ -34,6 +34,7 @@ from ovnbridge.controller import (
 from ovnbridge.controller.conflicts import ConflictWatch
 from ovnbridge.controller.flow_names.serving import serve_names
 from ovnbridge.controller.metrics import publish, publish_health
+from ovnbridge.controller.removed_translations import RemovedTranslations
 from ovnbridge.controller.self_check import Checked, SelfChecks
 from ovnbridge.controller.session_timers import SessionWakeups
 from ovnbridge.controller.term import TermConnection, TermFence
@@ -248,12 +249,14 @@ class Controller:
             writer.baseline(
                 (key, _sent(wanted.items(*key))) for key in wanted.object_keys() if not self._is_pending_pod(*key)
             )
+            removed = RemovedTranslations(self.database)
             rows = Sinks(north, south)
             self.state.reactor.attach(rows=rows, objects=writer, actual_rows=self.state.owned_rows)
             async with asyncio.TaskGroup() as tasks:
                 for name, committer in self._committers.items():
                     tasks.create_task(committer.run(), name=f"committer of {name}")
                 tasks.create_task(writer.run(), name="writer")
+                tasks.create_task(removed.run(connection, settings.node_switch), name="removed translations")
                 if self.southbound is not None:
                     wakeups = SessionWakeups(self.southbound, timeout=float(settings.ovn_timeout))
                     self.state.session_timers.on_wakeup(wakeups.request)

@@ -100,6 +100,18 @@ async def gateway_without_hairpin(lab, family):
         await lab.node_exec("fabric", *ip_rule, "delete", *rule)
 
 
+@contextlib.asynccontextmanager
+async def outdated_datapath_flows(lab):
+    """Open vSwitch keeps its cached flows, as it does for a moment after each change of the OpenFlow rules."""
+    try:
+        for node in lab.node_names:
+            await lab.appctl(node, "ovs-vswitchd", "revalidator/pause")
+        yield
+    finally:
+        for node in lab.node_names:
+            await lab.appctl(node, "ovs-vswitchd", "revalidator/resume")
+
+
 # -- Translations
 
 
@@ -350,16 +362,24 @@ async def test_a_deleted_snat_rule_stops_translating(lab, edits):
 
 
 @features
-@pytest.mark.parametrize("client", ["outside", "blue/web"])
-async def test_deleting_a_floating_ip_ends_its_connections_while_its_eip_has_other_rules(lab, edits, client):
+@pytest.mark.parametrize(("client", "family"), [("outside", 0), ("outside", 1), ("blue/web", 0)])
+async def test_deleting_a_floating_ip_ends_its_connections_while_its_eip_has_other_rules(lab, edits, client, family):
     rule = fip("db", "db.blue", ovnEip="ports")
+    eip_address = public(23)[family]
     await edits.apply(rule)
-    await expect(lab, client, public(23)[0], ["db", OUTSIDE[0] if client == "outside" else private(10)[0]])
-    async with open_connection(lab, client, public(23)[0]) as round_trip:
-        await edits.delete(rule)
-        await wait_for_rows(lab, "NAT", f"external_ip={public(23)[0]}", present=False)
+    await expect(lab, client, eip_address, ["db", OUTSIDE[family] if client == "outside" else private(10)[family]])
+    async with open_connection(lab, client, eip_address) as round_trip:
+        async with outdated_datapath_flows(lab):
+            await edits.delete(rule)
+            await wait_for_rows(lab, "NAT", f'external_ip="{eip_address}"', present=False)
+            await round_trip()  # This packet creates the conntrack entry that OVN has just deleted.
+
+        async def has_ended():
+            return not await round_trip()
+
+        await until(has_ended, "the connection has ended", PATIENCE)
         assert not await round_trip()
-    assert await ask(lab, "outside", public(23)[0], 8080) == ["db", OUTSIDE[0]]
+    assert await ask(lab, "outside", eip_address, 8080) == ["db", OUTSIDE[family]]
 
 
 @features

@@ -98,11 +98,23 @@ def _eips_for_nodes(reader: Reader, _: str) -> Iterator[Item]:
         yield Annotations("Subnet", opts.node_switch, {OWN_EIPS: text or None})
 
 
-def _host(endpoint: str) -> str:
-    """Return the address of `10.0.0.1`, `10.0.0.1:80`, `fd00::1` or `[fd00::1]:80`."""
+def host_and_port(endpoint: str) -> tuple[str, int]:
+    """Split `10.0.0.1`, `10.0.0.1:80`, `fd00::1` or `[fd00::1]:80`. A missing port is 0."""
     if endpoint.startswith("["):
-        return endpoint[1:].partition("]")[0]
-    return endpoint.partition(":")[0] if "." in endpoint else endpoint
+        host, _, port = endpoint[1:].partition("]")
+    else:
+        host, _, port = endpoint.partition(":") if "." in endpoint else (endpoint, "", "")
+    port = port.removeprefix(":")
+    return host, int(port) if port.isdecimal() else 0
+
+
+def _host(endpoint: str) -> str:
+    return host_and_port(endpoint)[0]
+
+
+def ends_connections(name: str) -> bool:
+    """Return whether a load balancer serves EIPs, and its connections must end with their VIP or backend."""
+    return _vpc_of(name, EIPS) is not None
 
 
 def _vpc_of(name: str, purpose: str) -> str | None:

@@ -83,7 +83,7 @@ class OtherBalancer(NamedTuple):
     - NODE_PORTS: VIPs on node addresses.
     - OUTER: `externalIPs` and LoadBalancer addresses.
     - EIPS: the addresses of NAT rules, for connections from inside the VPC.
-    - _EIPS_OF_SERVICES: the same for TCP ports that lead to a Service, whose connections outlive their endpoint.
+    - EIPS_OF_SERVICES: the same for TCP ports that lead to a Service, whose connections outlive their endpoint.
     - AFFINITY: Services whose session affinity expires after `seconds`.
     """
     protocol: str

@@ -25,17 +25,17 @@ from ovnbridge.node.dataplane.tables import Rows, wanted_rows
 from ovnbridge.node.linux import commands
 from ovnbridge.node.ovs import appctl
 
-_FLOW: Final = re.compile(
-    r"^udp.*?dst=([^\s,]+)[\s,]sport=\d+[\s,]dport=(\d+).*?src=([^\s,]+)[\s,]dst=[^\s,]+[\s,]sport=(\d+)", re.MULTILINE
-)
+PROTOCOL_NUMBERS: Final = {"tcp": 6, "udp": 17, "sctp": 132}
+DESTINATIONS: Final = r".*?dst=([^\s,]+)[\s,]sport=\d+[\s,]dport=(\d+).*?src=([^\s,]+)[\s,]dst=[^\s,]+[\s,]sport=(\d+)"
 """Matches the original destination and the reply source in a line of `conntrack -L` or `dpctl/dump-conntrack`."""
+_FLOW: Final = re.compile(f"^udp{DESTINATIONS}", re.MULTILINE)
 _RULES_SECONDS: Final = 60.0
 _AGAIN_SECONDS: Final = (1.0, 4.0, 20.0)
 """The delays between checks after a change. OVN may need that long to install flows on a busy node."""
 _GAINED_SECONDS: Final = sum(_AGAIN_SECONDS) + 5.0
 """How long entries without DNAT are deleted after a row gains a backend."""
 _Target: TypeAlias = tuple[str, int]
-"""The original destination address and port of a datagram."""
+"""The original destination address and port of a packet."""
 
 
 class Conntrack:
@@ -71,10 +71,8 @@ class Conntrack:
         # List entries without DNAT only when needed. They are many, and some are valid, as in subnets without
         # `enableLb`.
         only = () if self._gained else ("--dst-nat",)
-        texts = [await _run("conntrack", "-L", "-p", "udp", "-f", family, *only) for family in ("ipv4", "ipv6")]
-        if self._userspace():
-            texts.append(await appctl("dpctl/dump-conntrack"))
-        for key, target, backend in stale("\n".join(texts), self._backends, self._gained):
+        text = await listing("-p", "udp", *only, userspace=self._userspace())
+        for key, target, backend in stale(text, self._backends, self._gained):
             self._stale.setdefault((UDP_SERVICE, key), set()).add((target, backend))
         rows: Rows = {}
         for key, backends in self._backends.items():
@@ -98,20 +96,32 @@ class Conntrack:
     async def write(self, changes: Sequence[Change], desired: DesiredStore) -> Mapping[RowKey, str]:
         """Delete the entries that point to stale backends."""
         for change in changes:
-            for (address, port), backend in sorted(self._stale.pop((change.table, change.key), ())):
-                await self._delete_entries(address, port, backend)
+            for target, backend in sorted(self._stale.pop((change.table, change.key), ())):
+                await delete_entries("udp", target, backend, userspace=self._userspace())
         return {}
 
-    async def _delete_entries(self, address: str, port: int, backend: Backend) -> None:
-        six = ":" in address
-        original = ("--orig-dst", address, "--orig-port-dst", str(port))
-        reply = ("--reply-src", backend.address, "--reply-port-src", str(backend.port))
-        await _run("conntrack", "-D", "-p", "udp", "-f", "ipv6" if six else "ipv4", *original, *reply)
-        if self._userspace():
-            word = "ct_ipv6" if six else "ct_nw"
-            sent = f"{word}_dst={address},ct_nw_proto=17,ct_tp_dst={port}"
-            answered = f"{word}_src={backend.address},ct_nw_proto=17,ct_tp_src={backend.port}"
-            await appctl("dpctl/flush-conntrack", sent, answered)
+
+async def listing(*filters: str, userspace: bool) -> str:
+    """Return the kernel's entries that match conntrack's filters, and all of a userspace datapath. Raises OSError."""
+    texts = [await _run("conntrack", "-L", "-f", family, *filters) for family in ("ipv4", "ipv6")]
+    if userspace:
+        texts.append(await appctl("dpctl/dump-conntrack"))
+    return "\n".join(texts)
+
+
+async def delete_entries(protocol: str, target: _Target, backend: Backend, *, userspace: bool) -> None:
+    """Delete the entries of all zones that lead from a destination to a backend. Raises OSError."""
+    address, port = target
+    six = ":" in address
+    original = ("--orig-dst", address, "--orig-port-dst", str(port))
+    reply = ("--reply-src", backend.address, "--reply-port-src", str(backend.port))
+    await _run("conntrack", "-D", "-p", protocol, "-f", "ipv6" if six else "ipv4", *original, *reply)
+    if userspace:
+        word = "ct_ipv6" if six else "ct_nw"
+        number = PROTOCOL_NUMBERS[protocol]
+        sent = f"{word}_dst={address},ct_nw_proto={number},ct_tp_dst={port}"
+        answered = f"{word}_src={backend.address},ct_nw_proto={number},ct_tp_src={backend.port}"
+        await appctl("dpctl/flush-conntrack", sent, answered)
 
 
 async def again(changed: asyncio.Event, look: Callable[[], None]) -> None:

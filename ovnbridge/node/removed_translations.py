@@ -1,0 +1,81 @@
+"""Deletes the conntrack entries of removed NAT rules. `model/removed_translations.py` says why OVN can leave some.
+
+The agent does not know when its node has dropped the rule's flows. So it checks at once when the annotation changes,
+and several times after that.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from collections.abc import Callable
+from typing import Final
+
+from ovnbridge.model.names import REMOVED_TRANSLATIONS, annotation
+from ovnbridge.model.removed_translations import EipTranslation, decode
+from ovnbridge.model.service import Backend
+from ovnbridge.node.cluster import SUBNETS, ClusterView
+from ovnbridge.node.dataplane import conntrack
+from ovnbridge.observe.log import logger
+
+log = logger(__name__)
+
+_ENTRY: Final = re.compile(rf"^({'|'.join(conntrack.PROTOCOL_NUMBERS)})\b{conntrack.DESTINATIONS}", re.MULTILINE)
+
+
+class RemovedTranslations:
+    """Follows the join Subnet's annotation. `userspace` returns whether the datapath has its own conntrack table."""
+
+    def __init__(self, *, cluster: ClusterView, userspace: Callable[[], bool]) -> None:
+        self._cluster = cluster
+        self._userspace = userspace
+        self._seen = ""
+        self._changed = asyncio.Event()
+        self._due = asyncio.Event()
+
+    async def run(self) -> None:
+        """Delete entries until cancelled."""
+        await self._cluster.listed.wait()
+        self._seen = self._annotation()  # It may be old, and its translations may exist again.
+        self._cluster.subscribe(self._object_changed)
+        async with asyncio.TaskGroup() as tasks:
+            tasks.create_task(conntrack.again(self._changed, self._due.set), name="further checks")
+            while True:
+                await self._due.wait()
+                self._due.clear()
+                try:
+                    await self._delete_entries()
+                except OSError as error:
+                    log.warning("cannot end the connections of removed NAT rules", error=str(error))
+
+    def _annotation(self) -> str:
+        node = self._cluster.node
+        join = self._cluster.subnets.get(node.metadata.annotation(annotation("logical_switch"))) if node else None
+        return join.metadata.annotation(REMOVED_TRANSLATIONS) if join is not None else ""
+
+    def _object_changed(self, plural: str, _key: str) -> None:
+        if plural == SUBNETS and self._annotation() != self._seen:
+            self._seen = self._annotation()
+            self._changed.set()
+            self._due.set()
+
+    async def _delete_entries(self) -> None:
+        if not decode(self._seen).removed:
+            return
+        listing = await conntrack.listing("--dst-nat", userspace=self._userspace())
+        for connection in stale(listing, self._seen):
+            target = (connection.eip, connection.port)
+            backend = Backend(connection.backend, connection.backend_port)
+            await conntrack.delete_entries(connection.protocol, target, backend, userspace=self._userspace())
+
+
+def stale(listing: str, annotation_value: str) -> list[EipTranslation]:
+    """Return the distinct translations in a listing of conntrack entries that the annotation ends."""
+    removals = decode(annotation_value)
+    eips = {removed.eip for removed in removals.removed}
+    connections = (
+        EipTranslation(protocol, destination, int(port), backend, int(backend_port))
+        for protocol, destination, port, backend, backend_port in set(_ENTRY.findall(listing))
+        if destination in eips
+    )
+    return sorted(filter(removals.ends, connections))
