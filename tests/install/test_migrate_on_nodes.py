@@ -30,8 +30,9 @@ pytestmark = [
     kube_ovn.needs_charts,
 ]
 OUTSIDE = "203.0.113.10"
+SERVICE = "10.96.1.1"
 HELD = {
-    ("app", "a1"): ("10.16.0.9", "10.96.1.1", "10.16.0.5", OUTSIDE),
+    ("app", "a1"): ("10.16.0.9", SERVICE, "10.16.0.5", OUTSIDE),
     ("app", "a2"): ("10.32.0.50", OUTSIDE),
     ("blue", "web"): ("10.41.0.11", "10.42.0.10"),
     ("plant", "sensor"): ("172.29.0.221",),
@@ -47,6 +48,21 @@ while True:
     connection.getresponse().read()
     print(time.time(), flush=True)
     time.sleep(0.5)
+"""
+HOLD_BY_SENDING = """
+import fcntl, socket, sys, termios, time
+connection = socket.create_connection((sys.argv[1], 80))
+while True:
+    connection.sendall(b"x")
+    while any(fcntl.ioctl(connection, termios.TIOCOUTQ, bytes(4))):
+        time.sleep(0.01)
+    print(time.time(), flush=True)
+    time.sleep(0.5)
+"""
+"""Sends a request without an end, and waits for the acknowledgement of each byte.
+
+These nodes have the userspace datapath, whose conntrack table ends with ovs-vswitchd. Only a client's packet creates a
+Service's entry again. `HOLD` would hang if the restart came between a request and its response.
 """
 CONNECT = "import socket, sys; s = socket.socket(); s.settimeout(4); print(s.connect_ex((sys.argv[1], 80)) == 0)"
 ANNOUNCED = {
@@ -70,7 +86,8 @@ async def hold_connections(lab):
     for client, addresses in HELD.items():
         for address in addresses:
             await until(lambda: connects(lab, client, address), f"{client} reaches {address}", 90)  # noqa: B023
-            await inside(lab, client, "sh", "-c", f'python3 -c "$0" {address} > /tmp/{address} 2>&1 &', HOLD)
+            script = HOLD_BY_SENDING if address == SERVICE else HOLD
+            await inside(lab, client, "sh", "-c", f'python3 -c "$0" {address} > /tmp/{address} 2>&1 &', script)
 
 
 async def assert_connections_live(lab, phase):
