@@ -1,8 +1,8 @@
 """The ACLs that Kube-OVN does not write, and that the oracle therefore does not describe.
 
 Some exempt a pod's own node. Some keep ARP requests for an external subnet from another switch of its VLAN: see
-`tests/unit/compile/vpcs/test_isolation.py`. The others accompany an ACL that drops: see
-`tests/cluster/test_denials.py`.
+`tests/unit/compile/vpcs/test_isolation.py`. Some let a pod reach its own EIP: see `docs/reference/nat.md`. The
+others accompany an ACL that drops: see `tests/cluster/test_denials.py`.
 """
 
 from __future__ import annotations
@@ -13,12 +13,13 @@ from typing import Any
 from tests.oracle.world import Json
 
 _COMPANION_MATCHES = ("0", "ct_mark.blocked == 1")
+_HAIRPIN_MATCHES = ("flags.loopback == 1 && ip4.src == {169.254.169.5}", "flags.loopback == 1 && ip6.src == {fd69::5}")
 
 
 def _is_added(parent: str, priority: int, match: str) -> bool:
     if match.startswith(f'inport == "localnet.{parent}" && arp.op == 1 && arp.tpa == ') and "/" in match:
         return True
-    return parent.startswith("node.") or (priority == 0 and match in _COMPANION_MATCHES)
+    return parent.startswith("node.") or match in _HAIRPIN_MATCHES or (priority == 0 and match in _COMPANION_MATCHES)
 
 
 def without(tables: Any) -> Any:

@@ -21,7 +21,8 @@ from tests.oracle.world import OVN, Drawn, Json, World, labels
 from tests.support.cluster import Cluster, key_of
 from tests.support.memory import MemoryDatabase
 
-FEW, MANY = range(12), range(12, 400)
+FEW = (*range(12), 36)  # The last one has subnet ACLs, and a VPC with an external port.
+MANY = [seed for seed in range(400) if seed not in FEW]
 seeds = pytest.mark.parametrize("seed", [*FEW, *(pytest.param(seed, marks=pytest.mark.slow) for seed in MANY)])
 
 
