@@ -12,7 +12,7 @@ from collections.abc import Callable
 from typing import Final
 
 from ovnbridge.model.names import REMOVED_TRANSLATIONS, annotation
-from ovnbridge.model.removed_translations import EipTranslation, decode
+from ovnbridge.model.removed_translations import EipTranslation, Removals, decode
 from ovnbridge.model.service import Backend
 from ovnbridge.node.cluster import SUBNETS, ClusterView
 from ovnbridge.node.dataplane import conntrack
@@ -30,6 +30,7 @@ class RemovedTranslations:
         self._cluster = cluster
         self._userspace = userspace
         self._seen = ""
+        self._removals = Removals()
         self._changed = asyncio.Event()
         self._due = asyncio.Event()
 
@@ -56,22 +57,22 @@ class RemovedTranslations:
     def _object_changed(self, plural: str, _key: str) -> None:
         if plural == SUBNETS and self._annotation() != self._seen:
             self._seen = self._annotation()
+            self._removals = decode(self._seen)
             self._changed.set()
             self._due.set()
 
     async def _delete_entries(self) -> None:
-        if not decode(self._seen).removed:
+        if not self._removals.removed:
             return
         listing = await conntrack.listing("--dst-nat", userspace=self._userspace())
-        for connection in stale(listing, self._seen):
+        for connection in stale(listing, self._removals):
             target = (connection.eip, connection.port)
             backend = Backend(connection.backend, connection.backend_port)
             await conntrack.delete_entries(connection.protocol, target, backend, userspace=self._userspace())
 
 
-def stale(listing: str, annotation_value: str) -> list[EipTranslation]:
+def stale(listing: str, removals: Removals) -> list[EipTranslation]:
     """Return the distinct translations in a listing of conntrack entries that the annotation ends."""
-    removals = decode(annotation_value)
     eips = {removed.eip for removed in removals.removed}
     connections = (
         EipTranslation(protocol, destination, int(port), backend, int(backend_port))

@@ -6,6 +6,7 @@ import msgspec
 import pytest
 
 from ovnbridge.controller.removed_translations import RemovedTranslations
+from ovnbridge.model.removed_translations import decode
 from ovnbridge.node.removed_translations import stale
 from ovnbridge.ovsdb.client import Database
 from tests.support.ovsdb import NB_SCHEMA, Server, directory, nbctl, running
@@ -62,9 +63,8 @@ class Northbound:
         return msgspec.json.encode(self.removed.removals()).decode()
 
     def ended(self):
-        ended = {
-            (one.protocol, one.port, one.backend, one.backend_port) for one in stale(self._listing, self.annotation())
-        }
+        translations = stale(self._listing, decode(self.annotation()))
+        ended = {(one.protocol, one.port, one.backend, one.backend_port) for one in translations}
         return {name for name, connection in CONNECTIONS.items() if connection in ended}
 
 
@@ -131,4 +131,4 @@ async def test_the_annotation_has_only_recent_removals_and_a_limited_size(northb
 
 @pytest.mark.parametrize("text", ["", "none", "[]", '{"removed": [["tcp"]]}'])
 def test_an_annotation_that_a_user_has_damaged_ends_nothing(text):
-    assert stale(in_kernel(*CONNECTIONS["ssh"]), text) == []
+    assert stale(in_kernel(*CONNECTIONS["ssh"]), decode(text)) == []
