@@ -7,8 +7,9 @@ next recompute. SB then rejects the node's whole transaction.
 Invariant: `chassis_name` is the chassis of the port's binding. When node2 claims `cr-shop-external`, every session of
 `shop-external` gets node2's name.
 
-ovn-controller writes a session's new status only once, and that write is lost if it precedes the name. So a session
-that is still not up some seconds later is restarted once. Another source port does that: ovn-controller identifies a
+ovn-controller writes a session's new status only once, and that write is lost if it precedes the name. A new session
+therefore waits for its name (`compile/vpcs/session_start.py`). A session whose port moves cannot wait, so it is
+restarted once if it is still not up some seconds later. Another source port does that: ovn-controller identifies a
 session by it, and starts an unknown one from `down`.
 """
 
@@ -19,17 +20,21 @@ import time
 from collections.abc import Callable, Iterator
 from typing import Any, Final, NamedTuple
 
+from ovnbridge.compile.vpcs import session_start
+from ovnbridge.compile.vpcs.failover.states import session_key
 from ovnbridge.controller.stale_bindings import ANNOUNCING_PORTS
+from ovnbridge.engine.world import World
 from ovnbridge.observe.log import logger
 from ovnbridge.ovsdb.client import Database
 from ovnbridge.ovsdb.errors import OvsdbError
+from ovnbridge.ovsdb.replica import Replicated
 from ovnbridge.ovsdb.tables import Changes, Rows
 from ovnbridge.retry import Backoff, wait_for_event
 
 log = logger(__name__)
 
 COLUMNS: Final = {
-    "BFD": ("logical_port", "chassis_name", "status", "src_port"),
+    "BFD": ("logical_port", "dst_ip", "chassis_name", "status", "src_port"),
     "Service_Monitor": ("logical_port", "chassis_name"),
     "Port_Binding": ("logical_port", "chassis"),
 }
@@ -114,6 +119,21 @@ class StatusWriters:
     def _seconds_to_next_restart(self) -> float | None:
         times = [watch.restart_at for watch in self._watches.values() if watch.restart_at is not None]
         return max(0.0, min(times) - self._now()) if times else None
+
+
+def publish_writable_sessions(southbound: Replicated, world: World, wake: Callable[[], None]) -> None:
+    """Keep the World table `session_start.WRITABLE` current. Before OVN 24.03, a session needs no name."""
+
+    def publish(changes: Changes) -> None:
+        if changes and "BFD" not in changes:
+            return
+        named = (row for row in southbound.rows.get("BFD", {}).values() if row.get("chassis_name") != "")
+        keys = frozenset(session_key(row["logical_port"], row["dst_ip"]) for row in named)
+        if world.put(session_start.WRITABLE, session_start.ALL, keys):
+            wake()
+
+    world.put(session_start.WRITABLE, session_start.ALL, frozenset())
+    southbound.subscribe(publish)
 
 
 def _missing_names(rows: Rows) -> Iterator[dict[str, Any]]:

@@ -123,6 +123,8 @@ class Controller:
         remotes = southbound_remotes(settings.ovn_sb_addr)
         self.southbound = self._southbound_database(remotes) if remotes else None
         self.state = ControllerState(self.database, self.southbound, now=time.time)
+        if self.southbound is not None and enabled():
+            status_writers.publish_writable_sessions(self.southbound, self.state.world, self.state.reactor.wake)
         self._conflicts = ConflictWatch(self.state.reactor)
         self.leading = False
         self._writer: Writer | None = None

@@ -191,6 +191,33 @@ async def test_a_session_recovers_if_its_port_has_moved_without_the_controller(l
     assert_only_statuses_were_rejected()
 
 
+async def test_a_new_session_waits_until_sb_accepts_its_status(lab, edits):
+    """The controller is away when the session reaches SB, as one is that is slower than the handshake."""
+    if not lab.options.supervised:
+        pytest.skip("this lab's SB has no RBAC")
+
+    async def statuses_are(*wanted):
+        return tuple((await lab.sbctl("--bare", "--columns=status", "list", "BFD")).split()) == wanted
+
+    await until(statuses_are, "no session is left", PATIENCE)
+    controller, northd = lab.component("controller"), lab.component("northd")
+    async with background(lab, "fabric", sys.executable, str(BFD_PEER), "172.31.0.1"):
+        try:
+            await northd.stop()
+            await edits.apply(vpc("blue", enableBfd=True))
+            await until(lambda: lab.nbctl("list", "BFD"), "NB has the session", PATIENCE)
+            await controller.stop()
+            await northd.start()
+            await lab.nbctl("--wait=hv", "sync")
+            assert await statuses_are("admin_down")
+            await expect(lab, "blue/db", OUTSIDE[0], [public(20)[0]])
+        finally:
+            await northd.start()
+            await controller.start()
+        await until(lambda: statuses_are("up"), "the session is up", PATIENCE)
+        await expect(lab, "blue/db", OUTSIDE[0], [public(20)[0]])
+
+
 def assert_only_statuses_were_rejected():
     assert [line for line in complaints.unreported() if 'prohibit modification of table \\"BFD' not in line] == []
 

@@ -6,7 +6,7 @@ import msgspec
 
 from ovnbridge.compile.options import Options, options
 from ovnbridge.compile.subnets.view import subnet_view
-from ovnbridge.compile.vpcs import next_hops
+from ovnbridge.compile.vpcs import next_hops, session_start
 from ovnbridge.compile.vpcs.attachments import Attachment, attached_subnets, attachment, gateway_of_family, has_port
 from ovnbridge.compile.vpcs.failover import observed, states
 from ovnbridge.engine.reader import Reader
@@ -97,9 +97,12 @@ def default_next_hops(reader: Reader, vpc: Vpc, version: int) -> dict[str, Ref |
         return {gateway: None}
     if gateway == restarting_gateway(reader, name) and not ecmp_nodes(reader, vpc):
         return {gateway: None}
-    hops = ecmp_nodes(reader, vpc) or (gateway,)
+    port = router_port_name(name, subnet)
+    hops = [hop for hop in ecmp_nodes(reader, vpc) or (gateway,) if reader.query(session_start.may_start, port, hop)]
+    if not hops:
+        return {gateway: None}
     withdrawn = withdrawn_gateway(reader, name)
-    return {hop: Ref("BFD", (router_port_name(name, subnet), hop)) for hop in hops if hop != withdrawn}
+    return {hop: Ref("BFD", (port, hop)) for hop in hops if hop != withdrawn}
 
 
 def ecmp_nodes(reader: Reader, vpc: Vpc) -> tuple[str, ...]:

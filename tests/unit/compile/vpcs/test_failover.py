@@ -7,9 +7,11 @@ chassis that has the port changes.
 from __future__ import annotations
 
 import itertools
+from types import SimpleNamespace
 
 import pytest
 
+from ovnbridge.controller.status_writers import publish_writable_sessions
 from tests.support.cluster import node, vpc
 from tests.support.scenarios.nat import GATEWAY, ready, tenant
 
@@ -236,3 +238,24 @@ def test_the_vpc_reports_the_outage_until_it_ends():
     ovn.with_uplink = {"c2"}
     assert ovn.settles()
     assert ready(ovn.cluster, "Vpc", "blue", "ExternalGateway") == (True, "")
+
+
+def test_with_rbac_a_route_uses_a_new_session_only_after_sb_has_named_its_node():
+    cluster = tenant(NODE3, vpc("blue", enableExternal=True))
+    listeners = []
+    southbound = SimpleNamespace(rows={"BFD": {}}, subscribe=listeners.append)
+    publish_writable_sessions(southbound, cluster.state.world, cluster.state.reactor.wake)
+
+    def default_routes_have_bfd(chassis):
+        southbound.rows["BFD"]["uuid"] = {"logical_port": PORT, "dst_ip": "172.16.0.1", "chassis_name": chassis}
+        listeners[0]({"BFD": {}})
+        cluster.run()
+        routes = cluster.database.content["Logical_Router_Static_Route"].values()
+        return {bool(route["bfd"]) for route in routes if route["nexthop"] == "172.16.0.1"}
+
+    cluster.apply(vpc("blue", enableExternal=True, enableBfd=True))
+    assert default_routes_have_bfd("") == {False}
+    assert default_routes_have_bfd("c1") == {True}
+
+    cluster.database.edit(lambda content: next(iter(content["BFD"].values())).update(status="up"))
+    assert default_routes_have_bfd("") == {True}, "a session that runs keeps its routes"
