@@ -149,7 +149,7 @@ async def test_a_node_reaches_a_pod_that_called_itself_at_the_nodes_address(lab)
     await reaches(lab, "one", "node1", await lab.kubectl("get", "pod", "one", "-o", "jsonpath={.status.podIP}"))
 
 
-@pytest.mark.parametrize("guard", ["NetworkPolicy", "SecurityGroup"])
+@pytest.mark.parametrize("guard", ["NetworkPolicy", "SecurityGroup", "rules that drop"])
 async def test_an_isolated_pod_reaches_itself_at_every_address(lab, guard):
     outer = {"type": "LoadBalancer", "externalIPs": ["198.51.100.9"], "externalTrafficPolicy": "Local"}
     near = {"externalIPs": ["198.51.100.11"], "trafficDistribution": "PreferClose"}
@@ -172,7 +172,10 @@ async def test_an_isolated_pod_reaches_itself_at_every_address(lab, guard):
         spec = {"podSelector": selector, "policyTypes": ["Ingress", "Egress"]}
         await manifests.apply(lab, resource("networking.k8s.io/v1", guard, "closed", **spec))
     else:
-        group = resource("kubeovn.io/v1", guard, "closed")
+        rule = {"ipVersion": "ipv4", "protocol": "all", "priority": 1, "policy": "drop"}
+        rule |= {"remoteType": "address", "remoteAddress": "0.0.0.0/0"}
+        rules = {"ingressRules": [rule], "egressRules": [rule]} if guard == "rules that drop" else {}
+        group = resource("kubeovn.io/v1", "SecurityGroup", "closed", **rules)
         group["metadata"]["annotations"] = {"ovnbridge.io/namespaces": "default"}
         await manifests.apply(lab, group)
         await lab.kubectl("annotate", "pod", "one", "inner", "ovn.kubernetes.io/security_groups=closed")
@@ -181,8 +184,11 @@ async def test_an_isolated_pod_reaches_itself_at_every_address(lab, guard):
         await is_unanswered(lab, "inner-client", "10.96.0.63")
         for address in ("10.96.0.61", "198.51.100.9", "198.51.100.10", "10.96.0.62", "198.51.100.11"):
             await reaches(lab, "one", "one", address)
-        for port in (30061, 30062):
-            await reaches(lab, "one", "one", NODE1, port)
+        await reaches(lab, "one", "one", NODE1, 30061)
+        if guard == "rules that drop":  # This client is the node, whose address the rules include.
+            await is_unanswered(lab, "one", NODE1, 30062)
+        else:
+            await reaches(lab, "one", "one", NODE1, 30062)
         for address in ("10.96.0.63", "198.51.100.12", "192.0.2.9"):
             await reaches(lab, "inner", "inner", address)
     finally:

@@ -177,4 +177,4 @@ def hairpin_acls(reader: Reader, parent: Ref, sources: Sequence[str], action: st
         if of_family:
             match = f"flags.loopback == 1 && ip{version}.src == {{{', '.join(of_family)}}}"
             ids = {"parent": str(parent.key)}
-            yield acl(parent, "to-lport", NODE_ACCESS, match, action, tier=tier(reader, MIDDLE), ids=ids)
+            yield acl(parent, "to-lport", GROUP_ALWAYS, match, action, tier=tier(reader, MIDDLE), ids=ids)

@@ -21,7 +21,7 @@ LAST: Final = 3
 """Tier of tier 1 security groups and of baseline policies."""
 
 GROUP_ALWAYS: Final = 18485
-"""Allows DHCP for members of security groups, ahead of all their rules."""
+"""Allows DHCP and a pod's connections to itself, ahead of all rules of security groups."""
 GROUP_FIRST: Final = 18484
 """A security group rule's ACL priority is this value minus the rule's priority (1 to 16384)."""
 NODE_ACCESS: Final = 3000
