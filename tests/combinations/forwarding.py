@@ -179,11 +179,11 @@ def _through_ovn(cluster, route, rule, **changes):
     if isinstance(rule, Fip) and rule.type != "centralized" and cluster[rule.internal].node in lost:
         works = False
     hop = {Snat: Hop.OVN_SNAT, Fip: Hop.OVN_FIP, Dnat: Hop.OVN_DNAT}[type(rule)]
-    state = (attachment, gateway_nodes, frozenset(lost), rule, _is_on_pods_node(cluster, rule))
+    state = (attachment, gateway_nodes, frozenset(lost), rule, is_on_pods_node(cluster, rule))
     return route.then(hop, certain=works, state=state, **changes)
 
 
-def _is_on_pods_node(cluster, rule):
+def is_on_pods_node(cluster, rule):
     """Return whether the pod's node translates. Other rules of the EIP or the pod move that to a gateway node."""
     if not isinstance(rule, Fip) or rule.type == "centralized":
         return False
@@ -193,7 +193,7 @@ def _is_on_pods_node(cluster, rule):
 
 def _translating_nodes(cluster, rule):
     """Return the nodes that may translate for a rule of OVN."""
-    return {cluster[rule.internal].node} if _is_on_pods_node(cluster, rule) else set(cluster.first(GatewayNodes).nodes)
+    return {cluster[rule.internal].node} if is_on_pods_node(cluster, rule) else set(cluster.first(GatewayNodes).nodes)
 
 
 def _may_exceed_recirculations(cluster, route, rule):

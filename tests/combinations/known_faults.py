@@ -92,6 +92,13 @@ def _changed_mtu(violation, cluster):
     return violation.symptom is Symptom.FULL_SIZE_LOST and violation.impossible_mtu is not None
 
 
+def _untranslated_error(violation, cluster):
+    if violation.symptom is not Symptom.FULL_SIZE_LOST or not any(subnet.mtu for subnet in cluster.all(Subnet)):
+        return False
+    stateless = [rule for rule in cluster.all(Fip, type="distributed") if forwarding.is_on_pods_node(cluster, rule)]
+    return any(rule in route.state for route in _routes(violation, cluster) for rule in stateless)
+
+
 def _restart_and_hairpin(violation, cluster):
     fault = violation.fault
     if fault is None or fault.kind is not FaultKind.KILL or not fault.target.startswith("ovn-controller"):
@@ -148,6 +155,17 @@ KNOWN_FAULTS = (
             *_RED,
         ),
         reported_on="narrow",
+    ),
+    KnownFault(
+        "a floating IP without conntrack does not translate the packet in an ICMP error",
+        _untranslated_error,
+        _created(
+            *_ATTACHED,
+            Fip("floating", "first", "web", "distributed"),
+            *_RED,
+            Subnet("narrow", "red", addresses.overlay_block(43), mtu=1360),
+        ),
+        reported_on="floating",
     ),
     KnownFault(
         "a full-size frame of the VLAN is too large for a pod with U2O",

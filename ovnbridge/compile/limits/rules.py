@@ -11,6 +11,7 @@ from ovnbridge.compile.addresses import slots
 from ovnbridge.compile.lease import lease_of
 from ovnbridge.compile.limits import datapaths, events, replies
 from ovnbridge.compile.nat import contention
+from ovnbridge.compile.nat.rules import prefers_stateless
 from ovnbridge.compile.subnets.view import subnet_view, subnets_of_vpc
 from ovnbridge.compile.vpcs import nat_users
 from ovnbridge.engine.items import Item
@@ -36,8 +37,13 @@ def _ovn_rule(kind: str, reader: Reader, name: str) -> Iterator[Item]:
         yield events.remark(kind, name, message)
     if isinstance(rule, OvnDnatRule):
         yield from _beside_floating_ip(reader, rule)
-    is_stateless = isinstance(rule, OvnFip) and rule.spec.type == "distributed" and rule.status.mac_address
-    if not is_stateless and reader.query(_may_recirculate_too_often):
+    if isinstance(rule, OvnFip) and rule.status.mac_address and prefers_stateless(reader, rule.spec):
+        message = (
+            "the pod does not learn a smaller MTU on the way to a peer, because OVN does not translate the packet in an"
+            " ICMP error without conntrack: use type centralized, or lower the mtu of the pod's subnet"
+        )
+        yield events.remark(kind, name, message)
+    elif reader.query(_may_recirculate_too_often):
         message = (
             "on the userspace datapath, a connection from another VPC can fail if one node translates both ends:"
             " use a floating IP of type distributed at one end"

@@ -306,9 +306,14 @@ def _rows(reader: Reader, name: str, accepted: _Accepted, *, distributed: bool) 
         if isinstance(spec, OvnSnatRuleSpec):
             yield translations.snat_row(translation)
             continue
-        stateless = distributed and (bool(spec.type) or reader.query(_distributed_gateway))
+        stateless = distributed and prefers_stateless(reader, spec)
         yield translations.floating_row(translation, distributed=distributed, stateless=stateless)
         yield from translations.hairpin(reader, translation, "tcp", translation.external, translation.internal)
+
+
+def prefers_stateless(reader: Reader, spec: OvnFipSpec) -> bool:
+    """Return whether a floating IP does without conntrack while its pod's node translates."""
+    return spec.type == "distributed" or (not spec.type and reader.query(_distributed_gateway))
 
 
 def _distributed_gateway(reader: Reader) -> bool:

@@ -107,6 +107,12 @@ def test_a_rule_in_ovn(objects, of_floating_ip, of_port):
         assert bool(reported) == bool(wanted)
 
 
+@pytest.mark.parametrize("kind", ["", "distributed", "centralized"])
+def test_a_floating_ip_without_conntrack(kind):
+    cluster = tenant(eip("a", 100), fip("f", "a", type=kind), options=ADMIN)
+    assert ("ICMP error" in limits(cluster, "OvnFip", "f")) == (kind == "distributed")
+
+
 def test_rules_of_two_vpcs_on_the_userspace_datapath():
     cluster = tenant(*OFFICE, snat("s", "e", vpcSubnet="office"), eip("a", 101), fip("f", "a"))
     assert limits(cluster, "OvnFip", "f") == ""
