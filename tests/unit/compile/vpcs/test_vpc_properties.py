@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import Any
 
-from hypothesis import given
+from hypothesis import example, given
 from hypothesis import strategies as st
 
-from ovnbridge.compile.ownership import vpc_scope
+from ovnbridge.compile.ownership import port_scope, vpc_scope
 from ovnbridge.model.ovn import NORTHBOUND
 from tests.support import worlds
-from tests.support.cluster import Cluster, Json, node, subnet
+from tests.support.cluster import Cluster, Json, node, subnet, vpc
 from tests.support.memory import MemoryDatabase
 
 BASE = (
@@ -20,6 +20,10 @@ BASE = (
 )
 DELETED = (*(("Vpc", name) for name in worlds.VPCS), *(("OvnEip", f"{name}-s4") for name in worlds.VPCS))
 SCOPES = (*worlds.SUBNETS, *(vpc_scope(name) for name in (*worlds.VPCS, "ovn-cluster")))
+LAST_GATEWAY_NODE_LEAVES = [
+    ("put", vpc("v1", enableExternal=True, extraExternalSubnets=["s4"])),
+    ("put", node("n-1", "192.168.0.11")),
+]
 ROUTING = ("Logical_Router", "Logical_Router_Port", "Logical_Router_Static_Route", "Logical_Router_Policy")
 
 
@@ -56,12 +60,19 @@ def rows(cluster: Cluster) -> dict[Any, Any]:
     return found
 
 
+def keeps_a_port(cluster: Cluster) -> bool:
+    """Return whether a router port exists that cannot be compiled now. Its routes and its isolation stay with it."""
+    ports = cluster.database.content["Logical_Router_Port"].values()
+    return any(cluster.engine.desired.held(port_scope(port["name"])) for port in ports)
+
+
 @given(edits(bad=True), st.integers(1, 9))
+@example(LAST_GATEWAY_NODE_LEAVES, 1)
 def test_every_history_ends_where_a_fresh_start_does(script: list[worlds.Edit], batch: int) -> None:
     cluster = Cluster()
     play(cluster, script, batch)
     assert cluster.engine.desired.snapshot() == cluster.engine.recompute().snapshot()
-    if any(map(cluster.engine.desired.held, SCOPES)):
+    if any(map(cluster.engine.desired.held, SCOPES)) or keeps_a_port(cluster):
         return  # what is there stays while something is broken, and a fresh start does not know it
     fresh = Cluster(cluster.api, MemoryDatabase())
     fresh.run(batch=batch)
