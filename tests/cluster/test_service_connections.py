@@ -16,6 +16,7 @@ from cluster_harness import grant, settle
 
 from tests.support import kube_proxy, manifests
 from tests.support.labs import chart_lab
+from tests.support.traffic import outdated_datapath_flows
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.slow]
@@ -268,6 +269,22 @@ async def test_a_sender_leaves_an_endpoint_that_is_removed(lab, affinity):
         await label(lab, "two", "moving=yes")
         await label(lab, "one", "moving-")
         await answers(ask, "two", "the same socket")
+
+
+async def test_a_sender_in_a_vpc_leaves_an_endpoint_although_it_sends_right_after_the_flush(lab):
+    await manifests.apply(lab, server("spare", "node1", logical_switch="inside"))
+    await lab.wait_pods("default")
+    await label(lab, "inner", "busy=yes")
+    await manifests.apply(lab, service("busy", "10.96.0.70", "UDP"))
+    await reaches(lab, "inner", "inner-client", "10.96.0.70", PORT, "UDP")
+    async with socket_of(lab, "inner-client", "10.96.0.70", PORT, "UDP") as ask:
+        assert await ask() == "inner"
+        async with outdated_datapath_flows(lab):
+            await label(lab, "spare", "busy=yes")
+            await label(lab, "inner", "busy-")
+            await settle(lab)
+            await ask()  # This datagram creates the conntrack entry that OVN has just deleted.
+        await answers(ask, "spare", "the same socket")
 
 
 async def test_senders_stay_with_an_endpoint_that_terminates_and_serves(lab):

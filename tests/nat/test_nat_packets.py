@@ -34,6 +34,7 @@ from tests.support.traffic import (
     background,
     expect,
     open_connection,
+    outdated_datapath_flows,
     output,
     server,
     wait_for_rows,
@@ -98,18 +99,6 @@ async def gateway_without_hairpin(lab, family):
         yield
     finally:
         await lab.node_exec("fabric", *ip_rule, "delete", *rule)
-
-
-@contextlib.asynccontextmanager
-async def outdated_datapath_flows(lab):
-    """Open vSwitch keeps its cached flows, as it does for a moment after each change of the OpenFlow rules."""
-    try:
-        for node in lab.node_names:
-            await lab.appctl(node, "ovs-vswitchd", "revalidator/pause")
-        yield
-    finally:
-        for node in lab.node_names:
-            await lab.appctl(node, "ovs-vswitchd", "revalidator/resume")
 
 
 # -- Translations

@@ -194,3 +194,15 @@ async def wait_for_rows(lab, table, *conditions, present=True):
 
     await until(as_wanted, f"{table} {conditions} is {'present' if present else 'absent'}", PATIENCE)
     await lab.nbctl("--wait=hv", "sync")
+
+
+@contextlib.asynccontextmanager
+async def outdated_datapath_flows(lab):
+    """Open vSwitch keeps its cached flows, as it does for a moment after each change of the OpenFlow rules."""
+    try:
+        for node in lab.node_names:
+            await lab.appctl(node, "ovs-vswitchd", "revalidator/pause")
+        yield
+    finally:
+        for node in lab.node_names:
+            await lab.appctl(node, "ovs-vswitchd", "revalidator/resume")
