@@ -95,10 +95,11 @@ def default_next_hops(reader: Reader, vpc: Vpc, version: int) -> dict[str, Ref |
     gateway = gateway_of_family(reader, name, subnet, version)
     if version == 6 or subnet != opts.external_gateway_switch or not wants_bfd(vpc, opts):
         return {gateway: None}
-    if gateway == restarting_gateway(reader, name) and not ecmp_nodes(reader, vpc):
+    nodes = ecmp_nodes(reader, vpc)
+    if gateway == restarting_gateway(reader, name) and not nodes:
         return {gateway: None}
     port = router_port_name(name, subnet)
-    hops = [hop for hop in ecmp_nodes(reader, vpc) or (gateway,) if reader.query(session_start.may_start, port, hop)]
+    hops = [hop for hop in nodes or (gateway,) if reader.query(session_start.may_start, port, hop)]
     if not hops:
         return {gateway: None}
     withdrawn = withdrawn_gateway(reader, name)
