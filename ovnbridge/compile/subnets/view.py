@@ -247,16 +247,19 @@ def _is_broken(reader: Reader, name: str) -> bool:
 def connects_underlay(reader: Reader, vpc: str) -> bool:
     """Return whether a VPC has a U2O subnet. An invalid subnet counts with its last compiled state. Memoised query."""
     names = {*_subnet_names(reader, vpc), *reader.query(broken_subnets, vpc)}
-    return any(reader.query(_uses_u2o, name) for name in sorted(names))
+    return any(reader.query(_u2o_vpc, name) == vpc for name in sorted(names))
 
 
-def _uses_u2o(reader: Reader, name: str) -> bool:
-    """Return whether a subnet uses U2O, or did when it was last compiled. Memoised query."""
+def _u2o_vpc(reader: Reader, name: str) -> str:
+    """Return the VPC that U2O connects a subnet to, or "". Memoised query.
+
+    The spec of an invalid subnet may name another VPC, so its status decides.
+    """
     view = reader.query(subnet_view, name)
     subnet = reader.get(Subnet, name)
     if view is not None:
-        return view.u2o and bool(view.vlan)
-    return subnet is not None and bool(subnet.status.u2o_interconnection_ip)
+        return view.vpc if view.u2o and view.vlan else ""
+    return subnet.status.u2o_interconnection_vpc if subnet is not None else ""
 
 
 def active_gateways(reader: Reader, name: str) -> tuple[str, ...]:

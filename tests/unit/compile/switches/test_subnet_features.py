@@ -215,6 +215,16 @@ def test_u2o_in_a_custom_vpc() -> None:
     assert cluster.row("Logical_Router_Port", "v1-s1")["networks"] == {"10.17.0.2/24"}
 
 
+def test_a_rejected_move_of_a_u2o_subnet_changes_neither_router() -> None:
+    cluster = ready(vpc("v1"), *underlay(), subnet("s1", **U2O, namespaces=["app"]))
+    before = cluster.memory.snapshot()
+    cluster.api.patch("Subnet", "s1", {"spec": {"vpc": "v1"}})
+    cluster.run()
+    errors = [one["message"] for one in status(cluster, "s1")["conditions"] if one["type"] == "Error"]
+    assert errors == ["namespace app is not bound to vpc v1"]
+    assert cluster.memory.snapshot() == before
+
+
 def test_u2o_without_load_balancer() -> None:
     options = Options(service_cidrs=("10.96.0.0/12", "fd96::/112"))
     here = pod("app/p", "n-1", phase="Running", logical_switch="s1")
