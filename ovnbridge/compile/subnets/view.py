@@ -230,10 +230,10 @@ def broken_subnets(reader: Reader, vpc: str) -> tuple[str, ...]:
     resource = reader.get(Vpc, vpc)
     if resource is None:
         return tuple(names)
-    return tuple(name for name in sorted({*names, *resource.status.subnets}) if reader.query(_is_broken, name))
+    return tuple(name for name in sorted({*names, *resource.status.subnets}) if reader.query(is_broken, name))
 
 
-def _is_broken(reader: Reader, name: str) -> bool:
+def is_broken(reader: Reader, name: str) -> bool:
     """Return whether an OVN subnet is invalid, is waiting, or names a missing VPC. Memoised query."""
     subnet = reader.query(described, name)
     result = reader.query(checked, name)
@@ -253,13 +253,13 @@ def connects_underlay(reader: Reader, vpc: str) -> bool:
 def _u2o_vpc(reader: Reader, name: str) -> str:
     """Return the VPC that U2O connects a subnet to, or "". Memoised query.
 
-    The spec of an invalid subnet may name another VPC, so its status decides.
+    A subnet that cannot be compiled keeps its rows, whichever VPC its spec names now. Its status names their VPC.
     """
+    if reader.query(is_broken, name):
+        subnet = reader.get(Subnet, name)
+        return subnet.status.u2o_interconnection_vpc if subnet is not None else ""
     view = reader.query(subnet_view, name)
-    subnet = reader.get(Subnet, name)
-    if view is not None:
-        return view.vpc if view.u2o and view.vlan else ""
-    return subnet.status.u2o_interconnection_vpc if subnet is not None else ""
+    return view.vpc if view is not None and view.u2o and view.vlan else ""
 
 
 def active_gateways(reader: Reader, name: str) -> tuple[str, ...]:

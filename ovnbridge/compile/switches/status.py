@@ -28,6 +28,7 @@ from ovnbridge.compile.subnets.view import (
     gateway_nodes,
     has_gateways,
     holders_of,
+    is_broken,
     leaving,
 )
 from ovnbridge.compile.subnets.vlan import Waiting
@@ -92,6 +93,7 @@ def _subnet_status(reader: Reader, name: str) -> Iterator[Item]:
         if before and after and before != after:
             message = f"gateway node changes from {before} to {after}"
             yield Event("Subnet", name, "Normal", "SubnetGatewayNodeChanged", message)
+        status = _with_u2o(reader, view, status)
         status = _with_own_addresses(reader, view, spec, status)
         status = msgspec.structs.replace(status, nat_outgoing_policy_rules=_nat_rules(name, spec))
     yield Status("Subnet", name, status, after_commit=problem is None)
@@ -180,8 +182,20 @@ def _with_gateway(reader: Reader, view: SubnetView, status: SubnetStatus) -> Sub
     return msgspec.structs.replace(status, activate_gateway=active[0] if active else previous)
 
 
+def _with_u2o(reader: Reader, view: SubnetView, status: SubnetStatus) -> SubnetStatus:
+    """Return the status with the router's port in the underlay. The old port stays while the spec's VPC is missing."""
+    if reader.query(is_broken, view.name):
+        return status
+    return msgspec.structs.replace(
+        status,
+        u2o_interconnection_ip=view.u2o_ip,
+        u2o_interconnection_mac=view.u2o_mac,
+        u2o_interconnection_vpc=view.vpc if view.u2o_ip else "",
+    )
+
+
 def _with_own_addresses(reader: Reader, view: SubnetView, spec: SubnetSpec, status: SubnetStatus) -> SubnetStatus:
-    """Return the status with the U2O and querier addresses and the UUIDs of the DHCP_Options rows."""
+    """Return the status with the querier's addresses and the UUIDs of the DHCP_Options rows."""
     querier = None
     if spec.enable_multicast_snoop and view.is_ovn:
         querier = querier_lease(reader, view.name)
@@ -191,9 +205,6 @@ def _with_own_addresses(reader: Reader, view: SubnetView, spec: SubnetSpec, stat
             uuids[version] = reader.get(DHCP_ROWS, dhcp_key(row_key(view.name, f"IPv{version}"))) or ""
     return msgspec.structs.replace(
         status,
-        u2o_interconnection_ip=view.u2o_ip,
-        u2o_interconnection_mac=view.u2o_mac,
-        u2o_interconnection_vpc=view.vpc if view.u2o_ip else "",
         mcast_querier_ip=querier.spec.ip_address if querier is not None else "",
         mcast_querier_mac=querier.spec.mac_address if querier is not None else "",
         dhcp_v4_options_uuid=uuids[4],

@@ -225,6 +225,19 @@ def test_a_rejected_move_of_a_u2o_subnet_changes_neither_router() -> None:
     assert cluster.memory.snapshot() == before
 
 
+def test_a_u2o_subnet_reports_its_router_port_while_its_spec_names_a_missing_vpc() -> None:
+    """The agents take the router's address and MAC address from the status."""
+    cluster = ready(vpc("v1"), *underlay(), subnet("s1", **U2O, vpc="v1"))
+    before = cluster.memory.snapshot()
+    cluster.api.patch("Subnet", "s1", {"spec": {"vpc": "mistyped"}})
+    cluster.run()
+    assert cluster.memory.snapshot() == before
+    found = status(cluster, "s1")
+    assert found["u2oInterconnectionIP"] == "10.17.0.2"
+    assert found["u2oInterconnectionMAC"] == cluster.row("Logical_Router_Port", "v1-s1")["mac"]
+    assert found["u2oInterconnectionVPC"] == "v1"
+
+
 def test_u2o_without_load_balancer() -> None:
     options = Options(service_cidrs=("10.96.0.0/12", "fd96::/112"))
     here = pod("app/p", "n-1", phase="Running", logical_switch="s1")
