@@ -66,6 +66,7 @@ async def sessions_that_are_up(cluster):
     """Return the chassis of each such session, by its peer."""
     columns = "--format=csv --no-headings --data=bare --columns=dst_ip,chassis_name"
     rows = await cluster.output(f"kubectl ko sbctl {columns} find BFD status=up")
+    assert all("," in row for row in rows.split()), rows
     return dict(row.split(",") for row in rows.split())
 
 

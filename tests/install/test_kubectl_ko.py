@@ -18,11 +18,10 @@ from install_harness import IMAGE, ROOT
 from ovnbridge_lab import Lab
 
 from tests.support.labs import chart_lab
+from tests.support.manual_shell import KUBECTL_NOISE
 
 SCHEMAS = Path("/usr/share/ovn")
 VALUES = ROOT / "charts" / "ovnbridge" / "examples" / "no-kernel-module.yaml"
-KUBECTL_NOISE = re.compile(r"^E\d+ .* websocket\.go:\d+\] Unknown stream id \d+, discarding message\n", re.MULTILINE)
-"""`kubectl exec` logs this if the server's first, empty message arrives before it has set up its streams."""
 
 pytestmark = [
     pytest.mark.real_nodes,

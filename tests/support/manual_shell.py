@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import re
 import sys
 from collections.abc import Mapping
 from pathlib import Path
@@ -31,6 +32,8 @@ ONCE = {
     "0 broken connections": 0,
 }
 """Output which shows that something does not happen, with the exit status of its command. That is never repeated."""
+KUBECTL_NOISE = re.compile(r"^E\d+ .* websocket\.go:\d+\] Unknown stream id \d+, discarding message\n", re.MULTILINE)
+"""`kubectl exec` logs this if the server's first, empty message arrives before it has set up its streams."""
 FINDINGS_STATUS = 2
 """The exit status of `status` and `doctor` when they report an error."""
 
@@ -52,7 +55,7 @@ class Shell(NamedTuple):
             stderr=asyncio.subprocess.STDOUT,
         )
         output, _ = await child.communicate()
-        return child.returncode, output.decode()
+        return child.returncode, KUBECTL_NOISE.sub("", output.decode())
 
     async def difference(self, command, expected_status):
         """Run a command. Return how its result differs from the page, or None."""
