@@ -175,6 +175,8 @@ class Launcher:
             if not await _exited(process, _END_TIMEOUT):
                 process.kill()  # this kills process 1 of the namespace, and so all its processes
                 await _exited(process, _END_TIMEOUT)
+            if process.returncode == -signal.SIGKILL:
+                await _wait_unlocked(self.paths)
             self._process = None
         if self._log is not None:
             self._log.close()
@@ -273,6 +275,11 @@ async def _end_silent(paths: LabPaths) -> None:
         return
     finally:
         os.close(descriptor)
+    await _wait_unlocked(paths)
+
+
+async def _wait_unlocked(paths: LabPaths) -> None:
+    """Wait for the processes of a killed lab. They exit after unshare, and their lock prevents the lab's removal."""
     with contextlib.suppress(TimeoutError):
         async with asyncio.timeout(_END_TIMEOUT):
             while lab_paths.alive(paths):

@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 from ovnbridge_lab import Lab, LabError, Network
 from ovnbridge_lab.launch import end, parent_of, supervisor_pid
-from ovnbridge_lab.paths import LabPaths, lab_names
+from ovnbridge_lab.paths import LabPaths, claim, lab_names
 
 from tests.support.labs import chart_lab
 
@@ -209,6 +209,30 @@ async def test_down_ends_a_lab_that_does_not_answer() -> None:
     lab.detach()
     await lab.close()
     assert "is down" in command("down", "--name", lab.name).stdout
+    await assert_nothing_left(lab.name)
+
+
+async def test_stop_removes_a_lab_whose_killed_processes_exit_late(monkeypatch: pytest.MonkeyPatch) -> None:
+    """On a busy host they outlive unshare, and keep the lab's lock. A copy of its descriptor does that here."""
+    copies = []
+
+    def claim_with_copy(paths: LabPaths) -> int:
+        lock = claim(paths)
+        copies.append(os.dup(lock))
+        return lock
+
+    lab = bare_lab(nodes=1)
+    with monkeypatch.context() as patch:
+        patch.setattr("ovnbridge_lab.paths.claim", claim_with_copy)
+        await lab.start()
+    unshare = parent_of(parent_of(lab.remote.supervisor))
+    os.kill(lab.remote.supervisor, signal.SIGSTOP)
+    stopping = asyncio.create_task(lab.stop())
+    try:
+        await until(lambda: not Path(f"/proc/{unshare}").exists(), "unshare is killed", timeout=60)
+    finally:
+        os.close(copies.pop())
+        await stopping
     await assert_nothing_left(lab.name)
 
 
