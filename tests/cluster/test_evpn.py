@@ -413,10 +413,12 @@ async def losing_no_ping(lab, *pairs):
         await asyncio.sleep(0.5 * SLOWDOWN)
     assert re.findall(r"Deleted \S+ dev br5000", (await monitor.stdout.read()).decode()) == []
     for pair, process in zip(pairs, processes):
-        lines = (await process.stdout.read()).decode().splitlines()
-        numbers = {int(line.split("icmp_seq=")[1].split()[0]) for line in lines if "bytes from" in line}
-        assert sorted(set(range(min(numbers), max(numbers))) - numbers) == [], pair
-        print(f"{pair}: {len(numbers)} replies, none lost")
+        # The wait above has read the start of the first reply. That reply counts, as it can overtake an earlier ping's.
+        printed = (await process.stdout.read()).decode()
+        first, *later = map(int, re.findall(r"icmp_seq=(\d+) ttl", printed))
+        answered = {first, *later}
+        assert sorted(set(range(min(later), max(later))) - answered) == [], (pair, first, later[:5])
+        print(f"{pair}: {len(answered)} replies, none lost")
 
 
 @depends_on_the_neighbour
