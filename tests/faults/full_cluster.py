@@ -2,8 +2,7 @@
 
 What must become of the namespaces `a` and `b` is known exactly and checked by `Harness`. Of the rest this is checked
 when all is quiet: each lease has an owner and each owner what it needs; sticky addresses are kept; `POST /self-check`
-finds nothing; and a controller that starts now, from the same objects and the same database file, would write nothing,
-neither to OVN nor to Kubernetes (`operations.dry_run`).
+finds nothing; and the plan is empty (`PlanHarness`).
 """
 
 from __future__ import annotations
@@ -17,13 +16,8 @@ import aiohttp
 from ovnbridge_lab.api.errors import ApiError
 from ovnbridge_lab.api.store import Change, Collection
 
-from ovnbridge.controller import NB_COLUMNS, ControllerState
-from ovnbridge.operations.dry_run import dry_run
-from ovnbridge.operations.sources.files import feed_objects
-from ovnbridge.ovsdb.file import FileDatabase
-from ovnbridge.roles.controller_flags import FLAGS, compile_options
-from ovnbridge.settings import parse
-from tests.faults.harness import NODES, NOTE, Harness, Object, Patience, Violation
+from tests.faults.harness import NODES, NOTE, Object, Patience, Violation
+from tests.faults.plan_harness import PlanHarness
 from tests.support.attachments import ATTACHMENTS
 
 KINDS = {
@@ -46,7 +40,7 @@ _FOREIGN = re.compile(
 _SET_LEASE = re.compile(r"(.+)-(\d+)\.d")
 
 
-class FullCluster(Harness):
+class FullCluster(PlanHarness):
     """A cluster in which all kinds of objects come, change and go."""
 
     def __init__(self, *, raft: bool = False) -> None:
@@ -151,7 +145,7 @@ class FullCluster(Harness):
 
     @staticmethod
     def _pods_subnet(namespace: str) -> str:
-        return {"c": FIXED, "d": SETS}.get(namespace) or Harness._pods_subnet(namespace)
+        return {"c": FIXED, "d": SETS}.get(namespace) or PlanHarness._pods_subnet(namespace)
 
     def foreign(self, name: str) -> bool:
         return _FOREIGN.fullmatch(name) is not None
@@ -191,21 +185,13 @@ class FullCluster(Harness):
         return found is not None and of is not None and int(found[2]) < of["spec"]["replicas"]
 
     async def verify(self, patience: Patience) -> None:
-        await self._until_quiet(patience)
+        await super().verify(patience)
         await self.leading()
         found = await self.self_check()
         if found["differences"] or found["drift"]:
             raise Violation(f"self-check: {found}")
         self.checks += 1
         self._kept = {owner: spec for owner, spec in self.leases().items() if self._sticky(owner)}
-
-    async def _until_quiet(self, patience: Patience) -> None:
-        while wrong := await self.planned():
-            self._check_alive()
-            self.observer.check()
-            if patience.over():
-                raise Violation(f"not settled: a fresh controller would write {'; '.join(wrong[:6])}")
-            await asyncio.sleep(0.1)
 
     async def self_check(self) -> Object:
         patience = Patience(20)
@@ -222,17 +208,3 @@ class FullCluster(Harness):
                     raise
                 self._check_alive()
                 await asyncio.sleep(0.05)
-
-    async def planned(self) -> list[str]:
-        """What a controller that starts now would write."""
-        file = self.cluster.leader().file if self._raft else self.servers[0].file
-        state = ControllerState(database := await FileDatabase.read(file, NB_COLUMNS))
-        database.publish()
-        objects = [
-            o for c in self.api._store.collections.values() for e in c.objects.values() if "kind" in (o := e.decode())
-        ]
-        problems = list(map(str, feed_objects(state, objects)))
-        settings, _ = parse(FLAGS, [], prog="planned")
-        run = await dry_run(state, compile_options(settings))
-        writes = [f"{key} {write.verb} {write.body}" for key, write in run.writes]
-        return problems + [f"{row} {change}" for row, change in run.changes] + writes

@@ -10,7 +10,7 @@ import pytest
 
 from tests.faults.full_cluster import SETS, FullCluster
 from tests.faults.full_cluster_scripts import change
-from tests.faults.harness import Harness
+from tests.faults.plan_harness import PlanHarness
 from tests.faults.scripts import draw
 
 
@@ -21,7 +21,7 @@ def _seed(usual: int | None = None) -> int:
 async def _run(seed: int, kills: int, *, raft: bool = False, everything: bool = False) -> None:
     print(f"OVNBRIDGE_SEED={seed}")
     started = time.monotonic()
-    async with (FullCluster if everything else Harness)(raft=raft) as harness:
+    async with (FullCluster if everything else PlanHarness)(raft=raft) as harness:
         await harness.run(draw(seed, kills, raft=raft, more=change if everything else None))
         if not raft:
             await _compare_with_rebuilt(harness)
@@ -29,7 +29,7 @@ async def _run(seed: int, kills: int, *, raft: bool = False, everything: bool = 
         assert harness.kills == kills
 
 
-async def _compare_with_rebuilt(harness: Harness) -> None:
+async def _compare_with_rebuilt(harness: PlanHarness) -> None:
     """What many half-done runs have left is what one makes from nothing."""
     if isinstance(harness, FullCluster):
         # Nothing could recreate these: the DHCP options that a set's port keeps of its last pod until the next one
@@ -64,7 +64,7 @@ async def test_kills_with_raft(everything: bool) -> None:
 
 async def test_emptied_database_is_rebuilt() -> None:
     """NB is lost while the controller runs: the same rows come back without any restart."""
-    async with Harness() as harness:
+    async with PlanHarness() as harness:
         await harness.run([("pod", ns, f"p{n}", f"node-{n % 3 + 1}") for ns in "ab" for n in range(10)])
         await harness.run([("settle",)])
         before, leases = await harness.snapshot(), harness.leases()
