@@ -112,7 +112,7 @@ class FaultInjection:
 
     def kill_nb_leader(self) -> None:
         """kill -9 of the raft leader; it comes back when another one leads."""
-        leader = self.cluster.leader()
+        leader = self._leader()
         leader.kill()
         self.cluster.leader()
         leader.start()
@@ -120,7 +120,12 @@ class FaultInjection:
     def move_nb_leader(self) -> None:
         """A leader that is asked to step down."""
         with contextlib.suppress(subprocess.CalledProcessError):
-            self.cluster.leader().appctl("cluster/failure-test", "transfer-leadership")
+            self._leader().appctl("cluster/failure-test", "transfer-leadership")
+
+    def _leader(self):
+        """End a pause first: the search for the leader blocks the event loop, whose timer would end it."""
+        self._unpause()
+        return self.cluster.leader()
 
     def _later(self, seconds: float, step: Callable[[], None]) -> None:
         self._resumes.append(asyncio.get_running_loop().call_later(seconds, step))
