@@ -6,6 +6,7 @@ from collections.abc import Sequence
 
 import pytest
 
+from tests.faults.full_cluster import FullCluster
 from tests.faults.harness import Action, Harness
 from tests.faults.shrink import shrink
 
@@ -26,6 +27,27 @@ REPLAYS: dict[str, list[Action]] = {
 async def test_replay(name: str) -> None:
     async with Harness() as harness:
         await harness.run(REPLAYS[name])
+
+
+async def test_a_restored_port_without_a_pod_gets_the_address_of_its_ip_object() -> None:
+    """The backup has web-0 with the address that web-1 has now."""
+    first = [("member", "web", 0, "node-1"), ("settle",)]
+    second = [("member", "web", 1, "node-1"), ("settle",)]
+    async with FullCluster() as harness:
+        await harness.run([("scale", "web", 2), *first, ("backup_nb",), ("scale", "web", 0), ("settle",)])
+        await harness.run([("kill", 0), ("scale", "web", 2), *second, *first, ("delete", "d", "web-0"), ("settle",)])
+        await harness.run([("restore_nb",), ("settle",)])
+        lease = harness.leases()["web-0.d"]
+        ports = (await harness.rows("Logical_Switch_Port"))["Logical_Switch_Port"]
+        addresses = {port["name"]: port["addresses"] for port in ports}
+        assert addresses["web-0.d"] == f"{lease['macAddress']} {lease['v4IpAddress']}"
+
+
+@pytest.mark.slow
+async def test_the_raft_leader_is_killed_during_a_pause() -> None:
+    async with Harness(raft=True) as harness:
+        await harness.run([("settle",), ("pause_nb", 0.3), ("kill_nb_leader",), *_FULL, ("settle",)])
+        assert "p0.b" in harness.leases()
 
 
 async def test_shrinking_finds_the_culprits() -> None:

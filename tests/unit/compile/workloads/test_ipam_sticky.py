@@ -78,6 +78,19 @@ def test_nothing_is_written_for_a_kept_address_at_a_restart() -> None:
     assert cluster.written == written
 
 
+@pytest.mark.parametrize("restart", [False, True])
+def test_a_kept_port_forwards_until_its_next_pod_does_not(restart: bool) -> None:
+    cluster = ready(stateful_set("a/web", 1), set_pod("a/web-0", layer2_forward="true"))
+    own = f"{cluster.get('IP', 'web-0.a')['spec']['macAddress']} 10.21.0.2"
+    cluster.delete("Pod", "a/web-0").run()
+    if restart:
+        cluster.start()
+        cluster.run()
+    subset(port(cluster, "web-0.a"), addresses={own, "unknown"})
+    cluster.apply(set_pod("a/web-0")).run()
+    subset(port(cluster, "web-0.a"), addresses={own})
+
+
 ENDS: dict[str, Callable[[Cluster], object]] = {
     "the set is gone": lambda c: c.delete("StatefulSet", "a/web"),
     "the set is scaled down": lambda c: c.apply(stateful_set("a/web", 0)),
