@@ -6,18 +6,16 @@ from pathlib import Path
 
 from tests.faults.commands import command
 from tests.faults.harness import Harness
+from tests.faults.plan_harness import PlanHarness
 from tests.support.ovsdb import free_port, make_certificates
 
 
 async def test_live() -> None:
-    async with Harness() as harness:
+    async with PlanHarness() as harness:
         harness.pod("a", "web", "node-1")
         await harness.settle()
         before = await harness.snapshot()
-        for _ in range(20):  # a status may still be on its way
-            status, report, err = await command(harness, "plan")
-            if status != 2:
-                break
+        status, report, err = await command(harness, "plan")
         assert (status, report["operations"]) == (0, []), err
         status, found, err = await command(harness, "explain", "Logical_Switch_Port", "web.a")
         assert status == 0, err
