@@ -16,7 +16,7 @@ from typing import Any
 from ovnbridge_lab.api import ApiServer
 
 from tests.faults.fork_server import GUARD, ROOT
-from tests.faults.harness import Harness
+from tests.faults.plan_harness import PlanHarness
 from tests.support.ovsdb import eventually
 from tests.support.relay import Proxy
 
@@ -139,7 +139,7 @@ class Recorded(Candidate):
         return next(moment for moment in self.written() if moment >= since)
 
 
-class Election(Harness):
+class Election(PlanHarness):
     """The cluster of the fault tests, with candidates instead of its controller."""
 
     def start(self, *, exactly: bool = False) -> None:
