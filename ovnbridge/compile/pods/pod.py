@@ -25,7 +25,7 @@ from ovnbridge.compile.pods.context import PodContext
 from ovnbridge.compile.pods.port import add_port
 from ovnbridge.compile.pods.request import PodNetwork
 from ovnbridge.compile.switches import localnet
-from ovnbridge.compile.workloads import networks
+from ovnbridge.compile.workloads import forwarding, networks
 from ovnbridge.compile.workloads.holder import VIRTUAL_MACHINE, alive, holder, is_allocated, name_conflict
 from ovnbridge.compile.workloads.networks import (
     LEASE_INTERFACE,
@@ -213,7 +213,7 @@ FEATURE = Feature(
     ),
     units=(Unit("pod", "Pod", _pod_items), _STATIC_POD_UNIT),
     indexes=(*networks.INDEXES, *localnet.INDEXES, *previous_cidr.INDEXES),
-    facts=(restored.FACT,),
+    facts=(restored.FACT, forwarding.FACT),
     owns={"Logical_Switch_Port": compiled_port},
     checks=(admission.CHECK,),
     writes=(Write(POD, ("patch",)),),

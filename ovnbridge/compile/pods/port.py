@@ -19,6 +19,7 @@ from ovnbridge.compile.policies import security_group
 from ovnbridge.compile.rows import switch_port
 from ovnbridge.compile.subnets.view import SubnetView
 from ovnbridge.compile.switches import dhcp
+from ovnbridge.compile.workloads import forwarding
 from ovnbridge.compile.workloads.tenancy import denied_annotations, denied_groups
 from ovnbridge.engine.items import KEEP_ONLY, Fault, Item, Member, annotation_fault
 from ovnbridge.engine.reader import Reader
@@ -29,8 +30,6 @@ from ovnbridge.model.ovn import Ref, Value
 _DEFAULT_GROUP = "default-securitygroup"
 _CHASSIS_OPTION = ("options:requested-chassis",)
 """Not added to the existing port of a running pod, so that a takeover from Kube-OVN does not rewrite every port."""
-_FORWARDING_COLUMNS = ("addresses", "port_security")
-"""The columns that annotation layer2_forward changes."""
 
 
 def add_port(
@@ -43,11 +42,11 @@ def add_port(
     dhcp_options = dhcp.own_options(requested) if requested else {}
     # Only a running pod gets here with denied annotations. Its rows keep their values, and nothing is added.
     denied = denied_annotations(reader, context.pod.metadata.namespace, network.net, requested)
-    forwards = requested.get("layer2_forward") == "true" and "layer2_forward" not in denied
-    port_security = _port_security(reader, context, network, addresses, vips, forwards=forwards)
-    initial = _initial_columns(reader, context, network, denied)
+    forwards = _forwarding(reader, network, denied)
+    port_security = _port_security(reader, context, network, addresses, vips, forwards=forwards.sends)
+    initial = _initial_columns(reader, context, network)
     columns = {
-        "addresses": addresses | {"unknown"} if forwards else addresses,
+        "addresses": addresses | {"unknown"} if forwards.receives else addresses,
         "port_security": port_security,
         **_options_column(reader, context, network),
         **dhcp.port_columns(view, network.ip_name, dhcp_options, lease.spec.v4_ip_address, lease.spec.v6_ip_address),
@@ -67,6 +66,12 @@ def add_port(
     if groups := requested.get("security_groups"):
         items += _security_group_members(reader, context, port, groups, denied, port_security or addresses)
     egress.add_items(reader, context, network, lease, view, port, denied, items)
+
+
+def _forwarding(reader: Reader, network: PodNetwork, denied: Mapping[str, Fault]) -> forwarding.Forwarding:
+    if "layer2_forward" in denied:
+        return forwarding.existing(reader, network.ip_name)
+    return forwarding.ON if network.requested.get("layer2_forward") == "true" else forwarding.OFF
 
 
 def _port_security(
@@ -89,16 +94,11 @@ def _port_security(
     return frozenset(" ".join((element, *vips)) for element in addresses)
 
 
-def _initial_columns(
-    reader: Reader, context: PodContext, network: PodNetwork, denied: Mapping[str, Fault]
-) -> tuple[str, ...]:
+def _initial_columns(reader: Reader, context: PodContext, network: PodNetwork) -> tuple[str, ...]:
     """Return the columns that are written only to a new port."""
-    columns: tuple[str, ...] = ()
     if network.is_allocated and (not context.machine or migration.has_one_launcher(reader, context.machine)):
-        columns = _CHASSIS_OPTION
-    if "layer2_forward" in denied:
-        columns += _FORWARDING_COLUMNS
-    return columns
+        return _CHASSIS_OPTION
+    return ()
 
 
 def _options_column(reader: Reader, context: PodContext, network: PodNetwork) -> Mapping[str, Value]:

@@ -8,13 +8,13 @@ remains.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from typing import Any, Final
 
 from ovnbridge.compile.addresses.ippool import pool_facts
 from ovnbridge.compile.lease import STICKY, address_columns, lease_of, lease_value
 from ovnbridge.compile.options import options, unknown
 from ovnbridge.compile.rows import switch_port
 from ovnbridge.compile.subnets.view import subnet_view
+from ovnbridge.compile.workloads import forwarding
 from ovnbridge.compile.workloads.holder import (
     INDEXES,
     INSTANCE,
@@ -26,7 +26,7 @@ from ovnbridge.compile.workloads.holder import (
 )
 from ovnbridge.compile.workloads.namespace import namespace_subnets
 from ovnbridge.compile.workloads.networks import pod_nets
-from ovnbridge.engine.feature import Fact, Feature, Kind
+from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Claim, Hold, Item
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.ipam import AddressRequest, Mode
@@ -35,13 +35,10 @@ from ovnbridge.model.crd.address import IP
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import Pod, StatefulSet, VirtualMachine, VirtualMachineInstance
 from ovnbridge.model.names import OVN_PROVIDER, annotation
-from ovnbridge.model.ovn import Key, Value
+from ovnbridge.model.ovn import Value
 from ovnbridge.model.resource import STATEFUL_SET as STATEFUL_SETS
 from ovnbridge.model.resource import VIRTUAL_MACHINE as VIRTUAL_MACHINES
 from ovnbridge.model.resource import VIRTUAL_MACHINE_INSTANCE as INSTANCES
-
-_FORWARDS: Final = "PortWithUnknownAddress"
-"""World table: the existing switch ports with the address `unknown`, which layer2_forward adds. Key: port name."""
 
 
 def keeps_address(reader: Reader, owner: str) -> bool:
@@ -151,9 +148,8 @@ def _kept_address(reader: Reader, owner: str) -> Iterator[Item]:
     if view is None or (view.is_ovn and reader.get(Vpc, view.vpc) is None):
         yield Hold(spec.subnet)
     elif view.is_ovn:
-        # The IP object decides: in a restored NB, the port can have an address that is another pod's by now.
         addresses = address_columns(lease_value(lease))
-        if reader.get(_FORWARDS, owner):
+        if forwarding.existing(reader, owner).receives:
             addresses |= {"unknown"}
         columns: dict[str, Value] = {"addresses": addresses}
         if spec.pod_type == VIRTUAL_MACHINE:
@@ -161,10 +157,6 @@ def _kept_address(reader: Reader, owner: str) -> Iterator[Item]:
         ids = {"pod": f"{spec.namespace}/{spec.pod_name}"}
         # Keep what the previous pod configured: security groups and additional addresses.
         yield switch_port(owner, view.name, columns, ids, initial=("external_ids",))
-
-
-def _forwards(_uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, bool | None]:
-    return str(key), "unknown" in (row.get("addresses") or ()) or None
 
 
 def _is_attached(reader: Reader, pod: Pod, provider: str) -> bool:
@@ -182,5 +174,4 @@ FEATURE = Feature(
     ),
     units=(Unit("sticky", STICKY, _kept_address),),
     indexes=INDEXES,
-    facts=(Fact("Logical_Switch_Port", _FORWARDS, _forwards),),
 )

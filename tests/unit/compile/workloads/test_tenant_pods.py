@@ -59,6 +59,41 @@ def test_a_running_pod_keeps_its_rows_when_tenancy_becomes_strict(suffix: str, t
     assert "ovnbridge.io/" in reported(found, "mine/p")
 
 
+def test_denied_forwarding_does_not_exempt_a_pod_when_port_security_is_turned_on() -> None:
+    found = cluster(STRICT, port_security=False)
+    found.run()
+    found.apply(pod("mine/p", "n-1")).run()
+    annotate(found, "layer2_forward", "true")
+    found.options = Options(tenancy=STRICT, port_security=True)
+    found.start()
+    found.run()
+    lease = found.get("IP", "p.mine")["spec"]
+    port = found.row("Logical_Switch_Port", "p.mine")
+    assert port["port_security"] == {f"{lease['macAddress']} {lease['v4IpAddress']}"}
+
+
+def test_a_pod_with_denied_forwarding_cannot_remove_its_port_security() -> None:
+    found = started(OPEN, layer2_forward="true", port_security="true")
+    before = effective(found)
+    found.options = Options(tenancy=STRICT, port_security=True)
+    found.start()
+    annotate(found, "port_security", "false")
+    assert effective(found) == before
+
+
+def test_a_restored_port_with_denied_forwarding_gets_the_address_of_its_ip_object() -> None:
+    found = started(STRICT)
+    before = effective(found)
+    annotate(found, "layer2_forward", "true")
+    stale = dict.fromkeys(("addresses", "port_security"), "02:00:00:00:00:01 10.30.0.99")
+    update = {"op": "update", "table": "Logical_Switch_Port", "where": [["name", "==", "p.mine"]], "row": stale}
+    found.memory.database.transact([update])
+    assert effective(found) != before
+    found.start()
+    found.run()
+    assert effective(found) == before
+
+
 @pytest.mark.parametrize(("listed", "joins"), [("", False), ("victim", False), ("victim,mine", True), ("*", True)])
 def test_a_security_group_names_the_namespaces_that_may_join(listed: str, joins: bool) -> None:
     found = started(STRICT, listing(GROUP, "namespaces", listed), security_groups="trusted")
