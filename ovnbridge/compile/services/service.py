@@ -6,6 +6,7 @@ The node agent handles traffic from hosts and external clients.
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
@@ -156,8 +157,16 @@ def _protocols(service: Service) -> set[str]:
 
 
 def _placeholder(balancer: str) -> Member:
-    """Return an unused VIP entry. OVN stops NAT for the open connections of a switch that has no VIP left."""
-    return Member("Load_Balancer", balancer, "vips", "127.0.0.1:9", entry="127.0.0.1:9")
+    """Return an unused VIP entry. OVN stops NAT for the open connections of a switch that has no VIP left.
+
+    Each load balancer gets another loopback address and port. With equal VIPs, two VPCs would share a logical flow.
+    When the second VPC joins that flow, ovn-northd 26.03.1 adds its switches to the flow's datapath group, although
+    the first VPC's other VIPs still use the group.
+    """
+    digest = hashlib.blake2b(balancer.encode(), digest_size=5).digest()
+    host = "127.{}.{}.{}".format(*digest[:3])
+    port = int.from_bytes(digest[3:]) or 1
+    return Member("Load_Balancer", balancer, "vips", f"{host}:{port}", entry="127.0.0.1:9")
 
 
 def _balanced_service(reader: Reader, key: str) -> Service | None:
