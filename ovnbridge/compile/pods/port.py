@@ -40,7 +40,7 @@ def add_port(
     addresses = address_columns(lease_value(lease))
     vips, vips_problem = extra_addresses(reader, context.pod, requested, view)
     dhcp_options = dhcp.own_options(requested) if requested else {}
-    # Only a running pod gets here with denied annotations. Its rows keep their values, and nothing is added.
+    # Only a running pod gets here with denied annotations. It keeps what they gave it, and gains nothing.
     denied = denied_annotations(reader, context.pod.metadata.namespace, network.net, requested)
     forwards = _forwarding(reader, network, denied)
     port_security = _port_security(reader, context, network, addresses, vips, forwards=forwards.sends)
