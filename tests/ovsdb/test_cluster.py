@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import json
 import random
-import shutil
 import subprocess
 from pathlib import Path
 
@@ -120,12 +119,20 @@ async def test_a_schema_upgrade_of_a_cluster(cluster: Cluster, short_tmp: Path) 
         assert row == {"name": "a", "brand_new": 0}
 
 
+def mount_secret(files: Path, mount: Path) -> None:
+    """Replace all files at once, as the kubelet does. A half-written certificate makes ovsdb-server drop a client."""
+    link = mount.with_suffix(".new")
+    link.symlink_to(files)
+    link.replace(mount)
+
+
 async def test_a_cluster_by_tls_whose_certificates_are_exchanged(short_tmp: Path) -> None:
     """The new files change nothing for the connection that there is; the next one, to another member, uses them."""
-    old, new = (make_certificates(short_tmp / name, name=name) for name in ("old", "new"))
+    old = make_certificates(short_tmp / "old", name="old")
+    make_certificates(short_tmp / "new", name="new")
     theirs, actual = short_tmp / "theirs", short_tmp / "ours"
     for used in (theirs, actual):
-        shutil.copytree(short_tmp / "old", used)
+        mount_secret(short_tmp / "old", used)
     ports = [free_port() for _ in range(3)]
     files = {name: path.name for name, path in old.items()}
     options = [
@@ -145,8 +152,7 @@ async def test_a_cluster_by_tls_whose_certificates_are_exchanged(short_tmp: Path
                 await db.synced.wait()
             await db.transact([row for number in range(50) for row in add(f"s{number}")], timeout=10)
             for used in (theirs, actual):
-                for path in new.values():
-                    shutil.copy(path, used / path.name)
+                mount_secret(short_tmp / "new", used)
             await db.transact(add("with the new files in place"), timeout=10)
             assert states[-1] == ("synced", "loaded")
             leader = cluster.servers[remotes.index(db.remote)]
