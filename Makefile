@@ -81,15 +81,16 @@ $(SHIM): $(wildcard cni-shim/*.c cni-shim/*.h cni-shim/Makefile)
 bytecode: $(VENV)/.installed
 	@$(BIN)/python -m compileall -q ovnbridge lab/ovnbridge_lab
 
+# The demo does not need the patch of ovn-northd, which takes minutes to compile.
 demo: system $(VENV)/.installed $(SHIM)
-	@$(IMAGE) ovnbridge lab run --nodes 3 examples/first-light.yaml
+	@PATCH_NORTHD=no $(IMAGE) ovnbridge lab run --nodes 3 examples/first-light.yaml
 	@echo "== the demo has passed, and its cluster is removed. docs/tutorial.md starts one that keeps running"
 
 test: test-packages
 	@$(MAKE) --no-print-directory --keep-going -j2 test-oldest-ovn image-programs; \
 		status=$$?; $(MAKE) --no-print-directory test-image && exit $$status
 
-# Their first download mostly waits, so `make test` runs its other half meanwhile.
+# The first run downloads them and compiles ovn-northd, so `make test` runs its other half meanwhile.
 image-programs:
 	@$(IMAGE) true
 

@@ -3,7 +3,7 @@
 apt downloads the Debian packages (`image/packages`) into a private state directory, and they are unpacked without
 running their scripts. An image for any architecture can therefore be built on any host, without root. Go builds the
 standard CNI plug-ins, the Python packages come from `requirements.lock`, and ovnbridge is built as a wheel. The result
-is an OCI archive for `ctr images import`, `skopeo copy` or `docker load`.
+is an OCI archive for `ctr images import`, `skopeo copy` or `docker load`. `northd.py` replaces Debian's ovn-northd.
 
 `--variant dpdk` builds the image of DPDK nodes, which also has Open vSwitch with DPDK and the drivers of NICs.
 
@@ -22,15 +22,15 @@ import subprocess
 import sys
 from datetime import date
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final
 
+import northd
+from debian_archive import PREFERENCES, SUITE, Apt, Processor, unpack
 from dpkg_database import write_database
 from oci import LAUNCHER, Layer, write_archive, write_layer
 
 SOURCE: Final = Path(__file__).resolve().parent.parent
-SUITE: Final = "trixie"
 PYTHON: Final = "3.13"
-KEYRING: Final = "/usr/share/keyrings/debian-archive-keyring.gpg"
 SITE: Final = "usr/lib/python3/dist-packages"
 NOT_COMPILED: Final = r"/(idlelib|lib2to3|test|tests)/"
 """The modules that nothing in the image imports."""
@@ -38,26 +38,12 @@ PIP: Final = (sys.executable, "-m", "pip", "--quiet", "--disable-pip-version-che
 PLUGINS: Final = ("main/loopback", "meta/portmap", "main/macvlan", "main/ipvlan")
 """CNI plug-ins that the agent copies to the host; see `ovnbridge/node/cni/install.py`."""
 PLUGINS_MODULE: Final = SOURCE / "kubernetes" / "cni-plugins"
-PREFERENCES: Final = SOURCE / "image" / "apt-preferences"
 PACKAGES: Final = SOURCE / "image" / "packages"
 CHOOSE_PACKAGES: Final = SOURCE / "image" / "choose-packages"
 CHOOSE_DPDK_PACKAGES: Final = SOURCE / "image" / "choose-dpdk-packages"
 DPKG_DATABASE: Final = SOURCE / "image" / "dpkg_database.py"
 SWITCH_MODULES: Final = ("node.py", "local_ovs.py", "flows.py", "reboot.py", "supervise.py")
 """The modules that configure and supervise the daemons of the DaemonSet ovs-ovn."""
-
-
-class Processor(NamedTuple):
-    """The names of one CPU architecture in Debian, in Python wheels and for the C compiler."""
-
-    debian: str
-    machine: str
-
-    @property
-    def compiler(self) -> str:
-        return "cc" if os.uname().machine == self.machine else f"{self.machine}-linux-gnu-gcc"
-
-
 PROCESSORS: Final = {"amd64": Processor("amd64", "x86_64"), "arm64": Processor("arm64", "aarch64")}
 
 
@@ -70,17 +56,22 @@ def main() -> None:
     usual_name = f"localhost/ovnbridge/ovnbridge:{version()}"
     parser.add_argument("--name", help=f"{usual_name}, as the chart; a variant's name is appended to the tag")
     parser.add_argument("--directory", type=Path, default=SOURCE / "build" / "image", help="output directory")
-    parser.add_argument("--programs", action="store_true", help="only unpack Debian's packages; print where they are")
+    parser.add_argument(
+        "--programs", action="store_true", help="only prepare the programs; print their roots, top first"
+    )
     values = parser.parse_args()
     suffix = f"-{values.variant}" if values.variant else ""
     name = values.name or f"{usual_name}{suffix}"
     chooser = CHOOSE_DPDK_PACKAGES if values.variant else CHOOSE_PACKAGES
     processor, work = PROCESSORS[values.arch], values.directory.absolute() / f"{values.arch}{suffix}"
     work.mkdir(parents=True, exist_ok=True)
-    interpreter = debian(PROCESSORS[here], values.directory / f"{here}{suffix}", chooser)
+    native_work = work.with_name(f"{here}{suffix}")
+    interpreter = debian(PROCESSORS[here], native_work, chooser)
     if values.programs:
         if not any((interpreter / f"usr/lib/python{PYTHON}").glob("__pycache__/tarfile.*")):
             compile_python(interpreter, interpreter, f"usr/lib/python{PYTHON}")
+        if patched := patched_northd(PROCESSORS[here], native_work):
+            print(patched)
         print(interpreter)
         return
     layers = [needed(processor, work, interpreter, chooser), own(processor, work, interpreter)]
@@ -88,7 +79,8 @@ def main() -> None:
     write_archive(archive, layers, [name], values.arch)
     size = sum(layer.size for layer in layers)
     progress(f"{archive}: {archive.stat().st_size >> 20} MB, {size >> 20} MB unpacked, {name}")
-    progress(f"the image has OVN {ovn_version(work)}")
+    origin = "a patched" if patched_northd(processor, work) else "Debian's"
+    progress(f"the image has OVN {ovn_version(work)}, with {origin} ovn-northd")
     if not values.variant:
         (values.directory / "values.yaml").write_text(f"ovnbridge:\n  switchBuild: {switch_build(work)}\n")
 
@@ -100,10 +92,13 @@ def version() -> str:
 
 
 def needed(processor: Processor, work: Path, interpreter: Path, chooser: Path) -> Layer:
-    """Return the layer of dependencies. It is rebuilt when a package list changes."""
+    """Return the layer of dependencies. It is rebuilt when a package list or ovn-northd changes."""
     base, stamp, file = debian(processor, work, chooser), work / "needed.json", work / "needed.layer"
     inputs = (work / "debian.stamp", SOURCE / "requirements.lock", PLUGINS_MODULE / "go.mod", DPKG_DATABASE)
     state = [path.read_text() for path in inputs]
+    patched = patched_northd(processor, work)
+    if patched:
+        state.append(hashlib.sha256((patched / northd.PROGRAM).read_bytes()).hexdigest())
     if stamp.exists():
         before, *layer = json.loads(stamp.read_text())
         if before == state:
@@ -111,6 +106,8 @@ def needed(processor: Processor, work: Path, interpreter: Path, chooser: Path) -
     root = work / "needed"
     shutil.rmtree(root, ignore_errors=True)
     subprocess.run(["cp", "-a", "--reflink=auto", base, root], check=True)
+    if patched:
+        shutil.copytree(patched, root, dirs_exist_ok=True)
     write_database(root, (work / "apt/cache/archives").glob("*.deb"))
     standard_plugins(processor, root / "usr/lib/cni")
     python_packages(processor, work, root / SITE)
@@ -163,52 +160,25 @@ def debian(processor: Processor, work: Path, chooser: Path) -> Path:
     if stamp.exists() and stamp.read_text() == state:
         return root
     progress(f"downloading the packages of Debian {SUITE} for {processor.debian}")
-    archives = download(processor, work / "apt", chooser)
-    shutil.rmtree(root, ignore_errors=True)
-    for folder in ("bin", "sbin", "lib", "lib64"):  # these are symbolic links in Debian
-        (root / "usr" / folder).mkdir(parents=True)
-        (root / folder).symlink_to(f"usr/{folder}")
-    for archive in archives:
-        unpack = ["tar", "-x", "--keep-directory-symlink", "--no-same-owner", "-C", os.fspath(root)]
-        with subprocess.Popen(["dpkg-deb", "--fsys-tarfile", archive], stdout=subprocess.PIPE) as content:
-            subprocess.run(unpack, stdin=content.stdout, check=True)
+    unpack(download(Apt(processor, work / "apt"), chooser), root)
     as_scripts_would(root)
     slim(root)
     stamp.write_text(state)
     return root
 
 
-def download(processor: Processor, apt: Path, chooser: Path) -> list[Path]:
-    """Download the packages and their dependencies from the host's apt mirror. apt verifies the signatures."""
-    shutil.rmtree(apt / "cache", ignore_errors=True)  # it may hold older versions, which would be unpacked too
-    for folder in ("state/lists/partial", "cache/archives/partial", "parts"):
-        (apt / folder).mkdir(parents=True, exist_ok=True)
-    (apt / "status").touch()
-    suites = (("debian", SUITE), ("debian-security", f"{SUITE}-security"), ("debian", "sid"))
-    lines = [f"deb [signed-by={KEYRING}] {mirror(archive)} {suite} main\n" for archive, suite in suites]
-    (apt / "sources").write_text("".join(lines))
-    settings = {
-        "APT::Architecture": processor.debian,
-        "APT::Architectures": processor.debian,
-        "APT::Install-Recommends": "false",
-        "APT::Sandbox::User": "root",
-        "Debug::NoLocking": "1",
-        "Dir::Cache": apt / "cache",
-        "Dir::Etc::preferences": PREFERENCES,
-        "Dir::Etc::preferencesparts": apt / "parts",
-        "Dir::Etc::sourcelist": apt / "sources",
-        "Dir::Etc::sourceparts": apt / "parts",
-        "Dir::State": apt / "state",
-        "Dir::State::status": apt / "status",
-    }
-    options = [f"-o{name}={value}" for name, value in settings.items()]
-    subprocess.run(["apt-get", "-qq", *options, "update"], check=True)
-    chosen = subprocess.run([chooser, PACKAGES, *options], stdout=subprocess.PIPE, text=True)
+def download(apt: Apt, chooser: Path) -> list[Path]:
+    """Download the packages that the script `chooser` selects."""
+    apt.update()
+    chosen = subprocess.run([chooser, PACKAGES, *apt.options], stdout=subprocess.PIPE, text=True)
     if chosen.returncode:
         sys.exit("image/build.py: no OVN can be installed")
-    fetch = ["apt-get", "-qq", "-y", *options, "--download-only", "install", *chosen.stdout.split()]
-    subprocess.run(fetch, check=True, stdout=subprocess.DEVNULL)
-    return sorted((apt / "cache" / "archives").glob("*.deb"))
+    return apt.download(chosen.stdout.split())
+
+
+def patched_northd(processor: Processor, work: Path) -> Path | None:
+    """Return a root directory with the patched ovn-northd, if the image has one. The variants share it."""
+    return northd.patched_root(processor, work.with_name(f"{processor.debian}-northd"), work / "apt/cache/archives")
 
 
 def ovn_version(work: Path) -> str:
@@ -231,18 +201,6 @@ def switch_build(work: Path) -> str:
     """Return the chart's `switchBuild`: this release, Open vSwitch's version, and a digest of the code that runs it."""
     code = b"".join((SOURCE / "ovnbridge" / "ovn" / name).read_bytes() for name in SWITCH_MODULES)
     return f"{version()}/{package_version(work, 'openvswitch-switch')}/{hashlib.sha256(code).hexdigest()[:12]}"
-
-
-def mirror(archive: str) -> str:
-    """Return the mirror of `debian` or `debian-security`: DEBIAN_MIRROR/ARCHIVE, or else that of the host's apt."""
-    if given := os.environ.get("DEBIAN_MIRROR"):
-        return f"{given}/{archive}"
-    places = (*Path("/etc/apt/sources.list.d").glob("*.sources"), Path("/etc/apt/sources.list"))
-    wanted = re.compile(rf"^(?:URIs:|deb(?: \[.*?\])?) *(\S+/{archive})/?\s", re.MULTILINE)
-    for place in filter(Path.is_file, places):
-        if found := wanted.search(place.read_text()):
-            return found[1]
-    sys.exit(f"image/build.py: no mirror of {archive} in /etc/apt; give DEBIAN_MIRROR, or use Dockerfile")
 
 
 def as_scripts_would(root: Path) -> None:

@@ -21,6 +21,7 @@ from typing import Final, NamedTuple
 
 import sbom
 import yaml
+from debian_archive import Processor
 from oci import DOCKER_MANIFEST
 
 import build
@@ -157,7 +158,7 @@ def _set_value(values: str, key: str, value: str) -> str:
     return changed
 
 
-def build_wheel(processor: build.Processor, files: Path) -> None:
+def build_wheel(processor: Processor, files: Path) -> None:
     """Build the wheel for one architecture. Unlike that of the image, it has the lab, the examples and the chart."""
     with tempfile.TemporaryDirectory() as work:
         source = build.copy_of_source(Path(work, "source"))

@@ -19,7 +19,7 @@ jobs:
       - name: Install what make needs
         run: >-
           apt-get update && apt-get install -y --no-install-recommends ca-certificates git make gcc libc6-dev
-          python3.11 python3.11-venv gcc-aarch64-linux-gnu libc6-dev-arm64-cross
+          python3.11 python3.11-venv gcc-aarch64-linux-gnu libc6-dev-arm64-cross automake libtool pkgconf dpkg-dev
       - uses: actions/checkout@v4
         with:
           persist-credentials: false

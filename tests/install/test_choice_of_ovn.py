@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import json
 import os
 import subprocess
 import sys
+import tarfile
 from pathlib import Path
 
 import pytest
@@ -111,3 +113,13 @@ def test_the_demo_works_with_the_ovn_of_debian_stable():
     done = subprocess.run(["unshare", "--mount", "sh", "-c", script], capture_output=True, text=True)
     assert done.returncode == 0, done.stdout + done.stderr
     assert done.stdout.startswith("ovn-northd 25.03.")
+
+
+@pytest.mark.slow
+def test_the_image_has_the_ovn_northd_that_the_tests_run():
+    with tarfile.open(ROOT / "build/image/ovnbridge-amd64.tar") as archive:
+        (manifest,) = json.load(archive.extractfile("manifest.json"))
+        with tarfile.open(fileobj=archive.extractfile(manifest["Layers"][0])) as dependencies:
+            in_image = dependencies.extractfile("usr/bin/ovn-northd").read()
+    is_same = in_image == Path("/usr/bin/ovn-northd").read_bytes()
+    assert is_same, "`make image` and tools/with-image-programs give different programs"

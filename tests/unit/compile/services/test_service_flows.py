@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import pytest
-
 from tests.support.cluster import subnet, vpc
 from tests.support.scenarios.services import READY, endpoints, service
-from tests.support.trace import cluster_of, needs_ovn, northd_release
+from tests.support.trace import cluster_of, needs_ovn
 
 pytestmark = needs_ovn
 
@@ -42,10 +40,8 @@ def test_services_without_endpoints_in_two_vpcs_move_no_flows(ovn):
         assert serving_switches(ovn) == SWITCHES
 
 
-def test_one_vip_in_two_vpcs_moves_no_flows(ovn, request):
-    if northd_release() == "26.03.1":
-        reason = "ovn-northd changes a datapath group that other flows still use"
-        request.applymarker(pytest.mark.xfail(reason=reason, raises=AssertionError, strict=True))
+def test_one_vip_in_two_vpcs_moves_no_flows(ovn):
+    """ovn-northd 26.03.1 needs image/northd.patch for this."""
     cluster = cluster_of(ovn, *tenant_objects("red"), *tenant_objects("blue"))
     for tenant, cluster_ip in (("red", "10.96.0.21"), ("blue", "10.96.0.22")):
         twin = service_in(tenant, "twin", cluster_ip, externalIPs=["203.0.113.9"])
