@@ -76,6 +76,11 @@ async def pings(lab, place, address):
     return (await run(lab, place, "ping", "-c1", "-W3", address)).returncode == 0
 
 
+async def set_neighbour_state(lab, place, address, state):
+    changed = await run(lab, place, "ip", "neighbour", "change", address, "dev", "eth0", "nud", state)
+    assert changed.returncode == 0, changed.stderr
+
+
 async def get(lab, kind, name):
     return json.loads(await lab.kubectl("get", kind, name, "-o", "json"))
 
@@ -187,6 +192,8 @@ async def test_without_saved_flows_the_kernel_forwards_until_ovn_controller_has_
     controller, switch = lab.component("ovn-controller-node1"), lab.component("vswitchd-node1")
     log = lab.directory / "logs" / "vswitchd-node1.log"
     await until(lambda: pings(lab, "client", target), "the kernel has flows for the ping", PATIENCE)
+    # Replies to a ping do not confirm a neighbour, as TCP's do. Its next ARP probe would need a new datapath flow.
+    await set_neighbour_state(lab, "client", target, "permanent")
     await controller.kill(signal.SIGSTOP)
     try:
         assert await pings(lab, "client", target)
@@ -199,6 +206,7 @@ async def test_without_saved_flows_the_kernel_forwards_until_ovn_controller_has_
         assert await pings(lab, "client", target)
     finally:
         await controller.kill(signal.SIGCONT)
+        await set_neighbour_state(lab, "client", target, "stale")
     await lab.appctl("node1", "ovs-vswitchd", "revalidator/purge")
     assert (await answered(lab, "client", target))[0] == "s2"
 
