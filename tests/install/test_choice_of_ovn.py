@@ -10,6 +10,7 @@ import tarfile
 from pathlib import Path
 
 import pytest
+from install_harness import IMAGE as ARCHIVE
 
 ROOT = Path(__file__).parents[2]
 IMAGE = ROOT / "image"
@@ -117,7 +118,7 @@ def test_the_demo_works_with_the_ovn_of_debian_stable():
 
 @pytest.mark.slow
 def test_the_image_has_the_ovn_northd_that_the_tests_run():
-    with tarfile.open(ROOT / "build/image/ovnbridge-amd64.tar") as archive:
+    with tarfile.open(ARCHIVE) as archive:
         (manifest,) = json.load(archive.extractfile("manifest.json"))
         with tarfile.open(fileobj=archive.extractfile(manifest["Layers"][0])) as dependencies:
             in_image = dependencies.extractfile("usr/bin/ovn-northd").read()
