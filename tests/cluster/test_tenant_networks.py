@@ -1,10 +1,10 @@
-"""Packets at the borders of networks: between a node and a custom VPC, and between subnets of two sizes."""
+"""Packets at the borders of networks: between a node and a custom VPC, two VPCs, and subnets of two sizes."""
 
 from __future__ import annotations
 
 import pytest
 import pytest_asyncio
-from cluster_harness import settle
+from cluster_harness import grant, settle
 
 from tests.support.labs import chart_lab
 from tests.support.manifests import apply, custom_resource
@@ -26,6 +26,12 @@ while tap in select.select([tap, sys.stdin], [], [])[0]:
         print("seen")
 """
 """Prints a line for each IPv4 packet with a source address, until it gets input."""
+
+
+def service(space, name, **spec):
+    """Return a Service for the pod that has the name of its namespace."""
+    spec |= {"selector": {"name": space}, "ports": [{"port": 80}]}
+    return {"apiVersion": "v1", "kind": "Service", "metadata": {"name": name, "namespace": space}, "spec": spec}
 
 
 def node_port_service(space, pod, number):
@@ -62,6 +68,41 @@ async def test_a_service_of_a_custom_vpc_leads_into_no_other_network(lab):
     assert await ask(lab, "outside", NODE, 30402) == []
     assert await ask(lab, "node1", "10.96.7.2") == []
     assert await ask(lab, "small", "10.96.7.2") == []
+
+
+async def test_one_vip_in_two_vpcs_reaches_each_vpcs_own_pod(lab):
+    """ovn-northd 26.03.1 needs image/northd.patch for this. Its defect appears only in VPCs with several subnets."""
+    cluster_ips = {"red": "10.96.7.11", "blue": "10.96.7.12"}
+    shared_vip = "203.0.113.9"
+    client = "10.20.2.5"
+    for tenant, cluster_ip in cluster_ips.items():
+        await apply(
+            lab,
+            namespace(tenant),
+            custom_resource("Vpc", tenant, namespaces=[tenant]),
+            custom_resource("Subnet", f"{tenant}-1", vpc=tenant, cidrBlock="10.20.1.0/24", namespaces=[tenant]),
+            custom_resource("Subnet", f"{tenant}-2", vpc=tenant, cidrBlock="10.20.2.0/24", namespaces=[tenant]),
+        )
+        await grant(lab, tenant, external_ips=shared_vip)
+        await lab.kubectl("wait", "--for=condition=Ready", "subnet", f"{tenant}-1", f"{tenant}-2")
+        await apply(
+            lab,
+            server(f"{tenant}/{tenant}", "node1", f"{tenant}-1", ["10.20.1.5"]),
+            server(f"{tenant}/client", "node2", f"{tenant}-2", [client]),
+            service(tenant, "web", clusterIP=cluster_ip),
+        )
+        await lab.wait_pods(tenant)
+        await expect(lab, f"{tenant}/client", cluster_ip, [tenant, client])
+
+    for tenant in cluster_ips:
+        await apply(lab, service(tenant, "shared", externalIPs=[shared_vip]))
+        await expect(lab, f"{tenant}/client", shared_vip, [tenant, client])
+    await settle(lab)
+
+    for tenant, other in (("red", "blue"), ("blue", "red")):
+        assert await ask(lab, f"{tenant}/client", shared_vip) == [tenant, client]
+        assert await ask(lab, f"{tenant}/client", cluster_ips[tenant]) == [tenant, client]
+        assert await ask(lab, f"{tenant}/client", cluster_ips[other]) == []
 
 
 async def test_a_probe_of_a_custom_vpcs_pod_reaches_no_other_network(lab):
