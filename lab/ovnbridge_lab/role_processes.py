@@ -90,12 +90,25 @@ def _patient_flags() -> list[str]:
     ]
 
 
+def _bfd_flags() -> list[str]:
+    """Return the default BFD intervals as flags, scaled for an emulated CPU, or no flags on a real one.
+
+    An emulated CPU delays probes for longer than the default detection time of 300 ms. A session then goes down on a
+    working link, and the gateway port moves. NB stores BFD intervals, so these flags are among the `network_flags`.
+    """
+    if SLOWDOWN <= 1:
+        return []
+    defaults = {"bfd-min-rx": 100, "bfd-min-tx": 100, "gateway-failover-interval": 400, "gateway-retry-interval": 3000}
+    return [f"--{name}={milliseconds * SLOWDOWN:.0f}" for name, milliseconds in defaults.items()]
+
+
 def network_flags(options: LabOptions) -> tuple[str, ...]:
     """Return the controller flags that define the network. `plan` and the other commands need the same ones."""
     if options.supervised:
         return _manifest_network_flags(options, ())
     return (
         *_address_plan_flags(options),
+        *_bfd_flags(),
         "--image=localhost/ovnbridge/ovnbridge",
         "--vpc-source-routes=false",  # the distribution's OVN lacks Kube-OVN's patches
         *(CONTROLLER_DEFAULTS if options.chart_defaults else ()),
@@ -104,7 +117,7 @@ def network_flags(options: LabOptions) -> tuple[str, ...]:
 
 
 def _manifest_network_flags(options: LabOptions, further: Sequence[str]) -> tuple[str, ...]:
-    replacements = [*_address_plan_flags(options), *further]
+    replacements = [*_address_plan_flags(options), *_bfd_flags(), *further]
     has_own_cidr = any(argument.startswith("--default-cidr") for argument in options.controller_args)
     if has_own_cidr or options.network.pods != Network().pods:
         replacements.append("--default-gateway=")
