@@ -28,16 +28,14 @@ while tap in select.select([tap, sys.stdin], [], [])[0]:
 """Prints a line for each IPv4 packet with a source address, until it gets input."""
 
 
-def service(space, name, **spec):
-    """Return a Service for the pod that has the name of its namespace."""
-    spec |= {"selector": {"name": space}, "ports": [{"port": 80}]}
+def service(space, name, pod, **spec):
+    spec = {"selector": {"name": pod}, "ports": [{"port": 80}], **spec}
     return {"apiVersion": "v1", "kind": "Service", "metadata": {"name": name, "namespace": space}, "spec": spec}
 
 
 def node_port_service(space, pod, number):
-    spec = {"type": "NodePort", "selector": {"name": pod}, "clusterIP": f"10.96.7.{number}"}
-    spec["ports"] = [{"port": 80, "nodePort": 30400 + number}]
-    return {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web", "namespace": space}, "spec": spec}
+    ports = [{"port": 80, "nodePort": 30400 + number}]
+    return service(space, "web", pod, type="NodePort", clusterIP=f"10.96.7.{number}", ports=ports)
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
@@ -89,13 +87,13 @@ async def test_one_vip_in_two_vpcs_reaches_each_vpcs_own_pod(lab):
             lab,
             server(f"{tenant}/{tenant}", "node1", f"{tenant}-1", ["10.20.1.5"]),
             server(f"{tenant}/client", "node2", f"{tenant}-2", [client]),
-            service(tenant, "web", clusterIP=cluster_ip),
+            service(tenant, "web", pod=tenant, clusterIP=cluster_ip),
         )
         await lab.wait_pods(tenant)
         await expect(lab, f"{tenant}/client", cluster_ip, [tenant, client])
 
     for tenant in cluster_ips:
-        await apply(lab, service(tenant, "shared", externalIPs=[shared_vip]))
+        await apply(lab, service(tenant, "shared", pod=tenant, externalIPs=[shared_vip]))
         await expect(lab, f"{tenant}/client", shared_vip, [tenant, client])
     await settle(lab)
 
