@@ -144,6 +144,9 @@ test-kernel test-kernel-access test-kernel-access-ipvs test-kernel-cilium test-k
 	@$(IMAGE) env -u PYTHONDONTWRITEBYTECODE python -m pytest --collect-only $(KERNEL_TESTS) > /dev/null
 	@$(IMAGE) $$(modprobe -q openvswitch 2> /dev/null || echo tools/emulated) python -m pytest -v --durations=5 $(KERNEL_TESTS)
 
+# These run the real kube-proxy.
+test-kernel-access-ipvs test-kernel-ipvs: nodes
+
 # Always emulated, because the test reserves hugepages.
 test-kernel-dpdk: test-tools
 	@VARIANT=dpdk $(IMAGE) env -u PYTHONDONTWRITEBYTECODE python -m pytest --collect-only $(KERNEL_TO_DPDK) > /dev/null
@@ -160,7 +163,7 @@ test-dpdk: test-tools nodes image
 test-hosted: test-tools nodes image
 	@$(IMAGE_PYTEST) $(HOSTED)
 
-test-cluster: test-tools
+test-cluster: test-tools nodes
 	@$(IMAGE_PYTEST) $(SIDE_BY_SIDE) -n 2 -m "slow and not real_kubernetes and not real_nodes" $(NOT_INTEGRATIONS) tests/cluster tests/nat
 
 test-cluster-real: test-tools nodes

@@ -7,7 +7,6 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 
-import pytest
 from ovnbridge_lab import Lab
 from ovnbridge_lab.kubernetes import find_binaries
 
@@ -16,10 +15,9 @@ AGENT_FLAG = "--kube-proxy-replacement=false"
 
 
 def program() -> Path:
-    """The built kube-proxy. Skips the test when there is none."""
+    """The built kube-proxy. Without one the test fails, because a skip would let its make target pass."""
     folder = find_binaries(names=("kube-proxy",))
-    if folder is None:
-        pytest.skip("kube-proxy is not built: run `make nodes`")
+    assert folder is not None, "kube-proxy is not built: run `make nodes`"
     return folder / "kube-proxy"
 
 
