@@ -1,10 +1,7 @@
 # Everything a user or developer runs. `make demo` and `make test` need a fresh Debian 12 with root, Python 3.11,
 # make and a C compiler; they say what they install before they install it.
 SHELL := /bin/bash
-PYTHON ?= python3.11
-VENV := .venv
-BIN := $(VENV)/bin
-SHIM := build/cni-shim/kube-ovn
+include $(dir $(lastword $(MAKEFILE_LIST)))tools/setup.mk
 KUBE_PROXY ?= nftables
 IN_VPC ?=
 MINUTES ?= 10
@@ -28,8 +25,6 @@ MIGRATE_ON_NODES := tests/install/test_migrate_on_nodes.py
 GUIDES_ON_NODES := tests/install/test_guides_on_nodes.py
 DPDK_ON_NODES := tests/install/test_dpdk_on_nodes.py
 KERNEL_TO_DPDK := tests/dpdk/test_kernel_handover.py
-QUIETLY := tools/quietly
-IMAGE := tools/with-image-programs
 IMAGE_PYTEST := $(IMAGE) python -m pytest
 CONFORMANCE := $(foreach proxy,nftables none,test-connections-$(proxy) test-services-$(proxy))
 # The parts of test-full; CONTRIBUTING.md describes them. .ci/run runs the first three, and a schedule the others.
@@ -41,7 +36,7 @@ SCHEDULED_PARTS := test-kernel test-kernel-access test-kernel-access-ipvs test-k
 PARTS := test-image test-oldest-ovn test-features $(SCHEDULED_PARTS)
 
 .DEFAULT_GOAL := help
-.PHONY: help system bytecode demo image-programs test test-full test-live test-packages test-tools scheduled-parts $(PARTS) lint kube nodes multus conformance conformance-tools conformance-installed image release console manifests install-demo bench lock crds references annotations docs clean
+.PHONY: help demo test test-full test-live test-tools scheduled-parts $(PARTS) lint kube nodes multus conformance conformance-tools conformance-installed console manifests install-demo bench crds references annotations docs clean
 
 help:
 	@echo "make demo       bring up a three-node cluster on this machine, run an example, tear down"
@@ -62,25 +57,6 @@ help:
 	@echo "make console    build the web console from web/ into the package"
 	@echo "make docs       build the manual into build/site"
 
-system:
-	@tools/system-packages
-
-$(VENV)/.installed: requirements-dev.lock pyproject.toml setup.py
-	@echo "== virtual environment: installing pinned Python packages into $(VENV)"
-	@$(PYTHON) -m venv $(VENV)
-	@$(QUIETLY) $(BIN)/pip install --disable-pip-version-check --require-hashes -r requirements-dev.lock
-	@rm -rf ovnbridge.egg-info  # one of an older version would hide the commands that have come since
-	@$(QUIETLY) $(BIN)/pip install --disable-pip-version-check --no-index --no-deps --no-build-isolation -e .
-	@touch $@
-
-$(SHIM): $(wildcard cni-shim/*.c cni-shim/*.h cni-shim/Makefile)
-	@echo "== compiling the CNI plug-in"
-	@$(QUIETLY) $(MAKE) --no-print-directory -C cni-shim all OUT=$(abspath build/cni-shim)
-
-# Tests start hundreds of processes. Where PYTHONDONTWRITEBYTECODE is set, each would compile its modules again.
-bytecode: $(VENV)/.installed
-	@$(BIN)/python -m compileall -q ovnbridge lab/ovnbridge_lab
-
 # The demo does not need the patch of ovn-northd, which takes minutes to compile.
 demo: system $(VENV)/.installed $(SHIM)
 	@PATCH_NORTHD=no $(IMAGE) ovnbridge lab run --nodes 3 examples/first-light.yaml
@@ -90,10 +66,6 @@ test: test-packages
 	@$(MAKE) --no-print-directory --keep-going -j2 test-oldest-ovn image-programs; \
 		status=$$?; $(MAKE) --no-print-directory test-image && exit $$status
 
-# The first run downloads them and compiles ovn-northd, so `make test` runs its other half meanwhile.
-image-programs:
-	@$(IMAGE) true
-
 # All parts but test-oldest-ovn use the image's programs. A part that fails does not stop the others.
 test-full:
 	@$(MAKE) --no-print-directory --keep-going $(PARTS)
@@ -101,11 +73,6 @@ test-full:
 
 scheduled-parts:
 	@echo $(SCHEDULED_PARTS)
-
-test-packages: system $(VENV)/.installed $(SHIM)
-	@command -v git > /dev/null || tools/system-packages git
-	@command -v promtool > /dev/null || tools/system-packages prometheus
-	@tools/helm version > /dev/null
 
 test-tools: test-packages
 	@tools/system-packages qemu-system-x86 busybox-static cpio kmod gobgpd
@@ -265,14 +232,6 @@ conformance-installed: system $(VENV)/.installed $(SHIM) image
 bench: system bytecode $(SHIM)
 	@$(BIN)/python -m bench
 
-# What runs, and what develops and builds it: both for every Python and processor that we support, without index addresses.
-LOCK := uv pip compile --quiet --universal --python-version 3.11 --generate-hashes --no-header --no-annotate
-lock: $(VENV)/.installed
-	@$(BIN)/$(LOCK) --output-file requirements.lock pyproject.toml
-	@$(BIN)/$(LOCK) --constraints requirements.lock --all-extras --output-file requirements-dev.lock pyproject.toml
-	@$(BIN)/$(subst --universal,,$(LOCK)) --output-file lab/neutron/requirements.lock lab/neutron/requirements.in
-	@echo py-rattler | $(BIN)/$(LOCK) --output-file tools/helm.lock -
-
 crds: $(VENV)/.installed
 	@$(BIN)/python tools/generate_crds.py
 
@@ -290,14 +249,6 @@ docs: $(VENV)/.installed
 install-demo: system $(VENV)/.installed $(SHIM) image
 	@kubernetes/build.sh nodes
 	@tools/install-demo
-
-# ARCH=arm64 for the other kind of processor; needs gcc-aarch64-linux-gnu. VARIANT=dpdk for DPDK nodes.
-image: $(VENV)/.installed
-	@$(BIN)/python image/build.py $(if $(ARCH),--arch $(ARCH)) $(if $(VARIANT),--variant $(VARIANT))
-
-# The images for amd64 and arm64, the chart, the wheels and the plug-in. CONTRIBUTING.md lists the variables that it needs.
-release: $(VENV)/.installed
-	@PYTHONPATH=image $(BIN)/python tools/build_release.py
 
 # What `kubectl apply` takes is the chart with its default values. tools/helm fetches helm once.
 manifests: $(VENV)/.installed
