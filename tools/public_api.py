@@ -5,7 +5,7 @@
 
 An entry is one line: a kind, a space, and what is offered. docs/reference/compatibility.md describes the kinds.
 
-Up to 0.3.0, each Python name without a leading underscore was public. In a later release, the public ones are those of
+Up to 0.4.0, each Python name without a leading underscore was public. In a later release, the public ones are those of
 `ovnbridge.api`, the structs of the CRDs, and the names that an earlier list has. So a new module may have a plain name
 and still change freely.
 """
@@ -16,6 +16,7 @@ import argparse
 import ast
 import contextlib
 import enum
+import functools
 import importlib
 import inspect
 import os
@@ -33,9 +34,9 @@ ROOT = Path(__file__).resolve().parent.parent
 DATA = ROOT / "tests" / "compatibility" / "data"
 METRIC = re.compile(r"(ovnbridge|kube_ovn|pinger|rest_client|workqueue)(_[a-z0-9]+){2,}")
 METRIC_CALLS = {"count", "gauge", "observe", "family", "Figure", "Sample"}
-EVERY_PLAIN_NAME = ("996aae9", "13d37ee", "e32779c2", "289ed1ae")
-"""The releases up to 0.3.0."""
-PYTHON_KINDS = ("python", "constant", "tuple", "json")
+EVERY_PLAIN_NAME = ("996aae9", "13d37ee", "e32779c2", "289ed1ae", "7447d247")
+"""The releases up to 0.4.0."""
+PYTHON_KINDS = ("python", "constant", "attribute", "tuple", "json")
 P = inspect.Parameter
 
 
@@ -108,7 +109,7 @@ def definitions(body: list[ast.stmt], prefix: str) -> Iterator[str]:
 
 
 def constants(body: list[ast.stmt]) -> Iterator[str]:
-    """Yield the names without an underscore that a module assigns at its top level."""
+    """Yield the names without an underscore that a module or a class assigns at its top level."""
     for node in body:
         targets: list[ast.expr] = []
         if isinstance(node, ast.Assign):
@@ -121,10 +122,46 @@ def constants(body: list[ast.stmt]) -> Iterator[str]:
                     yield part.id
 
 
+@functools.cache
+def syntax_of(module: str) -> ast.Module:
+    """Return the syntax tree of an imported module."""
+    return ast.parse(inspect.getsource(sys.modules[module]))
+
+
+def body_of(cls: type) -> list[ast.stmt]:
+    """Return the statements of one of this project's classes. Any other class has none."""
+    if not cls.__module__.startswith("ovnbridge"):
+        return []
+    body = syntax_of(cls.__module__).body
+    for name in cls.__qualname__.split("."):
+        body = next((node.body for node in body if isinstance(node, ast.ClassDef) and node.name == name), [])
+    return body
+
+
+def set_on_self(method: ast.FunctionDef) -> Iterator[str]:
+    """Yield each NAME for which a method assigns `self.NAME`."""
+    for node in ast.walk(method):
+        match node:
+            case ast.Attribute(value=ast.Name(id="self"), ctx=ast.Store()):
+                yield node.attr
+
+
+def initialized(cls: type) -> set[str]:
+    """Return the attributes that a new instance gets. The class itself need not have them, so this reads its source."""
+    names = set(getattr(cls, "__dataclass_fields__", ()))
+    for base in cls.__mro__:
+        for node in body_of(base):
+            if isinstance(node, ast.FunctionDef) and node.name in ("__init__", "__post_init__"):
+                names.update(set_on_self(node))
+    return {name for name in names if not name.startswith("_")}
+
+
 def entries_of(name: str) -> Iterator[str]:
     """Yield the entries of a function or a class."""
     value = resolve(name)
     yield f"python {name}{signature(value)}"
+    if isinstance(value, type):
+        yield from (f"attribute {name}.{member}" for member in (*constants(body_of(value)), *initialized(value)))
     if keys := getattr(value, "__struct_encode_fields__", ()):
         yield f"json {name} {' '.join(keys)}"
     if isinstance(value, type) and issubclass(value, tuple) and hasattr(value, "_fields"):
@@ -169,10 +206,9 @@ def name_of(entry: str) -> str:
 
 
 def declared_entries(root: Path) -> Iterator[str]:
-    """Yield the Python entries of a release after 0.3.0."""
+    """Yield the Python entries of a release after 0.4.0."""
     earlier = (line for file in DATA.glob("api-*.txt") for line in file.read_text().splitlines())
     released = {name_of(entry) for entry in earlier if entry.startswith(PYTHON_KINDS)}
-    yield from api_entries()
     for entry in python_entries(root):
         if name_of(entry) in released or entry.startswith("json ovnbridge.model.crd."):
             yield entry
@@ -253,6 +289,9 @@ def missing(entries: list[str]) -> list[str]:
             if kind == "constant":
                 resolve(rest)
                 return True
+            if kind == "attribute":
+                name, _, member = rest.rpartition(".")
+                return hasattr(resolve(name), member) or member in initialized(resolve(name))
             if kind == "tuple":
                 name, *fields = rest.split()
                 return unpacks(resolve(name), fields)
@@ -263,7 +302,7 @@ def missing(entries: list[str]) -> list[str]:
             return False
         return entry in listed
 
-    return [entry for entry in entries if not offered(entry)]
+    return [entry for entry in dict.fromkeys(entries) if not offered(entry)]
 
 
 @contextlib.contextmanager
@@ -293,7 +332,8 @@ def main() -> int:
         case ["list", ("plain-names" | "declared") as scope, directory]:
             root = Path(directory)
             names = python_entries(root) if scope == "plain-names" else declared_entries(root)
-            print(*sorted({*names, *literal_entries(root), *flag_entries(root)}), sep="\n")
+            exported = api_entries() if (root / "ovnbridge" / "api.py").exists() else ()
+            print(*sorted({*names, *exported, *literal_entries(root), *flag_entries(root)}), sep="\n")
         case ["check", *files] if files:
             gone = missing([line for file in files for line in Path(file).read_text().splitlines()])
             sys.stdout.writelines(f"{entry}\n" for entry in gone)

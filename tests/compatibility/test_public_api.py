@@ -40,6 +40,9 @@ def test_each_kind_of_break_is_detected(tmp_path: Path) -> None:
         "python ovnbridge.ovn.members:call()",  # a new required parameter
         "json ovnbridge.model.crd.address:IPSpec podName absent",
         "constant ovnbridge.model.names:ABSENT",
+        "attribute ovnbridge.roles.webhook:Webhook.absent",
+        "attribute ovnbridge.roles.webhook:Webhook.port",  # its server's
+        "attribute ovnbridge.ovn.leader_labels:Role.CANDIDATE",
         "tuple ovnbridge.compile.nat.contention:User kind created key",  # reordered
         "tuple ovnbridge.compile.nat.contention:User created kind",  # a field was added
         "tuple ovnbridge.compile.nat.contention:User created kind key shares absent",
@@ -48,7 +51,12 @@ def test_each_kind_of_break_is_detected(tmp_path: Path) -> None:
         "route GET /absent",
         "metric ovnbridge_absent_total",
     }
-    kept = {"python ovnbridge.ovn.members:call(path)", "route GET /livez"}
+    kept = {
+        "python ovnbridge.ovn.members:call(path)",
+        "route GET /livez",
+        "attribute ovnbridge.roles.webhook:Webhook.validator",
+        "attribute ovnbridge.ovn.leader_labels:Role.LEADER",
+    }
     (tmp_path / "list").write_text("\n".join(broken | kept))
     assert missing(tmp_path / "list") == broken
 
