@@ -144,6 +144,7 @@ nav:
       - develop/ovn.md
       - develop/features.md
       - develop/extending.md
+      - develop/build.md
       - develop/lab.md
       - develop/combinations.md
       - CONTRIBUTING.md

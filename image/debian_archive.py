@@ -1,19 +1,18 @@
-"""Downloads and unpacks Debian's packages for any processor, without root and without changing the host."""
+"""Debian's archive: its processors, the host's mirror of it, and how to unpack its packages without root."""
 
 from __future__ import annotations
 
 import os
-import re
 import shutil
 import subprocess
 import sys
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final, NamedTuple
 
 SUITE: Final = "trixie"
-KEYRING: Final = "/usr/share/keyrings/debian-archive-keyring.gpg"
-PREFERENCES: Final = Path(__file__).resolve().with_name("apt-preferences")
+DEFAULT_MIRROR: Final = "http://deb.debian.org"
+_MIRROR_LIST: Final = "mirror+file:"
 
 
 class Processor(NamedTuple):
@@ -27,76 +26,63 @@ class Processor(NamedTuple):
         return "cc" if os.uname().machine == self.machine else f"{self.machine}-linux-gnu-gcc"
 
 
-class Apt:
-    """The host's apt and mirror, with a state directory in which nothing is installed. apt verifies the signatures."""
+PROCESSORS: Final = {"amd64": Processor("amd64", "x86_64"), "arm64": Processor("arm64", "aarch64")}
 
-    def __init__(self, processor: Processor, directory: Path) -> None:
-        self._directory = directory
-        settings = {
-            "APT::Architecture": processor.debian,
-            "APT::Architectures": processor.debian,
-            "APT::Install-Recommends": "false",
-            "APT::Sandbox::User": "root",
-            "Debug::NoLocking": "1",
-            "Dir::Cache": directory / "cache",
-            "Dir::Etc::preferences": PREFERENCES,
-            "Dir::Etc::preferencesparts": directory / "parts",
-            "Dir::Etc::sourcelist": directory / "sources",
-            "Dir::Etc::sourceparts": directory / "parts",
-            "Dir::State": directory / "state",
-            "Dir::State::status": directory / "status",
-        }
-        self.options = [f"-o{name}={value}" for name, value in settings.items()]
 
-    def update(self, *, with_sources: bool = False) -> None:
-        """Fetch the package lists. Remove earlier downloads, which `download` would return beside newer versions."""
-        shutil.rmtree(self._directory / "cache", ignore_errors=True)
-        for folder in ("state/lists/partial", "cache/archives/partial", "parts"):
-            (self._directory / folder).mkdir(parents=True, exist_ok=True)
-        (self._directory / "status").touch()
-        kinds = ("deb", "deb-src") if with_sources else ("deb",)
-        suites = (("debian", SUITE), ("debian-security", f"{SUITE}-security"), ("debian", "sid"))
-        lines = [
-            f"{kind} [signed-by={KEYRING}] {mirror(archive)} {suite} main\n"
-            for kind in kinds
-            for archive, suite in suites
-        ]
-        (self._directory / "sources").write_text("".join(lines))
-        subprocess.run(["apt-get", "-qq", *self.options, "update"], check=True)
-
-    def download(self, packages: Iterable[str]) -> list[Path]:
-        """Download packages and their dependencies, and return the .deb files."""
-        fetch = ["apt-get", "-qq", "-y", *self.options, "--download-only", "install", *packages]
-        subprocess.run(fetch, check=True, stdout=subprocess.DEVNULL)
-        return sorted((self._directory / "cache/archives").glob("*.deb"))
+def host_processor() -> Processor:
+    """Return the processor of this machine."""
+    machine = os.uname().machine
+    for processor in PROCESSORS.values():
+        if processor.machine == machine:
+            return processor
+    sys.exit(f"This machine is {machine}. Build on {' or '.join(PROCESSORS)}.")
 
 
 def mirror(archive: str) -> str:
-    """Return the mirror of `debian` or `debian-security`: DEBIAN_MIRROR/ARCHIVE, or else that of the host's apt."""
+    """Return the mirror of `debian` or `debian-security`: DEBIAN_MIRROR/ARCHIVE, the host's, or Debian's default."""
+    if shutil.which("apt-get") is None:
+        sys.exit("The build downloads with apt, which this host lacks. Use Debian or Ubuntu, or the Dockerfile.")
     if given := os.environ.get("DEBIAN_MIRROR"):
-        return f"{given}/{archive}"
-    places = (*Path("/etc/apt/sources.list.d").glob("*.sources"), Path("/etc/apt/sources.list"))
-    wanted = re.compile(rf"^(?:URIs:|deb(?: \[.*?\])?) *(\S+/{archive})/?\s", re.MULTILINE)
-    for place in filter(Path.is_file, places):
-        if found := wanted.search(place.read_text()):
-            return found[1]
-    sys.exit(f"image/build.py: no mirror of {archive} in /etc/apt; give DEBIAN_MIRROR, or use Dockerfile")
+        return f"{given.rstrip('/')}/{archive}"
+    for address in _host_mirrors():
+        if address.endswith(f"/{archive}"):
+            return address
+    return f"{DEFAULT_MIRROR}/{archive}"
+
+
+def _host_mirrors() -> Iterator[str]:
+    """Yield the addresses from which the host's apt takes its distribution."""
+    columns = "--format=$(REPO_URI) $(RELEASE) $(SOURCESENTRY)"
+    command = ["apt-get", "indextargets", "--no-release-info", columns, "Identifier: Packages", "Component: main"]
+    for line in subprocess.run(command, stdout=subprocess.PIPE, text=True).stdout.splitlines():
+        address, suite, entry = line.split(maxsplit=2)
+        # The repositories of many vendors end in /debian too. They have files of their own, and only one suite.
+        in_usual_file = Path(entry).name.startswith(("sources.list:", "debian."))
+        if not in_usual_file and not suite.endswith(("-updates", "-security")):
+            continue
+        address = address.rstrip("/")
+        if address.startswith(_MIRROR_LIST):
+            yield from _listed_mirrors(Path(address.removeprefix(_MIRROR_LIST)))
+        else:
+            yield address
+
+
+def _listed_mirrors(listing: Path) -> Iterator[str]:
+    """Yield the addresses in a file of apt-transport-mirror(1), as Debian's cloud images have it."""
+    if not listing.is_file():
+        return
+    for line in listing.read_text().splitlines():
+        if line.strip() and not line.startswith("#"):
+            yield line.split()[0].rstrip("/")
 
 
 def unpack(archives: Iterable[Path], root: Path) -> None:
-    """Replace the directory `root` with the contents of .deb files. Their scripts do not run."""
-    shutil.rmtree(root, ignore_errors=True)
+    """Fill a new or empty directory with the contents of .deb files. Their scripts do not run."""
     for folder in ("bin", "sbin", "lib", "lib64"):  # these are symbolic links in Debian
         (root / "usr" / folder).mkdir(parents=True)
         (root / folder).symlink_to(f"usr/{folder}")
-    extract = ["tar", "-x", "--keep-directory-symlink", "--no-same-owner", "-C", os.fspath(root)]
+    # Without the last two options, the result would depend on whether root runs tar.
+    extract = ["tar", "-x", "-C", os.fspath(root), "--keep-directory-symlink", "--no-same-owner", "--same-permissions"]
     for archive in archives:
         with subprocess.Popen(["dpkg-deb", "--fsys-tarfile", archive], stdout=subprocess.PIPE) as content:
             subprocess.run(extract, stdin=content.stdout, check=True)
-
-
-def source_version(archives: Path, package: str) -> str:
-    """Return the version of the source of a downloaded package. It lacks the suffix of a rebuild, such as +b1."""
-    (archive,) = archives.glob(f"{package}_*.deb")
-    show = ["dpkg-deb", "--show", "--showformat=${source:Version}", os.fspath(archive)]
-    return subprocess.run(show, check=True, stdout=subprocess.PIPE, text=True).stdout

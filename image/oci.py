@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 EPOCH: Final = int(os.environ.get("SOURCE_DATE_EPOCH", "0"))
-"""The latest modification time of any file in the image, which makes builds reproducible."""
+"""The modification time of each file in the image, which makes builds reproducible."""
 LAYER: Final = "application/vnd.oci.image.layer.v1.tar+gzip"
 PATH: Final = "PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 DOCKER_MANIFEST: Final = "manifest.json"
@@ -48,7 +48,7 @@ def _entry(entry: tarfile.TarInfo) -> tarfile.TarInfo:
     entry.uname = entry.gname = ""
     if entry.name == LAUNCHER:
         entry.pax_headers = {"SCHILY.xattr.security.capability": _CAPABILITIES.decode(errors="surrogateescape")}
-    entry.mtime = min(int(entry.mtime), EPOCH)
+    entry.mtime = EPOCH
     return entry
 
 
@@ -75,8 +75,8 @@ def write_layer(file: Path, root: Path) -> Layer:
     return Layer(file, compressed.digest.hexdigest(), plain.digest.hexdigest(), plain.size)
 
 
-def write_archive(archive: Path, layers: Sequence[Layer], names: Sequence[str], architecture: str) -> None:
-    """Write the image. It has no entry point, so that Kube-OVN's manifests can pass commands as arguments."""
+def write_archive(archive: Path, layers: Sequence[Layer], names: Sequence[str], architecture: str) -> str:
+    """Write the image, and return its digest. Without an entry point, Kube-OVN's manifests can pass their commands."""
     with tarfile.open(archive, "w") as out:
 
         def add(name: str, content: bytes) -> None:
@@ -120,3 +120,4 @@ def write_archive(archive: Path, layers: Sequence[Layer], names: Sequence[str], 
         paths = [f"blobs/{one['digest'].replace(':', '/')}" for one in (manifest["config"], *manifest["layers"])]
         add(DOCKER_MANIFEST, json.dumps([{"Config": paths[0], "RepoTags": list(names), "Layers": paths[1:]}]).encode())
         add("oci-layout", b'{"imageLayoutVersion": "1.0.0"}')
+    return str(described["digest"])

@@ -19,10 +19,17 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
+import cache
+import northd
 import sbom
 import yaml
-from debian_archive import Processor
+from debian_archive import PROCESSORS, Processor
+from debian_lock import OVN_SOURCES, File
+from downloads import download, location
+from fetch import describe, locked_files, ovn_suite
+from groups import IMAGES as IMAGE_GROUPS
 from oci import DOCKER_MANIFEST
+from python_packages import PIP
 
 import build
 
@@ -81,9 +88,8 @@ def build_image(release: Release, variant: str, layout: Path, files: Path) -> di
     options = ["--variant", variant] if variant else []
     tag = release.version + suffix
     archives = []
-    for architecture in build.PROCESSORS:
+    for architecture in PROCESSORS:
         subprocess.run([sys.executable, SOURCE / "image/build.py", "--arch", architecture, *options], check=True)
-        require_tested_ovn(architecture + suffix, build.ovn_version(IMAGES / f"{architecture}{suffix}"))
         archives.append(IMAGES / f"ovnbridge-{architecture}{suffix}.tar")
         materials = sbom.describe_image(IMAGES / f"{architecture}{suffix}", f"{release.namespace}/ovnbridge", tag)
         (files / f"ovnbridge-{tag}-{architecture}.cdx.json").write_text(json.dumps(materials, indent=2) + "\n")
@@ -109,12 +115,46 @@ def merge_archives(archives: Sequence[Path], layout: Path, tag: str) -> dict[str
     }
 
 
+def require_locked_files() -> list[File]:
+    """Bring the images' locked files into the cache, where their builds prefer them. Raises ReleaseError."""
+    if ovn_suite() == "stable" or not northd.is_patched():
+        raise ReleaseError("A release has the locked OVN with its patch. Unset OVN_SUITE and PATCH_NORTHD.")
+    locked: set[File] = set()
+    versions = {}
+    for processor in PROCESSORS.values():
+        locked.update(locked_files("northd-libraries", processor))
+        for group in IMAGE_GROUPS:
+            files = locked_files(group, processor)
+            locked.update(files)
+            versions[processor.debian + group.removeprefix("image")] = build.package_version(files, "ovn-central")
+    for image, version in versions.items():
+        require_tested_ovn(image, version)
+    require_one_ovn(versions)
+    wanted = sorted({file.path: file for file in locked}.values())
+    if missing := download(wanted, patient=True):
+        raise ReleaseError(
+            f"Cannot get the locked {describe(missing)}. Build on a host that reaches the snapshot archive, unpack an "
+            f"earlier release's ovnbridge-VERSION-ovn.tar in {cache.directory()}, or run `make lock` and test again."
+        )
+    return wanted
+
+
+def package_ovn(release: Release, locked: Sequence[File], files: Path) -> None:
+    """Write the packages and sources of OVN and Open vSwitch as an archive that unpacks into the cache."""
+    with tarfile.open(files / f"ovnbridge-{release.version}-ovn.tar", "w") as archive:
+        for path in (location(file) for file in locked if file.source in OVN_SOURCES):
+            entry = tarfile.TarInfo(path.relative_to(cache.directory()).as_posix())
+            entry.size = path.stat().st_size
+            with path.open("rb") as content:
+                archive.addfile(entry, content)
+
+
 def require_tested_ovn(image: str, version: str) -> None:
     """Raise ReleaseError unless an image's OVN is of the series with which the tests run."""
     series = build.tested_series()
     if not version.startswith(f"{series}."):
         raise ReleaseError(
-            f"The image {image} has OVN {version}, but the tests use {series}. Try again when Debian has {series}, or "
+            f"The image {image} has OVN {version}, but the tests use {series}. Restore image/debian.lock, or "
             "run `make test-full` with the new series and then set tested_series in image/choose-packages."
         )
 
@@ -124,12 +164,12 @@ def require_one_ovn(versions: Mapping[str, str]) -> None:
     upstream_versions = {version.partition("-")[0] for version in versions.values()}
     if len(upstream_versions) > 1:
         listed = ", ".join(f"{image} has {version}" for image, version in versions.items())
-        raise ReleaseError(f"The images differ in their OVN: {listed}. Try again when Debian has built it for all.")
+        raise ReleaseError(f"The images differ in their OVN: {listed}. Run `make lock` when Debian has built them all.")
 
 
 def common_switch_build() -> str:
     """Return the chart's `switchBuild` if all architectures agree. Without it, an upgrade restarts Open vSwitch."""
-    switch_builds = {build.switch_build(IMAGES / architecture) for architecture in build.PROCESSORS}
+    switch_builds = {build.switch_build(locked_files("image", processor)) for processor in PROCESSORS.values()}
     if len(switch_builds) > 1:
         return ""
     return switch_builds.pop()
@@ -165,7 +205,7 @@ def build_wheel(processor: Processor, files: Path) -> None:
         for name in ("lab/ovnbridge_lab", "examples", "charts"):
             shutil.copytree(SOURCE / name, source / name)
         platform = {"CC": processor.compiler, "_PYTHON_HOST_PLATFORM": f"linux-{processor.machine}"}
-        command = [*build.PIP, "wheel", "--no-deps", "--no-build-isolation", "-w", str(files), str(source)]
+        command = [*PIP, "wheel", "--no-deps", "--no-build-isolation", "-w", str(files), str(source)]
         subprocess.run(command, check=True, env={**os.environ, **platform})
 
 
@@ -196,9 +236,9 @@ def _sha256(file: Path) -> str:
 
 def build_release(release: Release) -> None:
     """Replace build/release. Raises ReleaseError."""
-    for processor in build.PROCESSORS.values():
-        if shutil.which(processor.compiler) is None:
-            raise ReleaseError(f"{processor.compiler} is missing. Install Debian's cross compiler, with its libc6-dev.")
+    locked = require_locked_files()
+    for processor in PROCESSORS.values():
+        build.require_compilers(processor)
     shutil.rmtree(OUTPUT, ignore_errors=True)
     layout = OUTPUT / "images"
     files = OUTPUT / "files"
@@ -206,10 +246,9 @@ def build_release(release: Release) -> None:
     files.mkdir()
     indexes = [build_image(release, variant, layout, files) for variant in ("", "dpdk")]
     (layout / "index.json").write_text(json.dumps({"schemaVersion": 2, "manifests": indexes}))
-    images = [architecture + suffix for architecture in build.PROCESSORS for suffix in ("", "-dpdk")]
-    require_one_ovn({image: build.ovn_version(IMAGES / image) for image in images})
+    package_ovn(release, locked, files)
     package_chart(release, common_switch_build(), files)
-    for processor in build.PROCESSORS.values():
+    for processor in PROCESSORS.values():
         build_wheel(processor, files)
     package_plugin(release, files)
     write_checksums(files)

@@ -14,7 +14,9 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import quote, urlencode
 
-from build import SITE, SOURCE
+from python_packages import SITE
+
+from build import SOURCE, built_packages
 
 Component = dict[str, Any]
 
@@ -24,7 +26,7 @@ def describe_image(work: Path, name: str, version: str) -> dict[str, object]:
     release = (work / "needed/etc/debian_version").read_text().strip()
     system = {"bom-ref": "debian", "type": "operating-system", "name": "debian", "version": release}
     components = [
-        *debian_packages((work / "apt/cache/archives").glob("*.deb"), release),
+        *debian_packages(built_packages(work), release),
         *python_packages(work / "needed" / SITE),
         *python_packages(work / "own" / SITE),
         *go_modules((work / "needed/usr/lib/cni").iterdir()),

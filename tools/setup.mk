@@ -1,25 +1,30 @@
 # The rules that prepare a host and build the image. Makefile includes them.
-PYTHON ?= python3.11
+# The oldest supported Python if the host has it, because the image's programs bring a newer one.
+ifndef PYTHON
+  PYTHON := $(shell python3.11 -V > /dev/null 2>&1 && echo python3.11 || echo python3)
+endif
+export PYTHON
 VENV := .venv
 BIN := $(VENV)/bin
 SHIM := build/cni-shim/kube-ovn
 QUIETLY := tools/quietly
 IMAGE := tools/with-image-programs
 
-.PHONY: system bytecode image-programs test-packages lock image release
+.PHONY: prerequisites system bytecode image-programs test-packages lock lock-debian image release
 
+prerequisites:
+	@tools/check-host build
+
+demo test-packages: CHECKS := lab
 system:
+	@tools/check-host $(or $(CHECKS),build)
 	@tools/system-packages
 
-$(VENV)/.installed: requirements-dev.lock pyproject.toml setup.py
-	@echo "== virtual environment: installing pinned Python packages into $(VENV)"
-	@$(PYTHON) -m venv $(VENV)
-	@$(QUIETLY) $(BIN)/pip install --disable-pip-version-check --require-hashes -r requirements-dev.lock
-	@rm -rf ovnbridge.egg-info  # one of an older version would hide the commands that have come since
-	@$(QUIETLY) $(BIN)/pip install --disable-pip-version-check --no-index --no-deps --no-build-isolation -e .
+$(VENV)/.installed: requirements-dev.lock pyproject.toml setup.py | prerequisites
+	@tools/python-environment $(PYTHON) $(VENV)
 	@touch $@
 
-$(SHIM): $(wildcard cni-shim/*.c cni-shim/*.h cni-shim/Makefile)
+$(SHIM): $(wildcard cni-shim/*.c cni-shim/*.h cni-shim/Makefile) | prerequisites
 	@echo "== compiling the CNI plug-in"
 	@$(QUIETLY) $(MAKE) --no-print-directory -C cni-shim all OUT=$(abspath build/cni-shim)
 
@@ -27,8 +32,7 @@ $(SHIM): $(wildcard cni-shim/*.c cni-shim/*.h cni-shim/Makefile)
 bytecode: $(VENV)/.installed
 	@$(BIN)/python -m compileall -q ovnbridge lab/ovnbridge_lab
 
-# The first run downloads them and compiles ovn-northd, so `make test` runs its other half meanwhile.
-image-programs:
+image-programs: $(VENV)/.installed
 	@$(IMAGE) true
 
 test-packages: system $(VENV)/.installed $(SHIM)
@@ -38,11 +42,14 @@ test-packages: system $(VENV)/.installed $(SHIM)
 
 # What runs, and what develops and builds it: both for every Python and processor that we support, without index addresses.
 LOCK := uv pip compile --quiet --universal --python-version 3.11 --generate-hashes --no-header --no-annotate
-lock: $(VENV)/.installed
+lock: $(VENV)/.installed lock-debian
 	@$(BIN)/$(LOCK) --output-file requirements.lock pyproject.toml
 	@$(BIN)/$(LOCK) --constraints requirements.lock --all-extras --output-file requirements-dev.lock pyproject.toml
 	@$(BIN)/$(subst --universal,,$(LOCK)) --output-file lab/neutron/requirements.lock lab/neutron/requirements.in
 	@echo py-rattler | $(BIN)/$(LOCK) --output-file tools/helm.lock -
+
+lock-debian: prerequisites
+	@$(PYTHON) image/refresh_lock.py
 
 # ARCH=arm64 for the other kind of processor; needs gcc-aarch64-linux-gnu. VARIANT=dpdk for DPDK nodes.
 image: $(VENV)/.installed

@@ -6,7 +6,6 @@ on:
 permissions:
   contents: read
 jobs:
-  # The tests run with the packages that Debian has today, as the images do.
   test:
     uses: ./.github/workflows/ci.yaml
   # This job runs the code of other projects, so it has no permission to write.

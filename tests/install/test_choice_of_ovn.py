@@ -1,4 +1,4 @@
-"""The image gets a working OVN whatever Debian unstable has. Real apt resolves the packages of a local archive."""
+"""Without its locked OVN, the image gets a working one whatever Debian has. Real apt reads a local archive."""
 
 from __future__ import annotations
 

@@ -54,18 +54,6 @@ def test_images_may_differ_in_debians_revision_but_not_in_the_release_of_ovn(bui
         builder.require_one_ovn({"amd64": "26.03.1-1", "arm64": "25.03.0-1"})
 
 
-@pytest.mark.parametrize("version", ["25.03.0-1", "99.09.0-1"], ids=["older", "newer"])
-def test_an_image_with_another_series_of_ovn_ends_the_release(builder, release, version, tmp_path, monkeypatch):
-    archives = tmp_path / "amd64/apt/cache/archives"
-    archives.mkdir(parents=True)
-    (archives / f"ovn-central_{version}_amd64.deb").touch()
-    monkeypatch.setattr(builder, "IMAGES", tmp_path)
-    monkeypatch.setattr(subprocess, "run", lambda *_, **__: None)
-    with pytest.raises(builder.ReleaseError, match=f"amd64 has OVN {version}, but the tests use"):
-        builder.build_image(release, "", tmp_path, tmp_path)
-    builder.require_tested_ovn("amd64", f"{builder.build.tested_series()}.7-1")
-
-
 def read_blob(layout, descriptor):
     content = (layout / "blobs" / descriptor["digest"].replace(":", "/")).read_bytes()
     assert descriptor["digest"] == f"sha256:{hashlib.sha256(content).hexdigest()}"

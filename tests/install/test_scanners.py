@@ -33,10 +33,11 @@ def bill_of_materials(tmp_path, monkeypatch):
     return "sbom", tmp_path / "image.cdx.json"
 
 
-def downloaded_packages():
+def downloaded_packages(monkeypatch):
     """Return the name and the version of each binary package, and of its source."""
     fields = "--showformat=${Package} ${Version} ${source:Package} ${source:Version}"
-    archives = (WORK / "apt/cache/archives").glob("*.deb")
+    monkeypatch.syspath_prepend(ROOT / "image")
+    archives = importlib.import_module("build").built_packages(WORK)
     return {tuple(subprocess.check_output(["dpkg-deb", "-W", fields, path], text=True).split()) for path in archives}
 
 
@@ -65,7 +66,7 @@ def test_trivy_finds_everything(target, tmp_path, monkeypatch):
     of_debian = {
         (it["Name"], debian_version(it), it["SrcName"], debian_version(it, "Src")) for it in packages("debian")
     }
-    assert of_debian == downloaded_packages()
+    assert of_debian == downloaded_packages(monkeypatch)
     assert {"openssl", "glibc", "frr", "ovn"} <= {source for _, _, source, _ in of_debian}
     of_python = {(canonicalize_name(entry["Name"]), entry["Version"]) for entry in packages("python-pkg")}
     assert of_python >= locked_packages() | {("ovnbridge", __version__)}
