@@ -58,13 +58,12 @@ class _Supervisors:
                 process.wait()
 
 
-def _supervise(parts: Sequence[str], link_sockets: Callable[[], None], superseded: Callable[[], bool]) -> None:
+def _supervise(parts: Sequence[str], superseded: Callable[[], bool]) -> None:
     """Run the supervisors until SIGTERM, or until another pod takes over."""
     supervisors = _Supervisors(parts)
     try:
         while not superseded():
             supervisors.start_missing()
-            link_sockets()
             time.sleep(_POLL_SECONDS)
     finally:
         supervisors.stop()
@@ -78,9 +77,8 @@ def _exit_on_signals() -> None:
 def run_central() -> None:
     """Run the databases and northd, and the relay if nodes have their own certificates."""
     _exit_on_signals()
-    directory = databases.run_directory()
     parts = ["db nb", "db sb", "northd", *(["relay"] if tls.of_node() else [])]
-    _supervise(parts, lambda: _link_by_pid("ovn-northd", directory, directory), superseded=lambda: False)
+    _supervise(parts, superseded=lambda: False)
 
 
 def run_node() -> None:
@@ -104,18 +102,13 @@ def run_node() -> None:
     if os.access(databases.run_directory(), os.W_OK):  # ovn-appctl and the pinger look there
         os.environ["OVN_CONTROLLER_PIDFILE"] = os.fspath(databases.run_directory() / "ovn-controller.pid")
 
-    def link_sockets() -> None:
-        for daemon in ("ovsdb-server", "ovs-vswitchd"):
-            _link_by_pid(daemon, directory, directory)
-        _link_by_pid("ovn-controller", directory, databases.run_directory())
-
     def superseded() -> bool:
         with contextlib.suppress(FileNotFoundError):
             if owner.read_text() != token:
                 return True
         return bool(kube_ovn_sockets("ovsdb-server", directory))
 
-    _supervise(("switch-db", "switch", "controller"), link_sockets, superseded)
+    _supervise(("switch-db", "switch", "controller"), superseded)
     log_line("another pod runs Open vSwitch on this node now")
     signal.pause()  # a container that exits would be restarted, and take over again
 
@@ -134,15 +127,3 @@ def _stop_kube_ovn(directory: Path) -> None:
             call(control, "exit", seconds=_EXIT_SECONDS)
             while listens(control):
                 time.sleep(0.1)
-
-
-def _link_by_pid(daemon: str, sockets: Path, pid_files: Path) -> None:
-    """Make `ovs-appctl -t DAEMON` work: it reads `DAEMON.pid`, and connects to `DAEMON.PID.ctl` beside it."""
-    with contextlib.suppress(OSError):  # the daemon has not started
-        pid = (pid_files / f"{daemon}.pid").read_text().strip()
-        link = pid_files / f"{daemon}.{pid}.ctl"
-        if link.is_symlink():
-            return
-        for stale in pid_files.glob(f"{daemon}.*.ctl"):
-            stale.unlink()
-        link.symlink_to(sockets / f"{daemon}.ctl")

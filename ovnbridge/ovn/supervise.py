@@ -12,10 +12,12 @@ import resource
 import signal
 import subprocess
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
+from pathlib import Path
 from types import FrameType
 from typing import Final, TypeVar
 
+from ovnbridge.ovn.control import listens
 from ovnbridge.ovn.tools import ToolError, log_line
 
 T = TypeVar("T")
@@ -58,8 +60,9 @@ class Supervisor:
             self._process = None
             command = self._command()
             self._process = subprocess.Popen(command)
-            self._started()
-            again = self._watch(self._process)
+            with _linked_by_pid(command, self._process.pid):
+                self._started()
+                again = self._watch(self._process)
             if self._ending:
                 return 0
             if not again:
@@ -89,6 +92,33 @@ class Supervisor:
                 self._stopping()
             finally:
                 self._process.terminate()
+
+
+@contextlib.contextmanager
+def _linked_by_pid(command: Sequence[str], pid: int) -> Iterator[None]:
+    """Make `ovs-appctl -t DAEMON` work while the daemon runs.
+
+    That command reads `DAEMON.pid`, and connects to `DAEMON.PID.ctl` beside it. The socket itself has a name without
+    the PID, so that other containers find it.
+    """
+    options = dict(word.split("=", 1) for word in command if "=" in word)
+    if "--pidfile" not in options or "--unixctl" not in options:
+        yield
+        return
+    pid_file = Path(options["--pidfile"])
+    link = pid_file.with_suffix(f".{pid}.ctl")
+    try:
+        for earlier in pid_file.parent.glob(f"{pid_file.stem}.*.ctl"):
+            if earlier.is_symlink() or not listens(earlier):
+                earlier.unlink(missing_ok=True)
+        link.symlink_to(options["--unixctl"])
+    except OSError as error:
+        log_line(f"ovs-appctl needs `-t {options['--unixctl']}`, because the link to that socket failed: {error}")
+    try:
+        yield
+    finally:
+        with contextlib.suppress(OSError):
+            link.unlink()
 
 
 def wait_for(what: str, ready: Callable[[], T], pause: float = 0.2, seconds: float = math.inf) -> T:
