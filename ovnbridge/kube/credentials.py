@@ -6,12 +6,14 @@ use, as in client-go.
 
 from __future__ import annotations
 
+import contextlib
 import os
 import ssl
+import tempfile
 import time
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any
+from typing import IO, Any
 from urllib.parse import quote
 
 import msgspec
@@ -159,11 +161,22 @@ def _tls(cluster: Cluster) -> ssl.SSLContext:
 
 
 def _load_client_certificate(context: ssl.SSLContext, certificate: bytes, key: bytes) -> None:
-    """Load a client certificate. OpenSSL reads only files, so a memfd is used to keep the key off the disk."""
-    with os.fdopen(os.memfd_create("client-certificate"), "wb") as file:
+    """Load a client certificate, which OpenSSL reads only from a file."""
+    with _private_file() as (file, path):
         file.write(certificate + b"\n" + key)
         file.flush()
         try:
-            context.load_cert_chain(f"/proc/self/fd/{file.fileno()}")
+            context.load_cert_chain(path)
         except (ssl.SSLError, OSError) as error:
             raise CredentialsError(f"the client certificate cannot be used: {error}") from error
+
+
+@contextlib.contextmanager
+def _private_file() -> Iterator[tuple[IO[bytes], str]]:
+    """Yield a file and its path. A memfd keeps a key off the disk, but macOS and conda's Python have none."""
+    if hasattr(os, "memfd_create"):
+        with os.fdopen(os.memfd_create("client-certificate"), "wb") as in_memory:
+            yield in_memory, f"/proc/self/fd/{in_memory.fileno()}"
+    else:
+        with tempfile.NamedTemporaryFile() as on_disk:
+            yield on_disk, on_disk.name

@@ -386,9 +386,12 @@ async def test_in_cluster(authority: CertificateAuthority, tmp_path: Path, monke
     assert seen == [f"Bearer {which}" for which in ("first", "second", "second", "third")]
 
 
+@pytest.mark.parametrize("lacks_memfd", [False, True])
 async def test_client_certificates_and_server_names(
-    authority: CertificateAuthority, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    authority: CertificateAuthority, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, lacks_memfd: bool
 ) -> None:
+    if lacks_memfd:
+        monkeypatch.delattr("os.memfd_create", raising=False)
     client = authority.client("client", "someone")
     names: list[Any] = []
 
