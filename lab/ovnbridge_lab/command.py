@@ -140,8 +140,8 @@ def _add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--datapath",
         choices=("userspace", "kernel"),
-        default="userspace",
-        help="the Open vSwitch datapath; without the module openvswitch, a kernel lab runs in an emulated machine",
+        help="the Open vSwitch datapath (default: $OVNBRIDGE_LAB_DATAPATH, or userspace); "
+        "without the module openvswitch, a kernel lab runs in User-Mode Linux",
     )
     parser.add_argument("--tunnel", choices=("geneve", "vxlan"), default="geneve", help="the encapsulation")
     parser.add_argument("--bgp", action="store_true", help="run BGP on the nodes' router, and a speaker on each node")
@@ -207,7 +207,7 @@ def _sync(command: Callable[[argparse.Namespace], Coroutine[Any, Any, int]]) -> 
 
 def _make(values: argparse.Namespace) -> Lab:
     from ovnbridge_lab.lab import Lab
-    from ovnbridge_lab.options import Network
+    from ovnbridge_lab.options import DEFAULT_DATAPATH, Network
     from ovnbridge_lab.ovn import runs_under_supervisors
 
     real = values.nodes_run == "containers"
@@ -221,7 +221,7 @@ def _make(values: argparse.Namespace) -> Lab:
         nodes_run=values.nodes_run,
         kube_proxy=values.kube_proxy,
         ovs_root=values.ovs_root or None,
-        datapath=values.datapath,
+        datapath=values.datapath or DEFAULT_DATAPATH,
         tunnel=values.tunnel,
         bgp=values.bgp,
         evpn=values.evpn,
@@ -260,10 +260,11 @@ async def _up(values: argparse.Namespace) -> int:
 
 
 def _emulate_if_needed(values: argparse.Namespace, *, shell: bool) -> None:
-    """Re-run the command in an emulated machine if the lab needs a kernel module that this host lacks."""
+    """Re-run the command in User-Mode Linux if the lab needs a kernel module that this host lacks."""
     from ovnbridge_lab import emulation
+    from ovnbridge_lab.options import DEFAULT_DATAPATH
 
-    if values.datapath == "kernel" and not emulation.kernel_datapath():
+    if (values.datapath or DEFAULT_DATAPATH) == "kernel" and not emulation.kernel_datapath():
         emulation.repeat_command(values.name, shell=shell)
 
 

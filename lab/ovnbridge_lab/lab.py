@@ -26,7 +26,7 @@ from ovnbridge_lab.matrix import Matrix
 from ovnbridge_lab.nodes import archive as archives
 from ovnbridge_lab.nodes.layout import Layout
 from ovnbridge_lab.nodes.node import find_node_binaries
-from ovnbridge_lab.options import LabOptions, Network
+from ovnbridge_lab.options import DEFAULT_DATAPATH, LabOptions, Network
 from ovnbridge_lab.ovn import file_stem, runs_under_supervisors
 from ovnbridge_lab.paths import LabPaths
 from ovnbridge_lab.processes import SLOWDOWN, Completed, complete
@@ -99,7 +99,7 @@ class Lab:
         nodes_run: str = "stand-ins",
         kube_proxy: str = "none",
         network: Network | None = None,
-        datapath: str = "userspace",
+        datapath: str = DEFAULT_DATAPATH,
         tunnel: str = "geneve",
         bgp: bool = False,
         chart_defaults: bool = False,

@@ -85,7 +85,7 @@ class Launcher:
                 raise LabError(f"the {program} command is not installed")
         check_programs(self._options.ovs_root)
         if self._options.datapath == "kernel" and not kernel_datapath():
-            raise LabError("this kernel has no module openvswitch: run the command inside tools/emulated")
+            raise LabError("this kernel has no module openvswitch: put tools/with-kernel-datapath before the command")
         lock = lab_paths.claim(self.paths)
         try:
             reports = self._spawn(lock)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import importlib.util
 import ipaddress
+import os
 import re
 
 import msgspec
@@ -12,6 +13,8 @@ from ovnbridge_lab.errors import LabError
 
 _NAME = re.compile(r"[a-z0-9]([a-z0-9-]{0,14}[a-z0-9])?")
 _MAXIMUM_NODES = 100
+DEFAULT_DATAPATH = os.environ.get("OVNBRIDGE_LAB_DATAPATH") or "userspace"
+"""The datapath of a lab that names none. `tools/with-kernel-datapath` sets it."""
 
 
 class Network(msgspec.Struct, frozen=True, kw_only=True):
@@ -71,6 +74,16 @@ class LabOptions(msgspec.Struct, frozen=True, kw_only=True):
         return self.nodes_run == "containers"
 
     @property
+    def node_link(self) -> str:
+        """The interface that has a node's InternalIPs. The userspace datapath needs them on a bridge."""
+        return "br-phy" if self.datapath == "userspace" and self.ovn != "none" else "eth0"
+
+    @property
+    def datapath_type(self) -> str:
+        """Open vSwitch's name of the datapath."""
+        return "netdev" if self.datapath == "userspace" else "system"
+
+    @property
     def node_names(self) -> tuple[str, ...]:
         return tuple(f"node{number}" for number in range(1, self.nodes + 1))
 
@@ -87,7 +100,7 @@ class LabOptions(msgspec.Struct, frozen=True, kw_only=True):
         return (*own, *self._with_prefix(10)[1:])
 
     def node_addresses(self, number: int) -> tuple[str, ...]:
-        """Return the InternalIPs of `node<number>`, on br-phy or eth0: IPv4, and IPv6 if pods use it."""
+        """Return the InternalIPs of `node<number>`, on `node_link`: IPv4, and IPv6 if pods use it."""
         return self._underlay_hosts(100 + number)
 
     def node_interfaces(self, number: int) -> tuple[str, ...]:

@@ -18,7 +18,7 @@ from pathlib import Path
 from ovnbridge_lab.errors import LabError
 
 SLOWDOWN = float(os.environ.get("OVNBRIDGE_LAB_SLOWDOWN", "1"))
-"""A factor for the lab's timeouts. `tools/emulated` sets it, because an emulated CPU is much slower."""
+"""A factor for the lab's timeouts. `tools/user-mode-linux` and `tools/emulated` set it, because a guest is slower."""
 _STOP_GRACE = 5.0 * SLOWDOWN
 _TAIL_BYTES = 4096
 _CRASHES = (-signal.SIGABRT, -signal.SIGSEGV, 256 - signal.SIGABRT, 256 - signal.SIGSEGV)

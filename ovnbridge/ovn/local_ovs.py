@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from pathlib import Path
 
-from ovnbridge.ovn.tools import run
+from ovnbridge.ovn.tools import ToolError, run
 
 
 def run_directory() -> Path:
@@ -31,3 +31,12 @@ def database_remote() -> str:
 def vsctl(*words: str) -> str:
     """Run ovs-vsctl and return its output. Raises ToolError."""
     return run("ovs-vsctl", f"--db={database_remote()}", "--timeout=20", *words)
+
+
+def has_kernel_datapath() -> bool:
+    """Return whether the kernel has the datapath's netlink family. A built-in datapath has no entry in /sys/module."""
+    try:
+        run("genl", "ctrl", "get", "name", "ovs_datapath")
+    except ToolError:
+        return False
+    return True

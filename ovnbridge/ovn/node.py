@@ -35,7 +35,6 @@ import time
 import urllib.parse
 import uuid
 from collections.abc import Iterable, Sequence
-from pathlib import Path
 from typing import IO, Any, Final
 
 from ovnbridge.kube import blocking
@@ -47,7 +46,14 @@ from ovnbridge.ovn.databases import NODES_PORT, SOUTHBOUND
 from ovnbridge.ovn.dpdk import standby
 from ovnbridge.ovn.flows import BRIDGE, SavedFlows
 from ovnbridge.ovn.inactivity import ProbeInterval
-from ovnbridge.ovn.local_ovs import database_directory, database_remote, dpdk_record, run_directory, vsctl
+from ovnbridge.ovn.local_ovs import (
+    database_directory,
+    database_remote,
+    dpdk_record,
+    has_kernel_datapath,
+    run_directory,
+    vsctl,
+)
 from ovnbridge.ovn.members import member_addresses
 from ovnbridge.ovn.reboot import remove_stale_bridges
 from ovnbridge.ovn.supervise import Supervisor, wait_for
@@ -159,7 +165,7 @@ def write_identity(*, userspace: bool) -> None:
 
 def load_module() -> None:
     """Load the openvswitch kernel module. Raises ToolError, with a remedy, if it is missing."""
-    if Path("/sys/module/openvswitch").exists():
+    if has_kernel_datapath():
         return
     try:
         run("modprobe", "openvswitch")
