@@ -1,4 +1,4 @@
-# Everything a user or developer runs. `make demo` and `make test` need a fresh Debian 12 with root, Python 3.11,
+# Everything a user or developer runs. `make demo` and `make test` need Debian 12 or 13 with root, Python 3.11 or newer,
 # make and a C compiler; they say what they install before they install it.
 SHELL := /bin/bash
 include $(dir $(lastword $(MAKEFILE_LIST)))tools/setup.mk
@@ -9,8 +9,12 @@ PYTEST := $(BIN)/python -m pytest
 # Files in their order (those that take long come first), three at a time: many tests wait for other programs.
 SIDE_BY_SIDE := -n 3 --dist loadfile --no-loadscope-reorder
 LONG_MARKERS := slow or real_kubernetes or real_nodes
-SHORT := -m "not features and not ($(LONG_MARKERS))"
-FEATURES := -m "features and not ($(LONG_MARKERS))"
+SHORT_MARKERS := not features and (packets or not (daemons or ovn))
+SHORT := -m "$(SHORT_MARKERS) and not ($(LONG_MARKERS))"
+FEATURES := -m "not ($(SHORT_MARKERS)) and not ($(LONG_MARKERS))"
+NOT_LONG := -m "not ($(LONG_MARKERS))"
+# The lab tests of the main features, which .ci/run runs on the kernel datapath.
+MAIN := tests/nat/test_nat_packets.py $(patsubst %,tests/cluster/test_%.py,cluster_access service_packets policies)
 OLDEST_OVN := -m "oldest_ovn and not ($(LONG_MARKERS))"
 LONG := -m "$(LONG_MARKERS)"
 # Each module's tests in a random order. pytest prints the seed, and SEED=… repeats it.
@@ -25,25 +29,34 @@ MIGRATE_ON_NODES := tests/install/test_migrate_on_nodes.py
 GUIDES_ON_NODES := tests/install/test_guides_on_nodes.py
 DPDK_ON_NODES := tests/install/test_dpdk_on_nodes.py
 KERNEL_TO_DPDK := tests/dpdk/test_kernel_handover.py
-IMAGE_PYTEST := $(IMAGE) python -m pytest
+# DATAPATH=kernel runs any part on that datapath. The product has a variable of this name, with other values.
+DATAPATH := userspace
+unexport DATAPATH
+ifeq ($(filter $(DATAPATH),userspace kernel),)
+  $(error DATAPATH is "$(DATAPATH)": set it to userspace or kernel)
+endif
+IMAGE_PYTHON = $(IMAGE) $(if $(filter kernel,$(DATAPATH)),tools/with-kernel-datapath) python
+IMAGE_PYTEST = $(IMAGE_PYTHON) -m pytest
+# A skip that tests/support/skips.py does not list is a failure.
+export OVNBRIDGE_ONLY_LISTED_SKIPS := 1
+KERNEL_FILES := test-kernel $(addprefix test-kernel-,access access-ipvs cilium evpn evpn-reflector ipvs nat vlans)
 CONFORMANCE := $(foreach proxy,nftables none,test-connections-$(proxy) test-services-$(proxy))
-# The parts of test-full; CONTRIBUTING.md describes them. .ci/run runs the first three, and a schedule the others.
-SCHEDULED_PARTS := test-kernel test-kernel-access test-kernel-access-ipvs test-kernel-cilium test-kernel-ipvs \
-  test-kernel-evpn test-kernel-evpn-reflector \
-	test-kernel-nat test-kernel-vlans test-kernel-dpdk test-dpdk test-hosted test-emulated test-cluster test-cluster-real \
+# The parts of test-full; CONTRIBUTING.md describes them. .ci/run runs the first four, and a schedule the others.
+SCHEDULED_PARTS := $(KERNEL_FILES) test-kernel-old \
+	test-kernel-dpdk test-dpdk test-hosted test-emulated test-cluster test-cluster-real \
 	test-integrations test-console test-faults test-failures test-components test-install test-guides test-upgrade test-conformance $(CONFORMANCE) test-matrices \
 	test-migration test-migration-charts test-properties test-properties-live test-combinations test-image-shuffled test-features-shuffled
-PARTS := test-image test-oldest-ovn test-features $(SCHEDULED_PARTS)
+PARTS := test-image test-oldest-ovn test-features test-main $(SCHEDULED_PARTS)
 
 .DEFAULT_GOAL := help
-.PHONY: help demo test test-full test-live test-tools scheduled-parts $(PARTS) lint kube nodes multus conformance conformance-tools conformance-installed console manifests install-demo bench crds references annotations docs clean
+.PHONY: help coverage kernel demo test test-full test-live test-tools scheduled-parts $(PARTS) lint kube nodes multus conformance conformance-tools conformance-installed console manifests install-demo bench crds references annotations docs clean
 
 help:
 	@echo "make demo       bring up a three-node cluster on this machine, run an example, tear down"
 	@echo "make test       the short tests, with packets for each feature      make test-full  all tests, in hours"
-	@echo "make test-features  further lab tests of NAT, gateways, migration, flow records and the guides"
+	@echo "make test-features  the other lab tests of CI, and the guides      make coverage  branch coverage of plain pytest"
 	@echo "make test-combinations MINUTES=10  generated clusters with features in combination, from new seeds"
-	@echo "make test-kernel  one lab on the kernel datapath; CONTRIBUTING.md lists the other parts of test-full"
+	@echo "make test-main DATAPATH=kernel  the main features on the kernel datapath; CONTRIBUTING.md lists the other parts"
 	@echo "make lint       ruff, shellcheck, mypy --strict, layer contract, generated files, the manual's links"
 	@echo "make kube       build a real Kubernetes control plane from the Go module registry (cached)"
 	@echo "make image      the container image, without a container engine      make manifests  render the chart"
@@ -62,9 +75,9 @@ demo: system $(VENV)/.installed $(SHIM)
 	@PATCH_NORTHD=no $(IMAGE) ovnbridge lab run --nodes 3 examples/first-light.yaml
 	@echo "== the demo has passed, and its cluster is removed. docs/tutorial.md starts one that keeps running"
 
-test: test-packages
-	@$(MAKE) --no-print-directory --keep-going -j2 test-oldest-ovn image-programs; \
-		status=$$?; $(MAKE) --no-print-directory test-image && exit $$status
+# Neither do the short tests.
+test:
+	@PATCH_NORTHD=no $(MAKE) --no-print-directory test-image
 
 # All parts but test-oldest-ovn use the image's programs. A part that fails does not stop the others.
 test-full:
@@ -85,7 +98,16 @@ test-oldest-ovn: test-packages bytecode
 	@$(PYTEST) $(SIDE_BY_SIDE) $(OLDEST_OVN)
 
 test-features: test-packages
-	@$(IMAGE_PYTEST) $(SIDE_BY_SIDE) $(FEATURES)
+	@$(IMAGE_PYTEST) $(SIDE_BY_SIDE) $(FEATURES) $(addprefix --ignore=,$(MAIN))
+
+test-main: test-packages
+	@$(IMAGE_PYTEST) $(SIDE_BY_SIDE) -n 2 $(NOT_LONG) $(MAIN)
+
+coverage: $(VENV)/.installed
+	@env -u OVNBRIDGE_ONLY_LISTED_SKIPS $(BIN)/pytest --cov --cov-report=term --cov-report=html
+
+kernel: $(VENV)/.installed
+	@lab/kernel/build
 
 test-image-shuffled: test-packages
 	@$(IMAGE_PYTEST) $(SIDE_BY_SIDE) $(SHUFFLED) $(SHORT)
@@ -94,22 +116,25 @@ test-features-shuffled: test-packages
 	@$(IMAGE_PYTEST) $(SIDE_BY_SIDE) $(SHUFFLED) $(FEATURES)
 
 test-combinations: test-packages
-	@$(IMAGE) python -m tests.combinations --minutes $(MINUTES)
+	@$(IMAGE_PYTHON) -m tests.combinations --minutes $(MINUTES)
 
-# The first command caches pytest's bytecode, which an emulated processor would compile for minutes.
-test-kernel: KERNEL_TESTS := tests/kernel/test_kernel_datapath.py
-test-kernel-access: KERNEL_TESTS := tests/cluster/test_cluster_access.py -k kernel_agent
-test-kernel-access-ipvs: KERNEL_TESTS := tests/cluster/test_cluster_access.py -k kernel_ipvs
-test-kernel-evpn: KERNEL_TESTS := tests/cluster/test_evpn.py -k kernel_leaf
-test-kernel-evpn-reflector: KERNEL_TESTS := tests/cluster/test_evpn.py -k kernel_reflector
+test-kernel test-kernel-old: KERNEL_TESTS := tests/kernel/test_kernel_datapath.py
+test-kernel-access: KERNEL_TESTS := tests/cluster/test_cluster_access.py -k "not (nftables or iptables or ipvs)"
+test-kernel-access-ipvs: KERNEL_TESTS := tests/cluster/test_cluster_access.py -k ipvs
+test-kernel-evpn: KERNEL_TESTS := tests/cluster/test_evpn.py -k "not reflector"
+test-kernel-evpn-reflector: KERNEL_TESTS := tests/cluster/test_evpn.py -k reflector
 test-kernel-cilium: KERNEL_TESTS := tests/kernel/test_cilium_filters.py
 test-kernel-ipvs: KERNEL_TESTS := tests/kernel/test_kube_proxy_ipvs.py
-test-kernel-nat: KERNEL_TESTS := tests/nat -k kernel
+test-kernel-nat: KERNEL_TESTS := tests/nat
 test-kernel-vlans: KERNEL_TESTS := tests/kernel/test_host_vlans.py
-test-kernel test-kernel-access test-kernel-access-ipvs test-kernel-cilium test-kernel-ipvs test-kernel-nat test-kernel-vlans \
-  test-kernel-evpn test-kernel-evpn-reflector: test-tools
+$(KERNEL_FILES): DATAPATH := kernel
+$(KERNEL_FILES): test-tools
+	@$(IMAGE_PYTEST) -v --durations=5 $(KERNEL_TESTS)
+
+# With Debian's packaged kernel. The first command caches pytest's bytecode, which qemu would compile for minutes.
+test-kernel-old: test-tools
 	@$(IMAGE) env -u PYTHONDONTWRITEBYTECODE python -m pytest --collect-only $(KERNEL_TESTS) > /dev/null
-	@$(IMAGE) $$(modprobe -q openvswitch 2> /dev/null || echo tools/emulated) python -m pytest -v --durations=5 $(KERNEL_TESTS)
+	@$(IMAGE) tools/emulated tools/with-kernel-datapath python -m pytest -v $(KERNEL_TESTS)
 
 # These run the real kube-proxy.
 test-kernel-access-ipvs test-kernel-ipvs: nodes
@@ -117,7 +142,7 @@ test-kernel-access-ipvs test-kernel-ipvs: nodes
 # Always emulated, because the test reserves hugepages.
 test-kernel-dpdk: test-tools
 	@VARIANT=dpdk $(IMAGE) env -u PYTHONDONTWRITEBYTECODE python -m pytest --collect-only $(KERNEL_TO_DPDK) > /dev/null
-	@VARIANT=dpdk $(IMAGE) tools/emulated python -m pytest -v $(KERNEL_TO_DPDK)
+	@VARIANT=dpdk $(IMAGE) tools/emulated tools/with-kernel-datapath python -m pytest -v $(KERNEL_TO_DPDK)
 
 test-emulated: test-tools
 	@$(IMAGE_PYTEST) $(LONG) tests/emulated
@@ -179,14 +204,14 @@ conformance-tools: test-tools
 
 test-conformance: conformance-tools
 	@$(IMAGE_PYTEST) $(LONG) tests/conformance
-	@$(IMAGE) python -m ovnbridge_lab.cluster_policies
+	@$(IMAGE_PYTHON) -m ovnbridge_lab.cluster_policies
 
 # The last word of these targets is the mode of kube-proxy.
 $(filter test-connections-%,$(CONFORMANCE)): test-connections-%: conformance-tools
-	@$(IMAGE) python -m ovnbridge_lab.conformance --kube-proxy $* --report build/$@ --group conformance --group connections
+	@$(IMAGE_PYTHON) -m ovnbridge_lab.conformance --kube-proxy $* --report build/$@ --group conformance --group connections
 
 $(filter test-services-%,$(CONFORMANCE)): test-services-%: conformance-tools
-	@$(IMAGE) python -m ovnbridge_lab.conformance --kube-proxy $* --report build/$@ --group services --group "network policies"
+	@$(IMAGE_PYTHON) -m ovnbridge_lab.conformance --kube-proxy $* --report build/$@ --group services --group "network policies"
 
 test-matrices: test-tools
 	@tools/system-packages nginx logrotate zstd
@@ -222,7 +247,7 @@ nodes: system
 
 conformance: system $(VENV)/.installed $(SHIM)
 	@kubernetes/build.sh conformance
-	@$(IMAGE) python -m ovnbridge_lab.conformance --kube-proxy $(KUBE_PROXY) $(if $(IN_VPC),--in-vpc)
+	@$(IMAGE_PYTHON) -m ovnbridge_lab.conformance --kube-proxy $(KUBE_PROXY) $(if $(IN_VPC),--in-vpc)
 
 # The same tests, on nodes where this image and this chart were installed as a user installs them.
 conformance-installed: system $(VENV)/.installed $(SHIM) image

@@ -14,8 +14,12 @@ from collections.abc import Generator, Iterator
 import pytest
 from hypothesis import HealthCheck, Phase, settings
 
-from tests.support import skips
+from tests.support import needs, skips
 
+_FOLDERS_WITH_DAEMONS = {
+    *("cluster", "combinations", "console", "faults", "gateways", "install"),
+    *("lab", "migration", "nat", "node", "ovn", "ovsdb"),
+}
 _SLOW = [HealthCheck.too_slow, HealthCheck.data_too_large]
 settings.register_profile(
     "ci",
@@ -30,7 +34,23 @@ settings.register_profile("long", deadline=None, max_examples=500, stateful_step
 settings.load_profile("ci")
 
 
+@pytest.hookimpl(wrapper=True)
+def pytest_cmdline_main(config: pytest.Config) -> Generator[None, object, object]:
+    """The run without arguments uses all cores, unless `-n` says otherwise."""
+    is_worker = hasattr(config, "workerinput")
+    if not is_worker and needs.is_default_run(config) and config.option.numprocesses is None:
+        config.option.numprocesses = "auto"
+        config.option.dist = "loadfile"
+    return (yield)
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    if item.path.parent.parent.name == "tests" and item.path.parent.name in _FOLDERS_WITH_DAEMONS:
+        item.add_marker("daemons")
+
+
 def pytest_configure(config: pytest.Config) -> None:
+    config.pluginmanager.register(needs)
     config.pluginmanager.register(skips)
 
 

@@ -21,7 +21,7 @@ from tests.support import ovsdb
 
 ROOT = Path(__file__).resolve().parent.parent.parent
 
-pytestmark = pytest.mark.skipif(not ovsdb.NB_SCHEMA.exists(), reason="OVN is not installed")
+pytestmark = pytest.mark.ovn
 
 
 @pytest.fixture

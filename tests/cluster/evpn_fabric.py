@@ -10,7 +10,6 @@ import shutil
 import pytest
 from cluster_harness import settle
 from ovnbridge_lab import leaf
-from ovnbridge_lab.emulation import kernel_datapath
 from ovnbridge_lab.processes import SLOWDOWN
 
 from tests.support.labs import chart_lab
@@ -62,15 +61,12 @@ def segment():
 
 
 @contextlib.asynccontextmanager
-async def fabric_lab(variant, nodes=2, **options):
-    """Start a lab of gateway nodes. `variant` is `leaf` or `reflector`, after `kernel_` for that datapath."""
-    datapath, _, neighbour = variant.rpartition("_")
-    if datapath and not kernel_datapath():
-        pytest.skip("this kernel has no module openvswitch: use `make test-kernel-evpn`")
+async def fabric_lab(neighbour, nodes=2, **options):
+    """Start a lab of gateway nodes. `neighbour` is `leaf` or `reflector`."""
     if neighbour == "reflector" and not shutil.which("gobgpd"):
         pytest.skip("needs GoBGP: use `make test-tools`")
     flags = [f"--evpn-max-routes={MAX_ROUTES}", "--flow-records=policies"]
-    options |= {"network": DUAL_STACK, "datapath": datapath or "userspace", "controller_args": flags}
+    options |= {"network": DUAL_STACK, "controller_args": flags}
     async with chart_lab(nodes=nodes, evpn=neighbour, **options) as lab:
         if SLOWDOWN > 1:  # An emulated ovs-vswitchd can pause for longer than three BFD probes.
             await lab.nbctl("set", "NB_Global", ".", f"options:bfd-mult={10 * SLOWDOWN:.0f}")

@@ -48,4 +48,7 @@ async def test_no_pod_starts_before_the_plugin_exists_and_its_filter_is_obeyed()
         report = await complete((*command, "--output", "json"), timeout=120)
         findings = {one["check"]: one["message"] for one in json.loads(report.stdout)["findings"]}
         assert path.name in findings["cni-configuration"]
-        assert "userspace datapath" in findings["cilium-bypassed"]
+        if lab.options.datapath == "userspace":
+            assert "userspace datapath" in findings["cilium-bypassed"]
+        else:
+            assert "cilium-bypassed" not in findings

@@ -1,6 +1,6 @@
 """Packets between the cluster and VPCs with cluster access. Red and blue have equal addresses on equal nodes.
 
-Green has pods only on node2, and no `natOutgoing`. The same tests run with each proxy, and on the kernel datapath.
+Green has pods only on node2, and no `natOutgoing`. The same tests run with each proxy.
 """
 
 from __future__ import annotations
@@ -12,7 +12,6 @@ from contextlib import AsyncExitStack, asynccontextmanager
 import pytest
 import pytest_asyncio
 from cluster_harness import running, settle
-from ovnbridge_lab.emulation import kernel_datapath
 
 from tests.support import kube_proxy
 from tests.support.labs import chart_lab
@@ -121,30 +120,24 @@ def workloads():
     )
 
 
-ON_KERNEL = (pytest.mark.kernel, pytest.mark.slow)
 VARIANTS = [
     "agent",
     pytest.param("nftables", marks=pytest.mark.slow),
     pytest.param("iptables", marks=pytest.mark.slow),
-    pytest.param("kernel_agent", marks=ON_KERNEL),
-    pytest.param("kernel_ipvs", marks=ON_KERNEL),
+    pytest.param("ipvs", marks=(pytest.mark.kernel, pytest.mark.slow)),
 ]
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module", params=VARIANTS)
 async def lab(request):
-    datapath, _, proxy = request.param.rpartition("_")
-    if datapath and not kernel_datapath():
-        pytest.skip("this kernel has no module openvswitch: use `make test-kernel-access`")
+    proxy = request.param
     if proxy != "agent":
         kube_proxy.program()
     if proxy == "ipvs":
         subprocess.run(["modprobe", "-a", "ip_vs", "ip_vs_rr", "dummy"], check=True)
     cni_args = [] if proxy == "agent" else [kube_proxy.AGENT_FLAG]
     async with AsyncExitStack() as stack:
-        lab = chart_lab(
-            nodes=2, network=DUAL_STACK, datapath=datapath or "userspace", cni_args=cni_args, controller_args=[SHARED]
-        )
+        lab = chart_lab(nodes=2, network=DUAL_STACK, cni_args=cni_args, controller_args=[SHARED])
         await stack.enter_async_context(lab)
         if proxy != "agent":
             await stack.enter_async_context(kube_proxy.running(lab, proxy, DUAL_STACK.pods))

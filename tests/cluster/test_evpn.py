@@ -1,7 +1,6 @@
 """Packets between VPCs and the hosts behind an EVPN leaf. The leaf is FRR with Linux's VXLAN.
 
-The same tests run with GoBGP as a route reflector, and on the kernel datapath with VRFs. With both, only those run
-in which the reflector makes a difference.
+The same tests run with GoBGP as a route reflector.
 """
 
 from __future__ import annotations
@@ -45,13 +44,7 @@ from tests.support.waiting import until
 
 pytestmark = [pytest.mark.features, pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(PATIENCE * 10)]
 LONGER = pytest.mark.slow
-ON_KERNEL = (pytest.mark.kernel, pytest.mark.slow)
-VARIANTS = [
-    "leaf",
-    pytest.param("reflector", marks=pytest.mark.slow),
-    pytest.param("kernel_leaf", marks=ON_KERNEL),
-]
-KERNEL_REFLECTOR = pytest.param("kernel_reflector", marks=ON_KERNEL)
+NEIGHBOURS = ["leaf", pytest.param("reflector", marks=pytest.mark.slow)]
 HOST_NETWORKS = {"198.51.100.0/24", "2001:db8:100::/64"}
 COUNTER = """
 import socket, sys
@@ -80,22 +73,7 @@ socket.socket(type=socket.SOCK_DGRAM).sendto(struct.pack("!II", 8 << 24, int(vni
 """
 
 
-def depends_on_the_neighbour(test):
-    test.variants = [*VARIANTS, KERNEL_REFLECTOR]
-    return test
-
-
-def on_one_datapath(test):
-    """For a test that sends no packet. Each command that it starts takes over a minute on an emulated host."""
-    test.variants = VARIANTS[:2]
-    return test
-
-
-def pytest_generate_tests(metafunc):
-    metafunc.parametrize("lab", getattr(metafunc.function, "variants", VARIANTS), indirect=True, scope="module")
-
-
-@pytest_asyncio.fixture(scope="module", loop_scope="module")
+@pytest_asyncio.fixture(scope="module", loop_scope="module", params=NEIGHBOURS)
 async def lab(request):
     async with fabric_lab(request.param, supervisors=request.param == "leaf") as lab:
         yield lab
@@ -137,7 +115,6 @@ async def applied(lab, *objects):
 # -- A VPC in a VRF
 
 
-@depends_on_the_neighbour
 @FAMILIES
 async def test_the_pods_and_the_hosts_of_a_vrf_reach_each_other_without_nat(lab, family):
     await expect(lab, "red/client", HOST[family], ["red-host", CLIENT[family]])
@@ -146,7 +123,6 @@ async def test_the_pods_and_the_hosts_of_a_vrf_reach_each_other_without_nat(lab,
     await expect(lab, "red-host", CLIENT[family], ["client", HOST[family]])
 
 
-@depends_on_the_neighbour
 @LONGER
 @FAMILIES
 async def test_two_vpcs_with_one_cidr_reach_only_the_hosts_of_their_own_vrf(lab, family):
@@ -159,7 +135,6 @@ async def test_two_vpcs_with_one_cidr_reach_only_the_hosts_of_their_own_vrf(lab,
     assert await ask(lab, "blue-host", FIRST[family]) == []
 
 
-@depends_on_the_neighbour
 @FAMILIES
 async def test_a_full_size_packet_passes_and_a_larger_one_gets_an_icmp_error(lab, family):
     for place, host in (("red/client", HOST), ("red/red-web", HOST), ("segment-host", FIRST), ("segment-host", SECOND)):
@@ -265,7 +240,6 @@ async def test_the_fabric_works_beside_nat_and_cluster_access(lab):
 # -- A subnet in a segment
 
 
-@depends_on_the_neighbour
 @FAMILIES
 async def test_the_pods_and_the_hosts_of_a_segment_reach_each_other(lab, family):
     for name, addresses in (("first", FIRST), ("second", SECOND)):
@@ -275,7 +249,6 @@ async def test_the_pods_and_the_hosts_of_a_segment_reach_each_other(lab, family)
     await expect(lab, "red/client", SEGMENT_HOST[family], ["segment-host", CLIENT[family]])
 
 
-@depends_on_the_neighbour
 async def test_each_frame_of_a_segment_arrives_once(lab):
     members = {"red/first": FIRST, "red/second": SECOND, "segment-host": SEGMENT_HOST}
     async with contextlib.AsyncExitStack() as stack:
@@ -350,7 +323,6 @@ async def test_a_pod_cannot_send_vxlan_with_the_address_of_its_node(lab):
         assert await received() == ["end"]
 
 
-@on_one_datapath
 @LONGER
 async def test_trace_follows_a_packet_to_the_fabric(lab):
     for source, target, vni in (("client", HOST, 5000), ("first", SEGMENT_HOST, 100), ("client", SEGMENT_HOST, 100)):
@@ -364,7 +336,6 @@ async def test_trace_follows_a_packet_to_the_fabric(lab):
 # -- Changes
 
 
-@depends_on_the_neighbour
 @LONGER
 async def test_a_vpc_and_a_subnet_leave_the_fabric_and_join_it_again(lab):
     async def traces():
@@ -421,7 +392,6 @@ async def losing_no_ping(lab, *pairs):
         print(f"{pair}: {len(answered)} replies, none lost")
 
 
-@depends_on_the_neighbour
 @LONGER
 @pytest.mark.parametrize("role", ["cni", "speaker"])
 async def test_a_restart_loses_no_packet_and_keeps_no_withdrawn_route(lab, role):

@@ -82,7 +82,7 @@ async def out() -> AsyncIterator[Cluster]:
     )
     async with chart_lab(nodes=3, network=network) as lab:
         cluster = Cluster(lab, counts_requests=False)
-        await lab.node_exec("node3", "ip", "address", "add", f"{OWN[0]}/24", "dev", "br-phy")
+        await lab.node_exec("node3", "ip", "address", "add", f"{OWN[0]}/24", "dev", lab.options.node_link)
         await apply(lab, *(subnet(name) for name in SUBNETS))
         await apply(lab, *PODS)
         await lab.wait_pods("default")

@@ -37,6 +37,7 @@ asyncio.run(main())
 """
 
 
+@pytest.mark.root
 def test_a_thousand_nodes_are_asked_a_few_at_a_time() -> None:
     """With a hundred files at most."""
     done = subprocess.run([sys.executable, "-c", THOUSAND], capture_output=True, text=True)

@@ -290,8 +290,10 @@ async def test_a_router_learns_what_is_announced(lab: Lab) -> None:
             await lab.kubectl(*annotate, f"{BGP}=cluster")
             await until(become(lab, {f"{address}/32": {one, two}}), timeout=30)
             # The way of node1 to the router changes, and its next hop with it (kube-ovn#7111).
-            await lab.node_exec("node1", "ip", "address", "add", "172.30.0.201/24", "dev", "br-phy")
-            await lab.node_exec("node1", "ip", "route", "add", "172.30.0.1/32", "dev", "br-phy", "src", "172.30.0.201")
+            await lab.node_exec("node1", "ip", "address", "add", "172.30.0.201/24", "dev", lab.options.node_link)
+            await lab.node_exec(
+                "node1", "ip", "route", "add", "172.30.0.1/32", "dev", lab.options.node_link, "src", "172.30.0.201"
+            )
             await until(become(lab, {f"{address}/32": {"172.30.0.201", two}}), timeout=30)
             await lab.kubectl(*annotate, f"{BGP}-")
             await until(become(lab, {}), timeout=30)

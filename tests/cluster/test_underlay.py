@@ -180,7 +180,8 @@ async def test_the_bridge_has_the_interfaces_name(lab: Lab) -> None:
 
     async def exchanged() -> bool:
         found = await kinds()
-        return (found.get("eth1"), found.get("br-net1")) == ("tun", "veth") and await holds(lab, "node1", "eth1")
+        bridge = "tun" if lab.options.datapath == "userspace" else "openvswitch"
+        return (found.get("eth1"), found.get("br-net1")) == (bridge, "veth") and await holds(lab, "node1", "eth1")
 
     async def as_before() -> bool:
         found = await kinds()
@@ -429,6 +430,7 @@ async def test_a_rejected_move_leaves_the_interface_as_it_was(lab: Lab) -> None:
     await lab.node_exec("node1", "ip", "address", "del", "2001:db8:7::11/64", "dev", "eth1")
 
 
+@pytest.mark.userspace
 async def test_an_interface_that_cannot_be_attached_to_the_bridge(lab: Lab) -> None:
     await apply(lab, custom_resource("ProviderNetwork", "net2", defaultInterface="eth0", excludeNodes=["node2"]))
 

@@ -9,6 +9,8 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 
+from ovnbridge_lab.options import DEFAULT_DATAPATH
+
 from tests.combinations import addresses, forwarding
 from tests.combinations.forwarding import Hop
 from tests.combinations.model import (
@@ -39,11 +41,13 @@ class KnownFault:
     """The object of the scenario that gets the event `KnownLimit`, or "" if the fault is no object's."""
     is_certain: bool = True
     """False if OVN's order of flows or a race decides whether the scenario shows it."""
+    datapaths: tuple[str, ...] = ("userspace", "kernel")
 
 
 def known_faults(violation, cluster):
     """Return the known faults that may have caused a violation."""
-    return [fault for fault in KNOWN_FAULTS if violation.probe and fault.explains(violation, cluster)]
+    possible = [fault for fault in KNOWN_FAULTS if DEFAULT_DATAPATH in fault.datapaths]
+    return [fault for fault in possible if violation.probe and fault.explains(violation, cluster)]
 
 
 def _is_unanswered(violation):
@@ -144,6 +148,7 @@ KNOWN_FAULTS = (
         _created(*_ATTACHED, _FLOATING, *_RED),
         reported_on="floating",
         is_certain=False,
+        datapaths=("userspace",),
     ),
     KnownFault(
         "the userspace datapath changes the MTU in an ICMPv6 error",
@@ -155,6 +160,7 @@ KNOWN_FAULTS = (
             *_RED,
         ),
         reported_on="narrow",
+        datapaths=("userspace",),
     ),
     KnownFault(
         "a floating IP without conntrack does not translate the packet in an ICMP error",

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 import pytest_asyncio
+from ovnbridge_lab.options import DEFAULT_DATAPATH
 
 from ovnbridge.model.resource import EVENT
 from tests.combinations.addresses import PHYSICAL_NETWORKS, overlay_block
@@ -46,6 +47,8 @@ async def test_a_known_fault_occurs_and_is_reported(runner, fault):
     failures = await runner.run(fault.scenario, known_faults)
 
     assert [found.violation for found in failures if not known_faults(found.violation, found.cluster)] == []
+    if DEFAULT_DATAPATH not in fault.datapaths:
+        return  # here the scenario must work, as the line above has checked
     occurs = any(fault in known_faults(found.violation, found.cluster) for found in failures)
     assert occurs or not fault.is_certain, "remove this fault from KNOWN_FAULTS, and its row from the manual"
     if fault.reported_on:

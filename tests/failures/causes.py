@@ -234,8 +234,8 @@ async def readdressed_node(cluster):
     """node2 gets another address for good. The failure lasts until its kubelet reports it and restarts the pods."""
     lab, old = cluster.lab, cluster.addresses["node2"]
     new = str(ip_address(old) + 20)
-    await lab.node_exec("node2", "ip", "address", "del", f"{old}/24", "dev", "br-phy")
-    await lab.node_exec("node2", "ip", "address", "add", f"{new}/24", "dev", "br-phy")
+    await lab.node_exec("node2", "ip", "address", "del", f"{old}/24", "dev", lab.options.node_link)
+    await lab.node_exec("node2", "ip", "address", "add", f"{new}/24", "dev", lab.options.node_link)
     await lab.node_exec("node2", "ip", "route", "replace", "default", "via", lab.options.router_addresses[0])
     try:
         yield

@@ -147,7 +147,7 @@ class Installation:
         await self._mount_token(node, await self._add_pod("ovn-controller", node, f"ovn-controller-{node}"))
         environment = {
             "NODE_NAME": node,
-            "DATAPATH": "netdev",
+            "DATAPATH": self.lab.options.datapath_type,
             "OVN_NODE_CERTIFICATE": "true",
             "OVN_TLS_DIR": self.directory / node,
             "KUBERNETES_SERVICE_HOST": self.central,

@@ -6,6 +6,7 @@ import json
 import re
 import subprocess
 
+import pytest
 import yaml
 
 from tests.failures.alerting import RULES
@@ -101,6 +102,7 @@ def scenario(name, changed, firing):
     return {"name": name, "interval": "1m", "input_series": series, "promql_expr_test": [query]}
 
 
+@pytest.mark.tools
 def test_each_failure_raises_exactly_its_alert(tmp_path):
     scenarios = [scenario(f"{alert}: {key}", {key: values}, [alert]) for alert, key, values in FAILING]
     file = tmp_path / "tests.yaml"

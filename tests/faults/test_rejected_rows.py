@@ -6,6 +6,8 @@ import json
 import subprocess
 from pathlib import Path
 
+import pytest
+
 from tests.faults.harness import Harness, Object
 from tests.support.ovsdb import NB_SCHEMA, create, eventually
 
@@ -24,6 +26,7 @@ class Strict(Harness):
         return [e for e in self.objects("", "events") if e["reason"] == "OVNTransactionFailed"]
 
 
+@pytest.mark.ovn
 async def test_a_rejected_row_is_reported_on_its_object(tmp_path: Path) -> None:
     strict = json.loads(NB_SCHEMA.read_text())
     name = {"key": {"type": "string", "maxLength": 20}}

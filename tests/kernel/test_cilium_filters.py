@@ -13,7 +13,6 @@ import socket
 
 import pytest
 import pytest_asyncio
-from ovnbridge_lab.emulation import kernel_datapath
 from ovnbridge_lab.kubevirt.launcher import netns_of
 from ovnbridge_lab.paths import LabPaths
 
@@ -32,7 +31,6 @@ PORT = 7070
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def lab():
-    assert kernel_datapath(), "this kernel has no module openvswitch: use `make test-kernel-cilium`"
     flags = {"controller_args": ["--enable-np=false", "--enable-lb=false"], "cni_args": ["--cni-chaining=cilium"]}
     lab = chart_lab(nodes=1, datapath="kernel", **flags)
 

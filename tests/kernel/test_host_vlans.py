@@ -5,7 +5,6 @@ from __future__ import annotations
 import json
 
 import pytest
-from ovnbridge_lab.emulation import kernel_datapath
 
 from tests.kernel.kernel_harness import PATIENCE, run
 from tests.support.labs import chart_lab
@@ -37,7 +36,6 @@ async def reaches(lab, place, *addresses):
 
 
 async def test_a_preserved_interface_shares_its_tag_with_pods_and_returns_to_the_nic():
-    assert kernel_datapath(), "this kernel has no module openvswitch: use `make test-kernel-vlans`"
     async with chart_lab(nodes=1, datapath="kernel", webhook=False, reason="an emulated webhook is slow") as lab:
         await lab.node_exec("fabric", "modprobe", "8021q", timeout=PATIENCE)
         for tag in (SHARED, OWN):

@@ -13,7 +13,6 @@ import signal
 import pytest
 import pytest_asyncio
 from ovnbridge_lab import Network
-from ovnbridge_lab.emulation import kernel_datapath
 
 from tests.kernel.kernel_harness import (
     CLUSTER_PORT,
@@ -46,7 +45,6 @@ for _ in range(20):
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def lab():
-    assert kernel_datapath(), "this kernel has no module openvswitch: use `make test-kernel`"
     network = Network(
         pods="10.16.0.0/16,fd00:10:16::/112",
         join="100.64.0.0/16,fd00:100:64::/112",

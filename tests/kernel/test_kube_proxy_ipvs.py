@@ -12,7 +12,6 @@ import subprocess
 import pytest
 import pytest_asyncio
 from ovnbridge_lab import Network
-from ovnbridge_lab.emulation import kernel_datapath
 
 from tests.kernel.kernel_harness import (
     CLUSTER_PORT,
@@ -41,7 +40,6 @@ ALL_PODS = "10.16.0.0/15,fd00:10:16::/47"
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def lab():
-    assert kernel_datapath(), "this kernel has no module openvswitch: use `make test-kernel-ipvs`"
     kube_proxy.program()
     subprocess.run(["modprobe", "-a", "ip_vs", "ip_vs_rr", "dummy"], check=True)
     network = Network(

@@ -88,9 +88,8 @@ BASE = (
 
 
 @contextlib.asynccontextmanager
-async def started(datapath="userspace"):
-    supervisors = datapath == "userspace"  # The kernel datapath may be on an emulated host, where each process is slow.
-    async with chart_lab(nodes=3, datapath=datapath, network=DUAL_STACK, supervisors=supervisors) as lab:
+async def started():
+    async with chart_lab(nodes=3, network=DUAL_STACK, supervisors=True) as lab:
         await lab.kubectl("label", "node", "node1", "node2", f"{GATEWAY_LABEL}=true")
         await apply_in_order(lab, BASE)
         await settle(lab)

@@ -43,7 +43,7 @@ async def test_the_config_map_attaches_a_nic_and_speakers_announce_an_eip():
         await apply(lab, config("eth1"), pod("p", "node2", ovn(snat=SNAT)), pod("routed", "node2"))
         await lab.wait_pods("default")
         assert await until(seen, timeout=40) == SNAT
-        for nic in ("br-phy", "eth0", "eth9"):  # with the node's address, in that bridge, and absent
+        for nic in (lab.options.node_link, "eth0", "eth9"):  # with the node's address, under that link, and absent
             await apply(lab, config(nic))
             await until(lambda nic=nic: rejected(nic))
             assert await seen() == SNAT

@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-import os
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
+
+from tests.support.needs import require
 
 sys.path.insert(0, str(Path(__file__).parent))
 
@@ -18,8 +19,7 @@ from rig import Sandbox, Switch, inside
 @pytest.fixture(scope="module")
 def switch() -> Iterator[Switch]:
     """Real Open vSwitch daemons; the test thread is in their namespace as the node agent is in its node's."""
-    if os.geteuid() != 0:
-        pytest.skip("needs root")
+    require("root", "ovn")
     found = Switch()
     try:
         found.start()

@@ -6,7 +6,6 @@ The middle namespace of `gateway_net` is the node. The namespace on its other si
 from __future__ import annotations
 
 import asyncio
-import os
 from contextlib import ExitStack
 
 import pytest
@@ -21,6 +20,7 @@ from ovnbridge.node.compile.access import aliases, links
 from ovnbridge.node.dataplane.nftables import Nftables
 from ovnbridge.node.dataplane.reconciler import Reconciler
 from tests.support.cluster import merged, settled
+from tests.support.needs import require
 from tests.support.scenarios.cluster_access import TWINS, WEB, agent, annotated, connected, endpoints, running, service
 
 PROBE = {"readinessProbe": {"httpGet": {"port": 80}}}
@@ -113,8 +113,7 @@ def load(namespace, engine):
 
 @pytest.fixture
 def net():
-    if os.geteuid() != 0:
-        pytest.skip("needs root")
+    require("root")
     with ExitStack() as stack:
         yield Net(stack)
 

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import socket
 from typing import Any
 
@@ -187,7 +186,7 @@ def test_gateway_checks_that_are_left_out() -> None:
     assert decided(pod(activation_strategy="rarp")).probes == ()
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+@pytest.mark.root
 @pytest.mark.parametrize("host", ["127.0.0.1", "::1"])
 @pytest.mark.parametrize("kind", [socket.SOCK_STREAM, socket.SOCK_DGRAM], ids=["tcp", "udp"])
 @pytest.mark.parametrize(("interface", "outcome"), [("lo", TimeoutError), ("eth0", ConnectionRefusedError)])

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import os
 import socket
 from contextlib import ExitStack
 
@@ -16,7 +15,7 @@ from ovnbridge.gateway.common import uplink
 from ovnbridge.gateway.egress import pod
 from ovnbridge.model.egress_plan import Plan, Side, encode
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+pytestmark = pytest.mark.root
 
 PLAN = Plan(
     internal=Side(addresses=("10.0.1.254", "fd01::254"), cidrs=(V4.cidr, V6.cidr), gateways=(V4.a, V6.a)),

@@ -67,6 +67,7 @@ def encrypted(process: int) -> set[str]:
     return {line.strip() for line in output.splitlines() if " proto " in line and line.startswith("src")}
 
 
+@pytest.mark.root
 def test_strongswan_takes_the_tunnels(daemon: tuple[StrongSwan, int]) -> None:
     strongswan, process = daemon
     rows = [
@@ -113,6 +114,7 @@ async def test_a_node_that_cannot_encrypt_reports_it(
         assert rig.agent.not_ready() == event["message"]
 
 
+@pytest.mark.root
 def test_turning_encryption_off_keeps_the_policies_of_another_vpn(daemon: tuple[StrongSwan, int]) -> None:
     strongswan, process = daemon
     assert strongswan.load("a", [Tunnel("b", "192.0.2.2", "%any", "geneve"), Tunnel("c", "192.0.2.3", "%any", "vxlan")])

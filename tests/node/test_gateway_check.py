@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 from contextlib import closing
 
 import pytest
@@ -11,7 +10,7 @@ import pytest
 from ovnbridge.node.linux.executor import Kernel
 from ovnbridge.node.linux.reachability import gateways_answer
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+pytestmark = pytest.mark.root
 
 
 @pytest.mark.parametrize(("prefix", "length"), [("10.67.0.", "24"), ("fd00:67::", "64 nodad")], ids=["IPv4", "IPv6"])

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import subprocess
 from contextlib import ExitStack, suppress
 
@@ -17,7 +16,7 @@ from ovnbridge.gateway.nat.wanted import Wanted
 from ovnbridge.model import egress_plan, nat_gateway
 from ovnbridge.model.egress_plan import Evpn, Side
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+pytestmark = pytest.mark.root
 
 BFD = 3784
 VXLAN = 4789

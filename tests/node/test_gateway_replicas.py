@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import os
 import subprocess
 import threading
 from contextlib import ExitStack, contextmanager, suppress
@@ -20,7 +19,7 @@ from ovnbridge.gateway.nat import sandbox
 from ovnbridge.model import egress_plan, nat_gateway
 from tests.support.waiting import until
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+pytestmark = pytest.mark.root
 
 LAN_IP, EIP = "10.0.1.254/32", "198.51.100.10/24"
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import asyncio
-import os
 import subprocess
 import sys
 from contextlib import ExitStack
@@ -18,7 +17,7 @@ from ovnbridge.gateway.nat.sandbox import Sandbox
 from ovnbridge.gateway.nat.wanted import Interfaces, Wanted
 from ovnbridge.model.nat_gateway import DNAT, FIP, SNAT, Binding, Plan, Translation
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+pytestmark = pytest.mark.root
 
 CLIENT = Path(__file__).parents[2] / "image/files/usr/local/libexec/nat-gateway-rules"
 INTERFACES = Interfaces("eth0", "net1")

@@ -7,6 +7,8 @@ import sys
 
 import pytest
 
+pytestmark = pytest.mark.root
+
 SETUP = """
 link add name nic type veth peer name far
 link add name br0 type veth peer name inside

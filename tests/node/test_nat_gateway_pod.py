@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import socket
 import time
 from collections.abc import Iterator
@@ -33,7 +32,7 @@ from ovnbridge.model.nat_gateway import (
 )
 from ovnbridge.programs import ToolError
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+pytestmark = pytest.mark.root
 
 PLAN = Plan(
     workload="kube-system/vpc-nat-gw-g",

@@ -12,6 +12,8 @@ from ovnbridge.node.dataplane.ovs_reconciler import COLUMNS
 from ovnbridge.node.ovs import LocalSwitch, SwitchError
 from ovnbridge.ovsdb.client import Database
 
+pytestmark = pytest.mark.ovn
+
 SCHEMA = "/usr/share/openvswitch/vswitch.ovsschema"
 
 

@@ -17,6 +17,8 @@ from ovnbridge.node.compile.rows import chain, disjoint, element, entry, member,
 from ovnbridge.node.dataplane.nftables import Nftables
 from ovnbridge.node.dataplane.reconciler import Reconciler
 
+pytestmark = pytest.mark.root
+
 HTTP, DNS = element("10.96.0.1", "tcp", 80), element("10.96.0.10", "udp", 53)
 CONTAINERS = ("chain", "map", "set")
 LOOKUP = "ip daddr . meta l4proto . th dport vmap @services"

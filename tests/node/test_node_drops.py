@@ -6,7 +6,6 @@ The middle namespace of `gateway_net` is the node. Its pods are behind `ovn0`, a
 from __future__ import annotations
 
 import asyncio
-import os
 import socket
 from contextlib import ExitStack
 
@@ -28,7 +27,7 @@ from ovnbridge.node.dataplane.reconciler import Reconciler
 from tests.support.cluster import pod
 from tests.support.scenarios.services import READY, endpoints, service
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+pytestmark = pytest.mark.root
 
 ANY_PORT = 9000
 EPHEMERAL = 50051

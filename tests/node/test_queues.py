@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import socket
 import threading
 import time
@@ -14,7 +13,7 @@ from rig import Sandbox, inside, run
 
 from ovnbridge.node.linux.tc import Rate, Shape, counters, shape
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+pytestmark = pytest.mark.root
 MEGABIT = 125_000
 
 

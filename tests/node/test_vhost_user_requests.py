@@ -63,6 +63,7 @@ def test_the_longest_path_fits_the_address_of_a_socket():
     assert len(vhost_path("h" * 15, str(socket_of(request(name="a" * 60))))) <= 107
 
 
+@pytest.mark.root
 def test_a_link_in_the_volume_does_not_lead_to_another_socket(tmp_path):
     command = ["unshare", "--mount", sys.executable, "-c", MOUNT_AND_CONNECT]
     done = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)

@@ -101,6 +101,7 @@ def test_a_takeover_needs_nothing(seed: int, tmp_path: Path, capsys: pytest.Capt
 
 
 @pytest.mark.parametrize("seed", FEW)
+@pytest.mark.ovn
 def test_the_oracles_databases_are_databases(seed: int, tmp_path: Path) -> None:
     """OVSDB's own tool checks types, references and unique names."""
     found, made, _ = left_behind(seed, eips=True)

@@ -13,6 +13,7 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 
 from ovnbridge.ovn.raft import Status, parse_status
+from tests.support.needs import require
 
 DEADLINE = 120.0
 
@@ -29,6 +30,7 @@ class Member:
     """One machine of ovn-central. Its power can be cut, and its disk replaced."""
 
     def __init__(self, directory: Path, address: str, members: Sequence[str]) -> None:
+        require("ovn")
         self.directory = directory
         self.address = address
         self.members = list(members)

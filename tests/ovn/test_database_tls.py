@@ -16,6 +16,8 @@ from ovnbridge.ovn.certificate import NodeCertificate
 from ovnbridge.ovn.databases import NODES_PORT
 from ovnbridge.pki.openssl import make_authority, make_certificate, sign
 
+pytestmark = pytest.mark.ovn
+
 
 def write(directory: Path, files: dict[str, bytes]) -> None:
     """As kubelet does with a mounted Secret: all at once, by renaming."""

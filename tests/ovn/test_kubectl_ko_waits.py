@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 import os
+import shutil
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -19,6 +20,8 @@ from ovn_harness import cluster, until
 
 from tests.api.api_harness import embedded_backend, in_thread
 from tests.support import ovsdb
+
+pytestmark = pytest.mark.ovn
 
 ROOT = Path(__file__).parents[2]
 SCHEMAS = Path("/usr/share/ovn")
@@ -45,7 +48,9 @@ class Plugin:
         self._path = directory / "bin"
         for path in (self._places, self._path):
             path.mkdir()
-        self.program("kubectl", KUBECTL.format(python=sys.executable, places=self._places, kubectl="/usr/bin/kubectl"))
+        self.program(
+            "kubectl", KUBECTL.format(python=sys.executable, places=self._places, kubectl=shutil.which("kubectl"))
+        )
 
     def program(self, name: str, text: str) -> None:
         """Something that the plug-in finds before the system's."""
@@ -53,7 +58,7 @@ class Plugin:
         (self._path / name).chmod(0o755)
 
     def kubectl(self, *words: str, **objects: Any) -> None:
-        command = ["/usr/bin/kubectl", f"--kubeconfig={self._kubeconfig}", *words]
+        command = [shutil.which("kubectl"), f"--kubeconfig={self._kubeconfig}", *words]
         subprocess.run(command, input=json.dumps(objects), text=True, check=True, stdout=subprocess.DEVNULL)
 
     def pod(self, name: str, app: str, place: Path, *, phase: str = "Running", ready: bool = True, **meta: Any) -> None:

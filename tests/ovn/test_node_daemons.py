@@ -19,7 +19,7 @@ from ovn_harness import until
 
 from ovnbridge.ovn.reboot import remove_stale_bridges
 
-pytestmark = pytest.mark.skipif(os.geteuid() != 0, reason="needs a network namespace")
+pytestmark = pytest.mark.root
 PIPELINE = {
     "add-tlv-map": "{class=0x102,type=0x80,len=4}->tun_metadata0",
     "add-meter": "meter=1,pktps,stats,bands=type=drop,rate=20",
@@ -114,6 +114,16 @@ def node():
                 os.killpg(process.pid, signal.SIGKILL)
             process.wait()
         print((node.directory / "log").read_text()[-4000:])
+
+
+def test_plain_ovs_appctl_finds_each_daemon_also_after_a_crash(node):
+    for _ in range(2):
+        switch = node.container("switch")
+        until("ovs-vswitchd answers", lambda: "ovs-vswitchd" in node.run("ovs-appctl", "version", check=False), 60)
+        assert len(list(node.directory.glob("ovs-vswitchd.*.ctl"))) == 1
+        os.killpg(switch.pid, signal.SIGKILL)
+        switch.wait()
+    assert "Open_vSwitch" in node.run("ovs-appctl", "-t", "ovsdb-server", "ovsdb-server/list-dbs")
 
 
 def test_a_restart_restores_flows_groups_meters_and_tunnel_options(node):

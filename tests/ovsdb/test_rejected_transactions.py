@@ -54,6 +54,7 @@ def old_nb(short_tmp: Path) -> Iterator[Server]:
 
 @pytest.mark.parametrize("kinds", [*([kind] for kind in BAD), ["constraint violation", "unknown table"]])
 @pytest.mark.parametrize("at", [0, 31, 60])
+@pytest.mark.ovn
 async def test_exactly_the_bad_rows_are_left_out(old_nb: Server, kinds: list[str], at: int) -> None:
     async with World([old_nb.remote], max_items=100).up() as world:
         world.want("ls", switch("ls1"), group("pg"))

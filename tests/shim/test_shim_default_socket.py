@@ -14,6 +14,8 @@ from pathlib import Path
 import pytest
 from shim_harness import ADD, FakeDaemon, Outcome, reply, request, run
 
+pytestmark = pytest.mark.root
+
 DEL = ADD | {"CNI_COMMAND": "DEL"}
 # What remains when libcni's `types.NetConf` is encoded again.
 STRIPPED = [

@@ -4,8 +4,8 @@ from ovnbridge_lab import Lab
 
 
 async def add_external_bridge(lab: Lab, node: str) -> None:
-    """Create `br-ex` on a node with the userspace datapath, with `eth1` as its port."""
-    settings = ("set", "bridge", "br-ex", "datapath_type=netdev", "fail_mode=standalone")
+    """Create `br-ex` on a node, with `eth1` as its port."""
+    settings = ("set", "bridge", "br-ex", f"datapath_type={lab.options.datapath_type}", "fail_mode=standalone")
     await lab.vsctl(
         node, "--may-exist", "add-br", "br-ex", "--", *settings, "--", "--may-exist", "add-port", "br-ex", "eth1"
     )

@@ -8,6 +8,8 @@ import os
 from ovnbridge_lab import Lab
 from ovnbridge_lab.processes import run
 
+from tests.support.needs import require
+
 
 def chart_lab(name=None, *, reason="", **options):
     """Return a Lab with strict tenancy, port security and the webhook. It takes the arguments of `Lab`.
@@ -24,6 +26,7 @@ def chart_lab(name=None, *, reason="", **options):
         options.setdefault("supervisors", False)
     if runs_controller and _departs_from_chart(options) and not reason:
         raise ValueError("this lab departs from the chart's defaults: pass reason='…'")
+    require("root", "ovn")
     return Lab(name, **options)
 
 

@@ -22,6 +22,6 @@ class Listing:
 
 if __name__ == "__main__":
     listing = Listing()
-    status = pytest.main(["--collect-only", "-qqq", "-p", "no:cacheprovider"], plugins=[listing])
+    status = pytest.main(["tests", "--collect-only", "-qqq", "-p", "no:cacheprovider"], plugins=[listing])
     print(json.dumps(listing.tests))
     sys.exit(status)

@@ -19,6 +19,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.support import waiting
+from tests.support.needs import require
 from tests.support.waiting import wait_until
 
 eventually = waiting.until
@@ -46,6 +47,7 @@ class Server:
     """One ovsdb-server process on one database file."""
 
     def __init__(self, directory: Path, file: Path, name: str = "s", remotes: Iterable[str] = ()) -> None:
+        require("ovn")
         self.directory = directory
         self.file = file
         self.socket = directory / f"{name}.sock"
@@ -118,6 +120,7 @@ class Server:
 
 
 def create(file: Path, schema: Path) -> None:
+    require("ovn")
     subprocess.run(["ovsdb-tool", "create", str(file), str(schema)], check=True)
 
 
@@ -131,6 +134,7 @@ class Cluster:
         schema: Path = NB_SCHEMA,
         extra: Callable[[int], Iterable[str]] = lambda number: (),
     ) -> None:
+        require("ovn")
         self.name = json.loads(schema.read_text())["name"]
         self.servers: list[Server] = []
         for number in range(members):

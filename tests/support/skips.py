@@ -1,4 +1,4 @@
-"""A pytest plug-in that fails each skipped test which `ALLOWED` does not name. `.ci/run` switches it on."""
+"""A pytest plug-in that fails each skipped test which `ALLOWED` does not name. Makefile switches it on."""
 
 from __future__ import annotations
 
@@ -9,16 +9,22 @@ import pytest
 
 SWITCH = "OVNBRIDGE_ONLY_LISTED_SKIPS"
 ALLOWED = (
-    # The host's kernel or network. `make test-kernel-nat` runs the first two on the kernel datapath.
-    ("tests/nat/", "this kernel has no module openvswitch"),
+    # The other datapath. tests/unit/test_make_targets.py requires a job with the right one.
+    ("tests/", "needs the kernel datapath"),
+    ("tests/", "needs the userspace datapath"),
+    # The host's kernel or network. The parts on the kernel datapath run the first two.
+    ("tests/cluster/test_evpn.py", "this kernel has no VRFs"),
     ("tests/nat/test_nat_packets.py", "the userspace datapath recirculates a packet at most eight times"),
     ("tests/node/test_encryption.py", "this kernel can"),
     ("tests/faults/test_controller_process.py", "this machine has no address but loopback"),
-    # The image's OVN. `make test` runs both again with that of Debian 12.
+    # The image's OVN. `make test-oldest-ovn` runs both again with that of Debian 12.
     ("tests/unit/model/test_match.py", "this ovn-trace limits the rate of its warnings"),
     ("tests/unit/operations/plans/test_plan_inputs.py", "the installed OVN knows ACL tiers"),
     # `make test-components` runs it on a real API server.
     ("tests/api/test_crds_upgrade.py", "the embedded server has no CEL"),
+    # The lab's stand-ins run the first guide, and a test of its own the second.
+    ("tests/install/test_guides_on_nodes.py", "KubeVirt's images cannot be pulled"),
+    ("tests/install/test_guides_on_nodes.py", "it needs a lab with a leaf"),
     # Further tools for the CNI plug-in, whose installation would take longer than its tests.
     ("tests/shim/test_shim_binary.py", "no clang"),
     ("tests/shim/test_shim_binary.py", "no cross compiler"),

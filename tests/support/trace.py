@@ -35,13 +35,11 @@ from ovnbridge.compile.ovn_defects import is_placeholder
 from ovnbridge.ovsdb.schema import DatabaseSchema
 from tests.support.cluster import Cluster, Json, ip, mac_of, namespace, node, pod
 from tests.support.memory import _SCHEMA, MemoryDatabase, publish_release
+from tests.support.needs import require
 from tests.support.ovsdb import NB_SCHEMA, SB_SCHEMA, dump, spawn
 from tests.support.waiting import wait_until
 
-_TOOLS = ("ovsdb-server", "ovsdb-tool", "ovn-northd", "ovn-nbctl", "ovn-sbctl", "ovn-trace")
-needs_ovn = pytest.mark.skipif(
-    not all(map(shutil.which, _TOOLS)) or not NB_SCHEMA.exists(), reason="OVN is not installed"
-)
+needs_ovn = pytest.mark.ovn
 
 NODES = (node("n-1", "192.168.0.11", "fd01::11"), node("n-2", "192.168.0.12", "fd01::12"))
 JOINS = (ip("n-1", "join", "100.64.0.2"), ip("n-2", "join", "100.64.0.3"))
@@ -366,6 +364,7 @@ def northd_version() -> tuple[int, ...]:
 @contextlib.contextmanager
 def northd() -> Iterator[Ovn]:
     """OVN's central part in a temporary directory."""
+    require("ovn")
     directory = Path(tempfile.mkdtemp(prefix="ovn-", dir="/tmp"))
     ovn = Ovn(directory)
     try:

@@ -74,12 +74,16 @@ def pytest_commands(*targets):
     parser = argparse.ArgumentParser()
     parser.add_argument("paths", nargs="*")
     parser.add_argument("-m", dest="markers", default="True")
-    parser.add_argument("-k", dest="keyword", default="")
+    parser.add_argument("-k", dest="keywords", default="True")
     parser.add_argument("--ignore", action="append", default=[])
     for option in ("-n", "--dist", "--timeout"):
         parser.add_argument(option)
-    lines = re.findall(r"python -m pytest (?!--collect-only)(.*)", run("make", "--dry-run", *targets))
-    return [parser.parse_known_intermixed_args(shlex.split(line))[0] for line in lines]
+    commands = []
+    for prefix, line in re.findall(r"(.*)python -m pytest (?!--collect-only)(.*)", run("make", "--dry-run", *targets)):
+        command, _ = parser.parse_known_intermixed_args(shlex.split(line))
+        command.other_datapath = "userspace" if "with-kernel-datapath" in prefix else "kernel"
+        commands.append(command)
+    return commands
 
 
 def selects(command, test):
@@ -89,7 +93,8 @@ def selects(command, test):
     return (
         any(file.is_relative_to(path) for path in command.paths or ["tests"])
         and not any(file.is_relative_to(path) for path in command.ignore)
-        and command.keyword in test["id"]
+        and not has_marker[command.other_datapath]
+        and eval(command.keywords, {}, {word: word in test["id"] for word in re.findall(r"\w+", command.keywords)})
         and eval(command.markers, {}, has_marker)
     )
 
@@ -100,8 +105,7 @@ def selected(tests, *targets):
 
 
 def ci_targets():
-    (targets,) = re.findall(r"^for target in (.*); do$", (ROOT / ".ci" / "run").read_text(), re.M)
-    return targets.split()
+    return re.findall(r"^part (\S+)", (ROOT / ".ci" / "run").read_text(), re.M)
 
 
 def test_pytest_finds_tests_in_every_test_file(tests):
@@ -117,6 +121,18 @@ def test_every_test_runs_in_ci_or_on_the_schedule(tests):
 def test_make_test_has_a_packet_test_for_each_feature(tests):
     running = [test for test in selected(tests, "test") if not {"skip", "xfail"} & set(test["markers"])]
     assert {feature for test in running for feature in test["features"]} == FEATURES
+
+
+def test_ci_runs_every_test_that_is_not_marked_as_long(tests):
+    short = [test for test in tests if not {"slow", "real_kubernetes", "real_nodes"} & set(test["markers"])]
+    assert selected(short, *ci_targets()) == short
+
+
+def test_the_commands_of_the_readme_compile_neither_a_kernel_nor_ovn():
+    for target in ("demo", "test"):
+        commands = run("make", "--dry-run", target)
+        assert "PATCH_NORTHD=no" in commands
+        assert "kernel" not in commands
 
 
 def test_ci_runs_every_guide(tests):

@@ -1,9 +1,8 @@
-"""In CI, a skip that `tests/support/skips.py` does not list is a failure."""
+"""In a make target, a skip that `tests/support/skips.py` does not list is a failure."""
 
 from __future__ import annotations
 
 import os
-import re
 import subprocess
 import sys
 from pathlib import Path
@@ -41,17 +40,19 @@ def test_only_a_listed_skip_passes_in_ci(tmp_path, switch, status, summary):
     (tmp_path / "conftest.py").write_text((ROOT / "tests" / "conftest.py").read_text())
     (folder / "test_shim_binary.py").write_text(TESTS)
     (folder / "test_module.py").write_text("import pytest\npytest.importorskip('absent')\n")
-    command = [Path(sys.executable).with_name("pytest"), "-q", "--continue-on-collection-errors"]
+    command = [Path(sys.executable).with_name("pytest"), "tests", "-q", "--continue-on-collection-errors"]
     environment = os.environ | {SWITCH: switch, "PYTHONPATH": str(ROOT), "PYTEST_ADDOPTS": ""}
     done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False)
     assert (done.returncode, done.stdout.splitlines()[-1].partition(" in ")[0]) == (status, summary), done.stdout
 
 
-def test_ci_switches_the_check_on():
-    assert re.search(rf"^export {SWITCH}=1\b", (ROOT / ".ci" / "run").read_text(), re.MULTILINE)
+def test_every_make_target_switches_the_check_on():
+    environment = {"PATH": os.environ["PATH"]}
+    command = ["make", "--silent", f"--eval=any: ; @printenv {SWITCH}", "any"]
+    assert subprocess.check_output(command, cwd=ROOT, env=environment, text=True) == "1\n"
 
 
 @pytest.mark.parametrize(("path", "reason"), ALLOWED)
 def test_each_listed_skip_still_exists(path, reason):
-    files = (ROOT / path).glob("*.py") if path.endswith("/") else [ROOT / path]
+    files = (ROOT / path).rglob("*.py") if path.endswith("/") else [ROOT / path]
     assert any(f'"{reason}' in file.read_text() for file in files)

@@ -5,7 +5,6 @@ from __future__ import annotations
 import asyncio
 import copy
 import json
-import shutil
 import subprocess
 from pathlib import Path
 from typing import Any
@@ -126,7 +125,7 @@ def test_southbound_rows() -> None:
 SB_SCHEMA = Path("/usr/share/ovn/ovn-sb.ovsschema")
 
 
-@pytest.mark.skipif(not SB_SCHEMA.exists() or shutil.which("ovsdb-tool") is None, reason="needs OVN")
+@pytest.mark.ovn
 def test_a_real_southbound_database(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """A file that ovsdb-tool made: node1 and a stranger are registered, web1's port is bound nowhere."""
 

@@ -22,7 +22,7 @@ from tests.support.waiting import wait_until
 
 SCENARIOS = sorted(p.name for p in PARITY.glob("*") if (p / "nb.db").is_file())
 BASICS = PARITY / "01-basics"
-needs_ovsdb = pytest.mark.skipif(shutil.which("ovsdb-server") is None, reason="no ovsdb-server")
+needs_ovsdb = pytest.mark.ovn
 
 
 class Plan:

@@ -97,7 +97,7 @@ def test_without_southbound(capsys: pytest.CaptureFixture[str]) -> None:
     assert "not examined" not in capsys.readouterr().err
 
 
-@pytest.mark.skipif(not SB_SCHEMA.exists() or shutil.which("ovn-sbctl") is None, reason="OVN is not installed")
+@pytest.mark.ovn
 def test_every_form_of_the_database(sb: Path, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """A server's file, its backup, its dump, and the readable form: the same plan."""
     expected = plan(capsys, sb)
