@@ -115,8 +115,8 @@ class Connector:
         keep = self._switch.installed(wanted.host)
         shared = attachment.migrating and attachment.owner != request.pod  # The guest still runs on another node.
         try:
-            if shared and not keep:
-                await self._drop_resets(request)
+            if (shared or attachment.of_machine) and not keep:
+                await self._prevent_resets(request, is_target=shared)
             with self._timed("interface"):
                 build = self._build_vhost_user if is_vhost_user(request) else self._build
                 built = await build(request, attachment, wanted, doubt)
@@ -153,10 +153,12 @@ class Connector:
         finally:
             self._waited(phase, time.monotonic() - started)
 
-    async def _drop_resets(self, request: Request) -> None:
-        """Filter the target pod of a migration. A failure only risks some connections, so the ADD continues."""
+    async def _prevent_resets(self, request: Request, *, is_target: bool) -> None:
+        """Prepare a machine's pod for migrations. A failure only risks some connections, so the ADD continues."""
         try:
-            await self._kernel.run(migration.drop_resets, request.netns, request.interface)
+            if is_target:
+                await self._kernel.run(migration.drop_resets, request.netns, request.interface)
+            await self._kernel.run(migration.translate_any_segment, request.netns)
         except (netns.NamespaceGone, OSError) as error:
             log.warning("the migration may reset connections of the guest", pod=request.pod_key, error=error)
 

@@ -1,7 +1,11 @@
-"""Keeps the target pod of a live migration from resetting the guest's connections. Blocking.
+"""Keeps the two pods of a live migration from resetting the guest's connections. Blocking.
 
-The pod's kernel has the machine's address until KubeVirt moves it to the guest. OVN delivers the machine's packets to
-the pod for a moment before `activation-strategy` takes effect, and the kernel has no socket for them.
+The target's kernel has the machine's address until KubeVirt moves it to the guest. OVN delivers the machine's packets
+to the pod for a moment before `activation-strategy` takes effect, and the kernel has no socket for them.
+
+With the binding `masquerade`, the source's kernel keeps that address, and translates it to the guest's. OVN delivers to
+both pods for a moment after the guest has moved. The source then sees a client acknowledge data that left through the
+target. Its connection tracker takes that segment for invalid and does not translate it, so the kernel answers it.
 """
 
 from __future__ import annotations
@@ -9,6 +13,7 @@ from __future__ import annotations
 from typing import Final
 
 from ovnbridge.node.linux import netns, nft
+from ovnbridge.node.linux.interfaces import set_sysctls
 
 _SECONDS: Final = 120
 """The lifetime of the filter, which exceeds the timeout of an ADD. The kernel ends it, also if the agent restarts."""
@@ -38,3 +43,9 @@ def drop_resets(path: str, interface: str) -> None:
         raise OSError(f"nftables cannot match the interface name {interface!r}")
     with netns.entered(path):
         nft.load(_RULES.format(interface=interface, seconds=_SECONDS))
+
+
+def translate_any_segment(path: str) -> None:
+    """Let a sandbox's connection tracker accept TCP segments outside the window. Raises NamespaceGone, OSError."""
+    with netns.entered(path):
+        set_sysctls({"netfilter/nf_conntrack_tcp_be_liberal": "1"})
