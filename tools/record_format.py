@@ -6,7 +6,8 @@ The sample holds the Kubernetes objects, the database files of OVN and of each n
 of /metrics. If the release can make them, it also holds a sysdump and the Secrets with certificates. Since format 3,
 further labs add a sysdump of each example in `EXAMPLES`, and a sysdump and the Raft files of the large layout.
 Since format 4, two more add exported flow files and the files of a DPDK node. They need the programs of
-`VARIANT=dpdk tools/with-image-programs`.
+`VARIANT=dpdk tools/with-image-programs`. Format 5 adds sysdumps with tenant networks, cluster access, EVPN and the
+messages between controller and agents, and two migrations (`record_migration.py`).
 """
 
 from __future__ import annotations
@@ -24,6 +25,7 @@ from pathlib import Path
 from typing import Any
 
 from public_api import DATA, checkout
+from record_migration import migrations
 
 KINDS = ("Namespace", "Node", "Pod", "Service", "EndpointSlice", "IP", "Subnet", "Vpc")
 EXTRA = """
@@ -46,16 +48,18 @@ EXAMPLES = {
     "egress-gateway": ("--for=condition=Ready", "-n", "billing", "vpc-egress-gateways/partners"),
 }
 """The arguments with which `kubectl wait` waits for each example."""
+PATIENCE = 300
+GATEWAYS = ("label", "node", "node1", "node2", "ovn.kubernetes.io/external-gw=true")
 
 
-async def sysdump(lab: Any, file: Path) -> None:
-    """Run the release's sysdump command."""
+async def sysdump(lab: Any, file: Path, *flags: str) -> None:
+    """Run the release's sysdump command, with the flags of the controller."""
     await asyncio.sleep(5)  # statuses are written last
     command = [sys.executable, "-m", "ovnbridge", "sysdump", f"--kubeconfig={lab.kubeconfig}", "-o", str(file)]
     for kind in ("nb", "sb"):
         sockets = lab.directory.glob(f"central/run/ovn{kind}_db*.sock")
         command.append(f"--{kind}={','.join(f'unix:{socket}' for socket in sockets)}")
-    await asyncio.to_thread(subprocess.run, command, check=True)
+    await asyncio.to_thread(subprocess.run, [*command, *flags], check=True)
 
 
 async def example(package: Any, root: Path, name: str, target: Path) -> None:
@@ -118,6 +122,53 @@ async def dpdk_node(package: Any, root: Path, target: Path) -> None:
         subprocess.run(["ovsdb-tool", "compact", root / "dpdk-conf.db", target / "dpdk" / "conf.db"], check=True)
 
 
+async def wait(lab: Any, *words: str) -> None:
+    """Run `kubectl wait`."""
+    await lab.kubectl("wait", f"--timeout={PATIENCE}s", *words, timeout=PATIENCE + 10)
+
+
+async def tenants(package: Any, root: Path, target: Path) -> None:
+    """Save a sysdump with a shared tenant network, and with two VPCs that have cluster access and share a Service."""
+    async with package.Lab(f"format{os.getpid()}", nodes=2, chart_defaults=True, supervisors=False) as lab:
+        await lab.kubectl(*GATEWAYS)
+        for name in ("network-class", "cluster-access", "tenant-network"):
+            await lab.apply(root / "examples" / f"{name}.yaml")
+        shared = json.dumps({"spec": {"sharedWith": ["store-reports"]}})
+        await lab.kubectl("patch", "-n", "store", "tenantnetwork/main", "--type=merge", "-p", shared)
+        await wait(lab, "--for=condition=Ready", "-n", "store", "tenantnetwork/main")
+        await lab.apply(root / "examples" / "tenant-network-join.yaml")
+        await lab.kubectl("annotate", "-n", "blog", "service/web", "ovnbridge.io/namespaces=shop")
+        await lab.kubectl("annotate", "vpc/shop", "ovnbridge.io/imports=blog/web")
+        await lab.kubectl("annotate", "namespace/blog", "ovnbridge.io/external-ips=192.0.2.0/28")
+        await wait(lab, "--for=condition=ClusterAccess", "vpc/shop", "vpc/blog")
+        await lab.wait_pods(timeout=PATIENCE)
+        await sysdump(lab, target / "tenants.tar.gz", "--tenancy=strict", "--port-security=true")
+
+
+async def evpn(package: Any, root: Path, target: Path) -> None:
+    """Save a sysdump with a VPC and a segment in an EVPN fabric."""
+    async with package.Lab(f"format{os.getpid()}", nodes=2, evpn="leaf") as lab:
+        await lab.kubectl(*GATEWAYS)
+        await lab.apply(root / "examples" / "evpn-vpc.yaml")
+        await wait(lab, "--for=condition=Evpn", "vpc/shop", "subnet/servers")
+        await lab.wait_pods(timeout=PATIENCE)
+        await sysdump(lab, target / "evpn.tar.gz")
+
+
+async def messages(package: Any, root: Path, target: Path) -> None:
+    """Save a sysdump with the messages about total rates, flow sampling and a floating IP that was just deleted."""
+    async with package.Lab(f"format{os.getpid()}", nodes=2, controller_args=["--flow-records=all"]) as lab:
+        await lab.apply(root / "examples" / "vpc-nat.yaml")
+        await wait(lab, *EXAMPLES["vpc-nat"])
+        await lab.kubectl("annotate", "namespace/shop", "ovnbridge.io/total-egress-rate=1")
+        await lab.wait_pods(timeout=PATIENCE)
+        load = ("ping", "-q", "-s", "1200", "-i", "0.01", "-w", "40", "203.0.113.10")
+        sending = asyncio.create_task(lab.exec("web", *load, namespace="shop", check=False, timeout=PATIENCE))
+        await lab.kubectl("delete", "ovn-fips/web")
+        await sysdump(lab, target / "messages.tar.gz")
+        await sending
+
+
 async def certificates(lab: Any, target: Path) -> None:
     """Let the release make its CAs and the databases' certificate, and save the Secrets."""
     from ovnbridge.ovsdb.transport import TlsFiles
@@ -175,6 +226,11 @@ async def run(root: Path, target: Path) -> None:
     if (root / "docs" / "guide" / "dpdk.md").exists():
         await exported_flows(package, root, target)
         await dpdk_node(package, root, target)
+    if (root / "examples" / "tenant-network.yaml").exists():
+        await tenants(package, root, target)
+        await evpn(package, root, target)
+        await messages(package, root, target)
+        await migrations(root, target / "migrations")
 
 
 def record(commit: str) -> None:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import importlib
 import json
-import os
 import subprocess
 import sys
 
@@ -94,7 +93,7 @@ def test_the_product_loads_no_code_for_former_names():
     assert {"ovnbridge.compat.gateway", "ovnbridge.compat.unused"}.isdisjoint(loaded)
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+@pytest.mark.root
 def test_the_gateway_functions_of_release_0_2_0_configure_a_namespace():
     command = ["unshare", "--net", "sh", "-ec", GATEWAY_LINKS, "sh", sys.executable, "-c", GATEWAY_PROGRAM]
     done = subprocess.run(command, capture_output=True, text=True)

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import asyncio
 import base64
+import contextlib
 import json
 import subprocess
 import sys
 import tarfile
+import tempfile
 from datetime import datetime
 from pathlib import Path
 from typing import Any
@@ -15,6 +17,7 @@ from typing import Any
 import pytest
 from ovnbridge_lab.api import ApiServer
 
+from ovnbridge import cli
 from ovnbridge.kube.admission import SECRET
 from ovnbridge.kube.connection import Connection
 from ovnbridge.node.collect import orphans
@@ -32,24 +35,19 @@ from ovnbridge.ovsdb.transport import TlsFiles, tls_context
 from ovnbridge.roles.certificates import DatabaseCertificates
 from tests.support.dpdk import dpdk_database
 from tests.support.labs import chart_lab
+from tests.support.samples import SAMPLES, contains, since_format, unpack
 
 ROOT = Path(__file__).parents[2]
-SAMPLES = {
-    path.name.removeprefix("stored-").split(".")[0]: path for path in Path(__file__).parent.glob("data/stored-*")
-}
-SINCE_FORMAT_2 = sorted(SAMPLES.keys() - {"996aae9"})
-every_format = pytest.mark.parametrize("sample", sorted(SAMPLES), indirect=True)
-since_format_2 = pytest.mark.parametrize("sample", SINCE_FORMAT_2, indirect=True)
-since_format_3 = pytest.mark.parametrize("sample", sorted(set(SINCE_FORMAT_2) - {"13d37ee"}), indirect=True)
-
-since_format_4 = pytest.mark.parametrize("sample", sorted(set(SINCE_FORMAT_2) - {"13d37ee", "e32779c2"}), indirect=True)
+every_format = pytest.mark.parametrize("sample", since_format(1), indirect=True)
+since_format_2 = pytest.mark.parametrize("sample", since_format(2), indirect=True)
+since_format_3 = pytest.mark.parametrize("sample", since_format(3), indirect=True)
+since_format_4 = pytest.mark.parametrize("sample", since_format(4), indirect=True)
+since_format_5 = pytest.mark.parametrize("sample", since_format(5), indirect=True)
 
 
 @pytest.fixture
 def sample(request: pytest.FixtureRequest, tmp_path: Path) -> Path:
-    with tarfile.open(SAMPLES[request.param]) as archive:
-        archive.extractall(tmp_path, filter="data")
-    return tmp_path
+    return unpack(request.param, tmp_path)
 
 
 def items(sample: Path, plural: str) -> list[dict[str, Any]]:
@@ -57,10 +55,10 @@ def items(sample: Path, plural: str) -> list[dict[str, Any]]:
 
 
 def planned(*source: str | Path) -> dict[str, Any]:
-    command = [sys.executable, "-m", "ovnbridge", "plan", "--output=json", "--from-dir", *source]
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
-    assert done.returncode in (0, 2), done.stderr
-    return json.loads(done.stdout)
+    with tempfile.TemporaryFile("w+") as output, contextlib.redirect_stdout(output):
+        assert cli.main(["plan", "--output=json", "--from-dir", *map(str, source)]) in (0, 2)
+        output.seek(0)
+        return json.load(output)
 
 
 def assert_adopted(*source: str | Path) -> None:
@@ -117,9 +115,42 @@ def test_the_annotation_keeps_the_large_layout(sample: Path) -> None:
 @since_format_4
 def test_a_vpc_stays_isolated(sample: Path) -> None:
     """The sample's default Vpc has `default-isolation`, and `shop` has no annotation of its own."""
-    rows = planned(sample / "vpc-nat.tar.gz")["summary"]["owners"]["vpc-isolation shop"]
+    plan = planned(sample / "vpc-nat.tar.gz")
+    # The isolated VPCs of one external subnet share their rows, and the plan names only the first of them.
+    (rows,) = (rows for owner, rows in plan["summary"]["owners"].items() if owner.startswith("vpc-isolation "))
     assert rows["adopt"]
-    assert not rows["remove"]
+    assert [one for one in plan["operations"] if one.get("table") in ("ACL", "Port_Group", "Address_Set")] == []
+
+
+@since_format_5
+@pytest.mark.parametrize(
+    ("name", "flags", "owners"),
+    [
+        ("tenants", ["--nb-layout=auto", "--vpc-source-routes=false"], ["pod store-reports/report", "vpc blog"]),
+        ("evpn", [], ["vpc-evpn shop", "subnet-evpn servers"]),
+    ],
+)
+def test_tenant_networks_cluster_access_and_evpn_stay(
+    sample: Path, name: str, flags: list[str], owners: list[str]
+) -> None:
+    plan = planned(sample / f"{name}.tar.gz", *flags)
+    kept = (
+        "IP",
+        "Pod",
+        "Vpc",
+        "Subnet",
+        "TenantNetwork",
+        "OvnEip",
+        "NAT",
+        "Logical_Switch_Port",
+        "Logical_Router_Port",
+    )
+    for one in plan["operations"]:
+        assert one["operation"] != "delete", one
+        assert one.get("table", one.get("kind")) not in kept, one
+    assert not plan["summary"]["problems"]
+    assert not plan["summary"]["northbound"]["foreign"]
+    assert all(plan["summary"]["owners"][owner]["adopt"] for owner in owners)
 
 
 @since_format_4
@@ -140,15 +171,6 @@ def flows_in(text: str) -> list[dict[str, Any]]:
     return [line | {"time": datetime.fromisoformat(line["time"])} for line in lines if "coverage" not in line]
 
 
-def contains(later: Any, stored: Any) -> bool:
-    """Whether a JSON value equals a stored one, apart from keys that a later release added."""
-    if isinstance(stored, dict):
-        return all(key in later and contains(later[key], value) for key, value in stored.items())
-    if isinstance(stored, list):
-        return len(later) == len(stored) and all(map(contains, later, stored))
-    return bool(later == stored)
-
-
 @since_format_4
 def test_a_dpdk_node_can_return_to_the_kernel_datapath(sample: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     with dpdk_database(sample / "dpdk", monkeypatch):
@@ -162,6 +184,7 @@ def test_a_dpdk_node_can_return_to_the_kernel_datapath(sample: Path, monkeypatch
 
 
 @since_format_4
+@pytest.mark.ovn
 async def test_the_agent_keeps_a_vhost_user_port(sample: Path) -> None:
     (interface,) = (row for row in await interfaces_of(sample / "dpdk" / "conf.db") if pod_of(row["external_ids"]))
     assert pod_of(interface["external_ids"]) == "machines/guest"
@@ -172,6 +195,7 @@ async def test_the_agent_keeps_a_vhost_user_port(sample: Path) -> None:
 
 
 @since_format_3
+@pytest.mark.ovn
 def test_raft_files_keep_their_rows(sample: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("OVN_DBDIR", str(sample))
     monkeypatch.setenv("OVN_RUNDIR", str(sample / "run"))
@@ -187,6 +211,7 @@ def test_raft_files_keep_their_rows(sample: Path, monkeypatch: pytest.MonkeyPatc
 
 
 @since_format_2
+@pytest.mark.ovn
 def test_database_files_keep_their_rows(sample: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("OVN_DBDIR", str(sample))
     monkeypatch.setenv("OVN_RUNDIR", str(sample / "run"))
@@ -219,6 +244,7 @@ async def interfaces_of(file: Path) -> list[Any]:
 
 
 @every_format
+@pytest.mark.ovn
 async def test_the_agent_recognises_the_ports_of_its_pods(sample: Path) -> None:
     pods = items(sample, "pods")
     owners = {"{namespace}/{name}".format(**pod["metadata"]) for pod in pods if pod["spec"]["nodeName"] == "node1"}

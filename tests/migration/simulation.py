@@ -72,6 +72,7 @@ class Simulation:
             server = ApiServer()
             await server.start()
             self._stack.push_async_callback(server.stop)
+        self._server = server
         self.kubeconfig.write_text(json.dumps(server.kubeconfig()))
         self.api = await Connection.open(kubeconfig=str(self.kubeconfig))
         self._stack.push_async_callback(self.api.close)
@@ -102,6 +103,13 @@ class Simulation:
         await self.cluster.wait("the CRDs are served", self._unserved_kinds)
         await self._create_recorded()
         await self.cluster.wait("Kube-OVN runs", lambda: parts.unready(self.cluster, *parts.WORKLOADS))
+
+    def resume(self, recorded):
+        """Take the cluster and the command's directory from a folder of `tools/record_migration.py`."""
+        shutil.copytree(recorded / "migration", self.files)
+        self._server.restore(json.loads((recorded / "cluster.json").read_text()))
+        self._serve_databases({file.name: file.read_bytes() for file in (recorded / "databases").iterdir()})
+        self._stack.push_async_callback(self._stop, asyncio.create_task(self._run_nodes()))
 
     async def install_release(self, name, objects):
         await asyncio.to_thread(
@@ -181,6 +189,9 @@ class Simulation:
     def _start_databases(self, version):
         contents = {"ovnnb_db": kube_ovn.recorded_northbound(version), "ovnsb_db": kube_ovn.recorded_southbound()}
         contents |= dict.fromkeys(kube_ovn.MEMBERS, (kube_ovn.RECORDED / "conf.db").read_bytes())
+        self._serve_databases(contents)
+
+    def _serve_databases(self, contents):
         self.servers = {}
         for name, content in contents.items():
             file = self._sockets / f"{name}.db"

@@ -10,7 +10,7 @@ import asyncio
 import logging
 import socket
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 
 import msgspec
 from aiohttp import SocketFactoryType, web
@@ -100,6 +100,16 @@ class ApiServer:
             "contexts": [{"name": "lab", "context": {"cluster": "lab", "user": "lab"}}],
             "current-context": "lab",
         }
+
+    def restore(self, objects: Iterable[Object]) -> None:
+        """Store objects unchanged, as the restore of a backup does. They keep their UIDs and statuses."""
+        for obj in sorted(objects, key=lambda obj: obj["kind"] != "CustomResourceDefinition"):
+            kind = (obj["apiVersion"], obj["kind"])
+            resource = next(one for one in self._registry if (one.group_version, one.kind) == kind)
+            key = (obj["metadata"].get("namespace", ""), obj["metadata"]["name"])
+            resource.collection.write(key, resource.stored(obj))
+            if obj["kind"] == "CustomResourceDefinition":
+                self._registry.install(obj)
 
     def compact(self) -> None:
         """Discard all history, so that every earlier resourceVersion has expired."""
