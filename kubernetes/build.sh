@@ -8,6 +8,9 @@
 #   kubernetes/build.sh conformance   also Kubernetes' own network tests, and those of the network-policy-api
 #   kubernetes/build.sh metallb       the control plane, and MetalLB's controller and speaker
 #   kubernetes/build.sh --print       print the directory that holds (or will hold) the binaries, and build nothing
+#
+# OVNBRIDGE_KUBERNETES=1.29 selects an older version, which takes what it can from conda-forge and Debian. The rest is built
+# once, into the newest version's directory, and the older version's directory has links to it.
 set -eu
 
 here=$(CDPATH='' cd -- "$(dirname -- "$0")" && pwd)
@@ -47,6 +50,7 @@ metallb-speaker          metallb     go.universe.tf/metallb                 /spe
 required() { sed -n "s|^\(require\)\{0,1\}[[:space:]]*$2 \(v[0-9][^ ]*\).*|\2|p" "$here/$1/go.mod" | head -n 1; }
 kubernetes_version=$(required cluster k8s.io/kubernetes)
 go_needed=$(sed -n 's/^go //p' "$here/cluster/go.mod")
+older_versions='1.29.4 1.30.3 1.31.4 1.32.3 1.33.4 1.34.3'
 # Fetched as a Go module when the installed go is too old. Any release from $go_needed on will do.
 go_toolchain=go1.26.8
 
@@ -55,8 +59,26 @@ output=${OVNBRIDGE_CACHE:-$HOME/.cache/ovnbridge}/kubernetes/$kubernetes_version
 say() { echo "kubernetes/build.sh: $*"; }
 die() { say "$*" >&2; exit 1; }
 
+selected=
+for version in $older_versions "${kubernetes_version#v}"; do
+    case ${OVNBRIDGE_KUBERNETES:-} in '' | "${version%.*}") selected=$version ;; esac
+done
+[ -n "$selected" ] ||
+    die "OVNBRIDGE_KUBERNETES=$OVNBRIDGE_KUBERNETES is not available: give 1.MINOR of $older_versions or ${kubernetes_version#v}"
+selected_output=${output%/*}/v$selected
+older_nodes=${output%/*}/older-nodes
+is_older() { [ "$selected_output" != "$output" ]; }
+
+if is_older; then
+    control_plane=$(echo "$control_plane" | grep '^etcd ')  # conda-forge's is older than Kubernetes recommends
+    # No package has agnhost, which takes minutes to build. So it comes with the next level.
+    multus=$(printf '%s\n' "$multus"; echo "$nodes" | grep '^agnhost ')
+    nodes=
+fi
+case ${1:-} in nodes | multus | conformance) has_nodes=yes ;; *) has_nodes= ;; esac
+
 case ${1:-} in
-    --print) echo "$output"; exit 0 ;;
+    --print) echo "$selected_output"; exit 0 ;;
     '') wanted=$control_plane ;;
     nodes) wanted=$control_plane$nodes ;;
     multus) wanted=$control_plane$nodes$multus ;;
@@ -150,6 +172,13 @@ build() {
 exec 9>"$output/.lock"
 flock 9
 
+if is_older; then
+    "$here/fetch.sh" conda-forge kubernetes-server=="$selected" "$selected_output" \
+        kube-apiserver kube-controller-manager kube-scheduler kubelet kube-proxy
+    # The tests and the manual use options that an old kubectl lacks, such as `wait --for=create`.
+    "$here/fetch.sh" conda-forge kubernetes-client=="${older_versions##* }" "$selected_output" kubectl
+fi
+
 todo=$(missing)
 if [ -n "$todo" ]; then
     go=$(find_go)
@@ -162,14 +191,39 @@ if [ -n "$todo" ]; then
 $todo
 END
 else
-    say "nothing to build: Kubernetes $kubernetes_version is in $output"
+    say "nothing to build: Kubernetes v$selected is in $selected_output"
 fi
-# Images are made anew when their recipe or the programs in them change.
-if [ "${1:-}" = nodes ] || [ "${1:-}" = multus ] || [ "${1:-}" = conformance ]; then
-    recipe=$(cat "$here"/images/* "$here/cluster/go.mod" "$here/coredns/go.mod" | cksum)
-    if [ "$(cat "$output/images/recipe" 2>/dev/null)" != "$recipe" ]; then
+
+# images FOLDER: they are made anew when their recipe or the programs in them change.
+images() {
+    recipe=$({ cat "$here"/images/* "$here/cluster/go.mod" "$here/coredns/go.mod"; find "$1" -name agnhost; } | cksum)
+    if [ "$(cat "$1/images/recipe" 2>/dev/null)" != "$recipe" ]; then
         say "making container images"
-        "$here/images/build.sh" "$output"
-        echo "$recipe" > "$output/images/recipe"
+        "$here/images/build.sh" "$1"
+        echo "$recipe" > "$1/images/recipe"
     fi
+}
+
+# link FOLDER FILE…: gives a folder a link to each of the files that exists.
+link() {
+    folder=$1
+    shift
+    for file; do
+        [ ! -e "$file" ] || ln -sfr -t "$folder" "$file"
+    done
+}
+
+if ! is_older; then
+    [ -z "$has_nodes" ] || images "$output"
+    exit 0
+fi
+echo "$wanted" | while read -r name _; do link "$selected_output" "$output/$name"; done
+link "$selected_output" "$output"/policy.*.yaml
+if [ -n "$has_nodes" ]; then
+    "$here/fetch.sh" debian containerd "$older_nodes" containerd containerd-shim-runc-v2 ctr
+    "$here/fetch.sh" conda-forge cni-plugins==1.3.0 "$older_nodes" loopback portmap bridge macvlan ipvlan host-local
+    "$here/fetch.sh" conda-forge coredns==1.8.4 "$older_nodes" coredns
+    link "$older_nodes" "$output/agnhost"
+    images "$older_nodes"
+    link "$selected_output" "$older_nodes"/*
 fi

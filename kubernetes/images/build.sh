@@ -60,7 +60,8 @@ ln -sf dash debian/usr/bin/sh
 ln -sf nc.openbsd debian/usr/bin/nc
 ln -sf gawk debian/usr/bin/awk
 mkdir debian/uploads
-cp "$binaries/agnhost" "$binaries/coredns" pause/stand-in debian
+cp "$binaries/coredns" pause/stand-in debian
+[ ! -e "$binaries/agnhost" ] || cp "$binaries/agnhost" debian
 ln -s agnhost debian/agnhost-2
 openssl req -x509 -newkey rsa:2048 -nodes -days 36500 -subj /CN=localhost -addext subjectAltName=DNS:localhost,IP:127.0.0.1 \
     -keyout debian/localhost.key -out debian/localhost.crt 2> /dev/null

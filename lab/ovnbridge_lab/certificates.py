@@ -29,7 +29,8 @@ class Certificate:
 class CertificateAuthority:
     """A CA stored in a directory. An existing CA is reused, so that earlier client certificates stay valid."""
 
-    def __init__(self, directory: Path) -> None:
+    def __init__(self, directory: Path, name: str = "ovnbridge-lab") -> None:
+        self._name = name
         self.directory = directory
         self.certificate = directory / "ca.crt"
         self.key = directory / "ca.key"
@@ -39,7 +40,7 @@ class CertificateAuthority:
         if self.certificate.exists() and self.key.exists():
             return
         extensions = ("basicConstraints=critical,CA:TRUE", "keyUsage=critical,keyCertSign,cRLSign,digitalSignature")
-        self._request("ca", ("CN=ovnbridge-lab",), extensions)
+        self._request("ca", (f"CN={self._name}",), extensions)
 
     def server(self, name: str, alternatives: Sequence[str]) -> Certificate:
         """Issue a TLS server certificate for these host names and addresses."""

@@ -33,6 +33,7 @@ from ovnbridge_lab.kubernetes_configuration import (
 )
 
 VERSION = "v1.36.4"
+OLDER_VERSIONS = ("v1.29.4", "v1.30.3", "v1.31.4", "v1.32.3", "v1.33.4", "v1.34.3")
 KUBECTL = "kubectl"
 ESSENTIAL = (ETCD, API_SERVER, KUBECTL)
 ALL = (*ESSENTIAL, CONTROLLER_MANAGER, SCHEDULER)
@@ -53,12 +54,30 @@ def built() -> Path:
     return Path(os.environ.get("OVNBRIDGE_CACHE") or Path.home() / ".cache" / "ovnbridge") / "kubernetes"
 
 
-def find_binaries(version: str = VERSION, names: Sequence[str] = ESSENTIAL) -> Path | None:
+def selected_version() -> str:
+    """Return the version that `OVNBRIDGE_KUBERNETES=1.MINOR` selects, or the newest. Raises ControlPlaneError."""
+    wanted = os.environ.get("OVNBRIDGE_KUBERNETES")
+    versions = {version[1:].rpartition(".")[0]: version for version in (*OLDER_VERSIONS, VERSION)}
+    if not wanted:
+        return VERSION
+    if wanted not in versions:
+        raise ControlPlaneError(f"OVNBRIDGE_KUBERNETES={wanted} is not available: give one of {', '.join(versions)}")
+    if os.environ.get("KUBEBUILDER_ASSETS"):
+        raise ControlPlaneError("OVNBRIDGE_KUBERNETES and KUBEBUILDER_ASSETS both choose the programs: unset one")
+    return versions[wanted]
+
+
+def is_before(minor: int) -> bool:
+    """Return whether the selected version is older than 1.`minor`."""
+    return int(selected_version().split(".")[1]) < minor
+
+
+def find_binaries(version: str = "", names: Sequence[str] = ESSENTIAL) -> Path | None:
     """Return the folder that has these binaries: `KUBEBUILDER_ASSETS`, or else the cache.
 
-    Returns None if neither does.
+    Returns None if neither does. The default version is the selected one.
     """
-    folders = [built() / version]
+    folders = [built() / (version or selected_version())]
     if assets := os.environ.get("KUBEBUILDER_ASSETS"):
         folders.insert(0, Path(assets))
     for folder in folders:
@@ -311,7 +330,9 @@ class RealControlPlane:
 
     def _check_commands(self) -> None:
         if self._binaries is None:
-            raise ControlPlaneError(f"no Kubernetes {VERSION} binaries: run `make kube` or set KUBEBUILDER_ASSETS")
+            raise ControlPlaneError(
+                f"no Kubernetes {selected_version()} binaries: run `make kube` or set KUBEBUILDER_ASSETS"
+            )
         for name in (KUBECTL, *self._configuration.components):
             if not os.access(self._binary(name), os.X_OK):
                 raise ControlPlaneError(f"{self._binary(name)} is missing")

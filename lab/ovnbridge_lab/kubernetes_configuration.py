@@ -24,6 +24,7 @@ SCHEDULER = "kube-scheduler"
 IPAddress = ipaddress.IPv4Address | ipaddress.IPv6Address
 
 _ADMIN = "admin"
+_FRONT_PROXY = "front-proxy-client"
 # etcd insists on URLs with host and port here. A single member never dials them, and it listens on unix sockets only.
 _ETCD_ADVERTISED = "http://127.0.0.1:1"
 _ISSUER = "https://kubernetes.default.svc.cluster.local"
@@ -82,6 +83,8 @@ class Configuration:
         # token and a set of connections per controller.
         authority.client(CONTROLLER_MANAGER, "system:kube-controller-manager", ("system:masters",))
         authority.client(SCHEDULER, "system:kube-scheduler")
+        self._proxy_authority.ensure()
+        self._proxy_authority.client(_FRONT_PROXY, _FRONT_PROXY)
         self._write_kubeconfig(_ADMIN, self.kubeconfig_path)
         self._write_kubeconfig(CONTROLLER_MANAGER, self._kubeconfig_file(CONTROLLER_MANAGER))
         self._write_kubeconfig(SCHEDULER, self._kubeconfig_file(SCHEDULER))
@@ -131,6 +134,11 @@ class Configuration:
     @property
     def _authority(self) -> CertificateAuthority:
         return CertificateAuthority(self._pki)
+
+    @property
+    def _proxy_authority(self) -> CertificateAuthority:
+        """Its client may name any user in a header, so it must not be the CA of the ordinary clients."""
+        return CertificateAuthority(self._pki / "front-proxy", name="ovnbridge-lab-front-proxy")
 
     @property
     def _scheduler_file(self) -> Path:
@@ -187,7 +195,20 @@ class Configuration:
         if CONTROLLER_MANAGER not in self.components:
             # Without a controller-manager, the ServiceAccounts that this plug-in requires do not exist.
             flags.append("--disable-admission-plugins=ServiceAccount")
-        return [*flags, *self.api_flags]
+        return [*flags, *self._aggregation_flags(), *self.api_flags]
+
+    def _aggregation_flags(self) -> list[str]:
+        """Return the flags with which the server of an APIService learns who has called, as kubeadm sets them."""
+        authority = self._proxy_authority
+        return [
+            f"--proxy-client-cert-file={authority.directory / _FRONT_PROXY}.crt",
+            f"--proxy-client-key-file={authority.directory / _FRONT_PROXY}.key",
+            f"--requestheader-client-ca-file={authority.certificate}",
+            f"--requestheader-allowed-names={_FRONT_PROXY}",
+            "--requestheader-username-headers=X-Remote-User",
+            "--requestheader-group-headers=X-Remote-Group",
+            "--requestheader-extra-headers-prefix=X-Remote-Extra-",
+        ]
 
     def _controller_manager_flags(self) -> list[str]:
         return [

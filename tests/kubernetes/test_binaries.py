@@ -9,9 +9,22 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from ovnbridge_lab.kubernetes import ALL, ESSENTIAL, VERSION, find_binaries
+from ovnbridge_lab.kubernetes import (
+    ALL,
+    ESSENTIAL,
+    OLDER_VERSIONS,
+    VERSION,
+    ControlPlaneError,
+    find_binaries,
+    selected_version,
+)
 
 SOURCE = Path(__file__).parents[2] / "kubernetes"
+
+
+@pytest.fixture
+def newest(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delenv("OVNBRIDGE_KUBERNETES", raising=False)
 
 
 def make_binaries(folder: Path, *names: str) -> Path:
@@ -28,6 +41,7 @@ def test_the_version_is_the_one_that_is_built() -> None:
     assert staging == {VERSION.replace("v1.", "v0.")}
 
 
+@pytest.mark.usefixtures("newest")
 def test_the_environment_comes_before_the_cache(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("OVNBRIDGE_CACHE", str(tmp_path))
     monkeypatch.delenv("KUBEBUILDER_ASSETS", raising=False)
@@ -59,15 +73,30 @@ def test_build_and_find_binaries_mean_the_same_folder(tmp_path: Path, monkeypatc
     assert find_binaries(names=ALL) == Path(printed)
 
 
-def test_build_reports_that_go_is_missing(tmp_path: Path) -> None:
+@pytest.mark.parametrize("version", [*OLDER_VERSIONS, VERSION])
+def test_one_variable_selects_the_version_for_both(version: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.delenv("KUBEBUILDER_ASSETS", raising=False)
+    monkeypatch.setenv("OVNBRIDGE_KUBERNETES", version[1:5])
+    assert Path(build("--print").stdout.strip()).name == selected_version() == version
+
+
+def test_an_unknown_version_is_an_error_and_no_reason_to_skip(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("OVNBRIDGE_KUBERNETES", "1.28")
+    assert "1.28 is not available" in build("--print").stderr
+    with pytest.raises(ControlPlaneError, match=r"give one of 1\.29"):
+        find_binaries()
+
+
+@pytest.mark.parametrize(("version", "program"), [("", "go"), ("1.29", "micromamba")])
+def test_build_reports_a_missing_program(version: str, program: str, tmp_path: Path) -> None:
     tools = tmp_path / "tools"
     tools.mkdir()
     for name in ("awk", "cat", "date", "dirname", "flock", "grep", "head", "mkdir", "sed", "sh", "sort"):
         if found := shutil.which(name):
             (tools / name).symlink_to(found)
-    done = build(PATH=str(tools), OVNBRIDGE_CACHE=str(tmp_path / "cache"))
+    done = build(PATH=str(tools), OVNBRIDGE_CACHE=str(tmp_path / "cache"), OVNBRIDGE_KUBERNETES=version)
     assert done.returncode != 0
-    assert "go is not installed" in done.stderr
+    assert f"{program} is not installed" in done.stderr
 
 
 @pytest.mark.real_kubernetes

@@ -17,7 +17,7 @@ from typing import Any
 import yaml
 
 from ovnbridge_lab.errors import LabError
-from ovnbridge_lab.kubernetes import ALL, find_binaries
+from ovnbridge_lab.kubernetes import ALL, VERSION, find_binaries, is_before, selected_version
 from ovnbridge_lab.machine import Holder
 from ovnbridge_lab.nodes import stand_in
 from ovnbridge_lab.nodes.groups import NodeGroups, joining
@@ -49,6 +49,24 @@ state = "/run/containerd"
 [plugins."io.containerd.cri.v1.runtime".containerd.runtimes.runc]
   runtime_type = "io.containerd.runc.v2"
 [plugins."io.containerd.cri.v1.runtime".containerd.runtimes.runc.options]
+  BinaryName = "{runtime}"
+  SystemdCgroup = false
+"""
+# The older versions of Kubernetes run with Debian's containerd 1.x, which has other sections.
+_CONTAINERD_1 = """
+version = 2
+root = "/var/lib/containerd"
+state = "/run/containerd"
+[grpc]
+  address = "{socket}"
+[plugins."io.containerd.grpc.v1.cri"]
+  sandbox_image = "{pause}"
+  registry = {{ config_path = "{directory}/registries" }}
+  restrict_oom_score_adj = true
+  cni = {{ bin_dir = "/opt/cni/bin", conf_dir = "/etc/cni/net.d" }}
+[plugins."io.containerd.grpc.v1.cri".containerd.runtimes.runc]
+  runtime_type = "io.containerd.runc.v2"
+[plugins."io.containerd.grpc.v1.cri".containerd.runtimes.runc.options]
   BinaryName = "{runtime}"
   SystemdCgroup = false
 """
@@ -124,7 +142,8 @@ class RealNode:
             "directory": directory,
             "runtime": directory / "runc",
         }
-        (directory / "containerd.toml").write_text(_CONTAINERD.format(**settings))
+        template = _CONTAINERD if selected_version() == VERSION else _CONTAINERD_1
+        (directory / "containerd.toml").write_text(template.format(**settings))
         (directory / "runc").write_text(
             stand_in.SCRIPT.format(
                 mark=stand_in.MARK,
@@ -150,7 +169,7 @@ class RealNode:
             "kind": "KubeletConfiguration",
             "containerRuntimeEndpoint": f"unix://{CONTAINERD_SOCKET}",
             "cgroupDriver": "cgroupfs",
-            "failCgroupV1": False,
+            **({} if is_before(31) else {"failCgroupV1": False}),
             "failSwapOn": False,
             "authentication": {
                 "anonymous": {"enabled": False},
@@ -170,7 +189,8 @@ class RealNode:
         return {
             "apiVersion": "kubeproxy.config.k8s.io/v1alpha1",
             "kind": "KubeProxyConfiguration",
-            "mode": self.options.kube_proxy,
+            # Before 1.31, the nftables mode is an alpha feature that is switched off.
+            "mode": "iptables" if is_before(31) else self.options.kube_proxy,
             "hostnameOverride": self.name,
             "clientConnection": {"kubeconfig": str(self.paths.nodes_kubeconfig)},
             "clusterCIDR": self.options.network.pods,
