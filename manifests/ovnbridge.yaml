@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (3d9acac748ebb79a) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (1484a53bb7adbc29) by `make manifests`; do not edit.
 ---
 apiVersion: v1
 kind: ServiceAccount
@@ -382,10 +382,8 @@ spec:
                   items:
                     maxLength: 99
                     type: string
-                    x-kubernetes-validations:
-                      - message: must be an address, a range first..last or a CIDR
-                        rule: 'isCIDR(self) || (self.contains(''..'') ? isIP(self.substring(0, self.indexOf(''..''))) && isIP(self.substring(self.indexOf(''..'')
-                          + 2)) : isIP(self))'
+                    x-kubernetes-validations:  # needs Kubernetes 1.32
+                      - {"message": "must be an address, a range first..last or a CIDR", "rule": "isCIDR(self) || (self.contains('..') ? isIP(self.substring(0, self.indexOf('..'))) && isIP(self.substring(self.indexOf('..') + 2)) : isIP(self))"}  # needs Kubernetes 1.32
                   maxItems: 16384
                   type: array
                 namespaces:
@@ -560,9 +558,8 @@ spec:
                   description: IPv4 address; empty when there is none.
                   maxLength: 49
                   type: string
-                  x-kubernetes-validations:
-                    - message: must be an IPv4 address
-                      rule: self == '' || (isIP(self) && ip(self).family() == 4)
+                  x-kubernetes-validations:  # needs Kubernetes 1.32
+                    - {"message": "must be an IPv4 address", "rule": "self == '' || (isIP(self) && ip(self).family() == 4)"}  # needs Kubernetes 1.32
                 v6IpAddress:
                   description: IPv6 address; empty when there is none.
                   maxLength: 49
@@ -570,8 +567,7 @@ spec:
                   x-kubernetes-validations:
                     - message: must be in lower case
                       rule: self == self.lowerAscii()
-                    - message: must be an IPv6 address
-                      rule: self == '' || (isIP(self) && ip(self).family() == 6)
+                    - {"message": "must be an IPv6 address", "rule": "self == '' || (isIP(self) && ip(self).family() == 6)"}  # needs Kubernetes 1.32
               type: object
           type: object
       served: true
@@ -1148,9 +1144,8 @@ spec:
                   items:
                     maxLength: 49
                     type: string
-                    x-kubernetes-validations:
-                      - message: must be a CIDR
-                        rule: isCIDR(self)
+                    x-kubernetes-validations:  # needs Kubernetes 1.32
+                      - {"message": "must be a CIDR", "rule": "isCIDR(self)"}  # needs Kubernetes 1.32
                   maxItems: 256
                   type: array
                 dnsServers:
@@ -1158,9 +1153,8 @@ spec:
                   items:
                     maxLength: 49
                     type: string
-                    x-kubernetes-validations:
-                      - message: must be an address
-                        rule: isIP(self)
+                    x-kubernetes-validations:  # needs Kubernetes 1.32
+                      - {"message": "must be an address", "rule": "isIP(self)"}  # needs Kubernetes 1.32
                   maxItems: 8
                   type: array
                 egressModes:
@@ -1232,9 +1226,8 @@ spec:
                         description: The range.
                         maxLength: 49
                         type: string
-                        x-kubernetes-validations:
-                          - message: must be a CIDR
-                            rule: isCIDR(self)
+                        x-kubernetes-validations:  # needs Kubernetes 1.32
+                          - {"message": "must be a CIDR", "rule": "isCIDR(self)"}  # needs Kubernetes 1.32
                       defaultPrefixLength:
                         description: Prefix length of a subnet that requests none; 24 or 64 when absent.
                         format: int32
@@ -2155,11 +2148,8 @@ spec:
                     required:
                       - name
                     type: object
-                    x-kubernetes-validations:
-                      - fieldPath: .matchValue
-                        message: 'matchType ip needs matchValue: src or dst, a space, and a CIDR'
-                        rule: '!(has(self.matchType) && self.matchType == ''ip'') || (has(self.matchValue) && self.matchValue.matches(''^(src|dst)
-                          '') && isCIDR(self.matchValue.substring(4)))'
+                    x-kubernetes-validations:  # needs Kubernetes 1.32
+                      - {"fieldPath": ".matchValue", "message": "matchType ip needs matchValue: src or dst, a space, and a CIDR", "rule": "!(has(self.matchType) && self.matchType == 'ip') || (has(self.matchValue) && self.matchValue.matches('^(src|dst) ') && isCIDR(self.matchValue.substring(4)))"}  # needs Kubernetes 1.32
                   maxItems: 16384
                   type: array
                 bindingType:
@@ -2517,10 +2507,7 @@ spec:
                       - remoteType
                     type: object
                     x-kubernetes-validations:
-                      - fieldPath: .remoteAddress
-                        message: 'remoteType address needs remoteAddress: an address or a CIDR'
-                        rule: '!(has(self.remoteType) && self.remoteType == ''address'') || (has(self.remoteAddress) && (isIP(self.remoteAddress)
-                          || isCIDR(self.remoteAddress)))'
+                      - {"fieldPath": ".remoteAddress", "message": "remoteType address needs remoteAddress: an address or a CIDR", "rule": "!(has(self.remoteType) && self.remoteType == 'address') || (has(self.remoteAddress) && (isIP(self.remoteAddress) || isCIDR(self.remoteAddress)))"}  # needs Kubernetes 1.32
                       - fieldPath: .remoteSecurityGroup
                         message: remoteType securityGroup needs remoteSecurityGroup
                         rule: '!(has(self.remoteType) && self.remoteType == ''securityGroup'') || (has(self.remoteSecurityGroup)
@@ -2529,9 +2516,7 @@ spec:
                         message: 'protocol tcp or udp needs portRangeMin and portRangeMax: 1 to 65535, with min <= max'
                         rule: '!(has(self.protocol) && self.protocol in [''tcp'', ''udp'']) || (has(self.portRangeMin) &&
                           has(self.portRangeMax) && 1 <= self.portRangeMin && self.portRangeMin <= self.portRangeMax)'
-                      - fieldPath: .localAddress
-                        message: localAddress must be an address or a CIDR
-                        rule: '!(has(self.localAddress) && self.localAddress != '''') || (isIP(self.localAddress) || isCIDR(self.localAddress))'
+                      - {"fieldPath": ".localAddress", "message": "localAddress must be an address or a CIDR", "rule": "!(has(self.localAddress) && self.localAddress != '') || (isIP(self.localAddress) || isCIDR(self.localAddress))"}  # needs Kubernetes 1.32
                       - fieldPath: .sourcePortRangeMin
                         message: 'localAddress with protocol tcp or udp needs sourcePortRangeMin and sourcePortRangeMax: 1
                           to 65535, with min <= max'
@@ -2617,10 +2602,7 @@ spec:
                       - remoteType
                     type: object
                     x-kubernetes-validations:
-                      - fieldPath: .remoteAddress
-                        message: 'remoteType address needs remoteAddress: an address or a CIDR'
-                        rule: '!(has(self.remoteType) && self.remoteType == ''address'') || (has(self.remoteAddress) && (isIP(self.remoteAddress)
-                          || isCIDR(self.remoteAddress)))'
+                      - {"fieldPath": ".remoteAddress", "message": "remoteType address needs remoteAddress: an address or a CIDR", "rule": "!(has(self.remoteType) && self.remoteType == 'address') || (has(self.remoteAddress) && (isIP(self.remoteAddress) || isCIDR(self.remoteAddress)))"}  # needs Kubernetes 1.32
                       - fieldPath: .remoteSecurityGroup
                         message: remoteType securityGroup needs remoteSecurityGroup
                         rule: '!(has(self.remoteType) && self.remoteType == ''securityGroup'') || (has(self.remoteSecurityGroup)
@@ -2629,9 +2611,7 @@ spec:
                         message: 'protocol tcp or udp needs portRangeMin and portRangeMax: 1 to 65535, with min <= max'
                         rule: '!(has(self.protocol) && self.protocol in [''tcp'', ''udp'']) || (has(self.portRangeMin) &&
                           has(self.portRangeMax) && 1 <= self.portRangeMin && self.portRangeMin <= self.portRangeMax)'
-                      - fieldPath: .localAddress
-                        message: localAddress must be an address or a CIDR
-                        rule: '!(has(self.localAddress) && self.localAddress != '''') || (isIP(self.localAddress) || isCIDR(self.localAddress))'
+                      - {"fieldPath": ".localAddress", "message": "localAddress must be an address or a CIDR", "rule": "!(has(self.localAddress) && self.localAddress != '') || (isIP(self.localAddress) || isCIDR(self.localAddress))"}  # needs Kubernetes 1.32
                       - fieldPath: .sourcePortRangeMin
                         message: 'localAddress with protocol tcp or udp needs sourcePortRangeMin and sourcePortRangeMax: 1
                           to 65535, with min <= max'
@@ -2811,8 +2791,7 @@ spec:
                     x-kubernetes-validations:
                       - message: must be in lower case
                         rule: self == self.lowerAscii()
-                      - message: must be a CIDR
-                        rule: isCIDR(self)
+                      - {"message": "must be a CIDR", "rule": "isCIDR(self)"}  # needs Kubernetes 1.32
                   maxItems: 16384
                   type: array
                 cidrBlock:
@@ -2823,17 +2802,9 @@ spec:
                   x-kubernetes-validations:
                     - message: must be in lower case
                       rule: self == self.lowerAscii()
-                    - message: must be a CIDR, or an IPv4 and an IPv6 one separated by a comma
-                      rule: 'self == '''' || ((self.contains('','') ? isCIDR(self.substring(0, self.indexOf('',''))) && isCIDR(self.substring(self.indexOf('','')
-                        + 1)) : isCIDR(self)) && (!self.contains('','') || self.split('','').exists_one(c, c.contains('':''))))'
-                    - message: 'must have room for a gateway and pods: at most /31 for IPv4, /127 for IPv6'
-                      rule: '!self.split('','').exists(c, isCIDR(c) && cidr(c).prefixLength() == (c.contains('':'') ? 128
-                        : 32))'
-                    - message: 'must not overlap a reserved range: 255.255.255.255/32, 224.0.0.0/4, 127.0.0.0/8, 0.0.0.0/8,
-                        169.254.0.0/16, ::/128, ::1/128, ff00::/8, fe80::/10'
-                      rule: '!self.split('','').exists(c, isCIDR(c) && [''255.255.255.255/32'', ''224.0.0.0/4'', ''127.0.0.0/8'',
-                        ''0.0.0.0/8'', ''169.254.0.0/16'', ''::/128'', ''::1/128'', ''ff00::/8'', ''fe80::/10''].exists(s,
-                        cidr(s).containsCIDR(c) || cidr(c).containsCIDR(s)))'
+                    - {"message": "must be a CIDR, or an IPv4 and an IPv6 one separated by a comma", "rule": "self == '' || ((self.contains(',') ? isCIDR(self.substring(0, self.indexOf(','))) && isCIDR(self.substring(self.indexOf(',') + 1)) : isCIDR(self)) && (!self.contains(',') || self.split(',').exists_one(c, c.contains(':'))))"}  # needs Kubernetes 1.32
+                    - {"message": "must have room for a gateway and pods: at most /31 for IPv4, /127 for IPv6", "rule": "!self.split(',').exists(c, isCIDR(c) && cidr(c).prefixLength() == (c.contains(':') ? 128 : 32))"}  # needs Kubernetes 1.32
+                    - {"message": "must not overlap a reserved range: 255.255.255.255/32, 224.0.0.0/4, 127.0.0.0/8, 0.0.0.0/8, 169.254.0.0/16, ::/128, ::1/128, ff00::/8, fe80::/10", "rule": "!self.split(',').exists(c, isCIDR(c) && ['255.255.255.255/32', '224.0.0.0/4', '127.0.0.0/8', '0.0.0.0/8', '169.254.0.0/16', '::/128', '::1/128', 'ff00::/8', 'fe80::/10'].exists(s, cidr(s).containsCIDR(c) || cidr(c).containsCIDR(s)))"}  # needs Kubernetes 1.32
                 default:
                   default: false
                   description: Whether this is the subnet for pods that select no other. A VPC has at most one. In the default
@@ -2879,9 +2850,7 @@ spec:
                     x-kubernetes-validations:
                       - message: must be in lower case
                         rule: self == self.lowerAscii()
-                      - message: must be an address or a range first..last
-                        rule: '(self.contains(''..'') ? isIP(self.substring(0, self.indexOf(''..''))) && isIP(self.substring(self.indexOf(''..'')
-                          + 2)) : isIP(self))'
+                      - {"message": "must be an address or a range first..last", "rule": "(self.contains('..') ? isIP(self.substring(0, self.indexOf('..'))) && isIP(self.substring(self.indexOf('..') + 2)) : isIP(self))"}  # needs Kubernetes 1.32
                   maxItems: 16384
                   type: array
                 externalEgressGateway:
@@ -2892,9 +2861,7 @@ spec:
                   x-kubernetes-validations:
                     - message: must be in lower case
                       rule: self == self.lowerAscii()
-                    - message: must be an address, or two separated by a comma
-                      rule: 'self == '''' || (self.contains('','') ? isIP(self.substring(0, self.indexOf('',''))) && isIP(self.substring(self.indexOf('','')
-                        + 1)) : isIP(self))'
+                    - {"message": "must be an address, or two separated by a comma", "rule": "self == '' || (self.contains(',') ? isIP(self.substring(0, self.indexOf(','))) && isIP(self.substring(self.indexOf(',') + 1)) : isIP(self))"}  # needs Kubernetes 1.32
                 gateway:
                   description: Gateway address, one per family separated by a comma; the first usable address of each CIDR
                     when empty.
@@ -3081,9 +3048,8 @@ spec:
                   items:
                     maxLength: 49
                     type: string
-                    x-kubernetes-validations:
-                      - message: must be an address
-                        rule: isIP(self)
+                    x-kubernetes-validations:  # needs Kubernetes 1.32
+                      - {"message": "must be an address", "rule": "isIP(self)"}  # needs Kubernetes 1.32
                   maxItems: 16384
                   type: array
                 vlan:
@@ -3102,15 +3068,8 @@ spec:
                     empty'
                   rule: '!((has(self.vlan) && self.vlan != '''') && !(has(self.cidrBlock) && self.cidrBlock != '''')) || (!(has(self.gateway)
                     && self.gateway != '''') && (!has(self.excludeIps) || size(self.excludeIps) == 0))'
-                - fieldPath: .gateway
-                  message: gateway must be an address in cidrBlock, one per family
-                  rule: '!(has(self.gateway) && self.gateway != '''') || !(has(self.cidrBlock) && self.cidrBlock != '''')
-                    || self.gateway.split('','').all(a, isIP(a) && self.cidrBlock.split('','').exists(c, isCIDR(c) && cidr(c).containsIP(a)))'
-                - fieldPath: .gateway
-                  message: gateway must not be the network address of cidrBlock
-                  rule: '!(has(self.gateway) && self.gateway != '''') || !(has(self.cidrBlock) && self.cidrBlock != '''')
-                    || !self.cidrBlock.split('','').exists(c, isCIDR(c) && cidr(c).prefixLength() < (c.contains('':'') ? 127
-                    : 31) && self.gateway.split('','').exists(g, isIP(g) && ip(g) == cidr(c).masked().ip()))'
+                - {"fieldPath": ".gateway", "message": "gateway must be an address in cidrBlock, one per family", "rule": "!(has(self.gateway) && self.gateway != '') || !(has(self.cidrBlock) && self.cidrBlock != '') || self.gateway.split(',').all(a, isIP(a) && self.cidrBlock.split(',').exists(c, isCIDR(c) && cidr(c).containsIP(a)))"}  # needs Kubernetes 1.32
+                - {"fieldPath": ".gateway", "message": "gateway must not be the network address of cidrBlock", "rule": "!(has(self.gateway) && self.gateway != '') || !(has(self.cidrBlock) && self.cidrBlock != '') || !self.cidrBlock.split(',').exists(c, isCIDR(c) && cidr(c).prefixLength() < (c.contains(':') ? 127 : 31) && self.gateway.split(',').exists(g, isIP(g) && ip(g) == cidr(c).masked().ip()))"}  # needs Kubernetes 1.32
                 - fieldPath: .externalEgressGateway
                   message: natOutgoing and externalEgressGateway are mutually exclusive
                   rule: '!(has(self.natOutgoing) && self.natOutgoing) || !(has(self.externalEgressGateway) && self.externalEgressGateway
@@ -3127,16 +3086,8 @@ spec:
                   message: u2oFeatures.overlayOnlyRouting needs u2oInterconnection and vlan
                   rule: '!(has(self.u2oFeatures) && has(self.u2oFeatures.overlayOnlyRouting) && self.u2oFeatures.overlayOnlyRouting)
                     || ((has(self.u2oInterconnection) && self.u2oInterconnection) && (has(self.vlan) && self.vlan != ''''))'
-                - fieldPath: .u2oInterconnectionIP
-                  message: u2oInterconnectionIP must be an address in cidrBlock, one per family
-                  rule: '!(has(self.u2oInterconnection) && self.u2oInterconnection) || !(has(self.u2oInterconnectionIP) &&
-                    self.u2oInterconnectionIP != '''') || !(has(self.cidrBlock) && self.cidrBlock != '''') || self.u2oInterconnectionIP.split('','').all(a,
-                    isIP(a) && self.cidrBlock.split('','').exists(c, isCIDR(c) && cidr(c).containsIP(a)))'
-                - fieldPath: .u2oInterconnectionIP
-                  message: u2oInterconnectionIP must not be the gateway
-                  rule: '!(has(self.u2oInterconnection) && self.u2oInterconnection) || !(has(self.u2oInterconnectionIP) &&
-                    self.u2oInterconnectionIP != '''') || !(has(self.gateway) && self.gateway != '''') || !self.u2oInterconnectionIP.split('','').exists(u,
-                    isIP(u) && self.gateway.split('','').exists(g, isIP(g) && ip(g) == ip(u)))'
+                - {"fieldPath": ".u2oInterconnectionIP", "message": "u2oInterconnectionIP must be an address in cidrBlock, one per family", "rule": "!(has(self.u2oInterconnection) && self.u2oInterconnection) || !(has(self.u2oInterconnectionIP) && self.u2oInterconnectionIP != '') || !(has(self.cidrBlock) && self.cidrBlock != '') || self.u2oInterconnectionIP.split(',').all(a, isIP(a) && self.cidrBlock.split(',').exists(c, isCIDR(c) && cidr(c).containsIP(a)))"}  # needs Kubernetes 1.32
+                - {"fieldPath": ".u2oInterconnectionIP", "message": "u2oInterconnectionIP must not be the gateway", "rule": "!(has(self.u2oInterconnection) && self.u2oInterconnection) || !(has(self.u2oInterconnectionIP) && self.u2oInterconnectionIP != '') || !(has(self.gateway) && self.gateway != '') || !self.u2oInterconnectionIP.split(',').exists(u, isIP(u) && self.gateway.split(',').exists(g, isIP(g) && ip(g) == ip(u)))"}  # needs Kubernetes 1.32
                 - fieldPath: .mtu
                   message: mtu must be at least 1280 when the subnet has an IPv6 CIDR
                   rule: '!(has(self.mtu) && self.mtu > 0 && self.mtu < 1280 && (has(self.cidrBlock) && self.cidrBlock != '''')
@@ -3246,12 +3197,8 @@ spec:
                   type: number
               type: object
           type: object
-          x-kubernetes-validations:
-            - fieldPath: .spec.vpc
-              message: a subnet must not have the name of its VPC
-              optionalOldSelf: true
-              rule: '!has(self.spec) || !has(self.spec.vpc) || self.spec.vpc != self.metadata.name || oldSelf.hasValue() &&
-                has(oldSelf.value().spec) && has(oldSelf.value().spec.vpc) && oldSelf.value().spec.vpc == self.spec.vpc'
+          x-kubernetes-validations:  # needs Kubernetes 1.32
+            - {"fieldPath": ".spec.vpc", "message": "a subnet must not have the name of its VPC", "optionalOldSelf": true, "rule": "!has(self.spec) || !has(self.spec.vpc) || self.spec.vpc != self.metadata.name || oldSelf.hasValue() && has(oldSelf.value().spec) && has(oldSelf.value().spec.vpc) && oldSelf.value().spec.vpc == self.spec.vpc"}  # needs Kubernetes 1.32
       served: true
       storage: true
       subresources:
@@ -3701,9 +3648,8 @@ spec:
                   description: IPv4 address; allocated when empty.
                   maxLength: 49
                   type: string
-                  x-kubernetes-validations:
-                    - message: must be an IPv4 address
-                      rule: self == '' || (isIP(self) && ip(self).family() == 4)
+                  x-kubernetes-validations:  # needs Kubernetes 1.32
+                    - {"message": "must be an IPv4 address", "rule": "self == '' || (isIP(self) && ip(self).family() == 4)"}  # needs Kubernetes 1.32
                 v6ip:
                   description: IPv6 address; allocated when empty.
                   maxLength: 49
@@ -3711,8 +3657,7 @@ spec:
                   x-kubernetes-validations:
                     - message: must be in lower case
                       rule: self == self.lowerAscii()
-                    - message: must be an IPv6 address
-                      rule: self == '' || (isIP(self) && ip(self).family() == 6)
+                    - {"message": "must be an IPv6 address", "rule": "self == '' || (isIP(self) && ip(self).family() == 6)"}  # needs Kubernetes 1.32
               required:
                 - subnet
               type: object
@@ -6428,13 +6373,8 @@ spec:
                       type: object
                       x-kubernetes-map-type: atomic
                   type: object
-                  x-kubernetes-validations:
-                    - fieldPath: .ip
-                      message: 'bfdPort needs ip: an address, one per family separated by a comma'
-                      rule: '!(has(self.enabled) && self.enabled) || ((has(self.ip) && self.ip != '''') && (self.ip.contains('','')
-                        ? (isIP(self.ip.substring(0, self.ip.indexOf('',''))) || isCIDR(self.ip.substring(0, self.ip.indexOf('',''))))
-                        && (isIP(self.ip.substring(self.ip.indexOf('','') + 1)) || isCIDR(self.ip.substring(self.ip.indexOf('','')
-                        + 1))) : (isIP(self.ip) || isCIDR(self.ip))))'
+                  x-kubernetes-validations:  # needs Kubernetes 1.32
+                    - {"fieldPath": ".ip", "message": "bfdPort needs ip: an address, one per family separated by a comma", "rule": "!(has(self.enabled) && self.enabled) || ((has(self.ip) && self.ip != '') && (self.ip.contains(',') ? (isIP(self.ip.substring(0, self.ip.indexOf(','))) || isCIDR(self.ip.substring(0, self.ip.indexOf(',')))) && (isIP(self.ip.substring(self.ip.indexOf(',') + 1)) || isCIDR(self.ip.substring(self.ip.indexOf(',') + 1))) : (isIP(self.ip) || isCIDR(self.ip))))"}  # needs Kubernetes 1.32
                 defaultSubnet:
                   description: Default subnet for pods in the VPC's namespaces.
                   type: string
@@ -6498,9 +6438,8 @@ spec:
                         description: 'Prefix to match: a CIDR or a single address.'
                         maxLength: 49
                         type: string
-                        x-kubernetes-validations:
-                          - message: must be a CIDR or an address
-                            rule: (isIP(self) || isCIDR(self))
+                        x-kubernetes-validations:  # needs Kubernetes 1.32
+                          - {"message": "must be a CIDR or an address", "rule": "(isIP(self) || isCIDR(self))"}  # needs Kubernetes 1.32
                       ecmpMode:
                         description: Empty or ecmp_symmetric_reply. A route with bfdId always sends replies through the next
                           hop that the request came from. Without bfdId, this field has no effect.
@@ -6509,9 +6448,8 @@ spec:
                         description: Next hop address. Several routes for the same prefix form an ECMP route.
                         maxLength: 49
                         type: string
-                        x-kubernetes-validations:
-                          - message: must be an address
-                            rule: isIP(self)
+                        x-kubernetes-validations:  # needs Kubernetes 1.32
+                          - {"message": "must be an address", "rule": "isIP(self)"}  # needs Kubernetes 1.32
                       policy:
                         description: 'Address to match: policyDst (destination, the default) or policySrc (source).'
                         enum:
@@ -6536,11 +6474,8 @@ spec:
                         description: Address of this end with its prefix length; one per family, separated by a comma.
                         maxLength: 99
                         type: string
-                        x-kubernetes-validations:
-                          - message: must be addresses with a prefix length (10.0.0.1/30), one per family, separated by a
-                              comma
-                            rule: '(self.contains('','') ? isCIDR(self.substring(0, self.indexOf('',''))) && isCIDR(self.substring(self.indexOf('','')
-                              + 1)) : isCIDR(self))'
+                        x-kubernetes-validations:  # needs Kubernetes 1.32
+                          - {"message": "must be addresses with a prefix length (10.0.0.1/30), one per family, separated by a comma", "rule": "(self.contains(',') ? isCIDR(self.substring(0, self.indexOf(','))) && isCIDR(self.substring(self.indexOf(',') + 1)) : isCIDR(self))"}  # needs Kubernetes 1.32
                       remoteVpc:
                         description: Vpc at the other end, which must declare the link as well.
                         type: string
@@ -7580,6 +7515,7 @@ spec:
           command: [python3, -m, ovnbridge.ovn, controller]
           securityContext: {privileged: true}
           env:
+            - {name: OVN_RUNDIR, value: /run/openvswitch}  # where ovn-appctl finds the daemon
             - {name: OVN_ENABLE_LFLOW_CACHE, value: "false"}
             - {name: OVN_MONITOR_ALL, value: "true"}
             - {name: OVN_TRIM_TIMEOUT_MS, value: "30000"}

@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (3d9acac748ebb79a) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (1484a53bb7adbc29) by `make manifests`; do not edit.
 # The ServiceAccounts and RBAC permissions of the controller (ovn) and the node agent (kube-ovn-cni), for a cluster
 # whose workloads you deploy yourself. ovnbridge.yaml contains the same objects.
 ---

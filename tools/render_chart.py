@@ -29,6 +29,7 @@ WEBHOOK: Final = """\
 # Its pods need the label app=kube-ovn-webhook, this ServiceAccount and the command `ovnbridge --role=webhook`, which
 # listens on port 8443. ovnbridge.yaml contains these objects and a Deployment.
 """
+OLDER: Final = "# For Kubernetes 1.29 to 1.31. See docs/install/requirements.md.\n"
 RBAC_KINDS: Final = ("ServiceAccount", "ClusterRole", "ClusterRoleBinding", "Role", "RoleBinding")
 
 
@@ -56,10 +57,10 @@ def select(templates: Iterable[str], kinds: Collection[str], *arguments: str) ->
     return "".join(f"---\n{one}" for one in documents if any(f"\nkind: {kind}\n" in one for kind in kinds))
 
 
-def plain_manifest() -> str:
+def plain_manifest(*arguments: str) -> str:
     """Render all objects. The ConfigMaps that users edit have no values, because `kubectl apply` would reset them."""
     settings = r"(^  name: ovn-vpc-nat(?:-gw)?-config\n  namespace: .*\n)(?:  annotations: .*\n)?data:\n(?:  .*\n)+"
-    return re.sub(settings, r"\1", render(), flags=re.MULTILINE)
+    return re.sub(settings, r"\1", render(*arguments), flags=re.MULTILINE)
 
 
 def roles_beside_kube_ovn() -> str:
@@ -71,6 +72,7 @@ def roles_beside_kube_ovn() -> str:
 
 FILES: Final[dict[str, Callable[[], str]]] = {
     "ovnbridge.yaml": plain_manifest,
+    "ovnbridge-kubernetes-1.29.yaml": lambda: OLDER + plain_manifest("--kube-version=1.29.0"),
     "rbac.yaml": lambda: RBAC + select(("controller", "cni"), RBAC_KINDS),
     "rbac-beside-kube-ovn.yaml": lambda: BESIDE + roles_beside_kube_ovn(),
     "webhook.yaml": lambda: (

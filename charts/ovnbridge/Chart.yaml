@@ -4,4 +4,4 @@ description: A Kubernetes network on OVN. Accepts the values of Kube-OVN's v1 an
 type: application
 version: 0.4.0
 appVersion: 0.4.0
-kubeVersion: ">=1.32.0-0"
+kubeVersion: ">=1.29.0-0"

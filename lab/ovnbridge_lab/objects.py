@@ -12,6 +12,7 @@ from pathlib import Path
 import yaml
 
 import ovnbridge
+from ovnbridge.model.crd.older_servers import for_version
 from ovnbridge.model.resource import CUSTOM_RESOURCE_DEFINITION, ENDPOINT_SLICE, NODE, SERVICE_ACCOUNT, Resource
 from ovnbridge_lab.client import ApiError, Client, Object
 from ovnbridge_lab.cluster import API_PORT
@@ -33,10 +34,12 @@ def crd_directory() -> Path:
 
 async def create_objects(client: Client, options: LabOptions) -> None:
     """Create the objects, and wait until the CRDs are served. A real kubelet registers its own Node."""
+    version = (await client.request("GET", "/version"))["gitVersion"]
+    manifests = (for_version(path.read_text(), version) for path in sorted(crd_directory().glob("*.yaml")))
     definitions = [
         document
-        for path in sorted(crd_directory().glob("*.yaml"))
-        for document in yaml.load_all(path.read_text(), Loader=getattr(yaml, "CSafeLoader", yaml.SafeLoader))
+        for manifest in manifests
+        for document in yaml.load_all(manifest, Loader=getattr(yaml, "CSafeLoader", yaml.SafeLoader))
         if document and document.get("kind") == CUSTOM_RESOURCE_DEFINITION.kind
     ]
     await asyncio.gather(*(client.create_once(CUSTOM_RESOURCE_DEFINITION, definition) for definition in definitions))

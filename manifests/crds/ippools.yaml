@@ -61,10 +61,8 @@ spec:
                   items:
                     maxLength: 99
                     type: string
-                    x-kubernetes-validations:
-                      - message: must be an address, a range first..last or a CIDR
-                        rule: 'isCIDR(self) || (self.contains(''..'') ? isIP(self.substring(0, self.indexOf(''..''))) && isIP(self.substring(self.indexOf(''..'')
-                          + 2)) : isIP(self))'
+                    x-kubernetes-validations:  # needs Kubernetes 1.32
+                      - {"message": "must be an address, a range first..last or a CIDR", "rule": "isCIDR(self) || (self.contains('..') ? isIP(self.substring(0, self.indexOf('..'))) && isIP(self.substring(self.indexOf('..') + 2)) : isIP(self))"}  # needs Kubernetes 1.32
                   maxItems: 16384
                   type: array
                 namespaces:

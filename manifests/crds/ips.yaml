@@ -93,9 +93,8 @@ spec:
                   description: IPv4 address; empty when there is none.
                   maxLength: 49
                   type: string
-                  x-kubernetes-validations:
-                    - message: must be an IPv4 address
-                      rule: self == '' || (isIP(self) && ip(self).family() == 4)
+                  x-kubernetes-validations:  # needs Kubernetes 1.32
+                    - {"message": "must be an IPv4 address", "rule": "self == '' || (isIP(self) && ip(self).family() == 4)"}  # needs Kubernetes 1.32
                 v6IpAddress:
                   description: IPv6 address; empty when there is none.
                   maxLength: 49
@@ -103,8 +102,7 @@ spec:
                   x-kubernetes-validations:
                     - message: must be in lower case
                       rule: self == self.lowerAscii()
-                    - message: must be an IPv6 address
-                      rule: self == '' || (isIP(self) && ip(self).family() == 6)
+                    - {"message": "must be an IPv6 address", "rule": "self == '' || (isIP(self) && ip(self).family() == 6)"}  # needs Kubernetes 1.32
               type: object
           type: object
       served: true

@@ -46,9 +46,8 @@ spec:
                   items:
                     maxLength: 49
                     type: string
-                    x-kubernetes-validations:
-                      - message: must be a CIDR
-                        rule: isCIDR(self)
+                    x-kubernetes-validations:  # needs Kubernetes 1.32
+                      - {"message": "must be a CIDR", "rule": "isCIDR(self)"}  # needs Kubernetes 1.32
                   maxItems: 256
                   type: array
                 dnsServers:
@@ -56,9 +55,8 @@ spec:
                   items:
                     maxLength: 49
                     type: string
-                    x-kubernetes-validations:
-                      - message: must be an address
-                        rule: isIP(self)
+                    x-kubernetes-validations:  # needs Kubernetes 1.32
+                      - {"message": "must be an address", "rule": "isIP(self)"}  # needs Kubernetes 1.32
                   maxItems: 8
                   type: array
                 egressModes:
@@ -130,9 +128,8 @@ spec:
                         description: The range.
                         maxLength: 49
                         type: string
-                        x-kubernetes-validations:
-                          - message: must be a CIDR
-                            rule: isCIDR(self)
+                        x-kubernetes-validations:  # needs Kubernetes 1.32
+                          - {"message": "must be a CIDR", "rule": "isCIDR(self)"}  # needs Kubernetes 1.32
                       defaultPrefixLength:
                         description: Prefix length of a subnet that requests none; 24 or 64 when absent.
                         format: int32

@@ -79,11 +79,8 @@ spec:
                     required:
                       - name
                     type: object
-                    x-kubernetes-validations:
-                      - fieldPath: .matchValue
-                        message: 'matchType ip needs matchValue: src or dst, a space, and a CIDR'
-                        rule: '!(has(self.matchType) && self.matchType == ''ip'') || (has(self.matchValue) && self.matchValue.matches(''^(src|dst)
-                          '') && isCIDR(self.matchValue.substring(4)))'
+                    x-kubernetes-validations:  # needs Kubernetes 1.32
+                      - {"fieldPath": ".matchValue", "message": "matchType ip needs matchValue: src or dst, a space, and a CIDR", "rule": "!(has(self.matchType) && self.matchType == 'ip') || (has(self.matchValue) && self.matchValue.matches('^(src|dst) ') && isCIDR(self.matchValue.substring(4)))"}  # needs Kubernetes 1.32
                   maxItems: 16384
                   type: array
                 bindingType:

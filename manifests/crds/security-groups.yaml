@@ -110,10 +110,7 @@ spec:
                       - remoteType
                     type: object
                     x-kubernetes-validations:
-                      - fieldPath: .remoteAddress
-                        message: 'remoteType address needs remoteAddress: an address or a CIDR'
-                        rule: '!(has(self.remoteType) && self.remoteType == ''address'') || (has(self.remoteAddress) && (isIP(self.remoteAddress)
-                          || isCIDR(self.remoteAddress)))'
+                      - {"fieldPath": ".remoteAddress", "message": "remoteType address needs remoteAddress: an address or a CIDR", "rule": "!(has(self.remoteType) && self.remoteType == 'address') || (has(self.remoteAddress) && (isIP(self.remoteAddress) || isCIDR(self.remoteAddress)))"}  # needs Kubernetes 1.32
                       - fieldPath: .remoteSecurityGroup
                         message: remoteType securityGroup needs remoteSecurityGroup
                         rule: '!(has(self.remoteType) && self.remoteType == ''securityGroup'') || (has(self.remoteSecurityGroup)
@@ -122,9 +119,7 @@ spec:
                         message: 'protocol tcp or udp needs portRangeMin and portRangeMax: 1 to 65535, with min <= max'
                         rule: '!(has(self.protocol) && self.protocol in [''tcp'', ''udp'']) || (has(self.portRangeMin) &&
                           has(self.portRangeMax) && 1 <= self.portRangeMin && self.portRangeMin <= self.portRangeMax)'
-                      - fieldPath: .localAddress
-                        message: localAddress must be an address or a CIDR
-                        rule: '!(has(self.localAddress) && self.localAddress != '''') || (isIP(self.localAddress) || isCIDR(self.localAddress))'
+                      - {"fieldPath": ".localAddress", "message": "localAddress must be an address or a CIDR", "rule": "!(has(self.localAddress) && self.localAddress != '') || (isIP(self.localAddress) || isCIDR(self.localAddress))"}  # needs Kubernetes 1.32
                       - fieldPath: .sourcePortRangeMin
                         message: 'localAddress with protocol tcp or udp needs sourcePortRangeMin and sourcePortRangeMax: 1
                           to 65535, with min <= max'
@@ -210,10 +205,7 @@ spec:
                       - remoteType
                     type: object
                     x-kubernetes-validations:
-                      - fieldPath: .remoteAddress
-                        message: 'remoteType address needs remoteAddress: an address or a CIDR'
-                        rule: '!(has(self.remoteType) && self.remoteType == ''address'') || (has(self.remoteAddress) && (isIP(self.remoteAddress)
-                          || isCIDR(self.remoteAddress)))'
+                      - {"fieldPath": ".remoteAddress", "message": "remoteType address needs remoteAddress: an address or a CIDR", "rule": "!(has(self.remoteType) && self.remoteType == 'address') || (has(self.remoteAddress) && (isIP(self.remoteAddress) || isCIDR(self.remoteAddress)))"}  # needs Kubernetes 1.32
                       - fieldPath: .remoteSecurityGroup
                         message: remoteType securityGroup needs remoteSecurityGroup
                         rule: '!(has(self.remoteType) && self.remoteType == ''securityGroup'') || (has(self.remoteSecurityGroup)
@@ -222,9 +214,7 @@ spec:
                         message: 'protocol tcp or udp needs portRangeMin and portRangeMax: 1 to 65535, with min <= max'
                         rule: '!(has(self.protocol) && self.protocol in [''tcp'', ''udp'']) || (has(self.portRangeMin) &&
                           has(self.portRangeMax) && 1 <= self.portRangeMin && self.portRangeMin <= self.portRangeMax)'
-                      - fieldPath: .localAddress
-                        message: localAddress must be an address or a CIDR
-                        rule: '!(has(self.localAddress) && self.localAddress != '''') || (isIP(self.localAddress) || isCIDR(self.localAddress))'
+                      - {"fieldPath": ".localAddress", "message": "localAddress must be an address or a CIDR", "rule": "!(has(self.localAddress) && self.localAddress != '') || (isIP(self.localAddress) || isCIDR(self.localAddress))"}  # needs Kubernetes 1.32
                       - fieldPath: .sourcePortRangeMin
                         message: 'localAddress with protocol tcp or udp needs sourcePortRangeMin and sourcePortRangeMax: 1
                           to 65535, with min <= max'

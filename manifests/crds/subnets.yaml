@@ -125,8 +125,7 @@ spec:
                     x-kubernetes-validations:
                       - message: must be in lower case
                         rule: self == self.lowerAscii()
-                      - message: must be a CIDR
-                        rule: isCIDR(self)
+                      - {"message": "must be a CIDR", "rule": "isCIDR(self)"}  # needs Kubernetes 1.32
                   maxItems: 16384
                   type: array
                 cidrBlock:
@@ -137,17 +136,9 @@ spec:
                   x-kubernetes-validations:
                     - message: must be in lower case
                       rule: self == self.lowerAscii()
-                    - message: must be a CIDR, or an IPv4 and an IPv6 one separated by a comma
-                      rule: 'self == '''' || ((self.contains('','') ? isCIDR(self.substring(0, self.indexOf('',''))) && isCIDR(self.substring(self.indexOf('','')
-                        + 1)) : isCIDR(self)) && (!self.contains('','') || self.split('','').exists_one(c, c.contains('':''))))'
-                    - message: 'must have room for a gateway and pods: at most /31 for IPv4, /127 for IPv6'
-                      rule: '!self.split('','').exists(c, isCIDR(c) && cidr(c).prefixLength() == (c.contains('':'') ? 128
-                        : 32))'
-                    - message: 'must not overlap a reserved range: 255.255.255.255/32, 224.0.0.0/4, 127.0.0.0/8, 0.0.0.0/8,
-                        169.254.0.0/16, ::/128, ::1/128, ff00::/8, fe80::/10'
-                      rule: '!self.split('','').exists(c, isCIDR(c) && [''255.255.255.255/32'', ''224.0.0.0/4'', ''127.0.0.0/8'',
-                        ''0.0.0.0/8'', ''169.254.0.0/16'', ''::/128'', ''::1/128'', ''ff00::/8'', ''fe80::/10''].exists(s,
-                        cidr(s).containsCIDR(c) || cidr(c).containsCIDR(s)))'
+                    - {"message": "must be a CIDR, or an IPv4 and an IPv6 one separated by a comma", "rule": "self == '' || ((self.contains(',') ? isCIDR(self.substring(0, self.indexOf(','))) && isCIDR(self.substring(self.indexOf(',') + 1)) : isCIDR(self)) && (!self.contains(',') || self.split(',').exists_one(c, c.contains(':'))))"}  # needs Kubernetes 1.32
+                    - {"message": "must have room for a gateway and pods: at most /31 for IPv4, /127 for IPv6", "rule": "!self.split(',').exists(c, isCIDR(c) && cidr(c).prefixLength() == (c.contains(':') ? 128 : 32))"}  # needs Kubernetes 1.32
+                    - {"message": "must not overlap a reserved range: 255.255.255.255/32, 224.0.0.0/4, 127.0.0.0/8, 0.0.0.0/8, 169.254.0.0/16, ::/128, ::1/128, ff00::/8, fe80::/10", "rule": "!self.split(',').exists(c, isCIDR(c) && ['255.255.255.255/32', '224.0.0.0/4', '127.0.0.0/8', '0.0.0.0/8', '169.254.0.0/16', '::/128', '::1/128', 'ff00::/8', 'fe80::/10'].exists(s, cidr(s).containsCIDR(c) || cidr(c).containsCIDR(s)))"}  # needs Kubernetes 1.32
                 default:
                   default: false
                   description: Whether this is the subnet for pods that select no other. A VPC has at most one. In the default
@@ -193,9 +184,7 @@ spec:
                     x-kubernetes-validations:
                       - message: must be in lower case
                         rule: self == self.lowerAscii()
-                      - message: must be an address or a range first..last
-                        rule: '(self.contains(''..'') ? isIP(self.substring(0, self.indexOf(''..''))) && isIP(self.substring(self.indexOf(''..'')
-                          + 2)) : isIP(self))'
+                      - {"message": "must be an address or a range first..last", "rule": "(self.contains('..') ? isIP(self.substring(0, self.indexOf('..'))) && isIP(self.substring(self.indexOf('..') + 2)) : isIP(self))"}  # needs Kubernetes 1.32
                   maxItems: 16384
                   type: array
                 externalEgressGateway:
@@ -206,9 +195,7 @@ spec:
                   x-kubernetes-validations:
                     - message: must be in lower case
                       rule: self == self.lowerAscii()
-                    - message: must be an address, or two separated by a comma
-                      rule: 'self == '''' || (self.contains('','') ? isIP(self.substring(0, self.indexOf('',''))) && isIP(self.substring(self.indexOf('','')
-                        + 1)) : isIP(self))'
+                    - {"message": "must be an address, or two separated by a comma", "rule": "self == '' || (self.contains(',') ? isIP(self.substring(0, self.indexOf(','))) && isIP(self.substring(self.indexOf(',') + 1)) : isIP(self))"}  # needs Kubernetes 1.32
                 gateway:
                   description: Gateway address, one per family separated by a comma; the first usable address of each CIDR
                     when empty.
@@ -395,9 +382,8 @@ spec:
                   items:
                     maxLength: 49
                     type: string
-                    x-kubernetes-validations:
-                      - message: must be an address
-                        rule: isIP(self)
+                    x-kubernetes-validations:  # needs Kubernetes 1.32
+                      - {"message": "must be an address", "rule": "isIP(self)"}  # needs Kubernetes 1.32
                   maxItems: 16384
                   type: array
                 vlan:
@@ -416,15 +402,8 @@ spec:
                     empty'
                   rule: '!((has(self.vlan) && self.vlan != '''') && !(has(self.cidrBlock) && self.cidrBlock != '''')) || (!(has(self.gateway)
                     && self.gateway != '''') && (!has(self.excludeIps) || size(self.excludeIps) == 0))'
-                - fieldPath: .gateway
-                  message: gateway must be an address in cidrBlock, one per family
-                  rule: '!(has(self.gateway) && self.gateway != '''') || !(has(self.cidrBlock) && self.cidrBlock != '''')
-                    || self.gateway.split('','').all(a, isIP(a) && self.cidrBlock.split('','').exists(c, isCIDR(c) && cidr(c).containsIP(a)))'
-                - fieldPath: .gateway
-                  message: gateway must not be the network address of cidrBlock
-                  rule: '!(has(self.gateway) && self.gateway != '''') || !(has(self.cidrBlock) && self.cidrBlock != '''')
-                    || !self.cidrBlock.split('','').exists(c, isCIDR(c) && cidr(c).prefixLength() < (c.contains('':'') ? 127
-                    : 31) && self.gateway.split('','').exists(g, isIP(g) && ip(g) == cidr(c).masked().ip()))'
+                - {"fieldPath": ".gateway", "message": "gateway must be an address in cidrBlock, one per family", "rule": "!(has(self.gateway) && self.gateway != '') || !(has(self.cidrBlock) && self.cidrBlock != '') || self.gateway.split(',').all(a, isIP(a) && self.cidrBlock.split(',').exists(c, isCIDR(c) && cidr(c).containsIP(a)))"}  # needs Kubernetes 1.32
+                - {"fieldPath": ".gateway", "message": "gateway must not be the network address of cidrBlock", "rule": "!(has(self.gateway) && self.gateway != '') || !(has(self.cidrBlock) && self.cidrBlock != '') || !self.cidrBlock.split(',').exists(c, isCIDR(c) && cidr(c).prefixLength() < (c.contains(':') ? 127 : 31) && self.gateway.split(',').exists(g, isIP(g) && ip(g) == cidr(c).masked().ip()))"}  # needs Kubernetes 1.32
                 - fieldPath: .externalEgressGateway
                   message: natOutgoing and externalEgressGateway are mutually exclusive
                   rule: '!(has(self.natOutgoing) && self.natOutgoing) || !(has(self.externalEgressGateway) && self.externalEgressGateway
@@ -441,16 +420,8 @@ spec:
                   message: u2oFeatures.overlayOnlyRouting needs u2oInterconnection and vlan
                   rule: '!(has(self.u2oFeatures) && has(self.u2oFeatures.overlayOnlyRouting) && self.u2oFeatures.overlayOnlyRouting)
                     || ((has(self.u2oInterconnection) && self.u2oInterconnection) && (has(self.vlan) && self.vlan != ''''))'
-                - fieldPath: .u2oInterconnectionIP
-                  message: u2oInterconnectionIP must be an address in cidrBlock, one per family
-                  rule: '!(has(self.u2oInterconnection) && self.u2oInterconnection) || !(has(self.u2oInterconnectionIP) &&
-                    self.u2oInterconnectionIP != '''') || !(has(self.cidrBlock) && self.cidrBlock != '''') || self.u2oInterconnectionIP.split('','').all(a,
-                    isIP(a) && self.cidrBlock.split('','').exists(c, isCIDR(c) && cidr(c).containsIP(a)))'
-                - fieldPath: .u2oInterconnectionIP
-                  message: u2oInterconnectionIP must not be the gateway
-                  rule: '!(has(self.u2oInterconnection) && self.u2oInterconnection) || !(has(self.u2oInterconnectionIP) &&
-                    self.u2oInterconnectionIP != '''') || !(has(self.gateway) && self.gateway != '''') || !self.u2oInterconnectionIP.split('','').exists(u,
-                    isIP(u) && self.gateway.split('','').exists(g, isIP(g) && ip(g) == ip(u)))'
+                - {"fieldPath": ".u2oInterconnectionIP", "message": "u2oInterconnectionIP must be an address in cidrBlock, one per family", "rule": "!(has(self.u2oInterconnection) && self.u2oInterconnection) || !(has(self.u2oInterconnectionIP) && self.u2oInterconnectionIP != '') || !(has(self.cidrBlock) && self.cidrBlock != '') || self.u2oInterconnectionIP.split(',').all(a, isIP(a) && self.cidrBlock.split(',').exists(c, isCIDR(c) && cidr(c).containsIP(a)))"}  # needs Kubernetes 1.32
+                - {"fieldPath": ".u2oInterconnectionIP", "message": "u2oInterconnectionIP must not be the gateway", "rule": "!(has(self.u2oInterconnection) && self.u2oInterconnection) || !(has(self.u2oInterconnectionIP) && self.u2oInterconnectionIP != '') || !(has(self.gateway) && self.gateway != '') || !self.u2oInterconnectionIP.split(',').exists(u, isIP(u) && self.gateway.split(',').exists(g, isIP(g) && ip(g) == ip(u)))"}  # needs Kubernetes 1.32
                 - fieldPath: .mtu
                   message: mtu must be at least 1280 when the subnet has an IPv6 CIDR
                   rule: '!(has(self.mtu) && self.mtu > 0 && self.mtu < 1280 && (has(self.cidrBlock) && self.cidrBlock != '''')
@@ -560,12 +531,8 @@ spec:
                   type: number
               type: object
           type: object
-          x-kubernetes-validations:
-            - fieldPath: .spec.vpc
-              message: a subnet must not have the name of its VPC
-              optionalOldSelf: true
-              rule: '!has(self.spec) || !has(self.spec.vpc) || self.spec.vpc != self.metadata.name || oldSelf.hasValue() &&
-                has(oldSelf.value().spec) && has(oldSelf.value().spec.vpc) && oldSelf.value().spec.vpc == self.spec.vpc'
+          x-kubernetes-validations:  # needs Kubernetes 1.32
+            - {"fieldPath": ".spec.vpc", "message": "a subnet must not have the name of its VPC", "optionalOldSelf": true, "rule": "!has(self.spec) || !has(self.spec.vpc) || self.spec.vpc != self.metadata.name || oldSelf.hasValue() && has(oldSelf.value().spec) && has(oldSelf.value().spec.vpc) && oldSelf.value().spec.vpc == self.spec.vpc"}  # needs Kubernetes 1.32
       served: true
       storage: true
       subresources:

@@ -80,9 +80,8 @@ spec:
                   description: IPv4 address; allocated when empty.
                   maxLength: 49
                   type: string
-                  x-kubernetes-validations:
-                    - message: must be an IPv4 address
-                      rule: self == '' || (isIP(self) && ip(self).family() == 4)
+                  x-kubernetes-validations:  # needs Kubernetes 1.32
+                    - {"message": "must be an IPv4 address", "rule": "self == '' || (isIP(self) && ip(self).family() == 4)"}  # needs Kubernetes 1.32
                 v6ip:
                   description: IPv6 address; allocated when empty.
                   maxLength: 49
@@ -90,8 +89,7 @@ spec:
                   x-kubernetes-validations:
                     - message: must be in lower case
                       rule: self == self.lowerAscii()
-                    - message: must be an IPv6 address
-                      rule: self == '' || (isIP(self) && ip(self).family() == 6)
+                    - {"message": "must be an IPv6 address", "rule": "self == '' || (isIP(self) && ip(self).family() == 6)"}  # needs Kubernetes 1.32
               required:
                 - subnet
               type: object

@@ -99,13 +99,8 @@ spec:
                       type: object
                       x-kubernetes-map-type: atomic
                   type: object
-                  x-kubernetes-validations:
-                    - fieldPath: .ip
-                      message: 'bfdPort needs ip: an address, one per family separated by a comma'
-                      rule: '!(has(self.enabled) && self.enabled) || ((has(self.ip) && self.ip != '''') && (self.ip.contains('','')
-                        ? (isIP(self.ip.substring(0, self.ip.indexOf('',''))) || isCIDR(self.ip.substring(0, self.ip.indexOf('',''))))
-                        && (isIP(self.ip.substring(self.ip.indexOf('','') + 1)) || isCIDR(self.ip.substring(self.ip.indexOf('','')
-                        + 1))) : (isIP(self.ip) || isCIDR(self.ip))))'
+                  x-kubernetes-validations:  # needs Kubernetes 1.32
+                    - {"fieldPath": ".ip", "message": "bfdPort needs ip: an address, one per family separated by a comma", "rule": "!(has(self.enabled) && self.enabled) || ((has(self.ip) && self.ip != '') && (self.ip.contains(',') ? (isIP(self.ip.substring(0, self.ip.indexOf(','))) || isCIDR(self.ip.substring(0, self.ip.indexOf(',')))) && (isIP(self.ip.substring(self.ip.indexOf(',') + 1)) || isCIDR(self.ip.substring(self.ip.indexOf(',') + 1))) : (isIP(self.ip) || isCIDR(self.ip))))"}  # needs Kubernetes 1.32
                 defaultSubnet:
                   description: Default subnet for pods in the VPC's namespaces.
                   type: string
@@ -169,9 +164,8 @@ spec:
                         description: 'Prefix to match: a CIDR or a single address.'
                         maxLength: 49
                         type: string
-                        x-kubernetes-validations:
-                          - message: must be a CIDR or an address
-                            rule: (isIP(self) || isCIDR(self))
+                        x-kubernetes-validations:  # needs Kubernetes 1.32
+                          - {"message": "must be a CIDR or an address", "rule": "(isIP(self) || isCIDR(self))"}  # needs Kubernetes 1.32
                       ecmpMode:
                         description: Empty or ecmp_symmetric_reply. A route with bfdId always sends replies through the next
                           hop that the request came from. Without bfdId, this field has no effect.
@@ -180,9 +174,8 @@ spec:
                         description: Next hop address. Several routes for the same prefix form an ECMP route.
                         maxLength: 49
                         type: string
-                        x-kubernetes-validations:
-                          - message: must be an address
-                            rule: isIP(self)
+                        x-kubernetes-validations:  # needs Kubernetes 1.32
+                          - {"message": "must be an address", "rule": "isIP(self)"}  # needs Kubernetes 1.32
                       policy:
                         description: 'Address to match: policyDst (destination, the default) or policySrc (source).'
                         enum:
@@ -207,11 +200,8 @@ spec:
                         description: Address of this end with its prefix length; one per family, separated by a comma.
                         maxLength: 99
                         type: string
-                        x-kubernetes-validations:
-                          - message: must be addresses with a prefix length (10.0.0.1/30), one per family, separated by a
-                              comma
-                            rule: '(self.contains('','') ? isCIDR(self.substring(0, self.indexOf('',''))) && isCIDR(self.substring(self.indexOf('','')
-                              + 1)) : isCIDR(self))'
+                        x-kubernetes-validations:  # needs Kubernetes 1.32
+                          - {"message": "must be addresses with a prefix length (10.0.0.1/30), one per family, separated by a comma", "rule": "(self.contains(',') ? isCIDR(self.substring(0, self.indexOf(','))) && isCIDR(self.substring(self.indexOf(',') + 1)) : isCIDR(self))"}  # needs Kubernetes 1.32
                       remoteVpc:
                         description: Vpc at the other end, which must declare the link as well.
                         type: string

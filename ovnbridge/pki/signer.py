@@ -20,10 +20,11 @@ import msgspec
 
 from ovnbridge.kube.connection import ApiError, Connection
 from ovnbridge.kube.reflector import Reflector
+from ovnbridge.kube.tokens import Unbound, node_of_token
 from ovnbridge.model.kube import Node
 from ovnbridge.model.meta import ObjectMeta
 from ovnbridge.model.names import annotation
-from ovnbridge.model.resource import POD, Resource
+from ovnbridge.model.resource import Resource
 from ovnbridge.observe.log import logger
 from ovnbridge.pki.openssl import CertificateError, requested_name
 from ovnbridge.pki.requests import ISSUER_NOTE
@@ -31,7 +32,6 @@ from ovnbridge.pki.requests import ISSUER_NOTE
 log = logger(__name__)
 
 REQUEST: Final = Resource("certificates.k8s.io", "v1", "certificatesigningrequests", "CertificateSigningRequest", False)
-_POD: Final = "authentication.kubernetes.io/pod-"
 _RETRY_SECONDS: Final = 5.0
 
 
@@ -170,18 +170,10 @@ class NodeCertificates:
         spec = request.spec
         if spec.username != f"system:serviceaccount:{self._namespace}:{self._issuer.account}":
             raise Denied(f"{spec.username} is not the service account of the node daemons")
-        name, uid = (next(iter(spec.extra.get(f"{_POD}{part}", ())), "") for part in ("name", "uid"))
-        if not name:
-            raise Denied("the token is not bound to a pod")
         try:
-            pod = await self._connection.get(POD, self._namespace, name)
-        except ApiError as error:
-            if error.status != 404:
-                raise
-            raise Denied(f"pod {name} does not exist any more") from None
-        if pod["metadata"]["uid"] != uid or not pod["spec"].get("nodeName"):
-            raise Denied(f"pod {name} was replaced or has no node")
-        return str(pod["spec"]["nodeName"])
+            return await node_of_token(self._connection, self._namespace, spec.extra)
+        except Unbound as reason:
+            raise Denied(str(reason)) from None
 
     async def _chassis(self, node: str, pem: bytes) -> str:
         """Return the requested chassis name. Raises Denied if it is invalid or belongs to another node."""

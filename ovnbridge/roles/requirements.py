@@ -19,7 +19,7 @@ from ovnbridge.retry import Backoff
 
 log = logger(__name__)
 
-MINIMUM_KUBERNETES: Final = (1, 32)
+MINIMUM_KUBERNETES: Final = (1, 29)
 MINIMUM_KERNEL: Final = (5, 4)
 
 

@@ -21,6 +21,7 @@ from ovnbridge.roles.shared import Shared
 from ovnbridge.settings import Flag, boolean
 from ovnbridge.validation import MalformedReview, Validator, answer
 from ovnbridge.validation.review import may_be_stale
+from ovnbridge.webhook import restriction
 from ovnbridge.webhook.certificate import serve_with_certificate
 from ovnbridge.webhook.server import AdmissionServer
 
@@ -55,6 +56,7 @@ class Webhook:
             malformed=MalformedReview,
             unready=self.not_ready,
             may_be_stale=may_be_stale,
+            restrict=self._restrict,
         )
 
     async def run(self) -> None:
@@ -87,6 +89,9 @@ class Webhook:
         if self._cache is not None:
             missing = sorted(set(self._cache.unsynced()) & self._kinds)
         return f"not listed yet: {', '.join(missing)}" if missing else None
+
+    async def _restrict(self, body: bytes) -> bytes:
+        return await restriction.answer(await self._shared.connection(), self._settings.pod_namespace, body)
 
     async def _keep_up(self) -> None:
         """Process changes as they arrive, so that a review does not have to wait for them."""

@@ -1,11 +1,11 @@
-"""Serves admission reviews over HTTPS at `/validating`, and injects the caBundle into the webhook configuration."""
+"""Serves admission reviews over HTTPS, and injects the caBundle into the webhook configuration."""
 
 from __future__ import annotations
 
 import asyncio
 import base64
 import ssl
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from pathlib import Path
 from typing import Any, Final
 
@@ -58,6 +58,7 @@ class AdmissionServer:
     """Serves `answer(body) -> body` on POST `/validating`. `answer` raises `malformed` for an invalid review.
 
     If `may_be_stale(body, reply)`, the server answers again once the cache has had time to catch up.
+    `restrict` answers POST `/restricting`, and needs no cache.
     """
 
     def __init__(
@@ -68,7 +69,9 @@ class AdmissionServer:
         unready: Callable[[], str | None],
         observe: Callable[[float], None] = lambda seconds: None,
         may_be_stale: Callable[[bytes, bytes], bool] = lambda body, reply: False,
+        restrict: Callable[[bytes], Awaitable[bytes]] | None = None,
     ) -> None:
+        self._restrict = restrict
         self._may_be_stale = may_be_stale
         self._answer = answer
         self._malformed = malformed
@@ -102,6 +105,7 @@ class AdmissionServer:
         """Start serving. Raises OSError if the address cannot be bound."""
         app = web.Application(client_max_size=LARGEST_REVIEW)
         app.router.add_post("/validating", self._review)
+        app.router.add_post("/restricting", self._review_account)
         self._runner = web.AppRunner(app, access_log=None)
         await self._runner.setup()
         await web.TCPSite(self._runner, host, port, ssl_context=self._context, reuse_address=True).start()
@@ -129,4 +133,15 @@ class AdmissionServer:
         except self._malformed as error:
             return web.Response(status=400, text=f"{error}\n")
         self._observe(asyncio.get_running_loop().time() - began)
+        return web.Response(body=reply, content_type="application/json")
+
+    async def _review_account(self, request: web.Request) -> web.Response:
+        if self._restrict is None:
+            raise web.HTTPNotFound
+        try:
+            reply = await self._restrict(await request.read())
+        except self._malformed as error:
+            return web.Response(status=400, text=f"{error}\n")
+        except ApiError as error:
+            return web.Response(status=503, text=f"cannot read the pod of the token: {error}\n")
         return web.Response(body=reply, content_type="application/json")

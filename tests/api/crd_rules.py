@@ -6,7 +6,13 @@ of the kind. `right` is merged over that, and makes the object valid.
 
 from __future__ import annotations
 
+import re
 from typing import Any, NamedTuple
+
+from ovnbridge.model.crd.kinds import ALL_KINDS
+from ovnbridge.model.crd.older_servers import RULES, is_newer
+from ovnbridge.model.crd.schema import definition
+from tests.support.kube_ovn_crds import schemas
 
 
 class Case(NamedTuple):
@@ -18,12 +24,17 @@ class Case(NamedTuple):
     message: str
     right: dict[str, Any]
 
+    def breaks(self, path: str, message: str) -> bool:
+        """Whether this is an example for the rule with this field and message."""
+        return path == re.sub(r"\[\d+\]", "[]", f"{self.kind}.{self.field}") and self.message in message
+
 
 # The required fields of each kind.
 LEAST: dict[str, dict[str, Any]] = {
     "Subnet": {"cidrBlock": "10.0.0.0/16"},
     "IPPool": {"subnet": "s", "ips": ["10.0.0.1"]},
     "Vip": {"subnet": "s"},
+    "NetworkClass": {"namespaceSelector": {}, "pools": [{"cidr": "10.128.0.0/12"}]},
     "Vlan": {"provider": "p"},
     "ProviderNetwork": {"defaultInterface": "eth1"},
     "DNSNameResolver": {"name": "www.example.com."},
@@ -34,7 +45,8 @@ LEAST: dict[str, dict[str, Any]] = {
 def made(kind: str, name: str, spec: dict[str, Any]) -> dict[str, Any]:
     """Return an object with the required fields and this spec."""
     spec = LEAST.get(kind, {}) | spec
-    return {"apiVersion": "kubeovn.io/v1", "kind": kind, "metadata": {"name": name}, "spec": spec}
+    version = ALL_KINDS[kind].resource.api_version
+    return {"apiVersion": version, "kind": kind, "metadata": {"name": name}, "spec": spec}
 
 
 _LOWER = "must be in lower case"
@@ -479,6 +491,7 @@ SECURITY = [
     Case("SecurityGroup", {"tier": 2}, "spec.tier", "less than or equal to 1", {"tier": 1}),
 ]
 
+_QOS_RULE = {"name": "a", "rateMax": "1", "direction": "egress"}
 _MATCH = "matchType ip needs matchValue"
 QOS = [
     Case("QoSPolicy", {"bindingType": "NATGW"}, "spec.shared", "must be shared", {"shared": True}),
@@ -486,10 +499,10 @@ QOS = [
     *(
         Case(
             "QoSPolicy",
-            {"bandwidthLimitRules": [{"name": "a", **wrong}]},
+            {"bandwidthLimitRules": [{**_QOS_RULE, **wrong}]},
             f"spec.bandwidthLimitRules[0].{field}",
             message,
-            {"bandwidthLimitRules": [{"name": "a", **right}]},
+            {"bandwidthLimitRules": [{**_QOS_RULE, **right}]},
         )
         for field, wrong, message, right in (
             ("rateMax", {"rateMax": "-1"}, "should match", {"rateMax": "1.5"}),
@@ -555,6 +568,34 @@ OTHERS = [
 ]
 
 CASES = [*SUBNET, *VPC, *ADDRESSES, *SECURITY, *QOS, *OTHERS]
+_POOLS = {"pools": [{"cidr": "10.128.0.0/12"}]}
+OWN_CASES = [
+    Case("NetworkClass", {"pools": [{"cidr": "10.128.0.0"}]}, "spec.pools[0].cidr", "must be a CIDR", _POOLS),
+    Case(
+        "NetworkClass",
+        {"allowedCIDRs": ["10.0.0.0/33"]},
+        "spec.allowedCIDRs[0]",
+        "must be a CIDR",
+        {"allowedCIDRs": ["192.168.0.0/16"]},
+    ),
+    Case(
+        "NetworkClass",
+        {"dnsServers": ["dns.example"]},
+        "spec.dnsServers[0]",
+        "must be an address",
+        {"dnsServers": ["192.0.2.53"]},
+    ),
+]
+"""The cases of the kinds that Kube-OVN lacks."""
+
+OMITTED_RULES = [
+    (path + rule.get("fieldPath", ""), rule["message"])
+    for info in ALL_KINDS.values()
+    for path, schema in schemas(definition(info)).items()
+    for rule in filter(is_newer, schema.get(RULES, ()))
+]
+"""The field and the message of each rule that Kubernetes before 1.32 does not get."""
+OMITTED_CASES = [case for case in (*CASES, *OWN_CASES) if any(case.breaks(*rule) for rule in OMITTED_RULES)]
 
 
 class Change(NamedTuple):

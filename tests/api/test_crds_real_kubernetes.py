@@ -4,29 +4,31 @@ from __future__ import annotations
 
 import json
 from collections.abc import AsyncIterator
-from pathlib import Path
 from typing import Any
 
 import aiohttp
 import msgspec
 import pytest
 import pytest_asyncio
+import yaml
 from api_harness import MERGE, Client, backend_from_kubeconfig, eventually
-from crd_rules import CASES, CHANGES, Case, Change, made
+from crd_rules import CASES, CHANGES, OMITTED_CASES, OMITTED_RULES, OWN_CASES, Case, Change, made
 from hypothesis import HealthCheck, assume, given, settings
-from ovnbridge_lab.kubernetes import ControlPlaneError, RealControlPlane, find_binaries
+from ovnbridge_lab.kubernetes import ControlPlaneError, RealControlPlane, find_binaries, is_before, selected_version
 from ovnbridge_lab.objects import wait_for_crds
 
 from ovnbridge.model.crd.base import Condition, Object
 from ovnbridge.model.crd.codec import Decoder, convert
 from ovnbridge.model.crd.kind_info import KindInfo
-from ovnbridge.model.crd.kinds import KINDS
-from ovnbridge.model.crd.schema import definition
+from ovnbridge.model.crd.kinds import ALL_KINDS, KINDS
+from ovnbridge.model.crd.older_servers import for_version
+from ovnbridge.model.crd.schema import definition, dump
 from ovnbridge.model.crd.subnet import Subnet, SubnetSpec, SubnetStatus
 from ovnbridge.model.meta import ObjectMeta
 from tests.support import worlds
 from tests.support.addresses import events
 from tests.support.cluster import Cluster, Json, underlay
+from tests.support.crds import crd_stream
 from tests.support.wire import to_object
 
 pytestmark = [
@@ -35,7 +37,6 @@ pytestmark = [
     pytest.mark.skipif(find_binaries() is None, reason="the real control plane is not built: run `make kube`"),
 ]
 
-ROOT = Path(__file__).resolve().parent.parent.parent
 ANY_KIND = pytest.mark.parametrize("info", KINDS.values(), ids=KINDS)
 
 
@@ -44,7 +45,7 @@ async def plane(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[RealC
     """A control plane with our CRDs."""
     directory = tmp_path_factory.mktemp("plane")
     async with RealControlPlane(directory=directory, controller_manager=False, scheduler=False) as started:
-        await started.kubectl("create", "-f", str(ROOT / "manifests" / "crds"))
+        await started.kubectl("create", "-f", "-", stdin=crd_stream())
         await wait_for_crds(started.kubectl)
         yield started
 
@@ -63,8 +64,8 @@ async def read(plane: RealControlPlane, info: KindInfo, name: str) -> dict[str, 
 
 
 def path_of(kind: str) -> str:
-    resource = KINDS[kind].resource
-    return f"/apis/kubeovn.io/v1/{'namespaces/default/' if resource.namespaced else ''}{resource.plural}"
+    resource = ALL_KINDS[kind].resource
+    return f"/apis/{resource.api_version}/{'namespaces/default/' if resource.namespaced else ''}{resource.plural}"
 
 
 def least(info: KindInfo, name: str) -> dict[str, Any]:
@@ -80,7 +81,8 @@ async def test_established_and_structural(plane: RealControlPlane, info: KindInf
     assert conditions["Established"] == "True"
     assert conditions.get("NonStructuralSchema", "False") == "False"
     served = crd["spec"]["versions"][0]["schema"]
-    assert served == definition(info)["spec"]["versions"][0]["schema"], "the server dropped something"
+    sent = yaml.load(for_version(dump(definition(info)), selected_version()), yaml.CSafeLoader)
+    assert served == sent["spec"]["versions"][0]["schema"], "the server dropped something"
 
 
 @ANY_KIND
@@ -137,14 +139,15 @@ async def test_counts_beyond_64_bits_come_back_equal(plane: RealControlPlane, co
     assert Decoder(Subnet).decode(raw).status == status
 
 
-@pytest.mark.parametrize("case", CASES, ids=lambda case: f"{case.kind}-{case.field}")
+@pytest.mark.parametrize("case", [*CASES, *OWN_CASES], ids=lambda case: f"{case.kind}-{case.field}")
 async def test_rejected_and_accepted(api: Client, case: Case) -> None:
     """The rejection names the field, and the corrected object is accepted."""
     wrong = await api.post(path_of(case.kind), made(case.kind, "object", case.spec), dryRun="All")
-    assert wrong.code == 422, wrong.body
-    assert any(
-        cause["field"] == case.field and case.message in cause["message"] for cause in wrong.body["details"]["causes"]
-    ), wrong.message
+    assert wrong.code in (201, 422), wrong.body
+    causes = wrong.body["details"]["causes"] if wrong.code == 422 else ()
+    is_rejected = any(cause["field"] == case.field and case.message in cause["message"] for cause in causes)
+    is_left_to_webhook = is_before(32) and case in OMITTED_CASES
+    assert is_rejected != is_left_to_webhook, wrong.body
     item = made(case.kind, "object", case.spec | case.right)
     right = await api.post(path_of(case.kind), item, dryRun="All", fieldValidation="Strict")
     assert right.code == 201, right.message
@@ -175,8 +178,11 @@ async def test_transitions(api: Client, change: Change) -> None:
     assert created.code == 201, created.message
     try:
         wrong = await api.patch(f"{path}/object", MERGE, {"spec": change.wrong})
-        assert wrong.code == 422, wrong.body
-        assert change.message in wrong.message
+        if is_before(32) and any(change.message in message for _, message in OMITTED_RULES):
+            assert wrong.code == 200, wrong.body
+        else:
+            assert wrong.code == 422, wrong.body
+            assert change.message in wrong.message
         right = await api.patch(f"{path}/object", MERGE, {"spec": change.right})
         assert right.code == 200, right.message
     finally:

@@ -9,7 +9,6 @@ from __future__ import annotations
 import copy
 import json
 from collections.abc import AsyncIterator, Iterator
-from pathlib import Path
 from typing import Any
 
 import aiohttp
@@ -18,14 +17,16 @@ import pytest_asyncio
 import yaml
 from api_harness import APPLY, MERGE, Backend, Client, embedded_backend, eventually, in_thread, real_backend
 from crd_rules import CASES
+from ovnbridge_lab.kubernetes import is_before
 
 from ovnbridge.model.crd.codec import Decoder
 from ovnbridge.model.crd.kind_info import KindInfo
 from ovnbridge.model.crd.kinds import KINDS
+from ovnbridge.operations.migration import stricter_crds
+from tests.support.crds import crd_texts
 from tests.support.kube_ovn_crds import rebuilt
 from tests.support.parity import RECORDINGS
 
-ROOT = Path(__file__).resolve().parent.parent.parent
 PARITY = sorted(RECORDINGS.glob("*/k8s.json"))
 CRDS = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
 COPY = "copy-of-"
@@ -202,6 +203,7 @@ class Upgraded:
         self.api = api
         self.theirs: dict[str, dict[str, Any]] = {}
         self.stored: dict[tuple[str, str], dict[str, Any]] = {}
+        self.corrections: dict[str, dict[str, Any]] = {}
         self.invalid: list[tuple[KindInfo, str]] = []
 
     async def store_with_copy(self, item: dict[str, Any]) -> None:
@@ -230,6 +232,7 @@ class Upgraded:
             spec = NEEDED.get(case.kind, {}) | case.spec
             if (await self.api.post(collection(info), named(case.kind, name, {"spec": spec}))).code == 201:
                 self.invalid.append((info, f"{collection(info)}/{name}"))
+                self.corrections[f"{collection(info)}/{name}"] = case.right
 
     def examples(self, info: KindInfo) -> list[dict[str, Any]]:
         """One object with everything, and one with nothing."""
@@ -288,8 +291,8 @@ async def upgraded(backend: Backend) -> AsyncIterator[Upgraded]:
             await cluster.store_with_copy(item)
         if backend.real:  # the embedded server does not distinguish changed fields from stored ones
             await cluster.store_invalid()
-        for path in sorted((ROOT / "manifests" / "crds").glob("*.yaml")):
-            crd = yaml.safe_load(path.read_text())
+        for text in crd_texts():
+            crd = yaml.safe_load(text)
             made = await api.patch(
                 f"{CRDS}/{crd['metadata']['name']}", APPLY, crd, fieldManager="upgrade", force="true"
             )
@@ -355,11 +358,21 @@ async def test_a_stored_object_can_be_created_again(upgraded: Upgraded, info: Ki
 
 
 async def test_what_is_invalid_is_not_stuck(upgraded: Upgraded) -> None:
-    """A stored object that ovnbridge's rules would reject still gets statuses and labels, and can be deleted."""
+    """A stored object that ovnbridge's rules would reject still gets statuses and labels, and can be deleted.
+
+    Kubernetes 1.29 has no validation ratcheting. There, the object must be corrected first. One that cannot be
+    corrected must block `migrate`.
+    """
     if not upgraded.api.backend.real:
         pytest.skip("the embedded server has no CEL")
     assert len(upgraded.invalid) > 100
     for info, path in upgraded.invalid:
+        if is_before(30):
+            corrected = await upgraded.api.patch(path, MERGE, {"spec": upgraded.corrections[path]})
+            if corrected.code == 422 and "immutable" in corrected.message:
+                assert list(stricter_crds.blockers([(await upgraded.api.get(path)).body], 29)), path
+                continue
+            assert corrected.code == 200, corrected.message
         labelled = await upgraded.api.patch(path, MERGE, {"metadata": {"labels": {"a": "b"}}})
         assert labelled.code == 200, labelled.message
         if info.status_subresource:

@@ -20,6 +20,7 @@ from ovnbridge_lab.objects import wait_for_crds
 from ovnbridge.features import FEATURES
 from ovnbridge.model.crd.kinds import KINDS
 from ovnbridge.operations.sources.validation import rejection
+from tests.support.crds import crd_stream
 from tests.support.invalid_policies import INVALID, policy
 
 ROOT = Path(__file__).parents[2]
@@ -45,7 +46,7 @@ FORM_ERROR = re.compile("unknown field|cannot unmarshal|cannot be handled as|mus
 async def plane(tmp_path_factory):
     directory = tmp_path_factory.mktemp("plane")
     async with RealControlPlane(directory=directory, controller_manager=False, scheduler=False) as started:
-        await started.kubectl("create", "-f", str(ROOT / "manifests" / "crds"))
+        await started.kubectl("create", "-f", "-", stdin=crd_stream())
         await wait_for_crds(started.kubectl)
         await started.kubectl("create", "serviceaccount", "default")
         yield started

@@ -23,6 +23,7 @@ from ovnbridge.pki.serving import KeyPair, make_key_pair
 from ovnbridge.roles.shared import Shared
 from ovnbridge.roles.webhook import FLAGS, Webhook
 from ovnbridge.settings import parse
+from tests.support.crds import crd_texts
 from tests.support.hostile import hostile
 from tests.support.waiting import until as eventually
 
@@ -32,7 +33,7 @@ CONFIGURATIONS = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigu
 
 
 def crds() -> list[dict[str, Any]]:
-    return [yaml.safe_load(path.read_text()) for path in sorted((ROOT / "manifests" / "crds").glob("*.yaml"))]
+    return [yaml.load(text, yaml.CSafeLoader) for text in crd_texts()]
 
 
 def shipped() -> list[dict[str, Any]]:

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any
 
 from ovnbridge_lab import Lab, webhook
+from ovnbridge_lab.kubernetes import selected_version
 
 from tests.support.chart import CHART, HELM
 from tests.support.labs import chart_lab
@@ -20,6 +21,7 @@ from tests.support.waiting import until
 ROOT = Path(__file__).parents[2]
 PROCESSOR = {"x86_64": "amd64", "aarch64": "arm64"}.get(platform.machine(), "")
 IMAGE = ROOT / "build" / "image" / f"ovnbridge-{PROCESSOR}.tar"
+KUBE_VERSION = f"--kube-version={selected_version()}"  # `helm template` does not ask the API server
 NODES = ("node1", "node2")
 SERVICES = "10.96.0.0/12"  # of the lab's API server, in place of the distribution's
 

@@ -146,8 +146,3 @@ def test_probes_wait_45_seconds_for_a_busy_database_or_northd(everything: Render
 def test_a_controller_rollout_needs_only_one_available_replica(chart: Chart) -> None:
     spec = chart.render(nested({"ovnbridge.controllers": 3})).find("kube-ovn-controller")["spec"]
     assert spec["replicas"] - spec["strategy"]["rollingUpdate"]["maxUnavailable"] == 1
-
-
-def test_the_oldest_kubernetes_is_the_first_that_accepts_the_cel_rules_of_the_crds(chart: Chart) -> None:
-    assert "requires kubeVersion" in chart.render({}, "--kube-version=1.31.9").error
-    assert chart.render({}, "--kube-version=v1.32.2+k3s1").find("kube-ovn-cni", "ValidatingAdmissionPolicy")

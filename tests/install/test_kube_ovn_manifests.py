@@ -8,10 +8,11 @@ from string import Template
 
 import pytest
 import yaml
-from install_harness import IMAGE, ROOT, bare_nodes, get, pods_reach_each_other, rolled_out
+from install_harness import IMAGE, bare_nodes, get, pods_reach_each_other, rolled_out
 from leaders import Central
 
 from ovnbridge import __version__
+from tests.support.crds import crd_stream
 from tests.support.waiting import until
 
 pytestmark = [
@@ -75,7 +76,7 @@ async def check(lab):
 
 async def test_a_change_of_the_image_name_gives_a_working_network():
     async with bare_nodes("manifests", nodes=3) as lab:
-        await lab.kubectl("apply", "--server-side", "-f", str(ROOT / "manifests" / "crds"), timeout=300)
+        await lab.kubectl("apply", "--server-side", "-f", "-", input=crd_stream(), timeout=300)
         await lab.kubectl("create", "namespace", NAMESPACE)
         await install(lab)
         await check(lab)

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 import pytest_asyncio
-from install_harness import IMAGE, ROOT
+from install_harness import IMAGE, KUBE_VERSION, ROOT
 from ovnbridge_lab import Lab
 
 from tests.support.labs import chart_lab
@@ -38,7 +38,7 @@ async def cluster() -> AsyncIterator[Lab]:
         "kubectl-ko", nodes=2, kubernetes="real", nodes_run="containers", ovn="none", kube_proxy="nftables"
     ) as lab:
         await lab.load_images(IMAGE)
-        chart = [ROOT / "tools" / "helm", "template", "ovnbridge", ROOT / "charts" / "ovnbridge"]
+        chart = [ROOT / "tools" / "helm", "template", KUBE_VERSION, "ovnbridge", ROOT / "charts" / "ovnbridge"]
         manifest = subprocess.run(
             [*chart, "-n", "kube-system", "-f", VALUES, "--set=func.ENABLE_IC=true,networking.ENABLE_SSL=false"],
             capture_output=True, text=True, check=True,

@@ -18,7 +18,6 @@ from install_harness import IMAGE, NODES, bare_nodes, get, pods_reach_each_other
 
 from ovnbridge.model.resource import POD
 from ovnbridge.operations.installation import parts
-from tests.support import kube_ovn
 from tests.support.chart import CHART, HELM
 from tests.support.waiting import until
 
@@ -27,7 +26,6 @@ pytestmark = [
     pytest.mark.slow,
     pytest.mark.timeout(2400),
     pytest.mark.skipif(not IMAGE.exists(), reason="no image: make image"),
-    kube_ovn.needs_charts,
 ]
 OUTSIDE = "203.0.113.10"
 SERVICE = "10.96.1.1"

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import json
 import os
+import re
 import ssl
 import subprocess
 import sys
@@ -17,7 +18,7 @@ import aiohttp
 import pytest
 import pytest_asyncio
 import yaml
-from ovnbridge_lab.kubernetes import ControlPlaneError, RealControlPlane, find_binaries
+from ovnbridge_lab.kubernetes import ControlPlaneError, RealControlPlane, find_binaries, is_before, selected_version
 from ovnbridge_lab.objects import wait_for_crds
 
 from ovnbridge.kube import access
@@ -100,14 +101,34 @@ async def installed(tmp_path_factory: pytest.TempPathFactory) -> AsyncIterator[I
     directory = tmp_path_factory.mktemp("plane")
     async with RealControlPlane(directory=directory, scheduler=False, controller_manager=False) as plane:
         chart = [ROOT / "tools" / "helm", "template", "ovnbridge", ROOT / "charts" / "ovnbridge", "-n", SPACE]
-        chart += ["--set", "ovnbridge.speaker={--cluster-as=65000}"]
+        chart += ["--set", "ovnbridge.speaker={--cluster-as=65000}", f"--kube-version={selected_version()}"]
         rendered = subprocess.run(chart, capture_output=True, text=True, check=True).stdout
+        port = free_port()  # this API server has no route to a Service
+        rendered = re.sub("service: .*/restricting.*", f"url: https://localhost:{port}/restricting", rendered)
         await plane.kubectl("apply", "--server-side", "-f", "-", stdin=rendered)
         await wait_for_crds(plane.kubectl)
         nodes = [{"apiVersion": "v1", "kind": "Node", "metadata": {"name": name}} for name in ("n1", "n2")]
         await plane.kubectl("apply", "-f", "-", stdin=json.dumps({"apiVersion": "v1", "kind": "List", "items": nodes}))
         await plane.kubectl("create", "-f", "-", stdin=json.dumps(LEASE))
-        yield Installed(plane)
+        async with restricting(Installed(plane), port) if is_before(30) else contextlib.nullcontext():
+            yield Installed(plane)
+
+
+@contextlib.asynccontextmanager
+async def restricting(installed: Installed, port: int) -> AsyncIterator[None]:
+    """Run the webhook with its own account, which does the job of the policies on Kubernetes 1.29."""
+    command = [sys.executable, "-m", "ovnbridge", "--role=webhook", f"--port={port}", "--health-probe-port=0"]
+    command += ["--webhook-service=localhost", f"--kubeconfig={await installed.account('kube-ovn-webhook', 'n1')}"]
+    agent = await Connection.open(kubeconfig=str(await installed.account("kube-ovn-cni", "n1")))
+    mark = {"metadata": {"annotations": {"first": "write"}}}
+    assert "failed calling webhook" in await rejection(agent.patch(NODE, "", "n2", mark))
+    with running(command, installed.plane.directory) as ended:
+        async with asyncio.timeout(120):
+            while await rejection(agent.patch(NODE, "", "n1", mark)):
+                assert not ended()
+                await asyncio.sleep(0.5)
+        await agent.close()
+        yield
 
 
 @pytest.fixture

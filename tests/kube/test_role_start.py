@@ -26,10 +26,10 @@ def errors(monkeypatch: pytest.MonkeyPatch) -> list[str]:
 
 
 async def test_an_old_kubernetes_is_reported(errors: list[str]) -> None:
-    for version in ("v1.31.15-eks-b707fbb", "v1.32.0+k3s1", "v1.100.0"):
+    for version in ("v1.28.15-eks-b707fbb", "v1.29.0+k3s1", "v1.100.0"):
         async with connected(answer(200, {"gitVersion": version})) as connection:
             await requirements.check_kubernetes(connection)
-    assert errors == ["Kubernetes v1.31.15-eks-b707fbb is not supported: upgrade to 1.32 or later"]
+    assert errors == ["Kubernetes v1.28.15-eks-b707fbb is not supported: upgrade to 1.29 or later"]
 
 
 def test_an_old_kernel_is_reported(errors: list[str], monkeypatch: pytest.MonkeyPatch) -> None:

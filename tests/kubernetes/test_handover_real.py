@@ -21,7 +21,7 @@ from ovnbridge_lab.kubernetes_configuration import API_SERVER, ETCD
 from ovnbridge.kube.connection import Connection
 from ovnbridge.model.resource import CUSTOM_RESOURCE_DEFINITION, IP, LEASE, NODE, POD
 from tests.faults.candidates import Candidate
-from tests.faults.fork_server import ROOT
+from tests.support.crds import crd_texts
 from tests.support.ovsdb import Server, directory, dump, eventually
 from tests.support.waiting import until
 
@@ -87,8 +87,8 @@ PORTS = "Logical_Switch_Port"
 async def election(tmp_path: Path) -> AsyncIterator[Election]:
     async with RealControlPlane(directory=tmp_path / "plane", controller_manager=False, scheduler=False) as plane:
         connection = await Connection.open(kubeconfig=str(plane.kubeconfig_path))
-        for file in sorted((ROOT / "manifests/crds").glob("*.yaml")):
-            await connection.create(CUSTOM_RESOURCE_DEFINITION, "", yaml.safe_load(file.read_text()))
+        for text in crd_texts():
+            await connection.create(CUSTOM_RESOURCE_DEFINITION, "", yaml.safe_load(text))
         for number in (1, 2):
             body: dict[str, Any] = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": f"n{number}"}}
             await connection.create(NODE, "", body)

@@ -13,7 +13,7 @@ from ovnbridge.operations.installation.cluster import name_of
 from tests.support import kube_ovn
 from tests.support.chart import CHART, ROOT
 
-pytestmark = [pytest.mark.real_kubernetes, kube_ovn.needs_charts, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.real_kubernetes, pytest.mark.timeout(900)]
 RULES = {
     "ovn": "controller",
     "kube-ovn-cni": "cni",

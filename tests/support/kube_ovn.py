@@ -15,6 +15,7 @@ import yaml
 
 from ovnbridge.ovsdb.log import read_log, standalone_record
 from tests.support.chart import HELM, ROOT
+from tests.support.crds import crd_stream
 from tests.support.reference import REFERENCE_FILES
 
 RECORDED = ROOT / "tests" / "data" / "kube-ovn-cluster"
@@ -27,9 +28,6 @@ CUSTOM_KINDS = (
     *("Vpc", "ProviderNetwork", "Vlan", "Subnet", "IP", "IPPool", "Vip", "SecurityGroup"),
     *("OvnEip", "OvnFip", "OvnSnatRule", "OvnDnatRule", "SwitchLBRule"),
 )
-needs_charts = pytest.mark.skipif(
-    not (REFERENCE_FILES / "installations").is_dir(), reason="the objects of Kube-OVN's charts are not available"
-)
 
 
 def load(text):
@@ -38,17 +36,15 @@ def load(text):
 
 @functools.cache
 def _definitions():
-    return {
-        one["metadata"]["name"]: one
-        for path in (ROOT / "manifests" / "crds").iterdir()
-        for one in load(path.read_text())
-        if one["spec"]["group"] == "kubeovn.io"
-    }
+    return {one["metadata"]["name"]: one for one in load(crd_stream()) if one["spec"]["group"] == "kubeovn.io"}
 
 
 def chart_objects(name, namespace="kube-system"):
     """What a chart installs. The file has the CRDs' metadata only, and workloads without probes and mounts."""
-    text = (REFERENCE_FILES / "installations" / f"{name}.yaml").read_text()
+    file = REFERENCE_FILES / "installations" / f"{name}.yaml"
+    if not file.exists():
+        pytest.fail(f"{file} is missing: CONTRIBUTING.md says how to render it from Kube-OVN's chart")
+    text = file.read_text()
     objects = load(text.replace("kube-system", namespace).replace(MEMBERS["node1"], ",".join(MEMBERS.values())))
     for one in objects:
         if one["kind"] == "CustomResourceDefinition":

@@ -27,6 +27,7 @@ Translates the values of Kube-OVN's two charts to the keys of values.yaml, and c
   {{- end -}}
   {{- include "values.leaderLabels" . -}}
   {{- include "values.tls" . -}}
+  {{- include "restriction" . -}}
   {{- if and .Values.namespace (ne (toString .Values.namespace) .Release.Namespace) -}}
     {{- include "warn" (list . (printf "namespace has no effect: the objects are in the release's namespace, %s. Pass --namespace %v to Helm" .Release.Namespace .Values.namespace)) -}}
   {{- end -}}

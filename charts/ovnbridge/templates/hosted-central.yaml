@@ -15,7 +15,7 @@ metadata:
   {{- include "metadata" (list $ "central") | nindent 2 }}
 ---
 {{ include "namespaced" (list $root "ovn-central" "ovn-leader-labels" (.Files.Get "files/ovn-central-namespace-rules.yaml") "central") }}
-{{- if .Values.ovnbridge.nodeRestriction }}
+{{- if eq .Values.derived.restriction "policy" }}
 {{ include "central.policy" (list $unique $namespace) }}
 {{- end }}
 {{- if eq (include "scheme" .) "HTTPS" }}

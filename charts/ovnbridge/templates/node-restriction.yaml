@@ -1,7 +1,8 @@
 {{- /* RBAC cannot limit an agent to its own Node, so this policy does, as NodeRestriction does for kubelets.
-       Since Kubernetes 1.30, the API server passes the node of the pod whose token is used. */ -}}
+       Since Kubernetes 1.30, the API server passes the node of the pod whose token is used.
+       ovnbridge/webhook/restriction.py has the same rules for 1.29. */ -}}
 {{- include "values" . -}}
-{{- if and .Values.ovnbridge.nodeRestriction .Values.derived.modes.network }}
+{{- if and (eq .Values.derived.restriction "policy") .Values.derived.modes.network }}
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
@@ -10,8 +11,7 @@ spec:
   failurePolicy: Fail
   matchConstraints:
     resourceRules:
-      - {apiGroups: [""], apiVersions: [v1], operations: [CREATE, UPDATE], resources: [nodes, nodes/status, events]}
-      - {apiGroups: [kubeovn.io], apiVersions: [v1], operations: [CREATE, UPDATE], resources: [ips]}
+      {{- include "restriction.agentRules" . | nindent 6 }}
   matchConditions:
     - name: agent
       expression: request.userInfo.username == 'system:serviceaccount:{{ .Release.Namespace }}:kube-ovn-cni'
@@ -45,6 +45,6 @@ spec:
   policyName: kube-ovn-cni
   validationActions: [Deny]
 {{- end }}
-{{- if and .Values.ovnbridge.nodeRestriction .Values.derived.modes.databases (not .Values.derived.modes.podNetwork) }}
+{{- if and (eq .Values.derived.restriction "policy") .Values.derived.modes.databases (not .Values.derived.modes.podNetwork) }}
 {{ include "central.policy" (list "ovn-central" .Release.Namespace) }}
 {{- end }}

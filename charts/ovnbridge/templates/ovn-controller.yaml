@@ -25,6 +25,7 @@ spec:
           command: [python3, -m, ovnbridge.ovn, controller]
           securityContext: {privileged: true}
           env:
+            - {name: OVN_RUNDIR, value: /run/openvswitch}  # where ovn-appctl finds the daemon
             {{- with mergeOverwrite (deepCopy .Values.derived.defaults.ovnbridge.ovnController) .Values.ovnbridge.ovnController }}
             - {name: OVN_ENABLE_LFLOW_CACHE, value: {{ .logicalFlowCache | quote }}}
             - {name: OVN_MONITOR_ALL, value: {{ .monitorAll | quote }}}

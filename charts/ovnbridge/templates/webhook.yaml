@@ -113,6 +113,9 @@ webhooks:
     timeoutSeconds: 5
     clientConfig:
       service: {namespace: {{ $namespace }}, name: kube-ovn-webhook, path: /validating, port: 443}
+  {{- if eq .Values.derived.restriction "webhook" }}
+  {{- include "restriction.webhooks" . | nindent 2 }}
+  {{- end }}
   {{- if eq .Values.ovnbridge.tenancy "strict" }}
   # kube-proxy serves the externalIPs and endpoints of every stored object, so only a refusal here stops them.
   - name: service-validating.kube-ovn.io

@@ -1,8 +1,8 @@
 """Building blocks of the CRDs' CEL rules: address expressions, and the size limits that bound a rule's cost.
 
 The API server estimates a rule's cost for the largest object that the schema allows, and rejects a CRD whose rules
-could be slow. Strings and lists with rules therefore have a maximum size, set above any practical value. The IP and
-CIDR functions require Kubernetes 1.31.
+could be slow. Strings and lists with rules therefore have a maximum size, set above any practical value. Not every
+server has the IP and CIDR functions: see `older_servers`.
 """
 
 from __future__ import annotations

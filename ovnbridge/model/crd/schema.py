@@ -15,6 +15,7 @@ from msgspec import inspect
 from ovnbridge.model.crd.base import FIELD_SCHEMA, TYPE_KEYWORDS, FieldSchema, ObjectSchema, Rule
 from ovnbridge.model.crd.kind_info import KindInfo
 from ovnbridge.model.crd.kinds import ALL_KINDS
+from ovnbridge.model.crd.older_servers import Marker
 
 Json = dict[str, Any]
 
@@ -37,9 +38,10 @@ def manifests() -> dict[str, str]:
 
 def dump(crd: Json) -> str:
     """Return a CRD as YAML, with sorted keys as in Kubernetes' own generator."""
-    return _HEADER + yaml.dump(
-        crd, Dumper=_Dumper, sort_keys=True, default_flow_style=False, allow_unicode=True, width=120
-    )
+    marker = Marker()
+    prepared = marker.with_placeholders(crd)
+    text = yaml.dump(prepared, Dumper=_Dumper, sort_keys=True, default_flow_style=False, allow_unicode=True, width=120)
+    return _HEADER + marker.filled_in(text)
 
 
 def definition(info: KindInfo) -> Json:

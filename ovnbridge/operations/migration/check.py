@@ -19,16 +19,17 @@ from ovnbridge.operations.installation import accounts, databases, owners, parts
 from ovnbridge.operations.installation.cluster import Cluster, Json, annotations_of, is_ready, name_of
 from ovnbridge.operations.installation.owners import Owners
 from ovnbridge.operations.installation.parts import Installation
-from ovnbridge.operations.migration import differences, values
+from ovnbridge.operations.migration import differences, stricter_crds, values
 from ovnbridge.operations.migration.differences import Difference
 from ovnbridge.operations.plans.report import PlanReport
 from ovnbridge.operations.sources.files import from_files
 from ovnbridge.ovn.databases import NORTHBOUND, SOUTHBOUND
 from ovnbridge.ovsdb.log import read_log
 from ovnbridge.roles.controller_flags import FLAGS, compile_options
+from ovnbridge.roles.requirements import MINIMUM_KUBERNETES
 from ovnbridge.settings import KLOG_FLAGS, parse
 
-_OLDEST_KUBERNETES: Final = 32
+_OLDEST_KUBERNETES: Final = MINIMUM_KUBERNETES[1]
 _MAX_DIFFERENCES: Final = 10
 """With more, the verdict would not fit a screen. The plan's file has all."""
 _BY_HAND: Final = "Follow docs/install/migrate-by-hand.md."
@@ -100,7 +101,8 @@ async def survey(cluster: Cluster, *, gitops_suspended: bool, assumed_version: s
         verdict.blockers.append("No pod of ovn-central is running. Repair Kube-OVN first.")
     if verdict.blockers:
         return found
-    verdict.blockers += await _unhealthy(cluster, nodes)
+    minor = int(msgspec.json.decode(await cluster.connection.request("GET", "/version"))["minor"].rstrip("+"))
+    verdict.blockers += await _unhealthy(cluster, nodes, minor)
     verdict.blockers += _of_owners(found.owners, gitops_suspended=gitops_suspended)
     found.switch_settings = await switches.on_each(switch_pods.values(), lambda pod: switches.settings(cluster, pod))
     datapaths = {settings.get("ovn-bridge-datapath-type") for settings in found.switch_settings.values()}
@@ -117,6 +119,7 @@ async def survey(cluster: Cluster, *, gitops_suspended: bool, assumed_version: s
         for flag in derived.unknown_flags
     ]
     await _plan(cluster, found, derived.controller_flags)
+    verdict.blockers += stricter_crds.blockers(found.objects, minor)
     return found
 
 
@@ -137,12 +140,11 @@ def _volumes(workload: Json) -> list[Json]:
     return list(parts.pod_spec(workload).get("volumes") or ())
 
 
-async def _unhealthy(cluster: Cluster, nodes: list[Json]) -> list[str]:
+async def _unhealthy(cluster: Cluster, nodes: list[Json], minor: int) -> list[str]:
     """A node that misses its turn would keep an ovn-controller that processes no change."""
     blockers = []
-    minor = msgspec.json.decode(await cluster.connection.request("GET", "/version"))["minor"].rstrip("+")
-    if int(minor) < _OLDEST_KUBERNETES:
-        blockers.append(f"ovnbridge's CRDs need Kubernetes 1.{_OLDEST_KUBERNETES}, and this is 1.{minor}. Upgrade it.")
+    if minor < _OLDEST_KUBERNETES:
+        blockers.append(f"ovnbridge needs Kubernetes 1.{_OLDEST_KUBERNETES}, and this is 1.{minor}. Upgrade it.")
     if down := [name_of(node) for node in nodes if not is_ready(node)]:
         blockers.append(f"Node {abridged(down)} is not Ready. Repair or delete it.")
     elif unready := await parts.unready(cluster, parts.SWITCH, *parts.CENTRAL):
