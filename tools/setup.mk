@@ -36,8 +36,8 @@ image-programs: $(VENV)/.installed
 	@$(IMAGE) true
 
 test-packages: system $(VENV)/.installed $(SHIM)
-	@command -v git > /dev/null || tools/system-packages git
-	@command -v promtool > /dev/null || tools/system-packages prometheus
+	@tools/system-packages --only dpkg-dev $$(command -v git > /dev/null || echo git) \
+		$$(command -v promtool > /dev/null || echo prometheus)
 	@tools/helm version > /dev/null
 
 # What runs, and what develops and builds it: both for every Python and processor that we support, without index addresses.

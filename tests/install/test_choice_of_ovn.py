@@ -107,7 +107,8 @@ def test_a_requested_suite_has_no_fallback(tmp_path):
 @pytest.mark.timeout(1200)
 def test_the_demo_works_with_the_ovn_of_debian_stable():
     build = [sys.executable, IMAGE / "build.py", "--programs", "--directory", ROOT / "build" / "image-stable"]
-    built = subprocess.run(build, env={**os.environ, "OVN_SUITE": "stable"}, check=True, stdout=subprocess.PIPE)
+    environment = {**os.environ, "OVN_SUITE": "stable", "PATCH_NORTHD": "no"}  # the patch is not for that OVN
+    built = subprocess.run(build, env=environment, check=True, stdout=subprocess.PIPE)
     programs = built.stdout.decode().strip()
     demo = f"{sys.executable} -m ovnbridge lab run --nodes 2 {ROOT}/examples/first-light.yaml"
     script = f"mount -t overlay -o ro,lowerdir={programs}/usr:/usr overlay /usr && ovn-northd --version && {demo}"

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-import os
 import shutil
 import socket
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from local_debian import ROOT, UNSIGNED, local_debian, sha256
+from local_debian import UNSIGNED, local_debian, sha256
 
 pytestmark = [pytest.mark.features, pytest.mark.skipif(shutil.which("apt-get") is None, reason="needs apt")]
 OVN = "ovn-central_26.03.1-1_all.deb"
@@ -25,6 +24,7 @@ MAKE_RELEASE = RELEASE + "builder.main()"
 PACKAGE_OVN = RELEASE + "builder.package_ovn(builder.read_release({}), builder.require_locked_files(), pathlib.Path())"
 PATCH = """
 import fetch, northd
+northd.TOOLS.clear()  # nothing is compiled, so the host needs no autotools
 host = fetch.host_processor()
 print(northd.patched_root(host, fetch.fetch("image", host, with_sources=True)))
 """
@@ -184,13 +184,10 @@ def test_the_files_of_a_release_restore_its_ovn(debian):
     assert debian.fetch("image", "--sources")[0] == LOCKED | SOURCES
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")  # the build installs dpkg-source
+@pytest.mark.skipif(shutil.which("dpkg-source") is None, reason="needs dpkg-dev")
 def test_a_patch_that_does_not_apply_is_an_error_once_the_source_is_locked(debian):
-    debian.image.with_name("tools").symlink_to(ROOT / "tools")
     debian.publish(ovn="26.09.0-1")
-    debian.fetch("image", "--sources")
-    debian.fetch("northd-libraries")
-    unlocked = debian.python("-c", PATCH, APT_CONFIG="")
+    unlocked = debian.python("-c", PATCH)
     assert unlocked.stdout == "None\n"
     assert "warning: image/northd.patch does not apply to the mirror's OVN 26.09.0-1" in unlocked.stderr
     debian.python("refresh_lock.py")
