@@ -83,6 +83,6 @@ def test_a_python_without_ensurepip_is_named(tmp_path):
     assert "apt-get install python3-venv" in check_host(PYTHON=sys.executable, PYTHONPATH=str(tmp_path))
 
 
-@pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
+@pytest.mark.root
 def test_an_unprivileged_container_is_named():
     assert "--privileged" in check_host("setpriv", "--bounding-set=-sys_admin", "--inh-caps=-sys_admin")

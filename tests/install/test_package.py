@@ -21,8 +21,7 @@ ROOT = Path(__file__).parents[2]
 def installed(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Where the package went. Its wheel is made of a copy, as the image's is, and needs nothing but what is locked."""
     work = tmp_path_factory.mktemp("package")
-    # The environment of the image's Python has no pip.
-    pip = [ROOT / ".venv/bin/python", "-m", "pip", "--python", sys.executable, "--quiet", "--disable-pip-version-check"]
+    pip = [sys.executable, "-m", "pip", "--quiet", "--disable-pip-version-check"]
     source = image_builder().copy_of_source(work / "source")
     subprocess.run([*pip, "wheel", "--no-index", "--no-deps", "--no-build-isolation", "-w", work, source], check=True)
     (wheel,) = work.glob("*.whl")
