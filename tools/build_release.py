@@ -38,6 +38,7 @@ IMAGES: Final = SOURCE / "build" / "image"
 OUTPUT: Final = SOURCE / "build" / "release"
 HELM: Final = SOURCE / "tools" / "helm"
 IMAGE_INDEX: Final = "application/vnd.oci.image.index.v1+json"
+MANIFESTS: Final = {"ovnbridge.yaml": (), "ovnbridge-kubernetes-1.29.yaml": ("--kube-version=1.29.0",)}
 VARIABLES: Final = {
     "RELEASE_TAG": "Set it to the version tag, such as v1.2.3.",
     "REGISTRY": "Set it to the host of your OCI registry. On GitHub, create a repository variable of that name.",
@@ -176,7 +177,7 @@ def common_switch_build() -> str:
 
 
 def package_chart(release: Release, switch_build: str, files: Path) -> None:
-    """Write the chart with the published image as its default, and the manifest that it renders."""
+    """Write the chart with the published image as its default, and the manifests that it renders."""
     with tempfile.TemporaryDirectory() as work:
         chart = shutil.copytree(SOURCE / "charts/ovnbridge", Path(work, "ovnbridge"))
         values = (chart / "values.yaml").read_text()
@@ -186,8 +187,9 @@ def package_chart(release: Release, switch_build: str, files: Path) -> None:
             (chart / name).write_text(values)
         subprocess.run([HELM, "package", chart, "--destination", files], check=True)
     render = ["template", "ovnbridge", str(files / f"ovnbridge-{release.version}.tgz"), "--namespace", "kube-system"]
-    with (files / "ovnbridge.yaml").open("w") as manifest:
-        subprocess.run([HELM, *render], check=True, stdout=manifest)
+    for name, options in MANIFESTS.items():
+        with (files / name).open("w") as manifest:
+            subprocess.run([HELM, *render, *options], check=True, stdout=manifest)
 
 
 def _set_value(values: str, key: str, value: str) -> str:

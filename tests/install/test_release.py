@@ -103,7 +103,10 @@ def test_the_packaged_chart_installs_the_published_images(builder, release, tmp_
             images |= {container["image"] for container in document["spec"]["template"]["spec"]["containers"]}
     image = f"registry.example:5000/some-owner/ovnbridge:{__version__}"
     assert images == {image, f"{image}-dpdk"}
-    assert "localhost/ovnbridge" not in (tmp_path / "ovnbridge.yaml").read_text()
+    current = (tmp_path / "ovnbridge.yaml").read_text()
+    oldest = (tmp_path / "ovnbridge-kubernetes-1.29.yaml").read_text()
+    assert "localhost/ovnbridge" not in current + oldest
+    assert ["isCIDR(" in manifest for manifest in (current, oldest)] == [True, False], "1.29 lacks this CEL function"
 
 
 @pytest.fixture
