@@ -361,7 +361,7 @@ async def test_what_is_invalid_is_not_stuck(upgraded: Upgraded) -> None:
     """A stored object that ovnbridge's rules would reject still gets statuses and labels, and can be deleted.
 
     Kubernetes 1.29 has no validation ratcheting. There, the object must be corrected first. One that cannot be
-    corrected must block `migrate`.
+    corrected must block `migrate`. Up to 1.32, the CEL rules of the spec still reject a status.
     """
     if not upgraded.api.backend.real:
         pytest.skip("the embedded server has no CEL")
@@ -379,7 +379,10 @@ async def test_what_is_invalid_is_not_stuck(upgraded: Upgraded) -> None:
             reported = {"status": {"conditions": [{"type": "Ready", "status": "False", "reason": "Invalid"}]}}
             reported = reported if info.resource.kind not in ("SecurityGroup", "VpcEgressGateway") else {"status": None}
             written = await upgraded.api.patch(f"{path}/status", MERGE, reported)
-            assert written.code == 200, written.message
+            if is_before(33) and not is_before(30) and written.code == 422:
+                assert all(cause["field"].startswith("spec") for cause in written.body["details"]["causes"])
+            else:
+                assert written.code == 200, written.message
         assert (await upgraded.api.delete(path)).code == 200
         done = await upgraded.api.patch(path, MERGE, {"metadata": {"finalizers": None}})
         assert done.code == 200, done.message

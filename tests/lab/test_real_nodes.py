@@ -13,6 +13,7 @@ from typing import Any
 import pytest
 import pytest_asyncio
 from ovnbridge_lab import Lab
+from ovnbridge_lab.kubernetes import VERSION, selected_version
 from ovnbridge_lab.launch import end, parent_of, supervisor_pid
 from ovnbridge_lab.paths import LabPaths
 
@@ -21,6 +22,7 @@ from tests.support.labs import chart_lab
 
 from .support import command, get_pod, leftovers, pod, unique, until
 
+RUNTIME = "containerd://2" if selected_version() == VERSION else "containerd://1"
 pytestmark = [pytest.mark.real_nodes, pytest.mark.asyncio(loop_scope="module")]
 
 PARAMETERS = (
@@ -54,7 +56,7 @@ async def test_kubelets_register_nodes_and_leave_the_computer_as_it_is() -> None
         nodes = {node["metadata"]["name"]: node for node in await lab.items(NODE)}
         assert sorted(nodes) == ["node1", "node2"]
         for node in nodes.values():
-            assert node["status"]["nodeInfo"]["containerRuntimeVersion"].startswith("containerd://2")
+            assert node["status"]["nodeInfo"]["containerRuntimeVersion"].startswith(RUNTIME)
         assert parameters() == before
         # A second one beside it, without OVN: its nodes exist and wait for a CNI plug-in.
         async with real_lab(ovn="none", nodes=1) as bare:
