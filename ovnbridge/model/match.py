@@ -122,7 +122,6 @@ _QUANTITIES: Final = {
     **dict.fromkeys(("eth.src", "eth.dst", "arp.sha", "arp.tha", "rarp.sha", "rarp.tha", "nd.sll", "nd.tll"), 48),
     **dict.fromkeys(("tcp.src", "tcp.dst", "udp.src", "udp.dst", "sctp.src", "sctp.dst", "vlan.tci"), 16),
     "ct_mark.ecmp_reply_port": 16,
-    "ct_label.ecmp_reply_port": 16,
     "ct_label.ecmp_reply_eth": 48,
     "tcp.flags": 12,
     "vlan.vid": 12,
@@ -155,7 +154,7 @@ _BOOLEANS: Final = (
 )
 _FLAGS: Final = (
     "eth.mcast ct.trk ct.new ct.est ct.rel ct.rpl ct.inv ct.snat ct.dnat ct_mark.blocked ct_mark.natted"
-    " ct_mark.force_snat ct_mark.skip_snat ct_label.blocked ct_label.natted ct_label.force_snat ct_label.skip_snat"
+    " ct_mark.force_snat ct_mark.skip_snat"
     " flags.loopback flags.force_snat_for_dnat flags.force_snat_for_lb flags.skip_snat_for_lb flags.use_snat_zone"
 )
 _FIELDS: Final[Mapping[str, _Field]] = dict(_fields())

@@ -20,7 +20,7 @@ from tests.support.ovsdb import SB_SCHEMA, Server
 from tests.support.trace import needs_ovn, northd_version
 
 _FIELDS = """
-    inport outport reg0 reg9 reg10 xreg4 xxreg0 ct_label ct_mark ct_state ct.trk ct.new ct_mark.blocked ct_label.natted
+    inport outport reg0 reg9 reg10 xreg4 xxreg0 ct_label ct_mark ct_state ct.trk ct.new ct_mark.blocked ct_mark.natted
     eth eth.src eth.dst eth.type eth.bcast eth.mcast vlan.tci vlan.vid vlan.pcp vlan.present ip ip4 ip6 ip.proto ip.dscp
     ip.ttl ip.frag ip.is_frag ip4.src ip4.dst ip4.mcast ip6.src ip6.dst ip6.label ip6.mcast ip5.src arp arp.op arp.spa
     arp.tha rarp rarp.op icmp icmp4 icmp4.type icmp6.code igmp mldv1 nd nd_ns nd.target nd.sll tcp tcp.src tcp.dst
@@ -165,6 +165,8 @@ def test_ovn_agrees_with_the_parser(seed: int) -> None:
         ("ip4 && !tcp", "OVN cannot test that a packet is not tcp, at character 9"),
         ("ip4.src == 10.0.0.300", "'10.0.0.300' is neither a number nor an address, at character 12"),
         ("ipv4.src == 10.0.0.1", "'ipv4.src' is no field that OVN knows, at character 1"),
+        # OVN 23.03 has this field, and 25.03 and 26.03 do not.
+        ("ct_label.natted", "'ct_label.natted' is no field that OVN knows, at character 1"),
         ("(ip4", "a closing parenthesis is expected, at character 5"),
         ("ip4) || (ip", "the end is expected, at character 4"),
         ("(" * 200 + "ip4" + ")" * 200, "parentheses are nested too deeply, at character 92"),
