@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import asyncio
-import os
 import re
+import subprocess
 from collections.abc import AsyncIterator, Awaitable, Callable
 from pathlib import Path
 
@@ -146,8 +146,8 @@ async def test_mirror_of_a_running_connection(pair: Cluster) -> None:
 
 @pytest.mark.oldest_ovn
 @pytest.mark.xfail(
-    "OVNBRIDGE_IMAGE_PROGRAMS" in os.environ,
-    reason="the image's Open vSwitch copies a packet from the pod before connection tracking, and again after it",
+    "(Open vSwitch) 3.1." not in subprocess.getoutput("ovs-vsctl --version"),
+    reason="a later Open vSwitch copies a packet from the pod before connection tracking, and again after it",
     raises=AssertionError,
     strict=True,
 )
