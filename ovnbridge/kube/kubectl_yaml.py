@@ -161,8 +161,14 @@ for _name, _constructor in _CONSTRUCTORS.items():
 def load_all(data: bytes | str) -> Iterator[Any]:
     """Yield the documents of a YAML stream. Raises yaml.YAMLError or ValueError."""
     loader: Any = _Loader(data)
-    while loader.check_data():
-        yield loader.get_data()
+    try:
+        while loader.check_data():
+            yield loader.get_data()
+    except yaml.scanner.ScannerError as error:
+        # A newer libyaml has a higher limit of its own, and reaches it first because it reads ahead.
+        if error.problem == "exceeded maximum nesting depth":
+            raise ComposerError(None, None, TOO_DEEP, error.problem_mark) from None
+        raise
 
 
 class _Dumper(yaml.SafeDumper):
