@@ -13,6 +13,7 @@ from typing import Any
 
 from ovnbridge_lab import Lab, webhook
 from ovnbridge_lab.kubernetes import selected_version
+from ovnbridge_lab.options import DEFAULT_DATAPATH
 
 from tests.support.chart import CHART, HELM
 from tests.support.labs import chart_lab
@@ -24,6 +25,11 @@ IMAGE = ROOT / "build" / "image" / f"ovnbridge-{PROCESSOR}.tar"
 KUBE_VERSION = f"--kube-version={selected_version()}"  # `helm template` does not ask the API server
 NODES = ("node1", "node2")
 SERVICES = "10.96.0.0/12"  # of the lab's API server, in place of the distribution's
+
+
+def datapath_values(chart: Path = CHART) -> list[str]:
+    """Return helm's arguments for the datapath of this run. The kernel's is the chart's default."""
+    return [] if DEFAULT_DATAPATH == "kernel" else [f"--values={chart / 'examples' / 'no-kernel-module.yaml'}"]
 
 
 @asynccontextmanager
@@ -41,7 +47,7 @@ async def helm(lab: Lab, command: str, example: str, *arguments: str) -> str:
     """Install or upgrade the release with an example file, and return helm's output."""
     process = await asyncio.create_subprocess_exec(
         *(HELM, command, "ovnbridge", CHART, "-n", "kube-system", "--kubeconfig", lab.kubeconfig),
-        *("-f", CHART / "examples" / f"{example}.yaml", "-f", CHART / "examples" / "no-kernel-module.yaml"),
+        *("-f", CHART / "examples" / f"{example}.yaml", *datapath_values()),
         *(f"--set=ipv4.SVC_CIDR={SERVICES}", "--wait", "--timeout=300s", *arguments),
         stdout=asyncio.subprocess.PIPE, stderr=asyncio.subprocess.STDOUT,
     )  # fmt: skip

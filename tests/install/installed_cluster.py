@@ -52,7 +52,9 @@ class InstalledCluster:
             return
         self._values = None
         settings = [f"--set-json={key}={json.dumps(value)}" for key, value in values.items()]
-        await helm(self.lab, "upgrade", "kubeadm", "--install", "--set=ovnbridge.tunnelInterface=eth2", *settings)
+        if self.lab.options.datapath == "userspace":
+            settings.insert(0, "--set=ovnbridge.tunnelInterface=eth2")
+        await helm(self.lab, "upgrade", "kubeadm", "--install", *settings)
         await rolled_out(self.lab)
         await webhook_is_called(self.lab)
         self._values = values

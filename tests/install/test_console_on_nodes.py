@@ -6,7 +6,7 @@ import json
 import subprocess
 
 import pytest
-from install_harness import IMAGE, KUBE_VERSION, ROOT
+from install_harness import IMAGE, KUBE_VERSION, ROOT, datapath_values
 
 from tests.support.labs import chart_lab
 from tests.support.waiting import until
@@ -33,7 +33,7 @@ async def test_the_installed_console_shows_health_flows_and_traces():
     async with chart_lab(nodes=2, kubernetes="real", nodes_run="containers", ovn="none", kube_proxy="nftables") as lab:
         await lab.load_images(IMAGE)
         helm = [ROOT / "tools" / "helm", "template", KUBE_VERSION, "ovnbridge", CHART, "-n", "kube-system"]
-        values = ["-f", CHART / "examples" / "no-kernel-module.yaml"]
+        values = datapath_values()
         values += ["--set=ovnbridge.console=true,ovnbridge.flowRecords=all,ovnbridge.pinger=false"]
         values += ["--set=ovnbridge.flowExport.stdout=true"]
         manifest = subprocess.run([*helm, *values], capture_output=True, text=True, check=True).stdout

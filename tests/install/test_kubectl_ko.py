@@ -14,14 +14,13 @@ from pathlib import Path
 
 import pytest
 import pytest_asyncio
-from install_harness import IMAGE, KUBE_VERSION, ROOT
+from install_harness import IMAGE, KUBE_VERSION, ROOT, datapath_values
 from ovnbridge_lab import Lab
 
 from tests.support.labs import chart_lab
 from tests.support.manual_shell import KUBECTL_NOISE
 
 SCHEMAS = Path("/usr/share/ovn")
-VALUES = ROOT / "charts" / "ovnbridge" / "examples" / "no-kernel-module.yaml"
 
 pytestmark = [
     pytest.mark.real_nodes,
@@ -40,7 +39,7 @@ async def cluster() -> AsyncIterator[Lab]:
         await lab.load_images(IMAGE)
         chart = [ROOT / "tools" / "helm", "template", KUBE_VERSION, "ovnbridge", ROOT / "charts" / "ovnbridge"]
         manifest = subprocess.run(
-            [*chart, "-n", "kube-system", "-f", VALUES, "--set=func.ENABLE_IC=true,networking.ENABLE_SSL=false"],
+            [*chart, "-n", "kube-system", *datapath_values(), "--set=func.ENABLE_IC=true,networking.ENABLE_SSL=false"],
             capture_output=True, text=True, check=True,
         )  # fmt: skip
         await lab.kubectl("apply", "--server-side", "-f", "-", input=manifest.stdout)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 
 import pytest
-from install_harness import IMAGE, bare_nodes, get, rolled_out
+from install_harness import IMAGE, bare_nodes, datapath_values, get, rolled_out
 from leaders import Central
 
 from tests.support.chart import CHART, HELM
@@ -25,7 +25,7 @@ ROLE = "node-role.kubernetes.io/control-plane="
 async def helm(lab, *values):
     process = await asyncio.create_subprocess_exec(
         *(HELM, "upgrade", "--install", "ovnbridge", CHART, "-n", NAMESPACE, "--create-namespace"),
-        *("--kubeconfig", lab.kubeconfig, "-f", CHART / "examples" / "no-kernel-module.yaml"),
+        *("--kubeconfig", lab.kubeconfig, *datapath_values()),
         *(f"--set={value}" for value in ("ovnbridge.controllers=1", "ovnbridge.pinger=false", *values)),
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.STDOUT,

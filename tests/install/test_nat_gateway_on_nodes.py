@@ -6,7 +6,7 @@ import json
 import subprocess
 
 import pytest
-from install_harness import IMAGE, KUBE_VERSION, ROOT
+from install_harness import IMAGE, KUBE_VERSION, ROOT, datapath_values
 from multus import BINARIES, install_plugin
 from ovnbridge_lab import Lab
 
@@ -37,7 +37,7 @@ async def install(lab: Lab) -> None:
     await lab.load_images(IMAGE)
     await lab.apply(json.dumps(ATTACHMENTS))
     helm = [ROOT / "tools" / "helm", "template", KUBE_VERSION, "ovnbridge", CHART, "-n", "kube-system"]
-    values = ["-f", CHART / "examples" / "no-kernel-module.yaml", "--set=ovnbridge.pinger=false"]
+    values = [*datapath_values(), "--set=ovnbridge.pinger=false"]
     manifest = subprocess.run([*helm, *values], capture_output=True, text=True, check=True).stdout
     await lab.kubectl("apply", "--server-side", "-f", "-", input=manifest)
     await lab.kubectl("wait", "--for=condition=Ready", "node", "--all", "--timeout=400s", timeout=410)

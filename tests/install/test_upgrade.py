@@ -15,7 +15,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 import yaml
-from install_harness import IMAGE, NODES, bare_nodes, get, pods_reach_each_other, rolled_out
+from install_harness import IMAGE, NODES, bare_nodes, datapath_values, get, pods_reach_each_other, rolled_out
 from ovnbridge_lab.objects import wait_for_crds
 from ovnbridge_lab.processes import run
 
@@ -39,7 +39,7 @@ AS_KUBE_OVN = "--set=networking.ENABLE_SSL=false,ovnbridge.tenancy=open,ovnbridg
 
 
 async def helm(lab, command, chart, *arguments):
-    values = ("-f", str(chart / "examples" / "no-kernel-module.yaml"))
+    values = datapath_values(chart)
     words = (str(HELM), command, "ovnbridge", str(chart), *SYSTEM, f"--kubeconfig={lab.kubeconfig}", *values)
     return await run(*words, *arguments, timeout=700)
 
