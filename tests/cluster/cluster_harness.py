@@ -16,6 +16,7 @@ import pytest
 from ovnbridge_lab import Lab, webhook
 from ovnbridge_lab.processes import SLOWDOWN
 
+from tests.support.ovsdb import NB_SCHEMA
 from tests.support.waiting import until
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -31,7 +32,7 @@ def lab_options(variant: str) -> dict[str, Any]:
 
 def has_sampling() -> bool:
     """Whether the OVN of a lab can sample ACLs."""
-    return "Sampling_App" in json.loads(Path("/usr/share/ovn/ovn-nb.ovsschema").read_text())["tables"]
+    return NB_SCHEMA.exists() and "Sampling_App" in json.loads(NB_SCHEMA.read_text())["tables"]
 
 
 @contextlib.asynccontextmanager

@@ -22,7 +22,7 @@ from tests.faults.full_cluster_scripts import NETWORKS
 from tests.faults.harness import NEW_UUID_TABLES, NODES, NOTE, Action, Harness, comparable
 from tests.support.ovsdb import NB_SCHEMA, create
 
-TABLES = tuple(json.loads(NB_SCHEMA.read_text())["tables"])
+pytestmark = pytest.mark.ovn
 EPOCH = "ovnbridge-epoch"
 
 EVERYTHING: list[Action] = [
@@ -71,7 +71,7 @@ async def full_cluster() -> AsyncIterator[FullCluster]:
 
 async def dump(harness: Harness) -> dict[str, list[str]]:
     """Every table, references by the natural keys that they mean, with the UUIDs of rows that are made by key."""
-    found = await harness.rows(*TABLES)
+    found = await harness.rows(*json.loads(NB_SCHEMA.read_text())["tables"])
     names = {row["_uuid"][1]: f"{table} {_name(row)}" for table, rows in found.items() for row in rows}
     return {table: sorted(_text(table, row, names) for row in rows) for table, rows in found.items()}
 

@@ -1,6 +1,6 @@
 """On the kernel datapath, a chained plug-in's tc filters are obeyed in both directions. Cilium does not run.
 
-`make test-kernel-cilium` runs this file, inside `tools/emulated` when the host lacks the module openvswitch.
+`make test-kernel-cilium` runs this file, in User-Mode Linux when the host lacks the module openvswitch.
 """
 
 from __future__ import annotations

@@ -1,6 +1,6 @@
 """One dual-stack lab on the kernel datapath, through everything that differs from the userspace datapath.
 
-`make test-kernel` runs this file, inside `tools/emulated` when the host lacks the module openvswitch.
+`make test-kernel` runs this file, in User-Mode Linux when the host lacks the module openvswitch.
 """
 
 from __future__ import annotations

@@ -235,9 +235,11 @@ def test_every_flag_is_read_or_listed(role: str) -> None:
     structs = (Options, *FEATURES.options) if "controller" in readers else ()
     declared = {field.flag for struct in structs for field in option_fields(struct)}
 
+    quoted = re.findall(r'(?<!Flag\()"(?=([\w.]+)")', text)
+    mentioned = {*quoted, *re.findall(r"(?:settings|first)\.(?=(\w+))", text)}
+
     def read(name: str) -> bool:
-        attribute = re.escape(name.replace("-", "_"))
-        return name in declared or bool(re.search(rf'(?<!Flag\()"{attribute}"|(settings|first)\.{attribute}\b', text))
+        return name in declared or name.replace("-", "_") in mentioned
 
     names = [flag.name for flag in ROLES[role].flags if not flag.inert and flag.name not in listed]
     assert [name for name in names if not read(name) and not name.endswith("-loadbalancer")] == []
