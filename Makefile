@@ -36,13 +36,15 @@ ifeq ($(filter $(DATAPATH),userspace kernel),)
   $(error DATAPATH is "$(DATAPATH)": set it to userspace or kernel)
 endif
 IMAGE_PYTHON = $(IMAGE) $(if $(filter kernel,$(DATAPATH)),tools/with-kernel-datapath) python
-IMAGE_PYTEST = $(IMAGE_PYTHON) -m pytest
+# User-Mode Linux has one processor, which is enough for one lab.
+IMAGE_PYTEST = $(IMAGE_PYTHON) -m pytest $(if $(filter kernel,$(DATAPATH)),--maxprocesses=1)
 # A skip that tests/support/skips.py does not list is a failure.
 export OVNBRIDGE_ONLY_LISTED_SKIPS := 1
-KERNEL_FILES := test-kernel $(addprefix test-kernel-,access access-ipvs cilium evpn evpn-reflector ipvs nat vlans)
+OLDER_KUBERNETES := test-kubernetes-1.29 test-kubernetes-1.32
+KERNEL_PARTS := test-kernel $(addprefix test-kernel-,access access-ipvs cilium evpn evpn-reflector ipvs nat vlans)
 CONFORMANCE := $(foreach proxy,nftables none,test-connections-$(proxy) test-services-$(proxy))
 # The parts of test-full; CONTRIBUTING.md describes them. .ci/run runs the first four, and a schedule the others.
-SCHEDULED_PARTS := $(KERNEL_FILES) test-kernel-old \
+SCHEDULED_PARTS := $(KERNEL_PARTS) test-kernel-old $(OLDER_KUBERNETES) \
 	test-kernel-dpdk test-dpdk test-hosted test-emulated test-cluster test-cluster-real \
 	test-integrations test-console test-faults test-failures test-components test-install test-guides test-upgrade test-conformance $(CONFORMANCE) test-matrices \
 	test-migration test-migration-charts test-properties test-properties-live test-combinations test-image-shuffled test-features-shuffled
@@ -65,7 +67,7 @@ help:
 	@echo "make conformance  run Kubernetes' own network tests on a cluster of real nodes, with kube-proxy"
 	@echo "make conformance KUBE_PROXY=none  the same without it (also: iptables; default: nftables)"
 	@echo "make bench      measure; figures go to build/bench.json"
-	@echo "make lock       refresh both lists of locked packages make crds       regenerate manifests/crds"
+	@echo "make lock       refresh the locks of Python and Debian packages      make crds     regenerate manifests/crds"
 	@echo "make references regenerate the CRDs and the generated pages of docs/reference"
 	@echo "make console    build the web console from web/ into the package"
 	@echo "make docs       build the manual into build/site"
@@ -88,7 +90,7 @@ scheduled-parts:
 	@echo $(SCHEDULED_PARTS)
 
 test-tools: test-packages
-	@tools/system-packages qemu-system-x86 busybox-static cpio kmod gobgpd
+	@tools/system-packages qemu-system-x86 busybox-static cpio kmod gobgpd automake libtool pkgconf dpkg-dev
 
 test-image: test-packages
 	@$(IMAGE_PYTEST) $(SIDE_BY_SIDE) $(SHORT)
@@ -100,8 +102,12 @@ test-oldest-ovn: test-packages bytecode
 test-features: test-packages
 	@$(IMAGE_PYTEST) $(SIDE_BY_SIDE) $(FEATURES) $(addprefix --ignore=,$(MAIN))
 
+# Two files at a time, each in a command of its own, so that each gets a guest of its own.
 test-main: test-packages
-	@$(IMAGE_PYTEST) $(SIDE_BY_SIDE) -n 2 $(NOT_LONG) $(MAIN)
+	@$(MAKE) --no-print-directory --keep-going --output-sync -j2 $(MAIN:=.run)
+
+$(MAIN:=.run): %.run:
+	@$(IMAGE_PYTEST) $(NOT_LONG) $*
 
 coverage: $(VENV)/.installed
 	@env -u OVNBRIDGE_ONLY_LISTED_SKIPS $(BIN)/pytest --cov --cov-report=term --cov-report=html
@@ -127,8 +133,8 @@ test-kernel-cilium: KERNEL_TESTS := tests/kernel/test_cilium_filters.py
 test-kernel-ipvs: KERNEL_TESTS := tests/kernel/test_kube_proxy_ipvs.py
 test-kernel-nat: KERNEL_TESTS := tests/nat
 test-kernel-vlans: KERNEL_TESTS := tests/kernel/test_host_vlans.py
-$(KERNEL_FILES): DATAPATH := kernel
-$(KERNEL_FILES): test-tools
+$(KERNEL_PARTS): DATAPATH := kernel
+$(KERNEL_PARTS): test-tools
 	@$(IMAGE_PYTEST) -v --durations=5 $(KERNEL_TESTS)
 
 # With Debian's packaged kernel. The first command caches pytest's bytecode, which qemu would compile for minutes.
@@ -190,6 +196,10 @@ test-guides: multus image
 test-install: multus image
 	@$(IMAGE_PYTEST) $(LONG) tests/install $(NOT_INTEGRATIONS) $(addprefix --ignore=,tests/install/test_upgrade.py $(HOSTED) $(DPDK_ON_NODES) $(MIGRATE_ON_NODES) $(GUIDES_ON_NODES))
 
+$(OLDER_KUBERNETES): test-kubernetes-%: test-tools image
+	@OVNBRIDGE_KUBERNETES=$* kubernetes/build.sh nodes
+	@OVNBRIDGE_KUBERNETES=$* $(IMAGE_PYTEST) $(LONG) tests/install/test_version_on_nodes.py tests/install/test_rbac.py
+
 test-upgrade: test-tools nodes image
 	@$(IMAGE_PYTEST) -s $(LONG) tests/install/test_upgrade.py
 
@@ -229,7 +239,7 @@ test-live:
 lint: $(VENV)/.installed
 	@$(BIN)/ruff check .
 	@$(BIN)/ruff format --check .
-	@command -v shellcheck > /dev/null || tools/system-packages shellcheck
+	@command -v shellcheck > /dev/null || tools/system-packages --only shellcheck
 	@grep -rlIE '^#!.*/(env )?(ba)?sh$$' --exclude={'*.py','*.md'} --exclude-dir={.git,$(VENV),build,node_modules} . | xargs shellcheck
 	@$(BIN)/mypy
 	@$(BIN)/lint-imports

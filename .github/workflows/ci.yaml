@@ -7,16 +7,34 @@ on:
 permissions:
   contents: read
 jobs:
+  plain:  # as a contributor runs it: no root, no OVN, and the newest libraries
+    runs-on: ubuntu-latest
+    timeout-minutes: 30
+    strategy:
+      matrix:
+        python: ["3.11", "3.12", "3.13", "3.14"]
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0
+      - uses: actions/setup-python@v5
+        with:
+          python-version: ${{ matrix.python }}
+      - run: pip install -e '.[dev]'
+      - run: pytest ${{ matrix.python == '3.14' && '--cov' || '' }}
   ci:
     runs-on: ubuntu-latest
-    timeout-minutes: 60
+    timeout-minutes: 90
     container:
       image: debian:12
-      options: --privileged --init  # the labs create network and mount namespaces
+      options: --privileged --init --pid=host  # the labs create network and mount namespaces
+      volumes: ["/lib/modules:/lib/modules:ro"]
     steps:
       - name: Install what make needs
-        run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git make gcc libc6-dev python3.11 python3.11-venv
+        run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git make gcc libc6-dev python3-venv
       - uses: actions/checkout@v4
         with:
           fetch-depth: 0  # the compatibility tests read earlier releases
+      - name: Load the runner's modules, so that the labs use its kernel datapath
+        run: tools/runner-modules
       - run: git config --global --add safe.directory "$PWD" && .ci/run

@@ -24,13 +24,17 @@ jobs:
       fail-fast: false
       matrix:
         part: ${{ fromJSON(needs.list.outputs.parts) }}
+    env:
+      OVNBRIDGE_SHARED: /var/tmp/other-projects
     container:
       image: debian:12
-      options: --privileged --init  # the labs create network and mount namespaces
-      volumes: [/var/tmp]  # containerd on the lab's nodes cannot keep its snapshots on an overlay file system
+      options: --privileged --init --pid=host  # the labs create network and mount namespaces
+      volumes:
+        - /lib/modules:/lib/modules:ro
+        - /var/tmp  # containerd on the lab's nodes cannot keep its snapshots on an overlay file system
     steps:
       - name: Install what make needs
-        run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git make gcc libc6-dev python3.11 python3.11-venv
+        run: apt-get update && apt-get install -y --no-install-recommends ca-certificates git make gcc libc6-dev python3-venv
       - uses: actions/checkout@v4
         with:
           fetch-depth: 0  # the compatibility and upgrade tests read earlier releases
@@ -41,7 +45,14 @@ jobs:
       - uses: actions/cache@v4
         with:
           path: ~/.cache/ovnbridge
-          key: ${{ matrix.part }}-${{ hashFiles('kubernetes/**', 'tools/helm') }}
+          key: ${{ hashFiles('kubernetes/**', 'tools/helm', 'image/debian.lock', 'image/*northd*') }}-${{ matrix.part }}
+      - if: startsWith(matrix.part, 'test-kubernetes-')
+        uses: mamba-org/setup-micromamba@v2
+      - name: Fetch the files of other projects that this part reads
+        if: contains(fromJSON('["test-cluster", "test-cluster-real", "test-components", "test-console", "test-migration", "test-migration-charts"]'), matrix.part)
+        run: make bytecode && .venv/bin/python tools/fetch_reference.py "$OVNBRIDGE_SHARED"
+      - name: Load the runner's modules, so that the labs use its kernel datapath
+        run: tools/runner-modules
       - run: git config --global --add safe.directory "$PWD" && make "$PART"
         env:
           PART: ${{ matrix.part }}
