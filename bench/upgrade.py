@@ -163,7 +163,7 @@ def main() -> None:
         return
     print(f"importing the supervisor takes {import_seconds} s here", flush=True)
     _unpack(arguments.commit)
-    host = [] if kernel_datapath() else [os.fspath(_ROOT / "tools" / "user-mode-linux")]
+    host = [] if kernel_datapath() else [os.fspath(_ROOT / "tools" / "emulated")]
     # -P keeps the current directory off the import path, so the link decides which ovnbridge the lab starts.
     command = ["env", f"PYTHONPATH={_PRODUCT}", sys.executable, "-P", __file__, "--unpacked"]
     sys.exit(subprocess.run([*host, *command], check=False).returncode)
