@@ -68,6 +68,11 @@ while not reached(allowed):
         sys.exit("an allowed connection is not made")
 """
 """What a pod of a burst does, from its first moment on."""
+ECHO_REPLY = """
+import socket, sys
+raw = socket.socket(type=socket.SOCK_RAW, proto=socket.IPPROTO_ICMP)
+raw.sendto(bytes.fromhex("0000fffd00010001"), (sys.argv[1], 0))
+"""
 WEB = "10.16.7.7"
 
 
@@ -273,5 +278,8 @@ async def test_a_security_group_lets_out_and_nothing_in(cluster: Cluster) -> Non
     await cluster.lab.apply(json.dumps(pod("vm", "vm", "node3", ip_address="10.16.7.8", security_groups="vm")))
     await cluster.lab.wait_pods("shop")
     assert (await reached(cluster, "client", "10.16.7.8"))[0] == 0
+    await cluster.lab.exec("client", "/usr/bin/python3", "-c", ECHO_REPLY, "10.16.7.8", namespace="shop")
     done = await cluster.lab.exec("vm", "ping", "-c", "2", "-W", "2", "10.16.0.1", namespace="shop", timeout=30)
     assert " 0% packet loss" in done.stdout, "its gateway answers"
+    counters = await cluster.lab.exec("vm", "nstat", "-asj", "IcmpInEchoReps", namespace="shop")
+    assert json.loads(counters.stdout)["kernel"]["IcmpInEchoReps"] == 2, "a reply without a request stays out"
