@@ -14,7 +14,7 @@ SHORT := -m "$(SHORT_MARKERS) and not ($(LONG_MARKERS))"
 FEATURES := -m "not ($(SHORT_MARKERS)) and not ($(LONG_MARKERS))"
 NOT_LONG := -m "not ($(LONG_MARKERS))"
 # The lab tests of the main features, which .ci/run runs on the kernel datapath.
-MAIN := tests/nat/test_nat_packets.py $(patsubst %,tests/cluster/test_%.py,cluster_access service_packets policies)
+MAIN := $(patsubst %,tests/cluster/test_%.py,policies cluster_access service_packets) tests/kernel/test_kernel_datapath.py
 OLDEST_OVN := -m "oldest_ovn and not ($(LONG_MARKERS))"
 LONG := -m "$(LONG_MARKERS)"
 # Each module's tests in a random order. pytest prints the seed, and SEED=… repeats it.

@@ -31,7 +31,12 @@ from tests.support.manifests import apply, custom_resource, pod
 from tests.support.traffic import wait_for_rows
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.kernel, pytest.mark.slow, pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(1500)]
+pytestmark = [
+    pytest.mark.kernel,
+    pytest.mark.features,
+    pytest.mark.asyncio(loop_scope="module"),
+    pytest.mark.timeout(1500),
+]
 FAMILIES = pytest.mark.parametrize("family", [0, 1], ids=["IPv4", "IPv6"])
 ROUTER = "172.30.0.1"
 REHASH = """

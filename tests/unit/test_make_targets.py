@@ -125,7 +125,8 @@ def test_make_test_has_a_packet_test_for_each_feature(tests):
 
 def test_ci_runs_every_test_that_is_not_marked_as_long(tests):
     short = [test for test in tests if not {"slow", "real_kubernetes", "real_nodes"} & set(test["markers"])]
-    assert selected(short, *ci_targets()) == short
+    in_ci = [*selected(short, *ci_targets()), *selected(short, "test-main", "DATAPATH=kernel")]
+    assert {test["id"] for test in in_ci} == {test["id"] for test in short}
 
 
 def test_the_commands_of_the_readme_compile_neither_a_kernel_nor_ovn():
