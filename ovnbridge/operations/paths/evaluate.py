@@ -98,6 +98,10 @@ def _predicate(name: str) -> Test:
         return lambda packet, sets: name in ("ip", packet.protocol)
     if name in ("nd", "nd_ns", "nd_na", "nd_rs", "nd_ra", "eth.mcast"):
         return lambda packet, sets: False
+    if name == "ct.new":
+        return lambda packet, sets: not packet.reply
+    if name in ("ct.est", "ct.rpl"):
+        return lambda packet, sets: packet.reply
     if name in ("ip4", "ip6"):
         return lambda packet, sets: packet.version == int(name[2])
     if name in ("icmp4", "icmp6"):

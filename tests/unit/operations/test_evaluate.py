@@ -52,8 +52,13 @@ def test_every_port_is_resident_as_in_ovn_trace() -> None:
     assert compiled('is_chassis_resident("a")')(PACKET, Sets())
 
 
-@pytest.mark.parametrize("text", ["ip4 && ct.new", "ip.ttl == 1", "ip4.src[8..15] == 5", "ip4 &&", "!tcp"])
+@pytest.mark.parametrize("text", ["ip4 && ct.rel", "ip.ttl == 1", "ip4.src[8..15] == 5", "ip4 &&", "!tcp"])
 def test_an_unsupported_or_invalid_match_is_named(text: str) -> None:
     with pytest.raises(Unreadable) as raised:
         compiled(text)
     assert str(raised.value) == text
+
+
+@pytest.mark.parametrize(("reply", "flags"), [(False, ["ct.new"]), (True, ["ct.est", "ct.rpl"])])
+def test_a_first_packet_is_new_and_its_reply_is_established(reply, flags):
+    assert [flag for flag in ("ct.new", "ct.est", "ct.rpl") if compiled(flag)(Packet(reply=reply), None)] == flags
