@@ -21,7 +21,8 @@ pytestmark = pytest.mark.asyncio(loop_scope="module")
 PORT, NODE_PORT, LOCAL_PORT, LONELY_PORT, HOST_PORT = 7000, 30777, 30778, 30779, 30780
 SEND = """
 import socket, sys, time
-s = socket.socket(socket.AF_INET, socket.SOCK_DGRAM); s.bind(("", 7001)); s.connect((sys.argv[1], 7000))
+s = socket.socket(socket.AF_INET, socket.SOCK_DGRAM); s.bind(("", int(sys.argv[2])))
+s.connect((sys.argv[1], 7000))
 s.settimeout(0.1)
 first, end = "", time.time() + 90
 while time.time() < end:
@@ -244,23 +245,28 @@ async def test_inside_the_policy_local_means_the_same_node(cluster: Cluster, add
 
 
 @pytest.mark.parametrize(
-    ("who", "tracking"),
+    ("who", "port", "tracking"),
     [
-        ("node1", ("conntrack", "-L")),
-        ("client", ("ovs-appctl", "dpctl/dump-conntrack")),
+        ("node1", "7001", ("conntrack", "-L")),
+        ("client", "7002", ("ovs-appctl", "dpctl/dump-conntrack")),
     ],
 )
 async def test_a_steady_sender_finds_a_living_backend(
-    cluster: Cluster, addresses: dict[str, str], who: str, tracking: tuple[str, ...]
+    cluster: Cluster, addresses: dict[str, str], who: str, port: str, tracking: tuple[str, ...]
 ) -> None:
-    """antrea#5112, ovn-kubernetes#5715: one 5-tuple, whose backend goes, is answered by another one."""
-    sending = asyncio.create_task(run(cluster, who, "/usr/bin/python3", "-uc", SEND, addresses["all"], timeout=120))
+    """antrea#5112, ovn-kubernetes#5715: one 5-tuple, whose backend goes, is answered by another one.
+
+    Each sender has its own port, because the kernel datapath has the entries of the host and of pods in one table.
+    """
+    sending = asyncio.create_task(
+        run(cluster, who, "/usr/bin/python3", "-uc", SEND, addresses["all"], port, timeout=120)
+    )
     pods = {o["status"]["podIP"]: o for o in (await cluster.get("pods", "s1", "s2"))["items"]}
 
     async def tracked() -> str:
         """The backend that the sender reaches, as connection tracking has it."""
         lines = (await run(cluster, "node1", *tracking)).replace(",", " ").splitlines()
-        answers = [line for line in lines if line.startswith("udp") and f"dst={addresses['all']} sport=7001 " in line]
+        answers = [line for line in lines if line.startswith("udp") and f"dst={addresses['all']} sport={port} " in line]
         return next((ip for ip in pods if any(f"src={ip} " in line for line in answers)), "")
 
     backend = pods[await until(tracked, timeout=60, what="a datagram was answered")]
