@@ -57,6 +57,7 @@ from ovnbridge.compile.vpcs import (
 )
 from ovnbridge.compile.vpcs.evpn import feature as evpn
 from ovnbridge.compile.workloads import namespace, sticky, vip
+from ovnbridge.engine.extensions import checked
 from ovnbridge.engine.feature import Feature, Features
 
 
@@ -132,5 +133,5 @@ BUILT_IN: Final[tuple[Feature, ...]] = (
     ovn_defects.FEATURE,
 )
 
-_INSTALLED: Final = (*BUILT_IN, *(point.load() for point in entry_points(group="ovnbridge.features")))
+_INSTALLED: Final = (*BUILT_IN, *(checked(point.load()) for point in entry_points(group="ovnbridge.features")))
 FEATURES: Final = Features(map(row_names.guarded, _INSTALLED))

@@ -14,7 +14,7 @@ from collections.abc import Generator, Iterator
 import pytest
 from hypothesis import HealthCheck, Phase, settings
 
-from tests.support import needs, skips
+from tests.support import containment, needs, skips
 
 _FOLDERS_WITH_DAEMONS = {
     *("cluster", "combinations", "console", "faults", "gateways", "install"),
@@ -50,6 +50,7 @@ def pytest_itemcollected(item: pytest.Item) -> None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
+    config.pluginmanager.register(containment)
     config.pluginmanager.register(needs)
     config.pluginmanager.register(skips)
 
@@ -67,15 +68,15 @@ def pytest_collection() -> Generator[None, object, object]:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_call() -> Generator[None, object, object]:
-    """A test fails when OVN logs a defect in one of its labs."""
+    """A test fails when OVN or a role logs a defect in one of its labs."""
     try:
         result = yield
     except BaseException as error:
         for line in _complaints():
-            error.add_note(f"OVN logged: {line}")
+            error.add_note(f"The lab logged: {line}")
         raise
     if lines := _complaints():
-        pytest.fail("OVN logged:\n" + "\n".join(lines[:20]), pytrace=False)
+        pytest.fail("The lab logged:\n" + "\n".join(lines[:20]), pytrace=False)
     return result
 
 

@@ -1,4 +1,4 @@
-"""Finds log lines of OVN and Open vSwitch that report a defect. The daemons often keep running after one."""
+"""Finds log lines of OVN, Open vSwitch and ovnbridge that report a defect. The daemons often keep running after one."""
 
 from __future__ import annotations
 
@@ -6,6 +6,8 @@ import re
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
+
+from ovnbridge.engine.failures import CONTAINED
 
 _DEFECT: Final = re.compile(
     r"\|EMER\||assertion .* failed|SIG(?:ABRT|SEGV) detected|killed \((?:Aborted|Segmentation)"
@@ -15,7 +17,8 @@ _DEFECT: Final = re.compile(
 _KNOWN: Final = re.compile(r"lib/conntrack\.c:\d+: assertion .* failed")
 """The only ignored defect: the userspace connection tracker of Open vSwitch 3.1 fails this assertion under load."""
 _DAEMONS: Final = re.compile(r"(?:(?:[ns]b|relay|northd)\d*|(?:ovsdb|vswitchd|ovn-controller)-.*)\.log")
-_POD_LOGS: Final = "*/var/log/pods/kube-system_ov[ns]-*/*/*.log"
+_POD_LOGS: Final = "*/var/log/pods/kube-system_*/*/*.log"
+_OVN_PODS: Final = "kube-system_ov[ns]-*/*/*.log"
 
 _readers: Final[list[Complaints]] = []
 
@@ -26,7 +29,7 @@ def is_complaint(line: str) -> bool:
 
 
 class Complaints:
-    """Incrementally reads the logs of one lab: those of its daemons, and those of OVN's pods on real nodes."""
+    """Incrementally reads the logs of one lab: those of its daemons, and those of the system's pods on real nodes."""
 
     def __init__(self, logs: Path | None = None, disk: Path | None = None) -> None:
         self._logs, self._disk = logs, disk
@@ -47,7 +50,9 @@ class Complaints:
                 continue
             self._offsets[file] = self._offsets.get(file, 0) + len(text) + len(end)
             lines = text.decode(errors="replace").splitlines()
-            self._found += [f"{file.name}: {line}" for line in lines if is_complaint(line)]
+            is_of_ovn = bool(_DAEMONS.fullmatch(file.name)) or file.match(_OVN_PODS)
+            defects = (line for line in lines if CONTAINED in line or (is_of_ovn and is_complaint(line)))
+            self._found += [f"{file.name}: {line}" for line in defects]
         return list(self._found)
 
     def unreported(self) -> list[str]:
@@ -62,7 +67,7 @@ class Complaints:
 
     def _files(self) -> Iterator[Path]:
         if self._logs is not None and self._disk is not None:
-            yield from (file for file in self._logs.glob("*.log") if _DAEMONS.fullmatch(file.name))
+            yield from self._logs.glob("*.log")
             yield from self._disk.glob(_POD_LOGS)
 
 

@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from ovnbridge.compile.indexes import filtered_index
 from ovnbridge.compile.options import STRICT, options
+from ovnbridge.compile.policies.network_policy import MAX_RATE
 from ovnbridge.compile.services.permissions import rule_addresses
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.workloads.tenancy import most_log_lines
@@ -23,6 +24,7 @@ from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.grants import NETWORK_ADMIN, NOTHING, PUBLISHED, Grants, grants_of, to_text, unreadable
 from ovnbridge.model.kube import Namespace, NetworkPolicy
 from ovnbridge.model.names import annotation
+from ovnbridge.model.numbers import is_whole
 from ovnbridge.model.resource import NAMESPACE, SUBNET
 
 _GRANTED: Final = "granted-namespaces"
@@ -73,7 +75,7 @@ def _report_invalid_grants(reader: Reader, name: str) -> Iterator[Item]:
 def _report_log_rate(reader: Reader, key: str) -> Iterator[Item]:
     policy = reader.get(NetworkPolicy, key)
     text = policy.metadata.annotation(_LOG_RATE) if policy is not None else ""
-    if not text.isdecimal() or len(text) > 10:
+    if not is_whole(text, 1, MAX_RATE):
         return
     most = most_log_lines(reader, key.partition("/")[0])
     if int(text) > most:

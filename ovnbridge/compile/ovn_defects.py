@@ -24,6 +24,7 @@ from ovnbridge.engine.items import Item, Member, Row
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.model import address
 from ovnbridge.model.names import router_port_name
+from ovnbridge.model.numbers import is_whole
 from ovnbridge.model.ovn import RECOMPUTE_OPTION, Columns, Key, Ref
 
 Release: TypeAlias = tuple[int, ...]
@@ -248,7 +249,7 @@ class Deletions:
         assert group is not None
         nb_cfg = nb_global.columns["nb_cfg"]
         emptied_at = external_id(group, _EMPTIED_AT)
-        if emptied_at.isdecimal() and int(emptied_at) <= nb_cfg:
+        if is_whole(emptied_at, 0, nb_cfg):
             if int(emptied_at) <= nb_global.columns["sb_cfg"]:
                 return deletion
             self._waiting.add(key)

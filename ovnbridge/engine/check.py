@@ -14,6 +14,7 @@ import msgspec
 
 from ovnbridge.engine.desired import DesiredStore, UnitKey, identified, identity
 from ovnbridge.engine.engine import Engine
+from ovnbridge.engine.failures import log_contained
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Query, Reader
 
@@ -43,6 +44,8 @@ class Check:
         if self._version != self.world.version:
             self._answers.clear()
             self._version = self.world.version
+        if self._engine.is_incomplete(query):
+            return self._engine.ask(query)
         if query not in self._answers:
             self._answers[query], _ = self._reader.call_and_record(query.function, *query.arguments)
         return self._answers[query]
@@ -63,19 +66,34 @@ class Check:
         wrong: dict[Query, Difference] = {}
         for query in self._engine.queries():
             known, kept = self._engine.answer(query)
-            if known and kept != (right := self.ask(query)):
+            if known and kept != (right := self._recomputed(query)):
                 name = getattr(query.function, "__qualname__", str(query.function))
                 wrong[query] = Difference("Query", f"{name}{query.arguments}", kept, right)
             yield []
         # The World may have changed since the comparison, so store freshly computed results.
-        answers = {query: self.ask(query) for query in wrong if self._engine.answer(query)[0]}
+        answers = {query: self._recomputed(query) for query in wrong if self._engine.answer(query)[0]}
         self._engine.mend_queries(answers)
         yield list(wrong.values())
 
+    def _recomputed(self, query: Query) -> Any:
+        """Return a query's recomputed result, or the cached one if it cannot be recomputed."""
+        if not self._engine.is_incomplete(query):
+            try:
+                return self.ask(query)
+            except Exception as error:  # noqa: BLE001 - logged
+                log_contained("Query", query.arguments, "self-check", error)
+        return self._engine.answer(query)[1]
+
     def _unit(self, unit: UnitKey) -> list[Difference]:
+        if self._engine.is_incomplete(unit):
+            return []
         desired = self._engine.desired
         kept = desired.snapshot_of(unit)
-        right, _ = self._reader.call_and_record(self._engine.run_if_needed, unit)
+        try:
+            right, _ = self._reader.call_and_record(self._engine.run_if_needed, unit)
+        except Exception:  # noqa: BLE001 - the engine records it
+            self._engine.retry(unit)
+            return []
         if kept == right and all(desired.merged(unit, item) for item in right):
             return []
         before, after = identified(kept), identified(right)

@@ -16,8 +16,10 @@ from typing import Any, NamedTuple, TypeAlias
 import msgspec
 
 from ovnbridge.engine.disputes import Disputes, Origin
+from ovnbridge.engine.failures import Failures
 from ovnbridge.engine.items import OBJECT_ITEMS, Claim, Event, Hold, Item, Member, ObjectItem, Pool, Row
 from ovnbridge.engine.multimap import Owners
+from ovnbridge.engine.retention import Retention
 from ovnbridge.model.ovn import TRAFFIC_RULES, Atom, Key, Ref
 
 RowKey: TypeAlias = tuple[str, Key]
@@ -63,7 +65,11 @@ class Contested(msgspec.Struct):
 class DesiredStore:
     """The desired items, by unit and merged by target."""
 
-    def __init__(self, origin: Callable[[UnitKey], Origin] = lambda unit: Origin("", *unit)) -> None:
+    def __init__(
+        self, origin: Callable[[UnitKey], Origin] = lambda unit: Origin("", *unit), failures: Failures | None = None
+    ) -> None:
+        self.origin = origin
+        self.retention = Retention(failures or Failures())
         self.disputes = Disputes(origin)
         self.contested: Contested | None = None
         """Collects the places of possible conflicts while a reader has set it."""

@@ -9,6 +9,7 @@ database is also shared: OVN's daemons, Neutron or an administrator write other 
 - It compares the columns that the desired `Row` names, and leaves the others alone.
 - It adds the desired `Member` values to a set or map. It removes other values only if `Row.members` lists the column.
 - It deletes an undesired row only if `owns` says so. That is false for a foreign row, and for one under a `Hold`.
+- It leaves out what must wait for a failed object (`engine/retention.py`).
 
 **Example.** The desired state has the port group `web` with `members=("ports",)`, and members for the ports a and b.
 The database has the group with the ports b and c. The result is one `Mutate` that adds a and removes c. Without
@@ -29,7 +30,8 @@ import msgspec
 
 from ovnbridge.engine.desired import DesiredStore, MemberOwners
 from ovnbridge.engine.items import KEEP_ONLY, Row
-from ovnbridge.model.ovn import Atom, Columns, Key, Ref, TableFacts, Value
+from ovnbridge.engine.retention import WHOLE_ROW, Part
+from ovnbridge.model.ovn import Atom, Columns, Key, Ref, TableFacts, Value, same_named
 
 
 class ActualRow(msgspec.Struct, frozen=True, gc=False):
@@ -103,6 +105,8 @@ class Delete(msgspec.Struct, frozen=True, gc=False):
 
 Change: TypeAlias = Insert | Update | Mutate | Delete
 _NO_OWNERS: Final = MemberOwners()
+_MEMBERS: Final = {"Address_Set": "addresses", "Port_Group": "ports"}
+_PORTS: Final = ("Logical_Switch_Port", "Logical_Router_Port")
 
 
 Owns: TypeAlias = Callable[[str, ActualRow], bool]
@@ -126,6 +130,43 @@ class Differ:
 
         If only some members can have changed, pass them as (column, value) in `members` to skip the rest of the row.
         """
+        changes = self._changes(table, key, members)
+        retention = self._desired.retention
+        if retention.causes:
+            changes = self._without_retained(table, key, members, changes)
+        if retention.failures.by_object and table in _PORTS and any(isinstance(one, Insert) for one in changes):
+            owner = self._desired.row_owner(table, key)
+            assert owner is not None
+            origin = self._desired.origin(owner)
+            if retention.delays(origin.kind, origin.key, (table, key)):
+                return []
+        return changes
+
+    def _without_retained(
+        self, table: str, key: Key, members: Set[tuple[str, Atom]] | None, changes: list[Change]
+    ) -> list[Change]:
+        retention = self._desired.retention
+        is_desired = self._desired.row(table, key) is not None
+        actual = self._actual.find(table, key)
+        if not is_desired and actual is None:
+            retention.forget((table, key))
+            return changes
+        is_replaced = is_desired or any(self._desired.row(*twin) for twin in same_named(table, str(key)))
+        if not is_replaced and table in _MEMBERS and actual is not None and self._owns(table, actual):
+            # Other units still fill a set that stays. The address of a deleted pod must leave it.
+            changes = self._members(table, key, Row(table, key, {}, members=(_MEMBERS[table],)), actual)
+            kept = retention.kept((table, key), {WHOLE_ROW}.union(*map(_removed_parts, changes)))
+            if WHOLE_ROW not in kept:
+                return self._changes(table, key, members)
+        else:
+            undesired = {part for change in changes for part in _removed_parts(change)}
+            if is_replaced:
+                undesired.discard(WHOLE_ROW)
+            compared = None if members is None else [(column, self._atom(value)) for column, value in members]
+            kept = retention.kept((table, key), undesired, compared)
+        return [rest for change in changes if (rest := _sparing(change, kept))] if kept else changes
+
+    def _changes(self, table: str, key: Key, members: Set[tuple[str, Atom]] | None) -> list[Change]:
         row = self._desired.row(table, key)
         actual = self._actual.find(table, key)
         if members is not None and actual is not None:
@@ -282,6 +323,31 @@ class Differ:
         if isinstance(value, frozenset):
             return frozenset(self._atom(v) for v in value)
         return value
+
+
+def _removed_parts(change: Change) -> set[Part]:
+    if isinstance(change, Delete):
+        return {WHOLE_ROW}
+    if isinstance(change, Mutate):
+        return {(change.column, value) for value in change.remove if value not in change.add}
+    if isinstance(change, Update) and change.table == "Address_Set" and "addresses" in change.columns:
+        gone = _as_set(change.before["addresses"]) - _as_set(change.columns["addresses"])
+        return {("addresses", value) for value in gone}
+    return set()
+
+
+def _sparing(change: Change, kept: Set[Part]) -> Change | None:
+    """Return what remains of a change that must not remove these parts."""
+    values = frozenset(value for _, value in _removed_parts(change) & kept)
+    if not values:
+        return change
+    if isinstance(change, Mutate) and (change.add or change.remove != values):
+        return msgspec.structs.replace(change, remove=change.remove - values)
+    if isinstance(change, Update):
+        columns = {**change.columns, "addresses": values | _as_set(change.columns["addresses"])}
+        if not all(same(value, change.before[name]) for name, value in columns.items()):
+            return msgspec.structs.replace(change, columns=columns)
+    return None
 
 
 def _entries(values: MemberOwners, of: Iterable[Atom]) -> dict[str, str]:

@@ -9,7 +9,8 @@ A unit reads cells and queries. A cell is one value of the World, or one key of 
 that reads cells and other queries. If a query returns the same result as before, its readers do not run again.
 
 **The invariant.** When `settle` returns False, `desired` equals the result of `recompute`, whatever the order of the
-changes was. The tests and the self-check (`engine/check.py`) compare the two.
+changes was. The tests and the self-check (`engine/check.py`) compare the two. While a function raises,
+`engine/boundary.py` adds the items that would otherwise be lost.
 
 **Example.** A thousand pods read their Subnet through the query `subnet_view`:
 
@@ -34,6 +35,7 @@ from collections import OrderedDict, deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final
 
+from ovnbridge.engine.boundary import Boundary, Incomplete
 from ovnbridge.engine.desired import DesiredStore, UnitKey
 from ovnbridge.engine.disputes import Origin
 from ovnbridge.engine.items import Item
@@ -48,6 +50,7 @@ _CROWD: Final = 200
 """Number of units that one step queues. A value with more readers is spread over several steps."""
 
 _UNKNOWN: Final = object()
+_NEEDED: Final = "query needed"
 
 
 class Engine:
@@ -55,7 +58,7 @@ class Engine:
 
     def __init__(self, world: World, units: Sequence[Unit]) -> None:
         self.world = world
-        self.desired = DesiredStore(self._origin)
+        self.desired = DesiredStore(self._origin, world.failures)
         self.evaluations = 0
         self._units = {unit.name: unit for unit in units}
         self._by_table: dict[str, list[Unit]] = {}
@@ -81,6 +84,8 @@ class Engine:
         self._normal: OrderedDict[UnitKey, None] = OrderedDict()
         self._crowds: deque[dict[Node, None]] = deque()
         """Large sets of invalidated readers, which are marked over several steps."""
+        self._boundary = Boundary(self, self.desired, self._answers, self._dependencies)
+        self._failed = world.failures.by_object
 
     # -- reading -------------------------------------------------------------------------------------------------
 
@@ -92,7 +97,7 @@ class Engine:
         if answer is _UNKNOWN:
             self._evaluate_query(query)
             answer = self._answers[query]
-        return answer
+        return answer.unwrap() if type(answer) is Incomplete else answer
 
     # -- propagation ---------------------------------------------------------------------------------------------
 
@@ -153,8 +158,10 @@ class Engine:
 
     def causes(self, unit: UnitKey) -> list[Cell]:
         """Return the World cells that a unit depends on, directly or through queries."""
-        dependencies = self._reachable([unit], lambda reader: self._reads.get(reader, ()))
-        return [node for node in dependencies if isinstance(node, Cell)]
+        return [node for node in self._dependencies([unit]) if isinstance(node, Cell)]
+
+    def _dependencies(self, nodes: Iterable[Node | Source]) -> Iterable[Any]:
+        return self._reachable(list(nodes), lambda reader: self._reads.get(reader, ()))
 
     def dependants(self, cell: Cell) -> list[UnitKey]:
         """Return the units that depend on a cell, directly or through queries."""
@@ -205,6 +212,16 @@ class Engine:
             return ()
         return self.run(reader, unit)
 
+    def is_incomplete(self, node: Node) -> bool:
+        """Return whether a failure affects a cached result, so that a recomputation need not equal it."""
+        if isinstance(node, Query):
+            return isinstance(self._answers.get(node), Incomplete)
+        return node in self._boundary.kept
+
+    def retry(self, unit: UnitKey) -> None:
+        """Evaluate a unit again."""
+        self._evaluate_unit(unit)
+
     def queries(self) -> list[Query]:
         """Return all queries that have a cached result."""
         return list(self._answers)
@@ -240,12 +257,13 @@ class Engine:
         """Mark the units and queries that the World's changes invalidate."""
         fresh: dict[Source, None] = {}
         for cell in self.world.take_changes():
+            has_failed = self._failed and (cell.space, cell.key) in self._failed
             for unit in self._by_table.get(cell.space, ()):
                 if unit.name in self._asleep:
                     continue
                 node = UnitKey(unit.name, cell.key)
                 # A unit that reads its object only through queries runs again only if a result changes.
-                if node not in self._reads or self._readers.has(cell, node) or not self._exists(node):
+                if node not in self._reads or self._readers.has(cell, node) or not self._exists(node) or has_failed:
                     self._mark(node, urgent=True)
             if cell in self._readers:
                 fresh[cell] = None
@@ -262,7 +280,16 @@ class Engine:
         """Schedule the units whose `needed` result changed, to produce or to withdraw their items."""
         for unit, needed in self._needs:
             is_asleep = unit.name in self._asleep
-            if self.ask(needed) is is_asleep:  # needed but asleep, or awake but not needed
+            try:
+                is_needed = self.ask(needed)
+            except Exception as error:  # noqa: BLE001 - recorded
+                self.world.failures.record("Unit", unit.name, _NEEDED, error)
+                is_needed = True
+            else:
+                if self._failed:
+                    self.world.failures.clear("Unit", unit.name, _NEEDED)
+                    is_needed = is_needed or self.is_incomplete(needed)
+            if is_needed is is_asleep:  # needed but asleep, or awake but not needed
                 self._asleep ^= {unit.name}
                 self._crowds.append({UnitKey(unit.name, key): None for key in self.world.keys(unit.table)})
 
@@ -373,7 +400,13 @@ class Engine:
 
     def _evaluate_unit(self, node: UnitKey) -> None:
         self.evaluations += 1
-        items, reads = self._reader.call_and_record(self.run, node) if node.unit not in self._asleep else ((), ())
+        try:
+            items, reads = self._reader.call_and_record(self.run, node) if node.unit not in self._asleep else ((), ())
+        except Exception as error:  # noqa: BLE001 - the boundary records it
+            items, reads = self._boundary.unit_raised(self._units[node.unit], node.key, error)
+        else:
+            if self._failed or self._boundary.kept:
+                items, reads = self._boundary.unit_returned(self._units[node.unit], node.key, items, reads)
         self._link(node, reads if items or self._exists(node) else ())
         self.desired.set(node, items)
         while len(self._idle) > _IDLE:
@@ -394,7 +427,13 @@ class Engine:
 
     def _run(self, query: Query) -> tuple[Any, tuple[Source, ...]]:
         """Evaluate a query and return its result and its dependencies."""
-        return self._reader.call_and_record(query.function, *query.arguments)
+        try:
+            answer, reads = self._reader.call_and_record(query.function, *query.arguments)
+        except Exception as error:  # noqa: BLE001 - the boundary passes it on to the readers
+            return self._boundary.query_raised(query, error)
+        if self._failed:
+            answer = self._boundary.query_returned(query, answer, reads)
+        return answer, reads
 
     def _link(self, node: Node, reads: tuple[Source, ...]) -> None:
         old = self._reads.get(node, ())
@@ -420,5 +459,6 @@ class Engine:
         self._idle.pop(query, None)
         self._suspects.pop(query, None)
         self._answers.pop(query, None)
+        self._boundary.forget(query)
         for source in self._reads.pop(query, ()):
             self._unlink(source, query)

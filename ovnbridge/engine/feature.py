@@ -14,6 +14,7 @@ import msgspec
 
 from ovnbridge.engine.admission import Check
 from ovnbridge.engine.diff import ActualRow
+from ovnbridge.engine.failures import log_contained
 from ovnbridge.engine.reader import Unit
 from ovnbridge.engine.world import Catalogue, Index
 from ovnbridge.model.ovn import Key
@@ -132,8 +133,14 @@ class Features:
                 self._scopes.setdefault(table, []).append(scopes)
 
     def own(self, table: str, row: ActualRow) -> bool:
-        """Return whether any feature owns a row."""
-        return any(test(row) for test in self._owns.get(table, ()))
+        """Return whether any feature owns a row. A test that raises claims nothing."""
+        for test in self._owns.get(table, ()):
+            try:
+                if test(row):
+                    return True
+            except Exception as error:  # noqa: BLE001 - logged
+                log_contained(table, row.uuid, "test of ownership", error)
+        return False
 
     def scopes(self, table: str, row: ActualRow, parent: Key) -> Iterable[str]:
         """Return the hold scopes of a row."""

@@ -209,3 +209,8 @@ class Claim(msgspec.Struct, frozen=True, gc=False):
 ObjectItem: TypeAlias = Annotations | Labels | Finalizer | Spec | Status | Object | Absent | Event
 OBJECT_ITEMS: Final = get_args(ObjectItem)
 Item: TypeAlias = Row | Member | ObjectItem | Claim | Hold | Pool
+
+
+def deletes_object(item: Item) -> bool:
+    """Return whether an item deletes a Kubernetes object, or lets its deletion finish."""
+    return isinstance(item, Absent) or (isinstance(item, Finalizer) and not item.present)

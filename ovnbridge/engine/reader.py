@@ -22,12 +22,16 @@ class Unit(msgspec.Struct, frozen=True):
 
     `run(reader, key)` must be pure. It is called for every key of `table`, and once more after a key is deleted, when
     it must yield nothing. If `needed(reader)` is given, the unit is skipped for all keys while that returns false.
+
+    While `run` raises, the unit keeps its last items. `fallback(reader, key, last_items)` can yield others instead. Of
+    two items for one target, the later one counts.
     """
 
     name: str
     table: str
     run: Callable[[Reader, str], Iterable[Item]]
     needed: Callable[[Reader], bool] | None = None
+    fallback: Callable[[Reader, str, tuple[Item, ...]], Iterable[Item]] | None = None
 
 
 class Query(msgspec.Struct, frozen=True):

@@ -13,6 +13,8 @@ from typing import Any
 
 import msgspec
 
+from ovnbridge.engine.failures import INDEXING, Failures
+
 
 class Cell(msgspec.Struct, frozen=True, gc=False):
     """The unit of dependency tracking: one value, the key set of a table, or the entries of one index key.
@@ -52,12 +54,18 @@ class Catalogue(msgspec.Struct, frozen=True):
         return self.mentions(value)
 
 
+_Entries = tuple[tuple[str, Hashable], ...]
+
+
 class World:
     """All tables of one process, with change tracking."""
 
     def __init__(self, indexes: Iterable[Index | Catalogue] = ()) -> None:
         self.version = 0
         """Incremented on every change."""
+        self.failures = Failures()
+        self._listed: dict[tuple[str, str], dict[Index | Catalogue, _Entries]] = {}
+        """By table and key, the entries of the indexes that raised for the value. They cannot be computed again."""
         self._tables: dict[str, dict[str, Any]] = {}
         self._indexes: dict[str, dict[str, dict[Any, int]]] = {}
         """Reference counts by index name, index key and entry."""
@@ -76,7 +84,7 @@ class World:
                 continue
             known.append((index, space))
             for key, value in self._tables.get(index.table, {}).items():
-                self._enter(entries, space, index.entries(key, value))
+                self._enter(entries, space, self._entries(index, key, value, ()))
 
     def put(self, table: str, key: str, value: Any | None) -> bool:
         """Set one value, or remove it with None. Return whether anything changed."""
@@ -95,13 +103,45 @@ class World:
         if old is None or value is None:
             self._changes[self._key_sets[table]] = None
         self._changes[Cell(table, key)] = None
+        listed = self._listed.pop((table, key), None) if self._listed else None
         for index, space in self._by_table.get(table, ()):
-            # Add before removing, so that an entry common to both values never disappears and causes no change.
-            if value is not None and (came := index.entries(key, value)):
+            if listed and index in listed:
+                went = listed[index]
+            else:
+                went = tuple(index.entries(key, old)) if old is not None else ()
+            try:
+                came = tuple(index.entries(key, value)) if value is not None else ()
+                hash(came)
+            except Exception:  # noqa: BLE001 - `_entries` records it
+                came = self._entries(index, key, value, went)
+            if came != went:
+                # Add before removing, so that an entry common to both values never disappears and causes no change.
                 self._enter(self._indexes[index.name], space, came)
-            if old is not None and (went := index.entries(key, old)):
                 self._withdraw(self._indexes[index.name], space, went)
+        if listed and (table, key) not in self._listed:
+            self.failures.clear(table, key, INDEXING)
         return True
+
+    def _entries(self, index: Index | Catalogue, key: str, value: Any, previous: _Entries) -> _Entries:
+        """Return a value's entries. If the index raises, return those that it gave before that, and the previous."""
+        entries: list[tuple[str, Hashable]] = []
+        try:
+            for entry in index.entries(key, value):
+                hash(entry)
+                entries.append(entry)
+        except Exception as error:  # noqa: BLE001 - recorded
+            self.failures.record(index.table, key, INDEXING, error)
+            entries = list(dict.fromkeys((*previous, *entries)))
+            self._listed.setdefault((index.table, key), {})[index] = tuple(entries)
+        return tuple(entries)
+
+    def entries_of(self, index: Index | Catalogue, key: str) -> _Entries:
+        """Return the entries under which an index lists a present value."""
+        listed = self._listed.get((index.table, key), {})
+        if index in listed:
+            return listed[index]
+        value = self.get(index.table, key)
+        return tuple(index.entries(key, value)) if value is not None else ()
 
     def replace(self, table: str, values: Mapping[str, Any]) -> list[str]:
         """Replace a table's content with `values`. Return the keys that changed."""
@@ -120,6 +160,10 @@ class World:
     def keys(self, table: str) -> Iterator[str]:
         """Iterate over the keys of a table, in no particular order."""
         return iter(self._tables.get(table, {}))
+
+    def tables(self) -> Iterator[str]:
+        """Iterate over the names of the tables that have had a value."""
+        return iter(self._tables)
 
     def size(self, table: str) -> int:
         """Return the number of values in a table."""

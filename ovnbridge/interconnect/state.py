@@ -14,6 +14,7 @@ import msgspec
 
 from ovnbridge.model.address import host_port
 from ovnbridge.model.interconnection import Interconnection
+from ovnbridge.model.numbers import port_in
 from ovnbridge.settings import comma_list
 
 CONFIG: Final = "ovn-ic-config"
@@ -51,7 +52,7 @@ def configuration(data: Mapping[str, str] | None, scheme: str = "tcp") -> Config
     if missing := [name for name, value in named.items() if not value]:
         return f"ConfigMap {CONFIG} lacks {', '.join(missing)}"
     ports = data.get("ic-nb-port") or "6645", data.get("ic-sb-port") or "6646"
-    if not all(port.isdecimal() for port in ports):
+    if not all(map(port_in, ports)):
         return f"ConfigMap {CONFIG}: ic-nb-port and ic-sb-port must be numbers"
     north, south = (tuple(f"{scheme}:{host_port(host, port)}" for host in hosts) for port in ports)
     return Configuration(data["az-name"], north, south, gateways, data.get("auto-route") == "true")

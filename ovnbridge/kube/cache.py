@@ -10,6 +10,7 @@ import asyncio
 from collections.abc import Callable, Iterable
 from typing import Any, NamedTuple, TypeVar
 
+from ovnbridge.engine.failures import Failures
 from ovnbridge.kube.connection import Connection
 from ovnbridge.kube.known import HasMetadata
 from ovnbridge.kube.reflector import OnMalformed, Reflector, Sink
@@ -71,6 +72,8 @@ class Cache:
     """Creates and runs the reflectors for the requested kinds."""
 
     def __init__(self, *, connection: Connection, sink: Sink[Any], on_malformed: OnMalformed | None = None) -> None:
+        self.failures = Failures()
+        """The objects that cannot be decoded."""
         self._connection = connection
         self._sink = sink
         self._on_malformed = on_malformed
@@ -148,6 +151,7 @@ class Cache:
                     sink=self._sink if len(interest.selections) == 1 else _Union(self._sink, known, position),
                     transform=interest.transform,
                     on_malformed=self._on_malformed,
+                    failures=self.failures,
                     consistent=interest.consistent,
                     optional=interest.optional,
                     namespace=selection.namespace,

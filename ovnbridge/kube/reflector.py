@@ -33,6 +33,7 @@ from typing import Any, Generic, Protocol, TypeVar, runtime_checkable
 
 import msgspec
 
+from ovnbridge.engine.failures import DECODING, Failures
 from ovnbridge.kube import permissions
 from ovnbridge.kube.connection import ApiError, Connection, encode
 from ovnbridge.kube.known import HasMetadata, Known, Rewound
@@ -136,6 +137,7 @@ class Reflector(Generic[T]):
         sleep: Callable[[float], Awaitable[None]] = asyncio.sleep,
         random_source: random.Random | None = None,
         watch_seconds: tuple[int, int] = WATCH_SECONDS,
+        failures: Failures | None = None,
     ) -> None:
         """Configure the reflector.
 
@@ -144,6 +146,7 @@ class Reflector(Generic[T]):
           A relist is never older than what the reflector has seen.
         - `optional` treats a kind that is not installed as empty until it is installed. That also applies to
           some kinds that the role may not list (`permissions.py`).
+        - `failures` gets the objects that cannot be decoded.
         """
         self.resource = resource
         self.namespace = namespace
@@ -161,6 +164,9 @@ class Reflector(Generic[T]):
         self._page_size = page_size
         self._transform = transform
         self._on_malformed = on_malformed
+        self._failures = failures or Failures()
+        self._undecodable: set[str] = set()
+        """The keys whose latest version cannot be decoded, as of the latest list."""
         self._consistent = consistent
         self._optional = optional
         self._sleep = sleep
@@ -262,6 +268,7 @@ class Reflector(Generic[T]):
 
     async def _list_pages(self, page_size: int) -> None:
         """List all pages, and only then replace the known objects. A `page_size` of 0 sets no limit."""
+        self._undecodable.clear()
         objects: dict[str, T] = {}
         versions: dict[str, int] = {}
         params: dict[str, str | int] = dict(self._selectors)
@@ -320,6 +327,9 @@ class Reflector(Generic[T]):
         self, objects: dict[str, T], versions: dict[str, int], position: int, version: str, *, served: bool = True
     ) -> None:
         self._known.finish_list(position, objects, versions)
+        for kind, key in list(self._failures.by_object):
+            if kind == self.resource.kind and key not in self._undecodable:
+                self._failures.clear(kind, key, DECODING)
         self._version = version
         complete = self._known.objects if served else None
         if isinstance(self._sink, SteppedSink):
@@ -434,6 +444,7 @@ class Reflector(Generic[T]):
             if not self._known.echo(head.key, head.version):
                 self._changed(event.object, head)
         elif event.type == "DELETED":
+            self._clear_failure(head)
             if self._known.deleted(head.key, head.version, head.metadata.uid):
                 self._sink.apply(self.resource, head.key, None)
         else:
@@ -455,12 +466,20 @@ class Reflector(Generic[T]):
         """Return (True, value), where None is an object that `transform` drops, or (False, None) if decoding fails."""
         try:
             value: T | None = self._decoder.decode(raw)
-        except msgspec.ValidationError as error:
+            if value is not None and self._transform is not None:
+                value = self._transform(value)
+        except Exception as error:  # noqa: BLE001 - recorded
+            self._undecodable.add(head.key)
+            self._failures.record(self.resource.kind, head.key, DECODING, error)
             self._report_malformed(head, error)
             return False, None
-        if value is not None and self._transform is not None:
-            value = self._transform(value)
+        if self._undecodable:
+            self._clear_failure(head)
         return True, value
+
+    def _clear_failure(self, head: Head) -> None:
+        self._undecodable.discard(head.key)
+        self._failures.clear(self.resource.kind, head.key, DECODING)
 
     def _report_malformed(self, head: Head, error: Exception) -> None:
         self.malformed += 1

@@ -11,6 +11,8 @@ from typing import TypeVar
 
 import msgspec
 
+from ovnbridge.model.numbers import whole
+
 T = TypeVar("T")
 
 UNKNOWN = -1
@@ -97,7 +99,8 @@ class Status(msgspec.Struct, gc=False):
 
 def number(version: str) -> int:
     """Parse a resourceVersion. Return UNKNOWN if it is not a number."""
-    return int(version) if version.isascii() and version.isdigit() and len(version) < 20 else UNKNOWN
+    value = whole(version)
+    return UNKNOWN if value is None else value
 
 
 def decode(decoder: msgspec.json.Decoder[T], data: bytes | msgspec.Raw) -> T:

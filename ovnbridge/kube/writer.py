@@ -29,6 +29,7 @@ from typing import Any
 
 import msgspec
 
+from ovnbridge.engine.failures import log_contained
 from ovnbridge.engine.items import Event, Object, ObjectItem, Status
 from ovnbridge.kube.connection import PATCH_TYPES, ApiError, Connection, delete_options, encode, object_path
 from ovnbridge.kube.events import EventPoster
@@ -215,7 +216,12 @@ class Writer:
                     break
                 if self._lanes.ready():
                     self._dispatch()  # each worker starts another while work is queued
-                await self._write(entry)
+                try:
+                    await self._write(entry)
+                except Exception as error:  # noqa: BLE001 - the other objects must be written
+                    if entry.refusal is None:
+                        log_contained(*entry.key, "writing", error)
+                    self._rejected(entry, Refusal((), ""), ApiError(0, "InternalError", type(error).__name__))
         finally:
             self._active -= 1
             if not self._active and not self._lanes.ready():

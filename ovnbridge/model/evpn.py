@@ -18,6 +18,7 @@ import msgspec
 
 from ovnbridge.model import address
 from ovnbridge.model.egress_plan import LARGEST_VNI, is_route_target
+from ovnbridge.model.numbers import is_whole
 
 EVPN: Final = "ovnbridge.io/evpn"
 """Annotation of a Vpc or a Subnet: the EvpnConf of its VRF or of its segment."""
@@ -157,7 +158,7 @@ def links_of(vni: int) -> Links:
 def vni_of_link(name: str) -> int | None:
     """Return the VNI of one of those links, or None for any other link."""
     number = name[len(LINK_PREFIX) + 2 :]
-    return int(number) if number.isascii() and number.isdecimal() and name in links_of(int(number)) else None
+    return int(number) if is_whole(number) and name in links_of(int(number)) else None
 
 
 def fabric_switch(vpc: str) -> str:

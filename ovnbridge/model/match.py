@@ -14,6 +14,8 @@ from typing import Final, NamedTuple, TypeAlias
 
 import msgspec
 
+from ovnbridge.model.numbers import is_whole, whole
+
 OWN_SETS: Final = frozenset({"svc_monitor_mac"})
 """Address sets that northd generates without a row in NB."""
 
@@ -286,9 +288,9 @@ class _Parser:
         word, self._end = text[start:end], end
         if _MAC.fullmatch(word):
             return int(word.replace(":", ""), 16), 48, "MAC"
-        if word.isdigit():
-            value = int(word[:40])
-            if (word[0] == "0" and len(word) > 1) or value >= 1 << 64:
+        if re.fullmatch(r"[0-9]+", word):
+            value = whole(word)
+            if (word[0] == "0" and len(word) > 1) or value is None:
                 raise MatchError(f"{word[:40]} is no decimal number for OVN", start)
             return value, value.bit_length(), "decimal"
         if re.fullmatch(r"0[xX][0-9A-Fa-f]+", word) and (value := int(word, 16)) < 1 << 128:
@@ -420,7 +422,7 @@ class _Parser:
 
     def _bit(self) -> int:
         token = self._expect("number", "the number of a bit")
-        if not token.value.isdigit():
+        if not is_whole(token.value):
             raise MatchError("the number of a bit is expected", token.position)
         return int(token.value)
 

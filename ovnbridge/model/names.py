@@ -7,6 +7,8 @@ from collections.abc import Mapping, Sequence
 from functools import lru_cache
 from typing import Final
 
+from ovnbridge.model.numbers import is_whole
+
 OVN_PROVIDER: Final = "ovn"
 VERSION_MISMATCH: Final = "ovnbridge.io/ovn-version-mismatch"
 """Annotation of a Node, set by its agent while the versions of its ovn-controller and of northd differ."""
@@ -156,7 +158,7 @@ def named_set(owner: str, rest: str) -> str:
     Kubernetes allows a leading digit and OVN does not, so such a name gets a leading underscore. No Kubernetes name has
     one.
     """
-    return set_name(f"_{owner}.{rest}" if owner[:1].isdigit() else f"{owner}.{rest}")
+    return set_name(f"_{owner}.{rest}" if is_whole(owner[:1]) else f"{owner}.{rest}")
 
 
 @lru_cache(maxsize=8192)

@@ -20,6 +20,7 @@ from ovnbridge.model import address
 from ovnbridge.model.crd.nat_gateway import IptablesDnatRule, IptablesEIP, IptablesFIPRule, IptablesSnatRule
 from ovnbridge.model.egress_plan import Bgp
 from ovnbridge.model.names import annotation
+from ovnbridge.model.numbers import port_in
 
 T = TypeVar("T")
 Rule: TypeAlias = IptablesFIPRule | IptablesDnatRule | IptablesSnatRule
@@ -215,8 +216,7 @@ def binding_of(eip: IptablesEIP) -> Binding | None:
 
 def port_number(text: str) -> int:
     """Return a port number, or 0 if the text is not one."""
-    is_short_number = text.isascii() and text.isdecimal() and len(text) <= 5
-    return int(text) if is_short_number and int(text) < 2**16 else 0
+    return port_in(text) or 0
 
 
 def internals(text: str, *, ranges: bool) -> dict[int, str]:

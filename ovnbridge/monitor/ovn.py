@@ -16,6 +16,7 @@ from typing import Any, Final
 
 import msgspec
 
+from ovnbridge.model.numbers import whole
 from ovnbridge.monitor.ovs import publish_files
 from ovnbridge.monitor.query import Row, select
 from ovnbridge.observe.metrics import Metrics
@@ -70,7 +71,7 @@ class ClusterStatus(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def _number(text: str | None) -> float:
-    return float(text) if text and text.isdigit() else 0.0
+    return float(whole(text or "") or 0)
 
 
 def read_cluster_status(text: str) -> ClusterStatus:

@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
+from ovnbridge.model.numbers import is_whole
 from ovnbridge.monitor.query import Row, select
 from ovnbridge.observe.metrics import Metrics
 from ovnbridge.ovn.control import ControlError, ask, control_socket
@@ -66,7 +67,7 @@ def read_datapath(text: str) -> Datapath:
             continue
         subject, _, rest = line.strip().partition(":")
         values = {name: float(value) for name, value in re.findall(r"([\w/]+):([\d.]+)", rest)}
-        if not values and rest.strip().isdigit():
+        if not values and is_whole(rest.strip()):
             values = {"": float(rest)}
         by_subject[subject] = values
     figures = {name: by_subject.get(line, {}).get(field, 0.0) for name, (line, field) in _DATAPATH_METRICS.items()}

@@ -38,6 +38,7 @@ from ovnbridge.node.provider.bridges import Underlay
 from ovnbridge.node.provider.next_hop import NextHopPort
 from ovnbridge.node.removed_translations import RemovedTranslations
 from ovnbridge.node.reporter import Reporter
+from ovnbridge.node.restarts import keep_running
 from ovnbridge.node.shaping.pods import PodTraffic
 from ovnbridge.node.vpc_links import VpcLinks
 from ovnbridge.observe.log import logger
@@ -216,11 +217,17 @@ class Agent:
                 for name, work in (
                     ("host", self.host.run),
                     ("machine", self.machine.run),
-                    ("underlay", self.underlay.run),
-                    ("next hop", self.next_hop.run),
                     ("encryption", self.encryption.run),
                     ("predecessor", self._clean_up_kube_ovn),
                     ("gateway", self.gateway.run),
+                    ("reporter", self.reporter.run),
+                    ("ready", self._become_ready),
+                ):
+                    tasks.create_task(work(), name=name)
+                failures = self.machine.world.failures
+                for name, work in (
+                    ("underlay", self.underlay.run),
+                    ("next hop", self.next_hop.run),
                     ("collector", self.collector.run),
                     ("traffic", self.traffic.run),
                     ("probes", self.probes.run),
@@ -230,10 +237,8 @@ class Agent:
                     ("nat gateways", self.nat_gateways.run),
                     ("removed translations", self.removed_translations.run),
                     ("flow records", self.flows.run),
-                    ("reporter", self.reporter.run),
-                    ("ready", self._become_ready),
                 ):
-                    tasks.create_task(work(), name=name)
+                    tasks.create_task(keep_running(name, work, failures, self.machine.node_name), name=name)
                 # DEL must work even while the node is not ready for an ADD.
                 await self.switch.synced()
                 await self.server.start(options.socket)

@@ -12,6 +12,7 @@ from typing import Any, Final
 
 import msgspec
 
+from ovnbridge.engine.failures import log_contained
 from ovnbridge.engine.feature import Features
 from ovnbridge.engine.world import World
 from ovnbridge.model.crd.subnet import Subnet, SubnetStatus
@@ -125,4 +126,7 @@ class ClusterView:
 
     def _notify(self, plural: str, key: str) -> None:
         for listener in tuple(self._listeners):
-            listener(plural, key)
+            try:
+                listener(plural, key)
+            except Exception as error:  # noqa: BLE001 - the other listeners and the watch must go on
+                log_contained(plural, key, "queueing", error)

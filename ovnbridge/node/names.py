@@ -8,6 +8,7 @@ from typing import Final
 
 from ovnbridge.model.kube import Pod
 from ovnbridge.model.names import annotation
+from ovnbridge.model.numbers import whole
 from ovnbridge.model.ovn import VENDOR
 
 OVN_PROVIDER: Final = "ovn"
@@ -53,7 +54,7 @@ def nic_names(container_id: str, interface: str) -> tuple[str, str]:
 def link_number(name: str) -> int | None:
     """Return the number in the name of a VPC's link, or None for another interface."""
     number = name.removeprefix(LINK_PREFIX)
-    return int(number) if number != name and number.isascii() and number.isdecimal() else None
+    return whole(number) if number != name else None
 
 
 def is_default_link(host_name: str) -> bool:

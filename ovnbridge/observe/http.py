@@ -16,6 +16,7 @@ from typing import Any, Final, TypeAlias
 import msgspec
 from aiohttp import web
 
+from ovnbridge.engine.failures import is_contained, log_contained
 from ovnbridge.observe.log import logger
 from ovnbridge.observe.metrics import Metrics
 from ovnbridge.settings import Unusable
@@ -33,7 +34,7 @@ Query: TypeAlias = Callable[[bytes], Awaitable[tuple[int, bytes]]]
 
 
 class Observation(msgspec.Struct, frozen=True):
-    """A current problem on a node. `subject` is ovn-controller, ovs, agent, uplink, bgp, cluster or other."""
+    """A problem on a node. `subject` is ovn-controller, ovs, agent, uplink, bgp, failure, cluster or other."""
 
     subject: str
     text: str
@@ -141,8 +142,12 @@ class HealthServer:
     async def _metrics(self, request: web.Request) -> web.Response:
         await self._authorise(request, "get")
         for refresh in self._refresh:
-            if (slow := refresh()) is not None:
-                await slow
+            try:
+                if (slow := refresh()) is not None:
+                    await slow
+            except Exception as error:  # noqa: BLE001 - the alert about a failed object needs this page
+                if not is_contained(error):
+                    log_contained("Metrics", "", "scrape", error)
         body, headers = self.metrics.page()
         return web.Response(body=body, headers=headers)
 

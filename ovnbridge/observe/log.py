@@ -7,6 +7,7 @@ render all records, including those of libraries, as console text or JSON.
 from __future__ import annotations
 
 import logging
+import os
 import sys
 import time
 from collections.abc import Callable
@@ -20,6 +21,8 @@ BURST: Final = 60
 """The rate limit's burst size for each kind of message."""
 REFILL: Final = 3.0
 """Seconds until the rate limit allows one more line."""
+ERRORS_FILE: Final = "OVNBRIDGE_INTERNAL_ERRORS_FILE"
+"""Names a file that also gets each contained exception. The tests read it for all processes that they start."""
 _KINDS: Final = 1000
 _OF_RECORDS: Final = {*vars(logging.makeLogRecord({})), "message", "asctime"} - {"exc_info", "stack_info"}
 
@@ -113,7 +116,16 @@ def configure(*, verbosity: int = 0, json: bool = False) -> None:
     handler.addFilter(Bounded())
     root = logging.getLogger()
     root.handlers[:] = [handler]
+    if path := os.environ.get(ERRORS_FILE):
+        copy_internal_errors(path)
     quiet = {-1: logging.WARNING, -2: logging.ERROR}
     root.setLevel(logging.DEBUG if verbosity >= 3 else quiet.get(verbosity, logging.INFO))
     for noisy in ("asyncio", "aiohttp.access", "pyroute2"):
         logging.getLogger(noisy).setLevel(logging.WARNING)
+
+
+def copy_internal_errors(path: str) -> None:
+    """Also append the lines of `engine/failures.py` to a file."""
+    handler = logging.FileHandler(path, delay=True)
+    handler.setFormatter(logging.Formatter("== %(error)s in %(step)s of %(kind)s %(key)s"))
+    logging.getLogger("ovnbridge.engine.failures").handlers[:] = [handler]

@@ -11,6 +11,7 @@ from typing import Any
 
 from ovnbridge import output
 from ovnbridge.controller import ControllerState
+from ovnbridge.engine.failures import DECODING, is_contained
 from ovnbridge.observe.log import configure
 from ovnbridge.operations import doctor, loading, obstacles, status, sysdump, uninstall
 from ovnbridge.operations.dry_run import dry_run
@@ -112,6 +113,11 @@ def _runner(command: Command) -> Callable[[argparse.Namespace], int]:
             return FAILED
         except SystemExit as error:  # an invalid flag value; status 2 would mean a negative result
             return FAILED if error.code else 0
+        except Exception as error:
+            if not is_contained(error):
+                raise
+            remark("the answer depends on an object that is not compiled")
+            return FAILED
 
     return run
 
@@ -138,7 +144,14 @@ async def _compiled(values: argparse.Namespace) -> ControllerState:
             if count := state.world.size(kind):
                 remark(f"ignored: {count} {kind}: the controller enforces them only with --enable-anp")
     await dry_run(state, compile_options(settings))
+    _remark_on_failures(state)
     return state
+
+
+def _remark_on_failures(state: ControllerState) -> None:
+    for failure in state.world.failures:
+        if failure.step != DECODING:
+            remark(f"not compiled: {failure.subject}: {failure.message}")
 
 
 async def _node_rows(values: argparse.Namespace) -> list[node.NodeRow]:
@@ -161,7 +174,8 @@ async def _plan(values: argparse.Namespace) -> Result[Any]:
     state, notes, settings = await loading.read_state(values)
     run = await dry_run(state, compile_options(settings))
     report = PlanReport(state, run, notes, obstacles.of_flags(settings))
-    if notes.problems:  # A plan that lacks unreadable objects cannot be trusted.
+    _remark_on_failures(state)
+    if notes.problems or state.world.failures.by_object:  # A plan that lacks objects cannot be trusted.
         status = FAILED
     elif report.empty:
         status = 0
@@ -180,6 +194,7 @@ async def _explain(values: argparse.Namespace) -> Result[Any]:
 async def _explanations(values: argparse.Namespace) -> list[dict[str, Any]]:
     state, notes, settings = await loading.read_state(values)
     await dry_run(state, compile_options(settings))
+    _remark_on_failures(state)
     kind = find_kind(values.what)
     table = find_table(values.what)
     if notes.unseen and of_southbound(table, kind):
@@ -224,6 +239,7 @@ async def _trace(values: argparse.Namespace) -> Result[Any]:
     request = trace_command.parse(values.source, values.target, [*values.words, *words])
     state, _, settings = await loading.read_state(values)
     await dry_run(state, compile_options(settings))
+    _remark_on_failures(state)
     sb_remotes = southbound_remotes(values.sb or settings.ovn_sb_addr)
     run = functools.partial(ovn_trace.run, sb_remotes, tls_files(settings))
     return trace_command.trace(state, request, run, texts=values.ovn_trace, openflow=values.openflow)

@@ -57,6 +57,7 @@ _SB_COLUMNS: Final = {
     "Chassis_Private": ("name", "nb_cfg"),
     "SB_Global": ("nb_cfg",),
 }
+_STEP: Final = "doctor"
 
 Read: TypeAlias = Callable[
     [argparse.Namespace, Mapping[str, Sequence[str]]],
@@ -177,6 +178,7 @@ async def gather(
     rows = {table: _columns_by_key(state, table) for table in NORTHBOUND}
     desired = state.engine.desired
     reader = Reader(state.engine)
+    failures = state.world.failures
     usage = {name: state.world.get("SubnetUsage", name) for name in state.world.keys("SubnetUsage")}
     return Facts(
         options=state.world.get("Options", "") or options,  # The dry run decides `--nb-layout=auto`.
@@ -191,11 +193,12 @@ async def gather(
         warnings=_warnings_by_object(state),
         unread=notes.unread,
         entries=tuple(foreign_entries(state)),
-        obstacles=tuple(obstacles.of_objects(state)),
+        obstacles=failures.call("Obstacles", "", _STEP, lambda: tuple(obstacles.of_objects(state)), default=()),
         switches=switches_of_ports(state.replica),
         conflicts=tuple(conflicts(desired)),
-        gateways=tuple(gateways(reader)),
-        exposures=_exposures(reader),
+        gateways=failures.call("Gateways", "", _STEP, lambda: tuple(gateways(reader)), default=()),
+        exposures=failures.call("Exposures", "", _STEP, _exposures, reader, default={}),
+        failures=tuple(failures),
     )
 
 

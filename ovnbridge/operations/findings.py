@@ -10,6 +10,7 @@ import msgspec
 
 from ovnbridge.compile.options import Options
 from ovnbridge.engine.conflicts import Conflict
+from ovnbridge.engine.failures import Failure
 from ovnbridge.ipam import SubnetUsage
 from ovnbridge.model.ovn import Key
 from ovnbridge.observe.http import Observation
@@ -29,6 +30,7 @@ Check = Literal[
     "cni-configuration",
     "cluster-size",
     "conflict",
+    "internal-error",
     "database-disconnected",
     "database-leader",
     "database-unreachable",
@@ -209,6 +211,7 @@ class Facts(msgspec.Struct, frozen=True, kw_only=True):
     gateways: tuple[Gateway, ...] = ()
     exposures: Mapping[str, tuple[str, ...]] = {}
     """By VPC, the subnets from which hosts can route into it although no setting asks for that."""
+    failures: tuple[Failure, ...] = ()
 
     def all(self, kind: str) -> Mapping[str, Any]:
         """Return the objects of one kind, by key."""

@@ -13,6 +13,7 @@ import time
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
+from ovnbridge.model.numbers import is_whole
 from ovnbridge.ovn import raft, store
 from ovnbridge.ovn.central import DatabaseServer
 from ovnbridge.ovn.databases import IC_NORTHBOUND, Database
@@ -55,7 +56,7 @@ class SharedDatabaseServer(DatabaseServer):
 
 def transit_switches(count: str, addresses: Sequence[str]) -> dict[str, str]:
     """Return the subnets of `count` transit switches by name, in the IP families of `addresses`. Raises ToolError."""
-    if not (count.isdecimal() and 1 <= int(count) <= _MAX_SWITCHES):
+    if not is_whole(count, 1, _MAX_SWITCHES):
         raise ToolError(f"TS_NUM {count!r} must be 1 to {_MAX_SWITCHES}, or empty to create no transit switch")
     families = sorted({":" in address for address in addresses})
     return {

@@ -28,6 +28,7 @@ class RowFacts:
     def follow(self, changes: Changes) -> bool:
         """Apply changes that the replica has already processed. Return whether the World changed."""
         changed = False
+        failures = self._world.failures
         for table, kind, fact in self._facts:
             facts: dict[str, Any] = {}
             for uuid, change in changes.get(table, {}).items():
@@ -36,8 +37,10 @@ class RowFacts:
                 if before is not None and self._world.get(kind, before[0]) == before[1]:
                     facts.setdefault(before[0], None)
                 key = self._key_of(table, uuid) if change.new is not None else None
-                if key is not None and change.new is not None:
-                    name, value = fact(uuid, key, change.new)
+                if key is None or change.new is None:
+                    failures.clear(table, uuid, kind)
+                elif observed := failures.call(table, uuid, kind, fact, uuid, key, change.new, default=before):
+                    name, value = observed
                     facts[name] = value
                     if value is not None:
                         self._stored[kind, uuid] = name, value

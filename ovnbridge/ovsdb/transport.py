@@ -12,6 +12,8 @@ from collections.abc import Iterator
 
 import msgspec
 
+from ovnbridge.model.numbers import is_whole
+
 DEFAULT_PORT = 6640
 _READ_BUFFER = 4 << 20
 
@@ -48,7 +50,7 @@ class Remote(msgspec.Struct, frozen=True):
             port = tail.removeprefix(":")
         else:
             host, _, port = rest.partition(":")
-        if not host or (port and not port.isdigit()):
+        if not host or (port and not is_whole(port)):
             raise ValueError(f"not an OVSDB remote: {text!r}")
         return cls(scheme, host, int(port or DEFAULT_PORT))
 

@@ -9,6 +9,7 @@ import msgspec
 
 from ovnbridge.model.address import host_family
 from ovnbridge.model.kube import Node, Pod
+from ovnbridge.model.numbers import port_in
 
 
 class Target(msgspec.Struct, frozen=True, kw_only=True):
@@ -37,7 +38,7 @@ def read_port(text: str) -> Port:
     """Parse Kube-OVN's notation, such as `tcp-10.0.0.1-80`. Raises ValueError."""
     protocol, _, rest = text.partition("-")
     address, _, number = rest.rpartition("-")
-    if protocol not in PROTOCOLS or host_family(address) is None or not number.isdigit() or not 0 < int(number) < 65536:
+    if protocol not in PROTOCOLS or host_family(address) is None or not port_in(number):
         raise ValueError(f"{text!r} is not PROTOCOL-ADDRESS-PORT, such as tcp-10.0.0.1-80")
     return Port(protocol, address, int(number))
 

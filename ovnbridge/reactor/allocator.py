@@ -208,18 +208,22 @@ class Allocator:
     def follow_pools(self, names: Iterable[str]) -> None:
         """Update the ledger for added, changed or deleted address ranges of subnets and IPPools."""
         for name in names:
-            pool = self._desired.pool(name)
-            config = pool.facts if pool is not None else None
-            if name.startswith(POOL_SCOPE):
-                pool_facts = config if isinstance(config, PoolFacts) else None
-                self._update_ippool(name.removeprefix(POOL_SCOPE), pool_facts)
-                continue
-            self.ledger.set_subnet(name, config if isinstance(config, SubnetFacts) else None)
-            self._changed(name)
-            self._dirty.update(dict.fromkeys(filter(self._exchangeable, self.ledger.owners_in(name))))
-            # The subnet's status waits for these counts.
-            self._world.put("SubnetUsage", name, self.ledger.usage(name))
-            self._world.put(COUNTED, name, config)
+            kind = "IPPool" if name.startswith(POOL_SCOPE) else "Subnet"
+            key = name.removeprefix(POOL_SCOPE)
+            self._world.failures.call(kind, key, "reading its ranges", self._follow_pool, name, default=None)
+
+    def _follow_pool(self, name: str) -> None:
+        pool = self._desired.pool(name)
+        config = pool.facts if pool is not None else None
+        if name.startswith(POOL_SCOPE):
+            self._update_ippool(name.removeprefix(POOL_SCOPE), config if isinstance(config, PoolFacts) else None)
+            return
+        self.ledger.set_subnet(name, config if isinstance(config, SubnetFacts) else None)
+        self._changed(name)
+        self._dirty.update(dict.fromkeys(filter(self._exchangeable, self.ledger.owners_in(name))))
+        # The subnet's status waits for these counts.
+        self._world.put("SubnetUsage", name, self.ledger.usage(name))
+        self._world.put(COUNTED, name, config)
 
     def _update_ippool(self, name: str, config: PoolFacts | None) -> None:
         old = self.ledger.pool(name)
@@ -285,6 +289,9 @@ class Allocator:
         return self._failed.get(subnet, {}).get(reason, {})
 
     def _decide(self, owner: str) -> None:
+        self._world.failures.call("IP", owner, "allocation", self._compare_claim, owner, default=None)
+
+    def _compare_claim(self, owner: str) -> None:
         """Allocate for an owner that has a request and no IP object, or record why that failed."""
         request = self._request(owner)
         if request is not None and request.mode in (Mode.AMEND, Mode.CHANGE) and self._amend(owner, request):
@@ -407,7 +414,7 @@ class Allocator:
         """Return whether an IP object should be deleted: it is terminating, malformed, unclaimed or outdated."""
         if isinstance(ip, IP) and ip.metadata.deleting:
             return True  # A user deleted it, and only the finalizer remains.
-        if not isinstance(ip, IP) or not claimable(ip):
+        if not isinstance(ip, IP) or not claimable(ip) or ("IP", owner) in self._desired.retention.objects:
             return False
         ip = unedited(ip, self._world.get(EDITED, owner))
         if reserved(ip):

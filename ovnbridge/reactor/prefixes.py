@@ -90,6 +90,9 @@ class PrefixAllocator:
             self._freed.pop(choices, None)
 
     def _decide(self, name: str) -> None:
+        self._world.failures.call("Subnet", name, "allocation", self._compare_claim, name, default=None)
+
+    def _compare_claim(self, name: str) -> None:
         claim = self._desired.claim(f"{PREFIX_OWNER}{name}")
         request = claim.request if claim is not None else None
         is_served = name in self._pending or self._world.get("Subnet", name) is not None

@@ -35,7 +35,7 @@ from typing import Any, Final, Protocol
 
 from ovnbridge.engine.desired import ObjectKey, RowKey
 from ovnbridge.engine.engine import Engine
-from ovnbridge.engine.items import Annotations, ObjectItem
+from ovnbridge.engine.items import Annotations, ObjectItem, deletes_object
 from ovnbridge.engine.world import World
 from ovnbridge.model.ovn import NAMED_SETS, SERVICE_TABLES, TRAFFIC_RULES, Atom, Key, same_named
 from ovnbridge.observe.log import logger
@@ -134,6 +134,8 @@ class Reactor:
         self._rows, self._objects, self._owned_rows = rows, objects, actual_rows
         self._deciding = True
         desired = self.engine.desired
+        if desired.retention.begin():
+            desired.retention.objects.update(self._undesired_objects())
         self.allocator.touch_claims(dict.fromkeys((*desired.claims(), *self.world.keys("IP"))))
         self._prefixes.touch_claims(desired.claims())
         self.touch_all()
@@ -141,6 +143,24 @@ class Reactor:
             if not self._annotated(kind, key):
                 objects.touch(kind, key)
         self.wake()
+
+    def _undesired_objects(self) -> list[ObjectKey]:
+        desired = self.engine.desired
+        leases = [name for name in self.world.keys("IP") if self.allocator.unwanted(name, self.world.get("IP", name))]
+        others = [key for key in desired.object_keys() if any(map(deletes_object, desired.items(*key)))]
+        return [*(("IP", name) for name in leases), *others]
+
+    def _release_retained(self) -> None:
+        """Queue what has waited for the end of a failure."""
+        rows, objects = self.engine.desired.retention.take_released()
+        if rows:
+            self._leftovers.update((row, None) for row in rows if self.engine.desired.row(*row) is None)
+            self.touch_rows([row for row in rows if row not in self._leftovers])
+            self._compare_leftovers()
+        for kind, key in objects:
+            if kind == "IP":
+                self.allocator.touch_claims([key])
+            self.object_changed(kind, key)
 
     def _annotated(self, kind: str, key: str) -> bool:
         """Return whether an object needs only annotations and already has them, as most pods do at startup."""
@@ -252,7 +272,10 @@ class Reactor:
             if self._delayed_since is None:
                 self._hand_over_touched()  # `blocked` must see the rows that this changed.
             self.wake()
-        return self.engine.desired.items(kind, key)
+        items = self.engine.desired.items(kind, key)
+        if (kind, key) in self.engine.desired.retention.objects:
+            return [item for item in items if not deletes_object(item)]
+        return items
 
     def lease_body(self, kind: str, key: str) -> Mapping[str, Any] | None:
         """Return the IP object of a pending lease, or the Subnet of a reserved prefix. Return None for other kinds."""
@@ -271,7 +294,7 @@ class Reactor:
     def blocked(self, kind: str, key: str) -> bool:
         """Return whether an object's status must wait until the object's rows are committed."""
         rows = self._rows
-        if rows is None:
+        if rows is None or self.engine.desired.retention.delays(kind, key):
             return True
         if self._delayed_since is not None:
             self._waiting[(kind, key)] = None
@@ -338,6 +361,8 @@ class Reactor:
             self._hand_over_touched()
         if not more:
             self.touch_rows(self.engine.desired.take_early())
+            if not self.world.has_changes():
+                self._release_retained()
         if self._deciding:
             more = self.allocator.decide(256) or more
             more = self._prefixes.decide(64) or more

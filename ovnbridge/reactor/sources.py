@@ -6,8 +6,11 @@ from collections.abc import Callable, Iterator
 from typing import Any
 
 from ovnbridge.compile.options import UNKNOWN_KINDS
+from ovnbridge.engine.failures import OBSERVING
 from ovnbridge.engine.world import World
 from ovnbridge.model.resource import Resource
+
+_QUEUEING = "queueing"
 
 
 class KubeSource:
@@ -52,9 +55,14 @@ class KubeSource:
 
     def apply(self, resource: Resource, key: str, obj: Any | None) -> None:
         """Store one added or changed object, or remove it with None."""
-        observer = self._observers.get(resource.kind)
+        kind = resource.kind
+        failures = self._world.failures
+        observer = self._observers.get(kind)
         if observer is not None:
-            obj = observer(key, obj)
-        if self._world.put(resource.kind, key, obj):
-            self._changed(resource.kind, key)
+            obj = failures.call(kind, key, OBSERVING, observer, key, obj, default=obj)
+        if self._world.put(kind, key, obj):
+            failures.call(kind, key, _QUEUEING, self._changed, kind, key, default=None)
             self._wake()
+        if obj is None:
+            failures.clear(kind, key, OBSERVING)
+            failures.clear(kind, key, _QUEUEING)

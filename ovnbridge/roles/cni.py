@@ -101,8 +101,10 @@ class CniRole:
         )
         _export_health(settings, shared, agent, node_name)
         await self._listen(settings, shared, agent, options.pod_ips)
+        shared.failures.watch(cluster.world.failures)
         shared.objects.subscribe(cluster)
         cache = await shared.cache()
+        agent.machine.engine.desired.retention.include(cache.failures)
         selectors = {POD: f"spec.nodeName={node_name}", NODE: f"metadata.name={node_name}"}
         for kind in dict.fromkeys((Kind(POD, Pod), Kind(NODE, Node), Kind(SUBNET, Subnet), *cluster.features.kinds)):
             selector = selectors.get(kind.resource, "")

@@ -166,12 +166,14 @@ class Controller:
             await serve(settings, shared, settings.pprof_port)
         checks = SelfChecks(shared.health, self._self_check, remote=settings.self_check_remote)
         shared.health.before_scrape(self._publish_leadership)
+        shared.failures.watch(self.state.world.failures)
         shared.objects.subscribe(self.state.source)
         connection = await shared.connection()
         certificates = DatabaseCertificates(connection, settings.pod_namespace, tls_files(settings))
         await _ensure_certificates(certificates)
         elector = self._elector(connection)
         cache = await shared.cache()
+        self.state.engine.desired.retention.include(cache.failures)
         for kind in FEATURES.asked:
             cache.want(
                 kind.resource,

@@ -42,6 +42,7 @@ class _Role:
     async def run(self, settings: argparse.Namespace, shared: Shared) -> None:
         """Reconcile the interconnection until cancelled."""
         world, changed = World(()), asyncio.Event()
+        shared.failures.watch(world.failures)
         shared.objects.subscribe(KubeSource(world, changed.set))
         cache = await shared.cache()
         selector = f"metadata.name={CONFIG}"

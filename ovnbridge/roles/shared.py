@@ -19,6 +19,7 @@ from ovnbridge.observe.http import HealthServer
 from ovnbridge.observe.kubernetes import request_observer
 from ovnbridge.observe.log import logger
 from ovnbridge.observe.process import CountedLines, figures
+from ovnbridge.roles.failure_reports import FailureReports
 from ovnbridge.settings import Unusable
 
 log = logger(__name__)
@@ -67,13 +68,15 @@ class Shared:
         self._kubeconfig = kubeconfig
         self._connection: Connection | None = None
         self._cache: Cache | None = None
-        self._reading: asyncio.Task[None] | None = None
+        self._tasks: list[asyncio.Task[None]] = []
         self._lock = asyncio.Lock()
         self.objects = FanOut()
         """Roles subscribe their sinks here before they request kinds with `Cache.want`."""
         self.health = HealthServer()
         """The HTTP server for readiness, liveness and metrics."""
         self.health.before_scrape(expose(self.health.metrics, lambda: figures(lines)))
+        self.failures = FailureReports()
+        """Each role with a World has its failures reported here."""
 
     async def connection(self) -> Connection:
         """Return the Kubernetes connection, from --kubeconfig, $KUBECONFIG or the pod's account. Raises Unusable."""
@@ -92,17 +95,23 @@ class Shared:
         connection = await self.connection()
         if self._cache is None:
             self._cache = Cache(connection=connection, sink=self.objects, on_malformed=_malformed)
-            self._reading = asyncio.create_task(self._cache.run(), name="informer cache")
+            self.failures.watch(self._cache.failures)
+            self._tasks = [
+                asyncio.create_task(self._cache.run(), name="informer cache"),
+                asyncio.create_task(self.failures.run(connection, self._cache), name="failure reports"),
+            ]
+            self.health.observer(self.failures.observations)
+            self.health.before_scrape(expose(self.health.metrics, self.failures.samples))
             watch_states = partial(watch_state_samples, self._cache)
             self.health.before_scrape(expose(self.health.metrics, watch_states))
         return self._cache
 
     async def close(self) -> None:
         """Stop the reflectors and the servers, and close the connection."""
-        if self._reading is not None:
-            self._reading.cancel()
+        for task in self._tasks:
+            task.cancel()
             with contextlib.suppress(asyncio.CancelledError):
-                await self._reading
+                await task
         await self.health.close()
         if self._connection is not None:
             await self._connection.close()

@@ -197,6 +197,7 @@ class _Role:
             if fabric is not None:
                 fabric.changed.set()
 
+        shared.failures.watch(announcements.world.failures)
         shared.objects.subscribe(KubeSource(announcements.world, wake))
         cache = await shared.cache()
         for kind in FEATURE.kinds:

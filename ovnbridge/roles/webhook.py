@@ -65,6 +65,7 @@ class Webhook:
         shared.health.ready("webhook", self.not_ready)
         if settings.health_probe_port:
             await serve(settings, shared, settings.health_probe_port)
+        shared.failures.watch(self.validator.world.failures)
         shared.objects.subscribe(KubeSource(self.validator.world, self._changed.set))
         self._cache = await shared.cache()
         for kind in FEATURES.asked:

@@ -7,6 +7,7 @@ from typing import Any, Final
 import msgspec
 
 from ovnbridge.engine.admission import CONFLICT, CREATE, DELETE, FORBIDDEN, INVALID, UPDATE, Caution, Denial, Request
+from ovnbridge.engine.failures import log_contained
 from ovnbridge.engine.items import presentable
 from ovnbridge.features import FEATURES
 from ovnbridge.model.crd.codec import convert
@@ -85,6 +86,9 @@ def _problems(validator: Validator, submitted: dict[str, Any]) -> tuple[Denial, 
         )
     except msgspec.ValidationError as error:
         return (Denial("", f"{kind} cannot be decoded: {error}"),)
+    except Exception as error:  # noqa: BLE001 - logged
+        log_contained(kind, _key(submitted, new or old), "admission", error)
+        return (Denial("", f"{kind} cannot be read, because of an internal {type(error).__name__}: report a bug"),)
 
 
 def _kind(submitted: dict[str, Any]) -> str | None:

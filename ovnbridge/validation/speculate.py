@@ -31,7 +31,7 @@ class Speculation(Reader):
         """By (index, key), whether each affected entry is present after the change."""
         for index in indexes:
             if index.table == table:
-                before = Counter(index.entries(key, old) if old is not None else ())
+                before = Counter(self._world.entries_of(index, key))
                 after = set(index.entries(key, value)) if value is not None else set()
                 for entry, member in before.keys() ^ after:
                     others = self._world.lookup(index.name, entry).get(member, 0) > before[entry, member]

@@ -10,7 +10,8 @@ can be removed and an invalid object can be repaired in steps. The exceptions ar
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
+from functools import partial
 from itertools import chain
 from typing import Any, Final
 
@@ -22,6 +23,7 @@ from ovnbridge.compile.pods.restored import without_records
 from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.engine.admission import ANNOTATIONS, CREATE, DELETE, Caution, Denial, Request
 from ovnbridge.engine.engine import Engine
+from ovnbridge.engine.failures import log_contained
 from ovnbridge.engine.items import Event, Item
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import World
@@ -100,8 +102,9 @@ class Validator:
             known = set(_compiled(before, request))
             denials = {denial: None for denial in denials if denial not in known}
         if all(isinstance(finding, Caution) for finding in denials):
-            checks = (check for check in FEATURES.checks if check.kind == request.kind)
-            denials |= dict.fromkeys(denial for check in checks for denial in check.run(reader, request))
+            for check in FEATURES.checks:
+                if check.kind == request.kind:
+                    denials |= dict.fromkeys(_contained("a check", check.run, reader, request))
         return tuple(denials)
 
     def _findings_in_settings(self, request: Request) -> tuple[Denial, ...]:
@@ -134,13 +137,27 @@ def _compiled(reader: Reader, request: Request) -> Iterator[Denial]:
     Errors with `waits` are skipped, because the missing object may be next in the same manifest.
     """
     for unit in FEATURES.units:
-        if unit.table != request.kind:
-            continue
-        for item in unit.run(reader, request.key):
-            if isinstance(item, Event) and (item.kind, item.key) == (request.kind, request.key):
-                for fault in item.faults:
-                    field = fault.field.replace(ANNOTATIONS, request.annotations, 1)
-                    if fault.yields:
-                        yield Caution(field, fault.message)
-                    elif not fault.waits:
-                        yield Denial(field, fault.message)
+        if unit.table == request.kind:
+            yield from _contained(f"unit {unit.name}", partial(_faults, unit), reader, request)
+
+
+def _contained(
+    step: str, run: Callable[[Reader, Request], Iterable[Denial]], reader: Reader, request: Request
+) -> Iterator[Denial]:
+    """Yield a step's findings. An exception gives only a warning, because another object may have caused it."""
+    try:
+        yield from run(reader, request)
+    except Exception as error:  # noqa: BLE001 - logged
+        log_contained(request.kind, request.key, step, error)
+        yield Caution("", f"not fully validated, because {step} failed with {type(error).__name__}: watch its events")
+
+
+def _faults(unit: Unit, reader: Reader, request: Request) -> Iterator[Denial]:
+    for item in unit.run(reader, request.key):
+        if isinstance(item, Event) and (item.kind, item.key) == (request.kind, request.key):
+            for fault in item.faults:
+                field = fault.field.replace(ANNOTATIONS, request.annotations, 1)
+                if fault.yields:
+                    yield Caution(field, fault.message)
+                elif not fault.waits:
+                    yield Denial(field, fault.message)

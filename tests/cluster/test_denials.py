@@ -144,6 +144,9 @@ async def test_a_denial_stops_open_connections_and_lets_replies_pass(lab, kind, 
             for source, host in zip(addresses[client], addresses[target]):
                 await expect(lab, f"own/{client}", host, [target, source])
             assert await all_of(round_trip(PATIENCE) for round_trip in allowed_connections) == [True, True]
+            if direction == "ingress":  # The router builds this reply itself.
+                for gateway in ("10.44.0.1", "fd00:10:44::1"):
+                    await lab.exec("guarded", "ping", "-c1", "-w10", gateway, namespace="own")
 
             # TCP retransmits within this time. The first packet marks a connection as blocked.
             client, target = denied

@@ -7,6 +7,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from ovnbridge.model.evpn import FIRST_FRR_TABLE, UNUSED_PORT, links_of, vni_of_link
+from ovnbridge.model.numbers import is_whole
 from ovnbridge.node.linux import commands
 
 _GROUP: Final = 0x4F45
@@ -103,7 +104,7 @@ def recorded_activity() -> dict[int, int]:
     recorded = {}
     for name, link in read().items():
         since = link.get("ifalias", "").removeprefix(_ACTIVE_SINCE)
-        if since.isdecimal() and (vni := vni_of_link(name)) is not None:
+        if is_whole(since) and (vni := vni_of_link(name)) is not None:
             recorded[vni] = int(since)
     return recorded
 

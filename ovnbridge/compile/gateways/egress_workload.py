@@ -3,10 +3,7 @@
 from __future__ import annotations
 
 import hashlib
-import math
-import re
 from collections.abc import Iterator
-from fractions import Fraction
 from typing import Any, Final, NamedTuple
 
 import msgspec
@@ -28,19 +25,12 @@ from ovnbridge.model.crd.egress_gateway import EgressNodeSelector, VpcEgressGate
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import Deployment
 from ovnbridge.model.names import MAX_NAME_LENGTH, OVN_PROVIDER, annotation, label_value
+from ovnbridge.model.numbers import megabits
 from ovnbridge.model.resource import VPC_EGRESS_GATEWAY
 
 APP: Final = "vpc-egress-gateway"
 _ADOPTED: Final = "ovnbridge.io/adopted-hash"
 _IMAGE_FROM_SPEC: Final = "ovnbridge.io/image-from-spec"
-_QUANTITY: Final = re.compile(r"([0-9]{1,20}(?:\.[0-9]{1,20})?|\.[0-9]{1,20})(|M|Mi|G|Gi)")
-_MEGABITS: Final[dict[str, int | Fraction]] = {
-    "": 1,
-    "M": 1,
-    "G": 1000,
-    "Mi": Fraction(2**20, 10**6),
-    "Gi": Fraction(2**30, 10**6),
-}
 _OBSERVER_RESOURCES: Final = {
     "requests": {"cpu": "20m", "memory": "64Mi"},
     "limits": {"cpu": "200m", "memory": "256Mi"},
@@ -172,7 +162,7 @@ def _pod_faults(reader: Reader, gateway: VpcEgressGateway) -> Iterator[Fault]:
         if value and reader.query(restricted, gateway.metadata.namespace):
             yield Fault(f"spec.{field}", f"{field} {ADMIN_ONLY}: remove the field")
     for name, limit in _limits(spec).items():
-        if _megabits(limit) is None:
+        if megabits(limit) is None:
             yield Fault(f"spec.bandwidth.{name}", f"{limit!r} is not a bandwidth: write Mbit/s, or a quantity like 1G")
     if len(spec.prefix + gateway.metadata.name) > MAX_NAME_LENGTH - 11:  # A ReplicaSet's name has a suffix.
         yield Fault("spec.prefix", f"prefix and name have more than {MAX_NAME_LENGTH - 11} characters: shorten them")
@@ -196,14 +186,6 @@ def _limits(spec: VpcEgressGatewaySpec) -> dict[str, int | str]:
         return {}
     given = {"ingress": spec.bandwidth.ingress, "egress": spec.bandwidth.egress}
     return {name: limit for name, limit in given.items() if limit is not None}
-
-
-def _megabits(limit: int | str) -> int | None:
-    match = _QUANTITY.fullmatch(str(limit))
-    if match is None:
-        return None
-    number, unit = match.groups()
-    return math.ceil(Fraction(number) * _MEGABITS[unit])
 
 
 def is_adopted(reader: Reader, gateway: VpcEgressGateway) -> bool:
@@ -279,7 +261,7 @@ def _annotations(spec: VpcEgressGatewaySpec, nets: Networks) -> dict[str, str]:
         annotations[annotation("ip_pool", view.provider)] = pool
     # What enters the cluster leaves the pod's internal interface.
     for name, suffix in (("ingress", "egress_rate"), ("egress", "ingress_rate")):
-        rate = _megabits(_limits(spec).get(name, 0))
+        rate = megabits(_limits(spec).get(name, 0))
         annotations[annotation(suffix, nets.internal.provider)] = str(rate or "")
     return annotations
 

@@ -21,6 +21,7 @@ from ovnbridge.model import address
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.names import OWN_EIPS
+from ovnbridge.model.numbers import port_in
 from ovnbridge.model.ovn import Key, Ref
 from ovnbridge.model.service import Backend
 
@@ -105,7 +106,7 @@ def host_and_port(endpoint: str) -> tuple[str, int]:
     else:
         host, _, port = endpoint.partition(":") if "." in endpoint else (endpoint, "", "")
     port = port.removeprefix(":")
-    return host, int(port) if port.isdecimal() else 0
+    return host, port_in(port) or 0
 
 
 def _host(endpoint: str) -> str:

@@ -54,6 +54,7 @@ from ovnbridge.model.crd.ovn_nat import (
     OvnSnatRuleStatus,
 )
 from ovnbridge.model.names import FINALIZER, annotation
+from ovnbridge.model.numbers import port_in
 from ovnbridge.model.ovn import Key
 from ovnbridge.model.resource import OVN_DNAT_RULE, OVN_FIP, OVN_SNAT_RULE
 
@@ -246,7 +247,7 @@ def _syntax_fault(reader: Reader, rule: Rule, spec: RuleSpec) -> Fault | None:
     if spec.protocol.lower() not in ("", *PROTOCOLS):
         return Fault("spec.protocol", f"protocol {spec.protocol!r} is not valid: write tcp, udp or sctp")
     for field, text in (("externalPort", spec.external_port), ("internalPort", spec.internal_port)):
-        if not (text.isascii() and text.isdecimal() and len(text) <= 5 and 0 < int(text) < 2**16):
+        if not port_in(text):
             return Fault(f"spec.{field}", f"{field} {text!r} is not valid: write a number from 1 to 65535")
     return None
 

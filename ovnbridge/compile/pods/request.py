@@ -53,6 +53,7 @@ from ovnbridge.model import address
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.kube import Namespace, Pod
 from ovnbridge.model.names import LABEL_IP_RESERVED, annotation, router_port_name
+from ovnbridge.model.numbers import is_whole
 
 _FAMILIES: Mapping[str, str] = {"ipv4": address.IPV4, "ipv6": address.IPV6}
 _ADDRESS: Final = annotation("ip_address")
@@ -102,7 +103,7 @@ def annotation_faults(network: PodNetwork) -> list[Fault]:
     for suffix in ("ingress_rate", "egress_rate", "ingress_burst", "egress_burst"):
         text = requested.get(suffix, "")
         name = annotation(suffix, net.provider)
-        if text and not (text.isascii() and text.isdigit()):
+        if text and not is_whole(text):
             faults.append(annotation_fault(name, f"{text!r} in annotation {name} must be a non-negative integer"))
     return faults
 

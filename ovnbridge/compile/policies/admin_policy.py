@@ -17,7 +17,7 @@ from ovnbridge.compile.nodes.node import node_names, node_view
 from ovnbridge.compile.options import options
 from ovnbridge.compile.policies import shared_services
 from ovnbridge.compile.policies.matches import EGRESS, INGRESS, Port, Way, direction_name, port_matches, remote_match
-from ovnbridge.compile.policies.network_policy import LOG_ACTIONS, log_meter, log_rate
+from ovnbridge.compile.policies.network_policy import LOG_ACTIONS, log_meter, log_rate, log_rate_events
 from ovnbridge.compile.policies.sets import (
     PEERS,
     TARGETS,
@@ -28,12 +28,13 @@ from ovnbridge.compile.policies.sets import (
     port_numbers,
     selection,
     set_of,
+    sets_of_failed_policy,
 )
 from ovnbridge.compile.policies.tiers import ADMIN, LAST, has_tiers, last_priorities, last_priority, tier
 from ovnbridge.compile.rows import acl, meter, port_group
 from ovnbridge.compile.selector import NOTHING, Selection, Terms, catalogues, satisfied, terms
 from ovnbridge.engine.feature import Feature, Kind, Write
-from ovnbridge.engine.items import Event, Fault, Item, Object, Status, warning
+from ovnbridge.engine.items import Event, Fault, Item, Object, Row, Status, warning
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Catalogue, Index
 from ovnbridge.model import address
@@ -218,6 +219,7 @@ def _unit(kind: type[Policy]) -> Unit:
             yield warning(kind.__name__, name, "InvalidPolicy", fault)
         else:
             yield from _priority_ties(reader, kind.__name__, policy)
+            yield from log_rate_events(kind.__name__, policy.metadata)
             yield from _log_items(kind.__name__, policy)
             for place in reader.query(places, ""):
                 for way, number, rule in _rules(policy):
@@ -232,7 +234,18 @@ def _unit(kind: type[Policy]) -> Unit:
         )
         yield Status(kind.__name__, name, PolicyStatus(conditions=(condition,)))
 
-    return Unit(f"policy-{kind.__name__}", kind.__name__, run)
+    def fallback(reader: Reader, name: str, last: tuple[Item, ...]) -> Iterator[Item]:
+        """Keep the last ACLs and add none. A set that the policy no longer selects keeps its members."""
+        policy = reader.get(kind, name)
+        current = sets_of_failed_policy(reader, "", _targets(policy), _peers(policy)) if policy is not None else []
+        yield from current
+        for item in last:
+            if isinstance(item, Row) and item.members and item not in current:
+                yield msgspec.structs.replace(item, members=())
+            else:
+                yield item
+
+    return Unit(f"policy-{kind.__name__}", kind.__name__, run, fallback=fallback)
 
 
 def _priority_ties(reader: Reader, kind: str, policy: Policy) -> Iterator[Item]:

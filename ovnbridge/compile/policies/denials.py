@@ -18,16 +18,20 @@ def completed(feature: Feature) -> Feature:
 
     def complete(unit: Unit) -> Unit:
         def run(reader: Reader, key: str) -> Iterable[Item]:
-            items = list(unit.run(reader, key))
-            acls = [item for item in items if isinstance(item, Row) and item.table == "ACL"]
-            denying = [row for row in acls if row.columns["action"] in ("drop", "reject")]
-            if not denying:
-                return items
-            return [*items, *_tracking_acls(acls, denying), *ovn_defects.pass_acls(reader, denying)]
+            return with_companions(reader, list(unit.run(reader, key)))
 
         return unit if unit.table == "Pod" else msgspec.structs.replace(unit, run=run)
 
     return msgspec.structs.replace(feature, units=tuple(map(complete, feature.units)))
+
+
+def with_companions(reader: Reader, items: list[Item]) -> list[Item]:
+    """Return the items of one unit, and the ACLs that its denying ACLs need."""
+    acls = [item for item in items if isinstance(item, Row) and item.table == "ACL"]
+    denying = [row for row in acls if row.columns["action"] in ("drop", "reject")]
+    if not denying:
+        return items
+    return [*items, *_tracking_acls(acls, denying), *ovn_defects.pass_acls(reader, denying)]
 
 
 def _tracking_acls(acls: list[Row], denying: list[Row]) -> Iterator[Row]:

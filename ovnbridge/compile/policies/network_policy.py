@@ -13,7 +13,7 @@ from typing import Final
 import msgspec
 
 from ovnbridge.compile.options import external_id, options, ours
-from ovnbridge.compile.policies import node_access, shared_services
+from ovnbridge.compile.policies import denials, node_access, shared_services
 from ovnbridge.compile.policies.matches import (
     EGRESS,
     INGRESS,
@@ -38,6 +38,7 @@ from ovnbridge.compile.policies.sets import (
     port_numbers,
     selection,
     set_of,
+    sets_of_failed_policy,
     subnet_sets,
 )
 from ovnbridge.compile.policies.tiers import (
@@ -55,7 +56,7 @@ from ovnbridge.compile.selector import NOTHING, Selection, catalogues, terms
 from ovnbridge.compile.workloads.tenancy import most_log_lines
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.feature import Feature, Kind
-from ovnbridge.engine.items import Item, Row
+from ovnbridge.engine.items import Fault, Item, Row, warning
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.model.kube import (
     NetworkPolicy,
@@ -66,6 +67,7 @@ from ovnbridge.model.kube import (
 )
 from ovnbridge.model.meta import ObjectMeta
 from ovnbridge.model.names import OVN_PROVIDER, acl_name, annotation
+from ovnbridge.model.numbers import whole
 from ovnbridge.model.ovn import Ref, Value
 from ovnbridge.model.resource import NETWORK_POLICY
 
@@ -78,6 +80,7 @@ ENFORCEMENT: Final = annotation("network_policy_enforcement")
 NETWORKS: Final = annotation("network_policy_for")
 TRIAL: Final = annotation("dry_run")
 """If `true`, the policy only logs what it would drop. Kube-OVN does not have this annotation."""
+MAX_RATE: Final = 2**32 - 1
 DEFAULT_RATE: Final = 100
 """Log lines per second for each ACL of a policy that sets no rate."""
 
@@ -210,6 +213,8 @@ class _Policy(msgspec.Struct, frozen=True):
 
 
 def _policy(reader: Reader, key: str) -> Iterator[Item]:
+    if (policy := reader.get(NetworkPolicy, key)) is not None:
+        yield from log_rate_events(NETWORK_POLICY.kind, policy.metadata)
     for in_vpc in _in_each_vpc(reader, key):
         if in_vpc.log:
             yield from meter(str(in_vpc.log["meter"]), in_vpc.rate)
@@ -261,8 +266,16 @@ def log_meter(rate: int) -> str:
 
 def log_rate(metadata: ObjectMeta) -> int:
     """Return the log lines per second that a policy requests for each of its ACLs."""
+    return whole(metadata.annotation(LOG_RATE), 1, MAX_RATE) or DEFAULT_RATE
+
+
+def log_rate_events(kind: str, metadata: ObjectMeta) -> Iterator[Item]:
+    """Report a log rate that `log_rate` ignores."""
     text = metadata.annotation(LOG_RATE)
-    return int(text) if text.isdecimal() and 0 < int(text) < 2**32 else DEFAULT_RATE
+    if text and whole(text, 0, MAX_RATE) is None:
+        message = f"annotation {LOG_RATE} must be a number from 1 to {MAX_RATE}; until then the rate is {DEFAULT_RATE}"
+        fault = Fault(f"metadata.annotations[{LOG_RATE}]", message, yields=True)
+        yield warning(kind, metadata.key, "InvalidLogRate", fault)
 
 
 def _items_in_vpc(reader: Reader, in_vpc: _Policy) -> Iterator[Item]:
@@ -275,14 +288,35 @@ def _items_in_vpc(reader: Reader, in_vpc: _Policy) -> Iterator[Item]:
     for way, rules in directions(in_vpc.policy):
         for rule in rules:
             yield from rule_items(reader, in_vpc, way, rule)
-        if in_vpc.lax:
-            yield in_vpc.row(way, group, "(tcp || udp || sctp)", allow=False)
-            first, second = ("src", "dst") if way is INGRESS else ("dst", "src")
-            for version, server, client in ((4, 67, 68), (6, 547, 546)):
-                match = f"ip{version} && udp.{first} == {server} && udp.{second} == {client}"
-                yield in_vpc.row(way, group, match, allow=True)
-        else:
-            yield in_vpc.row(way, group, "ip", allow=False)
+        yield from _default_acls(in_vpc, way, group)
+
+
+def _default_acls(in_vpc: _Policy, way: Way, group: str) -> Iterator[Item]:
+    """Yield the ACLs for the packets that no rule allows."""
+    if in_vpc.lax:
+        yield in_vpc.row(way, group, "(tcp || udp || sctp)", allow=False)
+        first, second = ("src", "dst") if way is INGRESS else ("dst", "src")
+        for version, server, client in ((4, 67, 68), (6, 547, 546)):
+            match = f"ip{version} && udp.{first} == {server} && udp.{second} == {client}"
+            yield in_vpc.row(way, group, match, allow=True)
+    else:
+        yield in_vpc.row(way, group, "ip", allow=False)
+
+
+def _isolation(reader: Reader, key: str, last: tuple[Item, ...]) -> Iterator[Item]:
+    """Yield the items of a policy that cannot be compiled: it isolates its pods, and allows only what it allowed."""
+    policy = reader.get(NetworkPolicy, key)
+    opts = options(reader)
+    if policy is not None and opts.enable_np and policy.metadata.annotation(TRIAL) != "true":
+        namespace = policy.metadata.namespace
+        is_lax = policy.metadata.annotation(ENFORCEMENT, opts.np_enforcement) == "lax"
+        items = sets_of_failed_policy(reader, namespace, _targets(policy), _peers(policy))
+        for place in reader.query(places, namespace):
+            plain = _Policy(policy, place, is_lax, trial=False, log={}, rate=0, allows=False, tier=tier(reader, MIDDLE))
+            for way, _ in directions(policy):
+                items += _default_acls(plain, way, set_of(target(policy), place.vpc))
+        yield from denials.with_companions(reader, items)
+    yield from last
 
 
 def _group(selected: Selection, name: str) -> Item:
@@ -410,7 +444,7 @@ FEATURE = Feature(
     name="network-policy",
     kinds=(Kind(NETWORK_POLICY, NetworkPolicy),),
     units=(
-        Unit("network-policy", NETWORK_POLICY.kind, _policy),
+        Unit("network-policy", NETWORK_POLICY.kind, _policy, fallback=_isolation),
         Unit("pod-policies", "Pod", pod_sets, needed=any_policy),
         Unit("subnet-policies", "Subnet", subnet_sets, has_wide_peer),
         Unit("node-access", "Node", node_access.node_access),

@@ -15,6 +15,7 @@ import msgspec
 
 from ovnbridge.compile.bounds import listed
 from ovnbridge.compile.ownership import acl_scope, marked_with
+from ovnbridge.compile.policies import denials
 from ovnbridge.compile.policies.matches import EGRESS, INGRESS, Way, direction_name
 from ovnbridge.compile.policies.tiers import (
     GROUP_ALWAYS,
@@ -93,9 +94,7 @@ def _group(reader: Reader, name: str) -> Iterator[Item]:
     if group is None:
         return
     spec = group.spec
-    yield port_group(group_name(name), {"type": "security_group", "sg": name})
-    for version in (4, 6):
-        yield address_set(associated(name, version), {"sg": name})
+    yield from _sets(name)
     yield from _shared_acls(reader)
     has_rows = not reader.query(refused, SECURITY_GROUP.kind, name).rows
     fault = _fault(reader, spec)
@@ -106,6 +105,20 @@ def _group(reader: Reader, name: str) -> Iterator[Item]:
     else:
         yield from _rule_items(reader, name, spec)
     yield Status("SecurityGroup", name, _status(name, spec, fault is None and has_rows))
+
+
+def _sets(name: str) -> Iterator[Item]:
+    yield port_group(group_name(name), {"type": "security_group", "sg": name})
+    for version in (4, 6):
+        yield address_set(associated(name, version), {"sg": name})
+
+
+def _without_rules(reader: Reader, name: str, last: tuple[Item, ...]) -> Iterator[Item]:
+    """Yield the items of a group that cannot be compiled: it allows its members only what it allowed."""
+    yield from denials.with_companions(reader, list(_shared_acls(reader)))
+    if not reader.query(refused, SECURITY_GROUP.kind, name).rows:
+        yield from _sets(name)
+    yield from last
 
 
 def _status(name: str, spec: SecurityGroupSpec, valid: bool) -> SecurityGroupStatus:
@@ -274,7 +287,7 @@ def _last_tier_priorities(group: SecurityGroup) -> Iterator[int]:
 FEATURE = Feature(
     name="security-group",
     kinds=(Kind(SECURITY_GROUP, SecurityGroup),),
-    units=(Unit("security-group", SECURITY_GROUP.kind, _group),),
+    units=(Unit("security-group", SECURITY_GROUP.kind, _group, fallback=_without_rules),),
     indexes=(last_priorities(SECURITY_GROUP.kind, _last_tier_priorities),),
     owns={"Port_Group": marked_with("sg"), "Address_Set": marked_with("sg")},
 )

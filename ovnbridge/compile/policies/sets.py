@@ -7,16 +7,18 @@ to each other's address sets.
 
 from __future__ import annotations
 
+import contextlib
 import hashlib
 from collections.abc import Iterable, Iterator, Sequence
 from functools import lru_cache
+from itertools import product
 from typing import Final, NamedTuple
 
 from ovnbridge.compile.indexes import SUBNETS_IN_USE_BY_NAMESPACE, VIPS_BY_SUBNET
 from ovnbridge.compile.lease import eip_lease, own_lease, vip_lease
 from ovnbridge.compile.options import options
 from ovnbridge.compile.policies.matches import cidrs_of_range
-from ovnbridge.compile.rows import address_set
+from ovnbridge.compile.rows import address_set, port_group
 from ovnbridge.compile.selector import Selection, Terms, memberships
 from ovnbridge.compile.subnets.view import HOLDERS, SubnetView, subnet_view
 from ovnbridge.compile.workloads.gateway_pods import is_egress_pod, is_nat_pod
@@ -126,6 +128,26 @@ def places(reader: Reader, namespace: str) -> tuple[Place, ...]:
         families_by_vpc.setdefault(place.vpc, set()).update(place.families)
     by_name = sorted(families_by_vpc.items())
     return tuple(Place(vpc, tuple(sorted(families))) for vpc, families in by_name)
+
+
+def sets_of_failed_policy(
+    reader: Reader, namespace: str, targets: Iterable[Selection], peers: Iterable[Selection]
+) -> list[Item]:
+    """Return the sets that a failed policy's ACLs may name, so that their members stay current.
+
+    The selections come from the functions that index the policy. If they raise, that failure is recorded already.
+    """
+    items: list[Item] = []
+    vpcs = reader.query(places, namespace)
+    with contextlib.suppress(Exception):
+        for selected in targets:
+            for place, number in product(vpcs, port_numbers(reader, selected) or (0,)):
+                items.append(port_group(set_of(selected, place.vpc, number), {"selects": selected.description}))
+        for selected in peers:
+            for place, number in product(vpcs, port_numbers(reader, selected) or (0,)):
+                for version in place.families:
+                    peer_sets([selected], place.vpc, version, items, number)
+    return items
 
 
 def _subnet_by_namespace(ip: IP) -> tuple[tuple[str, str], ...]:

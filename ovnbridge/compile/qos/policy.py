@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Iterable, Iterator
 from typing import Final
 
@@ -19,6 +18,7 @@ from ovnbridge.model.crd.nat_gateway import IptablesEIP, VpcNatGateway
 from ovnbridge.model.crd.qos import BandwidthLimit, QoSPolicy, QoSPolicyStatus
 from ovnbridge.model.names import FINALIZER
 from ovnbridge.model.nat_gateway import Limit
+from ovnbridge.model.numbers import decimal
 from ovnbridge.model.resource import QOS_POLICY
 
 _KIND: Final = "QoSPolicy"
@@ -28,7 +28,6 @@ _FOR_EIP = "EIP"
 _FOR_GATEWAY = "NATGW"
 _INNER = "eth0"
 _OUTER = "net1"
-_NUMBER: Final = re.compile(r"[0-9]{1,9}(\.[0-9]{1,18})?")
 _LEAST_RATE = 0.001
 _MAX_RATE = 1_000_000
 _MAX_BURST: Final = 4000
@@ -102,9 +101,9 @@ def _limits(rules: Iterable[BandwidthLimit], binding: str) -> tuple[Limit, ...] 
 
 def _limit(rule: BandwidthLimit, binding: str) -> Limit | Fault:
     """Return a rule's limit, or an invalid field of the rule and what to do about it."""
-    if not (_NUMBER.fullmatch(rule.rate_max) and _LEAST_RATE <= float(rule.rate_max) <= _MAX_RATE):
+    if decimal(rule.rate_max, _LEAST_RATE, _MAX_RATE) is None:
         return Fault("rateMax", f"set rateMax to a number of Mbit/s from {_LEAST_RATE} to {_MAX_RATE}")
-    if rule.burst_max and not (_NUMBER.fullmatch(rule.burst_max) and float(rule.burst_max) <= _MAX_BURST):
+    if rule.burst_max and decimal(rule.burst_max, 0, _MAX_BURST) is None:
         return Fault("burstMax", f"set burstMax to a number of MiB up to {_MAX_BURST}, or remove it")
     if rule.direction not in ("ingress", "egress"):
         return Fault("direction", "set direction to ingress or egress")

@@ -18,6 +18,7 @@ from ovnbridge.model import shared_rate
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import Namespace, Node
+from ovnbridge.model.numbers import is_whole
 from ovnbridge.model.resource import IP as IPS
 from ovnbridge.model.resource import NAMESPACE, NODE, SUBNET
 from ovnbridge.model.shared_rate import DEMANDS, DIRECTIONS, SHARES, Share, from_text, to_text, total_rate
@@ -60,8 +61,7 @@ def _rates(reader: Reader, group: str) -> dict[str, int | None]:
         text = value.metadata.annotation(total_rate(direction)).strip()
         if not text:
             continue
-        is_valid = text.isascii() and text.isdigit() and len(text) < 10 and int(text) <= _MAX_RATE
-        if not is_valid:
+        if not is_whole(text, 0, _MAX_RATE):
             rates[direction] = None
         elif int(text) > 0:
             rates[direction] = int(text) * shared_rate.MEGABIT

@@ -16,6 +16,7 @@ from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.vpcs.cluster_access import AccessOptions
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model import address
+from ovnbridge.model.numbers import is_whole
 
 MAX_PREFIX_LENGTH: Final = {4: 29, 6: 125}
 """By IP version. Such a subnet has a gateway and five pods."""
@@ -24,7 +25,7 @@ UNDERLAY_SUBNETS: Final = filtered_index("underlay-subnets", "Subnet", lambda su
 
 def parsed(text: str) -> address.Network | str:
     """Return the network of a CIDR, or an error message."""
-    if not text.partition("/")[2].isdecimal() or address.family(text) is None:
+    if not is_whole(text.partition("/")[2]) or address.family(text) is None:
         return f"{text!r} is not a CIDR: write an address and a prefix length, such as 192.168.5.0/24"
     network = address.network(text)
     if ipaddress.ip_interface(text).ip != network.network_address:

@@ -12,6 +12,7 @@ from ovnbridge.model.cluster_access import CLUSTER_ACCESS
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import Node
 from ovnbridge.model.names import POD_MTU
+from ovnbridge.model.numbers import is_whole
 
 _OVERLAY: Final = ""
 _PROVIDER_LABEL: Final = ".provider-network.kubernetes.io/mtu"
@@ -25,7 +26,7 @@ def _reported(node: Node) -> Iterator[tuple[str, int]]:
         if name.endswith(_PROVIDER_LABEL):
             texts[name.removesuffix(_PROVIDER_LABEL)] = text
     for network, text in texts.items():
-        if text.isascii() and text.isdecimal() and len(text) <= 5 and int(text) in _POSSIBLE:
+        if is_whole(text, _POSSIBLE[0], _POSSIBLE[-1]):
             yield network, int(text)
 
 

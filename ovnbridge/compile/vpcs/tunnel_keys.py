@@ -17,6 +17,7 @@ from ovnbridge.engine.items import Event, Item
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Index
 from ovnbridge.ipam import SubnetUsage
+from ovnbridge.model.numbers import whole
 from ovnbridge.model.ovn import Key
 
 REASON: Final = "TunnelKeysLow"
@@ -34,7 +35,7 @@ _LARGE: Final = "large-subnets"
 
 def _max_datapaths(uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, int | None]:
     text = (row.get("options") or {}).get("max_tunid", "")
-    return "", int(text) if text.isdecimal() else None
+    return "", whole(text)
 
 
 def _uses_vxlan(reader: Reader) -> bool:

@@ -18,7 +18,7 @@ from ovnbridge.model.names import OVN_PROVIDER, annotation, port_name
 STATEFUL_SET: Final = "StatefulSet"
 VIRTUAL_MACHINE: Final = "VirtualMachine"
 INSTANCE: Final = "VirtualMachineInstance"
-ORDINAL: Final = re.compile(r"(.+)-(\d+)")
+ORDINAL: Final = re.compile(r"(.+)-([0-9]{1,20})")
 
 
 def alive(pod: Pod) -> bool:

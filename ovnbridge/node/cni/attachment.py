@@ -18,6 +18,7 @@ import msgspec
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import Node, Pod
 from ovnbridge.model.names import INTERFACE_SUFFIX, annotation, own_annotation
+from ovnbridge.model.numbers import is_whole
 from ovnbridge.node import plan
 from ovnbridge.node.cni.request import INVALID_CONFIG, INVALID_POD, CniError, Request, route_problem
 from ovnbridge.node.cni.result import Address
@@ -296,7 +297,7 @@ def _routes(text: str, request: Request) -> tuple[tuple[Route, ...], tuple[str, 
 def _provider_network_mtu(node: Node | None, provider_network: str) -> int:
     """Read the MTU from the Node's label. Raises CniError unless it is a positive integer."""
     text = node.metadata.label(f"{provider_network}.provider-network.kubernetes.io/mtu") if node else ""
-    if not text.isascii() or not text.isdigit() or int(text) <= 0:
+    if not is_whole(text, 1):
         raise CniError(
             INVALID_POD, f"failed to get MTU of provider network {provider_network}: label is {text!r}", stage="mtu"
         )

@@ -149,6 +149,8 @@ class Machine:
         await self._surveyed.wait()
         self._running = True
         await self._settle()
+        if self.engine.desired.retention.begin():
+            self.switch.touch(key for key in self.engine.desired.row_keys() if key[0] in self.switch.tables)
         for table in ("Mirror", "Flow_Sample_Collector_Set"):  # from before a restart
             self.switch.touch([(table, key) for key in self.switch.replica.keys(table)])
         ports = self.switch.replica.keys("Port")
@@ -238,6 +240,8 @@ class Machine:
                 await asyncio.sleep(0)
                 end = time.monotonic() + _SLICE
         touched = self.engine.desired.take_touched()
+        released, _ = self.engine.desired.retention.take_released()
+        touched.rows.update(dict.fromkeys(released))
         self.links.update(str(key) for table, key in touched.rows if table == LINK)
         for reconciler in self.keepers:
             rows = {key: members for key, members in touched.rows.items() if key[0] in reconciler.tables}

@@ -18,6 +18,7 @@ from collections.abc import Iterable
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
+from ovnbridge.model.numbers import is_whole
 from ovnbridge.node.linux import commands
 
 SYSFS = Path("/sys")
@@ -90,7 +91,7 @@ def _port_of_virtual_function(directory: Path) -> _Port:
 
 def _port_of_subfunction(directory: Path) -> _Port:
     number = _attribute(directory, "sfnum")
-    if not number.isdecimal():
+    if not is_whole(number):
         raise DeviceError(f"this node has no subfunction {directory.name}: check the resource of the device plug-in")
     return _Port(directory.resolve().parent, "sf", int(number))
 

@@ -12,6 +12,7 @@ from typing import Any, Final
 
 from pyroute2.netlink.rtnl import RTM_NEWLINK
 
+from ovnbridge.model.numbers import is_whole
 from ovnbridge.node.linux import link_move, netlink
 from ovnbridge.node.linux.netlink import Netlink, NetlinkError
 from ovnbridge.node.linux.veth import read_addresses, read_link, to_link
@@ -140,7 +141,7 @@ def rename_link(sock: Netlink, link: HostLink, name: str, *, alias: str) -> None
 def make_vlan(name: str, network: str) -> str:
     """Create a VLAN interface such as `eth1.10`. Return "" if the name or its parent is invalid. Raises OSError."""
     below, _, tag = name.rpartition(".")
-    if not below or not tag.isdecimal() or not 0 < int(tag) < 4095:
+    if not below or not is_whole(tag, 1, 4094):
         return ""
     with Netlink() as sock:
         lower = read_link(sock, below)

@@ -11,6 +11,7 @@ from typing import Final
 
 from ovnbridge.model.mirror import tunnel
 from ovnbridge.model.names import annotation
+from ovnbridge.model.numbers import decimal, whole
 from ovnbridge.model.shared_rate import MEGABIT
 from ovnbridge.node.compile.limits import own_rate
 from ovnbridge.node.linux.tc import Netem, Rate, Shape
@@ -58,8 +59,8 @@ def values(notes: Mapping[str, str], provider: str, before: Mapping[str, str]) -
 
 
 def _is_valid(name: str, text: str, most: int) -> bool:
-    digits = text.replace(".", "", 1) if name == "loss" else text
-    return digits.isascii() and digits.isdigit() and float(text) <= most
+    parse = decimal if name == "loss" else whole
+    return parse(text, 0, most) is not None
 
 
 def shape(settings: Mapping[str, str], caps: Mapping[str, int]) -> Shape:

@@ -24,6 +24,7 @@ from ovnbridge.model.names import abridged, annotation, node_port_name
 from ovnbridge.model.ovn import Key
 from ovnbridge.operations.checks import limits, matches, observed
 from ovnbridge.operations.checks.conflicts import conflicts
+from ovnbridge.operations.checks.failures import contained, failures
 from ovnbridge.operations.checks.ovn import (
     active_workarounds,
     databases,
@@ -333,6 +334,7 @@ CHECKS: Final[tuple[Callable[[Facts], Iterator[Finding]], ...]] = (
     gateways_not_ready,
     stuck_deletions,
     conflicts,
+    failures,
     databases,
     refusals,
     known_limits,
@@ -350,7 +352,7 @@ def examine(facts: Facts) -> list[Finding]:
     findings: list[Finding] = []
     for check in CHECKS:
         if check not in (refusals, drift):
-            findings += check(facts)
+            findings += contained(check, facts)
     reported = {finding.objects[0] for finding in findings if finding.check == "pod-without-lease"}
     findings += [finding for finding in refusals(facts) if finding.objects[0] not in reported]
     written = {finding.about for finding in findings if finding.about}
@@ -369,6 +371,7 @@ def examine_objects(facts: Facts) -> list[Finding]:
         gateways_not_ready,
         stuck_deletions,
         conflicts,
+        failures,
         _duplicate_chassis,
     )
-    return [finding for check in checks for finding in check(facts)]
+    return [finding for check in checks for finding in contained(check, facts)]

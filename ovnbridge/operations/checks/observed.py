@@ -17,6 +17,7 @@ _SUBJECTS: Final[Mapping[str, tuple[Check, Severity, str]]] = {
     "agent": ("agent-not-ready", "error", "read the log of the node's pod kube-ovn-cni"),
     "uplink": ("uplink-down", "error", "check its cable and its switch port, or exclude the node from the network"),
     "bgp": ("bgp-session-down", "error", "check the router, and read the log of the node's pod kube-ovn-speaker"),
+    "failure": ("internal-error", "error", "find the object: `kubectl get events -A | grep InternalError`"),
     "cluster": ("probe-failed", "warning", "`kubectl ko diagnose node {node}` probes again"),
     "other": ("probe-failed", "note", "the cause may be outside the pod network"),
 }

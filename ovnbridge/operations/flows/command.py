@@ -10,6 +10,7 @@ from typing import Final
 
 from ovnbridge.model.flows.flow import Flow
 from ovnbridge.model.flows.wire import MAX_RECORDS
+from ovnbridge.model.numbers import is_whole
 from ovnbridge.operations import loading
 from ovnbridge.operations.flows.agents import AGENT_PORT
 from ovnbridge.operations.flows.coverage import statements
@@ -86,7 +87,7 @@ def add_agent_port(parser: argparse.ArgumentParser) -> None:
 
 def _number(least: int, most: int) -> Callable[[str], int]:
     def parse(text: str) -> int:
-        if not (text.isdecimal() and least <= int(text) <= most):
+        if not is_whole(text, least, most):
             raise argparse.ArgumentTypeError(f"{text!r} must be a number from {least} to {most}")
         return int(text)
 

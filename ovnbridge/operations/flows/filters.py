@@ -9,6 +9,7 @@ from ipaddress import ip_network
 from typing import Any, Final, NamedTuple, get_args
 
 from ovnbridge.model.flows.traffic import APPLICATION, TRAFFIC, protocol_name
+from ovnbridge.model.numbers import is_whole, port_in
 from ovnbridge.operations.flows.flow import VERDICTS, Direction, FlowFilter
 from ovnbridge.operations.sources.files import InputError
 
@@ -25,7 +26,7 @@ def _parse_name(text: str) -> str:
 
 
 def _parse_port(text: str) -> int:
-    if not (text.isdecimal() and len(text) <= 5 and 0 < int(text) < 65536):
+    if not port_in(text):
         raise ValueError("give a number from 1 to 65535")
     return int(text)
 
@@ -38,7 +39,7 @@ def _parse_cidr(text: str) -> str:
 
 
 def _parse_protocol(text: str) -> str:
-    if text.isdecimal() and len(text) <= 3 and int(text) < 256:
+    if is_whole(text, 0, 255):
         return protocol_name(int(text))
     if text.lower() not in _PROTOCOLS:
         raise ValueError(f"give {', '.join(_PROTOCOLS)} or a protocol's number")

@@ -14,6 +14,7 @@ import msgspec
 
 from ovnbridge import output
 from ovnbridge.kube.connection import ApiError
+from ovnbridge.model.numbers import is_whole, port_in
 from ovnbridge.model.resource import NAMESPACE
 from ovnbridge.model.text import printable
 from ovnbridge.operations.installation import parts
@@ -105,7 +106,7 @@ def _add_common_options(parser: argparse.ArgumentParser) -> None:
 
 def _version(text: str) -> str:
     numbers = text.removeprefix("v").split(".")
-    if text and (len(numbers) != 3 or numbers[0] != "1" or not all(map(str.isdecimal, numbers))):
+    if text and (len(numbers) != 3 or numbers[0] != "1" or not all(map(is_whole, numbers))):
         raise argparse.ArgumentTypeError(f"{text} does not have the form {_VERSION_FORM}")
     return text.removeprefix("v")
 
@@ -116,7 +117,7 @@ def _outside_target(text: str) -> traffic.Target:
         address = ipaddress.ip_address(host.strip("[]"))
     except ValueError:
         raise argparse.ArgumentTypeError(f"{text} is not an IP address with a port, such as 192.0.2.1:443") from None
-    if not port.isdecimal() or not 0 < int(port) < 65536:
+    if not port_in(port):
         raise argparse.ArgumentTypeError(f"{text} has no valid port")
     return traffic.Target(text, str(address), int(port))
 

@@ -11,6 +11,7 @@ from typing import Any, Final
 
 import msgspec
 
+from ovnbridge.model.numbers import is_whole
 from ovnbridge.model.resource import SERVICE, SERVICE_ACCOUNT
 from ovnbridge.operations.installation import parts
 from ovnbridge.operations.installation.cluster import Json, labels_of, name_of
@@ -159,7 +160,7 @@ def _text(flag: Flag) -> str:
 def _typed(text: str) -> Any:
     if text.lower() in ("true", "false"):
         return text.lower() == "true"
-    return int(text) if text.isdecimal() else text
+    return int(text) if is_whole(text) else text
 
 
 def derive(installation: Installation, nodes: list[Json], *, has_neighbours: bool, datapath: str) -> Derived:

@@ -25,6 +25,7 @@ from ovnbridge.model.cluster_access import vpc_of_link
 from ovnbridge.model.evpn import is_segment_router, vpc_of_fabric
 from ovnbridge.model.kube import EndpointSlice, Node, Pod, Service, ServicePort
 from ovnbridge.model.names import node_port_name
+from ovnbridge.model.numbers import is_whole
 from ovnbridge.model.ovn import Key, Ref
 from ovnbridge.model.service import (
     OTHER_PROXY,
@@ -352,4 +353,4 @@ def _mac_and_hosts(entries: Iterable[str]) -> tuple[str, tuple[str, ...]]:
 def parse_backends(text: str) -> list[Backend]:
     """Parse a list of backends such as `10.0.0.1:80,[fd00::1]:80`."""
     parts = (part.strip().rpartition(":") for part in text.split(","))
-    return [Backend(host.strip("[]"), int(port)) for host, _, port in parts if port.isdecimal()]
+    return [Backend(host.strip("[]"), int(port)) for host, _, port in parts if is_whole(port)]

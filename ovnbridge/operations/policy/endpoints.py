@@ -13,6 +13,7 @@ import msgspec
 from ovnbridge.controller import ControllerState
 from ovnbridge.model.address import canonical, host_family
 from ovnbridge.model.kube import Pod, Service, ServicePort
+from ovnbridge.model.numbers import is_whole, port_in
 from ovnbridge.model.service import cluster_addresses, outer_addresses
 from ovnbridge.operations.paths.reachability import End, Reach
 from ovnbridge.operations.paths.topology import Topology
@@ -185,6 +186,6 @@ def _port(text: str) -> tuple[str, int | None]:
     if port == "icmp" and not slash:
         return "icmp", 0
     protocol = protocol or "tcp"
-    if protocol not in _PROTOCOLS or not port or (port.isdecimal() and not 0 < int(port) < 65536):
+    if protocol not in _PROTOCOLS or not port or (is_whole(port) and not port_in(port)):
         raise InputError(f"{text}: a port is a number from 1 to 65535 or a name, as 80, http, udp/53, or icmp")
-    return protocol, int(port) if port.isdecimal() else None
+    return protocol, port_in(port)

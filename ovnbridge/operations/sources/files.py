@@ -19,6 +19,7 @@ from ovnbridge.compile.switches.status import DHCP_ROWS
 from ovnbridge.compile.workloads.holder import STATEFUL_SET, VIRTUAL_MACHINE
 from ovnbridge.compile.workloads.networks import NETWORKS
 from ovnbridge.controller import NB_COLUMNS, SB_COLUMNS, ControllerState
+from ovnbridge.engine.failures import DECODING
 from ovnbridge.features import FEATURES
 from ovnbridge.kube import kubectl_yaml
 from ovnbridge.model.crd.codec import convert
@@ -281,7 +282,8 @@ def feed_objects(state: ControllerState, objects: Iterable[Json]) -> list[Malfor
             continue  # another product's Subnet, Vpc, …
         try:
             value = convert(manifest, kind)
-        except msgspec.ValidationError as error:
+        except Exception as error:  # noqa: BLE001 - recorded
+            state.world.failures.record(resource.kind, manifest["metadata"]["name"], DECODING, error)
             malformed = Malformed(f"{resource.kind} {manifest['metadata']['name']}", str(error))
             problems.append(malformed)
             continue

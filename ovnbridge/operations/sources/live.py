@@ -188,6 +188,7 @@ async def _read_objects(connection: Connection, state: ControllerState, notes: N
             decoder=kind.type,
             sink=state.source,
             optional=kind.optional,
+            failures=state.world.failures,
             on_malformed=lambda reflector, name, ns, error: notes.problems.append(
                 Malformed(f"{reflector.kind} {ns}/{name}", str(error))
             ),

@@ -14,6 +14,7 @@ import msgspec
 from msgspec.structs import replace
 
 from ovnbridge.controller import ControllerState
+from ovnbridge.model.numbers import port_in
 from ovnbridge.operations.paths.path import Path, Verdict, path_lines, verdict_line
 from ovnbridge.operations.paths.reachability import End
 from ovnbridge.operations.paths.walk import Walker
@@ -82,7 +83,7 @@ def parse(source: str, target: str, words: Sequence[str]) -> Request:
         case ["tcp" | "udp" | "sctp" as protocol]:
             raise InputError(f"{protocol} needs a port, as in `{protocol} 80`")
         case ["tcp" | "udp" | "sctp" as protocol, port]:
-            if not (port.isascii() and port.isdecimal() and 0 < int(port) < 65536):
+            if not port_in(port):
                 raise InputError(f"{port}: a port is a number from 1 to 65535")
             return Request(source, target, mac, protocol, int(port))
         case ["arp"] | ["arp", "request"]:

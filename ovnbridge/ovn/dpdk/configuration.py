@@ -13,6 +13,7 @@ import shlex
 from pathlib import Path
 from typing import Final, NamedTuple
 
+from ovnbridge.model.numbers import is_whole
 from ovnbridge.ovn.tools import ToolError
 
 _ASSIGNMENT: Final = re.compile(
@@ -115,7 +116,7 @@ def _address(text: str) -> str:
 
 
 def _number(name: str, text: str, least: int, most: int) -> int:
-    if not (text.isascii() and text.isdigit() and least <= int(text) <= most):
+    if not is_whole(text, least, most):
         raise ValueError(f"{name} is {text!r}. Write a number from {least} to {most}")
     return int(text)
 

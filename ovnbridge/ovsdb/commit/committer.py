@@ -36,6 +36,7 @@ from typing import TypeAlias
 import msgspec
 
 from ovnbridge.engine.diff import Change
+from ovnbridge.engine.failures import log_contained
 from ovnbridge.model.ovn import Key, TableFacts
 from ovnbridge.observe.log import logger
 from ovnbridge.ovsdb.client import Database
@@ -261,7 +262,12 @@ class Committer:
         finished = self._fill(transaction)
         if self._fence is not None:
             self._fence.check(self._fence_rows)
-        transaction.build(self._fence, self._fence_rows)
+        try:
+            transaction.build(self._fence, self._fence_rows)
+        except Exception as error:  # noqa: BLE001 - the other rows must be written
+            self._release(finished)
+            self._contain(list(transaction.changed), error)
+            return
         for key, missing in transaction.missing.items():
             self._deferred.wait(key, [(ref.table, ref.key) for ref in missing])
         if len(transaction.keys) < len(transaction):
@@ -320,7 +326,12 @@ class Committer:
             self._again.pop(key, None)
         if self._deferred:
             self._deferred.retry(key)
-        if not (changes := self._differ(*key)):
+        try:
+            changes = self._differ(*key)
+        except Exception as error:  # noqa: BLE001 - the other rows must be written
+            self._contain([key], error)
+            return
+        if not changes:
             clean.append(key)
         elif self._database.schema is not None and key[0] in self._database.schema.tables:
             transaction.add(key, changes)
@@ -459,6 +470,19 @@ class Committer:
         self._groups.appendleft([key for key in keys if key in suspects])
         self._groups.appendleft([key for key in keys if key not in suspects])
         self._wake.set()
+
+    def _contain(self, keys: list[RowKey], error: Exception) -> None:
+        """Treat an exception like a rejection by the server: bisect the keys, and defer a single one."""
+        if len(keys) > 1:
+            middle = len(keys) // 2
+            self._groups.extendleft((keys[middle:], keys[:middle]))
+            self._wake.set()
+            return
+        (key,) = keys
+        if not self._deferred.has_failed(key):
+            log_contained(*key, "writing", error)
+        self._defer(key, f"internal error: {type(error).__name__}")
+        self._release(keys)
 
     def _defer(self, key: RowKey, reason: str) -> None:
         """Defer a row that the database rejected, and report the reason."""

@@ -44,6 +44,10 @@ class Deferred:
         self._timers[key] = asyncio.get_running_loop().call_later(delay, self._touch, key)
         return delay
 
+    def has_failed(self, key: RowKey) -> bool:
+        """Return whether a key was rejected since its last commit."""
+        return key in self._failures
+
     def delay(self, key: RowKey) -> float:
         """Return the seconds between a key's last rejection and its retry."""
         return min(_FIRST_DELAY * (1 << min(self._failures[key] - 1, 10)), _LAST_DELAY)

@@ -12,8 +12,8 @@ from ovnbridge.node.compile.options import OPTIONS
 FEATURE: Final = Feature(
     name="cluster-access",
     units=(
-        Unit("access-chains", OPTIONS, filters.chains, records.is_in_use),
-        Unit("access-sets", OPTIONS, filters.address_sets, records.is_in_use),
+        Unit("access-chains", OPTIONS, filters.chains, records.is_in_use, filters.closed_links),
+        Unit("access-sets", OPTIONS, filters.address_sets, records.is_in_use, filters.closed_sets),
         Unit("access-links", OPTIONS, links.all_links, records.is_in_use),
         Unit("access-service", "Service", services.service, records.is_in_use),
         Unit("access-grants", "Service", grants.service, records.is_in_use),

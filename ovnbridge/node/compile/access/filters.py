@@ -23,7 +23,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from ovnbridge.engine.items import Item
+from msgspec.structs import replace
+
+from ovnbridge.engine.items import Item, Row
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Catalogue
 from ovnbridge.model.address import prefixes
@@ -51,6 +53,7 @@ _NODES: Final = "access-nodes"
 _API_SERVERS: Final = "access-api-servers"
 _NEVER: Final = ("0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "::/127", "fe80::/10", "fd00:ec2::/32")
 """The last has the IPv6 addresses of the metadata services on EC2, which are not link-local."""
+_ZONES_HOOK: Final = "filter prerouting -300"
 _PHYSICAL: Final = "physical networks"
 _CIDRS: Final = "access-subnet-cidrs"
 _NEIGHBOUR_DISCOVERY: Final = "icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert } ip6 hoplimit 255"
@@ -85,6 +88,16 @@ def address_sets(reader: Reader, _: str) -> Iterator[Item]:
     yield from interval_sets(_NODES, nodes)
     yield from interval_sets(_API_SERVERS, api_servers)
     yield from interval_sets(_CLOSED, [*_NEVER, *of_cluster])
+
+
+def closed_sets(_reader: Reader, _: str, last: tuple[Item, ...]) -> Iterator[Item]:
+    """Yield the fallback of `address_sets`. If the kernel lacks the sets, as after a reboot, all is closed."""
+    for name in (_SERVICE_CIDRS, _NODES, _API_SERVERS, _CLOSED):
+        for row, everything in zip(interval_sets(name, ()), EVERYTHING.values()):
+            assert isinstance(row, Row)
+            elements = frozenset([everything] if name == _CLOSED else ())
+            yield replace(row, columns={**row.columns, "elements": elements}, members=(), initial=("elements",))
+    yield from last
 
 
 def _api_servers(reader: Reader) -> Iterator[str]:
@@ -127,7 +140,7 @@ def chains(reader: Reader, _: str) -> Iterator[Item]:
     joins = {family(text): text for text in port.addresses} if port is not None else {}
     yield from _filled_by_others()
     zones = [f"{FROM_LINK} {_NEIGHBOUR_DISCOVERY} accept", f"iifname vmap @{marks.ZONES}", f"{FROM_LINK} drop"]
-    yield chain("access-zones", zones, hook="filter prerouting -300")
+    yield chain("access-zones", zones, hook=_ZONES_HOOK)
     yield chain("access-incoming", _incoming(), hook="filter prerouting -150")
     yield chain("access-from-vpc", _from_vpc())
     yield chain("access-vpc-to-service", _vpc_to_service())
@@ -158,6 +171,12 @@ def chains(reader: Reader, _: str) -> Iterator[Item]:
             unless_mark=marks.NODE,
             mask=marks.EITHER_KIND_BITS,
         )
+
+
+def closed_links(_reader: Reader, _: str, last: tuple[Item, ...]) -> Iterator[Item]:
+    """Yield the fallback of `chains`. If the kernel lacks the chains, it drops each packet from a VPC."""
+    yield replace(chain("access-zones", [f"{FROM_LINK} drop"], hook=_ZONES_HOOK), initial=("rules",))
+    yield from last
 
 
 def _incoming() -> Iterator[str]:

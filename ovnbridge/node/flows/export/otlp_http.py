@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from typing import Final, NamedTuple
 from urllib.parse import unquote, urljoin, urlsplit
 
+from ovnbridge.model.numbers import is_whole
 from ovnbridge.node.flows.export.sink import Refused, Unavailable
 from ovnbridge.settings import Unusable, comma_list
 
@@ -104,7 +105,7 @@ def _is_gzip(variable: _Variable) -> bool:
 
 def _seconds(variable: _Variable) -> float:
     milliseconds = variable.value or _DEFAULT_MILLISECONDS
-    if not (milliseconds.isdecimal() and len(milliseconds) < 10 and int(milliseconds) > 0):
+    if not is_whole(milliseconds, 1, 999_999_999):
         raise Unusable(f"{variable.name} must be a positive number of milliseconds")
     return int(milliseconds) / 1000
 

@@ -25,6 +25,7 @@ from ovnbridge.model.flows.naming import Names
 from ovnbridge.model.flows.sampling import direction_of, verdict_of
 from ovnbridge.model.flows.traffic import protocol_name
 from ovnbridge.model.flows.wire import Record
+from ovnbridge.model.numbers import is_whole
 from ovnbridge.node.flows.export.otlp import attributes
 
 Key: TypeAlias = tuple[str, int, str, str, int, str, str]
@@ -146,7 +147,7 @@ def template_of(form: Format, record: Record, names: Names, node: str) -> Templa
 def _forwarded_ports(names: Names, protocol: str) -> Iterator[int]:
     for label in (*names.frontends.services, *names.frontends.eips):
         own_protocol, _, number = label.partition("/")
-        if own_protocol == protocol and number.isdecimal():
+        if own_protocol == protocol and is_whole(number):
             yield int(number)
 
 

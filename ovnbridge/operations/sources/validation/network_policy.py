@@ -7,6 +7,8 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any, Final, TypeAlias
 
+from ovnbridge.model.numbers import is_whole
+
 _Json: TypeAlias = Mapping[str, Any]
 _LABEL_NAME: Final = r"[A-Za-z0-9]([-A-Za-z0-9_.]{0,61}[A-Za-z0-9])?"
 _DNS_LABEL: Final = r"[a-z0-9]([-a-z0-9]*[a-z0-9])?"
@@ -72,7 +74,7 @@ def _block_errors(block: _Json, path: str) -> Iterator[str]:
 
 
 def _network(text: str | None) -> ipaddress.IPv4Network | ipaddress.IPv6Network | None:
-    if not text or not text.partition("/")[2].isdecimal():
+    if not text or not is_whole(text.partition("/")[2]):
         return None
     try:
         return ipaddress.ip_network(text, strict=False)
