@@ -21,7 +21,7 @@ from ovnbridge.compile.vpcs.failover import states
 from ovnbridge.engine.engine import Engine
 from ovnbridge.engine.reader import Reader
 from ovnbridge.observe.log import logger
-from ovnbridge.ovsdb.client import Database
+from ovnbridge.ovsdb.commit.fenced import FencedDatabase
 from ovnbridge.ovsdb.errors import OvsdbError
 from ovnbridge.retry import wait_for_event
 
@@ -101,7 +101,7 @@ class SessionTimers:
 class SessionWakeups:
     """Updates the SB rows of the requested sessions. `timeout` is that of a transaction, in seconds."""
 
-    def __init__(self, southbound: Database, *, timeout: float) -> None:
+    def __init__(self, southbound: FencedDatabase, *, timeout: float) -> None:
         self._southbound = southbound
         self._timeout = timeout
         self._sessions: set[str] = set()

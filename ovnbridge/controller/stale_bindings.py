@@ -18,7 +18,7 @@ from typing import Any, Final, NamedTuple
 
 from ovnbridge.model import address
 from ovnbridge.observe.log import logger
-from ovnbridge.ovsdb.client import Database
+from ovnbridge.ovsdb.commit.fenced import FencedDatabase
 from ovnbridge.ovsdb.errors import OvsdbError
 from ovnbridge.ovsdb.tables import Changes
 from ovnbridge.retry import wait_for_event
@@ -39,7 +39,9 @@ class _Announcement(NamedTuple):
 class StaleBindings:
     """Deletes bindings while `run` runs. `timeout` is that of a transaction, in seconds."""
 
-    def __init__(self, southbound: Database, *, timeout: float, now: Callable[[], float] = time.monotonic) -> None:
+    def __init__(
+        self, southbound: FencedDatabase, *, timeout: float, now: Callable[[], float] = time.monotonic
+    ) -> None:
         self._southbound = southbound
         self._timeout = timeout
         self._now = now

@@ -25,7 +25,7 @@ from ovnbridge.compile.vpcs.failover.states import session_key
 from ovnbridge.controller.stale_bindings import ANNOUNCING_PORTS
 from ovnbridge.engine.world import World
 from ovnbridge.observe.log import logger
-from ovnbridge.ovsdb.client import Database
+from ovnbridge.ovsdb.commit.fenced import FencedDatabase
 from ovnbridge.ovsdb.errors import OvsdbError
 from ovnbridge.ovsdb.replica import Replicated
 from ovnbridge.ovsdb.tables import Changes, Rows
@@ -58,7 +58,9 @@ class _Watch(NamedTuple):
 class StatusWriters:
     """Keeps the invariant while `run` runs. `timeout` is that of a transaction, in seconds."""
 
-    def __init__(self, southbound: Database, *, timeout: float, now: Callable[[], float] = time.monotonic) -> None:
+    def __init__(
+        self, southbound: FencedDatabase, *, timeout: float, now: Callable[[], float] = time.monotonic
+    ) -> None:
         self._southbound = southbound
         self._timeout = timeout
         self._now = now

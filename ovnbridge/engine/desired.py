@@ -304,6 +304,10 @@ class DesiredStore:
         """Return the unit whose version of a row wins, or None."""
         return self.disputes.owners.get((table, key)) or self._rows.owner((table, key))
 
+    def owner_text(self, table: str, key: Key) -> str:
+        """Return `row_owner` for a log, or "" if no unit yields the row."""
+        return " ".join(self.row_owner(table, key) or ()).strip()
+
     def rows_of(self, unit: UnitKey) -> Set[RowKey]:
         """Return the keys of the rows that a unit yields or adds members to, in order."""
         found = self._rows_of.get(unit)

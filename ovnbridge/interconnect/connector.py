@@ -31,6 +31,7 @@ from ovnbridge.model.resource import VPC
 from ovnbridge.observe.log import logger
 from ovnbridge.ovn.remotes import northbound_remotes, southbound_remotes, tls_files
 from ovnbridge.ovsdb.client import Database
+from ovnbridge.ovsdb.commit.comments import comment
 from ovnbridge.ovsdb.errors import OvsdbError
 
 log = logger(__name__)
@@ -107,7 +108,8 @@ class Interconnector:
                 try:
                     async with asyncio.timeout(_LEAVE_SECONDS):
                         await south.synced.wait()
-                        await south.transact(list(leave(config.zone, south.rows)), timeout=_LEAVE_SECONDS)
+                        operations = [*leave(config.zone, south.rows), comment(f"zone {config.zone} leaves")]
+                        await south.transact(operations, timeout=_LEAVE_SECONDS)
                 except (OvsdbError, TimeoutError) as error:
                     log.warning("cannot remove this cluster from the shared database", zone=config.zone, error=error)
 

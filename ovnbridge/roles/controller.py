@@ -13,8 +13,9 @@ import gc
 import os
 import socket
 import time
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from datetime import UTC, datetime
+from functools import partial
 from typing import Any
 
 from ovnbridge.compile.problem import TABLE, problem_key
@@ -61,6 +62,7 @@ from ovnbridge.ovn.remotes import follow_members, northbound_remotes, remote_pro
 from ovnbridge.ovsdb.client import Database
 from ovnbridge.ovsdb.commit.committer import Committer
 from ovnbridge.ovsdb.commit.fence import NORTHBOUND_TABLE, SOUTHBOUND_TABLE
+from ovnbridge.ovsdb.commit.fenced import FencedDatabase
 from ovnbridge.ovsdb.errors import Deposed
 from ovnbridge.ovsdb.metrics import figures as database_figures
 from ovnbridge.ovsdb.replica import Replica
@@ -231,9 +233,9 @@ class Controller:
         settings, connection = self._settings, TermConnection(await self._shared.connection(), leadership)
         fence = TermFence(leadership, NORTHBOUND_TABLE)
         north, south = self._committer(self.database, self.state.replica, NORTHBOUND, fence), None
+        south_fence = TermFence(leadership, SOUTHBOUND_TABLE)
         if self.southbound is not None and self.state.southbound is not None:
-            fence = TermFence(leadership, SOUTHBOUND_TABLE)
-            south = self._committer(self.southbound, self.state.southbound.replica, SOUTHBOUND, fence)
+            south = self._committer(self.southbound, self.state.southbound.replica, SOUTHBOUND, south_fence)
         resources = {kind.resource.kind: kind.resource for kind in FEATURES.kinds}
         writer = Writer(
             connection=connection,
@@ -262,14 +264,7 @@ class Controller:
                 tasks.create_task(writer.run(), name="writer")
                 tasks.create_task(removed.run(connection, settings.node_switch), name="removed translations")
                 if self.southbound is not None:
-                    wakeups = SessionWakeups(self.southbound, timeout=float(settings.ovn_timeout))
-                    self.state.session_timers.on_wakeup(wakeups.request)
-                    tasks.create_task(wakeups.run(), name="wakeups for BFD sessions")
-                    bindings = stale_bindings.StaleBindings(self.southbound, timeout=float(settings.ovn_timeout))
-                    tasks.create_task(bindings.run(), name="stale MAC bindings")
-                if self.southbound is not None and enabled():
-                    writers = status_writers.StatusWriters(self.southbound, timeout=float(settings.ovn_timeout))
-                    tasks.create_task(writers.run(), name="writers of statuses in SB")
+                    self._repair_southbound(partial(FencedDatabase, self.southbound, south_fence), tasks)
                 issuers = []
                 if enabled():
                     certificates = DatabaseCertificates(connection, settings.pod_namespace, tls_files(settings))
@@ -288,6 +283,18 @@ class Controller:
             self.leading, self._writer = False, None
             self._committers.clear()
             self.state.reactor.detach()
+
+    def _repair_southbound(self, handle: Callable[[str], FencedDatabase], tasks: asyncio.TaskGroup) -> None:
+        """Start the writers of SB that follow no desired rows. `handle` takes the comment of their transactions."""
+        timeout = float(self._settings.ovn_timeout)
+        wakeups = SessionWakeups(handle("wakeups for BFD sessions"), timeout=timeout)
+        self.state.session_timers.on_wakeup(wakeups.request)
+        tasks.create_task(wakeups.run(), name="wakeups for BFD sessions")
+        bindings = stale_bindings.StaleBindings(handle("stale MAC bindings"), timeout=timeout)
+        tasks.create_task(bindings.run(), name="stale MAC bindings")
+        if enabled():
+            writers = status_writers.StatusWriters(handle("writers of statuses"), timeout=timeout)
+            tasks.create_task(writers.run(), name="writers of statuses in SB")
 
     def _nodes(self) -> Iterable[Node]:
         world = self.state.world
@@ -324,6 +331,7 @@ class Controller:
             facts=config,
             deadline=float(self._settings.ovn_timeout),
             fence=fence,
+            owner=self.state.engine.desired.owner_text,
             on_error=self._bad_row,
             on_commit=self._committed,
             since=self.state.reactor.behind_since,

@@ -45,7 +45,13 @@ class SwitchReconciler:
         self._differ = Differ(desired=desired, actual=self.replica, facts=OPEN_VSWITCH, owns=owns)
         # One transaction at a time, which batches changes: ovs-vswitchd takes as long for one port as for many.
         self.committer = Committer(
-            database, self.replica, self._differ.diff, facts=OPEN_VSWITCH, window=1, on_error=self._on_rejected
+            database,
+            self.replica,
+            self._differ.diff,
+            facts=OPEN_VSWITCH,
+            window=1,
+            on_error=self._on_rejected,
+            owner=desired.owner_text,
         )
         self.replica.subscribe(self._rows_changed)
         database.subscribe(self._update_observed)

@@ -14,6 +14,7 @@ from ovnbridge.kube.execute import CommandFailed
 from ovnbridge.operations.installation import parts
 from ovnbridge.operations.installation.cluster import Cluster, Json, is_running
 from ovnbridge.ovn.databases import DATABASES, NORTHBOUND, Database
+from ovnbridge.ovsdb.commit.comments import comment
 
 _CLIENT: Final = ("ovsdb-client", "--timeout=240", "--no-leader-only")
 _MAX_TRANSACTION_BYTES: Final = 30_000
@@ -57,13 +58,13 @@ async def transact(cluster: Cluster, groups: Iterable[Sequence[Json]]) -> None:
     for group in groups:
         group_size = len(json.dumps(group))
         if batch and size + group_size > _MAX_TRANSACTION_BYTES:
-            await _commit(cluster, batch)
+            await _commit(cluster, [*batch, comment("migrate")])
             batch = []
             size = 0
         batch += group
         size += group_size
     if batch:
-        await _commit(cluster, batch)
+        await _commit(cluster, [*batch, comment("migrate")])
 
 
 async def _commit(cluster: Cluster, operations: Sequence[Json], database: Database = NORTHBOUND) -> list[Any]:

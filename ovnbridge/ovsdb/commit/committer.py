@@ -28,6 +28,7 @@ Three more rules cover rarer cases:
 from __future__ import annotations
 
 import asyncio
+import logging
 import time
 from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -40,6 +41,7 @@ from ovnbridge.engine.failures import log_contained
 from ovnbridge.model.ovn import Key, TableFacts
 from ovnbridge.observe.log import logger
 from ovnbridge.ovsdb.client import Database
+from ovnbridge.ovsdb.commit.comments import Owner, about_rows
 from ovnbridge.ovsdb.commit.deferred import Deferred
 from ovnbridge.ovsdb.commit.dirty import DirtyKeys
 from ovnbridge.ovsdb.commit.fence import Fence
@@ -91,6 +93,7 @@ class Committer:
         since: Callable[[], float] = time.monotonic,
         companions: Companions = lambda table, key, most: (),
         pauses: Mapping[str, Callable[[Key], float]] | None = None,
+        owner: Owner = lambda table, key: "",
     ) -> None:
         """Configure the committer.
 
@@ -113,6 +116,7 @@ class Committer:
         self._on_error = on_error
         self._on_commit = on_commit
         self._since = since
+        self._owner = owner
         self._companions = companions
         self._pauses = pauses or {}
         self._touched: dict[RowKey, float] = {}  # pending key → time since which it may be outdated
@@ -379,8 +383,9 @@ class Committer:
         self.stats.transactions += 1
         self.stats.operations += len(transaction.operations)
         self.stats.items += len(transaction.keys)
+        operations = [*transaction.operations, about_rows(transaction.keys, self._owner)]
         try:
-            results = await self._database.transact(transaction.operations, timeout=self._deadline)
+            results = await self._database.transact(operations, timeout=self._deadline)
         except TransactionError as error:
             self._forget(transaction, since)
             self._rejected(transaction, error)
@@ -395,6 +400,9 @@ class Committer:
         else:
             self._forget(transaction)
             self._pause = 0.0
+            if logging.getLogger(__name__).isEnabledFor(logging.DEBUG):
+                for table, key in transaction.keys:
+                    log.debug("row written", table=table, key=key, owner=self._owner(table, key) or "none")
             self._succeeded(transaction, results)
             for listener in self._transaction_listeners:
                 listener(len(transaction.keys), time.monotonic() - started, time.monotonic() - since)
