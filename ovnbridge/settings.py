@@ -16,6 +16,7 @@ from typing import Any, Final
 import msgspec
 
 from ovnbridge.engine.option import option_fields
+from ovnbridge.former import former_names
 from ovnbridge.model import unsupported
 
 _DURATION = re.compile(r"(\d+(?:\.\d+)?)(ns|us|µs|ms|s|m|h)")
@@ -205,3 +206,6 @@ def _help(flag: Flag) -> str:
 def environment(names: Mapping[str, str]) -> dict[str, str]:
     """Return the values of environment variables by attribute name, with "" for an unset one."""
     return {attribute: os.environ.get(variable, "") for attribute, variable in names.items()}
+
+
+former_names(__name__, NOT_BUILT="ovnbridge.compat.unused:NOT_BUILT")

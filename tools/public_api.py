@@ -86,7 +86,7 @@ def accepts(value: Any, old: str) -> bool:
     found = parameters(value)
     if found is None:
         return False
-    for former, present in getattr(value, "former_parameters", {}).items():  # ovnbridge/compat/names.py
+    for former, present in getattr(value, "former_parameters", {}).items():  # ovnbridge/former.py
         old = re.sub(rf"\b{former}\b", present, old)
     positional, _, keywords = old.partition("*")
     words = re.findall(r"\w+=?", f"{positional},{keywords}")

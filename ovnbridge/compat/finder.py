@@ -1,30 +1,21 @@
-"""The import hook that gives programs the Python names of earlier releases.
+"""Finds the modules that have moved since a release. Python asks it only for a module that no other finder has.
 
-Modules and names get better names over time, and a program written for an earlier release must keep working. An alias
-beside each renamed definition would be in every reader's way. So `modules.py` and `names.py` list the former names, and
-this hook applies them while a module is imported.
-
-A former name is always the same object as the present one, so classes and module state exist once:
-
-    from ovnbridge.validation.validator import Judge    # the class Validator of ovnbridge.validation.validator
-
-Every process runs this module first, so it imports nothing heavy.
+A former module is the same object as the present one, so classes and module state exist once. Every process runs this
+module first, so it imports nothing heavy.
 """
 
 from __future__ import annotations
 
 import sys
 from importlib import import_module
-from importlib.machinery import ModuleSpec, PathFinder
+from importlib.machinery import ModuleSpec
 
-from ovnbridge.compat import names
 from ovnbridge.compat.modules import DISSOLVED, new_name
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Sequence
     from types import CodeType, ModuleType
-    from typing import Any
 
 
 class _MovedModule:
@@ -38,7 +29,14 @@ class _MovedModule:
 
     def exec_module(self, module: ModuleType) -> None:
         # The import system returns whatever sys.modules has after this call.
-        sys.modules[module.__name__] = import_module(self._target.name)
+        present = sys.modules[module.__name__] = import_module(self._target.name)
+        # The path finder comes first, and would load a moved package's submodules a second time.
+        for submodule in import_module("pkgutil").walk_packages(
+            getattr(present, "__path__", ()), f"{present.__name__}."
+        ):
+            former = module.__name__ + submodule.name.removeprefix(present.__name__)
+            if not former.endswith(".__main__"):
+                sys.modules[former] = import_module(new_name(former) or submodule.name)
 
     def get_code(self, name: str) -> CodeType | None:
         """Return the code that `python -m FORMER_NAME` runs."""
@@ -46,36 +44,13 @@ class _MovedModule:
         return code
 
 
-class _WithFormerNames:
-    """Wraps the ordinary loader of a module, and adds the former names after the module has run."""
-
-    def __init__(self, loader: Any) -> None:
-        self._loader = loader
-
-    def __getattr__(self, name: str) -> Any:
-        return getattr(self._loader, name)
-
-    def exec_module(self, module: ModuleType) -> None:
-        self._loader.exec_module(module)
-        names.add_to(module)
-
-
 class _Finder:
     def find_spec(self, name: str, path: Sequence[str] | None = None, target: object = None) -> ModuleSpec | None:
         if name in DISSOLVED:
             return ModuleSpec(name, None, is_package=True)
-        if name in names.MODULES:
-            return _with_former_names(name, path)
         if (present_name := new_name(name)) is not None:
             return _moved(name, present_name)
         return None
-
-
-def _with_former_names(name: str, path: Sequence[str] | None) -> ModuleSpec | None:
-    spec = PathFinder.find_spec(name, path)
-    if spec is not None:
-        spec.loader = _WithFormerNames(spec.loader)  # type: ignore[assignment]
-    return spec
 
 
 def _moved(name: str, present_name: str) -> ModuleSpec | None:
@@ -89,5 +64,5 @@ def _moved(name: str, present_name: str) -> ModuleSpec | None:
 
 
 def install() -> None:
-    """Put the hook before the path finder, which would load a moved package's submodules a second time."""
-    sys.meta_path.insert(0, _Finder())
+    """Add the finder, after all others."""
+    sys.meta_path.append(_Finder())

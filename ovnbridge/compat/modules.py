@@ -1,6 +1,15 @@
 """The modules that have moved since a release. `finder.py` resolves their former names."""
 
 MOVED = {
+    # Pickles of 0.3.0 name these modules, in which it defined public classes.
+    "ovnbridge._former_gateway": "ovnbridge.compat.gateway",
+    "ovnbridge._gateway": "ovnbridge.gateway",
+    "ovnbridge.compile.vpcs._attachments": "ovnbridge.compile.vpcs.attachments",
+    "ovnbridge.console._edges": "ovnbridge.console.charts",
+    "ovnbridge.model.flows._flow": "ovnbridge.model.flows.flow",
+    "ovnbridge.node.linux._bfd": "ovnbridge.node.linux.bfd",
+    "ovnbridge.operations.flows._tally": "ovnbridge.operations.flows.tally",
+    # Public modules
     "ovnbridge.bgp.figures": "ovnbridge.bgp.metrics",
     "ovnbridge.compile.address_pairs": "ovnbridge.compile.pods.address_pairs",
     "ovnbridge.compile.admin_policy": "ovnbridge.compile.policies.admin_policy",

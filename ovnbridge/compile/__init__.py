@@ -2,3 +2,7 @@
 
 A feature is a module that exports `FEATURE` (`engine/feature.py`) and is listed in `ovnbridge.features.BUILT_IN`.
 """
+
+from ovnbridge.former import former_names
+
+former_names(__name__, BUILT_IN="ovnbridge.features:BUILT_IN")

@@ -12,6 +12,7 @@ from typing import Any, Final
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Event, Item
 from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.former import former_names
 from ovnbridge.model.crd.nat_gateway import IptablesEIP
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import Service
@@ -50,3 +51,6 @@ FEATURE: Final = Feature(
         Unit(f"bgp-{kind.__name__.lower()}", kind.__name__, _unit_for(kind)) for kind in (Subnet, Service, IptablesEIP)
     ),
 )
+
+
+former_names(__name__, misunderstood="invalid_bgp_events")

@@ -10,6 +10,7 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from ovnbridge.engine.items import Fault, annotation_fault
+from ovnbridge.former import former_names, former_parameters
 from ovnbridge.model import dhcp_options
 from ovnbridge.model.crd.codec import UNREPRESENTABLE
 from ovnbridge.model.names import MAX_NAME_LENGTH, annotation
@@ -32,6 +33,7 @@ def listed(text: str) -> tuple[str, ...]:
     return tuple(dict.fromkeys(part for part in parts if part and not _name_problem(part)))
 
 
+@former_parameters(wishes="requested")
 def list_faults(requested: Mapping[str, str], provider: str) -> Iterator[Fault]:
     """Yield an error for each of the user's annotations for one network that exceeds a limit or is malformed."""
     for suffix, text in requested.items():
@@ -72,3 +74,6 @@ def _name_problem(name: str) -> str | None:
     if not name.isprintable() or UNREPRESENTABLE in name:
         return f"{name!r} is not a valid name"
     return None
+
+
+former_names(__name__, MOST_NETWORKS="MAX_NETWORKS", MOST_NAMES="MAX_NAMES", LONGEST_OPTIONS="MAX_OPTIONS_LENGTH")

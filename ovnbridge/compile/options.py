@@ -13,6 +13,7 @@ import msgspec
 
 from ovnbridge.engine.option import Option
 from ovnbridge.engine.reader import Reader
+from ovnbridge.former import former_parameters
 from ovnbridge.model import address
 from ovnbridge.model.crd.base import shorten
 from ovnbridge.model.crd.vpc import Vpc
@@ -212,6 +213,7 @@ ROUTER_MAC: Final = "RouterMac"
 """World table: the MAC address of each existing router port. Key: port name."""
 
 
+@former_parameters(wished="requested")
 def router_mac(reader: Reader, port: str, requested: str = "") -> str:
     """Return the MAC address for a router port.
 

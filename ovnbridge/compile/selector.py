@@ -17,6 +17,7 @@ from typing import Any, NamedTuple, TypeAlias
 from ovnbridge.engine.labels import NOTHING, Selector, Term, Terms, matches, satisfied, terms
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Catalogue
+from ovnbridge.former import former_members
 from ovnbridge.model.kube import Namespace
 
 __all__ = ["NOTHING", "Selector", "Term", "Terms", "matches", "satisfied", "terms"]
@@ -31,6 +32,7 @@ def text(wanted: Terms) -> str:
     return ",".join(words[operator].format(key, ",".join(values)) for key, operator, values in wanted)
 
 
+@former_members(said="description")
 class Selection(NamedTuple):
     """Selects objects by label, in one `namespace` or in the namespaces that match `namespaces`.
 

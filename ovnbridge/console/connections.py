@@ -14,6 +14,7 @@ import msgspec
 
 from ovnbridge.console.charts import Axis, Edge, axis_of, edges_of
 from ovnbridge.console.viewer import Viewer
+from ovnbridge.former import former_names
 from ovnbridge.model.flows.flow import Endpoint, Flow, Policy
 from ovnbridge.model.flows.wire import Ring
 from ovnbridge.operations.flows import timeline
@@ -350,3 +351,14 @@ def _shared(value: Any) -> Any:
 
 def _anonymous(records: NodeRecords) -> NodeRecords:
     return replace(records, node="", reason="")
+
+
+former_names(
+    __name__,
+    Edge="ovnbridge.console.charts:Edge",
+    port_text="ovnbridge.console.charts:port_text",
+    workload_text="ovnbridge.console.charts:workload_text",
+    MOST_KEPT="MAX_KEPT",
+    MOST_ROWS="MAX_ROWS",
+    MOST_EDGES="MAX_EDGES",
+)

@@ -23,6 +23,7 @@ from ovnbridge.controller import ControllerState
 from ovnbridge.engine.feature import Kind
 from ovnbridge.engine.items import Event
 from ovnbridge.features import FEATURES
+from ovnbridge.former import former_names
 from ovnbridge.kube import kubectl_yaml
 from ovnbridge.model.crd.codec import convert
 from ovnbridge.model.flows.flow import Flow
@@ -335,3 +336,13 @@ def _allows(replay: Replay, check: _Check) -> bool | None:
     if isinstance(check.connection, Seen):
         return replay.allows(check.connection)
     return all(path.arrives for path in replay.checker.paths(*check.connection))
+
+
+former_names(
+    __name__,
+    MOST_BYTES="MAX_BYTES",
+    MOST_POLICIES="MAX_POLICIES",
+    MOST_DEPTH="MAX_DEPTH",
+    MOST_CHECKS="MAX_CHECKS",
+    MOST_SHOWN="MAX_SHOWN",
+)

@@ -42,6 +42,7 @@ from ovnbridge.engine.items import Item
 from ovnbridge.engine.multimap import Links
 from ovnbridge.engine.reader import Node, Query, Reader, Source, Unit
 from ovnbridge.engine.world import Cell, World
+from ovnbridge.former import former_names
 
 _IDLE: Final = 100
 """Number of results kept for queries without readers. The next pod usually makes the same queries as the last."""
@@ -462,3 +463,12 @@ class Engine:
         self._boundary.forget(query)
         for source in self._reads.pop(query, ()):
             self._unlink(source, query)
+
+
+former_names(
+    __name__,
+    Reader="ovnbridge.engine.reader:Reader",
+    Unit="ovnbridge.engine.reader:Unit",
+    Query="ovnbridge.engine.reader:Query",
+    Source="ovnbridge.engine.reader:Source",
+)

@@ -12,6 +12,7 @@ from typing import Any, Final, TypeAlias, get_args
 import msgspec
 from msgspec.structs import force_setattr
 
+from ovnbridge.former import former_names
 from ovnbridge.model.ovn import Atom, Columns, Key, Ref
 from ovnbridge.model.text import printable
 
@@ -214,3 +215,6 @@ Item: TypeAlias = Row | Member | ObjectItem | Claim | Hold | Pool
 def deletes_object(item: Item) -> bool:
     """Return whether an item deletes a Kubernetes object, or lets its deletion finish."""
     return isinstance(item, Absent) or (isinstance(item, Finalizer) and not item.present)
+
+
+former_names(__name__, LONGEST_MESSAGE="MAX_MESSAGE_LENGTH", STANDS="KEEP_ONLY")

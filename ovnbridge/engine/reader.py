@@ -13,6 +13,7 @@ import msgspec
 from ovnbridge.engine.desired import UnitKey
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.world import Cell, World
+from ovnbridge.former import former_members, former_names
 
 V = TypeVar("V")
 
@@ -54,6 +55,7 @@ class QuerySource(Protocol):
         """Return the result of a query."""
 
 
+@former_members(noted="call_and_record")
 class Reader:
     """Gives a unit or query access to the World, and records every read as a dependency."""
 
@@ -115,3 +117,6 @@ class Reader:
         query = Query(function, arguments)
         self._seen[query] = None
         return self._engine.ask(query)  # type: ignore[no-any-return]
+
+
+former_names(__name__, Asked="QuerySource")

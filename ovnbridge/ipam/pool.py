@@ -7,6 +7,7 @@ from collections.abc import Container, Iterable, Iterator, Mapping
 from itertools import islice
 from typing import Final, Generic, TypeVar
 
+from ovnbridge.former import former_names
 from ovnbridge.ipam.ranges import RangeSet, union
 from ovnbridge.model.address import Network, text_of, usable
 
@@ -221,3 +222,6 @@ class FamilyPool:
     def free(self) -> Iterator[tuple[int, int]]:
         """Return the ranges of all pools that are allocated before any released address is reused."""
         return union(*(walk.free for walk in self._walks.values()))
+
+
+former_names(__name__, MOST_RANGES="MAX_RANGES")

@@ -7,6 +7,7 @@ from typing import Final, TypeAlias
 
 import msgspec
 
+from ovnbridge.former import former_members
 from ovnbridge.model.address import host_family, networks, number_of, split, usable
 
 OUT_OF_RANGE: Final = "AddressOutOfRange"
@@ -95,6 +96,7 @@ class SubnetFacts(msgspec.Struct, frozen=True, gc=False):
     avoids_twins: bool = False
 
 
+@former_members(holds="contains")
 class PoolFacts(msgspec.Struct, frozen=True, gc=False):
     """The ledger's configuration of an IPPool: its subnet, and its ranges as (IP version, first, last)."""
 

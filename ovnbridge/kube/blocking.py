@@ -14,6 +14,7 @@ from contextlib import closing
 from typing import Any, Final
 from urllib.parse import unquote, urlsplit
 
+from ovnbridge.former import former_names
 from ovnbridge.kube import access
 from ovnbridge.programs import ToolError
 
@@ -88,3 +89,6 @@ def _message(content: bytes) -> str:
         return str(json.loads(content)["message"])
     except (ValueError, KeyError, TypeError):
         return content[:200].decode(errors="replace")
+
+
+former_names(__name__, call="request", get="request")

@@ -17,6 +17,7 @@ from typing import Any, Literal, TypeAlias
 import aiohttp
 import msgspec
 
+from ovnbridge.former import former_names
 from ovnbridge.kube.access import CredentialsError
 from ovnbridge.kube.credentials import Credentials, load_credentials
 from ovnbridge.kube.wire import UNREADABLE, Status, StatusDetails, statuses
@@ -457,3 +458,6 @@ async def _lines(content: aiohttp.StreamReader) -> AsyncGenerator[bytes, None]:
             size += len(rest)
             if size > MAX_LINE_BYTES:
                 raise ApiError(500, "LineTooLong", f"a watch event of more than {MAX_LINE_BYTES} bytes")
+
+
+former_names(__name__, LONGEST_LINE="MAX_LINE_BYTES")

@@ -18,6 +18,7 @@ from urllib.parse import quote
 
 import msgspec
 
+from ovnbridge.former import former_names
 from ovnbridge.kube import access
 from ovnbridge.kube import kubeconfig as files
 from ovnbridge.kube.access import CredentialsError
@@ -180,3 +181,6 @@ def _private_file() -> Iterator[tuple[IO[bytes], str]]:
     else:
         with tempfile.NamedTemporaryFile() as on_disk:
             yield on_disk, on_disk.name
+
+
+former_names(__name__, Identity="ovnbridge.kube.login:Identity")

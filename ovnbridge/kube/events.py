@@ -22,6 +22,7 @@ from typing import Any, NamedTuple
 import msgspec
 
 from ovnbridge.engine.items import Event
+from ovnbridge.former import former_names
 from ovnbridge.kube.connection import PATCH_TYPES, ApiError, Connection, encode, object_path
 from ovnbridge.kube.plan import timestamp
 from ovnbridge.model.resource import EVENT, Resource
@@ -256,3 +257,6 @@ class EventPoster:
         self._series[event] = series
         if len(self._series) > REMEMBERED:
             self._series.popitem(last=False)
+
+
+former_names(__name__, LONGEST_NAME="MAX_NAME_LENGTH")

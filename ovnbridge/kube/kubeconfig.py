@@ -14,6 +14,7 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
+from ovnbridge.former import former_names
 from ovnbridge.kube.access import CredentialsError
 
 _Value = TypeVar("_Value")
@@ -182,3 +183,6 @@ def _without_nulls(value: Any) -> Any:
     if isinstance(value, Mapping):
         return {name: _without_nulls(entry) for name, entry in value.items() if entry is not None}
     return [_without_nulls(entry) for entry in value] if isinstance(value, list) else value
+
+
+former_names(__name__, CredentialsError="ovnbridge.kube.access:CredentialsError")

@@ -10,6 +10,7 @@ from collections import OrderedDict, deque
 from collections.abc import Callable
 from typing import Final
 
+from ovnbridge.former import former_names
 from ovnbridge.kube.lanes import ObjectKey
 
 AT_ONCE: Final = 0.5
@@ -74,3 +75,6 @@ class Repeats:
         self._series[key] = series
         while now - next(iter(self._series.values())).ended > _REMEMBERED:
             self._series.popitem(last=False)
+
+
+former_names(__name__, LONGEST_DELAY="MAX_DELAY_SECONDS")

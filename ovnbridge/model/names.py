@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from functools import lru_cache
 from typing import Final
 
+from ovnbridge.former import former_names
 from ovnbridge.model.numbers import is_whole
 
 OVN_PROVIDER: Final = "ovn"
@@ -212,3 +213,6 @@ def abridged(names: Sequence[str], shown: int = 3) -> str:
     """Format the first names of a list for a message, followed by the number of the others."""
     more = len(names) - shown
     return ", ".join(names[:shown]) + (f" and {more} more" if more > 0 else "")
+
+
+former_names(__name__, LONGEST_LABEL="MAX_LABEL_LENGTH", LONGEST_NAME="MAX_NAME_LENGTH")

@@ -16,6 +16,7 @@ from typing import Annotated, Final, Literal, TypeAlias, TypeVar
 
 import msgspec
 
+from ovnbridge.former import former_names
 from ovnbridge.model import address
 from ovnbridge.model.crd.nat_gateway import IptablesDnatRule, IptablesEIP, IptablesFIPRule, IptablesSnatRule
 from ovnbridge.model.egress_plan import Bgp
@@ -277,3 +278,6 @@ def plan_digest(plan: Plan) -> str:
 def digest(fingerprints: Iterable[int]) -> str:
     """Combine distinct fingerprints in any order."""
     return f"{sum(fingerprints) % 2**64:016x}"
+
+
+former_names(__name__, Order="ReplicaConfig", Standing="ReplicaStatus")

@@ -21,6 +21,7 @@ from typing import Final
 
 import msgspec
 
+from ovnbridge.former import former_names
 from ovnbridge.kube.connection import Connection
 from ovnbridge.model.resource import (
     CUSTOM_RESOURCE_DEFINITION,
@@ -251,3 +252,11 @@ async def _uninstall(values: argparse.Namespace, report_step: Callable[[str], No
     if values.keep_pods:
         return True, "ready for ovnbridge or Kube-OVN to be installed; until then no pod can start"
     return True, "nothing is left; install another network plug-in, then restart the pods"
+
+
+former_names(
+    __name__,
+    CLEANER="ovnbridge.operations.installation.cleaner:CLEANER",
+    cleaner="ovnbridge.operations.installation.cleaner:cleaner",
+    GROUP="ovnbridge.operations.installation.parts:GROUP",
+)

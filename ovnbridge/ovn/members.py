@@ -11,6 +11,7 @@ import os
 import urllib.parse
 from typing import Any
 
+from ovnbridge.former import former_names
 from ovnbridge.kube import blocking
 from ovnbridge.ovn.supervise import wait_for
 from ovnbridge.ovn.tools import ToolError, log_line
@@ -75,3 +76,11 @@ def address(node: dict[str, Any]) -> str:
             if entry["type"] == kind:
                 return str(entry["address"])
     return ""
+
+
+former_names(
+    __name__,
+    NotFound="ovnbridge.kube.blocking:NotFound",
+    call="ovnbridge.kube.blocking:request",
+    get="ovnbridge.kube.blocking:request",
+)

@@ -37,6 +37,7 @@ import uuid
 from collections.abc import Iterable, Sequence
 from typing import IO, Any, Final
 
+from ovnbridge.former import former_names
 from ovnbridge.kube import blocking
 from ovnbridge.ovn import versions
 from ovnbridge.ovn.central import QUIET
@@ -475,3 +476,10 @@ def move_addresses(source: str, target: str) -> None:
         run("ip", "address", "replace", address, "dev", target)
         with contextlib.suppress(ToolError):  # it may already have been moved
             run("ip", "address", "del", address, "dev", source)
+
+
+former_names(
+    __name__,
+    database_directory="ovnbridge.ovn.local_ovs:database_directory",
+    run_directory="ovnbridge.ovn.local_ovs:run_directory",
+)

@@ -11,6 +11,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
+from ovnbridge.former import former_names
 from ovnbridge.output import Result
 from ovnbridge.ovn import raft, store
 from ovnbridge.ovn.databases import DATABASES, Database
@@ -146,3 +147,6 @@ def recover(database: Database) -> Result[Recovering]:
     store.recovery_asked(database).touch()
     hint = "its server restarts within seconds; see `ovnbridge ovn status`"
     return Result(Recovering(database.name), lambda done: [f"{done.database}: {hint}"])
+
+
+former_names(__name__, show_status="ovnbridge.compat.unused:show_status")

@@ -9,6 +9,7 @@ from collections.abc import Iterable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Final, NamedTuple
 
+from ovnbridge.former import former_length
 from ovnbridge.ovn.control import call
 from ovnbridge.ovn.databases import Database
 from ovnbridge.ovn.tools import ToolError, run
@@ -79,6 +80,7 @@ class Server(NamedTuple):
     """The seconds since its last message, or infinity. Only the leader tracks this."""
 
 
+@former_length(7)
 class Status(NamedTuple):
     """The parsed output of `cluster/status`."""
 

@@ -39,6 +39,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
+from ovnbridge.former import former_names
 from ovnbridge.ovn import presence
 from ovnbridge.ovn.databases import Database, run_directory
 from ovnbridge.ovn.raft import Other, ask, leader, patience, settled
@@ -251,3 +252,6 @@ def set_probe(database: Database, *, short: bool) -> None:
     row = {"inactivity_probe": _SHORT_PROBE if short else _PROBE}
     update = json.dumps(["Local_Config", {"op": "update", "table": "Connection", "where": [], "row": row}])
     run("ovsdb-client", "--timeout=3", "transact", f"unix:{database.socket}", update, timeout=5)
+
+
+former_names(__name__, found_anew="bootstrap_again", join_or_found="join_or_bootstrap", may_found="may_bootstrap")

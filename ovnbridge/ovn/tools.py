@@ -6,6 +6,7 @@ import sys
 import time
 from pathlib import Path
 
+from ovnbridge.former import former_names
 from ovnbridge.ovn.control import call
 from ovnbridge.programs import SECONDS, ToolError, run
 
@@ -29,3 +30,6 @@ def log_line(text: str) -> None:
     now = time.time()
     stamp = time.strftime("%Y-%m-%dT%H:%M:%S", time.gmtime(now))
     print(f"{stamp}.{int(now % 1 * 1000):03d}Z|ovnbridge|INFO|{text}", file=sys.stderr, flush=True)
+
+
+former_names(__name__, say="log_line")

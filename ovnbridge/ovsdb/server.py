@@ -11,6 +11,8 @@ from typing import Any
 
 import msgspec
 
+from ovnbridge.former import former_names
+
 COLUMNS = ("name", "model", "connected", "leader", "schema", "cid", "sid", "index")
 
 
@@ -58,3 +60,6 @@ def unusable_reason(row: ServerRow, *, leader_only: bool, least_index: int, clus
     if cluster is not None and row.cid == cluster and row.index < least_index:
         return f"server is stale (index {row.index} < {least_index})"
     return None
+
+
+former_names(__name__, refusal="unusable_reason")

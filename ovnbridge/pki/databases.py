@@ -23,6 +23,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any, Final
 
+from ovnbridge.former import former_names
 from ovnbridge.kube.connection import ApiError, Connection
 from ovnbridge.model.resource import POD
 from ovnbridge.observe.log import logger
@@ -251,3 +252,12 @@ def _issued_at(secret: dict[str, Any]) -> str:
 
 def _age(secret: dict[str, Any]) -> timedelta:
     return datetime.now(UTC) - datetime.fromisoformat(_issued_at(secret))
+
+
+former_names(
+    __name__,
+    make_authority="ovnbridge.pki.openssl:make_authority",
+    make_certificate="ovnbridge.pki.openssl:make_certificate",
+    requested_name="ovnbridge.pki.openssl:requested_name",
+    sign="ovnbridge.pki.openssl:sign",
+)

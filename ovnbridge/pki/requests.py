@@ -11,6 +11,7 @@ import time
 from pathlib import Path
 from typing import Any, Final
 
+from ovnbridge.former import former_names
 from ovnbridge.kube import blocking
 from ovnbridge.pki.openssl import make_request
 from ovnbridge.programs import ToolError
@@ -71,3 +72,6 @@ class Signer:
         if not status.get("certificate"):
             raise ToolError(f"request {name} is not signed yet: waiting for ovnbridge's leading controller")
         return base64.b64decode(status["certificate"]).decode()
+
+
+former_names(__name__, each="ovnbridge.pki.openssl:each", have_key="ovnbridge.pki.openssl:have_key")

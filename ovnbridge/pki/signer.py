@@ -18,6 +18,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from ovnbridge.former import former_length, former_names
 from ovnbridge.kube.connection import ApiError, Connection
 from ovnbridge.kube.reflector import Reflector
 from ovnbridge.kube.tokens import Unbound, node_of_token
@@ -73,6 +74,7 @@ class Pending(Exception):
     """Another program has not signed a request yet."""
 
 
+@former_length(3)
 class Issuer(NamedTuple):
     """One kind of node certificate."""
 
@@ -195,3 +197,6 @@ class NodeCertificates:
 
 def _issuer_text(cluster_issuer: str) -> str:
     return f"ClusterIssuer {cluster_issuer}" if cluster_issuer else "the built-in CA"
+
+
+former_names(__name__, Refused="Denied")

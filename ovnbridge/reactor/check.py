@@ -18,6 +18,7 @@ import msgspec
 from ovnbridge.engine.check import Check, Difference
 from ovnbridge.engine.desired import RowKey
 from ovnbridge.engine.engine import Engine
+from ovnbridge.former import former_members
 from ovnbridge.observe.log import logger
 
 log = logger(__name__)
@@ -58,6 +59,7 @@ class Checked(msgspec.Struct):
         self.drift += other.drift
 
 
+@former_members(pump="run_slice")
 class Checkable(Protocol):
     """The part of the reactor that the self-check uses."""
 

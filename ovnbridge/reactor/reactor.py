@@ -37,6 +37,7 @@ from ovnbridge.engine.desired import ObjectKey, RowKey
 from ovnbridge.engine.engine import Engine
 from ovnbridge.engine.items import Annotations, ObjectItem, deletes_object
 from ovnbridge.engine.world import World
+from ovnbridge.former import former_members, former_names
 from ovnbridge.model.ovn import NAMED_SETS, SERVICE_TABLES, TRAFFIC_RULES, Atom, Key, same_named
 from ovnbridge.observe.log import logger
 from ovnbridge.reactor.allocator import Allocator
@@ -75,6 +76,7 @@ class ObjectSink(Protocol):
         """Queue an object that may differ from its desired state."""
 
 
+@former_members(pump="run_slice")
 class Reactor:
     """Connects one World and its engine to the sinks that write the desired state."""
 
@@ -469,3 +471,6 @@ class Reactor:
             except RuntimeError:
                 return
             self.wake()
+
+
+former_names(__name__, LONGEST_HOLD="MAX_DELAY_SECONDS")

@@ -59,6 +59,15 @@ class Webhook:
             restrict=self._restrict,
         )
 
+    @property
+    def judge(self) -> Validator:
+        """The name of `validator` up to 0.3.0."""
+        return self.validator
+
+    @judge.setter
+    def judge(self, validator: Validator) -> None:
+        self.validator = validator
+
     async def run(self) -> None:
         """Watch the cluster and answer reviews until cancelled."""
         settings, shared = self._settings, self._shared

@@ -5,7 +5,11 @@ units. A feature's `checks` add what units cannot see: forbidden updates, deleti
 conflicts. The package is pure, and `roles/webhook.py` serves it.
 """
 
+from ovnbridge.former import former_names
 from ovnbridge.validation.review import MalformedReview, answer
 from ovnbridge.validation.validator import Validator
 
 __all__ = ["MalformedReview", "Validator", "answer"]
+
+
+former_names(__name__, Judge="Validator")

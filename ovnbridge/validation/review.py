@@ -10,6 +10,7 @@ from ovnbridge.engine.admission import CONFLICT, CREATE, DELETE, FORBIDDEN, INVA
 from ovnbridge.engine.failures import log_contained
 from ovnbridge.engine.items import presentable
 from ovnbridge.features import FEATURES
+from ovnbridge.former import former_parameters
 from ovnbridge.model.crd.codec import convert
 from ovnbridge.validation.validator import Validator
 from ovnbridge.validation.workload import TEMPLATES
@@ -28,6 +29,7 @@ class MalformedReview(Exception):
     """The body is not an AdmissionReview of version v1."""
 
 
+@former_parameters(judge="validator")
 def answer(validator: Validator, body: bytes) -> bytes:
     """Return the response to one AdmissionReview. Raise MalformedReview if the body is not one."""
     try:

@@ -28,6 +28,7 @@ from ovnbridge.engine.items import Event, Item
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import World
 from ovnbridge.features import FEATURES
+from ovnbridge.former import former_names
 from ovnbridge.model import inputs
 from ovnbridge.model.cluster_access import CLUSTER_ACCESS, IMPORTS
 from ovnbridge.model.kube import Pod
@@ -161,3 +162,6 @@ def _faults(unit: Unit, reader: Reader, request: Request) -> Iterator[Denial]:
                     yield Caution(field, fault.message)
                 elif not fault.waits:
                     yield Denial(field, fault.message)
+
+
+former_names(__name__, Judge="Validator")

@@ -11,6 +11,7 @@ from typing import Any, Final
 
 from aiohttp import web
 
+from ovnbridge.former import former_names
 from ovnbridge.kube.connection import ApiError, Connection
 from ovnbridge.model.resource import Resource
 from ovnbridge.observe.log import logger
@@ -145,3 +146,14 @@ class AdmissionServer:
         except ApiError as error:
             return web.Response(status=503, text=f"cannot read the pod of the token: {error}\n")
         return web.Response(body=reply, content_type="application/json")
+
+
+former_names(
+    __name__,
+    CertificateError="ovnbridge.pki.openssl:CertificateError",
+    SECRET="ovnbridge.pki.serving:SECRET",
+    KeyPair="ovnbridge.pki.serving:KeyPair",
+    make_key_pair="ovnbridge.pki.serving:make_key_pair",
+    read_key_pair="ovnbridge.pki.serving:read_key_pair",
+    shared_key_pair="ovnbridge.pki.serving:shared_key_pair",
+)

@@ -6,13 +6,19 @@ import importlib
 import json
 import subprocess
 import sys
+from pathlib import Path
+from unittest import mock
 
 import pytest
 
-from ovnbridge.compat import modules, names
+from ovnbridge.compat import modules
 from ovnbridge.compile.pods import request
 from ovnbridge.compile.workloads.networks import Net
+from ovnbridge.engine import items
+from ovnbridge.engine.engine import Engine
+from ovnbridge.engine.world import World
 from ovnbridge.model.kube import ObjectMeta, Pod
+from ovnbridge.reactor import Reactor
 
 GATEWAY_PROGRAM = """
 import json
@@ -45,20 +51,53 @@ def test_a_former_module_is_the_present_module(former):
     assert importlib.import_module(former) is importlib.import_module(modules.MOVED[former])
 
 
-@pytest.mark.parametrize("name", names.NAMES)
+def modules_with_former_names():
+    root = Path(__file__).parents[2]
+    files = (file for file in root.glob("ovnbridge/**/*.py") if "\nformer_names(" in file.read_text())
+    return sorted(".".join(file.relative_to(root).with_suffix("").parts).removesuffix(".__init__") for file in files)
+
+
+@pytest.mark.parametrize("name", modules_with_former_names())
 def test_each_former_name_resolves_also_with_a_star(name):
     imported = {}
     exec(f"from {name} import *", imported)
     module = importlib.import_module(name)
-    assert {former: imported[former] for former in names.NAMES[name]} == {
-        former: getattr(module, former) for former in names.NAMES[name]
-    }
+    assert all(imported[former] is getattr(module, former) for former in module.__former__)
     assert not hasattr(module, "absent")
+
+
+def test_a_submodule_of_a_moved_package_exists_once():
+    former = importlib.import_module("ovnbridge._gateway.nat.wanted")
+    assert former is importlib.import_module("ovnbridge.gateway.nat.wanted")
+
+
+def test_a_patch_of_a_former_name_has_its_effect_and_ends():
+    with mock.patch("ovnbridge.engine.items.LONGEST_MESSAGE", 10):
+        assert len(items.presentable("x" * 50)) == 10
+    assert len(items.presentable("x" * 50)) == 50
+
+
+def test_the_product_calls_the_override_of_a_former_method():
+    class Counting(Reactor):
+        slices = 0
+
+        def pump(self):
+            self.slices += 1
+            return super().pump()
+
+    world = World()
+    reactor = Counting(world=world, engine=Engine(world, ()))
+    reactor.settle()
+    assert reactor.slices > 0
+
+
+def test_the_finder_comes_last():
+    program = "import sys; before = list(sys.meta_path); import ovnbridge; sys.exit(sys.meta_path[:-1] != before)"
+    subprocess.run([sys.executable, "-c", program], check=True)
 
 
 def test_a_former_class_and_its_former_method():
     from ovnbridge.engine.reader import Reader
-    from ovnbridge.engine.world import World
     from ovnbridge.validation import Validator
     from ovnbridge.validation.judge import Judge
 

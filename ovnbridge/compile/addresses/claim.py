@@ -30,6 +30,7 @@ from ovnbridge.compile.options import options
 from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.engine.items import Claim, Event, Item
 from ovnbridge.engine.reader import Reader
+from ovnbridge.former import former_parameters
 from ovnbridge.ipam import AddressRequest, Lease, Mode, Refusal, answers, is_ip_object
 from ovnbridge.ipam.values import NO_SUBNET
 from ovnbridge.model.crd.subnet import Subnet
@@ -49,6 +50,7 @@ class Claimed(msgspec.Struct, frozen=True):
     refusal: str = ""
 
 
+@former_parameters(wish="request")
 def claimed(
     reader: Reader,
     about: tuple[str, str],

@@ -15,6 +15,7 @@ from ovnbridge.compile.workloads.networks import Net, pod_nets
 from ovnbridge.compile.workloads.tenancy import restricted
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Index
+from ovnbridge.former import former_length, former_names
 from ovnbridge.ipam import Lease
 from ovnbridge.model.crd.egress_gateway import VpcEgressGateway
 from ovnbridge.model.egress_plan import GATEWAY_LABEL
@@ -25,6 +26,7 @@ from ovnbridge.model.names import label_value, port_name
 _PODS: Final = "egress-pods"
 
 
+@former_length(8)
 class Replica(NamedTuple):
     """A gateway pod with both of its addresses. `port` is its switch port in the internal subnet.
 
@@ -130,3 +132,10 @@ def _label_key(gateway: VpcEgressGateway) -> tuple[str, ...]:
 
 
 INDEXES: Final = (Index(_PODS, "Pod", _pod_key), Index(EGRESS_BY_LABEL, KIND, _label_key))
+
+
+former_names(
+    __name__,
+    deployment_key="ovnbridge.compile.workloads.gateway_pods:deployment_key",
+    owned_by="ovnbridge.compile.workloads.gateway_pods:owned_by",
+)

@@ -15,6 +15,7 @@ from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.items import Fault, Hold, Item, Row
 from ovnbridge.engine.reader import Reader
+from ovnbridge.former import former_names
 from ovnbridge.model import address
 from ovnbridge.model.crd.nat_gateway import VpcNatGateway, VpcNatGatewaySpec
 from ovnbridge.model.ovn import Key
@@ -75,3 +76,6 @@ def scopes(row: ActualRow, _: Key) -> tuple[str, ...]:
     """Return the scopes of the holds that cover a row."""
     name = external_id(row, MARK)
     return (_ALL, f"nat-gateway:{name}") if name else ()
+
+
+former_names(__name__, held="hold_rows")

@@ -27,6 +27,7 @@ from ovnbridge.compile.workloads.holder import alive
 from ovnbridge.compile.workloads.tenancy import granted
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Catalogue, Index
+from ovnbridge.former import former_length, former_names
 from ovnbridge.model import address
 from ovnbridge.model.crd.loadbalancer import RouterLBRule, RouterLBRuleSpec
 from ovnbridge.model.crd.ovn_nat import OvnDnatRule, OvnDnatRuleSpec, OvnEip, OvnFip, OvnFipSpec, OvnSnatRule
@@ -48,6 +49,7 @@ _SNAT = annotation("snat")
 _SUBNET = annotation("logical_switch")
 
 
+@former_length(3)
 class User(NamedTuple):
     """An object that uses an external address. Users sort by age."""
 
@@ -275,4 +277,11 @@ INDEXES: Final[tuple[Index | Catalogue, ...]] = (
     Catalogue(_SLOTS, "RouterLBRule", _slots_of_balancer),
     Catalogue(_SLOTS, "Pod", _slots_of_pod),
     Index(_EIPS, "OvnEip", _by_address),
+)
+
+
+former_names(
+    __name__,
+    FLOATING="ovnbridge.compile.addresses.slots:FLOATING",
+    port_slot="ovnbridge.compile.addresses.slots:port_slot",
 )

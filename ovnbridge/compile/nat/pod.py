@@ -21,6 +21,7 @@ from ovnbridge.compile.vpcs.isolation import routed_address
 from ovnbridge.compile.workloads.tenancy import is_excluded
 from ovnbridge.engine.items import Event, Fault, Hold, Item, warning
 from ovnbridge.engine.reader import Reader
+from ovnbridge.former import former_parameters
 from ovnbridge.model import address
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.kube import Pod
@@ -31,6 +32,7 @@ SUFFIXES: Final = ("eip", "snat")
 _REASON: Final = "PodNatIncomplete"
 
 
+@former_parameters(wishes="annotations")
 def requested(annotations: Mapping[str, str]) -> bool:
     """Return whether a pod has one of the annotations. `annotations` are its annotations by suffix."""
     return any(map(annotations.get, SUFFIXES))

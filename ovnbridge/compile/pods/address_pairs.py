@@ -25,6 +25,7 @@ from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Index
+from ovnbridge.former import former_names, former_parameters
 from ovnbridge.model import address
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import Pod
@@ -33,6 +34,7 @@ from ovnbridge.model.names import OVN_PROVIDER, annotated_providers, annotation,
 _PAIRS: Final = annotation("aaps")
 
 
+@former_parameters(wished="requested")
 def extra_addresses(
     reader: Reader, pod: Pod, requested: Mapping[str, str], view: SubnetView
 ) -> tuple[tuple[str, ...], str]:
@@ -147,3 +149,6 @@ FEATURE = Feature(
     indexes=(Index("pod-further", "Pod", _by_subnet),),
     owns={"Logical_Router_Policy": marked_with("subnet")},
 )
+
+
+former_names(__name__, further_addresses="extra_addresses")

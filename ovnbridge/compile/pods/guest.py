@@ -14,6 +14,7 @@ from ovnbridge.compile.workloads.networks import Net, pod_nets
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Event, Item
 from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.former import former_names
 from ovnbridge.model.kube import GuestInterface, GuestNetwork, Pod, VirtualMachineInstance
 from ovnbridge.model.names import annotation, port_name
 from ovnbridge.model.resource import VIRTUAL_MACHINE_INSTANCE
@@ -114,3 +115,6 @@ FEATURE = Feature(
     kinds=(Kind(VIRTUAL_MACHINE_INSTANCE, VirtualMachineInstance, optional=True),),
     units=(Unit("guest", "VirtualMachineInstance", _warnings),),
 )
+
+
+former_names(__name__, guest_mac="ovnbridge.compat.unused:guest_mac")

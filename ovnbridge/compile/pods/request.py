@@ -48,6 +48,7 @@ from ovnbridge.compile.workloads.tenant_namespaces import waiting_reason
 from ovnbridge.compile.workloads.vip import vip_of
 from ovnbridge.engine.items import Fault, annotation_fault
 from ovnbridge.engine.reader import Reader
+from ovnbridge.former import former_names, former_parameters
 from ovnbridge.ipam import AddressRequest, Mode, answers
 from ovnbridge.model import address
 from ovnbridge.model.crd.address import IP
@@ -80,6 +81,7 @@ class PodNetwork(msgspec.Struct, frozen=True):
     is_allocated: bool
 
 
+@former_parameters(what="network")
 def annotation_faults(network: PodNetwork) -> list[Fault]:
     """Return the validation errors of a pod's annotations for one network."""
     net = network.net
@@ -208,6 +210,7 @@ def groups(text: str) -> tuple[str, ...]:
     return tuple(parts)
 
 
+@former_parameters(what="network")
 def address_request(reader: Reader, network: PodNetwork) -> AddressRequest | str | None:
     """Return the pod's address request, an error message, or None while its namespace or Vip is pending.
 
@@ -396,6 +399,7 @@ def _static_value(network: PodNetwork, suffix: str, requested: str) -> str:
     return specific or annotations.get(annotation(suffix, net.provider), "")
 
 
+@former_parameters(what="network")
 def foreign_mac(network: PodNetwork) -> str:
     """Return the MAC address requested for an interface of another CNI plugin, or "". No IP object records it."""
     mac = _static_value(network, "mac_address", network.net.mac)
@@ -444,3 +448,6 @@ def _from_vip(reader: Reader, network: PodNetwork, name: str) -> AddressRequest 
         node=network.pod.spec.node_name,
         pod_type=network.pod_type,
     )
+
+
+former_names(__name__, asked="address_request", Asked="ovnbridge.compat.unused:Asked")

@@ -13,6 +13,7 @@ from typing import Final, NamedTuple, Protocol
 
 from ovnbridge.compile.rows import address_set
 from ovnbridge.engine.items import Row
+from ovnbridge.former import former_names
 from ovnbridge.ipam.ranges import RangeSet
 from ovnbridge.model import address
 
@@ -134,3 +135,6 @@ def remote_match(way: Way, version: int, sets: Iterable[str], cidrs: Sequence[st
     if not values:
         return "", None
     return _equals_any(f"ip{version}.{way.remote}", values), row
+
+
+former_names(__name__, LONGEST_LIST="MAX_LIST_LENGTH")

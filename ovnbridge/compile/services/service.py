@@ -24,6 +24,7 @@ from ovnbridge.engine.feature import Feature, Kind, Write
 from ovnbridge.engine.items import Item, Member
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Index
+from ovnbridge.former import former_names
 from ovnbridge.model import address
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import EndpointSlice, Service, ServicePort
@@ -348,4 +349,15 @@ FEATURE = Feature(
         service_index("timed-services", _has_own_timeout),
     ),
     writes=(Write(SERVICE, ("patch",)),),
+)
+
+
+former_names(
+    __name__,
+    further_load_balancers="extra_load_balancers",
+    ROUTER_NOTE="ovnbridge.compile.services.placement:ROUTER_NOTE",
+    GIVEN_VIPS="ovnbridge.model.service:GIVEN_VIPS",
+    SWITCH_VIP_NOTE="ovnbridge.model.service:SWITCH_VIP_NOTE",
+    VPC_NOTE="ovnbridge.model.service:VPC_NOTE",
+    service_vpc="ovnbridge.compat.unused:service_vpc",
 )

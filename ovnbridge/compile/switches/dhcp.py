@@ -17,6 +17,7 @@ from ovnbridge.compile.subnets.view import SubnetView
 from ovnbridge.engine.feature import Fact
 from ovnbridge.engine.items import Fault, Row
 from ovnbridge.engine.reader import Reader
+from ovnbridge.former import former_names, former_parameters
 from ovnbridge.model import address, dhcp_options, router_advertisements
 from ovnbridge.model.crd.subnet import SubnetSpec
 from ovnbridge.model.dhcp_options import parsed
@@ -87,6 +88,7 @@ def subnet_rows(reader: Reader, view: SubnetView, spec: SubnetSpec, opts: Option
         yield from _rows(reader, view, {4: spec.dhcp_v4_options, 6: spec.dhcp_v6_options}, "", opts)
 
 
+@former_parameters(wishes="requested")
 def own_options(requested: Mapping[str, str]) -> dict[int, str]:
     """Return the DHCP options in a pod's annotations for one network, by IP version."""
     texts = {version: requested.get(suffix, "") for suffix, version in dhcp_options.ANNOTATIONS.items()}
@@ -141,3 +143,6 @@ def _rows(reader: Reader, view: SubnetView, texts: Mapping[int, str], port: str,
             ids["port"] = port
         options = {**defaults, **_valid_options(texts[version], partial(dhcp_options.problem, version))}
         yield Row(TABLE, key, {"cidr": cidr, "options": options, "external_ids": ids})
+
+
+former_names(__name__, parsed="ovnbridge.model.dhcp_options:parsed")

@@ -40,6 +40,7 @@ from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Fault, Hold, Item, Member, Object, Row, presentable
 from ovnbridge.engine.reader import Reader
+from ovnbridge.former import former_names
 from ovnbridge.model import address
 from ovnbridge.model.crd.base import Condition
 from ovnbridge.model.crd.ovn_nat import OvnEip
@@ -254,4 +255,20 @@ FEATURE = Feature(
         "HA_Chassis_Group": lambda row, _: (port_scope(bfd.port_of(row)),),
         "HA_Chassis": lambda row, _: (port_scope(bfd.port_of(row)),),
     },
+)
+
+
+former_names(
+    __name__,
+    Attachment="ovnbridge.compile.vpcs.attachments:Attachment",
+    attached_subnets="ovnbridge.compile.vpcs.attachments:attached_subnets",
+    attachment="ovnbridge.compile.vpcs.attachments:attachment",
+    attachments="ovnbridge.compile.vpcs.attachments:attachments",
+    external_subnets="ovnbridge.compile.vpcs.attachments:external_subnets",
+    gateways="ovnbridge.compile.vpcs.attachments:gateways",
+    has_port="ovnbridge.compile.vpcs.attachments:has_port",
+    port_networks="ovnbridge.compile.vpcs.attachments:port_networks",
+    default_next_hops="ovnbridge.compile.vpcs.default_hops:default_next_hops",
+    default_subnet="ovnbridge.compile.vpcs.default_hops:default_subnet",
+    ecmp_nodes="ovnbridge.compile.vpcs.default_hops:ecmp_nodes",
 )

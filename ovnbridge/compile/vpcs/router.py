@@ -35,6 +35,7 @@ from ovnbridge.engine.feature import Fact, Feature, Kind
 from ovnbridge.engine.items import Event, Fault, Finalizer, Hold, Item, Member, Row, Status, warning
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Index
+from ovnbridge.former import former_names
 from ovnbridge.model.address import split
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.vpc import Vpc, VpcStatus
@@ -295,3 +296,6 @@ FEATURE = Feature(
     },
     checks=(Check("Vpc", _check),),
 )
+
+
+former_names(__name__, EXTERNAL_VPC="ovnbridge.compile.subnets.foreign:EXTERNAL_VPC")

@@ -16,6 +16,7 @@ from ovnbridge.compile.workloads.holder import holder, is_allocated, is_holder, 
 from ovnbridge.engine.items import Fault, annotation_fault
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Index
+from ovnbridge.former import former_names
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import NetworkAttachmentDefinition, Pod
@@ -426,3 +427,6 @@ def _kept_lease(reader: Reader, pod: Pod, provider: str) -> IP | None:
 
 
 INDEXES = (Index(SUBNETS_BY_PROVIDER, "Subnet", _by_provider),)
+
+
+former_names(__name__, wishes="requested_annotations", pod_note="pod_annotation")

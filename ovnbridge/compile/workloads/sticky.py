@@ -29,6 +29,7 @@ from ovnbridge.compile.workloads.networks import pod_nets
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Claim, Hold, Item
 from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.former import former_names
 from ovnbridge.ipam import AddressRequest, Mode
 from ovnbridge.model import address
 from ovnbridge.model.crd.address import IP
@@ -174,4 +175,19 @@ FEATURE = Feature(
     ),
     units=(Unit("sticky", STICKY, _kept_address),),
     indexes=INDEXES,
+)
+
+
+former_names(
+    __name__,
+    INDEXES="ovnbridge.compile.workloads.holder:INDEXES",
+    STATEFUL_SET="ovnbridge.compile.workloads.holder:STATEFUL_SET",
+    VIRTUAL_MACHINE="ovnbridge.compile.workloads.holder:VIRTUAL_MACHINE",
+    alive="ovnbridge.compile.workloads.holder:alive",
+    holder="ovnbridge.compile.workloads.holder:holder",
+    launchers="ovnbridge.compile.workloads.holder:launchers",
+    ordinal="ovnbridge.compile.workloads.holder:ordinal",
+    provider_of="ovnbridge.compile.workloads.holder:provider_of",
+    virtual_machine="ovnbridge.compile.workloads.holder:virtual_machine",
+    serving_pod="ovnbridge.compat.unused:serving_pod",
 )

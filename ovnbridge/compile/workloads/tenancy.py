@@ -27,6 +27,7 @@ from ovnbridge.compile.workloads.networks import NETWORKS, Net, attached_subnet
 from ovnbridge.compile.workloads.tenant_namespaces import requires_network
 from ovnbridge.engine.items import Fault, annotation_fault
 from ovnbridge.engine.reader import Reader
+from ovnbridge.former import former_names, former_parameters
 from ovnbridge.model import address
 from ovnbridge.model.crd.address import IPPool, Vip
 from ovnbridge.model.crd.security import SecurityGroup
@@ -66,6 +67,7 @@ def restricted(reader: Reader, namespace: str) -> bool:
     return not granted(reader, namespace).unrestricted
 
 
+@former_parameters(wishes="requested")
 def choice_faults(
     reader: Reader, namespace: str, net: Net, notes: Mapping[str, str], requested: Mapping[str, str]
 ) -> list[Fault]:
@@ -102,6 +104,7 @@ def _choice_problems(
         yield annotation(suffix, net.provider), problem
 
 
+@former_parameters(wishes="requested")
 def denied_annotations(reader: Reader, namespace: str, net: Net, requested: Mapping[str, str]) -> dict[str, Fault]:
     """Return the annotations that would change the port of a running pod and are not permitted, by suffix."""
     if not requested or not reader.query(restricted, namespace):
@@ -147,6 +150,7 @@ def denied_groups(reader: Reader, namespace: str, names: str) -> tuple[str, ...]
     return tuple(denied)
 
 
+@former_parameters(wishes="requested")
 def node_faults(reader: Reader, namespace: str, net: Net, requested: Mapping[str, str]) -> Iterator[Fault]:
     """Yield an error for each pod annotation that speakers and node agents ignore because it is not granted."""
     if net.primary and requested.get("bgp") in POLICIES:
@@ -347,3 +351,11 @@ def has_vip(reader: Reader, namespace: str, subnet: str, text: str) -> bool:
 
 def _lists_name(text: str, name: str) -> bool:
     return name in listed(text) or text.strip() == "*"
+
+
+former_names(
+    __name__,
+    refused_wishes="denied_annotations",
+    refused_groups="denied_groups",
+    further_problem="extra_address_problem",
+)

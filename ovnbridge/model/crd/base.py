@@ -18,6 +18,7 @@ from typing import TYPE_CHECKING, Annotated, Any, ClassVar, Final
 
 import msgspec
 
+from ovnbridge.former import former_names
 from ovnbridge.model.address import shortest
 from ovnbridge.model.meta import ObjectMeta
 
@@ -229,3 +230,6 @@ class Condition(Value, frozen=True, kw_only=True):
 
 
 Conditions = tuple[Condition, ...]
+
+
+former_names(__name__, MOST_COUNTED="MAX_COUNTED")

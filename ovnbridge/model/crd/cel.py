@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Final
 
+from ovnbridge.former import former_names
 from ovnbridge.model.crd.base import Rule
 
 ADDRESS_LENGTH: Final = 49
@@ -72,3 +73,6 @@ V4_ADDRESS: Final = Rule("self == '' || (isIP(self) && ip(self).family() == 4)",
 V6_ADDRESS: Final = Rule("self == '' || (isIP(self) && ip(self).family() == 6)", "must be an IPv6 address")
 RANGE: Final = one_or_two("self", is_address, "..")
 """CEL that tests whether `self` is an address or a range `first..last`."""
+
+
+former_names(__name__, said="is_set", holds="lies_in")

@@ -10,6 +10,7 @@ from typing import Annotated, Final, Literal, TypeAlias
 
 import msgspec
 
+from ovnbridge.former import former_names
 from ovnbridge.model.flows.sampling import verdict_of
 from ovnbridge.model.flows.traffic import APPLICATION, Handshake, Traffic
 
@@ -118,3 +119,6 @@ class Answer(msgspec.Struct, frozen=True, kw_only=True):
     gaps: list[tuple[float, float | None]]
     started: float | None = None
     incomplete: dict[Ring, float] = {}
+
+
+former_names(__name__, MOST_RECORDS="MAX_RECORDS")

@@ -13,6 +13,7 @@ from typing import Any, Final
 
 import msgspec
 
+from ovnbridge.former import former_names
 from ovnbridge.node.names import DEFAULT_INTERFACE, OVN_PROVIDER, valid_link_name
 from ovnbridge.node.plan import Route
 
@@ -294,3 +295,6 @@ def route_problem(route: Route) -> str:
     if gateway is not None and destination is not None and gateway.version != destination.version:
         return f"{route.dst} via {route.gw} mixes address families"
     return ""
+
+
+former_names(__name__, Route="ovnbridge.node.plan:Route")

@@ -9,6 +9,7 @@ from collections.abc import Iterator, Mapping
 from typing import Final
 
 from ovnbridge.engine.items import Row
+from ovnbridge.former import former_parameters
 from ovnbridge.model.shared_rate import DIRECTIONS, MEGABIT
 from ovnbridge.node.compile.rows import qdisc
 
@@ -16,6 +17,7 @@ SHARED: Final = "shared"
 """The recorded setting that lists which rates are part of a limit shared with other pods."""
 
 
+@former_parameters(noted="recorded")
 def buckets(name: str, netns: str, recorded: str) -> Iterator[Row]:
     """Yield the qdisc row of a rate-limited interface. A shared rate changes every second and is not compared."""
     settings = from_text(recorded)

@@ -16,6 +16,7 @@ from typing import Final
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.former import former_names
 from ovnbridge.model.kube import Node, Pod, Service
 from ovnbridge.model.resource import NODE, POD, SERVICE
 from ovnbridge.model.service import OTHER_PROXY, by_asked_node
@@ -131,3 +132,6 @@ FEATURE = Feature(
 )
 REJECTION = Feature(name="node-port-rejection", units=(Unit("node-port-rejection", OPTIONS, _rejection),))
 """Only for a node that replaces kube-proxy."""
+
+
+former_names(__name__, PORT="ovnbridge.node.compile.rows:PORT")

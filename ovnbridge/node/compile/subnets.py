@@ -10,6 +10,7 @@ from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Index
+from ovnbridge.former import former_names
 from ovnbridge.model.address import prefixes
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.names import is_ovn
@@ -94,3 +95,6 @@ def _sets(reader: Reader, _: str) -> Iterator[Item]:
 FEATURE = Feature(
     name="subnets", kinds=(Kind(SUBNET, Subnet),), units=(Unit("subnets", OPTIONS, _sets),), indexes=(_BY_VPC,)
 )
+
+
+former_names(__name__, prefixes="ovnbridge.model.address:prefixes")

@@ -14,6 +14,7 @@ from ovnbridge.engine.desired import DesiredStore, RowKey
 from ovnbridge.engine.diff import ActualRow, Change, Differ, Owns
 from ovnbridge.engine.feature import Features
 from ovnbridge.engine.world import World
+from ovnbridge.former import former_names
 from ovnbridge.model.ovn import OPEN_VSWITCH, Key
 from ovnbridge.ovsdb.client import Database
 from ovnbridge.ovsdb.commit.committer import Committer
@@ -100,3 +101,6 @@ class SwitchReconciler:
         if table in _PAIRED:
             delay = self.committer.deferred.delay((table, key)) * _SOONER
             asyncio.get_running_loop().call_later(delay, self.touch, [(table, key)])
+
+
+former_names(__name__, SwitchKeeper="SwitchReconciler")

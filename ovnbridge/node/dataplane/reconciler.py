@@ -26,6 +26,7 @@ from typing import Final, Protocol
 
 from ovnbridge.engine.desired import DesiredStore, RowKey
 from ovnbridge.engine.diff import ActualRow, Change, Differ, Owns
+from ovnbridge.former import former_names
 from ovnbridge.model.kernel import KERNEL
 from ovnbridge.model.ovn import Atom, Key
 from ovnbridge.node.dataplane.tables import KernelTables, Rows
@@ -176,3 +177,6 @@ class Reconciler:
             if self.problems.get(key) != reason:
                 log.warning("kernel rejected a row", table=key[0], key=key[1], reason=reason)
         self.problems = problems
+
+
+former_names(__name__, Facility="Backend", Keeper="Reconciler")

@@ -13,6 +13,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from ovnbridge.former import former_names
 from ovnbridge.model.flows.wire import Holder
 from ovnbridge.model.flows.workload import lasting_labels, workload_of
 from ovnbridge.model.kube import Pod
@@ -82,3 +83,6 @@ class Holders:
 
 def _runs_machine(pod: Pod) -> bool:
     return workload_of(pod)[0] == "VirtualMachine"
+
+
+former_names(__name__, MOST_DEPARTED="MAX_DEPARTED")

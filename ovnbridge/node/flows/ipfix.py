@@ -12,6 +12,8 @@ from collections.abc import Iterator
 from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
+from ovnbridge.former import former_length, former_names
+
 MAX_MESSAGE_LENGTH: Final = 4096
 """In bytes. Open vSwitch sends at most about 1,500."""
 MAX_FIELDS: Final = 128
@@ -47,6 +49,7 @@ _ELEMENTS: Final[dict[int, tuple[int, dict[int, str]]]] = {
 """For each information element (RFC 7012), its place in `Sample` and its formats by length."""
 
 
+@former_length(10)
 class Sample(NamedTuple):
     """One data record. The addresses are empty for a packet that is not IP.
 
@@ -190,3 +193,12 @@ class Decoder:
         self._templates.move_to_end(key)
         if len(self._templates) > MAX_TEMPLATES:
             self._templates.popitem(last=False)
+
+
+former_names(
+    __name__,
+    LONGEST_MESSAGE="MAX_MESSAGE_LENGTH",
+    MOST_FIELDS="MAX_FIELDS",
+    MOST_TEMPLATES="MAX_TEMPLATES",
+    MOST_LAYOUTS="MAX_LAYOUTS",
+)

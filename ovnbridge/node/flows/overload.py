@@ -7,6 +7,8 @@ from __future__ import annotations
 
 from typing import Final
 
+from ovnbridge.former import former_names
+
 BURST_SECONDS: Final = 2.0
 """A node takes the samples of this many seconds at once."""
 FIRST_PAUSE: Final = 10.0
@@ -40,3 +42,6 @@ class Overload:
             self._pause = min(2 * self._pause, MAX_PAUSE_SECONDS) if again else FIRST_PAUSE
             self._until = now + self._pause
             self._tokens = 0.0
+
+
+former_names(__name__, LONGEST_PAUSE="MAX_PAUSE_SECONDS")

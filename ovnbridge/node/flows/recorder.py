@@ -32,6 +32,7 @@ from typing import Final
 
 import msgspec
 
+from ovnbridge.former import former_names
 from ovnbridge.model.flows.sampling import APPLICATION, Sampling, is_rule_number, sampling_of, verdict_of
 from ovnbridge.model.flows.wire import Record
 from ovnbridge.node.cluster import NODES, PODS, SUBNETS, ClusterView
@@ -307,3 +308,6 @@ def _listener() -> socket.socket:
         listener.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, _BUFFER)
     listener.bind(("127.0.0.1", 0))
     return listener
+
+
+former_names(__name__, MOST_RULES="MAX_RULES")

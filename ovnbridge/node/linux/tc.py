@@ -18,6 +18,7 @@ from pyroute2.netlink import NLM_F_CREATE, NLM_F_REPLACE
 from pyroute2.netlink.rtnl import RTM_DELQDISC, RTM_GETQDISC, RTM_NEWQDISC, TC_H_ROOT
 from pyroute2.netlink.rtnl.tcmsg import tcmsg
 
+from ovnbridge.former import former_names
 from ovnbridge.node.linux import netns
 from ovnbridge.node.linux.netlink import Netlink, NetlinkError, split
 from ovnbridge.node.linux.veth import read_link
@@ -215,3 +216,6 @@ def _message(kind: int, handle: int, index: int, parent: int, flags: int, attrs:
     message["parent"] = parent
     message["attrs"] = attrs
     return message
+
+
+former_names(__name__, CannotDisturb="NetemUnavailable", Disturbance="Netem")

@@ -13,6 +13,7 @@ import socket
 import struct
 from typing import Final
 
+from ovnbridge.former import former_names
 from ovnbridge.model.service import NAME_SERVER, RESOLVING
 from ovnbridge.node.cluster import ClusterView
 from ovnbridge.node.linux import netns
@@ -102,3 +103,6 @@ def is_conclusive(answer: bytes) -> bool:
     """Return whether a DNS message is a response with NOERROR or NXDOMAIN."""
     flags = _HEADER.unpack_from(answer)[1]
     return bool(flags & _RESPONSE) and flags & 0xF in (_NO_ERROR, _NO_SUCH_NAME)
+
+
+former_names(__name__, tells="is_conclusive")

@@ -12,6 +12,7 @@ from typing import Any, Final
 
 from pyroute2.netlink.rtnl import RTM_NEWLINK
 
+from ovnbridge.former import former_names
 from ovnbridge.model.numbers import is_whole
 from ovnbridge.node.linux import link_move, netlink
 from ovnbridge.node.linux.netlink import Netlink, NetlinkError
@@ -151,3 +152,6 @@ def make_vlan(name: str, network: str) -> str:
         if (made := read_link(sock, name)) is not None:  # the alias cannot be set at creation
             sock.apply([netlink.change_link(made.index, ifalias=f"{_MADE}{network}")])
     return f"{name} created on {below}"
+
+
+former_names(__name__, refusal="attach_error")

@@ -17,6 +17,7 @@ from ovnbridge.compile.options import external_id, ours
 from ovnbridge.compile.pods import u2o_gateway
 from ovnbridge.compile.workloads.holder import alive
 from ovnbridge.engine.diff import ActualRow
+from ovnbridge.former import former_names
 from ovnbridge.model import address
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.kube import Node
@@ -375,3 +376,10 @@ def examine_objects(facts: Facts) -> list[Finding]:
         _duplicate_chassis,
     )
     return [finding for check in checks for finding in contained(check, facts)]
+
+
+former_names(
+    __name__,
+    databases="ovnbridge.operations.checks.ovn:databases",
+    version_mismatches="ovnbridge.operations.checks.ovn:version_mismatches",
+)

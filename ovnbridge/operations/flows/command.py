@@ -8,6 +8,7 @@ from collections.abc import AsyncGenerator, Callable
 from datetime import UTC, date
 from typing import Final
 
+from ovnbridge.former import former_names
 from ovnbridge.model.flows.flow import Flow
 from ovnbridge.model.flows.wire import MAX_RECORDS
 from ovnbridge.model.numbers import is_whole
@@ -139,3 +140,10 @@ async def _flows(values: argparse.Namespace, wanted: FlowFilter) -> AsyncGenerat
             extent = await source.read_new(flows.append, wanted, MAX_RECORDS)
             printed = set(messages)
             messages = list(shortcomings(extent.nodes))
+
+
+former_names(
+    __name__,
+    opened="ovnbridge.operations.flows.source:open_reader",
+    require_records="ovnbridge.compat.unused:require_records",
+)

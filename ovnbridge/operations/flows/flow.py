@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from datetime import datetime
 from typing import Final, Literal, Protocol, TypeAlias
 
+from ovnbridge.former import former_names
 from ovnbridge.model.address import contains
 from ovnbridge.model.flows import sampling
 from ovnbridge.model.flows.flow import Endpoint, Flow
@@ -123,3 +124,11 @@ class FlowReader(Protocol):
 
         A node that does not answer is reported in `FlowPage.nodes`, and raises nothing.
         """
+
+
+former_names(
+    __name__,
+    Endpoint="ovnbridge.model.flows.flow:Endpoint",
+    Flow="ovnbridge.model.flows.flow:Flow",
+    Policy="ovnbridge.model.flows.flow:Policy",
+)

@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from datetime import UTC, datetime
 from typing import Final, TypeAlias
 
+from ovnbridge.former import former_names
 from ovnbridge.model.flows.flow import Endpoint, Flow, port_label
 from ovnbridge.model.flows.traffic import APPLICATION
 from ovnbridge.operations.flows import timeline
@@ -210,3 +211,6 @@ class Tally:
 
 def _is_outside(end: Endpoint) -> bool:
     return not (end.subnet or end.workload or end.services)
+
+
+former_names(__name__, passed="ovnbridge.compat.unused:passed")

@@ -20,6 +20,7 @@ from ovnbridge.controller import ControllerState
 from ovnbridge.engine.items import Event
 from ovnbridge.engine.reader import Reader
 from ovnbridge.features import FEATURES
+from ovnbridge.former import former_names
 from ovnbridge.model.crd.codec import convert
 from ovnbridge.model.kube import Pod
 from ovnbridge.model.names import abridged
@@ -308,3 +309,6 @@ def _change_lines(changed: Sequence[Changed], *, dated: bool) -> list[str]:
                 f"  {change.source} → {change.target} {change.port}: {count} at {time_text(last, dated=dated)}"
             )
     return lines or ["no connection opens or closes"]
+
+
+former_names(__name__, with_workloads="ovnbridge.compat.unused:with_workloads")

@@ -12,6 +12,7 @@ from ovnbridge.compile.options import service_cidrs
 from ovnbridge.controller import ControllerState
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import World
+from ovnbridge.former import former_names
 from ovnbridge.model import address
 from ovnbridge.model.address import host_family
 from ovnbridge.model.crd.subnet import Subnet
@@ -133,3 +134,6 @@ def _is_hairpin_source(reader: Reader, source: Endpoint) -> bool:
         return False
     cidr_blocks = (subnet.spec.cidr_block for subnet in reader.all(Subnet))
     return not any(address.valid_and_contains(block, source.address) for block in cidr_blocks)
+
+
+former_names(__name__, Recent="ovnbridge.compat.unused:Recent", read="ovnbridge.compat.unused:read_recent")

@@ -9,11 +9,13 @@ from __future__ import annotations
 import asyncio
 from collections.abc import Callable, Iterable
 
+from ovnbridge.former import former_members
 from ovnbridge.ovsdb.replica import RowKey
 
 _FIRST_DELAY, _LAST_DELAY = 1.0, 60.0
 
 
+@former_members(hold="defer")
 class Deferred:
     """The rejected and the waiting keys. The committer calls `retry(key)` whenever it diffs a key."""
 

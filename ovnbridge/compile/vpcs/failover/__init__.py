@@ -39,3 +39,22 @@ there when the uplink of a returns, because each move interrupts traffic.
 `states.py` is the state machine, and `observed.py` reads its inputs. `controller/session_timers.py` measures the
 timeouts. The session's external_ids store the state, so a new leader continues where the last one stopped.
 """
+
+from ovnbridge.former import former_names
+
+former_names(
+    __name__,
+    MARKS="ovnbridge.compile.vpcs.failover.states:MARKS",
+    RESET="ovnbridge.compile.vpcs.failover.states:RESET",
+    SESSIONS="ovnbridge.compile.vpcs.failover.states:SESSIONS",
+    Session="ovnbridge.compile.vpcs.failover.states:Session",
+    TIMED_OUT="ovnbridge.compile.vpcs.failover.states:TIMED_OUT",
+    VERIFY="ovnbridge.compile.vpcs.failover.states:VERIFY",
+    after="ovnbridge.compile.vpcs.failover.states:next_state",
+    is_outage="ovnbridge.compile.vpcs.failover.states:is_outage",
+    marks="ovnbridge.compile.vpcs.failover.states:marks",
+    ranked="ovnbridge.compile.vpcs.failover.states:ranked",
+    session="ovnbridge.compile.vpcs.failover.states:session",
+    session_key="ovnbridge.compile.vpcs.failover.states:session_key",
+    timeout="ovnbridge.compile.vpcs.failover.states:timeout",
+)

@@ -12,6 +12,8 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
+from ovnbridge.former import former_parameters
+
 SESSIONS: Final = "ExternalSession"
 """World table: the BFD rows of NB as `Session`. Key: `session_key`."""
 TIMED_OUT: Final = "ExternalSessionTimedOut"
@@ -66,6 +68,7 @@ def session(row: Mapping[str, Any]) -> Session:
     )
 
 
+@former_parameters(found="state")
 def next_state(chassis: Sequence[str], state: Session, host: str = "", *, timed_out: bool = False) -> Session:
     """Return the next failover state of a session.
 
@@ -148,6 +151,7 @@ def ranked(chassis: Iterable[str], lost: Sequence[str]) -> list[str]:
     return [*(name for name in chassis if name not in lost), *lost]
 
 
+@former_parameters(found="state")
 def marks(state: Session) -> dict[str, str]:
     """Return the external_ids that store a session's failover state."""
     ids = {_UP_ON: state.up_on, _LOST_ON: ",".join(state.lost_on), _TRIED_ON: state.tried_on, _PHASE: state.phase}
