@@ -14,16 +14,18 @@ from ovnbridge.compile import (
     database_clients,
     grants,
     group_names,
+    messages,
     ovn_defects,
     problem,
     row_names,
     unsupported,
 )
 from ovnbridge.compile.access import feature as access
+from ovnbridge.compile.access import records as access_records
 from ovnbridge.compile.addresses import ippool
 from ovnbridge.compile.gateways import egress_gateway, iptables_eip, iptables_rules, nat_gateway
 from ovnbridge.compile.limits import feature as limits
-from ovnbridge.compile.nat import eip, gateway, router_lb_rule, rules
+from ovnbridge.compile.nat import balancers, eip, gateway, router_lb_rule, rules
 from ovnbridge.compile.nodes import chassis, node
 from ovnbridge.compile.pods import address_pairs, guest, migration, pod, reservation
 from ovnbridge.compile.policies import admin_policy, denials, flow_records, match_names, network_policy, security_group
@@ -123,6 +125,15 @@ BUILT_IN: Final[tuple[Feature, ...]] = (
     iptables_rules.FEATURE,
     tenants.FEATURE,
     limits.FEATURE,
+    messages.publishing(
+        access_records.MESSAGE,
+        node.MESSAGE,
+        submariner.MESSAGE,
+        grants.MESSAGE,
+        database_clients.MESSAGE,
+        balancers.EIPS_MESSAGE,
+        balancers.REMOVALS_MESSAGE,
+    ),
     problem.FEATURE,
     row_names.FEATURE,
     group_names.FEATURE,

@@ -20,6 +20,7 @@ from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.grants import INDEX as GRANTS
 from ovnbridge.engine.grants import published_grants
 from ovnbridge.engine.items import Item, Member
+from ovnbridge.engine.messages import MESSAGES
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Catalogue, Index, World
 from ovnbridge.model import address
@@ -148,6 +149,7 @@ FEATURE: Final = Feature(
         Kind(IPTABLES_EIP, IptablesEIP, optional=True),
         Kind(OVN_EIP, OvnEip, optional=True),
         Kind(IP_RESOURCE, IP),
+        MESSAGES,
         Kind(POD, Pod),
     ),
     indexes=(GRANTS, _LEASES),

@@ -1,4 +1,4 @@
-"""Publishes the addresses of the pods that may connect to OVN's databases, in an annotation of the join Subnet.
+"""Publishes the addresses of the pods that may connect to OVN's databases.
 
 A connection is filtered on the database's node (`node/compile/databases.py`), whose agent does not watch the pods of
 other nodes. The grant is needed with either value of `--tenancy`.
@@ -6,16 +6,16 @@ other nodes. The grant is needed with either value of `--tenancy`.
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from typing import Final
 
 from ovnbridge.compile.indexes import IPS_BY_NAMESPACE
 from ovnbridge.compile.lease import lease_of
+from ovnbridge.compile.messages import Message, Text
 from ovnbridge.compile.options import options
 from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.engine.feature import Feature, Kind
-from ovnbridge.engine.items import Annotations, Event, Item
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.items import Event
+from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Index
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.grants import ALLOW_DATABASES, DATABASE_CLIENTS, NETWORK_ADMIN
@@ -23,8 +23,6 @@ from ovnbridge.model.kube import Namespace
 from ovnbridge.model.resource import NAMESPACE, SUBNET
 
 _GRANTED: Final = "database-namespaces"
-_MAX_BYTES: Final = 32 * 1024
-"""Maximum size of the annotation in bytes. It shares the Subnet's 256 KiB with the summary of the other grants."""
 
 
 def _by_grant(namespace: Namespace) -> tuple[str, ...]:
@@ -53,34 +51,30 @@ def _addresses(reader: Reader, namespace: str) -> tuple[str, ...]:
     return tuple(sorted(addresses))
 
 
-def _publish(reader: Reader, _: str) -> Iterator[Item]:
-    """Publish the addresses that may connect to NB and SB in an annotation of the join subnet."""
-    name = options(reader).node_switch
-    join = reader.get(Subnet, name)
-    if join is None:
-        return
+def _clients(reader: Reader, most_bytes: int) -> Text:
+    """Return the addresses that may connect to NB and SB. Memoised query."""
+    warnings = []
     clients: list[str] = []
     size = 0
     # Namespaces with the specific grant come first, so that a large one with the label cannot displace them.
     for namespace in (*sorted(reader.by(_GRANTED, ALLOW_DATABASES)), *sorted(reader.by(_GRANTED, NETWORK_ADMIN))):
         addresses = reader.query(_addresses, namespace)
         needed = sum(len(address) + 1 for address in addresses)
-        if size + needed <= _MAX_BYTES:
+        if size + needed <= most_bytes:
             clients += addresses
             size += needed
         else:
             message = (
-                f"the pods of this namespace cannot reach OVN's databases: annotation {DATABASE_CLIENTS} of subnet"
-                f" {name} is full. Move the clients to a smaller namespace, and set {ALLOW_DATABASES}=false here"
+                "the pods of this namespace cannot reach OVN's databases, because the list of clients is full."
+                f" Move the clients to a smaller namespace, and set {ALLOW_DATABASES}=false here"
             )
-            yield Event("Namespace", namespace, "Warning", "GrantsNotPublished", message)
-    if clients or join.metadata.annotation(DATABASE_CLIENTS):
-        yield Annotations("Subnet", name, {DATABASE_CLIENTS: ",".join(clients) or None})
+            warnings.append(Event("Namespace", namespace, "Warning", "GrantsNotPublished", message))
+    return Text(",".join(clients), tuple(warnings))
 
 
+MESSAGE: Final = Message(DATABASE_CLIENTS, _clients)
 FEATURE: Final = Feature(
     name="database-clients",
     kinds=(Kind(NAMESPACE, Namespace), Kind(SUBNET, Subnet)),
-    units=(Unit("database-clients", "Options", _publish),),
     indexes=(Index(_GRANTED, "Namespace", _by_grant),),
 )

@@ -1,4 +1,4 @@
-"""Publishes the grants of all namespaces in an annotation of the join Subnet, for node agents and speakers to enforce.
+"""Publishes the grants of all namespaces, for node agents and speakers to enforce.
 
 Also reports malformed grants, and NetworkPolicies whose log rate exceeds their namespace's limit.
 """
@@ -11,10 +11,10 @@ from typing import Final
 from msgspec.structs import replace
 
 from ovnbridge.compile.indexes import filtered_index
+from ovnbridge.compile.messages import Message, Text
 from ovnbridge.compile.options import STRICT, options
 from ovnbridge.compile.policies.network_policy import MAX_RATE
 from ovnbridge.compile.services.permissions import rule_addresses
-from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.workloads.tenancy import most_log_lines
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.grants import INDEX
@@ -29,20 +29,21 @@ from ovnbridge.model.resource import NAMESPACE, SUBNET
 
 _GRANTED: Final = "granted-namespaces"
 _LOG_RATE: Final = annotation("acl_log_meter_rate")
-_MAX_BYTES: Final = 192 * 1024
-"""Maximum size of the annotation in bytes. The API server accepts 256 KiB for all annotations of an object."""
 
 
-def _publish(reader: Reader, _: str) -> Iterator[Item]:
-    """Publish the namespaces' grants on the join subnet, where agents and speakers read them."""
-    opts = options(reader)
-    strict = opts.tenancy == STRICT
+def _former_summaries(reader: Reader, _: str) -> Iterator[Item]:
+    """Remove the summary from a Subnet that is no longer the join subnet. A speaker would read it there."""
     for name, _text in reader.by(PUBLISHED, ""):
-        if not strict or name != opts.node_switch:
+        if name != options(reader).node_switch:
             yield Annotations("Subnet", name, {PUBLISHED: None})
-    if not strict or reader.query(described, opts.node_switch) is None:
-        return
+
+
+def _summary(reader: Reader, most_bytes: int) -> Text:
+    """Return the namespaces' grants. Memoised query."""
+    if options(reader).tenancy != STRICT:
+        return Text("")
     summary: dict[str, Grants] = {}
+    warnings = []
     size = 0
     of_rules = reader.query(rule_addresses)
     for name in sorted({*reader.by(_GRANTED, ""), *of_rules}):
@@ -51,16 +52,16 @@ def _publish(reader: Reader, _: str) -> Iterator[Item]:
             continue
         grants = replace(grants_of(namespace), rule_ips=of_rules.get(name, ()))
         needed = len(to_text({name: grants}))
-        if size + needed <= _MAX_BYTES:
+        if size + needed <= most_bytes:
             summary[name] = grants
             size += needed
         else:
-            message = (
-                f"nodes and speakers ignore the grants of this namespace: annotation {PUBLISHED} of subnet"
-                f" {opts.node_switch} is full. Grant fewer and larger CIDRs"
-            )
-            yield Event("Namespace", name, "Warning", "GrantsNotPublished", message)
-    yield Annotations("Subnet", opts.node_switch, {PUBLISHED: to_text(summary)})
+            message = "nodes and speakers ignore this namespace's grants, as their list is full: grant fewer CIDRs"
+            warnings.append(Event("Namespace", name, "Warning", "GrantsNotPublished", message))
+    return Text(to_text(summary), tuple(warnings))
+
+
+MESSAGE: Final = Message(PUBLISHED, _summary)
 
 
 def _report_invalid_grants(reader: Reader, name: str) -> Iterator[Item]:
@@ -87,7 +88,7 @@ FEATURE: Final = Feature(
     name="grants",
     kinds=(Kind(NAMESPACE, Namespace), Kind(SUBNET, Subnet)),
     units=(
-        Unit("grants", "Options", _publish),
+        Unit("grants", "Options", _former_summaries),
         Unit("namespace-grants", "Namespace", _report_invalid_grants),
         Unit("policy-grants", "NetworkPolicy", _report_log_rate),
     ),

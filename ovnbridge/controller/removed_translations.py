@@ -1,4 +1,4 @@
-"""Lists the recently removed translations of EIPs on the join Subnet. `model/removed_translations.py` says why.
+"""Lists the recently removed translations of EIPs for the agents. `model/removed_translations.py` says why.
 
 A removal is an event that only a running leader sees, so this is a task and not a unit. It reads the switches' load
 balancers for EIPs, which have a VIP for every floating IP and forwarded port.
@@ -8,12 +8,13 @@ from __future__ import annotations
 
 import asyncio
 import time
-from collections.abc import Callable, Container, Iterator, Mapping
+from collections.abc import AsyncIterator, Callable, Container, Iterator, Mapping
 from typing import Any, Final
 
 import msgspec
 
-from ovnbridge.compile.nat.balancers import ends_connections, host_and_port
+from ovnbridge.compile.nat.balancers import REMOVALS, ends_connections, host_and_port
+from ovnbridge.engine.world import World
 from ovnbridge.kube.connection import ApiError, Connection
 from ovnbridge.model.names import REMOVED_TRANSLATIONS
 from ovnbridge.model.removed_translations import EipTranslation, Removals
@@ -29,38 +30,48 @@ _LISTED_SECONDS: Final = 60.0
 _PAUSE_SECONDS: Final = 1.0
 """The time between two writes, each of which makes every agent list its conntrack entries."""
 _MAX_BYTES: Final = 32 * 1024
-"""The join Subnet has other long annotations, and the API server accepts 256 KiB for all of them."""
+"""Every agent compares its conntrack entries with the whole list."""
 
 
 class RemovedTranslations:
-    """Writes the annotation while `run` runs. `now` returns seconds since the epoch."""
+    """Follows the removals. `now` returns seconds since the epoch."""
 
     def __init__(self, northbound: Database, *, now: Callable[[], float] = time.time) -> None:
         self._northbound = northbound
         self._now = now
         self._removed_at: dict[EipTranslation, float] = {}
         """The oldest removal comes first."""
+        self._published: Removals | None = Removals()
         self._changed = asyncio.Event()
         northbound.subscribe(self._database_changed)
 
+    async def publish(self, world: World, wake: Callable[[], None]) -> None:
+        """Give each new text to `compile/messages.py`, until cancelled."""
+        async for text in self._texts():
+            world.put(REMOVALS, "", text)
+            wake()
+
     async def run(self, connection: Connection, join_subnet: str) -> None:
-        """Write until cancelled. A failed write is repeated."""
-        written = Removals()
+        """Write each new text to the annotation, for a program without an engine. A failed write is repeated."""
+        async for text in self._texts():
+            patch = {"metadata": {"annotations": {REMOVED_TRANSLATIONS: text or None}}}
+            try:
+                await connection.patch(SUBNET, "", join_subnet, patch)
+            except ApiError as error:
+                log.warning("cannot tell the agents about removed NAT rules", error=str(error))
+                self._published = None
+                self._changed.set()
+
+    async def _texts(self) -> AsyncIterator[str]:
         while True:
             await self._changed.wait()
             self._changed.clear()
             removals = self.removals()
-            if removals == written:
-                continue
-            text = msgspec.json.encode(msgspec.structs.replace(removals, time=self._now())).decode()
-            patch = {"metadata": {"annotations": {REMOVED_TRANSLATIONS: text if removals.removed else None}}}
-            try:
-                await connection.patch(SUBNET, "", join_subnet, patch)
-                written = removals
-            except ApiError as error:
-                log.warning("cannot tell the agents about removed NAT rules", error=str(error))
-                self._changed.set()
-            await asyncio.sleep(_PAUSE_SECONDS)
+            if removals != self._published:
+                self._published = removals
+                dated = msgspec.structs.replace(removals, time=self._now())
+                yield msgspec.json.encode(dated).decode() if removals.removed else ""
+                await asyncio.sleep(_PAUSE_SECONDS)
 
     def removals(self) -> Removals:
         """Return the recent removals. If they do not fit into the annotation, the older ones are left out."""

@@ -1,7 +1,6 @@
-"""Reads the grants of namespaces from the annotation on the join Subnet, for node agents and speakers.
+"""Reads the grants of namespaces from the controller's message, for node agents and speakers.
 
-Tenants cannot write Subnets. The presence of the annotation also shows that the controller runs with
-`--tenancy=strict`.
+The presence of a text also shows that the controller runs with `--tenancy=strict`.
 """
 
 from __future__ import annotations
@@ -11,6 +10,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from ovnbridge.engine.messages import message_text
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Catalogue
 from ovnbridge.model.address import shortest
@@ -42,7 +42,8 @@ def granted_service(reader: Reader, key: str) -> Service | None:
 
 def _summary(reader: Reader) -> Mapping[str, Grants] | None:
     found = reader.by(PUBLISHED, "")
-    return from_text(found[0][1]) if found else None
+    text = message_text(reader, PUBLISHED, join_subnet=found[0][0] if found else "")
+    return from_text(text) if text else None
 
 
 def _mentions(subnet: Subnet) -> tuple[tuple[str, tuple[str, str]], ...]:

@@ -18,6 +18,7 @@ FEATURES: Final = {
     "EndpointSlice": "removal of stale UDP connections to Services",
     "NetworkAttachmentDefinition": "secondary networks",
     "NetworkClass": "tenant networks",
+    "NodeMessage": "messages for the nodes that exceed the annotations of the join Subnet",
     "ReplicaSet": "egress gateways",
     "RouterLBRule": "RouterLBRules",
     "ServiceCIDR": "Service CIDRs beyond --service-cluster-ip-range",

@@ -13,6 +13,7 @@ join subnet.
 from __future__ import annotations
 
 from collections.abc import Mapping
+from functools import lru_cache
 from typing import Final, NamedTuple, TypeVar
 
 import msgspec
@@ -192,5 +193,11 @@ def decoded(text: str, kind: type[_AnyRecord]) -> _AnyRecord | None:
 
 def recorded_links(subnet: Subnet) -> tuple[LinkAddresses, ...]:
     """Return the addresses of the links from the record of the join subnet. Any other subnet has none."""
-    facts = decoded(subnet.metadata.annotation(CLUSTER_RECORD), ClusterFacts)
+    return links_in(subnet.metadata.annotation(CLUSTER_RECORD))
+
+
+@lru_cache(maxsize=4)
+def links_in(message: str) -> tuple[LinkAddresses, ...]:
+    """Return the addresses of the links from the text of a `ClusterFacts`."""
+    facts = decoded(message, ClusterFacts)
     return tuple(map(link_addresses, facts.link_cidrs)) if facts is not None else ()

@@ -1,18 +1,18 @@
-"""The annotation with which the controller tells the agents about translations of EIPs that no longer exist.
+"""The message with which the controller tells the agents about translations of EIPs that no longer exist.
 
 **The problem.** When a NAT rule is deleted, ovn-controller changes the OpenFlow rules and at once deletes the rule's
 conntrack entries (`ct_flush`). Open vSwitch keeps its cached datapath flows a little longer. A packet that arrives
 meanwhile creates its entry again, and OVN then translates that connection for as long as it lasts.
 
 **The invariant.** After the cached flows are gone, no node has an entry that only a removed translation explains.
-`controller/removed_translations.py` writes the annotation, and `node/removed_translations.py` deletes the entries.
+`controller/removed_translations.py` writes the message, and `node/removed_translations.py` deletes the entries.
 
 **Example.** A floating IP leads from 172.31.0.23 to 10.70.0.11, and a forwarded port from 172.31.0.23:443 to
 10.70.0.11:443. The floating IP is deleted. It is listed in `removed`, and the port in `kept`. The agents delete the
 entries of all connections between these two addresses, except those to port 443.
 """
 
-from __future__ import annotations
+from __future__ import messages
 
 from typing import NamedTuple
 
@@ -36,7 +36,7 @@ class EipTranslation(NamedTuple):
 
 
 class Removals(msgspec.Struct, frozen=True):
-    """The annotation's value.
+    """The message's value.
 
     `kept` has the existing translations that share connections with a removed one. `time` makes each value new.
     """
@@ -53,7 +53,7 @@ class Removals(msgspec.Struct, frozen=True):
 
 
 def decode(text: str) -> Removals:
-    """Parse the annotation. An empty or invalid one lists nothing."""
+    """Parse the message. An empty or invalid one lists nothing."""
     try:
         return msgspec.json.decode(text, type=Removals)
     except msgspec.DecodeError:

@@ -104,5 +104,6 @@ BGP_CONF = Resource("kubeovn.io", "v1", "bgp-confs", "BgpConf", False)
 EVPN_CONF = Resource("kubeovn.io", "v1", "evpn-confs", "EvpnConf", False)
 VPC_DNS = Resource("kubeovn.io", "v1", "vpc-dnses", "VpcDns", False)
 
+NODE_MESSAGE = Resource("ovnbridge.io", "v1alpha1", "nodemessages", "NodeMessage", False)
 NETWORK_CLASS = Resource("ovnbridge.io", "v1alpha1", "networkclasses", "NetworkClass", False)
 TENANT_NETWORK = Resource("ovnbridge.io", "v1alpha1", "tenantnetworks", "TenantNetwork", True)

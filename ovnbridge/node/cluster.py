@@ -14,11 +14,13 @@ import msgspec
 
 from ovnbridge.engine.failures import log_contained
 from ovnbridge.engine.feature import Features
+from ovnbridge.engine.messages import message_text
 from ovnbridge.engine.world import World
 from ovnbridge.model.crd.subnet import Subnet, SubnetStatus
 from ovnbridge.model.kube import Node, Pod
-from ovnbridge.model.resource import Resource
+from ovnbridge.model.resource import NODE_MESSAGE, Resource
 from ovnbridge.node.compile import FEATURES
+from ovnbridge.node.compile.options import join_subnet
 from ovnbridge.node.names import owners
 
 Listener = Callable[[str, str], None]
@@ -28,6 +30,7 @@ Listener = Callable[[str, str], None]
 PODS: Final = "pods"
 NODES: Final = "nodes"
 SUBNETS: Final = "subnets"
+WITH_MESSAGES: Final = (NODE_MESSAGE.plural, SUBNETS, NODES)
 
 
 class ClusterView:
@@ -53,6 +56,10 @@ class ClusterView:
     def node(self) -> Node | None:
         """The Node object of this node."""
         return self._nodes.get(self.node_name)
+
+    def message(self, name: str) -> str:
+        """Return one of the controller's messages for all nodes. It changes with the kinds in `WITH_MESSAGES`."""
+        return message_text(self.world, name, join_subnet(self.node))
 
     def replace(self, resource: Resource, objects: dict[str, Any] | None) -> None:
         """Replace all objects of a kind. A reflector calls this after a list."""

@@ -1,6 +1,6 @@
 """Deletes the conntrack entries of removed NAT rules. `model/removed_translations.py` says why OVN can leave some.
 
-The agent does not know when its node has dropped the rule's flows. So it checks at once when the annotation changes,
+The agent does not know when its node has dropped the rule's flows. So it checks at once when the message changes,
 and several times after that.
 """
 
@@ -11,10 +11,10 @@ import re
 from collections.abc import Callable
 from typing import Final
 
-from ovnbridge.model.names import REMOVED_TRANSLATIONS, annotation
+from ovnbridge.model.names import REMOVED_TRANSLATIONS
 from ovnbridge.model.removed_translations import EipTranslation, Removals, decode
 from ovnbridge.model.service import Backend
-from ovnbridge.node.cluster import SUBNETS, ClusterView
+from ovnbridge.node.cluster import WITH_MESSAGES, ClusterView
 from ovnbridge.node.dataplane import conntrack
 from ovnbridge.observe.log import logger
 
@@ -24,7 +24,7 @@ _ENTRY: Final = re.compile(rf"^({'|'.join(conntrack.PROTOCOL_NUMBERS)})\b{conntr
 
 
 class RemovedTranslations:
-    """Follows the join Subnet's annotation. `userspace` returns whether the datapath has its own conntrack table."""
+    """Follows the controller's message. `userspace` returns whether the datapath has its own conntrack table."""
 
     def __init__(self, *, cluster: ClusterView, userspace: Callable[[], bool]) -> None:
         self._cluster = cluster
@@ -37,7 +37,7 @@ class RemovedTranslations:
     async def run(self) -> None:
         """Delete entries until cancelled."""
         await self._cluster.listed.wait()
-        self._seen = self._annotation()  # It may be old, and its translations may exist again.
+        self._seen = self._message()  # It may be old, and its translations may exist again.
         self._cluster.subscribe(self._object_changed)
         async with asyncio.TaskGroup() as tasks:
             tasks.create_task(conntrack.again(self._changed, self._due.set), name="further checks")
@@ -49,14 +49,12 @@ class RemovedTranslations:
                 except OSError as error:
                     log.warning("cannot end the connections of removed NAT rules", error=str(error))
 
-    def _annotation(self) -> str:
-        node = self._cluster.node
-        join = self._cluster.subnets.get(node.metadata.annotation(annotation("logical_switch"))) if node else None
-        return join.metadata.annotation(REMOVED_TRANSLATIONS) if join is not None else ""
+    def _message(self) -> str:
+        return self._cluster.message(REMOVED_TRANSLATIONS)
 
     def _object_changed(self, plural: str, _key: str) -> None:
-        if plural == SUBNETS and self._annotation() != self._seen:
-            self._seen = self._annotation()
+        if plural in WITH_MESSAGES and self._message() != self._seen:
+            self._seen = self._message()
             self._removals = decode(self._seen)
             self._changed.set()
             self._due.set()
@@ -72,7 +70,7 @@ class RemovedTranslations:
 
 
 def stale(listing: str, removals: Removals) -> list[EipTranslation]:
-    """Return the distinct translations in a listing of conntrack entries that the annotation ends."""
+    """Return the distinct translations in a listing of conntrack entries that the message ends."""
     eips = {removed.eip for removed in removals.removed}
     connections = (
         EipTranslation(protocol, destination, int(port), backend, int(backend_port))

@@ -262,7 +262,9 @@ class Controller:
                 for name, committer in self._committers.items():
                     tasks.create_task(committer.run(), name=f"committer of {name}")
                 tasks.create_task(writer.run(), name="writer")
-                tasks.create_task(removed.run(connection, settings.node_switch), name="removed translations")
+                tasks.create_task(
+                    removed.publish(self.state.world, self.state.reactor.wake), name="removed translations"
+                )
                 if self.southbound is not None:
                     self._repair_southbound(partial(FencedDatabase, self.southbound, south_fence), tasks)
                 issuers = []

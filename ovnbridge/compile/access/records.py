@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from ovnbridge.compile.access.replies import Replies, returning
 from ovnbridge.compile.indexes import filtered_index
+from ovnbridge.compile.messages import Message, Text
 from ovnbridge.compile.nodes.node import node_names, node_view
 from ovnbridge.compile.options import options, options_of, service_cidrs
 from ovnbridge.compile.subnets import records
@@ -33,8 +34,6 @@ from ovnbridge.model.crd.address import IP
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import Namespace
 
-_LARGEST_RECORD: Final = 128 * 1024
-"""In bytes. The annotations of the join subnet may have 256 KiB together."""
 NAMESPACES_BY_SUBNET: Final = "namespaces-by-subnet"
 _RECORDED: Final = filtered_index(
     "subnets-with-access", "Subnet", lambda subnet: subnet.metadata.annotation(SUBNET_RECORD)
@@ -106,25 +105,22 @@ def cluster_facts(reader: Reader) -> ClusterFacts | None:
     )
 
 
-def _join_subnet(reader: Reader, _: str) -> Iterator[Item]:
-    name = options(reader).node_switch
-    if reader.query(described, name) is None:
-        return
+def _facts_text(reader: Reader, most_bytes: int) -> Text:
+    """Memoised query."""
     facts = reader.query(cluster_facts)
     if facts is None:
-        yield from records.record(reader, name, CLUSTER_RECORD, "")
-        return
-    text = encoded(facts)
-    if len(text) > _LARGEST_RECORD:
-        text = encoded(replace(facts, internal_ips={}))
-    if len(text) <= _LARGEST_RECORD:
-        yield Annotations("Subnet", name, {CLUSTER_RECORD: text})
-    else:
-        message = (
-            f"annotation {CLUSTER_RECORD} is full, so nodes do not reach the Services of custom VPCs on newer nodes:"
-            " use fewer nodes, or shorter node names"
-        )
-        yield Event("Subnet", name, "Warning", cluster_access.FAILED, message)
+        return Text("")
+    for version in (facts, replace(facts, internal_ips={})):
+        if len(text := encoded(version)) <= most_bytes:
+            return Text(text)
+    message = (
+        "the list of nodes is full, so nodes do not reach the Services of custom VPCs on newer nodes:"
+        " use fewer nodes, or shorter node names"
+    )
+    return Text(None, (Event("Subnet", options(reader).node_switch, "Warning", cluster_access.FAILED, message),))
+
+
+MESSAGE: Final = Message(CLUSTER_RECORD, _facts_text)
 
 
 def platform_grants(reader: Reader) -> Mapping[str, str]:
@@ -156,7 +152,6 @@ def _is_in_use(reader: Reader) -> bool:
 
 UNITS: Final = (
     Unit("access-record", "Subnet", _subnet, _is_in_use),
-    Unit("access-facts", "Options", _join_subnet),
     Unit("platform-grant", "Namespace", _namespace, lambda reader: reader.any(PLATFORMS.name, "")),
 )
 INDEXES: Final = (

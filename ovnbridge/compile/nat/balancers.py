@@ -10,25 +10,25 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
 from ovnbridge.compile import rows
+from ovnbridge.compile.messages import Message, Text, listing, unit_of
 from ovnbridge.compile.nat.translations import DNAT_MARK
 from ovnbridge.compile.options import options
 from ovnbridge.compile.vpcs.load_balancers import EIPS, EIPS_OF_SERVICES, ROUTER, eip_balancers
 from ovnbridge.engine.feature import Fact
-from ovnbridge.engine.items import Annotations, Event, Item, Member
+from ovnbridge.engine.items import Item, Member
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Catalogue
 from ovnbridge.model import address
-from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.vpc import Vpc
-from ovnbridge.model.names import OWN_EIPS
+from ovnbridge.model.names import OWN_EIPS, REMOVED_TRANSLATIONS
 from ovnbridge.model.numbers import port_in
 from ovnbridge.model.ovn import Key, Ref
 from ovnbridge.model.service import Backend
 
 _VIPS: Final = "EipBalancerAddresses"
 """World table: the addresses that each load balancer for EIPs serves. Key: name."""
-_MAX_ANNOTATION_BYTES: Final = 32 * 1024
-"""The join Subnet has other long annotations, and the API server accepts 256 KiB for all of them."""
+REMOVALS: Final = "RemovedTranslations"
+"""World table: the text that `controller/removed_translations.py` has last made, under the key ""."""
 FRAGMENTS_MARK: Final = "fragments-of-vpc"
 _UNUSED_VIPS: Final = {4: "0.0.0.1", 6: "100::"}
 """Addresses of "this network" (RFC 1122) and of the discard prefix (RFC 6666)."""
@@ -78,25 +78,26 @@ def is_router_backend(reader: Reader, vpc: str, host: str) -> bool:
     return reader.any(_BACKENDS.name, f"{vpc} {host}")
 
 
-def _eips_for_nodes(reader: Reader, _: str) -> Iterator[Item]:
-    """Publish the default VPC's EIPs, which nodes route through `ovn0` to the join switch's load balancers.
+def _eips_for_nodes(reader: Reader, most_bytes: int) -> Text:
+    """Return the default VPC's EIPs, which nodes route through `ovn0` to the join switch's load balancers.
 
     Through the physical network they do not work: the router sends every reply to a node through the join subnet.
     """
     opts = options(reader)
-    join = reader.get(Subnet, opts.node_switch)
-    if join is None:
-        return
     hosts: set[str] = set()
     for balancer in eip_balancers(reader, opts.cluster_router):
         hosts.update(reader.get(_VIPS, balancer.name) or ())
-    text = ",".join(sorted(hosts))
-    if len(text) > _MAX_ANNOTATION_BYTES:
-        text = text[:_MAX_ANNOTATION_BYTES].rpartition(",")[0]
-        message = f"nodes reach only the EIPs of the default VPC that fit into annotation {OWN_EIPS}"
-        yield Event("Subnet", opts.node_switch, "Warning", "TooManyEips", message)
-    if text or join.metadata.annotation(OWN_EIPS):
-        yield Annotations("Subnet", opts.node_switch, {OWN_EIPS: text or None})
+    warning = "nodes reach only some EIPs of the default VPC, because the list of them is full"
+    return listing(reader, sorted(hosts), most_bytes, "TooManyEips", warning)
+
+
+def _removals(reader: Reader, most_bytes: int) -> Text:
+    text: str | None = reader.get(REMOVALS, "")
+    return Text(text if len(text or "") <= most_bytes else "")
+
+
+EIPS_MESSAGE: Final = Message(OWN_EIPS, _eips_for_nodes)
+REMOVALS_MESSAGE: Final = Message(REMOVED_TRANSLATIONS, _removals)
 
 
 def host_and_port(endpoint: str) -> tuple[str, int]:
@@ -167,6 +168,6 @@ def _fragments_balancer(reader: Reader, vpc: str) -> Iterator[Item]:
 FRAGMENTS_UNIT: Final = Unit("udp-fragments", "Vpc", _fragments_balancer)
 
 
-UNIT: Final = Unit("eips-for-nodes", "Options", _eips_for_nodes)
+UNIT: Final = unit_of(EIPS_MESSAGE)
 INDEXES: Final = (_BACKENDS, _UDP_BACKENDS, _ENDPOINTS)
 FACTS: Final = (Fact("Load_Balancer", _BACKENDS.table, _router_balancer), Fact("Load_Balancer", _VIPS, _vip_addresses))

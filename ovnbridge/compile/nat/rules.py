@@ -415,7 +415,6 @@ FEATURE: Final = Feature(
         Unit("ovn-dnat-rule", "OvnDnatRule", partial(_rule, "OvnDnatRule")),
         Unit("ovn-nat-input", "Options", _incomplete_input),
         takeover.UNIT,
-        balancers.UNIT,
         balancers.FRAGMENTS_UNIT,
     ),
     indexes=(*contention.INDEXES, *translations.INDEXES, *sources.INDEXES, *balancers.INDEXES),

@@ -10,6 +10,7 @@ import msgspec
 from ovnbridge.compile import priorities, row_names
 from ovnbridge.compile.addresses.claim import claimed
 from ovnbridge.compile.lease import GRANT, address_columns, own_lease
+from ovnbridge.compile.messages import Message, Text, listing
 from ovnbridge.compile.nodes import groups
 from ovnbridge.compile.options import Options, options
 from ovnbridge.compile.ownership import marked_with
@@ -182,22 +183,20 @@ def _non_tunnel_ips(node: Node) -> list[tuple[str, str]]:
     return [*first, *(("secondary", host) for host in _secondary_ips(node))]
 
 
-def _publish_non_tunnel_ips(reader: Reader, _: str) -> Iterator[Item]:
-    """Publish on the join Subnet the node addresses that are not tunnel endpoints. Agents do not watch other Nodes."""
-    name = options(reader).node_switch
+def _non_tunnel_text(reader: Reader, most_bytes: int) -> Text:
+    """Return the node addresses that are not tunnel endpoints. Agents do not watch other Nodes. Memoised query."""
     secondary = reader.by(NON_TUNNEL_IPS, "secondary")
-    join = reader.get(Subnet, name)
     hosts = reader.by(NON_TUNNEL_IPS, "")
     hosts += [host for host in secondary if len(reader.by(_INTERNAL_IPS, host)) == 1]
-    text = ",".join(hosts)
-    if join is not None and (text or join.metadata.annotation(NON_TUNNEL_IPS)):
-        yield Annotations("Subnet", name, {NON_TUNNEL_IPS: text or None})
+    warning = "agents take some addresses of other nodes for outside hosts, because the list of them is full"
+    return listing(reader, hosts, most_bytes, "TooManyNodeAddresses", warning)
 
 
+MESSAGE = Message(NON_TUNNEL_IPS, _non_tunnel_text)
 FEATURE = Feature(
     name="node",
     kinds=(Kind(NODE, Node), Kind(SUBNET, Subnet)),
-    units=(Unit("node", "Node", _node), Unit("non-tunnel-ips", "Options", _publish_non_tunnel_ips)),
+    units=(Unit("node", "Node", _node),),
     indexes=(
         groups.FORWARDING_NAMESPACES,
         Catalogue(NON_TUNNEL_IPS, "Node", _non_tunnel_ips),

@@ -12,17 +12,17 @@ from typing import Annotated, Final
 import msgspec
 
 from ovnbridge.compile import priorities
+from ovnbridge.compile.messages import Message, Text, listing
 from ovnbridge.compile.nodes.node import NodeView, node_addresses, node_names, node_view
 from ovnbridge.compile.options import Options, options, options_of, service_cidrs
 from ovnbridge.compile.ownership import marked_with
 from ovnbridge.compile.rows import router_policy
 from ovnbridge.compile.subnets.view import subnet_view, subnets_of_vpc
 from ovnbridge.engine.feature import Feature, Kind
-from ovnbridge.engine.items import Annotations, Event, Item
+from ovnbridge.engine.items import Event, Item
 from ovnbridge.engine.option import Option
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.model import address
-from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.submariner import ENDPOINT, REMOTE_CIDRS, Endpoint
 
@@ -82,29 +82,41 @@ def _warning(endpoint: Endpoint, reason: str, message: str) -> Event:
     return Event("Endpoint", endpoint.metadata.key, "Warning", reason, message)
 
 
-def _clusters(reader: Reader, _: str) -> Iterator[Item]:
-    """Publish the CIDRs of Submariner's remote clusters, and reroute them to the active gateway node."""
-    opts = options(reader)
+def _endpoints(reader: Reader) -> list[Endpoint]:
     namespace = options_of(reader, SubmarinerOptions).submariner_namespace
     endpoints = [endpoint for endpoint in reader.all(Endpoint) if endpoint.metadata.namespace == namespace]
     # After a failover, the previous gateway's Endpoint can exist for a moment. The newest one is active.
-    endpoints.sort(key=lambda endpoint: endpoint.metadata.creation_timestamp, reverse=True)
-    local, gateway = _active_gateway(reader, endpoints)
+    return sorted(endpoints, key=lambda endpoint: endpoint.metadata.creation_timestamp, reverse=True)
+
+
+def _remote_cidrs(reader: Reader) -> tuple[set[str], list[Event]]:
+    """Return the CIDRs of Submariner's remote clusters, and the warnings about those that are ignored."""
+    endpoints = _endpoints(reader)
+    local, _ = _active_gateway(reader, endpoints)
     remote: set[str] = set()
+    warnings = []
     for endpoint in endpoints:
         if local is not None and endpoint.spec.cluster_id == local.spec.cluster_id:
             continue
         for text in endpoint.spec.subnets or ():
             if not address.family(text):
-                yield _warning(endpoint, "InvalidCIDR", f"{text!r} in spec.subnets is not a CIDR, and is ignored")
+                warnings.append(
+                    _warning(endpoint, "InvalidCIDR", f"{text!r} in spec.subnets is not a CIDR, and is ignored")
+                )
             elif clash := _local_overlap(reader, address.normalise(text)):
                 message = f"{text} overlaps {clash}, and is ignored: give each cluster its own CIDRs"
-                yield _warning(endpoint, "OverlappingCIDR", message)
+                warnings.append(_warning(endpoint, "OverlappingCIDR", message))
             else:
                 remote.add(address.normalise(text))
-    published = reader.query(_is_published)
-    if published is not None and (remote or published):
-        yield Annotations("Subnet", opts.node_switch, {REMOTE_CIDRS: ",".join(sorted(remote)) or None})
+    return remote, warnings
+
+
+def _clusters(reader: Reader, _: str) -> Iterator[Item]:
+    """Reroute the CIDRs of the remote clusters to the active gateway node."""
+    opts = options(reader)
+    remote, warnings = reader.query(_remote_cidrs)
+    yield from warnings
+    local, gateway = _active_gateway(reader, _endpoints(reader))
     if local is not None and gateway is not None and reader.get(Vpc, opts.cluster_router) is not None:
         yield from _reroute(opts, local, gateway, remote)
 
@@ -132,12 +144,14 @@ def _reroute(opts: Options, local: Endpoint, gateway: NodeView, remote: set[str]
             yield router_policy(opts.cluster_router, priorities.SUBMARINER, match, "reroute", {hops[version]}, ids)
 
 
-def _is_published(reader: Reader) -> bool | None:
-    """Return whether the join Subnet has the annotation, or None if there is no such Subnet. Memoised query."""
-    join = reader.get(Subnet, options(reader).node_switch)
-    return bool(join.metadata.annotation(REMOTE_CIDRS)) if join is not None else None
+def _remote_text(reader: Reader, most_bytes: int) -> Text:
+    """Memoised query."""
+    remote, _ = reader.query(_remote_cidrs)
+    warning = "nodes take some of Submariner's clusters for outside hosts, because the list of their CIDRs is full"
+    return listing(reader, sorted(remote), most_bytes, "TooManyRemoteCIDRs", warning)
 
 
+MESSAGE: Final = Message(REMOTE_CIDRS, _remote_text)
 FEATURE = Feature(
     name="submariner",
     kinds=(Kind(ENDPOINT, Endpoint, optional=True),),

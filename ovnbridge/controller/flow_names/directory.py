@@ -7,9 +7,10 @@ from datetime import datetime
 from typing import Final
 
 from ovnbridge.controller.flow_names import frontends
+from ovnbridge.engine.messages import message_text
 from ovnbridge.engine.world import Index, World
 from ovnbridge.model import address
-from ovnbridge.model.cluster_access import recorded_links
+from ovnbridge.model.cluster_access import CLUSTER_RECORD, links_in
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.vpc import Vpc
@@ -96,10 +97,7 @@ class Directory:
         if self._links is None:
             self._links = {}
             for name in self.subnets(self._default_vpc):
-                subnet = self._world.get("Subnet", name)
-                if not isinstance(subnet, Subnet):
-                    continue
-                for link in recorded_links(subnet):
+                for link in links_in(message_text(self._world, CLUSTER_RECORD, name)):
                     self._links |= {link.node: "own-node", link.forwarded: "forwarding-node"}
         return self._links
 

@@ -15,6 +15,7 @@ from ovnbridge.model.crd.dns import DNSNameResolver, VpcDns
 from ovnbridge.model.crd.egress_gateway import VpcEgressGateway
 from ovnbridge.model.crd.kind_info import Column, KindInfo, Scale
 from ovnbridge.model.crd.loadbalancer import RouterLBRule, SwitchLBRule
+from ovnbridge.model.crd.message import NodeMessage
 from ovnbridge.model.crd.nat_gateway import (
     IptablesDnatRule,
     IptablesEIP,
@@ -29,7 +30,7 @@ from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.tenant import NetworkClass, TenantNetwork
 from ovnbridge.model.crd.underlay import ProviderNetwork, Vlan
 from ovnbridge.model.crd.vpc import Vpc
-from ovnbridge.model.resource import NETWORK_CLASS, TENANT_NETWORK, Resource
+from ovnbridge.model.resource import NETWORK_CLASS, NODE_MESSAGE, TENANT_NETWORK, Resource
 
 GROUP = "kubeovn.io"
 VERSION = "v1"
@@ -424,6 +425,7 @@ _OWN_TABLE = (
             _AGE,
         ),
     ),
+    KindInfo(resource=NODE_MESSAGE, type=NodeMessage, singular="nodemessage", status_subresource=False),
 )
 OWN_KINDS: Mapping[str, KindInfo] = MappingProxyType({info.resource.kind: info for info in _OWN_TABLE})
 """The kinds of `ovnbridge.io`, which Kube-OVN does not have."""

@@ -10,6 +10,7 @@ from __future__ import annotations
 from typing import Final
 
 from ovnbridge.engine.feature import Feature, Features
+from ovnbridge.engine.messages import MESSAGES
 from ovnbridge.node.compile import (
     databases,
     egress_gateway,
@@ -39,6 +40,7 @@ from ovnbridge.node.compile import (
 from ovnbridge.node.compile.access import feature as access
 
 BUILT_IN: Final[tuple[Feature, ...]] = (
+    Feature(name="messages", kinds=(MESSAGES,)),
     switch.FEATURE,
     routes.FEATURE,
     subnets.FEATURE,

@@ -14,10 +14,8 @@ from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.model.address import host_family
-from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.grants import DATABASE_CLIENTS
-from ovnbridge.model.names import annotation
-from ovnbridge.node.compile.options import OPTIONS, options, this_node
+from ovnbridge.node.compile.options import OPTIONS, message, options
 from ovnbridge.node.compile.rows import chain, element, member, nft_set
 from ovnbridge.node.compile.subnets import FAMILIES, family
 from ovnbridge.node.names import NODE_INTERFACE
@@ -31,13 +29,7 @@ _CLIENTS: Final = "database-clients"
 
 def _clients(reader: Reader) -> tuple[str, ...]:
     """Return the addresses of the pods that have a grant. This is a memoised query."""
-    node = this_node(reader)
-    if node is None:
-        return ()
-    join = reader.get(Subnet, node.metadata.annotation(annotation("logical_switch")))
-    if join is None:
-        return ()
-    return tuple(filter(host_family, join.metadata.annotation(DATABASE_CLIENTS).split(",")))
+    return tuple(filter(host_family, message(reader, DATABASE_CLIENTS).split(",")))
 
 
 def _databases(reader: Reader, _: str) -> Iterator[Item]:

@@ -6,8 +6,10 @@ from typing import Final
 
 import msgspec
 
+from ovnbridge.engine.messages import message_text
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model.kube import Node
+from ovnbridge.model.names import annotation
 
 OPTIONS: Final = "NodeOptions"
 """The World table with a single `NodeOptions`."""
@@ -57,3 +59,13 @@ def this_node(reader: Reader) -> Node | None:
 def host_addresses(reader: Reader) -> tuple[str, ...]:
     """Return the host's addresses."""
     return reader.get(HOST_ADDRESSES, "") or ()
+
+
+def join_subnet(node: Node | None) -> str:
+    """Return the name of the join subnet, or "" while the node has no address in it."""
+    return node.metadata.annotation(annotation("logical_switch")) if node is not None else ""
+
+
+def message(reader: Reader, name: str) -> str:
+    """Return one of the controller's messages for all nodes."""
+    return message_text(reader, name, join_subnet(this_node(reader)))

@@ -22,12 +22,12 @@ from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.model.address import host_family, prefixes, shortest
 from ovnbridge.model.crd.subnet import NatOutgoingPolicyRule, Subnet
 from ovnbridge.model.kube import Node
-from ovnbridge.model.names import HOST_PORT_PODS, NON_TUNNEL_IPS, annotation
+from ovnbridge.model.names import HOST_PORT_PODS, NON_TUNNEL_IPS
 from ovnbridge.model.resource import NODE, SUBNET
 from ovnbridge.model.submariner import REMOTE_CIDRS
 from ovnbridge.node import plan
 from ovnbridge.node.compile import local_endpoints
-from ovnbridge.node.compile.options import OPTIONS, TUNNEL_ENDS, options, this_node
+from ovnbridge.node.compile.options import OPTIONS, TUNNEL_ENDS, message, options, this_node
 from ovnbridge.node.compile.rows import chain, disjoint, element, entry, nft_map
 from ovnbridge.node.compile.subnets import FAMILIES, family, interval_sets, of_default_vpc, ranges, ranges_of
 from ovnbridge.node.names import NODE_INTERFACE
@@ -74,9 +74,7 @@ def _outgoing(reader: Reader, _: str) -> Iterator[Item]:
 
 def remote_cidrs(reader: Reader) -> tuple[str, ...]:
     """Return the CIDRs of the clusters that Submariner connects. This is a memoised query."""
-    node = this_node(reader)
-    join = reader.get(Subnet, node.metadata.annotation(annotation("logical_switch"))) if node is not None else None
-    return prefixes(join.metadata.annotation(REMOTE_CIDRS)) if join is not None else ()
+    return prefixes(message(reader, REMOTE_CIDRS))
 
 
 def _other_clusters() -> Iterator[str]:
@@ -98,13 +96,10 @@ def other_nodes(reader: Reader) -> list[str]:
 def _non_tunnel_ips(reader: Reader) -> tuple[str, ...]:
     """Return other nodes' addresses that are not tunnel endpoints: of the second IP family, or of another NIC."""
     node = this_node(reader)
-    join = None
-    if node is not None:
-        join = reader.get(Subnet, node.metadata.annotation(annotation("logical_switch")))
-    if node is None or join is None:
+    if node is None:
         return ()
     of_this_node = {shortest(reported.address) for reported in node.status.addresses or ()}
-    listed = join.metadata.annotation(NON_TUNNEL_IPS).split(",")
+    listed = message(reader, NON_TUNNEL_IPS).split(",")
     return tuple(ip for ip in listed if host_family(ip) and ip not in of_this_node)
 
 

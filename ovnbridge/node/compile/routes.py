@@ -13,11 +13,11 @@ from ovnbridge.model.address import prefixes
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kernel import ROUTE
 from ovnbridge.model.kube import Node
-from ovnbridge.model.names import OWN_EIPS, annotation
+from ovnbridge.model.names import OWN_EIPS
 from ovnbridge.model.resource import NODE, SUBNET
 from ovnbridge.node import plan
 from ovnbridge.node.compile import rows
-from ovnbridge.node.compile.options import OPTIONS, host_addresses, options, this_node
+from ovnbridge.node.compile.options import OPTIONS, host_addresses, message, options, this_node
 from ovnbridge.node.compile.subnets import of_default_vpc
 
 _SMALLEST_MTU: Final = 68
@@ -45,10 +45,9 @@ def _small_mtus(reader: Reader) -> dict[str, int]:
     return {cidr: subnet.spec.mtu for subnet in narrow for cidr in plan.routed_cidrs([subnet], cluster_router=router)}
 
 
-def _own_eips(reader: Reader, node: Node) -> tuple[str, ...]:
+def _own_eips(reader: Reader) -> tuple[str, ...]:
     """Return the default VPC's EIPs as prefixes. The join switch translates them."""
-    join = reader.get(Subnet, node.metadata.annotation(annotation("logical_switch")))
-    return prefixes(join.metadata.annotation(OWN_EIPS)) if join is not None else ()
+    return prefixes(message(reader, OWN_EIPS))
 
 
 def _routes(reader: Reader, _: str) -> Iterator[Item]:
@@ -56,7 +55,7 @@ def _routes(reader: Reader, _: str) -> Iterator[Item]:
     port = plan.node_port(node) if node is not None else None
     if node is None or port is None:
         return
-    destinations = (*reader.query(routed), *_own_eips(reader, node))
+    destinations = (*reader.query(routed), *_own_eips(reader))
     mtus = reader.query(_small_mtus)
     for route in plan.host_routes(destinations, port, node, local_ips=host_addresses(reader)):
         yield rows.route(

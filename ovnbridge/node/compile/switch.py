@@ -25,7 +25,7 @@ from ovnbridge.model.shared_rate import MEGABIT
 from ovnbridge.node import plan
 from ovnbridge.node.compile import evpn, limits
 from ovnbridge.node.compile.access.marks import OVN_ZONES
-from ovnbridge.node.compile.options import DATAPATH, OPTIONS, TUNNEL_ENDS, options, this_node
+from ovnbridge.node.compile.options import DATAPATH, OPTIONS, TUNNEL_ENDS, message, options, this_node
 from ovnbridge.node.compile.provider_network import MAC_MAPPINGS, MAPPINGS, mac_mappings, mappings
 from ovnbridge.node.compile.rows import bridge, link, port, switch_settings
 from ovnbridge.node.names import (
@@ -84,9 +84,7 @@ def _tunnels(reader: Reader, _: str) -> Iterator[Item]:
 
 def _shares_zones(reader: Reader) -> bool:
     """Return whether cluster access needs conntrack zones of its own on this node. Memoised query."""
-    node = this_node(reader)
-    join = reader.get(Subnet, node.metadata.annotation(annotation("logical_switch"))) if node is not None else None
-    return join is not None and bool(join.metadata.annotation(CLUSTER_RECORD))
+    return bool(message(reader, CLUSTER_RECORD))
 
 
 def _tunnel_link(reader: Reader, _: str) -> Iterator[Item]:

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
 from ovnbridge.model.address import host_family
-from ovnbridge.model.cluster_access import recorded_links
+from ovnbridge.model.cluster_access import CLUSTER_RECORD, links_in
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.flows.traffic import APPLICATION, TCP, UDP, Handshake, Traffic, is_gateway_check, protocol_name
 from ovnbridge.model.flows.wire import Holder
@@ -43,7 +43,11 @@ class Classifier:
 
     def learn_links(self, subnet: Subnet) -> None:
         """Take the addresses from which the kubelet probes the pods of custom VPCs. Only the join subnet has them."""
-        if links := recorded_links(subnet):
+        self.learn_facts(subnet.metadata.annotation(CLUSTER_RECORD))
+
+    def learn_facts(self, message: str) -> None:
+        """Take the same addresses from the controller's message."""
+        if links := links_in(message):
             self._kubelet_on_links = frozenset(link.node for link in links)
 
     def learn_pods(self, node: Node | None, holders: Iterable[Holder], pods: Mapping[str, Pod]) -> None:

@@ -33,9 +33,10 @@ from typing import Final
 import msgspec
 
 from ovnbridge.former import former_names
+from ovnbridge.model.cluster_access import CLUSTER_RECORD
 from ovnbridge.model.flows.sampling import APPLICATION, Sampling, is_rule_number, sampling_of, verdict_of
 from ovnbridge.model.flows.wire import Record
-from ovnbridge.node.cluster import NODES, PODS, SUBNETS, ClusterView
+from ovnbridge.node.cluster import NODES, PODS, SUBNETS, WITH_MESSAGES, ClusterView
 from ovnbridge.node.compile.flow_export import TARGET
 from ovnbridge.node.dataplane.machine import Machine
 from ovnbridge.node.flows.classifier import Classifier, Handshakes
@@ -138,6 +139,8 @@ class Recorder:
 
     def _cluster_changed(self, plural: str, key: str) -> None:
         self._pods_changed |= plural in (PODS, NODES)
+        if plural in WITH_MESSAGES:
+            self._classifier.learn_facts(self._cluster.message(CLUSTER_RECORD))
         if plural != SUBNETS:
             return
         names = {key} if key else {*self._samplings, *self._cluster.subnets}  # no key: any subnet may have changed
@@ -156,8 +159,6 @@ class Recorder:
             if self._subnets.get(previous.tunnel_key) == name:  # Another switch may have the key by now.
                 del self._subnets[previous.tunnel_key]
         subnet = self._cluster.subnets.get(name)
-        if subnet is not None:
-            self._classifier.learn_links(subnet)
         sampling = sampling_of(subnet.metadata) if subnet is not None else None
         if sampling is None or not sampling.tunnel_key:
             self._classifier.learn_subnet(name, None)

@@ -27,7 +27,7 @@ from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import Pod, Service
 from ovnbridge.model.names import annotated_providers, annotation
 from ovnbridge.model.service import VPC_NOTE
-from ovnbridge.node.compile.options import options, this_node
+from ovnbridge.node.compile.options import message, options
 from ovnbridge.node.compile.switch import PORTS_OF, PodPort
 from ovnbridge.node.names import configures, is_default_link, owners, provider_of
 
@@ -49,11 +49,9 @@ class Attachment(NamedTuple):
 
 def all_facts(reader: Reader) -> ClusterFacts | None:
     """Return the record of the join subnet, or None while no VPC has cluster access. Memoised query."""
-    node = this_node(reader)
-    join = reader.get(Subnet, node.metadata.annotation(annotation("logical_switch"))) if node is not None else None
-    if join is None or not options(reader).primary:
+    if not options(reader).primary:
         return None
-    return decoded(join.metadata.annotation(CLUSTER_RECORD), ClusterFacts)
+    return decoded(message(reader, CLUSTER_RECORD), ClusterFacts)
 
 
 def facts(reader: Reader) -> ClusterFacts | None:
