@@ -67,7 +67,7 @@ def former_members(**present: str) -> Callable[[C], C]:
         for former, name in present.items():
             setattr(owner, former, getattr(owner, name))
         if not getattr(owner, "_is_protocol", False):  # `Protocol` needs its own hook.
-            owner.__init_subclass__ = classmethod(follow_overrides)  # type: ignore[method-assign,assignment]
+            owner.__init_subclass__ = classmethod(follow_overrides)  # type: ignore[method-assign,assignment,arg-type]
         return owner
 
     return decorate

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 import hashlib
 import ipaddress
+import re
 from collections.abc import Collection, Iterator, Mapping
 from functools import lru_cache
 from typing import Final
@@ -67,3 +68,9 @@ def route_columns(reader: Reader, nexthop: str, paths: int) -> Columns:
         return {}
     field = "ip_src" if host_family(nexthop) == 4 else "ipv6_src"
     return {"selection_fields": frozenset({field} if paths > 1 else ())}
+
+
+def undivided(match: str) -> str | None:
+    """Return the match from which `policies` has made this one, or None."""
+    found = re.fullmatch(r"\((.*)\) && ip[46]\.src\[0\.\.\d+\] == \{[\d,]+\}", match)
+    return found[1] if found else None

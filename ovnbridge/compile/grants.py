@@ -17,7 +17,7 @@ from ovnbridge.compile.policies.network_policy import MAX_RATE
 from ovnbridge.compile.services.permissions import rule_addresses
 from ovnbridge.compile.workloads.tenancy import most_log_lines
 from ovnbridge.engine.feature import Feature, Kind
-from ovnbridge.engine.grants import INDEX
+from ovnbridge.engine.grants import INDEX, SUMMARIES
 from ovnbridge.engine.items import Annotations, Event, Item, annotation_fault, warning
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.model.crd.subnet import Subnet
@@ -33,7 +33,7 @@ _LOG_RATE: Final = annotation("acl_log_meter_rate")
 
 def _former_summaries(reader: Reader, _: str) -> Iterator[Item]:
     """Remove the summary from a Subnet that is no longer the join subnet. A speaker would read it there."""
-    for name, _text in reader.by(PUBLISHED, ""):
+    for name, _text in reader.by(SUMMARIES, ""):
         if name != options(reader).node_switch:
             yield Annotations("Subnet", name, {PUBLISHED: None})
 

@@ -22,6 +22,7 @@ from ovnbridge.engine.diff import Actual, ActualRow, Change, Delete, Insert, Mut
 from ovnbridge.engine.feature import Fact, Feature
 from ovnbridge.engine.items import Item, Member, Row
 from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.stored import StoredRow, with_id
 from ovnbridge.model import address
 from ovnbridge.model.names import router_port_name
 from ovnbridge.model.numbers import is_whole
@@ -274,6 +275,10 @@ def _has_token(_uuid: str, _key: Key, row: Mapping[str, Any]) -> tuple[str, bool
     return "", value.startswith(_TOKEN_PREFIX) or None
 
 
+def _has_placeholder_name(row: StoredRow) -> bool:
+    return row.parent is None and is_placeholder(row.name)
+
+
 FEATURE: Final = Feature(
     name="ovn-defects",
     units=(Unit("arp-workaround", _GATEWAY_PORT, _placeholder_router, partial(_is_active, defect=UNDERLAY_ARP)),),
@@ -283,4 +288,5 @@ FEATURE: Final = Feature(
         Fact("Logical_Router_Port", _GATEWAY_PORT, _gateway_port_switch),
     ),
     owns={"Load_Balancer": marked_with(MARK)},
+    not_in_kube_ovn=(with_id(MARK), _has_placeholder_name),
 )

@@ -27,7 +27,7 @@ from ovnbridge.engine.disputes import NAME_IN_USE
 from ovnbridge.engine.feature import Fact, Feature
 from ovnbridge.engine.items import Fault, Item, Member, Row, warning
 from ovnbridge.engine.reader import Reader, Unit
-from ovnbridge.engine.world import Catalogue
+from ovnbridge.engine.world import IndexName
 from ovnbridge.model import names
 from ovnbridge.model.crd.address import IPPool, Vip
 from ovnbridge.model.crd.ovn_nat import OvnEip
@@ -37,7 +37,7 @@ from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import Node
 from ovnbridge.model.ovn import Key, Ref
 
-_INDEX: Final = "row-names"
+_INDEX: Final[IndexName[tuple[str, str, Need]]] = IndexName("row-names")
 _SWITCH_PORT: Final = "Logical_Switch_Port"
 _ROUTER_PORT: Final = "Logical_Router_Port"
 _SPACES: Final = {_SWITCH_PORT: "port", _ROUTER_PORT: "port", "Port_Group": "port group", "Address_Set": "address set"}
@@ -291,6 +291,6 @@ _REPORTED_HERE: Final = tuple(kind for kind in _NEEDS if kind not in ("Subnet", 
 FEATURE: Final = Feature(
     name="row-names",
     units=tuple(Unit(f"{kind.lower()}-names", kind, partial(report, kind)) for kind in _REPORTED_HERE),
-    indexes=tuple(Catalogue(_INDEX, kind, partial(_index_entries, kind)) for kind in _NEEDS),
+    indexes=tuple(_INDEX.catalogue(kind, partial(_index_entries, kind)) for kind in _NEEDS),
     facts=tuple(Fact(table, _owner_table(table), partial(_owner_of_row, table)) for table in _OWNER_IDS),
 )

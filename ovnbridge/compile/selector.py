@@ -16,7 +16,7 @@ from typing import Any, NamedTuple, TypeAlias
 
 from ovnbridge.engine.labels import NOTHING, Selector, Term, Terms, matches, satisfied, terms
 from ovnbridge.engine.reader import Reader
-from ovnbridge.engine.world import Catalogue
+from ovnbridge.engine.world import Catalogue, IndexName
 from ovnbridge.former import former_members
 from ovnbridge.model.kube import Namespace
 
@@ -64,6 +64,14 @@ class Selection(NamedTuple):
         return f"namespaces {text(self.namespaces)}"
 
 
+def _selections(name: str) -> IndexName[Selection]:
+    return IndexName(name)
+
+
+def _namespace_selectors(name: str) -> IndexName[Terms]:
+    return IndexName(f"{name}-namespaces")
+
+
 def catalogues(name: str, table: str, selections: Callable[[Any], Iterable[Selection]]) -> tuple[Catalogue, ...]:
     """Return the indexes of a table's selections, for `memberships` to read as `name`. Tables may share a name."""
 
@@ -78,7 +86,9 @@ def catalogues(name: str, table: str, selections: Callable[[Any], Iterable[Selec
                 for anchor in _index_keys(selection.namespaces):
                     yield anchor, selection.namespaces
 
-    return Catalogue(name, table, mentions), Catalogue(f"{name}-namespaces", table, namespace_selectors)
+    return _selections(name).catalogue(table, mentions), _namespace_selectors(name).catalogue(
+        table, namespace_selectors
+    )
 
 
 def memberships(reader: Reader, catalogue: str, namespace: str, labels: Labels) -> tuple[Selection, ...]:
@@ -93,7 +103,7 @@ def memberships(reader: Reader, catalogue: str, namespace: str, labels: Labels) 
     matching: list[Selection] = []
     for scope in scopes:
         for lookup_key in _lookup_keys(labels):
-            for selection in reader.by(catalogue, f"{scope};{lookup_key}"):
+            for selection in reader.by(_selections(catalogue), f"{scope};{lookup_key}"):
                 if satisfied(selection.objects, known):
                     matching.append(selection)
     return tuple(sorted(matching))
@@ -105,7 +115,7 @@ def _namespaces_terms(reader: Reader, catalogue: str, namespace: str) -> tuple[T
     known = value.metadata.all_labels() if value is not None else {}
     matching = []
     for lookup_key in _lookup_keys(known.items()):
-        for wanted in reader.by(f"{catalogue}-namespaces", lookup_key):
+        for wanted in reader.by(_namespace_selectors(catalogue), lookup_key):
             if not wanted or (value is not None and satisfied(wanted, known)):
                 matching.append(wanted)
     return tuple(matching)

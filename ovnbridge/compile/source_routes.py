@@ -8,6 +8,7 @@ lowest-priority policy that excludes those destinations.
 from __future__ import annotations
 
 import ipaddress
+import re
 from collections.abc import Iterable, Iterator
 from typing import NamedTuple, TypeAlias
 
@@ -17,6 +18,7 @@ from ovnbridge.compile.rows import router_policy
 from ovnbridge.compile.subnets.view import subnet_view, subnets_of_vpc
 from ovnbridge.engine.items import Row
 from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.stored import StoredRow
 from ovnbridge.model.address import family, host_family
 from ovnbridge.model.crd.vpc import Vpc
 
@@ -125,3 +127,9 @@ def _remaining_cidrs(whole: _Network, holes: Iterable[_Network]) -> str:
     if any(hole.prefixlen <= whole.prefixlen for hole in inside):
         return ""
     return ", ".join(filter(None, (_remaining_cidrs(half, inside) for half in whole.subnets())))
+
+
+def is_source_policy(row: StoredRow) -> bool:
+    """Return whether a row is from `policies`. Only its match tells it from an entry of `policyRoutes`."""
+    has_match = re.match(r"\(?ip[46]\.src == \{[^}]*\} && ip[46]\.dst == \{", row.match) is not None
+    return row.is_plain_policy(priorities.SOURCE_ROUTE) and has_match

@@ -56,7 +56,7 @@ class ControllerState:
         *,
         now: Callable[[], float] = lambda: -math.inf,
     ) -> None:
-        self.world = World(FEATURES.indexes)
+        self.world = World(FEATURES.indexes, FEATURES.tables)
         self.engine = Engine(self.world, FEATURES.units)
         self.reactor = Reactor(world=self.world, engine=self.engine)
         self.overdue = Overdue(world=self.world, wake=self.reactor.wake, now=now)

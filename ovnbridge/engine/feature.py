@@ -16,6 +16,7 @@ from ovnbridge.engine.admission import Check
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.failures import log_contained
 from ovnbridge.engine.reader import Unit
+from ovnbridge.engine.stored import StoredRow, StoredTest
 from ovnbridge.engine.world import Catalogue, Index
 from ovnbridge.model.ovn import Key
 from ovnbridge.model.resource import Resource
@@ -89,6 +90,9 @@ class Feature(msgspec.Struct, frozen=True, kw_only=True):
     - `scopes`: by NB table, the hold scopes of a row, whichever feature owns it. The function also receives the
       parent's natural key. A row is kept while any of its scopes is held (`items.Hold`).
     - `options`: a struct whose fields are the feature's flags (`engine/option.py`).
+    - `not_in_kube_ovn`: tests for the feature's rows that Kube-OVN would neither use nor delete. A rollback deletes
+      them. Each built-in feature with rows sets it, to () if it has no such row.
+    - `tables`: the World tables that its units read and that no kind, fact or unit of any feature names.
     """
 
     name: str
@@ -102,6 +106,8 @@ class Feature(msgspec.Struct, frozen=True, kw_only=True):
     leases: tuple[LeaseRecord, ...] = ()
     writes: tuple[Write, ...] = ()
     options: type[msgspec.Struct] | None = None
+    not_in_kube_ovn: tuple[StoredTest, ...] | None = None
+    tables: tuple[str, ...] = ()
 
 
 class Features:
@@ -124,6 +130,15 @@ class Features:
         self.leases = tuple(record for feature in self.all for record in feature.leases)
         self.writes = tuple(write for feature in self.all for write in feature.writes)
         self.options = tuple(dict.fromkeys(feature.options for feature in self.all if feature.options is not None))
+        self.tables = frozenset(
+            (
+                *(kind.resource.kind for kind in self.kinds),
+                *(fact.kind for fact in self.facts),
+                *(unit.table for unit in self.units),
+                *(table for feature in self.all for table in feature.tables),
+            )
+        )
+        """The World tables that units may read."""
         self.owned_tables = tuple(dict.fromkeys(table for feature in self.all for table in feature.owns))
         """The NB tables in which some feature owns rows."""
         self._owns = {table: [f.owns[table] for f in self.all if table in f.owns] for table in self.owned_tables}
@@ -141,6 +156,10 @@ class Features:
             except Exception as error:  # noqa: BLE001 - logged
                 log_contained(table, row.uuid, "test of ownership", error)
         return False
+
+    def kube_ovn_lacks(self, row: StoredRow) -> bool:
+        """Return whether any feature says that Kube-OVN has no such row."""
+        return any(test(row) for feature in self.all for test in feature.not_in_kube_ovn or ())
 
     def scopes(self, table: str, row: ActualRow, parent: Key) -> Iterable[str]:
         """Return the hold scopes of a row."""

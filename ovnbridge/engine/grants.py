@@ -12,7 +12,7 @@ from msgspec.structs import replace
 
 from ovnbridge.engine.messages import message_text
 from ovnbridge.engine.reader import Reader
-from ovnbridge.engine.world import Catalogue
+from ovnbridge.engine.world import IndexName
 from ovnbridge.model.address import shortest
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.grants import EVERYTHING, NOTHING, PUBLISHED, Grants, from_text, with_granted_addresses
@@ -41,7 +41,7 @@ def granted_service(reader: Reader, key: str) -> Service | None:
 
 
 def _summary(reader: Reader) -> Mapping[str, Grants] | None:
-    found = reader.by(PUBLISHED, "")
+    found = reader.by(SUMMARIES, "")
     text = message_text(reader, PUBLISHED, join_subnet=found[0][0] if found else "")
     return from_text(text) if text else None
 
@@ -51,5 +51,6 @@ def _mentions(subnet: Subnet) -> tuple[tuple[str, tuple[str, str]], ...]:
     return (("", (subnet.metadata.name, text)),) if text else ()
 
 
-INDEX: Final = Catalogue(PUBLISHED, "Subnet", _mentions)
+SUMMARIES: Final[IndexName[tuple[str, str]]] = IndexName(PUBLISHED)
+INDEX: Final = SUMMARIES.catalogue("Subnet", _mentions)
 """The name and annotation of each Subnet that publishes grants. A feature that reads grants must list this index."""

@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Set
 from typing import Any, Final
 
-from ovnbridge.engine.reader import QuerySource, Reader, Source
+from ovnbridge.engine.reader import Arguments, QuerySource, Reader, Source
 from ovnbridge.engine.world import Cell
 
 _MAX_RUNS: Final = 200
@@ -83,7 +83,7 @@ class Trials(Reader):
     def by(self, index: Any, key: str) -> list[Any]:
         return self._visible(super().by(index, key))
 
-    def query(self, function: Callable[..., Any], *arguments: Any) -> Any:
+    def query(self, function: Callable[[Reader, *Arguments], Any], *arguments: *Arguments) -> Any:
         result = super().query(function, *arguments)
         if type(result) in (tuple, list, frozenset) and all(isinstance(entry, str) for entry in result):
             return type(result)(self._visible(result))

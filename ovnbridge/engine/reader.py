@@ -6,16 +6,17 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable
-from typing import Any, Protocol, TypeAlias, TypeVar, overload
+from typing import Any, Protocol, TypeAlias, TypeVar, TypeVarTuple, overload
 
 import msgspec
 
 from ovnbridge.engine.desired import UnitKey
 from ovnbridge.engine.items import Item
-from ovnbridge.engine.world import Cell, World
+from ovnbridge.engine.world import Cell, E, IndexName, World
 from ovnbridge.former import former_members, former_names
 
 V = TypeVar("V")
+Arguments = TypeVarTuple("Arguments")
 
 
 class Unit(msgspec.Struct, frozen=True):
@@ -83,11 +84,12 @@ class Reader:
         if not isinstance(table, str):
             table = table.__name__
         self._seen[Cell(table, key)] = None
-        return self._world.get(table, key)
+        return self._world.read(table, key)
 
     def keys(self, table: str) -> list[str]:
         """Return the sorted keys of a table."""
         self._seen[Cell(f"keys:{table}", "")] = None
+        self._world.require(table)
         return sorted(self._world.keys(table))
 
     @overload
@@ -102,6 +104,12 @@ class Reader:
             table = table.__name__
         return [self.get(table, key) for key in self.keys(table)]
 
+    @overload
+    def by(self, index: IndexName[E], key: str) -> list[E]: ...  # type: ignore[overload-overlap]
+
+    @overload
+    def by(self, index: str, key: str) -> list[str]: ...
+
     def by(self, index: str, key: str) -> list[Any]:
         """Return the sorted entries of an `Index` or `Catalogue` for one key."""
         self._seen[Cell(f"index:{index}", key)] = None
@@ -112,7 +120,7 @@ class Reader:
         self._seen[Cell(f"index:{index}", key)] = None
         return bool(self._world.lookup(index, key))
 
-    def query(self, function: Callable[..., V], *arguments: Any) -> V:
+    def query(self, function: Callable[[Reader, *Arguments], V], *arguments: *Arguments) -> V:
         """Return the memoised result of `function(reader, *arguments)`. The arguments must be hashable."""
         query = Query(function, arguments)
         self._seen[query] = None

@@ -7,13 +7,29 @@ comparison.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Hashable, Iterable, Iterator, Mapping, Set
 from itertools import repeat
-from typing import Any
+from typing import Any, Generic, TypeVar
 
 import msgspec
 
 from ovnbridge.engine.failures import INDEXING, Failures
+
+E = TypeVar("E", bound=Hashable)
+
+
+class UnknownTable(LookupError):
+    """A unit reads a table that no feature declares. It would otherwise read None for every key."""
+
+
+class IndexName(str, Generic[E]):
+    """The name of a `Catalogue` whose entries are not strings. It gives `Reader.by` their type."""
+
+    __slots__ = ()
+
+    def catalogue(self, table: str, mentions: Callable[[Any], Iterable[tuple[str, E]]]) -> Catalogue:
+        """Return the part of this index that lists one table."""
+        return Catalogue(self, table, mentions)  # type: ignore[arg-type]
 
 
 class Cell(msgspec.Struct, frozen=True, gc=False):
@@ -42,12 +58,13 @@ class Catalogue(msgspec.Struct, frozen=True):
     """A reference-counted index. `mentions(value)` returns (index key, entry) pairs.
 
     An entry is listed once, however many values produce it. Readers are invalidated only when an entry first appears or
-    last disappears. Catalogues with the same name form one index, even across tables.
+    last disappears. Catalogues with the same name form one index, even across tables. For entries other than
+    strings, use `IndexName.catalogue`.
     """
 
     name: str
     table: str
-    mentions: Callable[[Any], Iterable[tuple[str, Hashable]]]
+    mentions: Callable[[Any], Iterable[tuple[str, str]]]
 
     def entries(self, key: str, value: Any) -> Iterable[tuple[str, Hashable]]:
         """Return the (index key, entry) pairs for a value."""
@@ -60,7 +77,9 @@ _Entries = tuple[tuple[str, Hashable], ...]
 class World:
     """All tables of one process, with change tracking."""
 
-    def __init__(self, indexes: Iterable[Index | Catalogue] = ()) -> None:
+    def __init__(self, indexes: Iterable[Index | Catalogue] = (), tables: Set[str] | None = None) -> None:
+        """With `tables`, a unit may read only those, and any other that has had a value."""
+        self._declared = tables
         self.version = 0
         """Incremented on every change."""
         self.failures = Failures()
@@ -152,14 +171,24 @@ class World:
 
     def get(self, table: str, key: str) -> Any | None:
         """Return one value, or None."""
-        try:
-            return self._tables[table].get(key)  # This is the hottest path.
-        except KeyError:
-            return None
+        return self._tables.get(table, _NOTHING).get(key)
+
+    def read(self, table: str, key: str) -> Any | None:
+        """Return one value for a unit, or None. Raises UnknownTable."""
+        rows = self._tables.get(table)  # This is the hottest path.
+        if rows is not None:
+            return rows.get(key)
+        self.require(table)
+        return None
 
     def keys(self, table: str) -> Iterator[str]:
         """Iterate over the keys of a table, in no particular order."""
         return iter(self._tables.get(table, {}))
+
+    def require(self, table: str) -> None:
+        """Raise UnknownTable unless a unit may read a table."""
+        if self._declared is not None and table not in self._declared and table not in self._tables:
+            raise UnknownTable(f"{table}: declare it in `kinds`, `facts` or `tables` of a feature")
 
     def tables(self) -> Iterator[str]:
         """Iterate over the names of the tables that have had a value."""
@@ -185,7 +214,7 @@ class World:
 
     def fork(self) -> World:
         """Return a new World that shares these values, with all of them marked as changed."""
-        twin = World(index for group in self._by_table.values() for index, _ in group)
+        twin = World((index for group in self._by_table.values() for index, _ in group), self._declared)
         for table, rows in self._tables.items():
             for key, value in rows.items():
                 twin.put(table, key, value)

@@ -289,10 +289,10 @@ class _Parser:
         if _MAC.fullmatch(word):
             return int(word.replace(":", ""), 16), 48, "MAC"
         if re.fullmatch(r"[0-9]+", word):
-            value = whole(word)
-            if (word[0] == "0" and len(word) > 1) or value is None:
+            decimal = whole(word)
+            if (word[0] == "0" and len(word) > 1) or decimal is None:
                 raise MatchError(f"{word[:40]} is no decimal number for OVN", start)
-            return value, value.bit_length(), "decimal"
+            return decimal, decimal.bit_length(), "decimal"
         if re.fullmatch(r"0[xX][0-9A-Fa-f]+", word) and (value := int(word, 16)) < 1 << 128:
             return value, value.bit_length(), "hexadecimal"
         try:

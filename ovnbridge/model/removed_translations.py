@@ -12,7 +12,7 @@ meanwhile creates its entry again, and OVN then translates that connection for a
 entries of all connections between these two addresses, except those to port 443.
 """
 
-from __future__ import messages
+from __future__ import annotations
 
 from typing import NamedTuple
 

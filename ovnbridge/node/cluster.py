@@ -39,7 +39,7 @@ class ClusterView:
     def __init__(self, node_name: str, features: Features = FEATURES) -> None:
         self.node_name = node_name
         self.features = features
-        self.world = World(features.indexes)
+        self.world = World(features.indexes, features.tables)
         """The input of the units in `node/compile`."""
         self.listed = asyncio.Event()
         """Set when every kind that the units read has been listed."""

@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterable
 from typing import Any, TypeVar
 
 from ovnbridge.engine.engine import Engine
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Arguments, Reader
 from ovnbridge.engine.world import Catalogue, Cell, Index
 
 V = TypeVar("V")
@@ -74,7 +74,7 @@ class Speculation(Reader):
             return bool(self.by(index, key))
         return bool(self._world.lookup(index, key))
 
-    def query(self, function: Callable[..., V], *arguments: Any) -> V:
+    def query(self, function: Callable[[Reader, *Arguments], V], *arguments: *Arguments) -> V:
         """Return the result of `function(reader, *arguments)` in the modified World."""
         if self._is_unaffected(function, arguments):
             return super().query(function, *arguments)

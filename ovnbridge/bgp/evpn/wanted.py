@@ -8,14 +8,14 @@ from typing import Final
 
 import msgspec
 
-from ovnbridge.engine.world import Catalogue, World
+from ovnbridge.engine.world import Catalogue, IndexName, World
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.evpn import SUBNET_RECORD, Network, SubnetRecord, Vrf, decoded
 from ovnbridge.model.kube import Pod
 
 MAX_VNIS: Final = 32000
 """Each VNI has a number up to this one, which gives it two entries of a route map."""
-_RECORDS: Final = "evpn-records"
+_RECORDS: Final[IndexName[tuple[str, str]]] = IndexName("evpn-records")
 _POD_SUBNETS: Final = "evpn-pod-subnets"
 
 
@@ -52,7 +52,7 @@ def _subnets_of(pod: Pod) -> Iterator[tuple[str, str]]:
                 yield pod.spec.node_name, value
 
 
-INDEXES: Final = (Catalogue(_RECORDS, "Subnet", _record_of), Catalogue(_POD_SUBNETS, "Pod", _subnets_of))
+INDEXES: Final = (_RECORDS.catalogue("Subnet", _record_of), Catalogue(_POD_SUBNETS, "Pod", _subnets_of))
 
 
 def has_pods(world: World, node: str, subnet: str) -> bool:

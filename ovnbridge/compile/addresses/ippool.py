@@ -297,4 +297,6 @@ FEATURE = Feature(
     owns={"Address_Set": marked_with("ippool")},
     scopes={"Address_Set": lambda row, _: (pool_scope(external_id(row, "ippool")),)},
     checks=(Check("IPPool", _check),),
+    not_in_kube_ovn=(),
+    tables=("PoolUsage",),
 )

@@ -10,6 +10,7 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
+from ovnbridge.compile import priorities
 from ovnbridge.compile.addresses.claim import claimed
 from ovnbridge.compile.deployment import KIND as DEPLOYMENTS
 from ovnbridge.compile.gateways import egress_bgp, egress_replicas, egress_rows, egress_sources, egress_workload
@@ -26,6 +27,7 @@ from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.feature import Fact, Feature, Kind, Write
 from ovnbridge.engine.items import Fault, Finalizer, Hold, Item
 from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.stored import policies_at
 from ovnbridge.ipam import AddressRequest, Lease, Mode
 from ovnbridge.model.crd.bgp import BgpConf, EvpnConf
 from ovnbridge.model.crd.egress_gateway import VpcEgressGateway
@@ -170,4 +172,5 @@ FEATURE: Final = Feature(
         Write(SERVICE, ("create", "delete")),
         Write(observability.SERVICE_MONITOR, ("create", "delete")),
     ),
+    not_in_kube_ovn=(policies_at(priorities.GATEWAY_EGRESS + 1, priorities.LOCAL_GATEWAY_EGRESS + 1),),
 )

@@ -15,13 +15,13 @@ from typing import Final, NamedTuple
 from ovnbridge.compile.addresses.slots import port_slot, refusal
 from ovnbridge.compile.nat.balancers import is_router_endpoint
 from ovnbridge.engine.reader import Reader
-from ovnbridge.engine.world import Catalogue
+from ovnbridge.engine.world import IndexName
 from ovnbridge.model import address
 from ovnbridge.model.crd.nat_gateway import IptablesDnatRule, IptablesFIPRule, IptablesSnatRule, VpcNatGateway
 from ovnbridge.model.nat_gateway import DNAT, FIP, SNAT, Rule, Translation, internals, port_number, translations
 from ovnbridge.model.service import Backend
 
-_INDEX: Final = "iptables-slots"
+_INDEX: Final[IndexName[User]] = IndexName("iptables-slots")
 KINDS: Final = {"IptablesDnatRule": DNAT, "IptablesFIPRule": FIP, "IptablesSnatRule": SNAT}
 
 
@@ -129,4 +129,4 @@ def _slots(rule: Rule) -> Iterator[tuple[str, User]]:
         yield f"asked {eip} {version} {slot}", user
 
 
-INDEXES: Final = tuple(Catalogue(_INDEX, kind, _slots) for kind in KINDS)
+INDEXES: Final = tuple(_INDEX.catalogue(kind, _slots) for kind in KINDS)

@@ -238,4 +238,5 @@ FEATURE: Final = Feature(
     owns=dict.fromkeys(nat_routes.TABLES, marked_with(nat_routes.MARK)),
     scopes=dict.fromkeys(nat_routes.TABLES, nat_routes.scopes),
     writes=(Write(STATEFUL_SET, ("create", "patch", "delete")), Write(POD, ("patch",))),
+    not_in_kube_ovn=(),
 )

@@ -11,7 +11,7 @@ from ovnbridge.compile.gateways import nat_setup
 from ovnbridge.compile.gateways.nat_workload import is_left_to_kube_ovn, pods_of, workload_key
 from ovnbridge.engine.items import Fault, presentable
 from ovnbridge.engine.reader import Reader
-from ovnbridge.engine.world import Catalogue
+from ovnbridge.engine.world import IndexName
 from ovnbridge.model.crd.base import Condition
 from ovnbridge.model.crd.nat_gateway import IptablesEIP, VpcNatGateway
 from ovnbridge.model.kube import Node, Pod
@@ -28,7 +28,7 @@ from ovnbridge.model.nat_gateway import (
     fingerprint,
 )
 
-_ENTRIES: Final = "nat-gateway-entries"
+_ENTRIES: Final[IndexName[int]] = IndexName("nat-gateway-entries")
 KINDS: Final = ("IptablesEIP", "IptablesFIPRule", "IptablesDnatRule", "IptablesSnatRule")
 
 
@@ -171,4 +171,4 @@ def _fingerprints(obj: IptablesEIP | Rule) -> Iterator[tuple[str, int]]:
         yield from ((gateway, fingerprint(entry)) for entry in entries(obj))
 
 
-INDEXES: Final = tuple(Catalogue(_ENTRIES, kind, _fingerprints) for kind in KINDS)
+INDEXES: Final = tuple(_ENTRIES.catalogue(kind, _fingerprints) for kind in KINDS)

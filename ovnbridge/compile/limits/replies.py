@@ -17,7 +17,7 @@ from ovnbridge.compile.nat import uplinks
 from ovnbridge.engine.feature import Fact
 from ovnbridge.engine.items import Member
 from ovnbridge.engine.reader import Reader
-from ovnbridge.engine.world import Catalogue
+from ovnbridge.engine.world import IndexName
 from ovnbridge.model import address
 from ovnbridge.model.ovn import Key
 
@@ -54,7 +54,7 @@ class WayOut(NamedTuple):
 
 def way_out(reader: Reader, server: Server) -> WayOut | None:
     """Return the policy that takes a server's replies, or None if they follow its subnet's way out."""
-    ways = [*reader.by(INDEX.name, f"{server.vpc} {server.address}"), *reader.by(INDEX.name, server.vpc)]
+    ways = [*reader.by(_WAYS, f"{server.vpc} {server.address}"), *reader.by(_WAYS, server.vpc)]
     ways += _through_egress_gateways(reader, server)
     return max((way for way in ways if way.takes(server)), default=None)
 
@@ -101,6 +101,7 @@ def _index_entries(way: WayOut) -> list[tuple[str, WayOut]]:
     return [(way.vpc if "/" in way.source else f"{way.vpc} {way.source}", way)]
 
 
-INDEX: Final = Catalogue("ways-out", "WayOut", _index_entries)
+_WAYS: Final[IndexName[WayOut]] = IndexName("ways-out")
+INDEX: Final = _WAYS.catalogue("WayOut", _index_entries)
 """The policies by VPC and source address. Those for a CIDR are listed under the VPC alone."""
 FACT: Final = Fact("Logical_Router_Policy", INDEX.table, _of_policy)

@@ -26,7 +26,7 @@ from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.workloads.holder import alive
 from ovnbridge.compile.workloads.tenancy import granted
 from ovnbridge.engine.reader import Reader
-from ovnbridge.engine.world import Catalogue, Index
+from ovnbridge.engine.world import Catalogue, Index, IndexName
 from ovnbridge.former import former_length, former_names
 from ovnbridge.model import address
 from ovnbridge.model.crd.loadbalancer import RouterLBRule, RouterLBRuleSpec
@@ -42,7 +42,7 @@ APPLIED: Final = "ovnbridge.io/applied-spec"
 ANY: Final = "any"
 SHARED: Final = "shared"
 """The slot of every user that is no floating IP. It has no winner."""
-_SLOTS: Final = "eip-slots"
+_SLOTS: Final[IndexName[User]] = IndexName("eip-slots")
 _EIPS: Final = "eip-by-address"
 _EIP = annotation("eip")
 _SNAT = annotation("snat")
@@ -273,9 +273,9 @@ def host_shared(reader: Reader, host: str) -> bool:
 
 
 INDEXES: Final[tuple[Index | Catalogue, ...]] = (
-    *(Catalogue(_SLOTS, kind.__name__, _slots_of_rule) for kind in (OvnFip, OvnSnatRule, OvnDnatRule)),
-    Catalogue(_SLOTS, "RouterLBRule", _slots_of_balancer),
-    Catalogue(_SLOTS, "Pod", _slots_of_pod),
+    *(_SLOTS.catalogue(kind.__name__, _slots_of_rule) for kind in (OvnFip, OvnSnatRule, OvnDnatRule)),
+    _SLOTS.catalogue("RouterLBRule", _slots_of_balancer),
+    _SLOTS.catalogue("Pod", _slots_of_pod),
     Index(_EIPS, "OvnEip", _by_address),
 )
 

@@ -232,4 +232,5 @@ FEATURE: Final = Feature(
     owns={"Logical_Switch_Port": next_hops.own_port},
     checks=(Check(_KIND, _check, holders.INDEXES),),
     leases=(LeaseRecord(_KIND, eip_owner, eip_lease),),
+    not_in_kube_ovn=(),
 )

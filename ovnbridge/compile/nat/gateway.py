@@ -117,4 +117,5 @@ FEATURE: Final = Feature(
         Unit("external-gateway-node", "Node", _node_annotations),
     ),
     options=GatewayOptions,
+    not_in_kube_ovn=(),
 )

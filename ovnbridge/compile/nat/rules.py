@@ -11,7 +11,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from ovnbridge.compile import ecmp
+from ovnbridge.compile import ecmp, priorities
 from ovnbridge.compile.lease import eip_addresses
 from ovnbridge.compile.nat import balancers, contention, sources, takeover, translations, uplinks
 from ovnbridge.compile.nat.contention import APPLIED, Rule, user_of
@@ -39,6 +39,7 @@ from ovnbridge.engine.items import (
     warning,
 )
 from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.stored import policies_at, with_id
 from ovnbridge.ipam import Lease
 from ovnbridge.model import address
 from ovnbridge.model.crd.base import Condition
@@ -422,4 +423,10 @@ FEATURE: Final = Feature(
     owns=_OWNS,
     scopes={table: partial(_unknown_scope, is_owned) for table, is_owned in _OWNS.items()},
     checks=tuple(Check(kind.resource.kind, _check) for kind in _KINDS),
+    not_in_kube_ovn=(
+        with_id(uplinks.MARK),
+        with_id(balancers.FRAGMENTS_MARK),
+        policies_at(priorities.POD_TO_NEIGHBOUR),
+    ),
+    tables=(balancers.REMOVALS,),
 )

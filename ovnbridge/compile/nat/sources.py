@@ -21,13 +21,13 @@ from ovnbridge.compile.nat.contention import User, user_of
 from ovnbridge.compile.nat.targets import RuleSpec, Target, target
 from ovnbridge.compile.options import options
 from ovnbridge.engine.reader import Reader
-from ovnbridge.engine.world import Catalogue
+from ovnbridge.engine.world import IndexName
 from ovnbridge.model import address
 from ovnbridge.model.crd.ovn_nat import OvnFip, OvnFipSpec, OvnSnatRule, OvnSnatRuleSpec
 from ovnbridge.model.kube import Pod
 from ovnbridge.model.names import annotation
 
-_CONTENDERS: Final = "nat-by-source"
+_CONTENDERS: Final[IndexName[User]] = IndexName("nat-by-source")
 _UNKNOWN_VPC: Final = ""
 _POD_ADDRESSES: Final = annotation("ip_address")
 
@@ -157,7 +157,7 @@ def _handles_of_pod(pod: Pod) -> list[tuple[str, User]]:
 
 
 INDEXES: Final = (
-    Catalogue(_CONTENDERS, "OvnFip", _handles_of_rule),
-    Catalogue(_CONTENDERS, "OvnSnatRule", _handles_of_rule),
-    Catalogue(_CONTENDERS, "Pod", _handles_of_pod),
+    _CONTENDERS.catalogue("OvnFip", _handles_of_rule),
+    _CONTENDERS.catalogue("OvnSnatRule", _handles_of_rule),
+    _CONTENDERS.catalogue("Pod", _handles_of_pod),
 )

@@ -204,4 +204,5 @@ FEATURE = Feature(
     ),
     owns={"Port_Group": marked_with("node"), "Logical_Router_Policy": marked_with("node")},
     writes=(Write(NODE, ("patch",)),),
+    not_in_kube_ovn=(),
 )

@@ -24,6 +24,7 @@ from ovnbridge.compile.workloads.vip import allowed_pairs
 from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.stored import policies_at
 from ovnbridge.engine.world import Index
 from ovnbridge.former import former_names, former_parameters
 from ovnbridge.model import address
@@ -148,6 +149,7 @@ FEATURE = Feature(
     units=(Unit("address-pairs", "Subnet", _egress_policies),),
     indexes=(Index("pod-further", "Pod", _by_subnet),),
     owns={"Logical_Router_Policy": marked_with("subnet")},
+    not_in_kube_ovn=(policies_at(priorities.ADDRESS_PAIR_EGRESS),),
 )
 
 

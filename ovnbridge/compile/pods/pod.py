@@ -217,4 +217,5 @@ FEATURE = Feature(
     owns={"Logical_Switch_Port": compiled_port},
     checks=(admission.CHECK,),
     writes=(Write(POD, ("patch",)),),
+    not_in_kube_ovn=(),
 )

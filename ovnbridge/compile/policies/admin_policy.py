@@ -457,4 +457,5 @@ FEATURE = Feature(
     units=tuple(map(_unit, _RESOURCES)),
     indexes=tuple(index for kind in _RESOURCES for index in _indexes(kind)),
     writes=tuple(Write(resource, status=True) for resource in _RESOURCES.values()),
+    not_in_kube_ovn=(),
 )

@@ -24,6 +24,7 @@ from ovnbridge.engine.feature import Fact, Feature
 from ovnbridge.engine.items import Annotations, Event, Item, Member, Row, annotation_fault, warning
 from ovnbridge.engine.option import Option
 from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.stored import with_id
 from ovnbridge.engine.world import Index
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.flows.sampling import (
@@ -277,5 +278,6 @@ FEATURE = sampled(
         ),
         owns=dict.fromkeys(("Port_Group", "Sampling_App", "Sample_Collector"), marked_with(_MARK)),
         options=FlowOptions,
+        not_in_kube_ovn=(with_id(_MARK),),
     )
 )

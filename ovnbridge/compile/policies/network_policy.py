@@ -459,4 +459,5 @@ FEATURE = Feature(
     ),
     facts=(node_access.EXISTING,),
     owns={"Port_Group": _is_policy_set, "Address_Set": _is_policy_set, "ACL": _is_group_acl, "Meter": ours},
+    not_in_kube_ovn=(node_access.is_added_acl,),
 )

@@ -26,6 +26,7 @@ from ovnbridge.compile.vpcs.cluster_access import routed_links
 from ovnbridge.engine.feature import Fact
 from ovnbridge.engine.items import KEEP_ONLY, Item, Member
 from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.stored import StoredRow
 from ovnbridge.model import address
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.names import localnet_port_name, node_group, switch_router_port_name
@@ -178,3 +179,8 @@ def hairpin_acls(reader: Reader, parent: Ref, sources: Sequence[str], action: st
             match = f"flags.loopback == 1 && ip{version}.src == {{{', '.join(of_family)}}}"
             ids = {"parent": str(parent.key)}
             yield acl(parent, "to-lport", GROUP_ALWAYS, match, action, tier=tier(reader, MIDDLE), ids=ids)
+
+
+def is_added_acl(row: StoredRow) -> bool:
+    """Return whether Kube-OVN lacks an ACL of a node's group. Its own have one address each, and no braces."""
+    return row.is_acl_of(lambda group: "node" in group.ids) and "{" in row.match

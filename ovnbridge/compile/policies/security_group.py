@@ -35,6 +35,7 @@ from ovnbridge.compile.rows import acl, address_set, port_group
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Event, Fault, Hold, Item, Member, Row, Status, warning
 from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.stored import StoredRow
 from ovnbridge.model import address
 from ovnbridge.model.crd.security import SecurityGroup, SecurityGroupRule, SecurityGroupSpec, SecurityGroupStatus
 from ovnbridge.model.names import MAX_NAME_LENGTH
@@ -284,10 +285,16 @@ def _last_tier_priorities(group: SecurityGroup) -> Iterator[int]:
         yield from (GROUP_FIRST - rule.priority for rule in (*group.spec.ingress_rules, *group.spec.egress_rules))
 
 
+def _is_added(row: StoredRow) -> bool:
+    """Of the shared rows, Kube-OVN has only the first group and its drops."""
+    return row.name == DENY_LAST or (row.is_acl_of(lambda group: group.name == DENY_ALL) and row.priority != GROUP_DROP)
+
+
 FEATURE = Feature(
     name="security-group",
     kinds=(Kind(SECURITY_GROUP, SecurityGroup),),
     units=(Unit("security-group", SECURITY_GROUP.kind, _group, fallback=_without_rules),),
     indexes=(last_priorities(SECURITY_GROUP.kind, _last_tier_priorities),),
     owns={"Port_Group": marked_with("sg"), "Address_Set": marked_with("sg")},
+    not_in_kube_ovn=(_is_added,),
 )

@@ -28,7 +28,7 @@ from ovnbridge.compile.workloads.networks import Net, pod_nets
 from ovnbridge.compile.workloads.tenancy import is_excluded
 from ovnbridge.engine.items import Item, Member
 from ovnbridge.engine.reader import Reader
-from ovnbridge.engine.world import Catalogue
+from ovnbridge.engine.world import Catalogue, IndexName
 from ovnbridge.ipam.ranges import RangeSet
 from ovnbridge.model import address
 from ovnbridge.model.crd.address import IP, Vip
@@ -45,6 +45,7 @@ PEERS: Final = "policy-peers"
 """Index of the selections that are peers in rules. Their pods are in address sets."""
 KINDS: Final = ("NetworkPolicy", "AdminNetworkPolicy", "BaselineAdminNetworkPolicy", "ClusterNetworkPolicy")
 """Kinds whose policies select pods by their labels."""
+_PORTS: Final[IndexName[int]] = IndexName("policy-ports")
 _EVERY_POD: Final = Selection(objects=())
 
 
@@ -201,7 +202,7 @@ def _template_ports(
 
 def port_numbers(reader: Reader, selected: Selection) -> tuple[int, ...]:
     """Return the numbers of a selection's named port. Pods outside the selection can contribute extra numbers."""
-    return tuple(reader.by("policy-ports", f"{selected.namespace};{narrowing(selected).port}"))
+    return tuple(reader.by(_PORTS, f"{selected.namespace};{narrowing(selected).port}"))
 
 
 # -- pods
@@ -349,5 +350,5 @@ def _other_addresses(reader: Reader, subnet: str) -> frozenset[str]:
 
 INDEXES: Final = (
     Catalogue(SUBNETS_IN_USE_BY_NAMESPACE, "IP", _subnet_by_namespace),
-    Catalogue("policy-ports", "Pod", _port_numbers),
+    _PORTS.catalogue("Pod", _port_numbers),
 )

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from ovnbridge.compile.options import has_column
 from ovnbridge.engine.reader import Reader
-from ovnbridge.engine.world import Catalogue
+from ovnbridge.engine.world import Catalogue, IndexName
 
 ADMIN: Final = 1
 """Tier of the admin-level cluster-wide policies."""
@@ -50,6 +50,7 @@ def tier(reader: Reader, wanted: int) -> int:
     return wanted if has_tiers(reader) else 0
 
 
+_LAST_PRIORITIES: Final[IndexName[int]] = IndexName("last-priorities")
 _LAST_FIRST: Final = 900
 """Highest priority for the last tier if OVN has no tiers. It is below the ACLs of private subnets."""
 
@@ -66,9 +67,9 @@ def last_priority(reader: Reader, priority: int) -> int:
 
 def last_priorities(table: str, priorities: Callable[[Any], Iterable[int]]) -> Catalogue:
     """Return an index of the priorities that a table's objects use in the last tier."""
-    return Catalogue("last-priorities", table, lambda value: [("", priority) for priority in priorities(value)])
+    return _LAST_PRIORITIES.catalogue(table, lambda value: [("", priority) for priority in priorities(value)])
 
 
 def _last_priorities(reader: Reader) -> tuple[int, ...]:
     """Return all priorities in use in the last tier, highest first. Memoised query."""
-    return tuple(reversed(reader.by("last-priorities", "")))
+    return tuple(reversed(reader.by(_LAST_PRIORITIES, "")))

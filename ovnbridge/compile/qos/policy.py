@@ -11,7 +11,7 @@ from ovnbridge.compile import deletion
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Fault, Finalizer, Item, Status, warning
 from ovnbridge.engine.reader import Reader, Unit
-from ovnbridge.engine.world import Catalogue
+from ovnbridge.engine.world import IndexName
 from ovnbridge.model import address
 from ovnbridge.model.crd.base import Condition
 from ovnbridge.model.crd.nat_gateway import IptablesEIP, VpcNatGateway
@@ -23,7 +23,7 @@ from ovnbridge.model.resource import QOS_POLICY
 
 _KIND: Final = "QoSPolicy"
 _INVALID: Final = "ValidateQoSPolicyFailed"
-_USERS: Final = "qos-policy-users"
+_USERS: Final[IndexName[tuple[bool, str, str, str]]] = IndexName("qos-policy-users")
 _FOR_EIP = "EIP"
 _FOR_GATEWAY = "NATGW"
 _INNER = "eth0"
@@ -166,5 +166,5 @@ FEATURE: Final = Feature(
     name="qos-policy",
     kinds=(Kind(QOS_POLICY, QoSPolicy, optional=True),),
     units=(Unit("qos-policy", _KIND, _policy),),
-    indexes=(Catalogue(_USERS, "IptablesEIP", _by_policy), Catalogue(_USERS, "VpcNatGateway", _by_policy)),
+    indexes=(_USERS.catalogue("IptablesEIP", _by_policy), _USERS.catalogue("VpcNatGateway", _by_policy)),
 )

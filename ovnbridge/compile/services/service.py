@@ -349,6 +349,7 @@ FEATURE = Feature(
         service_index("timed-services", _has_own_timeout),
     ),
     writes=(Write(SERVICE, ("patch",)),),
+    not_in_kube_ovn=(),
 )
 
 

@@ -283,4 +283,5 @@ FEATURE = Feature(
         service_index(LOCAL_NODE_PORT_SERVICES, by_asked_node),
     ),
     owns={VARIABLES: ours},
+    not_in_kube_ovn=(),
 )

@@ -18,14 +18,14 @@ from ovnbridge.compile.subnets import foreign
 from ovnbridge.compile.subnets.spec import INVALID, SubnetProblem, accepted_spec, described
 from ovnbridge.engine.items import Fault
 from ovnbridge.engine.reader import Reader
-from ovnbridge.engine.world import Catalogue, Index
+from ovnbridge.engine.world import Index, IndexName
 from ovnbridge.model import address
 from ovnbridge.model.crd.subnet import Subnet, SubnetSpec
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import Node
 
 _SUBNETS_BY_CIDR: Final = "subnet-cidr-of-any-vpc"
-_PREFIX_LENGTHS: Final = "subnet-prefix-lengths"
+_PREFIX_LENGTHS: Final[IndexName[int]] = IndexName("subnet-prefix-lengths")
 """The prefix lengths that Subnets have, by IP version."""
 
 
@@ -194,5 +194,5 @@ INDEXES = (
     Index("subnet-within", "Subnet", _by_supernet),
     Index("subnet-egress-table", "Subnet", _by_egress_table),
     Index(_SUBNETS_BY_CIDR, "Subnet", lambda subnet: [str(net) for net in _networks(subnet)]),
-    Catalogue(_PREFIX_LENGTHS, "Subnet", lambda subnet: [(str(n.version), n.prefixlen) for n in _networks(subnet)]),
+    _PREFIX_LENGTHS.catalogue("Subnet", lambda subnet: [(str(n.version), n.prefixlen) for n in _networks(subnet)]),
 )

@@ -32,7 +32,7 @@ from ovnbridge.compile.subnets.spec import (
 )
 from ovnbridge.compile.subnets.vlan import Waiting, vlan_problem, vlan_view
 from ovnbridge.engine.reader import Reader
-from ovnbridge.engine.world import Catalogue, Index
+from ovnbridge.engine.world import Catalogue, Index, IndexName
 from ovnbridge.model import address
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.crd.ovn_nat import OvnEip
@@ -46,7 +46,7 @@ __all__ = ["CENTRALIZED", "DISTRIBUTED"]
 
 HOLDERS: Final = {"IP": IPS_BY_SUBNET, "Vip": VIPS_BY_SUBNET, "OvnEip": "eip-subnet"}
 """The index that finds each kind's objects by their subnet."""
-_HOLDERS: Final = "subnet-holders"
+_HOLDERS: Final[IndexName[tuple[str, str]]] = IndexName("subnet-holders")
 
 
 class SubnetView(msgspec.Struct, frozen=True, kw_only=True):
@@ -190,7 +190,7 @@ def leaving(reader: Reader, name: str) -> bool:
 
 def subnet_holder(kind: str, subnets: Callable[[Any], Iterable[str]]) -> Catalogue:
     """Return an index for `Feature.indexes` by which an object of `kind` blocks the deletion of `subnets(object)`."""
-    return Catalogue(_HOLDERS, kind, lambda value: [(name, (kind, value.metadata.key)) for name in subnets(value)])
+    return _HOLDERS.catalogue(kind, lambda value: [(name, (kind, value.metadata.key)) for name in subnets(value)])
 
 
 def holders_of(reader: Reader, name: str) -> dict[str, list[str]]:

@@ -300,4 +300,5 @@ FEATURE = Feature(
     units=(Unit("subnet-status", "Subnet", _subnet_status),),
     # A subnet's status contains the UUIDs of its DHCP_Options rows.
     facts=(Fact("DHCP_Options", DHCP_ROWS, lambda uuid, key, row: (dhcp_key(key), uuid)),),
+    tables=("SubnetUsage", "Refusal", COUNTED),
 )

@@ -11,6 +11,8 @@ from ovnbridge.compile.indexes import IPS_BY_SUBNET
 from ovnbridge.compile.options import ROUTER_MAC, Options, external_id, options, ours, router_mac
 from ovnbridge.compile.ownership import acl_scope, marked_with, name_of, subnet_of, vpc_scope
 from ovnbridge.compile.policies import node_access, subnet_acls
+from ovnbridge.compile.policies.node_access import OWN_NODE_ACL
+from ovnbridge.compile.policies.tiers import NODE_ACCESS
 from ovnbridge.compile.rows import marked, router_policy, router_port, uplink_port
 from ovnbridge.compile.services import hairpin
 from ovnbridge.compile.services.service import extra_load_balancers_of_switch, node_load_balancers
@@ -31,6 +33,7 @@ from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.feature import Fact, Feature, Kind
 from ovnbridge.engine.items import Event, Fault, Finalizer, Hold, Item, Pool, Row, Spec, warning
 from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.stored import StoredRow
 from ovnbridge.ipam import SubnetFacts
 from ovnbridge.model import address
 from ovnbridge.model.cluster_access import CLUSTER_ACCESS
@@ -257,6 +260,17 @@ def _linked_subnet(row: ActualRow, _: Key) -> tuple[str, ...]:
     return (name_of(row).removeprefix(router_port_name(external_id(row, "lr"), "")),)
 
 
+_KUBE_OVN_ACLS = (1000, 1001, 1900, 2100)
+"""The priorities of a private subnet's ACLs, of `allowEWTraffic`, and of the gateway's ACLs."""
+
+
+def _is_added_acl(row: StoredRow) -> bool:
+    """Return whether a switch's ACL is neither from `spec.acls` nor one that Kube-OVN derives from the Subnet."""
+    is_for_nodes = row.priority == NODE_ACCESS and "{" not in row.match and row.name != OWN_NODE_ACL
+    is_in_kube_ovn = "subnet" in row.ids or row.priority in _KUBE_OVN_ACLS or is_for_nodes
+    return row.is_acl_of(lambda parent: parent.table == "Logical_Switch") and not is_in_kube_ovn
+
+
 FEATURE = Feature(
     name="subnet",
     kinds=(Kind(SUBNET, Subnet), Kind(IP_RESOURCE, IP), Kind(OVN_EIP, OvnEip), Kind(NODE, Node)),
@@ -276,4 +290,5 @@ FEATURE = Feature(
         "DHCP_Options": _named_subnet,
     },
     checks=(Check("Subnet", _check),),
+    not_in_kube_ovn=(_is_added_acl,),
 )

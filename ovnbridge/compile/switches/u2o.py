@@ -140,4 +140,5 @@ FEATURE = Feature(
     kinds=(Kind(SUBNET, Subnet),),
     units=(Unit("u2o", "Subnet", _u2o),),
     owns={"Port_Group": marked_with("u2o"), "Address_Set": marked_with("isU2OOverlayCIDRs", "isU2ORoutePolicy")},
+    not_in_kube_ovn=(),
 )

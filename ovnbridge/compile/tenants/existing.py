@@ -14,7 +14,7 @@ from ovnbridge.compile.subnets.view import holders_of
 from ovnbridge.compile.tenants import classes, problems
 from ovnbridge.compile.tenants.problems import Problem
 from ovnbridge.engine.reader import Reader
-from ovnbridge.engine.world import Catalogue
+from ovnbridge.engine.world import Catalogue, IndexName
 from ovnbridge.model import tenant_objects
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.crd.subnet import Subnet
@@ -28,11 +28,11 @@ ATTACHMENT: Final = "NetworkAttachmentDefinition"
 RULE: Final = "OvnSnatRule"
 GENERATED_KINDS: Final = ("Vpc", "Subnet", RULE, ATTACHMENT)
 
-_OBJECTS: Final = "tenant-objects"
+_OBJECTS: Final[IndexName[tuple[str, str]]] = IndexName("tenant-objects")
 """The kind and key of each generated object by `Owner.text`. The key "" has an entry if there is any."""
-_OWNERS: Final = "tenant-owners"
+_OWNERS: Final[IndexName[Owner]] = IndexName("tenant-owners")
 """By namespace, the owners of generated Vpcs and Subnets."""
-_NETWORKS: Final = "tenant-networks"
+_NETWORKS: Final[IndexName[Owner]] = IndexName("tenant-networks")
 """By namespace, the owners that exist."""
 _USERS: Final = "tenant-subnet-users"
 """By Subnet, the namespaces that have IP objects in it."""
@@ -167,8 +167,8 @@ def _user_entries(ip: IP) -> tuple[tuple[str, str], ...]:
 
 
 INDEXES: Final = (
-    *(Catalogue(_OBJECTS, kind, partial(_object_entries, kind)) for kind in GENERATED_KINDS),
-    *(Catalogue(_OWNERS, kind, _owner_entries) for kind in ("Vpc", "Subnet")),
-    Catalogue(_NETWORKS, KIND, lambda network: ((network.metadata.namespace, _identity(network)),)),
+    *(_OBJECTS.catalogue(kind, partial(_object_entries, kind)) for kind in GENERATED_KINDS),
+    *(_OWNERS.catalogue(kind, _owner_entries) for kind in ("Vpc", "Subnet")),
+    _NETWORKS.catalogue(KIND, lambda network: ((network.metadata.namespace, _identity(network)),)),
     Catalogue(_USERS, "IP", _user_entries),
 )

@@ -10,6 +10,7 @@ from ovnbridge.compile.workloads import tenant_namespaces
 from ovnbridge.engine.feature import Feature, Kind, Write
 from ovnbridge.engine.items import Event, Item
 from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.ipam.prefixes import EXHAUSTED, POOL_USE
 from ovnbridge.model.crd.tenant import NetworkClass, TenantNetwork
 from ovnbridge.model.kube import Namespace, NetworkAttachmentDefinition
 from ovnbridge.model.resource import NETWORK_ATTACHMENT_DEFINITION, NETWORK_CLASS, TENANT_NETWORK
@@ -53,4 +54,5 @@ FEATURE: Final = Feature(
         Write(TENANT_NETWORK, ("patch",), status=True),
         Write(NETWORK_ATTACHMENT_DEFINITION, ("create", "delete")),
     ),
+    tables=(POOL_USE, EXHAUSTED),
 )

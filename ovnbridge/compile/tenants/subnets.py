@@ -12,7 +12,7 @@ from ovnbridge.compile.tenants import classes, existing, problems, ranges
 from ovnbridge.compile.tenants.existing import Network
 from ovnbridge.compile.tenants.problems import ASK, Problem
 from ovnbridge.engine.reader import Reader
-from ovnbridge.engine.world import Catalogue
+from ovnbridge.engine.world import IndexName
 from ovnbridge.ipam.prefixes import PrefixChoice
 from ovnbridge.model import address, tenant_objects
 from ovnbridge.model.crd.subnet import Subnet
@@ -147,7 +147,7 @@ def _name_problem(reader: Reader, network: Network, entry: TenantSubnet, field: 
         return None
     key = tenant_objects.attachment_key(network.key, entry.name)
     attachment = reader.get(NetworkAttachmentDefinition, key)
-    _, oldest = reader.by(ATTACHMENT_NAMES.name, key)[0]
+    _, oldest = reader.by(_NAMES, key)[0]
     is_taken = (
         oldest != network.key
         or reader.any(SUBNETS_BY_PROVIDER, tenant_objects.provider_name(network.key, entry.name))
@@ -167,7 +167,8 @@ def _attachment_names(network: TenantNetwork) -> Iterator[tuple[str, tuple[str, 
             yield tenant_objects.attachment_key(metadata.key, entry.name), (metadata.creation_timestamp, metadata.key)
 
 
-ATTACHMENT_NAMES: Final = Catalogue("tenant-attachment-names", existing.KIND, _attachment_names)
+_NAMES: Final[IndexName[tuple[str, str]]] = IndexName("tenant-attachment-names")
+ATTACHMENT_NAMES: Final = _NAMES.catalogue(existing.KIND, _attachment_names)
 
 
 def _from_pools(class_name: str, spec: NetworkClassSpec, entry: TenantSubnet, field: str) -> NewSubnet | Problem:

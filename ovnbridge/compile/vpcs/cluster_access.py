@@ -26,6 +26,7 @@ from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.items import Fault, Item, Row, annotation_fault, presentable, warning
 from ovnbridge.engine.option import Option
 from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.stored import policies_at
 from ovnbridge.model import address
 from ovnbridge.model.cluster_access import (
     CLUSTER_ACCESS,
@@ -289,4 +290,5 @@ FEATURE: Final = Feature(
     indexes=(ASKING,),
     owns={"Logical_Switch_Port": _is_localport, "Logical_Router_Policy": marked_with(_MARK)},
     options=AccessOptions,
+    not_in_kube_ovn=(policies_at(priorities.CLUSTER_ACCESS),),
 )

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from ovnbridge.compile import ovn_defects
-from ovnbridge.compile.options import LAYOUT_ANNOTATION, Options, options
+from ovnbridge.compile.options import LAYOUT_ANNOTATION, UNKNOWN_KINDS, Options, options
 from ovnbridge.compile.vpcs.interconnection import interconnection
 from ovnbridge.engine.feature import Fact, Feature, Kind
 from ovnbridge.engine.items import Annotations, Item, Member, Object, Row
@@ -175,4 +175,6 @@ FEATURE = Feature(
         Fact("NB_Global", _ENCRYPTED, lambda uuid, key, row: ("", row.get("ipsec"))),
         Fact("NB_Global", _BACKOFF, lambda uuid, key, row: ("", (row.get("options") or {}).get(_BACKOFF))),
     ),
+    not_in_kube_ovn=(),
+    tables=(UNKNOWN_KINDS, "Schema"),
 )

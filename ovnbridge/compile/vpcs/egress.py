@@ -36,6 +36,7 @@ from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.feature import Fact, Feature, Kind
 from ovnbridge.engine.items import Hold, Item
 from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.stored import StoredRow, policies_at
 from ovnbridge.model.address import family, split
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.vpc import Vpc
@@ -161,6 +162,10 @@ def _policy_scopes(row: ActualRow, _: Key) -> tuple[str, ...]:
     return (_node_scope(external_id(row, "node")),) if shared else ()
 
 
+def _is_of_large_layout(row: StoredRow) -> bool:
+    return policies_at(priorities.SUBNET_EGRESS)(row) and "subnet" not in row.ids
+
+
 FEATURE = Feature(
     name="gateway",
     kinds=(Kind(SUBNET, Subnet), Kind(NODE, Node)),
@@ -171,4 +176,5 @@ FEATURE = Feature(
     facts=(Fact("Logical_Router_Policy", _NEXT_HOPS, _next_hops),),
     owns={"Port_Group": marked_with("node"), "Logical_Router_Policy": marked_with("subnet", "node")},
     scopes={"Port_Group": _group_scopes, "Logical_Router_Policy": _policy_scopes},
+    not_in_kube_ovn=(policies_at(priorities.ECMP_EGRESS), _is_of_large_layout),
 )

@@ -35,7 +35,9 @@ from ovnbridge.compile.vpcs.default_hops import (
     wants_bfd,
 )
 from ovnbridge.compile.vpcs.failover import observed, states
+from ovnbridge.compile.vpcs.failover.states import TIMED_OUT
 from ovnbridge.compile.vpcs.mtu import INDEX, smallest
+from ovnbridge.compile.vpcs.session_start import WRITABLE
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Fault, Hold, Item, Member, Object, Row, presentable
@@ -255,6 +257,7 @@ FEATURE = Feature(
         "HA_Chassis_Group": lambda row, _: (port_scope(bfd.port_of(row)),),
         "HA_Chassis": lambda row, _: (port_scope(bfd.port_of(row)),),
     },
+    tables=(WRITABLE, TIMED_OUT),
 )
 
 

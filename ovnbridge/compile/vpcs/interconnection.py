@@ -200,4 +200,5 @@ FEATURE = Feature(
         "Logical_Router_Static_Route": lambda row, _: (_LEARNED,) if _created_by_ovn_ic(row) else (),
     },
     writes=(Write(NODE, ("patch",)),),
+    not_in_kube_ovn=(),
 )

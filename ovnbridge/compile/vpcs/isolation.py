@@ -23,9 +23,11 @@ from ovnbridge.compile.subnets import records
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view, subnets_of_vpc
 from ovnbridge.compile.vpcs import attachments, routed_by_upgrade
+from ovnbridge.compile.vpcs.routed_by_upgrade import UPGRADED
 from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.items import Item, Member, Row, annotation_fault, warning
 from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.stored import with_id
 from ovnbridge.engine.world import Index
 from ovnbridge.model import address
 from ovnbridge.model.crd.vpc import Vpc
@@ -283,4 +285,6 @@ FEATURE: Final = Feature(
     ),
     indexes=(_EXTERNAL_VPCS, _VPCS_BY_EXTRA_SUBNET, _U2O_SUBNETS, _UNDERLAYS),
     owns=dict.fromkeys(("Port_Group", "Address_Set"), marked_with(_MARK)),
+    not_in_kube_ovn=(with_id(_MARK),),
+    tables=(UPGRADED,),
 )

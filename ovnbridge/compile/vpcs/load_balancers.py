@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import re
 import zlib
 from collections.abc import Iterator, Mapping
 from typing import Any, Final, NamedTuple
@@ -15,6 +16,7 @@ from ovnbridge.compile.vpcs.attachments import attached_subnets
 from ovnbridge.engine.feature import Fact
 from ovnbridge.engine.items import Item, Row
 from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.stored import StoredRow
 from ovnbridge.model.ovn import Key
 from ovnbridge.model.service import AFFINITY_SECONDS
 
@@ -217,3 +219,11 @@ def _flushing(uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, Any]:
 
 
 FACTS: Final = (Fact("Load_Balancer", AFFINITY_TIMEOUT, _affinity), Fact("Load_Balancer", _FLUSHING, _flushing))
+
+
+def is_extra_balancer(row: StoredRow) -> bool:
+    """Return whether a row is a VPC's load balancer beyond Kube-OVN's six, such as `vpc-blue-eips-tcp-load`."""
+    if not (row.table == "Load_Balancer" and row.name.startswith("vpc-") and row.name.endswith("-load")):
+        return False
+    usual = re.fullmatch(r"vpc-(.+?)-(?:tcp|udp|sctp)(?:-sess)?-load", row.name)
+    return usual is None or usual[1] not in row.routers

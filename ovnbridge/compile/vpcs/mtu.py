@@ -7,7 +7,7 @@ from typing import Final
 
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view, subnets_of_vpc
 from ovnbridge.engine.reader import Reader
-from ovnbridge.engine.world import Catalogue
+from ovnbridge.engine.world import IndexName
 from ovnbridge.model.cluster_access import CLUSTER_ACCESS
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import Node
@@ -30,7 +30,8 @@ def _reported(node: Node) -> Iterator[tuple[str, int]]:
             yield network, int(text)
 
 
-INDEX: Final = Catalogue("mtus-by-network", "Node", _reported)
+_MTUS: Final[IndexName[int]] = IndexName("mtus-by-network")
+INDEX: Final = _MTUS.catalogue("Node", _reported)
 
 
 def smallest(reader: Reader, vpc: str, external: str) -> int:
@@ -51,14 +52,14 @@ def port_limit(reader: Reader, subnet: str) -> int:
     vpcs = (view.vpc, *reader.query(_peers, view.vpc))
     largest = max(reader.query(_largest, vpc) for vpc in vpcs)
     if reader.query(_has_link, view.vpc):
-        largest = max(largest, min(reader.by(INDEX.name, _OVERLAY), default=0))
+        largest = max(largest, min(reader.by(_MTUS, _OVERLAY), default=0))
     own = _of_pods(reader, view)
     return own if own < largest else 0
 
 
 def link_limit(reader: Reader, vpc: str) -> int:
     """Return the overlay's MTU, which a VPC's link to the nodes has, if the VPC's pods send larger packets, or 0."""
-    overlay = min(reader.by(INDEX.name, _OVERLAY), default=0)
+    overlay = min(reader.by(_MTUS, _OVERLAY), default=0)
     return overlay if overlay < reader.query(_largest, vpc) else 0
 
 
@@ -80,9 +81,9 @@ def _largest(reader: Reader, vpc: str) -> int:
 
 def _of_pods(reader: Reader, view: SubnetView) -> int:
     """Return the MTU of a routed subnet's pods. The default is the overlay's, also on a VLAN."""
-    return view.mtu or min(reader.by(INDEX.name, _OVERLAY), default=0)
+    return view.mtu or min(reader.by(_MTUS, _OVERLAY), default=0)
 
 
 def _of_subnet(reader: Reader, view: SubnetView) -> int:
     network = view.network if view.vlan else _OVERLAY
-    return view.mtu or min(reader.by(INDEX.name, network), default=0)
+    return view.mtu or min(reader.by(_MTUS, network), default=0)

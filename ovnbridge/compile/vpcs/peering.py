@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 
 from ovnbridge.compile import priorities
@@ -11,6 +12,7 @@ from ovnbridge.compile.subnets.view import SubnetView
 from ovnbridge.compile.vpcs.routes import route_problem
 from ovnbridge.engine.items import Fault, Item
 from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.stored import StoredRow
 from ovnbridge.model.address import contains, family, normalise
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.vpc import Vpc, VpcPeering
@@ -109,3 +111,9 @@ def peering_ports(reader: Reader, vpc: Vpc, peered: dict[str, VpcPeering]) -> It
         }
         # Clear `gateway_chassis`, in case an external port had this name before.
         yield router_port(name, router, router_mac(reader, name), columns, members=("gateway_chassis",))
+
+
+def is_exemption(row: StoredRow) -> bool:
+    """Return whether a row is from `exemptions`. Only its match tells it from an entry of `policyRoutes`."""
+    has_match = re.fullmatch(r"(inport == \{[^}]*\} && )?ip[46]\.dst == [\da-f.:/]+", row.match) is not None
+    return row.is_plain_policy(priorities.TO_PEER) and row.action == "allow" and has_match

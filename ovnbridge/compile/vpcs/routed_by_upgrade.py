@@ -18,16 +18,16 @@ from ovnbridge.engine.world import World
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.names import DEFAULT_ISOLATION, ISOLATION, ROUTED_VPCS, router_port_name
 
-_UPGRADED: Final = "IsolatedBeforeStart"
+UPGRADED: Final = "IsolatedBeforeStart"
 """World table: the Vpcs that had a default which isolates, and no list, when this process started."""
 
 
 def observe(world: World, name: str, vpc: Vpc | None) -> Vpc | None:
     """Note a Vpc that release 0.3.0 left. A default that is set while the controller runs leaves no VPC routed."""
     if vpc is None or not _sets_isolation(vpc) or ROUTED_VPCS in vpc.metadata.all_annotations():
-        world.put(_UPGRADED, name, None)
+        world.put(UPGRADED, name, None)
     elif world.get("Options", "") is None:  # The options are stored after the first list of all objects.
-        world.put(_UPGRADED, name, True)
+        world.put(UPGRADED, name, True)
     return vpc
 
 
@@ -65,7 +65,7 @@ def routed_vpcs(reader: Reader) -> tuple[str, ...]:
     recorded = reader.query(_recorded)
     if recorded is not None:
         names = [name for name in recorded.split(",") if name]
-    elif reader.get(_UPGRADED, options(reader).cluster_router):
+    elif reader.get(UPGRADED, options(reader).cluster_router):
         names = [name for name in reader.keys("Vpc") if _has_external_port(reader, name)]
     else:
         names = []

@@ -10,6 +10,7 @@ from ovnbridge.compile.indexes import VPCS_BY_NAMESPACE
 from ovnbridge.compile.options import PROTOCOLS, Options, external_id, options, ours
 from ovnbridge.compile.ownership import name_of, only_marked, subnet_of, vpc_scope
 from ovnbridge.compile.rows import address_set, logical_router
+from ovnbridge.compile.source_routes import is_source_policy
 from ovnbridge.compile.subnets.foreign import ExistingRouter, foreign_ports, is_external
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.subnets.view import SubnetView, broken_subnets, connects_underlay, subnet_view, subnets_of_vpc
@@ -28,6 +29,8 @@ from ovnbridge.compile.vpcs.evpn import rows as evpn_rows
 from ovnbridge.compile.vpcs.evpn import status as evpn_status
 from ovnbridge.compile.vpcs.evpn.owners import Owner
 from ovnbridge.compile.vpcs.failover import states
+from ovnbridge.compile.vpcs.load_balancers import is_extra_balancer
+from ovnbridge.compile.vpcs.peering import is_exemption
 from ovnbridge.engine.admission import CONFLICT, CREATE, DELETE, FORBIDDEN, Caution, Check, Denial, Request
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.disputes import NAME_IN_USE
@@ -295,6 +298,7 @@ FEATURE = Feature(
         "HA_Chassis": _group_scopes,
     },
     checks=(Check("Vpc", _check),),
+    not_in_kube_ovn=(is_exemption, is_source_policy, is_extra_balancer),
 )
 
 

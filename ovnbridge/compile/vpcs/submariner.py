@@ -22,6 +22,7 @@ from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Event, Item
 from ovnbridge.engine.option import Option
 from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.stored import with_id
 from ovnbridge.model import address
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.submariner import ENDPOINT, REMOTE_CIDRS, Endpoint
@@ -158,4 +159,5 @@ FEATURE = Feature(
     units=(Unit("submariner", "Options", _clusters),),
     owns={"Logical_Router_Policy": marked_with(_MARK)},
     options=SubmarinerOptions,
+    not_in_kube_ovn=(with_id(_MARK),),
 )

@@ -14,7 +14,7 @@ from ovnbridge.compile.indexes import VPCS_BY_NAMESPACE
 from ovnbridge.compile.options import options
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.engine.reader import Reader
-from ovnbridge.engine.world import Catalogue
+from ovnbridge.engine.world import IndexName
 from ovnbridge.model.crd.tenant import TenantNetwork
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import Namespace
@@ -33,7 +33,8 @@ def _by_namespace(network: TenantNetwork) -> Iterator[tuple[str, tuple[bool, str
         yield metadata.namespace, (metadata.deleting, metadata.creation_timestamp, metadata.name)
 
 
-PRIMARY_NETWORKS: Final = Catalogue("primary-tenant-networks", "TenantNetwork", _by_namespace)
+_PRIMARY: Final[IndexName[tuple[bool, str, str]]] = IndexName("primary-tenant-networks")
+PRIMARY_NETWORKS: Final = _PRIMARY.catalogue("TenantNetwork", _by_namespace)
 
 
 def first_primary(reader: Reader, namespace: str) -> str:
@@ -41,7 +42,7 @@ def first_primary(reader: Reader, namespace: str) -> str:
 
     One that is being deleted comes last.
     """
-    networks = reader.by(PRIMARY_NETWORKS.name, namespace)
+    networks = reader.by(_PRIMARY, namespace)
     return str(networks[0][-1]) if networks else ""
 
 

@@ -406,4 +406,5 @@ FEATURE = Feature(
     indexes=INDEXES,
     checks=(Check("Vip", _check, (*holders.INDEXES, Index("admission-pod-vip", "Pod", _by_address_user))),),
     leases=(LeaseRecord("Vip", vip_owner, vip_lease, shared_with=lambda vip: vip.metadata.label(LABEL_IP_RESERVED)),),
+    not_in_kube_ovn=(),
 )

@@ -258,4 +258,5 @@ FEATURE = Feature(
         GRANTS,
         Index(_PODS_BY_ADDRESS, "Pod", _annotated_addresses),
     ),
+    tables=(LISTENING,),
 )

@@ -25,7 +25,16 @@ from ovnbridge.model.shared_rate import MEGABIT
 from ovnbridge.node import plan
 from ovnbridge.node.compile import evpn, limits
 from ovnbridge.node.compile.access.marks import OVN_ZONES
-from ovnbridge.node.compile.options import DATAPATH, OPTIONS, TUNNEL_ENDS, message, options, this_node
+from ovnbridge.node.compile.options import (
+    DATAPATH,
+    HOST_ADDRESSES,
+    HOST_NETWORKS,
+    OPTIONS,
+    TUNNEL_ENDS,
+    message,
+    options,
+    this_node,
+)
 from ovnbridge.node.compile.provider_network import MAC_MAPPINGS, MAPPINGS, mac_mappings, mappings
 from ovnbridge.node.compile.rows import bridge, link, port, switch_settings
 from ovnbridge.node.names import (
@@ -194,6 +203,7 @@ FEATURE = Feature(
     indexes=(Index(PORTS_OF, "PodPort", lambda port: (pod_of(port.ids),)),),
     facts=(Fact("Interface", TUNNEL_ENDS, _tunnel_end), Fact("Open_vSwitch", DATAPATH, _datapath)),
     owns={"Port": _removable, "QoS": _of_a_pod, "Queue": _of_a_pod},
+    tables=(Encapsulation.__name__, HOST_ADDRESSES, HOST_NETWORKS),
 )
 
 

@@ -4,7 +4,7 @@ Each controller deletes only the rows that it recognises. Any other row stays in
 describes it. So this module marks such rows for the successor, or deletes them:
 
 - To ovnbridge: Kube-OVN before 1.15 has static routes without any external_ids. They get the vendor mark.
-- To Kube-OVN: rows that only ovnbridge writes are deleted. The port groups of policies are the exception, because pods
+- To Kube-OVN: the rows of `Feature.not_in_kube_ovn` are deleted. The port groups of policies stay, because pods
   would be unprotected until Kube-OVN has written its own. They are disguised as the groups of NetworkPolicies that do
   not exist, which Kube-OVN deletes at its start. It finds a group by the name NAME.NAMESPACE, so `sel1f` becomes
   `sel1f.ovnbridge` with `np=ovnbridge/sel1f`.
@@ -16,11 +16,12 @@ still to do.
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Container, Iterator
 from typing import Any, Final
 
-from ovnbridge.compile import priorities
-from ovnbridge.model.evpn import is_segment_router
+from ovnbridge.compile import ecmp
+from ovnbridge.engine.stored import StoredRow
+from ovnbridge.features import FEATURES
 from ovnbridge.model.ovn import VENDOR
 from ovnbridge.operations.installation.cluster import Json
 from ovnbridge.ovsdb.commit import fence
@@ -29,28 +30,8 @@ from ovnbridge.ovsdb.log import WireTables, read_log, standalone_record
 DISGUISE: Final = "ovnbridge"
 """The namespace in the key `np` of disguised groups and sets."""
 _OWN_OPTIONS: Final = ("bfd-min-rx", "bfd-min-tx")
-_OWN_KEYS: Final = frozenset(
-    {"ovn-workaround", "ovn-nat", "submariner", "isolates", "flow-records", "fragments-of-vpc", "evpn"}
-)
-"""The external_ids of features that Kube-OVN lacks, or implements with other rows."""
 _POLICY_KEYS: Final = frozenset({"selects", "cidrs"})
-_KUBE_OVN_POLICIES: Final = frozenset(
-    {31000, 30060, 30050, 30000, 29500, 29400, 29250, 29200, 29190, 29150, 29100, 29090, 29000}
-)
-"""The priorities of the router policies that Kube-OVN writes for its own purposes."""
-_KUBE_OVN_SWITCH_ACLS: Final = frozenset({1000, 1001, 1900, 2100})
-"""The priorities of a private subnet's ACLs, of `allowEWTraffic`, and of the gateway's ACLs."""
 _SECURITY_GROUP: Final = "ovn.sg."
-_DENY_ALL: Final = "ovn.sg.kubeovn_deny_all"
-_DENY_ALL_DROP: Final = 2003
-_DENY_LAST: Final = "ovn.sg.kubeovn_deny_last"
-_VPC_BALANCER: Final = re.compile(r"vpc-(.+?)-(?:tcp|udp|sctp)(?:-sess)?-load")
-_ONE_HOP_OF_SEVERAL: Final = re.compile(r"\((.*)\) && ip[46]\.src\[0\.\.\d+\] == \{[\d,]+\}")
-"""The match of `compile/ecmp.py`."""
-_SOURCE_ROUTE: Final = re.compile(r"\(?ip[46]\.src == \{[^}]*\} && ip[46]\.dst == \{.*")
-"""The match of `compile/source_routes.py`."""
-_TO_PEER: Final = re.compile(r"(inport == \{[^}]*\} && )?ip[46]\.dst == [\da-f.:/]+")
-"""The match of `compile/vpcs/peering.py`."""
 _REFERENCE: Final = re.compile(r"(?<=[@$])[\w.]+?(?=(?:_ip[46])?(?:[^\w.]|$))")
 """The name of a group in a match: `@NAME`, or `$NAME_ip4` for the address set that OVN derives from it."""
 
@@ -139,41 +120,36 @@ def _own_children(tables: WireTables) -> Iterator[list[Json]]:
             for child, acl in _children(tables, parent, "acls", "ACL"):
                 if ids_of(acl).get("vendor") != VENDOR:
                     continue
-                if _is_own_acl(table, parent, acl):
+                if FEATURES.kube_ovn_lacks(_stored("ACL", acl, _stored(table, parent))):
                     yield [_detach(table, uuid, "acls", child)]
                 elif parent["name"].startswith(_SECURITY_GROUP) and acl.get("options", ["map", []])[1]:
                     # Kube-OVN applies all ACLs of security groups before load balancing.
                     yield [_operation("update", "ACL", child, row={"options": ["map", []]})]
     for uuid, switch in _marked(tables, "Logical_Switch"):
         for child, port in _children(tables, switch, "ports", "Logical_Switch_Port"):
-            if ids_of(port).keys() & _OWN_KEYS:
+            if FEATURES.kube_ovn_lacks(_stored("Logical_Switch_Port", port, _stored("Logical_Switch", switch))):
                 yield [_detach("Logical_Switch", uuid, "ports", child)]
 
 
-def _is_own_acl(table: str, parent: Json, acl: Json) -> bool:
-    priority = acl.get("priority", 0)
-    if ids_of(acl).keys() & _OWN_KEYS or acl["match"].startswith("flags.loopback"):
-        return True
-    if table == "Logical_Switch":
-        is_for_nodes = priority == 3000 and "{" not in acl["match"]
-        return "subnet" not in ids_of(acl) and priority not in _KUBE_OVN_SWITCH_ACLS and not is_for_nodes
-    if parent["name"] == _DENY_ALL:
-        return bool(priority != _DENY_ALL_DROP)
-    return "node" in ids_of(parent) and "{" in acl["match"]  # Kube-OVN's ACLs for a node have one address each
+def _stored(table: str, row: Json, parent: StoredRow | None = None, routers: Container[str] = ()) -> StoredRow:
+    ids = {name: value for name, value in ids_of(row).items() if name != "vendor"}
+    columns = {
+        name: row[name] for name in ("name", "priority", "match", "action") if isinstance(row.get(name), str | int)
+    }
+    return StoredRow(table=table, ids=ids, parent=parent, routers=routers, **columns)
 
 
 def _router_policies(tables: WireTables, uuid: str, router: Json) -> Iterator[list[Json]]:
     """Remove ovnbridge's own policies, and join the policies of one entry of `policyRoutes` again."""
     divided: dict[tuple[int, str], dict[str, Json]] = {}
     for child, policy in _children(tables, router, "policies", "Logical_Router_Policy"):
-        ids = ids_of(policy)
-        if ids.pop("vendor", "") != VENDOR:
+        if ids_of(policy).get("vendor") != VENDOR:
             continue
         priority = policy.get("priority", 0)
-        if _is_own_policy(policy, ids):
+        if FEATURES.kube_ovn_lacks(_stored("Logical_Router_Policy", policy, _stored("Logical_Router", router))):
             yield [_detach("Logical_Router", uuid, "policies", child)]
-        elif whole := _ONE_HOP_OF_SEVERAL.fullmatch(policy["match"]):
-            divided.setdefault((priority, whole[1]), {})[child] = policy
+        elif whole := ecmp.undivided(policy["match"]):
+            divided.setdefault((priority, whole), {})[child] = policy
     for (_, match), policies in divided.items():
         first, *others = policies
         hops = sorted({hop for policy in policies.values() for hop in _elements(policy.get("nexthops"))})
@@ -181,28 +157,12 @@ def _router_policies(tables: WireTables, uuid: str, router: Json) -> Iterator[li
         yield [joined, *(_detach("Logical_Router", uuid, "policies", other) for other in others)]
 
 
-def _is_own_policy(policy: Json, ids: dict[str, str]) -> bool:
-    priority, match = policy.get("priority", 0), policy["match"]
-    if not ids:  # from a Vpc's spec
-        if priority == priorities.TO_PEER:
-            return policy["action"] == "allow" and _TO_PEER.fullmatch(match) is not None
-        return priority == priorities.SOURCE_ROUTE and _SOURCE_ROUTE.fullmatch(match) is not None
-    is_of_large_layout = priority == priorities.SUBNET_EGRESS and "subnet" not in ids
-    return bool(ids.keys() & _OWN_KEYS) or priority not in _KUBE_OVN_POLICIES or is_of_large_layout
-
-
 def _own_rows(tables: WireTables) -> Iterator[list[Json]]:
     """Delete ovnbridge's own routers, load balancers, groups and sets."""
     routers = {router["name"] for _, router in _marked(tables, "Logical_Router")}
     for table in ("Logical_Router", "Load_Balancer", "Port_Group", "Address_Set"):
         for uuid, row in _marked(tables, table):
-            name = row["name"]
-            is_placeholder = name.startswith("arp_workaround.") or is_segment_router(name)
-            is_own = bool(ids_of(row).keys() & _OWN_KEYS) or name == _DENY_LAST or is_placeholder
-            if table == "Load_Balancer" and name.startswith("vpc-") and name.endswith("-load"):
-                of_vpc = _VPC_BALANCER.fullmatch(name)
-                is_own = of_vpc is None or of_vpc[1] not in routers  # such as vpc-blue-eips-tcp-load
-            if is_own:
+            if FEATURES.kube_ovn_lacks(_stored(table, row, routers=routers)):
                 yield [_operation("delete", table, uuid)]
 
 

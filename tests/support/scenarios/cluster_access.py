@@ -89,7 +89,7 @@ TWINS = (
 
 def agent(cluster, name, *forged, features=WITHOUT_KUBE_PROXY):
     """Return the engine of a node's agent. `forged` are objects that the controller has not corrected yet."""
-    world = World(features.indexes)
+    world = World(features.indexes, features.tables)
     world.put(OPTIONS, "", NodeOptions(node_name=name, service_cidrs=("10.96.0.0/12",)))
     world.put(HOST_ADDRESSES, "", (NODES[name],))
     world.put(HOST_NETWORKS, "", (f"{NODES[name]}/24",))

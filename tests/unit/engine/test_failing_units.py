@@ -82,6 +82,7 @@ def assert_a_new_pod_comes_and_goes(cluster):
 def controller():
     plant = Plant(FEATURES.units)
     with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(FEATURES, "tables", {*FEATURES.tables, SWITCH})
         patch.setattr(FEATURES, "units", plant.units)
         yield every_kind(), plant
 
@@ -114,7 +115,9 @@ def test_a_unit_of_the_controller(controller, unit):
 
 @pytest.fixture(scope="module")
 def node_world(controller):
-    return agent(controller[0], "n-1").world
+    world = agent(controller[0], "n-1").world
+    world.put(SWITCH, "", "off")
+    return world
 
 
 def write(engine, kernel):

@@ -11,6 +11,8 @@ from ovnbridge.compile.vpcs.evpn.owners import Membership, Owner
 from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.items import Fault, Item, warning
 from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.stored import with_id
+from ovnbridge.model.evpn import is_segment_router
 
 
 def _network(reader: Reader, owner: Owner) -> Iterator[Item]:
@@ -42,4 +44,5 @@ FEATURE: Final = Feature(
     facts=(owners.FACT,),
     owns={"Logical_Router_Policy": marked_with(rows.MARK)},
     options=records.EvpnOptions,
+    not_in_kube_ovn=(with_id(rows.MARK), lambda row: row.parent is None and is_segment_router(row.name)),
 )

@@ -20,7 +20,7 @@ from ovnbridge.compile.vpcs import chassis_group
 from ovnbridge.compile.vpcs.evpn.owners import Owner
 from ovnbridge.compile.vpcs.failover.observed import hosting_chassis
 from ovnbridge.engine.reader import Reader
-from ovnbridge.engine.world import Catalogue
+from ovnbridge.engine.world import IndexName
 from ovnbridge.model.evpn import (
     ESTABLISHED,
     NODE_REPORT,
@@ -60,12 +60,13 @@ def _reported(node: Node) -> Iterator[tuple[str, Sessions | VniReport]]:
         yield f"{node.metadata.name} {vni}", entry
 
 
-INDEX: Final = Catalogue("evpn-reports", "Node", _reported)
+_REPORTS: Final[IndexName[Sessions | VniReport]] = IndexName("evpn-reports")
+INDEX: Final = _REPORTS.catalogue("Node", _reported)
 
 
 def sessions_of(reader: Reader, node: str) -> Sessions | None:
     """Return the sessions of a node's speaker, or None if it reports nothing."""
-    return next(iter(reader.by(INDEX.name, node)), None)
+    return next((one for one in reader.by(_REPORTS, node) if isinstance(one, Sessions)), None)
 
 
 def has_session(reader: Reader, node: str) -> bool:
@@ -76,7 +77,7 @@ def has_session(reader: Reader, node: str) -> bool:
 
 def report_of(reader: Reader, node: str, vni: int) -> VniReport | None:
     """Return what a node's speaker reports about a VNI."""
-    return next(iter(reader.by(INDEX.name, f"{node} {vni}")), None)
+    return next((one for one in reader.by(_REPORTS, f"{node} {vni}") if isinstance(one, VniReport)), None)
 
 
 def gateway_port(owner: Owner) -> str:

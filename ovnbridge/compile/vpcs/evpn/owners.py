@@ -18,7 +18,7 @@ from ovnbridge.compile.subnets.view import leaving, subnet_view
 from ovnbridge.engine.feature import Fact
 from ovnbridge.engine.items import Fault
 from ovnbridge.engine.reader import Reader
-from ovnbridge.engine.world import Catalogue, Index
+from ovnbridge.engine.world import Catalogue, Index, IndexName
 from ovnbridge.model.crd.bgp import EvpnConf, EvpnConfSpec
 from ovnbridge.model.egress_plan import LARGEST_VNI, is_route_target
 from ovnbridge.model.evpn import EVPN, vpc_of_fabric
@@ -31,7 +31,7 @@ _FIELD: Final = f"metadata.annotations[{EVPN}]"
 _GATEWAY: Final = "VpcEgressGateway"
 _SWITCH_VNI: Final = "SwitchVni"
 """World table: the VNI of each switch in NB that has one. Key: name."""
-_USERS: Final = "evpn-conf-users"
+_USERS: Final[IndexName[Owner]] = IndexName("evpn-conf-users")
 _SWITCHES: Final = Index("switches-by-vni", _SWITCH_VNI, lambda vni: (vni,))
 _CONFS: Final = Index("evpn-confs-by-vni", "EvpnConf", lambda conf: (str(conf.spec.vni),))
 ASKING_VPCS: Final = filtered_index("evpn-vpcs", "Vpc", lambda vpc: vpc.metadata.annotation(EVPN))
@@ -184,7 +184,7 @@ def _users(kind: str) -> Catalogue:
         conf = value.spec.evpn_conf if kind == _GATEWAY else value.metadata.annotation(EVPN)
         return ((conf, Owner(kind, value.metadata.key)),) if conf else ()
 
-    return Catalogue(_USERS, kind, mentions)
+    return _USERS.catalogue(kind, mentions)
 
 
 INDEXES: Final[tuple[Index | Catalogue, ...]] = (
