@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (1484a53bb7adbc29) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (8301c4949761cd38) by `make manifests`; do not edit.
 # The permissions of the controller and the node agent, for Kube-OVN's ServiceAccounts in kube-system. The names differ
 # from those of Kube-OVN's roles, which an operator would restore. See docs/install/kube-ovn-manifests.md.
 ---
@@ -53,6 +53,9 @@ rules:
   - apiGroups: [ovnbridge.io]
     resources: [networkclasses]
     verbs: [get, list, watch]
+  - apiGroups: [ovnbridge.io]
+    resources: [nodemessages]
+    verbs: [get, list, watch, create, patch]
   - apiGroups: [ovnbridge.io]
     resources: [tenantnetworks]
     verbs: [get, list, watch, patch]
@@ -178,6 +181,9 @@ rules:
     verbs: [get, patch]
   - apiGroups: [networking.k8s.io]
     resources: [servicecidrs]
+    verbs: [get, list, watch]
+  - apiGroups: [ovnbridge.io]
+    resources: [nodemessages]
     verbs: [get, list, watch]
   - apiGroups: [""]
     resources: [events]

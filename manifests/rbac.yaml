@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (1484a53bb7adbc29) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (8301c4949761cd38) by `make manifests`; do not edit.
 # The ServiceAccounts and RBAC permissions of the controller (ovn) and the node agent (kube-ovn-cni), for a cluster
 # whose workloads you deploy yourself. ovnbridge.yaml contains the same objects.
 ---
@@ -60,6 +60,9 @@ rules:
   - apiGroups: [ovnbridge.io]
     resources: [networkclasses]
     verbs: [get, list, watch]
+  - apiGroups: [ovnbridge.io]
+    resources: [nodemessages]
+    verbs: [get, list, watch, create, patch]
   - apiGroups: [ovnbridge.io]
     resources: [tenantnetworks]
     verbs: [get, list, watch, patch]
@@ -192,6 +195,9 @@ rules:
     verbs: [get, patch]
   - apiGroups: [networking.k8s.io]
     resources: [servicecidrs]
+    verbs: [get, list, watch]
+  - apiGroups: [ovnbridge.io]
+    resources: [nodemessages]
     verbs: [get, list, watch]
   - apiGroups: [""]
     resources: [events]

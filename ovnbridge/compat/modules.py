@@ -167,6 +167,7 @@ MOVED = {
     "ovnbridge.operations.observers": "ovnbridge.operations.checks.observers",
     "ovnbridge.operations.ovn_trace": "ovnbridge.operations.tracing.ovn_trace",
     "ovnbridge.operations.path": "ovnbridge.operations.paths.path",
+    "ovnbridge.operations.paths.cluster_access": "ovnbridge.compat.access_paths",
     "ovnbridge.operations.path_node": "ovnbridge.operations.paths.node",
     "ovnbridge.operations.path_walk": "ovnbridge.operations.paths.walk",
     "ovnbridge.operations.policy_check": "ovnbridge.operations.policy.check",

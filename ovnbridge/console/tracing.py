@@ -77,7 +77,8 @@ def trace(snapshot: Snapshot, question: Question, viewer: Viewer, *, seen: bool)
     run = None if viewer.is_tenant else snapshot.ovn_trace
     tracer = Tracer(snapshot.state, run) if run is not None else None
     topology = tracer.topology if tracer is not None else Topology(snapshot.state)
-    walker = Walker(topology, tracer, tracer.eip_entry) if tracer else Walker(topology, WantedNetwork(topology))
+    network = tracer or WantedNetwork(topology)
+    walker = Walker(topology, network, network.eip_entry)
     ends = Ends(snapshot.state, topology.reach, "", topology)
     asked = question
     question = _with_present_pods(topology, question)

@@ -100,6 +100,8 @@ class Topology:
             if (vni := (columns.get("other_config") or {}).get(VNI_OPTION))
         }
         """For each switch with a VNI, a port that stands for the fabric's VTEPs. They have no row in NB."""
+        self.node_rows: dict[str, Any] = {}
+        """The `node_rows.NodeRows` of the nodes that a path has passed."""
         self._gateways: dict[str, list[RouterPort]] = {}
         self._by_address: dict[str, list[Port]] = {}
         self._slices: dict[str, list[EndpointSlice]] = {}
@@ -243,6 +245,10 @@ class Topology:
     def node_at(self, host: str) -> str:
         """Return the node that has an address, or ""."""
         return next((name for name, end in self.nodes.items() if host in end.addresses), "")
+
+    def node_of(self, port: Port) -> str:
+        """Return a pod's node. Any node stands in for a missing one, and "" if there are no nodes."""
+        return port.node if port.node in self.nodes else next(iter(self.nodes), "")
 
     def host_pod(self, key: str) -> End | None:
         """Return the endpoint of a host-network pod, with its node's addresses."""

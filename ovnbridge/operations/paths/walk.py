@@ -9,9 +9,8 @@ from msgspec.structs import replace
 
 from ovnbridge.model.names import node_port_name
 from ovnbridge.model.service import ANNOUNCED_BY, outer_addresses
-from ovnbridge.operations.paths.cluster_access import Admitted, ClusterAccess, IntoVpc
 from ovnbridge.operations.paths.gateways import Gateways, Passed
-from ovnbridge.operations.paths.node import Forwarded, Kernel, Origin, node_port, unserved
+from ovnbridge.operations.paths.node import IntoVpc, Kernel, Origin, Result, service_at, unserved
 from ovnbridge.operations.paths.path import ITSELF, Flow, Leg, Network, Path, Place
 from ovnbridge.operations.paths.reachability import End
 from ovnbridge.operations.paths.topology import Port, Topology
@@ -126,34 +125,19 @@ class Walker:
         return next((answer for answer in answers if answer.verdict != "delivered"), None)
 
     def _from_link(self, before: Path, sender: Port, vpc: str) -> Iterator[Path]:
-        """Continue at the sender's own node. In manifests, a pod has none, and any node stands for it."""
-        topology = self._topology
-        node = sender.node if sender.node in topology.nodes else next(iter(topology.nodes), "")
-        for result in ClusterAccess(topology, node).from_vpc(before, sender, vpc):
-            if not isinstance(result, Admitted):
-                yield from self._after_cluster_access(result)
-            elif node:
-                yield from self._in_kernel(result.path, node, "wire")
-            else:
-                yield replace(result.path, text="to its node, which forwards it")
-
-    def _after_cluster_access(self, result: Path | IntoVpc) -> Iterator[Path]:
-        if isinstance(result, IntoVpc):
-            yield from self._in_ovn(result.path, result.port)
-        else:
-            yield result
+        """Continue at the sender's own node."""
+        node = self._topology.node_of(sender)
+        return self._after_node(Kernel(self._topology, node).from_vpc(before, sender, vpc), node, "ovn")
 
     def _at_node(self, before: Path, node: str, origin: Origin) -> Iterator[Path]:
-        taken = ClusterAccess(self._topology, node).into_vpc(before, origin)
-        for result in taken:
-            yield from self._after_cluster_access(result)
-        if not taken:
-            yield from self._in_kernel(before, node, origin)
+        return self._after_node(Kernel(self._topology, node).handle(before, origin), node, origin)
 
-    def _in_kernel(self, before: Path, node: str, origin: Origin) -> Iterator[Path]:
-        for result in Kernel(self._topology, node).handle(before, origin):
-            if not isinstance(result, Forwarded):
+    def _after_node(self, results: Iterator[Result], node: str, origin: Origin) -> Iterator[Path]:
+        for result in results:
+            if isinstance(result, Path):
                 yield result
+            elif isinstance(result, IntoVpc):
+                yield from self._in_ovn(result.path, result.port)
             elif result.to == "ovn":
                 yield from self._in_ovn(result.path, self._topology.ports[node_port_name(node)])
             elif origin == "process":
@@ -256,8 +240,5 @@ def _in_fabric(before: Path, port: Port) -> Path:
 
 def service_name(topology: Topology, flow: Flow) -> str:
     """Return the name of the Service that a packet is sent to, or ""."""
-    for service in topology.services_at(flow.target):
-        if any((port.protocol.lower(), port.port) == (flow.protocol, flow.port) for port in service.spec.ports or ()):
-            return service.metadata.key
-    service_and_port = node_port(topology, flow) if topology.node_at(flow.target) else None
-    return service_and_port[0].metadata.key if service_and_port is not None else ""
+    service = service_at(topology, flow)
+    return service.metadata.key if service is not None else ""

@@ -39,7 +39,8 @@ class Checker:
     def __init__(self, state: ControllerState, namespace: str = "") -> None:
         self.topology = Topology(state)
         self.ends = Ends(state, self.topology.reach, namespace, self.topology)
-        self._walker = Walker(self.topology, WantedNetwork(self.topology))
+        network = WantedNetwork(self.topology)
+        self._walker = Walker(self.topology, network, network.eip_entry)
 
     def paths(self, source: End, target: Target) -> list[Path]:
         """Return the paths of a connection, in each address family that both endpoints have. Raises InputError."""

@@ -17,6 +17,7 @@ from ovnbridge.model.evpn import fabric_switch
 from ovnbridge.model.ovn import Key
 from ovnbridge.model.service import Backend
 from ovnbridge.operations.paths.evaluate import Packet, compiled
+from ovnbridge.operations.paths.nat import Translations
 from ovnbridge.operations.paths.path import ITSELF, Flow, Leg, Place
 from ovnbridge.operations.paths.topology import Port, RouterPort, Topology
 
@@ -44,11 +45,26 @@ class WantedNetwork:
             self._policies.setdefault(router, []).append(columns)
         for port in topology.router_ports.values():
             self._ports.setdefault(port.router, []).append(port)
+        members = topology.state.engine.desired.members
+        balancers = {key: {**members("Load_Balancer", key), **row} for key, row, _ in topology.rows("Load_Balancer")}
+        self._nat = Translations(topology, (key for key, _, _ in topology.rows("NAT")), balancers)
+
+    def eip_entry(self, flow: Flow) -> Port | None:
+        """Return the port at which a packet for an EIP enters OVN from the physical network."""
+        entry = self._nat.entry(flow)
+        return entry[0] if entry is not None else None
+
+    def _neighbour(self, switch: str, host: str, flow: Flow) -> Port | RouterPort | None:
+        """Return the port that answers ARP for an address. A router does that for its EIPs."""
+        router = self._nat.router_port(flow) if host == flow.target else None
+        if router is not None and router.uplink is not None and router.uplink.switch == switch:
+            return router
+        return self._topology.neighbour(switch, host)
 
     def carry(self, entry: Port, flow: Flow) -> list[Leg]:
         """Forward a packet that enters at a port."""
         topology = self._topology
-        hop = topology.neighbour(entry.switch, flow.target)
+        hop = self._neighbour(entry.switch, flow.target, flow)
         if hop is None and not topology.on_link(entry.switch, flow.target):
             hop = topology.default_hop(entry)
         return list(self._switch(Leg(flow=flow), entry, entry, hop, flow.target, _MAX_HOPS))
@@ -163,6 +179,7 @@ class WantedNetwork:
     def _router(self, before: Leg, sender: Port, entry: RouterPort, ttl: int) -> Iterator[Leg]:
         before = replace(before, places=(*before.places, Place("vpc", entry.router)))
         for leg in self._load_balance(before, "Logical_Router", entry.router, sender):
+            leg = _translated(leg, *self._nat.translate_destination(entry.router, leg.flow))
             if leg.verdict != "delivered":
                 yield leg
             elif not ttl:
@@ -199,7 +216,9 @@ class WantedNetwork:
         elif out is not None and out.has(host) and lacks_node:
             yield replace(leg, text="to its node, which forwards it")  # in manifests, pods have no nodes
         elif out is not None and out.uplink is not None and not out.has(host):
-            yield from self._switch(leg, sender, out.uplink, topology.neighbour(out.uplink.switch, host), host, ttl)
+            switch = out.uplink.switch
+            leg = _translated(leg, *self._nat.leave(entry.router, switch, flow))
+            yield from self._switch(leg, sender, out.uplink, self._neighbour(switch, host, flow), host, ttl)
         elif out is not None and out.peer in topology.router_ports:
             yield from self._router(leg, sender, topology.router_ports[out.peer], ttl)
         else:
@@ -240,6 +259,13 @@ nobody = no_port
 def no_backend(vip: Backend, sender: Port) -> str:
     """Return the message for a load balancer that has no backend for a sender."""
     return f"the Service at {vip} has no ready endpoint for clients on node {sender.node or '(unknown)'}"
+
+
+def _translated(leg: Leg, flow: Flow, note: str) -> Leg:
+    if not note:
+        return leg
+    *passed, here = leg.places
+    return replace(leg, flow=flow, places=(*passed, replace(here, notes=(*here.notes, note))))
 
 
 def _dropped_by_router(leg: Leg, entry: RouterPort, reason: str) -> Leg:

@@ -1,45 +1,27 @@
-"""Recognises the steps of NAT in OVN in the output of `ovn-trace`, and finds where packets for an EIP enter OVN."""
+"""Recognises the steps of NAT in OVN in the output of `ovn-trace`."""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Callable
 from typing import Final
 
-from msgspec.structs import replace
-
-from ovnbridge.compile.nat import uplinks
-from ovnbridge.compile.nat.translations import DNAT_MARK
-from ovnbridge.compile.options import ROUTER_MAC
-from ovnbridge.compile.vpcs.attachments import attached_subnets
-from ovnbridge.model import address
-from ovnbridge.model.service import Backend
+from ovnbridge.operations.paths.nat import Translations
 from ovnbridge.operations.paths.path import Flow
-from ovnbridge.operations.paths.topology import Port, Topology, parse_backends
+from ovnbridge.operations.paths.topology import Topology
 from ovnbridge.operations.tracing.ovn_trace import Step
-from ovnbridge.operations.translations import origin_of
 
 _SOURCE: Final = re.compile(r"ct_snat\w*\(([^),]+)|ip[46]\.src ?= ?([^;]+);")
 _DESTINATION: Final = re.compile(r"ct_dnat\w*\([^)]|ip[46]\.dst ?= ?|ct_lb\w*\(backends=([^;)]+)")
 
 
-class Nat:
+class Nat(Translations):
     """The NAT rows and the OvnDnatRules' load balancers that exist in NB."""
 
     def __init__(self, topology: Topology) -> None:
-        self._topology = topology
-        self._state = topology.state
-        replica = self._state.replica
-        self._rows = [tuple(map(str, key)) for key in replica.keys("NAT")]
-        self._forwarded: dict[tuple[str, str], tuple[str, str]] = {}
-        """The VPC and the load balancer, by protocol and VIP."""
-        for name in replica.keys("Load_Balancer"):
-            row = replica.find("Load_Balancer", name)
-            if row is None:
-                continue
-            if vpc := (row.columns.get("external_ids") or {}).get(DNAT_MARK):
-                protocol = row.columns.get("protocol") or "tcp"
-                self._forwarded |= {(protocol, vip): (vpc, str(name)) for vip in row.columns.get("vips") or ()}
+        replica = topology.state.replica
+        balancers = {name: replica.find("Load_Balancer", name) for name in replica.keys("Load_Balancer")}
+        columns = {name: row.columns for name, row in balancers.items() if row is not None}
+        super().__init__(topology, replica.keys("NAT"), columns)
 
     def apply(self, datapath: str, step: Step, flow: Flow) -> tuple[Flow, str]:
         """Return the packet after a step, and a description if the step translates it."""
@@ -51,65 +33,5 @@ class Nat:
             dnat = _DESTINATION.search(step.actions)
             if dnat:
                 vpc = datapath if step.stage == "lr_in_dnat" else self._topology.vpc(datapath)
-                return self._translate_destination(vpc, flow, dnat[1] or "")
+                return self.translate_destination(vpc, flow, dnat[1] or "")
         return flow, ""
-
-    def _translate_destination(self, vpc: str, flow: Flow, backends_text: str) -> tuple[Flow, str]:
-        """Apply the VPC's forwarded port or floating IP that has the packet's destination."""
-        owner, name = self._forwarded.get((flow.protocol, str(Backend(flow.target, flow.port))), ("", ""))
-        backends = parse_backends(backends_text) if owner == vpc else ()
-        if backends:
-            origin = origin_of(self._state, "Load_Balancer", name)
-            return flow.to(backends[0]), f"DNAT by {origin}: the destination becomes {backends[0]}"
-        for key in self._floating_ip_keys(flow.target):
-            if key[0] == vpc:
-                origin = origin_of(self._state, "NAT", key)
-                return replace(flow, target=key[3]), f"DNAT by {origin}: the destination becomes {key[3]}"
-        return flow, ""
-
-    def leave(self, vpc: str, switch: str, flow: Flow) -> tuple[Flow, str]:
-        """Like `apply`, for a packet that leaves through an external switch.
-
-        ovn-trace does not reach the SNAT stage while the router does not know the MAC address of its next hop.
-        """
-        attached = self._topology.reader.query(attached_subnets, vpc)
-        if switch not in attached:
-            return flow, ""
-
-        def on_this_port(external: str) -> bool:
-            on_link = (subnet for subnet in attached if self._topology.on_link(subnet, external))
-            return switch == next(on_link, attached[0])
-
-        return self._translate_source(vpc, flow, on_this_port)
-
-    def _translate_source(self, vpc: str, flow: Flow, accepts: Callable[[str], bool]) -> tuple[Flow, str]:
-        """Apply the row with the longest prefix, and a floating IP before SNAT, among those that `accepts` selects."""
-        rows = (key for key in self._rows if key[0] == vpc and _covers(key[3], flow.source) and accepts(key[2]))
-        key = max(rows, key=lambda key: (int(key[3].partition("/")[2] or 128), key[1] != "snat"), default=None)
-        if key is None:
-            return flow, ""
-        note = f"SNAT by {origin_of(self._state, 'NAT', key)}: the source becomes {key[2]}"
-        return replace(flow, source=key[2]), note
-
-    def entry(self, flow: Flow) -> tuple[Port, str] | None:
-        """Return the localnet port and the router's MAC address if a rule translates the packet's destination."""
-        forwarded = self._forwarded.get((flow.protocol, str(Backend(flow.target, flow.port))))
-        floating_vpcs = (key[0] for key in self._floating_ip_keys(flow.target))
-        vpc = forwarded[0] if forwarded else next(floating_vpcs, "")
-        if not vpc:
-            return None
-        reader = self._topology.reader
-        subnets = reader.query(attached_subnets, vpc)
-        for subnet in sorted(subnets, key=lambda name: not self._topology.on_link(name, flow.target)):
-            link = reader.query(uplinks.uplink, vpc, subnet)
-            mac = reader.get(ROUTER_MAC, link.port) if link is not None else None
-            if mac and subnet in self._topology.localnets:
-                return self._topology.localnets[subnet], mac
-        return None
-
-    def _floating_ip_keys(self, host: str) -> list[tuple[str, ...]]:
-        return [key for key in self._rows if key[1:3] == ("dnat_and_snat", host)]
-
-
-def _covers(logical: str, host: str) -> bool:
-    return address.contains(logical, host) if "/" in logical else logical == host
