@@ -47,7 +47,7 @@ CONFORMANCE := $(foreach proxy,nftables none,test-connections-$(proxy) test-serv
 SCHEDULED_PARTS := $(KERNEL_PARTS) test-kernel-old $(OLDER_KUBERNETES) \
 	test-kernel-dpdk test-dpdk test-hosted test-emulated test-cluster test-cluster-real \
 	test-integrations test-console test-faults test-failures test-components test-install test-guides test-upgrade test-conformance $(CONFORMANCE) test-matrices \
-	test-migration test-migration-charts test-properties test-properties-live test-combinations test-image-shuffled test-features-shuffled
+	test-migration test-migration-charts test-properties test-properties-live test-combinations test-fuzz test-image-shuffled test-features-shuffled
 PARTS := test-image test-oldest-ovn test-features test-main $(SCHEDULED_PARTS)
 
 .DEFAULT_GOAL := help
@@ -120,6 +120,12 @@ test-image-shuffled: test-packages
 
 test-features-shuffled: test-packages
 	@$(IMAGE_PYTEST) $(SIDE_BY_SIDE) $(SHUFFLED) $(FEATURES)
+
+# atheris has wheels for few platforms, so it is not in the lock.
+test-fuzz: $(VENV)/.installed
+	@$(PYTHON) -m venv build/atheris && build/atheris/bin/pip install --quiet atheris==3.0.0
+	@PYTHONPATH=$$(echo build/atheris/lib/*/site-packages) $(BIN)/python -m tests.fuzz $(MINUTES)
+	@$(PYTEST) tests/fuzz
 
 test-combinations: test-packages
 	@$(IMAGE_PYTHON) -m tests.combinations --minutes $(MINUTES)

@@ -29,7 +29,7 @@ from ovnbridge.engine.items import (
 )
 from ovnbridge.engine.option import Option
 from ovnbridge.engine.reader import Reader, Unit
-from ovnbridge.engine.world import Catalogue, Index
+from ovnbridge.engine.world import Catalogue, Index, IndexName
 from ovnbridge.ipam import AddressRequest, Lease
 from ovnbridge.model.kube import Struct
 from ovnbridge.model.meta import ObjectMeta
@@ -40,9 +40,53 @@ from ovnbridge.roles import Role, Shared
 from ovnbridge.settings import Flag
 
 __all__ = [
-    "DELETE", "ActualRow", "AddressRequest", "Annotations", "Catalogue", "Check", "Denial", "Event", "Fact", "Fault",
-    "Feature", "Finalizer", "Flag", "Hold", "Index", "Item", "Kind", "Labels", "Lease", "LeaseRecord", "Member",
-    "Object", "ObjectMeta", "Option", "Options", "Reader", "Ref", "Resource", "Result", "Role", "Row", "Shared",
-    "Status", "Struct", "Unit", "Write", "add_option", "claimed", "external_id", "marked_with", "options", "options_of",
-    "ours", "priorities", "rows", "show", "subnet_holder", "warning",
+    "DELETE",
+    "ActualRow",
+    "AddressRequest",
+    "Annotations",
+    "Catalogue",
+    "Check",
+    "Denial",
+    "Event",
+    "Fact",
+    "Fault",
+    "Feature",
+    "Finalizer",
+    "Flag",
+    "Hold",
+    "Index",
+    "IndexName",
+    "Item",
+    "Kind",
+    "Labels",
+    "Lease",
+    "LeaseRecord",
+    "Member",
+    "Object",
+    "ObjectMeta",
+    "Option",
+    "Options",
+    "Reader",
+    "Ref",
+    "Resource",
+    "Result",
+    "Role",
+    "Row",
+    "Shared",
+    "Status",
+    "Struct",
+    "Unit",
+    "Write",
+    "add_option",
+    "claimed",
+    "external_id",
+    "marked_with",
+    "options",
+    "options_of",
+    "ours",
+    "priorities",
+    "rows",
+    "show",
+    "subnet_holder",
+    "warning",
 ]  # fmt: skip

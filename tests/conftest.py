@@ -82,7 +82,7 @@ def pytest_runtest_call() -> Generator[None, object, object]:
 
 def _complaints() -> list[str]:
     module = sys.modules.get("ovnbridge_lab.complaints")  # most tests have no lab
-    return module.unreported() if module else []
+    return [line for line in module.unreported() if "error=Planted" not in line] if module else []
 
 
 @pytest.fixture(autouse=True)

@@ -19,6 +19,7 @@ from typing import Final, NamedTuple, TypeVar
 import msgspec
 
 from ovnbridge.model import address
+from ovnbridge.model.crd.codec import INVALID_JSON
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import Service
 
@@ -186,7 +187,7 @@ def decoded(text: str, kind: type[_AnyRecord]) -> _AnyRecord | None:
     try:
         record: _AnyRecord = msgspec.json.decode(text, type=kind)
         record.check()
-    except (msgspec.DecodeError, ValueError):
+    except INVALID_JSON:
         return None
     return record
 

@@ -13,6 +13,7 @@ from typing import Annotated, Final
 import msgspec
 
 from ovnbridge.model import address
+from ovnbridge.model.crd.codec import Decoder
 from ovnbridge.model.crd.egress_gateway import FlowLog
 
 ANNOTATION: Final = "ovnbridge.io/egress-plan"
@@ -149,7 +150,7 @@ def encode(plan: Plan) -> str:
 
 def decode(text: bytes) -> Plan:
     """Parse a plan. Raise ValueError unless all of its text is safe in nftables, `ip` and FRR commands."""
-    plan = msgspec.json.decode(text, type=Plan)
+    plan = Decoder(Plan).decode(text)
     sides = (plan.internal, plan.external)
     hosts = [host for side in sides for host in (*side.addresses, *side.gateways)]
     cidrs = [*plan.routed, *(cidr for side in sides for cidr in side.cidrs)]

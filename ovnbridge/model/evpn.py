@@ -17,6 +17,7 @@ from typing import Annotated, Final, NamedTuple, TypeVar
 import msgspec
 
 from ovnbridge.model import address
+from ovnbridge.model.crd.codec import INVALID_JSON
 from ovnbridge.model.egress_plan import LARGEST_VNI, is_route_target
 from ovnbridge.model.numbers import is_whole
 
@@ -135,7 +136,7 @@ def decoded(text: str | bytes, kind: type[_AnyMessage]) -> _AnyMessage | None:
     try:
         message: _AnyMessage = msgspec.json.decode(text, type=kind)
         message.check()
-    except (msgspec.DecodeError, ValueError):
+    except INVALID_JSON:
         return None
     return message
 

@@ -6,6 +6,8 @@ from typing import Final, TypeVar
 
 import msgspec
 
+from ovnbridge.model.crd.codec import INVALID_JSON
+
 BRIDGE: Final = "ovnbridge.io/external-bridge"
 """Node annotation with an `ExternalBridge` in JSON."""
 NEXT_HOP: Final = "ovnbridge.io/external-next-hop"
@@ -51,5 +53,5 @@ def from_text(text: str, kind: type[_Value]) -> _Value | None:
     """Decode the value of an annotation. Return None if it is absent or malformed."""
     try:
         return msgspec.json.decode(text, type=kind) if text else None
-    except msgspec.DecodeError:
+    except INVALID_JSON:
         return None

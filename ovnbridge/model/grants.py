@@ -13,6 +13,7 @@ import msgspec
 from msgspec.structs import replace
 
 from ovnbridge.model import address
+from ovnbridge.model.crd.codec import INVALID_JSON
 from ovnbridge.model.kube import Namespace, Service
 
 NETWORK_ADMIN: Final = "ovnbridge.io/network-admin"
@@ -98,7 +99,7 @@ def from_text(text: str) -> Mapping[str, Grants]:
     """Decode the value of `PUBLISHED`. A malformed value grants nothing."""
     try:
         return msgspec.json.decode(text, type=dict[str, Grants])
-    except msgspec.DecodeError:
+    except INVALID_JSON:
         return {}
 
 

@@ -11,6 +11,8 @@ from typing import Final
 
 import msgspec
 
+from ovnbridge.model.crd.codec import INVALID_JSON
+
 ANNOTATION: Final = "ovn.kubernetes.io/interconnection"
 _TRANSIT_SWITCH: Final = re.compile(r"ts\d*")
 
@@ -34,7 +36,7 @@ def parse(text: str) -> Interconnection | None:
     """Parse the annotation. Return None if it is empty or malformed."""
     try:
         return msgspec.json.decode(text, type=Interconnection) if text else None
-    except (msgspec.DecodeError, UnicodeDecodeError):
+    except INVALID_JSON:
         return None
 
 

@@ -18,6 +18,8 @@ from typing import NamedTuple
 
 import msgspec
 
+from ovnbridge.model.crd.codec import INVALID_JSON
+
 
 class EipTranslation(NamedTuple):
     """A forwarded port or one connection. With the ports 0 it is a floating IP, which serves all protocols."""
@@ -56,5 +58,5 @@ def decode(text: str) -> Removals:
     """Parse the message. An empty or invalid one lists nothing."""
     try:
         return msgspec.json.decode(text, type=Removals)
-    except msgspec.DecodeError:
+    except INVALID_JSON:
         return Removals()

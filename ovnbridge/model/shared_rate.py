@@ -12,6 +12,8 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
+from ovnbridge.model.crd.codec import INVALID_JSON
+
 T = TypeVar("T")
 
 DIRECTIONS: Final = ("ingress", "egress")
@@ -70,5 +72,5 @@ def from_text(text: str, kind: type[T]) -> dict[str, T]:
     """Decode the result of `to_text` into `int` or `Share` values. Return an empty dict if it is malformed."""
     try:
         return msgspec.json.decode(text, type=dict[str, kind]) if text else {}  # type: ignore[valid-type]
-    except msgspec.DecodeError:
+    except INVALID_JSON:
         return {}

@@ -9,6 +9,7 @@ from typing import Final, TypeAlias
 
 import msgspec
 
+from ovnbridge.model.crd.codec import INVALID_JSON
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import Node
 from ovnbridge.model.names import annotation, is_ovn
@@ -197,7 +198,7 @@ def node_networks(node: Node | None) -> dict[str, str]:
     text = node.metadata.annotation(annotation("node_networks")) if node else ""
     try:
         raw = msgspec.json.decode(text, type=dict[str, str]) if text else {}
-    except (msgspec.DecodeError, UnicodeDecodeError):
+    except INVALID_JSON:
         return {}
     networks: dict[str, str] = {}
     for name, ip in raw.items():

@@ -8,6 +8,7 @@ server answers with its pod's name, so the test also compares who gets a connect
 from __future__ import annotations
 
 import asyncio
+import itertools
 import json
 import os
 import random
@@ -21,6 +22,7 @@ import pytest_asyncio
 from cluster_harness import grant, settle
 from ovnbridge_lab import Lab
 
+from ovnbridge.model.cluster_access import EXPORTED_TO
 from tests.support import commands
 from tests.support.labs import chart_lab
 from tests.support.waiting import until
@@ -30,6 +32,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.asyncio(loop_scope="module"), pytest
 Json = dict[str, Any]
 SEEDS = [int(seed) for seed in os.environ.get("DIAGNOSTICS_SEEDS", "1,2,3").split(",")]
 QUESTIONS = 160
+INTERNET = "203.0.113.10"
 NODES = {"node1": "172.30.0.101", "node2": "172.30.0.102"}
 PODS = {
     "default/a": ("node1", "10.16.0.11", ""),
@@ -51,6 +54,8 @@ PODS = {
     },
 }
 """Node, addresses and subnet of each pod. The two VPCs have the same addresses."""
+TENANT_PODS = {f"{space}/{name}": node for space in ("store", "mart") for name, node in zip("ab", NODES)}
+"""The pods of two TenantNetworks. `store` has an egress address of its own, and `mart` leaves through its nodes."""
 HOST_POD = "default/host"
 BLOCKS = ("172.30.0.0/24", "172.30.0.102/32", "100.64.0.0/16", "10.16.0.0/16", "10.70.0.0/24", "172.31.0.0/24")
 PROBE = """
@@ -237,7 +242,7 @@ async def packets(lab: Lab, asked: list[Question], outside: str) -> dict[Questio
         mine = [one for one in asked if one.source == source]
         work = [[*one[1:], 1 if one.port in (0, 8080) else 8] for one in mine]
         command = (sys.executable, "-c", PROBE, json.dumps(work))
-        if source in PODS:
+        if source in PODS or source in TENANT_PODS:
             namespace, _, name = source.partition("/")
             done = await lab.exec(name, *command, namespace=namespace, timeout=120)
         else:
@@ -270,8 +275,10 @@ def agrees(question: Question, answers: list[str], output: Json) -> bool:
     if (output["status"] == 0, bool(arriving)) != (all(answers), any(answers)):
         return False
     receivers = {path["receiver"].replace("node node1", f"pod {HOST_POD}") for path in arriving}
-    return question.protocol == "icmp" or all(
-        "pod {1}/{0}".format(*text.split()) in receivers for text in answers if text
+    return (
+        question.protocol == "icmp"
+        or question.target == INTERNET
+        or all("pod {1}/{0}".format(*text.split()) in receivers for text in answers if text)
     )
 
 
@@ -312,7 +319,11 @@ async def test_verdicts_are_those_of_packets(lab: Lab, u2o: bool, seed: int) -> 
     served = [*services(draw, seed)]
     objects = [*networks(draw, u2o=u2o), *served, *policies(draw)]
     await lab.apply(listed(objects))
-    asked = questions(draw, served, outside)
+    await assert_agreement(lab, questions(draw, served, outside), objects)
+
+
+async def assert_agreement(lab: Lab, asked: list[Question], objects: list[Json]) -> None:
+    outside = lab.options.outside_addresses[0]
     wrong, seen = asked, {}
     await settle(lab)
     for _ in range(3):  # a packet may be lost, and attempts may miss a backend
@@ -332,4 +343,56 @@ async def test_verdicts_are_those_of_packets(lab: Lab, u2o: bool, seed: int) -> 
     ]
     assert not lines, "\n".join([*lines, *(json.dumps({one["metadata"]["name"]: one["spec"]}) for one in objects)])
     answered = sum(map(all, seen.values()))
-    assert QUESTIONS / 5 < answered < QUESTIONS * 4 / 5, "the cluster should allow some connections and deny others"
+    assert len(asked) / 5 < answered < len(asked) * 4 / 5, "the cluster should allow some connections and deny others"
+
+
+def tenant_objects() -> Iterator[Json]:
+    container = {"name": "c", "image": "example/web:1", "ports": [{"containerPort": 8080}]}
+    for key, node in {**TENANT_PODS, "default/a": "node1", "default/b": "node2"}.items():
+        yield made("Pod", key, {"nodeName": node, "containers": [container]}, labels={"name": key[-1]})
+    for number, (space, policy) in enumerate(itertools.product(("store", "mart", "default"), ("Cluster", "Local")), 1):
+        ports = [{"port": 80, "targetPort": 8080, "nodePort": 30900 + number}]
+        spec = {"type": "NodePort", "clusterIP": f"10.96.9.{number}", "selector": {"name": "b"}, "ports": ports}
+        exported = {EXPORTED_TO: "mart,default" if policy == "Cluster" else "another"}
+        yield made(
+            "Service", f"{space}/{policy.lower()}", spec | {"externalTrafficPolicy": policy}, annotations=exported
+        )
+
+
+def tenant_network(space: str, **spec: Any) -> Json:
+    spec = {"className": "standard", "subnets": [{"name": "apps", "primary": True}], **spec}
+    return made("TenantNetwork", f"{space}/main", spec) | {"apiVersion": "ovnbridge.io/v1alpha1"}
+
+
+async def test_verdicts_for_tenant_networks_with_cluster_access_and_nat() -> None:
+    async with chart_lab(nodes=2) as lab:
+        await lab.kubectl("label", "node", "node1", "ovn.kubernetes.io/external-gw=true")
+        await lab.apply(Path("examples/network-class.yaml").read_text().replace("store-reports", "mart"))
+        imports = ["store/cluster", "store/local", "default/cluster"]
+        ordered = [tenant_network("store", egress="Dedicated"), tenant_network("mart", egress="Node", imports=imports)]
+        await lab.apply(listed(ordered))
+        await lab.kubectl("wait", "--for=condition=Ready", "tenantnetworks", "--all", "-A", "--timeout=120s")
+        objects = list(tenant_objects())
+        await lab.apply(listed(objects))
+        running = await lab.wait_pods(timeout=180)
+        forwarded = {"ovnEip": "ports", "ipName": "a.store", "externalPort": "80", "internalPort": "8080"}
+        rules = [
+            made("OvnEip", "floating", {"externalSubnet": "external", "v4Ip": "172.31.0.201"}),
+            made("OvnEip", "ports", {"externalSubnet": "external", "v4Ip": "172.31.0.202"}),
+            made("OvnFip", "floating", {"ovnEip": "floating", "ipName": "b.store"}),
+            made("OvnDnatRule", "ports", forwarded),
+        ]
+        await lab.apply(listed(rules))
+        published = [(host, 30900 + number) for host in NODES.values() for number in range(1, 7)]
+        eips = [("172.31.0.201", 8080), ("172.31.0.202", 80)]
+        inner = [(f"10.96.9.{number}", 80) for number in range(1, 7)]
+        pods_by_space = {one["metadata"]["namespace"]: one["status"]["podIP"] for one in running}
+        targets = {
+            lab.options.outside_addresses[0]: [*published, *eips],
+            "node//node1": [*published, *inner],
+            "default/a": [*published, *inner, *eips],
+            "mart/a": [*published, *inner, *eips, (INTERNET, 80), (pods_by_space["default"], 8080)],
+            **{f"store/{name}": [*inner, *eips, (INTERNET, 80), (pods_by_space["store"], 8080)] for name in "ab"},
+        }
+        asked = [Question(source, host, "tcp", port) for source, ends in targets.items() for host, port in ends]
+        await assert_agreement(lab, asked, objects)

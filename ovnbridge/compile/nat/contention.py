@@ -29,6 +29,7 @@ from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Catalogue, Index, IndexName
 from ovnbridge.former import former_length, former_names
 from ovnbridge.model import address
+from ovnbridge.model.crd.codec import INVALID_JSON
 from ovnbridge.model.crd.loadbalancer import RouterLBRule, RouterLBRuleSpec
 from ovnbridge.model.crd.ovn_nat import OvnDnatRule, OvnDnatRuleSpec, OvnEip, OvnFip, OvnFipSpec, OvnSnatRule
 from ovnbridge.model.crd.vpc import Vpc
@@ -81,7 +82,7 @@ def applied_spec(rule: Rule) -> RuleSpec | None:
         return None
     try:
         spec = msgspec.json.decode(text, type=type(rule.spec))
-    except msgspec.DecodeError:
+    except INVALID_JSON:
         return None
     return spec if spec != rule.spec else None
 
@@ -93,7 +94,7 @@ def applied_balancer_spec(rule: RouterLBRule) -> RouterLBRuleSpec | None:
         return None
     try:
         return msgspec.json.decode(text, type=RouterLBRuleSpec)
-    except msgspec.DecodeError:
+    except INVALID_JSON:
         return None
 
 

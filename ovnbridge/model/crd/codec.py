@@ -17,6 +17,8 @@ T = TypeVar("T")
 
 UNREPRESENTABLE: Final = "\ufffd"
 """The replacement for a NUL character."""
+INVALID_JSON: Final = (msgspec.DecodeError, ValueError, RecursionError)
+"""What decoding the JSON of an annotation can raise. msgspec recurses even into a field that it skips."""
 _NUL: Final = b"\\u0000"
 
 

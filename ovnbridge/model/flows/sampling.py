@@ -11,6 +11,7 @@ from typing import Annotated, Final, Literal, TypeAlias
 
 import msgspec
 
+from ovnbridge.model.crd.codec import INVALID_JSON
 from ovnbridge.model.meta import ObjectMeta
 
 Verdict: TypeAlias = Literal["allowed", "dropped", "would-drop"]
@@ -53,7 +54,7 @@ def sampling_of(subnet: ObjectMeta) -> Sampling | None:
     """Return a Subnet's sampling, or None if it has no flow records. The controller restores an invalid value."""
     try:
         return msgspec.json.decode(text, type=Sampling) if (text := subnet.annotation(SAMPLING)) else None
-    except msgspec.DecodeError:
+    except INVALID_JSON:
         return None
 
 

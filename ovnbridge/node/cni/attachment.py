@@ -15,6 +15,7 @@ from typing import TypeAlias
 
 import msgspec
 
+from ovnbridge.model.crd.codec import INVALID_JSON
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import Node, Pod
 from ovnbridge.model.names import INTERFACE_SUFFIX, annotation, own_annotation
@@ -279,7 +280,7 @@ def _routes(text: str, request: Request) -> tuple[tuple[Route, ...], tuple[str, 
     """Return the routes of the request and of the annotation, and a warning for each invalid route that is skipped."""
     try:
         annotated = msgspec.json.decode(text, type=tuple[Route, ...]) if text else ()
-    except (msgspec.DecodeError, UnicodeDecodeError) as error:
+    except INVALID_JSON as error:
         raise CniError(INVALID_POD, "invalid routes", str(error), stage="parse-routes") from None
     if len(annotated) > _MAX_ROUTES:
         message = f"{len(annotated)} routes exceed the limit of {_MAX_ROUTES}"

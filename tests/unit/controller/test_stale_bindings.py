@@ -2,10 +2,15 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 
 from ovnbridge.controller.stale_bindings import ANNOUNCING_PORTS, StaleBindings
 from ovnbridge.ovsdb.client import Database
+from ovnbridge.ovsdb.commit.fence import KEY, Fence
+from ovnbridge.ovsdb.commit.fenced import FencedDatabase
+from ovnbridge.ovsdb.errors import Deposed
 from tests.support.ovsdb import SB_SCHEMA, Server, directory, running, sbctl
 from tests.support.waiting import until
 
@@ -24,7 +29,10 @@ class Southbound:
             sbctl(server, "create", "Port_Binding", *columns)
         self.announce("blue", OLD, EIP, OTHER)
         self.now = 0.0
-        wanted = {"columns": {"Port_Binding": ("nat_addresses",)}, "conditions": {"Port_Binding": [ANNOUNCING_PORTS]}}
+        wanted = {
+            "columns": {"Port_Binding": ("nat_addresses",), "SB_Global": ("external_ids",)},
+            "conditions": {"Port_Binding": [ANNOUNCING_PORTS]},
+        }
         self.database = Database(name="OVN_Southbound", remotes=[server.remote], **wanted)
 
     def announce(self, port, mac, *addresses):
@@ -52,7 +60,8 @@ async def southbound():
             made = Southbound(server)
             async with running(made.database.run()):
                 await made.database.synced.wait()
-                made.bindings = StaleBindings(made.database, timeout=10, now=lambda: made.now)
+                made.fenced = FencedDatabase(made.database, Fence("first", "SB_Global"), "stale MAC bindings")
+                made.bindings = StaleBindings(made.fenced, timeout=10, now=lambda: made.now)
                 yield made
         finally:
             server.kill()
@@ -88,3 +97,15 @@ async def test_an_address_that_returns_keeps_its_bindings(southbound):
     southbound.learn("current", EIP, OLD)
     await southbound.write(after=60)
     assert southbound.learners() == {"current"}
+
+
+async def test_a_deposed_leader_deletes_nothing_even_before_it_knows(southbound):
+    deletion = [{"op": "delete", "table": "MAC_Binding", "where": []}]
+    southbound.learn("first", EIP, OLD)
+    both = await asyncio.gather(*(southbound.fenced.transact(deletion, timeout=10) for _ in range(2)))
+    assert both == [[{"count": 1}], [{"count": 0}]], "two writers of one term claim the epoch at once"
+    southbound.learn("second", EIP, OLD)
+    sbctl(southbound._server, "set", "SB_Global", ".", f"external_ids:{KEY}=second")
+    with pytest.raises(Deposed):
+        await southbound.fenced.transact(deletion, timeout=10)
+    assert southbound.learners() == {"second"}

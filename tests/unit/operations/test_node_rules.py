@@ -1,0 +1,54 @@
+"""`policy check` evaluates the agent's own rules, and the NAT of routers."""
+
+from __future__ import annotations
+
+import pytest
+
+from ovnbridge.node.dataplane.tables import wanted_rows
+from ovnbridge.operations.paths.evaluate import Unreadable
+from ovnbridge.operations.paths.nft_rules import steps_of
+from ovnbridge.operations.policy.check import Checker, check
+from tests.support.cluster import namespace, settled, vpc
+from tests.support.scenarios import nat
+from tests.support.scenarios.cluster_access import TWINS, agent, annotated, endpoints
+from tests.support.scenarios.every_kind import every_kind
+
+
+def is_allowed(cluster, *question):
+    return check(Checker(cluster.state), *question).value.allowed
+
+
+def test_every_rule_of_the_agent_can_be_read_and_no_other():
+    chains = wanted_rows(agent(every_kind(), "n-1").desired, "NftChain").values()
+    rules = [rule for chain in chains for rule in chain["rules"].splitlines()]
+    assert len(rules) > 100
+    assert all(map(steps_of, rules))
+    with pytest.raises(Unreadable):
+        steps_of("meta skuid 0 drop")
+
+
+def test_an_api_server_that_is_no_node_is_closed_to_a_vpc():
+    cluster = settled(*TWINS, namespace("default"), endpoints("default", "kubernetes", ("", "", "198.51.100.7")))
+    assert not is_allowed(cluster, "red/client", "198.51.100.7", "6443")
+    assert is_allowed(cluster, "red/client", "198.51.100.8", "6443")
+
+
+@pytest.mark.parametrize("granted", ["plain", "kube-system"])
+def test_only_a_granted_namespace_reaches_the_databases(granted):
+    cluster = settled(*TWINS, annotated(namespace(granted), allow_databases="true"))
+    assert is_allowed(cluster, "plain/web", "192.168.0.12", "6641") == (granted == "plain")
+
+
+def test_an_isolated_vpc_leaves_only_through_nat():
+    isolated = annotated(vpc("blue", enableExternal=True), isolation="true")
+    cluster = nat.tenant(isolated, nat.eip("one", 21), nat.fip("web", "one"))
+    assert is_allowed(cluster, "app/web", "203.0.113.10", "80")
+    assert not is_allowed(cluster, "app/db", "203.0.113.10", "80")
+    assert "SNAT by OvnFip web" in str(paths(cluster, "app/web", "203.0.113.10"))
+    assert [path.receiver for path in paths(cluster, "203.0.113.10", "172.16.0.21")] == ["pod app/web"]
+
+
+def paths(cluster, source, target):
+    checker = Checker(cluster.state)
+    start = checker.ends.end(source)
+    return [path for end in checker.ends.targets(target, "80", start) for path in checker.paths(start, end)]
