@@ -13,6 +13,7 @@ from collections.abc import Generator, Iterator
 
 import pytest
 from hypothesis import HealthCheck, Phase, settings
+from ovnbridge_lab.processes import SLOWDOWN
 
 from tests.support import containment, needs, skips
 
@@ -47,6 +48,8 @@ def pytest_cmdline_main(config: pytest.Config) -> Generator[None, object, object
 def pytest_itemcollected(item: pytest.Item) -> None:
     if item.path.parent.parent.name == "tests" and item.path.parent.name in _FOLDERS_WITH_DAEMONS:
         item.add_marker("daemons")
+    if SLOWDOWN > 1 and not item.get_closest_marker("timeout"):  # The lab's own limits grow by the same factor.
+        item.add_marker(pytest.mark.timeout(float(item.config.getini("timeout")) * SLOWDOWN))
 
 
 def pytest_configure(config: pytest.Config) -> None:

@@ -53,6 +53,13 @@ groups:
         annotations:
           summary: "{{ $labels.database }} refuses {{ $value }} rows: the objects behind them have no effect"
           runbook: docs/operations/alerts.md#ovnbridgerowsrefused
+      - alert: OvnbridgeObjectsFail
+        expr: max by (job) (ovnbridge_failed_objects) > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} cannot compile {{ $value }} objects: their changes have no effect"
+          runbook: docs/operations/alerts.md#ovnbridgeobjectsfail
       - alert: OvnbridgeBehind
         expr: min_over_time(ovnbridge_committer_queue[10m]) > 0
         labels: {severity: warning}
