@@ -18,6 +18,7 @@ from ovnbridge.operations.dry_run import dry_run
 from ovnbridge.operations.flows import command as flows_command
 from ovnbridge.operations.formatting import key_text, not_examined
 from ovnbridge.operations.migration import command as migration_command
+from ovnbridge.operations.paths.evaluate import Unreadable
 from ovnbridge.operations.plans import node
 from ovnbridge.operations.plans.explain import (
     explain_object,
@@ -110,6 +111,9 @@ def _runner(command: Command) -> Callable[[argparse.Namespace], int]:
             return INTERRUPTED
         except InputError as error:
             remark(str(error))
+            return FAILED
+        except Unreadable as error:
+            remark(f"cannot evaluate {error}")
             return FAILED
         except SystemExit as error:  # an invalid flag value; status 2 would mean a negative result
             return FAILED if error.code else 0

@@ -74,7 +74,7 @@ async def lab(tmp_path, monkeypatch):
             server("inside/web", "node1", addresses=[INSIDE]),
         )
         await lab.wait_pods(timeout=2 * PATIENCE)
-        await lab.outside_exec("ip", "route", "add", "10.70.0.0/24", "via", "172.31.0.8")
+        await lab.node_exec("fabric", "ip", "route", "add", "10.70.0.0/24", "via", "172.31.0.8")
         await wait_for_rows(lab, "Logical_Router_Port", "name=closed-external")
         yield lab
 

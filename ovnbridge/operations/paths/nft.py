@@ -19,6 +19,7 @@ from msgspec.structs import replace
 from ovnbridge.engine.desired import DesiredStore
 from ovnbridge.model import address
 from ovnbridge.model.kernel import NFT_CHAIN, NFT_MAP, NFT_SET
+from ovnbridge.model.service import Backend
 from ovnbridge.operations.paths.nft_rules import Step, steps_of
 from ovnbridge.operations.paths.path import Flow
 from ovnbridge.operations.paths.topology import parse_backends
@@ -114,7 +115,7 @@ class Ruleset:
     def _finish(self, step: Step, value: str, packet: Packet) -> Iterator[Packet]:
         verb, _, chain = value.partition(" ")
         if step.target.startswith("dnat"):
-            (backend,) = parse_backends(value)
+            (backend,) = [Backend(value, packet.flow.port)] if address.host_family(value) else parse_backends(value)
             yield replace(packet, flow=packet.flow.to(backend), has_dnat=True, verdict=_TRANSLATED)
         elif step.kind in ("nat", "masquerade"):
             yield replace(packet, flow=replace(packet.flow, source=value), verdict=_TRANSLATED)

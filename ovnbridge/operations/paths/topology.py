@@ -337,11 +337,21 @@ class Topology:
         if isinstance(given, frozenset):
             refs += given
         names = sorted(str(ref.key) for ref in refs if isinstance(ref, Ref))
-        return [balancer for balancer in names if desired.members("Load_Balancer", balancer).get("vips")]
+        return [
+            balancer
+            for balancer in names
+            if desired.members("Load_Balancer", balancer).get("vips") or self._listed("Load_Balancer", balancer, "vips")
+        ]
+
+    def _listed(self, table: str, key: str, column: str) -> Mapping[str, str]:
+        """Return the entries that a desired row has itself, and not as members."""
+        row = self.state.engine.desired.row(table, key)
+        entries = row.columns.get(column) if row is not None else None
+        return entries if isinstance(entries, dict) else {}
 
     def _entry(self, table: str, key: str, column: str, name: str) -> str | None:
         entries = self.state.engine.desired.members(table, key).get(column)
-        return entries.first(name) if entries is not None else None
+        return entries.first(name) if entries is not None else self._listed(table, key, column).get(name)
 
 
 def _mac_and_hosts(entries: Iterable[str]) -> tuple[str, tuple[str, ...]]:

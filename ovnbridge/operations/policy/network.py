@@ -45,8 +45,7 @@ class WantedNetwork:
             self._policies.setdefault(router, []).append(columns)
         for port in topology.router_ports.values():
             self._ports.setdefault(port.router, []).append(port)
-        members = topology.state.engine.desired.members
-        balancers = {key: {**members("Load_Balancer", key), **row} for key, row, _ in topology.rows("Load_Balancer")}
+        balancers = {key: columns for key, columns, _ in topology.rows("Load_Balancer")}
         self._nat = Translations(topology, (key for key, _, _ in topology.rows("NAT")), balancers)
 
     def eip_entry(self, flow: Flow) -> Port | None:

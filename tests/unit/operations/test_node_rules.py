@@ -10,7 +10,7 @@ from ovnbridge.operations.paths.nft_rules import steps_of
 from ovnbridge.operations.policy.check import Checker, check
 from tests.support.cluster import namespace, settled, vpc
 from tests.support.scenarios import nat
-from tests.support.scenarios.cluster_access import TWINS, agent, annotated, endpoints
+from tests.support.scenarios.cluster_access import TWINS, agent, annotated, endpoints, running
 from tests.support.scenarios.every_kind import every_kind
 
 
@@ -41,11 +41,24 @@ def test_only_a_granted_namespace_reaches_the_databases(granted):
 
 def test_an_isolated_vpc_leaves_only_through_nat():
     isolated = annotated(vpc("blue", enableExternal=True), isolation="true")
-    cluster = nat.tenant(isolated, nat.eip("one", 21), nat.fip("web", "one"))
+    cluster = nat.tenant(
+        isolated, nat.eip("one", 21), nat.fip("web", "one"), nat.eip("two", 22), nat.dnat("db", "two", 80)
+    )
     assert is_allowed(cluster, "app/web", "203.0.113.10", "80")
     assert not is_allowed(cluster, "app/db", "203.0.113.10", "80")
     assert "SNAT by OvnFip web" in str(paths(cluster, "app/web", "203.0.113.10"))
     assert [path.receiver for path in paths(cluster, "203.0.113.10", "172.16.0.21")] == ["pod app/web"]
+    assert [path.receiver for path in paths(cluster, "203.0.113.10", "172.16.0.22")] == ["pod app/db"]
+
+
+def test_a_node_reaches_a_probed_port_and_a_host_port_in_a_vpc_and_no_other():
+    container = {"readinessProbe": {"tcpSocket": {"port": 80}}, "ports": [{"containerPort": 81, "hostPort": 80}]}
+    cluster = settled(*TWINS, running("red/probed", "n-1", "10.40.0.12", **container))
+    assert [path.receiver for path in paths(cluster, "node//n-1", "10.40.0.12")] == ["pod red/probed"]
+    assert [path.receiver for path in paths(cluster, "node//n-2", "10.40.0.12")] == [""]
+    assert [(path.receiver, path.flow.port) for path in paths(cluster, "node//n-2", "192.168.0.11")] == [
+        ("pod red/probed", 81)
+    ]
 
 
 def paths(cluster, source, target):
