@@ -19,6 +19,8 @@ _HAIRPIN_MATCHES = ("flags.loopback == 1 && ip4.src == {169.254.169.5}", "flags.
 def _is_added(parent: str, priority: int, match: str) -> bool:
     if match.startswith(f'inport == "localnet.{parent}" && arp.op == 1 && arp.tpa == ') and "/" in match:
         return True
+    if priority == 32765 and match.startswith("(icmp4.type == 0 || icmp6.type == 129) && "):
+        return True
     return parent.startswith("node.") or match in _HAIRPIN_MATCHES or (priority == 0 and match in _COMPANION_MATCHES)
 
 

@@ -50,12 +50,6 @@ DENY_ALL: Final = "ovn.sg.kubeovn_deny_all"
 """Port group of the members of any tier 0 security group. It drops unmatched traffic."""
 DENY_LAST: Final = "ovn.sg.kubeovn_deny_last"
 """Port group of the ports that are only in tier 1 security groups."""
-_ROUTERS_ECHO_REPLY: Final = "(icmp4.type == 0 || icmp6.type == 129) && (ct.new || ct.est) && !ct.rpl"
-"""Matches an OVN router's answer to a ping on the kernel datapath.
-
-The kernel cannot change an ICMP type, so ovs-vswitchd builds the reply, which keeps the conntrack state of the request.
-No sender can forge that state: to conntrack, an echo reply is either a reply or invalid.
-"""
 _OBJECT_NAME: Final = re.compile(r"[a-z0-9]([-a-z0-9.]*[a-z0-9])?")
 """The characters of a Kubernetes name. Any other could end the name of an address set in a match."""
 
@@ -218,8 +212,6 @@ def _shared_acls(reader: Reader) -> Iterator[Item]:
                 for version, server, client in ((4, 67, 68), (6, 547, 546)):
                     match = f"ip{version} && udp.{first} == {server} && udp.{second} == {client}"
                     rows.append((GROUP_ALWAYS, match, "allow-related"))
-                if way is INGRESS:
-                    rows.append((GROUP_ALWAYS, _ROUTERS_ECHO_REPLY, "allow-related"))
                 for priority, match, action in rows:
                     rank = last_priority(reader, priority) if group == DENY_LAST else priority
                     yield _acl(reader, group, way, rank, match, action, place)

@@ -57,6 +57,11 @@ def rows(cluster, table):
     return list(cluster.database.content[table].values())
 
 
+def is_for_replies(acl):
+    """A reply begins no connection, so it has no record."""
+    return acl["external_ids"].get("ovn-workaround") == "echo-reply"
+
+
 def sample_of(cluster, acl):
     return cluster.database.content["Sample"][acl["sample_new"]]
 
@@ -75,7 +80,7 @@ def test_each_acl_that_decides_gets_a_sample_with_its_verdict_and_direction():
     cluster = cluster_with("all", policy("p", "web"), policy("t", "db", TRIAL), own_subnet(acls=acls))
     verdicts = set()
     for acl in rows(cluster, "ACL"):
-        if acl["action"] in ("pass", "allow-stateless"):
+        if acl["action"] in ("pass", "allow-stateless") or is_for_replies(acl):
             assert acl["sample_new"] is None
             continue
         number = sample_of(cluster, acl)["metadata"]
@@ -88,7 +93,8 @@ def test_each_acl_that_decides_gets_a_sample_with_its_verdict_and_direction():
 def test_a_sample_is_written_with_its_acl_however_small_the_transactions():
     """OVSDB deletes a Sample that no ACL refers to when the transaction ends."""
     cluster = cluster_with("all", policy("p", "web"), batch=1)
-    assert {acl["action"] for acl in rows(cluster, "ACL") if acl["sample_new"] is None} == {"pass"}
+    unsampled = [acl for acl in rows(cluster, "ACL") if acl["sample_new"] is None]
+    assert {acl["action"] for acl in unsampled if not is_for_replies(acl)} == {"pass"}
 
 
 def test_no_acl_has_a_label_or_samples_established_connections():
