@@ -101,6 +101,7 @@ class CniRole:
         )
         _export_health(settings, shared, agent, node_name)
         await self._listen(settings, shared, agent, options.pod_ips)
+        shared.failures.host = node_name
         shared.failures.watch(cluster.world.failures)
         shared.objects.subscribe(cluster)
         cache = await shared.cache()

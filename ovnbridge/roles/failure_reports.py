@@ -31,6 +31,8 @@ class FailureReports:
     """Follows the failures of the informer cache and of each role's World."""
 
     def __init__(self) -> None:
+        self.host = socket.gethostname()
+        """The source of the events. The chart admits an agent's event only with the name of its Node."""
         self._sources: list[Failures] = []
         self._unsent: dict[tuple[str, str], Failure] = {}
         self._changed = asyncio.Event()
@@ -73,7 +75,7 @@ class FailureReports:
                 uid = cached.metadata.uid
             else:
                 uid = (await connection.get(resource, namespace, name))["metadata"]["uid"]
-            await connection.create(EVENT, namespace or "default", _event(resource, uid, failure))
+            await connection.create(EVENT, namespace or "default", _event(resource, uid, failure, self.host))
         except ApiError as error:
             if error.unreachable or error.status >= 429:
                 self._queue(failure)
@@ -82,7 +84,7 @@ class FailureReports:
                 log.warning("cannot post the event of a failed object", subject=failure.subject, error=error)
 
 
-def _event(resource: Resource, uid: str, failure: Failure) -> dict[str, Any]:
+def _event(resource: Resource, uid: str, failure: Failure, host: str) -> dict[str, Any]:
     """Return an event whose name is the same in every process, so that a thousand agents create only one."""
     namespace, _, name = failure.key.rpartition("/")
     digest = hashlib.blake2s(f"{uid} {failure}".encode(), digest_size=8).hexdigest()
@@ -96,7 +98,7 @@ def _event(resource: Resource, uid: str, failure: Failure) -> dict[str, Any]:
         "type": "Warning",
         "reason": REASON,
         "message": f"{failure.message}. {_ADVICE}",
-        "source": {"component": "ovnbridge", "host": socket.gethostname()},
+        "source": {"component": "ovnbridge", "host": host},
         "firstTimestamp": now,
         "lastTimestamp": now,
         "count": 1,

@@ -34,8 +34,9 @@ FEATURE = Feature(name="planted")
 """
 """Makes a unit raise for an object that names it in the annotation `fails`."""
 FAILING = {"NetworkPolicy": "network-policy", "SecurityGroup": "security-group", "Vpc": "vpc-isolation"}
+RESOURCES = {"SecurityGroup": "security-groups"}
 CLIENT, SELECTED, MEMBER, INSIDE = "10.16.7.1", "10.16.7.2", "10.16.7.3", "10.70.0.10"
-DENIED = (("shop/client", SELECTED), ("shop/client", MEMBER), ("outside", INSIDE))
+DENIED = (("shop/client", SELECTED), ("shop/client", MEMBER), ("fabric", INSIDE))
 POLICY = {
     "apiVersion": "networking.k8s.io/v1",
     "kind": "NetworkPolicy",
@@ -94,7 +95,7 @@ async def test_a_denied_connection_stays_denied_and_other_pods_start(lab):
         assert await asyncio.gather(*(ask(lab, *connection) for connection in DENIED)) == [[], [], []]
 
     for kind, unit in FAILING.items():
-        await lab.kubectl("annotate", "-n", "shop", kind, "closed", f"fails={unit}")
+        await lab.kubectl("annotate", "-n", "shop", RESOURCES.get(kind, kind), "closed", f"fails={unit}")
     await until(all_are_warned, timeout=PATIENCE)
     await assert_served_and_closed("before", "10.16.7.8")
     await lab.component("controller").restart()
@@ -109,7 +110,7 @@ async def test_a_denied_connection_stays_denied_and_other_pods_start(lab):
     assert "not compiled: Vpc closed" in checked.stderr
 
     # The control: each server answers once its object no longer denies.
-    await lab.kubectl("delete", "-n", "shop", "NetworkPolicy/closed", "SecurityGroup/closed")
+    await lab.kubectl("delete", "-n", "shop", "NetworkPolicy/closed", "security-groups/closed")
     await lab.kubectl("annotate", "--overwrite", "Vpc", "closed", "fails-", "ovnbridge.io/isolation=false")
     for connection in DENIED:
         await until(lambda connection=connection: ask(lab, *connection), str(connection), PATIENCE)

@@ -18,6 +18,7 @@ NOT_GENERATED = {
         "Namespace": f"kubernetes.io/metadata.name {_OVN}logical_switch",
         "Node": f"{_OVN}allocated {_OVN}ip_address {_OVN}mac_address {_OWN}rate-shares {_PROVIDER_NETWORK}mtu"
                 f" {_PROVIDER_NETWORK}vlan_interfaces",
+        "NodeMessage": "spec.text",
         "OvnDnatRule": f"{_OWN}applied-spec",
         "OvnEip": f"{_OVN}subnet {_OWN}created-for-vpc",
         "OvnFip": f"{_OWN}applied-spec",

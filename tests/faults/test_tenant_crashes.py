@@ -136,18 +136,18 @@ async def test_200_networks_come_and_go_while_the_controller_is_killed():
 async def test_the_controller_runs_without_the_crds_and_the_commands_know_the_kinds():
     async with Tenants() as harness:
         harness._end_controller()
-        for plural in ("networkclasses", "tenantnetworks"):
+        for plural in ("networkclasses", "nodemessages", "tenantnetworks"):
             harness._delete(*CRDS, "", f"{plural}.ovnbridge.io", None)
 
         def groups():
             return {crd["spec"]["group"] for crd in harness.objects(CRDS[0], CRDS[2])}
 
-        await harness.wait_for(lambda: groups() == {"kubeovn.io"}, "the two CRDs are gone", 40)
+        await harness.wait_for(lambda: groups() == {"kubeovn.io"}, "the CRDs of ovnbridge.io are gone", 40)
         harness.start()
         harness.pod("a", "p", "node-1")
         await harness.settle()
 
-        for plural in ("networkclasses", "tenantnetworks"):
+        for plural in ("networkclasses", "nodemessages", "tenantnetworks"):
             harness.create(*CRDS, yaml.safe_load((ROOT / f"manifests/crds/{plural}.yaml").read_text()))
         small = network_class(pools=[{"cidr": "10.128.0.0/24"}], egressModes=None, externalSubnet=None)
         harness.create("ovnbridge.io", "v1alpha1", "networkclasses", small)

@@ -136,6 +136,9 @@ async def test_helm_upgrade_from_an_earlier_release(release):
         assert await addresses(lab, "default") == before
         await on_the_new_version(lab)
         await pods_reach_each_other(lab, "new", "10.16.")
+        await until(lambda: lab.kubectl("get", "nodemessages", "-o", "name"), "the first NodeMessage", 60)
+        for_earlier_agents = (await get(lab, "subnet", "join"))["metadata"]["annotations"]["ovnbridge.io/tenant-grants"]
+        assert (await get(lab, "nodemessage", "tenant-grants"))["spec"]["text"] == for_earlier_agents
 
         async with pinging(lab, "replacement of one ovs-ovn pod", "default", "old-node1", before["old-node2"][0]):
             log = await replace_switch_pod(lab, "node2")

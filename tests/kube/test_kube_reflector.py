@@ -29,6 +29,7 @@ from kube_harness import (
 )
 from ovnbridge_lab.api import ApiServer
 
+from ovnbridge.engine.failures import Failures
 from ovnbridge.engine.world import World
 from ovnbridge.kube import reflector as reflector_module
 from ovnbridge.kube.cache import Cache
@@ -46,6 +47,7 @@ from ovnbridge.model.resource import (
     Resource,
 )
 from ovnbridge.reactor.sources import KubeSource
+from tests.support.containment import Planted
 
 
 class Sleeps:
@@ -511,6 +513,20 @@ async def test_an_object_that_cannot_be_read_stops_no_other() -> None:
     assert reports == [("Pod", "default", name) for name in ("bad", "deep", "worse", "worse")]
     assert table.tables["Pod"]["default/deep"].spec.node_name == "n1"
     assert reflector.malformed == 4
+
+
+async def test_an_object_that_makes_the_decoder_raise_is_a_failure_until_it_goes() -> None:
+    def transform(pod):
+        if pod.metadata.name.startswith("bad"):
+            raise Planted
+        return pod
+
+    script = Scripted()
+    script.lists = [page(10, pod_at("bad", 3), pod_at("bad-deleted", 4), pod_at("a", 5))]
+    script.watches = [watch(event("DELETED", pod_at("bad-deleted", 11)) + event("ADDED", pod_at("end", 12)))]
+    failures = Failures()
+    await scripted(script, "a", "end", transform=transform, failures=failures)
+    assert list(failures.by_object) == [("Pod", "default/bad")]
 
 
 async def test_a_list_keeps_what_it_cannot_read_and_what_is_equal() -> None:

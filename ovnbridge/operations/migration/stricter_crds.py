@@ -28,7 +28,8 @@ def blockers(objects: Sequence[Json], minor: int) -> Iterator[str]:
     for kind, info in KINDS.items():
         validator = jsonschema.Draft4Validator(object_schema(info.type)["properties"]["spec"])
         keys_by_error: dict[str, list[str]] = {}
-        for one in (one for one in objects if one["kind"] == kind and "spec" in one):
+        of_kind = [one for one in objects if one["kind"] == kind and "spec" in one]
+        for one in of_kind:
             for text in _errors(validator, one):
                 keys_by_error.setdefault(text, []).append(key_of(one))
         for text, keys in keys_by_error.items():
