@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (8301c4949761cd38) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (b54f11fde32633b9) by `make manifests`; do not edit.
 # The ServiceAccounts and RBAC permissions of the controller (ovn) and the node agent (kube-ovn-cni), for a cluster
 # whose workloads you deploy yourself. ovnbridge.yaml contains the same objects.
 ---
@@ -62,7 +62,7 @@ rules:
     verbs: [get, list, watch]
   - apiGroups: [ovnbridge.io]
     resources: [nodemessages]
-    verbs: [get, list, watch, create, patch]
+    verbs: [get, list, watch, create, patch, delete]
   - apiGroups: [ovnbridge.io]
     resources: [tenantnetworks]
     verbs: [get, list, watch, patch]

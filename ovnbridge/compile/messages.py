@@ -21,7 +21,7 @@ import msgspec
 
 from ovnbridge.compile.options import options, options_of, unknown
 from ovnbridge.engine.feature import Feature, Write
-from ovnbridge.engine.items import Annotations, Event, Item, Object, Spec
+from ovnbridge.engine.items import Absent, Annotations, Event, Item, Object, Spec
 from ovnbridge.engine.messages import MESSAGES
 from ovnbridge.engine.option import Option
 from ovnbridge.engine.reader import Reader, Unit
@@ -74,10 +74,17 @@ def _object(message: Message, reader: Reader, _: str) -> Iterator[Item]:
     text = reader.query(message.compose, MAX_TEXT_BYTES)
     yield from text.warnings
     if text.value is not None and reader.get(NodeMessage, name) is not None:
-        yield Spec(_KIND, name, {"text": text.value})
+        # Without the object, the agents would return to an outdated annotation.
+        is_needed = text.value or _is_annotated(reader, message)
+        yield Spec(_KIND, name, {"text": text.value}) if is_needed else Absent(_KIND, name)
     elif text.value:
         head = {"apiVersion": NODE_MESSAGE.api_version, "kind": _KIND, "metadata": {"name": name}}
         yield Object(_KIND, name, {**head, "spec": {"text": text.value}})
+
+
+def _is_annotated(reader: Reader, message: Message) -> bool:
+    join = reader.get(Subnet, options(reader).node_switch)
+    return join is not None and bool(join.metadata.annotation(message.annotation))
 
 
 def _annotations(messages: Sequence[Message], reader: Reader, _: str) -> Iterator[Item]:
@@ -127,6 +134,6 @@ def publishing(*messages: Message) -> Feature:
         name="messages",
         kinds=(MESSAGES,),
         units=(*map(unit_of, messages), Unit("message-annotations", "Options", partial(_annotations, messages))),
-        writes=(Write(NODE_MESSAGE, ("create", "patch")),),
+        writes=(Write(NODE_MESSAGE, ("create", "patch", "delete")),),
         options=MessageOptions,
     )

@@ -27,6 +27,7 @@ from ovnbridge.model.resource import (
     ENDPOINT_SLICE,
     IP,
     NODE,
+    NODE_MESSAGE,
     POD,
     PROVIDER_NETWORK,
     SERVICE,
@@ -356,7 +357,7 @@ class Rig:
         for port in () if self._keep else ports:
             if port.endswith("_h"):  # of a test that failed
                 self.switch.vsctl("del-port", port)
-        for resource in (POD, PROVIDER_NETWORK, VLAN, ENDPOINT_SLICE, VPC_NAT_GATEWAY):
+        for resource in (POD, PROVIDER_NETWORK, VLAN, ENDPOINT_SLICE, VPC_NAT_GATEWAY, NODE_MESSAGE):
             self.cluster.replace(resource, {})
         self.cluster.replace(NODE, {NODE_NAME: node_object()})
         self.cluster.replace(SUBNET, {"ovn-default": subnet_object()})

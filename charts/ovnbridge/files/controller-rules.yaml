@@ -46,7 +46,7 @@
   verbs: [get, list, watch]
 - apiGroups: [ovnbridge.io]
   resources: [nodemessages]
-  verbs: [get, list, watch, create, patch]
+  verbs: [get, list, watch, create, patch, delete]
 - apiGroups: [ovnbridge.io]
   resources: [tenantnetworks]
   verbs: [get, list, watch, patch]

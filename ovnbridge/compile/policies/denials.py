@@ -13,11 +13,14 @@ from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.items import Item, Row
 from ovnbridge.engine.reader import Reader, Unit
 
-_ROUTERS_ECHO_REPLY: Final = "(icmp4.type == 0 || icmp6.type == 129) && (ct.new || ct.est) && !ct.rpl"
+_ROUTERS_ECHO_REPLY: Final = (
+    "(icmp4.type == 0 || icmp6.type == 129) && ip.ttl == {253, 254} && (ct.new || ct.est) && !ct.rpl"
+)
 """Matches an OVN router's answer to a ping on the kernel datapath.
 
 The kernel cannot change an ICMP type, so ovs-vswitchd builds the reply, which keeps the conntrack state of the request.
 No sender can forge that state: to conntrack, an echo reply is either a reply or invalid.
+The TTL is that of an answer from the VPC's own router, or from a peer's.
 """
 _ECHO_PRIORITY: Final = 32765
 """In the first tier, and below only the isolation of VPCs."""

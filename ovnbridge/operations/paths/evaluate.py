@@ -56,6 +56,8 @@ _ORDER: Final[Mapping[str, Callable[[int, int], bool]]] = {
     ">": operator.gt,
     ">=": operator.ge,
 }
+_FIRST_TTL: Final = 64
+"""Hops are not counted, so only a comparison with a larger TTL has a known result."""
 _PROTOCOL_NUMBERS: Final = {"tcp": 6, "udp": 17, "sctp": 132}
 
 
@@ -122,6 +124,8 @@ def _compare_port(name: str, equal: bool, constants: Sequence[match.Constant]) -
 
 def _compare_number(name: str, relation: str, constants: Sequence[match.Constant]) -> Test:
     """Compile a comparison with numbers and address sets. A packet that lacks the field never matches."""
+    if name == "ip.ttl" and relation == "==" and all(constant.value > _FIRST_TTL for constant in constants):
+        return lambda packet, sets: False
     field = _field(name)
     numbers = [(constant.value, constant.mask) for constant in constants if constant.kind == "number"]
     address_sets = [constant.text for constant in constants if constant.kind == "set"]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from ovnbridge.compile import database_clients
+from ovnbridge.compile import messages
 from ovnbridge.compile.options import OPEN, STRICT, Options
 from tests.support.cluster import ip, namespace, node, pod, settled, subnet, vpc
 
@@ -56,8 +56,8 @@ def test_an_address_in_another_vpc_grants_nothing_to_the_same_address_in_the_def
     assert clients(cluster) is None
 
 
-def test_the_specific_grant_wins_when_the_annotation_is_full(monkeypatch):
-    monkeypatch.setattr(database_clients, "_MAX_BYTES", 15)
+def test_the_specific_grant_wins_when_the_message_is_full(monkeypatch):
+    monkeypatch.setattr(messages, "MAX_TEXT_BYTES", 15)
     namespaces = (granted("admin", "", **{ADMIN: "true"}), granted("cloud"))
     pods = (*running("admin/tool", "10.16.0.4"), *running("cloud/neutron", "10.16.0.5"))
     cluster = settled(node("n-1", "192.168.0.1"), *namespaces, *pods)

@@ -18,7 +18,7 @@ from typing import Any, Final
 import msgspec
 
 from ovnbridge import __version__
-from ovnbridge.model.numbers import is_whole
+from ovnbridge.model.numbers import whole
 from ovnbridge.node.flows.export.otlp_http import Client, Reply, Settings
 from ovnbridge.node.flows.export.sink import Refused, Unavailable
 
@@ -137,8 +137,8 @@ class Receiver:
 def _retry_after(reply: Reply) -> float:
     """Return the seconds that `Retry-After` asks for, or 0. A date counts from the receiver's clock."""
     text = reply.headers.get("Retry-After", "").strip()
-    if is_whole(text):
-        return float(text)
+    if (seconds := whole(text[:12])) is not None:  # Further digits would only exceed the longest pause.
+        return seconds
     moment = _http_date(text)
     now = _http_date(reply.headers.get("Date", "")) or datetime.now(UTC)
     return max(0.0, (moment - now).total_seconds()) if moment else 0.0

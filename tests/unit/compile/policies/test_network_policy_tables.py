@@ -39,7 +39,7 @@ def test_equal_rules_are_one_row_and_again_nothing() -> None:
         ("to-lport", 2000, "ip"),
         ("to-lport", 2002, "ip4.src == 192.0.2.0/24 && tcp.dst == 80"),
         ("to-lport", 2002, "ip4.src == 192.0.2.0/24 && tcp.dst == 443"),
-        ("to-lport", 32765, "(ct.new || ct.est) && !ct.rpl"),
+        ("to-lport", 32765, "ip.ttl == {253, 254} && (ct.new || ct.est) && !ct.rpl"),
     }
     assert made.apply(policy("one", "app", spec)).run() == []
 

@@ -68,10 +68,11 @@ def policies(cluster: Cluster, of_subnet: str, router: str = "ovn-cluster") -> s
 
 
 def acls(cluster: Cluster, switch: str) -> dict[tuple[str, int, str], tuple[str, int]]:
+    """Return a switch's ACLs but that for echo replies, which `tests/cluster/test_denials.py` covers."""
     return {
         (row["direction"], row["priority"], row["match"]): (row["action"], row.get("tier", 0))
         for (table, key), (row,) in cluster.memory.snapshot().items()
-        if table == "ACL" and key[0] == switch
+        if table == "ACL" and key[0] == switch and row["external_ids"].get("ovn-workaround") != "echo-reply"
     }
 
 

@@ -178,8 +178,8 @@ _ACL_KEY = ("s2", "to-lport", 1010, "ip4.src == 10.0.0.0/8", 2)
 
 
 def acls(cluster):
-    """Return the keys of the subnet's ACLs, without those of priority 0 that accompany every drop."""
-    return {key for key in keys("ACL", "s2")(cluster) if key[2]}
+    """Return the keys of the subnet's ACLs, without those that accompany every drop."""
+    return {key for key in keys("ACL", "s2")(cluster) if key[2] not in (0, 32765)}
 
 
 DHCP = made(S2, enableDHCP=True)
