@@ -163,13 +163,15 @@ class PortRules:
         """Yield the rules for external traffic.
 
         With `externalTrafficPolicy: Local`, remote clients keep their address and reach only local endpoints. The
-        policy does not apply to this node's pods and processes.
+        policy does not apply to this node's pods and processes. A pod behind a physical gateway counts as a remote
+        client: it gets no SNAT, so the reply of another node's endpoint would not return through this node.
         """
         if self.service.spec.external_traffic_policy != "Local":
             yield MASQUERADE
             yield f"goto {any_backend}"
             return
-        yield f"{self.word} saddr @{PODS_HERE}{self._number} goto {any_backend}"
+        is_local_pod = f"{self.word} saddr @{PODS_HERE}{self._number}"
+        yield f"{is_local_pod} {self.word} saddr @subnets{self._number} goto {any_backend}"
         yield f"fib saddr type local {MASQUERADE} goto {any_backend}"
         yield from self.spread(near)
 
