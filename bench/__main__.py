@@ -32,7 +32,8 @@ async def _burst(settings: Settings, directory: Path) -> list[Measurement]:
     for kind in settings.apis:
         place = directory / kind
         place.mkdir()
-        measurements += await burst.run(settings, place, kind)
+        run = burst.against_reference if settings.reference else burst.run
+        measurements += await run(settings, place, kind)
     # Names without the API kind refer to the real API server, if it was measured.
     prefixes = {measurement.name.partition(f"_{settings.apis[-1]}_")[0] for measurement in measurements}
     headlines = [
@@ -90,7 +91,7 @@ def main() -> int:
         default=DEFAULT_COMMAND,
         help="another controller; {kubeconfig}, {nb}, {sb} and {port} (of /metrics) are filled in",
     )
-    parser.add_argument("--reference", default="", help="a commit whose controller `cluster` measures first")
+    parser.add_argument("--reference", default="", help="a commit that is the baseline of `burst` and `cluster`")
     parser.add_argument("--reference-flags", default="", help="more flags for the controller of --reference")
     parser.add_argument("--wide-peers", action="store_true", help="`cluster` has policies that admit all namespaces")
     parser.add_argument("--dual-stack", action="store_true", help="the subnets of `tenants` have IPv6 too")

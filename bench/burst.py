@@ -10,10 +10,12 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import dataclasses
+import operator
 import sys
 import time
 from collections import Counter
 from collections.abc import Callable
+from functools import reduce
 from pathlib import Path
 from typing import Any, NamedTuple
 
@@ -25,7 +27,7 @@ from bench.ovsdb import Ports, connect
 from bench.processes import BenchError, Machine, until
 from bench.report import Measurement
 from bench.rest import Address, Rest
-from bench.settings import Settings
+from bench.settings import Settings, reference_command
 from bench.stack import Api, Controller, api_server, create_base, databases, quantile
 
 CONCURRENCY = 32
@@ -206,6 +208,36 @@ async def run(settings: Settings, directory: Path, kind: str) -> list[Measuremen
         measurements += _measurements(f"burst_{_short(count)}_{kind}", created, before[0] + after[0])
         measurements += _deletion(f"delete_{_short(count)}_{kind}", deleted, before[1] + after[1])
     return measurements
+
+
+async def against_reference(settings: Settings, directory: Path, kind: str) -> list[Measurement]:
+    """Measure the creation bursts with the controller of `settings.reference` as the baseline.
+
+    The order of the turns cancels a steady drift of the machine's speed.
+    """
+    reference = f"{reference_command(settings.reference, directory)} {settings.reference_flags}"
+    turns: dict[str, list[list[Outcome]]] = {reference: [], settings.command: []}
+    for number, command in enumerate((reference, settings.command, settings.command, reference) * 2):
+        turns[command].append(await _on_new_servers(settings, directory / str(number), kind, command))
+    ours = [reduce(operator.add, of_count) for of_count in zip(*turns[settings.command])]
+    theirs = [reduce(operator.add, of_count) for of_count in zip(*turns[reference])]
+    return [
+        measurement
+        for count, outcome, baseline in zip(settings.counts, ours, theirs)
+        for measurement in _measurements(f"burst_{_short(count)}_{kind}_reference", outcome, baseline)
+        if measurement.baseline is not None and measurement.value is not None
+    ]
+
+
+async def _on_new_servers(settings: Settings, directory: Path, kind: str, command: str) -> list[Outcome]:
+    await asyncio.to_thread(directory.mkdir)
+    cluster = Cluster(pods=sum(settings.counts), nodes=10, namespaces=20, seed=settings.seed)
+    async with api_server(kind, directory) as api, databases(directory, command) as (nb, sb):
+        await create_base(api, cluster)
+        controller = Controller(
+            command, directory, kubeconfig=api.kubeconfig, nb=nb.remote, sb=sb, marker=settings.marker
+        )
+        return [created for created, _ in await _measure(api, controller, cluster, 0, settings.counts, None)]
 
 
 async def _measure(

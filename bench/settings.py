@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import dataclasses
 import shlex
+import subprocess
 import sys
 from pathlib import Path
 
-from bench.stack import DEFAULT_COMMAND, real_available
+from bench.stack import DEFAULT_COMMAND, ROOT, real_available
 
 
 @dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
@@ -72,6 +73,13 @@ class Settings:
         if self.command != DEFAULT_COMMAND:
             parts.append("--controller-command " + shlex.quote(self.command).replace("{", "{{").replace("}", "}}"))
         return " ".join(parts)
+
+
+def reference_command(commit: str, directory: Path) -> str:
+    """Unpack the package of a commit, and return the command that runs its controller."""
+    archive = subprocess.run(["git", "-C", ROOT, "archive", commit, "ovnbridge"], capture_output=True, check=True)
+    subprocess.run(["tar", "-x", "-C", directory], input=archive.stdout, check=True)
+    return f"env -C {shlex.quote(str(directory))} PYTHONPATH= {DEFAULT_COMMAND}"
 
 
 def profiled(file: Path) -> str:

@@ -8,9 +8,7 @@ from __future__ import annotations
 import asyncio
 import dataclasses
 import itertools
-import shlex
 import statistics
-import subprocess
 import time
 from collections.abc import Awaitable, Callable, Iterator
 from pathlib import Path
@@ -21,8 +19,8 @@ from bench.cluster.site import Site, site
 from bench.generate import Cluster
 from bench.processes import BenchError
 from bench.report import Measurement
-from bench.settings import Settings
-from bench.stack import DEFAULT_COMMAND, ROOT
+from bench.settings import Settings, reference_command
+from bench.stack import DEFAULT_COMMAND
 
 RATE = 10
 """New pods a second."""
@@ -46,7 +44,7 @@ async def run(settings: Settings, directory: Path) -> list[Measurement]:
     for pods in settings.sizes_wanted or ((1000,) if settings.small else (1000, 10_000, 100_000)):
         baselines = {}
         if settings.reference:
-            command = _reference(settings.reference, _made(directory / f"{pods}-source"))
+            command = reference_command(settings.reference, _made(directory / f"{pods}-source"))
             command += f"{PATIENT_FLAGS} {settings.reference_flags}"
             measured = await _run_cluster(settings, pods, command, directory / f"{pods}-reference", tuned=False)
             baselines = {measurement.name: measurement.value for measurement in measured}
@@ -93,13 +91,6 @@ async def _run_cluster(
             if not settings.at_rest:
                 measurements += await _changes(running, pods, seconds=5 if settings.small else 30)
             return measurements
-
-
-def _reference(commit: str, directory: Path) -> str:
-    """Unpack the package of a commit, and return the command that runs its controller."""
-    archive = subprocess.run(["git", "-C", ROOT, "archive", commit, "ovnbridge"], capture_output=True, check=True)
-    subprocess.run(["tar", "-x", "-C", directory], input=archive.stdout, check=True)
-    return f"env -C {shlex.quote(str(directory))} PYTHONPATH= {DEFAULT_COMMAND}"
 
 
 async def _at_rest(running: Site) -> list[Measurement]:
