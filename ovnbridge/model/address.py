@@ -340,7 +340,7 @@ def prefixes(text: str) -> tuple[str, ...]:
     cidrs = []
     for part in text.split(","):
         try:
-            cidrs.append(str(ipaddress.ip_network(part.strip(), strict=False)))
+            cidrs.append(str(network(part.strip())))
         except ValueError:
             continue
     return tuple(cidrs)
