@@ -134,7 +134,7 @@ class Differ:
         retention = self._desired.retention
         if retention.causes:
             changes = self._without_retained(table, key, members, changes)
-        if retention.failures.by_object and table in _PORTS and any(isinstance(one, Insert) for one in changes):
+        if retention.failures.by_object and _creates_port(table, changes):
             owner = self._desired.row_owner(table, key)
             assert owner is not None
             origin = self._desired.origin(owner)
@@ -323,6 +323,10 @@ class Differ:
         if isinstance(value, frozenset):
             return frozenset(self._atom(v) for v in value)
         return value
+
+
+def _creates_port(table: str, changes: list[Change]) -> bool:
+    return table in _PORTS and any(isinstance(change, Insert) for change in changes)
 
 
 def _removed_parts(change: Change) -> set[Part]:

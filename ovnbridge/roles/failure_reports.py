@@ -49,7 +49,7 @@ class FailureReports:
 
     async def observations(self) -> list[Observation]:
         """Return the failures for `GET /observed`. That needs no credentials, so it names no object."""
-        texts = {f"{one.step} fails for a {one.kind}" for failures in self._sources for one in failures}
+        texts = {f"{failure.step} fails for a {failure.kind}" for failures in self._sources for failure in failures}
         return [Observation("failure", text) for text in sorted(texts)]
 
     async def run(self, connection: Connection, cache: Cache) -> None:

@@ -28,10 +28,10 @@ def blockers(objects: Sequence[Json], minor: int) -> Iterator[str]:
     for kind, info in KINDS.items():
         validator = jsonschema.Draft4Validator(object_schema(info.type)["properties"]["spec"])
         keys_by_error: dict[str, list[str]] = {}
-        of_kind = [one for one in objects if one["kind"] == kind and "spec" in one]
-        for one in of_kind:
-            for text in _errors(validator, one):
-                keys_by_error.setdefault(text, []).append(key_of(one))
+        of_kind = [manifest for manifest in objects if manifest["kind"] == kind and "spec" in manifest]
+        for manifest in of_kind:
+            for text in _errors(validator, manifest):
+                keys_by_error.setdefault(text, []).append(key_of(manifest))
         for text, keys in keys_by_error.items():
             yield f"Kubernetes 1.{minor} would reject each update of {kind} {abridged(keys)}. Correct {text}."
 

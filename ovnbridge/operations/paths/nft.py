@@ -87,7 +87,9 @@ class Ruleset:
     def _chain(self, name: str, packet: Packet) -> Iterator[Packet]:
         undecided = [packet]
         for rule in self._rules.get(name, ()):
-            results = [result for one in undecided for result in self._rule(name, steps_of(rule), one)]
+            results: list[Packet] = []
+            for candidate in undecided:
+                results += self._rule(name, steps_of(rule), candidate)
             undecided = list(dict.fromkeys(result for result in results if not result.verdict))
             for result in results:
                 if result.verdict:

@@ -66,7 +66,7 @@ INDEX: Final = _REPORTS.catalogue("Node", _reported)
 
 def sessions_of(reader: Reader, node: str) -> Sessions | None:
     """Return the sessions of a node's speaker, or None if it reports nothing."""
-    return next((one for one in reader.by(_REPORTS, node) if isinstance(one, Sessions)), None)
+    return next((report for report in reader.by(_REPORTS, node) if isinstance(report, Sessions)), None)
 
 
 def has_session(reader: Reader, node: str) -> bool:
@@ -77,7 +77,7 @@ def has_session(reader: Reader, node: str) -> bool:
 
 def report_of(reader: Reader, node: str, vni: int) -> VniReport | None:
     """Return what a node's speaker reports about a VNI."""
-    return next((one for one in reader.by(_REPORTS, f"{node} {vni}") if isinstance(one, VniReport)), None)
+    return next((report for report in reader.by(_REPORTS, f"{node} {vni}") if isinstance(report, VniReport)), None)
 
 
 def gateway_port(owner: Owner) -> str:
