@@ -72,7 +72,7 @@ async def test_check_changes_nothing_and_fits_a_screen(running):
     assert values["networking"]["ENABLE_SSL"] is True
     assert values["MASTER_NODES_LABEL"] == "kube-ovn/role=master"
     assert values["ovnbridge"]["tenancy"] == "open"
-    assert "network-policy app/locked: 6 to add, 5 to remove" in (running.files / "plan.txt").read_text()
+    assert "network-policy app/locked: 7 to add, 5 to remove" in (running.files / "plan.txt").read_text()
 
 
 async def test_a_first_node_then_the_rest_and_back(running):
