@@ -15,6 +15,7 @@ import time
 import tomllib
 from pathlib import Path
 
+from bench import commits
 from bench.processes import resident
 from bench.report import Measurement, table
 from bench.stack import ROOT
@@ -25,10 +26,8 @@ _SETTLE_SECONDS = 10
 
 def _unpack(commit: str, directory: Path) -> None:
     """Write a commit's files, with metadata that hides the roles and commands of the installed package."""
-    archive = subprocess.run(["git", "-C", ROOT, "archive", commit], stdout=subprocess.PIPE, check=True).stdout
-    subprocess.run(["tar", "-x", "-C", directory, "--exclude=tests"], input=archive, check=True)
-    plug_in = f"OUT={directory}/build/cni-shim"
-    subprocess.run(["make", "-s", "-C", directory / "cni-shim", "all", plug_in], check=True, stdout=subprocess.DEVNULL)
+    commits.unpack(commit, directory, "--exclude=tests")
+    commits.build_plug_in(directory)
     lines = []
     for project in directory.glob("**/pyproject.toml"):
         groups = tomllib.loads(project.read_text())["project"].get("entry-points", {})

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import dataclasses
 import shlex
-import subprocess
 import sys
 from pathlib import Path
 
-from bench.stack import DEFAULT_COMMAND, ROOT, real_available
+from bench import commits
+from bench.stack import DEFAULT_COMMAND, real_available
 
 
 @dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
@@ -77,8 +77,7 @@ class Settings:
 
 def reference_command(commit: str, directory: Path) -> str:
     """Unpack the package of a commit, and return the command that runs its controller."""
-    archive = subprocess.run(["git", "-C", ROOT, "archive", commit, "ovnbridge"], capture_output=True, check=True)
-    subprocess.run(["tar", "-x", "-C", directory], input=archive.stdout, check=True)
+    commits.unpack(commit, directory, "ovnbridge")
     return f"env -C {shlex.quote(str(directory))} PYTHONPATH= {DEFAULT_COMMAND}"
 
 

@@ -25,6 +25,7 @@ from ovnbridge_lab.emulation import kernel_datapath
 from ovnbridge_lab.processes import SLOWDOWN
 
 import ovnbridge
+from bench import commits
 
 _ROOT: Final = Path(__file__).resolve().parents[1]
 _WORK: Final = _ROOT / "build" / "upgrade"
@@ -43,10 +44,8 @@ def _unpack(commit: str) -> None:
     earlier = _WORK / commit
     if not earlier.exists():
         earlier.mkdir(parents=True)
-        archive = subprocess.run(["git", "-C", _ROOT, "archive", commit], stdout=subprocess.PIPE, check=True).stdout
-        subprocess.run(["tar", "-x", "-C", earlier, "--exclude=lab", "--exclude=bench"], input=archive, check=True)
-        plug_in = f"OUT={earlier}/build/cni-shim"
-        subprocess.run(["make", "-s", "-C", earlier / "cni-shim", "all", plug_in], check=True)
+        commits.unpack(commit, earlier, "--exclude=lab", "--exclude=bench")
+        commits.build_plug_in(earlier)
     compileall.compile_dir(earlier / "ovnbridge", quiet=1)
     _use(earlier)
 

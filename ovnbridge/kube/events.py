@@ -233,22 +233,7 @@ class EventPoster:
         unique = f".{next(self._unique):x}"
         series = _Series(name[: MAX_NAME_LENGTH - len(unique)] + unique, occurrence.uid)
         body = {
-            "apiVersion": "v1",
-            "kind": "Event",
-            "metadata": {"name": series.name, "namespace": where},
-            "involvedObject": {
-                "apiVersion": resource.api_version,
-                "kind": resource.kind,
-                "name": name,
-                **({"namespace": namespace} if namespace else {}),
-                "uid": occurrence.uid,
-            },
-            "type": event.type,
-            "reason": event.reason[:128],
-            "message": event.message,
-            "count": 1,
-            "firstTimestamp": now,
-            "lastTimestamp": now,
+            **event_body(event, resource, occurrence.uid, series.name, now),
             "source": {"component": self._component},
             "reportingComponent": self._component,
             "reportingInstance": self._instance,
@@ -257,6 +242,24 @@ class EventPoster:
         self._series[event] = series
         if len(self._series) > REMEMBERED:
             self._series.popitem(last=False)
+
+
+def event_body(event: Event, resource: Resource, uid: str, event_name: str, now: str) -> dict[str, Any]:
+    """Return a new Event about the object with this UID. The caller adds its source."""
+    namespace, _, name = event.key.rpartition("/")
+    about = {"apiVersion": resource.api_version, "kind": resource.kind, "name": name, "uid": uid}
+    return {
+        "apiVersion": "v1",
+        "kind": "Event",
+        "metadata": {"name": event_name, "namespace": namespace or "default"},
+        "involvedObject": {**about, "namespace": namespace} if namespace else about,
+        "type": event.type,
+        "reason": event.reason[:128],
+        "message": event.message,
+        "count": 1,
+        "firstTimestamp": now,
+        "lastTimestamp": now,
+    }
 
 
 former_names(__name__, LONGEST_NAME="MAX_NAME_LENGTH")

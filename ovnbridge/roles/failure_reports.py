@@ -10,8 +10,10 @@ from datetime import UTC, datetime
 from typing import Any, Final
 
 from ovnbridge.engine.failures import Failure, Failures
+from ovnbridge.engine.items import Event
 from ovnbridge.kube.cache import Cache
 from ovnbridge.kube.connection import ApiError, Connection
+from ovnbridge.kube.events import event_body
 from ovnbridge.kube.plan import timestamp
 from ovnbridge.model.resource import EVENT, Resource
 from ovnbridge.observe.collectors import Sample
@@ -86,20 +88,8 @@ class FailureReports:
 
 def _event(resource: Resource, uid: str, failure: Failure, host: str) -> dict[str, Any]:
     """Return an event whose name is the same in every process, so that a thousand agents create only one."""
-    namespace, _, name = failure.key.rpartition("/")
+    name = failure.key.rpartition("/")[2]
     digest = hashlib.blake2s(f"{uid} {failure}".encode(), digest_size=8).hexdigest()
-    about = {"apiVersion": resource.api_version, "kind": resource.kind, "namespace": namespace, "name": name}
-    now = timestamp(datetime.now(UTC))
-    return {
-        "apiVersion": "v1",
-        "kind": "Event",
-        "metadata": {"name": f"{name[:220].rstrip('.-')}.{digest}", "namespace": namespace or "default"},
-        "involvedObject": {**about, "uid": uid},
-        "type": "Warning",
-        "reason": REASON,
-        "message": f"{failure.message}. {_ADVICE}",
-        "source": {"component": "ovnbridge", "host": host},
-        "firstTimestamp": now,
-        "lastTimestamp": now,
-        "count": 1,
-    }
+    event = Event(failure.kind, failure.key, "Warning", REASON, f"{failure.message}. {_ADVICE}")
+    body = event_body(event, resource, uid, f"{name[:220].rstrip('.-')}.{digest}", timestamp(datetime.now(UTC)))
+    return {**body, "source": {"component": "ovnbridge", "host": host}}
