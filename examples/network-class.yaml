@@ -50,6 +50,7 @@ metadata:
   name: store
   labels:
     ovnbridge.io/tenant-network: required
+    pod-security.kubernetes.io/enforce: baseline
 ---
 apiVersion: v1
 kind: Namespace
@@ -57,3 +58,4 @@ metadata:
   name: store-reports
   labels:
     ovnbridge.io/tenant-network: required
+    pod-security.kubernetes.io/enforce: baseline

@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (b54f11fde32633b9) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (9d38f0506a5b356f) by `make manifests`; do not edit.
 # For Kubernetes 1.29 to 1.31. See docs/install/requirements.md.
 ---
 apiVersion: v1
@@ -1139,6 +1139,15 @@ spec:
                   description: Ranges in which tenants may choose CIDRs. Those of different networks may overlap.
                   items:
                     maxLength: 49
+                    type: string
+                  maxItems: 256
+                  type: array
+                allowedImports:
+                  description: Services that a network may import, as NAMESPACE/NAME or NAMESPACE/*. All if absent, and none
+                    if empty. A change also applies to existing imports.
+                  items:
+                    description: A Service, or those of a namespace.
+                    maxLength: 127
                     type: string
                   maxItems: 256
                   type: array
@@ -8007,7 +8016,30 @@ webhooks:
     timeoutSeconds: 5
     clientConfig:
       service: {namespace: kube-system, name: kube-ovn-webhook, path: /restricting, port: 443}
-  # kube-proxy serves the externalIPs and endpoints of every stored object, so only a refusal here stops them.
+  # Kubernetes 1.29 has no admission policies. The conditions decide, so the answer is the same while the webhook is down.
+  - name: grants.kube-ovn.io
+    rules:
+      - {apiGroups: [""], apiVersions: [v1], operations: [CREATE, UPDATE], resources: [namespaces, namespaces/status, namespaces/finalize]}
+    matchConditions:
+      - name: changes-a-grant
+        expression: >-
+          has(object.metadata.labels) && object.metadata.labels.exists(key, key.startsWith('ovnbridge.io/') &&
+          (oldObject == null || oldObject.metadata.?labels[?key] != object.metadata.?labels[?key])) ||
+          oldObject != null && has(oldObject.metadata.labels) && oldObject.metadata.labels.exists(key,
+          key.startsWith('ovnbridge.io/') && !object.metadata.?labels[?key].hasValue()) ||
+          has(object.metadata.annotations) && object.metadata.annotations.exists(key, key.startsWith('ovnbridge.io/') &&
+          (oldObject == null || oldObject.metadata.?annotations[?key] != object.metadata.?annotations[?key])) ||
+          oldObject != null && has(oldObject.metadata.annotations) && oldObject.metadata.annotations.exists(key,
+          key.startsWith('ovnbridge.io/') && !object.metadata.?annotations[?key].hasValue())
+      - name: not-an-administrator
+        expression: "!authorizer.group('kubeovn.io').resource('subnets').check('update').allowed()"
+    failurePolicy: Fail
+    admissionReviewVersions: [v1]
+    sideEffects: None
+    timeoutSeconds: 5
+    clientConfig:
+      service: {namespace: kube-system, name: kube-ovn-webhook, path: /restricting, port: 443}
+  # kube-proxy serves the externalIPs of every stored Service, and sees an endpoint as early as the agent does.
   - name: service-validating.kube-ovn.io
     rules:
       - operations: [CREATE, UPDATE]

@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (b54f11fde32633b9) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (9d38f0506a5b356f) by `make manifests`; do not edit.
 ---
 apiVersion: v1
 kind: ServiceAccount
@@ -1146,6 +1146,15 @@ spec:
                     type: string
                     x-kubernetes-validations:  # needs Kubernetes 1.32
                       - {"message": "must be a CIDR", "rule": "isCIDR(self)"}  # needs Kubernetes 1.32
+                  maxItems: 256
+                  type: array
+                allowedImports:
+                  description: Services that a network may import, as NAMESPACE/NAME or NAMESPACE/*. All if absent, and none
+                    if empty. A change also applies to existing imports.
+                  items:
+                    description: A Service, or those of a namespace.
+                    maxLength: 127
+                    type: string
                   maxItems: 256
                   type: array
                 dnsServers:
@@ -7958,6 +7967,51 @@ spec:
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy
 metadata:
+  name: ovnbridge-grants
+spec:
+  failurePolicy: Fail
+  matchConstraints:
+    resourceRules:
+      - {apiGroups: [""], apiVersions: [v1], operations: [CREATE, UPDATE], resources: [namespaces, namespaces/status, namespaces/finalize]}
+      - {apiGroups: [""], apiVersions: [v1], operations: [CREATE, UPDATE], resources: [services]}
+      - {apiGroups: [discovery.k8s.io], apiVersions: [v1], operations: [CREATE, UPDATE], resources: [endpointslices]}
+  variables:
+    - name: isAdministrator
+      expression: authorizer.group('kubeovn.io').resource('subnets').check('update').allowed()
+    - name: changesGrant
+      expression: >-
+        has(object.metadata.labels) && object.metadata.labels.exists(key, key.startsWith('ovnbridge.io/') &&
+        (oldObject == null || oldObject.metadata.?labels[?key] != object.metadata.?labels[?key])) ||
+        oldObject != null && has(oldObject.metadata.labels) && oldObject.metadata.labels.exists(key,
+        key.startsWith('ovnbridge.io/') && !object.metadata.?labels[?key].hasValue()) ||
+        has(object.metadata.annotations) && object.metadata.annotations.exists(key, key.startsWith('ovnbridge.io/') &&
+        (oldObject == null || oldObject.metadata.?annotations[?key] != object.metadata.?annotations[?key])) ||
+        oldObject != null && has(oldObject.metadata.annotations) && oldObject.metadata.annotations.exists(key,
+        key.startsWith('ovnbridge.io/') && !object.metadata.?annotations[?key].hasValue())
+  validations:
+    - expression: request.resource.resource != 'namespaces' || !variables.changesGrant || variables.isAdministrator
+      reason: Forbidden
+      message: "labels and annotations of ovnbridge.io on a Namespace are grants: ask an administrator who may update Subnets"
+    # kube-proxy serves every stored external IP. For a namespace with a grant, the webhook compares the addresses.
+    - expression: >-
+        request.resource.resource != 'services' ||
+        dyn(object).spec.?externalIPs.orValue([]).all(ip, oldObject != null && ip in dyn(oldObject).spec.?externalIPs.orValue([])) ||
+        namespaceObject.metadata.?annotations[?'ovnbridge.io/external-ips'].hasValue() ||
+        namespaceObject.metadata.?labels[?'ovnbridge.io/network-admin'].orValue('') == 'true' ||
+        variables.isAdministrator
+      reason: Forbidden
+      message: "this namespace may not use externalIPs: an administrator can list them in annotation ovnbridge.io/external-ips of the Namespace"
+    # Nodes trust the slices with this label. Kubernetes' controllers may write the slices of any namespace.
+    - expression: >-
+        request.resource.resource != 'endpointslices' ||
+        object.metadata.?labels[?'endpointslice.kubernetes.io/managed-by'].orValue('') != 'endpointslice-controller.k8s.io' ||
+        authorizer.group('discovery.k8s.io').resource('endpointslices').check('update').allowed()
+      reason: Forbidden
+      message: "only Kubernetes writes the slices that it manages: change the label endpointslice.kubernetes.io/managed-by"
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
   name: kube-ovn-cni
 spec:
   failurePolicy: Fail
@@ -8017,6 +8071,14 @@ spec:
         object.metadata.labels.all(key, key.endsWith('-leader') || oldObject.metadata.labels[?key] == optional.of(object.metadata.labels[key])) &&
         oldObject.metadata.labels.all(key, key in object.metadata.labels)
       message: a member of OVN's databases may only set the leader labels of the members' pods
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: ovnbridge-grants
+spec:
+  policyName: ovnbridge-grants
+  validationActions: [Deny]
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
@@ -8102,7 +8164,7 @@ webhooks:
     timeoutSeconds: 5
     clientConfig:
       service: {namespace: kube-system, name: kube-ovn-webhook, path: /validating, port: 443}
-  # kube-proxy serves the externalIPs and endpoints of every stored object, so only a refusal here stops them.
+  # kube-proxy serves the externalIPs of every stored Service, and sees an endpoint as early as the agent does.
   - name: service-validating.kube-ovn.io
     rules:
       - operations: [CREATE, UPDATE]

@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (b54f11fde32633b9) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (9d38f0506a5b356f) by `make manifests`; do not edit.
 # The ServiceAccounts and RBAC permissions of the controller (ovn) and the node agent (kube-ovn-cni), for a cluster
 # whose workloads you deploy yourself. ovnbridge.yaml contains the same objects.
 ---

@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (b54f11fde32633b9) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (9d38f0506a5b356f) by `make manifests`; do not edit.
 # The ServiceAccount, RBAC permissions, Service and configuration of the webhook, for a Deployment of your own.
 # Its pods need the label app=kube-ovn-webhook, this ServiceAccount and the command `ovnbridge --role=webhook`, which
 # listens on port 8443. ovnbridge.yaml contains these objects and a Deployment.
@@ -178,7 +178,7 @@ webhooks:
     timeoutSeconds: 5
     clientConfig:
       service: {namespace: kube-system, name: kube-ovn-webhook, path: /validating, port: 443}
-  # kube-proxy serves the externalIPs and endpoints of every stored object, so only a refusal here stops them.
+  # kube-proxy serves the externalIPs of every stored Service, and sees an endpoint as early as the agent does.
   - name: service-validating.kube-ovn.io
     rules:
       - operations: [CREATE, UPDATE]

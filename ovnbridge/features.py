@@ -22,6 +22,7 @@ from ovnbridge.compile import (
 )
 from ovnbridge.compile.access import feature as access
 from ovnbridge.compile.access import records as access_records
+from ovnbridge.compile.access.client_policies import acls as client_policies
 from ovnbridge.compile.addresses import ippool
 from ovnbridge.compile.gateways import egress_gateway, iptables_eip, iptables_rules, nat_gateway
 from ovnbridge.compile.limits import feature as limits
@@ -31,6 +32,7 @@ from ovnbridge.compile.pods import address_pairs, guest, migration, pod, reserva
 from ovnbridge.compile.policies import admin_policy, denials, flow_records, match_names, network_policy, security_group
 from ovnbridge.compile.qos import policy, shared_rate
 from ovnbridge.compile.services import (
+    approvals,
     external_address,
     hairpin,
     lb_pod,
@@ -43,6 +45,7 @@ from ovnbridge.compile.services import (
 )
 from ovnbridge.compile.subnets import provider_network, vlan
 from ovnbridge.compile.switches import status, switch, u2o
+from ovnbridge.compile.switches.boundary import acls as boundary
 from ovnbridge.compile.tenants import feature as tenants
 from ovnbridge.compile.vpcs import (
     cluster_access,
@@ -77,6 +80,7 @@ BUILT_IN: Final[tuple[Feature, ...]] = (
     access.FEATURE,
     flow_records.sampled(isolation.FEATURE),
     flow_records.sampled(evpn.FEATURE),
+    boundary.FEATURE,
     u2o.FEATURE,
     _with_acls(switch.FEATURE),
     status.FEATURE,
@@ -93,6 +97,7 @@ BUILT_IN: Final[tuple[Feature, ...]] = (
     _with_acls(network_policy.FEATURE),
     _with_acls(security_group.FEATURE),
     _with_acls(admin_policy.FEATURE),
+    _with_acls(client_policies.FEATURE),
     flow_records.FEATURE,
     sticky.FEATURE,
     migration.FEATURE,
@@ -103,6 +108,7 @@ BUILT_IN: Final[tuple[Feature, ...]] = (
     address_pairs.FEATURE,
     service.FEATURE,
     permissions.FEATURE,
+    approvals.FEATURE,
     topology.FEATURE,
     hairpin.FEATURE,
     external_address.FEATURE,
@@ -131,8 +137,10 @@ BUILT_IN: Final[tuple[Feature, ...]] = (
         submariner.MESSAGE,
         grants.MESSAGE,
         database_clients.MESSAGE,
+        database_clients.NODES_MESSAGE,
         balancers.EIPS_MESSAGE,
         balancers.REMOVALS_MESSAGE,
+        approvals.MESSAGE,
     ),
     problem.FEATURE,
     row_names.FEATURE,

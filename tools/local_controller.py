@@ -23,6 +23,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
+from ovnbridge.model.cluster_access import entries
+from ovnbridge.model.grants import DATABASE_HOSTS
 from ovnbridge.operations.installation import parts
 from ovnbridge.operations.installation.cluster import Json, annotations_of
 from ovnbridge.ovn.remotes import northbound_remotes
@@ -102,14 +104,54 @@ def database_environment(kubectl: Kubectl) -> dict[str, str]:
     return {"OVN_DB_IPS": ",".join(addresses), "OVN_DB_NODES": ""}
 
 
+def host_and_port(remote: str) -> tuple[str, int]:
+    """Parse an address such as `ssl:[::1]:6641`. Raises ValueError."""
+    host, _, port = remote.partition(":")[2].rpartition(":")
+    return host.strip("[]"), int(port)
+
+
+def own_addresses(remotes: Sequence[str]) -> set[str]:
+    """Return the addresses from which this computer would connect. A forwarded port needs no grant."""
+    addresses = set()
+    for remote in remotes:
+        with contextlib.suppress(OSError, ValueError):
+            family, kind, _, _, target = socket.getaddrinfo(*host_and_port(remote), type=socket.SOCK_DGRAM)[0]
+            with socket.socket(family, kind) as unsent:
+                unsent.connect(target)
+                addresses.add(unsent.getsockname()[0])
+    return addresses - {"127.0.0.1", "::1"}
+
+
+@contextlib.contextmanager
+def granted(kubectl: Kubectl, join_subnet: str, addresses: set[str]) -> Iterator[None]:
+    """Let the nodes accept this computer's connections to the databases."""
+    subnet = f"subnets.kubeovn.io/{join_subnet}"
+
+    def listed() -> set[str]:
+        return set(entries(annotations_of(kubectl.read("get", subnet)).get(DATABASE_HOSTS, "")))
+
+    def write(hosts: set[str]) -> None:
+        change = f"={','.join(sorted(hosts))}" if hosts else "-"
+        kubectl.run("annotate", "--overwrite", subnet, f"{DATABASE_HOSTS}{change}")
+
+    added = addresses - listed() if addresses else set()
+    if added:
+        write(listed() | added)
+        print(f"== added {', '.join(added)} to {DATABASE_HOSTS} of {subnet} until the end", file=sys.stderr)
+    try:
+        yield
+    finally:
+        if added:
+            write(listed() - added)
+
+
 def check_route(remotes: Sequence[str]) -> None:
     """Fail unless a member of NB accepts a connection. Otherwise the cluster would be left without a controller."""
     if not remotes:
         raise Failure("no pod of ovn-central has an address: wait until the installation is ready")
     for remote in remotes:
-        host, _, port = remote.partition(":")[2].rpartition(":")
         with contextlib.suppress(OSError, ValueError):
-            socket.create_connection((host.strip("[]"), int(port)), CONNECT_SECONDS).close()
+            socket.create_connection(host_and_port(remote), CONNECT_SECONDS).close()
             return
     raise Failure(
         f"cannot connect to {', '.join(remotes)}. Run this on a computer with a route to the nodes,"
@@ -186,8 +228,11 @@ def replace(kubectl: Kubectl, more_arguments: Sequence[str]) -> int:
     arguments = [*pod_arguments(deployment, variables), *more_arguments]
     parser = argparse.ArgumentParser(add_help=False, allow_abbrev=False)
     parser.add_argument("--ovn-nb-addr", default=variables.get("OVN_NB_ADDR", ""))
-    check_route(northbound_remotes(parser.parse_known_args(arguments)[0].ovn_nb_addr, variables))
-    with tempfile.TemporaryDirectory() as private:
+    parser.add_argument("--node-switch", default="join")
+    flags, _ = parser.parse_known_args(arguments)
+    remotes = northbound_remotes(flags.ovn_nb_addr, variables)
+    with granted(kubectl, flags.node_switch, own_addresses(remotes)), tempfile.TemporaryDirectory() as private:
+        check_route(remotes)
         kubeconfig = Path(private, "kubeconfig")
         write_kubeconfig(kubectl, deployment, kubeconfig)
         environment = os.environ | variables | {"OVN_TLS_DIR": private, "ENABLE_BIND_LOCAL_IP": "true"}

@@ -171,6 +171,7 @@ ovnbridge:
     monitorAll: true  # ovn-controller reads all of SB, which relieves SB. Without it, a node reads only the VPCs of its pods.
     trimTimeoutSeconds: 30  # With the cache, the idle time after which ovn-controller returns free memory.
   nodeRestriction: true  # An agent can update only its own Node, and a database member only the leader labels.
+  grantRestriction: true  # Only a user who may update Subnets can change a Namespace's labels and annotations of `ovnbridge.io`.
   # The agent implements Services on its node, in place of kube-proxy. It needs `apiServer.host`.
   kubeProxyReplacement: false
   # `cilium` runs Cilium's plug-in after ovnbridge's. It overrides func.ENABLE_NP, because Cilium then enforces

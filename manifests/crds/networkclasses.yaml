@@ -50,6 +50,15 @@ spec:
                       - {"message": "must be a CIDR", "rule": "isCIDR(self)"}  # needs Kubernetes 1.32
                   maxItems: 256
                   type: array
+                allowedImports:
+                  description: Services that a network may import, as NAMESPACE/NAME or NAMESPACE/*. All if absent, and none
+                    if empty. A change also applies to existing imports.
+                  items:
+                    description: A Service, or those of a namespace.
+                    maxLength: 127
+                    type: string
+                  maxItems: 256
+                  type: array
                 dnsServers:
                   description: Name servers that DHCP announces; the cluster IPs of kube-system/kube-dns when empty.
                   items:

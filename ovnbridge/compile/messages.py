@@ -56,6 +56,8 @@ class Message(msgspec.Struct, frozen=True):
 
     annotation: str
     compose: Callable[[Reader, int], Text]
+    is_for_old_agents: bool = True
+    """Whether agents up to 0.4.0 know it. Otherwise only a cluster without the CRD needs the annotation."""
 
 
 def listing(reader: Reader, entries: Iterable[str], most_bytes: int, reason: str, warning: str) -> Text:
@@ -107,6 +109,8 @@ def _annotations(messages: Sequence[Message], reader: Reader, _: str) -> Iterato
 
 def _annotation_text(reader: Reader, message: Message, most_bytes: int) -> Text:
     name = message_name(message.annotation)
+    if not message.is_for_old_agents and not unknown(reader, _KIND):
+        return Text("")
     if not options_of(reader, MessageOptions).message_annotations and reader.get(NodeMessage, name) is not None:
         return Text("")
     text = complete = reader.query(message.compose, MAX_TEXT_BYTES)

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import ipaddress
 from collections import Counter
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
 import msgspec
@@ -40,6 +40,8 @@ class PrefixRequest(msgspec.Struct, frozen=True):
 
     families: tuple[tuple[PrefixChoice, ...], ...]
     body: Mapping[str, Any]
+    skipped: tuple[str, ...] = ()
+    """CIDRs in the pools that are in use, although no Subnet has them."""
 
 
 class _Node(NamedTuple):
@@ -104,6 +106,15 @@ class PrefixTree:
             node = max(fitting, key=lambda half: self._room(half).shortest)
         first = node.bits << (node.width - length)
         return ipaddress.IPv4Network((first, length)) if pool.version == 4 else ipaddress.IPv6Network((first, length))
+
+    def find_outside(self, pool: Network, length: int, skipped: Sequence[Network]) -> Network | None:
+        """Return what `find` would if these prefixes were in use too."""
+        for network in skipped:
+            self.add(network)
+        found = self.find(pool, length)
+        for network in skipped:
+            self.remove(network)
+        return found
 
     def used_percent(self, pool: Network) -> int:
         """Return the share of a pool that is in use, rounded down."""

@@ -22,6 +22,7 @@ from ovnbridge.model import address
 from ovnbridge.model.crd.codec import INVALID_JSON
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import Service
+from ovnbridge.model.names import ROUTED_FROM_NODES, is_ovn
 
 CLUSTER_ACCESS: Final = "ovnbridge.io/cluster-access"
 """Annotation of a Vpc: `true` connects it to the cluster."""
@@ -37,6 +38,15 @@ ENDPOINT_NODES: Final = "ovnbridge.io/endpoint-nodes"
 """Annotation of a Service: `ADDRESS=NODE` for its endpoints without a `nodeName`."""
 CONDITION: Final = "ClusterAccess"
 EVERYONE: Final = "*"
+
+CLOSE_CLUSTER: Final = "ovnbridge.io/close-cluster"
+"""Annotation of a Vpc: `true` closes the cluster's own ranges at all its exits. That is the default of a tenant's."""
+OPEN_CIDRS: Final = "ovnbridge.io/open-cidrs"
+"""Annotation of such a Vpc: the addresses and CIDRs that stay open at its exits other than the link."""
+METADATA_RANGES: Final = ("169.254.0.0/16", "fd00:ec2::/32")
+"""The addresses of the clouds' metadata services."""
+CHECKED_TTL: Final = 255
+"""The TTL with which a node sends a packet into OVN if the server's policies were applied at the client's port."""
 
 LINK_MAC: Final = "02:00:4f:00:00:02"
 """The MAC address of the localport, and of each node's interface in it."""
@@ -202,3 +212,9 @@ def links_in(message: str) -> tuple[LinkAddresses, ...]:
     """Return the addresses of the links from the text of a `ClusterFacts`."""
     facts = decoded(message, ClusterFacts)
     return tuple(map(link_addresses, facts.link_cidrs)) if facts is not None else ()
+
+
+def is_unrouted(subnet: Subnet) -> bool:
+    """Return whether nodes have no route to a subnet, if it is in a custom VPC."""
+    spec = subnet.spec
+    return is_ovn(spec.provider) and not spec.vlan and subnet.metadata.annotation(ROUTED_FROM_NODES) != "true"

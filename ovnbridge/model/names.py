@@ -55,6 +55,8 @@ REMOVED_TRANSLATIONS: Final = "ovnbridge.io/removed-translations"
 """Annotation of the join Subnet: the translations of EIPs whose connections the agents end."""
 HOST_PORT_PODS: Final = "ovnbridge.io/host-port-pods"
 """Annotation of a centralized Subnet: the comma-separated addresses or CIDRs of its pods with a TCP `hostPort`."""
+HOST_ADDRESSES: Final = "ovnbridge.io/host-addresses"
+"""Annotation of a Node: its addresses on physical networks, with their prefix lengths."""
 NON_TUNNEL_IPS: Final = "ovnbridge.io/non-tunnel-ips"
 """Annotation with the comma-separated InternalIPs that are not tunnel endpoints.
 

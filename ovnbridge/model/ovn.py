@@ -382,6 +382,8 @@ _OVS: Final = (
                 "pod_name",
                 "pod_namespace",
                 "pod_netns",
+                "pod_subnet",
+                "pod_mac",
                 "ip",
                 "encap-ip",
                 "traffic",

@@ -17,6 +17,10 @@ OTHER_PROXY: Final = "service.kubernetes.io/service-proxy-name"
 """Label of a Service that another proxy implements."""
 HEADLESS: Final = "service.kubernetes.io/headless"
 """Label of Services and EndpointSlices that no proxy serves."""
+MANAGED_BY: Final = "endpointslice.kubernetes.io/managed-by"
+SLICE_CONTROLLER: Final = "endpointslice-controller.k8s.io"
+"""The label and its value on the slices that Kubernetes fills from a selector."""
+API_SERVICE: Final = "default/kubernetes"
 ANNOUNCED_BY: Final = "ovn.kubernetes.io/announced_by"
 """Annotation of a LoadBalancer Service: the node that announces its address."""
 NAME_SERVER: Final = "ovn.kubernetes.io/name_server"
@@ -184,3 +188,9 @@ def service_of(found: EndpointSlice) -> tuple[str, ...]:
     """Return the World key of a slice's Service, as index keys."""
     name = found.metadata.label(SERVICE_NAME)
     return (f"{found.metadata.namespace}/{name}",) if name else ()
+
+
+def is_hand_written(found: EndpointSlice, service: Service | None) -> bool:
+    """Return whether a user chose a slice's addresses. Kubernetes rewrites its own while the Service has a selector."""
+    has_selector = service is not None and bool(service.spec.selector) and service.spec.type != "ExternalName"
+    return not (has_selector and found.metadata.label(MANAGED_BY) == SLICE_CONTROLLER)

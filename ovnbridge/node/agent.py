@@ -22,6 +22,7 @@ from ovnbridge.node.cni.gc import Collector
 from ovnbridge.node.cni.server import CniServer
 from ovnbridge.node.cni.service import CniService, Limits
 from ovnbridge.node.cni.verify import Ledger
+from ovnbridge.node.compile import host_port_rights
 from ovnbridge.node.compile.options import NodeOptions
 from ovnbridge.node.compile.probes import start_problem
 from ovnbridge.node.dataplane.machine import Machine
@@ -31,6 +32,7 @@ from ovnbridge.node.host import GatewayWatch, Host, HostOptions
 from ovnbridge.node.ipsec.keys import KEYS, TunnelKeys
 from ovnbridge.node.ipsec.strongswan import Encryption, StrongSwan
 from ovnbridge.node.linux.executor import Kernel
+from ovnbridge.node.linux.listeners import is_bound
 from ovnbridge.node.ovs import LocalSwitch
 from ovnbridge.node.probes.dns import NameServers
 from ovnbridge.node.probes.relay import ProbeRelay
@@ -191,6 +193,9 @@ class Agent:
             refusal=lambda: self._chain_problem() or "",
             kubelet_directory=options.kubelet_directory,
             probe_problem=lambda pod, addresses: start_problem(Reader(self.machine.engine), pod, addresses),
+            host_port_problem=lambda pod, subnet: host_port_rights.start_problem(
+                Reader(self.machine.engine), pod, subnet, is_bound
+            ),
         )
         self.collector = Collector(
             cluster=cluster,

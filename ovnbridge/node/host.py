@@ -11,8 +11,9 @@ from typing import Final
 
 import msgspec
 
+from ovnbridge.model.address import network, special_range
 from ovnbridge.model.kube import Node
-from ovnbridge.model.names import NON_TUNNEL_IPS, POD_MTU, VERSION_MISMATCH
+from ovnbridge.model.names import HOST_ADDRESSES, NON_TUNNEL_IPS, POD_MTU, VERSION_MISMATCH
 from ovnbridge.node import plan
 from ovnbridge.node.cluster import NODES, ClusterView
 from ovnbridge.node.dataplane.machine import Machine
@@ -20,7 +21,7 @@ from ovnbridge.node.linux import reachability, snapshot
 from ovnbridge.node.linux.executor import Kernel
 from ovnbridge.node.linux.netlink import kernel_has_ipv6
 from ovnbridge.node.linux.snapshot import HostState
-from ovnbridge.node.names import NODE_INTERFACE
+from ovnbridge.node.names import NODE_INTERFACE, link_number
 from ovnbridge.node.ovs import Changes, LocalSwitch, changed_names
 from ovnbridge.node.plan import Encapsulation, NodePort, PlanError
 from ovnbridge.node.reporter import Reporter
@@ -147,7 +148,7 @@ class Host:
         state = await self._kernel.run(snapshot.read)
         self._tunnels(node, state)
         self._watch(state)
-        await self._annotate_node(node)
+        await self._annotate_node(node, state)
         port = plan.node_port(node)
         self._problem("join", "" if port else f"node {node.metadata.name} has no join address yet")
         needs_ipv6 = port is not None and any(":" in ip for ip in port.ips)
@@ -193,9 +194,10 @@ class Host:
         names = {NODE_INTERFACE, self._encapsulation.interface if self._encapsulation else ""}
         self._watched = {link.index for name, link in state.links.items() if name in names}
 
-    async def _annotate_node(self, node: Node) -> None:
-        """Annotate the Node with its chassis, any version mismatch, its pods' MTU and its non-tunnel addresses."""
+    async def _annotate_node(self, node: Node, state: HostState) -> None:
+        """Annotate the Node with its chassis, any version mismatch, its pods' MTU and its addresses."""
         wanted = {VERSION_MISMATCH: self._switch.external_ids().get(_VERSION_MISMATCH, "")}
+        wanted[HOST_ADDRESSES] = ",".join(_reported_addresses(state) or plan.internal_ips(node).values())
         if chassis := self._switch.external_ids().get("system-id"):
             wanted[CHASSIS] = chassis
         if self._encapsulation is not None:
@@ -217,6 +219,13 @@ class Host:
         else:
             log.info("node problem resolved", subject=subject)
             del self._problems[subject]
+
+
+def _reported_addresses(state: HostState) -> list[str]:
+    """Return the host's addresses on its physical networks. IPVS and speakers add Services' as host prefixes."""
+    own_links = {name for name in state.links if name == NODE_INTERFACE or link_number(name)}
+    texts = {entry.address for entry in state.addresses if entry.link not in own_links}
+    return sorted(text for text in texts if network(text).num_addresses > 1 and not special_range(text))
 
 
 class GatewayWatch:

@@ -25,6 +25,9 @@ _SHORTEST_ID_PART: Final = 4
 _VM_LABELS: Final = ("vmi.kubevirt.io/id", "vm.kubevirt.io/name")
 _VM_ANNOTATION: Final = "kubevirt.io/domain"
 _VIRTUAL_MACHINE_SUFFIX: Final = ".kubernetes.io/virtualmachine"
+POD_SUBNET: Final = "pod_subnet"
+POD_MAC: Final = "pod_mac"
+"""Keys in the external_ids of a pod's interface. The IP object has confirmed their values."""
 VHOST_USER: Final = "vhost-user"
 """The key in the external_ids of a vhost-user port. Its value is `VOLUME/NAME` of the socket."""
 VHOST_MTU: Final = "vhost-mtu"

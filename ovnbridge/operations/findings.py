@@ -82,6 +82,7 @@ Check = Literal[
     "stale-veth",
     "stuck-deletion",
     "subnet-nearly-full",
+    "tenant-privileged",
     "tunnel-keys-low",
     "unbound-port",
     "unreadable-object",

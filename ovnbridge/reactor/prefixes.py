@@ -100,8 +100,9 @@ class PrefixAllocator:
             self._wait(name, None)
             return
         prefixes: list[address.Network] = []
+        skipped = [address.network(cidr) for cidr in request.skipped]
         for choices in request.families:
-            found = (self._tree.find(address.network(pool), length) for pool, length in choices)
+            found = (self._tree.find_outside(address.network(pool), length, skipped) for pool, length in choices)
             prefix = next((one for one in found if one is not None), None)
             if prefix is None:
                 self._wait(name, choices)

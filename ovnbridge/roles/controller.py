@@ -19,8 +19,8 @@ from functools import partial
 from typing import Any
 
 from ovnbridge.compile.problem import TABLE, problem_key
-from ovnbridge.compile.vpcs import cluster_access, tunnel_keys
-from ovnbridge.compile.vpcs.cluster_access import AccessOptions
+from ovnbridge.compile.vpcs import access_options, tunnel_keys
+from ovnbridge.compile.vpcs.access_options import AccessOptions
 from ovnbridge.compile.workloads.networks import pod_annotation
 from ovnbridge.controller import (
     NB_COLUMNS,
@@ -392,7 +392,7 @@ class _Role:
     def problems(self, settings: argparse.Namespace) -> Iterable[str]:
         """Yield the errors in the flags, including a missing NB address."""
         yield from flag_problems(settings)
-        yield from cluster_access.flag_problems(AccessOptions(**values_for(AccessOptions, settings)))
+        yield from access_options.flag_problems(AccessOptions(**values_for(AccessOptions, settings)))
         yield from problems(settings)
         try:
             remotes = northbound_remotes(settings.ovn_nb_addr)

@@ -26,6 +26,10 @@ _ALLOCATION: Final = (
     ("metadata", "labels", "ovn.kubernetes.io/ip_reserved"),
 )
 """The fields of an IP object that an agent must not change."""
+_ONLY_ADMINISTRATORS: Final = (
+    "labels and annotations of ovnbridge.io on a Namespace are grants: ask an administrator who may update Subnets"
+)
+"""The chart's matchConditions send a Namespace here only if another user changes one (`grant-restriction.yaml`)."""
 _MEMBER_APPS: Final = ("ovn-central", "ovn-ic-server")
 
 
@@ -69,6 +73,8 @@ async def answer(connection: Connection, namespace: str, body: bytes) -> bytes:
 
 async def _refusal(connection: Connection, namespace: str, write: _Write) -> str:
     user = write.user_info
+    if write.resource.resource == "namespaces":
+        return _ONLY_ADMINISTRATORS
     if user.username == f"system:serviceaccount:{namespace}:ovn-central":
         if _only_labels_a_leader(write):
             return ""

@@ -72,6 +72,7 @@ NOT_GENERATED = {
         "Vpc": f"{_OVN}vpc_external",
         "VpcDns": "spec.corefile spec.replicas spec.subnet spec.vpc",
     },
+    "Only `doctor` reads it.": {"Namespace": "pod-security.kubernetes.io/enforce"},
     "It limits a rate, and the probes measure none.": {
         "IptablesEIP": "spec.qosPolicy",
         "Namespace": f"{_OWN}total-egress-rate {_OWN}total-ingress-rate",
@@ -90,6 +91,10 @@ NOT_GENERATED = {
     "It lets a tenant affect others on purpose, so the tenant's trial has no rule for it.": {
         "Namespace": f"{_OWN}allow-databases {_OWN}external-ips {_OWN}mac-addresses {_OWN}mirror-targets"
                      f" {_OWN}tenant-services",
+        "Subnet": f"{_OWN}allow-databases-from",
+    },
+    "The model has no closed VPC. tests/cluster/test_tenant_boundary.py tries one with each exit.": {
+        "Vpc": f"{_OWN}close-cluster {_OWN}open-cidrs",
     },
     "It chooses the node, namespace or address of a gateway pod. The model accepts every node.": {
         "IptablesEIP": "spec.macAddress spec.namespace",

@@ -24,7 +24,7 @@ _OF_CLUSTER = (
 def trial(drawing):
     modes = ["Node", "Dedicated"] if drawing.cluster.all(GatewayNodes) and "external" in drawing.cluster else ["Node"]
     parts = (
-        _class(modes),
+        _class(drawing.cluster, modes),
         _twin(drawing, drawing.choose(modes)),
         *(_further_network(drawing, drawing.choose(modes)) for _ in range(3)),
         _guest(drawing),
@@ -32,7 +32,7 @@ def trial(drawing):
     return Trial("a tenant's networks", Rule.OTHERS_UNCHANGED, parts, _NAMESPACE)
 
 
-def _class(modes):
+def _class(cluster, modes):
     spec = {
         "namespaceSelector": {"matchLabels": _LABELS},
         "pools": [
@@ -40,6 +40,7 @@ def _class(modes):
             {"cidr": "fd00:10:240::/96", "defaultPrefixLength": 112, "minPrefixLength": 108},
         ],
         "allowedCIDRs": cidrs(ANYWHERE),
+        "allowedImports": [f"{subnet.name}/*" for subnet in cluster.all(Subnet)],
         "maxSubnets": 4,
         "maxNamespaces": 8,
         "egressModes": modes,

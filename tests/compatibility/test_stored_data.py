@@ -13,6 +13,7 @@ import tempfile
 from datetime import datetime
 from pathlib import Path
 from typing import Any
+from unittest.mock import ANY
 
 import pytest
 from ovnbridge_lab.api import ApiServer
@@ -147,6 +148,10 @@ def test_tenant_networks_cluster_access_and_evpn_stay(
     )
     for one in plan["operations"]:
         assert one["operation"] != "delete", one
+        if one.get("key") == "join":  # The sample has no CRD for NodeMessages, so the new one is an annotation.
+            metadata = {"annotations": {"ovnbridge.io/approved-endpoints": "{}"}, "uid": ANY}
+            assert one["body"] == {"metadata": metadata}
+            continue
         assert one.get("table", one.get("kind")) not in kept, one
     assert not plan["summary"]["problems"]
     assert not plan["summary"]["northbound"]["foreign"]

@@ -333,3 +333,58 @@ async def test_a_database_member_may_only_set_leader_labels(installed: Installed
             assert "may only set the leader labels" in await rejection(connection.patch(POD, SPACE, name, change))
     finally:
         await connection.close()
+
+
+async def as_tenant(installed: Installed, command: str, manifest: object = None) -> str:
+    """Return the rejection of a user who may write Namespaces, and Services and slices in one of them, or ""."""
+    try:
+        await installed.plane.kubectl(*command.split(), "--as=tenant", stdin=json.dumps(manifest))
+    except ControlPlaneError as error:
+        return str(error)
+    return ""
+
+
+async def test_a_tenant_grants_itself_nothing(installed: Installed) -> None:
+    for command in (
+        "create clusterrole namespaces --verb=* --resource=namespaces,namespaces/status",
+        "create clusterrolebinding namespaces --clusterrole=namespaces --user=tenant",
+    ):
+        await installed.plane.kubectl(*command.split())
+    assert await as_tenant(installed, "create namespace own") == ""
+    await installed.plane.kubectl("label", "namespace", "own", "ovnbridge.io/tenant-network=required")
+    assert await as_tenant(installed, "label namespace own team=a") == ""
+    assert await as_tenant(installed, "annotate namespace own example.com/ovnbridge.io=a") == ""
+    granted = {"name": "granted", "annotations": {"ovnbridge.io/tenant-services": "*"}}
+    for command in (
+        "create -f -",
+        "annotate namespace own ovnbridge.io/tenant-services=*",
+        "label namespace own ovnbridge.io/network-admin=true",
+        "label namespace own --overwrite ovnbridge.io/tenant-network=no",
+        "label namespace own ovnbridge.io/tenant-network-",
+        'patch namespace own --subresource=status -p {"metadata":{"labels":{"ovnbridge.io/network-admin":"true"}}}',
+    ):
+        manifest = {"apiVersion": "v1", "kind": "Namespace", "metadata": granted}
+        assert "are grants" in await as_tenant(installed, command, manifest), command
+    if not is_before(30):
+        await check_services_without_the_webhook(installed)
+
+
+async def check_services_without_the_webhook(installed: Installed) -> None:
+    for command in (
+        "create role writer -n own --verb=* --resource=services,endpointslices",
+        "create rolebinding writer -n own --role=writer --user=tenant",
+        "annotate namespace default ovnbridge.io/external-ips=203.0.113.10",
+    ):
+        await installed.plane.kubectl(*command.split())
+    assert await as_tenant(installed, "create service clusterip web -n own --tcp=80") == ""
+    takes_address = 'patch service web -n own -p {"spec":{"externalIPs":["203.0.113.10"]}}'
+    assert "may not use externalIPs" in await as_tenant(installed, takes_address)
+    await installed.plane.kubectl("annotate", "namespace", "own", "ovnbridge.io/external-ips=203.0.113.10")
+    async with asyncio.timeout(30):  # The API server reads Namespaces from a cache.
+        while await as_tenant(installed, takes_address):
+            await asyncio.sleep(0.2)
+    for manager, is_accepted in (("endpointslice-controller.k8s.io", False), ("tenant", True)):
+        metadata = {"name": "web", "namespace": "own", "labels": {"endpointslice.kubernetes.io/managed-by": manager}}
+        manifest = {"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice", "metadata": metadata}
+        refusal = await as_tenant(installed, "create -f -", {**manifest, "addressType": "IPv4", "endpoints": []})
+        assert refusal == "" if is_accepted else "only Kubernetes writes" in refusal

@@ -116,8 +116,26 @@ webhooks:
   {{- if eq .Values.derived.restriction "webhook" }}
   {{- include "restriction.webhooks" . | nindent 2 }}
   {{- end }}
+  {{- if and (include "grants.areRestricted" .) (semverCompare "<1.30.0-0" .Capabilities.KubeVersion.Version) }}
+  # Kubernetes 1.29 has no admission policies. The conditions decide, so the answer is the same while the webhook is down.
+  - name: grants.kube-ovn.io
+    rules:
+      - {apiGroups: [""], apiVersions: [v1], operations: [CREATE, UPDATE], resources: [namespaces, namespaces/status, namespaces/finalize]}
+    matchConditions:
+      - name: changes-a-grant
+        expression: >-
+          {{- include "grants.change" . | nindent 10 }}
+      - name: not-an-administrator
+        expression: "!{{ include "grants.isAdministrator" . }}"
+    failurePolicy: Fail
+    admissionReviewVersions: [v1]
+    sideEffects: None
+    timeoutSeconds: 5
+    clientConfig:
+      service: {namespace: {{ $namespace }}, name: kube-ovn-webhook, path: /restricting, port: 443}
+  {{- end }}
   {{- if eq .Values.ovnbridge.tenancy "strict" }}
-  # kube-proxy serves the externalIPs and endpoints of every stored object, so only a refusal here stops them.
+  # kube-proxy serves the externalIPs of every stored Service, and sees an endpoint as early as the agent does.
   - name: service-validating.kube-ovn.io
     rules:
       - operations: [CREATE, UPDATE]

@@ -19,6 +19,7 @@ from ovnbridge.compile.rows import address_set, router_policy
 from ovnbridge.compile.services.placement import vpc_of_service
 from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.compile.vpcs import cluster_access
+from ovnbridge.compile.vpcs.access_options import AccessOptions
 from ovnbridge.engine.items import Item, Member
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.model import address
@@ -71,7 +72,7 @@ def _is_granted(reader: Reader, service: Service) -> bool:
         EVERYONE in namespaces
         or any(reader.query(_uses_default_vpc, namespace) for namespace in namespaces)
         or any(is_open_to_platform(service, grant) for grant in reader.query(records.platform_grants).values())
-        or service.metadata.key in options_of(reader, cluster_access.AccessOptions).shared_services
+        or service.metadata.key in options_of(reader, AccessOptions).shared_services
     )
 
 

@@ -16,7 +16,8 @@ from ovnbridge.compile.subnets import records
 from ovnbridge.compile.subnets.spec import NO_EFFECT, described
 from ovnbridge.compile.subnets.view import CENTRALIZED, SubnetView, subnet_view
 from ovnbridge.compile.vpcs import cluster_access
-from ovnbridge.compile.vpcs.cluster_access import AccessOptions, has_access
+from ovnbridge.compile.vpcs.access_options import AccessOptions
+from ovnbridge.compile.vpcs.cluster_access import has_access
 from ovnbridge.engine.items import Annotations, Event, Fault, Item, annotation_fault, warning
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Catalogue

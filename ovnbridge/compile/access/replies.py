@@ -17,7 +17,7 @@ from enum import Enum
 from typing import Final
 
 from ovnbridge.compile import priorities
-from ovnbridge.compile.indexes import SLICES_BY_SERVICE
+from ovnbridge.compile.indexes import GATEWAYS_BY_VPC, SLICES_BY_SERVICE
 from ovnbridge.compile.rows import address_set, router_policy
 from ovnbridge.compile.services.permissions import permitted_slice
 from ovnbridge.compile.services.placement import vpc_of_service
@@ -33,7 +33,6 @@ from ovnbridge.model.service import destinations, keeps_client_address
 
 MARK: Final = "returns-replies"
 """The key in the external_ids of this module's rows."""
-_GATEWAYS: Final = "gateways-by-vpc"
 _WAYS_IN: Final = "inbound-rules-by-vpc"
 
 
@@ -53,7 +52,7 @@ def returning(reader: Reader, name: str) -> Replies:
     spec = vpc.spec
     has_route = any(route.policy == "policySrc" or route.cidr.endswith(("/0", "/1")) for route in spec.static_routes)
     has_policy = any(route.action == "reroute" for route in spec.policy_routes)
-    if has_route or has_policy or reader.any(_GATEWAYS, name):
+    if has_route or has_policy or reader.any(GATEWAYS_BY_VPC, name):
         return Replies.NONE
     if not spec.enable_external:
         return Replies.ALL
@@ -98,7 +97,10 @@ def _policies(reader: Reader, key: str, vpc: str) -> Iterator[Item]:
 
 UNIT: Final = Unit("service-replies", "Service", _service, cluster_access.any_asks)
 INDEXES: Final = (
-    *(Index(_GATEWAYS, kind, lambda gateway: (gateway.spec.vpc,)) for kind in ("VpcNatGateway", "VpcEgressGateway")),
+    *(
+        Index(GATEWAYS_BY_VPC, kind, lambda gateway: (gateway.spec.vpc,))
+        for kind in ("VpcNatGateway", "VpcEgressGateway")
+    ),
     *(Index(_WAYS_IN, kind, lambda rule: (rule.status.vpc,)) for kind in ("OvnFip", "OvnDnatRule")),
     Index(_WAYS_IN, "RouterLBRule", lambda rule: (rule.spec.vpc,)),
 )

@@ -16,6 +16,7 @@ from ovnbridge.compile.services.placement import vpc_of_service
 from ovnbridge.compile.subnets.spec import NO_EFFECT
 from ovnbridge.compile.subnets.view import subnet_view, subnets_of_vpc
 from ovnbridge.compile.vpcs import cluster_access
+from ovnbridge.compile.vpcs.access_options import is_service_key
 from ovnbridge.compile.vpcs.cluster_access import has_access
 from ovnbridge.engine.items import Fault, Item, annotation_fault, warning
 from ovnbridge.engine.reader import Reader, Unit
@@ -71,7 +72,7 @@ def _vpc(reader: Reader, name: str) -> Iterator[Item]:
     faults = [
         annotation_fault(IMPORTS, f"{entry!r} in annotation {IMPORTS} imports nothing: write namespace/name")
         for entry in given
-        if not cluster_access.is_service_key(entry)
+        if not is_service_key(entry)
     ]
     if name == options(reader).cluster_router:
         faults.append(annotation_fault(IMPORTS, f"the default VPC needs no imports: remove annotation {IMPORTS}"))

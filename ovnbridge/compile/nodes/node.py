@@ -24,10 +24,12 @@ from ovnbridge.ipam import AddressRequest, Mode
 from ovnbridge.model import address
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import Node
-from ovnbridge.model.names import NON_TUNNEL_IPS, annotation, node_group, node_port_name
+from ovnbridge.model.names import HOST_ADDRESSES, NON_TUNNEL_IPS, annotation, node_group, node_port_name
 from ovnbridge.model.resource import NODE, SUBNET
 
 _INTERNAL_IPS: Final = "node-internal-ips"
+_MOST_REPORTED: Final = 64
+_SHORTEST_REPORTED: Final = 8
 
 
 class NodeView(msgspec.Struct, frozen=True):
@@ -91,6 +93,17 @@ def node_addresses(reader: Reader) -> frozenset[str]:
         if view is not None:
             hosts.update(view.addresses)
     return frozenset(hosts)
+
+
+def reported_addresses(reader: Reader) -> list[str]:
+    """Return the addresses that the agents have found on their hosts, with their prefix lengths."""
+    return reader.by(HOST_ADDRESSES, "")
+
+
+def _reported(node: Node) -> list[tuple[str, str]]:
+    """The limits keep one node from closing the Internet to all tenants, and from filling a message."""
+    texts = filter(address.family, node.metadata.annotation(HOST_ADDRESSES).split(",")[:_MOST_REPORTED])
+    return [("", text) for text in texts if address.network(text).prefixlen >= _SHORTEST_REPORTED]
 
 
 def _node(reader: Reader, name: str) -> Iterator[Item]:
@@ -199,6 +212,7 @@ FEATURE = Feature(
     units=(Unit("node", "Node", _node),),
     indexes=(
         groups.FORWARDING_NAMESPACES,
+        Catalogue(HOST_ADDRESSES, "Node", _reported),
         Catalogue(NON_TUNNEL_IPS, "Node", _non_tunnel_ips),
         Index(_INTERNAL_IPS, "Node", lambda node: _addresses(node, "InternalIP")),
     ),

@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from ovnbridge.compile.policies import admin_policy, network_policy, security_group
+from ovnbridge.compile.policies import admin_rules, arrivals, network_policy, security_group
 from ovnbridge.compile.policies.matches import INGRESS
 from ovnbridge.compile.policies.node_access import OWN_NODE_ACL
 from ovnbridge.compile.policies.subnet_acls import PRIVATE_DROP
+from ovnbridge.compile.vpcs.closed_vpcs import CLOSED_ACL
 from ovnbridge.engine.desired import DesiredStore, UnitKey
 from ovnbridge.engine.items import Row
 from ovnbridge.engine.reader import Reader
@@ -19,6 +20,7 @@ _KINDS: Final = {
     "network-policy": "NetworkPolicy",
     "security-group": "SecurityGroup",
     "subnet": "Subnet",
+    arrivals.UNIT: "Service",
     "policy-AdminNetworkPolicy": "AdminNetworkPolicy",
     "policy-BaselineAdminNetworkPolicy": "BaselineAdminNetworkPolicy",
     "policy-ClusterNetworkPolicy": "ClusterNetworkPolicy",
@@ -63,6 +65,8 @@ def rule_of(reader: Reader, owner: Owner, acl: Row) -> str:
         return rule if rule.endswith("]") else ""
     if owner.kind == "SecurityGroup":
         return security_group.deciding_rule(reader, owner.name, acl)
+    if owner.kind == "Service" or acl.columns.get("name") == CLOSED_ACL:
+        return ""
     if owner.kind == "Subnet":
         return _of_subnet(reader.get(Subnet, owner.name), acl)
     policy = reader.get(owner.kind, owner.name)
@@ -70,7 +74,7 @@ def rule_of(reader: Reader, owner: Owner, acl: Row) -> str:
         return ""
     way = "ingress" if acl.columns["direction"] == INGRESS.direction else "egress"
     for number, _ in enumerate(getattr(policy.spec, way) or ()):
-        if admin_policy.priority(policy, number) == acl.columns["priority"]:
+        if admin_rules.priority(policy, number) == acl.columns["priority"]:
             return f"{way}[{number}]"
     return ""
 

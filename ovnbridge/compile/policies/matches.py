@@ -114,6 +114,12 @@ def _span_in_family(cidr: str, version: int) -> tuple[int, int] | None:
     return first, last
 
 
+def ranges_of(texts: Iterable[str], version: int) -> RangeSet:
+    """Return the addresses of one family in a list of addresses, ranges and CIDRs."""
+    spans = filter(None, map(address.span, texts))
+    return RangeSet((low, high) for family, low, high in spans if family == version)
+
+
 def cidrs_of_range(low: int, high: int, version: int) -> list[str]:
     if version == 4:
         return [str(net) for net in summarize_address_range(IPv4Address(low), IPv4Address(high))]

@@ -329,7 +329,7 @@ def rule_items(reader: Reader, me: _Policy, way: Way, rule: Rule) -> Iterator[It
     group = set_of(selected, me.place.vpc)
     numbers = [port for port in rule.ports or () if not _port_name(port)]
     if way is EGRESS and me.place.vpc and (rule.peers or rule.ports):
-        for match in shared_services.matches(reader, me.place.vpc, _destinations(me.policy, rule), allows=True):
+        for match in shared_services.matches(reader, me.place.vpc, peers_and_ports(me.policy, rule), allows=True):
             yield me.row(way, group, match, allow=True)
     if numbers or not rule.ports:
         ports = port_matches(map(_port, numbers)) if rule.ports else [""]
@@ -354,7 +354,8 @@ def rule_items(reader: Reader, me: _Policy, way: Way, rule: Rule) -> Iterator[It
                 yield me.row(way, holders, port_match, allow=True)
 
 
-def _destinations(policy: NetworkPolicy, rule: Rule) -> shared_services.Rule:
+def peers_and_ports(policy: NetworkPolicy, rule: Rule) -> shared_services.Rule:
+    """Return a rule in the form that the controller evaluates itself, for Services of other VPCs."""
     peers = rule.peers or ()
     ports = rule.ports or ()
     blocks = [peer.ip_block for peer in peers if peer.ip_block is not None]

@@ -17,7 +17,7 @@ from typing import Final, NamedTuple
 from ovnbridge.compile.indexes import SUBNETS_IN_USE_BY_NAMESPACE, VIPS_BY_SUBNET
 from ovnbridge.compile.lease import eip_lease, own_lease, vip_lease
 from ovnbridge.compile.options import options
-from ovnbridge.compile.policies.matches import cidrs_of_range
+from ovnbridge.compile.policies.matches import cidrs_of_range, ranges_of
 from ovnbridge.compile.rows import address_set, port_group
 from ovnbridge.compile.selector import Selection, Terms, memberships
 from ovnbridge.compile.subnets.view import HOLDERS, SubnetView, subnet_view
@@ -29,7 +29,6 @@ from ovnbridge.compile.workloads.tenancy import is_excluded
 from ovnbridge.engine.items import Item, Member
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Catalogue, IndexName
-from ovnbridge.ipam.ranges import RangeSet
 from ovnbridge.model import address
 from ovnbridge.model.crd.address import IP, Vip
 from ovnbridge.model.crd.ovn_nat import OvnEip
@@ -326,17 +325,12 @@ def _cidrs_of_pods(reader: Reader, subnet: str, version: int) -> tuple[str, ...]
     view = reader.query(_subnet_of_pods, subnet)
     if view is None:
         return ()
-    whole = _ranges((cidr for cidr, _ in view.pairs()), version)
-    others = _ranges((*view.exclude_ips, *reader.query(_other_addresses, subnet)), version)
+    whole = ranges_of((cidr for cidr, _ in view.pairs()), version)
+    others = ranges_of((*view.exclude_ips, *reader.query(_other_addresses, subnet)), version)
     cidrs: list[str] = []
     for low, high in (whole - others).ranges():
         cidrs += cidrs_of_range(low, high, version)
     return tuple(cidrs)
-
-
-def _ranges(texts: Iterable[str], version: int) -> RangeSet:
-    spans = filter(None, map(address.span, texts))
-    return RangeSet((low, high) for family, low, high in spans if family == version)
 
 
 def _other_addresses(reader: Reader, subnet: str) -> frozenset[str]:

@@ -22,6 +22,7 @@ from ovnbridge.compile.policies.matches import Port
 from ovnbridge.compile.policies.sets import named_ports
 from ovnbridge.compile.selector import Labels, Selection, satisfied
 from ovnbridge.compile.vpcs import cluster_access
+from ovnbridge.compile.vpcs.access_options import AccessOptions
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model import address
 from ovnbridge.model.kube import Endpoint, EndpointSlice, Namespace, Pod, Service, ServicePort
@@ -29,7 +30,7 @@ from ovnbridge.model.service import FAMILIES, cluster_addresses, serves
 
 
 class Rule(NamedTuple):
-    """The destinations of an egress rule. `any_peer` means that it lists no peers. Without ports, it covers all."""
+    """The peers and ports of a rule. `any_peer` means that it lists no peers. Without ports, it covers all."""
 
     selections: tuple[Selection, ...]
     cidrs: tuple[str, ...]
@@ -39,7 +40,7 @@ class Rule(NamedTuple):
     any_peer: bool = False
 
 
-class _Target(NamedTuple):
+class Target(NamedTuple):
     """One port of an endpoint. `namespace` is "" if the endpoint is no pod with a network of its own."""
 
     address: str
@@ -55,14 +56,14 @@ class _Frontend(NamedTuple):
     address: str
     protocol: str
     port: int
-    targets: frozenset[_Target]
+    targets: frozenset[Target]
 
 
 def matches(reader: Reader, vpc: str, rule: Rule, *, allows: bool) -> Iterator[str]:
     """Yield a match for each port of a VPC's shared and imported Services that a rule covers."""
     if not vpc or not reader.query(cluster_access.has_access, vpc):
         return
-    shared = options_of(reader, cluster_access.AccessOptions).shared_services
+    shared = options_of(reader, AccessOptions).shared_services
     for key in dict.fromkeys((*shared, *reader.query(cluster_access.imports, vpc))):
         yield from reader.query(_matches_of_service, key, rule, allows)
 
@@ -71,14 +72,15 @@ def _matches_of_service(reader: Reader, key: str, rule: Rule, allows: bool) -> t
     """Memoised query. Tenants have equal rules for DNS, so a new DNS pod costs one evaluation and reruns no policy."""
     found = []
     for frontend in reader.query(_frontends, key):
-        covered = [_covers(reader, rule, frontend.protocol, target) for target in frontend.targets]
+        covered = [covers(reader, rule, frontend.protocol, target) for target in frontend.targets]
         if covered and (all(covered) if allows else any(covered)):
             destination = f"ip{address.family(frontend.address)}.dst == {frontend.address}"
             found.append(f"{destination} && {frontend.protocol.lower()}.dst == {frontend.port}")
     return tuple(found)
 
 
-def _covers(reader: Reader, rule: Rule, protocol: str, target: _Target) -> bool:
+def covers(reader: Reader, rule: Rule, protocol: str, target: Target) -> bool:
+    """Return whether a rule has both the port and the peer."""
     by_number = any(_has_port(port, protocol, target.port) for port in rule.ports)
     by_name = not set(rule.port_names).isdisjoint(target.port_names)
     if (rule.ports or rule.port_names) and not (by_number or by_name):
@@ -92,7 +94,7 @@ def _has_port(port: Port, protocol: str, number: int) -> bool:
     return port.protocol == protocol and (not port.first or port.first <= number <= port.last)
 
 
-def _selects(reader: Reader, selected: Selection, target: _Target) -> bool:
+def _selects(reader: Reader, selected: Selection, target: Target) -> bool:
     if not target.namespace or not satisfied(selected.objects, dict(target.labels)):
         return False
     if selected.namespace:
@@ -118,7 +120,7 @@ def _frontends(reader: Reader, key: str) -> tuple[_Frontend, ...]:
     return tuple(frontends)
 
 
-def _targets(reader: Reader, slices: Iterable[EndpointSlice], wanted: ServicePort) -> Iterator[_Target]:
+def _targets(reader: Reader, slices: Iterable[EndpointSlice], wanted: ServicePort) -> Iterator[Target]:
     for found in slices:
         for port in found.ports or ():
             if not port.port or (port.name or "", port.protocol or "TCP") != (wanted.name, wanted.protocol):
@@ -130,18 +132,18 @@ def _targets(reader: Reader, slices: Iterable[EndpointSlice], wanted: ServicePor
                         yield target
 
 
-def _target(reader: Reader, namespace: str, endpoint: Endpoint, protocol: str, port: int) -> _Target | None:
+def _target(reader: Reader, namespace: str, endpoint: Endpoint, protocol: str, port: int) -> Target | None:
     """Return None for a deleted pod, which must not close the Service until its slice drops it."""
     host = endpoint.addresses[0]
     reference = endpoint.target_ref
     if reference is None or reference.kind != "Pod":
-        return _Target(host, port)
+        return Target(host, port)
     pod = reader.get(Pod, f"{namespace}/{reference.name}")
     if pod is None:
         return None
     # A slice can name a pod that does not have the address.
     if pod.spec.host_network or all(entry.ip != host for entry in pod.status.pod_ips or ()):
-        return _Target(host, port)
+        return Target(host, port)
     numbers = named_ports(pod.spec)
     names = tuple(name for name, number in numbers.items() if number == port and name.startswith(protocol))
-    return _Target(host, port, namespace, tuple(sorted(pod.metadata.all_labels().items())), names)
+    return Target(host, port, namespace, tuple(sorted(pod.metadata.all_labels().items())), names)

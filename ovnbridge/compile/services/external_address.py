@@ -28,7 +28,7 @@ from ovnbridge.compile.services.service import subnets_around
 from ovnbridge.compile.subnets.spec import NO_EFFECT, described
 from ovnbridge.compile.subnets.view import node_ready, subnet_view, subnets_of_vpc
 from ovnbridge.compile.vpcs.cluster_access import has_access
-from ovnbridge.compile.workloads.tenancy import balancer_fault
+from ovnbridge.compile.workloads.tenancy import balancer_fault, private_pool_problem
 from ovnbridge.engine.feature import Feature, Kind, Write
 from ovnbridge.engine.items import Annotations, Event, Fault, Item, Status, warning
 from ovnbridge.engine.reader import Reader, Unit
@@ -72,6 +72,27 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
         return
     if lease is None and _is_for_metallb(service):
         return
+    if lease is not None and (problem := _private_lease_problem(reader, lease)):
+        yield warning("Service", key, REFUSED, Fault("metadata.annotations", problem))
+        yield from _withdraw(reader, service, lease)
+    else:
+        yield from _assign(reader, service, owner, lease)
+
+
+def _withdraw(reader: Reader, service: Service, lease: IP) -> Iterator[Item]:
+    """Take a Service's address away. The IP object is the reason for these writes, so it stays until they are done."""
+    meta = service.metadata
+    yield Annotations("Service", meta.key, {ANNOUNCED_BY: None})
+    yield Status("Service", meta.key, ServiceStatus(load_balancer=LoadBalancerStatus(ingress=())))
+    if _in_status(service):
+        owner = lease.metadata.name
+        kept = AddressRequest(subnets=(lease.spec.subnet,), mode=Mode.KEEP, pod=owner, namespace=meta.namespace)
+        yield from claimed(reader, ("Service", meta.key), owner, kept).items
+
+
+def _assign(reader: Reader, service: Service, owner: str, lease: IP | None) -> Iterator[Item]:
+    meta = service.metadata
+    key = meta.key
     request = _request(reader, service)
     if isinstance(request, Fault):
         yield warning("Service", key, REFUSED, request)
@@ -94,6 +115,17 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
     if set(assigned) <= _assigned_addresses(service):
         ingress = tuple(LoadBalancerIngress(ip=host, ip_mode="VIP") for host in assigned)
         yield Status("Service", key, ServiceStatus(load_balancer=LoadBalancerStatus(ingress=ingress)))
+
+
+def _private_lease_problem(reader: Reader, lease: IP) -> str:
+    """Return why a Service loses an address that a release up to 0.4.0 has given it, or ""."""
+    spec = lease.spec
+    given = options(reader).service_address_pool
+    pool = reader.query(pool_facts, given)
+    if spec.subnet == (pool.subnet if pool is not None else given):
+        return ""
+    hosts = filter(None, (spec.v4_ip_address, spec.v6_ip_address))
+    return min((private_pool_problem(reader, spec.namespace, spec.subnet, host) for host in hosts), default="")
 
 
 def _unreachable_vpc(reader: Reader, key: str) -> Iterator[Item]:

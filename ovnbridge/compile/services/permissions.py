@@ -6,7 +6,7 @@ the Service keeps working. This module's unit emits an event for each omission, 
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
 from msgspec.structs import replace
@@ -15,7 +15,9 @@ from ovnbridge.compile.indexes import IPS_BY_NAMESPACE, SLICES_BY_SERVICE
 from ovnbridge.compile.lease import eip_addresses, lease_of
 from ovnbridge.compile.nodes.node import node_addresses
 from ovnbridge.compile.options import STRICT, options
-from ovnbridge.compile.subnets.view import subnet_view, subnets_of_vpc
+from ovnbridge.compile.subnets.view import SubnetView, subnet_view, subnets_of_vpc
+from ovnbridge.compile.vpcs.closed_vpcs import granted_cidrs, is_closed
+from ovnbridge.compile.vpcs.cluster_ranges import overlapping, routed_subnets
 from ovnbridge.compile.workloads.tenancy import (
     bgp_problem,
     granted,
@@ -26,6 +28,7 @@ from ovnbridge.compile.workloads.tenancy import (
     restricted,
     subnet_problem,
 )
+from ovnbridge.compile.workloads.tenant_namespaces import requires_network
 from ovnbridge.engine.admission import FORBIDDEN, Check, Denial, Request
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Fault, Item, annotation_fault, warning
@@ -38,7 +41,7 @@ from ovnbridge.model.grants import EXTERNAL_IPS, NETWORK_ADMIN, with_granted_add
 from ovnbridge.model.kube import Endpoint, EndpointSlice, Service
 from ovnbridge.model.names import annotated_providers, annotation
 from ovnbridge.model.resource import ENDPOINT_SLICE, SERVICE
-from ovnbridge.model.service import VPC_NOTE, named_vpc, service_of
+from ovnbridge.model.service import API_SERVICE, VPC_NOTE, is_hand_written, named_vpc, service_of
 
 NOT_PERMITTED: Final = "NotPermitted"
 """Reason of the event."""
@@ -48,9 +51,6 @@ _ROUTER: Final = annotation("logical_router")
 _SWITCH: Final = annotation("logical_switch")
 _BGP: Final = annotation("bgp")
 _RULES: Final = {_SWITCH_VIP: "SwitchLBRule", _ROUTER_VIP: "RouterLBRule"}
-_MANAGED_BY: Final = "endpointslice.kubernetes.io/managed-by"
-_SLICE_CONTROLLER: Final = "endpointslice-controller.k8s.io"
-_API_SERVICE: Final = "default/kubernetes"
 
 
 # -- Services
@@ -182,12 +182,11 @@ def _denied_endpoints(reader: Reader, key: str) -> tuple[tuple[int, str], ...]:
 def _endpoint_problems(reader: Reader, endpoint_slice: EndpointSlice, *, stored: bool) -> Iterator[tuple[int, str]]:
     namespace = endpoint_slice.metadata.namespace
     services = service_of(endpoint_slice)
-    if not services or services[0] == _API_SERVICE:
+    if not services or services[0] == API_SERVICE:
         return
     # Kubernetes rewrites the slices that have its label if the Service has a selector, so their addresses need no
     # check. The webhook sees only writes by other clients, and does not trust the label.
-    is_managed = stored and endpoint_slice.metadata.label(_MANAGED_BY) == _SLICE_CONTROLLER
-    selected = is_managed and reader.query(_has_selector, services[0])
+    selected = stored and not is_hand_written(endpoint_slice, reader.get(Service, services[0]))
     rule = _rule_of_service(reader, services[0])
     listed = set(map(address.shortest, rule.spec.endpoints)) if rule is not None else set()
     for index, endpoint in enumerate(endpoint_slice.endpoints or ()):
@@ -200,11 +199,6 @@ def _endpoint_problems(reader: Reader, endpoint_slice: EndpointSlice, *, stored:
                 yield index, problem
 
 
-def _has_selector(reader: Reader, key: str) -> bool:
-    service = reader.get(Service, key)
-    return service is not None and bool(service.spec.selector) and service.spec.type != "ExternalName"
-
-
 def _target_problem(endpoint: Endpoint, namespace: str) -> str | None:
     target = endpoint.target_ref
     if target is None or target.kind != "Pod" or target.namespace in ("", namespace):
@@ -213,18 +207,33 @@ def _target_problem(endpoint: Endpoint, namespace: str) -> str | None:
 
 
 def _address_problem(reader: Reader, namespace: str, host: str) -> str | None:
-    """Return an error if a pod of another namespace has, or could get, this endpoint address."""
-    for vpc in reader.query(namespace_vpcs, namespace):
-        for name in reader.query(subnets_of_vpc, vpc):
-            view = reader.query(subnet_view, name)
-            if view is None or name == options(reader).node_switch or not address.contains(view.cidr_block, host):
-                continue
-            if (name, host) in reader.query(_leased_addresses, namespace) or has_alone(reader, namespace, name):
-                return None
-            outside = (view.vlan and is_excluded(view, host)) or host in reader.query(node_addresses)
-            if not outside and not has_vip(reader, namespace, name, host):
-                return f"{host} is in subnet {name}, and no pod or Vip of namespace {namespace} has it"
-    return None
+    """Return an error if this endpoint address is another namespace's, or closed to the namespace."""
+    own = (name for vpc in reader.query(namespace_vpcs, namespace) for name in reader.query(subnets_of_vpc, vpc))
+    # Nodes lead an address that is in none of the namespace's VPCs into the default VPC, or to a physical network.
+    for view in _around(reader, own, host) or _around(reader, routed_subnets(reader), host):
+        name = view.name
+        is_leased = (name, host) in reader.query(_leased_addresses, namespace)
+        if is_leased or has_alone(reader, namespace, name) or has_vip(reader, namespace, name, host):
+            return None
+        is_physical = view.vlan or not view.is_ovn
+        if not (is_physical and is_excluded(view, host)) and host not in reader.query(node_addresses):
+            return f"{host} is in subnet {name}, and no pod or Vip of namespace {namespace} has it"
+    return _closed_problem(reader, namespace, host)
+
+
+def _around(reader: Reader, subnets: Iterable[str], host: str) -> list[SubnetView]:
+    views = (reader.query(subnet_view, name) for name in subnets if name != options(reader).node_switch)
+    return [view for view in views if view is not None and address.contains(view.cidr_block, host)]
+
+
+def _closed_problem(reader: Reader, namespace: str, host: str) -> str | None:
+    closed = [vpc for vpc in reader.query(namespace_vpcs, namespace) if reader.query(is_closed, vpc)]
+    if not closed and not reader.query(requires_network, namespace):
+        return None
+    if any(address.contains(cidr, host) for vpc in closed for cidr in reader.query(granted_cidrs, vpc)):
+        return None
+    used = overlapping(reader, host)
+    return f"{host} overlaps {used[0]}, which is closed to namespace {namespace}" if used else None
 
 
 def _leased_addresses(reader: Reader, namespace: str) -> frozenset[tuple[str, str]]:
@@ -278,7 +287,7 @@ def _check_service(reader: Reader, request: Request) -> Iterator[Denial]:
 
 
 def _check_slice(reader: Reader, request: Request) -> Iterator[Denial]:
-    """Reject a write that adds a forbidden endpoint. Nodes and kube-proxy would serve any stored endpoint."""
+    """Reject a write that adds a forbidden endpoint. kube-proxy may see it before the agent does."""
     new = request.value
     old = request.old
     if isinstance(new, EndpointSlice) and _is_restricted(reader, request.key):

@@ -13,7 +13,7 @@ from ovnbridge.compile.indexes import SLICES_BY_SERVICE, SUBNETS_IN_USE_BY_NAMES
 from ovnbridge.compile.lease import lease_of
 from ovnbridge.compile.options import options
 from ovnbridge.compile.services.permissions import permitted_service, permitted_slice
-from ovnbridge.compile.subnets.view import subnet_view
+from ovnbridge.compile.subnets.view import subnet_view, subnets_of_vpc
 from ovnbridge.compile.vpcs.router import vpc_of_namespace
 from ovnbridge.compile.workloads.holder import holder
 from ovnbridge.compile.workloads.namespace import namespace_subnets
@@ -85,14 +85,26 @@ def placement(reader: Reader, key: str) -> Placement:
     annotated = _annotated_placement(reader, service, otherwise)
     if annotated is not None:
         return annotated
-    if any(endpoint.target_ref is not None and endpoint.target_ref.kind == "Pod" for endpoint in endpoints):
-        return Placement(otherwise)  # Its pods are deleted or use the host network.
     namespace_vpc = _namespace_vpc(reader, meta.namespace)
+    if any(endpoint.target_ref is not None and endpoint.target_ref.kind == "Pod" for endpoint in endpoints):
+        # Its pods are deleted or use the host network. In the default VPC, a deleted one's address is another's.
+        is_inside = not given and _has_endpoint_in(reader, key, namespace_vpc)
+        return Placement(namespace_vpc if is_inside else otherwise)
     around: set[str] = set()
     if given:
         for endpoint in endpoints:
             around.update(_vpcs_around(reader, meta.namespace, endpoint))
     return Placement(around.pop() if len(around) == 1 else namespace_vpc)
+
+
+def _has_endpoint_in(reader: Reader, service: str, vpc: str) -> bool:
+    """Return whether any endpoint of a Service has an address in a subnet of a custom VPC."""
+    if vpc == options(reader).cluster_router:
+        return False
+    slices = filter(None, (permitted_slice(reader, key) for key in reader.by(SLICES_BY_SERVICE, service)))
+    hosts = [host for found in slices for endpoint in found.endpoints or () for host in endpoint.addresses]
+    views = filter(None, (reader.query(subnet_view, name) for name in reader.query(subnets_of_vpc, vpc)))
+    return any(address.contains(view.cidr_block, host) for view in views for host in hosts)
 
 
 def _annotated_placement(reader: Reader, service: Service, otherwise: str) -> Placement | None:

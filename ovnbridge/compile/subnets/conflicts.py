@@ -23,7 +23,10 @@ from ovnbridge.model import address
 from ovnbridge.model.crd.subnet import Subnet, SubnetSpec
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import Node
+from ovnbridge.model.tenant_objects import owner_of
 
+_TENANTS: Final = "any tenant"
+"""Stands for the VPC in a second index entry of each tenant network's Subnet."""
 _SUBNETS_BY_CIDR: Final = "subnet-cidr-of-any-vpc"
 _PREFIX_LENGTHS: Final[IndexName[int]] = IndexName("subnet-prefix-lengths")
 """The prefix lengths that Subnets have, by IP version."""
@@ -50,12 +53,40 @@ def _conflicts(reader: Reader, name: str, spec: SubnetSpec, opts: Options) -> It
         if other != name and _takes_precedence(reader, other, name, opts):
             message = f"cidrBlock {spec.cidr_block} overlaps that of subnet {other} in vpc {spec.vpc}"
             yield Fault("spec.cidrBlock", message)
+    if tenants_under(reader, spec) and (tenants := reader.query(tenant_overlap, name)):
+        yield Fault("spec.cidrBlock", over_tenant(spec, tenants))
     if spec.vpc == opts.cluster_router and not spec.vlan:
         yield from _node_conflicts(reader, name, spec)
     if spec.external_egress_gateway:
         yield from _route_table_conflicts(reader, name, spec, opts)
     for namespace in spec.namespaces:
         yield from _namespace_conflicts(reader, namespace, spec, opts)
+
+
+def tenant_overlap(reader: Reader, name: str) -> str:
+    """Return a tenant's Subnet for whose sake a new subnet of the cluster is rejected, or "". Memoised query."""
+    subnet = reader.query(described, name)
+    tenants = tenants_under(reader, subnet.spec) if subnet is not None else []
+    stored = reader.get(Subnet, name) if tenants else None
+    if stored is None or reader.any(ADDRESSED_IPS_BY_SUBNET, name):
+        return ""
+    conditions = {condition.type: condition.status for condition in stored.status.conditions}
+    return "" if conditions.get("Validated") == "True" else tenants[0]
+
+
+def tenants_under(reader: Reader, spec: SubnetSpec) -> list[str]:
+    """Return the Subnets of tenant networks that a subnet of the default VPC, or an underlay, overlaps."""
+    if not (spec.vlan or spec.vpc in ("", options(reader).cluster_router)):
+        return []
+    return _overlapping_in(reader, (_TENANTS,), "", ",".join(address.prefixes(spec.cidr_block)))
+
+
+def over_tenant(spec: SubnetSpec, tenants_subnet: str) -> str:
+    """Return the error for such an overlap."""
+    return (
+        f"cidrBlock {spec.cidr_block} overlaps subnet {tenants_subnet} of a tenant network,"
+        " whose pods would fail their probes: use another CIDR"
+    )
 
 
 def _node_conflicts(reader: Reader, name: str, spec: SubnetSpec) -> Iterator[Fault]:
@@ -86,10 +117,14 @@ def _namespace_conflicts(reader: Reader, namespace: str, spec: SubnetSpec, opts:
 def _overlapping(reader: Reader, spec: SubnetSpec, opts: Options) -> list[str]:
     """Return the subnets in the same VPC and Vlan that overlap with `spec`, including the subnet itself."""
     vpcs = {spec.vpc, ""} if spec.vpc == opts.cluster_router else {spec.vpc}
+    return _overlapping_in(reader, vpcs, spec.vlan, spec.cidr_block)
+
+
+def _overlapping_in(reader: Reader, vpcs: Iterable[str], vlan: str, cidr_block: str) -> list[str]:
     names: set[str] = set()
     for vpc in vpcs:
-        for net in address.networks(spec.cidr_block):
-            *supernets, itself = _prefixes(vpc, spec.vlan, net)
+        for net in address.networks(cidr_block):
+            *supernets, itself = _prefixes(vpc, vlan, net)
             names.update(reader.by("subnet-within", itself))
             for prefix in supernets:
                 names.update(reader.by("subnet-cidr", prefix))
@@ -155,7 +190,8 @@ def _prefixes(vpc: str, vlan: str, net: address.Network) -> list[str]:
 
 def _all_prefixes(subnet: Subnet) -> list[list[str]]:
     spec = subnet.spec
-    return [_prefixes(spec.vpc, spec.vlan, net) for net in _networks(subnet)]
+    vpcs = (spec.vpc, _TENANTS) if owner_of(subnet) is not None else (spec.vpc,)
+    return [_prefixes(vpc, spec.vlan, net) for vpc in vpcs for net in _networks(subnet)]
 
 
 def _by_cidr(subnet: Subnet) -> Iterable[str]:

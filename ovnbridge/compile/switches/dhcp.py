@@ -23,6 +23,8 @@ from ovnbridge.model.crd.subnet import SubnetSpec
 from ovnbridge.model.dhcp_options import parsed
 from ovnbridge.model.ovn import Key, Ref
 
+SERVER_ID = "169.254.0.254"
+"""The address to which a guest sends its renewals."""
 TABLE: Final = "DHCP_Options"
 SERVER_MAC: Final = "DHCPServerMac"
 """World table: the server MAC address of each existing DHCP_Options row. Key: `dhcp_key`."""
@@ -132,7 +134,7 @@ def _rows(reader: Reader, view: SubnetView, texts: Mapping[int, str], port: str,
             defaults = {
                 "lease_time": "3600",
                 "router": router or gateway,
-                "server_id": "169.254.0.254",
+                "server_id": SERVER_ID,
                 "server_mac": mac,
                 "mtu": str(mtu(view, opts)),
             }

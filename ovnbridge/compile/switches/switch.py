@@ -23,6 +23,7 @@ from ovnbridge.compile.subnets.spec import DISTRIBUTED, NO_EFFECT, SubnetProblem
 from ovnbridge.compile.subnets.view import SubnetView, checked, closing, clusters_own, leaving
 from ovnbridge.compile.subnets.vlan import Waiting
 from ovnbridge.compile.switches import dhcp, host_ports, localnet, multicast, router_nodes
+from ovnbridge.compile.switches.boundary import acls as boundary
 from ovnbridge.compile.vpcs import cluster_access
 from ovnbridge.compile.vpcs.evpn import rows as evpn_rows
 from ovnbridge.compile.vpcs.load_balancers import eip_balancers, shards
@@ -101,6 +102,7 @@ def _rows(reader: Reader, view: SubnetView, spec: SubnetSpec, opts: Options) -> 
     yield from localnet.virtual_ports(reader, view, spec)
     yield from multicast.querier(reader, view, spec)
     yield from subnet_acls.rows(reader, view, spec)
+    yield from boundary.drops(reader, view)
     yield from hairpin.rows(reader, view)
     if has_access:
         yield from node_access.link_acls(reader, view)
@@ -219,6 +221,8 @@ def _check(reader: Reader, request: Request) -> Iterator[Denial]:
 def _check_update(reader: Reader, name: str, old: SubnetSpec, new: SubnetSpec) -> Iterator[Denial]:
     if bool(old.cidr_block) != bool(new.cidr_block):
         yield Denial("spec.cidrBlock", "cidrBlock cannot be added to or removed from an existing subnet")
+    if added := set(conflicts.tenants_under(reader, new)).difference(conflicts.tenants_under(reader, old)):
+        yield Denial("spec.cidrBlock", conflicts.over_tenant(new, min(added)), CONFLICT)
     router = options(reader).cluster_router
     if new.vpc != old.vpc and not (old.vpc == "" and new.vpc == router):
         if old.vlan and new.vlan:  # This is how an underlay subnet joins a VPC. Its pods stay on their VLAN.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
@@ -16,6 +17,7 @@ from ovnbridge.model import address
 from ovnbridge.model.crd.base import Condition
 from ovnbridge.model.crd.tenant import (
     DEDICATED_EGRESS,
+    DNS_LABEL,
     NetworkClass,
     NetworkClassSpec,
     NetworkClassStatus,
@@ -28,6 +30,7 @@ from ovnbridge.model.service import cluster_addresses
 
 _KIND: Final = "NetworkClass"
 _DEFAULT_LENGTH: Final = {4: 24, 6: 64}
+_IMPORT_PATTERN: Final = re.compile(rf"{DNS_LABEL}/({DNS_LABEL}|\*)")
 _CLUSTER_DNS: Final = "kube-system/kube-dns"
 
 
@@ -83,7 +86,7 @@ def _range_errors(reader: Reader, spec: NetworkClassSpec) -> Iterator[Fault]:
         field = f"spec.pools[{number}]"
         if isinstance(pool, str):
             yield Fault(field, pool)
-        elif reserved := reader.query(ranges.reserved_overlap, pool.network):
+        elif reserved := ranges.pool_overlap(reader, pool.network):
             yield Fault(field, f"pool {pool.network} overlaps {reserved}: use another range")
     for number, network in enumerate(map(ranges.parsed, spec.allowed_cidrs)):
         field = f"spec.allowedCIDRs[{number}]"
@@ -102,6 +105,10 @@ def _other_errors(spec: NetworkClassSpec) -> Iterator[Fault]:
         yield Fault("spec.namespaceSelector", "namespaceSelector can match no namespace: correct its expressions")
     if DEDICATED_EGRESS in spec.egress_modes and not spec.external_subnet:
         yield Fault("spec.externalSubnet", "the egress mode Dedicated needs addresses: set externalSubnet")
+    for number, pattern in enumerate(spec.allowed_imports or ()):
+        if not _IMPORT_PATTERN.fullmatch(pattern):
+            message = f"{pattern!r} in allowedImports names no Service: write NAMESPACE/NAME or NAMESPACE/*"
+            yield Fault(f"spec.allowedImports[{number}]", message)
     for number, server in enumerate(spec.dns_servers):
         if address.host_family(server) is None:
             yield Fault(f"spec.dnsServers[{number}]", f"{server!r} in dnsServers is not an IP address")

@@ -6,12 +6,13 @@ import re
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from ovnbridge.compile.tenants import existing, members, problems, subnets
+from ovnbridge.compile.tenants import classes, existing, members, problems, subnets
 from ovnbridge.compile.tenants.existing import Network
 from ovnbridge.compile.tenants.problems import Problem
 from ovnbridge.compile.tenants.subnets import NewSubnet
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model import tenant_objects
+from ovnbridge.model.cluster_access import IMPORTS, entries
 from ovnbridge.model.crd import tenant
 from ovnbridge.model.crd.tenant import DEDICATED_EGRESS, DNS_LABEL, NO_EGRESS
 from ovnbridge.model.crd.vpc import Vpc
@@ -58,13 +59,13 @@ def design_of(reader: Reader, key: str) -> Design:
     egress = _egress_in_force(network) if found else _egress(reader, network)
     found += decided.problems
     listed = {entry.name for entry in spec.subnets}
-    # Beside a mistake, a missing entry may be a mistake too. Only a subnet that waits for its place is none.
+    # If the spec has an error, a missing entry may be one too, so no subnet is removed. Waiting is no error.
     is_sound = all(problem.fault.yields or problem.fault.waits for problem in found)
     removed = tuple(name for name in network.subnets if name not in listed) if is_sound else ()
     if isinstance(egress, Problem):
         found.append(egress)
         egress = _egress_in_force(network)
-    found += [*_import_problems(spec.imports), *members.sharing_problems(reader, network)]
+    found += [*_import_problems(reader, network), *members.sharing_problems(reader, network)]
 
     primary = tenant_objects.subnet_name(key, decided.primary) if decided.primary else _primary_in_force(network)
     new_subnets = decided.new
@@ -85,7 +86,7 @@ def design_of(reader: Reader, key: str) -> Design:
         namespaces=tuple(sorted(namespaces)),
         guests=tuple(guests),
         egress=egress,
-        imports=tuple(filter(_SERVICE_KEY.fullmatch, spec.imports)),
+        imports=tuple(key for key in filter(_SERVICE_KEY.fullmatch, spec.imports) if _may_import(reader, network, key)),
     )
 
 
@@ -141,8 +142,19 @@ def _egress(reader: Reader, network: Network) -> Egress | Problem:
     return Egress(wanted, spec.external_subnet if wanted == DEDICATED_EGRESS else "")
 
 
-def _import_problems(imports: tuple[str, ...]) -> Iterator[Problem]:
-    for number, text in enumerate(imports):
+def _may_import(reader: Reader, network: Network, service: str) -> bool:
+    """Without its class, a network keeps the imports that it has."""
+    spec = reader.query(classes.spec_of, network.class_name)
+    allowed = spec.allowed_imports if spec is not None else entries(network.recorded(IMPORTS))
+    return allowed is None or service in allowed or f"{service.partition('/')[0]}/*" in allowed
+
+
+def _import_problems(reader: Reader, network: Network) -> Iterator[Problem]:
+    for number, text in enumerate(network.resource.spec.imports):
         if not _SERVICE_KEY.fullmatch(text):
             message = f"{text!r} in imports names no Service: write NAMESPACE/NAME"
             yield problems.rejected(problems.INVALID, f"spec.imports[{number}]", message)
+        elif not _may_import(reader, network, text):
+            message = f"NetworkClass {network.class_name} does not allow the import of {text}"
+            field = f"spec.imports[{number}]"
+            yield problems.rejected(problems.NOT_PERMITTED, field, f"{message}: remove it, or {problems.ASK}")

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from ovnbridge.compile.tenants import classes, existing, members, objects, ranges, removal, status, subnets
+from ovnbridge.compile.tenants import classes, existing, members, objects, removal, status, subnets
+from ovnbridge.compile.vpcs import cluster_ranges
 from ovnbridge.compile.workloads import tenant_namespaces
 from ovnbridge.engine.feature import Feature, Kind, Write
 from ovnbridge.engine.items import Event, Item
@@ -45,7 +46,7 @@ FEATURE: Final = Feature(
         *existing.INDEXES,
         *removal.INDEXES,
         members.JOINS,
-        ranges.UNDERLAY_SUBNETS,
+        cluster_ranges.UNDERLAY_SUBNETS,
         subnets.ATTACHMENT_NAMES,
         tenant_namespaces.PRIMARY_NETWORKS,
     ),

@@ -17,6 +17,7 @@ from ovnbridge.compile.tenants import classes, existing, members
 from ovnbridge.compile.tenants.design import Design, design_of
 from ovnbridge.compile.tenants.existing import ATTACHMENT, KIND, RULE, Network
 from ovnbridge.compile.tenants.subnets import NewSubnet
+from ovnbridge.compile.vpcs.cluster_ranges import overlapping
 from ovnbridge.compile.workloads.networks import KUBE_OVN
 from ovnbridge.compile.workloads.tenancy import NAMESPACES
 from ovnbridge.engine.items import Annotations, Claim, Finalizer, Item, Object, Spec
@@ -27,6 +28,7 @@ from ovnbridge.model.crd.ovn_nat import OvnEip, OvnSnatRule
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.tenant import DEDICATED_EGRESS, NODE_EGRESS
 from ovnbridge.model.crd.vpc import Vpc
+from ovnbridge.model.kube import Namespace
 from ovnbridge.model.names import FINALIZER, ISOLATION, OVN_PROVIDER, router_port_name
 from ovnbridge.model.resource import NETWORK_ATTACHMENT_DEFINITION, OVN_SNAT_RULE, SUBNET, VPC, Resource
 from ovnbridge.model.tenant_objects import owner_of
@@ -64,7 +66,7 @@ def compile_network(reader: Reader, key: str) -> Iterator[Item]:
 def _has_remains(reader: Reader, network: Network) -> bool:
     """Return whether a deleted network still has objects, or as a guest, is still recorded in those of its host."""
     if existing.objects_of(reader, network.owner):
-        return True
+        return not _outlives_namespace(reader, network)
     join = network.resource.spec.join
     host = reader.query(existing.network_of, members.host_key(join)) if join is not None else None
     if host is None or host.vpc is None:
@@ -73,6 +75,19 @@ def _has_remains(reader: Reader, network: Network) -> bool:
     is_recorded = namespace in host.guests or namespace in host.vpc.spec.namespaces
     is_other = namespace != host.owner.namespace
     return is_other and is_recorded and namespace not in reader.query(design_of, host.key).guests
+
+
+def _outlives_namespace(reader: Reader, network: Network) -> bool:
+    """Return whether only the pods of other namespaces would keep the owner's in Terminating.
+
+    `removal.py` deletes the objects when those pods have ended.
+    """
+    namespace = reader.get(Namespace, network.owner.namespace)
+    if namespace is None or not namespace.metadata.deleting:
+        return False
+    subnets = [subnet.metadata for subnet in network.subnets.values()]
+    users = {user for subnet in subnets for user in existing.users_of(reader, subnet.name)}
+    return bool(users) and network.owner.namespace not in users and all(subnet.deleting for subnet in subnets)
 
 
 def bindings(vpc: Vpc, subnets: Iterable[Subnet], primary: str, namespaces: tuple[str, ...]) -> Iterator[Spec]:
@@ -162,7 +177,9 @@ def _new_subnet(reader: Reader, network: Network, design: Design, new: NewSubnet
     body = _body(network, SUBNET, name, annotations, spec)
     if new.cidr_block:
         return Object("Subnet", name, body)
-    return Claim(f"{PREFIX_OWNER}{name}", PrefixRequest(new.families, body))
+    pools = ",".join(choice.pool for choices in new.families for choice in choices)
+    skipped = tuple(str(used.network) for used in reader.query(overlapping, pools))
+    return Claim(f"{PREFIX_OWNER}{name}", PrefixRequest(new.families, body, skipped))
 
 
 def _subnet_items(reader: Reader, network: Network, design: Design, subnet: Subnet) -> Iterator[Item]:

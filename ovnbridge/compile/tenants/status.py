@@ -151,7 +151,11 @@ def _missing(reader: Reader, network: Network, kind: str, key: str) -> Iterator[
 def _deletion_problem(reader: Reader, network: Network) -> Problem:
     holders = [words for subnet in network.subnets.values() for words in _holders(reader, subnet.metadata.name)]
     if holders:
-        message = f"the deletion waits for the addresses of {abridged(holders, _MAX_HOLDERS)}: delete them"
+        users = {
+            user for subnet in network.subnets.values() for user in existing.users_of(reader, subnet.metadata.name)
+        }
+        advice = "delete them, or ask their owners to" if users - {network.owner.namespace} else "delete them"
+        message = f"the deletion waits for the addresses of {abridged(holders, _MAX_HOLDERS)}: {advice}"
         return problems.blocked(problems.DELETING, "", message)
     remains = [f"{kind} {key}" for kind, key in existing.objects_of(reader, network.owner)]
     return problems.pending(f"the deletion waits for {abridged(remains)}. If this lasts, {ASK}", problems.DELETING)

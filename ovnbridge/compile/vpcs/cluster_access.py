@@ -6,25 +6,23 @@ them pass (`node/compile/access`), from the records that `compile/access/records
 
 from __future__ import annotations
 
-from bisect import bisect_left
 from collections.abc import Iterable, Iterator
-from typing import Annotated, Final
-
-import msgspec
+from typing import Final
 
 from ovnbridge.compile import priorities
 from ovnbridge.compile.indexes import filtered_index
-from ovnbridge.compile.nodes.node import node_addresses
 from ovnbridge.compile.options import options, options_of, ours, router_mac, service_cidrs
 from ovnbridge.compile.ownership import marked_with, name_of
 from ovnbridge.compile.rows import marked, router_policy, router_port, switch_port, uplink_port
 from ovnbridge.compile.subnets.foreign import is_external
+from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view, subnets_of_vpc
+from ovnbridge.compile.vpcs.access_options import AccessOptions, flag_problems, is_service_key
+from ovnbridge.compile.vpcs.cluster_ranges import Use, overlapping
 from ovnbridge.compile.vpcs.mtu import link_limit
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.items import Fault, Item, Row, annotation_fault, presentable, warning
-from ovnbridge.engine.option import Option
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.stored import policies_at
 from ovnbridge.model import address
@@ -43,49 +41,12 @@ from ovnbridge.model.cluster_access import (
 )
 from ovnbridge.model.crd.base import Condition
 from ovnbridge.model.crd.vpc import Vpc
+from ovnbridge.model.tenant_objects import owner_of
 
 FAILED: Final = "ClusterAccessFailed"
 """Reason of the events, and of the condition while it is False."""
 ASKING: Final = filtered_index("vpcs-with-access", "Vpc", lambda vpc: vpc.metadata.annotation(CLUSTER_ACCESS))
 _MARK: Final = "cluster-access"
-
-
-class AccessOptions(msgspec.Struct, frozen=True, kw_only=True):
-    """The flags of cluster access."""
-
-    vpc_link_cidr: Annotated[
-        tuple[str, ...],
-        Option(
-            "CIDRs between the nodes and each VPC with cluster access, one of each family, with at least 8 addresses;"
-            " nothing else may use them (ovnbridge only)"
-        ),
-    ] = ("100.65.0.0/29", "fd00:100:65::/125")
-    shared_services: Annotated[
-        tuple[str, ...],
-        Option("Services, as namespace/name, that every VPC with cluster access reaches (ovnbridge only)"),
-    ] = ("default/kubernetes", "kube-system/kube-dns")
-
-
-def flag_problems(given: AccessOptions) -> Iterator[str]:
-    """Yield the errors in the flags."""
-    versions = [address.family(cidr) for cidr in given.vpc_link_cidr]
-    if not versions or None in versions or len(set(versions)) < len(versions):
-        yield f"--vpc-link-cidr {','.join(given.vpc_link_cidr)!r} must be one CIDR, or one of each family"
-    else:
-        try:
-            for cidr in given.vpc_link_cidr:
-                link_addresses(cidr)
-        except ValueError as error:
-            yield f"--vpc-link-cidr: {error}"
-    for key in given.shared_services:
-        if not is_service_key(key):
-            yield f"--shared-services: {key!r} is not of the form namespace/name"
-
-
-def is_service_key(text: str) -> bool:
-    """Return whether a text has the form `namespace/name`."""
-    parts = text.split("/")
-    return len(parts) == 2 and all(parts)
 
 
 # -- Which VPCs have it
@@ -201,47 +162,28 @@ def subnet_problem(reader: Reader, name: str) -> str:
     if view is None or not is_served(view) or not reader.query(has_access, view.vpc):
         return ""
     advice = "give the subnet another CIDR"
-    for link in reader.query(links, view.vpc):
-        if address.overlaps(view.cidr_block, link.cidr):
-            return f"subnet {name} overlaps {link.cidr}, which connects its VPC to the nodes: {advice}"
-    for cidr in reader.query(service_cidrs):
-        if address.overlaps(view.cidr_block, cidr):
-            return f"subnet {name} overlaps the Service CIDR {cidr}: {advice}"
-    for cidr, _ in view.pairs():
-        if host := reader.query(_node_address_in, cidr):
-            return f"subnet {name} contains {host}, the address of a node: {advice}"
+    for used in reader.query(overlapping, view.cidr_block):
+        if used.use is Use.LINK:
+            return f"subnet {name} overlaps {used.network}, which connects its VPC to the nodes: {advice}"
+        if used.use is Use.NODE:
+            return f"subnet {name} contains {used.network[0]}, the address of a node: {advice}"
+        # An administrator may repeat the cluster's subnets in a VPC, and go without network probes there.
+        if used.use in (Use.SERVICES, Use.REMOTE) or owner_of(reader.query(described, name)) is not None:
+            return f"subnet {name} overlaps {used}: {advice}"
     routed = {link.version for link in reader.query(routed_links, view.vpc)}
     if routed.isdisjoint(address.family(cidr) for cidr, _ in view.pairs()):
         return f"subnet {name} has no IP family in common with the join subnet: add a CIDR of that family"
     return ""
 
 
-def _node_address_in(reader: Reader, cidr: str) -> str:
-    """Return the lowest address of a node in a CIDR, or "". Memoised query."""
-    network = address.network(cidr)
-    numbers = reader.query(_node_numbers, network.version)
-    place = bisect_left(numbers, int(network.network_address))
-    if place < len(numbers) and numbers[place] <= int(network.broadcast_address):
-        return address.text_of(numbers[place], network.version)
-    return ""
-
-
-def _node_numbers(reader: Reader, version: int) -> tuple[int, ...]:
-    """Return the nodes' addresses of one family as sorted numbers. Memoised query."""
-    hosts = (host for host in reader.query(node_addresses) if address.family(host) == version)
-    return tuple(sorted(map(address.number_of, hosts)))
-
-
 def _cluster_problem(reader: Reader) -> str:
     """Return what keeps cluster access from working in every VPC, or "". Memoised query."""
     opts = options(reader)
-    used = [*reader.query(service_cidrs)]
-    views = (reader.query(subnet_view, name) for name in reader.query(subnets_of_vpc, opts.cluster_router))
-    used += (view.cidr_block for view in views if view is not None and view.is_ovn)
     for cidr in options_of(reader, AccessOptions).vpc_link_cidr:
-        taken = next((other for other in used if address.overlaps(cidr, other)), "")
-        if taken := taken or reader.query(_node_address_in, cidr):
-            return f"--vpc-link-cidr {cidr} overlaps {taken}, which the cluster uses: set the flag to unused addresses"
+        for used in reader.query(overlapping, cidr):
+            if used.use in (Use.SERVICES, Use.SUBNET, Use.NODE):
+                advice = "set the flag to unused addresses"
+                return f"--vpc-link-cidr {cidr} overlaps {used.network}, which the cluster uses: {advice}"
     if opts.node_local_dns_ip:
         return (
             f"pods of the VPC cannot reach the node-local DNS cache at {opts.node_local_dns_ip}:"

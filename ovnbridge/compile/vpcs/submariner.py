@@ -18,6 +18,7 @@ from ovnbridge.compile.options import Options, options, options_of, service_cidr
 from ovnbridge.compile.ownership import marked_with
 from ovnbridge.compile.rows import router_policy
 from ovnbridge.compile.subnets.view import subnet_view, subnets_of_vpc
+from ovnbridge.compile.vpcs.access_options import AccessOptions
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Event, Item
 from ovnbridge.engine.option import Option
@@ -109,7 +110,21 @@ def _remote_cidrs(reader: Reader) -> tuple[set[str], list[Event]]:
                 warnings.append(_warning(endpoint, "OverlappingCIDR", message))
             else:
                 remote.add(address.normalise(text))
+                warnings += _link_overlaps(reader, endpoint, address.normalise(text))
     return remote, warnings
+
+
+def _link_overlaps(reader: Reader, endpoint: Endpoint, cidr: str) -> Iterator[Event]:
+    for link in options_of(reader, AccessOptions).vpc_link_cidr:
+        if address.family(link) and address.overlaps(link, cidr):
+            message = f"{cidr} overlaps {link}, which a node takes for itself once it has a pod with cluster access"
+            yield _warning(endpoint, "OverlapsVpcLink", f"{message}: set --vpc-link-cidr to unused addresses")
+
+
+def remote_cidrs(reader: Reader) -> list[str]:
+    """Return the CIDRs of the connected clusters."""
+    remote, _ = reader.query(_remote_cidrs)
+    return sorted(remote)
 
 
 def _clusters(reader: Reader, _: str) -> Iterator[Item]:
@@ -147,9 +162,8 @@ def _reroute(opts: Options, local: Endpoint, gateway: NodeView, remote: set[str]
 
 def _remote_text(reader: Reader, most_bytes: int) -> Text:
     """Memoised query."""
-    remote, _ = reader.query(_remote_cidrs)
     warning = "nodes take some of Submariner's clusters for outside hosts, because the list of their CIDRs is full"
-    return listing(reader, sorted(remote), most_bytes, "TooManyRemoteCIDRs", warning)
+    return listing(reader, remote_cidrs(reader), most_bytes, "TooManyRemoteCIDRs", warning)
 
 
 MESSAGE: Final = Message(REMOTE_CIDRS, _remote_text)

@@ -29,6 +29,7 @@ from ovnbridge.engine.items import Fault, annotation_fault
 from ovnbridge.engine.reader import Reader
 from ovnbridge.former import former_names, former_parameters
 from ovnbridge.model import address
+from ovnbridge.model.cluster_access import is_unrouted
 from ovnbridge.model.crd.address import IPPool, Vip
 from ovnbridge.model.crd.security import SecurityGroup
 from ovnbridge.model.crd.subnet import Subnet
@@ -243,12 +244,25 @@ def balancer_fault(reader: Reader, service: Service, subnet: str, pool: str) -> 
         return None
     if (pool or subnet) != options(reader).service_address_pool:  # All namespaces may use the flag's pool.
         problem = pool_problem(reader, namespace, pool) if pool else reader.query(subnet_problem, namespace, subnet)
-        if problem:
+        if problem := problem or private_pool_problem(reader, namespace, subnet, wanted or ""):
             return Fault("metadata.annotations", problem)
     if not wanted:
         return None
     problem = static_problem(reader, namespace, subnet, wanted, of_service=True)
     return Fault("spec.loadBalancerIP", problem) if problem else None
+
+
+def private_pool_problem(reader: Reader, namespace: str, subnet: str, host: str) -> str:
+    """Return an error if a subnet's addresses count only in its VPC. Nodes serve a LoadBalancer's to everyone."""
+    resource = reader.query(described, subnet)
+    if resource is None or resource.spec.vpc in ("", options(reader).cluster_router) or not is_unrouted(resource):
+        return ""
+    if reader.query(granted, namespace).may_take(host):
+        return ""
+    return (
+        f"the addresses of subnet {subnet} count only in its VPC, so a LoadBalancer cannot have one:"
+        " use the cluster IP, or a pool that an administrator has published"
+    )
 
 
 def is_excluded(view: SubnetView, host: str) -> bool:

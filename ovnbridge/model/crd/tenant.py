@@ -83,6 +83,14 @@ class NetworkClassSpec(Value, frozen=True, kw_only=True, rename=names(allowed_ci
     external_subnet: Annotated[
         str, doc("Subnet of the networks' egress addresses; required with the mode Dedicated.", maxLength=253)
     ] = ""
+    allowed_imports: Annotated[
+        tuple[Annotated[str, doc("A Service, or those of a namespace.", maxLength=127)], ...] | None,
+        doc(
+            "Services that a network may import, as NAMESPACE/NAME or NAMESPACE/*. All if absent, and none if empty. "
+            "A change also applies to existing imports.",
+            maxItems=256,
+        ),
+    ] = None
     dns_servers: Annotated[
         tuple[_Address, ...],
         doc("Name servers that DHCP announces; the cluster IPs of kube-system/kube-dns when empty.", maxItems=8),

@@ -32,7 +32,7 @@ from ovnbridge.node.dataplane.ports import PodPorts
 from ovnbridge.node.linux import netns, packets, reachability, socket_mounts, veth, virtual_function
 from ovnbridge.node.linux.executor import Kernel
 from ovnbridge.node.linux.veth import Built, Interface
-from ovnbridge.node.names import VHOST_SOCKETS, localnet_patch_port, nic_names, pod_ids
+from ovnbridge.node.names import POD_MAC, POD_SUBNET, VHOST_SOCKETS, localnet_patch_port, nic_names, pod_ids
 from ovnbridge.node.ovs import LocalSwitch, SwitchError
 from ovnbridge.observe.log import logger
 
@@ -327,7 +327,8 @@ class Connector:
 
 
 def _external_ids(request: Request, attachment: Attachment) -> dict[str, str]:
-    return pod_ids(
+    confirmed = {POD_SUBNET: attachment.subnet, POD_MAC: attachment.mac}
+    return confirmed | pod_ids(
         port=attachment.port,
         owner=attachment.owner,
         namespace=attachment.namespace,

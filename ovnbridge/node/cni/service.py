@@ -126,6 +126,7 @@ class CniService:
         refusal: Callable[[], str] = lambda: "",
         kubelet_directory: Path = Path("/var/lib/kubelet"),
         probe_problem: Callable[[str, tuple[str, ...]], str] = lambda _pod, _addresses: "",
+        host_port_problem: Callable[[str, str], str] = lambda pod, subnet: "",
     ) -> None:
         """Store the dependencies and the callbacks.
 
@@ -146,6 +147,7 @@ class CniService:
         self._connected = connected
         self._refusal = refusal
         self._probe_problem = probe_problem
+        self._host_port_problem = host_port_problem
         self._waited = waited
         self._decider = Decider(cluster, reporter, ledger, mtu=mtu, limits=(limits.pod, limits.address), waited=waited)
         self._connector = connect.Connector(
@@ -289,8 +291,10 @@ class CniService:
     async def _connect(
         self, request: Request, attachment: Attachment, waiting: Waiting, doubt: asyncio.Task[str] | None = None
     ) -> Result:
-        if request.interface == DEFAULT_INTERFACE and (problem := self._probe_problem(request.pod_key, attachment.ips)):
-            raise CniError(INVALID_POD, problem, stage="validate-request")
+        if request.interface == DEFAULT_INTERFACE:
+            key = request.pod_key
+            if problem := self._probe_problem(key, attachment.ips) or self._host_port_problem(key, attachment.subnet):
+                raise CniError(INVALID_POD, problem, stage="validate-request")
         with self._pod_ended(request, attachment) as ended:
             return await self._connector.connect(request, attachment, ended, waiting, doubt)
 

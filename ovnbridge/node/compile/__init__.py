@@ -33,6 +33,7 @@ from ovnbridge.node.compile import (
     shared_vlan,
     subnets,
     switch,
+    unapproved_services,
     underlay_addresses,
     untranslated,
     vpc_services,
@@ -67,7 +68,7 @@ BUILT_IN: Final[tuple[Feature, ...]] = (
     access.FEATURE,
 )
 
-FEATURES: Final = Features(BUILT_IN)
-"""The features that every node runs."""
+FEATURES: Final = Features((*BUILT_IN, unapproved_services.FEATURE))
+"""The features of a node with kube-proxy."""
 WITHOUT_KUBE_PROXY: Final = Features((*BUILT_IN, service.FEATURE, node_ports.REJECTION))
 """The features of a node that replaces kube-proxy."""

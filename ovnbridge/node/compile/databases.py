@@ -1,8 +1,10 @@
-"""Drops connections from pods to the OVN database ports on any node, unless their namespace has a grant.
+"""Admits only nodes and granted clients to the ports of OVN's databases.
 
-Such a packet enters a host through `ovn0`. That is the destination node or, for a node address that OVN does not know,
-the pod's own node, which would forward it. The controller publishes the addresses of the pods with a grant
-(`compile/database_clients.py`).
+The database's node checks the source. That is not enough, because a node that forwards a connection may give it its own
+address. So each node also checks what it forwards to another node, after DNAT and before SNAT.
+
+The controller publishes the addresses of the nodes, and of the pods with a grant (`compile/database_clients.py`). The
+agent itself reads the grant for hosts outside, so that an administrator can admit a controller that is locked out.
 """
 
 from __future__ import annotations
@@ -13,37 +15,65 @@ from typing import Final
 from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader, Unit
-from ovnbridge.model.address import host_family
-from ovnbridge.model.grants import DATABASE_CLIENTS
-from ovnbridge.node.compile.options import OPTIONS, message, options
+from ovnbridge.model.address import host_family, prefixes
+from ovnbridge.model.crd.subnet import Subnet
+from ovnbridge.model.grants import DATABASE_CLIENTS, DATABASE_HOSTS, NODE_ADDRESSES
+from ovnbridge.node.compile.families import BOTH, PerFamily
+from ovnbridge.node.compile.options import OPTIONS, join_subnet, message, this_node
+from ovnbridge.node.compile.outgoing import other_nodes
 from ovnbridge.node.compile.rows import chain, element, member, nft_set
-from ovnbridge.node.compile.subnets import FAMILIES, family
+from ovnbridge.node.compile.subnets import interval_sets
 from ovnbridge.node.names import NODE_INTERFACE
 
-_PORTS: Final = f'iifname "{NODE_INTERFACE}" tcp dport {{ 6641-6648, 16642 }}'
+_PORTS: Final = "tcp dport { 6641-6648, 16642 }"
 """The client and Raft ports of OVN and OVN-IC, and the SB port for nodes with certificates (`ovn/databases.py`)."""
-_DROP: Final = 'counter drop comment "databases of OVN are not for pods"'
-_CLIENT_PORTS: Final = f'iifname "{NODE_INTERFACE}" tcp dport {{ 6641, 6642 }}'
-_CLIENTS: Final = "database-clients"
+_CLIENT_PORTS: Final = "tcp dport { 6641, 6642 }"
+_PODS: Final = PerFamily("database-clients")
+_NODES: Final = PerFamily("database-nodes")
+_HOSTS: Final = PerFamily("database-hosts")
+_AFTER_IPVS: Final = "filter input 110"
 
 
-def _clients(reader: Reader) -> tuple[str, ...]:
-    """Return the addresses of the pods that have a grant. This is a memoised query."""
-    return tuple(filter(host_family, message(reader, DATABASE_CLIENTS).split(",")))
+def _listed(reader: Reader, name: str) -> tuple[str, ...]:
+    """Return the addresses in a message. This is a memoised query."""
+    return tuple(filter(host_family, message(reader, name).split(",")))
+
+
+def _granted_hosts(reader: Reader) -> tuple[str, ...]:
+    """This is a memoised query."""
+    join = reader.get(Subnet, join_subnet(this_node(reader)))
+    return prefixes(join.metadata.annotation(DATABASE_HOSTS)) if join is not None else ()
 
 
 def _databases(reader: Reader, _: str) -> Iterator[Item]:
-    granted = []
-    if clients := reader.query(_clients):
-        for ending, word in FAMILIES:
-            yield nft_set(f"{_CLIENTS}{ending}", f"typeof {word} saddr;")
-            granted.append(f"{_CLIENT_PORTS} {word} saddr @{_CLIENTS}{ending} accept")
-        for address in clients:
-            yield member(f"{_CLIENTS}{family(address)}", element(address))
-    yield chain("databases", [*granted, f"{_PORTS} {_DROP}"], hook="filter input -150")
-    if options(reader).primary:  # the `nodes` sets exist only on a primary network
-        others = [f"{_PORTS} {word} daddr @nodes{ending} {_DROP}" for ending, word in FAMILIES]
-        yield chain("databases-elsewhere", [*granted, *others], hook="filter forward -150")
+    nodes = reader.query(_listed, NODE_ADDRESSES)
+    pods = reader.query(_listed, DATABASE_CLIENTS)
+    yield from interval_sets(_NODES, [*nodes, *other_nodes(reader)])
+    yield from interval_sets(_HOSTS, reader.query(_granted_hosts))
+    if pods:
+        yield from (nft_set(_PODS.name(family), f"typeof {family.saddr};") for family in BOTH)
+        yield from (member(_PODS.holding(address), element(address)) for address in pods)
+    yield chain("databases-here", [f"{_PORTS} goto databases-check"], hook=_AFTER_IPVS)
+    to_nodes = [f"{_PORTS} {family.daddr} {_NODES.of(family)} goto databases-check" for family in BOTH]
+    yield chain("databases-forwarded", to_nodes, hook="filter postrouting -150")
+    yield chain("databases-check", _rules(has_pods=bool(pods), knows_nodes=bool(nodes)))
+
+
+def _rules(*, has_pods: bool, knows_nodes: bool) -> Iterator[str]:
+    # The answer to a client whose source port has one of these numbers.
+    yield "ct direction reply accept"
+    if has_pods:
+        yield from (f"{_CLIENT_PORTS} {family.saddr} {_PODS.of(family)} accept" for family in BOTH)
+    # Any other pod, whichever source it claims.
+    yield f'iifname "{NODE_INTERFACE}" counter drop comment "databases of OVN are not for pods"'
+    # A controller up to 0.4.0 lists no nodes, and a new node has no tunnel before it has reached SB.
+    if not knows_nodes:
+        return
+    yield "fib saddr type local accept"
+    for family in BOTH:
+        yield f"{family.saddr} {_NODES.of(family)} accept"
+        yield f"{family.saddr} {_HOSTS.of(family)} accept"
+    yield 'counter drop comment "databases of OVN are for nodes and granted hosts"'
 
 
 FEATURE = Feature(name="databases", units=(Unit("databases", OPTIONS, _databases),))

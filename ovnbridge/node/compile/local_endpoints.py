@@ -24,9 +24,11 @@ from ovnbridge.model.service import (
     keeps_client_address,
     service_of,
 )
+from ovnbridge.node.compile.endpoints import approved_slice
 from ovnbridge.node.compile.options import OPTIONS, options
 from ovnbridge.node.compile.rows import element, member, nft_set
 from ovnbridge.node.compile.subnets import FAMILIES, family
+from ovnbridge.node.compile.vpc_services import is_out_of_reach
 
 HERE: Final = "endpoints-here"
 ELSEWHERE: Final = "endpoints-elsewhere"
@@ -46,8 +48,10 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
     service = reader.get(Service, key)
     if service is None or not keeps_client_address(service) or not options(reader).primary:
         return
+    if is_out_of_reach(reader, service):  # The sets have no VPC in their keys.
+        return
     masqueraded = set(service.metadata.annotation(MASQUERADED).split(","))
-    slices = (reader.get(EndpointSlice, name) for name in reader.by("service-slices", key))
+    slices = (reader.query(approved_slice, name) for name in reader.by("service-slices", key))
     for endpoint in destinations(filter(None, slices)):
         if endpoint.node != options(reader).node_name:
             yield _member(ELSEWHERE, endpoint)

@@ -23,8 +23,9 @@ from ovnbridge.model.names import annotation
 from ovnbridge.model.ovn import Atom, Columns, Ref
 from ovnbridge.model.resource import POD
 from ovnbridge.node.compile.options import OPTIONS, options
+from ovnbridge.node.compile.pod_interfaces import PORTS_OF
 from ovnbridge.node.compile.rows import link, port
-from ovnbridge.node.compile.switch import PORTS_OF, PodPort
+from ovnbridge.node.compile.switch import PodPort
 from ovnbridge.node.names import INTEGRATION_BRIDGE, configures, owners, provider_of
 
 __all__ = ["FEATURE", "MIRROR", "tunnel"]

@@ -23,6 +23,7 @@ from ovnbridge.model.service import OTHER_PROXY, by_asked_node
 from ovnbridge.node import plan
 from ovnbridge.node.compile.options import OPTIONS, options, this_node
 from ovnbridge.node.compile.outgoing import ALL_BITS, HAIRPINS, MASQUERADE_MARK, PODS_HERE
+from ovnbridge.node.compile.pod_interfaces import private_subnet
 from ovnbridge.node.compile.rows import EVERYTHING, PORT, chain, element, member, nft_set, route, rule
 from ovnbridge.node.compile.subnets import FAMILIES, family, interval_sets, ranges
 from ovnbridge.node.compile.vpc_services import access_vpc
@@ -114,7 +115,7 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
 
 def _pod(reader: Reader, key: str) -> Iterator[Item]:
     pod = reader.get(Pod, key)
-    if pod is None or pod.status.phase in ("Succeeded", "Failed"):
+    if pod is None or pod.status.phase in ("Succeeded", "Failed") or private_subnet(reader, key):
         return
     for entry in pod.status.pod_ips or ():
         yield member(f"{PODS_HERE}{family(entry.ip)}", element(entry.ip))

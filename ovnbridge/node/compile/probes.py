@@ -12,7 +12,7 @@ Nor can the rules tell two pods with one address and probe port apart. If either
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Final
 
 import msgspec
@@ -23,31 +23,31 @@ from ovnbridge.engine.grants import published_grants
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Index
-from ovnbridge.model.address import contains, prefixes
+from ovnbridge.model.address import contains, prefixes, split
+from ovnbridge.model.cluster_access import is_unrouted
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import EndpointSlice, Pod
+from ovnbridge.model.names import annotation
 from ovnbridge.model.probes import probed_ports
 from ovnbridge.model.resource import ENDPOINT_SLICE, POD, SUBNET
 from ovnbridge.model.service import service_of
 from ovnbridge.node.compile.access import links, marks, records
 from ovnbridge.node.compile.access.marks import Way
-from ovnbridge.node.compile.options import HOST_NETWORKS, OPTIONS, host_addresses, options, this_node
-from ovnbridge.node.compile.outgoing import other_nodes
+from ovnbridge.node.compile.cluster_ranges import INDEX as RANGES
+from ovnbridge.node.compile.cluster_ranges import cluster_ranges
+from ovnbridge.node.compile.options import OPTIONS, options, this_node
+from ovnbridge.node.compile.pod_interfaces import interfaces, is_in_subnet
 from ovnbridge.node.compile.rows import chain, element, entry, member, nft_set
-from ovnbridge.node.compile.subnets import FAMILIES, family, of_default_vpc
-from ovnbridge.node.compile.switch import PORTS_OF, PodPort
-from ovnbridge.node.compile.vpc_services import has_custom_vpc, is_unrouted
-from ovnbridge.node.names import is_default_link, owners
-from ovnbridge.node.plan import internal_ips, validated
+from ovnbridge.node.compile.subnets import FAMILIES, family
+from ovnbridge.node.compile.vpc_services import has_custom_vpc
+from ovnbridge.node.plan import internal_ips
 
 LISTENING: Final = "ListeningPort"
 """The World table whose keys are the `Target.key` values of listening ports."""
 SETS: Final = {f"{name}{ending}": word for name in ("probes", "probes-closed") for ending, word in FAMILIES}
 """The sets of relayed and of rejected targets, each with the nft keyword of its IP family."""
 _ADDRESSES: Final = ".kubernetes.io/ip_address"
-_PODS_BY_ADDRESS: Final = "pods-by-annotated-address"
 _LOOPBACK: Final = {"4": "127.0.0.1", "6": "[::1]"}
-_API_SERVER: Final = "default/kubernetes"
 _PRIVATE: Final = ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "fc00::/7")
 """The ranges of RFC 1918, RFC 6598 and RFC 4193."""
 
@@ -115,7 +115,7 @@ def _twin_problem(reader: Reader, pod: Pod, address: str) -> str:
 def _twins(reader: Reader, pod: Pod, address: str) -> Iterator[Pod]:
     """Yield the running or starting pods of this node that have an address in another custom subnet."""
     own = _custom_subnet(reader, pod, (address,))
-    for other in filter(None, (reader.get(Pod, key) for key in reader.by(_PODS_BY_ADDRESS, address))):
+    for other in filter(None, (reader.get(Pod, key) for key in reader.query(_pods_at, address))):
         subnet = _custom_subnet(reader, other, (address,))
         if _is_alive(other) and subnet is not None and own is not None and subnet.spec.vpc != own.spec.vpc:
             yield other
@@ -130,21 +130,45 @@ def _is_alive(pod: Pod) -> bool:
     return pod.status.phase not in ("Succeeded", "Failed")
 
 
-def _annotated_addresses(pod: Pod) -> list[str]:
-    texts = (text for name, text in pod.metadata.all_annotations().items() if name.endswith(_ADDRESSES))
-    return [address for text in texts for address in text.split(",")]
+def _pods_at(reader: Reader, address: str) -> tuple[str, ...]:
+    """Return the pods that the kubelet probes at an address, or soon will. This is a memoised query."""
+    return reader.query(_pods_by_address).get(address, ())
+
+
+def _pods_by_address(reader: Reader) -> Mapping[str, tuple[str, ...]]:
+    """This is a memoised query."""
+    pods: dict[str, tuple[str, ...]] = {}
+    for key in reader.keys("Pod"):
+        for address in reader.query(_present_or_expected_ips, key):
+            pods[address] = (*pods.get(address, ()), key)
+    return pods
+
+
+def _present_or_expected_ips(reader: Reader, key: str) -> tuple[str, ...]:
+    """Return a pod's addresses. This is a memoised query.
+
+    Two pods that connect at once must see each other. So until then the annotations count, but only for a subnet in
+    which the controller has the namespace, and for one address of each family.
+    """
+    pod = reader.get(Pod, key)
+    if pod is None:
+        return ()
+    if present := _pod_ips(reader, pod):
+        return present
+    subnet = pod.metadata.annotation(annotation("logical_switch"))
+    record = reader.query(records.subnet_record, subnet)
+    if record is None or pod.metadata.namespace not in record.namespaces:
+        return ()
+    annotated = split(pod.metadata.annotation(annotation("ip_address")))
+    return tuple(address for address in annotated if address and is_in_subnet(reader, subnet, address))
 
 
 def _pod_ips(reader: Reader, pod: Pod) -> tuple[str, ...]:
     """Return `status.podIPs`. The first probe comes before that status, so until then they are those of `eth0`."""
     if pod.status.pod_ips:
         return tuple(entry.ip for entry in pod.status.pod_ips)
-    for owner in sorted(owners([pod])):
-        for name in reader.by(PORTS_OF, owner):
-            port = reader.get(PodPort, name)
-            if port is not None and port.ids.get("ip") and is_default_link(name):
-                return tuple(port.ids["ip"].split(","))
-    return ()
+    connected = reader.query(interfaces, pod.metadata.key)
+    return next((interface.addresses for interface in connected if interface.is_primary), ())
 
 
 def _probed_ports(reader: Reader, pod: Pod) -> dict[int, bool]:
@@ -158,43 +182,43 @@ def _may_take(reader: Reader, namespace: str, address: str) -> bool:
 
     A public address needs a grant. Only the relay, which an administrator turns on, takes one of the node's own links.
     """
-    needed = reader.query(_cluster_ranges)
-    if not options(reader).probe_relay:
-        needed += reader.get(HOST_NETWORKS, "") or ()
-    if any(contains(cidr, address) for cidr in needed):
+    if any(contains(cidr, address) for cidr in reader.query(_needed_ranges)):
         return False
     is_private = any(contains(cidr, address) for cidr in _PRIVATE)
     return is_private or reader.query(published_grants, namespace).may_take(address)
 
 
-def _cluster_ranges(reader: Reader) -> tuple[str, ...]:
-    """Return the addresses of nodes, the API server, Services and the default VPC. This is a memoised query."""
-    cidrs = [*host_addresses(reader), *other_nodes(reader), *options(reader).service_cidrs]
-    for name in of_default_vpc(reader):
-        cidrs += reader.query(_of_default_vpc, name)
-    for key in reader.by("service-slices", _API_SERVER):
-        endpoint_slice = reader.get(EndpointSlice, key)
-        if endpoint_slice is not None:
-            cidrs += (address for endpoint in endpoint_slice.endpoints or () for address in endpoint.addresses or ())
-    return prefixes(",".join(cidrs))
-
-
-def _of_default_vpc(reader: Reader, name: str) -> tuple[str, ...]:
-    subnet = reader.get(Subnet, name)
-    if subnet is None or subnet.spec.vpc != options(reader).cluster_router or not validated(subnet):
-        return ()
-    return prefixes(subnet.spec.cidr_block)
+def _needed_ranges(reader: Reader) -> tuple[str, ...]:
+    """This is a memoised query."""
+    ranges = reader.query(cluster_ranges)
+    if options(reader).probe_relay:
+        ranges = ranges._replace(host_networks=(), physical_subnets=())
+    return prefixes(",".join(ranges.all()))
 
 
 def _custom_subnet(reader: Reader, pod: Pod, addresses: tuple[str, ...]) -> Subnet | None:
     """Return the subnet in which a pod has these addresses, if it is in a custom VPC."""
+    if not addresses:
+        return None
+    connected = reader.query(interfaces, pod.metadata.key)
+    names = [
+        interface.subnet for interface in connected if interface.is_primary and addresses[0] in interface.addresses
+    ]
+    for name in names or _annotated_subnets(reader, pod, addresses[0]):
+        subnet = reader.get(Subnet, name)
+        if subnet is not None and subnet.spec.vpc not in ("", options(reader).cluster_router):
+            return subnet
+    return None
+
+
+def _annotated_subnets(reader: Reader, pod: Pod, address: str) -> Iterator[str]:
+    """Yield the subnets in which a pod that is not connected claims an address."""
     annotated = pod.metadata.all_annotations()
     for name, text in annotated.items():
-        if addresses and name.endswith(_ADDRESSES) and {*addresses} <= {*text.split(",")}:
-            subnet = reader.get(Subnet, annotated.get(name.replace("/ip_address", "/logical_switch"), ""))
-            if subnet is not None and subnet.spec.vpc not in ("", options(reader).cluster_router):
-                return subnet
-    return None
+        if name.endswith(_ADDRESSES) and address in text.split(","):
+            subnet = annotated.get(name.replace("/ip_address", "/logical_switch"), "")
+            if is_in_subnet(reader, subnet, address):
+                yield subnet
 
 
 def waiting(reader: Reader) -> tuple[Target, ...]:
@@ -256,7 +280,7 @@ FEATURE = Feature(
     indexes=(
         Index("service-slices", "EndpointSlice", service_of),
         GRANTS,
-        Index(_PODS_BY_ADDRESS, "Pod", _annotated_addresses),
+        RANGES,
     ),
     tables=(LISTENING,),
 )

@@ -20,12 +20,13 @@ from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.underlay import ProviderNetwork, Vlan
 from ovnbridge.model.kernel import STATIC_MAC
 from ovnbridge.model.kube import Pod
-from ovnbridge.model.names import ROUTER_NODES, annotation
+from ovnbridge.model.names import ROUTER_NODES
 from ovnbridge.model.ovn import VENDOR, Columns, Key
 from ovnbridge.model.resource import POD, PROVIDER_NETWORK, SUBNET, VLAN
 from ovnbridge.node.compile.options import DATAPATH, options
+from ovnbridge.node.compile.pod_interfaces import of_port
 from ovnbridge.node.compile.rows import bridge, port, static_mac
-from ovnbridge.node.names import INTEGRATION_BRIDGE, NODE_INTERFACE, localnet_patch_port, pod_of, provider_of
+from ovnbridge.node.names import INTEGRATION_BRIDGE, NODE_INTERFACE, localnet_patch_port, pod_of
 
 Rows: TypeAlias = Mapping[str, Mapping[str, Mapping[str, Any]]]
 NETWORK: Final = "provider-network"
@@ -243,10 +244,10 @@ def _pod_mac(reader: Reader, name: str) -> Iterator[Item]:
     pod = reader.get(Pod, pod_of(port.ids)) if port is not None else None
     if port is None or pod is None or options(reader).learn_pod_macs:
         return
-    provider = provider_of(port.ids)
-    subnet = reader.get(Subnet, pod.metadata.annotation(annotation("logical_switch", provider)))
+    interface = of_port(reader, pod, name, port.ids)
+    subnet = reader.get(Subnet, interface.subnet)
     if subnet is not None and subnet.spec.vlan:
-        yield from _behind_patch_port(reader, subnet, pod.metadata.annotation(annotation("mac_address", provider)))
+        yield from _behind_patch_port(reader, subnet, interface.mac)
 
 
 def _behind_patch_port(reader: Reader, subnet: Subnet, mac: str) -> Iterator[Item]:

@@ -87,7 +87,9 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
     for port in service.spec.ports or ():
         if port.protocol in PROTOCOLS:
             for number in (4, 6):
-                yield from PortRules(service, port, number).items(everywhere, here)
+                rules = PortRules(service, port, number)
+                rules.admits_vpcs = service_chains.admits_this_node(reader, service, number)
+                yield from rules.items(everywhere, here)
 
 
 FEATURE = Feature(

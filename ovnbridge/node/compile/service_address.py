@@ -19,6 +19,7 @@ from ovnbridge.model.kube import Service
 from ovnbridge.model.resource import SERVICE
 from ovnbridge.model.service import ANNOUNCED_BY, balancer_addresses
 from ovnbridge.node.compile.options import OPTIONS, host_addresses, options
+from ovnbridge.node.compile.outgoing import other_nodes
 from ovnbridge.node.compile.rows import chain, element, local_address, member, nft_set
 from ovnbridge.node.compile.subnets import FAMILIES
 
@@ -39,6 +40,9 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
     if service is None or service.metadata.annotation(ANNOUNCED_BY) != options(reader).node_name:
         return
     for address in map(shortest, balancer_addresses(service)):
+        # The namespace's users can write the annotation, and some programs give a Service the addresses of nodes.
+        if address in other_nodes(reader):
+            continue
         yield local_address(address)
         if address not in host_addresses(reader):  # A pool that overlaps the nodes must not cut a node off.
             yield member(f"announced{family(address)}", element(address))

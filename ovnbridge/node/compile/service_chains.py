@@ -11,13 +11,13 @@ one set of these maps, whose names differ by a prefix:
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader
-from ovnbridge.model.address import family
-from ovnbridge.model.kube import EndpointSlice, Service, ServicePort
+from ovnbridge.model.address import contains, family, prefixes
+from ovnbridge.model.kube import Service, ServicePort
 from ovnbridge.model.service import (
     HEADLESS,
     Backend,
@@ -28,7 +28,10 @@ from ovnbridge.model.service import (
     cluster_addresses,
     slice_ports,
 )
-from ovnbridge.node.compile.options import options
+from ovnbridge.node import plan
+from ovnbridge.node.compile.access.marks import CLIENT_IN_VPC
+from ovnbridge.node.compile.endpoints import approved_slice
+from ovnbridge.node.compile.options import options, this_node
 from ovnbridge.node.compile.outgoing import PODS_HERE
 from ovnbridge.node.compile.rows import PORT, chain, disjoint, element, entry, member, nft_map, nft_set
 from ovnbridge.node.compile.subnets import keyword
@@ -82,10 +85,25 @@ def endpoints(reader: Reader, key: str) -> tuple[list[SlicePort], list[SlicePort
 
 def _slice_ports(reader: Reader, key: str, node: str) -> tuple[SlicePort, ...]:
     """Return the ports of an EndpointSlice, with only the endpoints on `node` if that is set."""
-    endpoint_slice = reader.get(EndpointSlice, key)
+    endpoint_slice = reader.query(approved_slice, key)
     if endpoint_slice is None or HEADLESS in endpoint_slice.metadata.all_labels():
         return ()
     return slice_ports(endpoint_slice, node)
+
+
+def admits_this_node(reader: Reader, service: Service, version: int) -> bool:
+    """Return whether a LoadBalancer's source ranges admit this node, whose address the egress of its VPCs has."""
+    ranges = service.spec.load_balancer_source_ranges
+    if not ranges:
+        return True
+    host = reader.query(internal_ips).get(version)
+    return host is not None and any(contains(cidr, host) for cidr in prefixes(",".join(ranges)))
+
+
+def internal_ips(reader: Reader) -> Mapping[int, str]:
+    """Return this node's InternalIPs by IP version. Memoised query."""
+    node = this_node(reader)
+    return plan.internal_ips(node) if node is not None else {}
 
 
 class PortRules:
@@ -93,6 +111,8 @@ class PortRules:
 
     maps = ""
     """The prefix of the maps and sets that lead to these rules."""
+    admits_vpcs = False
+    """Whether the pods of custom VPCs pass `loadBalancerSourceRanges`, as `admits_this_node` decides."""
 
     def __init__(self, service: Service, port: ServicePort, number: int) -> None:
         self.service = service
@@ -176,6 +196,8 @@ class PortRules:
         yield from self.spread(near)
 
     def _source_range_rules(self, ranges: Iterable[str], target: str) -> Iterator[str]:
+        if self.admits_vpcs:
+            yield f"{CLIENT_IN_VPC} goto {target}"
         if of_family := [cidr for cidr in map(str.strip, ranges) if family(cidr) == self._number]:
             yield f"{self.word} saddr {{ {', '.join(disjoint(of_family))} }} goto {target}"
         yield "drop"

@@ -12,6 +12,7 @@ from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Index
 from ovnbridge.former import former_names
 from ovnbridge.model.address import prefixes
+from ovnbridge.model.cluster_access import is_unrouted
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.names import is_ovn
 from ovnbridge.model.resource import SUBNET
@@ -49,6 +50,12 @@ def family(address: str) -> str:
 def keyword(version: int | str) -> str:
     """Return the nft protocol keyword of an IP family."""
     return _KEYWORDS[str(version)]
+
+
+def is_in_private_vpc(reader: Reader, name: str) -> bool:
+    """Return whether a subnet's addresses mean nothing outside its custom VPC. This is a memoised query."""
+    subnet = reader.get(Subnet, name)
+    return subnet is not None and subnet.spec.vpc not in ("", options(reader).cluster_router) and is_unrouted(subnet)
 
 
 def of_default_vpc(reader: Reader) -> list[str]:

@@ -35,11 +35,13 @@ from ovnbridge.node.compile.options import (
     options,
     this_node,
 )
+from ovnbridge.node.compile.pod_interfaces import PORTS_OF
 from ovnbridge.node.compile.provider_network import MAC_MAPPINGS, MAPPINGS, mac_mappings, mappings
 from ovnbridge.node.compile.rows import bridge, link, port, switch_settings
 from ovnbridge.node.names import (
     INTEGRATION_BRIDGE,
     NODE_INTERFACE,
+    POD_SUBNET,
     VHOST_MTU,
     VHOST_USER,
     pod_of,
@@ -48,8 +50,6 @@ from ovnbridge.node.names import (
 )
 from ovnbridge.node.plan import Encapsulation
 
-PORTS_OF: Final = "pod-ports"
-"""The index of ports by `namespace/name` of their pod or virtual machine."""
 LIMITS: Final = "traffic"
 """The key in an Interface's external_ids that records the limits in force."""
 ENCAPSULATION: Final = "encap-ip"
@@ -166,7 +166,7 @@ def _tunnel_address(reader: Reader, ids: Mapping[str, str]) -> str | None:
     pod = reader.get(Pod, pod_of(ids))
     if pod is None:
         return ids.get(ENCAPSULATION, usual.ip)
-    subnet_name = pod.metadata.annotation(annotation("logical_switch", provider_of(ids)))
+    subnet_name = ids.get(POD_SUBNET) or pod.metadata.annotation(annotation("logical_switch", provider_of(ids)))
     subnet = reader.get(Subnet, subnet_name)
     return networks.get(subnet.spec.node_network if subnet is not None else "", usual.ip)
 

@@ -25,11 +25,11 @@ from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.underlay import Vlan
 from ovnbridge.model.kernel import BRIDGE_FLOW
 from ovnbridge.model.kube import EndpointSlice, Pod, Service, ServicePort
-from ovnbridge.model.names import annotated_providers, annotation
 from ovnbridge.model.ovn import Key
 from ovnbridge.model.resource import ENDPOINT_SLICE, POD, SERVICE, SUBNET, VLAN
 from ovnbridge.model.service import OTHER_PROXY, Backend, balancer_addresses, chosen, service_of, slice_ports
 from ovnbridge.node.compile.options import options
+from ovnbridge.node.compile.pod_interfaces import interfaces
 from ovnbridge.node.compile.provider_network import ProviderBridge, network_and_tag
 from ovnbridge.node.compile.rows import bridge_flow, disjoint
 from ovnbridge.node.names import localnet_patch_port
@@ -39,7 +39,7 @@ _ZONE: Final = 65079
 PORT_NUMBERS: Final = "OpenFlowPort"
 """The World table with the OpenFlow port numbers of the interfaces that are no logical ports, by name."""
 _SUBNETS: Final = "subnets-with-balancer-addresses"
-_PODS: Final = "pods-by-address"
+_PODS: Final = "pods-by-namespace"
 _PROTOCOLS: Final = ("TCP", "UDP", "SCTP")
 
 
@@ -154,27 +154,11 @@ def _new_connections(
 
 def _backend_mac(reader: Reader, namespace: str, subnet: str, host: str) -> str | None:
     """Return the MAC address of the namespace's pod that has this address in the subnet, or None."""
-    wanted = f"{namespace} {subnet} {host}"
-    for key in reader.by(_PODS, wanted):
-        pod = reader.get(Pod, key)
-        if pod is None:
-            continue
-        for provider, name in _addresses(pod):
-            mac = pod.metadata.annotation(annotation("mac_address", provider))
-            if name == wanted and address.valid_mac(mac):
-                return mac
+    for key in reader.by(_PODS, namespace):
+        for interface in reader.query(interfaces, key):
+            if interface.subnet == subnet and host in interface.addresses and address.valid_mac(interface.mac):
+                return interface.mac
     return None
-
-
-def _addresses(pod: Pod) -> Iterator[tuple[str, str]]:
-    """Yield the provider and the index key of each address of a pod that has not finished."""
-    if pod.status.phase in ("Succeeded", "Failed"):
-        return
-    notes = pod.metadata.all_annotations()
-    for provider in annotated_providers("ip_address", notes):
-        subnet = notes.get(annotation("logical_switch", provider), "")
-        for host in notes[annotation("ip_address", provider)].split(","):
-            yield provider, f"{pod.metadata.namespace} {subnet} {address.shortest(host)}"
 
 
 def _port_number(_uuid: str, _key: Key, row: Mapping[str, Any]) -> tuple[str, Any]:
@@ -197,7 +181,7 @@ FEATURE: Final = Feature(
     indexes=(
         Index("service-slices", "EndpointSlice", service_of),
         Index(_SUBNETS, "Subnet", lambda subnet: ("",) if subnet.spec.enable_external_lb_address else ()),
-        Index(_PODS, "Pod", lambda pod: {key for _, key in _addresses(pod)}),
+        Index(_PODS, "Pod", lambda pod: (pod.metadata.namespace,)),
     ),
     facts=(Fact("Interface", PORT_NUMBERS, _port_number),),
     owns={BRIDGE_FLOW: lambda row: True},

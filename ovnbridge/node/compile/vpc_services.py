@@ -16,15 +16,17 @@ from ovnbridge.engine.grants import granted_service
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Catalogue, Index
-from ovnbridge.model.address import contains, host_family, prefixes, shortest
+from ovnbridge.model.address import contains, prefixes, shortest
+from ovnbridge.model.cluster_access import is_unrouted
 from ovnbridge.model.crd.subnet import Subnet
-from ovnbridge.model.kernel import ANY_ADDRESS
 from ovnbridge.model.kube import EndpointSlice, Pod, Service
-from ovnbridge.model.names import ROUTED_FROM_NODES, annotation, is_ovn
 from ovnbridge.model.resource import ENDPOINT_SLICE, SERVICE, SUBNET
-from ovnbridge.model.service import OTHER_PROXY, VPC_NOTE, cluster_addresses, outer_addresses, service_of
+from ovnbridge.model.service import OTHER_PROXY, cluster_addresses, outer_addresses, service_of
+from ovnbridge.node.compile import host_port_rights
 from ovnbridge.node.compile.access import records
+from ovnbridge.node.compile.endpoints import BOUND_CIDRS, endpoint_addresses, service_vpc
 from ovnbridge.node.compile.options import OPTIONS, options
+from ovnbridge.node.compile.pod_interfaces import private_subnet
 from ovnbridge.node.compile.rows import PORT, chain, element, member, nft_set
 from ovnbridge.node.compile.subnets import FAMILIES, family
 
@@ -33,12 +35,6 @@ _UNROUTED: Final = "unrouted-cidrs"
 _ADDRESSES: Final = "vpc-services"
 _NODE_PORTS: Final = "vpc-node-ports"
 _PROTOCOLS: Final = ("TCP", "UDP", "SCTP")
-
-
-def is_unrouted(subnet: Subnet) -> bool:
-    """Return whether nodes have no route to a subnet, if it is in a custom VPC."""
-    spec = subnet.spec
-    return is_ovn(spec.provider) and not spec.vlan and subnet.metadata.annotation(ROUTED_FROM_NODES) != "true"
 
 
 def _unrouted(subnet: Subnet) -> Iterator[tuple[str, str]]:
@@ -58,11 +54,11 @@ def is_out_of_reach(reader: Reader, service: Service) -> bool:
 
     A Service without endpoints counts too, so that the rules are in place before kube-proxy sees the first one.
     """
-    vpc = service.metadata.annotation(VPC_NOTE)
+    vpc = service_vpc(reader, service)
     cidrs = reader.by(_UNROUTED, vpc) if vpc not in ("", options(reader).cluster_router) else []
     if not cidrs:
         return False
-    hosts = list(_endpoint_addresses(reader, service.metadata.key))
+    hosts = list(endpoint_addresses(reader, service.metadata.key))
     return not hosts or any(contains(cidr, host) for cidr in cidrs for host in hosts)
 
 
@@ -70,14 +66,6 @@ def access_vpc(reader: Reader, service: Service) -> str:
     """Return a Service's VPC if this node reaches its endpoints through cluster access, otherwise ""."""
     vpc = records.vpc_of_service(reader, service) if records.is_in_use(reader) else ""
     return vpc if vpc and is_out_of_reach(reader, service) else ""
-
-
-def _endpoint_addresses(reader: Reader, service: str) -> Iterator[str]:
-    for key in reader.by("service-slices", service):
-        endpoint_slice = reader.get(EndpointSlice, key)
-        if endpoint_slice is not None:
-            for endpoint in endpoint_slice.endpoints or ():
-                yield from endpoint.addresses or ()
 
 
 def _rules(reader: Reader, _: str) -> Iterator[Item]:
@@ -112,22 +100,16 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
 def _pod(reader: Reader, key: str) -> Iterator[Item]:
     """Reject the host ports of a pod that the node cannot reach. The portmap plug-in would lead them to a twin."""
     pod = reader.get(Pod, key)
-    if pod is None or pod.status.phase in ("Succeeded", "Failed"):
-        return
-    ports = [port for container in pod.spec.containers or () for port in container.ports or () if port.host_port]
-    subnet = reader.get(Subnet, pod.metadata.annotation(annotation("logical_switch"))) if ports else None
-    if subnet is None or subnet.spec.vpc in ("", options(reader).cluster_router) or not is_unrouted(subnet):
-        return
-    if not options(reader).primary or reader.query(records.subnet_record, subnet.metadata.name) is not None:
+    ports = host_port_rights.permitted(reader, pod) if pod is not None and options(reader).primary else []
+    subnet = private_subnet(reader, key) if ports else ""
+    if not subnet or reader.query(records.subnet_record, subnet) is not None:
         return
     for port in ports:
         if port.protocol not in _PROTOCOLS:
             continue
-        if host_family(port.host_ip) and port.host_ip not in ANY_ADDRESS.values():
-            bound = element(port.host_ip, port.protocol.lower(), port.host_port)
-            yield member(f"{_ADDRESSES}{family(port.host_ip)}", bound)
-        else:
-            yield member(_NODE_PORTS, element(port.protocol.lower(), port.host_port))
+        is_bound = port.host_ip not in host_port_rights.ANY_ADDRESS
+        for host in (port.host_ip,) if is_bound else ("127.0.0.1", *reader.query(host_port_rights.own_addresses)):
+            yield member(f"{_ADDRESSES}{family(host)}", element(host, port.protocol.lower(), port.host_port))
 
 
 FEATURE: Final = Feature(
@@ -138,5 +120,10 @@ FEATURE: Final = Feature(
         Unit("vpc-service", "Service", _service, needed=has_custom_vpc),
         Unit("vpc-host-ports", "Pod", _pod, needed=has_custom_vpc),
     ),
-    indexes=(Catalogue(_UNROUTED, "Subnet", _unrouted), Index("service-slices", "EndpointSlice", service_of), GRANTS),
+    indexes=(
+        Catalogue(_UNROUTED, "Subnet", _unrouted),
+        Index("service-slices", "EndpointSlice", service_of),
+        GRANTS,
+        BOUND_CIDRS,
+    ),
 )

@@ -14,7 +14,8 @@ from ovnbridge.engine.desired import RowKey
 from ovnbridge.engine.world import World
 from ovnbridge.model.kube import Pod
 from ovnbridge.model.ovn import OPEN_VSWITCH
-from ovnbridge.node.compile.switch import LIMITS, PORTS_OF, PodPort
+from ovnbridge.node.compile.pod_interfaces import PORTS_OF
+from ovnbridge.node.compile.switch import LIMITS, PodPort
 from ovnbridge.node.dataplane.ovs_reconciler import SwitchReconciler
 from ovnbridge.node.names import configures, is_replaced, owners, pod_of
 from ovnbridge.node.ovs import Changes, LocalSwitch

@@ -45,7 +45,7 @@ from ovnbridge.operations.checks.pods import (
     ports_without_pod,
     prefixes_of_before,
 )
-from ovnbridge.operations.checks.tenants import exposed_vpcs, generated_objects, pools_nearly_full
+from ovnbridge.operations.checks.tenants import exposed_vpcs, generated_objects, pools_nearly_full, privileged_tenants
 from ovnbridge.operations.findings import CORRECT, Check, Facts, Finding
 from ovnbridge.operations.formatting import complaints, failing, key_text
 
@@ -330,6 +330,7 @@ CHECKS: Final[tuple[Callable[[Facts], Iterator[Finding]], ...]] = (
     active_workarounds,
     neutron_settings,
     exposed_vpcs,
+    privileged_tenants,
     matches.unresolved_matches,
     failing_conditions,
     gateways_not_ready,

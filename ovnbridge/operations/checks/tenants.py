@@ -8,10 +8,11 @@ from typing import Final
 from ovnbridge.compile.tenants.existing import GENERATED_KINDS
 from ovnbridge.model import address
 from ovnbridge.model.names import DEFAULT_ISOLATION, ISOLATION, ROUTED_VPCS
-from ovnbridge.model.tenant_objects import Owner, owner_of
+from ovnbridge.model.tenant_objects import NAMESPACE_LABEL, REQUIRED, Owner, owner_of
 from ovnbridge.operations.findings import Facts, Finding
 
 _FULL_PERCENT: Final = 90
+_POD_SECURITY: Final = "pod-security.kubernetes.io/enforce"
 
 
 def pools_nearly_full(facts: Facts) -> Iterator[Finding]:
@@ -41,3 +42,18 @@ def exposed_vpcs(facts: Facts) -> Iterator[Finding]:
             f" except those that its annotation {ROUTED_VPCS} lists"
         )
         yield Finding("vpc-exposed", "warning", (f"Vpc {vpc}",), message, action)
+
+
+def privileged_tenants(facts: Facts) -> Iterator[Finding]:
+    """Report the tenants' namespaces whose labels admit pods with the host's network or with privileges."""
+    generated = (vpc for vpc in facts.all("Vpc").values() if owner_of(vpc) is not None)
+    members = {name for vpc in generated for name in vpc.spec.namespaces}
+    subjects = []
+    for name, namespace in sorted(facts.all("Namespace").items()):
+        is_tenants = name in members or namespace.metadata.label(NAMESPACE_LABEL) == REQUIRED
+        if is_tenants and namespace.metadata.label(_POD_SECURITY) not in ("baseline", "restricted"):
+            subjects.append(f"Namespace {name}")
+    if subjects:
+        message = "a pod with the host's network or with privileges would be outside its tenant network"
+        action = f"label the Namespace with {_POD_SECURITY}=baseline, unless another admission rule rejects such pods"
+        yield Finding("tenant-privileged", "warning", tuple(subjects), message, action)

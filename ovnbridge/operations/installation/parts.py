@@ -66,7 +66,11 @@ IC_SERVERS: Final = ((DEPLOYMENT, "ovn-ic-server"), (DAEMON_SET, "ovn-ic-server"
 WORKLOADS: Final = (*WRITERS, PINGER, *AGENTS, SWITCH, DPDK_SWITCH, OVN_CONTROLLER, *CENTRAL, *IC_SERVERS)
 ADMISSION: Final = (
     (_HOOK, "kube-ovn-webhook"),
-    *((kind, name) for name in ("kube-ovn-cni", "ovn-central") for kind in (_POLICY_BINDING, _POLICY)),
+    *(
+        (kind, name)
+        for name in ("kube-ovn-cni", "ovn-central", "ovnbridge-grants")
+        for kind in (_POLICY_BINDING, _POLICY)
+    ),
 )
 _ACCOUNTS: Final = (
     "ovn",

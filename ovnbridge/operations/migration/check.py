@@ -11,6 +11,7 @@ from typing import Final
 import msgspec
 
 from ovnbridge.features import FEATURES
+from ovnbridge.model.grants import DATABASE_HOSTS
 from ovnbridge.model.names import abridged
 from ovnbridge.model.resource import NODE
 from ovnbridge.operations import obstacles
@@ -216,6 +217,7 @@ async def _plan(cluster: Cluster, found: Survey, flags: list[str]) -> None:
     verdict.differences += differences.of_obstacles(one for one in unsupported if one.kind != "ConfigMap")
     verdict.differences += differences.of_objects(objects)
     verdict.blockers += _database_clients(found.backups["nb"], objects["Namespace"])
+    verdict.notes.append(f"Hosts other than nodes will need annotation {DATABASE_HOSTS} to reach OVN.")
     if foreign := sum(report.summary["northbound"]["foreign"].values()):
         verdict.notes.append(f"{foreign} rows of NB belong to other programs, and will stay as they are.")
     found.plan = "".join(f"{difference}\n" for difference in verdict.differences) + report.text()

@@ -35,6 +35,7 @@ class Packet(msgspec.Struct, frozen=True, kw_only=True):
     port: int = 0
     source_port: int = 40000
     reply: bool = False
+    ttl: int = 64
 
 
 class Sets(Protocol):
@@ -125,7 +126,7 @@ def _compare_port(name: str, equal: bool, constants: Sequence[match.Constant]) -
 def _compare_number(name: str, relation: str, constants: Sequence[match.Constant]) -> Test:
     """Compile a comparison with numbers and address sets. A packet that lacks the field never matches."""
     if name == "ip.ttl" and relation == "==" and all(constant.value > _FIRST_TTL for constant in constants):
-        return lambda packet, sets: False
+        return lambda packet, sets: any(constant.value == packet.ttl for constant in constants)
     field = _field(name)
     numbers = [(constant.value, constant.mask) for constant in constants if constant.kind == "number"]
     address_sets = [constant.text for constant in constants if constant.kind == "set"]

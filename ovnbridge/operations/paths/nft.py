@@ -107,7 +107,7 @@ class Ruleset:
                 if value is None:
                     break
                 if step.kind == "set":
-                    packet = replace(packet, **{_SETTABLE[step.target]: _number(value)})
+                    packet = _with_field(packet, step.target, _number(value))
                     continue
                 comment = steps[-1].operand if steps[-1].kind == "comment" else ""
                 yield from self._finish(step, value, replace(packet, chain=chain, comment=comment))
@@ -191,6 +191,7 @@ class Ruleset:
         return {
             f"{protocol} flags": _TCP_FLAGS["syn"],
             f"{protocol} type": "echo-request",
+            "ip6 hoplimit" if is_ipv6 else "ip ttl": flow.ttl - bool(packet.from_link and packet.to_link),
             "iifname": packet.from_link,
             "oifname": packet.to_link,
             "meta mark": packet.mark,
@@ -207,6 +208,12 @@ class Ruleset:
         if host in self._local or ip_address(host).is_loopback:
             return "local"
         return "multicast" if ip_address(host).is_multicast else "unicast"
+
+
+def _with_field(packet: Packet, field: str, value: int) -> Packet:
+    if field in ("ip ttl", "ip6 hoplimit"):
+        return replace(packet, flow=replace(packet.flow, ttl=value))
+    return replace(packet, **{_SETTABLE[field]: value})
 
 
 def _number(text: str) -> int:

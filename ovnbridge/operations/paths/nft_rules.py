@@ -17,7 +17,7 @@ _BITS: Final = rf"(?:\([a-z |]+\)|{_NUMBER})"
 _NAME: Final = (
     r"(?:(?:ct original )?ip6? [sd]addr|(?:tcp|udp|sctp|th) [sd]port|tcp flags|[io]ifname|fib [sd]addr type"
     r"|meta (?:mark|l4proto|nfproto)|ct (?:mark|state|status|direction|(?:original )?zone)|icmp(?:v6)? type"
-    r"|ip6 hoplimit)"
+    r"|ip ttl|ip6 hoplimit)"
 )
 _FIELD: Final = rf"{_NAME}(?: [&|] {_BITS})?"
 _FIELDS: Final = rf"(?P<fields>{_FIELD}(?: \. {_FIELD})*)"

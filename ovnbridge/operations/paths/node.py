@@ -13,6 +13,7 @@ import msgspec
 from msgspec.structs import replace
 
 from ovnbridge.model import address
+from ovnbridge.model.cluster_access import CHECKED_TTL
 from ovnbridge.model.kube import Service, ServicePort
 from ovnbridge.model.names import abridged, node_port_name
 from ovnbridge.model.service import Backend, cluster_addresses
@@ -152,7 +153,7 @@ class Kernel:
         if not packet.to_link:
             return path.via(Place("node", name), flow=packet.flow, text=f"to node {name}", receiver=f"node {name}")
         is_translated = source != path.flow.source
-        hides_client = is_translated and bool(packet.from_link)
+        hides_client = is_translated and bool(packet.from_link) and packet.flow.ttl != CHECKED_TTL
         effect = "ingress rules cannot identify the client"
         if packet.to_link in self.rows.links:
             port = replace(self._topology.ports[self.rows.links[packet.to_link]], node=name)

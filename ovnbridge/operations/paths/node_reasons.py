@@ -6,6 +6,7 @@ from ovnbridge.compile.services.placement import vpc_of_service
 from ovnbridge.model.cluster_access import EXPORTED_TO, IMPORTS, is_exported_to
 from ovnbridge.model.kube import Service
 from ovnbridge.model.service import by_asked_node
+from ovnbridge.node.names import NODE_INTERFACE
 from ovnbridge.operations.paths.nft import Packet
 from ovnbridge.operations.paths.topology import Port, Topology
 
@@ -24,8 +25,11 @@ def reason_of(topology: Topology, packet: Packet, sender: Port | None, service: 
     if service is not None and (reason := _of_service(topology, packet, sender, service)):
         return reason
     match chain_kind(packet):
-        case "databases" | "databases-elsewhere":
-            return "the ports of OVN's databases are closed to pods"
+        case "databases-check":
+            others = "pods" if packet.from_link == NODE_INTERFACE else "all but nodes and granted clients"
+            return f"the ports of OVN's databases are closed to {others}"
+        case "access-from-vpc" if "source ranges" in packet.comment:
+            return "the node's address, which the pod's egress has, is not in loadBalancerSourceRanges"
         case "access-from-vpc" if sender is not None and "natOutgoing" in packet.comment:
             return f"subnet {sender.switch} has no natOutgoing"
         case "access-from-vpc" | "access-destination" | "access-arriving" if "closed" in packet.comment:

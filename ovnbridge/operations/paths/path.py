@@ -29,6 +29,8 @@ class Flow(msgspec.Struct, frozen=True):
     port: int = 0
     source_port: int = SOURCE_PORT
     reply: bool = False
+    ttl: int = 64
+    """As the sender or a node has set it. Hops are not counted."""
 
     @property
     def version(self) -> int:

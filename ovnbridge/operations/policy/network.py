@@ -8,8 +8,10 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from ovnbridge.compile.policies import arrivals
 from ovnbridge.compile.policies.network_policy import deciding_rule
 from ovnbridge.compile.policies.node_access import OWN_NODE_ACL
+from ovnbridge.compile.vpcs.closed_vpcs import CLOSED_ACL
 from ovnbridge.engine.desired import UnitKey
 from ovnbridge.engine.items import Row
 from ovnbridge.model import address
@@ -161,6 +163,11 @@ class WantedNetwork:
         """Name the object and the rule that produced an ACL."""
         if unit.unit == "node-access" or (unit.unit == "subnet" and row.columns.get("name") == OWN_NODE_ACL):
             return "a pod and its own node always reach each other"
+        if row.columns.get("name") == CLOSED_ACL:
+            return f"the cluster's addresses are closed to vpc {self._topology.vpc(unit.key)}"
+        if unit.unit == arrivals.UNIT:
+            verb = "deny" if row.columns["action"] == "drop" else "admit"
+            return f"the ingress policies of the endpoints of Service {unit.key} {verb} the client's pod"
         if unit.unit == "network-policy":
             rule = deciding_rule(self._topology.reader, unit.key, row)
             dry_run = row.columns["log"] and str(row.columns["name"]).startswith("dry-run ")
@@ -286,4 +293,5 @@ def _packet(flow: Flow, inport: str, outport: str) -> Packet:
         port=flow.port,
         source_port=flow.source_port,
         reply=flow.reply,
+        ttl=flow.ttl - 1,  # Only the ACLs behind a router compare it.
     )

@@ -62,6 +62,7 @@ class Packet(msgspec.Struct, frozen=True, kw_only=True):
     target_port: int = 0
     source_port: int = 30000
     reply: bool = False
+    ttl: int = 64
 
     def flow(self) -> str:
         """Format the packet as an OVN microflow."""
@@ -79,7 +80,7 @@ class Packet(msgspec.Struct, frozen=True, kw_only=True):
         if self.protocol == "tcp":
             kind += f" && tcp.flags == {18 if self.reply else 2}"
         ends = f"ip{version}.src == {self.source} && ip{version}.dst == {self.target}"
-        return f"{start} && ip.ttl == 64 && {ends} && {kind}"
+        return f"{start} && ip.ttl == {self.ttl} && {ends} && {kind}"
 
     def openflow(self) -> str:
         """Format the packet for `ovs-appctl ofproto/trace`, without its `in_port`."""
@@ -100,7 +101,7 @@ class Packet(msgspec.Struct, frozen=True, kw_only=True):
             rest = echo_request
         else:
             rest = f"{self.protocol}_src={self.source_port},{self.protocol}_dst={self.target_port}"
-        return f"{protocol},{frame},{ends},nw_ttl=64,{rest}"
+        return f"{protocol},{frame},{ends},nw_ttl={self.ttl},{rest}"
 
 
 def read(text: str) -> list[Hop]:

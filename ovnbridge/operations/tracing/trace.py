@@ -87,6 +87,7 @@ class Tracer:
             target=flow.target,
             protocol=flow.protocol,
             target_port=flow.port,
+            ttl=flow.ttl,
             source_port=flow.source_port,
             reply=flow.reply,
         )

@@ -148,5 +148,10 @@ def test_settings_that_need_a_node_are_reported(in_vpc, is_reported):
 def test_a_host_port_in_a_custom_vpc(space, is_rejected):
     container = {"name": "c", "ports": [{"containerPort": 80, "hostPort": 8080}]}
     published = pod(f"{space}/p", "n-1", spec={"containers": [container]})
-    items = items_of(agent_of(settled(*GREEN, namespace("plain"), green_net(), published)))
-    assert (member("vpc-node-ports", element("tcp", 8080)) in items) == is_rejected
+    cluster = settled(*GREEN, namespace("plain"), green_net(), published)
+    engine = agent_of(cluster)
+    host = cluster.get("IP", f"p.{space}")["spec"]["ipAddress"]
+    ids = pod_ids(port=f"p.{space}", owner="p", namespace=space, netns="", ips=[host])
+    engine.world.put("PodPort", "p_h", PodPort(ids))
+    engine.settle()
+    assert (member("vpc-services4", element("192.168.0.11", "tcp", 8080)) in items_of(engine)) == is_rejected

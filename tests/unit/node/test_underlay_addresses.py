@@ -12,7 +12,8 @@ from ovnbridge.model.crd.codec import convert
 from ovnbridge.node.compile import FEATURES, underlay_addresses
 from ovnbridge.node.compile.options import OPTIONS, NodeOptions
 from ovnbridge.node.compile.provider_network import ProviderBridge
-from ovnbridge.node.names import localnet_patch_port
+from ovnbridge.node.compile.switch import PodPort
+from ovnbridge.node.names import localnet_patch_port, pod_ids
 from tests.support.cluster import key_of, pod, subnet, underlay
 
 VIPS = {"IPv4": "172.31.0.100", "IPv6": "fd00:31::100"}
@@ -45,6 +46,8 @@ def flows(family="IPv4", *, enabled=True, tag=0, ready=True, node="n-1", backend
     types = {kind.resource.kind: kind.type for kind in FEATURES.kinds}
     for obj in objects:
         world.put(*key_of(obj), convert(obj, types[obj["kind"]]))
+    ids = pod_ids(port="web.kiosk", owner="web", namespace="kiosk", netns="", ips=[BACKENDS[family]])
+    world.put("PodPort", "web_h", PodPort(ids))
     world.put(OPTIONS, "", NodeOptions(node_name="n-1"))
     world.put("ProviderBridge", "net1", ProviderBridge("br-net1", "eth1", mac="02:00:00:00:00:99"))
     world.replace("OpenFlowPort", {"eth1": 1, localnet_patch_port("kiosk"): 2})

@@ -19,6 +19,7 @@ For example, a client connects to a node port on node1, and the endpoint 10.40.0
 | `records` | reads the controller's records, and finds the local pods that they cover |
 | `marks` | defines the zones, marks and route tables, and the names that the modules share |
 | `links` | creates a link, with its route and its checks of a packet's source |
+| `sets` | declares the sets and maps, and fills those that describe the cluster |
 | `filters` | the base chains: what a VPC may reach, who may reach its Services, and SNAT |
 | `services`, `aliases`, `host_ports` | lead connections into a VPC. `node/compile/probes.py` does that for probes |
 | `grants` | opens a Service to pods of other VPCs |

@@ -6,20 +6,20 @@ from typing import Final
 
 from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.reader import Unit
-from ovnbridge.node.compile.access import filters, grants, host_ports, links, records, services
+from ovnbridge.node.compile.access import filters, grants, host_ports, links, records, services, sets
 from ovnbridge.node.compile.options import OPTIONS
 
 FEATURE: Final = Feature(
     name="cluster-access",
     units=(
         Unit("access-chains", OPTIONS, filters.chains, records.is_in_use, filters.closed_links),
-        Unit("access-sets", OPTIONS, filters.address_sets, records.is_in_use, filters.closed_sets),
+        Unit("access-sets", OPTIONS, sets.address_sets, records.is_in_use, sets.closed_sets),
         Unit("access-links", OPTIONS, links.all_links, records.is_in_use),
         Unit("access-service", "Service", services.service, records.is_in_use),
         Unit("access-grants", "Service", grants.service, records.is_in_use),
         Unit("access-host-ports", "Pod", host_ports.pod, records.is_in_use),
     ),
-    indexes=(*records.INDEXES, filters.INDEX),
+    indexes=records.INDEXES,
     facts=(links.FACT,),
     owns={"Port": links.is_link},
 )

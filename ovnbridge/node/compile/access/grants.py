@@ -41,14 +41,13 @@ def service(reader: Reader, key: str) -> Iterator[Item]:
             pods = reader.query(records.attachments_in, namespace)
             clients += [(_DEFAULT_ZONE, host) for vpc, host in pods if not vpc]
     for cluster_ip in cluster_addresses(found):
-        ending = family(cluster_ip)
         if key in facts.shared_services:
-            yield member(f"{marks.SHARED}{ending}", element(cluster_ip))
+            yield member(marks.SHARED.holding(cluster_ip), element(cluster_ip))
         if is_in_vpc and (EVERYONE in exported_to or key in facts.shared_services):
-            yield member(f"{marks.OPEN}{ending}", element(cluster_ip))
+            yield member(marks.OPEN.holding(cluster_ip), element(cluster_ip))
         for zone, host in clients:
-            if family(host) == ending:
-                yield member(f"{marks.GRANTED}{ending}", element(zone, host, cluster_ip))
+            if family(host) == family(cluster_ip):
+                yield member(marks.GRANTED.holding(cluster_ip), element(zone, host, cluster_ip))
 
 
 def _importing_pods(reader: Reader, found: Service) -> Iterator[tuple[int, str]]:

@@ -13,13 +13,12 @@ from ovnbridge.engine.reader import Reader
 from ovnbridge.model import address
 from ovnbridge.model.kube import ContainerPort, Pod
 from ovnbridge.model.service import Backend
+from ovnbridge.node.compile import host_port_rights
 from ovnbridge.node.compile.access import links, marks, records
 from ovnbridge.node.compile.access.services import keep_source_rule
 from ovnbridge.node.compile.rows import chain, element, entry
 from ovnbridge.node.compile.service_chains import PROTOCOLS
 from ovnbridge.node.compile.subnets import family, keyword
-
-_ANY_ADDRESS = ("", "0.0.0.0", "::")
 
 
 def pod(reader: Reader, key: str) -> Iterator[Item]:
@@ -27,8 +26,7 @@ def pod(reader: Reader, key: str) -> Iterator[Item]:
     found = reader.get(Pod, key)
     if found is None:
         return
-    containers = (*(found.spec.containers or ()), *(found.spec.init_containers or ()))
-    ports = [port for container in containers for port in container.ports or () if port.host_port]
+    ports = host_port_rights.permitted(reader, found)
     if not ports:
         return
     for attachment in reader.query(records.attachments, key):
@@ -50,7 +48,7 @@ def _host_port(reader: Reader, attachment: records.Attachment, port: ContainerPo
     if keeps_source := reader.query(keep_source_rule, attachment.vpc, number, False):
         rules.insert(0, f"fib saddr type != local {keeps_source}")
     yield chain(name, rules)
-    if port.host_ip in _ANY_ADDRESS:
+    if port.host_ip in host_port_rights.ANY_ADDRESS:
         yield entry(f"{marks.HOST_PORTS}{number}", element(protocol, port.host_port), f"goto {name}")
     else:
         key = element(port.host_ip, protocol, port.host_port)

@@ -17,7 +17,8 @@ from typing import Final, NamedTuple
 
 from ovnbridge.engine.items import Row
 from ovnbridge.model.service import Backend
-from ovnbridge.node.compile.rows import EVERYTHING, route, rule
+from ovnbridge.node.compile.families import PerFamily
+from ovnbridge.node.compile.rows import EVERYTHING, route, rule, skipping_rule
 from ovnbridge.node.names import LINK_PREFIX
 
 LINK_NUMBERS: Final = range(1, 5001)
@@ -35,40 +36,45 @@ KEEPS_SOURCE: Final = 0x80
 """Bit of a connection mark: the server sees the client's address."""
 MAY_LEAVE: Final = 0x100
 """Bit of a connection mark: the client's subnet has `natOutgoing`."""
-RULE_PRIORITY: Final = 1078
+RULE_PRIORITY: Final = 5
+"""Ahead of the ip rules of other programs, which would route a packet for a VPC by its address."""
 
 FROM_LINK: Final = f'iifname "{LINK_PREFIX}*"'
 TO_LINK: Final = f'oifname "{LINK_PREFIX}*"'
 CLIENT_IN_VPC: Final = f"ct zone {_FIRST_ZONE + LINK_NUMBERS[0]}-{_FIRST_ZONE + LINK_NUMBERS[-1]}"
 
-# Maps that lead a new connection into a VPC. Each name is followed by the IP version.
+# Maps that lead a new connection into a VPC.
 MAPS: Final = "access-"
 """The prefix for `service_chains.PortRules`, which fills `services`, `node-ports`, `refused` and `refused-ports`."""
-ALIASES: Final = "access-aliases"
-PROBES: Final = "access-probes"
-HOST_PORTS: Final = "access-host-ports"
-ADDRESSED_HOST_PORTS: Final = "access-addressed-host-ports"
+ALIASES: Final = PerFamily("access-aliases")
+PROBES: Final = PerFamily("access-probes")
+HOST_PORTS: Final = PerFamily("access-host-ports")
+ADDRESSED_HOST_PORTS: Final = PerFamily("access-addressed-host-ports")
 
 # Maps with an entry for each link.
 ZONES: Final = "access-zones"
 SOURCES: Final = "access-sources"
 CLIENTS: Final = "access-clients"
 
-# Sets that admit connections. All but those of ports are followed by the IP version.
-SHARED: Final = "access-shared"
+# Sets that admit connections.
+SHARED: Final = PerFamily("access-shared")
 """The cluster IPs that every VPC reaches."""
-OWN: Final = "access-own"
+OWN: Final = PerFamily("access-own")
 """A zone, and an address of a Service in its VPC."""
 OWN_NODE_PORTS: Final = "access-own-node-ports"
+OWN_LOCAL_PORTS: Final = "access-own-local-ports"
+"""A zone, and a node port of its VPC with `externalTrafficPolicy: Local`."""
 OWN_HEALTH_PORTS: Final = "access-own-health-ports"
 """A zone, and the `healthCheckNodePort` of a Service in its VPC. A process of the node answers there."""
-BALANCERS: Final = "access-balancers"
+BALANCERS: Final = PerFamily("access-balancers")
 """The addresses and ports of LoadBalancers, which a subnet with `natOutgoing` reaches as any outside client does."""
-GRANTED: Final = "access-granted"
+OUT_OF_RANGE: Final = PerFamily("access-out-of-range")
+"""Those of LoadBalancers whose source ranges lack this node's address."""
+GRANTED: Final = PerFamily("access-granted")
 """A zone, the address of a local pod, and a cluster IP. The default VPC has the zone 0."""
-OPEN: Final = "access-open"
+OPEN: Final = PerFamily("access-open")
 """The cluster IPs that every pod of the default VPC reaches."""
-CLUSTER_IPS: Final = "access-cluster-ips"
+CLUSTER_IPS: Final = PerFamily("access-cluster-ips")
 """The cluster IPs that lead into a VPC."""
 
 
@@ -111,3 +117,12 @@ class Way(NamedTuple):
         interface = self.interface if self.kind == LINK else ""
         yield route(EVERYTHING[version], table=table, gateway=gateway, link=interface)
         yield rule(EVERYTHING[version], table=table, priority=RULE_PRIORITY, mark=self.mark, mask=ROUTE_BITS)
+
+
+def surrounding_rules(version: int) -> Iterator[Row]:
+    """Yield the ip rules with which a packet without a mark skips those of all links and nodes."""
+    everything = EVERYTHING[version]
+    after = RULE_PRIORITY + 1
+    yield skipping_rule(everything, priority=RULE_PRIORITY - 1, to=after, unless_mark=NODE, mask=EITHER_KIND_BITS)
+    # The kernel jumps only to a priority that has a rule. No link has the number 0, so this one matches nothing.
+    yield rule(everything, table=LINK << 16, priority=after, mark=Way(LINK, 0).mark, mask=ROUTE_BITS)

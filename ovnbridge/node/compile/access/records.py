@@ -6,7 +6,6 @@ a VPC therefore counts only if the record of the subnet lists the namespace, and
 
 from __future__ import annotations
 
-from collections.abc import Iterator
 from typing import Final, NamedTuple
 
 from msgspec.structs import replace
@@ -26,10 +25,9 @@ from ovnbridge.model.cluster_access import (
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import Pod, Service
 from ovnbridge.model.names import annotated_providers, annotation
-from ovnbridge.model.service import VPC_NOTE
+from ovnbridge.node.compile.endpoints import service_vpc
 from ovnbridge.node.compile.options import message, options
-from ovnbridge.node.compile.switch import PORTS_OF, PodPort
-from ovnbridge.node.names import configures, is_default_link, owners, provider_of
+from ovnbridge.node.compile.pod_interfaces import interfaces, is_in_subnet
 
 _RECORDS: Final = "access-records"
 _IMPORTERS: Final = "access-importers"
@@ -101,7 +99,7 @@ def importers(reader: Reader, service: str) -> list[str]:
 
 def vpc_of_service(reader: Reader, service: Service) -> str:
     """Return a Service's VPC if that has cluster access and pods of the Service's namespace, otherwise ""."""
-    vpc = service.metadata.annotation(VPC_NOTE)
+    vpc = service_vpc(reader, service)
     return vpc if vpc and reader.query(_has_namespace, vpc, service.metadata.namespace) else ""
 
 
@@ -130,36 +128,24 @@ def _record_of(reader: Reader, pod: Pod, provider: str) -> SubnetAccess | None:
 
 def attachments(reader: Reader, key: str) -> tuple[Attachment, ...]:
     """Return a connected pod's addresses in the default VPC and in VPCs with cluster access. Memoised query."""
-    pod = reader.get(Pod, key)
-    if pod is None:
-        return ()
     found: list[Attachment] = []
-    for owner in sorted(owners([pod])):
-        for name in reader.by(PORTS_OF, owner):
-            port = reader.get(PodPort, name)
-            if port is not None and configures(pod, port.ids):
-                found += _of_port(reader, pod, name, port)
+    for interface in reader.query(interfaces, key):
+        record = reader.query(subnet_record, interface.subnet)
+        if record is not None and key.partition("/")[0] in record.namespaces:
+            vpc = record.vpc
+        elif reader.query(_is_in_default_vpc, interface.subnet):
+            vpc = ""
+        else:
+            continue
+        hosts = (host for host in interface.addresses if is_in_subnet(reader, interface.subnet, host))
+        found += (Attachment(vpc, host, interface.is_primary) for host in hosts)
     return tuple(dict.fromkeys(found))
 
 
-def _of_port(reader: Reader, pod: Pod, name: str, port: PodPort) -> Iterator[Attachment]:
-    provider = provider_of(port.ids)
-    if record := _record_of(reader, pod, provider):
-        vpc = record.vpc
-        cidr_block = ",".join(record.cidrs)
-    else:
-        vpc = ""
-        subnet = pod.metadata.annotation(annotation("logical_switch", provider))
-        cidr_block = reader.query(_cidrs_in_default_vpc, subnet)
-    for host in map(address.shortest, filter(address.host_family, port.ids.get("ip", "").split(","))):
-        if address.valid_and_contains(cidr_block, host):
-            yield Attachment(vpc, host, is_default_link(name))
-
-
-def _cidrs_in_default_vpc(reader: Reader, name: str) -> str:
+def _is_in_default_vpc(reader: Reader, name: str) -> bool:
     """Memoised query."""
     subnet = reader.get(Subnet, name)
-    return subnet.spec.cidr_block if subnet is not None and subnet.spec.vpc == options(reader).cluster_router else ""
+    return subnet is not None and subnet.spec.vpc == options(reader).cluster_router
 
 
 def attachments_in(reader: Reader, namespace: str) -> frozenset[tuple[str, str]]:

@@ -16,7 +16,6 @@ from ovnbridge.model import address
 from ovnbridge.model.kube import Service, ServicePort
 from ovnbridge.model.service import (
     OTHER_PROXY,
-    VPC_NOTE,
     Backend,
     SlicePort,
     affinity_seconds,
@@ -26,14 +25,14 @@ from ovnbridge.model.service import (
     cluster_addresses,
     outer_addresses,
 )
-from ovnbridge.node import plan
 from ovnbridge.node.compile import service_chains
 from ovnbridge.node.compile.access import aliases, links, marks, records
-from ovnbridge.node.compile.options import options, this_node
+from ovnbridge.node.compile.families import family_of
+from ovnbridge.node.compile.options import options
 from ovnbridge.node.compile.rows import chain, disjoint, element, entry, member
 from ovnbridge.node.compile.service_chains import PROTOCOLS, PortRules
 from ovnbridge.node.compile.subnets import family, keyword
-from ovnbridge.node.compile.vpc_services import access_vpc, is_out_of_reach
+from ovnbridge.node.compile.vpc_services import access_vpc
 from ovnbridge.node.names import NODE_INTERFACE
 
 _Statements = Mapping[tuple[str, Backend], str]
@@ -45,14 +44,13 @@ def service(reader: Reader, key: str) -> Iterator[Item]:
     found = granted_service(reader, key)
     if found is None or found.metadata.label(OTHER_PROXY):
         return
-    yield from _balancer_ports(found)
-    if is_out_of_reach(reader, found):
-        yield from _own_clients(reader, found)
+    yield from _balancer_ports(reader, found)
     vpc = access_vpc(reader, found)
     if not vpc:
         return
+    yield from _own_clients(reader, found, vpc)
     for host in cluster_addresses(found):
-        yield member(f"{marks.CLUSTER_IPS}{family(host)}", element(host))
+        yield member(marks.CLUSTER_IPS.holding(host), element(host))
     statements: dict[tuple[str, Backend], str] = {}
     yield from _endpoints(reader, found, vpc, statements)
     everywhere, here = service_chains.endpoints(reader, key)
@@ -61,33 +59,37 @@ def service(reader: Reader, key: str) -> Iterator[Item]:
             for number in (4, 6):
                 rules = _PortRules(found, port, number, statements)
                 rules.keeps_source = reader.query(keep_source_rule, vpc, number, port.protocol == "TCP")
-                rules.node_address = reader.query(_internal_ips).get(number, "")
+                rules.admits_vpcs = service_chains.admits_this_node(reader, found, number)
+                rules.node_address = reader.query(service_chains.internal_ips).get(number, "")
                 reachable = _reachable(everywhere, statements)
                 if by_asked_node(found) and port.node_port:
                     rules.serving_ports = partial(_serving_ports, reader, key, port, number, reachable)
                 yield from rules.items(reachable, _reachable(here, statements))
 
 
-def _balancer_ports(found: Service) -> Iterator[Item]:
+def _balancer_ports(reader: Reader, found: Service) -> Iterator[Item]:
     for host in balancer_addresses(found):
+        is_admitted = service_chains.admits_this_node(reader, found, family_of(host).version)
+        name = (marks.BALANCERS if is_admitted else marks.OUT_OF_RANGE).holding(host)
         for port in found.spec.ports or ():
             if port.protocol in PROTOCOLS:
-                yield member(f"{marks.BALANCERS}{family(host)}", element(host, port.protocol.lower(), port.port))
+                yield member(name, element(host, port.protocol.lower(), port.port))
 
 
-def _own_clients(reader: Reader, found: Service) -> Iterator[Item]:
+def _own_clients(reader: Reader, found: Service, vpc: str) -> Iterator[Item]:
     """Admit the pods of a Service's own VPC. Without endpoints, they get a rejection from the node."""
-    way = reader.query(links.way_into, found.metadata.annotation(VPC_NOTE))
+    way = reader.query(links.way_into, vpc)
     if way is None:
         return
     for host in (*cluster_addresses(found), *outer_addresses(found)):
-        yield member(f"{marks.OWN}{family(host)}", element(way.zone, host))
+        yield member(marks.OWN.holding(host), element(way.zone, host))
     if found.spec.health_check_node_port:
         yield member(marks.OWN_HEALTH_PORTS, element(way.zone, "tcp", found.spec.health_check_node_port))
-    if not by_asked_node(found):  # OVN has translated such a node port, unless the node has no endpoint.
-        for port in found.spec.ports or ():
-            if port.node_port and port.protocol in PROTOCOLS:
-                yield member(marks.OWN_NODE_PORTS, element(way.zone, port.protocol.lower(), port.node_port))
+    # OVN translates a `Local` node port of a node with an endpoint. Of the others, only the pod's own node serves it.
+    node_ports = marks.OWN_LOCAL_PORTS if by_asked_node(found) else marks.OWN_NODE_PORTS
+    for port in found.spec.ports or ():
+        if port.node_port and port.protocol in PROTOCOLS:
+            yield member(node_ports, element(way.zone, port.protocol.lower(), port.node_port))
 
 
 def _endpoints(reader: Reader, found: Service, vpc: str, statements: dict[tuple[str, Backend], str]) -> Iterator[Item]:
@@ -147,12 +149,6 @@ def keep_source_rule(reader: Reader, vpc: str, number: int, is_tcp_service: bool
     inside = [*(cidr for subnet in subnets for cidr in subnet.cidrs), *facts.link_cidrs, "127.0.0.0/8", "::1"]
     of_family = disjoint(cidr for cidr in inside if family(cidr) == str(number))
     return f"{word} saddr != {{ {', '.join(of_family)} }} ct mark set ct mark | {marks.KEEPS_SOURCE:#x}"
-
-
-def _internal_ips(reader: Reader) -> Mapping[int, str]:
-    """Memoised query."""
-    node = this_node(reader)
-    return plan.internal_ips(node) if node is not None else {}
 
 
 class _PortRules(PortRules):

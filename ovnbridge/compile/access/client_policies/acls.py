@@ -1,0 +1,200 @@
+"""Yields the ACLs at both ends, and puts each denied pod into the port group of the Service's port."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterator
+from typing import Final
+
+from ovnbridge.compile.access import records
+from ovnbridge.compile.access.client_policies import verdicts
+from ovnbridge.compile.access.client_policies.verdicts import Client, Server
+from ovnbridge.compile.lease import own_lease
+from ovnbridge.compile.nodes.node import node_view
+from ovnbridge.compile.options import options, options_of
+from ovnbridge.compile.policies import arrivals
+from ovnbridge.compile.policies.sets import any_policy, subnet_place
+from ovnbridge.compile.policies.tiers import ADMIN, MIDDLE, POLICY_ALLOW, has_tiers, tier
+from ovnbridge.compile.rows import acl, port_group
+from ovnbridge.compile.selector import Labels
+from ovnbridge.compile.services.placement import vpc_of_service
+from ovnbridge.compile.vpcs import cluster_access
+from ovnbridge.compile.vpcs.access_options import AccessOptions
+from ovnbridge.compile.workloads.holder import alive, holder
+from ovnbridge.compile.workloads.networks import pod_nets
+from ovnbridge.engine.feature import Feature
+from ovnbridge.engine.items import Item, Member
+from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.world import Index
+from ovnbridge.model import address
+from ovnbridge.model.cluster_access import EVERYONE, EXPORTED_TO, entries, is_open_to_platform
+from ovnbridge.model.kube import Pod, Service
+from ovnbridge.model.names import port_name
+from ovnbridge.model.ovn import Ref
+from ovnbridge.model.service import cluster_addresses
+
+_FIRST: Final = 32762
+"""Ahead of every policy's ACLs."""
+_EXPORTS: Final = Index("services-by-grantee", "Service", lambda found: entries(found.metadata.annotation(EXPORTED_TO)))
+
+
+def _is_needed(reader: Reader) -> bool:
+    return cluster_access.any_asks(reader) and reader.query(any_policy)
+
+
+def _group(*parts: object) -> str:
+    return f"other_vpcs.h{hashlib.blake2s(repr(parts).encode(), digest_size=12).hexdigest()}"
+
+
+# -- The Service
+
+
+def _is_shared(reader: Reader, service: Service) -> bool:
+    meta = service.metadata
+    if meta.annotation(EXPORTED_TO) or meta.key in options_of(reader, AccessOptions).shared_services:
+        return True
+    return any(is_open_to_platform(service, grant) for grant in reader.query(records.platform_grants).values())
+
+
+def _service(reader: Reader, key: str) -> Iterator[Item]:
+    service = reader.get(Service, key)
+    if service is None or not any(cluster_addresses(service)) or not _is_shared(reader, service):
+        return
+    endpoints = reader.query(verdicts.endpoints, key)
+    for port in service.spec.ports or ():
+        behind = [endpoint for endpoint in endpoints if endpoint.service_port == port.name]
+        behind = [endpoint for endpoint in behind if endpoint.server.protocol == port.protocol]
+        if not behind:
+            continue
+        group = _group(key, port.name)
+        yield port_group(group, {"selects": f"pods of other VPCs that port {port.port} of Service {key} denies"})
+        for host in map(address.shortest, cluster_addresses(service)):
+            destination = f"ip{address.family(host)}.dst == {host} && {port.protocol.lower()}.dst == {port.port}"
+            match = f"inport == @{group} && {destination}"
+            yield acl(Ref("Port_Group", group), "from-lport", _FIRST, match, "drop", ids={"parent": group})
+        for endpoint in sorted(behind, key=lambda endpoint: (endpoint.switch_port, endpoint.server.port)):
+            yield from _admit_checked(reader, key, endpoint)
+
+
+def _admit_checked(reader: Reader, key: str, endpoint: verdicts.Endpoint) -> Iterator[Item]:
+    """Exempt checked connections from an endpoint's policies. Security groups and subnet ACLs still apply."""
+    server = endpoint.server
+    exemptions = []
+    if server.ingress.admin and has_tiers(reader):
+        exemptions.append((ADMIN, _FIRST, "pass"))
+    if server.ingress.namespaced is not None:
+        exemptions.append((tier(reader, MIDDLE), POLICY_ALLOW, "allow-related"))
+    for number, priority, action in exemptions:
+        group = _group(key, server.vpc, server.protocol, server.port, action)
+        yield port_group(group, {"selects": f"endpoints of Service {key} at port {server.port}"})
+        yield Member("Port_Group", group, "ports", Ref("Logical_Switch_Port", endpoint.switch_port))
+        for is_checked in arrivals.matches(reader, server.vpc):
+            match = f"outport == @{group} && {is_checked} && {server.protocol.lower()}.dst == {server.port}"
+            yield acl(Ref("Port_Group", group), "to-lport", priority, match, action, tier=number, ids={"parent": group})
+
+
+# -- The clients
+
+
+def _pod(reader: Reader, key: str) -> Iterator[Item]:
+    pod = reader.get(Pod, key)
+    if pod is None:
+        return
+    for port, vpc in _switch_ports(reader, pod):
+        for service in reader.query(_services_for, vpc, pod.metadata.namespace):
+            if reader.query(_servers, service) != frozenset():
+                client = (pod.metadata.namespace, verdicts.labels_of(pod), pod.spec.node_name)
+                for name in reader.query(_denying_ports, service, *client):
+                    yield Member("Port_Group", _group(service, name), "ports", port)
+
+
+def _deny_all(reader: Reader, key: str, _last: tuple[Item, ...]) -> Iterator[Item]:
+    """Yield the fallback of `_pod`. The servers admit whatever the client's port lets pass."""
+    pod = reader.get(Pod, key)
+    if pod is None:
+        return
+    for port, vpc in _switch_ports(reader, pod):
+        for name in reader.query(_services_for, vpc, pod.metadata.namespace):
+            for served in _port_names(reader, name):
+                yield Member("Port_Group", _group(name, served), "ports", port)
+
+
+def _port_names(reader: Reader, key: str) -> tuple[str, ...]:
+    service = reader.get(Service, key)
+    return tuple(port.name for port in service.spec.ports or ()) if service is not None else ()
+
+
+def _switch_ports(reader: Reader, pod: Pod) -> Iterator[tuple[Ref, str]]:
+    """Yield each port of a pod with its VPC, which is "" for the default one."""
+    if pod.spec.host_network or not alive(pod):
+        return
+    namespace = pod.metadata.namespace
+    holder_name, _ = holder(reader, pod)
+    nets, _ = pod_nets(reader, pod)
+    for net in nets:
+        name = port_name(holder_name, namespace, net.provider)
+        if net.is_ovn and (lease := own_lease(reader, name, namespace, holder_name)) is not None:
+            yield Ref("Logical_Switch_Port", name), reader.query(subnet_place, lease.spec.subnet).vpc
+
+
+def _services_for(reader: Reader, vpc: str, namespace: str) -> tuple[str, ...]:
+    """Return the Services of other VPCs that a node may open to a namespace's pods in a VPC. Memoised query."""
+    keys = [*options_of(reader, AccessOptions).shared_services]
+    if vpc and not reader.query(cluster_access.has_access, vpc):
+        return ()
+    if vpc:
+        keys += reader.query(cluster_access.imports, vpc)
+    else:
+        keys += (*reader.by(_EXPORTS.name, namespace), *reader.by(_EXPORTS.name, EVERYONE))
+        if grant := reader.query(records.platform_grants).get(namespace):
+            keys += (found.metadata.key for found in reader.all(Service) if is_open_to_platform(found, grant))
+    own_vpc = vpc or options(reader).cluster_router
+    return tuple(key for key in dict.fromkeys(keys) if vpc_of_service(reader, key) != own_vpc)
+
+
+def _servers(reader: Reader, service: str) -> frozenset[tuple[str, Server]] | None:
+    """Return the servers by the name of the Service's port. One more replica reruns no client. Memoised query.
+
+    None means that their policies cannot be evaluated. The Service's unit reports that. The clients must not fail with
+    it, because they belong to other tenants.
+    """
+    found = reader.get(Service, service)
+    if found is None or not _is_shared(reader, found):
+        return frozenset()
+    try:
+        endpoints = reader.query(verdicts.endpoints, service)
+    except Exception:  # noqa: BLE001 - the Service's unit records it
+        return None
+    return frozenset((endpoint.service_port, endpoint.server) for endpoint in endpoints)
+
+
+def _denying_ports(reader: Reader, service: str, namespace: str, labels: Labels, node: str) -> tuple[str, ...]:
+    """Return the names of a Service's ports that are closed to such pods. Memoised query."""
+    servers = reader.query(_servers, service)
+    if servers is None:
+        return _port_names(reader, service)
+    denying = set()
+    for name, server in servers:
+        client = Client(namespace, labels, _seen_sources(reader, server.vpc, node))
+        if not client.sources or not verdicts.admits(reader, server, client):
+            denying.add(name)
+    return tuple(sorted(denying))
+
+
+def _seen_sources(reader: Reader, vpc: str, node: str) -> tuple[str, ...]:
+    """In the default VPC, a client has its node's join addresses. Before it has a node, any stands for those."""
+    view = reader.query(node_view, node) if not vpc else None
+    if view is not None and view.join:
+        return tuple(view.join.split(","))
+    return tuple(source.partition("/")[0] for source in reader.query(arrivals.sources, vpc))
+
+
+FEATURE: Final = Feature(
+    name=arrivals.UNIT,
+    units=(
+        Unit(arrivals.UNIT, "Service", _service, _is_needed),
+        Unit("client-of-other-vpcs", "Pod", _pod, _is_needed, _deny_all),
+    ),
+    indexes=(verdicts.POLICIES, _EXPORTS),
+    not_in_kube_ovn=(),
+)

@@ -1,0 +1,160 @@
+"""Evaluates the ingress policies of a Service's endpoints for one client, in the order of network-policy-api."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final, NamedTuple
+
+from ovnbridge.compile.indexes import IPS_BY_NAMESPACE, SLICES_BY_SERVICE
+from ovnbridge.compile.lease import lease_of
+from ovnbridge.compile.options import options
+from ovnbridge.compile.policies import admin_rules, network_policy
+from ovnbridge.compile.policies.matches import INGRESS
+from ovnbridge.compile.policies.sets import KINDS, named_ports, narrowing, subnet_place
+from ovnbridge.compile.policies.shared_services import Rule, Target, covers
+from ovnbridge.compile.selector import Labels, Selection
+from ovnbridge.compile.subnets.spec import described
+from ovnbridge.compile.workloads.holder import users
+from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.world import Index
+from ovnbridge.model import address
+from ovnbridge.model.kube import EndpointSlice, NetworkPolicy, Pod
+from ovnbridge.model.names import OVN_PROVIDER
+from ovnbridge.model.service import slice_ports
+
+POLICIES: Final = Index("policies-by-namespace", "NetworkPolicy", lambda policy: (policy.metadata.namespace,))
+
+
+class Client(NamedTuple):
+    """A pod. `sources` are the addresses that the server sees in its place, to which an `ipBlock` applies."""
+
+    namespace: str
+    labels: Labels
+    sources: tuple[str, ...]
+
+
+class Ingress(NamedTuple):
+    """The rules that apply to a pod, each tier in its order. `namespaced` is None if no NetworkPolicy selects it."""
+
+    admin: tuple[tuple[str, Rule], ...] = ()
+    namespaced: tuple[Rule, ...] | None = None
+    baseline: tuple[tuple[str, Rule], ...] = ()
+
+
+class Server(NamedTuple):
+    """A port of a pod with ingress rules. The replicas of a workload are equal."""
+
+    ingress: Ingress
+    vpc: str
+    protocol: str
+    port: int
+    port_names: tuple[str, ...]
+
+
+class Endpoint(NamedTuple):
+    """A server behind a Service's port, with the name of its switch port."""
+
+    service_port: str
+    switch_port: str
+    server: Server
+
+
+def admits(reader: Reader, server: Server, client: Client) -> bool:
+    """Return whether a server's policies admit a client."""
+    ends = [Target(host, server.port, client.namespace, client.labels, server.port_names) for host in client.sources]
+
+    def matches(rule: Rule) -> bool:
+        return any(covers(reader, rule, server.protocol, end) for end in ends)
+
+    def first_action(rules: tuple[tuple[str, Rule], ...]) -> str:
+        return next((action for action, rule in rules if matches(rule)), "Pass")
+
+    ingress = server.ingress
+    if (action := first_action(ingress.admin)) != "Pass":
+        return action != "Deny"
+    if ingress.namespaced is not None:
+        return any(map(matches, ingress.namespaced))
+    return first_action(ingress.baseline) != "Deny"
+
+
+def endpoints(reader: Reader, service: str) -> frozenset[Endpoint]:
+    """Return a Service's endpoints that have ingress rules. Memoised query.
+
+    They are found by address, because the Service's owner can omit or forge a `targetRef`.
+    """
+    namespace = service.partition("/")[0]
+    found = set()
+    for endpoint_slice in filter(
+        None, (reader.get(EndpointSlice, key) for key in reader.by(SLICES_BY_SERVICE, service))
+    ):
+        for port in slice_ports(endpoint_slice):
+            for host, number in (*port.ready, *port.last):
+                for name in reader.query(_ports_by_address, namespace).get(address.shortest(host), ()):
+                    servers = _servers(reader, name, port.protocol, number)
+                    found.update({Endpoint(port.name, name, server) for server in servers})
+    return frozenset(found)
+
+
+def _ports_by_address(reader: Reader, namespace: str) -> dict[str, list[str]]:
+    """Memoised query."""
+    ports: dict[str, list[str]] = {}
+    for name in reader.by(IPS_BY_NAMESPACE, namespace):
+        if (lease := lease_of(reader, name)) is not None:
+            for host in filter(None, (lease.spec.v4_ip_address, lease.spec.v6_ip_address)):
+                ports.setdefault(host, []).append(name)
+    return ports
+
+
+def _servers(reader: Reader, switch_port: str, protocol: str, port: int) -> Iterator[Server]:
+    lease = lease_of(reader, switch_port)
+    subnet = reader.query(described, lease.spec.subnet) if lease is not None else None
+    if lease is None or subnet is None or protocol not in ("TCP", "UDP", "SCTP"):
+        return
+    vpc = reader.query(subnet_place, lease.spec.subnet).vpc
+    for pod in users(reader, lease):
+        ingress = reader.query(_ingress, lease.spec.namespace, labels_of(pod), subnet.spec.provider or OVN_PROVIDER)
+        if ingress != Ingress():
+            named = named_ports(pod.spec).items()
+            names = tuple(name for name, number in named if number == port and name.startswith(protocol))
+            yield Server(ingress, vpc, protocol, port, names)
+
+
+def labels_of(pod: Pod) -> Labels:
+    """Return a pod's labels as an argument for queries."""
+    return tuple(sorted(pod.metadata.all_labels().items()))
+
+
+def _ingress(reader: Reader, namespace: str, labels: Labels, provider: str) -> Ingress:
+    """Return the rules for an interface of the pods with these labels. Memoised query."""
+
+    def is_subject(selected: Selection) -> bool:
+        networks = narrowing(selected).networks
+        is_selected = covers(reader, Rule((selected,), (), (), ()), "", Target("", 0, namespace, labels))
+        return is_selected and (not networks or provider in networks)
+
+    ranked = [rule for rule in reader.query(_cluster_wide_rules) if is_subject(rule.subject)]
+    isolating = [rules for subject, rules in _namespaced_rules(reader, namespace) if is_subject(subject)]
+    return Ingress(
+        admin=tuple((rule.action, rule.peers) for rule in ranked if not rule.is_baseline),
+        namespaced=tuple(rule for rules in isolating for rule in rules) if isolating else None,
+        baseline=tuple((rule.action, rule.peers) for rule in ranked if rule.is_baseline),
+    )
+
+
+def _namespaced_rules(reader: Reader, namespace: str) -> Iterator[tuple[Selection, list[Rule]]]:
+    if not options(reader).enable_np:
+        return
+    for policy in filter(None, (reader.get(NetworkPolicy, key) for key in reader.by(POLICIES.name, namespace))):
+        is_enforced = policy.metadata.annotation(network_policy.TRIAL) != "true"
+        for way, rules in network_policy.directions(policy):
+            if way is INGRESS and is_enforced:
+                yield network_policy.target(policy), [network_policy.peers_and_ports(policy, rule) for rule in rules]
+
+
+def _cluster_wide_rules(reader: Reader) -> tuple[admin_rules.IngressRule, ...]:
+    """Return the ingress rules of all cluster-wide policies, in the order of their precedence. Memoised query."""
+    if not options(reader).enable_anp:
+        return ()
+    policies = (policy for kind in KINDS if kind != "NetworkPolicy" for policy in reader.all(kind))
+    rules = (rule for policy in policies for rule in admin_rules.ingress_rules(reader, policy))
+    return tuple(sorted(rules, key=lambda rule: -rule.priority))

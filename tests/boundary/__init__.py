@@ -1,0 +1,1 @@
+"""Tests the four rules of a tenant's boundary without packets."""

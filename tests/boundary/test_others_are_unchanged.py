@@ -1,0 +1,65 @@
+"""Whatever a tenant writes, each row, element and route that differs is in its VPC, or was allocated to it."""
+
+from __future__ import annotations
+
+import os
+import random
+import time
+
+import pytest
+
+from ovnbridge.engine.reader import Reader
+from ovnbridge.node.compile import FEATURES, WITHOUT_KUBE_PROXY, probes
+from tests.boundary import neighbours, scopes
+from tests.boundary.hostile_tenant import HostileTenant
+from tests.boundary.neighbours import NODES, PROBE, agent, pod, policy, service
+from tests.boundary.scopes import facts_of
+
+
+def _cluster():
+    """The others already use each feature whose first user creates rows for all."""
+    exported = {"ovnbridge.io/namespaces": "*", **neighbours.FROM_POOL}
+    local = {"type": "LoadBalancer", "externalTrafficPolicy": "Local"}
+    variants = [(protocol, affinity) for protocol in ("TCP", "UDP") for affinity in ("None", "ClientIP")]
+    services = (
+        service(f"plain/s{number}", number, exported, protocol=protocol, sessionAffinity=affinity, **local)
+        for number, (protocol, affinity) in enumerate(variants, 30)
+    )
+    dns_for_all = policy("kube-system/dns", ingress=[{"from": [{"namespaceSelector": {}}]}])
+    return neighbours.neighbours(*services, dns_for_all, pod("shop/starting", **PROBE))
+
+
+def violations(seed):
+    cluster = _cluster()
+    features = (WITHOUT_KUBE_PROXY, FEATURES)[seed % 3 == 2]
+    before = {"NB": facts_of(cluster.engine)}
+    before |= {name: facts_of(agent(cluster, name, features=features)) for name in NODES}
+    edits = HostileTenant(cluster, seed).act().edits
+    owned = scopes.Property(cluster)
+    found = []
+    views = [(name, agent(cluster, name, forged, features)) for name in NODES for forged in (None, edits)]
+    for name, engine in (("NB", cluster.engine), *views):
+        after = facts_of(engine)
+        added = after - before[name]
+        assert added
+        scope = scopes.Northbound(owned, added) if name == "NB" else scopes.Node(owned, name, engine)
+        found += [f"{name} loses {fact}" for fact in before[name] - after]
+        found += [f"{name} gains {fact}" for fact in added if not scope.is_own(fact)]
+        if name == "n-1":
+            hosts = tuple(neighbours.addresses_of(cluster, "shop/starting"))
+            found += filter(None, [probes.start_problem(Reader(engine), "shop/starting", hosts)])
+    return sorted(set(found))
+
+
+@pytest.mark.parametrize("seed", range(12))
+def test_a_tenant_changes_only_its_own(seed):
+    assert violations(seed) == []
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(0)
+def test_with_new_seeds():
+    end = time.monotonic() + 60 * float(os.environ.get("MINUTES", "1"))
+    while time.monotonic() < end:
+        seed = random.getrandbits(32)
+        assert violations(seed) == [], f"seed {seed}"

@@ -1,0 +1,197 @@
+"""A policy judges the real client. The expected results are those of Kubernetes' and network-policy-api's rules."""
+
+from __future__ import annotations
+
+import pytest
+
+from ovnbridge.compile.policies import network_policy
+from tests.boundary.neighbours import (
+    CHOSEN,
+    addresses_of,
+    annotate,
+    cluster_ips,
+    endpoint_slice,
+    is_allowed,
+    neighbours,
+    pod,
+    policy,
+    standard_class,
+    start,
+    thing,
+)
+from tests.support.containment import Planted
+from tests.support.scenarios.tenant_networks import ready, vpc_of
+
+CLIENTS = ("blog/web", "blog/job", "shop/web", "plain/web")
+NUMBERS = {"shop": 21, "plain": 23}
+
+
+def sharing(space):
+    cluster = start(neighbours(pod("blog/job", "n-2")), "blog/job")
+    for importer in ("blog", "shop"):
+        cluster.api.patch("TenantNetwork", f"{importer}/main", {"spec": {"imports": [f"{space}/web"]}})
+    annotate(cluster, "Service", f"{space}/web", namespaces="*")
+    return cluster
+
+
+def admitted(cluster, space, family=0):
+    others = (client for client in CLIENTS if client != f"{space}/web")
+    return {client for client in others if is_allowed(cluster, client, cluster_ips(NUMBERS[space])[family])}
+
+
+def named(space):
+    return {"matchLabels": {"kubernetes.io/metadata.name": space}}
+
+
+BLOG = {"namespaceSelector": named("blog")}
+WEB = {"matchLabels": {"app": "web"}}
+ALL = set(CLIENTS)
+OF_BLOG = {"blog/web", "blog/job"}
+POLICIES = {
+    "no rule": ({"ingress": []}, set()),
+    "any peer": ({"ingress": [{}]}, ALL),
+    "a namespace": ({"ingress": [{"from": [BLOG]}]}, OF_BLOG),
+    "its pods": ({"ingress": [{"from": [BLOG | {"podSelector": WEB}]}]}, {"blog/web"}),
+    "the server's own namespace": ({"ingress": [{"from": [{"podSelector": WEB}]}]}, set()),
+    "the second rule": ({"ingress": [{"ports": [{"port": 81}]}, {"from": [BLOG], "ports": [{"port": 80}]}]}, OF_BLOG),
+    "another protocol": ({"ingress": [{"ports": [{"port": 80, "protocol": "UDP"}]}]}, set()),
+    "a named port": ({"ingress": [{"from": [BLOG], "ports": [{"port": "http"}]}]}, OF_BLOG),
+    "another name": ({"ingress": [{"ports": [{"port": "metrics"}]}]}, set()),
+    "the private address": ({"ingress": [{"from": [{"ipBlock": {"cidr": CHOSEN[0]}}]}]}, set()),
+    "the nodes' addresses": ({"ingress": [{"from": [{"ipBlock": {"cidr": "100.64.0.0/15"}}]}]}, ALL),
+    "other pods": ({"podSelector": {"matchLabels": {"app": "db"}}, "ingress": []}, ALL),
+    "only egress": ({"policyTypes": ["Egress"]}, ALL),
+}
+
+
+@pytest.mark.parametrize("space", NUMBERS)
+def test_network_policies(space):
+    cluster = sharing(space)
+    for name, (spec, expected) in POLICIES.items():
+        cluster.apply(policy(f"{space}/one", **spec)).run()
+        assert admitted(cluster, space) == expected - {f"{space}/web"}, name
+
+
+@pytest.mark.parametrize("annotation", [{"dry_run": "true"}, {"network_policy_for": "shop/other"}])
+def test_a_policy_that_is_not_enforced_at_the_endpoint_neither_denies_nor_admits(annotation):
+    cluster = sharing("shop")
+    idle = policy("shop/idle", ingress=[{"from": [BLOG]}])
+    idle["metadata"]["annotations"] = {f"ovn.kubernetes.io/{name}": value for name, value in annotation.items()}
+    cluster.apply(idle).run()
+    assert admitted(cluster, "shop") == ALL - {"shop/web"}
+    cluster.apply(policy("shop/none", ingress=[])).run()
+    assert admitted(cluster, "shop") == set()
+
+
+def cluster_policy(name, space, *rules, tier="Admin", priority=5):
+    ingress = [{"action": action, "from": [{"namespaces": peers}]} for action, peers in rules]
+    spec = {"tier": tier, "priority": priority, "subject": {"namespaces": named(space)}, "ingress": ingress}
+    return thing("ClusterNetworkPolicy", name, spec=spec)
+
+
+@pytest.mark.parametrize("space", NUMBERS)
+def test_the_tiers_in_their_order(space):
+    cluster = sharing(space)
+    others = ALL - {f"{space}/web"}
+    blog = named("blog")
+    steps = (
+        (cluster_policy("elsewhere", "evil", ("Deny", {}), priority=0), others),
+        (cluster_policy("base", space, ("Accept", blog), ("Deny", {}), tier="Baseline"), OF_BLOG),
+        (
+            policy(f"{space}/one", ingress=[{"from": [{"namespaceSelector": {}, "podSelector": WEB}]}]),
+            others - {"blog/job"},
+        ),
+        (cluster_policy("late", space, ("Deny", {})), set()),
+        (cluster_policy("soon", space, ("Pass", blog), priority=4), {"blog/web"}),
+        (cluster_policy("soon", space, ("Accept", blog), priority=4), OF_BLOG),
+        (cluster_policy("soon", space, ("Accept", blog), priority=6), set()),
+        (cluster_policy("soon", space, ("Accept", blog), ("Unknown", blog), priority=4), set()),
+    )
+    for number, (applied, expected) in enumerate(steps):
+        cluster.apply(applied).run()
+        assert admitted(cluster, space, family=number % 2) == expected, number
+
+
+def test_an_endpoint_without_a_reference_does_not_evade_a_deny():
+    cluster = sharing("plain")
+    for kind, key in list(cluster.api.objects):
+        if kind == "EndpointSlice" and key.startswith("plain/"):
+            cluster.delete(kind, key)
+    manual = endpoint_slice("plain/web", addresses_of(cluster, "plain/web")[0])
+    cluster.apply(manual, cluster_policy("one", "plain", ("Deny", named("shop")))).run()
+    assert admitted(cluster, "plain") == OF_BLOG
+
+
+def test_every_endpoint_must_admit_the_client_and_no_node_port_looks_checked():
+    cluster = sharing("plain")
+    cluster.apply(pod("plain/db"), policy("plain/web", podSelector=WEB, ingress=[{"from": [BLOG]}])).run()
+    assert not is_allowed(cluster, "203.0.113.10", "172.30.0.11", "30023")
+    second = endpoint_slice("plain/web", addresses_of(cluster, "plain/db")[0])
+    only_web = [{"from": [{"namespaceSelector": {}, "podSelector": WEB}]}]
+    cluster.apply(second, policy("plain/db", podSelector={"matchLabels": {"app": "db"}}, ingress=only_web)).run()
+    assert admitted(cluster, "plain") == {"blog/web"}
+
+
+@pytest.mark.parametrize(
+    "grant", [("Service", "shop/web", "namespaces", "plain"), ("Namespace", "plain", "tenant_services", "*")]
+)
+def test_each_grant_to_the_default_vpc_is_checked_and_is_for_one_namespace(grant):
+    kind, key, name, value = grant
+    cluster = neighbours()
+    annotate(cluster, kind, key, **{name: value})
+    assert not is_allowed(cluster, "kube-system/kube-dns", "10.96.0.21")
+    for peer in ("plain", "blog"):
+        cluster.apply(policy("shop/one", ingress=[{"from": [{"namespaceSelector": named(peer)}]}])).run()
+        assert is_allowed(cluster, "plain/web", "10.96.0.21") == (peer == "plain")
+
+
+def test_dns_admits_the_namespaces_that_its_policy_selects():
+    cluster = neighbours(policy("kube-system/dns", ingress=[{"from": [BLOG]}]))
+    assert is_allowed(cluster, "blog/web", "10.96.0.10", "53", "udp")
+    assert not is_allowed(cluster, "shop/web", "10.96.0.10", "53", "udp")
+
+
+def test_an_import_needs_the_grant_for_its_own_namespace_and_service():
+    cluster = sharing("plain")
+    annotate(cluster, "Service", "plain/web", namespaces="shop")
+    annotate(cluster, "Service", "shop/web", namespaces="blog")
+    assert admitted(cluster, "plain") == {"shop/web"}
+    assert admitted(cluster, "shop") == set()
+
+
+def test_a_policy_that_raises_opens_nothing_and_stops_no_clients_pod(monkeypatch):
+    cluster = sharing("shop")
+    cluster.apply(policy("shop/one", ingress=[{"from": [BLOG]}])).run()
+
+    def fail(*_):
+        raise Planted
+
+    monkeypatch.setattr(network_policy, "peers_and_ports", fail)
+    cluster.apply(policy("shop/two", ingress=[{"from": [BLOG]}]), pod("plain/new")).run()
+    start(cluster, "plain/new")
+    assert cluster.row("Logical_Switch_Port", "new.plain")
+    assert is_allowed(cluster, "plain/new", "10.96.0.23")
+    assert not is_allowed(cluster, "plain/new", "10.96.0.21")
+
+
+@pytest.mark.parametrize("space", NUMBERS)
+def test_a_source_range_means_the_address_of_the_clients_node(space):
+    cluster = start(neighbours(pod("blog/job", "n-2")), "blog/job")
+    (ingress,) = cluster.get("Service", f"{space}/web")["status"]["loadBalancer"]["ingress"]
+    for cidr, expected in ((CHOSEN[0], set()), (" 172.30.0.12/32", {"blog/job"}), ("0.0.0.0/0", OF_BLOG)):
+        cluster.api.patch("Service", f"{space}/web", {"spec": {"loadBalancerSourceRanges": [cidr]}})
+        cluster.run()
+        assert {client for client in OF_BLOG if is_allowed(cluster, client, ingress["ip"])} == expected
+
+
+@pytest.mark.parametrize(
+    ("allowed", "is_imported"),
+    [(["plain/web"], True), (["shop/db", "plain/*"], True), ([], False), (["plain/db", "shop/*", "shop/web"], False)],
+)
+def test_a_class_restricts_imports(allowed, is_imported):
+    cluster = sharing("plain")
+    cluster.apply(standard_class(allowedImports=allowed)).run()
+    assert is_allowed(cluster, "blog/web", "10.96.0.23") == is_imported
+    assert ("does not allow the import of plain/web" in ready(cluster, "blog/main")[1]) != is_imported
+    cluster.delete("NetworkClass", "standard").run()
+    assert ("ovnbridge.io/imports" in vpc_of(cluster, "blog/main")["metadata"]["annotations"]) == is_imported
