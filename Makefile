@@ -51,7 +51,7 @@ SCHEDULED_PARTS := $(KERNEL_PARTS) test-kernel-old $(OLDER_KUBERNETES) \
 PARTS := test-image test-oldest-ovn test-features test-main $(SCHEDULED_PARTS)
 
 .DEFAULT_GOAL := help
-.PHONY: help coverage kernel demo test test-full test-live test-tools scheduled-parts $(PARTS) lint kube nodes multus conformance conformance-tools conformance-installed console manifests install-demo bench crds references annotations docs clean
+.PHONY: help coverage kernel demo test test-full test-mutations test-live test-tools scheduled-parts $(PARTS) lint kube nodes multus conformance conformance-tools conformance-installed console manifests install-demo bench crds references annotations docs clean
 
 help:
 	@echo "make demo       bring up a three-node cluster on this machine, run an example, tear down"
@@ -126,6 +126,11 @@ test-fuzz: $(VENV)/.installed
 	@$(PYTHON) -m venv build/atheris && build/atheris/bin/pip install --quiet atheris==3.0.0
 	@PYTHONPATH=$$(echo build/atheris/lib/*/site-packages) $(BIN)/python -m tests.fuzz $(MINUTES)
 	@$(PYTEST) tests/fuzz
+
+# MUTATE names groups of tests/mutations/groups.py. All of them take hours.
+test-mutations: test-packages
+	@$(PYTHON) -m venv build/mutmut && build/mutmut/bin/pip install --quiet mutmut==3.10.0
+	@PYTHONPATH=$$(echo $(CURDIR)/build/mutmut/lib/*/site-packages) $(BIN)/python -m tests.mutations $(MUTATE)
 
 test-combinations: test-packages
 	@$(IMAGE_PYTHON) -m tests.combinations --minutes $(MINUTES)

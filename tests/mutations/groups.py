@@ -1,0 +1,56 @@
+"""The modules that admit or deny, each with the tests of CI that are meant to find its faults.
+
+mutmut runs every test that calls a mutated function. So a group names few tests, and none that starts a lab.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+
+class Group(NamedTuple):
+    modules: str
+    """Patterns below ovnbridge/, separated by spaces."""
+    tests: str
+    """Paths below tests/."""
+
+
+GROUPS = {
+    "exits": Group(
+        "compile/switches/boundary/* compile/vpcs/closed_vpcs.py compile/services/approvals.py"
+        " compile/database_clients.py node/compile/databases.py node/compile/endpoints.py",
+        "boundary/test_closed_exits.py unit/compile/test_database_clients.py unit/operations/test_node_rules.py",
+    ),
+    "clients": Group(
+        "compile/access/client_policies/* compile/policies/arrivals.py node/compile/access/grants.py",
+        "boundary/test_real_client.py",
+    ),
+    "host-ports": Group("node/compile/host_port_rights.py", "boundary/test_chosen_addresses.py"),
+    "tenancy": Group(
+        "compile/workloads/tenancy.py compile/services/permissions.py model/grants.py engine/grants.py",
+        "unit/compile/workloads unit/compile/services/test_tenant_services.py boundary",
+    ),
+    "tenant-networks": Group(
+        "compile/tenants/classes.py compile/tenants/design.py compile/tenants/members.py compile/tenants/subnets.py"
+        " compile/vpcs/cluster_ranges.py",
+        "unit/compile/tenants boundary",
+    ),
+    "cluster-access": Group(
+        "node/compile/access/* node/compile/pod_interfaces.py compile/access/records.py model/cluster_access.py",
+        "node/test_access_rules.py unit/compile/vpcs/test_access_rows.py unit/operations/test_node_rules.py boundary",
+    ),
+    "policies": Group(
+        "compile/policies/network_policy.py compile/policies/admin_* compile/policies/sets.py"
+        " compile/policies/matches.py compile/policies/shared_services.py compile/policies/security_group.py",
+        "unit/compile/policies unit/compile/vpcs/test_access_rows.py boundary/test_real_client.py",
+    ),
+    "certificates": Group(
+        "pki/signer.py pki/ipsec.py",
+        "unit/ovn/test_signing.py kube/test_tunnel_authority.py kube/test_database_certificates.py",
+    ),
+    "authorisation": Group(
+        "console/access.py console/viewer.py kube/guard.py",
+        "console/test_console_server.py console/test_console_limits.py faults/test_secure_serving.py",
+    ),
+    "migration": Group("operations/migration/check.py", "migration/test_migrate.py"),
+}
