@@ -151,7 +151,7 @@ def neighbours(*more):
 
 def agent(cluster, name, edits=None, features=WITHOUT_KUBE_PROXY):
     """Return a node's engine. `edits` has annotations by kind and key, which the controller has not restored yet."""
-    world = World(features.indexes, features.tables)
+    world = World(features.indexes)
     world.put(OPTIONS, "", NodeOptions(node_name=name, service_cidrs=SERVICES))
     world.put(HOST_ADDRESSES, "", NODES[name])
     world.put(HOST_NETWORKS, "", _host_networks(name))

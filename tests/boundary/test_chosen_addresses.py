@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 import socket
+from types import SimpleNamespace
 
 import pytest
 
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model.tenant_objects import subnet_name
 from ovnbridge.node.compile import host_port_rights
+from ovnbridge.node.compile.options import HOST_NETWORKS
 from ovnbridge.node.linux.listeners import is_bound
+from ovnbridge.operations.checks.tenants import privileged_tenants
 from tests.boundary.neighbours import agent, annotate, elements, named, neighbours, pod, service, start, thing
 from tests.support.admission import accepted, rejected, review, validator_of
 from tests.support.cluster import conditions, merged, subnet
@@ -47,6 +50,22 @@ def test_a_pod_does_not_start_with_anothers_host_port():
             assert words in problem if words else not problem, port
     assert not start_problem(cluster, "plain/new", "ovn-default", {"hostPort": 22})
     assert not start_problem(cluster, "shop/new", subnet_name("shop/main", "apps"), {"hostPort": 22})
+
+
+def test_a_local_address_of_a_service_is_not_the_nodes():
+    """IPVS gives the host each cluster IP, as a host prefix."""
+    engine = agent(neighbours(), "n-1")
+    engine.world.put(HOST_NETWORKS, "", ("10.96.0.10/32", "192.0.2.1/31"))
+    engine.settle()
+    assert elements(engine, "access-this-node4") == {"127.0.0.0/8", "172.30.0.11", "192.0.2.1"}
+
+
+def test_a_running_pod_gets_rules_only_for_its_permitted_host_ports():
+    ports = [{"containerPort": 80, "hostPort": number} for number in (80, 30001)]
+    cluster = start(neighbours(pod("blog/old", ports=ports)), "blog/old")
+    assert elements(agent(cluster, "n-1"), "access-host-ports4") == {"tcp . 80"}
+    cluster.apply(named("blog", **{"ovnbridge.io/network-admin": "true"})).run()
+    assert elements(agent(cluster, "n-1"), "access-host-ports4") == {"tcp . 80", "tcp . 30001"}
 
 
 @pytest.mark.parametrize(("protocol", "kind"), [("TCP", socket.SOCK_STREAM), ("UDP", socket.SOCK_DGRAM)])
@@ -120,3 +139,14 @@ def test_a_guests_pod_holds_the_network_but_not_the_owners_namespace():
     assert cluster.row("Logical_Switch_Port", "app.evil")
     cluster.delete("Pod", "evil/app").run()
     assert not any("shop" in key for _, key in generated(cluster))
+
+
+def test_doctor_names_the_tenants_that_admit_privileged_pods():
+    levels = {"shop": "privileged", "blog": "baseline", "plain": "privileged"}
+    cluster = neighbours(
+        *(named(name, **{"pod-security.kubernetes.io/enforce": level}) for name, level in levels.items())
+    )
+    world = cluster.world
+    facts = SimpleNamespace(all=lambda kind: {key: world.get(kind, key) for key in world.keys(kind)})
+    (finding,) = privileged_tenants(facts)
+    assert finding.objects == ("Namespace evil", "Namespace shop")

@@ -75,13 +75,14 @@ class InstalledCluster:
 
 
 @asynccontextmanager
-async def installed_cluster(name):
+async def installed_cluster(name, *, with_multus=True):
     options = {"kubernetes": "real", "nodes_run": "containers", "ovn": "none", "kube_proxy": "nftables"}
     async with chart_lab(name, nodes=2, bgp=True, **options) as lab:
         await lab.load_images(IMAGE)
         await lab.node_exec("fabric", "sh", "-c", _WIRING)
         cluster = InstalledCluster(lab)
         await cluster.configure({})
-        for node in lab.node_names:
-            install_plugin(lab, node)
+        if with_multus:
+            for node in lab.node_names:
+                install_plugin(lab, node)
         yield cluster
