@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from ovnbridge.engine.reader import Reader
-from ovnbridge.model.tenant_objects import subnet_name
+from ovnbridge.model.tenant_objects import subnet_name, vpc_name
 from ovnbridge.node.compile import host_port_rights
 from ovnbridge.node.compile.options import HOST_NETWORKS
 from ovnbridge.node.linux.listeners import is_bound
@@ -121,6 +121,7 @@ def test_a_connected_clusters_cidr_is_skipped_refused_and_reported():
     cluster = neighbours(thing("Endpoint", "submariner-operator/far", spec=spec))
     assert "10.128.0.0/14 of a connected cluster" in ready(cluster, "shop/main")[1]
     assert "100.65.0.0/29" in warnings(cluster, "Endpoint", "submariner-operator/far")["OverlapsVpcLink"]
+    assert "100.65.0.0/16" in warnings(cluster, "Vpc", vpc_name("blog/main"))["OverlapsVpcLink"]
     assert not any(target.startswith("10.128.") for target in elements(agent(cluster, "n-1"), "access-probes4"))
     cluster.apply(network("evil/main", APPS | {"cidr": "192.168.77.0/24"})).run()
     assert "of a connected cluster" in ready(cluster, "evil/main")[1]

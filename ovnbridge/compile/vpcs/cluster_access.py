@@ -22,7 +22,7 @@ from ovnbridge.compile.vpcs.cluster_ranges import Use, overlapping
 from ovnbridge.compile.vpcs.mtu import link_limit
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.feature import Feature
-from ovnbridge.engine.items import Fault, Item, Row, annotation_fault, presentable, warning
+from ovnbridge.engine.items import Event, Fault, Item, Row, annotation_fault, presentable, warning
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.stored import policies_at
 from ovnbridge.model import address
@@ -215,6 +215,12 @@ def conditions(reader: Reader, name: str, present: Iterable[Condition]) -> tuple
 def _vpc(reader: Reader, name: str) -> Iterator[Item]:
     if faults := list(_faults(reader, name)):
         yield warning("Vpc", name, FAILED, *faults)
+    # The VPC works, and its first pod on a gateway node breaks the other cluster's connections.
+    for link in reader.query(links, name):
+        for used in reader.query(overlapping, link.cidr):
+            if used.use is Use.REMOTE:
+                message = f"the VPC's link {link.cidr} overlaps {used}: set --vpc-link-cidr to unused addresses"
+                yield Event("Vpc", name, "Warning", "OverlapsVpcLink", message)
 
 
 def _subnet(reader: Reader, name: str) -> Iterator[Item]:

@@ -67,11 +67,12 @@ def _api_servers(reader: Reader) -> Iterator[str]:
 
 def _cidrs_by_vpc(subnet: Subnet) -> Iterator[tuple[str, str]]:
     """A Subnet that the controller has rejected counts only while it has pods."""
-    if not (validated(subnet) or subnet.status.v4_using_ips or subnet.status.v6_using_ips):
+    has_pods = subnet.status.v4_using_ips or subnet.status.v6_using_ips
+    if not is_ovn(subnet.spec.provider) or not (validated(subnet) or has_pods):
         return
     for cidr in prefixes(subnet.spec.cidr_block):
         yield subnet.spec.vpc, cidr
-        if is_ovn(subnet.spec.provider) and not is_unrouted(subnet):
+        if not is_unrouted(subnet):
             yield _PHYSICAL, cidr
 
 
