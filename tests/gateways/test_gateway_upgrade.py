@@ -62,6 +62,16 @@ async def gateway_pods(lab):
     }
 
 
+async def replicas_with_old_rules(lab):
+    table = ("nft", "list", "table", "inet", "ovnbridge-nat")
+    listings = [await lab.exec(f"vpc-nat-gw-shop-{number}", *table, namespace="kube-system") for number in (0, 1)]
+    return sum("direct_ip" not in listing.stdout for listing in listings)
+
+
+async def has_no_old_rules(lab):
+    return await replicas_with_old_rules(lab) == 0
+
+
 async def test_connections_survive_the_upgrade_and_a_failover_between_the_releases(release):
     objects = dual_stack_example("macvlan")
     (nat_spec,) = (obj["spec"] for obj in objects if obj["kind"] == "VpcNatGateway")
@@ -89,8 +99,7 @@ async def test_connections_survive_the_upgrade_and_a_failover_between_the_releas
         )
         assert (await seen(lab, "chosen")).startswith("172.31.0.")
         before = await gateway_pods(lab)
-        table = ("nft", "list", "table", "inet", "ovnbridge-nat")
-        assert "direct_ip" not in (await lab.exec("vpc-nat-gw-shop-0", *table, namespace="kube-system")).stdout
+        assert await replicas_with_old_rules(lab) == 2
         (egress_pod, _) = (name for name in before if name.startswith("out-"))
         assert "1004:" not in (await lab.exec(egress_pod, "ip", "rule", namespace="kube-system")).stdout
         clients = ("web", 8080, OUTSIDE), ("outside", 81, SHARED)
@@ -103,7 +112,8 @@ async def test_connections_survive_the_upgrade_and_a_failover_between_the_releas
                     await through_egress()
                 await apply(lab, custom_resource("IptablesSnatRule", "new", eip="shop", internalCIDR="10.70.1.0/24"))
                 await ready(lab)
-                assert "direct_ip" in (await lab.exec("vpc-nat-gw-shop-0", *table, namespace="kube-system")).stdout
+                assert await replicas_with_old_rules(lab) <= 1  # A rule is ready when the active replica has it.
+                await until(lambda: has_no_old_rules(lab), "the standby's agent applies the rules")
                 await through_nat()
                 await through_egress()
                 assert await gateway_pods(lab) == before
