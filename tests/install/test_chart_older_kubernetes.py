@@ -34,7 +34,11 @@ def test_only_the_manifest_for_newer_servers_has_the_marked_rules():
 def test_policies_begin_with_1_30_and_the_chart_with_1_29(chart):
     assert "requires kubeVersion" in chart.render({}, "--kube-version=1.28.15").error
     rendered = chart.render({}, "--kube-version=v1.30.0-eks-b707fbb")
-    assert restrictions(rendered) == {"policy kube-ovn-cni": "Fail", "policy ovn-central": "Fail"}
+    assert restrictions(rendered) == {
+        f"policy {name}": "Fail" for name in ("kube-ovn-cni", "ovn-central", "ovnbridge-grants")
+    }
+    without_grants = chart.render({"ovnbridge": {"grantRestriction": False}}, "--kube-version=1.30.0")
+    assert restrictions(without_grants) == {"policy kube-ovn-cni": "Fail", "policy ovn-central": "Fail"}
 
 
 @needs_helm

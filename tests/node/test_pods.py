@@ -54,6 +54,8 @@ async def test_add_check_del(switch: Switch, sandboxes: New) -> None:
             "pod_name": "p",
             "pod_namespace": "ns",
             "pod_netns": sandbox.path,
+            "pod_subnet": "ovn-default",
+            "pod_mac": "0a:00:00:01:00:05",
             "ip": "10.16.0.5",
             "ovn-installed": "true",
         }
