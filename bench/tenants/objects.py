@@ -13,7 +13,7 @@ from typing import Any, Final
 
 from bench import generate
 from bench.generate import Object
-from ovnbridge.model.cluster_access import CLUSTER_ACCESS
+from ovnbridge.model.cluster_access import CLOSE_CLUSTER, CLUSTER_ACCESS
 
 PODS: Final = 5
 EXTERNAL_CIDRS: Final = ("172.31.0.0/20", "fd00:172:31::/64")
@@ -48,7 +48,7 @@ def network(number: int, *, dual_stack: bool = False) -> list[Object]:
     """Return a tenant's namespace, VPC, subnets and SNAT rules. The namespace's pods are in the subnet `front`."""
     name = tenant_name(number)
     vpc = _custom("Vpc", name, namespaces=[name], enableExternal=True, defaultSubnet=f"{name}-front")
-    vpc["metadata"]["annotations"] = {CLUSTER_ACCESS: "true"}
+    vpc["metadata"]["annotations"] = {CLUSTER_ACCESS: "true", CLOSE_CLUSTER: "true"}
     objects: list[Object] = [{"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}}, vpc]
     for part, cidrs in _SUBNETS.items():
         subnet = f"{name}-{part}"

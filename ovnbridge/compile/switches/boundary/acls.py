@@ -9,7 +9,6 @@ import hashlib
 from collections.abc import Iterator
 from typing import Final
 
-from ovnbridge.compile.indexes import filtered_index
 from ovnbridge.compile.nodes.node import node_addresses
 from ovnbridge.compile.ownership import marked_with
 from ovnbridge.compile.policies.matches import EGRESS, Port, port_matches
@@ -26,6 +25,7 @@ from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.items import Item, Row
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.stored import with_id
+from ovnbridge.engine.world import Index
 from ovnbridge.model import address
 from ovnbridge.model.kube import Service
 from ovnbridge.model.names import switch_router_port_name
@@ -39,7 +39,9 @@ _PROTOCOLS: Final = ("TCP", "UDP", "SCTP")
 _NODE_PORTS: Final = service_index(
     "node-port-services", lambda service: any(port.node_port for port in service.spec.ports or ())
 )
-_BALANCERS: Final = filtered_index("balanced-services", "Service", lambda service: any(balancer_addresses(service)))
+_BALANCERS: Final = Index(
+    "balancers-by-address", "Service", lambda service: set(map(address.shortest, balancer_addresses(service)))
+)
 
 
 def _closed_set(version: int, vpc: str = "") -> str:
@@ -102,19 +104,13 @@ def _own_node_ports(reader: Reader, vpc: str) -> frozenset[Port]:
 
 def _balancers_on_nodes(reader: Reader) -> tuple[str, ...]:
     """Return the matches for the LoadBalancers that have the addresses of nodes. Memoised query."""
-    matches = (match for key in reader.by(_BALANCERS.name, "") for match in reader.query(_on_nodes, key))
-    return tuple(dict.fromkeys(matches))
-
-
-def _on_nodes(reader: Reader, key: str) -> tuple[str, ...]:
-    """Memoised query."""
-    service = reader.get(Service, key)
-    if service is None:
-        return ()
-    hosts = sorted(reader.query(node_addresses).intersection(map(address.shortest, balancer_addresses(service))))
-    served = (port for port in service.spec.ports or () if port.port and port.protocol in _PROTOCOLS)
-    ports = port_matches(Port(port.protocol, port.port, port.port) for port in served)
-    return tuple(f"ip{address.family(host)}.dst == {host} && {port}" for host in hosts for port in ports)
+    matches: list[str] = []
+    for host in sorted(reader.query(node_addresses)):
+        services = filter(None, (reader.get(Service, key) for key in reader.by(_BALANCERS.name, host)))
+        served = (port for service in services for port in service.spec.ports or () if port.protocol in _PROTOCOLS)
+        ports = port_matches(Port(port.protocol, port.port, port.port) for port in served if port.port)
+        matches += (f"ip{address.family(host)}.dst == {host} && {port}" for port in ports)
+    return tuple(matches)
 
 
 def _versions(view: SubnetView) -> list[int]:
