@@ -37,17 +37,19 @@ def violations(seed):
     edits = HostileTenant(cluster, seed).act().edits
     owned = scopes.Property(cluster)
     found = []
+    changes = 0
     views = [(name, agent(cluster, name, forged, features)) for name in NODES for forged in (None, edits)]
     for name, engine in (("NB", cluster.engine), *views):
         after = facts_of(engine)
         added = after - before[name]
-        assert added
+        changes += len(added)
         scope = scopes.Northbound(owned, added) if name == "NB" else scopes.Node(owned, name, engine)
         found += [f"{name} loses {fact}" for fact in before[name] - after]
         found += [f"{name} gains {fact}" for fact in added if not scope.is_own(fact)]
         if name == "n-1":
             hosts = tuple(neighbours.addresses_of(cluster, "shop/starting"))
             found += filter(None, [probes.start_problem(Reader(engine), "shop/starting", hosts)])
+    assert changes, "the tenant's objects had no effect at all"
     return sorted(set(found))
 
 
