@@ -69,6 +69,9 @@ class Property:
         self.private = leased - _PUBLIC_POOL
         self.node_ports = {str(30000 + number) for number in NUMBERS}
 
+    def is_closed(self, host):
+        return is_in(host, _OF_CLUSTER) and host not in self.published
+
     def has_frontend(self, host, port):
         return host in self.addresses or str(port) in self.node_ports
 
@@ -114,8 +117,8 @@ class Northbound:
         if fact.member is None:
             return True
         if _is_named(fact.key):
-            return not any(is_in(_host(backend), _OF_CLUSTER) for backend in fact.text.split(","))
-        leads_out = not any(is_in(_host(backend), _OF_CLUSTER) for backend in filter(None, fact.text.split(",")))
+            return not any(self.owned.is_closed(_host(backend)) for backend in fact.text.split(","))
+        leads_out = not any(self.owned.is_closed(_host(backend)) for backend in filter(None, fact.text.split(",")))
         host, port = _host(fact.member), fact.member.rpartition(":")[2]
         return leads_out and (self.owned.has_frontend(host, port) or is_in(host, ["127.0.0.0/8"]))
 
@@ -153,7 +156,7 @@ class Node:
             if any(mark & 0x7F == 0x4F and mark not in self.marks for mark in marks):
                 return False
             for host, port in re.findall(r"dnat ip6? to \[?([0-9a-f.:]+?)\]?:(\d+)(?:'|$)", rule):
-                is_foreign = is_in(host, _OF_CLUSTER) or host in self.owned.private
+                is_foreign = self.owned.is_closed(host) or host in self.owned.private
                 if is_foreign and not marks and port not in self.owned.node_ports:
                     return False
         return True
@@ -173,7 +176,7 @@ class Node:
             "an allocated address": (
                 first in owned.addresses,
                 "services refused access-services access-refused access-balancers access-cluster-ips access-open"
-                " vpc-services announced unapproved-services unapproved-refused",
+                " vpc-services announced announced-ports unapproved-services unapproved-refused",
             ),
             "a node port": (
                 last in owned.node_ports,
@@ -187,5 +190,5 @@ class Node:
             "a CIDR that the class grants": (first in owned.private, "access-probes probes-closed"),
         }
         if fact.key[:-1] in ("endpoints-here", "endpoints-elsewhere"):  # Rules read them only for the default VPC.
-            return not is_in(first, _OF_CLUSTER)
+            return not owned.is_closed(first)
         return any(holds for holds, names in scopes.values() if fact.key.rstrip("46") in names.split())

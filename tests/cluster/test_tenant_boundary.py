@@ -227,6 +227,13 @@ async def test_what_is_published_or_its_own_stays_open(lab):
     assert await open_among(lab, [("floating/floating", host, 30000 + NUMBERS["snat"]) for host in NODE2]) == []
 
 
+async def test_a_published_address_leads_to_no_node_port(lab):
+    """The address is local on the node that announces it."""
+    ports = [30000 + NUMBERS[space] for space in ("plain", "other")]
+    await all_answer(lab, [("snat/snat", BALANCER), *(("outside", NODE1[0], port) for port in ports)])
+    assert await open_among(lab, [("snat/snat", BALANCER, port) for port in ports]) == []
+
+
 async def test_a_grant_opens_its_addresses_to_its_vpc_but_not_ovn(lab):
     target = ("vpc", vpc_name("floating/main"))
     await lab.kubectl("annotate", *target, f"ovnbridge.io/open-cidrs={','.join(NODE2)}")

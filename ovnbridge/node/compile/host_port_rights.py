@@ -20,7 +20,7 @@ from ovnbridge.node.compile.options import HOST_NETWORKS, this_node
 from ovnbridge.node.compile.subnets import is_in_private_vpc
 
 ANY_ADDRESS: Final = ("", "0.0.0.0", "::")
-_NODE_PORTS: Final = range(30000, 32768)
+NODE_PORTS: Final = range(30000, 32768)
 """Kubernetes' default range."""
 _OF_OVN: Final = {"TCP": (*range(6641, 6649), 16642), "UDP": (4789, 6081)}
 """The databases, which may move to this node, and the tunnels, which the userspace datapath serves without a socket."""
@@ -70,7 +70,7 @@ def _problem(reader: Reader, pod: Pod, port: ContainerPort) -> str:
         return f"hostIP {port.host_ip!r} is not an address of the node"
     if not _is_restricted(reader, pod):
         return ""
-    if port.host_port in _NODE_PORTS:
+    if port.host_port in NODE_PORTS:
         return f"hostPort {port.host_port} is in the range of node ports"
     if port.host_port in _OF_OVN.get(port.protocol, ()):
         return f"hostPort {port.host_port} is a port of OVN"

@@ -2,7 +2,8 @@
 
 `compile/services/external_address.py` chooses the node. The kernel treats such an address as its own, so the node's
 daemons would answer there too. The rules of a Service change the destination of its packets, so a connection that still
-has the address on input belongs to no Service, and is dropped.
+has the address on input belongs to no Service, and is dropped. Node ports would answer at the address as well, to a
+tenant that may reach it and no node. So their range is dropped before DNAT, except for the Service's own ports.
 """
 
 from __future__ import annotations
@@ -18,9 +19,11 @@ from ovnbridge.model.kernel import LOCAL_ADDRESS
 from ovnbridge.model.kube import Service
 from ovnbridge.model.resource import SERVICE
 from ovnbridge.model.service import ANNOUNCED_BY, balancer_addresses
+from ovnbridge.node.compile.host_port_rights import NODE_PORTS
 from ovnbridge.node.compile.options import OPTIONS, host_addresses, options
 from ovnbridge.node.compile.outgoing import other_nodes
-from ovnbridge.node.compile.rows import chain, element, local_address, member, nft_set
+from ovnbridge.node.compile.rows import PORT, chain, element, local_address, member, nft_set
+from ovnbridge.node.compile.service_chains import PROTOCOLS
 from ovnbridge.node.compile.subnets import FAMILIES
 
 _AFTER_IPVS: Final = "filter input 110"
@@ -29,9 +32,14 @@ _AFTER_IPVS: Final = "filter input 110"
 
 def _rules(reader: Reader, _: str) -> Iterator[Item]:
     rules = []
+    node_ports = ["ct state != new return", "meta l4proto != { tcp, udp, sctp } return"]
     for ending, word in FAMILIES:
         yield nft_set(f"announced{ending}", f"typeof {word} daddr;")
         rules.append(f"{word} daddr @announced{ending} meta l4proto {{ tcp, udp, sctp }} ct state new drop")
+        yield nft_set(f"announced-ports{ending}", f"typeof {word} daddr . {PORT};")
+        node_ports.append(f"{word} daddr . {PORT} @announced-ports{ending} return")
+        node_ports.append(f"{word} daddr @announced{ending} th dport {NODE_PORTS[0]}-{NODE_PORTS[-1]} drop")
+    yield chain("announced-node-ports", node_ports, hook="filter prerouting -150")
     yield chain("announced", rules, hook=_AFTER_IPVS)
 
 
@@ -46,6 +54,9 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
         yield local_address(address)
         if address not in host_addresses(reader):  # A pool that overlaps the nodes must not cut a node off.
             yield member(f"announced{family(address)}", element(address))
+        for port in service.spec.ports or ():
+            if port.port in NODE_PORTS and port.protocol in PROTOCOLS:
+                yield member(f"announced-ports{family(address)}", element(address, port.protocol.lower(), port.port))
 
 
 FEATURE = Feature(
