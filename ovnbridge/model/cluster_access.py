@@ -218,3 +218,8 @@ def is_unrouted(subnet: Subnet) -> bool:
     """Return whether nodes have no route to a subnet, if it is in a custom VPC."""
     spec = subnet.spec
     return is_ovn(spec.provider) and not spec.vlan and subnet.metadata.annotation(ROUTED_FROM_NODES) != "true"
+
+
+def counts_only_in_vpc(subnet: Subnet, default_vpc: str) -> bool:
+    """Return whether a subnet's addresses mean nothing outside its custom VPC."""
+    return subnet.spec.vpc not in ("", default_vpc) and is_unrouted(subnet)

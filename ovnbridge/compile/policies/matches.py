@@ -99,10 +99,7 @@ def block_cidrs(blocks: Iterable[Block], version: int) -> tuple[str, ...]:
                 rest.discard_range(*excluded)
         for low, high in rest.ranges():
             covered.add_range(low, high)
-    cidrs: list[str] = []
-    for low, high in covered.ranges():
-        cidrs += cidrs_of_range(low, high, version)
-    return tuple(cidrs)
+    return fewest_cidrs(covered, version)
 
 
 def _span_in_family(cidr: str, version: int) -> tuple[int, int] | None:
@@ -118,6 +115,11 @@ def ranges_of(texts: Iterable[str], version: int) -> RangeSet:
     """Return the addresses of one family in a list of addresses, ranges and CIDRs."""
     spans = filter(None, map(address.span, texts))
     return RangeSet((low, high) for family, low, high in spans if family == version)
+
+
+def fewest_cidrs(ranges: RangeSet, version: int) -> tuple[str, ...]:
+    """Return the CIDRs that cover exactly these addresses."""
+    return tuple(cidr for low, high in ranges.ranges() for cidr in cidrs_of_range(low, high, version))
 
 
 def cidrs_of_range(low: int, high: int, version: int) -> list[str]:

@@ -17,7 +17,7 @@ from typing import Final, NamedTuple
 from ovnbridge.compile.indexes import SUBNETS_IN_USE_BY_NAMESPACE, VIPS_BY_SUBNET
 from ovnbridge.compile.lease import eip_lease, own_lease, vip_lease
 from ovnbridge.compile.options import options
-from ovnbridge.compile.policies.matches import cidrs_of_range, ranges_of
+from ovnbridge.compile.policies.matches import fewest_cidrs, ranges_of
 from ovnbridge.compile.rows import address_set, port_group
 from ovnbridge.compile.selector import Selection, Terms, memberships
 from ovnbridge.compile.subnets.view import HOLDERS, SubnetView, subnet_view
@@ -181,6 +181,11 @@ def named_ports(spec: PodSpec) -> dict[str, int]:
     return numbers
 
 
+def names_of_port(spec: PodSpec, protocol: str, port: int) -> tuple[str, ...]:
+    """Return the names that a pod has for a port, as `PROTOCOL/name`."""
+    return tuple(name for name, number in named_ports(spec).items() if number == port and name.startswith(protocol))
+
+
 def _port_numbers(pod: Pod) -> tuple[tuple[str, int], ...]:
     spec = pod.spec
     if spec.host_network:
@@ -327,10 +332,7 @@ def _cidrs_of_pods(reader: Reader, subnet: str, version: int) -> tuple[str, ...]
         return ()
     whole = ranges_of((cidr for cidr, _ in view.pairs()), version)
     others = ranges_of((*view.exclude_ips, *reader.query(_other_addresses, subnet)), version)
-    cidrs: list[str] = []
-    for low, high in (whole - others).ranges():
-        cidrs += cidrs_of_range(low, high, version)
-    return tuple(cidrs)
+    return fewest_cidrs(whole - others, version)
 
 
 def _other_addresses(reader: Reader, subnet: str) -> frozenset[str]:

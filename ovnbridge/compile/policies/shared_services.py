@@ -19,7 +19,7 @@ from typing import NamedTuple
 from ovnbridge.compile.indexes import SLICES_BY_SERVICE
 from ovnbridge.compile.options import options_of
 from ovnbridge.compile.policies.matches import Port
-from ovnbridge.compile.policies.sets import named_ports
+from ovnbridge.compile.policies.sets import names_of_port
 from ovnbridge.compile.selector import Labels, Selection, satisfied
 from ovnbridge.compile.vpcs import cluster_access
 from ovnbridge.compile.vpcs.access_options import AccessOptions
@@ -87,20 +87,21 @@ def covers(reader: Reader, rule: Rule, protocol: str, target: Target) -> bool:
         return False
     if rule.any_peer or any(address.contains(cidr, target.address) for cidr in rule.cidrs):
         return True
-    return any(_selects(reader, selected, target) for selected in rule.selections)
+    return any(selects(reader, selected, target.namespace, target.labels) for selected in rule.selections)
 
 
 def _has_port(port: Port, protocol: str, number: int) -> bool:
     return port.protocol == protocol and (not port.first or port.first <= number <= port.last)
 
 
-def _selects(reader: Reader, selected: Selection, target: Target) -> bool:
-    if not target.namespace or not satisfied(selected.objects, dict(target.labels)):
+def selects(reader: Reader, selected: Selection, namespace: str, labels: Labels) -> bool:
+    """Return whether a selection has a namespace's pods with these labels."""
+    if not namespace or not satisfied(selected.objects, dict(labels)):
         return False
     if selected.namespace:
-        return selected.namespace == target.namespace
-    namespace = reader.get(Namespace, target.namespace)
-    return namespace is not None and satisfied(selected.namespaces, namespace.metadata.all_labels())
+        return selected.namespace == namespace
+    found = reader.get(Namespace, namespace)
+    return found is not None and satisfied(selected.namespaces, found.metadata.all_labels())
 
 
 def _frontends(reader: Reader, key: str) -> tuple[_Frontend, ...]:
@@ -144,6 +145,5 @@ def _target(reader: Reader, namespace: str, endpoint: Endpoint, protocol: str, p
     # A slice can name a pod that does not have the address.
     if pod.spec.host_network or all(entry.ip != host for entry in pod.status.pod_ips or ()):
         return Target(host, port)
-    numbers = named_ports(pod.spec)
-    names = tuple(name for name, number in numbers.items() if number == port and name.startswith(protocol))
+    names = names_of_port(pod.spec, protocol, port)
     return Target(host, port, namespace, tuple(sorted(pod.metadata.all_labels().items())), names)

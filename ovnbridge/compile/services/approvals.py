@@ -18,7 +18,7 @@ from ovnbridge.engine.items import Event
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Catalogue
 from ovnbridge.model.address import contains, host_family, prefixes
-from ovnbridge.model.cluster_access import is_unrouted
+from ovnbridge.model.cluster_access import counts_only_in_vpc
 from ovnbridge.model.grants import APPROVED_ENDPOINTS
 from ovnbridge.model.kube import EndpointSlice, Service
 from ovnbridge.model.service import (
@@ -70,8 +70,8 @@ def _approved(reader: Reader, key: str) -> tuple[str, ...]:
 def _private_cidrs(reader: Reader, namespace: str) -> list[str]:
     """Return the CIDRs that need no approval. A node leads into a custom VPC only to the namespace's own pods."""
     subnets = filter(None, (reader.query(described, name) for name in reader.by(SUBNETS_BY_NAMESPACE, namespace)))
-    custom = (subnet for subnet in subnets if subnet.spec.vpc not in ("", options(reader).cluster_router))
-    return [cidr for subnet in custom if is_unrouted(subnet) for cidr in prefixes(subnet.spec.cidr_block)]
+    private = (subnet for subnet in subnets if counts_only_in_vpc(subnet, options(reader).cluster_router))
+    return [cidr for subnet in private for cidr in prefixes(subnet.spec.cidr_block)]
 
 
 def _by_namespace(reader: Reader, shard: int) -> tuple[dict[str, tuple[str, ...]], ...]:

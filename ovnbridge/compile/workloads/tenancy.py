@@ -29,7 +29,7 @@ from ovnbridge.engine.items import Fault, annotation_fault
 from ovnbridge.engine.reader import Reader
 from ovnbridge.former import former_names, former_parameters
 from ovnbridge.model import address
-from ovnbridge.model.cluster_access import is_unrouted
+from ovnbridge.model.cluster_access import counts_only_in_vpc
 from ovnbridge.model.crd.address import IPPool, Vip
 from ovnbridge.model.crd.security import SecurityGroup
 from ovnbridge.model.crd.subnet import Subnet
@@ -255,7 +255,7 @@ def balancer_fault(reader: Reader, service: Service, subnet: str, pool: str) -> 
 def private_pool_problem(reader: Reader, namespace: str, subnet: str, host: str) -> str:
     """Return an error if a subnet's addresses count only in its VPC. Nodes serve a LoadBalancer's to everyone."""
     resource = reader.query(described, subnet)
-    if resource is None or resource.spec.vpc in ("", options(reader).cluster_router) or not is_unrouted(resource):
+    if resource is None or not counts_only_in_vpc(resource, options(reader).cluster_router):
         return ""
     if reader.query(granted, namespace).may_take(host):
         return ""

@@ -12,7 +12,7 @@ from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Index
 from ovnbridge.former import former_names
 from ovnbridge.model.address import prefixes
-from ovnbridge.model.cluster_access import is_unrouted
+from ovnbridge.model.cluster_access import counts_only_in_vpc
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.names import is_ovn
 from ovnbridge.model.resource import SUBNET
@@ -55,7 +55,7 @@ def keyword(version: int | str) -> str:
 def is_in_private_vpc(reader: Reader, name: str) -> bool:
     """Return whether a subnet's addresses mean nothing outside its custom VPC. This is a memoised query."""
     subnet = reader.get(Subnet, name)
-    return subnet is not None and subnet.spec.vpc not in ("", options(reader).cluster_router) and is_unrouted(subnet)
+    return subnet is not None and counts_only_in_vpc(subnet, options(reader).cluster_router)
 
 
 def of_default_vpc(reader: Reader) -> list[str]:

@@ -51,6 +51,8 @@ def _group(*parts: object) -> str:
 
 def _is_shared(reader: Reader, service: Service) -> bool:
     meta = service.metadata
+    if not any(cluster_addresses(service)):
+        return False
     if meta.annotation(EXPORTED_TO) or meta.key in options_of(reader, AccessOptions).shared_services:
         return True
     return any(is_open_to_platform(service, grant) for grant in reader.query(records.platform_grants).values())
@@ -58,7 +60,7 @@ def _is_shared(reader: Reader, service: Service) -> bool:
 
 def _service(reader: Reader, key: str) -> Iterator[Item]:
     service = reader.get(Service, key)
-    if service is None or not any(cluster_addresses(service)) or not _is_shared(reader, service):
+    if service is None or not _is_shared(reader, service):
         return
     endpoints = reader.query(verdicts.endpoints, key)
     for port in service.spec.ports or ():

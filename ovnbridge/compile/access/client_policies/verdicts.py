@@ -10,8 +10,8 @@ from ovnbridge.compile.lease import lease_of
 from ovnbridge.compile.options import options
 from ovnbridge.compile.policies import admin_rules, network_policy
 from ovnbridge.compile.policies.matches import INGRESS
-from ovnbridge.compile.policies.sets import KINDS, named_ports, narrowing, subnet_place
-from ovnbridge.compile.policies.shared_services import Rule, Target, covers
+from ovnbridge.compile.policies.sets import KINDS, names_of_port, narrowing, subnet_place
+from ovnbridge.compile.policies.shared_services import Rule, Target, covers, selects
 from ovnbridge.compile.selector import Labels, Selection
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.workloads.holder import users
@@ -114,9 +114,7 @@ def _servers(reader: Reader, switch_port: str, protocol: str, port: int) -> Iter
     for pod in users(reader, lease):
         ingress = reader.query(_ingress, lease.spec.namespace, labels_of(pod), subnet.spec.provider or OVN_PROVIDER)
         if ingress != Ingress():
-            named = named_ports(pod.spec).items()
-            names = tuple(name for name, number in named if number == port and name.startswith(protocol))
-            yield Server(ingress, vpc, protocol, port, names)
+            yield Server(ingress, vpc, protocol, port, names_of_port(pod.spec, protocol, port))
 
 
 def labels_of(pod: Pod) -> Labels:
@@ -129,7 +127,7 @@ def _ingress(reader: Reader, namespace: str, labels: Labels, provider: str) -> I
 
     def is_subject(selected: Selection) -> bool:
         networks = narrowing(selected).networks
-        is_selected = covers(reader, Rule((selected,), (), (), ()), "", Target("", 0, namespace, labels))
+        is_selected = selects(reader, selected, namespace, labels)
         return is_selected and (not networks or provider in networks)
 
     ranked = [rule for rule in reader.query(_cluster_wide_rules) if is_subject(rule.subject)]

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from ovnbridge.compile.options import service_cidrs
-from ovnbridge.compile.policies.matches import cidrs_of_range, ranges_of
+from ovnbridge.compile.policies.matches import fewest_cidrs, ranges_of
 from ovnbridge.compile.vpcs.closed_vpcs import granted_cidrs, own_cidrs
 from ovnbridge.compile.vpcs.cluster_access import has_access
 from ovnbridge.compile.vpcs.cluster_ranges import Use, cluster_ranges, overlapping
@@ -27,7 +27,7 @@ def of_all_vpcs(reader: Reader, version: int) -> tuple[str, ...]:
     """Return the closed CIDRs of one family. Memoised query."""
     closed = _having(reader, set(Use).difference(_NOT_CLOSED), version)
     published = ranges_of(reader.by(_PUBLISHED, ""), version) - _having(reader, _HOSTS, version)
-    return _cidrs(closed - published - _having(reader, (Use.SERVICES, Use.LINK), version), version)
+    return fewest_cidrs(closed - published - _having(reader, (Use.SERVICES, Use.LINK), version), version)
 
 
 def differs(reader: Reader, vpc: str) -> bool:
@@ -43,20 +43,16 @@ def of_vpc(reader: Reader, vpc: str, version: int) -> tuple[str, ...]:
     if not reader.query(has_access, vpc):
         closed += reader.query(service_cidrs)
     opened = (*reader.query(own_cidrs, vpc), *reader.query(granted_cidrs, vpc))
-    return _cidrs(ranges_of(closed, version) - ranges_of(opened, version), version)
+    return fewest_cidrs(ranges_of(closed, version) - ranges_of(opened, version), version)
 
 
 def of_nodes(reader: Reader, version: int) -> tuple[str, ...]:
     """Return the nodes' addresses as CIDRs."""
-    return _cidrs(_having(reader, (Use.NODE,), version), version)
+    return fewest_cidrs(_having(reader, (Use.NODE,), version), version)
 
 
 def _having(reader: Reader, uses: Iterable[Use], version: int) -> RangeSet:
     return ranges_of((str(entry.network) for entry in reader.query(cluster_ranges) if entry.use in uses), version)
-
-
-def _cidrs(ranges: RangeSet, version: int) -> tuple[str, ...]:
-    return tuple(cidr for low, high in ranges.ranges() for cidr in cidrs_of_range(low, high, version))
 
 
 def _entries(hosts: Iterable[str]) -> Iterator[tuple[str, str]]:
