@@ -60,6 +60,7 @@ nav:
           - guide/cluster-access.md
           - guide/tenant-networks.md
           - guide/network-classes.md
+          - guide/platform.md
       - Reach the outside:
           - guide/egress.md
           - guide/nat.md

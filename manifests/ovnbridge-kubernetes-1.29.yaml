@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (9d38f0506a5b356f) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (e484f36db0eb8237) by `make manifests`; do not edit.
 # For Kubernetes 1.29 to 1.31. See docs/install/requirements.md.
 ---
 apiVersion: v1
@@ -1152,7 +1152,7 @@ spec:
                   maxItems: 256
                   type: array
                 dnsServers:
-                  description: Name servers that DHCP announces; the cluster IPs of kube-system/kube-dns when empty.
+                  description: Name servers that DHCP announces; those of the cluster's DNS Service when empty.
                   items:
                     maxLength: 49
                     type: string
@@ -1218,6 +1218,88 @@ spec:
                       type: object
                   type: object
                   x-kubernetes-map-type: atomic
+                platform:
+                  description: Who reaches the pods and cluster IPs in subnets with allocated CIDRs. A change also applies
+                    to existing networks and open connections.
+                  properties:
+                    nodes:
+                      description: Whether the API servers and the nodes' processes count, with all pods that have hostNetwork.
+                      type: boolean
+                    pods:
+                      description: The platform's pods.
+                      items:
+                        properties:
+                          namespaceSelector:
+                            description: Their namespaces. Use kubernetes.io/metadata.name, or a label that no tenant can
+                              set.
+                            properties:
+                              matchExpressions:
+                                description: Expressions that an object's labels must satisfy.
+                                items:
+                                  properties:
+                                    key:
+                                      description: Label that the expression applies to.
+                                      type: string
+                                    operator:
+                                      description: 'How the label is compared: In, NotIn, Exists or DoesNotExist.'
+                                      type: string
+                                    values:
+                                      description: Values to compare with; at least one for In and NotIn, none otherwise.
+                                      items:
+                                        type: string
+                                      type: array
+                                      x-kubernetes-list-type: atomic
+                                  required:
+                                    - key
+                                    - operator
+                                  type: object
+                                type: array
+                                x-kubernetes-list-type: atomic
+                              matchLabels:
+                                additionalProperties:
+                                  type: string
+                                description: Labels that an object must have with exactly these values.
+                                type: object
+                            type: object
+                            x-kubernetes-map-type: atomic
+                          podSelector:
+                            description: The pods in those namespaces; all when absent.
+                            properties:
+                              matchExpressions:
+                                description: Expressions that an object's labels must satisfy.
+                                items:
+                                  properties:
+                                    key:
+                                      description: Label that the expression applies to.
+                                      type: string
+                                    operator:
+                                      description: 'How the label is compared: In, NotIn, Exists or DoesNotExist.'
+                                      type: string
+                                    values:
+                                      description: Values to compare with; at least one for In and NotIn, none otherwise.
+                                      items:
+                                        type: string
+                                      type: array
+                                      x-kubernetes-list-type: atomic
+                                  required:
+                                    - key
+                                    - operator
+                                  type: object
+                                type: array
+                                x-kubernetes-list-type: atomic
+                              matchLabels:
+                                additionalProperties:
+                                  type: string
+                                description: Labels that an object must have with exactly these values.
+                                type: object
+                            type: object
+                            x-kubernetes-map-type: atomic
+                        required:
+                          - namespaceSelector
+                        type: object
+                      maxItems: 64
+                      type: array
+                  type: object
                 pools:
                   description: Ranges for automatic CIDRs, which are unique in the cluster. A subnet gets one CIDR of each
                     family that has a pool, from the first pool that has room.
@@ -6666,7 +6748,7 @@ rules:
     resources: [services/status]
     verbs: [patch]
   - apiGroups: [apps]
-    resources: [replicasets]
+    resources: [daemonsets, replicasets]
     verbs: [get, list, watch]
   - apiGroups: [apps]
     resources: [deployments, statefulsets]
@@ -6676,7 +6758,7 @@ rules:
     verbs: [get, list, watch, create, delete]
   - apiGroups: [k8s.cni.cncf.io]
     resources: [network-attachment-definitions]
-    verbs: [get, list, watch, create, delete]
+    verbs: [get, list, watch, create, patch, delete]
   - apiGroups: [kubeovn.io]
     resources: [bgp-confs, dnsnameresolvers, evpn-confs, ippools, ips, iptables-dnat-rules, iptables-eips, iptables-fip-rules, iptables-snat-rules, ovn-dnat-rules, ovn-eips, ovn-fips, ovn-snat-rules, provider-networks, qos-policies, router-lb-rules, security-groups, subnets, switch-lb-rules, vips, vlans, vpc-dnses, vpc-egress-gateways, vpc-nat-gateways, vpcs]
     verbs: [get, list, watch, create, update, patch, delete]
@@ -6711,7 +6793,7 @@ rules:
     resources: [adminnetworkpolicies/status, baselineadminnetworkpolicies/status, clusternetworkpolicies/status]
     verbs: [patch]
   - apiGroups: [submariner.io]
-    resources: [endpoints]
+    resources: [clusters, endpoints, gateways, globalingressips]
     verbs: [get, list, watch]
   - apiGroups: [""]
     resources: [events]
@@ -6825,7 +6907,7 @@ rules:
     resources: [configmaps, endpoints, namespaces, nodes, pods, services]
     verbs: [get, list, watch]
   - apiGroups: [apps]
-    resources: [deployments, replicasets, statefulsets]
+    resources: [daemonsets, deployments, replicasets, statefulsets]
     verbs: [get, list, watch]
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
@@ -6852,7 +6934,7 @@ rules:
     resources: [adminnetworkpolicies, baselineadminnetworkpolicies, clusternetworkpolicies]
     verbs: [get, list, watch]
   - apiGroups: [submariner.io]
-    resources: [endpoints]
+    resources: [clusters, endpoints, gateways, globalingressips]
     verbs: [get, list, watch]
   - apiGroups: [authentication.k8s.io]
     resources: [tokenreviews]
@@ -8055,6 +8137,9 @@ webhooks:
         expression: request.userInfo.username != 'system:serviceaccount:kube-system:ovn'
       - name: not-the-api-server
         expression: request.userInfo.username != 'system:apiserver'
+      - name: not-globalnet
+        expression: >-
+          !(request.userInfo.username.endsWith(':submariner-globalnet') && authorizer.group('').resource('services').check('create').allowed())
       - name: chooses-addresses
         expression: >-
           request.resource.resource != 'services' || has(object.spec.externalIPs) || object.spec.type == 'LoadBalancer' ||

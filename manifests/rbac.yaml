@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (9d38f0506a5b356f) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (e484f36db0eb8237) by `make manifests`; do not edit.
 # The ServiceAccounts and RBAC permissions of the controller (ovn) and the node agent (kube-ovn-cni), for a cluster
 # whose workloads you deploy yourself. ovnbridge.yaml contains the same objects.
 ---
@@ -31,7 +31,7 @@ rules:
     resources: [services/status]
     verbs: [patch]
   - apiGroups: [apps]
-    resources: [replicasets]
+    resources: [daemonsets, replicasets]
     verbs: [get, list, watch]
   - apiGroups: [apps]
     resources: [deployments, statefulsets]
@@ -41,7 +41,7 @@ rules:
     verbs: [get, list, watch, create, delete]
   - apiGroups: [k8s.cni.cncf.io]
     resources: [network-attachment-definitions]
-    verbs: [get, list, watch, create, delete]
+    verbs: [get, list, watch, create, patch, delete]
   - apiGroups: [kubeovn.io]
     resources: [bgp-confs, dnsnameresolvers, evpn-confs, ippools, ips, iptables-dnat-rules, iptables-eips, iptables-fip-rules, iptables-snat-rules, ovn-dnat-rules, ovn-eips, ovn-fips, ovn-snat-rules, provider-networks, qos-policies, router-lb-rules, security-groups, subnets, switch-lb-rules, vips, vlans, vpc-dnses, vpc-egress-gateways, vpc-nat-gateways, vpcs]
     verbs: [get, list, watch, create, update, patch, delete]
@@ -76,7 +76,7 @@ rules:
     resources: [adminnetworkpolicies/status, baselineadminnetworkpolicies/status, clusternetworkpolicies/status]
     verbs: [patch]
   - apiGroups: [submariner.io]
-    resources: [endpoints]
+    resources: [clusters, endpoints, gateways, globalingressips]
     verbs: [get, list, watch]
   - apiGroups: [""]
     resources: [events]

@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (9d38f0506a5b356f) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (e484f36db0eb8237) by `make manifests`; do not edit.
 # The ServiceAccount, RBAC permissions, Service and configuration of the webhook, for a Deployment of your own.
 # Its pods need the label app=kube-ovn-webhook, this ServiceAccount and the command `ovnbridge --role=webhook`, which
 # listens on port 8443. ovnbridge.yaml contains these objects and a Deployment.
@@ -20,7 +20,7 @@ rules:
     resources: [configmaps, endpoints, namespaces, nodes, pods, services]
     verbs: [get, list, watch]
   - apiGroups: [apps]
-    resources: [deployments, replicasets, statefulsets]
+    resources: [daemonsets, deployments, replicasets, statefulsets]
     verbs: [get, list, watch]
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
@@ -47,7 +47,7 @@ rules:
     resources: [adminnetworkpolicies, baselineadminnetworkpolicies, clusternetworkpolicies]
     verbs: [get, list, watch]
   - apiGroups: [submariner.io]
-    resources: [endpoints]
+    resources: [clusters, endpoints, gateways, globalingressips]
     verbs: [get, list, watch]
   - apiGroups: [authentication.k8s.io]
     resources: [tokenreviews]
@@ -194,6 +194,9 @@ webhooks:
         expression: request.userInfo.username != 'system:serviceaccount:kube-system:ovn'
       - name: not-the-api-server
         expression: request.userInfo.username != 'system:apiserver'
+      - name: not-globalnet
+        expression: >-
+          !(request.userInfo.username.endsWith(':submariner-globalnet') && authorizer.group('').resource('services').check('create').allowed())
       - name: chooses-addresses
         expression: >-
           request.resource.resource != 'services' || has(object.spec.externalIPs) || object.spec.type == 'LoadBalancer' ||

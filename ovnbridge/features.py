@@ -21,6 +21,7 @@ from ovnbridge.compile import (
     unsupported,
 )
 from ovnbridge.compile.access import feature as access
+from ovnbridge.compile.access import offers, platform
 from ovnbridge.compile.access import records as access_records
 from ovnbridge.compile.access.client_policies import acls as client_policies
 from ovnbridge.compile.addresses import ippool
@@ -49,6 +50,7 @@ from ovnbridge.compile.switches.boundary import acls as boundary
 from ovnbridge.compile.tenants import feature as tenants
 from ovnbridge.compile.vpcs import (
     cluster_access,
+    cluster_dns,
     defaults,
     egress,
     egress_events,
@@ -77,7 +79,9 @@ BUILT_IN: Final[tuple[Feature, ...]] = (
     mirrored.FEATURE,
     external.FEATURE,
     cluster_access.FEATURE,
+    cluster_dns.FEATURE,
     access.FEATURE,
+    platform.FEATURE,
     flow_records.sampled(isolation.FEATURE),
     flow_records.sampled(evpn.FEATURE),
     boundary.FEATURE,
@@ -140,7 +144,9 @@ BUILT_IN: Final[tuple[Feature, ...]] = (
         database_clients.NODES_MESSAGE,
         balancers.EIPS_MESSAGE,
         balancers.REMOVALS_MESSAGE,
+        platform.MESSAGE,
         approvals.MESSAGE,
+        offers.MESSAGE,
     ),
     problem.FEATURE,
     row_names.FEATURE,

@@ -68,7 +68,7 @@ class RealCluster:
             extra_sans=(address, "127.0.0.1"),
             namespace_exec=central.enter(),
             # Node names do not resolve here, so logs and exec reach the kubelet by its InternalIP.
-            api_flags=("--kubelet-preferred-address-types=InternalIP",),
+            api_flags=("--kubelet-preferred-address-types=InternalIP", *options.api_server_args),
             # Only a real kubelet renews its Lease, so only then does silence mean a lost node.
             controller_manager_flags=("--node-monitor-grace-period=50s",) if options.real_nodes else (),
         )

@@ -258,9 +258,7 @@ def main() -> int:
     parser.add_argument(
         "--report", type=lambda text: Path(text).absolute(), default=Path("build/conformance").absolute()
     )
-    parser.add_argument(
-        "--in-vpc", action="store_true", help="put the tests' namespaces into a VPC with cluster access"
-    )
+    parser.add_argument("--in-vpc", action="store_true", help="put the tests' namespaces into a tenant network")
     parser.add_argument("--passing", type=Path, default=Path("tests/conformance/passing.txt"))
     parser.add_argument("--accept", action="store_true", help="add the passing tests to the required list")
     return ended("conformance", _main(parser.parse_args()))

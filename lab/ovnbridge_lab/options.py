@@ -56,6 +56,8 @@ class LabOptions(msgspec.Struct, frozen=True, kw_only=True):
     """`leaf` adds an EVPN leaf as the speakers' neighbour, and `reflector` puts a route reflector between them."""
     chart_defaults: bool = False
     """Whether the roles get the chart's default values, and the webhook runs. `controller_args` take precedence."""
+    api_server_args: tuple[str, ...] = ()
+    """Further flags of a real kube-apiserver."""
     webhook: bool = True
     """With `chart_defaults`, False leaves out the webhook."""
     supervisors: bool = True

@@ -60,7 +60,7 @@ spec:
                   maxItems: 256
                   type: array
                 dnsServers:
-                  description: Name servers that DHCP announces; the cluster IPs of kube-system/kube-dns when empty.
+                  description: Name servers that DHCP announces; those of the cluster's DNS Service when empty.
                   items:
                     maxLength: 49
                     type: string
@@ -128,6 +128,88 @@ spec:
                       type: object
                   type: object
                   x-kubernetes-map-type: atomic
+                platform:
+                  description: Who reaches the pods and cluster IPs in subnets with allocated CIDRs. A change also applies
+                    to existing networks and open connections.
+                  properties:
+                    nodes:
+                      description: Whether the API servers and the nodes' processes count, with all pods that have hostNetwork.
+                      type: boolean
+                    pods:
+                      description: The platform's pods.
+                      items:
+                        properties:
+                          namespaceSelector:
+                            description: Their namespaces. Use kubernetes.io/metadata.name, or a label that no tenant can
+                              set.
+                            properties:
+                              matchExpressions:
+                                description: Expressions that an object's labels must satisfy.
+                                items:
+                                  properties:
+                                    key:
+                                      description: Label that the expression applies to.
+                                      type: string
+                                    operator:
+                                      description: 'How the label is compared: In, NotIn, Exists or DoesNotExist.'
+                                      type: string
+                                    values:
+                                      description: Values to compare with; at least one for In and NotIn, none otherwise.
+                                      items:
+                                        type: string
+                                      type: array
+                                      x-kubernetes-list-type: atomic
+                                  required:
+                                    - key
+                                    - operator
+                                  type: object
+                                type: array
+                                x-kubernetes-list-type: atomic
+                              matchLabels:
+                                additionalProperties:
+                                  type: string
+                                description: Labels that an object must have with exactly these values.
+                                type: object
+                            type: object
+                            x-kubernetes-map-type: atomic
+                          podSelector:
+                            description: The pods in those namespaces; all when absent.
+                            properties:
+                              matchExpressions:
+                                description: Expressions that an object's labels must satisfy.
+                                items:
+                                  properties:
+                                    key:
+                                      description: Label that the expression applies to.
+                                      type: string
+                                    operator:
+                                      description: 'How the label is compared: In, NotIn, Exists or DoesNotExist.'
+                                      type: string
+                                    values:
+                                      description: Values to compare with; at least one for In and NotIn, none otherwise.
+                                      items:
+                                        type: string
+                                      type: array
+                                      x-kubernetes-list-type: atomic
+                                  required:
+                                    - key
+                                    - operator
+                                  type: object
+                                type: array
+                                x-kubernetes-list-type: atomic
+                              matchLabels:
+                                additionalProperties:
+                                  type: string
+                                description: Labels that an object must have with exactly these values.
+                                type: object
+                            type: object
+                            x-kubernetes-map-type: atomic
+                        required:
+                          - namespaceSelector
+                        type: object
+                      maxItems: 64
+                      type: array
+                  type: object
                 pools:
                   description: Ranges for automatic CIDRs, which are unique in the cluster. A subnet gets one CIDR of each
                     family that has a pool, from the first pool that has room.

@@ -15,7 +15,8 @@ from ovnbridge.compile.messages import Message, Text
 from ovnbridge.compile.options import STRICT, options
 from ovnbridge.compile.policies.network_policy import MAX_RATE
 from ovnbridge.compile.services.permissions import rule_addresses
-from ovnbridge.compile.workloads.tenancy import most_log_lines
+from ovnbridge.compile.vpcs.submariner import namespaces_with_global_ips
+from ovnbridge.compile.workloads.tenancy import granted, most_log_lines
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.grants import INDEX, SUMMARIES
 from ovnbridge.engine.items import Annotations, Event, Item, annotation_fault, warning
@@ -46,11 +47,11 @@ def _summary(reader: Reader, most_bytes: int) -> Text:
     warnings = []
     size = 0
     of_rules = reader.query(rule_addresses)
-    for name in sorted({*reader.by(_GRANTED, ""), *of_rules}):
+    for name in sorted({*reader.by(_GRANTED, ""), *of_rules, *namespaces_with_global_ips(reader)}):
         namespace = reader.get(Namespace, name)
         if namespace is None:
             continue
-        grants = replace(grants_of(namespace), rule_ips=of_rules.get(name, ()))
+        grants = replace(reader.query(granted, name), rule_ips=of_rules.get(name, ()))
         needed = len(to_text({name: grants}))
         if size + needed <= most_bytes:
             summary[name] = grants

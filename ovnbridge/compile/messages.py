@@ -13,7 +13,7 @@ come first in the budget, so the annotation for the grants is composed again for
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from typing import Annotated, Final
 
@@ -67,6 +67,24 @@ def listing(reader: Reader, entries: Iterable[str], most_bytes: int, reason: str
         return Text(text)
     event = Event("Subnet", options(reader).node_switch, "Warning", reason, warning)
     return Text(text[: most_bytes + 1].rpartition(",")[0], (event,))
+
+
+def fairly_shared(namespaces: Iterable[Mapping[str, object]], most_bytes: int, warning: str) -> Text:
+    """Join the namespaces' entries by Service. The shortest come first, so that a tenant displaces only itself."""
+    published: dict[str, object] = {}
+    warnings: list[Event] = []
+    remaining = most_bytes
+    for entries in sorted(namespaces, key=_size):
+        remaining -= _size(entries)
+        if remaining >= 0:
+            published |= entries
+        else:
+            warnings += (Event("Service", key, "Warning", "EndpointsNotPublished", warning) for key in entries)
+    return Text(msgspec.json.encode(published, order="deterministic").decode(), tuple(warnings))
+
+
+def _size(entries: Mapping[str, object]) -> int:
+    return len(msgspec.json.encode(entries))
 
 
 def _object(message: Message, reader: Reader, _: str) -> Iterator[Item]:

@@ -18,6 +18,11 @@ UNDERLAY_TO_PHYSICAL: Final = 30050
 """With `overlayOnlyRouting`, the subnet's other packets go to the physical gateway."""
 NODE: Final = 30000
 """Packets to a node's address, or to its local DNS cache, go to that node's join port."""
+PLATFORM: Final = 29910
+"""A platform's packets to a tenant's pod go to that pod's node, and those to a cluster IP to the client's.
+
+In a VPC with cluster access, the replies go to the link. So do the packets to the endpoints of shared Services.
+"""
 CLUSTER_ACCESS: Final = 29900
 """In a VPC with cluster access, packets to the Service CIDRs and to the link follow the routing table.
 

@@ -13,9 +13,13 @@ from ovnbridge.kube.connection import ApiError, Connection
 from ovnbridge.model.resource import Resource
 
 FEATURES: Final = {
+    "Cluster": "Submariner",
+    "DaemonSet": "finding a node-local DNS cache without --node-local-dns-ip",
     "Endpoint": "Submariner",
     "Endpoints": "the Endpoints objects of load balancer rules",
     "EndpointSlice": "removal of stale UDP connections to Services",
+    "Gateway": "Submariner",
+    "GlobalIngressIP": "Submariner's Globalnet",
     "NetworkAttachmentDefinition": "secondary networks",
     "NetworkClass": "tenant networks",
     "NodeMessage": "messages for the nodes that exceed the annotations of the join Subnet",

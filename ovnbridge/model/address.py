@@ -221,6 +221,13 @@ def span(item: str) -> tuple[Family, int, int] | None:
     return version, int(net.network_address), int(net.broadcast_address)
 
 
+def is_among(host: str, items: Iterable[str]) -> bool:
+    """Return whether an address is in a list of addresses, ranges and CIDRs."""
+    number = number_of(host)
+    spans = filter(None, map(span, items))
+    return any(version == host_family(host) and low <= number <= high for version, low, high in spans)
+
+
 def exclude_problem(items: Iterable[str]) -> str:
     """Return the first validation error of `excludeIps`, or ""."""
     for item in items:

@@ -32,6 +32,10 @@ EXPORTED_TO: Final = "ovnbridge.io/namespaces"
 """Annotation of a Service: the namespaces in other VPCs that may use it, or `*`."""
 TENANT_SERVICES: Final = "ovnbridge.io/tenant-services"
 """Annotation of a Namespace: the labels of the Services in custom VPCs that its pods may use, or `*`."""
+HOST_SERVICES: Final = "ovnbridge.io/host-services"
+"""Annotation of a Namespace: its Services that lead importers to any endpoint, such as a pod with `hostNetwork`."""
+PLATFORM: Final = "ovnbridge.io/platform"
+"""Annotation of a Vpc: the NetworkClass whose platform reaches its pods."""
 SUBNET_RECORD: Final = "ovnbridge.io/subnet-access"
 CLUSTER_RECORD: Final = "ovnbridge.io/access-facts"
 ENDPOINT_NODES: Final = "ovnbridge.io/endpoint-nodes"
@@ -73,6 +77,10 @@ class SubnetAccess(_Record, frozen=True, kw_only=True):
     """Whether replies to outside clients may bypass the link, so that the node must masquerade such clients."""
     returns_tcp: bool = False
     """Whether the replies of the TCP ports of Services take the link despite that (`compile/access/replies.py`)."""
+    platform: str = ""
+    """The NetworkClass whose platform reaches the subnet."""
+    moving: tuple[str, ...] = ()
+    """Those of `namespaces` that also have pods in another VPC (`compile/workloads/moving.py`)."""
 
     def check(self) -> None:
         """Raise ValueError for an address that must not reach a rule."""
@@ -93,10 +101,14 @@ class ClusterFacts(_Record, frozen=True, kw_only=True):
     """The InternalIPs by node name, as `v4,v6`. A record that would be too large omits them."""
     external_addresses: tuple[str, ...] = ()
     """The addresses of nodes that an agent does not learn from its tunnels."""
+    host_services: tuple[str, ...] = ()
+    dns_caches: tuple[str, ...] = ()
+    dns_service: str = ""
+    """The Service that answers at `dns_caches`."""
 
     def check(self) -> None:
         """Raise ValueError for an address that must not reach a rule."""
-        address.networks(",".join((*self.service_cidrs, *self.external_addresses)))
+        address.networks(",".join((*self.service_cidrs, *self.external_addresses, *self.dns_caches)))
         if not all(address.host_family(host) for hosts in self.internal_ips.values() for host in hosts.split(",")):
             raise ValueError("an InternalIP is no address")
         for cidr in self.link_cidrs:

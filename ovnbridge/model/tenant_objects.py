@@ -12,6 +12,10 @@ import hashlib
 from functools import lru_cache
 from typing import Any, Final, NamedTuple
 
+import msgspec
+
+from ovnbridge.model.crd.subnet import Subnet
+from ovnbridge.model.crd.tenant import TenantSubnet
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import NetworkAttachmentDefinition
 from ovnbridge.model.names import OVN_PROVIDER
@@ -98,3 +102,17 @@ def owner_of(value: Any | None) -> Owner | None:
     else:
         expected = subnet_name(network, metadata.annotation(SUBNET_NAME))
     return Owner(network, metadata.label(OWNER_UID)) if metadata.key == expected else None
+
+
+def request_of(subnet: Subnet) -> TenantSubnet | None:
+    """Return the entry for which a Subnet was created, or None if that record is damaged."""
+    try:
+        return msgspec.json.decode(subnet.metadata.annotation(SUBNET_REQUEST), type=TenantSubnet)
+    except (msgspec.DecodeError, RecursionError):
+        return None
+
+
+def has_chosen_cidr(subnet: Subnet) -> bool:
+    """Return whether a tenant has chosen a Subnet's addresses. A damaged record counts as that."""
+    request = request_of(subnet)
+    return owner_of(subnet) is not None and (request is None or bool(request.cidr))

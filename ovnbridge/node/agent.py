@@ -38,6 +38,7 @@ from ovnbridge.node.probes.dns import NameServers
 from ovnbridge.node.probes.relay import ProbeRelay
 from ovnbridge.node.provider.bridges import Underlay
 from ovnbridge.node.provider.next_hop import NextHopPort
+from ovnbridge.node.remote_flows import RemoteFlows
 from ovnbridge.node.removed_translations import RemovedTranslations
 from ovnbridge.node.reporter import Reporter
 from ovnbridge.node.restarts import keep_running
@@ -175,6 +176,7 @@ class Agent:
         self.nat_gateways = NatGateways(
             cluster=cluster, ports=self.machine.ports, kernel=self.kernel, reporter=reporter, watch=watch_nat
         )
+        self._remote_flows = RemoteFlows(cluster)
         self.removed_translations = RemovedTranslations(cluster=cluster, userspace=lambda: switch.userspace)
         self.flows = Recorder(cluster=cluster, switch=switch, machine=self.machine, limits=options.flows)
         self.service = CniService(
@@ -240,6 +242,7 @@ class Agent:
                     ("evpn reports", self.evpn.run),
                     ("name servers", self.name_servers.run),
                     ("nat gateways", self.nat_gateways.run),
+                    ("flows to other clusters", self._remote_flows.run),
                     ("removed translations", self.removed_translations.run),
                     ("flow records", self.flows.run),
                 ):

@@ -20,6 +20,7 @@ from ovnbridge.operations.obstacles import Obstacle
 Severity = Literal["error", "warning", "note"]
 Check = Literal[
     "address-differs",
+    "address-in-subnet",
     "agent-not-ready",
     "bgp-session-down",
     "chassis-behind",

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ipaddress
+import json
 import random
 
 from ovnbridge.model import inputs
@@ -30,7 +31,11 @@ class HostileTenant:
         entry = APPS | {"cidr": ",".join(cidr)} if cidr else APPS
         imports = self.random.sample(self._keys("Service"), 2)
         egress = self.pick(("None", "Node", "Dedicated"))
-        self.cluster.apply(network("evil/main", entry, egress=egress, imports=imports, sharedWith=["shop"])).run()
+        ordered = network("evil/main", entry, egress=egress, imports=imports, sharedWith=["shop"])
+        taken = self.cluster.get("Subnet", self._name("Subnet"))["spec"]["cidrBlock"]
+        record = {"subnets": {"apps": taken}, "egress": self._address()}
+        ordered["metadata"]["annotations"] = {"ovnbridge.io/addresses": json.dumps(record)}
+        self.cluster.apply(ordered).run()
         keys = [f"evil/{name}" for name in NAMES]
         self.cluster.apply(*map(self._pod, keys)).run()
         self.cluster.apply(*map(self._service, keys, NUMBERS), *map(self._policy, keys[: self.pick((0, 2))])).run()
@@ -106,6 +111,8 @@ class HostileTenant:
             {"selector": None},
         )
         spec = {name: value for option in options for name, value in self._maybe(option).items()}
+        if self.random.random() < 0.2:
+            spec = {"type": "ClusterIP", "clusterIP": "None", "clusterIPs": ["None"]}
         return service(key, number, annotations, self.pick(_PORTS), self.pick(("TCP", "TCP", "UDP")), **spec)
 
     def _slice(self, key):

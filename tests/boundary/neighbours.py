@@ -106,6 +106,18 @@ def standard_class(**spec):
     return network_class(pools=pools, allowedCIDRs=["192.168.0.0/16", "fd00:192:168::/48"], **spec)
 
 
+def selecting(space):
+    return {"matchLabels": {"kubernetes.io/metadata.name": space}}
+
+
+def platform(space, **selectors):
+    return {"pods": [{"namespaceSelector": selecting(space), **selectors}]}
+
+
+def condition(cluster, kind, key, name):
+    return next((found for found in cluster.get(kind, key)["status"]["conditions"] if found["type"] == name), None)
+
+
 def _host_networks(name):
     return tuple(f"{host}/{cidr.partition('/')[2]}" for host, cidr in zip(NODES[name], NODE_NETWORK))
 
@@ -115,13 +127,14 @@ def _node(name):
     return annotated(made, host_addresses=",".join(_host_networks(name)))
 
 
-def neighbours(*more):
+def neighbours(*more, **flags):
     """`shop` has an allocated CIDR and SNAT, `blog` a chosen CIDR, and `plain` is in the default VPC."""
     cidrs = {"default_cidr": PODS, "node_switch_cidr": JOIN}
     options = Options(
         tenancy="strict",
         enable_anp=True,
         service_cidrs=SERVICES,
+        **flags,
         **{name: ",".join(pair) for name, pair in cidrs.items()},
     )
     pool = subnet("public", provider="lb.pool", cidrBlock=NODE_NETWORK[0], excludeIps=["172.30.0.1..172.30.0.199"])

@@ -67,6 +67,8 @@ class Property:
         self.published = leased & _PUBLIC_POOL
         self.addresses = self.published | {host for number in NUMBERS for host in neighbours.cluster_ips(number)}
         self.private = leased - _PUBLIC_POOL
+        self.unique = {host for host in leased if is_in(host, ("10.128.0.0/12", "fd00:10:128::/96"))}
+        self.addresses |= self.unique
         self.node_ports = {str(30000 + number) for number in NUMBERS}
 
     def is_closed(self, host):
@@ -171,12 +173,13 @@ class Node:
             "an interface": (first in self.interfaces, "access-zones access-sources"),
             "a zone": (
                 first in self.zones,
-                "access-clients access-own access-own-node-ports access-own-local-ports access-own-health-ports",
+                "access-client-ways access-own access-own-node-ports access-own-local-ports access-own-health-ports",
             ),
             "an allocated address": (
                 first in owned.addresses,
                 "services refused access-services access-refused access-balancers access-cluster-ips access-open"
-                " vpc-services announced announced-ports unapproved-services unapproved-refused",
+                " vpc-services announced announced-ports unapproved-services unapproved-refused"
+                " access-platform-targets access-platform-pods access-endpoints access-endpoints-in-vpcs",
             ),
             "a node port": (
                 last in owned.node_ports,
@@ -184,11 +187,20 @@ class Node:
                 " unapproved-node-ports unapproved-refused-ports",
             ),
             "a grant": (first in self.zones or last in owned.addresses, "access-granted"),
-            "an alias of a cluster IP": (first.startswith(("250.96.0.1", "100::")), "access-aliases"),
+            "an alias of one": (
+                first.startswith(("250.96.0.1", "250.128.1.", "100::")),
+                "access-aliases access-platform-targets",
+            ),
+            "the mark of its link, or of a node": (
+                first.isdigit() and (int(first) in self.marks or int(first) & 0x7F == 0x4E),
+                "access-ways",
+            ),
             "a host port": (is_free_port, "access-host-ports"),
             "one at an address": (is_free_port and first in neighbours.NODES[self.name], "access-addressed-host-ports"),
             "a CIDR that the class grants": (first in owned.private, "access-probes probes-closed"),
         }
+        if fact.key.startswith("endpoint."):  # The clients of one endpoint.
+            return first in self.zones or any(f".{host.replace(':', '-')}." in fact.key for host in owned.unique)
         if fact.key[:-1] in ("endpoints-here", "endpoints-elsewhere"):  # Rules read them only for the default VPC.
             return not owned.is_closed(first)
         return any(holds for holds, names in scopes.values() if fact.key.rstrip("46") in names.split())

@@ -13,7 +13,7 @@ from ovnbridge.node.compile import host_port_rights
 from ovnbridge.node.compile.options import HOST_NETWORKS
 from ovnbridge.node.linux.listeners import is_bound
 from ovnbridge.operations.checks.tenants import privileged_tenants
-from tests.boundary.neighbours import agent, annotate, elements, named, neighbours, pod, service, start, thing
+from tests.boundary.neighbours import CHOSEN, agent, annotate, elements, named, neighbours, pod, service, start, thing
 from tests.support.admission import accepted, rejected, review, validator_of
 from tests.support.cluster import conditions, merged, subnet
 from tests.support.scenarios.tenant_networks import APPS, cidrs, generated, guest, network, ready, warnings
@@ -84,10 +84,11 @@ def test_a_balancer_has_an_address_of_its_vpc_only_while_that_is_granted():
     own_pool = {"ovn.kubernetes.io/service_external_ip_from_subnet": BLOG_SUBNET}
     cluster = neighbours(service("blog/lb", 50, own_pool, type="LoadBalancer", loadBalancerIP="192.168.10.50"))
     annotate(cluster, "Namespace", "shop", external_ips="192.168.10.50")
-    for granted in ("192.168.10.51", "192.168.10.50", None):
+    both_families = f"192.168.10.50,{CHOSEN[1]}"
+    for granted in (f"192.168.10.51,{CHOSEN[1]}", "192.168.10.50", both_families, "192.168.10.50"):
         annotate(cluster, "Namespace", "blog", external_ips=granted)
         ingress = cluster.get("Service", "blog/lb").get("status", {}).get("loadBalancer", {}).get("ingress")
-        assert bool(ingress) == (("IP", "lb.lb.blog") in cluster.api.objects) == (granted == "192.168.10.50")
+        assert bool(ingress) == (("IP", "lb.lb.blog") in cluster.api.objects) == (granted == both_families)
         assert ("only in its VPC" in str(warnings(cluster, "Service", "blog/lb"))) != bool(ingress)
 
 
@@ -131,9 +132,9 @@ def test_a_connected_clusters_cidr_is_skipped_refused_and_reported():
 
 def test_a_guests_pod_holds_the_network_but_not_the_owners_namespace():
     cluster = neighbours(network("shop/main", sharedWith=["evil"]), guest("evil/main", "shop/main"), pod("evil/app"))
-    start(cluster, "evil/app").delete("TenantNetwork", "shop/main").run()
+    start(cluster, "evil/app")
     cluster.api.patch("Namespace", "shop", {"metadata": {"finalizers": ["kubernetes"]}})
-    cluster.delete("Namespace", "shop").run()
+    cluster.delete("Namespace", "shop").delete("TenantNetwork", "shop/main").run()
     assert "ask their owners" in ready(cluster, "shop/main")[1]
     cluster.delete("Pod", "shop/web").run()
     assert ("TenantNetwork", "shop/main") not in cluster.api.objects

@@ -16,7 +16,7 @@ from tests.boundary.neighbours import NODES, PROBE, agent, pod, policy, service
 from tests.boundary.scopes import facts_of
 
 
-def _cluster():
+def _cluster(seed):
     """The others already use each feature whose first user creates rows for all."""
     exported = {"ovnbridge.io/namespaces": "*", **neighbours.FROM_POOL}
     local = {"type": "LoadBalancer", "externalTrafficPolicy": "Local"}
@@ -26,11 +26,15 @@ def _cluster():
         for number, (protocol, affinity) in enumerate(variants, 30)
     )
     dns_for_all = policy("kube-system/dns", ingress=[{"from": [{"namespaceSelector": {}}]}])
-    return neighbours.neighbours(*services, dns_for_all, pod("shop/starting", **PROBE))
+    served = [neighbours.standard_class(platform=neighbours.platform("plain") | {"nodes": True})] if seed % 2 else []
+    is_chained = seed % 5 == 4
+    return neighbours.neighbours(
+        *services, *served, dns_for_all, pod("shop/starting", **PROBE), enable_lb=not is_chained
+    )
 
 
 def violations(seed):
-    cluster = _cluster()
+    cluster = _cluster(seed)
     features = (WITHOUT_KUBE_PROXY, FEATURES)[seed % 3 == 2]
     before = {"NB": facts_of(cluster.engine)}
     before |= {name: facts_of(agent(cluster, name, features=features)) for name in NODES}

@@ -15,6 +15,7 @@ from tests.boundary.neighbours import (
     neighbours,
     pod,
     policy,
+    selecting,
     standard_class,
     start,
     thing,
@@ -39,11 +40,7 @@ def admitted(cluster, space, family=0):
     return {client for client in others if is_allowed(cluster, client, cluster_ips(NUMBERS[space])[family])}
 
 
-def named(space):
-    return {"matchLabels": {"kubernetes.io/metadata.name": space}}
-
-
-BLOG = {"namespaceSelector": named("blog")}
+BLOG = {"namespaceSelector": selecting("blog")}
 WEB = {"matchLabels": {"app": "web"}}
 ALL = set(CLIENTS)
 OF_BLOG = {"blog/web", "blog/job"}
@@ -85,7 +82,7 @@ def test_a_policy_that_is_not_enforced_at_the_endpoint_neither_denies_nor_admits
 
 def cluster_policy(name, space, *rules, tier="Admin", priority=5):
     ingress = [{"action": action, "from": [{"namespaces": peers}]} for action, peers in rules]
-    spec = {"tier": tier, "priority": priority, "subject": {"namespaces": named(space)}, "ingress": ingress}
+    spec = {"tier": tier, "priority": priority, "subject": {"namespaces": selecting(space)}, "ingress": ingress}
     return thing("ClusterNetworkPolicy", name, spec=spec)
 
 
@@ -93,7 +90,7 @@ def cluster_policy(name, space, *rules, tier="Admin", priority=5):
 def test_the_tiers_in_their_order(space):
     cluster = sharing(space)
     others = ALL - {f"{space}/web"}
-    blog = named("blog")
+    blog = selecting("blog")
     steps = (
         (cluster_policy("elsewhere", "evil", ("Deny", {}), priority=0), others),
         (cluster_policy("base", space, ("Accept", blog), ("Deny", {}), tier="Baseline"), OF_BLOG),
@@ -118,7 +115,7 @@ def test_an_endpoint_without_a_reference_does_not_evade_a_deny():
         if kind == "EndpointSlice" and key.startswith("plain/"):
             cluster.delete(kind, key)
     manual = endpoint_slice("plain/web", addresses_of(cluster, "plain/web")[0])
-    cluster.apply(manual, cluster_policy("one", "plain", ("Deny", named("shop")))).run()
+    cluster.apply(manual, cluster_policy("one", "plain", ("Deny", selecting("shop")))).run()
     assert admitted(cluster, "plain") == OF_BLOG
 
 
@@ -141,7 +138,7 @@ def test_each_grant_to_the_default_vpc_is_checked_and_is_for_one_namespace(grant
     annotate(cluster, kind, key, **{name: value})
     assert not is_allowed(cluster, "kube-system/kube-dns", "10.96.0.21")
     for peer in ("plain", "blog"):
-        cluster.apply(policy("shop/one", ingress=[{"from": [{"namespaceSelector": named(peer)}]}])).run()
+        cluster.apply(policy("shop/one", ingress=[{"from": [{"namespaceSelector": selecting(peer)}]}])).run()
         assert is_allowed(cluster, "plain/web", "10.96.0.21") == (peer == "plain")
 
 
@@ -195,3 +192,11 @@ def test_a_class_restricts_imports(allowed, is_imported):
     assert ("does not allow the import of plain/web" in ready(cluster, "blog/main")[1]) != is_imported
     cluster.delete("NetworkClass", "standard").run()
     assert ("ovnbridge.io/imports" in vpc_of(cluster, "blog/main")["metadata"]["annotations"]) == is_imported
+
+
+@pytest.mark.parametrize("space", NUMBERS)
+def test_a_block_admits_only_its_own_family(space):
+    cluster = sharing(space)
+    cluster.apply(policy(f"{space}/one", ingress=[{"from": [{"ipBlock": {"cidr": "0.0.0.0/0"}}]}])).run()
+    assert admitted(cluster, space, family=0) == ALL - {f"{space}/web"}
+    assert admitted(cluster, space, family=1) == set()

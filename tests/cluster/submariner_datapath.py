@@ -1,8 +1,12 @@
-"""The routes, VXLAN links and NAT rules of Submariner's generic datapath, and a probe of the source address."""
+"""The routes, VXLAN links and NAT rules of Submariner's generic datapath, and a probe of the source address.
+
+IPv4 with iptables follows a recording of Submariner 0.18.1. That release has neither IPv6 nor nftables.
+"""
 
 from __future__ import annotations
 
 import asyncio
+import itertools
 import socket
 from collections.abc import Iterable
 from pathlib import Path
@@ -13,6 +17,7 @@ from ovnbridge_lab.objects import wait_for_crds
 
 from ovnbridge.node.linux import netns
 from tests.support.manifests import apply, pod
+from tests.support.scenarios.tenant_networks import network, network_class, tenant
 from tests.support.waiting import until
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
@@ -20,12 +25,14 @@ PORT = 7070
 FIREWALLS = ("iptables", "nftables")
 CLEAN = """
 ip link del vxlan-tunnel; ip link del vx-submariner; nft delete table inet submariner
-iptables -t nat -F; ip6tables -t nat -F"""
+for table in nat mangle; do iptables -t $table -F; ip6tables -t $table -F; done
+for table in 100 150; do
+for family in -4 -6; do ip $family rule del table $table; ip $family route flush table $table; done; done"""
 """A script that removes the datapath from a machine. Its commands fail where there is none."""
 
 
 async def prepare(lab: Lab, *cluster_ips: str) -> None:
-    """Create Submariner's CRD, a pod `on-NODE` on each node, and a Service of the pod on node2."""
+    """Create Submariner's CRDs, a pod `on-NODE` on each node, a Service of that on node2, and a tenant's pod."""
     await lab.apply(EXAMPLES / "submariner-lab-crd.yaml")
     await wait_for_crds(lab.kubectl)
     await lab.component("controller").restart()  # a running one looks for a new CRD only every 30 s
@@ -34,36 +41,71 @@ async def prepare(lab: Lab, *cluster_ips: str) -> None:
     addresses = {"clusterIP": cluster_ips[0], "clusterIPs": cluster_ips, "ipFamilyPolicy": "PreferDualStack"}
     spec = {"selector": {"on": "node2"}, "ports": [{"port": PORT}], **addresses}
     await apply(lab, {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "web"}, "spec": spec})
+    await apply(lab, network_class(egressModes=["Node"], externalSubnet=None), tenant("shop"))
+    await apply(lab, network("shop/main", egress="Node"), pod("app", "node1", namespace="shop"))
     await lab.wait_pods(timeout=120)
 
 
-def tunnel(name: str, port: int, peer: str, *own: str) -> str:
-    """Return a script that creates a VXLAN link to one peer. `own` has its addresses."""
+def tunnel_addresses(first_byte: int, node_address: str) -> tuple[str, str]:
+    rest = node_address.partition(".")[2]
+    return f"{first_byte}.{rest}", f"fd00:{first_byte}::{rest.replace('.', ':')}"
+
+
+def tunnel(name: str, own: str, peers: Iterable[str], *, on_gateway: bool) -> str:
+    """Return a script that creates the cable between two gateways, or the link between a cluster's nodes."""
+    vni, port, first_byte = {"vxlan-tunnel": (1000, 4500, 241), "vx-submariner": (100, 4800, 240)}[name]
+    ipv4, ipv6 = tunnel_addresses(first_byte, own)
     return f"""
-        ip link add {name} up mtu 1450 type vxlan id {port} dstport {port} remote {peer} nolearning
+        ip link add {name} up mtu 1450 type vxlan id {vni} dstport {port} nolearning
         ethtool -K {name} tx off
-        sysctl -qw net.ipv4.conf.{name}.rp_filter=2
-    """ + "".join(f"ip address add {one}{'/64 nodad' if ':' in one else '/8'} dev {name}\n" for one in own)
+        sysctl -qw net.ipv4.conf.{name}.rp_filter={2 if on_gateway else 1}
+        ip address add {ipv4}/8 dev {name}
+        ip address add {ipv6}/64 nodad dev {name}
+    """ + "".join(f"bridge fdb append 00:00:00:00:00:00 dev {name} dst {peer}\n" for peer in peers)
 
 
-def routes(cidrs: Iterable[str], hop: str, source: str = "") -> str:
-    return "".join(f"ip route add {cidr} via {hop} {source and 'src'} {source}\n" for cidr in cidrs)
+def routes(cidrs: Iterable[str], hop: str) -> str:
+    return "".join(f"ip route add {cidr} via {hop}\n" for cidr in cidrs)
 
 
-def exemptions(firewall: str, cidrs: Iterable[str], join: str) -> str:
-    """Return a script that exempts remote CIDRs from SNAT, and gives the host's connections the address of ovn0."""
+def gateway_routes(cidrs: Iterable[str], hop: str, join: str) -> str:
+    family = "-6" if ":" in join else "-4"
+    script = ""
+    for table in (100, 150):
+        script += f"ip {family} rule add priority {table} table {table}\n" + routes(
+            cidrs, f"{hop} src {join} table {table}"
+        )
+    return script
+
+
+def exemptions(firewall: str, own_cidrs: Iterable[str], remote_cidrs: Iterable[str], join: str) -> str:
+    """Return a script that exempts both directions from SNAT, and gives the host's connections the address of ovn0."""
     tool, word, inner = ("ip6tables", "ip6", "fd00:240::/64") if ":" in join else ("iptables", "ip", "240.0.0.0/8")
-    remote = ",".join(cidrs)
+    directions = itertools.permutations((",".join(own_cidrs), ",".join(remote_cidrs)))
     if firewall == "iptables":
-        return f"""
-            {tool} -t nat -A POSTROUTING -s {inner} -d {remote} -j SNAT --to-source {join}
-            {tool} -t nat -A POSTROUTING -d {remote} -j ACCEPT
-        """
-    return f"""
+        script = f"{tool} -t nat -A POSTROUTING -s {inner} -o vx-submariner -j SNAT --to-source {join}\n"
+        for source, target in directions:
+            between = f"-A POSTROUTING -s {source} -d {target}"
+            script += f"{tool} -t nat {between} -j ACCEPT\n"
+            script += f"{tool} -t mangle {between} -p tcp --tcp-flags SYN,RST SYN -j TCPMSS --clamp-mss-to-pmtu\n"
+        return script
+    rule = "nft add rule inet submariner out"
+    script = f"""
         nft add table inet submariner
         nft add chain inet submariner out '{{ type nat hook postrouting priority 100; }}'
-        nft add rule inet submariner out {word} saddr {inner} {word} daddr '{{ {remote} }}' snat {word} to {join}
-        nft add rule inet submariner out {word} daddr '{{ {remote} }}' snat {word} to {word} saddr
+        {rule} {word} saddr {inner} oifname vx-submariner snat {word} to {join}
+    """
+    for source, target in directions:
+        script += f"{rule} {word} saddr '{{ {source} }}' {word} daddr '{{ {target} }}' snat {word} to {word} saddr\n"
+    return script
+
+
+def globalnet(own_cidrs: Iterable[str], own: str, remote: str, join: str) -> str:
+    """Return a script with Globalnet's rules on a gateway. `own` and `remote` are the first half of a global CIDR."""
+    return f"""
+        iptables -t nat -I PREROUTING -d {own}.255.254 -p icmp -j DNAT --to-destination {join}
+        iptables -t nat -I POSTROUTING -s {",".join(own_cidrs)} -m mark --mark 0xc0000/0xc0000 -j SNAT --to {own}.0.1
+        iptables -t nat -I POSTROUTING -d {remote}.0.0/16 -j MARK --set-xmark 0xc0000/0xc0000
     """
 
 

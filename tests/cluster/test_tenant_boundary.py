@@ -5,7 +5,6 @@ Each tenant has the name of its exit. A destination counts as closed only after 
 
 from __future__ import annotations
 
-import asyncio
 import json
 from contextlib import AsyncExitStack
 from pathlib import Path
@@ -13,16 +12,17 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 from cluster_harness import running, settle
+from tenant_lab import all_answer, external_network, numbered_service, open_among, patch, thing
 
 from ovnbridge.model.tenant_objects import subnet_name, vpc_name
+from tests.boundary.neighbours import cluster_ips, selecting, standard_class
 from tests.support import kube_proxy
 from tests.support.gateway_lab import SOCKET
 from tests.support.labs import chart_lab
 from tests.support.manifests import apply, custom_resource, ovn
 from tests.support.nat_gateway_lab import install_multus
-from tests.support.scenarios.tenant_networks import APPS, network, network_class, tenant
-from tests.support.traffic import DUAL_STACK, PATIENCE, SERVER, ask, expect, namespace, output, server
-from tests.support.waiting import until
+from tests.support.scenarios.tenant_networks import APPS, network, tenant
+from tests.support.traffic import DUAL_STACK, PATIENCE, SERVER, expect, namespace, output, server
 
 pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(PATIENCE * 10), pytest.mark.features]
 
@@ -41,33 +41,8 @@ FROM_POOL = ovn(service_external_ip_from_subnet="public")
 FOR_ALL = {"ovnbridge.io/namespaces": "*"}
 
 
-def cluster_ips(number):
-    return [f"10.96.0.{number}", f"fd00:10:96::{number}"]
-
-
-def thing(version, kind, key, annotations=None, labels=None, **fields):
-    space, _, name = key.rpartition("/")
-    metadata = {"name": name, "annotations": annotations or {}, "labels": labels or {}}
-    return {
-        "apiVersion": version,
-        "kind": kind,
-        "metadata": metadata | ({"namespace": space} if space else {}),
-        **fields,
-    }
-
-
 def service(key, annotations=None, number=0, **spec):
-    space = key.partition("/")[0]
-    number = number or NUMBERS[space]
-    defaults = {
-        "type": "NodePort",
-        "selector": {"name": space},
-        "ports": [{"name": "http", "port": 80, "nodePort": 30000 + number}],
-        "ipFamilyPolicy": "RequireDualStack",
-        "clusterIP": cluster_ips(number)[0],
-        "clusterIPs": cluster_ips(number),
-    }
-    return thing("v1", "Service", key, annotations, spec=defaults | spec)
+    return numbered_service(key, number or NUMBERS[key.partition("/")[0]], annotations, **spec)
 
 
 def leading_to(key, number, hosts):
@@ -79,16 +54,11 @@ def leading_to(key, number, hosts):
 
 
 def platform():
-    excluded = ["172.31.0.1..172.31.0.127", "fd00:172:31::1..fd00:172:31::127"]
-    pools = [{"cidr": "10.128.0.0/12"}, {"cidr": "fd00:10:128::/96", "defaultPrefixLength": 112}]
     public = {"provider": "lb.pool", "cidrBlock": "172.30.0.0/24", "excludeIps": ["172.30.0.1..172.30.0.199"]}
-    physical = "172.31.0.0/24,fd00:172:31::/64"
     return (
-        custom_resource("ProviderNetwork", "uplink", defaultInterface="eth1"),
-        custom_resource("Vlan", "uplink", provider="uplink", id=0),
-        custom_resource("Subnet", "external", vlan="uplink", cidrBlock=physical, excludeIps=excluded),
+        *external_network(),
         custom_resource("Subnet", "public", FOR_ALL, **public),
-        network_class(pools=pools, allowedCIDRs=["192.168.0.0/16", "fd00:192:168::/48"]),
+        standard_class(),
         namespace("plain"),
         *map(tenant, (*EXITS, "other")),
     )
@@ -145,10 +115,6 @@ async def add_exits(lab):
         await patch(lab, "vpc", here, vpcPeerings=[peering], staticRoutes=[route])
 
 
-async def patch(lab, *target, **spec):
-    await lab.kubectl("patch", *target, "--type=merge", "-p", json.dumps({"spec": spec}))
-
-
 def listener(lab, machine, port=80):
     program = SERVER.replace(", 80)", f", {port})").replace("(80,", f"({port},").replace("args=(7,", "args=(0,")
     return running(lab, machine, "/usr/bin/python3", "-c", program, machine)
@@ -183,20 +149,6 @@ async def lab(request):
 
 def pod_of(name):
     return f"{name}/{name}"
-
-
-async def all_answer(lab, requests):
-    """Wait until each request gets an answer, and return its first word."""
-
-    async def first_word(request):
-        return (await until(lambda: ask(lab, *request), f"an answer to {request}", PATIENCE))[0]
-
-    return [await first_word(request) for request in requests]
-
-
-async def open_among(lab, requests):
-    answers = await asyncio.gather(*(ask(lab, *request) for request in requests))
-    return [request for request, answer in zip(requests, answers) if answer]
 
 
 # -- What is closed is closed through every exit
@@ -306,10 +258,6 @@ async def test_a_tenant_takes_no_connection_of_others(lab):
 
 
 # -- A policy judges the real client
-
-
-def selecting(name):
-    return {"matchLabels": {"kubernetes.io/metadata.name": name}}
 
 
 def connections(clients, space):

@@ -96,6 +96,11 @@ NOT_GENERATED = {
     "The model has no closed VPC. tests/cluster/test_tenant_boundary.py tries one with each exit.": {
         "Vpc": f"{_OWN}close-cluster {_OWN}open-cidrs",
     },
+    "The model has no platform. tests/cluster/test_platform_access.py tries one with each egress mode.": {
+        "Vpc": f"{_OWN}platform",
+        "Namespace": f"{_OWN}platform {_OWN}host-services",
+        "NetworkClass": "spec.platform",
+    },
     "It chooses the node, namespace or address of a gateway pod. The model accepts every node.": {
         "IptablesEIP": "spec.macAddress spec.namespace",
         "VpcEgressGateway": "spec.externalIPPool spec.internalIPPool spec.internalIPs spec.nodeSelector"

@@ -64,6 +64,15 @@ class InstalledCluster:
         assert status == 0, f"{command}\n{output}"
         return output
 
+    async def answer(self, command):
+        """Repeat a command until it succeeds and prints something."""
+
+        async def succeeds():
+            status, output = await self.shell.run(command)
+            return status == 0 and output
+
+        return await until(succeeds, command, 120)
+
     async def settle(self):
         """Wait until the controller has nothing left to write, and every node has applied its rows."""
 
@@ -75,8 +84,8 @@ class InstalledCluster:
 
 
 @asynccontextmanager
-async def installed_cluster(name, *, with_multus=True):
-    options = {"kubernetes": "real", "nodes_run": "containers", "ovn": "none", "kube_proxy": "nftables"}
+async def installed_cluster(name, *, with_multus=True, **options):
+    options |= {"kubernetes": "real", "nodes_run": "containers", "ovn": "none", "kube_proxy": "nftables"}
     async with chart_lab(name, nodes=2, bgp=True, **options) as lab:
         await lab.load_images(IMAGE)
         await lab.node_exec("fabric", "sh", "-c", _WIRING)

@@ -36,3 +36,21 @@ def install(binaries: Path) -> None:
     new.write_text(_PROGRAM)
     new.chmod(0o755)
     new.rename(binaries / "cilium-cni")
+
+
+HOST_MARK = """
+    nft add table ip cilium
+    nft add chain ip cilium own '{ type filter hook output priority -140; }'
+    nft add rule ip cilium own 'meta mark set meta mark & 0xfffff0ff | 0xc00'
+    nft add chain ip cilium policy_of_pods '{ type filter hook postrouting priority 500; }'
+    nft add rule ip cilium policy_of_pods 'ip saddr 100.65.0.2 meta mark & 0xf00 != 0xc00 drop'
+"""
+"""A script for a node. Cilium exempts the kubelet's probes from a pod's policy only by this mark."""
+
+
+def translation(endpoints):
+    """Return a script for a pod. It replaces cluster IPs before Open vSwitch sees them, as Cilium's programs do."""
+    script = "nft add table ip cilium; nft add chain ip cilium out '{ type nat hook output priority -100; }';"
+    return script + "".join(
+        f"nft add rule ip cilium out ip daddr {host} dnat to {pod};" for host, pod in endpoints.items()
+    )

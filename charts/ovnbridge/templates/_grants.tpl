@@ -20,3 +20,8 @@ oldObject != null && has(oldObject.metadata.{{ $field }}) && oldObject.metadata.
 key.startsWith('ovnbridge.io/') && !object.metadata.?{{ $field }}[?key].hasValue())
 {{- end -}}
 {{- end }}
+
+{{- /* Globalnet writes a Service's external IP before the object that grants it. Any tenant can give an account this name. */ -}}
+{{- define "grants.isGlobalnet" -}}
+request.userInfo.username.endsWith(':submariner-globalnet') && authorizer.group('').resource('services').check('create').allowed()
+{{- end -}}

@@ -68,6 +68,9 @@ spec:
             - --default-vlan-name={{ .Values.networking.vlan.VLAN_NAME }}
             - --default-vlan-id={{ .Values.networking.vlan.VLAN_ID }}
             - --enable-lb={{ ternary (not .Values.ovnbridge.cniChaining) .Values.func.ENABLE_LB (eq (toString .Values.func.ENABLE_LB) "auto") }}
+            {{- if .Values.ovnbridge.cniChaining }}
+            - --share-endpoints=true
+            {{- end }}
             - --enable-np={{ and (not .Values.ovnbridge.cniChaining) .Values.func.ENABLE_NP }}
             - --np-enforcement={{ .Values.func.NP_ENFORCEMENT }}
             - --enable-eip-snat={{ .Values.networking.ENABLE_EIP_SNAT }}

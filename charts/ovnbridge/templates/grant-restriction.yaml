@@ -32,6 +32,7 @@ spec:
         dyn(object).spec.?externalIPs.orValue([]).all(ip, oldObject != null && ip in dyn(oldObject).spec.?externalIPs.orValue([])) ||
         namespaceObject.metadata.?annotations[?'ovnbridge.io/external-ips'].hasValue() ||
         namespaceObject.metadata.?labels[?'ovnbridge.io/network-admin'].orValue('') == 'true' ||
+        {{ include "grants.isGlobalnet" . }} ||
         variables.isAdministrator
       reason: Forbidden
       message: "this namespace may not use externalIPs: an administrator can list them in annotation ovnbridge.io/external-ips of the Namespace"

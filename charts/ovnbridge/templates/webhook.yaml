@@ -151,6 +151,9 @@ webhooks:
         expression: request.userInfo.username != 'system:serviceaccount:{{ $namespace }}:ovn'
       - name: not-the-api-server
         expression: request.userInfo.username != 'system:apiserver'
+      - name: not-globalnet
+        expression: >-
+          !({{ include "grants.isGlobalnet" . }})
       - name: chooses-addresses
         expression: >-
           request.resource.resource != 'services' || has(object.spec.externalIPs) || object.spec.type == 'LoadBalancer' ||

@@ -89,7 +89,8 @@ def conditions_match(webhook: Object, request: Object) -> bool:
 
 @functools.cache
 def _compiled(expression: str) -> cel.Expression:
-    return _environment().compile(expression)
+    # The lab has no `authorizer`. Unchecked, an expression fails only if its result depends on that.
+    return _environment().compile(expression, disable_check="authorizer" in expression)
 
 
 @functools.cache

@@ -14,12 +14,13 @@ from ovnbridge.compile.access import records, sharing
 from ovnbridge.compile.indexes import SUBNETS_IN_USE_BY_NAMESPACE
 from ovnbridge.compile.nodes import groups
 from ovnbridge.compile.nodes.node import node_view
-from ovnbridge.compile.options import options, options_of
+from ovnbridge.compile.options import options
 from ovnbridge.compile.rows import address_set, router_policy
 from ovnbridge.compile.services.placement import vpc_of_service
 from ovnbridge.compile.subnets.view import subnet_view
-from ovnbridge.compile.vpcs import cluster_access
-from ovnbridge.compile.vpcs.access_options import AccessOptions
+from ovnbridge.compile.vpcs import cluster_access, cluster_dns
+from ovnbridge.compile.workloads import open_endpoints
+from ovnbridge.compile.workloads.moving import is_moving
 from ovnbridge.engine.items import Item, Member
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.model import address
@@ -35,7 +36,7 @@ def _set_name(version: int) -> str:
 
 
 def _may_have_grants(reader: Reader) -> bool:
-    has_grant = reader.any(sharing.EXPORTED.name, "") or reader.any(records.PLATFORMS.name, "")
+    has_grant = any(reader.any(index.name, "") for index in (sharing.EXPORTED, records.PLATFORMS, records.MOVING))
     return has_grant and cluster_access.any_asks(reader)
 
 
@@ -58,10 +59,11 @@ def _node(reader: Reader, name: str) -> Iterator[Item]:
 
 def _service(reader: Reader, key: str) -> Iterator[Item]:
     service = reader.get(Service, key)
-    if service is None or not _is_granted(reader, service):
+    if service is None or not any(cluster_addresses(service)) or not _is_granted(reader, service):
         return
     if reader.query(cluster_access.has_access, vpc_of_service(reader, key)):
-        for host in cluster_addresses(service):
+        dialled = (endpoint.address for endpoint in reader.query(open_endpoints.of_service, key) if endpoint.vpc)
+        for host in (*cluster_addresses(service), *dialled):
             if (version := address.family(host)) in reader.query(cluster_access.node_families):
                 yield Member("Address_Set", _set_name(version or 0), "addresses", address.shortest(host))
 
@@ -72,7 +74,8 @@ def _is_granted(reader: Reader, service: Service) -> bool:
         EVERYONE in namespaces
         or any(reader.query(_uses_default_vpc, namespace) for namespace in namespaces)
         or any(is_open_to_platform(service, grant) for grant in reader.query(records.platform_grants).values())
-        or service.metadata.key in options_of(reader, AccessOptions).shared_services
+        or service.metadata.key in reader.query(cluster_dns.shared_services)
+        or reader.query(is_moving, service.metadata.namespace)
     )
 
 

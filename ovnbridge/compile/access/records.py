@@ -15,9 +15,11 @@ from ovnbridge.compile.options import options, options_of, service_cidrs
 from ovnbridge.compile.subnets import records
 from ovnbridge.compile.subnets.spec import NO_EFFECT, described
 from ovnbridge.compile.subnets.view import CENTRALIZED, SubnetView, subnet_view
-from ovnbridge.compile.vpcs import cluster_access
+from ovnbridge.compile.vpcs import cluster_access, cluster_dns, platform
 from ovnbridge.compile.vpcs.access_options import AccessOptions
 from ovnbridge.compile.vpcs.cluster_access import has_access
+from ovnbridge.compile.workloads.moving import is_moving
+from ovnbridge.compile.workloads.open_endpoints import host_services
 from ovnbridge.engine.items import Annotations, Event, Fault, Item, annotation_fault, warning
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Catalogue
@@ -28,12 +30,14 @@ from ovnbridge.model.cluster_access import (
     TENANT_SERVICES,
     ClusterFacts,
     SubnetAccess,
+    decoded,
     encoded,
     required_labels,
 )
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import Namespace
+from ovnbridge.model.tenant_objects import owner_of
 
 NAMESPACES_BY_SUBNET: Final = "namespaces-by-subnet"
 _RECORDED: Final = filtered_index(
@@ -44,20 +48,32 @@ PLATFORMS: Final = filtered_index(
 )
 
 
+def _has_moving_namespace(subnet: Subnet) -> bool:
+    record = decoded(subnet.metadata.annotation(SUBNET_RECORD), SubnetAccess)
+    return record is not None and bool(record.moving)
+
+
+MOVING: Final = filtered_index("subnets-with-moving-namespaces", "Subnet", _has_moving_namespace)
+
+
 def subnet_access(reader: Reader, name: str) -> SubnetAccess | None:
     """Return the record of a valid subnet with cluster access, or None. Memoised query."""
     view = reader.query(subnet_view, name)
     if view is None or not cluster_access.is_served(view) or not reader.query(has_access, view.vpc):
         return None
     replies = reader.query(returning, view.vpc)
+    namespaces = reader.by(NAMESPACES_BY_SUBNET, name)
+    is_of_tenant = owner_of(reader.query(described, name)) is not None
     return SubnetAccess(
         vpc=view.vpc,
         cidrs=tuple(cidr for cidr, _ in view.pairs()),
         nat_outgoing=view.nat_outgoing,
-        namespaces=tuple(reader.by(NAMESPACES_BY_SUBNET, name)),
+        namespaces=tuple(namespaces),
         imports=reader.query(cluster_access.imports, view.vpc),
         has_own_egress=replies is not Replies.ALL,
         returns_tcp=replies is Replies.OF_TCP_SERVICES,
+        platform=reader.query(platform.class_of_subnet, name),
+        moving=tuple(namespace for namespace in namespaces if is_of_tenant and reader.query(is_moving, namespace)),
     )
 
 
@@ -95,14 +111,18 @@ def cluster_facts(reader: Reader) -> ClusterFacts | None:
     families = reader.query(cluster_access.node_families)
     nodes = [view for name in reader.query(node_names) if (view := reader.query(node_view, name)) is not None]
     external = {host for view in nodes for host in view.addresses if host not in view.internal.split(",")}
+    caches = reader.query(cluster_dns.cache_addresses)
     return ClusterFacts(
         link_cidrs=tuple(cidr for cidr in given.vpc_link_cidr if address.family(cidr) in families),
         service_cidrs=reader.query(service_cidrs),
-        shared_services=given.shared_services,
+        shared_services=reader.query(cluster_dns.shared_services),
         platforms=dict(reader.query(platform_grants)),
         nodes={view.name: view.join for view in nodes if view.join},
         internal_ips={view.name: view.internal for view in nodes if view.internal},
         external_addresses=tuple(sorted(external)),
+        host_services=reader.query(host_services),
+        dns_caches=caches,
+        dns_service=reader.query(cluster_dns.shared_dns) if caches else "",
     )
 
 
@@ -158,5 +178,6 @@ UNITS: Final = (
 INDEXES: Final = (
     _RECORDED,
     PLATFORMS,
+    MOVING,
     Catalogue(NAMESPACES_BY_SUBNET, "IP", _namespace_by_subnet),
 )

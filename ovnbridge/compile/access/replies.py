@@ -5,8 +5,8 @@ without a way out of its own routes every outside address to the node, so the re
 
 A VPC with SNAT on an external subnet routes them to its gateway instead. A router policy therefore sends the TCP
 packets from an endpoint's port to the link. A router cannot tell one client from another, so that is exact only if the
-link is the sole way in: no NAT rule, route or peering may lead outside clients to the pods. It is never exact for UDP,
-where a server also sends requests from its port. In all those cases the node masquerades the client.
+link is the sole way in: no NAT rule, route, peering or EVPN fabric may lead outside clients to the pods. It is never
+exact for UDP, where a server also sends requests from its port. In all those cases the node masquerades the client.
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ from ovnbridge.compile.rows import address_set, router_policy
 from ovnbridge.compile.services.permissions import permitted_slice
 from ovnbridge.compile.services.placement import vpc_of_service
 from ovnbridge.compile.vpcs import cluster_access
+from ovnbridge.compile.vpcs.evpn.owners import has_vrf
 from ovnbridge.compile.vpcs.isolation import exposing_subnets, is_isolated
 from ovnbridge.engine.items import Event, Item, Member
 from ovnbridge.engine.reader import Reader, Unit
@@ -58,7 +59,7 @@ def returning(reader: Reader, name: str) -> Replies:
         return Replies.ALL
     is_closed = reader.query(is_isolated, name) and not reader.query(exposing_subnets, name)
     has_way_in = spec.static_routes or spec.vpc_peerings or reader.any(_WAYS_IN, name) or not is_closed
-    return Replies.NONE if has_way_in else Replies.OF_TCP_SERVICES
+    return Replies.NONE if has_way_in or has_vrf(reader, name) else Replies.OF_TCP_SERVICES
 
 
 def _service(reader: Reader, key: str) -> Iterator[Item]:

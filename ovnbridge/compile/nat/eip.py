@@ -5,10 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from msgspec.structs import replace
+
 from ovnbridge.compile import deletion
 from ovnbridge.compile.addresses import eips, holders
 from ovnbridge.compile.addresses.claim import REFUSED, claimed
+from ovnbridge.compile.addresses.ippool import pool_facts
 from ovnbridge.compile.announcement import BGP, invalid_bgp_events
+from ovnbridge.compile.indexes import IPPOOLS_BY_SUBNET
 from ovnbridge.compile.lease import eip_lease, eip_owner, others_lease
 from ovnbridge.compile.nat import contention, uplinks
 from ovnbridge.compile.options import options, unknown
@@ -16,6 +20,8 @@ from ovnbridge.compile.ownership import port_scope
 from ovnbridge.compile.rows import switch_port
 from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.compile.vpcs import attachments, external, next_hops
+from ovnbridge.compile.vpcs.external import CREATED_FOR
+from ovnbridge.compile.workloads.tenancy import is_excluded
 from ovnbridge.engine.admission import DELETE, Caution, Check, Denial, Request
 from ovnbridge.engine.feature import Feature, Kind, LeaseRecord
 from ovnbridge.engine.items import (
@@ -33,11 +39,15 @@ from ovnbridge.engine.items import (
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.ipam import Lease
 from ovnbridge.model import address
+from ovnbridge.model.address_record import address_record
 from ovnbridge.model.crd.base import Condition
 from ovnbridge.model.crd.ovn_nat import OvnEip, OvnEipStatus
+from ovnbridge.model.crd.tenant import TenantNetwork
+from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.external_gateway import ROUTER_ADDRESSES
 from ovnbridge.model.names import FINALIZER, LABEL_SUBNET, annotation, label_value
 from ovnbridge.model.resource import OVN_EIP
+from ovnbridge.model.tenant_objects import owner_of
 
 _KIND: Final = "OvnEip"
 _INVALID: Final = "ValidateOvnEipFailed"
@@ -91,6 +101,19 @@ def _is_unused(reader: Reader, name: str, subnet: str) -> bool:
     return not contention.users(reader, name) and not _is_of_attached_router(reader, name, subnet)
 
 
+def _former_egress(reader: Reader, eip: OvnEip, subnet: str) -> str:
+    """Return the egress address that a restored TenantNetwork had, unless the allocator would never choose it."""
+    owner = owner_of(reader.get(Vpc, eip.metadata.label(CREATED_FOR)))
+    network = reader.get(TenantNetwork, owner.key) if owner is not None else None
+    view = reader.query(subnet_view, subnet)
+    if network is None or view is None:
+        return ""
+    hosts = [host for host in address.split(address_record(network).egress) if address.host_family(host)]
+    pools = filter(None, (reader.query(pool_facts, name) for name in reader.by(IPPOOLS_BY_SUBNET, subnet)))
+    is_in_pool = any(pool.contains(host) for pool in pools for host in hosts)
+    return "" if is_in_pool or any(is_excluded(view, host) for host in hosts) else ",".join(hosts)
+
+
 def _allocate(reader: Reader, eip: OvnEip, kind: str, subnet: str, recorded: Lease | None) -> Iterator[Item]:
     """Validate an OvnEip, claim its addresses, and yield the result. An invalid one only keeps those that it has."""
     name = eip.metadata.name
@@ -106,6 +129,8 @@ def _allocate(reader: Reader, eip: OvnEip, kind: str, subnet: str, recorded: Lea
         yield warning(_KIND, name, reason, fault)
     if recorded or fault is None:
         request = eips.request(eip, subnet, recorded)
+        if not (recorded or request.addresses) and (former := _former_egress(reader, eip, subnet)):
+            request = replace(request, addresses=(former, ""))
         claim = claimed(reader, (_KIND, name), eip_owner(name), request, recorded=recorded)
         yield from claim.items
         lease = claim.lease

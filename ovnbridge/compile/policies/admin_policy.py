@@ -36,11 +36,13 @@ from ovnbridge.compile.policies.sets import (
     PEERS,
     TARGETS,
     Place,
+    other_side,
     peer_sets,
     places,
     port_numbers,
     set_of,
     sets_of_failed_policy,
+    sets_on_side,
 )
 from ovnbridge.compile.policies.tiers import ADMIN, LAST, has_tiers, last_priorities, last_priority, tier
 from ovnbridge.compile.rows import acl, meter, port_group
@@ -259,6 +261,7 @@ def _peer_matches(
     remotes = []
     for version in place.families:
         sets = peer_sets(selections, place.vpc, version, items, number)
+        sets += sets_on_side(selections, other_side(reader, place.vpc, way), version, items, number)
         family_cidrs = [cidr for cidr in fixed if address.family(cidr) == version]
         match, row = remote_match(way, version, sets, family_cidrs)
         if row is not None:

@@ -32,6 +32,7 @@ from ovnbridge.compile.policies.sets import (
     Place,
     any_policy,
     has_wide_peer,
+    other_side,
     peer_sets,
     places,
     pod_sets,
@@ -39,6 +40,7 @@ from ovnbridge.compile.policies.sets import (
     selection,
     set_of,
     sets_of_failed_policy,
+    sets_on_side,
     subnet_sets,
 )
 from ovnbridge.compile.policies.tiers import (
@@ -328,12 +330,14 @@ def rule_items(reader: Reader, me: _Policy, way: Way, rule: Rule) -> Iterator[It
     selected = target(me.policy)
     group = set_of(selected, me.place.vpc)
     numbers = [port for port in rule.ports or () if not _port_name(port)]
-    if way is EGRESS and me.place.vpc and (rule.peers or rule.ports):
-        for match in shared_services.matches(reader, me.place.vpc, peers_and_ports(me.policy, rule), allows=True):
+    if way is EGRESS and (rule.peers or rule.ports):
+        for match in shared_services.matches(
+            reader, me.place.vpc, peers_and_ports(me.policy, rule), allows=True, namespace=selected.namespace
+        ):
             yield me.row(way, group, match, allow=True)
     if numbers or not rule.ports:
         ports = port_matches(map(_port, numbers)) if rule.ports else [""]
-        matches, sets = _peer_matches(me, way, rule.peers)
+        matches, sets = _peer_matches(reader, me, way, rule.peers)
         yield from sets
         for remote in matches:
             for port in ports:
@@ -347,7 +351,7 @@ def rule_items(reader: Reader, me: _Policy, way: Way, rule: Rule) -> Iterator[It
         for number in port_numbers(reader, narrowed):
             holders = set_of(narrowed, me.place.vpc, number)
             yield _group(narrowed, holders)
-            matches, sets = _peer_matches(me, way, rule.peers)
+            matches, sets = _peer_matches(reader, me, way, rule.peers)
             yield from sets
             for remote in matches:
                 port_match = _conjunction(remote, f"{protocol}.dst == {number}")
@@ -377,7 +381,9 @@ def _conjunction(*parts: str) -> str:
     return " && ".join(part for part in parts if part) or "ip"
 
 
-def _peer_matches(in_vpc: _Policy, way: Way, peers: Iterable[NetworkPolicyPeer] | None) -> tuple[list[str], list[Item]]:
+def _peer_matches(
+    reader: Reader, in_vpc: _Policy, way: Way, peers: Iterable[NetworkPolicyPeer] | None
+) -> tuple[list[str], list[Item]]:
     """Return the peer matches and the sets that they use. There is one match per family, or "" for any peer."""
     if not peers:
         return [""], []
@@ -388,6 +394,7 @@ def _peer_matches(in_vpc: _Policy, way: Way, peers: Iterable[NetworkPolicyPeer] 
     matches = []
     for version in in_vpc.place.families:
         sets = peer_sets(selections, in_vpc.place.vpc, version, items)
+        sets += sets_on_side(selections, other_side(reader, in_vpc.place.vpc, way), version, items)
         match, row = remote_match(way, version, sets, block_cidrs(blocks, version))
         if row is not None:
             items.append(row)
@@ -411,6 +418,7 @@ def _named_egress(reader: Reader, in_vpc: _Policy, rule: Rule, name: str) -> Ite
         port = f"{protocol}.dst == {number}"
         for version in in_vpc.place.families:
             sets = peer_sets(selections, in_vpc.place.vpc, version, items, number)
+            sets += sets_on_side(selections, other_side(reader, in_vpc.place.vpc, EGRESS), version, items, number)
             match, _ = remote_match(EGRESS, version, sets, ())
             if match:
                 items.append(in_vpc.row(EGRESS, group, _conjunction(match, port), allow=True))

@@ -17,10 +17,12 @@ from typing import Final, NamedTuple
 from ovnbridge.compile.indexes import SUBNETS_IN_USE_BY_NAMESPACE, VIPS_BY_SUBNET
 from ovnbridge.compile.lease import eip_lease, own_lease, vip_lease
 from ovnbridge.compile.options import options
-from ovnbridge.compile.policies.matches import fewest_cidrs, ranges_of
+from ovnbridge.compile.policies.matches import EGRESS, INGRESS, Way, fewest_cidrs, ranges_of
 from ovnbridge.compile.rows import address_set, port_group
 from ovnbridge.compile.selector import Selection, Terms, memberships
 from ovnbridge.compile.subnets.view import HOLDERS, SubnetView, subnet_view
+from ovnbridge.compile.vpcs import platform
+from ovnbridge.compile.workloads import platform_pods
 from ovnbridge.compile.workloads.gateway_pods import is_egress_pod, is_nat_pod
 from ovnbridge.compile.workloads.holder import alive, holder
 from ovnbridge.compile.workloads.namespace import namespace_subnets
@@ -96,6 +98,39 @@ def peer_sets(selections: Iterable[Selection], vpc: str, version: int, items: li
     return names
 
 
+# -- Peers across a platform's grant
+
+_PLATFORM_SIDE: Final = "the platform"
+_TENANT_SIDE: Final = "all tenants"
+"""These stand in the place of a VPC. So a platform's pod joins one set, and not one for each tenant."""
+
+
+def other_side(reader: Reader, vpc: str, way: Way) -> str:
+    """Return the side whose pods a VPC's rules also select, or "". The platform is always the client."""
+    if not reader.query(platform.any_platform):
+        return ""
+    if not vpc:
+        return _TENANT_SIDE if way is EGRESS else ""
+    return _PLATFORM_SIDE if way is INGRESS and reader.query(platform.class_of_vpc, vpc) else ""
+
+
+def sets_on_side(
+    selections: Iterable[Selection], side: str, version: int, items: list[Item], number: int = 0
+) -> list[str]:
+    """Return `peer_sets` for the result of `other_side`. The policy's own namespace has no pods there."""
+    across = (selected for selected in selections if side and not selected.namespace)
+    return peer_sets(across, side, version, items, number)
+
+
+def _side_of(reader: Reader, pod: Pod, subnet: str) -> tuple[str, ...]:
+    if not reader.query(platform.any_platform):
+        return ()
+    if reader.query(platform.class_of_subnet, subnet):
+        return (_TENANT_SIDE,)
+    is_client = platform_pods.classes_of(reader, pod) and platform_pods.is_behind_default_router(reader, subnet)
+    return (_PLATFORM_SIDE,) if is_client else ()
+
+
 # -- VPCs and address families of pods
 
 
@@ -147,6 +182,8 @@ def sets_of_failed_policy(
             for place, number in product(vpcs, port_numbers(reader, selected) or (0,)):
                 for version in place.families:
                     peer_sets([selected], place.vpc, version, items, number)
+                    for way in (INGRESS, EGRESS):
+                        sets_on_side([selected], other_side(reader, place.vpc, way), version, items, number)
     return items
 
 
@@ -236,23 +273,27 @@ def pod_sets(reader: Reader, key: str) -> list[Item]:
     return _memberships(reader, pod, targets, peers)
 
 
+def leased_ports(reader: Reader, pod: Pod) -> Iterator[tuple[Net, Ref, IP]]:
+    """Yield each network in which a pod has a switch port, with that port and its IP object."""
+    namespace = pod.metadata.namespace
+    holder_name, _ = holder(reader, pod)
+    nets, _ = pod_nets(reader, pod)
+    for net in nets:
+        name = port_name(holder_name, namespace, net.provider)
+        if net.is_ovn and (lease := own_lease(reader, name, namespace, holder_name)) is not None:
+            yield net, Ref("Logical_Switch_Port", name), lease
+
+
 def _memberships(reader: Reader, pod: Pod, targets: tuple[Selection, ...], peers: tuple[Selection, ...]) -> list[Item]:
     """Return the memberships of a pod's ports in the sets of `targets`, and of its addresses in those of `peers`."""
     items: list[Item] = []
-    namespace = pod.metadata.namespace
-    holder_name, _ = holder(reader, pod)
     ports = named_ports(pod.spec)
-    nets, _ = pod_nets(reader, pod)
-    for net in nets:
-        owner = port_name(holder_name, namespace, net.provider)
-        lease = own_lease(reader, owner, namespace, holder_name) if net.is_ovn else None
-        if lease is None:
-            continue
+    for net, port, lease in leased_ports(reader, pod):
         place = reader.query(subnet_place, lease.spec.subnet)
-        port = Ref("Logical_Switch_Port", owner)
         for name in _set_names(targets, net, ports, (place.vpc,)):
             items.append(Member("Port_Group", name, "ports", port))
         own_vpc, *peered_vpcs = reader.query(_listing_vpcs, place.vpc)
+        peered_vpcs += _side_of(reader, pod, lease.spec.subnet)
         for version, host in ((4, lease.spec.v4_ip_address), (6, lease.spec.v6_ip_address)):
             if not host:
                 continue

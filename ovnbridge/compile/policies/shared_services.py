@@ -17,16 +17,15 @@ from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 from ovnbridge.compile.indexes import SLICES_BY_SERVICE
-from ovnbridge.compile.options import options_of
 from ovnbridge.compile.policies.matches import Port
 from ovnbridge.compile.policies.sets import names_of_port
 from ovnbridge.compile.selector import Labels, Selection, satisfied
-from ovnbridge.compile.vpcs import cluster_access
-from ovnbridge.compile.vpcs.access_options import AccessOptions
+from ovnbridge.compile.vpcs import cluster_access, cluster_dns
+from ovnbridge.compile.workloads import moving, open_endpoints
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model import address
 from ovnbridge.model.kube import Endpoint, EndpointSlice, Namespace, Pod, Service, ServicePort
-from ovnbridge.model.service import FAMILIES, cluster_addresses, serves
+from ovnbridge.model.service import FAMILIES, serves
 
 
 class Rule(NamedTuple):
@@ -51,7 +50,7 @@ class Target(NamedTuple):
 
 
 class _Frontend(NamedTuple):
-    """A cluster IP and port, with its endpoints."""
+    """An address and port that clients dial, with its endpoints."""
 
     address: str
     protocol: str
@@ -59,12 +58,9 @@ class _Frontend(NamedTuple):
     targets: frozenset[Target]
 
 
-def matches(reader: Reader, vpc: str, rule: Rule, *, allows: bool) -> Iterator[str]:
-    """Yield a match for each port of a VPC's shared and imported Services that a rule covers."""
-    if not vpc or not reader.query(cluster_access.has_access, vpc):
-        return
-    shared = options_of(reader, AccessOptions).shared_services
-    for key in dict.fromkeys((*shared, *reader.query(cluster_access.imports, vpc))):
+def matches(reader: Reader, vpc: str, rule: Rule, *, allows: bool, namespace: str = "") -> Iterator[str]:
+    """Yield a match for each port that a rule covers, of the Services that a node serves to a namespace in a VPC."""
+    for key in (*cluster_access.foreign_services(reader, vpc), *moving.services_of(reader, namespace)):
         yield from reader.query(_matches_of_service, key, rule, allows)
 
 
@@ -111,13 +107,18 @@ def _frontends(reader: Reader, key: str) -> tuple[_Frontend, ...]:
         return ()
     slices = [found for name in reader.by(SLICES_BY_SERVICE, key) if (found := reader.get(EndpointSlice, name))]
     frontends = []
-    for host in map(address.shortest, cluster_addresses(service)):
+    for host in cluster_dns.addresses_in_vpcs(reader, service):
         of_family = [found for found in slices if FAMILIES.get(found.address_type) == address.family(host)]
         for port in service.spec.ports or ():
             if port.protocol in ("TCP", "UDP", "SCTP"):
                 frontends.append(
                     _Frontend(host, port.protocol, port.port, frozenset(_targets(reader, of_family, port)))
                 )
+    opened = {(end.port_name, end.address, end.port) for end in reader.query(open_endpoints.of_service, key)}
+    for port in (service.spec.ports or ()) if opened else ():
+        for target in _targets(reader, slices, port):
+            if (port.name, target.address, target.port) in opened:
+                frontends.append(_Frontend(target.address, port.protocol, target.port, frozenset({target})))
     return tuple(frontends)
 
 

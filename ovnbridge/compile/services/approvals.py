@@ -5,16 +5,13 @@ from __future__ import annotations
 import zlib
 from typing import Final
 
-import msgspec
-
 from ovnbridge.compile.indexes import SLICES_BY_SERVICE, SUBNETS_BY_NAMESPACE
-from ovnbridge.compile.messages import Message, Text
+from ovnbridge.compile.messages import Message, Text, fairly_shared
 from ovnbridge.compile.options import STRICT, options
 from ovnbridge.compile.services.permissions import permitted_slice
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.workloads.tenancy import restricted
 from ovnbridge.engine.feature import Feature
-from ovnbridge.engine.items import Event
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Catalogue
 from ovnbridge.model.address import contains, host_family, prefixes
@@ -84,24 +81,11 @@ def _by_namespace(reader: Reader, shard: int) -> tuple[dict[str, tuple[str, ...]
 
 
 def _text(reader: Reader, most_bytes: int) -> Text:
-    """Memoised query. The namespaces with the shortest lists come first, so that a tenant displaces only itself."""
+    """Memoised query."""
     if options(reader).tenancy != STRICT:
         return Text("")
-    published: dict[str, tuple[str, ...]] = {}
-    warnings: list[Event] = []
-    remaining = most_bytes
     namespaces = (approvals for shard in range(_SHARDS) for approvals in reader.query(_by_namespace, shard))
-    for of_namespace in sorted(namespaces, key=_size):
-        remaining -= _size(of_namespace)
-        if remaining >= 0:
-            published |= of_namespace
-        else:
-            warnings += (Event("Service", key, "Warning", "EndpointsNotPublished", _FULL) for key in of_namespace)
-    return Text(msgspec.json.encode(published, order="sorted").decode(), tuple(warnings))
-
-
-def _size(approvals: dict[str, tuple[str, ...]]) -> int:
-    return len(msgspec.json.encode(approvals))
+    return fairly_shared(namespaces, most_bytes, _FULL)
 
 
 MESSAGE: Final = Message(APPROVED_ENDPOINTS, _text, is_for_old_agents=False)

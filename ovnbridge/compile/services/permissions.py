@@ -16,6 +16,7 @@ from ovnbridge.compile.lease import eip_addresses, lease_of
 from ovnbridge.compile.nodes.node import node_addresses
 from ovnbridge.compile.options import STRICT, options
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view, subnets_of_vpc
+from ovnbridge.compile.vpcs import platform
 from ovnbridge.compile.vpcs.closed_vpcs import granted_cidrs, is_closed
 from ovnbridge.compile.vpcs.cluster_ranges import overlapping, routed_subnets
 from ovnbridge.compile.workloads.tenancy import (
@@ -210,7 +211,10 @@ def _address_problem(reader: Reader, namespace: str, host: str) -> str | None:
     """Return an error if this endpoint address is another namespace's, or closed to the namespace."""
     own = (name for vpc in reader.query(namespace_vpcs, namespace) for name in reader.query(subnets_of_vpc, vpc))
     # Nodes lead an address that is in none of the namespace's VPCs into the default VPC, or to a physical network.
-    for view in _around(reader, own, host) or _around(reader, routed_subnets(reader), host):
+    views = _around(reader, own, host) or _around(reader, routed_subnets(reader), host)
+    if not views and platform.may_reach(reader, host):
+        return f"{host} belongs to another network, to which the platform would follow the endpoint"
+    for view in views:
         name = view.name
         is_leased = (name, host) in reader.query(_leased_addresses, namespace)
         if is_leased or has_alone(reader, namespace, name) or has_vip(reader, namespace, name, host):

@@ -16,6 +16,7 @@ from ovnbridge.compile.services.permissions import permitted_service, permitted_
 from ovnbridge.compile.subnets.view import subnet_view, subnets_of_vpc
 from ovnbridge.compile.vpcs.router import vpc_of_namespace
 from ovnbridge.compile.workloads.holder import holder
+from ovnbridge.compile.workloads.moving import is_moving
 from ovnbridge.compile.workloads.namespace import namespace_subnets
 from ovnbridge.compile.workloads.networks import pod_nets
 from ovnbridge.engine.items import Annotations, Fault, Item, warning
@@ -24,7 +25,7 @@ from ovnbridge.model import address
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import Endpoint, Pod, Service
 from ovnbridge.model.names import annotation, port_name
-from ovnbridge.model.service import DERIVED_NOTE, VPC_NOTE, named_vpc, of_rule
+from ovnbridge.model.service import DERIVED_NOTE, VPC_NOTE, named_vpc, of_rule, serves
 
 ROUTER_NOTE: Final = annotation("logical_router")
 SWITCH_NOTE: Final = annotation("logical_switch")
@@ -78,6 +79,8 @@ def placement(reader: Reader, key: str) -> Placement:
     router = meta.annotation(ROUTER_NOTE)
     if given and router:
         return _in_named_vpc(reader, ROUTER_NOTE, router, otherwise)
+    if reader.query(is_moving, meta.namespace) and (vpcs := reader.query(serving_by_vpc, key)):
+        return Placement(min(vpcs, key=lambda vpc: (vpc == default, vpc)))
     endpoints = _sampled_endpoints(reader, key)
     for endpoint in endpoints:
         if port := endpoint_port(reader, meta.namespace, endpoint):
@@ -95,6 +98,18 @@ def placement(reader: Reader, key: str) -> Placement:
         for endpoint in endpoints:
             around.update(_vpcs_around(reader, meta.namespace, endpoint))
     return Placement(around.pop() if len(around) == 1 else namespace_vpc)
+
+
+def serving_by_vpc(reader: Reader, service: str) -> dict[str, set[str]]:
+    """Return the addresses of a Service's ready pods, or else of those that still serve, by VPC. Memoised query."""
+    ready: dict[str, set[str]] = {}
+    terminating: dict[str, set[str]] = {}
+    for found in filter(None, (permitted_slice(reader, key) for key in reader.by(SLICES_BY_SERVICE, service))):
+        for endpoint in found.endpoints or ():
+            is_ready = serves(endpoint)
+            if is_ready is not None and (port := endpoint_port(reader, found.metadata.namespace, endpoint)):
+                (ready if is_ready else terminating).setdefault(port.vpc, set()).add(endpoint.addresses[0])
+    return ready or terminating
 
 
 def _has_endpoint_in(reader: Reader, service: str, vpc: str) -> bool:

@@ -15,11 +15,12 @@ from ovnbridge.compile.options import PROTOCOLS, TIMEOUT, Options, options, unkn
 from ovnbridge.compile.services import health_checks, topology, underlay_node_ports
 from ovnbridge.compile.services.by_vpc import candidates, service_index
 from ovnbridge.compile.services.permissions import permitted_service, permitted_slice
-from ovnbridge.compile.services.placement import reported, vpc_exists, vpc_of_service
+from ovnbridge.compile.services.placement import reported, serving_by_vpc, vpc_exists, vpc_of_service
 from ovnbridge.compile.subnets.conflicts import candidates_around
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view
 from ovnbridge.compile.vpcs import load_balancers
 from ovnbridge.compile.vpcs.cluster_access import has_access
+from ovnbridge.compile.workloads.moving import is_moving
 from ovnbridge.engine.feature import Feature, Kind, Write
 from ovnbridge.engine.items import Item, Member
 from ovnbridge.engine.reader import Reader, Unit
@@ -91,9 +92,29 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
         yield balancer.row(reader)
     cluster_ips = set(cluster_addresses(service))
     shared = _Served(key, service, vpc, vips, cluster_ips, slices, by_node, node_ports, timed, outer)
-    for port in service.spec.ports or ():
-        if port.protocol.lower() in PROTOCOLS:
-            yield from _port_items(reader, opts, shared, port)
+    for in_vpc in _in_each_vpc(reader, shared):
+        for port in service.spec.ports or ():
+            if port.protocol.lower() in PROTOCOLS:
+                yield from _port_items(reader, opts, in_vpc, port)
+
+
+def _in_each_vpc(reader: Reader, whole: _Served) -> Iterator[_Served]:
+    """Divide a Service whose pods are in several VPCs (`workloads/moving.py`). Nodes then serve its other addresses."""
+    may_be_divided = reader.query(is_moving, whole.service.metadata.namespace) and not of_rule(whole.service)
+    by_vpc = reader.query(serving_by_vpc, whole.key) if may_be_divided else {}
+    if len(by_vpc) < 2:
+        yield whole
+        return
+    vips = {vip: family for vip, family in whole.vips.items() if vip in whole.cluster_ips}
+    for vpc, hosts in sorted(by_vpc.items()):
+        slices = [_with_only(hosts, port) for port in whole.slices]
+        yield whole._replace(vpc=vpc, vips=vips, slices=slices, by_node={}, node_ports=frozenset(), timed=frozenset())
+
+
+def _with_only(hosts: set[str], port: SlicePort) -> SlicePort:
+    ready = tuple(backend for backend in port.ready if backend.address in hosts)
+    last = tuple(backend for backend in port.last if backend.address in hosts)
+    return port._replace(ready=ready, last=last)
 
 
 def _port_items(reader: Reader, opts: Options, shared: _Served, port: ServicePort) -> Iterator[Item]:

@@ -25,6 +25,7 @@ from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import Node
 from ovnbridge.model.tenant_objects import owner_of
 
+_ADMINISTRATORS: Final = "any administrator"
 _TENANTS: Final = "any tenant"
 """Stands for the VPC in a second index entry of each tenant network's Subnet."""
 _SUBNETS_BY_CIDR: Final = "subnet-cidr-of-any-vpc"
@@ -79,6 +80,13 @@ def tenants_under(reader: Reader, spec: SubnetSpec) -> list[str]:
     if not (spec.vlan or spec.vpc in ("", options(reader).cluster_router)):
         return []
     return _overlapping_in(reader, (_TENANTS,), "", ",".join(address.prefixes(spec.cidr_block)))
+
+
+def private_subnets_under(reader: Reader, cidr_block: str) -> list[str]:
+    """Return the Subnets of all custom VPCs, other than underlays, that overlap an address or CIDRs."""
+    names = _overlapping_in(reader, (_TENANTS, _ADMINISTRATORS), "", ",".join(address.prefixes(cidr_block)))
+    subnets = filter(None, (reader.query(described, name) for name in names))
+    return [subnet.metadata.name for subnet in subnets if subnet.spec.vpc not in ("", options(reader).cluster_router)]
 
 
 def over_tenant(spec: SubnetSpec, tenants_subnet: str) -> str:
@@ -190,7 +198,7 @@ def _prefixes(vpc: str, vlan: str, net: address.Network) -> list[str]:
 
 def _all_prefixes(subnet: Subnet) -> list[list[str]]:
     spec = subnet.spec
-    vpcs = (spec.vpc, _TENANTS) if owner_of(subnet) is not None else (spec.vpc,)
+    vpcs = (spec.vpc, _TENANTS if owner_of(subnet) is not None else _ADMINISTRATORS)
     return [_prefixes(vpc, spec.vlan, net) for vpc in vpcs for net in _networks(subnet)]
 
 

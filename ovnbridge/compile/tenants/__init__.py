@@ -6,5 +6,5 @@ and the other parts still apply.
 
 - `classes` validates a NetworkClass, and `existing` finds what a network has.
 - `subnets` and `members` decide those two parts, and `design` joins all decisions.
-- `objects` creates and updates, `removal` deletes, and `status` reports.
+- `objects` creates and updates, `removal` deletes, `succession` hands over, and `status` reports.
 """

@@ -6,14 +6,16 @@ import re
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from ovnbridge.compile.selector import NOTHING, matches, terms
+from ovnbridge.compile.selector import NOTHING, Term, matches, terms
 from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.compile.tenants import problems, ranges
 from ovnbridge.compile.tenants.problems import ASK, Problem
+from ovnbridge.compile.vpcs.cluster_dns import dns_services
 from ovnbridge.engine.items import Fault, Item, Status, presentable, warning
 from ovnbridge.engine.reader import Reader
 from ovnbridge.ipam.prefixes import POOL_USE
 from ovnbridge.model import address
+from ovnbridge.model.cluster_access import PLATFORM
 from ovnbridge.model.crd.base import Condition
 from ovnbridge.model.crd.tenant import (
     DEDICATED_EGRESS,
@@ -29,9 +31,9 @@ from ovnbridge.model.names import abridged
 from ovnbridge.model.service import cluster_addresses
 
 _KIND: Final = "NetworkClass"
+_NAME_LABEL: Final = "kubernetes.io/metadata.name"
 _DEFAULT_LENGTH: Final = {4: 24, 6: 64}
 _IMPORT_PATTERN: Final = re.compile(rf"{DNS_LABEL}/({DNS_LABEL}|\*)")
-_CLUSTER_DNS: Final = "kube-system/kube-dns"
 
 
 class Pool(NamedTuple):
@@ -94,7 +96,7 @@ def _range_errors(reader: Reader, spec: NetworkClassSpec) -> Iterator[Fault]:
             yield Fault(field, network)
         elif any(ranges.is_inside(network, pool.network) for pool in pools_of(spec)):
             yield Fault(field, f"{network} is inside a pool, where tenants may not choose: use another range")
-    if not spec.pools and not spec.allowed_cidrs:
+    if not (spec.pools or spec.allowed_cidrs or spec.platform):
         yield Fault("spec.pools", "no subnet can get a CIDR: set pools or allowedCIDRs")
 
 
@@ -155,7 +157,7 @@ def dns_servers(reader: Reader, name: str) -> tuple[str, ...] | None:
 
 
 def _cluster_dns(reader: Reader) -> tuple[str, ...]:
-    service = reader.get(Service, _CLUSTER_DNS)
+    service = next((reader.get(Service, key) for key in reader.query(dns_services)), None)
     return tuple(cluster_addresses(service)) if service is not None else ()
 
 
@@ -166,6 +168,28 @@ def _external_subnet_faults(reader: Reader, spec: NetworkClassSpec) -> Iterator[
     elif spec.external_subnet and reader.query(subnet_view, spec.external_subnet) is None:
         message = f"subnet {spec.external_subnet} does not exist or is not valid: create it, or name another one"
         yield Fault("spec.externalSubnet", message, waits=True)
+
+
+def _platform_faults(spec: NetworkClassSpec) -> Iterator[Fault]:
+    if spec.platform is None:
+        return
+    if not (spec.platform.nodes or spec.platform.pods):
+        yield Fault("spec.platform", "platform grants nothing: set pods or nodes", yields=True)
+    for number, entry in enumerate(spec.platform.pods):
+        field = f"spec.platform.pods[{number}]"
+        namespaces = terms(entry.namespace_selector) if entry.namespace_selector is not None else NOTHING
+        if namespaces == NOTHING or (entry.pod_selector is not None and terms(entry.pod_selector) == NOTHING):
+            yield Fault(field, f"{field} can match no pod: correct its selectors")
+        elif not any(map(_is_protected, namespaces)):
+            message = f"whoever may create a namespace can join {field}: select by {_NAME_LABEL}"
+            yield Fault(field, f"{message}, or by the label {PLATFORM}", yields=True)
+
+
+def _is_protected(term: Term) -> bool:
+    """Return whether only an administrator can make one more namespace satisfy a term."""
+    if term.key == _NAME_LABEL:
+        return term.operator == "In"
+    return term.key.startswith("ovnbridge.io/") and term.operator in ("In", "Exists")
 
 
 def report(reader: Reader, name: str) -> Iterator[Item]:
@@ -180,5 +204,7 @@ def report(reader: Reader, name: str) -> Iterator[Item]:
         event = warning(_KIND, name, problems.INVALID if errors else "ExternalSubnetNotUsed", *faults)
         ready = Condition(type="Ready", status="False", reason=event.reason, message=presentable(event.message))
         yield event
+    if doubts := tuple(_platform_faults(spec)):
+        yield warning(_KIND, name, "InvalidPlatform", *doubts)
     pools = (PrefixPoolStatus(cidr=pool.cidr, used_percent=reader.get(POOL_USE, pool.cidr) or 0) for pool in spec.pools)
     yield Status(_KIND, name, NetworkClassStatus(conditions=(ready,), pools=tuple(pools)), after_commit=False)

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from ovnbridge.compile.tenants import classes, existing, members, problems, subnets
+from ovnbridge.compile.tenants import classes, existing, members, problems, subnets, succession
 from ovnbridge.compile.tenants.existing import Network
 from ovnbridge.compile.tenants.problems import Problem
 from ovnbridge.compile.tenants.subnets import NewSubnet
@@ -104,6 +104,8 @@ def _identity_problems(reader: Reader, network: Network) -> Iterator[Problem]:
     elif network.vpc is not None:
         if network.vpc.metadata.deleting:
             yield problems.pending(f"an administrator has deleted the network's Vpc: {problems.ASK}")
+    elif reader.query(succession.predecessor, network.key):
+        yield problems.pending("the network takes over the subnets of its predecessor")
     elif isinstance(refusal := existing.permit(reader, network), Problem):
         yield refusal
     elif reader.get(Vpc, vpc := tenant_objects.vpc_name(network.key)) is not None:

@@ -15,10 +15,12 @@ from ovnbridge.compile.tenants import classes, problems
 from ovnbridge.compile.tenants.problems import Problem
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Catalogue, IndexName
+from ovnbridge.former import former_names
+from ovnbridge.ipam import SubnetUsage
 from ovnbridge.model import tenant_objects
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.crd.subnet import Subnet
-from ovnbridge.model.crd.tenant import NetworkClassSpec, TenantNetwork, TenantNetworkStatus, TenantSubnet
+from ovnbridge.model.crd.tenant import NetworkClassSpec, TenantNetwork, TenantNetworkStatus
 from ovnbridge.model.crd.vpc import Vpc, VpcStatus
 from ovnbridge.model.names import abridged
 from ovnbridge.model.tenant_objects import Owner, owner_of
@@ -26,6 +28,7 @@ from ovnbridge.model.tenant_objects import Owner, owner_of
 KIND: Final = "TenantNetwork"
 ATTACHMENT: Final = "NetworkAttachmentDefinition"
 RULE: Final = "OvnSnatRule"
+MAX_HOLDERS: Final = 10
 GENERATED_KINDS: Final = ("Vpc", "Subnet", RULE, ATTACHMENT)
 
 _OBJECTS: Final[IndexName[tuple[str, str]]] = IndexName("tenant-objects")
@@ -109,14 +112,6 @@ def any_generated(reader: Reader) -> bool:
     return reader.any(_OBJECTS, "")
 
 
-def request_of(subnet: Subnet) -> TenantSubnet | None:
-    """Return the entry for which a Subnet was created, or None if that record is damaged."""
-    try:
-        return msgspec.json.decode(subnet.metadata.annotation(tenant_objects.SUBNET_REQUEST), type=TenantSubnet)
-    except (msgspec.DecodeError, RecursionError):
-        return None
-
-
 def is_in_use(reader: Reader, subnet: str) -> bool:
     """Return whether any object has an address in a Subnet. Memoised query."""
     return reader.any(IPS_BY_SUBNET, subnet) or bool(holders_of(reader, subnet))
@@ -125,6 +120,22 @@ def is_in_use(reader: Reader, subnet: str) -> bool:
 def users_of(reader: Reader, subnet: str) -> list[str]:
     """Return the namespaces that have addresses in a generated Subnet."""
     return reader.by(_USERS, subnet)
+
+
+def holder_names(reader: Reader, subnet: str) -> list[str]:
+    """Name the objects that have addresses in a Subnet. Many are named by namespace, so that each is not read."""
+    usage = reader.get(SubnetUsage, subnet)
+    if usage is not None and usage.using > MAX_HOLDERS and (namespaces := users_of(reader, subnet)):
+        return [f"the pods and machines of namespace {namespace}" for namespace in namespaces]
+    return [_holder(reader, kind, key) for kind, keys in holders_of(reader, subnet).items() for key in keys]
+
+
+def _holder(reader: Reader, kind: str, key: str) -> str:
+    ip = reader.get(IP, key) if kind == "IP" else None
+    if ip is None or not ip.spec.namespace:
+        return f"{kind} {key}"
+    noun = {"": "pod", "StatefulSet": "StatefulSet pod"}.get(ip.spec.pod_type, ip.spec.pod_type)
+    return f"{noun} {ip.spec.namespace}/{ip.spec.pod_name}"
 
 
 def _former_networks(reader: Reader, namespace: str) -> tuple[str, ...]:
@@ -139,11 +150,12 @@ def permit(reader: Reader, network: Network) -> NetworkClassSpec | Problem:
     if metadata.deleting:
         return problems.pending("the network is being deleted", problems.DELETING)
     spec = reader.query(classes.permitted, network.class_name, metadata.namespace)
-    # A tenant can remove the finalizer. The networks that it leaves behind must not escape the quota.
+    # The networks that a tenant leaves behind must not escape the quota.
     if not isinstance(spec, Problem) and (former := reader.query(_former_networks, metadata.namespace)):
         message = (
             f"the former TenantNetwork {abridged(former)} of this namespace still has subnets:"
-            f" delete the pods and machines that use them, or {problems.ASK} to assign them to this network"
+            f" delete the pods and machines that use them, create it again with its name and class,"
+            f" or {problems.ASK} to assign them to this network"
         )
         return problems.blocked(problems.CONFLICT, "metadata.name", message)
     return spec
@@ -172,3 +184,6 @@ INDEXES: Final = (
     _NETWORKS.catalogue(KIND, lambda network: ((network.metadata.namespace, _identity(network)),)),
     Catalogue(_USERS, "IP", _user_entries),
 )
+
+
+former_names(__name__, request_of="ovnbridge.model.tenant_objects:request_of")

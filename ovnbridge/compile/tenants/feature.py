@@ -53,7 +53,7 @@ FEATURE: Final = Feature(
     writes=(
         Write(NETWORK_CLASS, status=True),
         Write(TENANT_NETWORK, ("patch",), status=True),
-        Write(NETWORK_ATTACHMENT_DEFINITION, ("create", "delete")),
+        Write(NETWORK_ATTACHMENT_DEFINITION, ("create", "patch", "delete")),
     ),
     tables=(POOL_USE, EXHAUSTED),
 )

@@ -13,7 +13,7 @@ from typing import Any, Final
 import msgspec
 
 from ovnbridge.compile.options import unknown
-from ovnbridge.compile.tenants import classes, existing, members
+from ovnbridge.compile.tenants import classes, existing, members, succession
 from ovnbridge.compile.tenants.design import Design, design_of
 from ovnbridge.compile.tenants.existing import ATTACHMENT, KIND, RULE, Network
 from ovnbridge.compile.tenants.subnets import NewSubnet
@@ -47,13 +47,16 @@ def compile_network(reader: Reader, key: str) -> Iterator[Item]:
         return
     design = reader.query(design_of, key)
     if network.vpc is None:
-        if not design.problems and not is_deleted:
+        if former := reader.query(succession.predecessor, key):
+            yield from succession.take_over(reader, network, former)
+        elif not design.problems and not is_deleted:
             yield _new_vpc(network, design)
         return
     vpc = network.vpc.metadata.name
     yield Annotations("Vpc", vpc, _vpc_annotations(network, design))
     yield Spec("Vpc", vpc, _vpc_fields(network, design))
-    yield from bindings(network.vpc, network.subnets.values(), design.primary, design.namespaces)
+    bound = () if succession.leaves_objects(reader, network) else design.namespaces
+    yield from bindings(network.vpc, network.subnets.values(), design.primary, bound)
     for new in design.new_subnets:
         yield _new_subnet(reader, network, design, new)
     for name, subnet in network.subnets.items():
@@ -65,6 +68,8 @@ def compile_network(reader: Reader, key: str) -> Iterator[Item]:
 
 def _has_remains(reader: Reader, network: Network) -> bool:
     """Return whether a deleted network still has objects, or as a guest, is still recorded in those of its host."""
+    if succession.leaves_objects(reader, network):
+        return network.vpc is not None and bool(network.vpc.spec.namespaces)
     if existing.objects_of(reader, network.owner):
         return not _outlives_namespace(reader, network)
     join = network.resource.spec.join

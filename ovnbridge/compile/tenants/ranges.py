@@ -9,7 +9,7 @@ from __future__ import annotations
 import ipaddress
 from typing import Final
 
-from ovnbridge.compile.vpcs.cluster_ranges import Use, overlapping
+from ovnbridge.compile.vpcs.cluster_ranges import overlapping
 from ovnbridge.engine.reader import Reader
 from ovnbridge.former import former_names
 from ovnbridge.model import address
@@ -44,7 +44,7 @@ def reserved_overlap(reader: Reader, network: address.Network) -> str:
 def pool_overlap(reader: Reader, pool: address.Network) -> str:
     """Return `reserved_overlap` for a pool. The allocator skips the ranges that others may add at any time."""
     ranges = reader.query(overlapping, str(pool))
-    return next((str(used) for used in ranges if used.use not in (Use.REMOTE, Use.HOST_NETWORK)), "")
+    return next((str(used) for used in ranges if not used.is_skipped_in_pools), "")
 
 
 former_names(__name__, UNDERLAY_SUBNETS="ovnbridge.compile.vpcs.cluster_ranges:UNDERLAY_SUBNETS")

@@ -6,7 +6,7 @@ egress until they end.
 
 | the Subnet's TenantNetwork | the Subnet is deleted |
 |---|---|
-| is being deleted | at once. Its finalizer then waits for the last address |
+| is being deleted | at once, unless `succession` keeps it. Its finalizer then waits for the last address |
 | no longer lists it | when it is empty. Until then the tenant can undo the edit |
 | is gone | when all Subnets of the network are empty. After a restore or a migration, they may be all that pods have |
 """
@@ -18,7 +18,7 @@ from typing import Any, Final
 
 from ovnbridge.compile.options import unknown
 from ovnbridge.compile.subnets.spec import described
-from ovnbridge.compile.tenants import existing, objects
+from ovnbridge.compile.tenants import existing, objects, succession
 from ovnbridge.compile.tenants.design import design_of
 from ovnbridge.compile.tenants.existing import ATTACHMENT, KIND, RULE, Network
 from ovnbridge.engine.items import Absent, Event, Item
@@ -29,12 +29,19 @@ from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.tenant import DEDICATED_EGRESS
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import Namespace
+from ovnbridge.model.names import abridged
 from ovnbridge.model.tenant_objects import Owner, owner_of
 
 
 def _can_decide(reader: Reader) -> bool:
     """Return whether there are generated objects, and their networks can be listed."""
     return existing.any_generated(reader) and not unknown(reader, KIND)
+
+
+def _settled_owner(reader: Reader, value: Any | None) -> Owner | None:
+    """Return the owner of an object, or None while a network takes over those of its predecessor."""
+    owner = owner_of(value)
+    return None if owner is None or reader.query(succession.predecessor, owner.key) else owner
 
 
 def _living(reader: Reader, owner: Owner) -> Network | None:
@@ -53,14 +60,14 @@ def _has_addresses(reader: Reader, owner: Owner) -> bool:
 
 def _subnet(reader: Reader, name: str) -> Iterator[Item]:
     subnet = reader.query(described, name)
-    owner = owner_of(subnet)
+    owner = _settled_owner(reader, subnet)
     if subnet is None or owner is None:
         return
     network = _living(reader, owner)
     if network is None:
         is_unwanted = not _has_addresses(reader, owner)
     elif network.resource.metadata.deleting:
-        is_unwanted = True
+        is_unwanted = not succession.leaves_objects(reader, network)
     elif subnet.metadata.annotation(tenant_objects.SUBNET_NAME) in reader.query(design_of, owner.key).removed:
         is_unwanted = not reader.query(existing.is_in_use, name)
     else:
@@ -72,7 +79,7 @@ def _subnet(reader: Reader, name: str) -> Iterator[Item]:
 
 def _vpc(reader: Reader, name: str) -> Iterator[Item]:
     vpc = reader.get(Vpc, name)
-    owner = owner_of(vpc)
+    owner = _settled_owner(reader, vpc)
     if vpc is None or owner is None:
         return
     network = _living(reader, owner)
@@ -90,9 +97,11 @@ def _abandoned(reader: Reader, vpc: Vpc, owner: Owner) -> Iterator[Item]:
     remaining = tuple(one.metadata.name for one in namespaces if one is not None and not one.metadata.deleting)
     yield from objects.bindings(vpc, existing.subnets_of(reader, owner).values(), vpc.spec.default_subnet, remaining)
     if _has_addresses(reader, owner):
+        subnets = existing.subnets_of(reader, owner).values()
+        holders = [words for subnet in subnets for words in existing.holder_names(reader, subnet.metadata.name)]
         message = (
-            f"TenantNetwork {owner.key} is gone, and the VPC is deleted when its last address is released:"
-            f" to keep it, remove or correct the label {tenant_objects.OWNER_UID} of all its objects"
+            f"TenantNetwork {owner.key} is gone, and its VPC goes after {abridged(holders, existing.MAX_HOLDERS)}:"
+            f" to keep it, create the network again, or remove the label {tenant_objects.OWNER_UID} of all its objects"
         )
         yield Event("Vpc", vpc.metadata.name, "Warning", "TenantNetworkGone", message)
 
@@ -106,7 +115,7 @@ def _lacks_subnet(reader: Reader, value: Any, owner: Owner) -> bool:
 
 def _rule(reader: Reader, name: str) -> Iterator[Item]:
     rule = reader.get(RULE, name)
-    owner = owner_of(rule)
+    owner = _settled_owner(reader, rule)
     if owner is None:
         return
     network = _living(reader, owner)
@@ -118,7 +127,7 @@ def _rule(reader: Reader, name: str) -> Iterator[Item]:
 
 def _attachment(reader: Reader, key: str) -> Iterator[Item]:
     attachment = reader.get(ATTACHMENT, key)
-    owner = owner_of(attachment)
+    owner = _settled_owner(reader, attachment)
     if owner is not None and _lacks_subnet(reader, attachment, owner):
         yield _delete(ATTACHMENT, key)
 
@@ -154,7 +163,7 @@ def _age(subnet: Subnet) -> tuple[str, str]:
 
 def _allocated_prefixes(subnet: Subnet) -> list[list[str]]:
     """Return, for each allocated CIDR of a Subnet, the index keys of its supernets from /0 to the CIDR itself."""
-    request = existing.request_of(subnet) if owner_of(subnet) is not None else None
+    request = tenant_objects.request_of(subnet) if owner_of(subnet) is not None else None
     if request is None or request.cidr:
         return []
     keys = []

@@ -6,24 +6,22 @@ This is a separate unit, so that allocating an address does not compile the netw
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Any, Final
+from typing import Any
 
 from ovnbridge.compile.access.sharing import IMPORT_FAILED, import_problems
 from ovnbridge.compile.addresses.claim import REFUSED
 from ovnbridge.compile.indexes import SUBNETS_IN_USE_BY_NAMESPACE
 from ovnbridge.compile.options import options, unknown
-from ovnbridge.compile.subnets.view import holders_of
-from ovnbridge.compile.tenants import existing, members, objects, problems
+from ovnbridge.compile.tenants import existing, members, objects, problems, succession
 from ovnbridge.compile.tenants.design import Design, design_of
 from ovnbridge.compile.tenants.existing import ATTACHMENT, KIND, RULE, Network
 from ovnbridge.compile.tenants.problems import ASK, Problem
-from ovnbridge.compile.vpcs import external
-from ovnbridge.engine.items import Event, Fault, Item, Status, presentable, warning
+from ovnbridge.compile.vpcs import cluster_dns, external, platform
+from ovnbridge.engine.items import Annotations, Event, Fault, Item, Status, presentable, warning
 from ovnbridge.engine.reader import Reader
-from ovnbridge.ipam import SubnetUsage
 from ovnbridge.ipam.prefixes import EXHAUSTED
 from ovnbridge.model import address, cluster_access, tenant_objects
-from ovnbridge.model.crd.address import IP
+from ovnbridge.model.address_record import ADDRESSES, AddressRecord, address_record
 from ovnbridge.model.crd.base import Condition
 from ovnbridge.model.crd.ovn_nat import OvnEip
 from ovnbridge.model.crd.subnet import Subnet
@@ -32,8 +30,6 @@ from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.names import OVN_PROVIDER, abridged
 from ovnbridge.model.tenant_objects import owner_of
 
-_MAX_HOLDERS: Final = 10
-
 
 def report(reader: Reader, key: str) -> Iterator[Item]:
     """Yield the status and the events of one TenantNetwork."""
@@ -41,7 +37,7 @@ def report(reader: Reader, key: str) -> Iterator[Item]:
     if network is None:
         return
     if network.resource.metadata.deleting:
-        if not existing.objects_of(reader, network.owner):
+        if not existing.objects_of(reader, network.owner) or succession.leaves_objects(reader, network):
             return
         shown, found = network, [_deletion_problem(reader, network)]
     elif network.is_guest:
@@ -52,6 +48,7 @@ def report(reader: Reader, key: str) -> Iterator[Item]:
         found = found or list(_object_problems(reader, network, design))[:1]
         yield from _remarks(reader, network, design)
         yield from _failed_imports(reader, network)
+        yield from _record_addresses(reader, network)
     if found:
         event = warning(KIND, key, found[0].reason, *(problem.fault for problem in found))
         ready = Condition(type="Ready", status="False", reason=event.reason, message=event.message)
@@ -84,7 +81,7 @@ def _as_guest(reader: Reader, guest: Network) -> tuple[Network, list[Problem]]:
 def _pool_problems(reader: Reader, network: Network, design: Design) -> Iterator[Problem]:
     for new in design.new_subnets:
         if choices := reader.get(EXHAUSTED, tenant_objects.subnet_name(network.key, new.entry.name)):
-            lack = f"NetworkClass {network.class_name} has no free /{choices[0].length} for subnet {new.entry.name}"
+            lack = f"NetworkClass {network.class_name} has no free /{choices[-1].length} for subnet {new.entry.name}"
             message = f"{lack}: request a smaller subnet, or {ASK} for a larger pool"
             yield problems.blocked(problems.POOL_EXHAUSTED, "spec.subnets", message)
 
@@ -149,32 +146,18 @@ def _missing(reader: Reader, network: Network, kind: str, key: str) -> Iterator[
 
 
 def _deletion_problem(reader: Reader, network: Network) -> Problem:
-    holders = [words for subnet in network.subnets.values() for words in _holders(reader, subnet.metadata.name)]
+    holders = [
+        words for subnet in network.subnets.values() for words in existing.holder_names(reader, subnet.metadata.name)
+    ]
     if holders:
         users = {
             user for subnet in network.subnets.values() for user in existing.users_of(reader, subnet.metadata.name)
         }
         advice = "delete them, or ask their owners to" if users - {network.owner.namespace} else "delete them"
-        message = f"the deletion waits for the addresses of {abridged(holders, _MAX_HOLDERS)}: {advice}"
+        message = f"the deletion waits for the addresses of {abridged(holders, existing.MAX_HOLDERS)}: {advice}"
         return problems.blocked(problems.DELETING, "", message)
     remains = [f"{kind} {key}" for kind, key in existing.objects_of(reader, network.owner)]
     return problems.pending(f"the deletion waits for {abridged(remains)}. If this lasts, {ASK}", problems.DELETING)
-
-
-def _holders(reader: Reader, subnet: str) -> list[str]:
-    """Name the objects that have addresses in a Subnet. Many are named by namespace, so that each is not read."""
-    usage = reader.get(SubnetUsage, subnet)
-    if usage is not None and usage.using > _MAX_HOLDERS and (namespaces := existing.users_of(reader, subnet)):
-        return [f"the pods and machines of namespace {namespace}" for namespace in namespaces]
-    return [_holder(reader, kind, key) for kind, keys in holders_of(reader, subnet).items() for key in keys]
-
-
-def _holder(reader: Reader, kind: str, key: str) -> str:
-    ip = reader.get(IP, key) if kind == "IP" else None
-    if ip is None or not ip.spec.namespace:
-        return f"{kind} {key}"
-    noun = {"": "pod", "StatefulSet": "StatefulSet pod"}.get(ip.spec.pod_type, ip.spec.pod_type)
-    return f"{noun} {ip.spec.namespace}/{ip.spec.pod_name}"
 
 
 # -- What works, and may surprise
@@ -186,7 +169,7 @@ def _remarks(reader: Reader, network: Network, design: Design) -> Iterator[Event
     for name, subnet in network.subnets.items():
         former.update(set(existing.users_of(reader, subnet.metadata.name)) - members_now)
         if name in design.removed and reader.query(existing.is_in_use, subnet.metadata.name):
-            holders = abridged(_holders(reader, subnet.metadata.name))
+            holders = abridged(existing.holder_names(reader, subnet.metadata.name))
             message = f"the removed subnet {name} stays while it has the addresses of {holders}: delete them"
             yield warning(KIND, network.key, "SubnetInUse", Fault("spec.subnets", message, yields=True))
     former.discard(options(reader).namespace)  # An administrator's gateway or VpcDns has its pods there.
@@ -212,13 +195,33 @@ def _pods_elsewhere(reader: Reader, network: Network, shown: Network) -> Iterato
 # -- The status
 
 
+def _record_addresses(reader: Reader, network: Network) -> Iterator[Item]:
+    """Write the addresses into the annotation that a backup keeps. What is not allocated yet stays as recorded."""
+    if network.vpc is None:
+        return
+    spec = network.resource.spec
+    former = address_record(network.resource)
+    cidrs = {**former.subnets, **{name: subnet.spec.cidr_block for name, subnet in network.subnets.items()}}
+    egress = ",".join(_egress_addresses(reader, network)) or former.egress
+    record = AddressRecord(
+        subnets={entry.name: cidrs[entry.name] for entry in spec.subnets if entry.name in cidrs},
+        egress=egress if spec.egress == DEDICATED_EGRESS else "",
+    )
+    yield Annotations(KIND, network.key, {ADDRESSES: record.text})
+
+
 def _status(reader: Reader, network: Network, ready: Condition, *, with_guests: bool) -> TenantNetworkStatus:
     if network.vpc is None:
         return TenantNetworkStatus(conditions=(ready,))
     conditions = [ready]
-    if access := _condition(reader.get(Vpc, network.vpc.metadata.name), cluster_access.CONDITION):
-        message = presentable(access.message)
-        conditions.append(Condition(type=access.type, status=access.status, reason=access.reason, message=message))
+    for name in (cluster_access.CONDITION, cluster_dns.CONDITION, platform.CONDITION):
+        if of_vpc := _condition(reader.get(Vpc, network.vpc.metadata.name), name):
+            message = presentable(of_vpc.message)
+            conditions.append(Condition(type=name, status=of_vpc.status, reason=of_vpc.reason, message=message))
+    if network.recorded(cluster_access.IMPORTS):
+        message = presentable("; ".join(reader.query(import_problems, network.vpc.metadata.name)))
+        status, reason = ("False", IMPORT_FAILED) if message else ("True", "Imported")
+        conditions.append(Condition(type="Imports", status=status, reason=reason, message=message))
     primary = network.vpc.spec.default_subnet
     subnets = (_subnet_status(reader, network, name, subnet) for name, subnet in network.subnets.items())
     return TenantNetworkStatus(

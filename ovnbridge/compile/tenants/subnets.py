@@ -11,10 +11,12 @@ from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.tenants import classes, existing, problems, ranges
 from ovnbridge.compile.tenants.existing import Network
 from ovnbridge.compile.tenants.problems import ASK, Problem
+from ovnbridge.compile.vpcs import platform
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import IndexName
 from ovnbridge.ipam.prefixes import PrefixChoice
 from ovnbridge.model import address, tenant_objects
+from ovnbridge.model.address_record import address_record
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.tenant import DNS_LABEL, MAX_SUBNET_NAME_LENGTH, NetworkClassSpec, TenantNetwork, TenantSubnet
 from ovnbridge.model.kube import NetworkAttachmentDefinition
@@ -85,7 +87,7 @@ def _edit_problem(subnet: Subnet, entry: TenantSubnet, field: str) -> Problem | 
     """Return why an entry does not describe the Subnet that it already has."""
     if subnet.metadata.deleting:
         return problems.pending(f"subnet {entry.name} is created again when its last address has been released")
-    request = existing.request_of(subnet)
+    request = tenant_objects.request_of(subnet)
     if request is None or request == entry:
         return None
     # An entry may spell out the CIDR or the size that it was given.
@@ -115,7 +117,7 @@ def _new_subnet(
     if problem := _count_problem(network, spec, len(earlier)) or _name_problem(reader, network, entry, field):
         return problem
     if not entry.cidr:
-        return _from_pools(network.class_name, spec, entry, field)
+        return _from_pools(network, spec, entry, field)
     chosen = _chosen(entry.cidr)
     if isinstance(chosen, str):
         return _invalid(f"{field}.cidr", chosen)
@@ -171,7 +173,9 @@ _NAMES: Final[IndexName[tuple[str, str]]] = IndexName("tenant-attachment-names")
 ATTACHMENT_NAMES: Final = _NAMES.catalogue(existing.KIND, _attachment_names)
 
 
-def _from_pools(class_name: str, spec: NetworkClassSpec, entry: TenantSubnet, field: str) -> NewSubnet | Problem:
+def _from_pools(network: Network, spec: NetworkClassSpec, entry: TenantSubnet, field: str) -> NewSubnet | Problem:
+    class_name = network.class_name
+    recorded = address_record(network.resource).subnets.get(entry.name, "")
     pools = classes.pools_of(spec)
     if not pools:
         advice = f"set cidr to a part of {abridged(spec.allowed_cidrs, 10)}"
@@ -185,7 +189,8 @@ def _from_pools(class_name: str, spec: NetworkClassSpec, entry: TenantSubnet, fi
         longest = ranges.MAX_PREFIX_LENGTH[version]
         fitting = [pool for pool in of_family if not length or pool.shortest_length <= length <= longest]
         if fitting:
-            families.append(tuple(PrefixChoice(str(pool.network), length or pool.default_length) for pool in fitting))
+            anywhere = (PrefixChoice(str(pool.network), length or pool.default_length) for pool in fitting)
+            families.append((*_former_prefix(recorded, fitting, length), *anywhere))
         elif of_family:
             shortest = min(pool.shortest_length for pool in of_family)
             message = f"NetworkClass {class_name} does not allow {name} {length}: use {shortest} to {longest}"
@@ -194,6 +199,15 @@ def _from_pools(class_name: str, spec: NetworkClassSpec, entry: TenantSubnet, fi
             message = f"NetworkClass {class_name} has no IPv{version} pool: remove {name}"
             return _not_permitted(f"{field}.{name}", message)
     return NewSubnet(entry, families=tuple(families))
+
+
+def _former_prefix(recorded: str, pools: list[classes.Pool], length: int) -> Iterator[PrefixChoice]:
+    """Yield the recorded CIDR, if the entry could ask one of these pools for its size."""
+    for former in map(ranges.parsed, recorded.split(",")[:2]):
+        if isinstance(former, str) or length not in (0, former.prefixlen):
+            continue
+        if any(ranges.is_inside(former, pool.network) and former.prefixlen >= pool.shortest_length for pool in pools):
+            yield PrefixChoice(str(former), former.prefixlen)
 
 
 def _chosen(text: str) -> list[address.Network] | str:
@@ -221,6 +235,8 @@ def _range_problem(reader: Reader, class_name: str, spec: NetworkClassSpec, cidr
     for pool in reader.query(classes.all_pools):
         if pool.version == cidr.version and pool.overlaps(cidr):
             return f"{cidr} overlaps {pool}, from which CIDRs are allocated: use another CIDR"
+    if platform.may_reach(reader, str(cidr)):
+        return f"{cidr} overlaps a network that the platform reaches: use another CIDR"
     return None
 
 

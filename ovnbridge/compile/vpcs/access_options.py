@@ -24,8 +24,18 @@ class AccessOptions(msgspec.Struct, frozen=True, kw_only=True):
     ] = ("100.65.0.0/29", "fd00:100:65::/125")
     shared_services: Annotated[
         tuple[str, ...],
-        Option("Services, as namespace/name, that every VPC with cluster access reaches (ovnbridge only)"),
+        Option(
+            "Services, as namespace/name, that every VPC with cluster access reaches; kube-system/kube-dns stands"
+            " for the cluster's DNS under any name (ovnbridge only)"
+        ),
     ] = ("default/kubernetes", "kube-system/kube-dns")
+    share_endpoints: Annotated[
+        bool,
+        Option(
+            "let the grant of a Service cover its endpoints, because another program, such as Cilium, translates"
+            " cluster IPs first; --enable-lb=false implies it (ovnbridge only)"
+        ),
+    ] = False
 
 
 def flag_problems(given: AccessOptions) -> Iterator[str]:

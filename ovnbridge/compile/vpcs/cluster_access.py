@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Final
 
+from msgspec.structs import replace
+
 from ovnbridge.compile import priorities
 from ovnbridge.compile.indexes import filtered_index
 from ovnbridge.compile.options import options, options_of, ours, router_mac, service_cidrs
@@ -17,6 +19,7 @@ from ovnbridge.compile.rows import marked, router_policy, router_port, switch_po
 from ovnbridge.compile.subnets.foreign import is_external
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view, subnets_of_vpc
+from ovnbridge.compile.vpcs import cluster_dns
 from ovnbridge.compile.vpcs.access_options import AccessOptions, flag_problems, is_service_key
 from ovnbridge.compile.vpcs.cluster_ranges import Use, overlapping
 from ovnbridge.compile.vpcs.mtu import link_limit
@@ -90,12 +93,20 @@ def imports(reader: Reader, name: str) -> tuple[str, ...]:
     return tuple(filter(is_service_key, entries(reader.query(_annotation, name, IMPORTS))))
 
 
+def foreign_services(reader: Reader, name: str) -> tuple[str, ...]:
+    """Return the Services that all VPCs share, and those that this one imports."""
+    if not reader.query(has_access, name):
+        return ()
+    return tuple(dict.fromkeys((*reader.query(cluster_dns.shared_services), *reader.query(imports, name))))
+
+
 def is_served(view: SubnetView) -> bool:
     """Return whether cluster access covers a subnet of such a VPC. An underlay subnet has its physical network."""
     return view.is_ovn and view.logical and not view.vlan
 
 
-def _served_subnets(reader: Reader, name: str) -> Iterator[SubnetView]:
+def served_subnets(reader: Reader, name: str) -> Iterator[SubnetView]:
+    """Return the subnets of a VPC that `is_served` covers."""
     views = (reader.query(subnet_view, subnet) for subnet in reader.query(subnets_of_vpc, name))
     return (view for view in views if view is not None and is_served(view))
 
@@ -125,9 +136,9 @@ def node_families(reader: Reader) -> frozenset[int]:
 
 
 def service_routes(reader: Reader, name: str) -> Iterator[tuple[str, str]]:
-    """Yield each Service CIDR with its next hop. That is the link, also in a VPC with a default route of its own."""
+    """Yield each Service CIDR and DNS cache with its next hop: the link, also in a VPC with its own default route."""
     for link in reader.query(routed_links, name):
-        for cidr in reader.query(service_cidrs):
+        for cidr in (*reader.query(service_cidrs), *reader.query(cluster_dns.cache_addresses)):
             if address.family(cidr) == link.version:
                 yield address.normalise(cidr), link.node
 
@@ -178,17 +189,11 @@ def subnet_problem(reader: Reader, name: str) -> str:
 
 def _cluster_problem(reader: Reader) -> str:
     """Return what keeps cluster access from working in every VPC, or "". Memoised query."""
-    opts = options(reader)
     for cidr in options_of(reader, AccessOptions).vpc_link_cidr:
         for used in reader.query(overlapping, cidr):
             if used.use in (Use.SERVICES, Use.SUBNET, Use.NODE):
                 advice = "set the flag to unused addresses"
                 return f"--vpc-link-cidr {cidr} overlaps {used.network}, which the cluster uses: {advice}"
-    if opts.node_local_dns_ip:
-        return (
-            f"pods of the VPC cannot reach the node-local DNS cache at {opts.node_local_dns_ip}:"
-            " name the cluster IP of a Service in --shared-services in their dnsConfig"
-        )
     return ""
 
 
@@ -197,19 +202,23 @@ def _faults(reader: Reader, name: str) -> Iterator[Fault]:
         yield annotation_fault(CLUSTER_ACCESS, refusal)
     elif reader.query(has_access, name):
         field = f"metadata.annotations[{CLUSTER_ACCESS}]"
-        problems = [reader.query(subnet_problem, view.name) for view in _served_subnets(reader, name)]
+        problems = [reader.query(subnet_problem, view.name) for view in served_subnets(reader, name)]
+        if not problems and any(reader.query(subnet_view, subnet) for subnet in reader.query(subnets_of_vpc, name)):
+            problems.append("cluster access covers only overlay subnets, and the VPC has none: add one")
         for problem in filter(None, (reader.query(_cluster_problem), *problems)):
             yield Fault(field, problem, yields=True)
 
 
 def conditions(reader: Reader, name: str, present: Iterable[Condition]) -> tuple[Condition, ...]:
-    """Return a Vpc's conditions, with `ClusterAccess` if it asks for that."""
-    others = tuple(condition for condition in present if condition.type != CONDITION)
+    """Return a Vpc's conditions, with `ClusterAccess` and `DNS` if it asks for that."""
+    others = tuple(condition for condition in present if condition.type not in (CONDITION, cluster_dns.CONDITION))
     if reader.query(_annotation, name, CLUSTER_ACCESS) in ("", "false"):
         return others
     message = presentable("; ".join(fault.message for fault in _faults(reader, name)))
     status, reason = ("False", FAILED) if message else ("True", "Connected")
-    return (*others, Condition(type=CONDITION, status=status, reason=reason, message=message))
+    access = Condition(type=CONDITION, status=status, reason=reason, message=message)
+    dns = replace(access, type=cluster_dns.CONDITION) if message else reader.query(cluster_dns.condition)
+    return (*others, access, dns)
 
 
 def _vpc(reader: Reader, name: str) -> Iterator[Item]:

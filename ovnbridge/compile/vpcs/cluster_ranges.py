@@ -5,6 +5,7 @@ A tenant's subnet and endpoints keep off them, the allocator skips them, and a c
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections.abc import Iterator
 from enum import Enum
 from typing import Final, NamedTuple
@@ -47,6 +48,11 @@ class Range(NamedTuple):
     network: address.Network
     use: Use
 
+    @property
+    def is_skipped_in_pools(self) -> bool:
+        """Whether a class's pool may contain the range. Others can add such a one at any time."""
+        return self.use in (Use.REMOTE, Use.HOST_NETWORK)
+
     def __str__(self) -> str:
         return str(self.use.value.format(self.network))
 
@@ -59,10 +65,25 @@ def cluster_ranges(reader: Reader) -> tuple[Range, ...]:
 
 def overlapping(reader: Reader, cidr_block: str) -> tuple[Range, ...]:
     """Return the ranges that an address, a CIDR or a list of them overlaps. Memoised query."""
+    ranges = reader.query(cluster_ranges)
     found: list[Range] = []
     for network in map(address.network, address.prefixes(cidr_block)):
-        found += (entry for entry in reader.query(cluster_ranges) if entry.network.overlaps(network))
+        positions: list[int] = []
+        for (version, size), starts in reader.query(_by_size).items():
+            if version == network.version:
+                first = bisect_left(starts, (int(network.network_address) - size + 1,))
+                end = bisect_left(starts, (int(network.broadcast_address) + 1,))
+                positions += (position for _, position in starts[first:end])
+        found += (ranges[position] for position in sorted(positions))
     return tuple(found)
+
+
+def _by_size(reader: Reader) -> dict[tuple[int, int], list[tuple[int, int]]]:
+    """Return, by family and size, the first address and the position of each range, in order. Memoised query."""
+    starts: dict[tuple[int, int], list[tuple[int, int]]] = {}
+    for position, (network, _) in enumerate(reader.query(cluster_ranges)):
+        starts.setdefault((network.version, network.num_addresses), []).append((int(network.network_address), position))
+    return {kind: sorted(of_kind) for kind, of_kind in starts.items()}
 
 
 def _entries(reader: Reader) -> Iterator[tuple[str, Use]]:

@@ -22,6 +22,7 @@ from ovnbridge.compile.vpcs import (
     external,
     load_balancers,
     peering,
+    platform,
     routes,
     shared_switch,
 )
@@ -176,6 +177,7 @@ def _status(reader: Reader, vpc: Vpc, opts: Options, subnets: list[str], peered:
             names[f"{protocol}_load_balancer"] = opts.load_balancer(name, protocol, False)
             names[f"{protocol}_session_load_balancer"] = opts.load_balancer(name, protocol, True)
     conditions = cluster_access.conditions(reader, name, external.conditions(reader, vpc, opts))
+    conditions = platform.conditions(reader, vpc, conditions)
     conditions = evpn_status.conditions(reader, Owner("Vpc", name), conditions)
     value = VpcStatus(
         conditions=with_condition(reader, vpc, conditions),

@@ -2,6 +2,9 @@
 
 Requests from other clusters enter at that node, so the replies of every subnet must leave through it. The controller
 also publishes the remote CIDRs, which the node agents exempt from SNAT (`node/compile/outgoing.py`).
+
+With Globalnet, all clusters may have equal CIDRs, and an Endpoint lists only its cluster's global one. Submariner's own
+routes then lead to the gateway. This cluster's global CIDR counts as remote too, so that tenants keep off it.
 """
 
 from __future__ import annotations
@@ -24,11 +27,29 @@ from ovnbridge.engine.items import Event, Item
 from ovnbridge.engine.option import Option
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.stored import with_id
+from ovnbridge.engine.world import Catalogue
 from ovnbridge.model import address
 from ovnbridge.model.crd.vpc import Vpc
-from ovnbridge.model.submariner import ENDPOINT, REMOTE_CIDRS, Endpoint
+from ovnbridge.model.meta import ObjectMeta
+from ovnbridge.model.submariner import (
+    CLUSTER,
+    COPIED_FROM,
+    ENDPOINT,
+    GATEWAY,
+    GLOBAL_INGRESS_IP,
+    REMOTE_CIDRS,
+    Cluster,
+    Endpoint,
+    Gateway,
+    GlobalIngressIP,
+)
 
 _MARK: Final = "submariner"
+_GLOBAL_IPS: Final = Catalogue(
+    "global-ips",
+    GLOBAL_INGRESS_IP.kind,
+    lambda found: ((found.metadata.namespace, found.status.allocated_ip), ("", found.metadata.namespace)),
+)
 
 
 class SubmarinerOptions(msgspec.Struct, frozen=True):
@@ -64,12 +85,45 @@ def _cidrs(endpoint: Endpoint) -> list[str]:
     return [address.normalise(cidr) for cidr in endpoint.spec.subnets or () if address.family(cidr)]
 
 
+def _own_ids(reader: Reader) -> frozenset[str]:
+    """Return this cluster's ID, as its Gateways report it. Memoised query."""
+    gateways = (gateway for gateway in reader.all(Gateway) if _is_submariners(reader, gateway.metadata))
+    return frozenset(gateway.status.local_endpoint.cluster_id for gateway in gateways) - {""}
+
+
+def _is_submariners(reader: Reader, meta: ObjectMeta) -> bool:
+    return meta.namespace == options_of(reader, SubmarinerOptions).submariner_namespace
+
+
+def _is_copy(reader: Reader, found: Endpoint | Cluster) -> bool:
+    """Return whether an object is known to describe another cluster."""
+    own_ids = reader.query(_own_ids)
+    return found.spec.cluster_id not in own_ids if own_ids else bool(found.metadata.label(COPIED_FROM))
+
+
+def _clusters_of_set(reader: Reader) -> list[Cluster]:
+    return [cluster for cluster in reader.all(Cluster) if _is_submariners(reader, cluster.metadata)]
+
+
+def namespaces_with_global_ips(reader: Reader) -> list[str]:
+    """Return the namespaces that export Services with Globalnet."""
+    return reader.by(_GLOBAL_IPS.name, "")
+
+
+def global_ips(reader: Reader, namespace: str) -> tuple[str, ...]:
+    """Return the addresses that Globalnet has allocated to a namespace, which may have them as `externalIPs`."""
+    hosts = list(filter(address.host_family, reader.by(_GLOBAL_IPS.name, namespace)))
+    own = [cluster for cluster in _clusters_of_set(reader) if not _is_copy(reader, cluster)] if hosts else []
+    cidrs = [cidr for cluster in own for cidr in cluster.spec.global_cidr or ()]
+    return tuple(host for host in hosts if any(address.valid_and_contains(cidr, host) for cidr in cidrs))
+
+
 def _gateway_node(reader: Reader, endpoint: Endpoint) -> NodeView | None:
     """Return the node of an Endpoint of this cluster, or None for another cluster's.
 
     Host names and node addresses can repeat in other clusters, so the Endpoint must also list CIDRs of this one.
     """
-    if not any(_local_overlap(reader, cidr) for cidr in _cidrs(endpoint)):
+    if _is_copy(reader, endpoint) or not any(_local_overlap(reader, cidr) for cidr in _cidrs(endpoint)):
         return None
     views = (reader.query(node_view, name) for name in reader.query(node_names))
     nodes = [node for node in views if node is not None]
@@ -85,8 +139,7 @@ def _warning(endpoint: Endpoint, reason: str, message: str) -> Event:
 
 
 def _endpoints(reader: Reader) -> list[Endpoint]:
-    namespace = options_of(reader, SubmarinerOptions).submariner_namespace
-    endpoints = [endpoint for endpoint in reader.all(Endpoint) if endpoint.metadata.namespace == namespace]
+    endpoints = [endpoint for endpoint in reader.all(Endpoint) if _is_submariners(reader, endpoint.metadata)]
     # After a failover, the previous gateway's Endpoint can exist for a moment. The newest one is active.
     return sorted(endpoints, key=lambda endpoint: endpoint.metadata.creation_timestamp, reverse=True)
 
@@ -111,7 +164,17 @@ def _remote_cidrs(reader: Reader) -> tuple[set[str], list[Event]]:
             else:
                 remote.add(address.normalise(text))
                 warnings += _link_overlaps(reader, endpoint, address.normalise(text))
-    return remote, warnings
+    return remote.union(_cidrs_in_failover(reader, endpoints)), warnings
+
+
+def _cidrs_in_failover(reader: Reader, endpoints: list[Endpoint]) -> Iterator[str]:
+    """Yield the CIDRs of the clusters without an Endpoint. Submariner deletes the old one before it has a new one."""
+    with_gateway = {endpoint.spec.cluster_id for endpoint in endpoints}
+    for cluster in _clusters_of_set(reader):
+        spec = cluster.spec
+        if spec.cluster_id not in with_gateway and (spec.global_cidr or _is_copy(reader, cluster)):
+            texts = spec.global_cidr or (*(spec.cluster_cidr or ()), *(spec.service_cidr or ()))
+            yield from (cidr for cidr in address.prefixes(",".join(texts)) if not _local_overlap(reader, cidr))
 
 
 def _link_overlaps(reader: Reader, endpoint: Endpoint, cidr: str) -> Iterator[Event]:
@@ -135,6 +198,18 @@ def _clusters(reader: Reader, _: str) -> Iterator[Item]:
     local, gateway = _active_gateway(reader, _endpoints(reader))
     if local is not None and gateway is not None and reader.get(Vpc, opts.cluster_router) is not None:
         yield from _reroute(opts, local, gateway, remote)
+        yield from _unlisted_subnets(reader, local)
+
+
+def _unlisted_subnets(reader: Reader, local: Endpoint) -> Iterator[Event]:
+    opts = options(reader)
+    for name in reader.query(subnets_of_vpc, opts.cluster_router):
+        view = reader.query(subnet_view, name)
+        if view is None or not view.is_ovn or view.vlan or name == opts.node_switch:
+            continue
+        if not any(address.overlaps(view.cidr_block, cidr) for cidr in _cidrs(local)):
+            message = f"Submariner does not connect the subnet: add {view.cidr_block} to `subctl join --clustercidr`"
+            yield Event("Subnet", name, "Warning", "NotInClusterSet", message)
 
 
 def _active_gateway(reader: Reader, endpoints: list[Endpoint]) -> tuple[Endpoint, NodeView] | tuple[None, None]:
@@ -169,7 +244,13 @@ def _remote_text(reader: Reader, most_bytes: int) -> Text:
 MESSAGE: Final = Message(REMOTE_CIDRS, _remote_text)
 FEATURE = Feature(
     name="submariner",
-    kinds=(Kind(ENDPOINT, Endpoint, optional=True),),
+    kinds=(
+        Kind(ENDPOINT, Endpoint, optional=True),
+        Kind(GATEWAY, Gateway, optional=True),
+        Kind(CLUSTER, Cluster, optional=True),
+        Kind(GLOBAL_INGRESS_IP, GlobalIngressIP, optional=True),
+    ),
+    indexes=(_GLOBAL_IPS,),
     units=(Unit("submariner", "Options", _clusters),),
     owns={"Logical_Router_Policy": marked_with(_MARK)},
     options=SubmarinerOptions,

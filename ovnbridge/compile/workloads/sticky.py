@@ -13,6 +13,7 @@ from ovnbridge.compile.addresses.ippool import pool_facts
 from ovnbridge.compile.lease import STICKY, address_columns, lease_of, lease_value
 from ovnbridge.compile.options import options, unknown
 from ovnbridge.compile.rows import switch_port
+from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.compile.workloads import forwarding
 from ovnbridge.compile.workloads.holder import (
@@ -40,6 +41,7 @@ from ovnbridge.model.ovn import Value
 from ovnbridge.model.resource import STATEFUL_SET as STATEFUL_SETS
 from ovnbridge.model.resource import VIRTUAL_MACHINE as VIRTUAL_MACHINES
 from ovnbridge.model.resource import VIRTUAL_MACHINE_INSTANCE as INSTANCES
+from ovnbridge.model.tenant_objects import owner_of
 
 
 def keeps_address(reader: Reader, owner: str) -> bool:
@@ -96,7 +98,17 @@ def _subnet_is_available(reader: Reader, lease: IP, annotations: Mapping[str, st
     pool = reader.query(pool_facts, named) if named and address.host_family(named) is None else None
     if pool is not None and pool.subnet == spec.subnet:
         return True
-    return spec.subnet in reader.query(namespace_subnets, spec.namespace)
+    return spec.subnet in reader.query(namespace_subnets, spec.namespace) or _is_in_own_network(reader, lease)
+
+
+def _is_in_own_network(reader: Reader, lease: IP) -> bool:
+    """Return whether an address is in the primary subnet of its namespace's network, which may have been pruned."""
+    subnet = reader.query(described, lease.spec.subnet)
+    vpc = reader.get(Vpc, subnet.spec.vpc) if subnet is not None else None
+    owner = owner_of(vpc)
+    if vpc is None or owner is None:
+        return False
+    return owner.namespace == lease.spec.namespace and vpc.spec.default_subnet == lease.spec.subnet
 
 
 def _requests_own_address(lease: IP, annotations: Mapping[str, str]) -> bool:

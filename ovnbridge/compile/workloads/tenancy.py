@@ -12,6 +12,8 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
+from msgspec.structs import replace
+
 from ovnbridge.compile.addresses.ippool import pool_facts
 from ovnbridge.compile.announcement import POLICIES
 from ovnbridge.compile.bounds import listed
@@ -22,6 +24,7 @@ from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view
 from ovnbridge.compile.vpcs.isolation import has_foreign_vpc, same_vlan
 from ovnbridge.compile.vpcs.router import vpc_of_namespace
+from ovnbridge.compile.vpcs.submariner import global_ips
 from ovnbridge.compile.workloads.namespace import namespace_subnets
 from ovnbridge.compile.workloads.networks import NETWORKS, Net, attached_subnet
 from ovnbridge.compile.workloads.tenant_namespaces import requires_network
@@ -56,11 +59,12 @@ MAC_ADDRESSES: Final = "ovnbridge.io/mac-addresses"
 
 
 def granted(reader: Reader, namespace: str) -> Grants:
-    """Return what an administrator has granted to a namespace. Memoised query."""
+    """Return what an administrator, or Globalnet, has granted to a namespace. Memoised query."""
     if options(reader).tenancy != STRICT:
         return EVERYTHING
     resource = reader.get(Namespace, namespace)
-    return grants_of(resource) if resource is not None else NOTHING
+    grants = grants_of(resource) if resource is not None else NOTHING
+    return replace(grants, external_ips=(*grants.external_ips, *global_ips(reader, namespace)))
 
 
 def restricted(reader: Reader, namespace: str) -> bool:
@@ -257,7 +261,14 @@ def private_pool_problem(reader: Reader, namespace: str, subnet: str, host: str)
     resource = reader.query(described, subnet)
     if resource is None or not counts_only_in_vpc(resource, options(reader).cluster_router):
         return ""
-    if reader.query(granted, namespace).may_take(host):
+    # The allocator chooses the address of the other family, so the grant must have all of those.
+    others = (
+        net
+        for net in map(address.network, address.prefixes(resource.spec.cidr_block))
+        if net.version != address.family(host)
+    )
+    ends = [str(end) for net in others for end in (net[0], net[-1])]
+    if all(map(reader.query(granted, namespace).may_take, (host, *ends))):
         return ""
     return (
         f"the addresses of subnet {subnet} count only in its VPC, so a LoadBalancer cannot have one:"
@@ -267,10 +278,7 @@ def private_pool_problem(reader: Reader, namespace: str, subnet: str, host: str)
 
 def is_excluded(view: SubnetView, host: str) -> bool:
     """Return whether an address is in a subnet's `excludeIps`."""
-    version = address.host_family(host)
-    number = address.number_of(host)
-    spans = filter(None, map(address.span, view.exclude_ips))
-    return any(family == version and low <= number <= high for family, low, high in spans)
+    return address.is_among(host, view.exclude_ips)
 
 
 def has_alone(reader: Reader, namespace: str, subnet: str) -> bool:

@@ -10,7 +10,7 @@ from ovnbridge.controller.flow_names import frontends
 from ovnbridge.engine.messages import message_text
 from ovnbridge.engine.world import Index, World
 from ovnbridge.model import address
-from ovnbridge.model.cluster_access import CLUSTER_RECORD, links_in
+from ovnbridge.model.cluster_access import CLUSTER_RECORD, SUBNET_RECORD, SubnetAccess, decoded, links_in
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.vpc import Vpc
@@ -74,11 +74,11 @@ class Directory:
     def endpoint(self, text: str, port: int, subnet: str, time: float) -> Endpoint:
         """Name an address that a switch saw. VPCs can reuse addresses, so only its own and the peered ones count."""
         vpc = self.vpc(subnet)
-        own = subnet if not vpc else self._subnet_of(vpc, text)
+        own = subnet if not vpc else self._subnet_of(vpc, text) or self._across_grant(subnet, text)
         holder = self._holder(text, own, time) if own else None
         if holder is not None:
             return pod_endpoint(holder, text, port)
-        node = self._node(text, own) if vpc == self._default_vpc or not own else ""
+        node = self._node(text, own) if self._default_vpc in (vpc, self.vpc(own)) or not own else ""
         if vpc != self._default_vpc and not own:
             node = self._link_names().get(text, node)
         return Endpoint(
@@ -91,6 +91,17 @@ class Directory:
             services=() if own else frontends.services_at(self._world, text),
             eip=frontends.eip_at(self._world, text, own),
         )
+
+    def _across_grant(self, subnet: str, text: str) -> str:
+        """Find the subnet of the other end of a connection between a platform and a tenant's pod."""
+        if self.vpc(subnet) == self._default_vpc:
+            return next((ip.spec.subnet for ip in self._ips(text) if self._platform(ip.spec.subnet)), "")
+        return self._subnet_of(self._default_vpc, text) if self._platform(subnet) else ""
+
+    def _platform(self, subnet: str) -> str:
+        found = self._world.get("Subnet", subnet)
+        record = decoded(found.metadata.annotation(SUBNET_RECORD), SubnetAccess) if found is not None else None
+        return record.platform if record is not None else ""
 
     def _link_names(self) -> Mapping[str, str]:
         """Name the addresses that nodes have in every VPC with cluster access. They are the same on all nodes."""

@@ -52,6 +52,25 @@ class PrefixPool(Value, frozen=True, kw_only=True):
     ] = 0
 
 
+class PlatformPods(Value, frozen=True, kw_only=True):
+    """Pods of the default VPC."""
+
+    namespace_selector: Annotated[
+        LabelSelector | None,
+        doc("Their namespaces. Use kubernetes.io/metadata.name, or a label that no tenant can set.", required=True),
+    ] = None
+    pod_selector: Annotated[LabelSelector | None, doc("The pods in those namespaces; all when absent.")] = None
+
+
+class Platform(Value, frozen=True, kw_only=True):
+    """The clients that serve all tenants, such as an ingress controller."""
+
+    pods: Annotated[tuple[PlatformPods, ...], doc("The platform's pods.", maxItems=_MAX_ENTRIES)] = ()
+    nodes: Annotated[
+        bool, doc("Whether the API servers and the nodes' processes count, with all pods that have hostNetwork.")
+    ] = False
+
+
 class NetworkClassSpec(Value, frozen=True, kw_only=True, rename=names(allowed_cidrs="allowedCIDRs")):
     """What the TenantNetworks of the class may have. A change applies only to what they add afterwards."""
 
@@ -93,8 +112,15 @@ class NetworkClassSpec(Value, frozen=True, kw_only=True, rename=names(allowed_ci
     ] = None
     dns_servers: Annotated[
         tuple[_Address, ...],
-        doc("Name servers that DHCP announces; the cluster IPs of kube-system/kube-dns when empty.", maxItems=8),
+        doc("Name servers that DHCP announces; those of the cluster's DNS Service when empty.", maxItems=8),
     ] = ()
+    platform: Annotated[
+        Platform | None,
+        doc(
+            "Who reaches the pods and cluster IPs in subnets with allocated CIDRs. A change also applies to existing "
+            "networks and open connections."
+        ),
+    ] = None
 
 
 class PrefixPoolStatus(Status, frozen=True, kw_only=True):

@@ -18,7 +18,7 @@ from ovnbridge.engine.grants import published_grants
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import IndexName
 from ovnbridge.model.address import contains, prefixes
-from ovnbridge.model.cluster_access import is_unrouted
+from ovnbridge.model.cluster_access import SUBNET_RECORD, SubnetAccess, decoded, is_unrouted
 from ovnbridge.model.crd.codec import INVALID_JSON
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.grants import APPROVED_ENDPOINTS
@@ -84,7 +84,10 @@ def service_vpc(reader: Reader, service: Service) -> str:
     meta = service.metadata
     annotated = meta.annotation(VPC_NOTE)
     bound = _private_cidrs(reader, meta.namespace)
-    if not bound or not _is_restricted(reader, meta.key):
+    if bound and not _is_restricted(reader, meta.key):
+        bound = []
+    bound += moving_cidrs(reader, meta.namespace)
+    if not bound:
         return annotated
     hosts = list(endpoint_addresses(reader, meta.key))
     around = [vpc for vpc, cidr in bound if any(contains(cidr, host) for host in hosts)]
@@ -96,7 +99,15 @@ def _private_cidrs(reader: Reader, namespace: str) -> list[tuple[str, str]]:
     return [(vpc, cidr) for vpc, cidr in reader.by(_BOUND, namespace) if vpc != options(reader).cluster_router]
 
 
+def moving_cidrs(reader: Reader, namespace: str) -> list[tuple[str, str]]:
+    """Return the VPC and the CIDR of each subnet that a namespace is entering or leaving."""
+    return reader.by(_BOUND, f"moving {namespace}")
+
+
 def _cidrs_by_namespace(subnet: Subnet) -> Iterator[tuple[str, tuple[str, str]]]:
+    if record := decoded(subnet.metadata.annotation(SUBNET_RECORD), SubnetAccess):
+        for namespace in record.moving:
+            yield from ((f"moving {namespace}", (record.vpc, cidr)) for cidr in record.cidrs)
     if subnet.spec.vpc and is_unrouted(subnet):
         for namespace in subnet.spec.namespaces:
             yield from ((namespace, (subnet.spec.vpc, cidr)) for cidr in prefixes(subnet.spec.cidr_block))

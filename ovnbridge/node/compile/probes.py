@@ -31,7 +31,7 @@ from ovnbridge.model.names import annotation
 from ovnbridge.model.probes import probed_ports
 from ovnbridge.model.resource import ENDPOINT_SLICE, POD, SUBNET
 from ovnbridge.model.service import service_of
-from ovnbridge.node.compile.access import links, marks, records
+from ovnbridge.node.compile.access import links, marks, platform, records
 from ovnbridge.node.compile.access.marks import Way
 from ovnbridge.node.compile.cluster_ranges import INDEX as RANGES
 from ovnbridge.node.compile.cluster_ranges import cluster_ranges
@@ -82,6 +82,8 @@ def targets(reader: Reader, key: str) -> tuple[Target, ...]:
 
 def start_problem(reader: Reader, key: str, addresses: tuple[str, ...]) -> str:
     """Return an error if the probes of a pod with these addresses would reach another pod or host, otherwise ""."""
+    if problem := platform.start_problem(reader, key):
+        return problem
     pod = reader.get(Pod, key)
     subnet = _custom_subnet(reader, pod, addresses) if pod is not None and _probed_ports(reader, pod) else None
     if pod is None or subnet is None or not is_unrouted(subnet):
@@ -263,11 +265,10 @@ def _target_keys(reader: Reader, pod: Pod) -> set[str]:
 def _pod(reader: Reader, key: str) -> Iterator[Item]:
     for target in reader.query(targets, key):
         if way := _way_to(reader, key, target):
-            name = f"probe.{way.interface}"
-            ending = family(target.address)
-            # An address mapped to itself keeps the rules of other programs from translating it.
-            yield chain(name, [f"{way.statement} dnat {word} to {word} daddr" for _, word in FAMILIES])
-            yield entry(f"{marks.PROBES}{ending}", element(target.address, "tcp", target.port), f"goto {name}")
+            entering = way.entering()
+            yield entering
+            probed = element(target.address, "tcp", target.port)
+            yield entry(marks.PROBES.holding(target.address), probed, f"goto {entering.key}")
             continue
         served = options(reader).probe_relay and (not target.only_opened or reader.get(LISTENING, target.key))
         yield member(f"probes{'' if served else '-closed'}{family(target.address)}", target.key)

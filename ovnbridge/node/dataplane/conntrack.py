@@ -124,6 +124,12 @@ async def delete_entries(protocol: str, target: _Target, backend: Backend, *, us
         await appctl("dpctl/flush-conntrack", sent, answered)
 
 
+async def delete_masqueraded(cidr: str) -> None:
+    """Delete the kernel's UDP entries with SNAT whose destination is in a CIDR. Raises OSError."""
+    family = "ipv6" if ":" in cidr else "ipv4"
+    await _run("conntrack", "-D", "-p", "udp", "-f", family, "--zone", "0", "--src-nat", "--orig-dst", cidr)
+
+
 async def again(changed: asyncio.Event, look: Callable[[], None]) -> None:
     """Call `look` several times after the latest change, until cancelled."""
     pauses: Iterator[float] = iter(())

@@ -15,6 +15,7 @@ import msgspec
 
 from ovnbridge.compile.workloads.holder import alive
 from ovnbridge.compile.workloads.networks import pod_annotation
+from ovnbridge.model import address
 from ovnbridge.model.address import overlaps
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import Node, Pod
@@ -258,6 +259,21 @@ def node_interface(facts: Facts, node: NodeFacts) -> _Found:
         yield _broken_interface(f"its MTU is {link.mtu}, the agent requested {node.mtu_request}")
 
 
+def _addresses_in_subnets(facts: Facts, node: NodeFacts) -> _Found:
+    """Report another program's interface with an address that a pod may get, as Cilium's can have."""
+    entries = [entry for entry in node.host.addresses if entry.link != NODE_INTERFACE] if node.host else []
+    for name, subnet in facts.all("Subnet").items():
+        spec = subnet.spec
+        if spec.vpc not in ("", facts.options.cluster_router) or spec.vlan or not is_ovn(spec.provider):
+            continue
+        for entry in entries:
+            host = entry.address.partition("/")[0]
+            if address.valid_and_contains(spec.cidr_block, host) and not address.is_among(host, spec.exclude_ips):
+                message = f"it has {host} of subnet {name}, so this node does not reach a pod with that address"
+                action = "give its program another CIDR, or add the address to excludeIps of the subnet"
+                yield Finding("address-in-subnet", "warning", (f"Link {entry.link}",), message, action)
+
+
 def kernel(_: Facts, node: NodeFacts) -> _Found:
     """Report Open vSwitch rows, routes, ip rules and nftables rules that differ from the agent's desired state."""
     for message in node.kernel:
@@ -280,6 +296,7 @@ CHECKS: Final[tuple[Callable[[Facts, NodeFacts], _Found], ...]] = (
     cni_configuration,
     chassis,
     node_interface,
+    _addresses_in_subnets,
     kernel,
     ports_without_pod,
     pods_without_port,

@@ -163,8 +163,8 @@ class Ruleset:
         """Return the values of a step's fields, or None if the packet lacks one of them."""
         values = []
         for field in step.fields.split(" . "):
-            name, _, mask = field.partition(" & ")
-            name, _, bits = name.partition(" | ")
+            masked, _, bits = (field, "", "") if field.endswith(")") else field.partition(" | ")
+            name, _, mask = masked.partition(" & ")
             value = self._field(name, packet)
             if value is None:
                 return None

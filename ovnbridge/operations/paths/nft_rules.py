@@ -19,7 +19,7 @@ _NAME: Final = (
     r"|meta (?:mark|l4proto|nfproto)|ct (?:mark|state|status|direction|(?:original )?zone)|icmp(?:v6)? type"
     r"|ip ttl|ip6 hoplimit)"
 )
-_FIELD: Final = rf"{_NAME}(?: [&|] {_BITS})?"
+_FIELD: Final = rf"{_NAME}(?: [&|] {_BITS})*"
 _FIELDS: Final = rf"(?P<fields>{_FIELD}(?: \. {_FIELD})*)"
 _OPERAND: Final = r'(?P<operand>\{[^}]*\}|"[^"]*"|\S+(?: \| \S+)*)'
 _PATTERNS: Final = {

@@ -17,6 +17,7 @@ from ovnbridge.model.cluster_access import CHECKED_TTL
 from ovnbridge.model.kube import Service, ServicePort
 from ovnbridge.model.names import abridged, node_port_name
 from ovnbridge.model.service import Backend, cluster_addresses
+from ovnbridge.node.compile.access.marks import OF_PLATFORM, TO_ENDPOINT
 from ovnbridge.node.names import NODE_INTERFACE
 from ovnbridge.operations.paths import node_reasons
 from ovnbridge.operations.paths.nft import Packet
@@ -135,6 +136,10 @@ class Kernel:
             if (service := service_at(topology, path.flow)) is not None:
                 path = replace(path, service=service.metadata.key)
                 note = f"Service {path.service}: one of {names}"
+            elif first.connection_mark & OF_PLATFORM:
+                note = f"the platform's grant for {names}"
+            elif first.connection_mark & TO_ENDPOINT:
+                note = f"{names}, an endpoint of a shared Service"
             else:
                 note = f"{'hostPort' if path.flow.target in self.rows.addresses else 'a probe'} of {names}"
             path = path.via(Place("node", self.name, (note,)))

@@ -28,6 +28,8 @@ def reason_of(topology: Topology, packet: Packet, sender: Port | None, service: 
         case "databases-check":
             others = "pods" if packet.from_link == NODE_INTERFACE else "all but nodes and granted clients"
             return f"the ports of OVN's databases are closed to {others}"
+        case "access-passing":
+            return f"{packet.flow.target} is in a tenant network, whose pods only the platform of its class reaches"
         case "access-from-vpc" if "source ranges" in packet.comment:
             return "the node's address, which the pod's egress has, is not in loadBalancerSourceRanges"
         case "access-from-vpc" if sender is not None and "natOutgoing" in packet.comment:

@@ -4,38 +4,38 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterator
+from itertools import product
 from typing import Final
 
 from ovnbridge.compile.access import records
 from ovnbridge.compile.access.client_policies import verdicts
 from ovnbridge.compile.access.client_policies.verdicts import Client, Server
-from ovnbridge.compile.lease import own_lease
+from ovnbridge.compile.access.offers import is_offered
 from ovnbridge.compile.nodes.node import node_view
-from ovnbridge.compile.options import options, options_of
+from ovnbridge.compile.options import options
 from ovnbridge.compile.policies import arrivals
-from ovnbridge.compile.policies.sets import any_policy, subnet_place
+from ovnbridge.compile.policies.sets import any_policy, leased_ports, subnet_place
 from ovnbridge.compile.policies.tiers import ADMIN, MIDDLE, POLICY_ALLOW, has_tiers, tier
 from ovnbridge.compile.rows import acl, port_group
 from ovnbridge.compile.selector import Labels
 from ovnbridge.compile.services.placement import vpc_of_service
-from ovnbridge.compile.vpcs import cluster_access
-from ovnbridge.compile.vpcs.access_options import AccessOptions
-from ovnbridge.compile.workloads.holder import alive, holder
-from ovnbridge.compile.workloads.networks import pod_nets
+from ovnbridge.compile.vpcs import cluster_access, cluster_dns
+from ovnbridge.compile.workloads import moving, open_endpoints
+from ovnbridge.compile.workloads.holder import alive
 from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.items import Item, Member
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Index
 from ovnbridge.model import address
 from ovnbridge.model.cluster_access import EVERYONE, EXPORTED_TO, entries, is_open_to_platform
-from ovnbridge.model.kube import Pod, Service
-from ovnbridge.model.names import port_name
+from ovnbridge.model.kube import Pod, Service, ServicePort
 from ovnbridge.model.ovn import Ref
-from ovnbridge.model.service import cluster_addresses
 
 _FIRST: Final = 32762
 """Ahead of every policy's ACLs."""
 _EXPORTS: Final = Index("services-by-grantee", "Service", lambda found: entries(found.metadata.annotation(EXPORTED_TO)))
+_Port = tuple[str, int]
+"""The name of a Service's port, and an IP version."""
 
 
 def _is_needed(reader: Reader) -> bool:
@@ -49,18 +49,9 @@ def _group(*parts: object) -> str:
 # -- The Service
 
 
-def _is_shared(reader: Reader, service: Service) -> bool:
-    meta = service.metadata
-    if not any(cluster_addresses(service)):
-        return False
-    if meta.annotation(EXPORTED_TO) or meta.key in options_of(reader, AccessOptions).shared_services:
-        return True
-    return any(is_open_to_platform(service, grant) for grant in reader.query(records.platform_grants).values())
-
-
 def _service(reader: Reader, key: str) -> Iterator[Item]:
     service = reader.get(Service, key)
-    if service is None or not _is_shared(reader, service):
+    if service is None or not is_offered(reader, service):
         return
     endpoints = reader.query(verdicts.endpoints, key)
     for port in service.spec.ports or ():
@@ -68,14 +59,22 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
         behind = [endpoint for endpoint in behind if endpoint.server.protocol == port.protocol]
         if not behind:
             continue
-        group = _group(key, port.name)
-        yield port_group(group, {"selects": f"pods of other VPCs that port {port.port} of Service {key} denies"})
-        for host in map(address.shortest, cluster_addresses(service)):
-            destination = f"ip{address.family(host)}.dst == {host} && {port.protocol.lower()}.dst == {port.port}"
-            match = f"inport == @{group} && {destination}"
+        for host, number in _dialled(reader, service, port):
+            version = address.family(host)
+            group = _group(key, port.name, version)
+            yield port_group(group, {"selects": f"pods of other VPCs that port {port.port} of Service {key} denies"})
+            match = f"inport == @{group} && ip{version}.dst == {host} && {port.protocol.lower()}.dst == {number}"
             yield acl(Ref("Port_Group", group), "from-lport", _FIRST, match, "drop", ids={"parent": group})
         for endpoint in sorted(behind, key=lambda endpoint: (endpoint.switch_port, endpoint.server.port)):
             yield from _admit_checked(reader, key, endpoint)
+
+
+def _dialled(reader: Reader, service: Service, port: ServicePort) -> Iterator[tuple[str, int]]:
+    """Yield each address and port at which a node admits the clients of a Service's port."""
+    yield from ((host, port.port) for host in cluster_dns.addresses_in_vpcs(reader, service))
+    for endpoint in reader.query(open_endpoints.of_service, service.metadata.key):
+        if endpoint.port_name == port.name:
+            yield endpoint.address, endpoint.port
 
 
 def _admit_checked(reader: Reader, key: str, endpoint: verdicts.Endpoint) -> Iterator[Item]:
@@ -106,8 +105,8 @@ def _pod(reader: Reader, key: str) -> Iterator[Item]:
         for service in reader.query(_services_for, vpc, pod.metadata.namespace):
             if reader.query(_servers, service) != frozenset():
                 client = (pod.metadata.namespace, verdicts.labels_of(pod), pod.spec.node_name)
-                for name in reader.query(_denying_ports, service, *client):
-                    yield Member("Port_Group", _group(service, name), "ports", port)
+                for name, version in reader.query(_denying_ports, service, *client):
+                    yield Member("Port_Group", _group(service, name, version), "ports", port)
 
 
 def _deny_all(reader: Reader, key: str, _last: tuple[Item, ...]) -> Iterator[Item]:
@@ -117,31 +116,27 @@ def _deny_all(reader: Reader, key: str, _last: tuple[Item, ...]) -> Iterator[Ite
         return
     for port, vpc in _switch_ports(reader, pod):
         for name in reader.query(_services_for, vpc, pod.metadata.namespace):
-            for served in _port_names(reader, name):
-                yield Member("Port_Group", _group(name, served), "ports", port)
+            for served, version in _all_ports(reader, name):
+                yield Member("Port_Group", _group(name, served, version), "ports", port)
 
 
-def _port_names(reader: Reader, key: str) -> tuple[str, ...]:
+def _all_ports(reader: Reader, key: str) -> tuple[_Port, ...]:
     service = reader.get(Service, key)
-    return tuple(port.name for port in service.spec.ports or ()) if service is not None else ()
+    names = [port.name for port in service.spec.ports or ()] if service is not None else []
+    return tuple(product(names, (4, 6)))
 
 
 def _switch_ports(reader: Reader, pod: Pod) -> Iterator[tuple[Ref, str]]:
     """Yield each port of a pod with its VPC, which is "" for the default one."""
     if pod.spec.host_network or not alive(pod):
         return
-    namespace = pod.metadata.namespace
-    holder_name, _ = holder(reader, pod)
-    nets, _ = pod_nets(reader, pod)
-    for net in nets:
-        name = port_name(holder_name, namespace, net.provider)
-        if net.is_ovn and (lease := own_lease(reader, name, namespace, holder_name)) is not None:
-            yield Ref("Logical_Switch_Port", name), reader.query(subnet_place, lease.spec.subnet).vpc
+    for _, port, lease in leased_ports(reader, pod):
+        yield port, reader.query(subnet_place, lease.spec.subnet).vpc
 
 
 def _services_for(reader: Reader, vpc: str, namespace: str) -> tuple[str, ...]:
     """Return the Services of other VPCs that a node may open to a namespace's pods in a VPC. Memoised query."""
-    keys = [*options_of(reader, AccessOptions).shared_services]
+    keys = [*reader.query(cluster_dns.shared_services), *moving.services_of(reader, namespace)]
     if vpc and not reader.query(cluster_access.has_access, vpc):
         return ()
     if vpc:
@@ -161,7 +156,7 @@ def _servers(reader: Reader, service: str) -> frozenset[tuple[str, Server]] | No
     it, because they belong to other tenants.
     """
     found = reader.get(Service, service)
-    if found is None or not _is_shared(reader, found):
+    if found is None or not is_offered(reader, found):
         return frozenset()
     try:
         endpoints = reader.query(verdicts.endpoints, service)
@@ -170,16 +165,17 @@ def _servers(reader: Reader, service: str) -> frozenset[tuple[str, Server]] | No
     return frozenset((endpoint.service_port, endpoint.server) for endpoint in endpoints)
 
 
-def _denying_ports(reader: Reader, service: str, namespace: str, labels: Labels, node: str) -> tuple[str, ...]:
-    """Return the names of a Service's ports that are closed to such pods. Memoised query."""
+def _denying_ports(reader: Reader, service: str, namespace: str, labels: Labels, node: str) -> tuple[_Port, ...]:
+    """Return a Service's ports that are closed to such pods. Memoised query."""
     servers = reader.query(_servers, service)
     if servers is None:
-        return _port_names(reader, service)
+        return _all_ports(reader, service)
     denying = set()
     for name, server in servers:
-        client = Client(namespace, labels, _seen_sources(reader, server.vpc, node))
-        if not client.sources or not verdicts.admits(reader, server, client):
-            denying.add(name)
+        sources = address.split(",".join(_seen_sources(reader, server.vpc, node)))
+        for version, source in zip((4, 6), sources):
+            if not source or not verdicts.admits(reader, server, Client(namespace, labels, source)):
+                denying.add((name, version))
     return tuple(sorted(denying))
 
 

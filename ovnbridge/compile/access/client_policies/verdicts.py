@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from ovnbridge.compile.indexes import IPS_BY_NAMESPACE, SLICES_BY_SERVICE
+from ovnbridge.compile.indexes import SLICES_BY_SERVICE
 from ovnbridge.compile.lease import lease_of
 from ovnbridge.compile.options import options
 from ovnbridge.compile.policies import admin_rules, network_policy
@@ -15,6 +15,7 @@ from ovnbridge.compile.policies.shared_services import Rule, Target, covers, sel
 from ovnbridge.compile.selector import Labels, Selection
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.workloads.holder import users
+from ovnbridge.compile.workloads.open_endpoints import ports_by_address
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Index
 from ovnbridge.model import address
@@ -26,11 +27,11 @@ POLICIES: Final = Index("policies-by-namespace", "NetworkPolicy", lambda policy:
 
 
 class Client(NamedTuple):
-    """A pod. `sources` are the addresses that the server sees in its place, to which an `ipBlock` applies."""
+    """A pod. `source` is the address that the server sees in its place, to which an `ipBlock` applies."""
 
     namespace: str
     labels: Labels
-    sources: tuple[str, ...]
+    source: str
 
 
 class Ingress(NamedTuple):
@@ -61,10 +62,10 @@ class Endpoint(NamedTuple):
 
 def admits(reader: Reader, server: Server, client: Client) -> bool:
     """Return whether a server's policies admit a client."""
-    ends = [Target(host, server.port, client.namespace, client.labels, server.port_names) for host in client.sources]
+    end = Target(client.source, server.port, client.namespace, client.labels, server.port_names)
 
     def matches(rule: Rule) -> bool:
-        return any(covers(reader, rule, server.protocol, end) for end in ends)
+        return covers(reader, rule, server.protocol, end)
 
     def first_action(rules: tuple[tuple[str, Rule], ...]) -> str:
         return next((action for action, rule in rules if matches(rule)), "Pass")
@@ -89,20 +90,10 @@ def endpoints(reader: Reader, service: str) -> frozenset[Endpoint]:
     ):
         for port in slice_ports(endpoint_slice):
             for host, number in (*port.ready, *port.last):
-                for name in reader.query(_ports_by_address, namespace).get(address.shortest(host), ()):
+                for name in reader.query(ports_by_address, namespace).get(address.shortest(host), ()):
                     servers = _servers(reader, name, port.protocol, number)
                     found.update({Endpoint(port.name, name, server) for server in servers})
     return frozenset(found)
-
-
-def _ports_by_address(reader: Reader, namespace: str) -> dict[str, list[str]]:
-    """Memoised query."""
-    ports: dict[str, list[str]] = {}
-    for name in reader.by(IPS_BY_NAMESPACE, namespace):
-        if (lease := lease_of(reader, name)) is not None:
-            for host in filter(None, (lease.spec.v4_ip_address, lease.spec.v6_ip_address)):
-                ports.setdefault(host, []).append(name)
-    return ports
 
 
 def _servers(reader: Reader, switch_port: str, protocol: str, port: int) -> Iterator[Server]:

@@ -21,6 +21,7 @@ from ovnbridge.compile.switches.boundary import addresses
 from ovnbridge.compile.switches.dhcp import SERVER_ID
 from ovnbridge.compile.vpcs import closed_vpcs
 from ovnbridge.compile.vpcs.closed_vpcs import CLOSED_ACL
+from ovnbridge.compile.workloads import open_endpoints
 from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.items import Item, Row
 from ovnbridge.engine.reader import Reader, Unit
@@ -87,6 +88,8 @@ def _passing(reader: Reader, view: SubnetView) -> Iterator[str]:
         for ports in port_matches(reader.query(_own_node_ports, view.vpc)):
             yield f"ip{version}.dst == ${_node_set(version)} && {ports}"
     yield from reader.query(_balancers_on_nodes)
+    # The router sends these to the link, where the node checks the grant.
+    yield from (match for _, match, _ in open_endpoints.matches(reader, view.vpc))
 
 
 def _own_node_ports(reader: Reader, vpc: str) -> frozenset[Port]:

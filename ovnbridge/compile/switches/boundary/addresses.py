@@ -9,6 +9,7 @@ from ovnbridge.compile.options import service_cidrs
 from ovnbridge.compile.policies.matches import fewest_cidrs, ranges_of
 from ovnbridge.compile.vpcs.closed_vpcs import granted_cidrs, own_cidrs
 from ovnbridge.compile.vpcs.cluster_access import has_access
+from ovnbridge.compile.vpcs.cluster_dns import cache_addresses
 from ovnbridge.compile.vpcs.cluster_ranges import Use, cluster_ranges, overlapping
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Catalogue
@@ -27,7 +28,8 @@ def of_all_vpcs(reader: Reader, version: int) -> tuple[str, ...]:
     """Return the closed CIDRs of one family. Memoised query."""
     closed = _having(reader, set(Use).difference(_NOT_CLOSED), version)
     published = ranges_of(reader.by(_PUBLISHED, ""), version) - _having(reader, _HOSTS, version)
-    return fewest_cidrs(closed - published - _having(reader, (Use.SERVICES, Use.LINK), version), version)
+    caches = ranges_of(reader.query(cache_addresses), version)
+    return fewest_cidrs(closed - published - caches - _having(reader, (Use.SERVICES, Use.LINK), version), version)
 
 
 def differs(reader: Reader, vpc: str) -> bool:
@@ -41,7 +43,7 @@ def of_vpc(reader: Reader, vpc: str, version: int) -> tuple[str, ...]:
     """Return the closed CIDRs of such a VPC. Memoised query."""
     closed = reader.query(of_all_vpcs, version)
     if not reader.query(has_access, vpc):
-        closed += reader.query(service_cidrs)
+        closed += (*reader.query(service_cidrs), *reader.query(cache_addresses))
     opened = (*reader.query(own_cidrs, vpc), *reader.query(granted_cidrs, vpc))
     return fewest_cidrs(ranges_of(closed, version) - ranges_of(opened, version), version)
 

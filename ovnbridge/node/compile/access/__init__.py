@@ -22,5 +22,7 @@ For example, a client connects to a node port on node1, and the endpoint 10.40.0
 | `sets` | declares the sets and maps, and fills those that describe the cluster |
 | `filters` | the base chains: what a VPC may reach, who may reach its Services, and SNAT |
 | `services`, `aliases`, `host_ports` | lead connections into a VPC. `node/compile/probes.py` does that for probes |
-| `grants` | opens a Service to pods of other VPCs |
+| `grants`, `open_endpoints` | open a Service to pods of other VPCs |
+| `platform` | opens pods and cluster IPs to a platform |
+| `dns_cache` | serves the address of a node-local DNS cache |
 """

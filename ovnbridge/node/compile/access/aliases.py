@@ -13,16 +13,20 @@ For example, the endpoint 10.40.0.10:80 of the Service 10.96.40.2 has an alias a
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Mapping
+from collections.abc import Generator, Iterator, Mapping
 from typing import Final, NamedTuple
 
+from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model import address
 from ovnbridge.model.cluster_access import endpoint_nodes
 from ovnbridge.model.kube import EndpointSlice, Service
 from ovnbridge.model.service import HEADLESS, Backend, Destination, cluster_addresses, destinations
-from ovnbridge.node.compile.access import marks, records
+from ovnbridge.node.compile.access import links, marks, records
 from ovnbridge.node.compile.access.marks import Way
+from ovnbridge.node.compile.families import family_of
+from ovnbridge.node.compile.options import options
+from ovnbridge.node.compile.rows import chain, element, entry
 
 RANGES: Final = {4: address.network("240.0.0.0/4"), 6: address.network("100::/64")}
 _PORTS: Final = range(1024, 30000)
@@ -36,13 +40,19 @@ class Peer(NamedTuple):
     way: Way
     addresses: str
 
+    def routing(self, version: int) -> Iterator[Item]:
+        """Yield the way's rows for one family, or none if the node has no such address."""
+        if gateway := address.split(self.addresses)[version == 6]:
+            yield from self.way.marking()
+            yield from self.way.routing(version, gateway)
+
 
 def of_service(reader: Reader, key: str) -> Mapping[Destination, Backend]:
     """Return the alias of each port of each endpoint of a Service, ready or not. Memoised query."""
     service = reader.get(Service, key)
     if service is None:
         return {}
-    hosts = {address.family(host): _alias_address(host) for host in cluster_addresses(service)}
+    hosts = {address.family(host): alias_address(host) for host in cluster_addresses(service)}
     slices = filter(None, (reader.get(EndpointSlice, name) for name in reader.by("service-slices", key)))
     served = (found for found in slices if HEADLESS not in found.metadata.all_labels())
     aliases = {}
@@ -59,11 +69,41 @@ def of_service(reader: Reader, key: str) -> Mapping[Destination, Backend]:
     return aliases
 
 
-def _alias_address(cluster_ip: str) -> str:
+def alias_address(cluster_ip: str) -> str:
+    """Return the alias for a cluster IP, or for another address that is unique in the cluster."""
     number = address.number_of(cluster_ip)
     if address.family(cluster_ip) == 4:
         return address.text_of(int(RANGES[4].network_address) | number, 4)
     return address.text_of(int(RANGES[6].network_address) | _hash(str(number)), 6)
+
+
+def alias_range(service_cidr: str) -> str:
+    """Return the aliases for a Service CIDR. Globalnet and some clouds use other parts of 240.0.0.0/4."""
+    network = address.network(service_cidr)
+    if network.version == 6:
+        return str(RANGES[6])
+    return f"{alias_address(str(network.network_address))}/{max(network.prefixlen, RANGES[4].prefixlen)}"
+
+
+def lead_to(
+    reader: Reader, namespace: str, vpc: str, endpoint: Destination, alias: Backend
+) -> Generator[Item, None, str]:
+    """Yield the route to an endpoint's node, or its alias on this one. Return the statement that reaches it, or ""."""
+    family = family_of(endpoint.address)
+    if endpoint.node != options(reader).node_name:
+        other = reader.query(peer, endpoint.node)
+        if other is None or not (routing := list(other.routing(family.version))):
+            return ""
+        yield from routing
+        return other.way.translation(endpoint.protocol, family.word, alias)
+    way = reader.query(links.way_into, vpc)
+    if way is None or (vpc, endpoint.address) not in reader.query(records.attachments_in, namespace):
+        return ""
+    statement = way.translation(endpoint.protocol, family.word, Backend(endpoint.address, endpoint.port))
+    name = f"alias.{alias.address.replace(':', '-')}.{endpoint.protocol}.{alias.port}"
+    yield chain(name, [statement])
+    yield entry(marks.ALIASES.name(family), element(alias.address, endpoint.protocol, alias.port), f"goto {name}")
+    return statement
 
 
 def _hash(text: str) -> int:

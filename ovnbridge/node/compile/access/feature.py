@@ -6,7 +6,17 @@ from typing import Final
 
 from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.reader import Unit
-from ovnbridge.node.compile.access import filters, grants, host_ports, links, records, services, sets
+from ovnbridge.node.compile.access import (
+    dns_cache,
+    filters,
+    grants,
+    host_ports,
+    links,
+    platform,
+    records,
+    services,
+    sets,
+)
 from ovnbridge.node.compile.options import OPTIONS
 
 FEATURE: Final = Feature(
@@ -18,6 +28,10 @@ FEATURE: Final = Feature(
         Unit("access-service", "Service", services.service, records.is_in_use),
         Unit("access-grants", "Service", grants.service, records.is_in_use),
         Unit("access-host-ports", "Pod", host_ports.pod, records.is_in_use),
+        Unit("access-dns-cache", OPTIONS, dns_cache.rules, records.is_in_use),
+        Unit("platform-clients", OPTIONS, platform.clients, platform.is_in_use),
+        Unit("platform-pod", "Pod", platform.pod, platform.is_in_use),
+        Unit("platform-service", "Service", platform.service, platform.is_in_use),
     ),
     indexes=records.INDEXES,
     facts=(links.FACT,),

@@ -9,11 +9,13 @@ The chains in the order in which a packet meets them:
 
 | hook and priority | chain | job |
 |---|---|---|
-| prerouting -300 | `access-zones` | checks the source of a packet from a link, and chooses its conntrack zone |
+| prerouting -310 | `access-zones` | checks the source of a packet from a link, and chooses its conntrack zone |
 | prerouting -150 | `access-incoming` | the first check, and that of the clients of a VPC's cluster IP |
+| output -150 | `access-outgoing` | checks this node's own connections to pods |
 | prerouting, output -110 | `access-refused-…` | reject the ports without endpoints |
 | prerouting, output -106 | `access-services-…` | DNAT into a VPC, ahead of kube-proxy and the portmap plug-in |
 | prerouting, output -95 | `access-route-…` | give each packet the mark of the side to which it goes |
+| forward -150 | `access-passing` | keeps other hosts from using this node's routes to tenant networks |
 | postrouting 80, input 110 | `access-leaving`, `access-arriving` | the second check. IPVS has translated by then |
 | postrouting 85 | `access-checked` | tells the server's ACLs that policies were applied at the client |
 | postrouting, input 90 | `access-snat…` | SNAT, which makes the replies of equal clients differ |
@@ -38,7 +40,16 @@ from ovnbridge.node import plan
 from ovnbridge.node.compile import service_chains
 from ovnbridge.node.compile.access import aliases, marks, records, sets
 from ovnbridge.node.compile.access.marks import CLIENT_IN_VPC, FROM_LINK, TO_LINK
-from ovnbridge.node.compile.access.sets import API_SERVERS, CLOSED, DEFAULT_VPC, NODES, SERVICE_CIDRS, THIS_NODE
+from ovnbridge.node.compile.access.sets import (
+    ALIAS_RANGES,
+    API_SERVERS,
+    CLOSED,
+    DEFAULT_VPC,
+    NODES,
+    PLATFORM_RANGES,
+    SERVICE_CIDRS,
+    THIS_NODE,
+)
 from ovnbridge.node.compile.families import BOTH, Family, family_of
 from ovnbridge.node.compile.forwarding import CLAMP_MSS
 from ovnbridge.node.compile.options import this_node
@@ -47,13 +58,16 @@ from ovnbridge.node.compile.rows import PORT, chain
 from ovnbridge.node.compile.service_chains import REJECT
 from ovnbridge.node.names import NODE_INTERFACE
 
-_ZONES_HOOK: Final = "filter prerouting -300"
+_ZONES_HOOK: Final = "filter prerouting -310"
+"""Ahead of iptables' table `raw`, in which a DNS cache turns conntrack off for packets that have no zone yet."""
 _FROM_OVN: Final = f'iifname "{NODE_INTERFACE}"'
 _TO_OVN: Final = f'oifname "{NODE_INTERFACE}"'
 _NOT_TO_OVN: Final = f'oifname != "{NODE_INTERFACE}"'
 _NEIGHBOUR_DISCOVERY: Final = "icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert } ip6 hoplimit 255"
 _IS_MARKED: Final = f"mark & {marks.EITHER_KIND_BITS:#x} == {marks.NODE:#x}"
-_TO_SERVER: Final = f"ct direction original ct {_IS_MARKED} meta mark set ct mark & {marks.ROUTE_BITS:#x}"
+_OF_PLATFORM: Final = f"ct mark & {marks.OF_PLATFORM:#x} != 0"
+_TO_ENDPOINT: Final = f"ct mark & {marks.TO_ENDPOINT:#x} != 0"
+_RESET: Final = "meta l4proto tcp ct state established reject with tcp reset"
 
 _Joins = Mapping[Family, str]
 """This node's join addresses, with their prefix lengths."""
@@ -70,6 +84,9 @@ def chains(reader: Reader, _: str) -> Iterator[Item]:
     yield from sets.filled_by_others()
     yield chain("access-zones", _zones(), hook=_ZONES_HOOK)
     yield _chain("access-incoming", _incoming, "filter prerouting -150")
+    yield _chain("access-outgoing", _outgoing, "filter output -150")
+    yield _chain("access-of-platform", _of_platform)
+    yield _chain("access-to-endpoint", _to_endpoint)
     yield _chain("access-from-vpc", _from_vpc)
     yield _chain("access-vpc-to-service", _vpc_to_service)
     yield _chain("access-from-cluster", _from_cluster)
@@ -78,11 +95,12 @@ def chains(reader: Reader, _: str) -> Iterator[Item]:
     yield _chain("access-refused-own", _rejects, "filter output -110")
     yield _chain("access-services-incoming", partial(_incoming_dnat, joins), "nat prerouting -106")
     yield _chain("access-services-own", _own_dnat, "nat output -106")
-    yield chain("access-route-incoming", _route_marks(), hook="filter prerouting -95")
-    yield chain("access-route-own", _route_marks(), hook="route output -95")
+    yield _chain("access-route-incoming", _route_marks, "filter prerouting -95")
+    yield _chain("access-route-own", _route_marks, "route output -95")
     # DNAT routes each packet of a local process again, which fails for a loopback source without the mark.
-    yield chain("access-route-loopback", [f"ip saddr 127.0.0.0/8 {_TO_SERVER}"], hook="filter output -110")
-    yield chain("access-passing", [f"{way} {CLAMP_MSS}" for way in (FROM_LINK, TO_LINK)], hook="filter forward -150")
+    yield chain("access-route-loopback", ["ip saddr 127.0.0.0/8 jump access-to-server"], hook="filter output -110")
+    yield chain("access-to-server", _to_server())
+    yield _chain("access-passing", _passing, "filter forward -150")
     yield _chain("access-leaving", partial(_leaving, joins), "filter postrouting 80")
     yield chain("access-routed", _routed())
     yield _chain("access-destination", partial(_destination, joins))
@@ -125,8 +143,44 @@ def _zones() -> Iterator[str]:
 
 def _incoming(family: Family) -> Iterator[str]:
     yield f"iifname vmap @{marks.SOURCES}"
+    # The platform. Its pods and nodes come only through OVN, where no pod can forge its source.
+    for source in (_FROM_OVN, _is_api_server(family)):
+        yield f"ct state new {source} {family.dialled} vmap {marks.PLATFORM_TARGETS.of(family)}"
+    yield f"{_OF_PLATFORM} goto access-of-platform"
+    # A pod that dials an endpoint of a shared Service.
+    for from_pod in (CLIENT_IN_VPC, f"{_FROM_OVN} {family.saddr} {DEFAULT_VPC.of(family)}"):
+        yield f"ct state new {from_pod} {family.daddr} . {PORT} vmap {marks.ENDPOINTS.of(family)}"
+    yield f"{_TO_ENDPOINT} goto access-to-endpoint"
     yield f"{CLIENT_IN_VPC} goto access-from-vpc"
     yield f"{family.dialled} {marks.CLUSTER_IPS.of(family)} goto access-from-cluster"
+
+
+def _is_api_server(family: Family) -> str:
+    """Return the match for an API server on another machine, which has a route through this node."""
+    return f'iifname != "{NODE_INTERFACE}" ct zone 0 {family.saddr} {API_SERVERS.of(family)}'
+
+
+def _outgoing(family: Family) -> Iterator[str]:
+    # The resets of `_of_platform`, and ICMP errors.
+    yield "ct state related accept"
+    yield f"ct state new {family.dialled} vmap {marks.PLATFORM_TARGETS.of(family)}"
+    yield f"{_OF_PLATFORM} goto access-of-platform"
+
+
+def _of_platform(family: Family) -> Iterator[str]:
+    """Yield the rules for both directions of a platform's open connection."""
+    yield f"{family.dialled} vmap {marks.PLATFORM_TARGETS.of(family)}"
+    yield _RESET
+    yield "drop"
+
+
+def _to_endpoint(family: Family) -> Iterator[str]:
+    """Yield the rules for an open connection to an endpoint. Only the client's packets have the dialled port."""
+    yield "ct direction reply accept"
+    yield "ct state related accept"
+    yield f"{family.daddr} . {PORT} vmap {marks.ENDPOINTS.of(family)}"
+    yield _RESET
+    yield "drop"
 
 
 def _from_vpc(family: Family) -> Iterator[str]:
@@ -179,7 +233,7 @@ def _pod_to_service(family: Family) -> Iterator[str]:
 def _granted(family: Family) -> Iterator[str]:
     yield f"ct zone . {family.client} . {family.dialled} {marks.GRANTED.of(family)} accept"
     # Both ends of a connection whose grant is withdrawn get a reset for their next packet.
-    yield "meta l4proto tcp ct state established reject with tcp reset"
+    yield _RESET
 
 
 # -- DNAT and routing
@@ -196,6 +250,10 @@ def _incoming_dnat(joins: _Joins, family: Family) -> Iterator[str]:
     if family in joins:
         from_node = f"{_FROM_OVN} {family.saddr} {normalise(joins[family])}"
         yield f"{from_node} {family.daddr} . {PORT} vmap {marks.ALIASES.of(family)}"
+    # The same with a platform's client, which keeps its address. Then what else `_incoming` has admitted.
+    yield f"{_OF_PLATFORM} {family.daddr} . {PORT} vmap {marks.ALIASES.of(family)}"
+    yield f"{_TO_ENDPOINT} {family.daddr} . {PORT} vmap {marks.ENDPOINTS_IN_VPCS.of(family)}"
+    yield f"{CLIENT_IN_VPC} {family.daddr} . {PORT} vmap {marks.DNS_CACHES.of(family)}"
     # The pod's own node serves a node port on any node, so that no other node has to trust its address.
     yield f"{CLIENT_IN_VPC} {family.daddr} {NODES.of(family)} {PORT} vmap {sets.NODE_PORTS.of(family)}"
     yield from _into_vpcs(family)
@@ -208,6 +266,7 @@ def _own_dnat(family: Family) -> Iterator[str]:
 
 
 def _into_vpcs(family: Family) -> Iterator[str]:
+    yield f"{_OF_PLATFORM} {family.daddr} vmap {marks.PLATFORM_PODS.of(family)}"
     yield from service_chains.lookups(marks.MAPS)
     # A host port. Being local is not enough: so is a LoadBalancer's address, and with IPVS each cluster IP.
     to_this_node = f"{family.daddr} {THIS_NODE.of(family)}"
@@ -215,9 +274,27 @@ def _into_vpcs(family: Family) -> Iterator[str]:
     yield f"{to_this_node} {PORT} vmap {marks.HOST_PORTS.of(family)}"
 
 
-def _route_marks() -> Iterator[str]:
-    yield _TO_SERVER
-    yield f"ct direction reply meta mark set ct zone map @{marks.CLIENTS}"
+def _route_marks(family: Family) -> Iterator[str]:
+    yield "ct direction original goto access-to-server"
+    yield f"ct zone vmap @{marks.CLIENTS}"
+    # The node of a platform's pod has handed the connection over, and must get the replies.
+    handed_over = f"{_OF_PLATFORM} {family.dialled} {ALIAS_RANGES.of(family)}"
+    yield f"{handed_over} {family.client} vmap {marks.PLATFORM_NODES.of(family)}"
+
+
+def _to_server() -> Iterator[str]:
+    yield "ct direction reply return"
+    yield f"ct mark & {marks.ROUTE_BITS:#x} vmap @{marks.WAYS}"
+    # The way is gone. With its mark, `_routed` drops the packet.
+    yield f"ct {_IS_MARKED} meta mark set ct mark & {marks.ROUTE_BITS:#x}"
+
+
+def _passing(family: Family) -> Iterator[str]:
+    yield from (f"{way} {CLAMP_MSS}" for way in (FROM_LINK, TO_LINK))
+    yield f"meta {_IS_MARKED} accept"
+    yield f"{_is_api_server(family)} accept"
+    # With this node's address after SNAT, any other client would count as a node.
+    yield f'{family.daddr} {PLATFORM_RANGES.of(family)} counter drop comment "only the platform reaches the pod"'
 
 
 # -- The second check: where the connection really goes
@@ -227,8 +304,11 @@ def _leaving(joins: _Joins, family: Family) -> Iterator[str]:
     yield f"meta {_IS_MARKED} goto access-routed"
     # The default route takes a packet whose alias or conntrack entry is gone.
     if family in joins:
-        to_alias = f"{family.saddr} {normalise(joins[family])} {family.daddr} {aliases.RANGES[family.version]}"
+        to_alias = f"{family.saddr} {normalise(joins[family])} {family.daddr} {ALIAS_RANGES.of(family)}"
         yield f'{_NOT_TO_OVN} {to_alias} counter drop comment "an alias without a connection"'
+    # A proxy has translated this node's own connection, to an endpoint that anyone may have written.
+    to_tenant = f"{family.daddr} {PLATFORM_RANGES.of(family)} {family.dialled} != {PLATFORM_RANGES.of(family)}"
+    yield f'{to_tenant} counter drop comment "an endpoint in a tenant network"'
     # Without a mark, nothing but neighbour discovery enters a VPC.
     yield f"{TO_LINK} {_NEIGHBOUR_DISCOVERY} accept"
     yield f"{TO_LINK} drop"
@@ -239,14 +319,15 @@ def _leaving(joins: _Joins, family: Family) -> Iterator[str]:
 def _routed() -> Iterator[str]:
     """Yield the rules for a marked packet. While its route is missing, the main table would lead it to a twin."""
     kind = f"meta mark & {marks.KIND_BITS:#x}"
-    yield f"{kind} == {marks.LINK:#x} {TO_LINK} meta mark set 0 accept"
+    unmark = f"meta mark set meta mark & {marks.OTHER_BITS:#x}"
+    yield f"{kind} == {marks.LINK:#x} {TO_LINK} {unmark} accept"
     # The kernel datapath copies the mark to the tunnel's packet, which the ip rule would route again.
-    yield f"{kind} == {marks.NODE:#x} {_TO_OVN} meta mark set 0 accept"
+    yield f"{kind} == {marks.NODE:#x} {_TO_OVN} {unmark} accept"
     yield "drop"
 
 
 def _destination(joins: _Joins, family: Family) -> Iterator[str]:
-    yield f"{_is_shared(family)} accept"
+    yield from _to_shared(family)
     yield f"{_is_health_check(family)} accept"
     # A pod of the default VPC. Only a Service that `_from_vpc` has admitted leads there.
     if family in joins:
@@ -260,14 +341,16 @@ def _destination(joins: _Joins, family: Family) -> Iterator[str]:
 def _to_this_node(family: Family) -> Iterator[str]:
     # A packet for a pod that has an address of this node.
     yield f"meta {_IS_MARKED} drop"
-    yield f"{_is_shared(family)} accept"
+    yield from _to_shared(family)
     yield f"{_is_health_check(family)} accept"
     yield f'{CLIENT_IN_VPC} ct state new counter drop comment "the ports of a node are closed to VPCs"'
 
 
-def _is_shared(family: Family) -> str:
-    """Return the match for a connection that a proxy has translated for a Service that the administrator shares."""
-    return f"{family.dialled} {marks.SHARED.of(family)} {family.daddr} != {SERVICE_CIDRS.of(family)}"
+def _to_shared(family: Family) -> Iterator[str]:
+    # A proxy has translated the connection, for a Service that the administrator answers for.
+    for cluster_ips in (marks.SHARED, marks.TO_HOSTS):
+        yield f"{family.dialled} {cluster_ips.of(family)} {family.daddr} != {SERVICE_CIDRS.of(family)} accept"
+    yield f"{_TO_ENDPOINT} accept"
 
 
 def _is_health_check(family: Family) -> str:
@@ -281,20 +364,26 @@ def _checked(joins: _Joins, family: Family) -> Iterator[str]:
     """Give `CHECKED_TTL` to a pod's packets for a Service of another VPC (`compile/access/client_policies`)."""
     set_ttl = f"{family.ttl} set {CHECKED_TTL} return"
     yield "ct direction reply return"
+    yield f"{_OF_PLATFORM} return"
     yield f"ct zone . {family.dialled} {marks.OWN.of(family)} return"
-    # A pod of a custom VPC.
+    # A pod of a custom VPC, and any that dials an endpoint.
     for into_ovn in (_TO_OVN, TO_LINK):
         yield f"{CLIENT_IN_VPC} {into_ovn} {family.dialled} {SERVICE_CIDRS.of(family)} {set_ttl}"
+        yield f"{_TO_ENDPOINT} {into_ovn} {set_ttl}"
     if family in joins:
         # A pod of the default VPC.
         from_pod = f"{family.saddr} {DEFAULT_VPC.of(family)} {family.saddr} != {normalise(joins[family])}"
         yield f"{family.dialled} {marks.CLUSTER_IPS.of(family)} {from_pod} {set_ttl}"
-    # Either of them on another node. This node has decremented the TTL since.
-    yield f"{TO_LINK} {family.dialled} {aliases.RANGES[family.version]} {family.ttl} {CHECKED_TTL - 1} {set_ttl}"
+        # Either of them on another node. This node has decremented the TTL since.
+        handed_over = f"{family.saddr} {normalise(joins[family])} {family.dialled} {aliases.RANGES[family.version]}"
+        yield f"{TO_LINK} {handed_over} {family.ttl} {CHECKED_TTL - 1} {set_ttl}"
 
 
 def _snat(links: Mapping[Family, LinkAddresses], joins: _Joins, family: Family) -> Iterator[str]:
     snat = f"snat {family.word} to"
+    # The platform keeps its address on the way into a VPC, which routes the default VPC's subnets back.
+    from_cluster = f"{family.saddr} {DEFAULT_VPC.of(family)} fib saddr type != local"
+    yield f"{_OF_PLATFORM} ct {_IS_MARKED} {from_cluster} {snat} {family.saddr}"
     if family in links:
         # A client that keeps its address. An `accept` would let other programs translate it.
         yield f"{TO_LINK} ct mark & {marks.KEEPS_SOURCE:#x} != 0 {snat} {family.saddr}"
@@ -304,7 +393,10 @@ def _snat(links: Mapping[Family, LinkAddresses], joins: _Joins, family: Family) 
     if family in joins:
         # A connection that this node hands over.
         to_node = f"ct mark & {marks.KIND_BITS:#x} == {marks.NODE:#x}"
-        yield f"{to_node} {snat} {joins[family].partition('/')[0]} fully-random"
+        join = joins[family].partition("/")[0]
+        yield f"{to_node} {snat} {join} fully-random"
+        # This node's own connection to a tenant's pod. The VPC would route the reply to any other address outwards.
+        yield f"{_TO_OVN} {family.daddr} {PLATFORM_RANGES.of(family)} {snat} {join}"
     # Egress, and the Services of the default VPC.
     yield f"{CLIENT_IN_VPC} meta mark set meta mark & {ALL_BITS ^ MASQUERADE_MARK:#x} masquerade fully-random"
 

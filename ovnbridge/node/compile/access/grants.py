@@ -7,18 +7,19 @@ these sets, so a connection ends when its element goes.
 |---|---|
 | a custom VPC | the Service in `--shared-services`; or both the Service's grant to its namespace and its VPC's import |
 | the default VPC | the Service's grant to its namespace; or an administrator's grant on its namespace |
+| a namespace that moves between VPCs | nothing, for the Services of that namespace |
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model.cluster_access import EVERYONE, EXPORTED_TO, entries, is_exported_to, is_open_to_platform
 from ovnbridge.model.kube import Service
 from ovnbridge.model.service import cluster_addresses
-from ovnbridge.node.compile.access import links, marks, records
+from ovnbridge.node.compile.access import links, marks, open_endpoints, records
 from ovnbridge.node.compile.rows import element, member
 from ovnbridge.node.compile.subnets import family
 from ovnbridge.node.compile.vpc_services import access_vpc
@@ -32,22 +33,44 @@ def service(reader: Reader, key: str) -> Iterator[Item]:
     facts = reader.query(records.facts)
     if found is None or facts is None:
         return
-    exported_to = entries(found.metadata.annotation(EXPORTED_TO))
-    clients = list(_importing_pods(reader, found)) if exported_to else []
-    is_in_vpc = bool(access_vpc(reader, found))
+    is_in_vpc = any(cluster_addresses(found)) and bool(access_vpc(reader, found))
+    is_shared = key in facts.shared_services
+    is_open = is_in_vpc and (is_shared or is_exported_to(found, EVERYONE))
+    clients = [*_importing_pods(reader, found), *_moving_pods(reader, found)]
     if is_in_vpc:
-        platforms = [name for name, grant in facts.platforms.items() if is_open_to_platform(found, grant)]
-        for namespace in (*exported_to, *platforms):
-            pods = reader.query(records.attachments_in, namespace)
-            clients += [(_DEFAULT_ZONE, host) for vpc, host in pods if not vpc]
+        clients += _pods_of_default_vpc(reader, found, facts.platforms)
     for cluster_ip in cluster_addresses(found):
-        if key in facts.shared_services:
+        if key in facts.host_services:
+            yield member(marks.TO_HOSTS.holding(cluster_ip), element(cluster_ip))
+        if is_shared:
             yield member(marks.SHARED.holding(cluster_ip), element(cluster_ip))
-        if is_in_vpc and (EVERYONE in exported_to or key in facts.shared_services):
+        if is_open:
             yield member(marks.OPEN.holding(cluster_ip), element(cluster_ip))
         for zone, host in clients:
             if family(host) == family(cluster_ip):
                 yield member(marks.GRANTED.holding(cluster_ip), element(zone, host, cluster_ip))
+    for endpoint in reader.query(open_endpoints.of_service, key):
+        zones = links.zones(reader) if is_shared else []
+        zones += [_DEFAULT_ZONE] if is_open else []
+        yield from open_endpoints.admit(reader, found.metadata.namespace, endpoint, zones, clients)
+
+
+def _pods_of_default_vpc(reader: Reader, found: Service, grants: Mapping[str, str]) -> Iterator[tuple[int, str]]:
+    granted = [namespace for namespace, grant in grants.items() if is_open_to_platform(found, grant)]
+    for namespace in (*entries(found.metadata.annotation(EXPORTED_TO)), *granted):
+        yield from ((_DEFAULT_ZONE, host) for vpc, host in reader.query(records.attachments_in, namespace) if not vpc)
+
+
+def _moving_pods(reader: Reader, found: Service) -> Iterator[tuple[int, str]]:
+    namespace = found.metadata.namespace
+    vpcs = records.moving_between(reader, namespace)
+    if not vpcs or not any(cluster_addresses(found)):
+        return
+    for vpc, host in reader.query(records.attachments_in, namespace):
+        if not vpc:
+            yield _DEFAULT_ZONE, host
+        elif vpc in vpcs and (way := reader.query(links.way_into, vpc)) is not None:
+            yield way.zone, host
 
 
 def _importing_pods(reader: Reader, found: Service) -> Iterator[tuple[int, str]]:

@@ -66,6 +66,11 @@ def way_into(reader: Reader, vpc: str) -> Way | None:
     return Way(marks.LINK, number) if number is not None else None
 
 
+def zones(reader: Reader) -> list[int]:
+    """Return the conntrack zones of all links."""
+    return [Way(marks.LINK, number).zone for number in reader.query(_numbers).values()]
+
+
 def _is_in_kernel(reader: Reader, way: Way) -> bool:
     """Return whether ovs-vswitchd has created the interface of a link."""
     existing: _Existing | None = reader.get(_EXISTING, way.interface)
@@ -125,7 +130,8 @@ def _chains(reader: Reader, vpc: str, way: Way) -> Iterator[Item]:
     yield chain(f"from.{way.interface}", checks)
     yield entry(marks.ZONES, way.interface, f"goto zone.{way.interface}")
     yield entry(marks.SOURCES, way.interface, f"jump from.{way.interface}")
-    yield entry(marks.CLIENTS, str(way.zone), str(way.mark))
+    yield from way.marking()
+    yield entry(marks.CLIENTS, str(way.zone), f"goto {way.chain}")
 
 
 def from_any_of(cidrs: list[str]) -> Iterator[str]:

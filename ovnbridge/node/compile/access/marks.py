@@ -15,10 +15,10 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from ovnbridge.engine.items import Row
+from ovnbridge.engine.items import Item, Row
 from ovnbridge.model.service import Backend
-from ovnbridge.node.compile.families import PerFamily
-from ovnbridge.node.compile.rows import EVERYTHING, route, rule, skipping_rule
+from ovnbridge.node.compile.families import BOTH, PerFamily
+from ovnbridge.node.compile.rows import EVERYTHING, chain, entry, route, rule, skipping_rule
 from ovnbridge.node.names import LINK_PREFIX
 
 LINK_NUMBERS: Final = range(1, 5001)
@@ -36,6 +36,12 @@ KEEPS_SOURCE: Final = 0x80
 """Bit of a connection mark: the server sees the client's address."""
 MAY_LEAVE: Final = 0x100
 """Bit of a connection mark: the client's subnet has `natOutgoing`."""
+OF_PLATFORM: Final = 0x1000
+"""Bit of a connection mark: the client is a part of the platform."""
+TO_ENDPOINT: Final = 0x2000
+"""Bit of a connection mark: the client has dialled an endpoint of a shared Service."""
+OTHER_BITS: Final = 0xFFFFFFFF ^ ROUTE_BITS
+"""A packet keeps these bits of its mark, because they belong to other programs."""
 RULE_PRIORITY: Final = 5
 """Ahead of the ip rules of other programs, which would route a packet for a VPC by its address."""
 
@@ -50,15 +56,31 @@ ALIASES: Final = PerFamily("access-aliases")
 PROBES: Final = PerFamily("access-probes")
 HOST_PORTS: Final = PerFamily("access-host-ports")
 ADDRESSED_HOST_PORTS: Final = PerFamily("access-addressed-host-ports")
+PLATFORM_PODS: Final = PerFamily("access-platform-pods")
+ENDPOINTS_IN_VPCS: Final = PerFamily("access-endpoints-in-vpcs")
+DNS_CACHES: Final = PerFamily("access-dns-caches")
+"""This one leads out of a VPC."""
+
+# Maps that lead to the chain which marks a packet for a `Way`.
+WAYS: Final = "access-ways"
+"""By mark."""
+PLATFORM_NODES: Final = PerFamily("access-platform-nodes")
+"""By the address of a platform's pod on another node."""
+
+# Maps that lead to the chain which knows the clients of a destination.
+PLATFORM_TARGETS: Final = PerFamily("access-platform-targets")
+ENDPOINTS: Final = PerFamily("access-endpoints")
 
 # Maps with an entry for each link.
 ZONES: Final = "access-zones"
 SOURCES: Final = "access-sources"
-CLIENTS: Final = "access-clients"
+CLIENTS: Final = "access-client-ways"
 
 # Sets that admit connections.
 SHARED: Final = PerFamily("access-shared")
 """The cluster IPs that every VPC reaches."""
+TO_HOSTS: Final = PerFamily("access-to-hosts")
+"""The cluster IPs that may lead their importers to any endpoint."""
 OWN: Final = PerFamily("access-own")
 """A zone, and an address of a Service in its VPC."""
 OWN_NODE_PORTS: Final = "access-own-node-ports"
@@ -104,12 +126,32 @@ class Way(NamedTuple):
         """The nft statement that sends a new connection this way."""
         return f"ct mark set ct mark | {self.mark:#x}"
 
+    @property
+    def _set_mark(self) -> str:
+        return f"meta mark set meta mark & {OTHER_BITS:#x} | {self.mark:#x}"
+
+    @property
+    def chain(self) -> str:
+        """The name of the chain of `marking`."""
+        return f"way.{self.mark:x}"
+
+    def marking(self) -> Iterator[Item]:
+        """Yield the chain that marks a packet. nft cannot combine bits of the packet's and the connection's mark."""
+        yield chain(self.chain, [self._set_mark])
+        yield entry(WAYS, str(self.mark), f"goto {self.chain}")
+
+    def entering(self) -> Row:
+        """Return the chain that sends a new connection into a link, with its own destination."""
+        # An address mapped to itself keeps the rules of other programs from translating it.
+        rules = (f"{self.statement} dnat {family.word} to {family.daddr}" for family in BOTH)
+        return chain(f"probe.{self.interface}", rules)
+
     def translation(self, protocol: str, word: str, destination: Backend) -> str:
         """Return the nft statements that send a new connection this way, to another destination.
 
         DNAT in `output` routes the packet again at once. That fails for the source 127.0.0.1 without the packet's mark.
         """
-        return f"{self.statement} meta mark set {self.mark:#x} meta l4proto {protocol} dnat {word} to {destination}"
+        return f"{self.statement} {self._set_mark} meta l4proto {protocol} dnat {word} to {destination}"
 
     def routing(self, version: int, gateway: str) -> Iterator[Row]:
         """Yield the ip rule and the route for one family."""

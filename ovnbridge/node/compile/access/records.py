@@ -25,7 +25,7 @@ from ovnbridge.model.cluster_access import (
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import Pod, Service
 from ovnbridge.model.names import annotated_providers, annotation
-from ovnbridge.node.compile.endpoints import service_vpc
+from ovnbridge.node.compile.endpoints import moving_cidrs, service_vpc
 from ovnbridge.node.compile.options import message, options
 from ovnbridge.node.compile.pod_interfaces import interfaces, is_in_subnet
 
@@ -95,6 +95,11 @@ def vpc_records(reader: Reader, vpc: str) -> tuple[SubnetAccess, ...]:
 def importers(reader: Reader, service: str) -> list[str]:
     """Return the VPCs that import a Service."""
     return reader.by(_IMPORTERS, service)
+
+
+def moving_between(reader: Reader, namespace: str) -> set[str]:
+    """Return the custom VPCs that a namespace is entering or leaving."""
+    return {vpc for vpc, _ in moving_cidrs(reader, namespace)}
 
 
 def vpc_of_service(reader: Reader, service: Service) -> str:

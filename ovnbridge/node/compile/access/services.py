@@ -6,7 +6,7 @@ address belongs to a VPC. A pod of the VPC itself rarely needs them, because OVN
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 
 from ovnbridge.engine.grants import granted_service
@@ -17,6 +17,7 @@ from ovnbridge.model.kube import Service, ServicePort
 from ovnbridge.model.service import (
     OTHER_PROXY,
     Backend,
+    Destination,
     SlicePort,
     affinity_seconds,
     balancer_addresses,
@@ -27,11 +28,11 @@ from ovnbridge.model.service import (
 )
 from ovnbridge.node.compile import service_chains
 from ovnbridge.node.compile.access import aliases, links, marks, records
+from ovnbridge.node.compile.endpoints import moving_cidrs
 from ovnbridge.node.compile.families import family_of
-from ovnbridge.node.compile.options import options
-from ovnbridge.node.compile.rows import chain, disjoint, element, entry, member
+from ovnbridge.node.compile.rows import chain, disjoint, element, member
 from ovnbridge.node.compile.service_chains import PROTOCOLS, PortRules
-from ovnbridge.node.compile.subnets import family, keyword
+from ovnbridge.node.compile.subnets import family, keyword, ranges
 from ovnbridge.node.compile.vpc_services import access_vpc
 from ovnbridge.node.names import NODE_INTERFACE
 
@@ -81,7 +82,8 @@ def _own_clients(reader: Reader, found: Service, vpc: str) -> Iterator[Item]:
     way = reader.query(links.way_into, vpc)
     if way is None:
         return
-    for host in (*cluster_addresses(found), *outer_addresses(found)):
+    cluster_ips = () if _is_served_elsewhere(reader, found, vpc) else cluster_addresses(found)
+    for host in (*cluster_ips, *outer_addresses(found)):
         yield member(marks.OWN.holding(host), element(way.zone, host))
     if found.spec.health_check_node_port:
         yield member(marks.OWN_HEALTH_PORTS, element(way.zone, "tcp", found.spec.health_check_node_port))
@@ -92,32 +94,45 @@ def _own_clients(reader: Reader, found: Service, vpc: str) -> Iterator[Item]:
             yield member(node_ports, element(way.zone, port.protocol.lower(), port.node_port))
 
 
+def _is_served_elsewhere(reader: Reader, found: Service, vpc: str) -> bool:
+    """Return whether all ready pods of a moving Service are in another VPC, so that it is not this one's own."""
+    ports, _ = service_chains.endpoints(reader, found.metadata.key)
+    hosts = {backend.address for port in ports for backend in port.ready}
+    return bool(hosts) and all(_vpc_at(reader, found.metadata.namespace, vpc, host) != vpc for host in hosts)
+
+
 def _endpoints(reader: Reader, found: Service, vpc: str, statements: dict[tuple[str, Backend], str]) -> Iterator[Item]:
     """Fill `statements`. Yield the routes to the endpoints' nodes, and the aliases of this node's endpoints."""
     meta = found.metadata
     for endpoint, alias in reader.query(aliases.of_service, meta.key).items():
         if endpoint.protocol.upper() not in PROTOCOLS:
             continue
-        version = int(family(endpoint.address))
-        word = keyword(version)
-        backend = Backend(endpoint.address, endpoint.port)
-        if endpoint.node == options(reader).node_name:
-            way = reader.query(links.way_into, vpc)
-            if way is None or (vpc, endpoint.address) not in reader.query(records.attachments_in, meta.namespace):
-                continue
-            statement = way.translation(endpoint.protocol, word, backend)
-            name = f"alias.{alias.address.replace(':', '-')}.{endpoint.protocol}.{alias.port}"
-            yield chain(name, [statement])
-            key = element(alias.address, endpoint.protocol, alias.port)
-            yield entry(f"{marks.ALIASES}{version}", key, f"goto {name}")
+        endpoint_vpc = _vpc_at(reader, meta.namespace, vpc, endpoint.address)
+        if endpoint_vpc:
+            statement = yield from aliases.lead_to(reader, meta.namespace, endpoint_vpc, endpoint, alias)
         else:
-            peer = reader.query(aliases.peer, endpoint.node)
-            gateway = dict(zip((4, 6), address.split(peer.addresses)))[version] if peer is not None else ""
-            if peer is None or not gateway:
-                continue
-            statement = peer.way.translation(endpoint.protocol, word, alias)
-            yield from peer.way.routing(version, gateway)
-        statements[endpoint.protocol, backend] = statement
+            statement = yield from _lead_to_default_vpc(endpoint)
+        if statement:
+            statements[endpoint.protocol, Backend(endpoint.address, endpoint.port)] = statement
+
+
+def _vpc_at(reader: Reader, namespace: str, service_vpc: str, host: str) -> str:
+    """Return the VPC of an endpoint, or "" for the default one. It is the Service's, unless the namespace moves."""
+    moving = moving_cidrs(reader, namespace)
+    if moving and any(address.contains(subnet.cidr, host) for subnet in reader.query(ranges)):
+        return ""
+    around = [vpc for vpc, cidr in moving if address.contains(cidr, host)]
+    return around[0] if around and service_vpc not in around else service_vpc
+
+
+def _lead_to_default_vpc(endpoint: Destination) -> Generator[Item, None, str]:
+    backend = Backend(endpoint.address, endpoint.port)
+    name = f"default-vpc.{endpoint.address.replace(':', '-')}.{endpoint.protocol}.{endpoint.port}"
+    masquerade = f"ct mark & {marks.KEEPS_SOURCE:#x} == 0 {service_chains.MASQUERADE}"
+    yield chain(
+        name, [masquerade, f"meta l4proto {endpoint.protocol} dnat {family_of(backend.address).word} to {backend}"]
+    )
+    return f"goto {name}"
 
 
 def _reachable(ports: Iterable[SlicePort], statements: _Statements) -> list[SlicePort]:

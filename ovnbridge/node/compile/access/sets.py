@@ -11,7 +11,7 @@ from ovnbridge.engine.items import Item, Row
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model.cluster_access import METADATA_RANGES
 from ovnbridge.node.compile import service_chains
-from ovnbridge.node.compile.access import marks, records
+from ovnbridge.node.compile.access import aliases, marks, records
 from ovnbridge.node.compile.cluster_ranges import cluster_ranges
 from ovnbridge.node.compile.families import BOTH, PerFamily
 from ovnbridge.node.compile.host_port_rights import own_addresses
@@ -19,6 +19,10 @@ from ovnbridge.node.compile.rows import EVERYTHING, PORT, nft_map, nft_set
 from ovnbridge.node.compile.subnets import interval_sets
 
 SERVICE_CIDRS: Final = PerFamily("access-service-cidrs")
+"""With the addresses of the node-local DNS cache."""
+ALIAS_RANGES: Final = PerFamily("access-alias-ranges")
+PLATFORM_RANGES: Final = PerFamily("access-platform-ranges")
+"""The networks that a platform reaches."""
 CLOSED: Final = PerFamily("access-closed")
 """What `natOutgoing` does not open: the cluster's own ranges, and addresses that mean something only to a node."""
 NODES: Final = PerFamily("access-nodes")
@@ -33,10 +37,12 @@ _UNROUTABLE: Final = ("0.0.0.0/8", "127.0.0.0/8", "::/127", "fe80::/10")
 
 def address_sets(reader: Reader, _: str) -> Iterator[Item]:
     """Yield the sets that describe the cluster."""
-    if not records.is_in_use(reader):
+    facts = reader.query(records.facts)
+    if facts is None:
         return
     ranges = reader.query(cluster_ranges)
-    yield from interval_sets(SERVICE_CIDRS, ranges.services)
+    yield from interval_sets(SERVICE_CIDRS, (*ranges.services, *facts.dns_caches))
+    yield from interval_sets(ALIAS_RANGES, map(aliases.alias_range, ranges.services))
     yield from interval_sets(NODES, ranges.nodes)
     yield from interval_sets(THIS_NODE, [*_LOOPBACK, *reader.query(own_addresses)])
     yield from interval_sets(API_SERVERS, ranges.api_servers)
@@ -45,7 +51,7 @@ def address_sets(reader: Reader, _: str) -> Iterator[Item]:
 
 def closed_sets(_reader: Reader, _: str, last: tuple[Item, ...]) -> Iterator[Item]:
     """Yield the fallback of `address_sets`. If the kernel lacks the sets, as after a reboot, all is closed."""
-    for name in (SERVICE_CIDRS, NODES, THIS_NODE, API_SERVERS, CLOSED):
+    for name in (SERVICE_CIDRS, ALIAS_RANGES, NODES, THIS_NODE, API_SERVERS, CLOSED):
         for row, everything in zip(interval_sets(name, ()), EVERYTHING.values()):
             assert isinstance(row, Row)
             elements = frozenset([everything] if name == CLOSED else ())
@@ -57,15 +63,26 @@ def filled_by_others() -> Iterator[Item]:
     """Yield the sets and maps that the units of links, Services and pods fill."""
     yield nft_map(marks.ZONES, "typeof iifname : verdict;")
     yield nft_map(marks.SOURCES, "typeof iifname : verdict;")
-    yield nft_map(marks.CLIENTS, "typeof ct zone : meta mark;")
+    yield nft_map(marks.CLIENTS, "typeof ct zone : verdict;")
+    yield nft_map(marks.WAYS, "typeof ct mark : verdict;")
+    yield from interval_sets(PLATFORM_RANGES, ())
     for name in (marks.OWN_NODE_PORTS, marks.OWN_LOCAL_PORTS, marks.OWN_HEALTH_PORTS):
         yield nft_set(name, f"typeof ct zone . {PORT};")
     yield from service_chains.maps(marks.MAPS)
     for family in BOTH:
-        for pair in (marks.ALIASES, marks.PROBES, marks.ADDRESSED_HOST_PORTS):
+        for pair in (
+            marks.ALIASES,
+            marks.PROBES,
+            marks.ADDRESSED_HOST_PORTS,
+            marks.ENDPOINTS,
+            marks.ENDPOINTS_IN_VPCS,
+            marks.DNS_CACHES,
+        ):
             yield nft_map(pair.name(family), f"typeof {family.daddr} . {PORT} : verdict;")
+        for pair in (marks.PLATFORM_TARGETS, marks.PLATFORM_PODS, marks.PLATFORM_NODES):
+            yield nft_map(pair.name(family), f"typeof {family.daddr} : verdict;")
         yield nft_map(marks.HOST_PORTS.name(family), f"typeof {PORT} : verdict;")
-        for pair in (marks.SHARED, marks.OPEN, marks.CLUSTER_IPS):
+        for pair in (marks.SHARED, marks.TO_HOSTS, marks.OPEN, marks.CLUSTER_IPS):
             yield nft_set(pair.name(family), f"typeof {family.daddr};")
         for pair in (marks.BALANCERS, marks.OUT_OF_RANGE):
             yield nft_set(pair.name(family), f"typeof {family.daddr} . {PORT};")

@@ -3,17 +3,23 @@
 from __future__ import annotations
 
 import copy
+import json
+
+import pytest
 
 from ovnbridge.model.resource import TENANT_NETWORK
+from ovnbridge.model.tenant_objects import vpc_name
 from tests.support.cluster import merged, pod, subnet
 from tests.support.everything import made, noted
 from tests.support.scenarios.tenant_networks import (
     APPS,
     OWNER_UID,
     address_of,
+    cidrs,
     generated,
     guest,
     network,
+    network_class,
     ready,
     status,
     subnet_of,
@@ -32,12 +38,16 @@ def remove_finalizer_and_delete(cluster, key=MAIN):
     cluster.delete("TenantNetwork", key).run()
 
 
+def why_it_stays(cluster):
+    return warnings(cluster, "Vpc", vpc_name(MAIN))["TenantNetworkGone"]
+
+
 def test_the_deletion_waits_for_the_last_address_keeps_egress_and_leaves_nothing():
     cluster = tenant_cluster()
     objects, rows = set(cluster.api.objects), set(cluster.memory.row_keys())
     cluster.apply(FULL, pod("shop/p", "n-1")).run()
     cluster.delete("TenantNetwork", MAIN).run()
-    assert ready(cluster, MAIN) == ("Deleting", "the deletion waits for the addresses of pod shop/p: delete them")
+    assert "its VPC goes after pod shop/p" in why_it_stays(cluster)
     assert [key for table, key in cluster.memory.row_keys() if table == "NAT"]
     cluster.apply(network("blog/main", {**APPS, "prefixLength": 23})).run()
     assert not status(cluster, "blog/main")["subnets"][0]["cidr"].startswith("10.128.0.")
@@ -51,7 +61,7 @@ def test_a_stopped_machine_holds_the_network_and_is_named():
     launcher = merged(pod("shop/virt-launcher-vm", "n-1"), {"metadata": {"ownerReferences": [owner]}})
     cluster = tenant_cluster(FULL, machine, launcher)
     cluster.delete("Pod", "shop/virt-launcher-vm").delete("TenantNetwork", MAIN).run()
-    assert "VirtualMachine shop/vm" in ready(cluster, MAIN)[1]
+    assert "VirtualMachine shop/vm" in why_it_stays(cluster)
     cluster.delete("VirtualMachine", "shop/vm").run()
     assert generated(cluster) == []
 
@@ -59,7 +69,7 @@ def test_a_stopped_machine_holds_the_network_and_is_named():
 def test_many_holders_are_named_by_their_namespace():
     cluster = tenant_cluster(FULL, *(pod(f"shop/p{number}", "n-1") for number in range(11)))
     cluster.delete("TenantNetwork", MAIN).run()
-    assert "the pods and machines of namespace shop" in ready(cluster, MAIN)[1]
+    assert "the pods and machines of namespace shop" in why_it_stays(cluster)
 
 
 def test_a_tenant_that_removes_the_finalizer_gains_no_network():
@@ -84,17 +94,52 @@ def test_a_later_namespace_of_the_same_name_does_not_get_into_an_abandoned_vpc()
     assert (address_of(cluster, "blog/p"), address_of(cluster, "shop/stranger")) == ("10.128.0.2", None)
 
 
-def test_a_restored_network_gets_its_objects_only_when_an_administrator_assigns_them():
+def test_a_pruned_network_goes_on_with_its_pods_when_it_is_applied_again():
     cluster = tenant_cluster(FULL, pod("shop/p", "n-1"))
-    before = status(cluster, MAIN)
-    remove_finalizer_and_delete(cluster)
+    uids = {at: cluster.get(*at)["metadata"]["uid"] for at in generated(cluster)}
+    cluster.delete("TenantNetwork", MAIN).run()
+    assert ("TenantNetwork", MAIN) not in cluster.api.objects
+    cluster.apply(pod("shop/new", "n-1")).run()
+    assert address_of(cluster, "shop/new") is None
     cluster.apply(FULL).run()
+    assert ready(cluster, MAIN) == ("True", "")
+    assert (address_of(cluster, "shop/p"), address_of(cluster, "shop/new")) == ("10.128.0.2", "10.128.0.3")
+    assert {at: cluster.get(*at)["metadata"]["uid"] for at in generated(cluster)} == uids
+
+
+@pytest.mark.parametrize("other", ["class", "namespace"])
+def test_another_class_or_a_later_namespace_takes_nothing_over(other):
+    cluster = tenant_cluster(FULL, network_class("gold"), pod("shop/p", "n-1"))
+    cluster.delete("TenantNetwork", MAIN).run()
+    if other == "namespace":
+        cluster.api.patch("Namespace", "shop", {"metadata": {"creationTimestamp": "2099-01-01T00:00:00Z"}})
+    cluster.apply(network(MAIN, className="gold" if other == "class" else "standard")).run()
     assert ready(cluster, MAIN)[0] == "Conflict"
-    uid = cluster.get("TenantNetwork", MAIN)["metadata"]["uid"]
-    for kind, key in generated(cluster):
-        cluster.api.patch(kind, key, {"metadata": {"labels": {OWNER_UID: uid}}})
-    assert cluster.run() == []
-    assert status(cluster, MAIN) == before
+
+
+def test_a_restored_network_gets_its_addresses_if_they_are_free():
+    cluster = tenant_cluster(network("blog/early", egress="Dedicated"))
+    cluster.apply(FULL).run()
+    before = cidrs(cluster, MAIN), status(cluster, MAIN)["egressAddresses"]
+    backup = noted(FULL, cluster.get("TenantNetwork", MAIN)["metadata"]["annotations"])
+    cluster.delete("TenantNetwork", MAIN).delete("TenantNetwork", "blog/early").run()
+    cluster.apply(backup).run()
+    assert (cidrs(cluster, MAIN), status(cluster, MAIN)["egressAddresses"]) == before
+
+
+@pytest.mark.parametrize(
+    ("cidr", "egress"),
+    [("10.128.0.0/24", "172.31.0.2"), ("10.200.0.0/24", "172.31.7.7"), ("10.130.0.0/16", "172.31.6.6"), ("x", "y")],
+    ids=["another's", "not allocatable", "too large, and in a pool", "no addresses"],
+)
+def test_a_forged_record_gets_nothing_that_the_allocator_would_not_give(cidr, egress):
+    pool = made("IPPool", "kept", subnet="external", ips=["172.31.6.6"])
+    cluster = tenant_cluster(network("blog/main", egress="Dedicated"), pool)
+    cluster.api.patch("Subnet", "external", {"spec": {"excludeIps": ["172.31.0.1", "172.31.7.7"]}})
+    record = json.dumps({"subnets": {"apps": cidr}, "egress": egress})
+    cluster.apply(noted(network(MAIN, egress="Dedicated"), {"ovnbridge.io/addresses": record})).run()
+    assert cidrs(cluster, MAIN) == {"apps": "10.128.1.0/24"}
+    assert status(cluster, MAIN)["egressAddresses"] == ["172.31.0.3"]
 
 
 def test_objects_without_the_label_outlive_their_network():

@@ -6,8 +6,11 @@ from typing import Any
 
 import pytest
 
+from ovnbridge.compile.options import Options
+from ovnbridge.compile.workloads.tenancy import granted
+from ovnbridge.engine.reader import Reader
 from tests.support.addresses import events
-from tests.support.cluster import Cluster, Json, node, settled
+from tests.support.cluster import Cluster, Json, namespace, node, settled, subnet
 
 NODES = (node("n-1", "192.168.0.11"), node("n-2", "192.168.0.12"))
 OWN = ["100.64.0.0/16", "10.16.0.0/16", "10.96.0.0/12"]
@@ -95,3 +98,37 @@ def test_an_unusable_cidr_is_reported_and_the_others_work(cidr: str, words: str)
 def test_a_missing_join_subnet_is_reported() -> None:
     cluster = settled(*NODES, endpoint("west", "west", OWN[1:], hostname="n-1"))
     assert "--clustercidr" in events(cluster, "Endpoint", f"{SPACE}/west", "JoinSubnetMissing")[0]
+
+
+def gateway(cluster_id):
+    status = {"localEndpoint": {"cluster_id": cluster_id}}
+    return {"kind": "Gateway", "metadata": {"name": "n-1", "namespace": SPACE}, "status": status}
+
+
+def member(name, space=SPACE, **spec):
+    return {"kind": "Cluster", "metadata": {"name": name, "namespace": space}, "spec": {"cluster_id": name, **spec}}
+
+
+def test_a_subnet_over_one_remote_cidr_does_not_make_that_cluster_this_one():
+    cluster = settled(*NODES, WEST, EAST, gateway("west"), subnet("clash", cidrBlock="10.170.9.0/24"))
+    assert routes(cluster) == {"ip4.dst == 100.68.0.0/16": {cluster.get("IP", "node-n-1")["spec"]["ipAddress"]}}
+    assert "subctl join --clustercidr" in str(events(cluster, "Subnet", "clash"))
+    assert events(cluster, "Subnet", "ovn-default") == []
+
+
+def test_a_clusters_cidrs_stay_between_two_of_its_endpoints():
+    members = member("east", cluster_cidr=EAST["spec"]["subnets"]), member("west", cluster_cidr=["10.99.0.0/16"])
+    cluster = settled(*NODES, WEST, gateway("west"), *members, member("mine", "tenant", cluster_cidr=["8.0.0.0/8"]))
+    assert (routes(cluster), published(cluster)) == (to(cluster, "n-1"), "10.170.0.0/16,100.68.0.0/16")
+
+
+def test_globalnet_grants_a_namespace_only_its_own_addresses_of_this_cluster():
+    allocated = {"242.0.255.253": "shop", "242.0.255.252": "blog", "242.1.0.9": "shop", "10.96.0.10": "shop"}
+    cluster = Cluster(options=Options(tenancy="strict"))
+    cluster.apply(namespace("shop"), namespace("blog"), gateway("west"))
+    cluster.apply(member("west", global_cidr=["242.0.0.0/16"]), member("east", global_cidr=["242.1.0.0/16"]))
+    for host, space in allocated.items():
+        metadata = {"name": host, "namespace": space}
+        cluster.apply({"kind": "GlobalIngressIP", "metadata": metadata, "status": {"allocatedIP": host}})
+    cluster.run()
+    assert granted(Reader(cluster.engine), "shop").external_ips == ("242.0.255.253",)

@@ -1,0 +1,139 @@
+"""Finds the endpoints of a shared Service that its clients dial themselves.
+
+**The problem.** A grant opens a cluster IP. A headless Service has none, and Cilium replaces it with an endpoint before
+Open vSwitch sees the packet.
+
+**The invariant.** In these two cases, a grant also opens the address and port of each endpoint. A Service's owner can
+write any address. So an endpoint counts only if it is a pod of the Service's namespace whose address is unique in the
+cluster, or if an administrator has shared the Service.
+
+**Example.** A tenant imports the headless Service of a mesh, whose pod has 10.16.0.9. The tenant's router sends
+`ip4.dst == 10.16.0.9 && tcp.dst == 8086` to the link, and the node admits the granted pods to that port.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Iterator
+from typing import Final
+
+from ovnbridge.compile.indexes import IPS_BY_NAMESPACE, SLICES_BY_SERVICE, filtered_index
+from ovnbridge.compile.lease import lease_of
+from ovnbridge.compile.options import options, options_of
+from ovnbridge.compile.rows import address_set
+from ovnbridge.compile.subnets.view import subnet_view
+from ovnbridge.compile.vpcs import cluster_access, cluster_dns, platform
+from ovnbridge.compile.vpcs.access_options import AccessOptions
+from ovnbridge.compile.workloads.platform_pods import is_behind_default_router
+from ovnbridge.engine.items import Item, Member, Row
+from ovnbridge.engine.reader import Reader
+from ovnbridge.model import address
+from ovnbridge.model.access_messages import OpenEndpoint
+from ovnbridge.model.cluster_access import HOST_SERVICES, entries
+from ovnbridge.model.kube import EndpointSlice, Namespace, Service
+from ovnbridge.model.service import cluster_addresses, slice_ports
+
+WITH_HOST_SERVICES: Final = filtered_index(
+    "namespaces-with-host-services", "Namespace", lambda namespace: namespace.metadata.annotation(HOST_SERVICES)
+)
+
+
+def host_services(reader: Reader) -> tuple[str, ...]:
+    """Return the Services that an administrator lets lead to the nodes' own ports. Memoised query."""
+    keys: list[str] = []
+    for name in reader.by(WITH_HOST_SERVICES.name, ""):
+        if (namespace := reader.get(Namespace, name)) is not None:
+            keys += (f"{name}/{service}" for service in entries(namespace.metadata.annotation(HOST_SERVICES)))
+    return tuple(keys)
+
+
+def may_lead_anywhere(reader: Reader, service: str) -> bool:
+    """Return whether an administrator answers for a Service's endpoints."""
+    return service in reader.query(cluster_dns.shared_services) or service in reader.query(host_services)
+
+
+def is_translated_by_another(reader: Reader) -> bool:
+    """Return whether a program may replace each cluster IP before OVN sees it."""
+    return options_of(reader, AccessOptions).share_endpoints or not options(reader).enable_lb
+
+
+def is_dialled_by_endpoint(reader: Reader, service: Service) -> bool:
+    """Return whether a Service's packets may reach OVN with the address of an endpoint."""
+    is_headless = not any(cluster_addresses(service))
+    return service.spec.type != "ExternalName" and (is_headless or is_translated_by_another(reader))
+
+
+def ports_by_address(reader: Reader, namespace: str) -> dict[str, list[str]]:
+    """Return the names of a namespace's IP objects, which are those of their switch ports. Memoised query."""
+    ports: dict[str, list[str]] = {}
+    for name in reader.by(IPS_BY_NAMESPACE, namespace):
+        if (lease := lease_of(reader, name)) is not None:
+            for host in filter(None, (lease.spec.v4_ip_address, lease.spec.v6_ip_address)):
+                ports.setdefault(host, []).append(name)
+    return ports
+
+
+def of_service(reader: Reader, key: str) -> tuple[OpenEndpoint, ...]:
+    """Return the endpoints that a grant of this Service opens. Memoised query."""
+    service = reader.get(Service, key)
+    if service is None or not is_dialled_by_endpoint(reader, service):
+        return ()
+    declared = {(port.name, port.protocol) for port in service.spec.ports or ()}
+    slices = filter(None, (reader.get(EndpointSlice, name) for name in reader.by(SLICES_BY_SERVICE, key)))
+    opened = set()
+    for port in (port for found in slices for port in slice_ports(found)):
+        if (port.name, port.protocol) not in declared or port.protocol not in ("TCP", "UDP", "SCTP"):
+            continue
+        for text, number in (*port.ready, *port.last):
+            host = address.shortest(text)
+            if address.host_family(host) and 0 < number < 65536 and (place := _place(reader, key, host)):
+                opened.add(OpenEndpoint(host, port.protocol, number, port.name, *place))
+    return tuple(sorted(opened))
+
+
+def _place(reader: Reader, service: str, host: str) -> tuple[str, str] | None:
+    """Return `OpenEndpoint.vpc` and `OpenEndpoint.node`, or None if the endpoint stays closed."""
+    for name in reader.query(ports_by_address, service.partition("/")[0]).get(host, ()):
+        lease = lease_of(reader, name)
+        view = reader.query(subnet_view, lease.spec.subnet) if lease is not None else None
+        if lease is None or view is None or not lease.spec.node_name:
+            continue
+        if is_behind_default_router(reader, view.name):
+            return "", ""
+        if reader.query(cluster_access.has_access, view.vpc):
+            return None if reader.query(platform.ambiguity, view.name) else (view.vpc, lease.spec.node_name)
+    return ("", "") if may_lead_anywhere(reader, service) else None
+
+
+# -- In the client's VPC
+
+
+def _set_name(service: str, version: int | None) -> str:
+    return f"open_endpoints.h{hashlib.blake2s(service.encode(), digest_size=8).hexdigest()}.v{version}"
+
+
+def set_members(reader: Reader, service: str) -> Iterator[Item]:
+    """Yield the addresses for the sets of `matches`."""
+    for endpoint in reader.query(of_service, service):
+        yield Member("Address_Set", _set_name(service, address.family(endpoint.address)), "addresses", endpoint.address)
+
+
+def matches(reader: Reader, vpc: str) -> Iterator[tuple[int, str, Row]]:
+    """Yield the family, the match and the address set of the endpoints that a VPC reaches through its link."""
+    families = {link.version for link in reader.query(cluster_access.routed_links, vpc)}
+    for service in cluster_access.foreign_services(reader, vpc):
+        for version, ports in reader.query(_ports, service):
+            if version in families:
+                row = address_set(_set_name(service, version), {"selects": f"endpoints of Service {service}"})
+                yield version, f"ip{version}.dst == ${row.key} && {ports}", row
+
+
+def _ports(reader: Reader, service: str) -> tuple[tuple[int, str], ...]:
+    """Return a match for each family and protocol. One more endpoint reruns no VPC. Memoised query."""
+    numbers: dict[tuple[int, str], set[str]] = {}
+    for endpoint in reader.query(of_service, service):
+        version = address.network(endpoint.address).version
+        numbers.setdefault((version, endpoint.protocol.lower()), set()).add(str(endpoint.port))
+    return tuple(
+        (version, f"{protocol}.dst == {{{', '.join(sorted(ports))}}}") for (version, protocol), ports in numbers.items()
+    )
