@@ -20,6 +20,7 @@ from bench.report import Measurement, Report
 from bench.rest import RequestRejected
 from bench.settings import Settings, profiled
 from bench.stack import DEFAULT_COMMAND
+from bench.tenants import platform
 from bench.tenants import scenario as tenants
 
 TIMEOUT_SECONDS = 7200.0
@@ -71,8 +72,9 @@ SCENARIOS: dict[str, Callable[[Settings, Path], Awaitable[list[Measurement]]]] =
     "cluster": cluster.run,
     "ovn-settings": ovn_settings.run,
     "tenants": tenants.run,
+    "platform": platform.run,
 }
-_ONLY_BY_NAME = ("cluster", "ovn-settings", "tenants")
+_ONLY_BY_NAME = ("cluster", "ovn-settings", "tenants", "platform")
 
 
 def main() -> int:

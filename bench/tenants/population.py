@@ -62,7 +62,7 @@ class Population:
         async with rest.connection(self._api) as client:
             for node in GATEWAYS:
                 await client.request("PATCH", rest.path("", "v1", "nodes", name=node), patch, rest.MERGE)
-            await _create(client, objects.uplink(dual_stack=self._settings.dual_stack))
+            await create(client, objects.uplink(dual_stack=self._settings.dual_stack))
         numbers = [*itertools.islice(self._measured, _CLIENTS), *itertools.islice(self._others, _ON_WORKER - _CLIENTS)]
         await self._add(numbers)
         await self._running.workload.probes.prepare(len(numbers))
@@ -99,7 +99,7 @@ class Population:
             for pod in (obj for obj in made if obj["kind"] == "Pod"):
                 port = f"{pod['metadata']['name']}.{pod['metadata']['namespace']}"
                 self._running.chassis.places[port] = pod["spec"]["nodeName"]
-            await _create(client, made)
+            await create(client, made)
 
         await rest.pool(self._api, numbers, add, 4)
         self._count += len(numbers)
@@ -114,7 +114,8 @@ class Population:
         ]
 
 
-async def _create(client: Rest, made: Iterable[Object]) -> None:
+async def create(client: Rest, made: Iterable[Object]) -> None:
+    """Create objects in their order."""
     for obj in made:
         resource = _RESOURCES[obj["kind"]]
         await rest.create(client, resource.group, resource.version, resource.plural, obj)
