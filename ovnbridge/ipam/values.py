@@ -62,6 +62,8 @@ class AddressRequest(msgspec.Struct, frozen=True, gc=False):
     namespace: str = ""
     node: str = ""
     pod_type: str = ""
+    gives_up: frozenset[str] = frozenset()
+    """A lease with one of these addresses does not satisfy the request."""
 
 
 class Lease(msgspec.Struct, frozen=True, gc=False):
@@ -167,7 +169,7 @@ def answers(lease: Lease, request: AddressRequest, cidr_block: str | None, pool:
     for text in filter(None, (lease.v4, lease.v6)):
         version = host_family(text)
         low, high = usable_of.get(version or 0, (0, -1))
-        if version is None or not low <= number_of(text) <= high:
+        if version is None or not low <= number_of(text) <= high or text in request.gives_up:
             return False
         if pool is not None and not request.addresses and not pool.contains(text):
             return False  # A static address may be in any pool.

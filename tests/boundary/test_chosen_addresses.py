@@ -13,7 +13,20 @@ from ovnbridge.node.compile import host_port_rights
 from ovnbridge.node.compile.options import HOST_NETWORKS
 from ovnbridge.node.linux.listeners import is_bound
 from ovnbridge.operations.checks.tenants import privileged_tenants
-from tests.boundary.neighbours import CHOSEN, agent, annotate, elements, named, neighbours, pod, service, start, thing
+from tests.boundary.neighbours import (
+    CHOSEN,
+    PROBE,
+    addresses_of,
+    agent,
+    annotate,
+    elements,
+    named,
+    neighbours,
+    pod,
+    service,
+    start,
+    thing,
+)
 from tests.support.admission import accepted, rejected, review, validator_of
 from tests.support.cluster import conditions, merged, subnet
 from tests.support.scenarios.tenant_networks import APPS, cidrs, generated, guest, network, ready, warnings
@@ -152,3 +165,22 @@ def test_doctor_names_the_tenants_that_admit_privileged_pods():
     facts = SimpleNamespace(all=lambda kind: {key: world.get(kind, key) for key in world.keys(kind)})
     (finding,) = privileged_tenants(facts)
     assert finding.objects == ("Namespace evil", "Namespace shop")
+
+
+@pytest.mark.parametrize(("node", "port", "must_wait"), [("n-1", 80, True), ("n-2", 80, False), ("n-1", 81, False)])
+def test_a_stateful_sets_pod_returns_with_another_address_only_if_its_twin_blocks_it(node, port, must_wait):
+    member = pod("blog/db-0", **PROBE)
+    member["metadata"]["ownerReferences"] = [
+        {"apiVersion": "apps/v1", "kind": "StatefulSet", "name": "db", "controller": True}
+    ]
+    twin_network = network("evil/main", APPS | {"cidr": ",".join(CHOSEN)})
+    cluster = neighbours(twin_network, thing("StatefulSet", "blog/db", spec={"replicas": 1}), member)
+    first = addresses_of(cluster, "blog/db-0")
+    static = {"ovn.kubernetes.io/ip_address": ",".join(first)}
+    cluster.apply(pod("evil/twin", node, static, readinessProbe={"httpGet": {"port": port}})).run()
+    start(cluster, "evil/twin").delete("Pod", "blog/db-0").run()
+    assert addresses_of(cluster, "blog/db-0") == first
+    cluster.apply(member).run()
+    second = addresses_of(cluster, "blog/db-0")
+    assert len(second) == 2
+    assert set(second).isdisjoint(first) == must_wait

@@ -230,3 +230,17 @@ def test_a_pod_reaches_its_vpcs_local_node_port_on_its_own_node():
     start(cluster, "blog/client")
     assert is_allowed(cluster, "blog/client", "172.30.0.12", "30022")
     assert not is_allowed(cluster, "blog/client", "172.30.0.12", "30021")
+
+
+def test_a_local_service_leaves_the_replies_to_an_evpn_fabric_alone():
+    def diverts_replies():
+        return any(
+            table == "Logical_Router_Policy" and "tcp.src" in str(key) for table, key in cluster.memory.row_keys()
+        )
+
+    cluster = neighbours(thing("EvpnConf", "red", spec={"vni": 5000, "routeTargets": ["65000:5000"]}))
+    cluster.api.patch("Service", "shop/web", {"spec": {"externalTrafficPolicy": "Local"}})
+    cluster.run()
+    assert diverts_replies()
+    annotate(cluster, "Vpc", vpc_name("shop/main"), evpn="red")
+    assert not diverts_replies()

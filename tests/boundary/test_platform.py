@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from ovnbridge.controller.flow_names.directory import INDEXES, Directory
 from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.world import World
+from ovnbridge.model.tenant_objects import subnet_name
 from ovnbridge.node.compile.probes import start_problem
 from tests.boundary.neighbours import (
     addresses_of,
@@ -152,3 +155,18 @@ def test_no_probe_leads_the_kubelet_to_another_tenant():
     reader = Reader(agent(cluster, "n-1"))
     problems = [start_problem(reader, f"blog/p{number}", ("192.168.10.9",)) for number in range(len(hosts))]
     assert list(map(bool, problems)) == list(hosts.values())
+
+
+def test_a_flow_record_names_the_other_end_only_across_the_grant():
+    cluster = serving()
+    world = World(INDEXES)
+    for kind in ("Vpc", "Subnet", "IP", "Pod"):
+        for key in cluster.state.world.keys(kind):
+            world.put(kind, key, cluster.state.world.get(kind, key))
+
+    def name_of(key, subnet):
+        return Directory(world, "ovn-cluster").endpoint(addresses_of(cluster, key)[0], 80, subnet, 2**33).pod
+
+    shop, blog = (subnet_name(f"{space}/main", "apps") for space in ("shop", "blog"))
+    assert (name_of("ingress/far", shop), name_of("shop/web", "ovn-default")) == ("far", "web")
+    assert name_of("ingress/far", blog) == name_of("blog/web", "ovn-default") == name_of("shop/web", blog) == ""

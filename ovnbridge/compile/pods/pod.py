@@ -18,7 +18,7 @@ from ovnbridge.compile.lease import AWAITED, STATIC_POD, lease_of, own_lease
 from ovnbridge.compile.nodes import groups as node_groups
 from ovnbridge.compile.options import external_id, options, ours
 from ovnbridge.compile.ownership import name_of
-from ovnbridge.compile.pods import admission, migration, previous_cidr, restored, u2o_gateway
+from ovnbridge.compile.pods import admission, migration, previous_cidr, restored, twins, u2o_gateway
 from ovnbridge.compile.pods.allocation import allocate
 from ovnbridge.compile.pods.annotations import UnusableSubnet, network_annotations, pod_subnet, records_interface
 from ovnbridge.compile.pods.context import PodContext
@@ -212,7 +212,7 @@ FEATURE = Feature(
         Kind(NETWORK_ATTACHMENT_DEFINITION, NetworkAttachmentDefinition, optional=True),
     ),
     units=(Unit("pod", "Pod", _pod_items), _STATIC_POD_UNIT),
-    indexes=(*networks.INDEXES, *localnet.INDEXES, *previous_cidr.INDEXES),
+    indexes=(*networks.INDEXES, *localnet.INDEXES, *previous_cidr.INDEXES, twins.INDEX),
     facts=(restored.FACT, forwarding.FACT),
     owns={"Logical_Switch_Port": compiled_port},
     checks=(admission.CHECK,),

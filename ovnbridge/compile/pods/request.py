@@ -38,6 +38,7 @@ from ovnbridge.compile.options import ROUTER_MAC, options
 from ovnbridge.compile.pods.guest import mac_in
 from ovnbridge.compile.pods.migration import created_as_target
 from ovnbridge.compile.pods.previous_cidr import borders
+from ovnbridge.compile.pods.twins import blocked_addresses
 from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.compile.vpcs.router import vpc_of_namespace
 from ovnbridge.compile.workloads.holder import VIRTUAL_MACHINE, ordinal
@@ -259,8 +260,15 @@ def address_request(reader: Reader, network: PodNetwork) -> AddressRequest | str
         node=pod.spec.node_name,
         pod_type=network.pod_type,
     )
-    if lease is not None and _changes_in_place(reader, lease, request):
-        return msgspec.structs.replace(request, mode=Mode.CHANGE, skip=skipped(reader, subnets))
+    return request if lease is None else _in_place_of(reader, network, lease, request)
+
+
+def _in_place_of(reader: Reader, network: PodNetwork, lease: IP, request: AddressRequest) -> AddressRequest:
+    """Adapt the request of a new pod whose workload has kept a lease."""
+    if _changes_in_place(reader, lease, request):
+        return msgspec.structs.replace(request, mode=Mode.CHANGE, skip=skipped(reader, request.subnets))
+    if network.net.primary and not request.addresses and (blocked := blocked_addresses(reader, network.pod, lease)):
+        return msgspec.structs.replace(request, gives_up=blocked, skip=blocked | skipped(reader, request.subnets))
     return request
 
 

@@ -18,7 +18,7 @@ from ovnbridge.model.flows.wire import Holder
 from ovnbridge.model.flows.workload import lasting_labels, workload_of
 from ovnbridge.model.kube import Pod
 from ovnbridge.model.names import annotation
-from ovnbridge.node.names import has_finished, owners, pod_of, provider_of
+from ovnbridge.node.names import POD_SUBNET, has_finished, owners, pod_of, provider_of
 
 MAX_DEPARTED: Final = 2000
 """The number of removed interfaces to remember."""
@@ -61,7 +61,7 @@ class Holders:
         subnets = (meta.annotation(annotation("logical_switch", one)) for one in providers if one)
         earlier = self._first and meta.creation_timestamp
         return Holder(
-            subnet=next(filter(None, subnets), ""),
+            subnet=ids.get(POD_SUBNET) or next(filter(None, subnets), ""),
             addresses=tuple(text.partition("/")[0] for text in ids.get("ip", "").split(",") if text),
             namespace=meta.namespace,
             pod=meta.name,

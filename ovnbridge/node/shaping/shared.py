@@ -19,7 +19,7 @@ from ovnbridge.node.compile import limits
 from ovnbridge.node.dataplane.ports import PodPorts
 from ovnbridge.node.linux import tc
 from ovnbridge.node.linux.executor import Kernel
-from ovnbridge.node.names import provider_of
+from ovnbridge.node.names import POD_SUBNET, provider_of
 from ovnbridge.node.reporter import Reporter
 from ovnbridge.node.shaping.fair_share import Division, Member
 
@@ -130,7 +130,7 @@ class SharedRates:
             return members
         for key, pod in self._cluster.pods.items():
             for name, port in self._ports.of(pod).items():
-                groups = tuple(group for group in _groups(pod, provider_of(port.ids)) if group in limited)
+                groups = tuple(group for group in _groups(pod, port.ids) if group in limited)
                 if groups:
                     settings = limits.from_text(port.limits or "")
                     rates = {way: limits.own_rate(settings, way) for way in DIRECTIONS}
@@ -157,6 +157,7 @@ class SharedRates:
                 await asyncio.sleep(_RETRY_SECONDS)
 
 
-def _groups(pod: Pod, provider: str) -> tuple[str, str]:
+def _groups(pod: Pod, ids: Mapping[str, str]) -> tuple[str, str]:
     meta = pod.metadata
-    return f"Namespace/{meta.namespace}", f"Subnet/{meta.annotation(annotation('logical_switch', provider))}"
+    subnet = ids.get(POD_SUBNET) or meta.annotation(annotation("logical_switch", provider_of(ids)))
+    return f"Namespace/{meta.namespace}", f"Subnet/{subnet}"

@@ -107,6 +107,12 @@ NODE_DEFECTS: list[tuple[dict[str, Any], str, tuple[str, ...], str]] = [
     (with_host(addresses=healthy_node().host.addresses[:1]), "node-interface", OVN0, "lacks 100.64.0.2/16"),  # type: ignore[union-attr]
     ({"cni": InForce("00-multus.conf", ("multus",))}, "cni-configuration", ("Node n-1",), "00-multus.conf"),
     ({"cni": InForce("01.conflist", CHAINED, CHAINED[1:])}, "cni-configuration", ("Node n-1",), "without cilium-cni"),
+    (
+        with_host(addresses=(*healthy_node().host.addresses, HostAddress(link="cilium_host", address="10.20.0.77/32"))),
+        "address-in-subnet",
+        ("Link cilium_host",),
+        "10.20.0.77 of subnet s",
+    ),
     ({"kernel": ("+ Route 254 10.20.0.0/24",)}, "kernel-differs", ("Node n-1",), "10.20.0.0/24"),
 ]
 
