@@ -46,10 +46,10 @@ jobs:
         with:
           path: ~/.cache/ovnbridge
           key: ${{ hashFiles('kubernetes/**', 'tools/helm', 'image/debian.lock', 'image/*northd*') }}-${{ matrix.part }}
-      - if: startsWith(matrix.part, 'test-kubernetes-')
+      - if: startsWith(matrix.part, 'test-kubernetes-') || matrix.part == 'test-install'
         uses: mamba-org/setup-micromamba@v2
       - name: Fetch the files of other projects that this part reads
-        if: contains(fromJSON('["test-cluster", "test-cluster-real", "test-components", "test-console", "test-migration", "test-migration-charts"]'), matrix.part)
+        if: contains(fromJSON('["test-cluster", "test-cluster-real", "test-components", "test-console", "test-install", "test-migration", "test-migration-charts"]'), matrix.part)
         run: make bytecode && .venv/bin/python tools/fetch_reference.py "$OVNBRIDGE_SHARED"
       - name: Load the runner's modules, so that the labs use its kernel datapath
         run: tools/runner-modules

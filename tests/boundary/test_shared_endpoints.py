@@ -20,6 +20,7 @@ from tests.boundary.neighbours import (
     start,
     thing,
 )
+from tests.support.scenarios.tenant_networks import APPS, network
 
 TENANTS = {"shop/web", "blog/web"}
 HEADLESS = {
@@ -61,6 +62,13 @@ def test_dns_is_found_by_its_label_in_its_namespace(key, labels, is_dns):
     cluster.apply(pod(key), renamed).run()
     assert reaching(start(cluster, key), "10.96.0.11", "53", "udp") == (TENANTS if is_dns else set())
     assert condition(cluster, "TenantNetwork", "shop/main", "DNS")["status"] == str(is_dns)
+
+
+def test_dns_of_another_family_does_not_count():
+    only_ipv4 = service("kube-system/kube-dns", 10, port=53, protocol="UDP", clusterIPs=["10.96.0.10"])
+    cluster = neighbours(only_ipv4, network("evil/main", APPS | {"cidr": "fd00:192:168:5::/112"}))
+    statuses = [condition(cluster, "TenantNetwork", key, "DNS")["status"] for key in ("shop/main", "evil/main")]
+    assert statuses == ["True", "False"]
 
 
 def test_the_address_of_a_cache_is_one_more_of_the_dns_service():

@@ -152,6 +152,13 @@ def test_tenant_networks_cluster_access_and_evpn_stay(
             metadata = {"annotations": {"ovnbridge.io/approved-endpoints": "{}"}, "uid": ANY}
             assert one["body"] == {"metadata": metadata}
             continue
+        if one.get("kind") in ("Vpc", "TenantNetwork"):  # They gain conditions, and a record of their addresses.
+            body = one["body"]
+            assert "spec" not in body
+            assert body.get("metadata", {}).get("annotations", {}).keys() <= {"ovnbridge.io/addresses"}
+            conditions = body.get("status", {}).get("conditions", ())
+            assert all(condition["status"] == "True" for condition in conditions if condition["type"] != "DNS")
+            continue
         assert one.get("table", one.get("kind")) not in kept, one
     assert not plan["summary"]["problems"]
     assert not plan["summary"]["northbound"]["foreign"]

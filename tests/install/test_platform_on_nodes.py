@@ -6,7 +6,6 @@ No image can be pulled, so each program runs from a file of the host, in the lab
 from __future__ import annotations
 
 import json
-import shutil
 import subprocess
 
 import pytest
@@ -47,7 +46,10 @@ SCRAPING = {
 }
 
 
-def program(space, name, path, script):
+def program(space, name, version, script):
+    """Both programs are from conda-forge, because Debian 12 builds Prometheus without its discovery of pods."""
+    path = built().parent / f"{name}-{version}" / name
+    subprocess.run([ROOT / "kubernetes/fetch.sh", "conda-forge", f"{name}=={version}", path.parent, name], check=True)
     container = {
         "image": name,
         "command": ["sh", "-c", script],
@@ -59,8 +61,6 @@ def program(space, name, path, script):
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def cluster():
-    folder = built().parent / "traefik"
-    subprocess.run([ROOT / "kubernetes/fetch.sh", "conda-forge", "traefik==3.7.1", folder, "traefik"], check=True)
     flags = ["--enable-aggregator-routing=true"]
     async with installed_cluster("platform", with_multus=False, api_server_args=flags) as cluster:
         await cluster.lab.central_exec("ip", "route", "add", "10.128.0.0/12", "via", "172.30.0.101")
@@ -83,8 +83,8 @@ async def cluster():
         )
         await apply(
             cluster.lab,
-            program("ingress", "traefik", folder / "traefik", proxy),
-            program("monitoring", "prometheus", shutil.which("prometheus"), scrape),
+            program("ingress", "traefik", "3.7.1", proxy),
+            program("monitoring", "prometheus", "2.34.0", scrape),
         )
         await cluster.output("kubectl expose pod -n ingress traefik --port=80 --type=NodePort")
         for space in ("ingress", "monitoring", *TEAMS):

@@ -217,7 +217,9 @@ def conditions(reader: Reader, name: str, present: Iterable[Condition]) -> tuple
     message = presentable("; ".join(fault.message for fault in _faults(reader, name)))
     status, reason = ("False", FAILED) if message else ("True", "Connected")
     access = Condition(type=CONDITION, status=status, reason=reason, message=message)
-    dns = replace(access, type=cluster_dns.CONDITION) if message else reader.query(cluster_dns.condition)
+    networks = (network for view in served_subnets(reader, name) for network in address.networks(view.cidr_block))
+    versions = frozenset(network.version for network in networks)
+    dns = replace(access, type=cluster_dns.CONDITION) if message else reader.query(cluster_dns.condition, versions)
     return (*others, access, dns)
 
 

@@ -83,11 +83,16 @@ def addresses_in_vpcs(reader: Reader, service: Service) -> list[str]:
     return [*map(address.shortest, cluster_addresses(service)), *caches]
 
 
-def condition(reader: Reader) -> Condition:
-    """Return the condition of each VPC with cluster access. Memoised query."""
-    if key := reader.query(shared_dns):
+def condition(reader: Reader, versions: frozenset[int]) -> Condition:
+    """Return the condition of a VPC with cluster access whose subnets have these IP versions. Memoised query."""
+    key = reader.query(shared_dns)
+    service = reader.get(Service, key)
+    if service is None:
+        message = "no DNS Service is shared: an administrator can add it to the controller's flag --shared-services"
+    elif versions and versions.isdisjoint(map(address.family, cluster_addresses(service))):
+        message = f"Service {key} has no cluster IP in the subnets' family: add a subnet of its family"
+    else:
         return Condition(type=CONDITION, status="True", reason="Shared", message=f"Service {key}")
-    message = "no DNS Service is shared: an administrator can add it to the controller's flag --shared-services"
     return Condition(type=CONDITION, status="False", reason="NoDnsService", message=message)
 
 

@@ -126,7 +126,7 @@ def test_an_invalid_flag_is_reported(given):
         ([annotated(vpc("closed"), imports="blue/web")], "Vpc", "closed", "no effect without"),
         (
             [annotated(service("blue", clusterIP="None", clusterIPs=["None"]), namespaces="red")],
-            *("Service", "blue/web", "only a Service with a cluster IP"),
+            *("Service", "blue/web", "whose CIDR is unique in the cluster"),
         ),
         ([annotated(namespace("plain"), tenant_services="app!=x")], "Namespace", "plain", "grants nothing"),
         ([network("red", natOutgoingPolicyRules=[{"action": "forward"}])], "Subnet", "red-net", "have no effect"),
