@@ -39,6 +39,10 @@ class DaemonSet(Struct, frozen=True, kw_only=True):
 def listening_addresses(daemon_set: DaemonSet) -> Iterator[str]:
     """Yield the entries of the cache's flag `-localip`."""
     for container in daemon_set.spec.template.spec.containers or ():
-        command_line = " ".join((*(container.command or ()), *(container.args or ())))
-        for value in _FLAG.findall(command_line):
-            yield from value.split(",")
+        yield from addresses_in([*(container.command or ()), *(container.args or ())])
+
+
+def addresses_in(command_line: list[str]) -> Iterator[str]:
+    """Yield the entries of the flag `-localip` in a command line."""
+    for value in _FLAG.findall(" ".join(command_line)):
+        yield from value.split(",")

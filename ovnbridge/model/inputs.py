@@ -68,6 +68,8 @@ _OWN_ATTACHMENT: Final = "anyone: the controller can delete that attachment"
 _OWNER: Final = ("ovnbridge.io/owner", _RECORD, "The [TenantNetwork](../guide/network-classes.md) that it belongs to")
 _OWNER_UID: Final = ("ovnbridge.io/owner-uid", _RECORD, "The UID of its TenantNetwork. The controller can delete it")
 _OWNER_SUBNET: Final = ("ovnbridge.io/owner-subnet", _RECORD, "Its entry in the TenantNetwork's `subnets`")
+_SUBMARINER: Final = "ignored outside `--submariner-namespace`"
+_SYSTEM: Final = "ignored outside `kube-system`"
 _BY_CLASS: Final = "anyone, within the limits of a NetworkClass that selects the namespace"
 _WORKLOAD: Final = ("ovnbridge.io/workload", _RECORD, "The controller owns it", "anyone: the controller can delete it")
 
@@ -417,6 +419,8 @@ LABELS: Final = (
         ("vmi.kubevirt.io/id", _IN, "Name of the pod's virtual machine", "anyone, within the namespace"),
         ("kubevirt.io/migrationJobUID", _IN, "The migration that created the pod", "anyone, within the namespace"),
     ),
+    *_of("Service", ("k8s-app", _IN, "`kube-dns`: the cluster's DNS, which VPCs with cluster access reach", _SYSTEM)),
+    *_of("Endpoint", ("submariner-io/clusterID", _IN, "Marks the copy of another cluster's Endpoint", _SUBMARINER)),
     *_of("Service", ("service.kubernetes.io/service-proxy-name", _IN, "Another proxy serves the Service", _ANYONE)),
     *_of(
         "EndpointSlice",
@@ -568,9 +572,12 @@ FIELDS: Final = (
     *_of(
         "Endpoint",
         ("spec.cluster_id spec.hostname spec.privateIPs spec.private_ip spec.subnets", _IN,
-         "Submariner's gateways and their CIDRs",
-         "ignored outside `--submariner-namespace`"),
+         "Submariner's gateways and their CIDRs", _SUBMARINER),
     ),
+    *_of("Gateway", ("status.localEndpoint", _IN, "Submariner's ID of this cluster", _SUBMARINER)),
+    *_of("Cluster", ("spec", _IN, "The CIDRs of a cluster that Submariner connects", _SUBMARINER)),
+    *_of("GlobalIngressIP", ("status.allocatedIP", _IN, "Grants this address of Globalnet to the namespace", _RBAC)),
+    *_of("DaemonSet", ("spec.template.spec.containers", _IN, "The flag `-localip` of a DNS cache", _SYSTEM)),
     *_of("ConfigMap", ("data", _IN, "Settings of VpcDns, of OVN-IC and of the external gateway", _OURS)),
     *_of(
         "VpcEgressGateway",

@@ -4,6 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from ovnbridge.engine.feature import Kind
+from ovnbridge.model.dns_cache import DaemonSet
+from ovnbridge.model.resource import DAEMON_SET
+from ovnbridge.operations.sources.archive import scrubbed
 from tests.boundary.neighbours import (
     MANAGED,
     NODES,
@@ -132,3 +136,11 @@ def test_a_grant_covers_the_endpoints_if_another_program_translates(is_translate
     reached_by = reaching(cluster, "shop/web", among={*clients, "kube-system/kube-dns"})
     assert reached_by == (set() if is_translated_by_ovn else clients)
     assert not reaching(cluster, "kube-system/kube-dns") | reaching(cluster, "plain/web")
+
+
+def test_a_sysdump_keeps_the_address_of_a_cache_and_no_other_flag():
+    spec = {"template": {"spec": {"containers": [{"args": [f"--localip={CACHE}", "-token", "sesame"]}]}}}
+    cache = thing("DaemonSet", "kube-system/nodelocaldns", spec=spec)
+    dumped = cache | scrubbed(Kind(DAEMON_SET, DaemonSet), cache)
+    assert "sesame" not in str(dumped)
+    assert reaching(neighbours(dumped), CACHE, "53", "udp") == TENANTS

@@ -45,7 +45,13 @@ from ovnbridge.operations.checks.pods import (
     ports_without_pod,
     prefixes_of_before,
 )
-from ovnbridge.operations.checks.tenants import exposed_vpcs, generated_objects, pools_nearly_full, privileged_tenants
+from ovnbridge.operations.checks.tenants import (
+    deleted_networks,
+    exposed_vpcs,
+    generated_objects,
+    pools_nearly_full,
+    privileged_tenants,
+)
 from ovnbridge.operations.findings import CORRECT, Check, Facts, Finding
 from ovnbridge.operations.formatting import complaints, failing, key_text
 
@@ -335,6 +341,7 @@ CHECKS: Final[tuple[Callable[[Facts], Iterator[Finding]], ...]] = (
     failing_conditions,
     gateways_not_ready,
     stuck_deletions,
+    deleted_networks,
     conflicts,
     failures,
     databases,
@@ -372,6 +379,7 @@ def examine_objects(facts: Facts) -> list[Finding]:
         refusals,
         gateways_not_ready,
         stuck_deletions,
+        deleted_networks,
         conflicts,
         failures,
         _duplicate_chassis,

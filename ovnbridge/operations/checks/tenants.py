@@ -27,9 +27,23 @@ def pools_nearly_full(facts: Facts) -> Iterator[Finding]:
 
 def generated_objects(facts: Facts, key: str) -> list[str]:
     """Name the objects that a TenantNetwork has."""
-    owner = Owner(key, facts.all("TenantNetwork")[key].metadata.uid)
+    return _objects_of(facts, Owner(key, facts.all("TenantNetwork")[key].metadata.uid))
+
+
+def _objects_of(facts: Facts, owner: Owner) -> list[str]:
     objects = ((kind, name, value) for kind in GENERATED_KINDS for name, value in facts.all(kind).items())
     return sorted(f"{kind} {name}" for kind, name, value in objects if owner_of(value) == owner)
+
+
+def deleted_networks(facts: Facts) -> Iterator[Finding]:
+    """Report each deleted TenantNetwork whose Vpc still exists."""
+    for name, vpc in sorted(facts.all("Vpc").items()):
+        owner = owner_of(vpc)
+        if owner is not None and owner.key not in facts.all("TenantNetwork"):
+            remaining = _objects_of(facts, owner)[:5]
+            message = f"the network is deleted, and these objects remain: {', '.join(remaining)}"
+            action = f"delete its pods and machines, or create it again: see `kubectl describe vpc {name}`"
+            yield Finding("stuck-deletion", "warning", (f"TenantNetwork {owner.key}", *remaining), message, action)
 
 
 def exposed_vpcs(facts: Facts) -> Iterator[Finding]:

@@ -1,7 +1,7 @@
 """The format of the `ovnbridge sysdump` archive. `sysdump.py` writes it, and `--from-dir` reads it, packed or unpacked.
 
 Secrets are excluded by an allow list. An object keeps only the top-level fields that features read. A container loses
-its environment, command line and probes. BGP passwords are replaced.
+its environment, command line and probes, except the flag `-localip` of a DNS cache. BGP passwords are replaced.
 """
 
 from __future__ import annotations
@@ -20,6 +20,7 @@ from typing import Any, Final
 import msgspec
 
 from ovnbridge.engine.feature import Kind
+from ovnbridge.model import dns_cache
 from ovnbridge.operations.sources.files import InputError
 
 OBJECTS: Final = "objects"
@@ -69,7 +70,11 @@ def _without_environment(value: Any) -> Any:
 
 
 def _container_summary(container: Any) -> dict[str, Any]:
-    return {key: container[key] for key in container if key in _OF_CONTAINER}
+    summary = {key: container[key] for key in container if key in _OF_CONTAINER}
+    command_line = [*(container.get("command") or ()), *(container.get("args") or ())]
+    if addresses := ",".join(dns_cache.addresses_in(command_line)):
+        summary["args"] = ["-localip", addresses]
+    return summary
 
 
 @contextmanager
