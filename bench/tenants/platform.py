@@ -89,7 +89,7 @@ async def _state(running: Site) -> tuple[dict[str, float], int]:
 async def run(settings: Settings, directory: Path) -> list[Measurement]:
     """Measure the node before and after the grant."""
     size = max(settings.sizes_wanted or ((30,) if settings.small else (1000,)))
-    async with site(NODES, directory, nodes=1, deadline=1800) as running:
+    async with site(NODES, directory, nodes=2, deadline=1800) as running:
         await running.lab.vsctl(_NODE, "set", "Open_vSwitch", ".", "external_ids:ovn-monitor-all=false")
         async with running.controller(f"{controller_command(settings)} --tenancy=strict --port-security=true"):
             await running.meter.cost(_populate(running, size))
