@@ -15,6 +15,7 @@ from bench import generate, rest
 from bench.cluster.scenario import controller_command
 from bench.cluster.site import Site, site
 from bench.generate import Object
+from bench.processes import BenchError
 from bench.report import Measurement
 from bench.rest import Address, Rest
 from bench.settings import Settings
@@ -81,6 +82,14 @@ async def _grant(running: Site) -> None:
         await client.request("PATCH", path, msgspec.json.encode({"spec": {"platform": platform}}), rest.MERGE)
 
 
+async def _granted_networks(running: Site) -> int:
+    async with rest.connection(Address(running.api.kubeconfig)) as client:
+        listed = await client.request("GET", rest.path("ovnbridge.io", "v1alpha1", "tenantnetworks"))
+    statuses = (network.get("status", {}) for network in msgspec.json.decode(listed)["items"])
+    conditions = (condition for status in statuses for condition in status.get("conditions", ()))
+    return sum(condition["status"] == "True" for condition in conditions if condition["type"] == "PlatformAccess")
+
+
 async def _state(running: Site) -> tuple[dict[str, float], int]:
     await running.meter.settled()
     return running.meter.memory(), await running.openflow_rules(_NODE)
@@ -96,6 +105,8 @@ async def run(settings: Settings, directory: Path) -> list[Measurement]:
             memory_before, rules_before = await _state(running)
             await running.meter.cost(_grant(running))
             memory, rules = await _state(running)
+            if (granted := await _granted_networks(running)) != size:
+                raise BenchError(f"the platform reaches only {granted} of {size} networks")
     added = sum(memory[name] - memory_before[name] for name in _PROCESSES)
     return [
         *(

@@ -144,3 +144,12 @@ def test_a_sysdump_keeps_the_address_of_a_cache_and_no_other_flag():
     dumped = cache | scrubbed(Kind(DAEMON_SET, DaemonSet), cache)
     assert "sesame" not in str(dumped)
     assert reaching(neighbours(dumped), CACHE, "53", "udp") == TENANTS
+
+
+def test_a_network_is_not_ready_while_no_service_answers_for_the_cache():
+    cluster = neighbours(node_local_dns_ip=CACHE)
+    assert condition(cluster, "TenantNetwork", "shop/main", "ClusterAccess")["status"] == "True"
+    cluster.delete("Service", "kube-system/kube-dns").run()
+    for name in ("Ready", "ClusterAccess", "DNS"):
+        found = condition(cluster, "TenantNetwork", "shop/main", name)
+        assert (found["status"], CACHE in found["message"]) == ("False", True)

@@ -205,6 +205,7 @@ def _faults(reader: Reader, name: str) -> Iterator[Fault]:
         problems = [reader.query(subnet_problem, view.name) for view in served_subnets(reader, name)]
         if not problems and any(reader.query(subnet_view, subnet) for subnet in reader.query(subnets_of_vpc, name)):
             problems.append("cluster access covers only overlay subnets, and the VPC has none: add one")
+        problems.append(reader.query(cluster_dns.cache_problem))
         for problem in filter(None, (reader.query(_cluster_problem), *problems)):
             yield Fault(field, problem, yields=True)
 

@@ -66,8 +66,17 @@ def shared_dns(reader: Reader) -> str:
 
 def cache_addresses(reader: Reader) -> tuple[str, ...]:
     """Return the addresses of the node-local cache, other than cluster IPs. Memoised query."""
-    if not reader.query(shared_dns):
-        return ()
+    return _listening(reader) if reader.query(shared_dns) else ()
+
+
+def cache_problem(reader: Reader) -> str:
+    """Return an error if pods are told to ask a cache, and no Service can answer in its place. Memoised query."""
+    hosts = () if reader.query(dns_services) else _listening(reader)
+    advice = "add the cluster's DNS Service to the controller's flag --shared-services"
+    return f"no Service answers for the DNS cache at {hosts[0]}: {advice}" if hosts else ""
+
+
+def _listening(reader: Reader) -> tuple[str, ...]:
     texts = options(reader).node_local_dns_ip.split(",")
     for daemon_set in reader.all(DaemonSet):
         if daemon_set.metadata.namespace == _SYSTEM:
