@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import copy
+import json
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from typing import Final
@@ -21,15 +22,34 @@ from ovnbridge_lab.lab import Lab
 from ovnbridge_lab.moments import now
 from ovnbridge_lab.processes import run
 
-PHASES: Final = ("Pending", "Scheduling", "Scheduled", "TargetReady", "Running", "Resumed", "Succeeded")
+PHASES: Final = (
+    "Pending",
+    "Scheduling",
+    "Scheduled",
+    "PreparingTarget",
+    "TargetReady",
+    "Running",
+    "Resumed",
+    "Succeeded",
+)
 """The phases of a migration. In `Resumed`, the guest runs in the target, and KubeVirt's phase is still `Running`."""
 _HANDLER_SECONDS: Final = 1.0
 """The time that virt-handler takes to build the target's bridge. Until then, the pod's kernel has the addresses."""
 _ABORT_SECONDS: Final = 1.0
 """The time that libvirt takes to abort a running migration. Until then, the migration has not failed."""
+_UNREADY_SECONDS: Final = 0.3
+"""The shortest recorded time in which neither launcher is ready."""
 _CONFIGURED: Final = "configured: "
 _NO_STATE: Final = dict.fromkeys(
-    ("targetNodeDomainReadyTimestamp", "completed", "failed", "abortRequested", "abortStatus")
+    (
+        "startTimestamp",
+        "endTimestamp",
+        "targetNodeDomainReadyTimestamp",
+        "completed",
+        "failed",
+        "abortRequested",
+        "abortStatus",
+    )
 )
 """The patch that removes the result of the previous migration."""
 
@@ -91,7 +111,10 @@ class Machine:
         if provisioning := objects.provisioning_pod(self._instance, node):
             ended = await wait_for_phase(self._lab, await self._create_pod(provisioning), "Succeeded")
             await client.delete(POD, self.namespace, ended["metadata"]["name"])
-        self.launcher = await self._started(await self._create_pod(objects.launcher(self._instance, node)))
+        pod = await self._create_pod(objects.launcher(self._instance, node))
+        await self._status(phase="Scheduling", conditions=_ready(False))
+        self.launcher = await self._started(pod)
+        await self._set_gate(self.launcher, is_open=True)
         await self._status(phase="Scheduled", nodeName=node)
         first, *further = self._interfaces
         mtu = await self.launcher.build_bridge(masquerade=first.masquerade)
@@ -102,7 +125,19 @@ class Machine:
         self.network = output.partition(_CONFIGURED)[2].splitlines()[0]
         for interface in further:
             await self._connect(interface, await _with(self.launcher, interface).build_bridge())
-        await self._status(phase="Running")
+        await self._status(phase="Running", interfaces=self._interface_statuses())
+        await self._status(conditions=_ready(True))
+
+    def _interface_statuses(self) -> list[Object]:
+        names = (interface.spec["name"] for interface in self._interfaces)
+        return [{"name": name, "ipAddress": self.address_of(name)} for name in names]
+
+    async def _set_gate(self, launcher: Launcher, *, is_open: bool) -> None:
+        """Set a launcher's readiness gate, and wait until the kubelet has followed."""
+        patch = json.dumps({"status": {"conditions": [{"type": objects.GATE, "status": str(is_open)}]}})
+        pod = ("-n", self.namespace, f"pod/{launcher.name}")
+        await self._lab.kubectl("patch", *pod, "--subresource=status", "-p", patch)
+        await self._lab.kubectl("wait", *pod, f"--for=condition=Ready={is_open}")
 
     def _settings(self, first: Interface, mtu: int) -> dict[str, str]:
         """Return the static settings of the guest's first interface. Without any, the guest asks OVN's DHCP server."""
@@ -182,8 +217,10 @@ class Machine:
             }
             await self._status(migrationState={**_NO_STATE, **state})
             await enter("Scheduled")
+            await enter("PreparingTarget")
             mtus = await self._prepare_target()
             await enter("TargetReady")
+            await self._status(migrationState={"startTimestamp": now()})
             await enter("Running")
             return await self._switch_over(mtus, enter)
         except Cancelled:
@@ -192,7 +229,7 @@ class Machine:
         except Failed:
             await self.guest.abandon()
             await self._end(self.target)
-            await self._status(migrationState={"failed": True, "completed": True})
+            await self._status(migrationState={"failed": True, "endTimestamp": now()})
             await client.patch(objects.MIGRATION, self.namespace, name, {"status": {"phase": "Failed"}})
         finally:
             await client.patch(objects.MIGRATION, self.namespace, name, {"metadata": {"finalizers": None}})
@@ -213,16 +250,27 @@ class Machine:
         pause = await self.guest.move()
         source, self.launcher = self.launcher, self.target
         await enter("Resumed")
-        await self._status(migrationState={"targetNodeDomainReadyTimestamp": now()})
+        resumed = {"targetNodeDomainReadyTimestamp": now(), "endTimestamp": now()}
+        await self._status(nodeName=self.target.node, migrationState=resumed)
         ready = {"metadata": {"annotations": {"kubevirt.io/migration-target-ready-timestamp": now()}}}
         await (await self._lab.client()).patch(POD, self.namespace, self.target.name, ready)
-        await self._status(nodeName=self.target.node, migrationState={"completed": True})
+        # A real source becomes unready because one of its containers exits.
+        await self._set_gate(source, is_open=False)
+        await self._status(migrationState={"completed": True})
+        await self._status(conditions=_ready(False))
+        await self.readiness_gap()
+        await self._set_gate(self.target, is_open=True)
+        await self._status(conditions=_ready(True), interfaces=self._interface_statuses())
         for interface in self._interfaces[1:]:
             if interface.link not in self._namespace_guest().cards:
                 await self._connect(interface, mtus[interface.link])
         await enter("Succeeded")
         await self._end(source)
         return pause
+
+    async def readiness_gap(self) -> None:
+        """Wait while neither launcher is ready. A test can replace this method, to look at that state."""
+        await asyncio.sleep(_UNREADY_SECONDS)
 
     async def _cancel(self, pod: Object | None, reached: list[str]) -> None:
         """Undo a migration whose object was deleted. A running one fails only when virt-handler has aborted it."""
@@ -233,26 +281,33 @@ class Machine:
             await self._status(migrationState={"abortStatus": "Succeeded"})
         await self.guest.abandon()
         if "Scheduled" in reached:
-            await self._status(migrationState={"failed": True, "completed": True})
-        if pod is not None:
+            await self._status(migrationState={"failed": True, "endTimestamp": now()})
+        if "Running" in reached:
+            await self._end(self.target, "Failed")
+        elif pod is not None:
             await (await self._lab.client()).delete(POD, self.namespace, pod["metadata"]["name"])
 
-    async def _end(self, launcher: Launcher) -> None:
+    async def _end(self, launcher: Launcher, phase: str = "Succeeded") -> None:
         """Make a launcher's container exit. KubeVirt leaves the finished pod, and deletes its volume pod."""
-        await run(*launcher.enter, "sh", "-ec", f"ip link set lo up; busybox nc 127.0.0.1 {objects.EXIT_PORT}")
-        await wait_for_phase(self._lab, launcher.pod, "Succeeded")
+        send = f"ip link set lo up; echo {phase.lower()} | busybox nc 127.0.0.1 {objects.EXIT_PORT}"
+        await run(*launcher.enter, "sh", "-ec", send)
+        await wait_for_phase(self._lab, launcher.pod, phase)
         for pod in await self._lab.items(POD, self.namespace):
             if any(owner["name"] == launcher.name for owner in pod["metadata"].get("ownerReferences") or ()):
                 await (await self._lab.client()).delete(POD, self.namespace, pod["metadata"]["name"])
 
     async def stop(self) -> None:
-        """End the guest, and delete the instance and its pods. The VirtualMachine stays, and can `start` again."""
+        """End the guest, and delete its pods and then its instance. The VirtualMachine stays, and can `start` again."""
         await self.guest.stop()
         if self._instance:
             with contextlib.suppress(ApiError):
-                await (await self._lab.client()).delete(VIRTUAL_MACHINE_INSTANCE, self.namespace, self.name)
+                await self._status(conditions=_ready(False))
+                await self._status(phase="Failed")
         if self._pods:
             await self._lab.kubectl("-n", self.namespace, "delete", "pod", "--ignore-not-found", *self._pods)
+        if self._instance:
+            with contextlib.suppress(ApiError):
+                await (await self._lab.client()).delete(VIRTUAL_MACHINE_INSTANCE, self.namespace, self.name)
         self._instance, self._pods = {}, []
 
     async def _create_pod(self, pod: Object) -> Object:
@@ -272,6 +327,10 @@ class Machine:
 
     async def _status(self, **fields: object) -> None:
         await (await self._lab.client()).patch(VIRTUAL_MACHINE_INSTANCE, self.namespace, self.name, {"status": fields})
+
+
+def _ready(is_ready: bool) -> list[Object]:
+    return [{"type": "Ready", "status": str(is_ready)}]
 
 
 def _with(launcher: Launcher, interface: Interface) -> Launcher:

@@ -29,7 +29,10 @@ MIGRATION: Final = Resource(
     "kubevirt.io", "v1", "virtualmachineinstancemigrations", "VirtualMachineInstanceMigration", True
 )
 EXIT_PORT: Final = "16509"
-"""A launcher's container exits with status 0 after one connection to this port."""
+"""A launcher's container exits after one connection to this port. Its status is 1 if it receives `fail`, else 0."""
+GATE: Final = "kubevirt.io/virtual-machine-unpaused"
+"""The readiness gate of a launcher. virt-controller opens it in the pod on the instance's node."""
+_WAIT_FOR_EXIT: Final = f"! busybox nc -l -p {EXIT_PORT} | busybox grep -q fail"
 _SHORT_NAMES: Final = {VIRTUAL_MACHINE: "vm", VIRTUAL_MACHINE_INSTANCE: "vmi", MIGRATION: "vmim"}
 _DISCOVERY_SECONDS: Final = 120 * SLOWDOWN
 _JOB_UID: Final = "kubevirt.io/migrationJobUID"
@@ -116,7 +119,7 @@ def instance(machine: Object) -> Object:
     """Return the VirtualMachineInstance of a VirtualMachine."""
     template = machine["spec"]["template"]
     meta = {**(template.get("metadata") or {}), **_owned_by(machine), "name": machine["metadata"]["name"]}
-    return {"metadata": meta, "spec": template["spec"], "status": {"phase": "Scheduling"}}
+    return {"metadata": meta, "spec": template["spec"], "status": {"phase": "Pending"}}
 
 
 def migration(of: Object) -> Object:
@@ -150,10 +153,11 @@ def launcher(of: Object, node: str, job: Object | None = None) -> Object:
         "metadata": {**_owned_by(of), "name": name, "labels": labels, "annotations": annotations},
         "spec": {
             "restartPolicy": "Never",
+            "readinessGates": [{"conditionType": GATE}],
             "terminationGracePeriodSeconds": 1,
             "nodeSelector": {"kubernetes.io/hostname": node},
             "containers": [
-                {"name": "compute", "image": "virt-launcher", "command": ["busybox", "nc", "-l", "-p", EXIT_PORT]}
+                {"name": "compute", "image": "virt-launcher", "command": ["busybox", "sh", "-c", _WAIT_FOR_EXIT]}
             ],
         },
     }
