@@ -90,7 +90,7 @@ scheduled-parts:
 	@echo $(SCHEDULED_PARTS)
 
 test-tools: test-packages
-	@tools/system-packages qemu-system-x86 busybox-static cpio kmod gobgpd automake libtool pkgconf dpkg-dev
+	@tools/system-packages qemu-system-x86 busybox-static cpio kmod gobgpd systemd automake libtool pkgconf dpkg-dev
 
 test-image: test-packages
 	@$(IMAGE_PYTEST) $(SIDE_BY_SIDE) $(SHORT)

@@ -29,7 +29,7 @@ from ovnbridge.compile.gateways import egress_gateway, iptables_eip, iptables_ru
 from ovnbridge.compile.limits import feature as limits
 from ovnbridge.compile.nat import balancers, eip, gateway, router_lb_rule, rules
 from ovnbridge.compile.nodes import chassis, node
-from ovnbridge.compile.pods import address_pairs, guest, migration, pod, reservation
+from ovnbridge.compile.pods import address_pairs, guest, guest_dhcp, machine_endpoints, migration, pod, reservation
 from ovnbridge.compile.policies import admin_policy, denials, flow_records, match_names, network_policy, security_group
 from ovnbridge.compile.qos import policy, shared_rate
 from ovnbridge.compile.services import (
@@ -105,6 +105,8 @@ BUILT_IN: Final[tuple[Feature, ...]] = (
     flow_records.FEATURE,
     sticky.FEATURE,
     migration.FEATURE,
+    machine_endpoints.FEATURE,
+    guest_dhcp.FEATURE,
     guest.FEATURE,
     reservation.FEATURE,
     ippool.FEATURE,

@@ -151,6 +151,9 @@ class Options(msgspec.Struct, frozen=True, kw_only=True):
     bfd_min_rx: Annotated[int, Option("minimum BFD receive interval in ms")] = 100
     detect_mult: Annotated[int, Option("BFD detection multiplier")] = 3
     keep_vm_ip: Annotated[bool, Option("keep the addresses of KubeVirt virtual machines across restarts")] = True
+    cluster_domain: Annotated[str, Option("the cluster's DNS domain, for the search list of virtual machines")] = (
+        "cluster.local"
+    )
     enable_live_migration_optimize: Annotated[
         bool, Option("bind a virtual machine's ports to its node, and to both nodes during a live migration")
     ] = True

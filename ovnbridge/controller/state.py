@@ -22,6 +22,7 @@ from ovnbridge.controller.port_deletions import PortDeletions
 from ovnbridge.controller.samples import with_acl
 from ovnbridge.controller.session_timers import SessionTimers
 from ovnbridge.controller.southbound import Southbound
+from ovnbridge.controller.switch_overs import SwitchOvers
 from ovnbridge.engine.desired import RowKey
 from ovnbridge.engine.diff import ActualRow, Change, Differ, Insert, Mutate
 from ovnbridge.engine.engine import Engine
@@ -29,7 +30,7 @@ from ovnbridge.engine.world import World
 from ovnbridge.features import FEATURES
 from ovnbridge.model.ovn import NORTHBOUND, REFERENCES, SOUTHBOUND, Atom, Key, Ref
 from ovnbridge.model.resource import IP as IP_RESOURCE
-from ovnbridge.model.resource import NODE, POD, SUBNET, VPC
+from ovnbridge.model.resource import NODE, POD, SUBNET, VIRTUAL_MACHINE_INSTANCE, VPC
 from ovnbridge.observe.log import logger
 from ovnbridge.ovsdb.followed import RowFacts
 from ovnbridge.ovsdb.replica import Replica, Replicated, monitored_columns
@@ -61,6 +62,7 @@ class ControllerState:
         self.reactor = Reactor(world=self.world, engine=self.engine)
         self.overdue = Overdue(world=self.world, wake=self.reactor.wake, now=now)
         self.session_timers = SessionTimers(engine=self.engine, wake=self.reactor.wake, now=now)
+        self.switch_overs = SwitchOvers(world=self.world, wake=self.reactor.wake, now=now)
         self.replica = Replica(database, NORTHBOUND)
         self.memberships = Memberships(self.engine, self.replica)
         self._deletions = Deletions(self.replica, partial(secrets.token_hex, 8), self.replica.was_deleted)
@@ -77,6 +79,7 @@ class ControllerState:
             {
                 IP_RESOURCE.kind: self.observe_ip,
                 POD.kind: self.overdue.observe_pod,
+                VIRTUAL_MACHINE_INSTANCE.kind: self.switch_overs.observe,
                 NODE.kind: self.overdue.observe_node,
                 SUBNET.kind: partial(egress_events.observe, self.world),
                 VPC.kind: partial(routed_by_upgrade.observe, self.world),

@@ -270,12 +270,15 @@ class InstanceSpec(Struct, frozen=True, kw_only=True):
 
     domain: GuestDomain = GuestDomain()
     networks: tuple[GuestNetwork, ...] | None = None
+    hostname: str = ""
+    readiness_probe: Present | None = None
 
 
 class MigrationState(Struct, frozen=True, kw_only=True):
     """`status.migrationState`. It describes the previous migration until the next one's target pod is ready."""
 
     migration_uid: str = ""
+    source_node: str = ""
     target_node: str = ""
     target_node_domain_ready_timestamp: str | None = None
     failed: bool = False
@@ -286,6 +289,8 @@ class InstanceStatus(Struct, frozen=True, kw_only=True):
 
     node_name: str = ""
     migration_state: MigrationState | None = None
+    phase: str = ""
+    conditions: tuple[NodeCondition, ...] | None = None
 
 
 class VirtualMachineInstance(Struct, frozen=True, kw_only=True):

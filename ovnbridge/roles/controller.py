@@ -207,6 +207,7 @@ class Controller:
             settle_garbage_collector()
             tasks.create_task(self.state.reactor.run(), name="reactor")
             tasks.create_task(self.state.overdue.run(), name="overdue pods")
+            tasks.create_task(self.state.switch_overs.run(), name="timers of migrations")
             tasks.create_task(self.state.session_timers.run(), name="timers of BFD sessions")
             tasks.create_task(self._conflicts.run(), name="conflicts between units")
             tasks.create_task(checks.every(settings.self_check_interval), name="self-check")

@@ -178,7 +178,7 @@ class Node:
             "an allocated address": (
                 first in owned.addresses,
                 "services refused access-services access-refused access-balancers access-cluster-ips access-open"
-                " vpc-services announced announced-ports unapproved-services unapproved-refused"
+                " vpc-services announced announced-ports unapproved-services unapproved-refused unapproved-cluster-ips"
                 " access-platform-targets access-platform-pods access-endpoints access-endpoints-in-vpcs",
             ),
             "a node port": (

@@ -25,6 +25,10 @@ GROUPS = {
         "compile/access/client_policies/* compile/policies/arrivals.py node/compile/access/grants.py",
         "boundary/test_real_client.py",
     ),
+    "platform": Group(
+        "compile/access/platform.py compile/workloads/platform_pods.py compile/workloads/open_endpoints.py",
+        "boundary/test_platform.py boundary/test_shared_endpoints.py boundary/test_moving_namespace.py",
+    ),
     "host-ports": Group("node/compile/host_port_rights.py", "boundary/test_chosen_addresses.py"),
     "tenancy": Group(
         "compile/workloads/tenancy.py compile/services/permissions.py model/grants.py engine/grants.py",

@@ -268,6 +268,7 @@ class Cluster:
         """Advance the clock, and fire the timers that expire."""
         self.now += seconds
         self.state.overdue.expire()
+        self.state.switch_overs.expire()
         self.state.session_timers.expire()
         return self
 

@@ -20,12 +20,13 @@ from ovnbridge.compile.vpcs.access_options import is_service_key
 from ovnbridge.compile.vpcs.cluster_access import has_access
 from ovnbridge.compile.vpcs.cluster_ranges import Use, overlapping
 from ovnbridge.compile.workloads import open_endpoints
+from ovnbridge.engine.endpoints import merged_slice
 from ovnbridge.engine.items import Fault, Item, annotation_fault, warning
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.model import address
 from ovnbridge.model.cluster_access import CLUSTER_ACCESS, EXPORTED_TO, HOST_SERVICES, IMPORTS, entries, is_exported_to
 from ovnbridge.model.crd.vpc import Vpc
-from ovnbridge.model.kube import EndpointSlice, Namespace, Service
+from ovnbridge.model.kube import Namespace, Service
 from ovnbridge.model.service import cluster_addresses, slice_ports
 
 IMPORT_FAILED: Final = "ImportFailed"
@@ -71,7 +72,7 @@ def _endpoint_problem(reader: Reader, key: str) -> str:
     service = reader.get(Service, key)
     if service is None:
         return ""
-    slices = filter(None, (reader.get(EndpointSlice, name) for name in reader.by(SLICES_BY_SERVICE, key)))
+    slices = filter(None, (merged_slice(reader, name) for name in reader.by(SLICES_BY_SERVICE, key)))
     ports = (port for found in slices for port in slice_ports(found))
     hosts = {address.shortest(backend.address) for port in ports for backend in port.ready}
     pods = hosts.intersection(reader.query(open_endpoints.ports_by_address, service.metadata.namespace))

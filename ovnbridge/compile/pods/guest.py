@@ -9,7 +9,7 @@ from ovnbridge.compile.lease import own_lease
 from ovnbridge.compile.options import options
 from ovnbridge.compile.pods.migration import created_as_target, placement
 from ovnbridge.compile.subnets.view import subnet_view
-from ovnbridge.compile.workloads.holder import is_allocated, launchers
+from ovnbridge.compile.workloads.holder import is_allocated, launchers, virtual_machine
 from ovnbridge.compile.workloads.networks import Net, pod_nets
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Event, Item
@@ -20,7 +20,7 @@ from ovnbridge.model.names import annotation, port_name
 from ovnbridge.model.resource import VIRTUAL_MACHINE_INSTANCE
 
 
-def _interface_in(instance: VirtualMachineInstance | None, net: Net) -> GuestInterface:
+def interface_in(instance: VirtualMachineInstance | None, net: Net) -> GuestInterface:
     """Return the guest's interface in one of its launcher's networks, or an empty one."""
     if instance is None:
         return GuestInterface()
@@ -54,15 +54,26 @@ def _is_managed_tap(interface: GuestInterface) -> bool:
     return interface.binding is not None and interface.binding.name.lower() == "managedtap"
 
 
+def _is_bridged(interface: GuestInterface) -> bool:
+    has_plugin = interface.binding is not None and interface.binding.name != "passt"
+    return has_plugin or interface.bridge is not None
+
+
+def has_bridged_guest(reader: Reader, pod: Pod, net: Net) -> bool:
+    """Return whether a pod runs a guest whose own frames reach the network."""
+    name = virtual_machine(pod)
+    instance = reader.get(VirtualMachineInstance, f"{pod.metadata.namespace}/{name}") if name else None
+    return instance is not None and _is_bridged(interface_in(instance, net))
+
+
 def mac_in(reader: Reader, machine: str, net: Net) -> str:
     """Return the MAC address that a guest's spec sets for a network, or "". Memoised query.
 
     For the default network, KubeVirt copies it to no annotation. With the bindings `masquerade` and `passt`, it never
     leaves the pod.
     """
-    interface = _interface_in(reader.get(VirtualMachineInstance, machine), net)
-    has_plugin = interface.binding is not None and interface.binding.name != "passt"
-    if not has_plugin and interface.bridge is None:
+    interface = interface_in(reader.get(VirtualMachineInstance, machine), net)
+    if not _is_bridged(interface):
         return ""
     return interface.mac_address.lower().replace("-", ":")
 
@@ -98,7 +109,7 @@ def _network_warnings(reader: Reader, instance: VirtualMachineInstance, net: Net
         advice = f"remove annotation {annotation('mac_address', net.provider)} if it is set, and restart the machine"
         yield _warning(meta.key, "MACAddressMismatch", f"{message}: {advice}")
     view = reader.query(subnet_view, lease.spec.subnet)
-    if view is None or view.enable_dhcp or not _is_managed_tap(_interface_in(instance, net)):
+    if view is None or view.enable_dhcp or not _is_managed_tap(interface_in(instance, net)):
         return
     option_keys = (annotation("dhcp-v4-options", net.provider), annotation("dhcp-v6-options", net.provider))
     if not any(map(meta.annotation, option_keys)):

@@ -45,6 +45,20 @@ def created_as_target(pod: Pod) -> bool:
     return bool(pod.metadata.label(_JOB_UID) or pod.metadata.annotation(_JOB_NAME))
 
 
+def has_resumed(state: MigrationState) -> bool:
+    """Return whether the guest runs in a migration's target."""
+    return bool(state.target_node_domain_ready_timestamp) and not state.failed
+
+
+def guest_node(instance: VirtualMachineInstance) -> str:
+    """Return the node where a guest runs, or "" before it has one.
+
+    KubeVirt can change `status.nodeName` later. The guest would be unreachable until then if its RARP is lost.
+    """
+    state = instance.status.migration_state
+    return state.target_node if state and has_resumed(state) else instance.status.node_name
+
+
 def placement(reader: Reader, machine: str) -> tuple[Launcher, ...]:
     """Return a virtual machine's launchers. The guest runs in the first. Memoised query."""
     instance = reader.get(VirtualMachineInstance, machine)
@@ -52,10 +66,7 @@ def placement(reader: Reader, machine: str) -> tuple[Launcher, ...]:
     node = ""
     if instance is not None:
         state = instance.status.migration_state or state
-        node = instance.status.node_name
-    # KubeVirt changes `status.nodeName` later. The guest would be unreachable until then if its RARP is lost.
-    if state.target_node_domain_ready_timestamp and not state.failed:
-        node = state.target_node
+        node = guest_node(instance)
 
     def rank(pod: Pod) -> tuple[bool, bool, str, str]:
         meta = pod.metadata

@@ -11,9 +11,10 @@ from ovnbridge.compile.gateways import egress_replicas
 from ovnbridge.compile.gateways.nat_workload import is_gateway_pod
 from ovnbridge.compile.lease import address_columns, lease_value
 from ovnbridge.compile.nodes.chassis import chassis_of
-from ovnbridge.compile.pods import egress, migration
+from ovnbridge.compile.pods import egress, guest_dhcp, migration
 from ovnbridge.compile.pods.address_pairs import extra_addresses
 from ovnbridge.compile.pods.context import PodContext
+from ovnbridge.compile.pods.guest import has_bridged_guest
 from ovnbridge.compile.pods.request import PodNetwork
 from ovnbridge.compile.policies import security_group
 from ovnbridge.compile.rows import switch_port
@@ -39,7 +40,6 @@ def add_port(
     requested = network.requested
     addresses = address_columns(lease_value(lease))
     vips, vips_problem = extra_addresses(reader, context.pod, requested, view)
-    dhcp_options = dhcp.own_options(requested) if requested else {}
     # Only a running pod gets here with denied annotations. It keeps what they gave it, and gains nothing.
     denied = denied_annotations(reader, context.pod.metadata.namespace, network.net, requested)
     forwards = _forwarding(reader, network, denied)
@@ -49,11 +49,9 @@ def add_port(
         "addresses": addresses | {"unknown"} if forwards.receives else addresses,
         "port_security": port_security,
         **_options_column(reader, context, network),
-        **dhcp.port_columns(view, network.ip_name, dhcp_options, lease.spec.v4_ip_address, lease.spec.v6_ip_address),
+        **_add_dhcp(reader, context, network, lease, view, items),
     }
     external_ids = _external_ids(context, requested, view, vips)
-    if dhcp_options:
-        items += dhcp.port_rows(reader, view, network.ip_name, dhcp_options, context.opts)
     items.append(switch_port(network.ip_name, view.name, columns, external_ids, initial=initial))
 
     if denied:
@@ -66,6 +64,27 @@ def add_port(
     if groups := requested.get("security_groups"):
         items += _security_group_members(reader, context, port, groups, denied, port_security or addresses)
     egress.add_items(reader, context, network, lease, view, port, denied, items)
+
+
+def _add_dhcp(
+    reader: Reader, context: PodContext, network: PodNetwork, lease: IP, view: SubnetView, items: list[Item]
+) -> dict[str, Ref | None]:
+    """Add a port's own rows for DHCP to `items`, and return its columns."""
+    own = dhcp.own_options(network.requested) if network.requested else {}
+    spec = lease.spec
+    is_guest = bool(own or view.enable_dhcp) and has_bridged_guest(reader, context.pod, network.net)
+    if is_guest and view.enable_dhcp and spec.v4_ip_address:
+        own.setdefault(4, reader.query(dhcp.subnet_v4_options, view.name))
+    columns = dhcp.port_columns(view, network.ip_name, own, spec.v4_ip_address, spec.v6_ip_address)
+    if is_guest:
+        defaults = guest_dhcp.defaults(reader, context.pod, network.net, view)
+        items += dhcp.guest_rows(reader, view, network.ip_name, own, defaults, context.opts)
+        for version in (4, 6):
+            if columns[f"dhcpv{version}_options"] and spec.mac_address:
+                items += guest_dhcp.request_acls(view, version, spec.mac_address.lower())
+    elif own:
+        items += dhcp.port_rows(reader, view, network.ip_name, own, context.opts)
+    return columns
 
 
 def _forwarding(reader: Reader, network: PodNetwork, denied: Mapping[str, Fault]) -> forwarding.Forwarding:

@@ -22,6 +22,7 @@ from ovnbridge.compile.policies.sets import names_of_port
 from ovnbridge.compile.selector import Labels, Selection, satisfied
 from ovnbridge.compile.vpcs import cluster_access, cluster_dns
 from ovnbridge.compile.workloads import moving, open_endpoints
+from ovnbridge.engine.endpoints import merged_slice
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model import address
 from ovnbridge.model.kube import Endpoint, EndpointSlice, Namespace, Pod, Service, ServicePort
@@ -105,7 +106,7 @@ def _frontends(reader: Reader, key: str) -> tuple[_Frontend, ...]:
     service = reader.get(Service, key)
     if service is None:
         return ()
-    slices = [found for name in reader.by(SLICES_BY_SERVICE, key) if (found := reader.get(EndpointSlice, name))]
+    slices = [found for name in reader.by(SLICES_BY_SERVICE, key) if (found := merged_slice(reader, name))]
     frontends = []
     for host in cluster_dns.addresses_in_vpcs(reader, service):
         of_family = [found for found in slices if FAMILIES.get(found.address_type) == address.family(host)]

@@ -29,6 +29,7 @@ from ovnbridge.compile.subnets.spec import NO_EFFECT, described
 from ovnbridge.compile.subnets.view import node_ready, subnet_view, subnets_of_vpc
 from ovnbridge.compile.vpcs.cluster_access import has_access
 from ovnbridge.compile.workloads.tenancy import balancer_fault, private_pool_problem
+from ovnbridge.engine.endpoints import merged_slice
 from ovnbridge.engine.feature import Feature, Kind, Write
 from ovnbridge.engine.items import Annotations, Event, Fault, Item, Status, warning
 from ovnbridge.engine.reader import Reader, Unit
@@ -259,7 +260,7 @@ def _nodes_with_endpoints(reader: Reader, service: str) -> frozenset[str]:
     """Return the nodes on which a Service has a ready endpoint. Memoised query."""
     nodes = set()
     for key in reader.by(SLICES_BY_SERVICE, service):
-        endpoint_slice = reader.get(EndpointSlice, key)
+        endpoint_slice = merged_slice(reader, key)
         if endpoint_slice is None:
             continue
         for endpoint in endpoint_slice.endpoints or ():

@@ -31,6 +31,7 @@ from ovnbridge.compile.workloads.tenancy import (
 )
 from ovnbridge.compile.workloads.tenant_namespaces import requires_network
 from ovnbridge.engine.admission import FORBIDDEN, Check, Denial, Request
+from ovnbridge.engine.endpoints import merged
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Fault, Item, annotation_fault, warning
 from ovnbridge.engine.reader import Reader, Unit
@@ -160,7 +161,11 @@ def _service_faults(reader: Reader, service: Service) -> Iterator[Fault]:
 
 
 def permitted_slice(reader: Reader, key: str) -> EndpointSlice | None:
-    """Return an EndpointSlice without the endpoints that lead to other namespaces."""
+    """Return an EndpointSlice without the endpoints that lead to other namespaces, and with each machine once."""
+    return merged(reader, _without_denied(reader, key))
+
+
+def _without_denied(reader: Reader, key: str) -> EndpointSlice | None:
     endpoint_slice = reader.get(EndpointSlice, key)
     if endpoint_slice is None or not _is_restricted(reader, key):
         return endpoint_slice

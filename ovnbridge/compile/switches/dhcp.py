@@ -1,4 +1,4 @@
-"""Compiles DHCP_Options rows: one per address family of a subnet, and one per port whose pod sets its own options.
+"""Compiles DHCP_Options rows: one per address family of a subnet, and one per port that has its own options.
 
 The pod unit calls `port_rows` and `port_columns`.
 """
@@ -13,6 +13,7 @@ from typing import Any, Final, TypeAlias
 from ovnbridge.compile.bounds import MAX_OPTIONS_LENGTH
 from ovnbridge.compile.options import Options
 from ovnbridge.compile.rows import marked
+from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.subnets.view import SubnetView
 from ovnbridge.engine.feature import Fact
 from ovnbridge.engine.items import Fault, Row
@@ -102,6 +103,19 @@ def port_rows(reader: Reader, view: SubnetView, port: str, own: Mapping[int, str
     return _rows(reader, view, own, port, opts) if own else iter(())
 
 
+def guest_rows(
+    reader: Reader, view: SubnetView, port: str, own: Mapping[int, str], defaults: Mapping[str, str], opts: Options
+) -> Iterator[Row]:
+    """Return the rows of a virtual machine's port. `defaults` replace the usual DHCPv4 defaults."""
+    return _rows(reader, view, own, port, opts, defaults)
+
+
+def subnet_v4_options(reader: Reader, name: str) -> str:
+    """Return a Subnet's `dhcpV4Options`. Memoised query."""
+    subnet = reader.query(described, name)
+    return subnet.spec.dhcp_v4_options if subnet is not None else ""
+
+
 def port_columns(view: SubnetView, port: str, own: Mapping[int, str], v4: str, v6: str) -> dict[str, Ref | None]:
     """Return a port's `dhcpv4_options` and `dhcpv6_options`: its own row if it has one, otherwise the subnet's."""
     columns: dict[str, Ref | None] = {"dhcpv4_options": None, "dhcpv6_options": None}
@@ -120,7 +134,14 @@ def port_columns(view: SubnetView, port: str, own: Mapping[int, str], v4: str, v
     return columns
 
 
-def _rows(reader: Reader, view: SubnetView, texts: Mapping[int, str], port: str, opts: Options) -> Iterator[Row]:
+def _rows(
+    reader: Reader,
+    view: SubnetView,
+    texts: Mapping[int, str],
+    port: str,
+    opts: Options,
+    for_guest: Mapping[str, str] | None = None,
+) -> Iterator[Row]:
     """Yield a DHCP_Options row for each family in `texts`. With `port`, they are that port's own rows."""
     router, _ = address.split(view.u2o_ip)  # As in Kube-OVN, the U2O address is the clients' default gateway.
     for cidr, gateway in view.pairs():
@@ -129,7 +150,11 @@ def _rows(reader: Reader, view: SubnetView, texts: Mapping[int, str], port: str,
             continue
         key = row_key(view.name, f"IPv{version}", port)
         # Keep the existing MAC address, because clients renew their lease with it.
-        mac = reader.get(SERVER_MAC, dhcp_key(key)) or address.derived_mac("dhcp", view.name)
+        mac = reader.get(SERVER_MAC, dhcp_key(key))
+        if not mac and for_guest:
+            mac = reader.get(SERVER_MAC, dhcp_key(row_key(view.name, f"IPv{version}")))
+        mac = mac or address.derived_mac("dhcp", view.name)
+        given = _valid_options(texts[version], partial(dhcp_options.problem, version))
         if version == 4:
             defaults = {
                 "lease_time": "3600",
@@ -138,13 +163,22 @@ def _rows(reader: Reader, view: SubnetView, texts: Mapping[int, str], port: str,
                 "server_mac": mac,
                 "mtu": str(mtu(view, opts)),
             }
+            if for_guest:
+                defaults = _guest_defaults(defaults, for_guest, given)
         else:
             defaults = {"server_id": mac}
         ids = marked({"ls": view.name, "protocol": f"IPv{version}"})
         if port:
             ids["port"] = port
-        options = {**defaults, **_valid_options(texts[version], partial(dhcp_options.problem, version))}
-        yield Row(TABLE, key, {"cidr": cidr, "options": options, "external_ids": ids})
+        yield Row(TABLE, key, {"cidr": cidr, "options": defaults | given, "external_ids": ids})
+
+
+def _guest_defaults(usual: Mapping[str, str], for_guest: Mapping[str, str], given: Mapping[str, str]) -> dict[str, str]:
+    """The search list needs a name server, and gives way to a user's own domain."""
+    defaults = {**usual, **for_guest}
+    if "dns_server" not in given or "domain_name" in given:
+        defaults.pop("domain_search_list", None)
+    return {name: value for name, value in defaults.items() if value and not dhcp_options.problem(4, name, value)}
 
 
 former_names(__name__, parsed="ovnbridge.model.dhcp_options:parsed")

@@ -79,6 +79,11 @@ def _largest(reader: Reader, vpc: str) -> int:
     return max((_of_pods(reader, view) for view in views if view.is_ovn and view.needs_router), default=0)
 
 
+def on_every_node(reader: Reader, view: SubnetView) -> int:
+    """Return the MTU that a subnet's pods have at least, or 0 if no node has reported one."""
+    return _of_pods(reader, view) if view.needs_router else _of_subnet(reader, view)
+
+
 def _of_pods(reader: Reader, view: SubnetView) -> int:
     """Return the MTU of a routed subnet's pods. The default is the overlay's, also on a VLAN."""
     return view.mtu or min(reader.by(_MTUS, _OVERLAY), default=0)

@@ -25,12 +25,13 @@ from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.compile.vpcs import cluster_access, cluster_dns, platform
 from ovnbridge.compile.vpcs.access_options import AccessOptions
 from ovnbridge.compile.workloads.platform_pods import is_behind_default_router
+from ovnbridge.engine.endpoints import merged_slice
 from ovnbridge.engine.items import Item, Member, Row
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model import address
 from ovnbridge.model.access_messages import OpenEndpoint
 from ovnbridge.model.cluster_access import HOST_SERVICES, entries
-from ovnbridge.model.kube import EndpointSlice, Namespace, Service
+from ovnbridge.model.kube import Namespace, Service
 from ovnbridge.model.service import cluster_addresses, slice_ports
 
 WITH_HOST_SERVICES: Final = filtered_index(
@@ -79,7 +80,7 @@ def of_service(reader: Reader, key: str) -> tuple[OpenEndpoint, ...]:
     if service is None or not is_dialled_by_endpoint(reader, service):
         return ()
     declared = {(port.name, port.protocol) for port in service.spec.ports or ()}
-    slices = filter(None, (reader.get(EndpointSlice, name) for name in reader.by(SLICES_BY_SERVICE, key)))
+    slices = filter(None, (merged_slice(reader, name) for name in reader.by(SLICES_BY_SERVICE, key)))
     opened = set()
     for port in (port for found in slices for port in slice_ports(found)):
         if (port.name, port.protocol) not in declared or port.protocol not in ("TCP", "UDP", "SCTP"):

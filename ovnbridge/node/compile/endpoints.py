@@ -14,6 +14,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
+from ovnbridge.engine.endpoints import merged_slice
 from ovnbridge.engine.grants import published_grants
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import IndexName
@@ -30,8 +31,8 @@ _BOUND: Final[IndexName[tuple[str, str]]] = IndexName("unrouted-cidrs-by-namespa
 
 
 def approved_slice(reader: Reader, key: str) -> EndpointSlice | None:
-    """Return an EndpointSlice without the endpoints that lack an approval. Memoised query."""
-    found = reader.get(EndpointSlice, key)
+    """Return an EndpointSlice with each machine once, and no endpoint that lacks an approval. Memoised query."""
+    found = merged_slice(reader, key)
     if found is None or not reader.query(needs_approvals):
         return found
     (service,) = service_of(found) or ("",)

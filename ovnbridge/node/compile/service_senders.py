@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from ovnbridge.engine.endpoints import merged_slice
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.grants import INDEX as GRANTS
 from ovnbridge.engine.grants import granted_service
@@ -67,7 +68,7 @@ def _udp_ports(reader: Reader, key: str) -> list[SlicePort]:
     """Return the UDP ports of a Service's EndpointSlices."""
     ports = []
     for name in reader.by("service-slices", key):
-        endpoint_slice = reader.get(EndpointSlice, name)
+        endpoint_slice = merged_slice(reader, name)
         if endpoint_slice is not None:
             ports += [port for port in slice_ports(endpoint_slice) if port.protocol == "UDP"]
     return ports

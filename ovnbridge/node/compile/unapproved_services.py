@@ -1,7 +1,7 @@
-"""Keeps kube-proxy from serving an endpoint that the controller has not approved (`endpoints.py`).
+"""Serves a Service in place of kube-proxy while its stored endpoints are wrong. These rules run before kube-proxy's.
 
-kube-proxy serves whatever is stored. While a Service has such an endpoint, these rules run before kube-proxy's, and
-serve the Service with its other endpoints.
+kube-proxy would serve an endpoint that the controller has not approved (`endpoints.py`). Of the two entries of a
+migrating machine, it takes that of its own node, even if only the other is ready (`engine/endpoints.py`).
 """
 
 from __future__ import annotations
@@ -9,35 +9,41 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from ovnbridge.engine import endpoints
 from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.grants import granted_service
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.model.address import shortest
 from ovnbridge.model.kube import EndpointSlice
-from ovnbridge.model.service import OTHER_PROXY, Backend
+from ovnbridge.model.service import OTHER_PROXY, cluster_addresses
 from ovnbridge.node.compile import service_chains
 from ovnbridge.node.compile.endpoints import approved_slice, needs_approvals
 from ovnbridge.node.compile.options import OPTIONS
-from ovnbridge.node.compile.rows import chain
+from ovnbridge.node.compile.rows import chain, member, nft_set
 from ovnbridge.node.compile.service_chains import MASQUERADE, PROTOCOLS, PortRules
+from ovnbridge.node.compile.subnets import FAMILIES, family
 from ovnbridge.node.compile.vpc_services import is_out_of_reach
 
 _MAPS: Final = "unapproved-"
+_CLUSTER_IPS: Final = f"{_MAPS}cluster-ips"
 
 
 class _PortRules(PortRules):
     maps = _MAPS
 
-    def to_backend(self, backend: Backend) -> str:
-        """Return the DNAT. kube-proxy's rules, which decide about masquerading, do not see the packet."""
-        return f"{MASQUERADE} {super().to_backend(backend)}"
-
 
 def _rules(_reader: Reader, _: str) -> Iterator[Item]:
     yield from service_chains.maps(_MAPS)
+    redirect = []
+    for ending, word in FAMILIES:
+        # kube-proxy's rules, which masquerade such clients of a cluster IP, do not see the packet.
+        yield nft_set(f"{_CLUSTER_IPS}{ending}", f"typeof {word} daddr;")
+        redirect.append(f"{word} daddr @{_CLUSTER_IPS}{ending} {word} saddr != @subnets{ending} {MASQUERADE}")
+    redirect += service_chains.lookups(_MAPS)
     for name, hook in (("incoming", "prerouting"), ("own", "output")):
         yield chain(f"{_MAPS}refused-{name}", service_chains.rejects(_MAPS), hook=f"filter {hook} -110")
-        yield chain(f"{_MAPS}{name}", service_chains.lookups(_MAPS), hook=f"nat {hook} -105")
+        yield chain(f"{_MAPS}{name}", redirect, hook=f"nat {hook} -105")
 
 
 def _service(reader: Reader, key: str) -> Iterator[Item]:
@@ -47,17 +53,26 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
     service = granted_service(reader, key)
     if service is None or service.metadata.label(OTHER_PROXY) or is_out_of_reach(reader, service):
         return
+    for host in cluster_addresses(service):
+        yield member(f"{_CLUSTER_IPS}{family(host)}", shortest(host))
     everywhere, here = service_chains.endpoints(reader, key)
     for port in service.spec.ports or ():
         if port.protocol in PROTOCOLS:
             for version in (4, 6):
-                yield from _PortRules(service, port, version).items(everywhere, here)
+                rules = _PortRules(service, port, version)
+                rules.admits_vpcs = service_chains.admits_this_node(reader, service, version)
+                yield from rules.items(everywhere, here)
+
+
+def _is_needed(reader: Reader) -> bool:
+    return needs_approvals(reader) or endpoints.any_may_repeat(reader)
 
 
 FEATURE: Final = Feature(
     name="unapproved-services",
     units=(
-        Unit("unapproved-service-rules", OPTIONS, _rules, needs_approvals),
-        Unit("unapproved-service", "Service", _service, needs_approvals),
+        Unit("unapproved-service-rules", OPTIONS, _rules, _is_needed),
+        Unit("unapproved-service", "Service", _service, _is_needed),
     ),
+    indexes=(endpoints.INDEX,),
 )

@@ -16,6 +16,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
+from ovnbridge.engine.endpoints import merged_slice
 from ovnbridge.engine.feature import Fact, Feature, Kind
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader, Unit
@@ -89,7 +90,7 @@ def _flows(reader: Reader, service: Service, path: _Path, vip: str) -> Iterator[
     node = options(reader).node_name
     version = address.host_family(vip) or 4
     names = reader.by("service-slices", service.metadata.key)
-    slices = list(filter(None, (reader.get(EndpointSlice, name) for name in names)))
+    slices = list(filter(None, (merged_slice(reader, name) for name in names)))
     macs = {}
     for host in _local_hosts(slices, node):
         if address.host_family(host) != version:

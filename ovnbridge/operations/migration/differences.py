@@ -100,6 +100,12 @@ _RULES: Final = (
         "Allow the join subnet in the policies of such backends",
     ),
     _Rule(
+        "Subnet",
+        lambda spec, _: spec.get("enableDHCP") and spec.get("provider", "").endswith(".ovn"),
+        "a virtual machine with several interfaces gets a router by DHCP on only one",
+        "To keep this subnet's, set router in dhcpV4Options",
+    ),
+    _Rule(
         "Vpc",
         _gets_default_route,
         "it gets a default route to the external gateway, so its pods reach hosts that no static route names",

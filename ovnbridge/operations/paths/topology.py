@@ -19,6 +19,7 @@ from ovnbridge.compile.services.topology import template_key
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view
 from ovnbridge.compile.vpcs.evpn.owners import VNI_OPTION
 from ovnbridge.controller import ControllerState
+from ovnbridge.engine.endpoints import merged
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model import address
 from ovnbridge.model.cluster_access import vpc_of_link
@@ -108,7 +109,7 @@ class Topology:
         self._index_router_ports(self._index_ports())
         for endpoint_slice in self.reader.all(EndpointSlice):
             for key in service_of(endpoint_slice):
-                self._slices.setdefault(key, []).append(endpoint_slice)
+                self._slices.setdefault(key, []).append(merged(self.reader, endpoint_slice) or endpoint_slice)
 
     def rows(self, table: str) -> Iterator[tuple[Key, Mapping[str, Any], str]]:
         """Yield the key, columns and parent of each desired row, and of each other row that the controller

@@ -16,10 +16,11 @@ from ovnbridge.compile.selector import Labels, Selection
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.workloads.holder import users
 from ovnbridge.compile.workloads.open_endpoints import ports_by_address
+from ovnbridge.engine.endpoints import merged_slice
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Index
 from ovnbridge.model import address
-from ovnbridge.model.kube import EndpointSlice, NetworkPolicy, Pod
+from ovnbridge.model.kube import NetworkPolicy, Pod
 from ovnbridge.model.names import OVN_PROVIDER
 from ovnbridge.model.service import slice_ports
 
@@ -85,9 +86,7 @@ def endpoints(reader: Reader, service: str) -> frozenset[Endpoint]:
     """
     namespace = service.partition("/")[0]
     found = set()
-    for endpoint_slice in filter(
-        None, (reader.get(EndpointSlice, key) for key in reader.by(SLICES_BY_SERVICE, service))
-    ):
+    for endpoint_slice in filter(None, (merged_slice(reader, key) for key in reader.by(SLICES_BY_SERVICE, service))):
         for port in slice_ports(endpoint_slice):
             for host, number in (*port.ready, *port.last):
                 for name in reader.query(ports_by_address, namespace).get(address.shortest(host), ()):

@@ -16,11 +16,12 @@ import hashlib
 from collections.abc import Generator, Iterator, Mapping
 from typing import Final, NamedTuple
 
+from ovnbridge.engine.endpoints import merged_slice
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model import address
 from ovnbridge.model.cluster_access import endpoint_nodes
-from ovnbridge.model.kube import EndpointSlice, Service
+from ovnbridge.model.kube import Service
 from ovnbridge.model.service import HEADLESS, Backend, Destination, cluster_addresses, destinations
 from ovnbridge.node.compile.access import links, marks, records
 from ovnbridge.node.compile.access.marks import Way
@@ -53,7 +54,7 @@ def of_service(reader: Reader, key: str) -> Mapping[Destination, Backend]:
     if service is None:
         return {}
     hosts = {address.family(host): alias_address(host) for host in cluster_addresses(service)}
-    slices = filter(None, (reader.get(EndpointSlice, name) for name in reader.by("service-slices", key)))
+    slices = filter(None, (merged_slice(reader, name) for name in reader.by("service-slices", key)))
     served = (found for found in slices if HEADLESS not in found.metadata.all_labels())
     aliases = {}
     taken: set[tuple[str, str, Backend]] = set()

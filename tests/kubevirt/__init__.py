@@ -1,0 +1,1 @@
+"""Virtual machines, against the recorded events of real KubeVirt."""
