@@ -72,6 +72,8 @@ NOT_GENERATED = {
         "Vpc": f"{_OVN}vpc_external",
         "VpcDns": "spec.corefile spec.replicas spec.subnet spec.vpc",
     },
+    "It needs a second cluster. tests/cluster/test_submariner.py has one.": {"Endpoint": "submariner-io/clusterID"},
+    "It counts only in a restored network, and no step restores one.": {"TenantNetwork": f"{_OWN}addresses"},
     "Only `doctor` reads it.": {"Namespace": "pod-security.kubernetes.io/enforce"},
     "It limits a rate, and the probes measure none.": {
         "IptablesEIP": "spec.qosPolicy",
