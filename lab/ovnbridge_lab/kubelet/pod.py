@@ -281,8 +281,10 @@ class PodWorker:
             await self._dirty.wait()
             self._dirty.clear()
             gates = [gate["conditionType"] for gate in self._pod["spec"].get("readinessGates") or ()]
-            known = {**(self._pod.get("status") or {}), **self._written} if not gates else self._pod.get("status") or {}
-            status = compose(self._state, known, gates)
+            # The watch lags behind this kubelet's writes. With its times, two writes would undo each other forever.
+            watched = (self._pod.get("status") or {}).get("conditions") or ()
+            conditions = [*watched, *self._written.get("conditions", ())]
+            status = compose(self._state, {"conditions": conditions}, gates)
             if {**self._written, **status} == self._written:
                 continue
 
