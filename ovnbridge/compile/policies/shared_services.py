@@ -116,7 +116,9 @@ def _frontends(reader: Reader, key: str) -> tuple[_Frontend, ...]:
                     _Frontend(host, port.protocol, port.port, frozenset(_targets(reader, of_family, port)))
                 )
     opened = {(end.port_name, end.address, end.port) for end in reader.query(open_endpoints.of_service, key)}
-    for port in (service.spec.ports or ()) if opened else ():
+    if not opened:
+        return tuple(frontends)
+    for port in service.spec.ports or ():
         for target in _targets(reader, slices, port):
             if (port.name, target.address, target.port) in opened:
                 frontends.append(_Frontend(target.address, port.protocol, target.port, frozenset({target})))

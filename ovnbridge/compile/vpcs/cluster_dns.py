@@ -70,7 +70,7 @@ def cache_addresses(reader: Reader) -> tuple[str, ...]:
 
 
 def cache_problem(reader: Reader) -> str:
-    """Return an error if pods are told to ask a cache, and no Service can answer in its place. Memoised query."""
+    """Return an error if the cluster has a DNS cache, and no DNS Service to answer for it. Memoised query."""
     hosts = () if reader.query(dns_services) else _listening(reader)
     advice = "add the cluster's DNS Service to the controller's flag --shared-services"
     return f"no Service answers for the DNS cache at {hosts[0]}: {advice}" if hosts else ""

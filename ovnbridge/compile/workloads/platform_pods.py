@@ -39,7 +39,7 @@ def selectors_in(reader: Reader, name: str) -> tuple[tuple[str, Terms], ...]:
 
 
 def classes_of(reader: Reader, pod: Pod) -> set[str]:
-    """Return the classes that select a pod. A gateway is never selected, because it lends its address to others."""
+    """Return the classes that select a pod. A gateway is never selected, because it applies SNAT for others."""
     selectors = reader.query(selectors_in, pod.metadata.namespace)
     if not selectors or is_egress_pod(reader, pod) or is_nat_pod(reader, pod):
         return set()

@@ -84,7 +84,8 @@ def _chains(class_name: str, granted: PlatformClients, joins: tuple[str, ...]) -
     yield from (member(pods.holding(host), element(host)) for host in granted.pods)
     of_pods = [f"{family.client} {pods.of(family)} {_ADMIT}" for family in BOTH]
     of_nodes = []
-    for join in joins if granted.nodes else ():
+    granted_joins = joins if granted.nodes else ()
+    for join in granted_joins:
         family = family_of(join)
         of_nodes.append(f"{family.client} {address.normalise(join)} {_ADMIT}")
         # A process of this node that has bound its socket, and an API server that routes through this node.
