@@ -56,8 +56,8 @@ INDEX: Final = Index("slices-that-may-repeat", "EndpointSlice", lambda found: ("
 
 
 def any_may_repeat(reader: Reader) -> bool:
-    """Return whether any Service can have a repeated address. Memoised query."""
-    return bool(reader.by(INDEX.name, ""))
+    """Return whether any Service can have a repeated address."""
+    return reader.any(INDEX.name, "")
 
 
 def repeated_entries(reader: Reader, service: str) -> Mapping[str, Sequence[Endpoint]]:

@@ -12,6 +12,7 @@ from typing import Final
 
 import msgspec
 
+from ovnbridge.compile.indexes import filtered_index
 from ovnbridge.compile.pods.migration import guest_node, has_resumed
 from ovnbridge.compile.workloads.holder import launchers, virtual_machine
 from ovnbridge.engine import endpoints
@@ -19,7 +20,6 @@ from ovnbridge.engine.endpoints import MACHINE_ENDPOINTS, MachineEndpoint
 from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.items import Annotations, Item
 from ovnbridge.engine.reader import Reader, Unit
-from ovnbridge.engine.world import Index
 from ovnbridge.model.kube import Endpoint, MigrationState, Pod, Service, VirtualMachineInstance
 from ovnbridge.model.service import serves
 
@@ -29,10 +29,10 @@ RECENTLY_MOVED: Final = "RecentlyMovedMachine"
 """World table: the instances whose switch-over is less than `SETTLE_SECONDS` ago. Key: `namespace/name`."""
 _MAX_RECORDS: Final = 200
 """The API server limits the size of annotations. The machines that migrate now come first."""
-_ANNOTATED: Final = Index(
+_ANNOTATED: Final = filtered_index(
     "services-with-machine-endpoints",
     "Service",
-    lambda service: ("",) if service.metadata.annotation(MACHINE_ENDPOINTS) else (),
+    lambda service: service.metadata.annotation(MACHINE_ENDPOINTS),
 )
 
 
@@ -93,7 +93,7 @@ def _seems_ready(instance: VirtualMachineInstance, state: MigrationState) -> boo
 
 
 def _is_needed(reader: Reader) -> bool:
-    return endpoints.any_may_repeat(reader) or bool(reader.by(_ANNOTATED.name, ""))
+    return endpoints.any_may_repeat(reader) or reader.any(_ANNOTATED.name, "")
 
 
 FEATURE: Final = Feature(
