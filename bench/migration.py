@@ -1,9 +1,12 @@
 """The silence of a qemu guest in live migrations, under a ping every 10 ms and a busy TCP connection.
 
-    python -m bench.migration [--migrations N]
+    python -m bench.migration [--migrations N] [--services KUBE_PROXY]
 
 After N migrations in a row, it kills the controller in each phase, one phase a migration, and cancels one migration.
 It prints one JSON line for each migration, and a summary. Times are in seconds.
+
+With `--services`, a network namespace migrates on real nodes, while clients connect to its Services ten times a second.
+It prints one line for each kind of address, in the default VPC and in a tenant network.
 """
 
 from __future__ import annotations
@@ -21,6 +24,7 @@ from pathlib import Path
 from typing import Any
 
 from ovnbridge_lab import Lab
+from ovnbridge_lab.kubevirt import service_clients
 from ovnbridge_lab.kubevirt.launcher import netns_of
 from ovnbridge_lab.kubevirt.machine import PHASES, Cancelled, Machine
 from ovnbridge_lab.kubevirt.objects import install
@@ -113,7 +117,24 @@ async def _measure(count: int) -> dict[str, Any]:
             await machine.stop()
 
 
+async def _measure_services(count: int, kube_proxy: str) -> dict[str, Any]:
+    async with Lab(nodes=2, kubernetes="real", nodes_run="containers", kube_proxy=kube_proxy) as lab:
+        await install(lab, restart=True)
+        await service_clients.prepare(lab)
+        for network, namespace in service_clients.NAMESPACES.items():
+            clients = await service_clients.migrate_under_clients(lab, namespace, count)
+            for name, client in clients.items():
+                counts = {"answered": len(client.answers), "refused": client.refused, "unanswered": client.unanswered}
+                line = {"network": network, "address": name, "silence": round(client.silence, 2), **counts}
+                print(json.dumps(line), flush=True)
+        return {"kube-proxy": kube_proxy, "migrations": count, "load": round(os.getloadavg()[0], 1)}
+
+
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--migrations", type=int, default=20, help="migrations in a row")
-    print(json.dumps(asyncio.run(_measure(max(1, parser.parse_args().migrations)))))
+    parser.add_argument("--services", choices=("nftables", "iptables", "none"), help="the mode of kube-proxy")
+    arguments = parser.parse_args()
+    rounds = max(1, arguments.migrations)
+    work = _measure_services(rounds, arguments.services) if arguments.services else _measure(rounds)
+    print(json.dumps(asyncio.run(work)))

@@ -197,16 +197,17 @@ async def test_a_connection_survives_the_plugging_and_unplugging_of_another_inte
     client = await netns_of(lab, namespace, network)
     async with defined(lab, definition(namespace=namespace, x=POD_NETWORK, one=multus(network))) as machine:
         await start(machine)
+        machine.migrates_on_update = True
         first = machine.address_of("one")
         async with watched(client, first) as traffic:
             await machine.plug({"name": "two", **BRIDGE}, {"name": "two", **multus(network)})
-            await machine.migrate("node2")
+        assert machine.launcher.node == "node2"
         assert (traffic.broken, machine.address_of("one")) == ("", first)
         second = machine.address_of("two")
         async with watched(client, second) as traffic:
             await machine.unplug("one")
             await released(lab, machine, network)
-            await machine.migrate("node1")
+        assert machine.launcher.node == "node1"
         assert (traffic.broken, machine.address_of("two")) == ("", second)
 
 

@@ -12,6 +12,7 @@ from cluster_harness import ROOT, grant
 from machines import running, settled_on
 from ovnbridge_lab import Lab
 from ovnbridge_lab.kubevirt.guest import NamespaceGuest
+from ovnbridge_lab.kubevirt.launcher import host_netns
 from ovnbridge_lab.kubevirt.objects import install
 from ovnbridge_lab.kubevirt.traffic import watched
 
@@ -50,7 +51,7 @@ async def test_a_connection_to_the_floating_ip_survives(lab: Lab, mode: str, pub
         return (await guest.run("sh", "-c", "curl -s --noproxy '*' -m2 203.0.113.10 || true")).strip() == public
 
     guest = NamespaceGuest()
-    outside = f"/proc/{lab.remote.outer_pid((await lab.status())['holders']['outside'])}/ns/net"
+    outside = await host_netns(lab, "outside")
     async with running(lab, guest) as machine:
         rule = custom_resource("OvnFip", machine.name, ovnEip=machine.name, ipName=f"{machine.name}.default", type=mode)
         await apply(lab, custom_resource("OvnEip", machine.name, v4Ip=public), rule)

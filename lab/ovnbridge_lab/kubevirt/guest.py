@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import ipaddress
 import os
 import socket
 import tempfile
@@ -14,25 +13,27 @@ from pathlib import Path
 from typing import Final, Protocol
 
 from ovnbridge.node.linux import netns
+from ovnbridge_lab.errors import LabError
 from ovnbridge_lab.kubevirt.launcher import Launcher
 from ovnbridge_lab.processes import run
 
 ECHO_PORT: Final = 7
 ECHO_SERVER: Final = ("busybox", "nc", "-ll", "-p", str(ECHO_PORT), "-e", "cat")
 NETWORK_SCRIPT: Final = """#!/bin/sh
-# Configures eth0 from the variables address, router and mtu. Without them, udhcpc calls this script again.
-if [ $# = 0 ]; then
-  ip link set lo up
-  ip link set eth0 up
-  [ -n "$address" ] || exec busybox udhcpc -i eth0 -s "$0" -O mtu -t 20 -T 1 -n -q
-elif [ "$1" = bound ]; then
-  address=$ip/$mask
-else
-  exit 0
-fi
-ip link set eth0 mtu "${mtu:-1500}"
-ip address add "$address" dev eth0
-ip route add default via "$router"
+# Configures an interface from the variables address, router and mtu. Without them, udhcpc calls this script again.
+interface=${interface:-eth0}
+case "$1" in
+  "")
+    ip link set lo up
+    ip link set "$interface" up
+    [ -n "$address" ] || exec busybox udhcpc -i "$interface" -s "$0" -O mtu -t 20 -T 1 -n ${foreground:+-f} ;;
+  bound) address=$ip/$mask ;;
+  deconfig) exec ip -4 address flush dev "$interface" ;;
+  *) exit 0 ;;
+esac
+ip link set "$interface" mtu "${mtu:-1500}"
+ip address add "$address" dev "$interface"
+[ -z "$router" ] || ip route add default via "$router" dev "$interface"
 echo "configured: address $address, router $router, MTU $mtu, DNS ${dns:-none}"
 """
 _RARP: Final = b"\x80\x35"
@@ -79,6 +80,7 @@ class NamespaceGuest:
         self._process: asyncio.subprocess.Process | None = None
         self._launchers: list[Launcher] = []
         self._announcing: asyncio.Task[None] | None = None
+        self._clients = contextlib.AsyncExitStack()
         self.cards: dict[str, _Card] = {}
         """By the name of the launcher's interface."""
 
@@ -101,12 +103,23 @@ class NamespaceGuest:
         )
         assert self._process.stdout is not None
         await self._process.stdout.readline()  # The namespace exists.
-        await self._add_card(launcher, mac)
-        with tempfile.TemporaryDirectory() as directory:
-            script = Path(directory, "network")
-            script.write_text(NETWORK_SCRIPT)
-            script.chmod(0o755)
-            return await self.run("env", *(f"{name}={value}" for name, value in settings.items()), str(script))
+        await self.run("sysctl", "-qw", "net.ipv4.conf.all.rp_filter=2")  # The default of systemd.
+        return await self._configure(await self._add_card(launcher, mac), settings)
+
+    async def _configure(self, number: int, settings: Mapping[str, str]) -> str:
+        """Run `NETWORK_SCRIPT`, and return its first line. A DHCP client keeps running, and renews its lease."""
+        script = Path(self._clients.enter_context(tempfile.TemporaryDirectory()), "network")
+        script.write_text(NETWORK_SCRIPT)
+        script.chmod(0o755)
+        client = await asyncio.create_subprocess_exec(
+            *("nsenter", f"--net={self.netns}", "setpriv", "--pdeathsig=KILL", script),
+            env={"PATH": os.environ["PATH"], "interface": f"eth{number}", "foreground": "yes", **settings},
+            stdout=asyncio.subprocess.PIPE,
+            stderr=asyncio.subprocess.DEVNULL,
+        )
+        self._clients.push_async_callback(_kill, client)
+        assert client.stdout is not None
+        return (await client.stdout.readline()).decode()
 
     async def _add_card(self, launcher: Launcher, mac: str) -> int:
         """Connect a new interface to the launcher's bridge, and return its number."""
@@ -120,17 +133,10 @@ class NamespaceGuest:
         return number
 
     async def plug(self, launcher: Launcher, mac: str, address: str, mtu: int) -> None:
-        """Add a further interface with a static address. It answers even if another is in the same subnet."""
+        """Add a further interface. Without an address, it asks DHCP. Raises LabError if that does not answer."""
         number = await self._add_card(launcher, mac)
-        host, name, table = ipaddress.ip_interface(address), f"eth{number}", 100 + number
-        script = f"""
-            sysctl -qw net.ipv4.conf.all.arp_ignore=1 net.ipv4.conf.all.arp_announce=2 net.ipv4.conf.all.rp_filter=2
-            ip link set {name} mtu {mtu} up
-            ip address add {host} dev {name}
-            ip route add {host.network} dev {name} table {table}
-            ip -{host.version} rule add from {host.ip} table {table}
-        """
-        await self.run("sh", "-ec", script)
+        if not await self._configure(number, {"address": address, "mtu": str(mtu)}):
+            raise LabError(f"the guest in {launcher.name} got no address on eth{number}")
 
     async def unplug(self, link: str) -> None:
         """Remove the interface that is connected to a link of the launcher, if the guest has it."""
@@ -169,9 +175,16 @@ class NamespaceGuest:
     async def stop(self) -> None:
         if self._announcing is not None:
             self._announcing.cancel()
+        await self._clients.aclose()
         if self._process is not None and self._process.returncode is None:
             os.killpg(self._process.pid, 9)
             await self._process.wait()
+
+
+async def _kill(process: asyncio.subprocess.Process) -> None:
+    with contextlib.suppress(ProcessLookupError):
+        process.kill()
+    await process.wait()
 
 
 def _announcement(mac: str) -> bytes:

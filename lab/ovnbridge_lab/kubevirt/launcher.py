@@ -110,6 +110,12 @@ async def netns_of(lab: Lab, namespace: str, pod: str) -> str:
     return f"/proc/{lab.remote.supervisor}/root{NETNS_DIRECTORY / sandbox['netns']}"
 
 
+async def host_netns(lab: Lab, name: str) -> str:
+    """Return the path of the network namespace of a node, or of a host such as `outside`."""
+    holder = (await lab.status())["holders"][name]
+    return f"/proc/{lab.remote.outer_pid(holder)}/ns/net"
+
+
 async def wait_for_phase(lab: Lab, pod: Object, phase: str) -> Object:
     """Wait until a pod has a phase, and return the pod."""
     client, meta = await lab.client(), pod["metadata"]

@@ -69,6 +69,8 @@ class Machine:
     target: Launcher
     """The target of the latest migration, from the phase `Scheduled`."""
     network: str
+    migrates_on_update = False
+    """Whether `plug` and `unplug` start a migration, as with KubeVirt's `workloadUpdateMethods: [LiveMigrate]`."""
 
     def __init__(self, lab: Lab, machine: Object, guest: Guest) -> None:
         objects.interface_of(machine)
@@ -84,6 +86,11 @@ class Machine:
     def address(self) -> str:
         """The address of the machine's first interface. With two families, it is the IPv4 address."""
         return _address(self.launcher)
+
+    @property
+    def other_node(self) -> str:
+        """A node to which the machine can migrate."""
+        return next(node for node in self._lab.node_names if node != self.launcher.node)
 
     def address_of(self, name: str) -> str:
         """Return the address of the interface with this name in the spec."""
@@ -155,7 +162,8 @@ class Machine:
             raise LabError(f"the lab supports `masquerade` only for the first interface of {self.name}")
         launcher = _with(self.launcher, interface)
         mac = interface.mac or launcher.annotation("mac_address")
-        await self._namespace_guest().plug(launcher, mac, _with_prefix(launcher), mtu)
+        is_static = "bridge" in interface.spec or ":" in _address(launcher)
+        await self._namespace_guest().plug(launcher, mac, _with_prefix(launcher) if is_static else "", mtu)
 
     def _namespace_guest(self) -> NamespaceGuest:
         if not isinstance(self.guest, NamespaceGuest):
@@ -168,6 +176,7 @@ class Machine:
         spec["domain"]["devices"]["interfaces"].append(interface)
         spec["networks"].append(network)
         await self._edit(spec)
+        await self._update()
 
     async def unplug(self, name: str) -> None:
         """Mark an interface as absent, and remove it from the guest. The launcher keeps its link until it ends."""
@@ -177,6 +186,11 @@ class Machine:
                 entry["state"] = "absent"
         await self._edit(spec)
         await self._namespace_guest().unplug(link)
+        await self._update()
+
+    async def _update(self) -> None:
+        if self.migrates_on_update:
+            await self.migrate(self.other_node)
 
     async def _edit(self, spec: Object) -> None:
         """Change the interfaces. virt-controller edits the running launcher's annotation at once."""
@@ -226,6 +240,7 @@ class Machine:
         except Cancelled:
             await client.delete(objects.MIGRATION, self.namespace, name)
             await self._cancel(pod, reached)
+            await client.patch(objects.MIGRATION, self.namespace, name, {"status": {"phase": "Failed"}})
         except Failed:
             await self.guest.abandon()
             await self._end(self.target)
@@ -278,10 +293,10 @@ class Machine:
             await self._status(migrationState={"abortRequested": True})
             await self._status(migrationState={"abortStatus": "Aborting"})
             await asyncio.sleep(_ABORT_SECONDS)
-            await self._status(migrationState={"abortStatus": "Succeeded"})
         await self.guest.abandon()
         if "Scheduled" in reached:
-            await self._status(migrationState={"failed": True, "endTimestamp": now()})
+            aborted = "Succeeded" if "Running" in reached else None
+            await self._status(migrationState={"abortStatus": aborted, "failed": True, "endTimestamp": now()})
         if "Running" in reached:
             await self._end(self.target, "Failed")
         elif pod is not None:

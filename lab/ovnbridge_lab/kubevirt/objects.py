@@ -28,6 +28,8 @@ if TYPE_CHECKING:
 MIGRATION: Final = Resource(
     "kubevirt.io", "v1", "virtualmachineinstancemigrations", "VirtualMachineInstanceMigration", True
 )
+IMAGE: Final = "registry.k8s.io/e2e-test-images/busybox:1.37.0-1"
+"""The lab's real nodes have this image."""
 EXIT_PORT: Final = "16509"
 """A launcher's container exits after one connection to this port. Its status is 1 if it receives `fail`, else 0."""
 GATE: Final = "kubevirt.io/virtual-machine-unpaused"
@@ -57,7 +59,7 @@ async def install(lab: Lab, *, restart: bool = False) -> None:
     await wait_for_crds(lab.kubectl)
     if lab.options.controller and restart:
         await lab.component("controller").restart()
-    elif lab.options.controller:
+    elif lab.options.controller or lab.options.ovn == "none":  # Without the lab's OVN, the chart is installed.
         await _wait_for_controller(lab)
 
 
@@ -156,9 +158,7 @@ def launcher(of: Object, node: str, job: Object | None = None) -> Object:
             "readinessGates": [{"conditionType": GATE}],
             "terminationGracePeriodSeconds": 1,
             "nodeSelector": {"kubernetes.io/hostname": node},
-            "containers": [
-                {"name": "compute", "image": "virt-launcher", "command": ["busybox", "sh", "-c", _WAIT_FOR_EXIT]}
-            ],
+            "containers": [{"name": "compute", "image": IMAGE, "command": ["busybox", "sh", "-c", _WAIT_FOR_EXIT]}],
         },
     }
 

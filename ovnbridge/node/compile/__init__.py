@@ -12,6 +12,7 @@ from typing import Final
 from ovnbridge.engine.feature import Feature, Features
 from ovnbridge.engine.messages import MESSAGES
 from ovnbridge.node.compile import (
+    before_kube_proxy,
     databases,
     egress_gateway,
     evpn,
@@ -33,7 +34,6 @@ from ovnbridge.node.compile import (
     shared_vlan,
     subnets,
     switch,
-    unapproved_services,
     underlay_addresses,
     untranslated,
     vpc_services,
@@ -68,7 +68,7 @@ BUILT_IN: Final[tuple[Feature, ...]] = (
     access.FEATURE,
 )
 
-FEATURES: Final = Features((*BUILT_IN, unapproved_services.FEATURE))
+FEATURES: Final = Features((*BUILT_IN, before_kube_proxy.FEATURE))
 """The features of a node with kube-proxy."""
 WITHOUT_KUBE_PROXY: Final = Features((*BUILT_IN, service.FEATURE, node_ports.REJECTION))
 """The features of a node that replaces kube-proxy."""
