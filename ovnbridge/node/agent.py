@@ -28,6 +28,7 @@ from ovnbridge.node.compile.probes import start_problem
 from ovnbridge.node.dataplane.machine import Machine
 from ovnbridge.node.evpn_reports import EvpnReports
 from ovnbridge.node.flows.recorder import FlowLimits, Recorder
+from ovnbridge.node.handover.launchers import Handover
 from ovnbridge.node.host import GatewayWatch, Host, HostOptions
 from ovnbridge.node.ipsec.keys import KEYS, TunnelKeys
 from ovnbridge.node.ipsec.strongswan import Encryption, StrongSwan
@@ -176,6 +177,7 @@ class Agent:
         self.nat_gateways = NatGateways(
             cluster=cluster, ports=self.machine.ports, kernel=self.kernel, reporter=reporter, watch=watch_nat
         )
+        self._handover = Handover(cluster=cluster, switch=switch, ports=self.machine.ports, reporter=reporter)
         self._remote_flows = RemoteFlows(cluster)
         self.removed_translations = RemovedTranslations(cluster=cluster, userspace=lambda: switch.userspace)
         self.flows = Recorder(cluster=cluster, switch=switch, machine=self.machine, limits=options.flows)
@@ -244,6 +246,7 @@ class Agent:
                     ("nat gateways", self.nat_gateways.run),
                     ("flows to other clusters", self._remote_flows.run),
                     ("removed translations", self.removed_translations.run),
+                    ("migrating machines", self._handover.run),
                     ("flow records", self.flows.run),
                 ):
                     tasks.create_task(keep_running(name, work, failures, self.machine.node_name), name=name)
@@ -269,6 +272,7 @@ class Agent:
         await self.traffic.connected(pod)
         await self.nat_gateways.connected(pod)
         await self.links.connected(pod)
+        await self._handover.connected(pod)
 
     def _chain_problem(self) -> str | None:
         """Return why Cilium would not protect a new pod, or None."""

@@ -115,7 +115,7 @@ def owners(pods: Iterable[Pod]) -> set[str]:
         meta = pod.metadata
         names = {meta.name, meta.annotation(_VM_ANNOTATION)}
         names.update(meta.label(label) for label in _VM_LABELS)
-        names.update(_machines(pod))
+        names.update(machines_of(pod))
         keys.update(f"{meta.namespace}/{name}" for name in names if name)
     return keys
 
@@ -136,11 +136,11 @@ def configures(pod: Pod, ids: Mapping[str, str]) -> bool:
 
 def is_replaced(pod: Pod, others: Iterable[Pod]) -> bool:
     """Return whether a terminating pod's virtual machine has a new launcher among the node's pods."""
-    machines = _machines(pod) if pod.metadata.deleting else set()
+    machines = machines_of(pod) if pod.metadata.deleting else set()
     if not machines:
         return False
     return any(
-        other.metadata.namespace == pod.metadata.namespace and not machines.isdisjoint(_machines(other))
+        other.metadata.namespace == pod.metadata.namespace and not machines.isdisjoint(machines_of(other))
         for other in others
         if not other.metadata.deleting and not has_finished(other)
     )
@@ -150,7 +150,8 @@ def has_finished(pod: Pod) -> bool:
     return pod.status.phase in ("Succeeded", "Failed")
 
 
-def _machines(pod: Pod) -> set[str]:
+def machines_of(pod: Pod) -> set[str]:
+    """Return the virtual machine that a launcher runs, or nothing for another pod."""
     return {name for key, name in pod.metadata.all_annotations().items() if key.endswith(_VIRTUAL_MACHINE_SUFFIX)}
 
 

@@ -135,6 +135,16 @@ class Reporter:
         ]
         return max(texts)[1] if texts else ""
 
+    async def node_annotation(self, node: str, name: str) -> str:
+        """Return an annotation of another Node, or "" if it cannot be read."""
+        params = {"fieldSelector": f"metadata.name={node}", "resourceVersion": "0"}
+        try:
+            nodes = (await self._api.list(NODE, params=params)).get("items")
+        except self._failures:
+            return ""
+        annotations = nodes[0]["metadata"].get("annotations") if nodes else None
+        return str((annotations or {}).get(name, ""))
+
     async def annotate_node(self, values: Mapping[str, str | None]) -> bool:
         """Set annotations of this Node; None removes one. Return False on failure."""
         return await self._patch_node({"metadata": {"annotations": dict(values)}})

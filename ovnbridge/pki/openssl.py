@@ -64,13 +64,18 @@ def make_certificate(authority: dict[str, bytes]) -> dict[str, bytes]:
         return {"cacert": authority["cacert"], "cert": certificate, "key": Path(directory, "key").read_bytes()}
 
 
-def make_self_signed(names: tuple[str, ...]) -> tuple[bytes, bytes]:
-    """Return a self-signed server certificate for these DNS names, valid for ten years, and its key."""
+def make_self_signed(names: tuple[str, ...], *, for_peer: bool = False) -> tuple[bytes, bytes]:
+    """Return a self-signed server certificate for these DNS names, valid for ten years, and its key.
+
+    With `for_peer`, a client can use it too, and its subject is the first name.
+    """
+    subject = names[0] if for_peer else "kube-ovn-webhook"
+    usage = "serverAuth,clientAuth" if for_peer else "serverAuth"
     alternatives = ",".join(f"DNS:{name}" for name in names)
     lines = (
         *("[req]", "prompt=no", "distinguished_name=subject", "x509_extensions=extensions"),
-        *("[subject]", "CN=kube-ovn-webhook"),
-        *("[extensions]", "basicConstraints=critical,CA:TRUE", "extendedKeyUsage=serverAuth"),
+        *("[subject]", f"CN={subject}"),
+        *("[extensions]", "basicConstraints=critical,CA:TRUE", f"extendedKeyUsage={usage}"),
         f"subjectAltName={alternatives}\n",
     )
     with tempfile.TemporaryDirectory(prefix="ovnbridge-cert-") as directory:

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
+import socket
 import uuid
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -13,6 +15,7 @@ from ovnbridge_lab.kubevirt.guest import NamespaceGuest
 from ovnbridge_lab.kubevirt.machine import Machine
 
 from ovnbridge.model.resource import VIRTUAL_MACHINE
+from ovnbridge.node.linux import netns
 from tests.support.manifests import ovn
 from tests.support.waiting import until
 
@@ -88,3 +91,15 @@ async def settled_on(lab: Lab, machine: Machine, node: str) -> None:
         return (options, named) == ([f"requested-chassis={chassis}"], node)
 
     await until(done, f"{name} on {node}", timeout=60)
+
+
+async def dhcpv6_offer(guest):
+    """Return the answer to a Solicit (RFC 8415) with a client identifier, an IA_NA and a request for DNS servers."""
+    solicit = "01 000001  0001 000a 0003 0001 020000000001  0003 000c 00000001 00000000 00000000  0006 0002 0017"
+    with netns.entered(guest.netns):
+        client = socket.socket(socket.AF_INET6, socket.SOCK_DGRAM | socket.SOCK_NONBLOCK)
+        index = socket.if_nametoindex("eth0")
+    with client:
+        client.bind(("::", 546))
+        client.sendto(bytes.fromhex(solicit), ("ff02::1:2", 547, 0, index))
+        return await asyncio.wait_for(asyncio.get_running_loop().sock_recv(client, 1500), 20)

@@ -12,7 +12,7 @@ import pytest
 import pytest_asyncio
 import yaml
 from cluster_harness import grant
-from machines import running, settled_on, subnet_named
+from machines import dhcpv6_offer, running, settled_on, subnet_named
 from ovnbridge_lab import Lab
 from ovnbridge_lab.kubevirt.guest import NamespaceGuest
 from ovnbridge_lab.kubevirt.launcher import netns_of
@@ -208,17 +208,7 @@ async def test_a_guest_gets_ipv6_settings_and_keeps_its_route(lab: Lab) -> None:
             return "default via fe80::" in await guest.run("ip", "-6", "route") and not tentative
 
         await until(routed, "a router advertisement", timeout=60)
-        with netns.entered(guest.netns):
-            client, index = socket.socket(socket.AF_INET6, socket.SOCK_DGRAM), socket.if_nametoindex("eth0")
-        with client:
-            client.bind(("::", 546))
-            client.setblocking(False)
-            # RFC 8415: Solicit, with a client identifier, an IA_NA and a request for the DNS servers.
-            solicit = (
-                "01 000001  0001 000a 0003 0001 020000000001  0003 000c 00000001 00000000 00000000  0006 0002 0017"
-            )
-            client.sendto(bytes.fromhex(solicit), ("ff02::1:2", 547, 0, index))
-            advertise = await asyncio.wait_for(asyncio.get_running_loop().sock_recv(client, 1500), 20)
+        advertise = await dhcpv6_offer(guest)
         assert socket.inet_pton(socket.AF_INET6, machine.launcher.annotation("ip_address").split(",")[1]) in advertise
         assert socket.inet_pton(socket.AF_INET6, "fd00:96::10") in advertise
 

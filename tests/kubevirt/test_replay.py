@@ -104,3 +104,22 @@ def test_without_a_valid_record_the_agents_follow_the_ready_launcher(migrated, r
     annotations = {"ovnbridge.io/machine-endpoints": record}
     migrated.cluster.api.patch("Service", migrated.key, {"metadata": {"annotations": annotations}})
     assert migrated.serving_nodes() == ["node1"]
+
+
+def test_the_launchers_name_each_others_node_only_while_the_guest_can_move():
+    replay = Replay("mq")
+    states = []
+    for event in inputs("mq-"):
+        replay.deliver(event)
+        pods = [stored for (kind, _), stored in replay.cluster.api.objects.items() if kind == "Pod"]
+        peers = {
+            name.removeprefix("ovnbridge.io/migrates-"): (pod["spec"]["nodeName"], peer)
+            for pod in pods
+            for name, peer in pod["metadata"]["annotations"].items()
+            if name.startswith("ovnbridge.io/migrates-")
+        }
+        if peers not in states[-1:]:
+            states.append(peers)
+    *_, moved = (event.object["status"] for event in inputs("mq-2") if event.kind == INSTANCE)
+    source, target = moved["migrationState"]["sourceNode"], moved["migrationState"]["targetNode"]
+    assert states == [{}, {"to": (source, target), "from": (target, source)}, {}]

@@ -25,6 +25,7 @@ class PodContext(msgspec.Struct, frozen=True):
     opts: Options
     machine: str
     primary_requested: Mapping[str, str]
+    has_several_networks: bool = False
 
     def warning(self, reason: str, message: str) -> Event:
         """Return a Warning event for the pod."""

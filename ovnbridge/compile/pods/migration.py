@@ -20,7 +20,7 @@ from ovnbridge.engine.feature import Fact, Feature, Kind
 from ovnbridge.engine.items import Item, Labels, Spec
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.model.kube import MigrationState, Pod, VirtualMachineInstance
-from ovnbridge.model.names import LABEL_NODE_NAME, label_value
+from ovnbridge.model.names import LABEL_NODE_NAME, MIGRATES_FROM, MIGRATES_TO, label_value
 from ovnbridge.model.ovn import Key
 from ovnbridge.model.resource import VIRTUAL_MACHINE_INSTANCE
 
@@ -130,6 +130,19 @@ def port_options(reader: Reader, machine: str, provider: str, port: str) -> dict
     if existing not in (None, both):
         return {_REQUESTED: current}
     return {_REQUESTED: both, "activation-strategy": "rarp"}
+
+
+def peer_annotations(reader: Reader, machine: str, pod: Pod) -> dict[str, str | None]:
+    """Return the annotations that name the other node of a launcher's migration. None removes an outdated one."""
+    meta = pod.metadata
+    values: dict[str, str | None] = dict.fromkeys(filter(meta.annotation, (MIGRATES_FROM, MIGRATES_TO)))
+    placed = reader.query(placement, machine) if machine else ()
+    target = next((launcher for launcher in placed if launcher.incoming), None)
+    if target is not None and meta.key == target.key:
+        values[MIGRATES_FROM] = placed[0].node
+    elif target is not None and meta.key == placed[0].key:
+        values[MIGRATES_TO] = target.node
+    return values
 
 
 def _two_chassis(_uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, str | None]:

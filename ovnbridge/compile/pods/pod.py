@@ -22,6 +22,7 @@ from ovnbridge.compile.pods import admission, migration, previous_cidr, restored
 from ovnbridge.compile.pods.allocation import allocate
 from ovnbridge.compile.pods.annotations import UnusableSubnet, network_annotations, pod_subnet, records_interface
 from ovnbridge.compile.pods.context import PodContext
+from ovnbridge.compile.pods.other_addresses import PARTIAL_POLICIES
 from ovnbridge.compile.pods.port import add_port
 from ovnbridge.compile.pods.request import PodNetwork
 from ovnbridge.compile.switches import localnet
@@ -44,6 +45,8 @@ from ovnbridge.model.crd.address import IP
 from ovnbridge.model.interconnection import is_transit_switch
 from ovnbridge.model.kube import Namespace, NetworkAttachmentDefinition, Pod
 from ovnbridge.model.names import (
+    MIGRATES_FROM,
+    MIGRATES_TO,
     OVN_PROVIDER,
     annotation,
     localnet_port_name,
@@ -65,8 +68,8 @@ def _pod_items(reader: Reader, key: str) -> list[Item]:
     machine = f"{pod.metadata.namespace}/{holder_name}" if pod_type == VIRTUAL_MACHINE else ""
     current = pod.metadata.all_annotations()
     requested = requested_annotations(current, OVN_PROVIDER)
-    context = PodContext(key, pod, holder_name, pod_type, options(reader), machine, requested)
     nets, faults = requested_nets(reader, pod)
+    context = PodContext(key, pod, holder_name, pod_type, options(reader), machine, requested, len(nets) > 1)
     items: list[Item] = [context.invalid(*faults)] if faults else []
     items += invalid_bgp_events("Pod", key, current.get(BGP, ""))
     annotations: dict[str, str | None] = {**detached(current, nets)}
@@ -79,6 +82,8 @@ def _pod_items(reader: Reader, key: str) -> list[Item]:
             _add_restored_network(reader, context, net, items, annotations)
         else:
             _add_network(reader, context, net, items, annotations)
+    if machine or MIGRATES_FROM in current or MIGRATES_TO in current:
+        annotations.update(migration.peer_annotations(reader, machine, pod))
     if annotations:
         # Share the dict if equal, to save memory.
         items.append(Annotations("Pod", key, current if current == annotations else annotations))
@@ -212,7 +217,7 @@ FEATURE = Feature(
         Kind(NETWORK_ATTACHMENT_DEFINITION, NetworkAttachmentDefinition, optional=True),
     ),
     units=(Unit("pod", "Pod", _pod_items), _STATIC_POD_UNIT),
-    indexes=(*networks.INDEXES, *localnet.INDEXES, *previous_cidr.INDEXES, twins.INDEX),
+    indexes=(*networks.INDEXES, *localnet.INDEXES, *previous_cidr.INDEXES, twins.INDEX, PARTIAL_POLICIES),
     facts=(restored.FACT, forwarding.FACT),
     owns={"Logical_Switch_Port": compiled_port},
     checks=(admission.CHECK,),

@@ -15,6 +15,7 @@ from ovnbridge.compile.pods import egress, guest_dhcp, migration
 from ovnbridge.compile.pods.address_pairs import extra_addresses
 from ovnbridge.compile.pods.context import PodContext
 from ovnbridge.compile.pods.guest import has_bridged_guest
+from ovnbridge.compile.pods.other_addresses import other_addresses
 from ovnbridge.compile.pods.request import PodNetwork
 from ovnbridge.compile.policies import security_group
 from ovnbridge.compile.rows import switch_port
@@ -44,10 +45,11 @@ def add_port(
     denied = denied_annotations(reader, context.pod.metadata.namespace, network.net, requested)
     forwards = _forwarding(reader, network, denied)
     port_security = _port_security(reader, context, network, addresses, vips, forwards=forwards.sends)
+    others = tuple(other_addresses(reader, context, network, view))
     initial = _initial_columns(reader, context, network)
     columns = {
         "addresses": addresses | {"unknown"} if forwards.receives else addresses,
-        "port_security": port_security,
+        "port_security": _with(port_security, others),
         **_options_column(reader, context, network),
         **_add_dhcp(reader, context, network, lease, view, items),
     }
@@ -110,7 +112,12 @@ def _port_security(
             return frozenset()
     if not addresses or is_gateway_pod(reader, context.pod):
         return frozenset()
-    return frozenset(" ".join((element, *vips)) for element in addresses)
+    return _with(addresses, vips)
+
+
+def _with(elements: frozenset[str], hosts: tuple[str, ...]) -> frozenset[str]:
+    """Append IP addresses to each element of `port_security`."""
+    return frozenset(" ".join((element, *hosts)) for element in elements) if hosts else elements
 
 
 def _initial_columns(reader: Reader, context: PodContext, network: PodNetwork) -> tuple[str, ...]:

@@ -31,7 +31,7 @@ SERVER_MAC: Final = "DHCPServerMac"
 """World table: the server MAC address of each existing DHCP_Options row. Key: `dhcp_key`."""
 _OVERHEAD: Final = {"vxlan": 50, "stt": 72}
 """Tunnel overhead in bytes. It is 100 for the other network types, geneve and vlan."""
-_RA_DEFAULTS: Final = "address_mode=dhcpv6_stateful,max_interval=30,min_interval=5,send_periodic=true"
+RA_DEFAULTS: Final = "address_mode=dhcpv6_stateful,max_interval=30,min_interval=5,send_periodic=true"
 _Check: TypeAlias = Callable[[str, str], str]
 """Returns the error of an option's name and value, or ""."""
 
@@ -82,7 +82,7 @@ def subnet_faults(spec: SubnetSpec) -> Iterator[Fault]:
 
 def advertisement_options(spec: SubnetSpec) -> dict[str, str]:
     """Return the valid options of a subnet's router advertisements."""
-    return _valid_options(spec.ipv6_ra_configs or _RA_DEFAULTS, router_advertisements.problem)
+    return _valid_options(spec.ipv6_ra_configs or RA_DEFAULTS, router_advertisements.problem)
 
 
 def subnet_rows(reader: Reader, view: SubnetView, spec: SubnetSpec, opts: Options) -> Iterator[Row]:

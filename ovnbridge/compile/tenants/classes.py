@@ -181,7 +181,7 @@ def _platform_faults(spec: NetworkClassSpec) -> Iterator[Fault]:
         if namespaces == NOTHING or (entry.pod_selector is not None and terms(entry.pod_selector) == NOTHING):
             yield Fault(field, f"{field} can match no pod: correct its selectors")
         elif not any(map(_is_protected, namespaces)):
-            message = f"whoever may create a namespace can join {field}: select by {_NAME_LABEL}"
+            message = f"any user who may create a namespace can join {field}: select by {_NAME_LABEL}"
             yield Fault(field, f"{message}, or by the label {PLATFORM}", yields=True)
 
 

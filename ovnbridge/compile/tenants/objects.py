@@ -13,6 +13,7 @@ from typing import Any, Final
 import msgspec
 
 from ovnbridge.compile.options import unknown
+from ovnbridge.compile.switches.dhcp import RA_DEFAULTS
 from ovnbridge.compile.tenants import classes, existing, members, succession
 from ovnbridge.compile.tenants.design import Design, design_of
 from ovnbridge.compile.tenants.existing import ATTACHMENT, KIND, RULE, Network
@@ -179,6 +180,8 @@ def _new_subnet(reader: Reader, network: Network, design: Design, new: NewSubnet
         "enableIPv6RA": True if address.split(cidrs)[1] else None,
         **_subnet_fields(reader, network, design, cidrs),
     }
+    if spec["enableIPv6RA"] and not entry.primary:  # OVN cannot advertise a prefix without a default route.
+        spec["ipv6RAConfigs"] = f"{RA_DEFAULTS},router_preference=LOW"
     body = _body(network, SUBNET, name, annotations, spec)
     if new.cidr_block:
         return Object("Subnet", name, body)

@@ -1,4 +1,4 @@
-"""Builds and parses ARP, neighbour advertisement and ICMP echo packets. Pure, except for `announce`."""
+"""Builds and parses ARP, neighbour advertisement, ICMP echo, TCP and UDP packets. Pure, except for `announce`."""
 
 from __future__ import annotations
 
@@ -9,6 +9,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from ovnbridge.node.linux import netns
+from ovnbridge.node.linux.conntrack import Ends
 
 ETH_ARP: Final = 0x0806
 ETH_IPV6: Final = 0x86DD
@@ -20,6 +21,8 @@ _ARP: Final = struct.Struct("!HHBBH6s4s6s4s")
 _NEXT_ICMPV6: Final = 58
 _NEIGHBOUR_ADVERTISEMENT: Final = 136
 _OVERRIDE: Final = 0x20000000
+_TCP_ACK: Final = 0x5010
+"""The length of a header without options, and the flag ACK."""
 _ECHO: Final = {4: (8, 0), 6: (128, 129)}
 
 
@@ -40,6 +43,24 @@ def checksum(data: bytes) -> int:
     while total >> 16:
         total = (total & 0xFFFF) + (total >> 16)
     return ~total & 0xFFFF
+
+
+def empty_segment(protocol: int, ends: Ends) -> bytes:
+    """Build a frame without MAC addresses that has a TCP acknowledgement or an empty UDP datagram."""
+    hosts = ipaddress.ip_address(ends.source).packed + ipaddress.ip_address(ends.destination).packed
+    ports = struct.pack("!HH", ends.source_port, ends.destination_port)
+    if protocol == socket.IPPROTO_TCP:
+        before_checksum, after_checksum = ports + struct.pack("!IIHH", 1, 1, _TCP_ACK, 0xFFFF), bytes(2)
+    else:
+        before_checksum, after_checksum = ports + struct.pack("!H", 8), b""
+    length = len(before_checksum) + 2 + len(after_checksum)
+    total = checksum(hosts + struct.pack("!HH", protocol, length) + before_checksum) or 0xFFFF
+    if ":" in ends.source:
+        header = struct.pack("!HIHBB", ETH_IPV6, 6 << 28, length, protocol, 64)
+    else:
+        fields = struct.pack("!BxHxxxxBB", 0x45, 20 + length, 64, protocol)
+        header = b"\x08\x00" + fields + struct.pack("!H", checksum(fields + hosts))
+    return bytes(12) + header + hosts + before_checksum + struct.pack("!H", total) + after_checksum
 
 
 def arp_request(mac: str, *, sender: str, target: str) -> bytes:

@@ -1,0 +1,161 @@
+"""Runs the source's or the target's part of the handover for each launcher that the controller has annotated."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from collections.abc import Awaitable, Callable
+from typing import Final, NamedTuple
+
+from ovnbridge.model.kube import Pod
+from ovnbridge.model.names import MIGRATES_FROM, MIGRATES_TO
+from ovnbridge.node.cluster import PODS, ClusterView
+from ovnbridge.node.dataplane.ports import PodPorts
+from ovnbridge.node.handover import entries
+from ovnbridge.node.handover.peers import Peers
+from ovnbridge.node.handover.zone import Zone
+from ovnbridge.node.names import has_finished, machines_of
+from ovnbridge.node.ovs import LocalSwitch
+from ovnbridge.node.reporter import Reporter
+from ovnbridge.observe.log import logger
+
+log = logger(__name__)
+
+MAX_CONNECTIONS: Final = 10_000
+"""For each port."""
+_PAUSE_SECONDS: Final = 0.2
+_RETRY_SECONDS: Final = 0.5
+_FIRST_COPY_SECONDS: Final = 10.0
+"""The target's sandbox waits this long for the first copy. The source may run an agent that has no handover."""
+
+
+class _Part(NamedTuple):
+    """A launcher, its annotation `MIGRATES_FROM` or `MIGRATES_TO`, and the node that it names."""
+
+    pod: str
+    annotation: str
+    peer: str
+
+
+class Handover:
+    """Follows the launchers of this node."""
+
+    def __init__(self, *, cluster: ClusterView, switch: LocalSwitch, ports: PodPorts, reporter: Reporter) -> None:
+        self._cluster = cluster
+        self._switch = switch
+        self._ports = ports
+        self._reporter = reporter
+        self._peers = Peers(cluster, reporter, self._answer)
+        self._tasks: dict[_Part, asyncio.Task[None]] = {}
+        self._copied: dict[str, asyncio.Event] = {}
+        """The pods whose CNI request waits for a copy."""
+        self._changed = asyncio.Event()
+        cluster.subscribe(self._object_changed)
+
+    def _object_changed(self, plural: str, key: str) -> None:
+        if plural == PODS and (self._tasks or not key or _parts(self._cluster.pods.get(key))):
+            self._changed.set()
+
+    async def run(self) -> None:
+        """Keep one task for each annotated launcher, until cancelled."""
+        self._tasks = {}
+        with contextlib.closing(self._peers):
+            async with asyncio.TaskGroup() as group:
+                while True:
+                    self._changed.clear()
+                    parts = {part for pod in self._cluster.pods.values() for part in _parts(pod)}
+                    for part in self._tasks.keys() - parts:
+                        self._tasks.pop(part).cancel()
+                    for part in parts - self._tasks.keys():
+                        work = self._receive if part.annotation == MIGRATES_FROM else self._offer
+                        self._tasks[part] = group.create_task(work(part), name=f"handover of {part.pod}")
+                    if not parts:
+                        self._peers.close()
+                    await self._changed.wait()
+
+    async def connected(self, key: str) -> None:
+        """Wait until a target's ports have the source's entries, so that the guest cannot arrive before them."""
+        sources = [part.peer for part in _parts(self._cluster.pods.get(key)) if part.annotation == MIGRATES_FROM]
+        if not sources:
+            return
+        copied = self._copied[key] = asyncio.Event()
+        try:
+            await asyncio.wait_for(copied.wait(), _FIRST_COPY_SECONDS)
+        except TimeoutError:
+            self._warn(
+                key, f"the conntrack entries of node {sources[0]} have not arrived: see the log of this node's agent"
+            )
+        finally:
+            self._copied.pop(key, None)
+
+    def _addresses_by_port(self, key: str) -> dict[str, list[str]]:
+        pod = self._cluster.pods.get(key)
+        ports = self._ports.of(pod).values() if pod else ()
+        return {port.ids["iface-id"]: port.ids.get("ip", "").split(",") for port in ports if "iface-id" in port.ids}
+
+    async def _offer(self, part: _Part) -> None:
+        """Keep trusting the target's agent, which has a new certificate after a restart. It reports any failure."""
+        while True:
+            with contextlib.suppress(OSError):
+                await self._peers.expect(part.peer)
+            await asyncio.sleep(_RETRY_SECONDS)
+
+    async def _answer(self, node: str, port: str) -> list[str]:
+        """Return a port's entries if its machine migrates to the node. A hot-plugged port exists only there."""
+        pods = [part.pod for part in self._tasks if part == (part.pod, MIGRATES_TO, node)]
+        if not pods:
+            raise PermissionError
+        if not any(port in self._addresses_by_port(pod) for pod in pods):
+            return []
+        return entries.open_lines(await Zone(self._switch, port).listing())[: MAX_CONNECTIONS + 1]
+
+    async def _receive(self, part: _Part) -> None:
+        problem = ""
+        while True:
+            try:
+                async with self._peers.connected(part.peer) as ask:
+                    await self._keep_copying(part.pod, ask)
+            except OSError as error:
+                if repr(error) != problem:
+                    log.info("waiting for conntrack entries", pod=part.pod, source=part.peer, reason=repr(error))
+                problem = repr(error)
+            await asyncio.sleep(_RETRY_SECONDS)
+
+    async def _keep_copying(self, pod: str, ask: Callable[[str], Awaitable[list[str]]]) -> None:
+        """Pause for longer than a copy takes, so that a machine with many connections does not occupy the agents."""
+        has_warned = False
+        while True:
+            started = time.monotonic()
+            copied = self._copied.get(pod)
+            for port, addresses in self._addresses_by_port(pod).items():
+                lines = await ask(port)
+                if len(lines) > MAX_CONNECTIONS and not has_warned:
+                    self._warn(pod, f"port {port} has more than {MAX_CONNECTIONS:,} connections, and keeps only those")
+                    has_warned = True
+                await self._copy(port, addresses, lines[:MAX_CONNECTIONS])
+            if copied is not None:
+                copied.set()
+            await asyncio.sleep(max(_PAUSE_SECONDS, 2 * (time.monotonic() - started)))
+
+    async def _copy(self, port: str, addresses: list[str], lines: list[str]) -> None:
+        if lines:
+            zone = Zone(self._switch, port)
+            present = entries.parsed((await zone.listing()).splitlines())
+            missing = entries.missing(entries.parsed(lines), present, addresses)
+            await zone.add(await asyncio.to_thread(lambda: list(missing)))
+
+    def _warn(self, key: str, cause: str) -> None:
+        if pod := self._cluster.pods.get(key):
+            meta = pod.metadata
+            message = f"the migration may end connections of the guest, because {cause}"
+            self._reporter.pod_event(
+                meta.namespace, meta.name, meta.uid, kind="Warning", reason="ConnectionsNotCopied", message=message
+            )
+
+
+def _parts(pod: Pod | None) -> list[_Part]:
+    if pod is None or has_finished(pod):
+        return []
+    parts = [_Part(pod.metadata.key, name, pod.metadata.annotation(name)) for name in (MIGRATES_FROM, MIGRATES_TO)]
+    return [part for part in parts if part.peer and machines_of(pod)]
