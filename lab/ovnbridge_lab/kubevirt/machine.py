@@ -5,12 +5,12 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import copy
-import json
 from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from typing import Final
 
 from ovnbridge.compile.workloads.networks import NETWORKS
+from ovnbridge.kube.connection import PATCH_TYPES
 from ovnbridge.model.resource import POD, VIRTUAL_MACHINE, VIRTUAL_MACHINE_INSTANCE
 from ovnbridge_lab.client import ApiError, Object
 from ovnbridge_lab.errors import LabError
@@ -119,9 +119,10 @@ class Machine:
             ended = await wait_for_phase(self._lab, await self._create_pod(provisioning), "Succeeded")
             await client.delete(POD, self.namespace, ended["metadata"]["name"])
         pod = await self._create_pod(objects.launcher(self._instance, node))
+        await self._write_gate(pod["metadata"]["name"], is_open=True)
         await self._status(phase="Scheduling", conditions=_ready(False))
         self.launcher = await self._started(pod)
-        await self._set_gate(self.launcher, is_open=True)
+        await self._lab.kubectl("wait", "-n", self.namespace, f"pod/{self.launcher.name}", "--for=condition=Ready")
         await self._status(phase="Scheduled", nodeName=node)
         first, *further = self._interfaces
         mtu = await self.launcher.build_bridge(masquerade=first.masquerade)
@@ -141,10 +142,15 @@ class Machine:
 
     async def _set_gate(self, launcher: Launcher, *, is_open: bool) -> None:
         """Set a launcher's readiness gate, and wait until the kubelet has followed."""
-        patch = json.dumps({"status": {"conditions": [{"type": objects.GATE, "status": str(is_open)}]}})
-        pod = ("-n", self.namespace, f"pod/{launcher.name}")
-        await self._lab.kubectl("patch", *pod, "--subresource=status", "-p", patch)
-        await self._lab.kubectl("wait", *pod, f"--for=condition=Ready={is_open}")
+        await self._write_gate(launcher.name, is_open=is_open)
+        await self._lab.kubectl(
+            "wait", "-n", self.namespace, f"pod/{launcher.name}", f"--for=condition=Ready={is_open}"
+        )
+
+    async def _write_gate(self, pod: str, *, is_open: bool) -> None:
+        patch = {"status": {"conditions": [{"type": objects.GATE, "status": str(is_open)}]}}
+        path = POD.path(self.namespace, pod, "status")
+        await (await self._lab.client()).request("PATCH", path, patch, content_type=PATCH_TYPES["strategic"])
 
     def _settings(self, first: Interface, mtu: int) -> dict[str, str]:
         """Return the static settings of the guest's first interface. Without any, the guest asks OVN's DHCP server."""
