@@ -108,8 +108,9 @@ def compose(state: PodState, before: Object, gates: list[str]) -> Object:
             condition["reason"] = None  # the patch merges conditions, so an omitted field would stay
         same = former is not None and former.get("status") == condition["status"]
         condition["lastTransitionTime"] = former["lastTransitionTime"] if same and former is not None else now()
+    is_starting = any("waiting" in container.state and not container.last for container in state.containers)
     status: Object = {
-        "phase": state.phase,
+        "phase": "Pending" if is_starting and not done else state.phase,
         "conditions": conditions,
         "hostIP": state.hosts[0],
         "hostIPs": [{"ip": address} for address in state.hosts],
