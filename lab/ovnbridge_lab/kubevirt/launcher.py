@@ -131,4 +131,8 @@ async def wait_for_phase(lab: Lab, pod: Object, phase: str) -> Object:
 async def started(lab: Lab, pod: Object) -> Launcher:
     """Wait until a launcher pod runs."""
     pod = await wait_for_phase(lab, pod, "Running")
-    return Launcher(pod, await netns_of(lab, pod["metadata"]["namespace"], pod["metadata"]["name"]))
+    namespace, name = pod["metadata"]["namespace"], pod["metadata"]["name"]
+    async with asyncio.timeout(_START_SECONDS):  # With real nodes, the lab learns of the pod from its own watch.
+        while f"{namespace}/{name}" not in await lab.remote.sandboxes():
+            await asyncio.sleep(0.05)
+    return Launcher(pod, await netns_of(lab, namespace, name))
