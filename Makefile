@@ -215,6 +215,7 @@ test-upgrade: test-tools nodes image
 	@$(IMAGE_PYTEST) -s $(LONG) tests/install/test_upgrade.py
 
 test-migration: test-tools nodes image
+	@tools/system-packages nginx-light
 	@$(IMAGE_PYTEST) -s $(MIGRATE_ON_NODES)
 
 test-migration-charts: test-tools kube

@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (e484f36db0eb8237) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (02c6381dfc079a10) by `make manifests`; do not edit.
 # For Kubernetes 1.29 to 1.31. See docs/install/requirements.md.
 ---
 apiVersion: v1

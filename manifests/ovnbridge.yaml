@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (e484f36db0eb8237) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (02c6381dfc079a10) by `make manifests`; do not edit.
 ---
 apiVersion: v1
 kind: ServiceAccount

@@ -39,10 +39,17 @@ PATCH_TYPES: Mapping[PatchKind, str] = {
 }
 MAX_LINE_BYTES = 8 << 20
 CONNECT_SECONDS = 10.0
+_SOCKS = ("socks5://", "socks5h://")
 # The limit on buffered response data that the reader has not consumed.
 READ_BUFFER = 1 << 20
 # TCP keepalive detects a dead peer after 15 + 3 * 5 s, even on an idle watch.
-KEEPALIVE = ((socket.TCP_KEEPIDLE, 15), (socket.TCP_KEEPINTVL, 5), (socket.TCP_KEEPCNT, 3))
+_KEEPALIVE = {
+    "TCP_KEEPIDLE": 15,
+    "TCP_KEEPALIVE": 15,
+    "TCP_KEEPINTVL": 5,
+    "TCP_KEEPCNT": 3,
+}  # The second is macOS' name.
+KEEPALIVE = tuple((getattr(socket, name), value) for name, value in _KEEPALIVE.items() if hasattr(socket, name))
 # Path segments that could address another object, or none. They are rejected before sending.
 UNSAFE_SEGMENT = re.compile(r"[/%?#\x00-\x20]|^\.\.?$")
 
@@ -98,6 +105,17 @@ class _Request(aiohttp.ClientRequest):
             await super().write_bytes(writer, conn, content_length)
 
 
+def _connector(credentials: Credentials, limit: int) -> aiohttp.TCPConnector:
+    proxy = credentials.proxy or ""
+    if not proxy.startswith(_SOCKS):
+        return aiohttp.TCPConnector(limit=limit, ssl=credentials.tls or True)
+    try:
+        from ovnbridge.kube.socks import SocksConnector
+    except ImportError:
+        raise ApiError(0, "Configuration", "a SOCKS proxy needs the extra `socks`: install ovnbridge[socks]") from None
+    return SocksConnector.from_url(proxy.replace("socks5h", "socks5", 1), limit=limit, ssl=credentials.tls or True)
+
+
 class Connection:
     """A client for one API server. Create it with `open` and end it with `close`."""
 
@@ -114,7 +132,7 @@ class Connection:
         self._timeout = timeout
         self._on_request = on_request
         # The pool must not be the limit: the writer bounds its own requests, and each watch occupies a connection.
-        connector = aiohttp.TCPConnector(limit=connections + 64, ssl=credentials.tls or True)
+        connector = _connector(credentials, connections + 64)
         self._session = aiohttp.ClientSession(
             connector=connector,
             request_class=_Request,
@@ -133,7 +151,7 @@ class Connection:
         self._options: dict[str, Any] = {"allow_redirects": False}
         if credentials.tls_server_name:
             self._options["server_hostname"] = credentials.tls_server_name
-        if credentials.proxy:
+        if credentials.proxy and not credentials.proxy.startswith(_SOCKS):
             self._options["proxy"] = credentials.proxy
         self._timeouts: dict[float, aiohttp.ClientTimeout] = {}
         self._silent_since: float | None = None

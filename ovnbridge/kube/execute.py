@@ -13,7 +13,7 @@ from typing import Final
 
 import aiohttp
 
-from ovnbridge.kube.connection import Connection, object_path
+from ovnbridge.kube.connection import Connection, WebSocket, object_path
 from ovnbridge.kube.wire import UNREADABLE, statuses
 from ovnbridge.model.resource import POD
 
@@ -22,6 +22,7 @@ _STDIN: Final = 0
 _STDOUT: Final = 1
 _STDERR: Final = 2
 _STATUS: Final = 3
+_PING_SECONDS: Final = 20.0
 _CHUNK_BYTES: Final = 16 << 10
 
 
@@ -31,6 +32,16 @@ class CommandFailed(Exception):
     def __init__(self, message: str, output: bytes = b"") -> None:
         super().__init__(message)
         self.output = output
+
+
+async def _receive(socket: WebSocket) -> bytes:
+    """Return the next message, or nothing. A proxy closes a silent connection, so a ping fills a long pause."""
+    try:
+        message = await socket.receive(_PING_SECONDS)
+    except TimeoutError:
+        await socket.ping()
+        return b""
+    return message.data if message.type is aiohttp.WSMsgType.BINARY else b""
 
 
 async def execute(
@@ -56,9 +67,10 @@ async def execute(
             async with await connection.websocket(path, params, _PROTOCOL) as socket:
                 for start in range(0, len(stdin), _CHUNK_BYTES):
                     await socket.send_bytes(bytes([_STDIN]) + stdin[start : start + _CHUNK_BYTES])
-                async for message in socket:
-                    if message.type is aiohttp.WSMsgType.BINARY and message.data:
-                        streams[message.data[0]] += message.data[1:]
+                while not socket.closed:
+                    data = await _receive(socket)
+                    if data:
+                        streams[data[0]] += data[1:]
     except TimeoutError:
         raise CommandFailed(f"{subject} has not ended within {timeout:g} s") from None
     except (aiohttp.ClientError, OSError) as error:

@@ -46,6 +46,7 @@ class Plugin(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     args: tuple[str, ...] = ()
     env: tuple[Variable, ...] = ()
     provide_cluster_info: bool = False
+    interactive_mode: str = "IfAvailable"
 
 
 class AuthProvider(msgspec.Struct, frozen=True):

@@ -353,6 +353,7 @@ ANNOTATIONS: Final = (
         ("ovnbridge.io/open-cidrs", _IN, "Addresses and CIDRs of the cluster that such a VPC's own exits may reach"),
         ("ovnbridge.io/platform", _IN, "The NetworkClass whose [platform](../guide/platform.md) reaches its pods"),
         ("ovnbridge.io/isolation", _IN, "`true` or `false`: whether the VPC is [isolated](nat.md#isolation)"),
+        ("ovnbridge.io/default-route", _IN, "`false`: only the Vpc's own routes lead to its external networks"),
         ("ovnbridge.io/default-isolation", _IN, "On the default VPC: the value for VPCs without `isolation`"),
         ("ovnbridge.io/routed-vpcs", _RECORD, "On the default VPC: the VPCs without NAT that an upgrade left routed"),
         ("ovnbridge.io/nb-layout", _OUT, "On the default VPC: `large` with [that layout](../operations/sizing.md)"),

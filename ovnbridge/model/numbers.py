@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import math
 import re
+from decimal import Decimal
 from fractions import Fraction
 from typing import Final
 
@@ -55,3 +56,13 @@ def megabits(limit: int | str) -> int | None:
         return None
     number, unit = match.groups()
     return math.ceil(Fraction(number) * _MEGABITS[unit])
+
+
+def quantity(value: str | float) -> Decimal:
+    """Return the number that a valid quantity of Kubernetes means, such as `200m`, `4G` or `1000Mi`."""
+    text = str(value)
+    if text.endswith("i"):
+        return Decimal(text[:-2]) * Decimal(1024) ** " KMGTPE".index(text[-2])
+    if text[-1].isalpha():
+        return Decimal(text[:-1]) * Decimal(1000) ** ("num kMGTPE".index(text[-1]) - 3)
+    return Decimal(text)

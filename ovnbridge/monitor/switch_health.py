@@ -7,6 +7,7 @@ import time
 from pathlib import Path
 from typing import Final
 
+from ovnbridge.model.cluster_access import vpc_of_link
 from ovnbridge.monitor.query import select
 from ovnbridge.ovn.control import ControlError, ask, control_socket
 from ovnbridge.ovsdb.client import Database
@@ -41,4 +42,5 @@ async def _not_installed(local: Database, timeout: float) -> set[str]:
         rows = [row["external_ids"] for row in await select(local, "Interface", ("external_ids",))]
     except (OvsdbError, TimeoutError):
         return set()
-    return {ids["iface-id"] for ids in rows if "iface-id" in ids and ids.get("ovn-installed") != "true"}
+    ports = {ids["iface-id"] for ids in rows if "iface-id" in ids and ids.get("ovn-installed") != "true"}
+    return {port for port in ports if not vpc_of_link(port)}  # A link is a localport, which OVN never binds.

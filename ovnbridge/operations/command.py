@@ -37,6 +37,7 @@ from ovnbridge.operations.sources.files import FLAGS_TOO, InputError
 from ovnbridge.operations.sources.live import open_connection
 from ovnbridge.operations.tracing import command as trace_command
 from ovnbridge.operations.tracing import ovn_trace
+from ovnbridge.operations.upgrade import command as upgrade_command
 from ovnbridge.output import FAILED, NEGATIVE, Command, Result, Stream, remark
 from ovnbridge.ovn.remotes import northbound_remotes, southbound_remotes, tls_files
 from ovnbridge.roles.controller_flags import compile_options
@@ -96,6 +97,7 @@ def add_commands(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]
         loading.add_namespace(subparsers.choices[name])
     uninstall.add_command(subparsers)
     migration_command.add_command(subparsers, _runner)
+    upgrade_command.add_command(subparsers, _runner)
 
 
 def _runner(command: Command) -> Callable[[argparse.Namespace], int]:

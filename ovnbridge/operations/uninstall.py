@@ -23,6 +23,7 @@ import msgspec
 
 from ovnbridge.former import former_names
 from ovnbridge.kube.connection import Connection
+from ovnbridge.kube.retrying import RetryingConnection
 from ovnbridge.model.resource import (
     CUSTOM_RESOURCE_DEFINITION,
     NAMESPACE,
@@ -34,7 +35,7 @@ from ovnbridge.model.resource import (
 )
 from ovnbridge.model.tenant_objects import OWNER_UID
 from ovnbridge.node.uninstall import clean_node, clean_rules
-from ovnbridge.operations.installation import accounts, databases, owners, parts, switches
+from ovnbridge.operations.installation import accounts, databases, guard, owners, parts, switches, taints
 from ovnbridge.operations.installation.cleaner import CLEANER, KEEP_PODS, wait_until_ready
 from ovnbridge.operations.installation.cluster import FAILURES, Cluster, Json
 from ovnbridge.operations.installation.hand_over import HandOver
@@ -54,6 +55,7 @@ class Uninstaller:
 
     def __init__(self, connection: Connection, namespace: str, say: Callable[[str], None]) -> None:
         self._cluster = Cluster(connection, namespace)
+        self._cluster.report = say
         self._report_step = say
 
     async def run(self) -> None:
@@ -61,6 +63,7 @@ class Uninstaller:
         cluster = self._cluster
         installation = await parts.find(cluster)
         steps = HandOver(cluster, installation, self._report_step)
+        await self._end_migration()
         await steps.stop_pinger()
         await steps.stop_writers()
         await steps.stop(*parts.AGENTS, parts.OVN_CONTROLLER, parts.SWITCH, parts.DPDK_SWITCH)
@@ -89,6 +92,7 @@ class Uninstaller:
         if leaves_kube_ovn and (problem := parts.too_old(installation.version)):
             raise Unsupported(problem)
         await self._disown(installation)
+        await self._end_migration()
         if leaves_kube_ovn:
             await self._keep_permissions(installation)
             await switches.freeze_flows(cluster)
@@ -109,8 +113,15 @@ class Uninstaller:
         await steps.stop_databases()
         await self._delete_own_account()
 
+    async def _end_migration(self) -> None:
+        await guard.lift(self._cluster)
+        await taints.remove_all(self._cluster)
+
     async def _disown(self, installation: Installation) -> None:
         found = await owners.find(self._cluster, installation)
+        problems = await owners.missing_revisions(self._cluster, found)
+        if problems and not installation.is_ovnbridge:
+            raise Unsupported(problems[0])
         await owners.disown(self._cluster, found, await owners.managed_objects(self._cluster, installation))
         for release in found.releases:
             self._report_step(f"the Helm release {release.name} no longer lists the network's objects")
@@ -180,6 +191,7 @@ def add_command(subparsers: argparse._SubParsersAction[argparse.ArgumentParser])
         help="namespace of the installation (default: $KUBE_OVN_NS, $POD_NAMESPACE or kube-system)",
     )
     parser.add_argument("--kubeconfig", default="")
+    parser.add_argument("--context", default="", help="the kubeconfig's context (default: its current one)")
     parser.add_argument("--node", action="store_true", help="clean only the host that this command runs on")
     parser.add_argument("--cni-conf-dir", type=Path, default=Path("/etc/cni/net.d"))
     parser.add_argument("--cni-bin-dir", type=Path, default=Path("/opt/cni/bin"))
@@ -231,7 +243,7 @@ async def _other_namespace(connection: Connection, namespace: str) -> str | None
 async def _uninstall(values: argparse.Namespace, report_step: Callable[[str], None]) -> tuple[bool, str]:
     """Return whether the uninstallation finished, and the message for the user."""
     try:
-        connection = await Connection.open(kubeconfig=values.kubeconfig or None)
+        connection = await RetryingConnection.open(kubeconfig=values.kubeconfig or None, context=values.context or None)
         try:
             namespace = values.namespace or os.environ.get("POD_NAMESPACE") or "kube-system"
             # In a wrong namespace, the command would delete all subnets and addresses under the running components.

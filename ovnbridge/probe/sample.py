@@ -8,6 +8,7 @@ The output has `open`, `refused` or `no answer`, by source and target. A pod tha
 from __future__ import annotations
 
 import asyncio
+import itertools
 import json
 import resource
 import socket
@@ -20,6 +21,7 @@ from ovnbridge.node.linux import netns
 
 _SECONDS: Final = 4.0
 """Enough for two retransmissions of a SYN."""
+_INTERVAL: Final = 0.02
 _OWN_NAMESPACE: Final = "/proc/self/ns/net"
 
 
@@ -52,12 +54,17 @@ async def _outcome(namespace: str, address: str, port: int) -> str:
 async def outcomes(
     namespaces: Mapping[str, str], targets: Mapping[str, Any], only: Mapping[str, list[str]] | None = None
 ) -> dict[str, dict[str, str]]:
-    """Try each target from each namespace, all at once."""
+    """Try each target from each namespace, at a rate that does not overload ovs-vswitchd."""
+    delays = itertools.count(0.0, _INTERVAL)
+
+    async def attempt(source: str, name: str) -> str:
+        await asyncio.sleep(next(delays))
+        return await _outcome(namespaces[source], *targets[name])
 
     async def from_source(source: str) -> dict[str, str]:
         names = list(targets) if only is None else only[source]
         try:
-            results = await asyncio.gather(*(_outcome(namespaces[source], *targets[name]) for name in names))
+            results = await asyncio.gather(*(attempt(source, name) for name in names))
         except netns.NamespaceGone:
             return {}
         return dict(zip(names, results, strict=True))

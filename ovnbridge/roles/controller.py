@@ -402,7 +402,9 @@ class _Role:
             return
         if not remotes:
             yield "no OVN NB address: pass --ovn-nb-addr, or set OVN_NB_ADDR or OVN_DB_IPS"
-        if settings.flow_records != "none" and not southbound_remotes(settings.ovn_sb_addr):
+        if (settings.flow_records != "none" or settings.enable_acl_sampling) and not southbound_remotes(
+            settings.ovn_sb_addr
+        ):
             yield "--flow-records needs OVN SB: pass --ovn-sb-addr, or set OVN_SB_ADDR"
         yield from remote_problems((*remotes, *southbound_remotes(settings.ovn_sb_addr)))
 

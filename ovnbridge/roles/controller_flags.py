@@ -60,6 +60,13 @@ _DECLARED: Final = (
     Flag("self-check-remote", False, "accept POST /self-check from other hosts", boolean),
     Flag("cust-crd-retry-min-delay", 1, "minimum retry delay", int, inert="there are no rate-limited queues"),
     Flag("cust-crd-retry-max-delay", 20, "maximum retry delay", int, inert="there are no rate-limited queues"),
+    *(
+        Flag(f"acl-sampling-{name}", "", "a setting of Kube-OVN's ACL sampling", inert="flow records have their own")
+        for name in (
+            *("set-id", "app-id-new", "app-id-established", "collector-id-allow", "collector-id-default-deny"),
+            *("allow-probability-percent", "default-deny-probability-percent"),
+        )
+    ),
     Flag("frr-image", "", "image of FRR in egress gateways"),
     *SERVING_FLAGS,
     Flag("pod-name", "", "identity in the leader election", env="POD_NAME"),

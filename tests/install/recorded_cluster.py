@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+import shlex
 import subprocess
 import tempfile
 from pathlib import Path
@@ -59,6 +60,8 @@ def _programs():
     rules = [line for line in rules if "KUBE-" not in line]  # The nodes run a kube-proxy of their own.
     files["iptables"] = "".join(line for line in rules if line.startswith(("*", "COMMIT")) or "ovn" in line.lower())
     files["ipsets"] = (kube_ovn.RECORDED / "ipset-save.txt").read_text()
+    commands = kube_ovn.policy_commands(kube_ovn.recorded_northbound())
+    files["policies"] = "".join(f"nbctl {shlex.join(words)}\n" for words in commands)
     files["addresses"] = _addresses()
     metadata = {"name": "stand-ins", "namespace": "kube-system"}
     return {"apiVersion": "v1", "kind": "ConfigMap", "metadata": metadata, "data": files}
@@ -160,7 +163,7 @@ async def _prepare_node(lab, node, version, image):
 
 
 async def _prepare_databases(lab, version):
-    contents = {"nb": (kube_ovn.recorded_northbound(version), 6643), "sb": (kube_ovn.recorded_southbound(), 6644)}
+    contents = {"nb": (kube_ovn.ipv4_northbound(version), 6643), "sb": (kube_ovn.recorded_southbound(), 6644)}
     await lab.node_exec("node1", "mkdir", "-p", "/etc/origin/ovn")
     for kind, (content, port) in contents.items():
         (lab.directory / kind).write_bytes(content)

@@ -14,6 +14,7 @@ import sys
 
 import pytest
 import recorded_cluster
+from flaky_proxy import flaky_proxy
 from install_harness import IMAGE, NODES, bare_nodes, get, pods_reach_each_other
 
 from ovnbridge.model.resource import POD
@@ -63,8 +64,16 @@ These nodes have the userspace datapath, whose conntrack table ends with ovs-vsw
 Service's entry again. `HOLD` would hang if the restart came between a request and its response.
 """
 CONNECT = "import socket, sys; s = socket.socket(); s.settimeout(4); print(s.connect_ex((sys.argv[1], 80)) == 0)"
+KEEP_TRYING = """
+import socket, sys, time
+while True:
+    with socket.socket() as client:
+        client.settimeout(0.05)
+        started = time.monotonic()
+        print("connected" if client.connect_ex((sys.argv[1], 80)) == 0 else "denied", flush=True)
+    time.sleep(max(0, started + 0.05 - time.monotonic()))
+"""
 ANNOUNCED = {
-    "Vpc blue: it gets a default route": r"pod blue/\w+ to node port .*: no answer before, open now",
     "Service app/local: other nodes": r".* to node port 30081 of Service app/local .*: no answer before, open now",
     "Service blue/admin: nodes reject": r".* to Service blue/admin .*: no answer before, refused now",
 }
@@ -132,8 +141,9 @@ async def migrate(lab, *words, kill=False):
             "-m",
             "ovnbridge",
             "migrate",
-            *words,
+            words[0],
             *options,
+            *words[1:],
             stdout=asyncio.subprocess.PIPE,
             stderr=asyncio.subprocess.STDOUT,
         )
@@ -153,7 +163,7 @@ async def migrate(lab, *words, kill=False):
 
 def assert_only_announced_changes(lab, status, output):
     """The traffic test finds some of the differences that the check names, and no other."""
-    assert status == 2, output
+    assert status == 0, output
     changes = (lab.directory / "migration" / "connections.txt").read_text().splitlines()
     assert changes
     assert [change for change in changes if not any(re.fullmatch(one, change) for one in ANNOUNCED.values())] == []
@@ -203,8 +213,27 @@ async def test_migration_and_rollback_under_traffic(chart, kill):
         assert [await node_rules(lab, node) for node in NODES] == [{"Kube-OVN"}] * 2
         assert await connects(lab, ("app", "a1"), OUTSIDE)
         assert await connects(lab, ("sg", "guarded"), OUTSIDE), "the SecurityGroup web allows all egress"
-        # The stand-in for Kube-OVN's controller writes no ACL, so only a row of ovnbridge could still drop this.
-        assert status == 2
-        assert "pod app/a2 to pod app/locked (10.16.0.5 port 80): no answer before, open now" in output
+        assert not await connects(lab, ("app", "a2"), "10.16.0.5"), "the policy app/locked"
+        # The stand-in for Kube-OVN's controller also writes the deleted policy again.
+        assert (status, "Lost (" in output, "Opened (" in output) == (2, True, False)
         address = (await get(lab, "pod", "new-node2"))["status"]["podIP"]
         await inside(lab, ("app", "a1"), "ping", "-c1", "-w20", address)
+
+
+async def test_a_denied_client_never_connects_and_each_command_finishes_behind_a_flaky_proxy(tmp_path):
+    async with bare_nodes("denied") as lab, contextlib.AsyncExitStack() as stack:
+        cluster = await recorded_cluster.start(lab, "1.14-kube-ovn")
+        stack.push_async_callback(cluster.connection.close)
+        kubeconfig = await stack.enter_async_context(flaky_proxy(lab.kubeconfig, tmp_path))
+        stranger, friend, locked = ("app", "a2"), ("app", "a1"), "10.16.0.5"
+        await until(lambda: connects(lab, friend, locked), "the allowed client", 90)
+        await inside(lab, stranger, "sh", "-c", f'python3 -c "$0" {locked} > /tmp/tries 2>&1 &', KEEP_TRYING)
+        (first,) = set(NODES) - {(await get(lab, "pod", "-n", "app", "locked"))["spec"]["nodeName"]}
+        counted = 0
+        for words in (("start", *START, f"--stop-after={first}"), ("rollback",), ("start", *START)):
+            status, output = await migrate(lab, *words, f"--kubeconfig={kubeconfig}")
+            tries = (await inside(lab, stranger, "cat", "/tmp/tries")).split()[counted:]
+            counted += len(tries)
+            print(f"{words[0]}: {len(tries)} tries")
+            assert (status, set(tries)) == (0, {"denied"}), output
+            assert await connects(lab, friend, locked)

@@ -9,6 +9,8 @@ from __future__ import annotations
 import asyncio
 import json
 import re
+import socket
+import subprocess
 import sys
 import time
 from contextlib import asynccontextmanager
@@ -16,9 +18,11 @@ from contextlib import asynccontextmanager
 import pytest
 import yaml
 from install_harness import IMAGE, NODES, bare_nodes, datapath_values, get, pods_reach_each_other, rolled_out
+from ovnbridge_lab.kubevirt.launcher import host_netns
 from ovnbridge_lab.objects import wait_for_crds
 from ovnbridge_lab.processes import run
 
+from ovnbridge.node.linux import netns
 from tests.support.chart import CHART, HELM
 from tests.support.earlier_release import RELEASES
 from tests.support.parity import RECORDINGS
@@ -128,6 +132,8 @@ async def test_helm_upgrade_from_an_earlier_release(release):
         await lab.wait_pods("default", timeout=200)
         before = await addresses(lab, "default")
         assert await ovn_versions(lab) == {release.ovn}
+        if release in (RELEASES["0.3.0"], RELEASES["0.4.0"]):
+            await assert_check_finds_a_client(lab)
 
         async with pinging(lab, "helm upgrade", "default", "old-node1", before["old-node2"][0]):
             await helm(lab, "upgrade", CHART, "--wait", "--timeout=600s")
@@ -143,6 +149,26 @@ async def test_helm_upgrade_from_an_earlier_release(release):
         async with pinging(lab, "replacement of one ovs-ovn pod", "default", "old-node1", before["old-node2"][0]):
             log = await replace_switch_pod(lab, "node2")
         assert "restored the flows of br-int" in log
+
+
+async def assert_check_finds_a_client(lab):
+    async def check():
+        command = [sys.executable, "-m", "ovnbridge", "upgrade", "check", f"--kubeconfig={lab.kubeconfig}"]
+        done = await asyncio.to_thread(subprocess.run, command, stdout=subprocess.PIPE, text=True)
+        print(done.stdout)
+        return done.returncode, done.stdout
+
+    with netns.entered(await host_netns(lab, "outside")):
+        client = socket.socket()
+    with client:
+        status, output = await check()
+        assert (status, "Open vSwitch will restart" in output) == (0, True)
+        client.settimeout(20)
+        client.connect(("172.30.0.101", 6641))
+        status, output = await check()
+        assert (status, "host 203.0.113.10" in output) == (2, True)
+        await lab.kubectl(*re.search(r"    kubectl (.*)", output)[1].split())
+        assert (await check())[0] == 0
 
 
 async def replace_switch_pod(lab, node):

@@ -24,12 +24,13 @@ from ovnbridge_lab.kubernetes import RealControlPlane
 
 from ovnbridge.kube.connection import ApiError, Connection
 from ovnbridge.kube.execute import CommandFailed
-from ovnbridge.model.resource import DAEMON_SET, DEPLOYMENT, LEASE, NETWORK_POLICY, NODE, POD
+from ovnbridge.model.resource import DAEMON_SET, DEPLOYMENT, LEASE, NODE, POD
 from ovnbridge.operations.installation import cluster as cluster_module
 from ovnbridge.operations.installation import parts
 from ovnbridge.operations.installation.cluster import Cluster, is_ready, name_of
 from ovnbridge.operations.migration import command
 from ovnbridge.operations.sources.files import InputError
+from ovnbridge.operations.sources.live import open_connection
 from ovnbridge.ovsdb.log import read_log
 from tests.support import kube_ovn, ovsdb
 from tests.support.chart import HELM
@@ -54,13 +55,18 @@ class Simulation:
         self.after_write: Callable[[str, str], None] = lambda method, path: None
         """Called with each request of the command that changes something."""
         self.unpullable = set()
+        self.sockets = b""
+        """/proc/net/tcp of the databases' nodes."""
         self.closed = set()
         """The names of the targets that the traffic test does not reach."""
+        self.paused = set()
+        """The nodes whose ovn-controller is paused."""
         self.document = None
         """What `--output json` prints for the last command."""
         self._real = real
         self._sockets = Path(tempfile.mkdtemp(prefix="migrate-"))
         self._stack = contextlib.AsyncExitStack()
+        self._version = "1.17"
         self._controller = None
         self._monkeypatch = monkeypatch
 
@@ -87,12 +93,13 @@ class Simulation:
 
     async def install(self, objects, *, release="", version="1.17"):
         """Install Kube-OVN with the recorded databases, nodes and objects."""
+        self._version = version
         self._start_databases(version)
         await self.create({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": self.namespace}})
-        await self.create(*kube_ovn.recorded_objects("Node", "Namespace"))
-        await self.create(
-            *(one for one in kube_ovn.recorded_objects("Service") if one["metadata"]["namespace"] == "app")
-        )
+        await self.create(*self._recorded("Node", "Namespace"))
+        for node in kube_ovn.MEMBERS:
+            await self.api.patch(NODE, "", node, {"metadata": {"labels": {"kube-ovn/role": "master"}}})
+        await self.create(*(one for one in self._recorded("Service") if one["metadata"]["namespace"] == "app"))
         nodes = asyncio.create_task(self._run_nodes())
         self._stack.push_async_callback(self._stop, nodes)
         if release:
@@ -103,6 +110,18 @@ class Simulation:
         await self.cluster.wait("the CRDs are served", self._unserved_kinds)
         await self._create_recorded()
         await self.cluster.wait("Kube-OVN runs", lambda: parts.unready(self.cluster, *parts.WORKLOADS))
+
+    def _recorded(self, *kinds):
+        """The API server has only IPv4 addresses for Services."""
+        objects = kube_ovn.recorded_objects(*kinds, version=self._version)
+        for spec in (manifest["spec"] for manifest in objects if manifest["kind"] == "Service"):
+            for field in ("clusterIPs", "ipFamilies", "ipFamilyPolicy"):
+                del spec[field]
+        return [
+            manifest
+            for manifest in objects
+            if ":" not in manifest["spec"].get("clusterIP", manifest["spec"].get("vip", ""))
+        ]
 
     def resume(self, recorded):
         """Take the cluster and the command's directory from a folder of `tools/record_migration.py`."""
@@ -129,8 +148,8 @@ class Simulation:
         return []
 
     async def _create_recorded(self):
-        objects = kube_ovn.recorded_objects(*kube_ovn.CUSTOM_KINDS, "NetworkPolicy")
-        for pod in kube_ovn.recorded_objects("Pod"):
+        objects = self._recorded(*kube_ovn.CUSTOM_KINDS, "NetworkPolicy")
+        for pod in self._recorded("Pod"):
             if pod["metadata"]["namespace"] != "kube-system":
                 await self.create(
                     {
@@ -171,8 +190,8 @@ class Simulation:
         assert status == 0, output
         return output
 
-    async def _open_observed(self, kubeconfig):
-        connection = await Connection.open(kubeconfig=kubeconfig)
+    async def _open_observed(self, kubeconfig, **options):
+        connection = await open_connection(kubeconfig, **options)
         request = connection.request
 
         async def observed(method, path, **options):
@@ -187,41 +206,65 @@ class Simulation:
     # -- Databases
 
     def _start_databases(self, version):
-        contents = {"ovnnb_db": kube_ovn.recorded_northbound(version), "ovnsb_db": kube_ovn.recorded_southbound()}
+        contents = {
+            "ovnnb_db": kube_ovn.recorded_northbound(version),
+            "ovnsb_db": kube_ovn.recorded_southbound(version),
+        }
         contents |= dict.fromkeys(kube_ovn.MEMBERS, (kube_ovn.RECORDED / "conf.db").read_bytes())
         self._serve_databases(contents)
 
     def _serve_databases(self, contents):
+        """NB has the schema of the project that runs. SB has that of this host's ovn-northd."""
         self.servers = {}
+        backup = self.files / "nb.backup"
+        schema, _ = read_log(backup.read_bytes() if backup.exists() else contents["ovnnb_db"])
+        (self._sockets / "old.ovsschema").write_text(json.dumps(schema))
         for name, content in contents.items():
             file = self._sockets / f"{name}.db"
             file.write_bytes(content)
-            if name not in kube_ovn.MEMBERS:
-                subprocess.run(["ovsdb-tool", "convert", file, f"/usr/share/ovn/ovn-{name[3:5]}.ovsschema"], check=True)
+            if name == "ovnsb_db":
+                subprocess.run(["ovsdb-tool", "convert", file, "/usr/share/ovn/ovn-sb.ovsschema"], check=True)
             self.servers[name] = ovsdb.Server(self._sockets, file, name)
             self.servers[name].start()
             self._stack.callback(self.servers[name].kill)
         self.nb, self.sb = self.servers["ovnnb_db"], self.servers["ovnsb_db"]
+        self._northd = self._stack.enter_context(contextlib.ExitStack())
+        self._restart_northd()
+
+    def _restart_northd(self):
+        """This host's ovn-northd serves both projects. Each starts its own when NB has its schema."""
+        self._northd.close()
         options = (f"--ovnnb-db={self.nb.remote}", f"--ovnsb-db={self.sb.remote}", f"--unixctl={self._sockets}/northd")
-        northd = ovsdb.spawn("ovn-northd", "-vconsole:off", *options)
-        self._stack.callback(northd.wait)
-        self._stack.callback(northd.kill)
+        northd = ovsdb.spawn("ovn-northd", "-vconsole:off", f"--log-file={self.directory}/northd.log", *options)
+        self._northd.callback(northd.wait)
+        self._northd.callback(northd.kill)
 
     def rows(self):
         return read_log(
             subprocess.run(["ovsdb-client", "backup", self.nb.remote], check=True, capture_output=True).stdout
         )[1]
 
+    def schema(self):
+        return json.loads(subprocess.check_output(["ovsdb-client", "get-schema", self.nb.remote]))
+
     def vsctl(self, node, *words):
         words = ("ovs-vsctl", f"--db={self.servers[node].remote}", "--no-wait", *words)
         return subprocess.run(words, check=True, capture_output=True, text=True).stdout.strip()
 
     async def _execute(self, _connection, _namespace, pod, _container, command, *, stdin=b""):
-        node = (await self.cluster.find(POD, pod))["spec"]["nodeName"]
+        pod = await self.cluster.find(POD, pod)
+        node = pod["spec"]["nodeName"]
         words = [word.replace("/var/run/ovn", str(self._sockets)) for word in command]
         words = [word.replace("/tmp/copy.db", f"{self._sockets}/copy.db") for word in words]
+        schema = kube_ovn.NB_SCHEMA if parts.runs_ovnbridge(pod) else f"{self._sockets}/old.ovsschema"
+        words = [word.replace(kube_ovn.NB_SCHEMA, schema) for word in words]
         if words[0] == "ovs-vsctl":
             words.insert(1, f"--db={self.servers[node].remote}")
+        elif words[0] == "ovn-appctl":
+            {"debug/pause": self.paused.add, "debug/resume": self.paused.discard}[words[-1]](node)
+            return b""
+        elif "/proc/net/tcp" in words[-1]:
+            return self.sockets
         elif "saved-flows" in words[-1]:
             return b"saved"
         elif words[-1] == "ovnbridge.probe.sample":
@@ -234,13 +277,18 @@ class Simulation:
                 return b'{"operations": []}'
             await until(lambda: self._controller, "the controller")
             words = [sys.executable, "-m", *words, *self._controller_flags]
+        return await self._run_here(words, stdin)
+
+    async def _run_here(self, words, stdin):
         pipe = asyncio.subprocess.PIPE
         process = await asyncio.create_subprocess_exec(*words, stdin=pipe, stdout=pipe, stderr=pipe)
         output, errors = await process.communicate(stdin)
         if process.returncode:
             raise CommandFailed(errors.decode(), output)
-        if {"transact", "convert", "set"} & set(command):
-            self.after_write("EXEC", command[0])
+        if {"ovsdb-client", "convert"} <= set(words):
+            self._restart_northd()
+        if {"transact", "convert", "set"} & set(words) and "ovsdb-tool" not in words:
+            self.after_write("EXEC", words[0])
         return output
 
     # -- Stand-ins for the kubelets and for Kube-OVN's controller
@@ -303,9 +351,13 @@ class Simulation:
             elif not pod["spec"].get("nodeName") or parts.image_of(pod) in self.unpullable:
                 continue
             elif not is_ready(pod):
+                if name_of(pod).startswith("ovn-central") and parts.runs_ovnbridge(pod):
+                    convert = ["ovsdb-client", "convert", self.nb.remote, kube_ovn.NB_SCHEMA]
+                    await asyncio.to_thread(subprocess.check_call, convert)
+                    self._restart_northd()
+                if "/kube-ovn/start-controller.sh" in parts.command_line(pod) and self.files.exists():
+                    await self.write_kube_ovns_groups()
                 await self.api.patch(*place, {"status": _READY}, subresource="status")
-                if "/kube-ovn/start-controller.sh" in parts.command_line(pod):
-                    await self._write_kube_ovns_groups()
             elif "--role=controller" in parts.command_line(pod):
                 controllers.append(pod)
         if not controllers:
@@ -313,15 +365,10 @@ class Simulation:
         elif self._real and self._controller is None:
             await self._start_controller(controllers[0])
 
-    async def _write_kube_ovns_groups(self):
-        """Kube-OVN's controller creates the group NAME.NAMESPACE for each policy, with the key `np`."""
-        existing = {row["name"] for row in self.rows()["Port_Group"].values()}
-        for policy in await self.cluster.items(NETWORK_POLICY, ""):
-            namespace, name = policy["metadata"]["namespace"], name_of(policy)
-            if f"{name}.{namespace}" not in existing:
-                ovsdb.nbctl(
-                    self.nb, "create", "Port_Group", f"name={name}.{namespace}", f"external_ids:np={namespace}/{name}"
-                )
+    async def write_kube_ovns_groups(self):
+        """Kube-OVN's controller writes the groups of the policies and nodes as the recording has them."""
+        for words in kube_ovn.policy_commands(kube_ovn.recorded_northbound(self._version)):
+            await asyncio.to_thread(ovsdb.nbctl, self.nb, *words)
 
     async def _start_controller(self, pod):
         path = f"/api/v1/namespaces/{self.namespace}/serviceaccounts/{pod['spec']['serviceAccountName']}/token"

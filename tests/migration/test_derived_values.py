@@ -7,7 +7,7 @@ import pytest
 from ovnbridge.operations.installation import parts
 from ovnbridge.operations.installation.parts import Installation
 from ovnbridge.operations.migration import chart as migration_chart
-from ovnbridge.operations.migration import values
+from ovnbridge.operations.migration import pod_settings, values
 from tests.support import kube_ovn
 from tests.support.chart import Chart, needs_helm
 
@@ -121,3 +121,37 @@ def test_each_pod_gets_a_token_although_kube_ovns_account_says_no(chart):
     rendered = chart.render({"ovnbridge": everything, "func": {"ENABLE_IC": True}, "HYBRID_DPDK": True})
     for pod in rendered.pods.values():
         assert rendered.find(pod["serviceAccountName"], "ServiceAccount")["automountServiceAccountToken"] is True
+
+
+def test_no_request_and_no_limit_goes_down(chart, installation):
+    container(installation, parts.SWITCH)["resources"] = {"requests": {"cpu": "2"}, "limits": {"memory": "4G"}}
+    container(installation, parts.AGENT)["resources"] = {"limits": {"memory": "300Mi"}}
+    container(installation, parts.CONTROLLER)["resources"] = {}
+    pods = render(chart, installation).pods
+    switch = [entry["resources"] for entry in pods["ovs-ovn"]["containers"]]
+    assert [(entry["requests"]["cpu"], entry["limits"]["memory"]) for entry in switch] == [("1000m", "3815Mi")] * 2
+    assert pods["kube-ovn-cni"]["containers"][0]["resources"]["limits"] == {"memory": "1Gi"}
+    assert not pods["kube-ovn-controller"]["containers"][0]["resources"].get("limits")
+
+
+def test_each_setting_of_a_pod_arrives_or_is_named(chart, installation):
+    workload = installation.first(parts.CONTROLLER)
+    before = set(pod_settings.lost(workload))
+    template = workload["spec"]["template"]
+    proxy, toleration = {"name": "HTTPS_PROXY", "value": "proxy:3128"}, {"key": "mine", "operator": "Exists"}
+    container(installation, parts.CONTROLLER)["env"].append(proxy)
+    template["metadata"]["annotations"] = {"example.com/team": "network"}
+    template["spec"] |= {"tolerations": [toleration], "hostAliases": [{}], "priorityClassName": "mine"}
+    template["spec"]["containers"].append({"name": "logs"})
+    new = render(chart, installation).find("kube-ovn-controller", "Deployment")["spec"]["template"]
+    assert new["metadata"]["annotations"]["example.com/team"] == "network"
+    assert proxy in new["spec"]["containers"][0]["env"]
+    assert toleration in new["spec"]["tolerations"]
+    assert set(pod_settings.lost(workload)) - before == {"hostAliases", "priorityClassName", "container logs"}
+
+
+def test_acl_sampling_becomes_flow_records(chart, installation):
+    container(installation, parts.CONTROLLER)["args"] += ["--enable-acl-sampling=true", "--acl-sampling-set-id=142"]
+    assert derive(installation).unknown_flags == []
+    for rendered in (render(chart, installation), chart.render({"aclSampling": {"enabled": True, "setID": 142}})):
+        assert "--flow-records=policies" in rendered.arguments("kube-ovn-controller")

@@ -7,29 +7,18 @@ import re
 
 import pytest
 import yaml
-from simulation import IMAGE, Killed, Simulation
+from simulation import IMAGE, Killed
 
 from ovnbridge.model.names import FINALIZER
 from ovnbridge.model.resource import DAEMON_SET, NODE, SECURITY_GROUP, SERVICE_ACCOUNT, SUBNET, VLAN
 from ovnbridge.operations.installation import parts
 from tests.support import kube_ovn, ovsdb
 from tests.support.chart import CHART, needs_helm
+from tests.support.kube_ovn import custom_kind
 
 pytestmark = [pytest.mark.features, needs_helm]
 OLD_IMAGE = "registry.example/kube-ovn:v1.17.0"
 SYSTEM = "kube-system"
-
-
-@pytest.fixture
-async def simulation(tmp_path, monkeypatch):
-    async with Simulation(tmp_path, monkeypatch) as simulation:
-        yield simulation
-
-
-@pytest.fixture
-async def running(simulation):
-    await simulation.install(kube_ovn.described_objects())
-    return simulation
 
 
 async def rendered(simulation):
@@ -47,25 +36,12 @@ def forbid_writes(simulation):
     simulation.after_write = fail
 
 
-def custom_kind(group, kind):
-    plural = f"{kind.lower()}s"
-    schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
-    versions = [{"name": "v1", "served": True, "storage": True, "schema": schema}]
-    spec = {"group": group, "scope": "Namespaced", "names": {"plural": plural, "kind": kind}, "versions": versions}
-    return {
-        "apiVersion": "apiextensions.k8s.io/v1",
-        "kind": "CustomResourceDefinition",
-        "metadata": {"name": f"{plural}.{group}"},
-        "spec": spec,
-    }
-
-
 async def test_check_changes_nothing_and_fits_a_screen(running):
     forbid_writes(running)
     output = await running.succeeds("check")
     assert "Kube-OVN 1.17.0 runs in kube-system on 2 nodes, installed by plain manifests." in output
     assert "Subnet priv: policies and ACLs also apply to connections through a node port" in output
-    assert "Vpc blue: it gets a default route to the external gateway" in output
+    assert "Vpc blue will keep only its own routes" in output
     assert len(output.splitlines()) <= 24
     assert (running.document["version"], running.document["blockers"]) == ("1.17.0", [])
     values = yaml.safe_load((running.files / "values.yaml").read_text())
@@ -201,7 +177,7 @@ async def test_a_release_before_1_12_is_refused(simulation):
 
 async def test_routes_without_a_mark_get_one(simulation):
     await simulation.install(kube_ovn.described_objects("1.13.15"), version="1.13")
-    assert "belong to other programs" not in await simulation.succeeds("check")
+    assert "Static_Route" not in await simulation.succeeds("check")
     await simulation.succeeds("start")
     routes = simulation.rows()["Logical_Router_Static_Route"].values()
     assert {dict(route["external_ids"][1])["vendor"] for route in routes} == {"kube-ovn"}

@@ -7,7 +7,8 @@ import json
 import pytest
 from simulation import IMAGE, Simulation
 
-from ovnbridge.model.resource import SUBNET
+from ovnbridge.kube.connection import ApiError
+from ovnbridge.model.resource import CUSTOM_RESOURCE_DEFINITION, SUBNET
 from ovnbridge.operations.installation import parts, rows
 from ovnbridge.operations.installation.cluster import name_of
 from tests.support import kube_ovn
@@ -62,14 +63,27 @@ async def assert_no_field_of_kube_ovn(simulation):
             assert entry["manager"] == "helm" or entry.get("subresource") or entry["fieldsV1"].keys() == {"f:metadata"}
 
 
+async def assert_old_installer_is_refused(simulation, before):
+    definition = await simulation.cluster.find(CUSTOM_RESOURCE_DEFINITION, "subnets.kubeovn.io")
+    with pytest.raises(ApiError, match=r"403.*kubectl delete validatingadmissionpolicybinding"):
+        await simulation.cluster.delete(definition)
+    agent = await simulation.cluster.find(*parts.AGENT)
+    for image in (parts.image_of(before["DaemonSet", "kube-ovn-cni"]), "mirror.example:5000/kube-ovn:v1.12.21"):
+        agent["spec"]["template"]["spec"]["containers"][0]["image"] = image
+        with pytest.raises(ApiError, match=r"403.*has replaced Kube-OVN"):
+            await simulation.cluster.put(agent)
+    await simulation.cluster.put({**agent, "metadata": {"name": "debugging"}}, dry_run=True)
+
+
 async def migrate_and_return(simulation):
     before = await simulation.installed()
     old_manifest = await simulation.helm("get", "manifest", "kube-ovn")
-    assert "Nothing blocks the migration" in await simulation.succeeds("check")
+    assert "its successor lacks" not in await simulation.succeeds("check")
     await simulation.succeeds("start")
     await simulation.cluster.wait("ovnbridge runs", lambda: parts.unready(simulation.cluster, *parts.WORKLOADS))
     await assert_tokens_and_permissions(simulation)
     await assert_no_field_of_kube_ovn(simulation)
+    await assert_old_installer_is_refused(simulation, before)
     groups = simulation.rows()["Port_Group"].values()
     assert "app/locked" not in rows.enforced_policies(simulation.rows())
     assert any("selects" in rows.ids_of(group) for group in groups)

@@ -37,7 +37,7 @@ def plan(tmp_path, capsys, northbound):
 
 def test_the_policies_of_1_14_are_replaced_like_those_of_1_17(tmp_path, capsys):
     new = plan(tmp_path, capsys, kube_ovn.recorded_northbound("1.17"))
-    old = plan(tmp_path, capsys, rows.with_marked_routes(kube_ovn.recorded_northbound("1.14")))
+    old = plan(tmp_path, capsys, rows.with_marked_routes(kube_ovn.ipv4_northbound("1.14")))
     assert old["summary"]["foreign_rows"] == []
     deleted = [[row["key"] for row in one["operations"] if row["operation"] == "delete"] for one in (old, new)]
     assert deleted[0] == deleted[1]

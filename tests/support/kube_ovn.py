@@ -8,17 +8,22 @@ import gzip
 import json
 import string
 import subprocess
+import tempfile
 from pathlib import Path
 
 import pytest
 import yaml
 
+from ovnbridge.operations.installation.parts import minor_of
+from ovnbridge.operations.installation.wire_rows import children, elements, entries, ids_of
 from ovnbridge.ovsdb.log import read_log, standalone_record
 from tests.support.chart import HELM, ROOT
 from tests.support.crds import crd_stream
 from tests.support.reference import REFERENCE_FILES
 
 RECORDED = ROOT / "tests" / "data" / "kube-ovn-cluster"
+RECORDED_1_14 = RECORDED.with_name("kube-ovn-1.14")
+NB_SCHEMA = "/usr/share/ovn/ovn-nb.ovsschema"
 MEMBERS = {"node1": "172.30.0.101", "node2": "172.30.0.102"}
 CHARTS = (
     *(f"1.{minor}-kube-ovn" for minor in range(12, 18)),
@@ -71,6 +76,19 @@ def described_objects(version="1.17.0", namespace="kube-system"):
             one["metadata"]["namespace"] = namespace
     older = [one for name, one in _definitions().items() if not name.startswith("router-lb-rules")]
     return [*copy.deepcopy(older), *objects]
+
+
+def custom_kind(group, kind):
+    plural = f"{kind.lower()}s"
+    schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
+    versions = [{"name": "v1", "served": True, "storage": True, "schema": schema}]
+    spec = {"group": group, "scope": "Namespaced", "names": {"plural": plural, "kind": kind}, "versions": versions}
+    return {
+        "apiVersion": "apiextensions.k8s.io/v1",
+        "kind": "CustomResourceDefinition",
+        "metadata": {"name": f"{plural}.{group}"},
+        "spec": spec,
+    }
 
 
 def binding(name, role, account, namespace):
@@ -135,19 +153,23 @@ def install_release(kubeconfig, namespace, name, objects, directory: Path):
     helm(kubeconfig, namespace, "install", name, chart, "--set=origin=test")
 
 
-def recorded_dump():
-    return gzip.decompress((RECORDED / "objects.json.gz").read_bytes())
+def recording(version):
+    return RECORDED if minor_of(version) >= 15 else RECORDED_1_14
 
 
-def recorded_objects(*kinds):
+def recorded_dump(version="1.17"):
+    return gzip.decompress((recording(version) / "objects.json.gz").read_bytes())
+
+
+def recorded_objects(*kinds, version="1.17"):
     """The recorded objects of some kinds, without what belongs to the API server that they were read from."""
-    objects = json.loads(recorded_dump())["items"]
+    objects = json.loads(recorded_dump(version))["items"]
     kept = ("name", "namespace", "labels", "annotations", "finalizers")
     return [
         {**one, "metadata": {key: value for key, value in one["metadata"].items() if key in kept}}
         for kind in kinds
         for one in objects
-        if one["kind"] == kind
+        if one["kind"] == kind and "deletionTimestamp" not in one["metadata"]
     ]
 
 
@@ -160,12 +182,30 @@ async def store(cluster, manifest):
         await cluster.connection.patch(*place, {"status": manifest["status"]}, subresource="status")
 
 
-def recorded_southbound():
-    return gzip.decompress((RECORDED / "sb.db.gz").read_bytes())
+def recorded_southbound(version="1.17"):
+    return gzip.decompress((recording(version) / "sb.db.gz").read_bytes())
 
 
+def converted(database, schema):
+    with tempfile.TemporaryDirectory() as directory:
+        Path(directory, "db").write_bytes(database)
+        Path(directory, "schema").write_text(json.dumps(schema))
+        subprocess.run(["ovsdb-tool", "compact", "db"], cwd=directory, check=True)
+        subprocess.run(["ovsdb-tool", "convert", "db", "schema"], cwd=directory, check=True)
+        return Path(directory, "db").read_bytes()
+
+
+@functools.cache
 def recorded_northbound(version="1.17"):
-    """The recorded NB. For a release before 1.15, it lacks the marks that Kube-OVN's own upgrade to 1.15 adds."""
+    """Releases before 1.14 get its rows in the schema of OVN 23.03."""
+    content = (recording(version) / "nb.db").read_bytes()
+    if minor_of(version) >= 14:
+        return content
+    return converted(content, json.loads(gzip.decompress((RECORDED_1_14 / "nb-23.03.ovsschema.gz").read_bytes())))
+
+
+def ipv4_northbound(version):
+    """The NB of 1.17. For a release before 1.15, it lacks the marks that the upgrade to 1.15 adds."""
     content = (RECORDED / "nb.db").read_bytes()
     if int(version.split(".")[1]) >= 15:
         return content
@@ -183,3 +223,34 @@ def recorded_northbound(version="1.17"):
             ids = row.get("external_ids", ["map", []])[1]
             row["external_ids"] = ["map", [pair for pair in ids if pair[0] not in ("vendor", "kube-ovn-version")]]
     return standalone_record(schema) + standalone_record(tables)
+
+
+def policy_commands(northbound):
+    """Yield the arguments of ovn-nbctl that write the recorded rows of policies and nodes, the ACLs last."""
+    tables = read_log(northbound)[1]
+
+    def of_policies(table):
+        return [row for row in tables[table].values() if ids_of(row).keys() & {"np", "anp", "banp"}]
+
+    def marks(row):
+        return [f"external_ids:{key}={json.dumps(value)}" for key, value in ids_of(row).items()]
+
+    groups = [group for group in of_policies("Port_Group") if elements(group.get("acls"))]
+    for table, rows in (("Address_Set", of_policies("Address_Set")), ("Port_Group", groups)):
+        yield [word for row in rows for word in ("--", "--if-exists", "destroy", table, row["name"])]
+        for row in rows:
+            hosts = [f"addresses={json.dumps(elements(row.get('addresses')))}"] if table == "Address_Set" else []
+            yield ["create", table, f"name={row['name']}", *hosts, *marks(row)]
+    for group in groups:
+        ports = [port["name"] for _, port in children(tables, group, "ports", "Logical_Switch_Port")]
+        words = ["pg-set-ports", group["name"], *ports] if ports else []
+        for number, (_, acl) in enumerate(children(tables, group, "acls", "ACL")):
+            columns = [
+                f"{name}={json.dumps(acl[name])}"
+                for name in ("direction", "priority", "match", "action", "tier")
+                if acl.get(name)
+            ]
+            options = [f"options:{key}={value}" for key, value in entries(acl, "options").items()]
+            words += ["--", f"--id=@acl{number}", "create", "ACL", *columns, *options, *marks(acl)]
+            words += ["--", "add", "Port_Group", group["name"], "acls", f"@acl{number}"]
+        yield words

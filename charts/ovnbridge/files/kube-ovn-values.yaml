@@ -261,3 +261,13 @@ unsupported:
       cni.mountToolingDirectory: false
   - reason: the components write no log files. Use kubectl logs
     defaults: {log_conf.LOG_DIR: /var/log, logging.directory: /var/log}
+  - reason: flow records have their own IDs and rates. See docs/guide/flow-records.md
+    defaults:
+      aclSampling.setID: 142
+      aclSampling.localGroupID: 142
+      aclSampling.appIDNew: 102
+      aclSampling.appIDEstablished: 103
+      aclSampling.collectorIDAllow: 1
+      aclSampling.collectorIDDefaultDeny: 2
+      aclSampling.allowProbabilityPercent: 1
+      aclSampling.defaultDenyProbabilityPercent: 100

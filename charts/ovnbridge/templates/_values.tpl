@@ -16,6 +16,9 @@ Translates the values of Kube-OVN's two charts to the keys of values.yaml, and c
   {{- include "modes.databases" . -}}
   {{- include "values.families" . -}}
   {{- include "values.resources" . -}}
+  {{- if and (eq (toString (.Values.aclSampling).enabled) "true") (eq .Values.ovnbridge.flowRecords "none") -}}
+    {{- $_ := set .Values.ovnbridge "flowRecords" "policies" -}}
+  {{- end -}}
   {{- $_ := set .Values.derived "switchStrategy" ((get .Values "ovs-ovn").updateStrategy).type -}}
   {{- $_ := unset (get .Values "ovs-ovn") "updateStrategy" -}}
   {{- include "values.speaker" . -}}

@@ -129,6 +129,8 @@ def egress(reader: Reader, link: Uplink, source: str, level: int, more: str = ""
     gateway = link.gateway(version)
     if not link.exists or not gateway or (is_default and link.ports == 1):
         return
+    if not reader.query(default_hops.gets_routes, link.vpc):
+        return
     in_default_vpc = link.vpc == options(reader).cluster_router
     rank = _RANKS - 1 if is_default else max(_RANKS - 2 - link.position, 0)
     lowest = priorities.NAT_EGRESS if in_default_vpc else priorities.VPC_NAT_EGRESS

@@ -75,6 +75,12 @@ class FlowOptions(msgspec.Struct, frozen=True, kw_only=True):
         ),
     ] = NONE
     flow_drop_one_in: Annotated[int, Option("sample one in this many dropped packets (ovnbridge only)")] = 1
+    enable_acl_sampling: Annotated[bool, Option("at least --flow-records=policies")] = False
+
+    @property
+    def mode(self) -> str:
+        """The flows that both flags together ask for."""
+        return "policies" if self.enable_acl_sampling and self.flow_records == NONE else self.flow_records
 
 
 # -- Samples
@@ -82,7 +88,7 @@ class FlowOptions(msgspec.Struct, frozen=True, kw_only=True):
 
 def _is_active(reader: Reader) -> bool:
     """Return whether ACLs are sampled. Memoised query."""
-    return options_of(reader, FlowOptions).flow_records != NONE and has_column(reader, "ACL", "sample_new")
+    return options_of(reader, FlowOptions).mode != NONE and has_column(reader, "ACL", "sample_new")
 
 
 def _has_left_over_samples(reader: Reader) -> bool:
@@ -156,7 +162,7 @@ def _collectors(reader: Reader, key: str) -> Iterator[Item]:
 def _mode(reader: Reader, name: str) -> str:
     """Return what a subnet records. Memoised query."""
     subnet = reader.get(Subnet, name)
-    default = options_of(reader, FlowOptions).flow_records
+    default = options_of(reader, FlowOptions).mode
     if subnet is None or default == NONE or not is_ovn(subnet.spec.provider) or name == options(reader).node_switch:
         return NONE
     annotated = subnet.metadata.annotation(MODE)
@@ -176,7 +182,7 @@ def only_records(row: Row) -> bool:
 def _any_subnet(reader: Reader) -> bool:
     """Return whether records are on, or any Subnet has an annotation about them."""
     annotated = any(reader.any(_ANNOTATED.name, name) for name in (MODE, SAMPLING))
-    return annotated or options_of(reader, FlowOptions).flow_records != NONE
+    return annotated or options_of(reader, FlowOptions).mode != NONE
 
 
 def _subnet(reader: Reader, name: str) -> Iterator[Item]:
@@ -208,7 +214,7 @@ def _warnings(reader: Reader, subnet: Subnet) -> Iterator[Item]:
         yield warning("Subnet", name, "InvalidFlowRecords", fault)
     elif annotated not in (None, NONE) and reader.query(_mode, name) == NONE:
         why = "OVN connects no pods to this subnet: remove the annotation"
-        if options_of(reader, FlowOptions).flow_records == NONE:
+        if options_of(reader, FlowOptions).mode == NONE:
             why = "flow records are off: set the chart value ovnbridge.flowRecords"
         yield Event("Subnet", name, "Warning", "NoFlowRecords", f"{MODE} has no effect, because {why}")
 
@@ -230,7 +236,7 @@ def _last_acls(subnet: str) -> Iterator[Item]:
 def _any_last_acls(reader: Reader) -> bool:
     if not reader.query(_is_active):
         return False
-    is_default = options_of(reader, FlowOptions).flow_records == ALL
+    is_default = options_of(reader, FlowOptions).mode == ALL
     names = reader.keys("Subnet") if is_default else reader.by(_ANNOTATED.name, MODE)
     return any(reader.query(_mode, name) == ALL for name in names)
 

@@ -9,11 +9,12 @@ from __future__ import annotations
 import hashlib
 import re
 from collections.abc import Iterable, Iterator
-from typing import Final
+from typing import Annotated, Final
 
 import msgspec
 
 from ovnbridge.compile.bounds import listed
+from ovnbridge.compile.options import options_of
 from ovnbridge.compile.ownership import acl_scope, marked_with
 from ovnbridge.compile.policies import denials
 from ovnbridge.compile.policies.matches import EGRESS, INGRESS, Way, direction_name
@@ -34,6 +35,7 @@ from ovnbridge.compile.row_names import refused
 from ovnbridge.compile.rows import acl, address_set, port_group
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Event, Fault, Hold, Item, Member, Row, Status, warning
+from ovnbridge.engine.option import Option
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.stored import StoredRow
 from ovnbridge.model import address
@@ -52,6 +54,16 @@ DENY_LAST: Final = "ovn.sg.kubeovn_deny_last"
 """Port group of the ports that are only in tier 1 security groups."""
 _OBJECT_NAME: Final = re.compile(r"[a-z0-9]([-a-z0-9.]*[a-z0-9])?")
 """The characters of a Kubernetes name. Any other could end the name of an address set in a match."""
+_OLDER_FIRST: Final = 2300
+_OLDER_LOWEST: Final = 200
+
+
+class GroupOptions(msgspec.Struct, frozen=True):
+    """The feature's flags."""
+
+    security_groups_after_acls: Annotated[
+        bool, Option("put groups' rules after probes and Subnet ACLs from 2300, as in Kube-OVN 1.15 (ovnbridge only)")
+    ] = False
 
 
 # -- members
@@ -92,7 +104,7 @@ def _group(reader: Reader, name: str) -> Iterator[Item]:
     yield from _sets(name)
     yield from _shared_acls(reader)
     has_rows = not reader.query(refused, SECURITY_GROUP.kind, name).rows
-    fault = _fault(reader, spec)
+    fault = _fault(reader, spec) or _priority_fault(reader, spec)
     if fault is not None:
         yield warning("SecurityGroup", name, INVALID, fault)
         if has_rows:
@@ -143,7 +155,7 @@ def _rule_items(reader: Reader, name: str, spec: SecurityGroupSpec) -> Iterator[
         actions: dict[tuple[int, str], str] = {}
         for rule in rules:
             action = {"allow": "allow-related", "pass": "pass"}.get(rule.policy, "drop")
-            key = (GROUP_FIRST - rule.priority, _match(way, name, rule))
+            key = (_first_priority(reader, spec) - rule.priority, _match(way, name, rule))
             if actions.get(key) != "drop":  # With equal priority and match, drop wins.
                 actions[key] = action
         if spec.allow_same_group_traffic:
@@ -155,6 +167,18 @@ def _rule_items(reader: Reader, name: str, spec: SecurityGroupSpec) -> Iterator[
             yield _acl(reader, group, way, rank, match, action, place)
 
 
+def _first_priority(reader: Reader, spec: SecurityGroupSpec) -> int:
+    is_older = not spec.tier and options_of(reader, GroupOptions).security_groups_after_acls
+    return _OLDER_FIRST if is_older else GROUP_FIRST
+
+
+def _priority_fault(reader: Reader, spec: SecurityGroupSpec) -> Fault | None:
+    rules = (*spec.ingress_rules, *spec.egress_rules)
+    if _first_priority(reader, spec) == GROUP_FIRST or all(rule.priority <= _OLDER_LOWEST for rule in rules):
+        return None
+    return Fault("spec", f"with --security-groups-after-acls, a rule's priority must be at most {_OLDER_LOWEST}")
+
+
 def deciding_rule(reader: Reader, name: str, row: Row) -> str:
     """Return the field of a group that produced an ACL, such as `ingressRules[0]`, or "" if it has none."""
     group = reader.get(SecurityGroup, name)
@@ -164,7 +188,7 @@ def deciding_rule(reader: Reader, name: str, row: Row) -> str:
     rules = group.spec.ingress_rules if way is INGRESS else group.spec.egress_rules
     for number, rule in enumerate(rules):
         same = rule.policy != "pass" and (rule.policy == "allow") == (row.columns["action"] != "drop")
-        ranked = GROUP_FIRST - rule.priority == row.columns["priority"]
+        ranked = _first_priority(reader, group.spec) - rule.priority == row.columns["priority"]
         if same and ranked and str(row.columns["match"]).endswith(_match(way, name, rule)):
             return f"{direction_name(way)}Rules[{number}]"
     return "allowSameGroupTraffic" if row.columns["priority"] == GROUP_INSIDE else ""
@@ -289,4 +313,5 @@ FEATURE = Feature(
     indexes=(last_priorities(SECURITY_GROUP.kind, _last_tier_priorities),),
     owns={"Port_Group": marked_with("sg"), "Address_Set": marked_with("sg")},
     not_in_kube_ovn=(_is_added,),
+    options=GroupOptions,
 )

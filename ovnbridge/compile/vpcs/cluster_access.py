@@ -250,5 +250,5 @@ FEATURE: Final = Feature(
     indexes=(ASKING,),
     owns={"Logical_Switch_Port": _is_localport, "Logical_Router_Policy": marked_with(_MARK)},
     options=AccessOptions,
-    not_in_kube_ovn=(policies_at(priorities.CLUSTER_ACCESS),),
+    not_in_kube_ovn=(policies_at(priorities.CLUSTER_ACCESS), lambda row: bool(vpc_of_link(row.name))),
 )

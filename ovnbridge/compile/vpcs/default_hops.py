@@ -12,7 +12,7 @@ from ovnbridge.compile.vpcs.failover import observed, states
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model import address
 from ovnbridge.model.crd.vpc import Vpc
-from ovnbridge.model.names import router_port_name
+from ovnbridge.model.names import DEFAULT_ROUTE, router_port_name
 from ovnbridge.model.ovn import Ref
 
 
@@ -75,6 +75,12 @@ def default_subnet(reader: Reader, name: str, version: int) -> str:
     return ""
 
 
+def gets_routes(reader: Reader, name: str) -> bool:
+    """Return whether the controller routes a VPC to its external gateways. Memoised query."""
+    vpc = reader.get(Vpc, name)
+    return vpc is None or name == options(reader).cluster_router or vpc.metadata.annotation(DEFAULT_ROUTE) != "false"
+
+
 def static_default_hops(vpc: Vpc, version: int) -> set[str]:
     """Return the next hops of the default routes of one family in `staticRoutes`."""
     routes = (route for route in vpc.spec.static_routes if route.policy != "policySrc" and not route.route_table)
@@ -87,7 +93,7 @@ def default_next_hops(reader: Reader, vpc: Vpc, version: int) -> dict[str, Ref |
     """Return the next hops for a custom VPC without a default route, each with the BFD session that guards it."""
     name = vpc.metadata.name
     opts = options(reader)
-    if static_default_hops(vpc, version):
+    if static_default_hops(vpc, version) or not reader.query(gets_routes, name):
         return {}
     subnet = reader.query(default_subnet, name, version)
     if not subnet:

@@ -33,6 +33,7 @@ from ovnbridge.model import address
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.names import (
     DEFAULT_ISOLATION,
+    DEFAULT_ROUTE,
     FOREIGN_EIPS,
     ISOLATION,
     ROUTER_NODES,
@@ -98,7 +99,7 @@ def _is_u2o(view: SubnetView) -> bool:
 def _vpc(reader: Reader, name: str) -> Iterator[Item]:
     if reader.get(Vpc, name) is None:
         return
-    for setting in (ISOLATION, DEFAULT_ISOLATION):
+    for setting in (ISOLATION, DEFAULT_ISOLATION, DEFAULT_ROUTE):
         value = reader.query(_setting, name, setting)
         if value not in ("", "true", "false"):
             message = f"annotation {setting} is {value!r}, which counts as true: write true or false"

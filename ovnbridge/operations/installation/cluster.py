@@ -18,6 +18,7 @@ FAILURES: Final = (ApiError, CommandFailed, TimeoutError)
 """What the methods of `Cluster` raise."""
 _PAGE: Final = 500
 _POLL_SECONDS: Final = 0.5
+_REPORT_SECONDS: Final = 15.0
 _CONFLICT_TRIES: Final = 5
 
 
@@ -70,7 +71,17 @@ class Cluster:
         self.connection = connection
         self.namespace = namespace
         self.patience = patience
+        self.report: Callable[[str], None] = lambda line: None
+        """Gets each line of progress."""
         self._resources: dict[tuple[str, str], Resource] = {}
+
+    async def version(self) -> str:
+        """Return the release of Kubernetes, such as `v1.34.3+k3s1`."""
+        return str(msgspec.json.decode(await self.connection.request("GET", "/version"))["gitVersion"])
+
+    async def minor_version(self) -> int:
+        """Return the second number of that release."""
+        return int((await self.version()).split(".")[1])
 
     async def find(self, resource: Resource, name: str, namespace: str | None = None) -> Json | None:
         """Return an object, or None if it or its kind does not exist."""
@@ -165,6 +176,7 @@ class Cluster:
     async def wait(self, goal: str, remaining: Callable[[], Awaitable[Iterable[str]]]) -> None:
         """Poll until `remaining` returns nothing. The TimeoutError says what it has returned last."""
         deadline = time.monotonic() + self.patience
+        reported = time.monotonic()
         while True:
             try:
                 obstacles = list(await remaining())
@@ -172,8 +184,11 @@ class Cluster:
                 obstacles = [str(error)]
             if not obstacles:
                 return
+            detail = "; ".join(obstacles[:3])
+            if time.monotonic() - reported > _REPORT_SECONDS:
+                self.report(f"  waiting until {goal}: {detail}")
+                reported = time.monotonic()
             if time.monotonic() > deadline:
-                detail = "; ".join(obstacles[:3])
                 raise TimeoutError(f"timed out after {self.patience:g} s waiting until {goal}: {detail}")
             await asyncio.sleep(_POLL_SECONDS)
 

@@ -6,7 +6,7 @@ Any member of a Raft cluster will do, because a follower passes writes on to its
 from __future__ import annotations
 
 import json
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from typing import Any, Final
 
 from ovnbridge.kube.connection import ApiError
@@ -17,8 +17,8 @@ from ovnbridge.ovn.databases import DATABASES, NORTHBOUND, Database
 from ovnbridge.ovsdb.commit.comments import comment
 
 _CLIENT: Final = ("ovsdb-client", "--timeout=240", "--no-leader-only")
-_MAX_TRANSACTION_BYTES: Final = 30_000
-"""A transaction is an argument of the command, and so a part of the request's URL."""
+_MAX_TRANSACTION_BYTES: Final = 100_000
+"""A transaction is an argument of the client, and Linux limits one to 128 KiB."""
 _CONVERT_COPY: Final = """
     directory=$(mktemp -d)
     trap 'rm -r "$directory"' EXIT
@@ -36,11 +36,11 @@ async def members(cluster: Cluster) -> list[Json]:
     return list(filter(is_running, await parts.pods_of(cluster, *parts.CENTRAL)))
 
 
-async def _in_any_member(cluster: Cluster, *command: str) -> bytes:
+async def _in_any_member(cluster: Cluster, *command: str, stdin: bytes = b"") -> bytes:
     failure: Exception = CommandFailed("no pod of ovn-central is running")
     for pod in await members(cluster):
         try:
-            return await cluster.run(pod, *command)
+            return await cluster.run(pod, *command, stdin=stdin)
         except (ApiError, CommandFailed) as error:
             failure = error
     raise failure
@@ -53,26 +53,43 @@ async def backup(cluster: Cluster, database: Database) -> bytes:
 
 async def transact(cluster: Cluster, groups: Iterable[Sequence[Json]]) -> None:
     """Write to NB. The operations of one group are in one transaction."""
+    for batch in batches(groups):
+        await _commit(cluster, batch)
+
+
+def batches(groups: Iterable[Sequence[Json]]) -> Iterator[list[Json]]:
+    """Join groups of operations to as few transactions as possible."""
     batch: list[Json] = []
     size = 0
     for group in groups:
         group_size = len(json.dumps(group))
         if batch and size + group_size > _MAX_TRANSACTION_BYTES:
-            await _commit(cluster, [*batch, comment("migrate")])
+            yield [*batch, comment("migrate")]
             batch = []
             size = 0
         batch += group
         size += group_size
     if batch:
-        await _commit(cluster, [*batch, comment("migrate")])
+        yield [*batch, comment("migrate")]
 
 
-async def _commit(cluster: Cluster, operations: Sequence[Json], database: Database = NORTHBOUND) -> list[Any]:
-    request = json.dumps([database.name, *operations])
-    results: list[Any] = json.loads(await _in_any_member(cluster, *_CLIENT, "transact", _remote(database), request))
+async def _commit(cluster: Cluster, operations: Sequence[Json]) -> list[Any]:
+    command, request = with_request((*_CLIENT, "transact", _remote(NORTHBOUND)), operations)
+    return results_of(await _in_any_member(cluster, *command, stdin=request))
+
+
+def with_request(client: Sequence[str], operations: Sequence[Json]) -> tuple[list[str], bytes]:
+    """Return a command, and a transaction as its input. Arguments are a part of the URL, which a proxy limits."""
+    request = json.dumps([NORTHBOUND.name, *operations]).encode()
+    return ["sh", "-c", 'exec "$@" "$(head -c "$0")"', str(len(request)), *client], request
+
+
+def results_of(reply: bytes) -> list[Any]:
+    """Return the results of a transaction. Raises CommandFailed if it has failed."""
+    results: list[Any] = json.loads(reply)
     for result in results:
         if result and "error" in result:
-            raise CommandFailed(f"{database.name} has rejected a change: {result['error']}: {result.get('details')}")
+            raise CommandFailed(f"{NORTHBOUND.name} has rejected a change: {result['error']}: {result.get('details')}")
     return results
 
 

@@ -113,7 +113,7 @@ class HandOver:
         if secrets := cleaner.placement(workloads[0]).get("imagePullSecrets"):
             manifest["spec"]["template"]["spec"]["imagePullSecrets"] = secrets
         await self._cluster.delete(manifest)
-        await self._cluster.connection.create(DAEMON_SET, self._cluster.namespace, manifest)
+        await self._cluster.put(manifest)
         return True
 
     async def stop_cleaner(self) -> None:

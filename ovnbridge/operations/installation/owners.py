@@ -12,6 +12,7 @@ import base64
 import gzip
 import json
 import re
+import zlib
 from collections.abc import Collection, Iterator
 from typing import Final
 
@@ -29,13 +30,14 @@ _FLUX_IGNORES: Final = "kustomize.toolkit.fluxcd.io/reconcile"
 """With the value `disabled`, the Kustomization that applies a suspended object does not resume it."""
 _ARGO_TRACKING: Final = "argocd.argoproj.io/tracking-id"
 _ARGO_LABELS: Final = ("argocd.argoproj.io/instance", "app.kubernetes.io/instance")
-_ARGO_IGNORES: Final = "argocd.argoproj.io/skip-reconcile"
+ARGO_IGNORES: Final = "argocd.argoproj.io/skip-reconcile"
 _MARKS: Final = (
     _ARGO_TRACKING,
     *_ARGO_LABELS,
     *(f"{group}/{key}" for group in _FLUX.values() for key in ("name", "namespace")),
 )
 _DOCUMENT_START: Final = re.compile(r"^(?=---)", re.MULTILINE)
+_UNREADABLE: Final = (KeyError, TypeError, OSError, EOFError, ValueError, zlib.error, yaml.YAMLError)
 _NETWORK_HOOK: Final = re.compile(r"kube-ovn|ovs-ovn")
 
 
@@ -64,7 +66,7 @@ class GitOps(msgspec.Struct, frozen=True):
             return False
         if self.kind in _FLUX:
             return bool(self.manifest["spec"].get("suspend"))
-        return annotations_of(self.manifest).get(_ARGO_IGNORES) == "true"
+        return annotations_of(self.manifest).get(ARGO_IGNORES) == "true"
 
 
 class Owners(msgspec.Struct, frozen=True):
@@ -94,7 +96,7 @@ async def find(cluster: Cluster, installation: Installation) -> Owners:
     return Owners(list(releases), gitops, operators)
 
 
-async def _all_of(cluster: Cluster, group: str, plural: str) -> list[Json]:
+async def all_of(cluster: Cluster, group: str, plural: str) -> list[Json]:
     """Return the objects of a custom kind in all namespaces, whichever version of it the cluster has."""
     definition = await cluster.find(CUSTOM_RESOURCE_DEFINITION, f"{plural}.{group}")
     return await cluster.items(resource_defined_by(definition), "") if definition else []
@@ -114,7 +116,7 @@ async def _flux_objects(cluster: Cluster, managed: list[Json]) -> list[GitOps]:
         marked = [labels for labels in map(labels_of, managed) if f"{group}/name" in labels]
         paths = sorted({f"{labels.get(f'{group}/namespace')}/{labels[f'{group}/name']}" for labels in marked})
         if paths:
-            by_path = {key_of(one): one for one in await _all_of(cluster, group, f"{kind.lower()}s")}
+            by_path = {key_of(one): one for one in await all_of(cluster, group, f"{kind.lower()}s")}
             found += [GitOps(kind, path, by_path.get(path)) for path in paths]
     return found
 
@@ -125,7 +127,7 @@ async def _applications(cluster: Cluster, managed: list[Json]) -> list[GitOps]:
     certain |= {labels_of(one).get(_ARGO_LABELS[0], "") for one in managed}
     possible = {labels_of(one).get(_ARGO_LABELS[1], "") for one in managed}
     by_name: dict[str, Json] = {}
-    for application in await _all_of(cluster, "argoproj.io", "applications"):
+    for application in await all_of(cluster, "argoproj.io", "applications"):
         by_name[name_of(application)] = application
         by_name[key_of(application).replace("/", "_")] = application  # one outside Argo CD's own namespace
     names = (certain | (possible & by_name.keys())) - {""}
@@ -139,7 +141,7 @@ async def suspend(cluster: Cluster, owner: GitOps) -> None:
     if owner.kind in _FLUX:
         changes = {"metadata": {"annotations": {_FLUX_IGNORES: "disabled"}}, "spec": {"suspend": True}}
     else:
-        changes = {"metadata": {"annotations": {_ARGO_IGNORES: "true"}}}
+        changes = {"metadata": {"annotations": {ARGO_IGNORES: "true"}}}
     await cluster.patch(owner.manifest, changes)
 
 
@@ -147,7 +149,7 @@ async def resume(cluster: Cluster, owner: GitOps) -> None:
     """Give the fields that `suspend` has set the values that they had when `owner` was read."""
     if owner.manifest is None:
         return
-    key = _FLUX_IGNORES if owner.kind in _FLUX else _ARGO_IGNORES
+    key = _FLUX_IGNORES if owner.kind in _FLUX else ARGO_IGNORES
     changes: Json = {"metadata": {"annotations": {key: annotations_of(owner.manifest).get(key)}}}
     if owner.kind in _FLUX:
         changes["spec"] = {"suspend": owner.manifest["spec"].get("suspend")}
@@ -155,8 +157,26 @@ async def resume(cluster: Cluster, owner: GitOps) -> None:
 
 
 async def revisions(cluster: Cluster, release: Release) -> list[Json]:
-    """Return the Secrets in which Helm stores a release."""
-    return await cluster.items(parts.SECRET, release.namespace, labelSelector=f"owner=helm,name={release.name}")
+    """Return the Secrets in which Helm stores a release. Flux can keep them in any namespace."""
+    secrets = await cluster.items(parts.SECRET, "", labelSelector=f"owner=helm,name={release.name}")
+    return [secret for secret in secrets if _is_for(secret, release.namespace)]
+
+
+def _is_for(secret: Json, namespace: str) -> bool:
+    try:
+        return bool(_decoded(secret)["namespace"] == namespace)
+    except _UNREADABLE:
+        return bool(secret["metadata"]["namespace"] == namespace)
+
+
+async def missing_revisions(cluster: Cluster, owners: Owners) -> list[str]:
+    """Describe each release that `disown` cannot change, and whose uninstallation would delete the network."""
+    return [
+        f"No Secret has the Helm release {release.name}, so its uninstallation could delete the network. "
+        f"If the release is gone, remove the annotation {parts.RELEASE_NAME} from the workloads and CRDs"
+        for release in owners.releases
+        if not await revisions(cluster, release)
+    ]
 
 
 async def managed_objects(cluster: Cluster, installation: Installation) -> list[Json]:
@@ -182,15 +202,17 @@ async def disown(cluster: Cluster, owners: Owners, objects: list[Json]) -> None:
             await cluster.patch(manifest, {"metadata": marks})
 
 
-def _without(secret: Json, names: Collection[tuple[str, str]]) -> str:
-    """Return a stored revision without these objects and the network's hooks, which strip finalizers.
+def _decoded(secret: Json) -> Json:
+    """Helm stores JSON, compressed with gzip and encoded in base64. The Secret encodes that in base64 again."""
+    return dict(json.loads(gzip.decompress(base64.b64decode(base64.b64decode(secret["data"]["release"])))))
 
-    Helm stores JSON, compressed with gzip and encoded in base64. The Secret encodes that in base64 again.
-    """
+
+def _without(secret: Json, names: Collection[tuple[str, str]]) -> str:
+    """Return a stored revision without these objects and the network's hooks, which strip finalizers."""
     try:
-        revision = json.loads(gzip.decompress(base64.b64decode(base64.b64decode(secret["data"]["release"]))))
+        revision = _decoded(secret)
         revision["manifest"] = "".join(_other_documents(revision.get("manifest", ""), names))
-    except (KeyError, OSError, EOFError, ValueError, yaml.YAMLError) as error:
+    except _UNREADABLE as error:
         raise ApiError(422, "Invalid", f"Secret {name_of(secret)} is no revision of Helm 3 or 4: {error}") from error
     hooks = revision.get("hooks") or ()
     revision["hooks"] = [hook for hook in hooks if not _NETWORK_HOOK.search(hook.get("manifest", ""))]

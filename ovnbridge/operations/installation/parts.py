@@ -41,8 +41,8 @@ BINDING: Final = Resource(_RBAC, "v1", "rolebindings", "RoleBinding", True)
 SECRET: Final = Resource("", "v1", "secrets", "Secret", True)
 _ADMISSION: Final = "admissionregistration.k8s.io"
 _HOOK: Final = Resource(_ADMISSION, "v1", "validatingwebhookconfigurations", "ValidatingWebhookConfiguration", False)
-_POLICY: Final = Resource(_ADMISSION, "v1", "validatingadmissionpolicies", "ValidatingAdmissionPolicy", False)
-_POLICY_BINDING: Final = Resource(
+POLICY: Final = Resource(_ADMISSION, "v1", "validatingadmissionpolicies", "ValidatingAdmissionPolicy", False)
+POLICY_BINDING: Final = Resource(
     _ADMISSION, "v1", "validatingadmissionpolicybindings", "ValidatingAdmissionPolicyBinding", False
 )
 _SERVICE_MONITOR: Final = Resource("monitoring.coreos.com", "v1", "servicemonitors", "ServiceMonitor", True)
@@ -69,7 +69,7 @@ ADMISSION: Final = (
     *(
         (kind, name)
         for name in ("kube-ovn-cni", "ovn-central", "ovnbridge-grants")
-        for kind in (_POLICY_BINDING, _POLICY)
+        for kind in (POLICY_BINDING, POLICY)
     ),
 )
 _ACCOUNTS: Final = (
@@ -114,6 +114,7 @@ NAMED: Final = (*WORKLOADS, *ADMISSION, *_OTHERS, *PERMISSIONS)
 """All that either project installs, apart from the CRDs."""
 _NETWORK_IMAGE: Final = re.compile(r"(^|/)(kube-?ovn|ovnbridge)(-dpdk)?([:@][^/]*)?$")
 _OLDEST_MINOR: Final = 12
+NEWEST_MINOR: Final = 17
 _VERSION: Final = re.compile(r"v?(1\.\d+\.\d+)")
 
 
@@ -191,16 +192,22 @@ class Installation:
             yield labels_of(workload).get("app.kubernetes.io/version", "")
 
 
+def minor_of(version: str) -> int:
+    """Return the second number of a release of Kube-OVN. An unknown release counts as the newest."""
+    return int(version.split(".")[1]) if version else NEWEST_MINOR
+
+
 def too_old(version: str) -> str:
     """Say why a release of Kube-OVN cannot be taken over. Returns "" if it can, or if it is unknown."""
-    if not version or int(version.split(".")[1]) >= _OLDEST_MINOR:
+    if minor_of(version) >= _OLDEST_MINOR:
         return ""
     return f"Kube-OVN {version} is too old, because its rows have other forms. Upgrade it to 1.{_OLDEST_MINOR} first"
 
 
 async def find(cluster: Cluster) -> Installation:
     """Read the installation in the cluster's namespace."""
-    named = list(filter(None, await asyncio.gather(*(cluster.find(kind, name) for kind, name in NAMED))))
+    by_kind = await asyncio.gather(*(_named(cluster, kind) for kind in dict(NAMED)))
+    named = Installation([manifest for objects in by_kind for manifest in objects], []).select(*NAMED)
     workloads = [manifest for manifest in named if _is_part(manifest, WORKLOADS)]
     others = [workload for workload in workloads if not runs_network(workload)]
     own_releases = {_release(workload) for workload in workloads if workload not in others}
@@ -218,6 +225,14 @@ async def find(cluster: Cluster) -> Installation:
     return Installation(objects, [manifest for manifest in named if is_foreign(manifest)])
 
 
+async def _named(cluster: Cluster, kind: Resource) -> list[Json]:
+    """Return a kind's objects with the known names. Other Secrets and ConfigMaps can be large, and are not read."""
+    names = [name for resource, name in NAMED if resource == kind]
+    if kind in (SECRET, CONFIG_MAP):
+        return list(filter(None, await asyncio.gather(*(cluster.find(kind, name) for name in names))))
+    return [manifest for manifest in await cluster.items(kind) if name_of(manifest) in names]
+
+
 def _release(manifest: Json) -> str:
     return annotations_of(manifest).get(RELEASE_NAME, "")
 
@@ -228,9 +243,9 @@ async def namespaces(connection: Connection) -> list[str]:
     return sorted(agent["metadata"]["namespace"] for agent in agents["items"])
 
 
-async def pods_of(cluster: Cluster, *parts: Part) -> list[Json]:
+async def pods_of(cluster: Cluster, *parts: Part, node: str = "") -> list[Json]:
     """Return the pods of workloads. They are found by their names, so the workloads may be gone already."""
-    pods = await cluster.items(POD)
+    pods = await cluster.items(POD, fieldSelector=f"spec.nodeName={node}" if node else "")
     return [pod for pod in pods if any(_is_pod_of(pod, part) for part in parts) and runs_network(pod)]
 
 
@@ -254,7 +269,7 @@ def state_of(pod: Json) -> str:
 
 async def unready(cluster: Cluster, *parts: Part, node: str = "") -> list[str]:
     """Describe what keeps workloads from having only Ready pods, and at least one. `node` selects one node's pods."""
-    pods = [pod for pod in await pods_of(cluster, *parts) if node in ("", pod["spec"].get("nodeName"))]
+    pods = await pods_of(cluster, *parts, node=node)
     if not pods:
         return [f"{parts[0][1]} has no pod{f' on {node}' if node else ''}"]
     return [state_of(pod) for pod in pods if not is_ready(pod)]

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import asyncio
+import itertools
 import json
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Final, TypeVar
 
 from ovnbridge.operations.installation import parts
-from ovnbridge.operations.installation.cluster import Cluster, Json, is_running
+from ovnbridge.operations.installation.cluster import FAILURES, Cluster, Json, is_ready, is_running
 
 T = TypeVar("T")
 _FREEZE: Final = "ovn-match-northd-version"
@@ -30,6 +31,7 @@ END_WAIT: Final = (
 """The ovn-controller of OVN 26.03 keeps `flow-restore-wait` set, and lifts it after each start of ovs-vswitchd.
 An older one never does, so the next ovs-vswitchd would forward nothing."""
 _VSCTL: Final = ("ovs-vsctl", "--timeout=30", "--no-wait")
+_CONTROLLER: Final = ("ovn-appctl", "--timeout=30", "--target=ovn-controller")
 _MAX_AT_ONCE: Final = 16
 
 
@@ -63,6 +65,30 @@ async def freeze_flows(cluster: Cluster) -> None:
         await cluster.run(pod, *_VSCTL, "set", "Open_vSwitch", ".", f"external_ids:{_FREEZE}=true")
 
     await on_each((await by_node(cluster)).values(), freeze)
+
+
+async def pause_controllers(cluster: Cluster) -> None:
+    """Keep the ovn-controllers of Kube-OVN from following its returning ovn-northd. A broken node has none to pause."""
+
+    async def pause(pod: Json) -> None:
+        try:
+            await cluster.run(pod, *_CONTROLLER, "debug/pause")
+        except FAILURES as error:
+            if is_ready(pod):
+                raise
+            cluster.report(f"  {pod['spec']['nodeName']} may lack its policies for a moment: {error}")
+
+    await on_each(itertools.filterfalse(parts.runs_ovnbridge, (await by_node(cluster)).values()), pause)
+
+
+async def resume_controller(cluster: Cluster, pod: Json) -> None:
+    """Undo `pause_controllers` on one node. A new pod's ovn-controller may still be starting."""
+
+    async def resume() -> tuple[()]:
+        await cluster.run(pod, *_CONTROLLER, "debug/resume")
+        return ()
+
+    await cluster.wait(f"ovn-controller runs on {pod['spec']['nodeName']}", resume)
 
 
 async def end_wait(cluster: Cluster, pod: Json) -> None:

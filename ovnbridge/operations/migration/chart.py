@@ -4,16 +4,17 @@ from __future__ import annotations
 
 import asyncio
 import shutil
+import tempfile
 from collections.abc import Iterable, Iterator, Sequence
 from pathlib import Path
 from typing import Any, Final
 
 import msgspec
 
-import ovnbridge
-from ovnbridge.kube.connection import ApiError
+from ovnbridge.kube.connection import ApiError, Connection
+from ovnbridge.kube.retrying import RetryingConnection
 from ovnbridge.model.resource import CONFIG_MAP
-from ovnbridge.operations.installation import parts
+from ovnbridge.operations.installation import own_chart, parts
 from ovnbridge.operations.installation.cluster import Cluster, Json, annotations_of, identity, labels_of, name_of, title
 from ovnbridge.operations.installation.owners import Owners
 from ovnbridge.operations.installation.parts import Installation
@@ -21,7 +22,6 @@ from ovnbridge.operations.migration import values
 from ovnbridge.operations.sources.files import InputError, parse_manifests
 
 RELEASE: Final = "ovnbridge"
-_PACKAGE: Final = Path(ovnbridge.__file__).parent
 _FIXED_FLAGS: Final = ("default-ls", "default-cidr", "cluster-router", "node-switch", "node-switch-cidr")
 """The flags that name existing rows and addresses, and so cannot change in a migration."""
 _DATA_VOLUMES: Final = ((parts.CENTRAL, "host-config-ovn"), ((parts.SWITCH,), "host-config-openvswitch"))
@@ -38,10 +38,11 @@ class Source(msgspec.Struct, frozen=True):
     values: tuple[str, ...] = ()
 
     def helm_arguments(self, derived_values: Path) -> list[str]:
-        """Return the chart and its values. The default chart is in the package, or in the checkout around it."""
-        packaged = _PACKAGE / "chart"
-        own = packaged if packaged.is_dir() else _PACKAGE.parent / "charts" / "ovnbridge"
-        arguments = [self.chart or str(own), *(f"--values={path}" for path in (derived_values, *self.values))]
+        """Return the chart and its values."""
+        arguments = [
+            self.chart or str(own_chart.directory()),
+            *(f"--values={path}" for path in (derived_values, *self.values)),
+        ]
         return [*arguments, f"--set-string=ovnbridge.image={self.image}"] if self.image else arguments
 
     def gets_release(self, owners: Owners) -> bool:
@@ -61,9 +62,18 @@ class Helm:
         text = await self._run("template", RELEASE, *arguments, f"--kube-version={kubernetes_version}")
         return parse_manifests(text, "the output of helm template")
 
-    async def record(self, arguments: Sequence[str]) -> None:
+    async def record(self, arguments: Sequence[str], connection: Connection | None = None) -> None:
         """Create the release of objects that exist already. Raises InputError."""
-        await self._run("upgrade", "--install", RELEASE, *arguments)
+        words = ("upgrade", "--install", RELEASE, *arguments)
+        if not isinstance(connection, RetryingConnection):
+            await self._run(*words)
+            return
+        async with connection.proxy() as url:
+            context = {"name": RELEASE, "context": {"cluster": RELEASE}}
+            clusters = [{"name": RELEASE, "cluster": {"server": url}}]
+            with tempfile.NamedTemporaryFile(buffering=0) as file:
+                file.write(msgspec.json.encode({"clusters": clusters, "contexts": [context]}))
+                await self._run(*words, f"--kubeconfig={file.name}", f"--kube-context={RELEASE}")
 
     async def _run(self, *words: str) -> bytes:
         if shutil.which(self._program) is None:
@@ -71,7 +81,7 @@ class Helm:
                 f"{self._program} is not installed. Install Helm, or give the rendered chart as --manifests"
             )
         pipe = asyncio.subprocess.PIPE
-        process = await asyncio.create_subprocess_exec(self._program, *words, *self._options, stdout=pipe, stderr=pipe)
+        process = await asyncio.create_subprocess_exec(self._program, *self._options, *words, stdout=pipe, stderr=pipe)
         output, errors = await process.communicate()
         if process.returncode:
             reasons = [line for line in errors.decode(errors="replace").splitlines() if "symbolic link" not in line]

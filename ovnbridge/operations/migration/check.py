@@ -3,32 +3,45 @@
 from __future__ import annotations
 
 import asyncio
-import tempfile
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Final
 
 import msgspec
 
-from ovnbridge.features import FEATURES
 from ovnbridge.model.grants import DATABASE_HOSTS
-from ovnbridge.model.names import abridged
+from ovnbridge.model.names import DEFAULT_ROUTE, abridged
 from ovnbridge.model.resource import NODE
 from ovnbridge.operations import obstacles
-from ovnbridge.operations.dry_run import dry_run
-from ovnbridge.operations.installation import accounts, databases, owners, parts, rows, switches
+from ovnbridge.operations.installation import (
+    accounts,
+    database_clients,
+    databases,
+    guard,
+    owners,
+    parts,
+    preview,
+    rows,
+    switches,
+)
 from ovnbridge.operations.installation.cluster import Cluster, Json, annotations_of, is_ready, name_of
 from ovnbridge.operations.installation.owners import Owners
 from ovnbridge.operations.installation.parts import Installation
-from ovnbridge.operations.migration import differences, stricter_crds, values
+from ovnbridge.operations.installation.wire_rows import ids_of
+from ovnbridge.operations.migration import (
+    differences,
+    installers,
+    own_marks,
+    pod_settings,
+    stricter_crds,
+    unknown_fields,
+    values,
+)
 from ovnbridge.operations.migration.differences import Difference
+from ovnbridge.operations.migration.nodes import estimate
+from ovnbridge.operations.migration.traffic_report import Announcement
 from ovnbridge.operations.plans.report import PlanReport
-from ovnbridge.operations.sources.files import from_files
-from ovnbridge.ovn.databases import NORTHBOUND, SOUTHBOUND
 from ovnbridge.ovsdb.log import read_log
-from ovnbridge.roles.controller_flags import FLAGS, compile_options
 from ovnbridge.roles.requirements import MINIMUM_KUBERNETES
-from ovnbridge.settings import KLOG_FLAGS, parse
 
 _OLDEST_KUBERNETES: Final = MINIMUM_KUBERNETES[1]
 _MAX_DIFFERENCES: Final = 10
@@ -53,7 +66,8 @@ class Verdict(msgspec.Struct):
         if self.installed_by:
             release = f"Kube-OVN {self.version}".rstrip()
             yield f"{release} runs in {self.namespace} on {self.nodes} nodes, installed by {self.installed_by}."
-        shown = [str(difference) for difference in self.differences[:_MAX_DIFFERENCES]]
+        has_plan = bool(self.installed_by)
+        shown = list(map(str, self.differences[:_MAX_DIFFERENCES] if has_plan else self.differences))
         if hidden := len(self.differences) - len(shown):
             shown.append(f"{hidden} more, at the top of the plan")
         sections = {"Blocks the migration": self.blockers, "Will behave differently": shown, "Notes": self.notes}
@@ -78,10 +92,12 @@ class Survey(msgspec.Struct):
     """The databases by kind."""
     switch_settings: dict[str, dict[str, str]] = {}
     kept_permissions: list[Json] = []
+    announcements: list[Announcement] = []
 
 
-async def survey(cluster: Cluster, *, gitops_suspended: bool, assumed_version: str) -> Survey:
+async def survey(cluster: Cluster, *, gitops_suspended: bool, assumed_version: str, at_once: int = 1) -> Survey:
     """Check the cluster, and change nothing."""
+    cluster.report("reading Kube-OVN's installation")
     installation = await parts.find(cluster)
     verdict = Verdict(cluster.namespace, installation.version or assumed_version)
     found = Survey(verdict, installation, await owners.find(cluster, installation))
@@ -102,9 +118,14 @@ async def survey(cluster: Cluster, *, gitops_suspended: bool, assumed_version: s
         verdict.blockers.append("No pod of ovn-central is running. Repair Kube-OVN first.")
     if verdict.blockers:
         return found
-    minor = int(msgspec.json.decode(await cluster.connection.request("GET", "/version"))["minor"].rstrip("+"))
+    minor = await cluster.minor_version()
     verdict.blockers += await _unhealthy(cluster, nodes, minor)
-    verdict.blockers += _of_owners(found.owners, gitops_suspended=gitops_suspended)
+    verdict.blockers += [
+        text async for text in installers.blockers(cluster, found.owners, gitops_suspended=gitops_suspended)
+    ]
+    verdict.notes += _notes_on_releases(verdict.version, minor)
+    verdict.notes += [*await installers.notes(cluster, found.owners), estimate(verdict.nodes, at_once)]
+    cluster.report(f"reading Open vSwitch on {verdict.nodes} nodes")
     found.switch_settings = await switches.on_each(switch_pods.values(), lambda pod: switches.settings(cluster, pod))
     datapaths = {settings.get("ovn-bridge-datapath-type") for settings in found.switch_settings.values()}
     derived = values.derive(
@@ -112,6 +133,7 @@ async def survey(cluster: Cluster, *, gitops_suspended: bool, assumed_version: s
         nodes,
         has_neighbours=await _other_programs(cluster, found),
         datapath="netdev" if datapaths == {"netdev"} else "system",
+        version=verdict.version,
     )
     found.values = derived.values
     verdict.blockers += derived.problems
@@ -119,6 +141,7 @@ async def survey(cluster: Cluster, *, gitops_suspended: bool, assumed_version: s
         Difference(f"flag {flag}", (), "ovnbridge does not know it", "The values leave it out")
         for flag in derived.unknown_flags
     ]
+    verdict.differences += _lost_settings(installation)
     await _plan(cluster, found, derived.controller_flags)
     verdict.blockers += stricter_crds.blockers(found.objects, minor)
     return found
@@ -153,12 +176,21 @@ async def _unhealthy(cluster: Cluster, nodes: list[Json], minor: int) -> list[st
     return blockers
 
 
-def _of_owners(found: Owners, *, gitops_suspended: bool) -> Iterator[str]:
-    for operator in found.operators:
-        yield f"An operator would restore Kube-OVN from {operator}. Follow docs/install/kube-ovn-manifests.md."
-    for owner in found.gitops:
-        if owner.manifest is None and not gitops_suspended:
-            yield f"{owner} is in another cluster, and would restore Kube-OVN. Suspend it, and give --gitops-suspended."
+def _notes_on_releases(version: str, kubernetes_minor: int) -> Iterator[str]:
+    if parts.minor_of(version) > parts.NEWEST_MINOR:
+        yield f"Warning: ovnbridge knows Kube-OVN only up to 1.{parts.NEWEST_MINOR}. Read the plan."
+    if kubernetes_minor < guard.SINCE_MINOR:
+        yield "This Kubernetes has no admission policies, so nothing will stop an old installer that runs again."
+
+
+def _lost_settings(installation: Installation) -> Iterator[Difference]:
+    workloads: dict[str, list[str]] = {}
+    for workload in installation.select(*parts.WORKLOADS):
+        if lost := ", ".join(pod_settings.lost(workload)):
+            workloads.setdefault(lost, []).append(name_of(workload))
+    advice = "If you need that, add it to the rendered chart, and give --manifests"
+    for lost, names in workloads.items():
+        yield Difference("workload", tuple(names), f"its successor lacks your {lost}", advice)
 
 
 async def _other_programs(cluster: Cluster, found: Survey) -> bool:
@@ -178,35 +210,22 @@ async def _other_programs(cluster: Cluster, found: Survey) -> bool:
     return bool(neighbours or borrowed.users.keys() - {"vpc-nat-gw"})
 
 
-async def _read_objects(cluster: Cluster) -> dict[str, list[Json]]:
-    """Return the objects that the controller reads, by kind. An older Kube-OVN lacks some kinds."""
-    objects: dict[str, list[Json]] = {}
-    for kind in FEATURES.kinds:
-        selector = {"fieldSelector": kind.fields} if kind.fields else {}
-        items = await cluster.items(kind.resource, "", **selector)
-        for item in items:
-            item["metadata"].pop("managedFields", None)
-        objects.setdefault(kind.resource.kind, []).extend(items)
-    return objects
-
-
 async def _plan(cluster: Cluster, found: Survey, flags: list[str]) -> None:
     """Run the controller in memory on a copy of the databases, and add what it would change to the verdict."""
     verdict = found.verdict
-    objects = await _read_objects(cluster)
+    objects = await preview.read_objects(cluster)
     found.objects = [manifest for items in objects.values() for manifest in items]
-    found.backups = {database.kind: await databases.backup(cluster, database) for database in (NORTHBOUND, SOUTHBOUND)}
-    arguments = [*flags, "--vpc-source-routes=false", f"--pod-namespace={cluster.namespace}"]
-    settings, _ = parse((*FLAGS, *KLOG_FLAGS), arguments, prog="Kube-OVN's controller")
-    with tempfile.TemporaryDirectory() as name:
-        dump, nb, sb = (Path(name, file) for file in ("objects.json", "nb", "sb"))
-        dump.write_bytes(
-            msgspec.json.encode([{"kind": f"{kind}List", "items": items} for kind, items in objects.items()])
-        )
-        nb.write_bytes(await asyncio.to_thread(rows.with_marked_routes, found.backups["nb"]))
-        sb.write_bytes(found.backups["sb"])
-        state, notes = await from_files(dump, nb, sb)
-    run = await dry_run(state, compile_options(settings))
+    found.backups = await preview.read_databases(cluster)
+    if closed := own_marks.vpcs_without_default_route(objects["Vpc"]):
+        names = abridged(list(map(name_of, closed)))
+        verdict.notes.append(f"Vpc {names} will keep only its own routes, by the annotation {DEFAULT_ROUTE}=false.")
+    for vpc in closed:
+        vpc["metadata"]["annotations"] = annotations_of(vpc) | own_marks.NO_DEFAULT_ROUTE
+    marked = {**found.backups, "nb": await asyncio.to_thread(rows.with_marked_routes, found.backups["nb"])}
+    settings, state, notes, run = await preview.reconciled(
+        cluster, objects, marked, [*flags, "--vpc-source-routes=false"]
+    )
+    verdict.notes += preview.shared_addresses(objects["IP"])[:_MAX_DIFFERENCES]
     unsupported_flags = list(obstacles.of_flags(settings))
     report = PlanReport(state, run, notes, unsupported_flags)
     verdict.blockers += [f"ovnbridge cannot read {problem}. Correct or delete it." for problem in notes.problems]
@@ -215,17 +234,23 @@ async def _plan(cluster: Cluster, found: Survey, flags: list[str]) -> None:
     unsupported = [*unsupported_flags, *obstacles.of_objects(state)]
     verdict.differences += differences.of_dry_run(state, run)
     verdict.differences += differences.of_obstacles(one for one in unsupported if one.kind != "ConfigMap")
-    verdict.differences += differences.of_objects(objects)
+    verdict.differences += differences.of_objects(objects, parts.minor_of(verdict.version))
+    verdict.blockers += differences.blockers(objects)
+    verdict.blockers += await unknown_fields.blockers(cluster, found.installation, objects)
+    found.announcements += differences.announcements(objects)
+    hosts, grant = await database_clients.without_grant(cluster, objects, settings.node_switch)
+    if hosts:
+        verdict.blockers.append(f"Host {abridged(hosts)} uses OVN's ports, which will close to it. Run {grant}")
     verdict.blockers += _database_clients(found.backups["nb"], objects["Namespace"])
     verdict.notes.append(f"Hosts other than nodes will need annotation {DATABASE_HOSTS} to reach OVN.")
-    if foreign := sum(report.summary["northbound"]["foreign"].values()):
-        verdict.notes.append(f"{foreign} rows of NB belong to other programs, and will stay as they are.")
+    if foreign := [f"{row['table']} {row['key']}" for row in report.summary["foreign_rows"]]:
+        verdict.notes.append(f"These rows of NB belong to other programs, and will stay: {abridged(foreign)}.")
     found.plan = "".join(f"{difference}\n" for difference in verdict.differences) + report.text()
 
 
 def _database_clients(northbound: bytes, namespaces: list[Json]) -> Iterator[str]:
     """ovnbridge's nodes drop the connections of pods to the databases, so Neutron needs a grant beforehand."""
     switch_rows = read_log(northbound)[1].get("Logical_Switch", {}).values()
-    has_neutron = any(key.startswith("neutron:") for switch in switch_rows for key in rows.ids_of(switch))
+    has_neutron = any(key.startswith("neutron:") for switch in switch_rows for key in ids_of(switch))
     if has_neutron and not any(_GRANT in annotations_of(namespace) for namespace in namespaces):
         yield f"Neutron uses NB, and its pods need a grant. Run kubectl annotate namespace ITS-NAMESPACE {_GRANT}=true."

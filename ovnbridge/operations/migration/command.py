@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import argparse
 import ipaddress
-import os
 import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -14,15 +13,17 @@ import msgspec
 
 from ovnbridge import output
 from ovnbridge.kube.connection import ApiError
+from ovnbridge.kube.retrying import RetryingConnection
 from ovnbridge.model.numbers import is_whole, port_in
 from ovnbridge.model.resource import NAMESPACE
 from ovnbridge.model.text import printable
-from ovnbridge.operations.installation import parts
+from ovnbridge.operations.installation.arguments import add_cluster_options, find_namespace
 from ovnbridge.operations.installation.cluster import FAILURES, Cluster
-from ovnbridge.operations.migration import chart, check, saved, traffic
+from ovnbridge.operations.migration import chart, check, rollback_check, saved, traffic
 from ovnbridge.operations.migration.rollback import Rollback
 from ovnbridge.operations.migration.saved import Directory, Journal
 from ovnbridge.operations.migration.start import Blocked, Request, Start
+from ovnbridge.operations.migration.traffic_report import TrafficReport, report_of
 from ovnbridge.operations.sources.files import InputError
 from ovnbridge.operations.sources.live import open_connection
 from ovnbridge.output import NEGATIVE, Result, Runner
@@ -39,15 +40,14 @@ class Outcome(msgspec.Struct, frozen=True):
     message: str
     blockers: list[str] = []
     changes: list[str] = []
+    traffic: TrafficReport = msgspec.field(default_factory=TrafficReport)
 
     def lines(self) -> Iterator[str]:
         """Format the outcome for a terminal."""
         yield from (f"  - {blocker}" for blocker in self.blockers)
-        if self.changes:
-            yield "These connections have changed:"
-        yield from (f"  - {change}" for change in self.changes[:_MAX_CHANGES])
+        yield from self.traffic.lines(_MAX_CHANGES)
         if len(self.changes) > _MAX_CHANGES:
-            yield f"  - {len(self.changes) - _MAX_CHANGES} more, in the file {_CHANGES}"
+            yield f"The file {_CHANGES} has all changed connections."
         yield from self.message.splitlines()
 
 
@@ -68,6 +68,7 @@ def add_command(subparsers: argparse._SubParsersAction[argparse.ArgumentParser],
         action.add_argument(
             "--from-version", type=_version, default="", metavar=_VERSION_FORM, help="Kube-OVN's, if its tag lacks it"
         )
+    returning.add_argument("--dry-run", action="store_true", help="print the verdict, and change nothing")
     starting.add_argument("--image", default="", help="ovnbridge's image (default: that of the chart)")
     starting.add_argument(
         "-f", "--values", type=Path, action="append", default=[], metavar="FILE", help="further values of the chart"
@@ -87,12 +88,9 @@ def add_command(subparsers: argparse._SubParsersAction[argparse.ArgumentParser],
 
 
 def _add_common_options(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--kubeconfig", default="", help="an administrator's kubeconfig")
+    add_cluster_options(parser)
     parser.add_argument(
-        "-n",
-        "--namespace",
-        default=os.environ.get("KUBE_OVN_NS", ""),
-        help="namespace of Kube-OVN (default: $KUBE_OVN_NS, or the one that has its agents)",
+        "--parallel", type=_count, default=1, metavar="NODES", help="the nodes that change at once, after the first"
     )
     parser.add_argument(
         "--directory",
@@ -102,6 +100,12 @@ def _add_common_options(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument("--timeout", type=float, default=600, metavar="SECONDS", help="the longest wait in one step")
     output.add_option(parser)
+
+
+def _count(text: str) -> int:
+    if not is_whole(text) or int(text) < 1:
+        raise argparse.ArgumentTypeError(f"{text} is not a positive number")
+    return int(text)
 
 
 def _version(text: str) -> str:
@@ -124,7 +128,7 @@ def _outside_target(text: str) -> traffic.Target:
 
 async def _migrate(values: argparse.Namespace) -> Result[Any]:
     directory = Directory(values.directory)
-    connection = await open_connection(values.kubeconfig)
+    connection = await open_connection(values.kubeconfig, context=values.context, kind=RetryingConnection)
 
     def report(line: str) -> None:
         print(printable(line), file=sys.stderr if values.output == "json" else sys.stdout, flush=True)
@@ -132,13 +136,17 @@ async def _migrate(values: argparse.Namespace) -> Result[Any]:
     try:
         journal = directory.journal()
         cluster = Cluster(connection, values.namespace, values.timeout)
+        cluster.report = report
+        report(f"the cluster is {connection.url}")
         await _choose_namespace(cluster, journal, directory)
         if values.action == "check":
             return await _check(cluster, directory, journal, values)
+        if values.action == "rollback" and values.dry_run:
+            return await _check_rollback(cluster, directory, journal, values.parallel)
         if values.action == "start":
             outcome = await _start(cluster, directory, journal, values, report)
         else:
-            outcome = await _rollback(cluster, directory, journal, report)
+            outcome = await _rollback(cluster, directory, journal, values.parallel)
     except Blocked as error:
         outcome = Outcome(False, "Correct that, and run the command again.", list(error.args))
     except (*FAILURES, OSError) as error:
@@ -147,7 +155,8 @@ async def _migrate(values: argparse.Namespace) -> Result[Any]:
         await connection.close()
     if outcome.changes:
         directory.write(_CHANGES, "".join(f"{change}\n" for change in outcome.changes).encode())
-    return Result(outcome, Outcome.lines, NEGATIVE if outcome.blockers or outcome.changes else 0)
+    is_negative = outcome.blockers or outcome.traffic.lost or outcome.traffic.opened
+    return Result(outcome, Outcome.lines, NEGATIVE if is_negative else 0)
 
 
 def _advice(directory: Directory) -> str:
@@ -162,10 +171,7 @@ def _advice(directory: Directory) -> str:
 async def _choose_namespace(cluster: Cluster, journal: Journal | None, directory: Directory) -> None:
     """Set the cluster's namespace. Raises InputError if the directory has the backup of another cluster."""
     if journal is None:
-        found = [cluster.namespace] if cluster.namespace else await parts.namespaces(cluster.connection)
-        if len(found) > 1:
-            raise InputError(f"the namespaces {', '.join(found)} have a DaemonSet kube-ovn-cni: give --namespace")
-        cluster.namespace = found[0] if found else "kube-system"
+        await find_namespace(cluster)
         return
     cluster.namespace = cluster.namespace or journal.namespace
     try:
@@ -182,7 +188,9 @@ def _is_rolled_back(journal: Journal) -> bool:
 
 async def _survey(cluster: Cluster, directory: Directory, values: argparse.Namespace) -> check.Survey:
     """Check the cluster, and write the values and the plan."""
-    found = await check.survey(cluster, gitops_suspended=values.gitops_suspended, assumed_version=values.from_version)
+    found = await check.survey(
+        cluster, gitops_suspended=values.gitops_suspended, assumed_version=values.from_version, at_once=values.parallel
+    )
     elsewhere = await traffic.directory_in_use(cluster)
     if elsewhere not in ("", str(directory.path)):
         found.verdict.blockers.insert(
@@ -229,7 +237,9 @@ def _request(cluster: Cluster, values: argparse.Namespace) -> Request:
         values=tuple(str(path.resolve()) for path in values.values),
     )
     helm = chart.Helm(values.helm, values.kubeconfig, cluster.namespace)
-    return Request(helm, source if source != chart.Source() else None, values.stop_after, values.outside)
+    return Request(
+        helm, source if source != chart.Source() else None, values.stop_after, values.outside, values.parallel
+    )
 
 
 async def _start(
@@ -245,10 +255,7 @@ async def _start(
         journal = None
     if journal is None:
         found = await _survey(cluster, directory, values)
-        if found.verdict.blockers:
-            raise Blocked(*found.verdict.blockers)
-        for line in found.verdict.lines():
-            report(line)
+        _accept(cluster, found.verdict)
         journal = await start.prepare(found)
     elif journal.direction == "rollback":
         raise InputError("a rollback has begun. Finish it with `ovnbridge migrate rollback`")
@@ -259,8 +266,16 @@ async def _start(
     changes = await start.run(journal)
     if not journal.finished:
         waiting = "The other nodes keep their pods, but start no new pod and apply no change of a policy or Service."
-        return Outcome(False, f"{waiting}\nRun `ovnbridge migrate start` again, or `rollback`.", [], changes)
-    return Outcome(True, "\n".join(_next_steps(journal, directory)), [], changes)
+        return Outcome(
+            False,
+            f"{waiting}\nRun `ovnbridge migrate start` again, or `rollback`.",
+            [],
+            changes,
+            report_of(changes, journal.announcements),
+        )
+    return Outcome(
+        True, "\n".join(_next_steps(journal, directory)), [], changes, report_of(changes, journal.announcements)
+    )
 
 
 def _next_steps(journal: Journal, directory: Directory) -> Iterator[str]:
@@ -271,9 +286,25 @@ def _next_steps(journal: Journal, directory: Directory) -> Iterator[str]:
         yield f"{owner} is suspended. Make it describe ovnbridge with {saved.VALUES} before you resume it."
 
 
-async def _rollback(
-    cluster: Cluster, directory: Directory, journal: Journal | None, report: Callable[[str], None]
-) -> Outcome:
+async def _check_rollback(
+    cluster: Cluster, directory: Directory, journal: Journal | None, at_once: int
+) -> Result[check.Verdict]:
+    if journal is None or journal.direction == "rollback":
+        raise InputError(f"{directory.path} has no migration whose rollback is still to begin")
+    verdict = await rollback_check.verdict_of(cluster, directory, journal, at_once)
+    ending = [] if verdict.blockers else ["", f"Nothing blocks the return to Kube-OVN {journal.version}."]
+    return Result(verdict, lambda shown: [*shown.lines(), *ending], NEGATIVE if verdict.blockers else 0)
+
+
+def _accept(cluster: Cluster, verdict: check.Verdict) -> None:
+    """Print a verdict. Raises Blocked."""
+    if verdict.blockers:
+        raise Blocked(*verdict.blockers)
+    for line in verdict.lines():
+        cluster.report(line)
+
+
+async def _rollback(cluster: Cluster, directory: Directory, journal: Journal | None, at_once: int) -> Outcome:
     if journal is None:
         if await traffic.directory_in_use(cluster) != str(directory.path):
             raise InputError(f"{directory.path} has no backup: give the --directory of `ovnbridge migrate start`")
@@ -281,5 +312,13 @@ async def _rollback(
         return Outcome(True, "The migration had not changed Kube-OVN yet.")
     if _is_rolled_back(journal):
         return Outcome(True, "Kube-OVN has been restored already.")
-    changes = await Rollback(cluster, directory, journal, report).run()
-    return Outcome(True, f"Kube-OVN {journal.version} runs on all nodes again.", [], changes)
+    if journal.direction == "start":
+        _accept(cluster, await rollback_check.verdict_of(cluster, directory, journal, at_once))
+    changes = await Rollback(cluster, directory, journal, cluster.report).run(at_once)
+    return Outcome(
+        True,
+        f"Kube-OVN {journal.version} runs on all nodes again.",
+        [],
+        changes,
+        report_of(changes, journal.announcements),
+    )

@@ -6,6 +6,7 @@ the rows and events that a dry run of the controller yields.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
@@ -19,7 +20,10 @@ from ovnbridge.model.unsupported import REASON
 from ovnbridge.operations.dry_run import DryRun
 from ovnbridge.operations.formatting import key_text
 from ovnbridge.operations.installation.cluster import Json, annotations_of, identity, key_of, labels_of
+from ovnbridge.operations.installation.parts import NEWEST_MINOR
+from ovnbridge.operations.migration.traffic_report import Announcement, Effect
 from ovnbridge.operations.obstacles import Obstacle
+from ovnbridge.settings import comma_list
 
 
 class Difference(msgspec.Struct, frozen=True):
@@ -41,6 +45,10 @@ class _Rule(NamedTuple):
     """Gets an object's spec, and the object."""
     effect: str
     advice: str
+    until_minor: float = math.inf
+    """The last release of Kube-OVN that differs."""
+    announces: tuple[tuple[Effect, str], ...] = ()
+    """What the traffic test can find, and the words in such a line. `{}` is the object."""
 
 
 def _has_unlisted_direction(spec: Json, _: Json) -> bool:
@@ -53,7 +61,8 @@ def _has_named_port(spec: Json, _: Json) -> bool:
     return any(isinstance(port.get("port"), str) for rule in rules for port in rule.get("ports") or ())
 
 
-def _limits_egress(spec: Json, _: Json) -> bool:
+def limits_egress(spec: Json, _: Json) -> bool:
+    """Return whether a SecurityGroup has an egress rule for some destinations only."""
     return any(rule.get("remoteAddress") not in ("0.0.0.0/0", "::/0") for rule in spec.get("egressRules") or ())
 
 
@@ -61,20 +70,13 @@ def _is_default_vpc(vpc: Json) -> bool:
     return bool((vpc.get("status") or {}).get("default"))
 
 
-def _gets_default_route(spec: Json, vpc: Json) -> bool:
-    routes = spec.get("staticRoutes") or ()
-    has_one = any(route.get("cidr", "").endswith("/0") or route.get("policy") == "policySrc" for route in routes)
-    return bool(spec.get("enableExternal")) and not has_one and not _is_default_vpc(vpc)
+def _is_local(policy: str) -> Callable[[Json, Json], bool]:
+    return lambda spec, _: spec.get(policy) == "Local"
 
 
+_AFTER_BALANCING: Final = "egress rules apply after load balancing"
 _QUIET_TIME: Final = "Migrate at a quiet time"
 _RULES: Final = (
-    _Rule(
-        "NetworkPolicy",
-        _has_unlisted_direction,
-        "the rules of a direction that policyTypes omits are no longer enforced",
-        "Add the direction",
-    ),
     _Rule(
         "NetworkPolicy",
         _has_named_port,
@@ -83,8 +85,8 @@ _RULES: Final = (
     ),
     _Rule(
         "SecurityGroup",
-        _limits_egress,
-        "egress rules apply after load balancing",
+        limits_egress,
+        _AFTER_BALANCING,
         "Allow a Service's backends, not its cluster IP",
     ),
     _Rule(
@@ -107,9 +109,23 @@ _RULES: Final = (
     ),
     _Rule(
         "Vpc",
-        _gets_default_route,
-        "it gets a default route to the external gateway, so its pods reach hosts that no static route names",
+        lambda spec, vpc: spec.get("enableExternal") and spec.get("enableBfd") and not _is_default_vpc(vpc),
+        "default routes replace its routes with BFD, so all its subnets reach the external gateway",
         "To prevent that, add policyRoutes that drop",
+    ),
+    _Rule(
+        "IPPool",
+        lambda spec, _: spec.get("namespaces"),
+        "as since Kube-OVN 1.15, the pods of its namespaces wait when it is full",
+        "Check its size",
+        until_minor=14,
+    ),
+    _Rule(
+        "SwitchLBRule",
+        lambda spec, _: spec.get("endpoints"),
+        "as since Kube-OVN 1.15, OVN checks the health of its endpoints",
+        "Let the checks reach them",
+        until_minor=14,
     ),
     _Rule(
         "OvnFip",
@@ -125,15 +141,17 @@ _RULES: Final = (
     ),
     _Rule(
         "Service",
-        lambda spec, _: spec.get("internalTrafficPolicy") == "Local",
+        _is_local("internalTrafficPolicy"),
         "pods reach only the endpoints of their own node",
         "Check that each node has one",
+        announces=(("lost", " to Service {} ("),),
     ),
     _Rule(
         "Service",
-        lambda spec, _: spec.get("externalTrafficPolicy") == "Local",
+        _is_local("externalTrafficPolicy"),
         "other nodes and their pods also reach its node ports",
         "To prevent that, give its backends a NetworkPolicy",
+        announces=(("opened", " of Service {} on "),),
     ),
     _Rule(
         "Service",
@@ -144,11 +162,40 @@ _RULES: Final = (
 )
 
 
-def of_objects(objects: Mapping[str, list[Json]]) -> Iterator[Difference]:
+def _affected(rule: _Rule, objects: Mapping[str, list[Json]]) -> list[Json]:
+    return [manifest for manifest in objects.get(rule.kind, ()) if rule.applies(manifest.get("spec") or {}, manifest)]
+
+
+def blockers(objects: Mapping[str, list[Json]]) -> Iterator[str]:
+    """Yield the objects with which a migration would open or cut connections, and which the operator can correct."""
+    policies = [policy for policy in objects["NetworkPolicy"] if _has_unlisted_direction(policy["spec"], policy)]
+    if policies:
+        names = abridged(list(map(key_of, policies)))
+        yield f"NetworkPolicy {names} has rules of a direction that policyTypes omits, which would open. Add it there."
+    pods = [pod for pod in objects["Pod"] if annotations_of(pod).get(annotation("pod_nic_type")) == "internal-port"]
+    if pods:
+        names = abridged(list(map(key_of, pods)))
+        yield f"Pod {names} has an internal port, which Kube-OVN 1.15 removed. Recreate it with a veth pair."
+
+
+def announcements(objects: Mapping[str, list[Json]]) -> Iterator[Announcement]:
+    """Yield the changes of connections that follow from the differences."""
+    for rule in _RULES:
+        for effect, words in rule.announces:
+            for manifest in _affected(rule, objects):
+                yield Announcement(effect, words.format(key_of(manifest)), rule.effect)
+    limited = {key_of(group) for group in objects.get("SecurityGroup", ()) if limits_egress(group["spec"], group)}
+    for pod in objects["Pod"]:
+        if not limited.isdisjoint(comma_list(annotations_of(pod).get(annotation("security_groups"), ""))):
+            yield Announcement("lost", f"pod {key_of(pod)} to Service ", _AFTER_BALANCING)
+            yield Announcement("opened", f"pod {key_of(pod)} to Service ", _AFTER_BALANCING)
+
+
+def of_objects(objects: Mapping[str, list[Json]], minor: int = NEWEST_MINOR) -> Iterator[Difference]:
     """Yield the differences that follow from fields. `objects` has the cluster's objects by kind."""
     for rule in _RULES:
-        affected = [one for one in objects.get(rule.kind, ()) if rule.applies(one.get("spec") or {}, one)]
-        if affected:
+        affected = _affected(rule, objects)
+        if affected and minor <= rule.until_minor:
             yield Difference(rule.kind, tuple(map(key_of, affected)), rule.effect, rule.advice)
     custom = {key_of(vpc) for vpc in objects.get("Vpc", ()) if not _is_default_vpc(vpc)}
     served = [one for one in objects.get("Service", ()) if one["spec"].get("clusterIP") != "None"]

@@ -6,6 +6,7 @@ them running, so a node changes only when this module deletes its pod.
 
 from __future__ import annotations
 
+import math
 from typing import Final
 
 from ovnbridge.model.resource import NODE, POD
@@ -13,6 +14,8 @@ from ovnbridge.operations.installation import cleaner, parts, switches
 from ovnbridge.operations.installation.cluster import Cluster, Json, is_ready, is_running, name_of
 from ovnbridge.operations.migration.traffic import PROBE
 
+_FIRST_SECONDS: Final = 60
+_TURN_SECONDS: Final = 20
 _SAVED_FLOWS: Final = "/run/openvswitch/saved-flows/flows"
 
 
@@ -28,20 +31,28 @@ async def names(cluster: Cluster, known: list[str], first: str = "") -> list[str
     return sorted(wanted, key=lambda name: (name != first, name))
 
 
-async def _pods(cluster: Cluster, part: parts.Part, node: str) -> list[Json]:
-    return [pod for pod in await parts.pods_of(cluster, part) if pod["spec"].get("nodeName") == node]
+def estimate(count: int, at_once: int) -> str:
+    """Say how long the last node waits for its turn."""
+    seconds = _FIRST_SECONDS + _TURN_SECONDS * math.ceil((count - 1) / at_once)
+    advice = " --parallel shortens that." if count > at_once + 1 else ""
+    minutes = math.ceil(seconds / 60)
+    return f"New pods, and changes of policies and Services, will wait for up to about {minutes} min.{advice}"
 
 
 async def replace_switch(cluster: Cluster, node: str, *, with_ovnbridge: bool) -> Json:
     """Delete the other project's pod of `ovs-ovn`, and return its successor when that is Ready."""
-    outdated = [pod for pod in await _pods(cluster, parts.SWITCH, node) if parts.runs_ovnbridge(pod) != with_ovnbridge]
+    outdated = [
+        pod
+        for pod in await parts.pods_of(cluster, parts.SWITCH, node=node)
+        if parts.runs_ovnbridge(pod) != with_ovnbridge
+    ]
     if with_ovnbridge and any(map(is_running, outdated)):
         await _wait_for_saved_flows(cluster, node)
     await cluster.delete(*outdated)
     successors: list[Json] = []
 
     async def remaining() -> list[str]:
-        successors[:] = await _pods(cluster, parts.SWITCH, node)
+        successors[:] = await parts.pods_of(cluster, parts.SWITCH, node=node)
         waiting = [pod for pod in successors if not is_ready(pod) or parts.runs_ovnbridge(pod) != with_ovnbridge]
         return list(map(parts.state_of, waiting)) if successors else ["the DaemonSet has not created the pod"]
 
@@ -53,7 +64,7 @@ async def _wait_for_saved_flows(cluster: Cluster, node: str) -> None:
     """Kube-OVN's pod does not save its flows. ovnbridge's waiting ovn-controller does so every ten seconds."""
 
     async def remaining() -> list[str]:
-        pods = list(filter(is_running, await _pods(cluster, parts.OVN_CONTROLLER, node)))
+        pods = list(filter(is_running, await parts.pods_of(cluster, parts.OVN_CONTROLLER, node=node)))
         if not pods:
             return await parts.unready(cluster, parts.OVN_CONTROLLER, node=node)
         recent = await cluster.run(pods[0], "sh", "-c", f"find {_SAVED_FLOWS} -mmin -1 2> /dev/null || true")
@@ -82,7 +93,7 @@ async def start_a_pod(cluster: Cluster, node: str, agent: Json) -> None:
         "containers": [container],
         **cleaner.placement(agent),
     }
-    await delete_new_pods(cluster)
+    await delete_new_pods(cluster, node)
     metadata = {"generateName": f"{PROBE}-new-", "labels": {"app": f"{PROBE}-new"}}
     pod = {"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec}
     name = name_of(await cluster.connection.create(POD, cluster.namespace, pod))
@@ -92,9 +103,10 @@ async def start_a_pod(cluster: Cluster, node: str, agent: Json) -> None:
         return [] if is_ready(current) else [f"{parts.state_of(current)}, and its events say why"]
 
     await cluster.wait(f"a new pod runs on {node}", remaining)
-    await delete_new_pods(cluster)
+    await delete_new_pods(cluster, node)
 
 
-async def delete_new_pods(cluster: Cluster) -> None:
+async def delete_new_pods(cluster: Cluster, node: str = "") -> None:
     """Delete the pods of `start_a_pod`, also that of an interrupted run."""
-    await cluster.delete(*await cluster.items(POD, labelSelector=f"app={PROBE}-new"))
+    pods = await cluster.items(POD, labelSelector=f"app={PROBE}-new")
+    await cluster.delete(*(pod for pod in pods if node in ("", pod["spec"]["nodeName"])))

@@ -2,13 +2,14 @@
 
 The installation comes from the backup, but the databases do not: pods may have started since, and they need their
 ports. NB is converted in place instead. The order mirrors `start`. No ovn-controller of ovnbridge runs from the first
-step on, so each node keeps its flows until Kube-OVN's controller has rewritten NB and the node's turn comes. Each node
-also keeps ovnbridge's rules for egress until Kube-OVN's agent has installed its own.
+step on, and those of Kube-OVN are paused. So each node keeps its flows until Kube-OVN's controller has written all
+policies and the node's turn comes. Each node also keeps ovnbridge's rules for egress until Kube-OVN's agent has
+installed its own.
 """
 
 from __future__ import annotations
 
-import asyncio
+import copy
 import functools
 from collections.abc import Callable
 from typing import Final
@@ -19,12 +20,12 @@ from ovnbridge.model.resource import (
     CUSTOM_RESOURCE_DEFINITION,
     LEASE,
     NAMESPACE,
-    NETWORK_POLICY,
     NODE,
+    NODE_MESSAGE,
     POD,
     Resource,
 )
-from ovnbridge.operations.installation import accounts, cleaner, databases, owners, parts, rows, switches
+from ovnbridge.operations.installation import accounts, cleaner, databases, guard, owners, parts, rows, switches, taints
 from ovnbridge.operations.installation.cluster import (
     FAILURES,
     Cluster,
@@ -36,12 +37,13 @@ from ovnbridge.operations.installation.cluster import (
 )
 from ovnbridge.operations.installation.hand_over import HandOver, northbound
 from ovnbridge.operations.installation.parts import Installation
-from ovnbridge.operations.migration import chart, nodes, saved, traffic, values
+from ovnbridge.operations.migration import chart, enforcement, nodes, own_marks, rehearsal, saved, traffic, values
 from ovnbridge.operations.migration.saved import Directory, Journal, Step
 from ovnbridge.ovn.databases import DATABASES
 
 _SET_BY_SERVER: Final = ("uid", "resourceVersion", "creationTimestamp", "generation", "managedFields")
 _NAT_GATEWAY_PODS: Final = "ovn.kubernetes.io/vpc-nat-gw=true"
+_SAMPLE_SECONDS: Final = 60
 _VERSION_MISMATCH: Final = "ovnbridge.io/ovn-version-mismatch"
 
 
@@ -56,12 +58,13 @@ class Rollback:
         self._kube_ovn = Installation(directory.objects(saved.INSTALLATION), [])
         self._ovnbridge = Installation(directory.objects(saved.MANIFESTS), [])
 
-    async def run(self) -> list[str]:
-        """Take the remaining steps, and return the connections that differ from the time before `start`."""
+    async def run(self, at_once: int = 1) -> list[str]:
+        """Take the remaining steps, and return the connections that have changed."""
         cluster = self._cluster
         journal = self._journal
         if journal.direction == "start":
             await self._turn_around()
+        await guard.lift(cluster)
         steps: list[Step] = [
             ("stop ovnbridge, except Open vSwitch", self._stop_ovnbridge)
             if journal.kube_ovn_stopped
@@ -70,10 +73,10 @@ class Rollback:
             ("start Kube-OVN's controller", self._restore_controller),
         ]
         for node in await nodes.names(cluster, list(journal.switch_settings)):
-            steps.append((f"node {node}", functools.partial(self._change_node, node)))
+            steps.append((saved.NODE_STEP + node, functools.partial(self._change_node, node)))
         steps.append(("remove what is left of ovnbridge", self._remove_leftovers))
         steps.append(("give the objects back to their installer", self._restore_owners))
-        await self._directory.perform(journal, steps, self._report)
+        await self._directory.perform(journal, steps, self._report, at_once)
         self._report("testing the connections again")
         await traffic.start_probes(cluster, self._ovnbridge.select(parts.AGENT)[0], str(self._directory.path))
         changes = await traffic.changes(cluster, journal.traffic)
@@ -89,10 +92,27 @@ class Rollback:
             current = await self._cluster.current(owner.manifest) if owner.manifest else None
             if current is not None and owners.GitOps(owner.kind, owner.name, current).is_suspended:
                 journal.to_resume.append(owner)
+        announcements, journal.announcements = journal.announcements, []
+        if journal.finished and await self._sample_again():
+            journal.announcements = [announcement.undone() for announcement in announcements]
         journal.direction = "rollback"
         journal.done = []
         journal.finished = False
         self._directory.record(journal)
+
+    async def _sample_again(self) -> bool:
+        """Replace the sample, because users have changed the cluster since. A broken node must not delay a rollback."""
+        self._report("trying a sample of connections")
+        cluster = copy.copy(self._cluster)
+        cluster.patience = min(cluster.patience, _SAMPLE_SECONDS)
+        outside = [target for target in self._journal.traffic.targets if not target.owner]
+        try:
+            await traffic.start_probes(cluster, self._ovnbridge.select(parts.AGENT)[0], str(self._directory.path))
+            self._journal.traffic = await traffic.baseline(cluster, outside)
+        except FAILURES as error:
+            self._report(f"  the traffic test will compare with the time before the migration: {error}")
+            return False
+        return True
 
     async def _stop_ovnbridge(self) -> None:
         cluster = self._cluster
@@ -116,11 +136,11 @@ class Rollback:
         await steps.stop_databases()
 
     async def _kinds_without_finalizer(self) -> list[Resource]:
-        """Return the kinds that had objects under Kube-OVN, but none with the finalizer. That varies by release."""
-        own = [one for one in self._directory.objects(saved.OBJECTS) if one["apiVersion"].startswith(f"{parts.GROUP}/")]
-        protected = {one["kind"] for one in own if FINALIZER in (one["metadata"].get("finalizers") or ())}
-        examples = {one["kind"]: one for one in own if one["kind"] not in protected}
-        return [await self._cluster.resource_of(example) for example in examples.values()]
+        """Return the kinds of which no object had the finalizer under Kube-OVN. It adds one again where it needs it."""
+        objects = self._directory.objects(saved.OBJECTS)
+        protected = {item["kind"] for item in objects if FINALIZER in (item["metadata"].get("finalizers") or ())}
+        resources = map(owners.resource_defined_by, self._ovnbridge.of_kind(CUSTOM_RESOURCE_DEFINITION))
+        return [resource for resource in resources if resource.kind not in protected]
 
     async def _wait_for_deletions(self) -> None:
         """Kube-OVN may be partly stopped. No old pod must run beside its successor, and the rest keeps running."""
@@ -148,6 +168,8 @@ class Rollback:
 
     async def _restore_databases(self) -> None:
         cluster = self._cluster
+        await switches.pause_controllers(cluster)
+        await taints.remove_all(cluster)  # Kube-OVN's control plane may not tolerate them.
         late = {LEASE.kind, *(kind.kind for kind, _ in parts.ADMISSION)}
         for manifest in chart.in_order(self._kube_ovn.objects):
             if not chart.is_workload(manifest) and manifest["kind"] not in late and not _is_revision(manifest):
@@ -156,7 +178,9 @@ class Rollback:
             await self._restore(central)
 
         async def remaining() -> list[str]:
-            await databases.transact(cluster, rows.for_kube_ovn(await northbound(cluster)))
+            await databases.transact(
+                cluster, rehearsal.rollback_changes(await northbound(cluster), self._directory.northbound())
+            )
             for database in DATABASES.values():
                 await databases.convert(cluster, database)
             return []
@@ -172,28 +196,22 @@ class Rollback:
             await self._restore(nodes.updated_on_delete(workload) if workload is switch else workload)
 
         await cluster.wait("Kube-OVN's databases and controller run", lambda: parts.unready_control_plane(cluster))
-        await cluster.wait("Kube-OVN enforces every NetworkPolicy", self._unenforced_policies)
+        await taints.add(cluster, await nodes.names(cluster, []))
+        flags = values.flags_of(self._kube_ovn.select(parts.CONTROLLER)[0])
+        await cluster.wait("Kube-OVN enforces every policy", lambda: enforcement.unenforced(cluster, flags))
         await databases.transact(cluster, rows.disguised_leftovers(await northbound(cluster)))
         await databases.wait_for_northd(cluster)
-
-    async def _unenforced_policies(self) -> list[str]:
-        """Name the policies for which Kube-OVN has no port group yet. It prefixes a name that begins with a digit."""
-        if values.flags_of(self._kube_ovn.select(parts.CONTROLLER)[0]).get("enable-np", "true").lower() != "true":
-            return []
-        policies, tables = await asyncio.gather(self._cluster.items(NETWORK_POLICY, ""), northbound(self._cluster))
-        enforced = rows.enforced_policies(tables)
-        return [
-            f"{namespace}/{name} has no port group"
-            for _, namespace, name in map(identity, policies)
-            if enforced.isdisjoint((f"{namespace}/{name}", f"{namespace}/np{name}"))
-        ]
 
     async def _change_node(self, node: str) -> None:
         cluster = self._cluster
         switch = await nodes.replace_switch(cluster, node, with_ovnbridge=False)
         if node in self._journal.switch_settings:
             await switches.restore(cluster, switch, self._journal.switch_settings[node])
+        await switches.resume_controller(cluster, switch)
+        if self._journal.kube_ovn_stopped:  # The agent has failed until now, and the kubelet delays its next start.
+            await cluster.delete(*await parts.pods_of(cluster, parts.AGENT, node=node))
         await nodes.wait_for(cluster, node, parts.AGENT)
+        await taints.remove(cluster, node)
         await cluster.connection.patch(NODE, "", node, {"metadata": {"annotations": {_VERSION_MISMATCH: None}}})
 
     async def _remove_leftovers(self) -> None:
@@ -206,6 +224,9 @@ class Rollback:
                 self._report(f"  replacing the NAT gateway's pod {name_of(pod)}, which ends its connections")
                 await cluster.delete(pod)
             await HandOver(cluster, installed, self._report).stop_cleaner()
+        await taints.remove_all(cluster)
+        await own_marks.remove(cluster)
+        await cluster.delete(*await cluster.items(NODE_MESSAGE))
         original = set(map(identity, self._kube_ovn.objects))
         added = {identity(one): one for one in (*self._ovnbridge.objects, *installed.objects)}
         for manifest in (manifest for key, manifest in added.items() if key not in original):

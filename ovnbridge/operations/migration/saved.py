@@ -6,6 +6,7 @@ done, and every step can be repeated. The backup has Secrets, so only the owner 
 
 from __future__ import annotations
 
+import asyncio
 import hashlib
 import os
 from collections.abc import Awaitable, Callable, Iterable, Sequence
@@ -19,6 +20,7 @@ from ovnbridge.operations.installation.cluster import Json
 from ovnbridge.operations.installation.owners import GitOps, Owners
 from ovnbridge.operations.migration.chart import Source
 from ovnbridge.operations.migration.traffic import Baseline
+from ovnbridge.operations.migration.traffic_report import Announcement
 from ovnbridge.operations.sources.files import InputError
 
 VALUES: Final = "values.yaml"
@@ -29,6 +31,8 @@ INSTALLATION: Final = "kube-ovn.json"
 """The objects of Kube-OVN, its namespace, and the Secrets of its Helm release."""
 OBJECTS: Final = "objects.json"
 """The objects that the controller reads, in the form of `ovnbridge plan --from-dir`. No rollback restores them."""
+NODE_STEP: Final = "node "
+"""The name of a node's step begins with this."""
 _JOURNAL: Final = "journal.json"
 _HEADER: Final = (
     "# Written by `ovnbridge migrate` from the running Kube-OVN (%s). It keeps this file once you edit it.\n"
@@ -56,6 +60,7 @@ class Journal(msgspec.Struct):
     kube_ovn_stopped: bool = False
     """Whether `start` has come so far that pods of ovnbridge may have run."""
     to_resume: list[GitOps] = []
+    announcements: list[Announcement] = []
 
     @property
     def has_release(self) -> bool:
@@ -87,6 +92,10 @@ class Directory:
     def objects(self, name: str) -> list[Json]:
         """Read what `write_objects` has written."""
         return list(msgspec.json.decode((self.path / name).read_bytes())["items"])
+
+    def northbound(self) -> bytes:
+        """Read the backup of NB."""
+        return (self.path / "nb.backup").read_bytes()
 
     def write_values(self, values: Json) -> bool:
         """Write the chart's values. Returns False if the user has edited the file, which then stays."""
@@ -120,14 +129,27 @@ class Directory:
             path.rename(target / path.name)
         return target
 
-    async def perform(self, journal: Journal, steps: Sequence[Step], report: Callable[[str], None]) -> None:
-        """Run the steps that the journal lacks, in their order."""
-        for number, (name, action) in enumerate(steps, start=1):
-            if name not in journal.done:
-                report(f"[{number}/{len(steps)}] {name}")
-                await action()
-                journal.done.append(name)
-                self.record(journal)
+    async def perform(
+        self, journal: Journal, steps: Sequence[Step], report: Callable[[str], None], at_once: int = 1
+    ) -> None:
+        """Run the steps that the journal lacks, in their order. After the first node, `at_once` nodes run together."""
+
+        async def take(step: Step) -> None:
+            name, action = step
+            report(f"[{steps.index(step) + 1}/{len(steps)}] {name}")
+            await action()
+            journal.done.append(name)
+            self.record(journal)
+
+        later_nodes = [step for step in steps if step[0].startswith(NODE_STEP)][1:]
+        remaining = [step for step in steps if step[0] not in journal.done]
+        while remaining:
+            is_shared = remaining[0] in later_nodes
+            group = [step for step in remaining[:at_once] if step in later_nodes] if is_shared else remaining[:1]
+            del remaining[: len(group)]
+            # A failure lets the group's other nodes finish.
+            for error in filter(None, await asyncio.gather(*map(take, group), return_exceptions=True)):
+                raise error
 
 
 def _header(body: str) -> str:

@@ -17,25 +17,20 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
-import msgspec
-
 from ovnbridge.kube.execute import CommandFailed
 from ovnbridge.model.names import abridged
-from ovnbridge.model.resource import NAMESPACE, SERVICE_ACCOUNT
-from ovnbridge.operations.installation import databases, owners, parts, switches
+from ovnbridge.model.resource import NAMESPACE, SERVICE_ACCOUNT, VPC
+from ovnbridge.operations.installation import databases, guard, owners, parts, switches, taints
 from ovnbridge.operations.installation.cluster import Cluster, Json, identity, is_ready, name_of
 from ovnbridge.operations.installation.hand_over import HandOver
 from ovnbridge.operations.installation.parts import Installation
-from ovnbridge.operations.migration import chart, nodes, saved, traffic
+from ovnbridge.operations.migration import chart, nodes, own_marks, rehearsal, saved, traffic
 from ovnbridge.operations.migration.check import Survey
 from ovnbridge.operations.migration.saved import Directory, Journal, Step
 from ovnbridge.operations.sources.files import parse_manifests
 from ovnbridge.ovn.databases import DATABASES
 
 _INSTALL: Final = "install ovnbridge"
-_CONVERT_COPY: Final = (
-    'head -c "$1" > /tmp/copy.db && ovsdb-tool convert /tmp/copy.db "$2"; set -- $?; rm /tmp/copy.db; exit $1'
-)
 
 
 class Blocked(Exception):
@@ -50,6 +45,7 @@ class Request:
     source: chart.Source | None
     stop_after: str
     outside: list[traffic.Target]
+    at_once: int = 1
 
 
 class Start:
@@ -75,7 +71,9 @@ class Start:
         try:
             self._report("starting ovnbridge's image on each node")
             await traffic.start_probes(cluster, _agent(objects), str(self._directory.path))
+            self._report("converting copies of the databases there and back")
             await self._try_conversion(found.backups)
+            self._report("trying a sample of connections")
             baseline = await traffic.baseline(cluster, self._request.outside, self._request.stop_after)
         except Exception:
             await traffic.stop_probes(cluster)
@@ -97,6 +95,7 @@ class Start:
             kept_permissions=found.kept_permissions,
             traffic=baseline,
             source=source,
+            announcements=found.announcements,
         )
         self._directory.record(journal)
         self._report(f"saved Kube-OVN and its databases in {self._directory.path}")
@@ -108,8 +107,7 @@ class Start:
         if source.manifests:
             rendered = parse_manifests(Path(source.manifests).read_bytes(), source.manifests)
         else:
-            version = msgspec.json.decode(await cluster.connection.request("GET", "/version"))["gitVersion"]
-            rendered = await self._request.helm.render(self._helm_arguments(source), version)
+            rendered = await self._request.helm.render(self._helm_arguments(source), await cluster.version())
         objects = chart.to_install(rendered, kube_ovn, cluster.namespace, for_helm=source.gets_release(found))
         problems = list(chart.contradictions(objects, kube_ovn, cluster.namespace))
         if problems := problems or await chart.rejections(cluster, objects):
@@ -120,14 +118,13 @@ class Start:
         return source.helm_arguments(self._directory.path / saved.VALUES)
 
     async def _try_conversion(self, backups: dict[str, bytes]) -> None:
-        """Convert copies of the databases with ovnbridge's image, as its ovn-central will convert the originals."""
+        """Convert copies of the databases with ovnbridge's image, as the migration and a rollback will."""
         pod = next(filter(is_ready, await traffic.probe_pods(self._cluster)))
         for kind, content in backups.items():
-            words = (str(len(content)), f"/usr/share/ovn/ovn-{kind}.ovsschema")
             try:
-                await self._cluster.run(pod, "sh", "-c", _CONVERT_COPY, "convert", *words, stdin=content)
+                await rehearsal.Copies(self._cluster, pod, rehearsal.IN_PROBE).there_and_back(kind, content)
             except CommandFailed as error:
-                raise Blocked(f"ovnbridge's image cannot convert {DATABASES[kind].name}: {error}") from error
+                raise Blocked(f"ovnbridge's image cannot convert {DATABASES[kind].name} and back: {error}") from error
 
     async def resume(self, journal: Journal) -> None:
         """Render the chart again for a migration that has begun, so that the user can correct the image or a value."""
@@ -153,13 +150,14 @@ class Start:
             ("stop Kube-OVN, except Open vSwitch", self._stop_kube_ovn),
             (_INSTALL, functools.partial(self._install, journal, objects)),
             ("wait until the controller has taken NB over", self._wait_for_controller),
+            ("keep new pods off the waiting nodes", functools.partial(self._taint, journal, node_names)),
         ]
         for node in node_names[:1] if stop_after else node_names:
-            steps.append((f"node {node}", functools.partial(self._change_node, node, _agent(objects))))
+            steps.append((saved.NODE_STEP + node, functools.partial(self._change_node, node, _agent(objects))))
         if not stop_after:
             steps.append(("remove what is left of Kube-OVN", functools.partial(self._finish, journal, objects)))
         await traffic.start_probes(self._cluster, _agent(objects), str(self._directory.path))
-        await self._directory.perform(journal, steps, self._report)
+        await self._directory.perform(journal, steps, self._report, self._request.at_once)
         self._report("testing the connections again")
         changes = await traffic.changes(self._cluster, journal.traffic)
         if not stop_after:
@@ -182,6 +180,8 @@ class Start:
         self._stopped_at = time.monotonic()
         await steps.stop_writers()
         await steps.stop_agents()
+        for vpc in own_marks.vpcs_without_default_route(await cluster.items(VPC)):
+            await cluster.patch(vpc, {"metadata": {"annotations": own_marks.NO_DEFAULT_ROUTE}})
         if await databases.members(cluster):
             for database in DATABASES.values():  # the controller may have written since the first backup
                 self._directory.write(f"{database.kind}.backup", await databases.backup(cluster, database))
@@ -191,6 +191,8 @@ class Start:
     async def _install(self, journal: Journal, objects: list[Json]) -> None:
         journal.kube_ovn_stopped = True
         self._directory.record(journal)
+        kube_ovn = Installation(self._directory.objects(saved.INSTALLATION), [])
+        await guard.install(self._cluster, kube_ovn, parts.image_of(_agent(objects)))
         for manifest in objects:
             is_switch = (manifest["kind"], name_of(manifest)) == (parts.SWITCH[0].kind, parts.SWITCH[1])
             await chart.apply(
@@ -211,22 +213,28 @@ class Start:
                     raise
                 plan = error.output
             owners = {row["owner"] for row in json.loads(plan)["operations"] if row["target"] == "northbound"}
-            return [f"`kubectl ko plan` has rows of {abridged(sorted(owners))}"] if owners else []
+            advice = "The controller's log names each object that it cannot write"
+            return [f"`kubectl ko plan` has rows of {abridged(sorted(owners))}. {advice}"] if owners else []
 
         await cluster.wait("the databases and the controller run", lambda: parts.unready_control_plane(cluster))
         await cluster.wait("NB has ovnbridge's rows", pending_rows)
         await databases.wait_for_northd(cluster)
 
+    async def _taint(self, journal: Journal, node_names: list[str]) -> None:
+        await taints.add(self._cluster, (node for node in node_names if saved.NODE_STEP + node not in journal.done))
+
     async def _change_node(self, node: str, agent: Json) -> None:
         await nodes.replace_switch(self._cluster, node, with_ovnbridge=True)
         await nodes.wait_for(self._cluster, node, parts.OVN_CONTROLLER, parts.AGENT)
         await nodes.start_a_pod(self._cluster, node, agent)
+        await taints.remove(self._cluster, node)
         waited = f", {time.monotonic() - self._stopped_at:.0f} s after Kube-OVN stopped" if self._stopped_at else ""
         self._report(f"  new pods start on {node}{waited}")
 
     async def _finish(self, journal: Journal, objects: list[Json]) -> None:
         """Let `ovs-ovn` roll again, delete the permissions that nothing uses, and create the Helm release."""
         cluster = self._cluster
+        await taints.remove_all(cluster)
         await chart.apply(cluster, Installation(objects, []).select(parts.SWITCH)[0], _manager(journal))
         in_use = set(map(identity, objects))
         subjects = [subject for copy in journal.kept_permissions for subject in copy.get("subjects", ())]
@@ -236,7 +244,7 @@ class Start:
         if journal.has_release:
             # A Helm that was killed leaves its revision pending, and would refuse to continue.
             await cluster.delete(*await owners.revisions(cluster, owners.Release(cluster.namespace, chart.RELEASE)))
-            await self._request.helm.record(self._helm_arguments(journal.source))
+            await self._request.helm.record(self._helm_arguments(journal.source), cluster.connection)
 
 
 def _agent(objects: list[Json]) -> Json:

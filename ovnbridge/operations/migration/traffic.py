@@ -26,6 +26,8 @@ _MAX_SOURCES: Final = 10
 """Pods on each node."""
 _MAX_TARGETS: Final = 20
 """Of each kind: pods, cluster IPs and node ports."""
+_MAX_PORTS: Final = 4
+"""Of each pod."""
 _CLOSED_PORT: Final = 9
 """For a pod that declares no port. Its refusal shows that the packets pass."""
 _TRIES: Final = 4
@@ -115,8 +117,8 @@ def _tcp_ports(ports: Iterable[Json] | None) -> list[Json]:
 def _pod_targets(pods: list[Json]) -> Iterator[Target]:
     for pod in _spread(pods, _MAX_TARGETS):
         declared = [port for container in pod["spec"]["containers"] for port in _tcp_ports(container.get("ports"))]
-        port = declared[0]["containerPort"] if declared else _CLOSED_PORT
-        for entry in pod["status"].get("podIPs", ()):
+        numbers = [port["containerPort"] for port in declared[:_MAX_PORTS]] or [_CLOSED_PORT]
+        for entry, port in itertools.product(pod["status"].get("podIPs", ()), numbers):
             yield Target(f"pod {key_of(pod)} ({entry['ip']} port {port})", entry["ip"], port, pod["metadata"]["uid"])
 
 

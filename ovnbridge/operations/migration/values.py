@@ -16,6 +16,7 @@ from ovnbridge.model.resource import SERVICE, SERVICE_ACCOUNT
 from ovnbridge.operations.installation import parts
 from ovnbridge.operations.installation.cluster import Json, labels_of, name_of
 from ovnbridge.operations.installation.parts import Installation
+from ovnbridge.operations.migration import pod_settings
 from ovnbridge.roles import cni, controller_flags
 from ovnbridge.settings import KLOG_FLAGS, Flag, boolean, with_unsupported
 
@@ -66,7 +67,7 @@ _AGENT: Final = {
     "enable-tproxy": "func.ENABLE_TPROXY",
 }
 _SET_BY_CHART: Final = {
-    "controller": {"image", "ovn-nb-addr", "ovn-sb-addr", "pprof-port", *_CONTROLLER},
+    "controller": {"image", "ovn-nb-addr", "ovn-sb-addr", "pprof-port", "enable-acl-sampling", *_CONTROLLER},
     "cni": {
         *("install-cni-config", "cni-conf-dir", "cni-conf-file", "cni-conf-name", "network-type", "pprof-port"),
         *("service-cluster-ip-range", "cluster-router", "enable-ovn-ipsec", "non-primary-cni-mode"),
@@ -99,6 +100,7 @@ _VOLUMES: Final = {
         "ovs-ipsec-keys": "OVN_IPSEC_KEY_DIR",
     },
 }
+_GROUPS_FIRST_SINCE: Final = 16
 _MASTER_LABELS: Final = ("kube-ovn/role=master", "node-role.kubernetes.io/control-plane=")
 _VARIABLE: Final = re.compile(r"\$\((\w+)\)")
 
@@ -163,13 +165,19 @@ def _typed(text: str) -> Any:
     return int(text) if is_whole(text) else text
 
 
-def derive(installation: Installation, nodes: list[Json], *, has_neighbours: bool, datapath: str) -> Derived:
+def derive(
+    installation: Installation, nodes: list[Json], *, has_neighbours: bool, datapath: str, version: str = ""
+) -> Derived:
     """Derive the values. `has_neighbours` says that other programs may expect Kube-OVN's pods of `ovn-central`."""
     controller, agent, central = (
         installation.select(part)[0] for part in (parts.CONTROLLER, parts.AGENT, parts.CENTRAL[0])
     )
     given = {"controller": flags_of(controller), "cni": flags_of(agent)}
-    settings: dict[str, Any] = {}
+    if parts.minor_of(version or installation.version) < _GROUPS_FIRST_SINCE:
+        given["controller"]["security-groups-after-acls"] = "true"
+    settings = pod_settings.carried(installation)
+    if boolean(given["controller"].get("enable-acl-sampling", "false")):
+        settings["ovnbridge.flowRecords"] = "policies"
     unknown = []
     for role, table in (("controller", _CONTROLLER), ("cni", _AGENT)):
         known = {flag.name: flag for flag in _ROLE_FLAGS[role]}
@@ -231,9 +239,6 @@ def _of_workloads(installation: Installation) -> dict[str, Any]:
             file_name = flags([*container.get("command", ()), *container.get("args", ())]).get("cni-conf-name", "")
             if file_name.endswith("-kube-ovn.conflist"):
                 settings["cni_conf.CNI_CONFIG_PRIORITY"] = file_name.removesuffix("-kube-ovn.conflist")
-        memory = pod["containers"][0].get("resources", {}).get("limits", {}).get("memory", "")
-        if name in (*_VOLUMES, parts.CONTROLLER[1]) and memory.endswith("Gi") and memory != "1Gi":
-            settings[f"{name}.limits.memory"] = memory  # a large cluster has raised it
     for account in installation.of_kind(SERVICE_ACCOUNT):
         secrets += account.get("imagePullSecrets") or ()
     settings["global.registry.imagePullSecrets"] = sorted({secret["name"] for secret in secrets if secret.get("name")})

@@ -125,10 +125,10 @@ def _check_remotes(database: str, remotes: tuple[str, ...]) -> None:
         raise InputError(f"OVN {database}: {problems}")
 
 
-async def open_connection(kubeconfig: str) -> Connection:
+async def open_connection(kubeconfig: str, *, context: str = "", kind: type[Connection] = Connection) -> Connection:
     """Connect to the API server. Raises InputError."""
     try:
-        return await Connection.open(kubeconfig=kubeconfig or None)
+        return await kind.open(kubeconfig=kubeconfig or None, context=context or None)
     except (ApiError, OSError, ValueError) as error:
         raise InputError(f"no Kubernetes API: {getattr(error, 'message', error)}") from error
 

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
+from ovnbridge.model.crd.kinds import KINDS
 from ovnbridge.operations.sources.validation import network_policy, schemas
 
+_OBJECT_NAME: Final = re.compile(rf"(?=.{{1,253}}$){network_policy.DNS_LABEL}(\.{network_policy.DNS_LABEL})*")
 _MAX_ERRORS: Final = 5
 _MAX_CHARACTERS: Final = 200
 
@@ -28,6 +31,9 @@ def _errors(manifest: Mapping[str, Any]) -> Iterator[str]:
     content = _without_nulls({name: value for name, value in manifest.items() if name != "status"})
     errors = list(schemas.errors(content))
     yield from errors
+    name = content["metadata"].get("name") if not errors and "metadata" in content else None
+    if name and content.get("kind") in (*KINDS, "NetworkPolicy", "Pod") and not _OBJECT_NAME.fullmatch(str(name)):
+        yield "metadata.name: must have at most 253 lower-case letters, digits, dashes and dots, with no sign at an end"
     if not errors and network_policy.is_one(content):
         yield from network_policy.errors(content)
 

@@ -1,10 +1,17 @@
 #!/bin/bash
-# Stands in for Kube-OVN's controller. It only creates the port group of the policy app/locked, without any ACL.
+# Stands in for Kube-OVN's controller. Like it, it is ready at once, deletes the groups of unknown policies, and writes
+# the groups of the real ones about seven seconds later. The file `policies` has the recorded rows.
 set -eu
 trap 'exit 0' TERM
-nbctl() { ovn-nbctl --timeout=10 "--db=tcp:${OVN_DB_IPS//,/:6641,tcp:}:6641" "$@"; }
-until groups=$(nbctl --bare --columns=name find Port_Group external_ids:np=app/locked); do sleep 1; done
-[ -n "$groups" ] || nbctl create Port_Group name=locked.app external_ids:np=app/locked
+nbctl() { ovn-nbctl --timeout=30 "--db=tcp:${OVN_DB_IPS//,/:6641,tcp:}:6641" "$@"; }
+until groups=$(nbctl --bare --columns=name list Port_Group); do sleep 1; done
 touch /tmp/ready
+if ! grep -qx locked.app <<< "$groups"; then
+    for group in $groups; do
+        [[ $group != *.ovnbridge ]] || nbctl pg-del "$group"
+    done
+    sleep 7
+    eval "$(cat /kube-ovn/policies)"
+fi
 sleep infinity &
 wait

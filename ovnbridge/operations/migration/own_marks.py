@@ -1,0 +1,65 @@
+"""The annotation of `ovnbridge.io` that `start` sets, and the annotations and labels that a rollback finds."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Iterable
+from typing import Final
+
+from ovnbridge.features import FEATURES
+from ovnbridge.model import inputs
+from ovnbridge.model.names import DEFAULT_ROUTE
+from ovnbridge.model.tenant_objects import OWNER_UID
+from ovnbridge.operations.installation import parts
+from ovnbridge.operations.installation.cluster import Cluster, Json, annotations_of, key_of, labels_of
+
+_OWN: Final = [entry for entry in (*inputs.ANNOTATIONS, *inputs.LABELS) if entry.name.startswith("ovnbridge.io/")]
+_SETTINGS: Final = {(entry.kind, entry.name) for entry in _OWN if entry.use is inputs.Use.INPUT}
+_WRITTEN: Final = {(entry.kind, entry.name) for entry in _OWN} - _SETTINGS
+NO_DEFAULT_ROUTE: Final = {DEFAULT_ROUTE: "false"}
+
+
+def vpcs_without_default_route(vpcs: Iterable[Json]) -> list[Json]:
+    """Return the Vpcs that keep only their own routes. With BFD, default routes replace those of Kube-OVN."""
+    return [
+        vpc
+        for vpc in vpcs
+        if vpc["spec"].get("enableExternal") and not vpc["spec"].get("enableBfd")
+        if not (vpc.get("status") or {}).get("default") and DEFAULT_ROUTE not in annotations_of(vpc)
+    ]
+
+
+async def _objects(cluster: Cluster) -> AsyncIterator[Json]:
+    """The objects of a TenantNetwork keep their marks, so that another migration finds them."""
+    kinds = {entry.kind for entry in _OWN}
+    for resource in dict.fromkeys(kind.resource for kind in FEATURES.kinds if kind.resource.kind in kinds):
+        for manifest in await cluster.items(resource, ""):
+            if OWNER_UID not in labels_of(manifest):
+                yield manifest
+
+
+async def settings_in_use(cluster: Cluster) -> dict[tuple[str, str], list[str]]:
+    """Return the objects that have a setting which Kube-OVN ignores, by kind and setting."""
+    users: dict[tuple[str, str], list[str]] = {}
+    async for manifest in _objects(cluster):
+        for name, value in (annotations_of(manifest) | labels_of(manifest)).items():
+            if (manifest["kind"], name) in _SETTINGS and {name: value} != NO_DEFAULT_ROUTE:
+                users.setdefault((manifest["kind"], name), []).append(key_of(manifest))
+    return users
+
+
+async def remove(cluster: Cluster) -> None:
+    """Remove what ovnbridge has written to nodes, Services and custom resources. Users' settings stay."""
+    async for manifest in _objects(cluster):
+        kind = manifest["kind"]
+        if kind not in ("Node", "Service") and not manifest["apiVersion"].startswith(parts.GROUP):
+            continue
+        gone = {
+            field: {
+                name: None
+                for name, value in marks.items()
+                if (kind, name) in _WRITTEN or {name: value} == NO_DEFAULT_ROUTE
+            }
+            for field, marks in (("annotations", annotations_of(manifest)), ("labels", labels_of(manifest)))
+        }
+        if any(gone.values()):
+            await cluster.patch(manifest, {"metadata": gone})

@@ -1,0 +1,121 @@
+"""`upgrade check` finds each row of the manual's tables in a cluster that has it, and none in its near miss."""
+
+import pytest
+
+from ovnbridge.model.service import ANNOUNCED_BY
+from ovnbridge.operations.upgrade.command import CHANGES, findings
+from ovnbridge.operations.upgrade.running import Affected, Running
+from tests.boundary.neighbours import thing
+from tests.support.manifests import ovn
+
+FLAGS = {"tenancy": "strict", "service-cluster-ip-range": "10.96.0.0/12"}
+PROBE = {"readinessProbe": {"tcpSocket": {"port": 80}}}
+
+
+def made(kind, key, annotations=None, status=None, labels=None, **spec):
+    return thing(kind, key, annotations, labels, spec=spec, status=status or {})
+
+
+def pod(host="192.168.7.5", subnet="blue", space="shop", **container):
+    marks = ovn(logical_switch=subnet, ip_address=host)
+    return made("Pod", f"{space}/web", marks, labels={"app": "web"}, nodeName="n", containers=[container])
+
+
+def service(annotations=None, status=None, **spec):
+    return made("Service", "shop/web", annotations, status, selector={"app": "web"}, **spec)
+
+
+def either(has, match, near_miss):
+    return match if has else near_miss
+
+
+BASE = (
+    made("Node", "n", status={"addresses": [{"type": "InternalIP", "address": "172.30.0.101"}]}),
+    made("Namespace", "shop", {"ovnbridge.io/external-ips": "192.168.7.200"}),
+    made("Subnet", "ovn-default", vpc="ovn-cluster", cidrBlock="10.16.0.0/16", natOutgoing=True),
+    made("Subnet", "blue", vpc="blue", cidrBlock="192.168.7.0/24"),
+)
+# Each function returns objects, and fields of `Running` or flags, for a cluster that has the row or narrowly lacks it.
+CLUSTERS = {
+    "and no NAT rule": lambda has: [
+        made("Vpc", "blue", {"ovnbridge.io/isolation": "true"}),
+        made("OvnSnatRule", "out", status={"vpc": either(has, "green", "blue")}),
+    ],
+    "routes from the nodes": lambda has: [{"routed_cidrs": {either(has, "192.168.0.0/16", "192.168.8.0/24")}}],
+    "externalTrafficPolicy": lambda has: [
+        pod(),
+        service(externalTrafficPolicy="Local"),
+        made("OvnFip", "web", status={"v4Ip": either(has, "192.168.7.5", "192.168.7.6")}),
+    ],
+    "kube-proxy, and": lambda has: [
+        service(ovn(service_external_ip_from_subnet="public")),
+        {"flags": FLAGS | {"kube-proxy-replacement": either(has, "false", "true")}},
+    ],
+    "ENABLE_TPROXY": lambda has: [
+        pod(either(has, "10.16.0.5", "10.17.0.5"), **PROBE),
+        {"flags": FLAGS | {"enable-tproxy": "true"}},
+    ],
+    "EVPN that you": lambda has: [{"switch_settings": {"n": {either(has, "ovn-evpn-local-ip", "ovn-encap-ip"): "x"}}}],
+    "100 routers": lambda has: [
+        made("OvnEip", f"e{n}", type="lrp", externalSubnet="external") for n in range(100 + has)
+    ],
+    "outside hosts that route": lambda has: [made("Subnet", "a", ovn(bgp="true"), natOutgoing=has)],
+    "clients of OVN's ports": lambda has: [{"database_clients": [Affected("host 192.0.2.7")] * has}],
+    "a tenant network with": lambda has: [
+        made("Vpc", "t", labels=either(has, {"ovnbridge.io/owner-uid": "1"}, {}), enableExternal=True)
+    ],
+    "that a node announces": lambda has: [service(either(has, {ANNOUNCED_BY: "n"}, {}), type="LoadBalancer")],
+    "a shared Service": lambda has: [
+        service({"ovnbridge.io/namespaces": "*"}),
+        made("AdminNetworkPolicy", "p", ingress=[{"action": either(has, "Deny", "Allow")}]),
+    ],
+    "source ranges": lambda has: [service(loadBalancerSourceRanges=[either(has, "192.168.7.0/25", "0.0.0.0/0")])],
+    "overlay subnet": lambda has: [
+        service(
+            ovn(service_external_ip_from_subnet="blue"),
+            {"loadBalancer": {"ingress": [{"ip": f"192.168.7.{200 + has}"}]}},
+        ),
+        {"flags": FLAGS | {"kube-proxy-replacement": "true"}},
+    ],
+    "hand-written endpoint": lambda has: [
+        pod("10.16.0.5", "ovn-default", either(has, "other", "shop")),
+        thing("EndpointSlice", "shop/web", endpoints=[{"addresses": ["10.16.0.5"]}]),
+    ],
+    "in a custom VPC that is": lambda has: [pod(ports=[{"hostPort": 29999 + has, "hostIP": "172.30.0.101"}])],
+    "repeats an underlay": lambda has: [
+        pod(**PROBE),
+        made("Subnet", "wire", vlan="v", cidrBlock=f"192.168.{6 + has}.0/24"),
+    ],
+    "a virtual machine": lambda has: [
+        made("VirtualMachineInstance", "shop/vm", domain={"devices": {"interfaces": [{"binding": {}}] * (1 + has)}})
+    ],
+}
+
+
+def found(entries, version="0.3.0"):
+    objects, fields = {}, {"flags": FLAGS}
+    for entry in (*BASE, *entries):
+        if "kind" in entry:
+            objects.setdefault(entry["kind"], []).append(entry)
+        else:
+            fields |= entry
+    return list(findings(Running(objects, **fields), version))
+
+
+@pytest.mark.parametrize(
+    ("release", "condition"), [(key, row.condition) for key, rows in CHANGES.items() for row in rows]
+)
+def test_each_row_is_found_alone(release, condition):
+    (words,) = (words for words in CLUSTERS if words in condition)
+    (finding,) = found(CLUSTERS[words](True))
+    assert words in finding.condition
+    assert found(CLUSTERS[words](False)) == []
+    assert bool(found(CLUSTERS[words](True), "0.4.0")) == (release == "0.4.0")
+
+
+def test_the_command_keeps_an_existing_grant():
+    (finding,) = found(CLUSTERS["overlay subnet"](True))
+    assert finding.objects == ["Service shop/web"]
+    assert finding.commands == [
+        "kubectl annotate --overwrite namespace shop ovnbridge.io/external-ips=192.168.7.200,192.168.7.201"
+    ]
