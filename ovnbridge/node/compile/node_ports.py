@@ -21,6 +21,7 @@ from ovnbridge.model.kube import Node, Pod, Service
 from ovnbridge.model.resource import NODE, POD, SERVICE
 from ovnbridge.model.service import OTHER_PROXY, by_asked_node
 from ovnbridge.node import plan
+from ovnbridge.node.compile.connection_marks import Bit
 from ovnbridge.node.compile.options import OPTIONS, options, this_node
 from ovnbridge.node.compile.outgoing import ALL_BITS, HAIRPINS, MASQUERADE_MARK, PODS_HERE
 from ovnbridge.node.compile.pod_interfaces import private_subnet
@@ -34,9 +35,9 @@ _BALANCED: Final = "balanced"
 """The sets of the subnets that use OVN's load balancers."""
 _THROUGH_OVN: Final = 0x1000
 """Packet mark: route through OVN, not directly to the other node. The portmap plug-in masquerades mark 0x2000."""
-_FROM_OVN: Final = 0x2000
+_FROM_OVN: Final = Bit.FROM_NODE_THROUGH_OVN.value
 """Connection mark: another node's request arrived through OVN, and replies must return the same way."""
-_KEEP_SOURCE: Final = 0x1000
+_KEEP_SOURCE: Final = Bit.TO_OWN_NODE_PORT.value
 """Connection mark: keep the source address even if kube-proxy marks the packet for masquerade."""
 _TABLE: Final = 1079
 """The number of the route table that leads into OVN."""

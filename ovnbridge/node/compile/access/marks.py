@@ -17,6 +17,7 @@ from typing import Final, NamedTuple
 
 from ovnbridge.engine.items import Item, Row
 from ovnbridge.model.service import Backend
+from ovnbridge.node.compile.connection_marks import Bit
 from ovnbridge.node.compile.families import BOTH, PerFamily
 from ovnbridge.node.compile.rows import EVERYTHING, chain, entry, route, rule, skipping_rule
 from ovnbridge.node.names import LINK_PREFIX
@@ -32,13 +33,13 @@ NODE: Final = 0x4E
 KIND_BITS: Final = 0x7F
 EITHER_KIND_BITS: Final = 0x7E
 ROUTE_BITS: Final = 0xFFFF0000 | KIND_BITS
-KEEPS_SOURCE: Final = 0x80
+KEEPS_SOURCE: Final = Bit.KEEPS_SOURCE.value
 """Bit of a connection mark: the server sees the client's address."""
-MAY_LEAVE: Final = 0x100
+MAY_LEAVE: Final = Bit.MAY_LEAVE.value
 """Bit of a connection mark: the client's subnet has `natOutgoing`."""
-OF_PLATFORM: Final = 0x1000
+OF_PLATFORM: Final = Bit.OF_PLATFORM.value
 """Bit of a connection mark: the client is a part of the platform."""
-TO_ENDPOINT: Final = 0x2000
+TO_ENDPOINT: Final = Bit.TO_ENDPOINT.value
 """Bit of a connection mark: the client has dialled an endpoint of a shared Service."""
 OTHER_BITS: Final = 0xFFFFFFFF ^ ROUTE_BITS
 """A packet keeps these bits of its mark, because they belong to other programs."""
