@@ -10,7 +10,6 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final, TypeAlias
 
 from ovnbridge.model.ovn import VENDOR
-from ovnbridge.node.linux import commands
 from ovnbridge.node.names import INTEGRATION_BRIDGE
 from ovnbridge.ovn.control import ControlError, ask, control_socket
 from ovnbridge.ovn.local_ovs import run_directory
@@ -165,11 +164,3 @@ async def appctl(*arguments: str) -> str:
         return await ask(control_socket(run_directory(), "ovs-vswitchd"), *arguments, seconds=_COMMAND_SECONDS)
     except ControlError as error:
         raise OSError(str(error)) from None
-
-
-async def ofctl(*arguments: str, text: str = "") -> str:
-    """Run `ovs-ofctl` with `text` as its input, and return its output. Raises OSError."""
-    done = await commands.complete("ovs-ofctl", "-t30", "-O", "OpenFlow15", "--no-names", *arguments, stdin=text)
-    if done.status:
-        raise OSError(done.error.strip() or "ovs-ofctl: no answer")
-    return done.output.decode()

@@ -243,6 +243,7 @@ def policy_commands(northbound):
             yield ["create", table, f"name={row['name']}", *hosts, *marks(row)]
     for group in groups:
         ports = [port["name"] for _, port in children(tables, group, "ports", "Logical_Switch_Port")]
+        ports = [name for name in ports if not name.endswith(".kube-system")]  # The tests do not run those pods.
         words = ["pg-set-ports", group["name"], *ports] if ports else []
         for number, (_, acl) in enumerate(children(tables, group, "acls", "ACL")):
             columns = [

@@ -14,8 +14,9 @@ from ovnbridge.engine.desired import DesiredStore, RowKey
 from ovnbridge.engine.diff import Change
 from ovnbridge.model.kernel import BRIDGE_FLOW, FLOW_COOKIE
 from ovnbridge.node.dataplane.tables import Rows, wanted_rows
+from ovnbridge.node.linux import commands
 from ovnbridge.node.names import INTEGRATION_BRIDGE
-from ovnbridge.node.ovs import LocalSwitch, ofctl
+from ovnbridge.node.ovs import LocalSwitch
 
 _COOKIE: Final = re.compile(r"cookie=(0x[0-9a-f]+)")
 _OF_KUBE_OVN: Final = ("0x1000", "0x1001")
@@ -38,7 +39,7 @@ class BridgeFlows:
             local = self._switch.interface(bridge)
             if bridge == INTEGRATION_BRIDGE or local is None or not local["ofport"]:
                 continue  # The bridge has a port number once ovs-vswitchd has created it.
-            for cookie in _COOKIE.findall(await ofctl("dump-flows", "--no-stats", bridge)):
+            for cookie in _COOKIE.findall(await commands.ofctl("dump-flows", "--no-stats", bridge)):
                 if cookie.startswith(FLOW_COOKIE) or cookie in _OF_KUBE_OVN:
                     rows[BRIDGE_FLOW, (bridge, cookie)] = dict(wanted.get((bridge, cookie), {"flow": ""}))
         return dict(rows)
@@ -52,7 +53,7 @@ class BridgeFlows:
             lines = [f"delete cookie={cookie}/-1" for cookie, row in rows.items() if row is None]
             lines += [f"add cookie={cookie},{row.columns['flow']}" for cookie, row in rows.items() if row is not None]
             try:
-                await ofctl("--bundle", "add-flows", bridge, "-", text="\n".join(lines))
+                await commands.ofctl("--bundle", "add-flows", bridge, "-", text="\n".join(lines))
             except OSError as error:
                 failed |= {(BRIDGE_FLOW, key): str(error) for key in keys}
         return failed

@@ -20,7 +20,7 @@ from ovnbridge.node.handover.entries import Connection, Missing, opposite
 from ovnbridge.node.linux import commands, packets
 from ovnbridge.node.linux.conntrack import Ends
 from ovnbridge.node.names import INTEGRATION_BRIDGE
-from ovnbridge.node.ovs import LocalSwitch, appctl, ofctl
+from ovnbridge.node.ovs import LocalSwitch, appctl
 
 _BATCH: Final = 200
 """The entries in one bundle. ovs-vswitchd serves no other request meanwhile."""
@@ -65,7 +65,7 @@ class Zone:
                 await self._delete(entry.wrong.protocol, entry.wrong.original)
         zone = self._argument
         lines = [line for entry in entries for line in _packet_outs(entry, zone)]
-        await ofctl("bundle", INTEGRATION_BRIDGE, "-", text="\n".join(lines))
+        await commands.ofctl("bundle", INTEGRATION_BRIDGE, "-", text="\n".join(lines))
         for entry in filter(_needs_placeholder, entries):
             await self._delete(entry.connection.protocol, opposite(entry.connection.reply))
 

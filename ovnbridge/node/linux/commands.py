@@ -61,3 +61,11 @@ async def complete(
         await child.wait()
         raise SetupError(f"{command[0]}: no answer within {timeout:g} s") from None
     return Completed(child.returncode or 0, output, error.decode(errors="replace"))
+
+
+async def ofctl(*arguments: str, text: str = "") -> str:
+    """Run `ovs-ofctl` with `text` as its input, and return its output. Raises OSError."""
+    done = await complete("ovs-ofctl", "-t30", "-O", "OpenFlow15", "--no-names", *arguments, stdin=text)
+    if done.status:
+        raise OSError(done.error.strip() or "ovs-ofctl: no answer")
+    return done.output.decode()
