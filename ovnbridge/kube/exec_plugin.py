@@ -38,7 +38,11 @@ async def credential(cluster: Cluster, plugin: Plugin) -> Credential:
     try:
         async with asyncio.timeout(_SECONDS):
             status = msgspec.json.decode(await _output(cluster, plugin), type=_Reply).status
-    except (OSError, *INVALID_JSON) as error:
+    except INVALID_JSON as error:
+        raise CredentialsError(
+            f"plug-in {plugin.command} failed: exec: failed to decode its output: {error}"
+        ) from error
+    except OSError as error:
         reason = f"no answer within {_SECONDS:g} s" if isinstance(error, TimeoutError) else error
         raise CredentialsError(f"plug-in {plugin.command} failed: {reason}") from error
     if not status.token and not (status.client_certificate_data and status.client_key_data):
@@ -69,7 +73,7 @@ async def _output(cluster: Cluster, plugin: Plugin) -> bytes:
         with contextlib.suppress(ProcessLookupError):
             process.kill()
     if status:
-        raise OSError(f"exit status {status}: {errors.strip()[-500:]}")
+        raise OSError(f"exec: process returned {status}: {errors.strip()[-500:]}")
     return output
 
 

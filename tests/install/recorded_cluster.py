@@ -127,6 +127,18 @@ def _switch_database(directory, node, version):
     return file, settings["system-id"]
 
 
+async def install_plug_in(lab, node):
+    """Stands in for the init container of Kube-OVN's agent."""
+    plug_in = {"type": "kube-ovn", "server_socket": "/run/openvswitch/kube-ovn-daemon.sock"}
+    configuration = {"name": "kube-ovn", "cniVersion": "0.3.1", "plugins": [plug_in]}
+    (lab.directory / "plug-in").write_text((PROGRAMS / "plug-in.sh").read_text())
+    script = f"""
+        install -D {lab.directory}/plug-in /opt/cni/bin/kube-ovn
+        echo '{json.dumps(configuration)}' > /etc/cni/net.d/01-kube-ovn.conflist
+    """
+    await lab.node_exec(node, "sh", "-ec", script)
+
+
 async def _prepare_node(lab, node, version, image):
     name = node["metadata"]["name"]
     metadata = node["metadata"]
@@ -141,19 +153,15 @@ async def _prepare_node(lab, node, version, image):
         *(f"{key}={value}" for key, value in metadata["labels"].items() if "ovn" in key or "provider" in key),
     )
     database, chassis = await asyncio.to_thread(_switch_database, lab.directory, node, version)
-    plug_in = {"type": "kube-ovn", "server_socket": "/run/openvswitch/kube-ovn-daemon.sock"}
-    configuration = {"name": "kube-ovn", "cniVersion": "0.3.1", "plugins": [plug_in]}
     (lab.directory / "addresses").write_text(_addresses())
-    (lab.directory / "plug-in").write_text((PROGRAMS / "plug-in.sh").read_text())
     script = f"""
         install -D {database} /etc/origin/openvswitch/conf.db
         echo {chassis} > /etc/origin/openvswitch/system-id.conf
         install {lab.directory}/addresses /etc/origin/
-        install -D {lab.directory}/plug-in /opt/cni/bin/kube-ovn
-        echo '{json.dumps(configuration)}' > /etc/cni/net.d/01-kube-ovn.conflist
         {find_node_binaries() / "ctr"} --namespace=k8s.io images tag {OLD.image_name} {image}
     """
     await lab.node_exec(name, "sh", "-ec", script, timeout=60)
+    await install_plug_in(lab, name)
     # The provider network: eth2 of each node on a bridge of the lab's router, which is the physical gateway.
     fabric, machine = [(await lab.remote.in_machine(one))[1].removeprefix("--target=") for one in ("fabric", name)]
     link = f"ip link add up-{name} netns {fabric} type veth peer name eth2 netns {machine}"

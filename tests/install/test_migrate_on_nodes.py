@@ -237,3 +237,6 @@ async def test_a_denied_client_never_connects_and_each_command_finishes_behind_a
             print(f"{words[0]}: {len(tries)} tries")
             assert (status, set(tries)) == (0, {"denied"}), output
             assert await connects(lab, friend, locked)
+            if words == ("rollback",):
+                for node in NODES:
+                    await recorded_cluster.install_plug_in(lab, node)
