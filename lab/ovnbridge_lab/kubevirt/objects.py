@@ -34,7 +34,7 @@ EXIT_PORT: Final = "16509"
 """A launcher's container exits after one connection to this port. Its status is 1 if it receives `fail`, else 0."""
 GATE: Final = "kubevirt.io/virtual-machine-unpaused"
 """The readiness gate of a launcher. virt-controller opens it in the pod on the instance's node."""
-_WAIT_FOR_EXIT: Final = f"! busybox nc -l -p {EXIT_PORT} | busybox grep -q fail"
+_WAIT_FOR_EXIT: Final = f"! busybox nc -l -p {EXIT_PORT} -e busybox grep -q fail"
 _SHORT_NAMES: Final = {VIRTUAL_MACHINE: "vm", VIRTUAL_MACHINE_INSTANCE: "vmi", MIGRATION: "vmim"}
 _DISCOVERY_SECONDS: Final = 120 * SLOWDOWN
 _JOB_UID: Final = "kubevirt.io/migrationJobUID"

@@ -204,6 +204,7 @@ class Rollback:
 
     async def _change_node(self, node: str) -> None:
         cluster = self._cluster
+        await taints.remove(cluster, node)  # Kube-OVN's DaemonSets may not tolerate it.
         switch = await nodes.replace_switch(cluster, node, with_ovnbridge=False)
         if node in self._journal.switch_settings:
             await switches.restore(cluster, switch, self._journal.switch_settings[node])
@@ -211,7 +212,6 @@ class Rollback:
         if self._journal.kube_ovn_stopped:  # The agent has failed until now, and the kubelet delays its next start.
             await cluster.delete(*await parts.pods_of(cluster, parts.AGENT, node=node))
         await nodes.wait_for(cluster, node, parts.AGENT)
-        await taints.remove(cluster, node)
         await cluster.connection.patch(NODE, "", node, {"metadata": {"annotations": {_VERSION_MISMATCH: None}}})
 
     async def _remove_leftovers(self) -> None:
