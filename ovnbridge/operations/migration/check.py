@@ -238,7 +238,7 @@ async def _plan(cluster: Cluster, found: Survey, flags: list[str]) -> None:
     verdict.blockers += differences.blockers(objects)
     verdict.blockers += await unknown_fields.blockers(cluster, found.installation, objects)
     found.announcements += differences.announcements(objects)
-    hosts, grant = await database_clients.without_grant(cluster, objects, settings.node_switch)
+    hosts, grant = await database_clients.without_grant(cluster, objects, found.values["networking"]["NODE_SUBNET"])
     if hosts:
         verdict.blockers.append(f"Host {abridged(hosts)} uses OVN's ports, which will close to it. Run {grant}")
     verdict.blockers += _database_clients(found.backups["nb"], objects["Namespace"])

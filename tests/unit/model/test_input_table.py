@@ -36,6 +36,7 @@ NO_KEYS = {
     "node.kubernetes.io/out-of-service",  # a taint
     "node.kubernetes.io/not-ready",  # the same
     "node.kubernetes.io/unreachable",  # the same
+    "ovnbridge.io/migration",  # the same
     "authentication.kubernetes.io/pod-",  # extra fields of a user
     "ovnbridge.io/ovn-node",  # a signer
     "kubevirt.io/migrationJob",  # the beginning of two listed keys
@@ -46,6 +47,7 @@ NO_KEYS = {
     "kubernetes.io/os",
     "ovnbridge.io/kept-permissions",
     "ovnbridge.io/migration-directory",
+    "ovnbridge.io/switch-digest",
     *CHANGING_LABELS,  # flow records leave them out of a pod's labels, and name its workload by them
     "kubernetes.io/metadata.name",  # in the selectors that `policy suggest` prints
 }

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import ipaddress
 import json
+import re
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from types import MappingProxyType
@@ -509,6 +510,16 @@ def plan(site: Written, directory: Path, capsys: pytest.CaptureFixture[str]) -> 
     return report
 
 
+def assert_only_migrations_are_annotated(case, operations):
+    """Both launchers of a migrating machine learn the other's node."""
+    launchers = {"dist/virt-launcher-vm3-a": "to", "dist/virt-launcher-vm3-b": "from"} if case is machines else {}
+    assert [operation["key"] for operation in operations] == list(launchers)
+    for operation in operations:
+        assert set(re.findall(r"\w+\.io/[\w-]+", str(operation))) == {
+            f"ovnbridge.io/migrates-{launchers[operation['key']]}"
+        }
+
+
 @pytest.mark.parametrize("case", CASES, ids=lambda f: f.__name__)
 def test_what_kube_ovn_wrote_is_taken_over_as_it_is(
     case: Callable[[Written], None], tmp_path: Path, capsys: pytest.CaptureFixture[str]
@@ -518,7 +529,7 @@ def test_what_kube_ovn_wrote_is_taken_over_as_it_is(
     found = [o for o in plan(site, tmp_path, capsys)["operations"] if "corrected_once" not in o]
     # Answers from a Vip do not leave the cluster with Kube-OVN; here they have policies
     # (`compile/pods/address_pairs.py`).
-    assert [o for o in found if not o["owner"].startswith("address-pairs ")] == []
+    assert_only_migrations_are_annotated(case, [o for o in found if not o["owner"].startswith("address-pairs ")])
 
 
 @pytest.mark.parametrize(
@@ -543,7 +554,7 @@ def test_nothing_goes_when_its_owners_are_not_in_the_dump(
     for kind in kinds:
         site.objects.pop(kind, None)
     report = plan(site, tmp_path, capsys)
-    assert report["operations"] == []
+    assert_only_migrations_are_annotated(case, report["operations"])
     assert any(" stay" in warning for warning in report["summary"]["warnings"])
     site.objects |= {kind: [] for kind in kinds}
     report = plan(site, tmp_path, capsys)
