@@ -224,6 +224,7 @@ ON_DATABASE_FILES = {"ovn backup", "ovn restore", "ovn recover"}
 """`tests/ovn/test_raft_members.py` reads their JSON."""
 ON_FLOW_RECORDS = {"flows", "policy suggest"}
 """`tests/cluster/test_flow_records.py` reads their JSON."""
+ON_AN_INSTALLATION = ("upgrade check",)  # in tests/install/test_upgrade.py
 ON_KUBE_OVN = {"migrate check", "migrate start", "migrate rollback"}
 """`tests/migration/test_migrate.py` reads their JSON."""
 
@@ -261,7 +262,7 @@ async def test_every_command_prints_json(cluster: Cluster, capsys: pytest.Captur
         point.load()(commands)
     with_json = {name for name, leaf in leaves(parser) if "--output" in leaf._option_string_actions}
     assert with_json == dict(leaves(parser)).keys() - WITHOUT_RESULT
-    assert with_json == {*asked, *ON_DATABASE_FILES, *ON_FLOW_RECORDS, *ON_KUBE_OVN, "lab status"}
+    assert with_json == {*asked, *ON_DATABASE_FILES, *ON_FLOW_RECORDS, *ON_KUBE_OVN, *ON_AN_INSTALLATION, "lab status"}
     lines = [f"{name} {words}".split() for name, (words, _) in asked.items()]
     done = await python(lab, "-c", EVERY_COMMAND, json.dumps(lines), timeout=180)
     assert not done.returncode, done.stderr

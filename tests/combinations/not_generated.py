@@ -95,6 +95,7 @@ NOT_GENERATED = {
                      f" {_OWN}tenant-services",
         "Subnet": f"{_OWN}allow-databases-from",
     },
+    "A migration sets it. tests/migration/test_safeguards.py has both values.": {"Vpc": f"{_OWN}default-route"},
     "The model has no closed VPC. tests/cluster/test_tenant_boundary.py tries one with each exit.": {
         "Vpc": f"{_OWN}close-cluster {_OWN}open-cidrs",
     },

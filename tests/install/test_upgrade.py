@@ -152,8 +152,8 @@ async def test_helm_upgrade_from_an_earlier_release(release):
 
 
 async def assert_check_finds_a_client(lab):
-    async def check():
-        command = [sys.executable, "-m", "ovnbridge", "upgrade", "check", f"--kubeconfig={lab.kubeconfig}"]
+    async def check(*options):
+        command = [sys.executable, "-m", "ovnbridge", "upgrade", "check", f"--kubeconfig={lab.kubeconfig}", *options]
         done = await asyncio.to_thread(subprocess.run, command, stdout=subprocess.PIPE, text=True)
         print(done.stdout)
         return done.returncode, done.stdout
@@ -168,7 +168,8 @@ async def assert_check_finds_a_client(lab):
         status, output = await check()
         assert (status, "host 203.0.113.10" in output) == (2, True)
         await lab.kubectl(*re.search(r"    kubectl (.*)", output)[1].split())
-        assert (await check())[0] == 0
+        status, output = await check("--output=json")
+        assert (status, json.loads(output)["findings"]) == (0, [])
 
 
 async def replace_switch_pod(lab, node):

@@ -33,7 +33,7 @@ def _errors(manifest: Mapping[str, Any]) -> Iterator[str]:
     yield from errors
     name = content["metadata"].get("name") if not errors and "metadata" in content else None
     if name and content.get("kind") in (*KINDS, "NetworkPolicy", "Pod") and not _OBJECT_NAME.fullmatch(str(name)):
-        yield "metadata.name: must have at most 253 lower-case letters, digits, dashes and dots, with no sign at an end"
+        yield "metadata.name: must be a DNS name of at most 253 characters, without a capital, underscore or slash"
     if not errors and network_policy.is_one(content):
         yield from network_policy.errors(content)
 
