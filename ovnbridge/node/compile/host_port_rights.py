@@ -22,7 +22,8 @@ from ovnbridge.node.compile.subnets import is_in_private_vpc
 ANY_ADDRESS: Final = ("", "0.0.0.0", "::")
 NODE_PORTS: Final = range(30000, 32768)
 """Kubernetes' default range."""
-_OF_OVN: Final = {"TCP": (*range(6641, 6649), 16642), "UDP": (4789, 6081)}
+DATABASE_PORTS: Final = (*range(6641, 6649), 16642)
+_OF_OVN: Final = {"TCP": DATABASE_PORTS, "UDP": (4789, 6081)}
 """The databases, which may move to this node, and the tunnels, which the userspace datapath serves without a socket."""
 
 

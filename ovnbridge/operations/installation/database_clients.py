@@ -10,10 +10,10 @@ from typing import Final
 from ovnbridge.model import address
 from ovnbridge.model.grants import DATABASE_HOSTS
 from ovnbridge.model.names import annotation
+from ovnbridge.node.compile.host_port_rights import DATABASE_PORTS
 from ovnbridge.operations.installation import parts
 from ovnbridge.operations.installation.cluster import Cluster, Json, annotations_of, is_running, name_of
 
-PORTS: Final = (*range(6641, 6649), 16642)
 _ESTABLISHED: Final = "01"
 
 
@@ -40,7 +40,7 @@ async def without_grant(cluster: Cluster, objects: Mapping[str, list[Json]], joi
 def _connected(table: str) -> Iterator[str]:
     """Yield the clients in /proc/net/tcp. The kernel prints an address as words in little-endian order."""
     for _, local, remote, state, *_rest in map(str.split, table.splitlines()):
-        if state == _ESTABLISHED and int(local[-4:], 16) in PORTS:
+        if state == _ESTABLISHED and int(local[-4:], 16) in DATABASE_PORTS:
             words = struct.iter_unpack("4s", bytes.fromhex(remote[:-5]))
             host = ipaddress.ip_address(b"".join(word[::-1] for (word,) in words))
             yield str(getattr(host, "ipv4_mapped", None) or host)

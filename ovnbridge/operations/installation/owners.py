@@ -116,7 +116,8 @@ async def _flux_objects(cluster: Cluster, managed: list[Json]) -> list[GitOps]:
         marked = [labels for labels in map(labels_of, managed) if f"{group}/name" in labels]
         paths = sorted({f"{labels.get(f'{group}/namespace')}/{labels[f'{group}/name']}" for labels in marked})
         if paths:
-            by_path = {key_of(one): one for one in await all_of(cluster, group, f"{kind.lower()}s")}
+            existing = await all_of(cluster, group, f"{kind.lower()}s")
+            by_path = {key_of(manifest): manifest for manifest in existing}
             found += [GitOps(kind, path, by_path.get(path)) for path in paths]
     return found
 

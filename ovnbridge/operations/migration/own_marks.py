@@ -8,6 +8,7 @@ from typing import Final
 from ovnbridge.features import FEATURES
 from ovnbridge.model import inputs
 from ovnbridge.model.names import DEFAULT_ROUTE
+from ovnbridge.model.resource import NODE, SERVICE, Resource
 from ovnbridge.model.tenant_objects import OWNER_UID
 from ovnbridge.operations.installation import parts
 from ovnbridge.operations.installation.cluster import Cluster, Json, annotations_of, key_of, labels_of
@@ -15,6 +16,8 @@ from ovnbridge.operations.installation.cluster import Cluster, Json, annotations
 _OWN: Final = [entry for entry in (*inputs.ANNOTATIONS, *inputs.LABELS) if entry.name.startswith("ovnbridge.io/")]
 _SETTINGS: Final = {(entry.kind, entry.name) for entry in _OWN if entry.use is inputs.Use.INPUT}
 _WRITTEN: Final = {(entry.kind, entry.name) for entry in _OWN} - _SETTINGS
+_KINDS: Final = {entry.kind for entry in _OWN}
+_RESOURCES: Final = dict.fromkeys(kind.resource for kind in FEATURES.kinds if kind.resource.kind in _KINDS)
 NO_DEFAULT_ROUTE: Final = {DEFAULT_ROUTE: "false"}
 
 
@@ -28,10 +31,9 @@ def vpcs_without_default_route(vpcs: Iterable[Json]) -> list[Json]:
     ]
 
 
-async def _objects(cluster: Cluster) -> AsyncIterator[Json]:
+async def _objects(cluster: Cluster, resources: Iterable[Resource]) -> AsyncIterator[Json]:
     """The objects of a TenantNetwork keep their marks, so that another migration finds them."""
-    kinds = {entry.kind for entry in _OWN}
-    for resource in dict.fromkeys(kind.resource for kind in FEATURES.kinds if kind.resource.kind in kinds):
+    for resource in resources:
         for manifest in await cluster.items(resource, ""):
             if OWNER_UID not in labels_of(manifest):
                 yield manifest
@@ -40,7 +42,7 @@ async def _objects(cluster: Cluster) -> AsyncIterator[Json]:
 async def settings_in_use(cluster: Cluster) -> dict[tuple[str, str], list[str]]:
     """Return the objects that have a setting which Kube-OVN ignores, by kind and setting."""
     users: dict[tuple[str, str], list[str]] = {}
-    async for manifest in _objects(cluster):
+    async for manifest in _objects(cluster, _RESOURCES):
         for name, value in (annotations_of(manifest) | labels_of(manifest)).items():
             if (manifest["kind"], name) in _SETTINGS and {name: value} != NO_DEFAULT_ROUTE:
                 users.setdefault((manifest["kind"], name), []).append(key_of(manifest))
@@ -49,10 +51,9 @@ async def settings_in_use(cluster: Cluster) -> dict[tuple[str, str], list[str]]:
 
 async def remove(cluster: Cluster) -> None:
     """Remove what ovnbridge has written to nodes, Services and custom resources. Users' settings stay."""
-    async for manifest in _objects(cluster):
+    cleaned = [resource for resource in _RESOURCES if resource in (NODE, SERVICE) or resource.group == parts.GROUP]
+    async for manifest in _objects(cluster, cleaned):
         kind = manifest["kind"]
-        if kind not in ("Node", "Service") and not manifest["apiVersion"].startswith(parts.GROUP):
-            continue
         gone = {
             field: {
                 name: None

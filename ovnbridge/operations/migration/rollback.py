@@ -14,7 +14,7 @@ import functools
 from collections.abc import Callable
 from typing import Final
 
-from ovnbridge.model.names import FINALIZER
+from ovnbridge.model.names import FINALIZER, VERSION_MISMATCH
 from ovnbridge.model.resource import (
     CONFIG_MAP,
     CUSTOM_RESOURCE_DEFINITION,
@@ -44,7 +44,6 @@ from ovnbridge.ovn.databases import DATABASES
 _SET_BY_SERVER: Final = ("uid", "resourceVersion", "creationTimestamp", "generation", "managedFields")
 _NAT_GATEWAY_PODS: Final = "ovn.kubernetes.io/vpc-nat-gw=true"
 _SAMPLE_SECONDS: Final = 60
-_VERSION_MISMATCH: Final = "ovnbridge.io/ovn-version-mismatch"
 
 
 class Rollback:
@@ -212,7 +211,7 @@ class Rollback:
         if self._journal.kube_ovn_stopped:  # The agent has failed until now, and the kubelet delays its next start.
             await cluster.delete(*await parts.pods_of(cluster, parts.AGENT, node=node))
         await nodes.wait_for(cluster, node, parts.AGENT)
-        await cluster.connection.patch(NODE, "", node, {"metadata": {"annotations": {_VERSION_MISMATCH: None}}})
+        await cluster.connection.patch(NODE, "", node, {"metadata": {"annotations": {VERSION_MISMATCH: None}}})
 
     async def _remove_leftovers(self) -> None:
         cluster = self._cluster

@@ -6,14 +6,15 @@ from collections.abc import Iterator
 from typing import Final
 
 from ovnbridge.model import address
+from ovnbridge.model.cluster_access import EXPORTED_TO, OPEN_CIDRS
 from ovnbridge.model.evpn import EVPN
 from ovnbridge.model.grants import NETWORK_ADMIN
 from ovnbridge.model.names import annotation
 from ovnbridge.model.service import ANNOUNCED_BY
 from ovnbridge.model.submariner import REMOTE_CIDRS
-from ovnbridge.model.tenant_objects import OWNER_UID
+from ovnbridge.model.tenant_objects import OWNER, OWNER_UID
+from ovnbridge.node.compile.host_port_rights import DATABASE_PORTS, NODE_PORTS
 from ovnbridge.operations.installation.cluster import Json, annotations_of, identity, labels_of, name_of
-from ovnbridge.operations.installation.database_clients import PORTS
 from ovnbridge.operations.upgrade.running import (
     Affected,
     Change,
@@ -26,8 +27,6 @@ from ovnbridge.operations.upgrade.running import (
     pod_addresses,
 )
 
-_OPEN_CIDRS: Final = "ovnbridge.io/open-cidrs"
-_NODE_PORTS: Final = range(30000, 32768)
 _OWN_PORTS: Final = (22, 2379, 2380, 6443, 10250)
 """The usual listeners of a node: SSH, etcd, the API server and the kubelet."""
 
@@ -43,9 +42,9 @@ def _tenants_with_exits(running: Running) -> Iterator[Affected]:
         has_exit = (
             spec.get("enableExternal") or spec.get("vpcPeerings") or EVPN in annotations or name_of(vpc) in gateways
         )
-        has_endpoints = annotations.get("ovnbridge.io/owner", "").partition("/")[0] in writers
-        if OWNER_UID in labels_of(vpc) and _OPEN_CIDRS not in annotations and (has_exit or has_endpoints):
-            yield affected(vpc, annotating(vpc, _OPEN_CIDRS, "THE-CIDRS-THAT-IT-NEEDS"))
+        has_endpoints = annotations.get(OWNER, "").partition("/")[0] in writers
+        if OWNER_UID in labels_of(vpc) and OPEN_CIDRS not in annotations and (has_exit or has_endpoints):
+            yield affected(vpc, annotating(vpc, OPEN_CIDRS, "THE-CIDRS-THAT-IT-NEEDS"))
 
 
 def _announced_addresses(running: Running) -> Iterator[Affected]:
@@ -55,11 +54,7 @@ def _announced_addresses(running: Running) -> Iterator[Affected]:
 def _shared_services(running: Running) -> Iterator[Affected]:
     policies = running.all("AdminNetworkPolicy", "BaselineAdminNetworkPolicy", "ClusterNetworkPolicy")
     if any(rule["action"] == "Deny" for policy in policies for rule in policy["spec"].get("ingress") or ()):
-        yield from (
-            affected(service)
-            for service in running.all("Service")
-            if "ovnbridge.io/namespaces" in annotations_of(service)
-        )
+        yield from (affected(service) for service in running.all("Service") if EXPORTED_TO in annotations_of(service))
 
 
 def _private_source_ranges(running: Running) -> Iterator[Affected]:
@@ -101,7 +96,7 @@ def _endpoints_of_others(running: Running) -> Iterator[Affected]:
 def _reserved_host_ports(running: Running) -> Iterator[Affected]:
     for pod in running.custom_pods:
         for port in host_ports(pod):
-            is_reserved = any(port["hostPort"] in numbers for numbers in (_NODE_PORTS, PORTS, _OWN_PORTS))
+            is_reserved = any(port["hostPort"] in numbers for numbers in (NODE_PORTS, DATABASE_PORTS, _OWN_PORTS))
             own = ("", "0.0.0.0", "::", *running.node_addresses(pod["spec"].get("nodeName", "")))
             if port.get("hostIP", "") not in own:
                 yield affected(pod)
