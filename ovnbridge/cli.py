@@ -2,33 +2,22 @@
 
 Roles come from the entry-point group `ovnbridge.roles`; a comma-separated list of them shares one event loop. Commands,
 including the lab's, come from the group `ovnbridge.commands`. The container image omits the lab.
+
+Importing a role or a command takes up to a second, so this module imports only the chosen one.
 """
 
 from __future__ import annotations
 
 import argparse
-import asyncio
-import contextlib
 import functools
-import logging
-import os
-import signal
 import sys
 from collections.abc import Sequence
 from importlib.metadata import EntryPoint, entry_points
 from importlib.util import find_spec
 
 from ovnbridge import __version__
-from ovnbridge.observe.log import configure, logger
-from ovnbridge.roles import Role, Shared
-from ovnbridge.settings import KLOG_FLAGS, Flag, comma_list, parse, with_unsupported, without_effect
-
-log = logger(__name__)
-
-_END_SECONDS = 4.0
-"""The seconds that roles get to stop. Including the release of the leader-election Lease, shutdown must take less than
-the Lease's duration.
-"""
+from ovnbridge.former import former_names
+from ovnbridge.summaries import BY_ENTRY_POINT
 
 _NO_LAB = (
     "ovnbridge: this build does not include the lab (the container image leaves it out). "
@@ -43,14 +32,16 @@ def main(argv: Sequence[str] | None = None) -> int:
     for point in entry_points(group="ovnbridge.features"):
         point.load()
     names, rest = _role_names(arguments)
-    if names:
-        return _run_roles(names, rest)
+    if names.strip(", "):
+        from ovnbridge.roles import process
+
+        return process.run_named(names, rest)
     parser = argparse.ArgumentParser(
         prog="ovnbridge",
         description="Joins Kubernetes to OVN. Run roles with --role=controller,cni,…; or one of the commands.",
     )
     parser.add_argument("--version", action="version", version=f"ovnbridge {__version__}")
-    role_names = ", ".join(sorted(_roles()))
+    role_names = ", ".join(sorted(entry_points(group="ovnbridge.roles").names))
     parser.add_argument("--role", metavar="NAME[,NAME…]", help=f"roles to run: {role_names}")
     commands = parser.add_subparsers(dest="command", metavar="COMMAND")
     points = {point.name: point for point in entry_points(group="ovnbridge.commands")}
@@ -60,8 +51,9 @@ def main(argv: Sequence[str] | None = None) -> int:
             print(_NO_LAB, file=sys.stderr)
             return 2
     _add_completion(commands, parser)
+    chosen = next((argument for argument in arguments if not argument.startswith("-")), "")
     for name in sorted(points):
-        points[name].load()(commands)
+        _add_commands(commands, points[name], chosen)
     values, rest = parser.parse_known_args(arguments)
     if rest and not getattr(values, "takes_rest", False):
         parser.error(f"unrecognized arguments: {' '.join(rest)}")
@@ -72,96 +64,27 @@ def main(argv: Sequence[str] | None = None) -> int:
     return int(values.run(values))
 
 
-def _role_names(arguments: list[str]) -> tuple[tuple[str, ...], list[str]]:
+def _add_commands(
+    commands: argparse._SubParsersAction[argparse.ArgumentParser], point: EntryPoint, chosen: str
+) -> None:
+    """Add an entry point's commands. Only their summaries are added if the user has chosen another command."""
+    summaries = BY_ENTRY_POINT.get(point.name)
+    if summaries is None or chosen in (*summaries, "completion"):
+        point.load()(commands)
+        return
+    for name, summary in summaries.items():
+        commands.add_parser(name, help=summary)
+
+
+def _role_names(arguments: list[str]) -> tuple[str, list[str]]:
     for at, argument in enumerate(arguments):
         if argument.startswith("--role="):
-            return comma_list(argument.removeprefix("--role=")), arguments[:at] + arguments[at + 1 :]
+            return argument.removeprefix("--role="), arguments[:at] + arguments[at + 1 :]
         if argument == "--role" and at + 1 < len(arguments):
-            return comma_list(arguments[at + 1]), arguments[:at] + arguments[at + 2 :]
+            return arguments[at + 1], arguments[:at] + arguments[at + 2 :]
         if not argument.startswith("-"):
             break
-    return (), arguments
-
-
-def _roles() -> dict[str, EntryPoint]:
-    return {point.name: point for point in entry_points(group="ovnbridge.roles")}
-
-
-COMMON_FLAGS = (Flag("kubeconfig", "", "path of a kubeconfig file; in-cluster configuration when empty"), *KLOG_FLAGS)
-
-
-def _run_roles(names: tuple[str, ...], arguments: list[str]) -> int:
-    """Run roles in one event loop. An argument is unknown only if no role reads it."""
-    known = _roles()
-    unknown = [name for name in names if name not in known]
-    if unknown:
-        complaint = f"unknown role {', '.join(unknown)}; known: {', '.join(sorted(known))}"
-        print(f"ovnbridge: {complaint}", file=sys.stderr)
-        return 2
-    roles: list[Role] = [known[name].load() for name in names]
-    settings: dict[str, argparse.Namespace] = {}
-    unread: set[str] | None = None
-    flags = {role.name: with_unsupported(role.name, (*COMMON_FLAGS, *role.flags)) for role in roles}
-    for role in roles:
-        settings[role.name], rest = parse(flags[role.name], arguments, prog=f"ovnbridge --role={role.name}")
-        unread = set(rest) if unread is None else unread & set(rest)
-    if unread:
-        print(f"ovnbridge: unknown arguments: {' '.join(sorted(unread))}", file=sys.stderr)
-        return 2
-    problems = dict.fromkeys(problem for role in roles for problem in role.problems(settings[role.name]))
-    for problem in problems:
-        print(f"ovnbridge: {problem}", file=sys.stderr)
-    if problems:
-        return 2
-    first = settings[roles[0].name]
-    configure(verbosity=first.v, json=first.log_format == "json")
-    for name, text in without_effect((name, flags[name], settings[name]) for name in flags).items():
-        log.warning("flag is not supported", flag=f"--{name}", detail=text)
-    return asyncio.run(run_roles(roles, settings, first.kubeconfig))
-
-
-async def run_roles(roles: Sequence[Role], settings: dict[str, argparse.Namespace], kubeconfig: str) -> int:
-    """Run all roles until a signal ends the process or one of them fails."""
-    shared = Shared(kubeconfig=kubeconfig)
-    tasks = [asyncio.create_task(role.run(settings[role.name], shared), name=role.name) for role in roles]
-    stop = asyncio.get_running_loop().create_future()
-
-    def on_signal(signum: int) -> None:
-        if not stop.done():
-            stop.set_result(signum)
-
-    for signum in (signal.SIGTERM, signal.SIGINT):
-        asyncio.get_running_loop().add_signal_handler(signum, on_signal, signum)
-    await asyncio.wait([*tasks, stop], return_when=asyncio.FIRST_COMPLETED)
-    status = 0
-    for task in tasks:
-        if task.done() and not task.cancelled():
-            error = task.exception()
-            if error is not None:
-                expected = _expected(error)
-                if not getattr(expected, "reported", False):  # a job has printed its own results
-                    about = {"error": repr(expected or error), "exc_info": None if expected else error}
-                    log.error("role ended", role=task.get_name(), **about)
-                status = max(status, getattr(expected, "exit_status", 1))
-    for task in tasks:
-        task.cancel()
-    _, hanging = await asyncio.wait(tasks, timeout=_END_SECONDS)
-    if hanging:
-        log.error("roles did not stop in time", roles=",".join(sorted(t.get_name() for t in hanging)))
-        logging.shutdown()
-        os._exit(status or 1)
-    with contextlib.suppress(TimeoutError):
-        async with asyncio.timeout(_END_SECONDS):
-            await shared.close()
-    log.info("ended", status=status)
-    return status
-
-
-def _expected(error: BaseException) -> BaseException | None:
-    """Return the first exception with an `exit_status` in an error or exception group, or None."""
-    if isinstance(error, BaseExceptionGroup):
-        return next(filter(None, map(_expected, error.exceptions)), None)
-    return error if hasattr(error, "exit_status") else None
+    return "", arguments
 
 
 def _add_completion(
@@ -178,3 +101,6 @@ def _print_completion(root: argparse.ArgumentParser, values: argparse.Namespace)
 
     print(shtab.complete(root, values.shell))
     return 0
+
+
+former_names(__name__, **{name: f"ovnbridge.roles.process:{name}" for name in ("COMMON_FLAGS", "log", "run_roles")})

@@ -22,8 +22,8 @@ os.environ.pop("OVN_TLS_DIR", None)  # it changes the defaults of flags
 
 from generate_metrics import metrics  # noqa: E402
 
-from ovnbridge.cli import COMMON_FLAGS  # noqa: E402
 from ovnbridge.operations.upgrade.command import CHANGES  # noqa: E402
+from ovnbridge.roles.process import COMMON_FLAGS  # noqa: E402
 from ovnbridge.settings import Flag, duration, with_unsupported  # noqa: E402
 
 CHART = ROOT / "charts" / "ovnbridge"

@@ -252,7 +252,7 @@ def flag_entries(root: Path) -> Iterator[str]:
         mock.patch.object(argparse.ArgumentParser, "parse_known_args", autospec=True, side_effect=SystemExit) as parse,
         contextlib.suppress(SystemExit),
     ):
-        cli.main([])
+        cli.main(["completion"])  # It needs all commands.
     yield from command_entries(parse.call_args.args[0], "ovnbridge")
     points = tomllib.loads((root / "pyproject.toml").read_text())["project"]["entry-points"]
     for group, targets in points.items():

@@ -16,6 +16,7 @@ from typing import TYPE_CHECKING, Any
 
 from ovnbridge import output
 from ovnbridge.shell import INTERRUPTED
+from ovnbridge.summaries import SUMMARIES
 from ovnbridge_lab.arguments import Parser
 
 if TYPE_CHECKING:
@@ -26,7 +27,7 @@ _DEFAULT_NAME = "lab"
 
 def add_commands(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Add `lab` and its commands. Each sets `run`, which takes the parsed arguments and returns the exit status."""
-    lab = subparsers.add_parser("lab", help="run a test cluster on this host, in network namespaces")
+    lab = subparsers.add_parser("lab", help=SUMMARIES["lab"])
     lab.set_defaults(run=lambda _: _usage(lab))
     commands = lab.add_subparsers(dest="lab_command", metavar="COMMAND", parser_class=Parser)
 

@@ -19,6 +19,7 @@ from ovnbridge.operations.sources import archive
 from ovnbridge.operations.sources.files import FLAGS_TOO, InputError
 from ovnbridge.output import FAILED, remark
 from ovnbridge.shell import INTERRUPTED
+from ovnbridge.summaries import SUMMARIES
 
 PORT: Final = 10668
 
@@ -27,7 +28,7 @@ def add_commands(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]
     """Add `console`."""
     parser = subparsers.add_parser(
         "console",
-        help="serve the read-only web console on this machine, for a cluster or a sysdump",
+        help=SUMMARIES["console"],
         description=FLAGS_TOO,
     )
     loading.add_options(parser, with_output=False)

@@ -42,6 +42,7 @@ from ovnbridge.output import FAILED, NEGATIVE, Command, Result, Stream, remark
 from ovnbridge.ovn.remotes import northbound_remotes, southbound_remotes, tls_files
 from ovnbridge.roles.controller_flags import compile_options
 from ovnbridge.shell import INTERRUPTED
+from ovnbridge.summaries import SUMMARIES
 
 _RETRY_SECONDS = 2.0
 _CLUSTER_POLICIES = ("AdminNetworkPolicy", "BaselineAdminNetworkPolicy", "ClusterNetworkPolicy")
@@ -51,7 +52,7 @@ def add_commands(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]
     """Add all commands of this package."""
     plan = subparsers.add_parser(
         "plan",
-        help="show pending changes of the controller, or with --node of an agent; exit status 2 if there are any",
+        help=SUMMARIES["plan"],
         description=FLAGS_TOO,
     )
     loading.add_options(plan)
@@ -59,7 +60,7 @@ def add_commands(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]
     plan.set_defaults(run=_runner(_plan))
     explain = subparsers.add_parser(
         "explain",
-        help="show why a row exists (TABLE NAME), or the rows that an object produces (KIND [NAMESPACE/]NAME)",
+        help=SUMMARIES["explain"],
         description=FLAGS_TOO,
     )
     explain.add_argument("what", metavar="TABLE|KIND")
@@ -71,7 +72,7 @@ def add_commands(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]
     explain.set_defaults(run=_runner(_explain))
     health = subparsers.add_parser(
         "status",
-        help="summarise component health and free addresses; exit status 2 if anything needs attention",
+        help=SUMMARIES["status"],
     )
     loading.add_options(health)
     health.add_argument(
@@ -81,7 +82,7 @@ def add_commands(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]
     health.set_defaults(run=_runner(_status))
     path = subparsers.add_parser(
         "trace",
-        help="trace a packet hop by hop; exit status 2 if it is not delivered",
+        help=SUMMARIES["trace"],
         description=FLAGS_TOO,
     )
     trace_command.add_arguments(path)

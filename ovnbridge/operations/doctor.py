@@ -48,6 +48,7 @@ from ovnbridge.ovn.remotes import northbound_remotes, southbound_remotes, tls_fi
 from ovnbridge.ovsdb.client import Database
 from ovnbridge.ovsdb.transport import TlsFiles
 from ovnbridge.roles.controller_flags import compile_options
+from ovnbridge.summaries import SUMMARIES
 
 _SEVERITIES: Final = ("error", "warning", "note")
 _CONTROLLER_PORT: Final = 10660
@@ -74,7 +75,7 @@ def add_command(
     """Add `doctor`. `read` loads the controller's state, with the given SB columns, from the inputs of `add_inputs`."""
     parser = subparsers.add_parser(
         "doctor",
-        help="report inconsistencies and how to fix them; exit status 2 if there are errors or warnings",
+        help=SUMMARIES["doctor"],
         description=FLAGS_TOO,
     )
     add_inputs(parser)

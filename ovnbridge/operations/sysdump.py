@@ -37,6 +37,7 @@ from ovnbridge.operations.sources.live import open_connection
 from ovnbridge.operations.status import PARTS
 from ovnbridge.output import Result, Runner, add_option, remark
 from ovnbridge.ovsdb.transport import TlsFiles
+from ovnbridge.summaries import SUMMARIES
 
 _PAGE: Final = 500
 _SECONDS: Final = 120.0
@@ -72,7 +73,7 @@ def add_command(
     """Add `sysdump`."""
     parser = subparsers.add_parser(
         "sysdump",
-        help="write an archive for a bug report: objects without secrets, databases, logs, status, flows",
+        help=SUMMARIES["sysdump"],
         description=FLAGS_TOO,
     )
     parser.add_argument(

@@ -41,6 +41,7 @@ from ovnbridge.operations.installation.cluster import FAILURES, Cluster, Json
 from ovnbridge.operations.installation.hand_over import HandOver
 from ovnbridge.operations.installation.parts import Installation
 from ovnbridge.output import FAILED, Result, add_option, show
+from ovnbridge.summaries import SUMMARIES
 
 _OWN: Final = ((SERVICE_ACCOUNT, CLEANER), (parts.CLUSTER_BINDING, CLEANER))
 """The identity under which manifests/uninstall.yaml runs this command."""
@@ -175,7 +176,7 @@ def add_command(subparsers: argparse._SubParsersAction[argparse.ArgumentParser])
     """Add `uninstall`."""
     parser = subparsers.add_parser(
         "uninstall",
-        help="remove ovnbridge or Kube-OVN from a cluster",
+        help=SUMMARIES["uninstall"],
         description="Removes workloads, subnets and addresses, and everything that the network has left on the nodes.",
     )
     parser.add_argument("--yes", action="store_true", help="confirm the removal; required")

@@ -18,11 +18,12 @@ from ovnbridge.ovn.databases import DATABASES, IC_DATABASES
 from ovnbridge.ovn.dpdk.switch import DpdkSwitch
 from ovnbridge.ovn.ic_server import SharedDatabaseServer
 from ovnbridge.ovn.tools import ToolError
+from ovnbridge.summaries import SUMMARIES
 
 
 def add_commands(commands: Any) -> None:
     """Add `ovn` to ovnbridge's commands."""
-    about = "run OVN's databases and daemons; inspect, back up and recover them"
+    about = SUMMARIES["ovn"]
     _fill(commands.add_parser("ovn", help=about, description=about))
 
 

@@ -78,7 +78,7 @@ class ForkedProcess:
 
 def _serve() -> None:
     from ovnbridge import cli
-    from ovnbridge.roles import controller
+    from ovnbridge.roles import controller, process  # noqa: F401 - each fork would import it
 
     assert controller.role.name == "controller"
     gc.freeze()

@@ -17,12 +17,13 @@ import aiohttp
 import pytest
 from ovnbridge_lab.api import ApiServer
 
-from ovnbridge.cli import main, run_roles
+from ovnbridge.cli import main
 from ovnbridge.controller.self_check import SelfChecks
 from ovnbridge.observe.http import HealthServer, _local
 from ovnbridge.ovn.remotes import northbound_remotes, southbound_remotes, tls_files
 from ovnbridge.roles.controller import Controller, LeadershipLost
 from ovnbridge.roles.controller_flags import FLAGS
+from ovnbridge.roles.process import run_roles
 from ovnbridge.settings import parse
 from tests.faults.fork_server import ROOT
 from tests.faults.harness import Harness

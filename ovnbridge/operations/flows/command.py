@@ -27,6 +27,7 @@ from ovnbridge.operations.flows.source import (
 from ovnbridge.operations.flows.text import flow_line, is_today, shortcomings
 from ovnbridge.operations.sources.files import FLAGS_TOO, InputError
 from ovnbridge.output import Runner, Stream, remark
+from ovnbridge.summaries import SUMMARIES
 
 _POLL_SECONDS: Final = 0.5
 _NO_MATCH: Final = "no flow matches"
@@ -36,7 +37,7 @@ def add_command(subparsers: argparse._SubParsersAction[argparse.ArgumentParser],
     """Add `flows`."""
     parser = subparsers.add_parser(
         "flows",
-        help="show recent connections and drops, each with the policy that decided it",
+        help=SUMMARIES["flows"],
         description=f"--output json prints one flow on each line. {FLAGS_TOO}",
         allow_abbrev=False,
     )

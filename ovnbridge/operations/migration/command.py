@@ -27,6 +27,7 @@ from ovnbridge.operations.migration.traffic_report import TrafficReport, report_
 from ovnbridge.operations.sources.files import InputError
 from ovnbridge.operations.sources.live import open_connection
 from ovnbridge.output import NEGATIVE, Result, Runner
+from ovnbridge.summaries import SUMMARIES
 
 _MAX_CHANGES: Final = 20
 _CHANGES: Final = "connections.txt"
@@ -53,7 +54,7 @@ class Outcome(msgspec.Struct, frozen=True):
 
 def add_command(subparsers: argparse._SubParsersAction[argparse.ArgumentParser], runner: Runner) -> None:
     """Add `migrate` with its three actions."""
-    parser = subparsers.add_parser("migrate", help="replace a running Kube-OVN with ovnbridge, or restore it")
+    parser = subparsers.add_parser("migrate", help=SUMMARIES["migrate"])
     actions = parser.add_subparsers(dest="action", metavar="ACTION", required=True)
     checking = actions.add_parser("check", help="say what blocks a migration, and change nothing; exit status 2 if any")
     starting = actions.add_parser("start", help="save Kube-OVN, and hand the cluster over; run it again to continue")

@@ -37,6 +37,7 @@ from ovnbridge.operations.policy.suggestion import Suggestion, parse_cidrs
 from ovnbridge.operations.sources import manifests
 from ovnbridge.operations.sources.files import InputError, Json, read_manifests
 from ovnbridge.output import NEGATIVE, Result, Runner, remark
+from ovnbridge.summaries import SUMMARIES
 
 State: TypeAlias = Callable[[argparse.Namespace], Coroutine[Any, Any, ControllerState]]
 Flow: TypeAlias = tuple[str, str, str]
@@ -70,9 +71,7 @@ def add_command(
     compiled: State,
 ) -> None:
     """Add `policy check`, `policy matrix`, `policy diff` and `policy suggest`."""
-    parser = subparsers.add_parser(
-        "policy", help="show which connections the policies allow, and the rule that decides"
-    )
+    parser = subparsers.add_parser("policy", help=SUMMARIES["policy"])
     commands = parser.add_subparsers(dest="policy_command", metavar="COMMAND", required=True)
     single = commands.add_parser("check", help="check one connection; exit status 2 if it is denied")
     single.add_argument("source", metavar="FROM", help="[namespace/]pod or workload, node or address")

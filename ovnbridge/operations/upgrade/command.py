@@ -26,6 +26,7 @@ from ovnbridge.operations.upgrade import from_0_3, from_0_4
 from ovnbridge.operations.upgrade.running import Affected, Running
 from ovnbridge.output import NEGATIVE, Result, Runner
 from ovnbridge.ovsdb.log import read_log
+from ovnbridge.summaries import SUMMARIES
 
 CHANGES: Final = {"0.3.0": from_0_3.CHANGES, "0.4.0": from_0_4.CHANGES}
 """By the last release that lacks them."""
@@ -68,7 +69,7 @@ class Verdict(msgspec.Struct, frozen=True):
 
 def add_command(subparsers: argparse._SubParsersAction[argparse.ArgumentParser], runner: Runner) -> None:
     """Add `upgrade check`."""
-    parser = subparsers.add_parser("upgrade", help="prepare an upgrade to this release")
+    parser = subparsers.add_parser("upgrade", help=SUMMARIES["upgrade"])
     actions = parser.add_subparsers(dest="action", metavar="ACTION", required=True)
     action = actions.add_parser(
         "check", help="name what will behave differently, and change nothing; exit status 2 if any"

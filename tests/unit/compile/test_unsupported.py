@@ -22,6 +22,7 @@ from ovnbridge.model.crd.core import Affinity, LabelSelector, Toleration
 from ovnbridge.model.crd.kinds import KINDS
 from ovnbridge.model.evpn import EVPN
 from ovnbridge.model.unsupported import SETTINGS, Setting
+from ovnbridge.roles import process
 from tests.support import egress, fields
 from tests.support.cluster import Cluster, Json, ip, key_of, merged, pod, settled, subnet, vpc
 from tests.support.fields import BASE, BFD, S2, U2O, VIP, made
@@ -193,9 +194,9 @@ def warned_at_start(monkeypatch: pytest.MonkeyPatch, *arguments: str) -> list[st
     async def serve(*_: Any) -> int:
         return 0
 
-    monkeypatch.setattr(cli, "run_roles", serve)
-    monkeypatch.setattr(cli, "configure", lambda **_: None)
-    monkeypatch.setattr(cli, "log", SimpleNamespace(warning=lambda _, flag, detail: found.append(flag)))
+    monkeypatch.setattr(process, "run_roles", serve)
+    monkeypatch.setattr(process, "configure", lambda **_: None)
+    monkeypatch.setattr(process, "log", SimpleNamespace(warning=lambda _, flag, detail: found.append(flag)))
     for role in ROLES.values():
         monkeypatch.setattr(role, "problems", lambda _: ())
     assert cli.main(arguments) == 0
