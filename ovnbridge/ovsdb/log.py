@@ -29,6 +29,14 @@ def read_log(data: bytes) -> tuple[dict[str, Any], WireTables]:
     return _replayed(iter([(schema, None), *((None, record) for record in records)]))
 
 
+def first_schema(backup: bytes) -> dict[str, Any]:
+    """Return the schema of a backup without reading its rows. Raises ValueError."""
+    schema = next(_records(backup, STANDALONE), None)
+    if not isinstance(schema, dict):
+        raise ValueError("not an OVSDB database file")
+    return schema
+
+
 def standalone_record(content: Mapping[str, Any]) -> bytes:
     """Return a schema or a transaction as a record of a standalone file."""
     text = msgspec.json.encode(content) + b"\n"

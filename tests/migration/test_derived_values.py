@@ -143,11 +143,18 @@ def test_each_setting_of_a_pod_arrives_or_is_named(chart, installation):
     template["metadata"]["annotations"] = {"example.com/team": "network"}
     template["spec"] |= {"tolerations": [toleration], "hostAliases": [{}], "priorityClassName": "mine"}
     template["spec"]["containers"].append({"name": "logs"})
+    template["spec"]["containers"][0] |= {"livenessProbe": {"timeoutSeconds": 99}, "securityContext": {"procMount": ""}}
     new = render(chart, installation).find("kube-ovn-controller", "Deployment")["spec"]["template"]
     assert new["metadata"]["annotations"]["example.com/team"] == "network"
     assert proxy in new["spec"]["containers"][0]["env"]
     assert toleration in new["spec"]["tolerations"]
-    assert set(pod_settings.lost(workload)) - before == {"hostAliases", "priorityClassName", "container logs"}
+    assert set(pod_settings.lost(workload)) - before == {
+        "hostAliases",
+        "priorityClassName",
+        "container logs",
+        "livenessProbe.timeoutSeconds",
+        "securityContext.procMount",
+    }
 
 
 def test_acl_sampling_becomes_flow_records(chart, installation):

@@ -16,7 +16,7 @@ from ovnbridge.operations.installation import databases, own_options
 from ovnbridge.operations.installation.cluster import Cluster
 from ovnbridge.operations.installation.wire_rows import entries
 from ovnbridge.operations.migration.rehearsal import rollback_changes
-from ovnbridge.ovsdb.log import read_log, standalone_record
+from ovnbridge.ovsdb.log import first_schema, read_log, standalone_record
 from tests.support import kube_ovn, ovsdb
 from tests.support.chart import ROOT
 from tests.support.crds import crd_stream
@@ -130,3 +130,23 @@ async def test_the_rows_of_each_example_convert(api, tmp_path, group):
         stack.callback(controller.kill)
         await until(is_written, "the controller's rows", 90)
         assert_fits_each_release((sockets / "nb.db").read_bytes(), tmp_path)
+        await asyncio.to_thread(assert_southbound_fits_each_release, servers["nb"], sockets)
+
+
+def assert_southbound_fits_each_release(northbound, directory):
+    """In a rollback, the older ovn-northd replaces the logical flows before the conversion."""
+    file = directory / "new-sb.db"
+    subprocess.check_call(["ovsdb-tool", "create", file, str(kube_ovn.NB_SCHEMA).replace("ovn-nb", "ovn-sb")])
+    with ExitStack() as stack:
+        southbound = ovsdb.Server(directory, file, "new-sb")
+        southbound.start()
+        stack.callback(southbound.kill)
+        remotes = (f"--ovnnb-db={northbound.remote}", f"--ovnsb-db={southbound.remote}")
+        northd = stack.enter_context(ovsdb.spawn("ovn-northd", f"--unixctl={directory}/northd.ctl", *remotes))
+        stack.callback(northd.kill)
+        ovsdb.nbctl(northbound, "--wait=sb", "sync")
+    without_flows = ["OVN_Southbound", {"op": "delete", "table": "Logical_Flow", "where": []}]
+    subprocess.check_call(["ovsdb-tool", "transact", file, json.dumps(without_flows)])
+    oldest = json.loads(gzip.decompress((kube_ovn.RECORDED_1_14 / "sb-23.03.ovsschema.gz").read_bytes()))
+    for schema in (oldest, *(first_schema(kube_ovn.recorded_southbound(release)) for release in RELEASES[1:])):
+        assert read_log(kube_ovn.converted(file.read_bytes(), schema))[1]["Port_Binding"]

@@ -74,6 +74,8 @@ def described_objects(version="1.17.0", namespace="kube-system"):
     for one in objects:
         if not one["kind"].startswith("Cluster"):
             one["metadata"]["namespace"] = namespace
+        if one["kind"] in ("Deployment", "DaemonSet"):  # Each of Kube-OVN's installers sets a limit.
+            one["spec"]["template"]["spec"]["containers"][0]["resources"] = {"limits": {"memory": "200Mi"}}
     older = [one for name, one in _definitions().items() if not name.startswith("router-lb-rules")]
     return [*copy.deepcopy(older), *objects]
 

@@ -235,7 +235,7 @@ async def _plan(cluster: Cluster, found: Survey, flags: list[str]) -> None:
     verdict.differences += differences.of_dry_run(state, run)
     verdict.differences += differences.of_obstacles(one for one in unsupported if one.kind != "ConfigMap")
     verdict.differences += differences.of_objects(objects, parts.minor_of(verdict.version))
-    verdict.blockers += differences.blockers(objects)
+    verdict.blockers += differences.blockers(objects, parts.minor_of(verdict.version))
     verdict.blockers += await unknown_fields.blockers(cluster, found.installation, objects)
     found.announcements += differences.announcements(objects)
     hosts, grant = await database_clients.without_grant(cluster, objects, found.values["networking"]["NODE_SUBNET"])

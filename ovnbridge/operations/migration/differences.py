@@ -12,10 +12,11 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from ovnbridge.compile.services import health_checks
 from ovnbridge.controller import ControllerState
 from ovnbridge.engine.diff import Delete, Insert, Update
 from ovnbridge.engine.items import Event
-from ovnbridge.model.names import ROUTED_FROM_NODES, abridged, annotation
+from ovnbridge.model.names import DEFAULT_ROUTE, ROUTED_FROM_NODES, abridged, annotation
 from ovnbridge.model.unsupported import REASON
 from ovnbridge.operations.dry_run import DryRun
 from ovnbridge.operations.formatting import key_text
@@ -108,23 +109,10 @@ _RULES: Final = (
         "To keep this subnet's, set router in dhcpV4Options",
     ),
     _Rule(
-        "Vpc",
-        lambda spec, vpc: spec.get("enableExternal") and spec.get("enableBfd") and not _is_default_vpc(vpc),
-        "default routes replace its routes with BFD, so all its subnets reach the external gateway",
-        "To prevent that, add policyRoutes that drop",
-    ),
-    _Rule(
         "IPPool",
         lambda spec, _: spec.get("namespaces"),
         "as since Kube-OVN 1.15, the pods of its namespaces wait when it is full",
         "Check its size",
-        until_minor=14,
-    ),
-    _Rule(
-        "SwitchLBRule",
-        lambda spec, _: spec.get("endpoints"),
-        "as since Kube-OVN 1.15, OVN checks the health of its endpoints",
-        "Let the checks reach them",
         until_minor=14,
     ),
     _Rule(
@@ -162,11 +150,46 @@ _RULES: Final = (
 )
 
 
+def _gets_unrequested_routes(spec: Json, vpc: Json) -> bool:
+    has_bfd_routes = spec.get("enableExternal") and spec.get("enableBfd") and not _is_default_vpc(vpc)
+    return bool(has_bfd_routes) and DEFAULT_ROUTE not in annotations_of(vpc)
+
+
+def _is_full_pool(spec: Json, pool: Json) -> bool:
+    status = pool.get("status") or {}
+    families = [family for family in ("v4", "v6") if status.get(f"{family}UsingIPs")]
+    return bool(spec.get("namespaces")) and not all(status.get(f"{family}AvailableIPs") for family in families)
+
+
+_BLOCKING_RULES: Final = (
+    _Rule(
+        "Vpc",
+        _gets_unrequested_routes,
+        "default routes would replace its routes with BFD, so all its subnets would reach the external gateway",
+        f"Annotate it with {DEFAULT_ROUTE}=true, and add policyRoutes that drop what must not leave",
+    ),
+    _Rule(
+        "IPPool",
+        _is_full_pool,
+        "it is full, and as since Kube-OVN 1.15, new pods of its namespaces would wait",
+        "Add addresses to it",
+        until_minor=14,
+    ),
+    _Rule(
+        "SwitchLBRule",
+        lambda spec, rule: spec.get("endpoints") and health_checks.NOTE not in annotations_of(rule),
+        "as since Kube-OVN 1.15, OVN would check the health of its endpoints",
+        f"Annotate it with {health_checks.NOTE}=false, or with true to accept that",
+        until_minor=14,
+    ),
+)
+
+
 def _affected(rule: _Rule, objects: Mapping[str, list[Json]]) -> list[Json]:
     return [manifest for manifest in objects.get(rule.kind, ()) if rule.applies(manifest.get("spec") or {}, manifest)]
 
 
-def blockers(objects: Mapping[str, list[Json]]) -> Iterator[str]:
+def blockers(objects: Mapping[str, list[Json]], minor: int = NEWEST_MINOR) -> Iterator[str]:
     """Yield the objects with which a migration would open or cut connections, and which the operator can correct."""
     policies = [policy for policy in objects["NetworkPolicy"] if _has_unlisted_direction(policy["spec"], policy)]
     if policies:
@@ -176,6 +199,14 @@ def blockers(objects: Mapping[str, list[Json]]) -> Iterator[str]:
     if pods:
         names = abridged(list(map(key_of, pods)))
         yield f"Pod {names} has an internal port, which Kube-OVN 1.15 removed. Recreate it with a veth pair."
+    yield from map(str, _by_rules(_BLOCKING_RULES, objects, minor))
+
+
+def _by_rules(rules: Iterable[_Rule], objects: Mapping[str, list[Json]], minor: int) -> Iterator[Difference]:
+    for rule in rules:
+        affected = _affected(rule, objects)
+        if affected and minor <= rule.until_minor:
+            yield Difference(rule.kind, tuple(map(key_of, affected)), rule.effect, rule.advice)
 
 
 def announcements(objects: Mapping[str, list[Json]]) -> Iterator[Announcement]:
@@ -193,10 +224,7 @@ def announcements(objects: Mapping[str, list[Json]]) -> Iterator[Announcement]:
 
 def of_objects(objects: Mapping[str, list[Json]], minor: int = NEWEST_MINOR) -> Iterator[Difference]:
     """Yield the differences that follow from fields. `objects` has the cluster's objects by kind."""
-    for rule in _RULES:
-        affected = _affected(rule, objects)
-        if affected and minor <= rule.until_minor:
-            yield Difference(rule.kind, tuple(map(key_of, affected)), rule.effect, rule.advice)
+    yield from _by_rules(_RULES, objects, minor)
     custom = {key_of(vpc) for vpc in objects.get("Vpc", ()) if not _is_default_vpc(vpc)}
     served = [one for one in objects.get("Service", ()) if one["spec"].get("clusterIP") != "None"]
     if services := [one for one in served if annotations_of(one).get(annotation("vpc")) in custom]:

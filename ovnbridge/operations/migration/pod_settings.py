@@ -35,6 +35,7 @@ _USUAL_NAMES: Final = {
         serviceAccountName terminationGracePeriodSeconds tolerations volumes""",
     "container": """args command env image imagePullPolicy livenessProbe name ports readinessProbe resources
         securityContext startupProbe terminationMessagePath terminationMessagePolicy volumeMounts""",
+    "securityContext": "allowPrivilegeEscalation capabilities privileged runAsGroup runAsUser seccompProfile",
     "initContainers": "hostpath-init install-cni",
     "nodeSelector": "kubernetes.io/os kube-ovn/role",
     "volumes": """cni-bin cni-conf cruntime host-config-openvswitch host-config-ovn host-dbus host-log-ovn host-log-ovs
@@ -53,6 +54,12 @@ _USUAL_VALUES: Final = {
     "priorityClassName": ("system-cluster-critical", "system-node-critical"),
     "schedulerName": ("default-scheduler",),
     "terminationGracePeriodSeconds": (30,),
+}
+_MOST_PATIENT_PROBE: Final = {
+    "initialDelaySeconds": 300,
+    "timeoutSeconds": 45,
+    "periodSeconds": 30,
+    "failureThreshold": 10,
 }
 
 
@@ -107,9 +114,20 @@ def lost(workload: Json) -> Iterator[str]:
         if added := [entry["name"] for entry in pod.get(field) or () if entry["name"] not in _USUAL[field]]:
             yield f"{field} ({', '.join(added)})"
     yield from sorted(first.get("resources", {}).get("limits", {}).keys() - {"cpu", "memory", "ephemeral-storage"})
+    yield from _lost_of_container(pod, first)
     if name_of(workload) not in _SECTIONS:
         yield from _additions(workload)
     if name_of(workload) not in (parts.CENTRAL[0][1], parts.MONITOR[1], parts.SPEAKER[1]):  # `values` places these.
         yield from (f"nodeSelector {key}" for key in pod.get("nodeSelector") or () if key not in _USUAL["nodeSelector"])
         if "requiredDuringSchedulingIgnoredDuringExecution" in pod.get("affinity", {}).get("nodeAffinity", {}):
             yield "nodeAffinity"
+
+
+def _lost_of_container(pod: Json, container: Json) -> Iterator[str]:
+    security = {**(pod.get("securityContext") or {}), **(container.get("securityContext") or {})}
+    yield from (f"securityContext.{field}" for field in sorted(security.keys() - _USUAL["securityContext"]))
+    for name in ("startupProbe", "livenessProbe", "readinessProbe"):
+        probe = container.get(name) or {}
+        yield from (f"{name}.{field}" for field, most in _MOST_PATIENT_PROBE.items() if probe.get(field, 0) > most)
+    if not pod.get("hostNetwork"):
+        yield from (f"hostPort {port['hostPort']}" for port in container.get("ports") or () if "hostPort" in port)

@@ -9,7 +9,7 @@ from typing import Final
 
 from ovnbridge.operations.installation import databases, older_schema, rows
 from ovnbridge.operations.installation.cluster import Cluster, Json
-from ovnbridge.ovsdb.log import WireTables, read_log
+from ovnbridge.ovsdb.log import WireTables, first_schema, read_log
 
 IN_PROBE: Final = "/tmp/copy.db"
 IN_MEMBER: Final = "/var/run/ovn/copy.db"
@@ -60,7 +60,7 @@ class Copies:
         await self._tool("compact")  # A conversion also checks the earlier states in the file.
 
     async def _convert_back(self, backup: bytes) -> None:
-        await self._upload(self._schema, json.dumps(read_log(backup)[0]).encode())
+        await self._upload(self._schema, json.dumps(first_schema(backup)).encode())
         await self._tool("convert", self._schema)
 
     async def _upload(self, path: str, content: bytes) -> None:

@@ -14,13 +14,12 @@ import functools
 from collections.abc import Callable
 from typing import Final
 
-from ovnbridge.model.names import FINALIZER, VERSION_MISMATCH
+from ovnbridge.model.names import FINALIZER
 from ovnbridge.model.resource import (
     CONFIG_MAP,
     CUSTOM_RESOURCE_DEFINITION,
     LEASE,
     NAMESPACE,
-    NODE,
     NODE_MESSAGE,
     POD,
     Resource,
@@ -211,7 +210,6 @@ class Rollback:
         if self._journal.kube_ovn_stopped:  # The agent has failed until now, and the kubelet delays its next start.
             await cluster.delete(*await parts.pods_of(cluster, parts.AGENT, node=node))
         await nodes.wait_for(cluster, node, parts.AGENT)
-        await cluster.connection.patch(NODE, "", node, {"metadata": {"annotations": {VERSION_MISMATCH: None}}})
 
     async def _remove_leftovers(self) -> None:
         cluster = self._cluster

@@ -11,6 +11,7 @@ import yaml
 from ovnbridge.cli import main
 from ovnbridge.operations.sources.validation import rejection
 from tests.support.invalid_policies import INVALID, policy
+from tests.support.scenarios.tenant_networks import network
 
 EXAMPLES = Path(__file__).parents[3] / "examples"
 MISSPELT = policy(INVALID["spec.ingress[0].form"])
@@ -73,3 +74,9 @@ def test_another_products_kind_of_the_same_name_is_not_checked():
 def test_every_example_is_accepted():
     documents = (document for path in EXAMPLES.glob("*.yaml") for document in yaml.safe_load_all(path.read_text()))
     assert [reason for document in documents if document and (reason := rejection(document))] == []
+
+
+@pytest.mark.parametrize(("name", "is_valid"), [("My_Network", False), ("my-network", True)])
+def test_a_name_that_the_api_server_rejects_gets_no_plan(tmp_path, capsys, name, is_valid):
+    status = main(["plan", "--from-dir", written(tmp_path / "network.json", network(f"default/{name}"))])
+    assert (status == 1 and "metadata.name" in capsys.readouterr().err) != is_valid
