@@ -19,6 +19,7 @@ from ovnbridge.compile.policies.network_policy import NETWORKS
 from ovnbridge.compile.subnets.view import SubnetView, checked
 from ovnbridge.compile.workloads.holder import is_holder
 from ovnbridge.compile.workloads.networks import pod_nets
+from ovnbridge.compile.workloads.tenancy import denied_groups
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Index
 from ovnbridge.model.crd.subnet import Subnet
@@ -39,6 +40,8 @@ def other_addresses(reader: Reader, context: PodContext, network: PodNetwork, vi
     if reader.any(PARTIAL_POLICIES.name, meta.namespace) or not reader.query(_vpc_without_acls, view.name):
         return
     groups = network.requested.get("security_groups", "")
+    if denied_groups(reader, meta.namespace, groups):  # Each port then keeps the memberships that it had.
+        return
     nets, _ = pod_nets(reader, context.pod)
     for net in nets:
         has_same_groups = meta.annotation(annotation("security_groups", net.provider)) == groups
