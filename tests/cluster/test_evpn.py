@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import ipaddress
 import json
 import re
 
@@ -382,7 +383,9 @@ async def losing_no_ping(lab, *pairs):
             await asyncio.wait_for(process.stdout.readuntil(b"bytes from"), PATIENCE)
         yield
         await asyncio.sleep(0.5 * SLOWDOWN)
-    assert re.findall(r"Deleted \S+ dev br5000", (await monitor.stdout.read()).decode()) == []
+    deleted = re.findall(r"Deleted (\S+) dev br5000", (await monitor.stdout.read()).decode())
+    # The kernel collects the leaf's own multicast entries when all namespaces together have more than gc_thresh1.
+    assert [host for host in deleted if not ipaddress.ip_address(host).is_multicast] == []
     for pair, process in zip(pairs, processes):
         # The wait above has read the start of the first reply. That reply counts, as it can overtake an earlier ping's.
         printed = (await process.stdout.read()).decode()
