@@ -13,6 +13,7 @@ import sys
 from collections.abc import Callable, Mapping
 from pathlib import Path
 
+from ovnbridge.ovn import malloc
 from ovnbridge_lab.errors import LabError
 from ovnbridge_lab.machine import Holder, node_addressing
 from ovnbridge_lab.options import LabOptions
@@ -81,8 +82,10 @@ class Daemons:
         }
 
     def command(self, holder: Holder, *command: str) -> tuple[str, ...]:
-        """Return the command line that runs an OVS or OVN program on a machine."""
-        return holder.enter(*self._chroot, *command)
+        """Return the command line that runs an OVS or OVN program on a machine, with the chart's allocator."""
+        variables = [f"{name}={value}" for name, value in malloc.environment(command[0]).items()]
+        with_allocator = ("env", *variables) if variables else ()
+        return holder.enter(*(self._chroot or with_allocator), *command)  # Another root has other libraries.
 
     async def start_central(self, holder: Holder) -> None:
         """Start the databases and northd. Returns when both databases respond and NB_Global exists."""

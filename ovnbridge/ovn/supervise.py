@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import contextlib
 import math
+import os
 import resource
 import signal
 import subprocess
@@ -17,6 +18,7 @@ from pathlib import Path
 from types import FrameType
 from typing import Final, TypeVar
 
+from ovnbridge.ovn import malloc
 from ovnbridge.ovn.control import listens
 from ovnbridge.ovn.tools import ToolError, log_line
 
@@ -59,7 +61,7 @@ class Supervisor:
         while True:
             self._process = None
             command = self._command()
-            self._process = subprocess.Popen(command)
+            self._process = subprocess.Popen(command, env=os.environ | malloc.environment(command[0]))
             with _linked_by_pid(command, self._process.pid):
                 self._started()
                 again = self._watch(self._process)

@@ -23,6 +23,7 @@ def run_with_product_of(commit, arguments):
         subprocess.run(["tar", "-x", "-C", directory, "--exclude=tests", "--exclude=lab"], input=archive, check=True)
         for part in ("lab", "tests/support", "tests/combinations"):
             shutil.copytree(ROOT / part, directory / part)
+        shutil.copy(ROOT / "ovnbridge/ovn/malloc.py", directory / "ovnbridge/ovn")  # This tree's lab imports it.
         build_plug_in = ["make", "-s", "-C", directory / "cni-shim", "all", f"OUT={directory}/build/cni-shim"]
         subprocess.run(build_plug_in, check=True, stdout=subprocess.DEVNULL)
         import_path = f"{directory}:{directory}/lab"
