@@ -152,6 +152,7 @@ MOVED = {
     "ovnbridge.operations.doctor_checks": "ovnbridge.operations.checks.cluster",
     "ovnbridge.operations.doctor_conflicts": "ovnbridge.operations.checks.conflicts",
     "ovnbridge.operations.doctor_limits": "ovnbridge.operations.checks.limits",
+    "ovnbridge.controller.new_datapaths": "ovnbridge.compat.new_datapaths",
     "ovnbridge.operations.doctor_matches": "ovnbridge.operations.checks.matches",
     "ovnbridge.operations.doctor_node": "ovnbridge.operations.checks.node",
     "ovnbridge.operations.doctor_observed": "ovnbridge.operations.checks.observed",

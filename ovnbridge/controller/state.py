@@ -19,6 +19,9 @@ from ovnbridge.compile.vpcs import egress_events, routed_by_upgrade
 from ovnbridge.compile.vpcs.failover.states import session_key
 from ovnbridge.controller.memberships import Memberships
 from ovnbridge.controller.port_deletions import PortDeletions
+from ovnbridge.controller.recomputes import costly
+from ovnbridge.controller.recomputes.batches import Batches
+from ovnbridge.controller.recomputes.unused_rows import UnusedRows
 from ovnbridge.controller.samples import with_acl
 from ovnbridge.controller.session_timers import SessionTimers
 from ovnbridge.controller.southbound import Southbound
@@ -67,6 +70,8 @@ class ControllerState:
         self.memberships = Memberships(self.engine, self.replica)
         self._deletions = Deletions(self.replica, partial(secrets.token_hex, 8), self.replica.was_deleted)
         self._port_deletions = PortDeletions(self.world, self.replica, self.reactor.touch_rows)
+        self.batches = Batches(self.reactor)
+        self._unused_rows = UnusedRows(self.batches, self.replica, self.compare, self.reactor.touch_rows)
         self._touched: set[RowKey] = set()
         self._schema: DatabaseSchema | None = None
         self._database = database
@@ -86,6 +91,7 @@ class ControllerState:
                 **{record.kind: partial(self.reactor.allocator.observe_record, record) for record in FEATURES.leases},
             },
             self.reactor.object_changed,
+            dict.fromkeys(costly.BY_KIND, self.batches.observe),
         )
         self._differ = Differ(desired=self.engine.desired, actual=self.replica, facts=NORTHBOUND, owns=self.owns)
         self.engine.desired.disputes.is_written = self._differ.is_written
@@ -237,14 +243,15 @@ class ControllerState:
         if not changes:
             return changes
         if table != "Logical_Switch_Port":
-            return self._deletions.rewritten(changes)
+            return self._deletions.rewritten(self._unused_rows.rewritten(table, key, changes))
         changes = self._port_deletions.rewritten(key, changes)
         if self.engine.desired.early(table, key):
             changes = [change for change in changes if not isinstance(change, Insert)]
-        return self.memberships.with_port(changes)
+        return self.memberships.with_port([costly.with_port_status(change) for change in changes])
 
     def _drift(self, table: str, key: Key) -> list[Change]:
-        return [] if self._port_deletions.waits(table, key) else self.compare(table, key)
+        waits = self._port_deletions.waits(table, key) or self._unused_rows.waits(table, key)
+        return [] if waits else self.compare(table, key)
 
     def compare(self, table: str, key: Key, members: Set[tuple[str, Atom]] | None = None) -> list[Change]:
         """Return the changes for a row, or only for some of its members (`Differ.diff`), without recording anything."""

@@ -276,6 +276,10 @@ class DesiredStore:
         """Return the claim of an owner, or None."""
         return self._claims.first(owner)
 
+    def claimant(self, owner: str) -> UnitKey | None:
+        """Return the unit that yields the claim of an owner, or None."""
+        return self._claims.owner(owner)
+
     def claims(self) -> Iterator[str]:
         """Iterate over the owners of all claims."""
         return iter(self._claims)

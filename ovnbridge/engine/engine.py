@@ -26,6 +26,8 @@ Subnet's gateway changes. Now the view differs, and all thousand pods are compil
 3. `_crowds`: large sets of stale units that are not queued yet. Queueing them at once would block the event loop.
 4. `_normal`: units that read a changed value.
 
+In the first and the last queue, namespaces take turns (`fair_queue.py`).
+
 All units of one object run in the same step, so that no consumer sees a Subnet's status without its rows.
 """
 
@@ -38,6 +40,7 @@ from typing import Any, Final
 from ovnbridge.engine.boundary import Boundary, Incomplete
 from ovnbridge.engine.desired import DesiredStore, UnitKey
 from ovnbridge.engine.disputes import Origin
+from ovnbridge.engine.fair_queue import FairQueue, namespace_of
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.multimap import Links
 from ovnbridge.engine.reader import Node, Query, Reader, Source, Unit
@@ -80,9 +83,8 @@ class Engine:
         """Queries that may be stale because a direct or indirect input changed. They are refreshed before use."""
         self._changed: set[Source] = set()
         """The cells and query results that changed, kept while there are possibly stale queries."""
-        # Repeatedly taking the first item of a plain dict is quadratic, so use OrderedDict.
-        self._urgent: OrderedDict[UnitKey, None] = OrderedDict()
-        self._normal: OrderedDict[UnitKey, None] = OrderedDict()
+        self._urgent: FairQueue[UnitKey] = FairQueue(namespace_of)
+        self._normal: FairQueue[UnitKey] = FairQueue(namespace_of)
         self._crowds: deque[dict[Node, None]] = deque()
         """Large sets of invalidated readers, which are marked over several steps."""
         self._boundary = Boundary(self, self.desired, self._answers, self._dependencies)
@@ -114,16 +116,16 @@ class Engine:
                 return True
             done += 1
             if self._urgent:
-                node = next(iter(self._urgent))
+                node = self._urgent.take()
                 self._freshen(node)
-                del self._urgent[node]
+                self._normal.pop(node, None)  # A refreshed query may have queued it there.
                 self._evaluate_value(node)
             elif self._suspects:
                 self._refresh(next(reversed(self._suspects)))
             elif self._crowds:
                 self._mark_batch()
             else:
-                self._evaluate_value(self._normal.popitem(last=False)[0])
+                self._evaluate_value(self._normal.take())
         self._urgent.clear()  # Release the memory that the emptied dicts retain.
         self._normal.clear()
         self.desired.report_disputes()
@@ -380,9 +382,9 @@ class Engine:
     def _mark(self, node: UnitKey, *, urgent: bool) -> None:
         if urgent:
             self._normal.pop(node, None)
-            self._urgent[node] = None
+            self._urgent.add(node)
         elif node not in self._urgent:
-            self._normal[node] = None
+            self._normal.add(node)
 
     # -- evaluation ----------------------------------------------------------------------------------------------
 

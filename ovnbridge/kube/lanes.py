@@ -1,6 +1,6 @@
 """The writer's work queue: two priority lanes and timed retries. No I/O.
 
-A tracked object is queued in one lane, being written, or waiting for a retry.
+A tracked object is queued in one lane, being written, or waiting for a retry. In each lane, namespaces take turns.
 """
 
 from __future__ import annotations
@@ -8,9 +8,10 @@ from __future__ import annotations
 import heapq
 import itertools
 import time
-from collections import deque
+from collections.abc import Callable
 from typing import NamedTuple, TypeAlias
 
+from ovnbridge.engine.fair_queue import FairQueue, namespace_of
 from ovnbridge.kube.plan import Write
 from ovnbridge.retry import Backoff
 
@@ -46,9 +47,9 @@ class Entry:
 class Lanes:
     """The work queue. All times are on the caller's monotonic clock."""
 
-    def __init__(self) -> None:
+    def __init__(self, group_of: Callable[[ObjectKey], str] = namespace_of) -> None:
         self._entries: dict[ObjectKey, Entry] = {}
-        self._lanes: tuple[deque[Entry], deque[Entry]] = (deque(), deque())
+        self._lanes = (FairQueue(group_of), FairQueue(group_of))
         self._retries: list[tuple[float, int, Entry]] = []
         self._order = itertools.count()
         self._rejected = 0
@@ -76,11 +77,10 @@ class Lanes:
             return
         if entry.lane is None:
             entry.since = time.monotonic()
-        entry.lane = lane
-        if front:
-            self._lanes[lane].appendleft(entry)
         else:
-            self._lanes[lane].append(entry)
+            del self._lanes[entry.lane][entry.key]
+        entry.lane = lane
+        self._lanes[lane].add(entry.key, front=front)
 
     def take(self, now: float) -> Entry | None:
         """Return the next object to write. It is running until `done`, `retry`, `postpone`, `refuse` or `put_back`."""
@@ -89,17 +89,18 @@ class Lanes:
             if entry.due == due and not entry.running and self._entries.get(entry.key) is entry:
                 entry.due = None
                 self._queue(entry)
-        for number, lane in enumerate(self._lanes):
-            while lane:
-                entry = lane.popleft()
-                if entry.lane == number and not entry.running:  # otherwise it has moved to the other lane
-                    entry.lane = None
-                    entry.running = True
-                    entry.touched = False
-                    self.taken += 1
-                    self.waited += time.monotonic() - entry.since
-                    return entry
-        return None
+        lane = self._lanes[URGENT] or self._lanes[NORMAL]
+        if not lane:
+            for emptied in self._lanes:
+                emptied.clear()
+            return None
+        entry = self._entries[lane.take()]
+        entry.lane = None
+        entry.running = True
+        entry.touched = False
+        self.taken += 1
+        self.waited += time.monotonic() - entry.since
+        return entry
 
     def done(self, entry: Entry) -> None:
         """Finish an object that is up to date or gone. Requeue it if it was touched meanwhile."""

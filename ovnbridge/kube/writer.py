@@ -29,6 +29,7 @@ from typing import Any
 
 import msgspec
 
+from ovnbridge.engine import fair_queue
 from ovnbridge.engine.failures import log_contained
 from ovnbridge.engine.items import Event, Object, ObjectItem, Status
 from ovnbridge.kube.connection import PATCH_TYPES, ApiError, Connection, delete_options, encode, object_path
@@ -93,12 +94,14 @@ class Writer:
         own_finalizers: frozenset[str] = FINALIZERS,
         status_with_object: frozenset[str] = frozenset(),  # kinds without a status subresource
         watched: Container[str] = (),
+        namespace_of: Callable[[ObjectKey], str] = fair_queue.namespace_of,
     ) -> None:
         """Configure the writer.
 
         `version` returns an object's cached resourceVersion; without it, conditional patches read the object first.
         `on_error` is called for each attempt that the server rejects. An object of a `watched` kind is created again
         whenever it is touched and missing from `objects`. One of another kind is created once.
+        `namespace_of` returns the namespace in whose turn an object is written.
         """
         self.stats = Stats()
         self.events = EventPoster(connection=connection, component=component, instance=instance, now=now)
@@ -115,7 +118,7 @@ class Writer:
         self._own_finalizers = own_finalizers
         self._status_with_object = status_with_object
         self._watched = watched
-        self._lanes = Lanes()
+        self._lanes = Lanes(namespace_of)
         self._repeats = Repeats()
         self._pruned = PrunedFields()
         self._exists: set[ObjectKey] = set()
@@ -152,6 +155,10 @@ class Writer:
     def idle(self) -> bool:
         """Return whether every touched object is written or rejected, and no event is pending."""
         return not self._lanes.unsettled and self.events.idle()
+
+    def is_writing(self) -> bool:
+        """Return whether an object is queued or in flight. Retries and events do not count."""
+        return bool(self._active)
 
     def queues(self) -> dict[str, int]:
         """Return the number of objects in each state, including "in_flight", for metrics."""

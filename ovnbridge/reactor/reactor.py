@@ -33,6 +33,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final, Protocol
 
+from ovnbridge.engine import fair_queue
 from ovnbridge.engine.desired import ObjectKey, RowKey
 from ovnbridge.engine.engine import Engine
 from ovnbridge.engine.items import Annotations, ObjectItem, deletes_object
@@ -278,6 +279,12 @@ class Reactor:
         if (kind, key) in self.engine.desired.retention.objects:
             return [item for item in items if not deletes_object(item)]
         return items
+
+    def namespace_of(self, target: ObjectKey) -> str:
+        """Return an object's namespace. An IP object counts for that of the object that claims its address."""
+        kind, key = target
+        claimant = self.engine.desired.claimant(key) if kind == "IP" else None
+        return fair_queue.namespace_of(claimant or target)
 
     def lease_body(self, kind: str, key: str) -> Mapping[str, Any] | None:
         """Return the IP object of a pending lease, or the Subnet of a reserved prefix. Return None for other kinds."""

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
 from ovnbridge.compile.options import UNKNOWN_KINDS
@@ -11,13 +11,15 @@ from ovnbridge.engine.world import World
 from ovnbridge.model.resource import Resource
 
 _QUEUEING = "queueing"
+_INSPECTING = "inspecting"
 
 
 class KubeSource:
     """A reflector sink that fills the World and wakes the reactor.
 
     `observers` maps a kind to a function that sees each object first and returns the value to store. The allocator
-    tracks IP objects that way. `changed` is called for every object whose World value changed.
+    tracks IP objects that way. `inspectors` see that value while the World still has the former one. `changed` is
+    called for every object whose World value changed.
     """
 
     def __init__(
@@ -26,7 +28,9 @@ class KubeSource:
         wake: Callable[[], None],
         observers: dict[str, Callable[[str, Any | None], Any | None]] | None = None,
         changed: Callable[[str, str], None] = lambda kind, key: None,
+        inspectors: Mapping[str, Callable[[str, str, Any | None], None]] | None = None,
     ) -> None:
+        self._inspectors = inspectors or {}
         self._world = world
         self._wake = wake
         self._observers = observers or {}
@@ -60,9 +64,12 @@ class KubeSource:
         observer = self._observers.get(kind)
         if observer is not None:
             obj = failures.call(kind, key, OBSERVING, observer, key, obj, default=obj)
+        if inspector := self._inspectors.get(kind):
+            failures.call(kind, key, _INSPECTING, inspector, kind, key, obj, default=None)
         if self._world.put(kind, key, obj):
             failures.call(kind, key, _QUEUEING, self._changed, kind, key, default=None)
             self._wake()
         if obj is None:
             failures.clear(kind, key, OBSERVING)
             failures.clear(kind, key, _QUEUEING)
+            failures.clear(kind, key, _INSPECTING)

@@ -27,7 +27,6 @@ from ovnbridge.controller import (
     SB_COLUMNS,
     ControllerState,
     Sinks,
-    new_datapaths,
     samples,
     stale_bindings,
     status_writers,
@@ -35,6 +34,8 @@ from ovnbridge.controller import (
 from ovnbridge.controller.conflicts import ConflictWatch
 from ovnbridge.controller.flow_names.serving import serve_names
 from ovnbridge.controller.metrics import publish, publish_health
+from ovnbridge.controller.recomputes import costly
+from ovnbridge.controller.recomputes.budget import Budget, estimated_seconds
 from ovnbridge.controller.removed_translations import RemovedTranslations
 from ovnbridge.controller.self_check import Checked, SelfChecks
 from ovnbridge.controller.session_timers import SessionWakeups
@@ -248,6 +249,7 @@ class Controller:
             version=cache.version,
             status_with_object=STATUS_WITH_OBJECT,
             watched=resources,
+            namespace_of=self.state.reactor.namespace_of,
         )
         log.info("leading", epoch=leadership.epoch)
         self.leading, self._writer = True, writer
@@ -263,6 +265,7 @@ class Controller:
                 for name, committer in self._committers.items():
                     tasks.create_task(committer.run(), name=f"committer of {name}")
                 tasks.create_task(writer.run(), name="writer")
+                tasks.create_task(self._run_batches(north, writer), name="recompute budget")
                 tasks.create_task(
                     removed.publish(self.state.world, self.state.reactor.wake), name="removed translations"
                 )
@@ -286,6 +289,14 @@ class Controller:
             self.leading, self._writer = False, None
             self._committers.clear()
             self.state.reactor.detach()
+
+    async def _run_batches(self, north: Committer, writer: Writer) -> None:
+        await self.state.batches.run(
+            Budget(self._settings.recompute_budget),
+            lambda: self._settings.recompute_time or estimated_seconds(self.database.rows),
+            are_objects_written=lambda: not writer.is_writing(),
+            write_rows=north.end_pause,
+        )
 
     def _repair_southbound(self, handle: Callable[[str], FencedDatabase], tasks: asyncio.TaskGroup) -> None:
         """Start the writers of SB that follow no desired rows. `handle` takes the comment of their transactions."""
@@ -339,7 +350,7 @@ class Controller:
             on_commit=self._committed,
             since=self.state.reactor.behind_since,
             companions=self.state.memberships.companions,
-            pauses=new_datapaths.pauses(self.state.engine.desired, database, replica),
+            pauses=dict.fromkeys(costly.TABLES, self.state.batches.pause_seconds),
         )
         committer.on_transaction(transaction_observer(self._shared.health.metrics, database.name))
         return committer
@@ -374,6 +385,7 @@ class Controller:
     def _metrics(self, cache: Cache) -> Iterable[Figure]:
         yield from kubernetes_figures(cache, self._writer)
         yield from self._conflicts.figures()
+        yield from self.state.batches.figures()
         for database in self._databases():
             yield from database_figures(database, self._committers.get(database.name))
             for table in database.rows:

@@ -13,6 +13,7 @@ from typing import Final
 from ovnbridge.compile.options import PROTOCOLS, Options
 from ovnbridge.compile.policies.flow_records import ALWAYS
 from ovnbridge.compile.vpcs.defaults import UNDERLAY
+from ovnbridge.controller.recomputes.budget import DEFAULT_SHARE
 from ovnbridge.features import FEATURES
 from ovnbridge.model import address
 from ovnbridge.ovn.remotes import TLS_FLAGS
@@ -56,6 +57,8 @@ _DECLARED: Final = (
     Flag("cert-manager-issuer-name", "kube-ovn", "cert-manager's ClusterIssuer for them (ovnbridge only)"),
     Flag("gc-interval", 360, "seconds between garbage collections", int, inert="stale rows are deleted immediately"),
     Flag("inspect-interval", 20, "seconds between inspections", int, inert="state is compared at every change"),
+    Flag("recompute-budget", DEFAULT_SHARE, "share of ovn-northd's time for changes of tenants' networks", float),
+    Flag("recompute-time", 0.0, "duration of one recompute of ovn-northd; 0 estimates it from NB's size", duration),
     Flag("self-check-interval", 0.0, "interval between checks against a full recomputation; 0 disables them", duration),
     Flag("self-check-remote", False, "accept POST /self-check from other hosts", boolean),
     Flag("cust-crd-retry-min-delay", 1, "minimum retry delay", int, inert="there are no rate-limited queues"),
@@ -87,6 +90,10 @@ def flag_problems(settings: argparse.Namespace) -> Iterator[str]:
         yield f"--gateways-per-vpc {settings.gateways_per_vpc} leaves no standby: write 2 or more, or 0 for all nodes"
     if not 1 <= settings.flow_drop_one_in <= ALWAYS:
         yield f"--flow-drop-one-in {settings.flow_drop_one_in} must be 1 to {ALWAYS}"
+    if not 0 < settings.recompute_budget <= 1:
+        yield f"--recompute-budget {settings.recompute_budget} must be more than 0, and at most 1"
+    if not 0 <= settings.recompute_time <= 600:
+        yield "--recompute-time must be 0 to 10m"
     life, deadline = settings.leader_elect_lease_duration, settings.leader_elect_renew_deadline
     if not life > deadline > 1.2 * settings.leader_elect_retry_period:
         yield (

@@ -219,7 +219,7 @@ class Cluster:
         as_committer: bool = False,
     ) -> None:
         """With `as_committer`, a transaction also has the changes that only the controller's committer adds."""
-        self._as_committer = as_committer
+        self.as_committer = as_committer
         self.api = api or Api()
         self.database = database or MemoryDatabase()
         self.southbound = southbound
@@ -239,7 +239,7 @@ class Cluster:
         self.api.events.clear()
         for kind, (resource, _) in _KINDS.items():
             known = {key: obj for (k, key), obj in self.api.objects.items() if k == kind}
-            self.state.source.replace(resource, {key: _typed(kind, obj) for key, obj in known.items()})
+            self.state.source.replace(resource, {key: typed(kind, obj) for key, obj in known.items()})
         self.state.describe_schema()
         self.world.put(
             "Options", "", with_decided_layout(self.options, self.world.get("Vpc", self.options.cluster_router))
@@ -279,7 +279,7 @@ class Cluster:
         events = self.api.events[: count or None]
         del self.api.events[: len(events)]
         for kind, key, obj in events:
-            self.state.source.apply(_KINDS[kind][0], key, None if obj is None else _typed(kind, obj))
+            self.state.source.apply(_KINDS[kind][0], key, None if obj is None else typed(kind, obj))
         self.state.reactor.settle()
 
     def plan(self, kind: str, key: str) -> tuple[Write, ...]:
@@ -320,7 +320,7 @@ class Cluster:
             keys = list(self.touched.rows)
             self.touched.rows.clear()
             northern = [key for key in keys if key[0] not in SOUTHBOUND]
-            differ = self.state.to_write if self._as_committer else self.state.diff
+            differ = self.state.to_write if self.as_committer else self.state.diff
             changes += self.memory.commit(differ, northern, batch=batch, each=each)
             if self.south is not None:
                 southern = [key for key in keys if key[0] in SOUTHBOUND]
@@ -354,7 +354,7 @@ class Cluster:
         return dict(row)
 
 
-def _typed(kind: str, obj: Json) -> Any:
+def typed(kind: str, obj: Json) -> Any:
     return convert(obj, _KINDS[kind][1])
 
 

@@ -12,6 +12,7 @@ from typing import Final
 
 import msgspec
 
+from ovnbridge.compile import delays
 from ovnbridge.compile.options import external_id, options, ours
 from ovnbridge.compile.policies import denials, node_access, shared_services
 from ovnbridge.compile.policies.matches import (
@@ -58,7 +59,7 @@ from ovnbridge.compile.selector import NOTHING, Selection, catalogues, terms
 from ovnbridge.compile.workloads.tenancy import most_log_lines
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.feature import Feature, Kind
-from ovnbridge.engine.items import Fault, Item, Row, warning
+from ovnbridge.engine.items import Event, Fault, Item, Row, warning
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.model.kube import (
     NetworkPolicy,
@@ -217,6 +218,9 @@ class _Policy(msgspec.Struct, frozen=True):
 def _policy(reader: Reader, key: str) -> Iterator[Item]:
     if (policy := reader.get(NetworkPolicy, key)) is not None:
         yield from log_rate_events(NETWORK_POLICY.kind, policy.metadata)
+        if requested_log_rate(reader, policy) and delays.is_delayed(reader, NETWORK_POLICY.kind, key):
+            message = f"the policy is in force, and its log is not yet; {delays.MESSAGE}"
+            yield Event(NETWORK_POLICY.kind, key, "Normal", delays.REASON, message)
     for in_vpc in _in_each_vpc(reader, key):
         if in_vpc.log:
             yield from meter(str(in_vpc.log["meter"]), in_vpc.rate)
@@ -231,10 +235,9 @@ def _in_each_vpc(reader: Reader, key: str) -> Iterator[_Policy]:
         return
     annotations = policy.metadata.all_annotations()
     trial = annotations.get(TRIAL) == "true"
-    rate = log_rate(policy.metadata)
-    rate = min(rate, most_log_lines(reader, policy.metadata.namespace))
+    rate = requested_log_rate(reader, policy) or 0
     log: dict[str, Value] = {}
-    if trial or annotations.get(LOG) == "true":
+    if rate and not delays.is_delayed(reader, NETWORK_POLICY.kind, key):
         name = acl_name(f"dry-run {key}" if trial else key)
         log = {"name": name, "log": True, "severity": "warning", "meter": log_meter(rate)}
     for place in reader.query(places, policy.metadata.namespace):
@@ -259,6 +262,13 @@ def deciding_rule(reader: Reader, key: str, row: Row) -> str:
                     return f"{direction_name(way)}[{number}]"
     direction = "ingress" if row.columns["direction"] == INGRESS.direction else "egress"
     return f"no {direction} rule allows it"
+
+
+def requested_log_rate(reader: Reader, policy: NetworkPolicy) -> int | None:
+    """Return the rate of a policy's Meter, or None if the policy does not log."""
+    if "true" not in (policy.metadata.annotation(TRIAL), policy.metadata.annotation(LOG)):
+        return None
+    return min(log_rate(policy.metadata), most_log_lines(reader, policy.metadata.namespace))
 
 
 def log_meter(rate: int) -> str:

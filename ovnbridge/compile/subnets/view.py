@@ -12,6 +12,7 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
+from ovnbridge.compile import delays
 from ovnbridge.compile.indexes import (
     ADDRESSED_IPS_BY_SUBNET,
     IPS_BY_SUBNET,
@@ -31,6 +32,7 @@ from ovnbridge.compile.subnets.spec import (
     described,
 )
 from ovnbridge.compile.subnets.vlan import Waiting, vlan_problem, vlan_view
+from ovnbridge.engine.items import Fault
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Catalogue, Index, IndexName
 from ovnbridge.model import address
@@ -108,6 +110,8 @@ def _pairs(cidr_block: str, gateway: str) -> tuple[tuple[str, str], ...]:
 
 
 _Checked: TypeAlias = "SubnetView | SubnetProblem | Waiting | None"
+DELAYED: Final = SubnetProblem(delays.REASON, Fault("spec", delays.MESSAGE, waits=True))
+"""A new subnet in this state has no rows yet, so it must not keep its VPC's rows from being deleted."""
 
 
 def checked(reader: Reader, name: str) -> _Checked:
@@ -119,7 +123,13 @@ def checked(reader: Reader, name: str) -> _Checked:
     if spec.vlan and is_ovn(spec.provider):
         blocker = reader.query(vlan_problem, spec.vlan)
     blocker = blocker or conflicts.conflict(reader, name, spec)
+    if blocker is None and _creation_is_delayed(reader, name):
+        return DELAYED
     return blocker or _view(reader, name, spec)
+
+
+def _creation_is_delayed(reader: Reader, name: str) -> bool:
+    return delays.is_delayed(reader, "Subnet", name) and not reader.query(closing, name)
 
 
 def _view(reader: Reader, name: str, spec: SubnetSpec) -> SubnetView:
@@ -185,7 +195,8 @@ def leaving(reader: Reader, name: str) -> bool:
     """Return whether a subnet is being deleted and has no address in use, so that its rows can be removed. Memoised
     query.
     """
-    return closing_without_ips(reader, name) and not reader.any(_HOLDERS, name)
+    is_empty = closing_without_ips(reader, name) and not reader.any(_HOLDERS, name)
+    return is_empty and not delays.is_delayed(reader, "Subnet", name)
 
 
 def subnet_holder(kind: str, subnets: Callable[[Any], Iterable[str]]) -> Catalogue:
@@ -237,7 +248,7 @@ def is_broken(reader: Reader, name: str) -> bool:
     """Return whether an OVN subnet is invalid, is waiting, or names a missing VPC. Memoised query."""
     subnet = reader.query(described, name)
     result = reader.query(checked, name)
-    if subnet is None or not is_ovn(subnet.spec.provider):
+    if subnet is None or not is_ovn(subnet.spec.provider) or result is DELAYED:
         return False
     if isinstance(result, SubnetProblem | Waiting):
         return True

@@ -12,6 +12,7 @@ from typing import Final
 
 import msgspec
 
+from ovnbridge.compile import delays
 from ovnbridge.compile.lease import COUNTED
 from ovnbridge.compile.options import options
 from ovnbridge.compile.policies.subnet_acls import ACLS_FAILED, acls_fault
@@ -20,10 +21,12 @@ from ovnbridge.compile.problem import TABLE as ROW_PROBLEMS
 from ovnbridge.compile.subnets.foreign import ExistingRouter, is_external
 from ovnbridge.compile.subnets.spec import CENTRALIZED, INVALID, SubnetProblem, accepted_spec
 from ovnbridge.compile.subnets.view import (
+    DELAYED,
     SubnetView,
     active_gateways,
     checked,
     closing,
+    closing_without_ips,
     clusters_own,
     gateway_nodes,
     has_gateways,
@@ -121,6 +124,8 @@ def _deletion_blocked(reader: Reader, name: str) -> SubnetProblem | None:
     """Return the error that lists what blocks a subnet's deletion, or None if it is not being deleted."""
     if not reader.query(closing, name):
         return None
+    if closing_without_ips(reader, name) and delays.is_delayed(reader, "Subnet", name):
+        return DELAYED
     usage = reader.get(SubnetUsage, name)
     if usage is None or usage.using > _MAX_HOLDERS:
         # Listing holders would scan all of them again each time one is deleted.

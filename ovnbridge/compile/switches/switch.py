@@ -20,7 +20,7 @@ from ovnbridge.compile.subnets import conflicts
 from ovnbridge.compile.subnets import view as subnets
 from ovnbridge.compile.subnets.foreign import ids_for_neutron, is_external
 from ovnbridge.compile.subnets.spec import DISTRIBUTED, NO_EFFECT, SubnetProblem, accepted_spec, default_spec, described
-from ovnbridge.compile.subnets.view import SubnetView, checked, closing, clusters_own, leaving
+from ovnbridge.compile.subnets.view import DELAYED, SubnetView, checked, closing, clusters_own, leaving
 from ovnbridge.compile.subnets.vlan import Waiting
 from ovnbridge.compile.switches import dhcp, host_ports, localnet, multicast, router_nodes
 from ovnbridge.compile.switches.boundary import acls as boundary
@@ -64,6 +64,8 @@ def _subnet(reader: Reader, name: str) -> Iterator[Item]:
         yield Finalizer("Subnet", name, FINALIZER, present=False)
         return
     view = reader.query(checked, name)
+    if view is DELAYED:
+        return
     if isinstance(view, SubnetProblem | Waiting):
         yield from _keep_rows(name, subnet.spec.vpc or opts.cluster_router)
     if isinstance(view, SubnetProblem):

@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
+from ovnbridge.compile import delays
 from ovnbridge.compile.tenants import classes, existing, members, problems, subnets, succession
 from ovnbridge.compile.tenants.existing import Network
 from ovnbridge.compile.tenants.problems import Problem
@@ -51,6 +52,23 @@ def design_of(reader: Reader, key: str) -> Design:
     network = reader.query(existing.network_of, key)
     if network is None or network.is_guest:
         return Design()
+    design = _requested_design(reader, network)
+    return _without_costly_changes(network, design) if delays.is_delayed(reader, existing.KIND, key) else design
+
+
+def _without_costly_changes(network: Network, design: Design) -> Design:
+    """Keep the subnets and the egress that are in force. The end of egress does not wait."""
+    egress = design.egress if design.egress.mode == NO_EGRESS else _egress_in_force(network)
+    kept = design._replace(new_subnets=(), removed=(), egress=egress)
+    if kept == design and network.vpc is not None:
+        return design
+    if any(new.entry.primary for new in design.new_subnets):
+        kept = kept._replace(primary=_primary_in_force(network) or design.primary)
+    return kept._replace(problems=(*design.problems, problems.pending(delays.MESSAGE, delays.REASON)))
+
+
+def _requested_design(reader: Reader, network: Network) -> Design:
+    key = network.key
     spec = network.resource.spec
     found = list(_identity_problems(reader, network))
     if found and network.vpc is None:

@@ -11,6 +11,7 @@ from typing import Any, Final
 
 import msgspec
 
+from ovnbridge.compile import delays
 from ovnbridge.compile.lease import eip_addresses
 from ovnbridge.compile.nodes import gateway_config
 from ovnbridge.compile.nodes.chassis import EXTERNAL_GATEWAY, external_chassis, spread
@@ -60,7 +61,7 @@ def attached_subnets(reader: Reader, name: str) -> tuple[str, ...]:
     opts = options(reader)
     if vpc is None or reader.query(is_external, name):
         return ()
-    if vpc.metadata.deleting and not _has_subnet_in_use(reader, name):
+    if vpc.metadata.deleting and not _has_subnet_in_use(reader, name) and not delays.is_delayed(reader, "Vpc", name):
         return ()
     named = external_subnets(vpc, opts)
     config = reader.query(gateway_config.gateway_config) if name == opts.cluster_router else None

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from ovnbridge.compile import balancer_names, deletion, row_names
+from ovnbridge.compile import balancer_names, delays, deletion, row_names
 from ovnbridge.compile.indexes import VPCS_BY_NAMESPACE
 from ovnbridge.compile.options import PROTOCOLS, Options, external_id, options, ours
 from ovnbridge.compile.ownership import name_of, only_marked, subnet_of, vpc_scope
@@ -52,8 +52,13 @@ from ovnbridge.model.resource import NAMESPACE, VPC
 def _vpc(reader: Reader, name: str) -> Iterator[Item]:
     if fault := reader.query(balancer_names.fault, name):
         yield warning("Vpc", name, NAME_IN_USE, fault)
-    else:
-        yield from _accepted_vpc(reader, name)
+        return
+    vpc = reader.get(Vpc, name)
+    if vpc is not None and delays.is_delayed(reader, "Vpc", name):
+        yield Event("Vpc", name, "Normal", delays.REASON, delays.MESSAGE)
+        if not vpc.metadata.deleting:
+            return
+    yield from _accepted_vpc(reader, name)
 
 
 def _accepted_vpc(reader: Reader, name: str) -> Iterator[Item]:
@@ -69,11 +74,12 @@ def _accepted_vpc(reader: Reader, name: str) -> Iterator[Item]:
     if reader.query(is_external, name):
         yield from _external_vpc(reader, vpc, opts, users)
         return
-    if vpc.metadata.deleting and not users and name != opts.cluster_router:
+    is_deleted = vpc.metadata.deleting and not delays.is_delayed(reader, "Vpc", name)
+    if is_deleted and not users and name != opts.cluster_router:
         yield Finalizer("Vpc", name, FINALIZER, present=False)
         return
     yield Finalizer("Vpc", name, FINALIZER)
-    if vpc.metadata.deleting:
+    if is_deleted:
         yield _deletion_blocked(vpc, opts, users)
     faults = [*routes.faults(vpc), *peering.faults(reader, vpc), *bfd.faults(vpc)]
     if faults:
@@ -270,6 +276,7 @@ FEATURE = Feature(
     kinds=(Kind(VPC, Vpc), Kind(NAMESPACE, Namespace)),
     units=(Unit("vpc", "Vpc", _vpc),),
     indexes=INDEXES,
+    tables=(delays.TABLE,),
     facts=(
         *load_balancers.FACTS,
         Fact("BFD", routes.BFD_SESSIONS, lambda uuid, key, row: (uuid, True)),

@@ -136,6 +136,8 @@ class Committer:
         self._pause_ends: asyncio.TimerHandle | None = None
         self._wake = asyncio.Event()
         self._quiet = asyncio.Event()
+        self._gathered_sent = asyncio.Event()
+        self._gathered_sent.set()
         replica.subscribe(self._replica_changed)
 
     # -- public interface
@@ -165,6 +167,13 @@ class Committer:
                 if key[0] in self._pauses:
                     self._gather(*key)
         self._wake.set()
+
+    async def end_pause(self) -> None:
+        """End a pause of `pauses` early, and wait until the keys that have gathered are diffed."""
+        if self._pause_ends is not None and not self._gathered_sent.is_set():
+            self._pause_ends.cancel()
+            self._write_gathered()
+        await self._gathered_sent.wait()
 
     def on_transaction(self, listener: TransactionListener) -> None:
         """Call `listener(rows, seconds, lag)` after each committed transaction.
@@ -245,11 +254,13 @@ class Committer:
 
     def _gather(self, table: str, key: Key) -> None:
         """Begin the pause that a key asks for. The keys of one pause are sent before the next begins."""
-        if self._pause_ends is None and not self._together and (seconds := self._pauses[table](key)):
+        seconds = self._pauses[table](key)
+        if seconds and self._pause_ends is None and self._gathered_sent.is_set():
+            self._gathered_sent.clear()
             self._pause_ends = asyncio.get_running_loop().call_later(seconds, self._write_gathered)
 
     def _write_gathered(self) -> None:
-        self.touch(list(self._dirty.drain()), together=True)
+        self.touch([*self._dirty.drain(), *self._deferred.waiting], together=True)
         self._resume()
 
     def _may_join(self) -> bool:
@@ -296,6 +307,7 @@ class Committer:
             return clean
         if self._may_join():
             transaction.together = True
+            self._gathered_sent.set()
             joined, self._together = self._together, {}
             for key in joined:
                 if not self._alone(key):

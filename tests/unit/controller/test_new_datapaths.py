@@ -6,7 +6,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from ovnbridge.controller import new_datapaths
+from ovnbridge.compat import new_datapaths
 
 
 def pause(table, name, *, switches):

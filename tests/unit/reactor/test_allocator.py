@@ -189,9 +189,9 @@ def test_annotations_of_a_predecessor_are_not_written_to_a_new_pod() -> None:
 
 
 def _event(kind: str, key: str, obj: Json | None) -> tuple[Any, str, Any]:
-    from tests.support.cluster import _KINDS, _typed
+    from tests.support.cluster import _KINDS, typed
 
-    return _KINDS[kind][0], key, None if obj is None else _typed(kind, obj)
+    return _KINDS[kind][0], key, None if obj is None else typed(kind, obj)
 
 
 def test_a_lease_deleted_under_a_running_pod_comes_back_as_it_was() -> None:

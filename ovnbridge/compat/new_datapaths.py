@@ -1,12 +1,4 @@
-"""Writes a new VPC in one transaction where ovn-northd is slow.
-
-ovn-northd computes all logical flows again for a new router or switch, and reads no further change meanwhile. A VPC
-is several objects, whose rows become known over some tenths of a second. If the first row is written at once, the
-others wait for that run and then cause another. Among 1,000 VPCs, each run takes seconds.
-
-So the committer pauses for a fraction of such a run when it sees a new router or switch, and then writes all that has
-gathered. Other changes pause too, but they would wait for ovn-northd anyway.
-"""
+"""The pauses of the committer in release 0.4.0. The controller itself uses `controller/recomputes`."""
 
 from __future__ import annotations
 
