@@ -93,11 +93,13 @@ def main() -> int:
         default=DEFAULT_COMMAND,
         help="another controller; {kubeconfig}, {nb}, {sb} and {port} (of /metrics) are filled in",
     )
-    parser.add_argument("--reference", default="", help="a commit that is the baseline of `burst` and `cluster`")
+    parser.add_argument("--reference", default="", help="the baseline commit of `burst`, `cluster` and `tenants`")
     parser.add_argument("--reference-flags", default="", help="more flags for the controller of --reference")
     parser.add_argument("--wide-peers", action="store_true", help="`cluster` has policies that admit all namespaces")
     parser.add_argument("--dual-stack", action="store_true", help="the subnets of `tenants` have IPv6 too")
     parser.add_argument("--monitor-all", action="store_true", help="the nodes of `tenants` replicate all of SB")
+    parser.add_argument("--tenant-networks", action="store_true", help="`tenants` have TenantNetworks, and one is busy")
+    parser.add_argument("--churn", type=float, default=0, metavar="MINUTES", help="`tenants` come and go for this long")
     parser.add_argument("--at-rest", action="store_true", help="`cluster` measures only memory and OpenFlow rules")
     parser.add_argument("--subnets", type=int, default=10, help="subnets of `cluster`, and of a large `restart`")
     parser.add_argument("--ready-marker", default=None, help="text that the controller logs when it starts to write")
@@ -129,6 +131,8 @@ def main() -> int:
         at_rest=arguments.at_rest,
         dual_stack=arguments.dual_stack,
         monitor_all=arguments.monitor_all,
+        tenant_networks=arguments.tenant_networks,
+        churn=arguments.churn,
     )
     names = arguments.names or [name for name in SCENARIOS if name not in _ONLY_BY_NAME]
     return asyncio.run(_run(settings, names, keep=arguments.keep))

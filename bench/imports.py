@@ -5,8 +5,11 @@ Each case imports a process's modules in a new interpreter: once as they are, an
 
 from __future__ import annotations
 
+import statistics
 import subprocess
 import sys
+import timeit
+from functools import partial
 
 from bench.processes import resident
 from bench.report import Measurement, table
@@ -29,6 +32,18 @@ def _resident_after(*modules: str) -> float:
         return resident(process.pid)
 
 
+def start_times() -> list[Measurement]:
+    """Return the median time of `ovnbridge --help` and of `ovnbridge --version`."""
+    subprocess.run([sys.executable, "-m", "compileall", "-q", ROOT / "ovnbridge", ROOT / "lab"], check=True)
+    measurements = []
+    for option in ("help", "version"):
+        command = [sys.executable, "-m", "ovnbridge", f"--{option}"]
+        run = partial(subprocess.run, command, cwd=ROOT, check=True, stdout=subprocess.DEVNULL)
+        seconds = statistics.median(timeit.repeat(run, repeat=5, number=1))
+        measurements.append(Measurement(name=f"{option}_start_ms", value=1000 * seconds, unit="ms"))
+    return measurements
+
+
 def main() -> None:
     """Print each process's memory, with that of the ordinary import as the baseline."""
     # As in the image; compiling at the start would take memory.
@@ -37,7 +52,7 @@ def main() -> None:
         Measurement(name=name, value=_resident_after(module), unit="MiB", baseline=_resident_after(avoided, module))
         for name, (module, avoided) in _CASES.items()
     ]
-    print(table(measurements))
+    print(table([*measurements, *start_times()]))
 
 
 if __name__ == "__main__":

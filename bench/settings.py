@@ -30,6 +30,8 @@ class Settings:
     at_rest: bool = False
     dual_stack: bool = False
     monitor_all: bool = False
+    tenant_networks: bool = False
+    churn: float = 0.0
 
     @property
     def apis(self) -> tuple[str, ...]:
@@ -64,11 +66,13 @@ class Settings:
             parts.append("--sizes " + ",".join(map(str, self.sizes_wanted)))
         if self.subnets != 10:
             parts.append(f"--subnets {self.subnets}")
+        if self.churn:
+            parts.append(f"--churn {self.churn:g}")
         if self.reference:
             parts.append(f"--reference {self.reference}")
         if self.reference_flags:
             parts.append(f"--reference-flags={shlex.quote(self.reference_flags)}")
-        switches = ("wide_peers", "at_rest", "dual_stack", "monitor_all")
+        switches = ("wide_peers", "at_rest", "dual_stack", "monitor_all", "tenant_networks")
         parts += [f"--{name.replace('_', '-')}" for name in switches if getattr(self, name)]
         if self.command != DEFAULT_COMMAND:
             parts.append("--controller-command " + shlex.quote(self.command).replace("{", "{{").replace("}", "}}"))

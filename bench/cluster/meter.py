@@ -24,6 +24,11 @@ class Cost(NamedTuple):
     recomputes: Counter[str]
     recompute_seconds: dict[str, float]
 
+    @property
+    def full_runs(self) -> int:
+        """How often northd has recomputed all logical flows."""
+        return sum(count for cause, count in self.recomputes.items() if cause.startswith("lflow:"))
+
 
 class Meter:
     """Observes the processes of one cluster. northd must log `inc_proc_eng` at the level dbg."""

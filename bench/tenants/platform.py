@@ -22,7 +22,6 @@ from bench.settings import Settings
 from bench.tenants import objects
 from bench.tenants.population import NODES, create
 
-_VERSION: Final = "ovnbridge.io/v1alpha1"
 _NODE: Final = "node1"
 _PROCESSES: Final = ("ovn_controller", "vswitchd", "agent")
 _PLATFORM_PODS: Final = 10
@@ -55,7 +54,7 @@ def _tenant(number: int) -> list[Object]:
     ]
     return [
         _namespace(name),
-        {"apiVersion": _VERSION, "kind": "TenantNetwork", "metadata": metadata, "spec": spec},
+        {"apiVersion": objects.TENANT_API, "kind": "TenantNetwork", "metadata": metadata, "spec": spec},
         *pods,
         generate.service("web", name, str(ipaddress.IPv4Address("10.100.0.1") + number)),
         generate.endpoint_slice("web", name, endpoints),
@@ -68,7 +67,12 @@ async def _populate(running: Site, size: int) -> None:
 
     api = Address(running.api.kubeconfig)
     spec = {"namespaceSelector": {}, "pools": [{"cidr": "10.128.0.0/12"}]}
-    network_class = {"apiVersion": _VERSION, "kind": "NetworkClass", "metadata": {"name": "teams"}, "spec": spec}
+    network_class = {
+        "apiVersion": objects.TENANT_API,
+        "kind": "NetworkClass",
+        "metadata": {"name": "teams"},
+        "spec": spec,
+    }
     clients = [_pod("ingress", index, size) for index in range(_PLATFORM_PODS)]
     async with rest.connection(api) as client:
         await create(client, [network_class, _namespace("ingress"), *clients])

@@ -14,13 +14,14 @@ from typing import Final
 
 from ovnbridge_lab.options import Network
 
+from bench import imports
 from bench.cluster.meter import Meter
 from bench.cluster.probes import Probe
 from bench.cluster.scenario import controller_command
 from bench.cluster.site import Site, site
 from bench.report import Measurement
 from bench.settings import Settings
-from bench.tenants import broadcasts, failover, objects
+from bench.tenants import broadcasts, churn, failover, neighbour, objects, reference
 from bench.tenants.population import ACTIVE, NODES, STANDBY, WORKER, Population
 
 _AS_THE_CHART: Final = " --tenancy=strict --port-security=true --gateways-per-vpc=2"
@@ -28,6 +29,8 @@ _AS_THE_CHART: Final = " --tenancy=strict --port-security=true --gateways-per-vp
 _DEADLINE: Final = 1200.0
 _ROUNDS: Final = 3
 _IDLE_SECONDS: Final = 10.0
+_REST_SECONDS: Final = 35.0
+"""The daemons return free memory 30 s after their last work, and the last delayed change is written by then."""
 _WORKER_PROCESSES: Final = {"ovn_controller": "ovn-controller", "vswitchd": "vswitchd", "agent": "cni"}
 _STAGES: Final = (
     *("api", "controller", "nb", "northd", "sb", "ovn_controller", "vswitchd"),
@@ -44,7 +47,14 @@ _PROPORTIONAL: Final = ("gateway_rules", "worker_rules", "mac_bindings")
 
 
 async def run(settings: Settings, directory: Path) -> list[Measurement]:
-    """Measure all sizes."""
+    """Measure all sizes. With a reference, its values are the baselines."""
+    measurements = [*imports.start_times(), *await _measure_sizes(settings, directory)]
+    if not settings.reference:
+        return measurements
+    return reference.against(measurements, await reference.baselines(settings, directory / "reference"))
+
+
+async def _measure_sizes(settings: Settings, directory: Path) -> list[Measurement]:
     sizes = sorted(settings.sizes_wanted or ((30,) if settings.small else (100, 1000)))
     network = Network(external=objects.EXTERNAL_CIDRS[0])
     by_size: dict[int, list[Measurement]] = {}
@@ -56,6 +66,12 @@ async def run(settings: Settings, directory: Path) -> list[Measurement]:
             await population.start()
             for size in sizes:
                 by_size[size] = await _measure_size(running, population, size, server, at_rest=settings.at_rest)
+            if settings.churn:
+                return compared(by_size) + await churn.measure(running, population, server, settings.churn)
+            if settings.tenant_networks and not settings.at_rest:
+                by_size[sizes[-1]] += await neighbour.measure(running, population, server)
+                await asyncio.sleep(_REST_SECONDS)
+                await running.meter.settled()
             if not settings.at_rest:
                 gaps = await failover.silences(running.lab, ACTIVE, population.clients, server)
                 by_size[sizes[-1]].append(Measurement(name="failover_silence_s", value=max(gaps), unit="s", most=5))
@@ -114,6 +130,7 @@ async def _measure_size(
 
 
 async def _at_rest(running: Site) -> list[Measurement]:
+    await asyncio.sleep(_REST_SECONDS)
     memory = running.meter.memory()
     memory["gateway"] = memory["ovn_controller"] + memory["vswitchd"]
     memory["worker"] = memory["worker_ovn_controller"] + memory["worker_vswitchd"]
@@ -122,7 +139,17 @@ async def _at_rest(running: Site) -> list[Measurement]:
     dropped = await broadcasts.dropped(running.lab, ACTIVE, "br-uplink")
     if dropped:
         print(f"   over the limit of resubmits: {', '.join(dropped)}", flush=True)
-    shown = ("gateway", "worker", "controller", "northd", "nb", "sb", "agent")
+    shown = (
+        "gateway",
+        "worker",
+        "controller",
+        "northd",
+        "nb",
+        "sb",
+        "agent",
+        "ovn_controller",
+        "worker_ovn_controller",
+    )
     return [
         *(Measurement(name=f"{name}_mib", value=round(memory[name]), unit="MiB") for name in shown),
         Measurement(name="gateway_vpcs", value=len(listed.split())),
@@ -157,12 +184,15 @@ async def _new_tenant(running: Site, population: Population, server: str) -> lis
         began = time.monotonic()
         cost = await meter.cost(add_tenant())
         seconds = time.monotonic() - began
-        samples[-1] |= {f"new_tenant_{name}": cost.cpu[name] - idle[name] * seconds for name in ("controller", "agent")}
+        for name in ("controller", "agent", "northd"):
+            samples[-1][f"new_tenant_{name}"] = cost.cpu[name] - idle[name] * seconds
         causes = (f"{count} times {cause}" for cause, count in cost.recomputes.items() if cause.startswith(_SHOWN))
         print(f"   one more tenant: ovn-northd recomputes {'; '.join(causes)}", flush=True)
+        await asyncio.sleep(_IDLE_SECONDS)
         await meter.settled()
     for tenant in tenants:
         await population.remove(*tenant)
+    await asyncio.sleep(_REST_SECONDS)
     await meter.settled()
     medians = {name: statistics.median(sample[name] for sample in samples) for name in samples[0]}
     estimate = min(medians["first_packet_wall"], sum(medians[f"stage_{stage}"] for stage in _STAGES))
