@@ -97,8 +97,9 @@ def main() -> int:
     sampler = Sampler()
     sampler.start()
     from ovnbridge import cli
+    from ovnbridge.roles import process
 
-    serve, blocks = cli.run_roles, list[float]()
+    serve, blocks = process.run_roles, list[float]()
 
     async def watched(*arguments: Any) -> int:
         task = asyncio.create_task(_lag(blocks))
@@ -107,7 +108,7 @@ def main() -> int:
         finally:
             task.cancel()
 
-    cli.run_roles = watched  # type: ignore[assignment]
+    process.run_roles = watched  # type: ignore[assignment]
     try:
         return cli.main(sys.argv[1:])
     finally:

@@ -143,7 +143,7 @@ class Options(msgspec.Struct, frozen=True, kw_only=True):
         str,
         Option(
             "which Services get per-node backends: all that request them, only those with internalTrafficPolicy: "
-            "Local, or none; each endpoint change of such a Service causes a full recompute in ovn-northd",
+            "Local, or none; each endpoint change of such a Service makes an unpatched ovn-northd recompute",
             choices=(TOPOLOGY_ALL, TOPOLOGY_LOCAL, TOPOLOGY_OFF),
         ),
     ] = TOPOLOGY_ALL

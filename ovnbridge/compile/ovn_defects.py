@@ -8,6 +8,7 @@ The workarounds for EVPN apply with every release, so they are not here. docs/gu
 
 from __future__ import annotations
 
+import itertools
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
@@ -196,7 +197,7 @@ _TOKEN_PREFIX: Final = "off-for-recompute-"
 _HAS_TOKEN: Final = "RecomputeToken"
 """World table: True under the key "" while NB_Global has the value that `Deletions` gave its option."""
 _EMPTIED_AT: Final = "emptied-at-nb-cfg"
-"""External ID of a port group that waits for its deletion: the `nb_cfg` of the transaction that emptied it."""
+"""External ID of a port group that waits for its deletion: the first `nb_cfg` after it was emptied."""
 
 
 class Deletions:
@@ -209,6 +210,7 @@ class Deletions:
         self._actual = actual
         self._was_deleted = was_deleted
         self._new_token = new_token
+        self._spellings = itertools.cycle(map("".join, itertools.product("tT", "rR", "uU", "eE")))
         self._last_nb_cfg = 0
         self._waiting: set[Key] = set()
 
@@ -238,9 +240,12 @@ class Deletions:
         return {("Port_Group", key) for key in waiting}
 
     def _recompute(self, nb_global: ActualRow) -> Iterator[Change]:
-        if nb_global.columns["options"].get(RECOMPUTE_OPTION, "").lower() == "true":
-            return  # An administrator uses the option.
-        entry = {RECOMPUTE_OPTION: _TOKEN_PREFIX + self._new_token()}
+        present = nb_global.columns["options"].get(RECOMPUTE_OPTION, "")
+        if present.lower() == "true":  # An administrator uses the option. OVN ignores the case of its value.
+            value = next(spelling for spelling in self._spellings if spelling != present)
+        else:
+            value = _TOKEN_PREFIX + self._new_token()
+        entry = {RECOMPUTE_OPTION: value}
         yield Mutate("NB_Global", (), nb_global.uuid, "options", entry, frozenset())
 
     def _in_two_steps(self, deletion: list[Change], nb_global: ActualRow) -> list[Change]:
@@ -250,18 +255,19 @@ class Deletions:
         assert group is not None
         nb_cfg = nb_global.columns["nb_cfg"]
         emptied_at = external_id(group, _EMPTIED_AT)
-        if is_whole(emptied_at, 0, nb_cfg):
-            if int(emptied_at) <= nb_global.columns["sb_cfg"]:
-                return deletion
-            self._waiting.add(key)
+        sb_cfg = nb_global.columns["sb_cfg"]
+        if not is_whole(emptied_at, 0, nb_cfg + 2):
+            # The replica does not have the value of a transaction that is in flight.
+            unsent = nb_cfg + 2 if self._last_nb_cfg > nb_cfg else nb_cfg + 1
+            ids = {**group.columns["external_ids"], _EMPTIED_AT: str(unsent)}
+            return [Update("Port_Group", key, group.uuid, {"ports": frozenset(), "external_ids": ids}, {})]
+        if int(emptied_at) <= sb_cfg:
+            return deletion
+        self._waiting.add(key)
+        if sb_cfg < nb_cfg:  # ovn-northd recomputes if `nb_cfg` changes again before it has confirmed the last value.
             return []
-        # The replica does not have the value of a transaction that is in flight.
-        self._last_nb_cfg = max(self._last_nb_cfg, nb_cfg) + 1
-        ids = {**group.columns["external_ids"], _EMPTIED_AT: str(self._last_nb_cfg)}
-        return [
-            Update("Port_Group", key, group.uuid, {"ports": frozenset(), "external_ids": ids}, {}),
-            Update("NB_Global", (), nb_global.uuid, {"nb_cfg": self._last_nb_cfg}, {}),
-        ]
+        self._last_nb_cfg = nb_cfg + 1
+        return [Update("NB_Global", (), nb_global.uuid, {"nb_cfg": self._last_nb_cfg}, {})]
 
 
 def global_columns(reader: Reader) -> Columns:

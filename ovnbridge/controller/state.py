@@ -21,7 +21,7 @@ from ovnbridge.controller.memberships import Memberships
 from ovnbridge.controller.port_deletions import PortDeletions
 from ovnbridge.controller.recomputes import costly
 from ovnbridge.controller.recomputes.batches import Batches
-from ovnbridge.controller.recomputes.unused_rows import UnusedRows
+from ovnbridge.controller.recomputes.waiting_rows import WaitingRows
 from ovnbridge.controller.samples import with_acl
 from ovnbridge.controller.session_timers import SessionTimers
 from ovnbridge.controller.southbound import Southbound
@@ -71,7 +71,7 @@ class ControllerState:
         self._deletions = Deletions(self.replica, partial(secrets.token_hex, 8), self.replica.was_deleted)
         self._port_deletions = PortDeletions(self.world, self.replica, self.reactor.touch_rows)
         self.batches = Batches(self.reactor)
-        self._unused_rows = UnusedRows(self.batches, self.replica, self.compare, self.reactor.touch_rows)
+        self._waiting_rows = WaitingRows(self.batches, self.replica, self.compare, self.reactor.touch_rows)
         self._touched: set[RowKey] = set()
         self._schema: DatabaseSchema | None = None
         self._database = database
@@ -243,14 +243,14 @@ class ControllerState:
         if not changes:
             return changes
         if table != "Logical_Switch_Port":
-            return self._deletions.rewritten(self._unused_rows.rewritten(table, key, changes))
+            return self._deletions.rewritten(self._waiting_rows.rewritten(table, key, changes))
         changes = self._port_deletions.rewritten(key, changes)
         if self.engine.desired.early(table, key):
             changes = [change for change in changes if not isinstance(change, Insert)]
         return self.memberships.with_port([costly.with_port_status(change) for change in changes])
 
     def _drift(self, table: str, key: Key) -> list[Change]:
-        waits = self._port_deletions.waits(table, key) or self._unused_rows.waits(table, key)
+        waits = self._port_deletions.waits(table, key) or self._waiting_rows.waits(table, key)
         return [] if waits else self.compare(table, key)
 
     def compare(self, table: str, key: Key, members: Set[tuple[str, Atom]] | None = None) -> list[Change]:

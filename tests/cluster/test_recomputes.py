@@ -39,9 +39,12 @@ async def lab():
         await lab.apply(EXAMPLES / "network-class.yaml")
         await apply(lab, network("store/main", egress="Dedicated"), server("store/web", "node1"))
         await apply(lab, server("shared", "node1"), service("default/shared", {"ovnbridge.io/namespaces": "*"}))
+        # A gateway recomputes when its BFD session with a node starts or ends. This tenant keeps that of node3 running.
+        await apply(lab, tenant("other"), network("other/main", egress="Dedicated"), server("other/web", "node3"))
         await apply(lab, service("store/web"), policy("first", enable_log="true"))
         await lab.wait_pods()
         await lab.appctl("central", "ovn-northd", "vlog/set", "inc_proc_eng:file:dbg")
+        await lab.appctl("node1", "ovn-controller", "vlog/set", "inc_proc_eng:file:dbg")
         await at_rest(lab)
         yield lab
 
@@ -64,29 +67,42 @@ async def metric(lab, name):
 
 async def at_rest(lab):
     async def nothing_waits():
+        before = await metric(lab, "ovnbridge_delayed_changes")
         await settle(lab)
-        return not await metric(lab, "ovnbridge_delayed_objects")
+        return not before and not await metric(lab, "ovnbridge_delayed_changes")
 
     await until(nothing_waits, "no change is delayed", 120)
 
 
+def causes_in(log, offset):
+    return re.findall(
+        r"node: (northd|lflow|runtime_data|lflow_output), recompute \((.*)\)", log.read_bytes()[offset:].decode()
+    )
+
+
 @contextlib.asynccontextmanager
 async def recomputing(lab, times=None):
-    """Fail unless ovn-northd recomputes all logical flows so often. Without `times`, once for each batch."""
-    log = lab.remote.paths.log("northd")
-    offset = log.stat().st_size
+    """Fail unless ovn-northd recomputes so often. Without `times`, once for each batch. With 0, no gateway does."""
+    logs = [lab.remote.paths.log(name) for name in ("northd", "ovn-controller-node1")]
+    offsets = [log.stat().st_size for log in logs]
     batches = await metric(lab, "ovnbridge_recompute_batches_total")
     yield
     await at_rest(lab)
     if times is None:
         times = await metric(lab, "ovnbridge_recompute_batches_total") - batches
     await lab.nbctl("--wait=sb", "sync")
-    causes = re.findall(r"node: (northd|lflow), recompute \((.*)\)", log.read_bytes()[offset:].decode())
-    assert sum(node == "lflow" for node, _ in causes) == times, causes
+    of_northd, of_gateway = map(causes_in, logs, offsets)
+    assert sum(node == "lflow" for node, _ in of_northd) == times, of_northd
+    assert times or not of_gateway, str(of_gateway)
 
 
 async def delete(lab, *objects):
     await lab.kubectl("delete", "-f", "-", input=json.dumps({"apiVersion": "v1", "kind": "List", "items": objects}))
+
+
+async def test_the_daemons_have_the_charts_allocator(lab):
+    for name in ("northd", "sb", "ovn-controller-node1"):
+        assert "libjemalloc" in Path(f"/proc/{lab.component(name).pid}/maps").read_text()
 
 
 async def test_pods_and_endpoints_cost_no_recompute(lab):
@@ -133,7 +149,7 @@ SERVICES = {
 }
 
 
-async def test_services_cost_no_recompute_and_their_load_balancers_go_in_a_batch(lab):
+async def test_services_cost_no_recompute_outside_a_batch(lab):
     async def balancers():
         return set((await lab.nbctl("--bare", "--columns=name", "list", "Load_Balancer")).split())
 
@@ -144,8 +160,11 @@ async def test_services_cost_no_recompute_and_their_load_balancers_go_in_a_batch
     services = [
         service(f"{space}/s-{name}", **spec) for name, spec in SERVICES.items() for space in ("store", "default")
     ]
+    with_policy = service("store/s-external-local", **SERVICES["external-local"])
     async with recomputing(lab, 0):
-        await apply(lab, *services)
+        await apply(lab, *(other for other in services if other != with_policy))
+    async with recomputing(lab):
+        await apply(lab, with_policy)
     assert await balancers() > before
     async with recomputing(lab):
         await delete(lab, *services)

@@ -2,7 +2,7 @@
 
 A logical switch spans all nodes, so an ordinary VIP has the same backends everywhere. The backends of a template load
 balancer are a variable, and `Chassis_Template_Var` sets its value per node. `service.py` gets such VIPs from this
-module. ovn-northd recomputes everything when a variable changes. So the large layout uses the `distributed` load
+module. An unpatched ovn-northd recomputes when a variable changes. So the large layout uses the `distributed` load
 balancers of OVN 26.03 for `internalTrafficPolicy: Local`.
 
 With `externalTrafficPolicy: Local`, the backends depend on the destination node instead (`node_ports`).

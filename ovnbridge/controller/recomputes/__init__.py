@@ -13,5 +13,5 @@ add one. b and c share the next batch, 6 s later. a has used its part, and waits
 
 - `costly` says which changes of objects need a recompute. tests/cluster/test_recomputes.py checks it against OVN.
 - `budget` computes who may start a batch when, and `batches` runs them.
-- `unused_rows` leaves costly deletions to a batch.
+- `waiting_rows` leaves a few rows of Services and policies to a batch.
 """

@@ -22,8 +22,8 @@ _MAX_BATCH_SECONDS: Final = 1.0
 _QUIET_SECONDS: Final = 0.05
 """A batch is complete when the controller has had nothing to do for this long."""
 _POLL_SECONDS: Final = 0.25
-_CLEANUP: Final = ("", "")
-"""Stands for the unused rows among the delayed objects. They are charged like one more tenant."""
+_ROWS: Final = "rows"
+"""Stands for the kind in the requests of `waiting_rows.py`."""
 
 
 @dataclasses.dataclass(slots=True)
@@ -65,12 +65,12 @@ class Batches:
             self._budget.charge(change.tenant, self._recompute_seconds(), _now())
 
     def is_between_batches(self) -> bool:
-        """Return whether a costly deletion should wait."""
+        """Return whether a costly row should wait."""
         return self._batch is None and self._is_large()
 
-    def request_cleanup(self) -> None:
-        """Make sure that another batch starts."""
-        self._delayed[_CLEANUP] = ""
+    def request_for_rows(self, tenant: str) -> None:
+        """Make sure that another batch starts. Deletions of unused rows are charged to the tenant ""."""
+        self._delayed[_ROWS, tenant] = tenant
         self._changed.set()
 
     def pause_seconds(self, _key: Key) -> float:
@@ -82,8 +82,8 @@ class Batches:
 
     def figures(self) -> Iterator[Figure]:
         """Yield the metrics."""
-        delayed = len(self._delayed.keys() - {_CLEANUP})
-        yield Figure("ovnbridge_delayed_objects", "Objects whose change waits for the recompute budget", delayed)
+        delayed = len(self._delayed)
+        yield Figure("ovnbridge_delayed_changes", "Changes that wait for the recompute budget", delayed)
         doc = "Batches of changes that make ovn-northd recompute"
         yield Figure("ovnbridge_recompute_batches_total", doc, self._count, total=True)
 
@@ -129,7 +129,7 @@ class Batches:
             return False
         if self._batch is None:
             self._batch = _Batch(now + min(_MAX_BATCH_SECONDS, self._recompute_seconds()))
-            self.on_start()
+            self._release_rows()
         elif target in self._batch.tenants or now >= self._batch.deadline:
             return False
         self._batch.tenants[target] = tenant
@@ -144,10 +144,15 @@ class Batches:
     def _release_due(self) -> None:
         is_large = self._is_large()
         if not is_large:
-            self.on_start()
+            self._release_rows()
         for target, tenant in list(self._delayed.items()):
-            if not is_large or self._join(target, tenant):
+            if target in self._delayed and (not is_large or self._join(target, tenant)):
                 self._release(target)
+
+    def _release_rows(self) -> None:
+        """All waiting rows go with any batch, because they add no recompute to it."""
+        self._delayed = {target: tenant for target, tenant in self._delayed.items() if target[0] != _ROWS}
+        self.on_start()
 
     def _release(self, target: ObjectKey) -> None:
         if self._delayed.pop(target, None) is not None:

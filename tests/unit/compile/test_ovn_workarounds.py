@@ -84,7 +84,8 @@ def test_an_option_that_an_administrator_set_stays(release):
     cluster = cluster_with(release, vpc("spare"))
     edit_nb_global(cluster, options={**cluster.row("NB_Global", ())["options"], "controller_event": "true"})
     cluster.delete("Vpc", "spare").run()
-    assert recompute_token(cluster) == "true"
+    assert recompute_token(cluster).lower() == "true"
+    assert (recompute_token(cluster) != "true") == (DELETION in NEEDED[release])
 
 
 def test_the_placeholder_router_goes_with_the_last_gateway_port():

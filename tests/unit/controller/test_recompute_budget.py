@@ -152,14 +152,19 @@ async def test_a_policy_with_a_new_log_rate_is_in_force_before_it_logs():
 
 @in_virtual_time
 async def test_a_deleted_services_address_goes_at_once_and_its_load_balancer_in_the_next_batch():
-    spec = {"clusterIP": "10.96.0.77", "ports": [{"name": "http", "port": 80}], "internalTrafficPolicy": "Local"}
+    spec = {
+        "clusterIP": "10.96.0.77",
+        "ports": [{"name": "main", "port": 80, "nodePort": 30077}],
+        "type": "NodePort",
+        "externalTrafficPolicy": "Local",
+    }
     service = {"kind": "Service", "metadata": {"name": "web", "namespace": "plain"}, "spec": spec}
     endpoints = generate.endpoint_slice("web", "plain", [generate.endpoint("web", "plain", "10.16.0.9", "n-1")])
     async with budgeted(service, endpoints, pod("plain/web", "n-1", ip_address="10.16.0.9")) as cluster:
 
         def serving():
             return [
-                row["name"] for row in cluster.database.rows["Load_Balancer"].values() if "10.96.0.77:80" in row["vips"]
+                row["name"] for row in cluster.database.rows["Load_Balancer"].values() if ":30077" in str(row["vips"])
             ]
 
         (balancer,) = serving()

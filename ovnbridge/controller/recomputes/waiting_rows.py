@@ -1,28 +1,41 @@
-"""Leaves the deletion of load balancers and meters to the next batch.
+"""Leaves the costly rows of Services and policies to a batch, while their other rows are written at once.
 
-ovn-northd recomputes when one of them goes, and any tenant can cause that with a Service or a policy. A load balancer
-loses its VIPs at once, which costs little. After that, neither kind of row has an effect.
+- An unused load balancer or meter is deleted in the batch. A load balancer loses its VIPs at once.
+- A VPC has a router policy for each port number of some Services (`compile/access/replies.py`). A new one waits. So
+  does the deletion of one, and its address set is emptied at once.
+
+A row that waits for its deletion thus has no effect.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
-from typing import Final
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any, Final
 
 import msgspec
 
+from ovnbridge.compile import priorities
+from ovnbridge.compile.access import replies
 from ovnbridge.controller.recomputes.batches import Batches
 from ovnbridge.engine.desired import RowKey
-from ovnbridge.engine.diff import Change, Delete, Update
-from ovnbridge.model.ovn import Key, Ref
+from ovnbridge.engine.diff import Change, Delete, Insert, Update
+from ovnbridge.model.ovn import Columns, Key, Ref
 from ovnbridge.ovsdb.replica import Replica
 
 _BALANCERS: Final = "Load_Balancer"
 _SWITCHES: Final = "Logical_Switch"
 _COLUMN: Final = "load_balancer"
+_POLICIES: Final = "Logical_Router_Policy"
+_EMPTIED: Final[Mapping[str, Columns]] = {
+    _BALANCERS: {"vips": {}},
+    "Meter": {},
+    _POLICIES: {},
+    "Address_Set": {"addresses": frozenset()},
+}
+"""By table, the columns of a row that waits for its deletion."""
 
 
-class UnusedRows:
+class WaitingRows:
     """Rewrites changes for the committer. `compare` returns a row's changes, and `touch` queues rows for that."""
 
     def __init__(
@@ -45,16 +58,30 @@ class UnusedRows:
 
     def rewritten(self, table: str, key: Key, changes: list[Change]) -> list[Change]:
         """Return the changes to write in place of those of one row."""
-        if table not in (_BALANCERS, _SWITCHES, "Meter") or not self._batches.is_between_batches():
+        if table not in (_SWITCHES, *_EMPTIED) or not self._batches.is_between_batches():
             return changes
         if table == _SWITCHES:
             return [kept for change in changes if (kept := self._with_unused_balancers(change))]
-        row = self._replica.find(table, key)
-        if row is None or changes != [Delete(table, key, row.uuid, None)]:
-            return changes
-        self._wait(table, key)
-        vips = row.columns.get("vips")
-        return [Update(table, key, row.uuid, {"vips": {}}, {"vips": vips})] if vips else []
+        match changes:
+            case [Insert() as insert] if table == _POLICIES and _is_for_services(insert.columns):
+                self._wait(table, key, f"vpc/{key[0]}")
+                return []
+            case [Delete() as deletion]:
+                return self._in_place_of(deletion)
+        return changes
+
+    def _in_place_of(self, deletion: Delete) -> list[Change]:
+        table = deletion.table
+        row = self._replica.find(table, deletion.key)
+        if row is None or row.uuid != deletion.uuid:  # It is a duplicate.
+            return [deletion]
+        if table in (_POLICIES, "Address_Set") and not _is_for_services(row.columns):
+            return [deletion]
+        if table == _POLICIES and row.columns["priority"] != priorities.REPLY_TO_NODE:  # Other VPCs share its set.
+            return [deletion]
+        self._wait(table, deletion.key)
+        before = {column: row.columns[column] for column in _EMPTIED[table]}
+        return [Update(table, deletion.key, row.uuid, _EMPTIED[table], before)] if any(before.values()) else []
 
     def _with_unused_balancers(self, change: Change) -> Change | None:
         """Return a switch's change without the removal of load balancers that will be deleted."""
@@ -77,11 +104,15 @@ class UnusedRows:
     def _will_be_deleted(self, balancer: Ref) -> bool:
         return any(isinstance(change, Delete) for change in self._compare(balancer.table, balancer.key))
 
-    def _wait(self, table: str, key: Key) -> None:
+    def _wait(self, table: str, key: Key, tenant: str = "") -> None:
         self._waiting.add((table, key))
-        self._batches.request_cleanup()
+        self._batches.request_for_rows(tenant)
 
     def _release(self) -> None:
         waiting = self._waiting
         self._waiting = set()
         self._touch(waiting)
+
+
+def _is_for_services(columns: Mapping[str, Any]) -> bool:
+    return replies.MARK in columns["external_ids"]
