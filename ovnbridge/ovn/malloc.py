@@ -1,4 +1,4 @@
-"""Chooses the memory allocator of OVN's daemons. ovn-northd spends half of a recompute in that of the C library."""
+"""Gives OVN's daemons the allocator jemalloc. ovn-northd spends half of a recompute in that of the C library."""
 
 from __future__ import annotations
 
@@ -8,22 +8,17 @@ from typing import Final
 
 from ovnbridge.ovn.tools import ToolError
 
-VARIABLE: Final = "OVN_MALLOC"
-"""Environment variable: the allocator of all daemons in `_DEFAULTS`."""
-_LIBRARIES: Final = {"glibc": "", "jemalloc": "libjemalloc.so.2", "mimalloc": "libmimalloc.so.3"}
-_DEFAULTS: Final = {"ovn-northd": "jemalloc", "ovn-controller": "jemalloc", "ovsdb-server": "jemalloc"}
-_JEMALLOC_SETTINGS: Final = "background_thread:true,narenas:1"
+_PROGRAMS: Final = ("ovn-northd", "ovn-controller", "ovsdb-server")
+_SETTINGS: Final = "background_thread:true,narenas:1"
 """Without that thread, an idle daemon would keep the memory of its last recompute."""
 
 
 def environment(program: str) -> dict[str, str]:
     """Return the variables that load a program's allocator, if the host has it. Raises ToolError."""
-    if program not in _DEFAULTS:
+    chosen = os.environ.get("OVN_MALLOC") or "jemalloc"
+    if chosen not in ("jemalloc", "glibc"):
+        raise ToolError(f"OVN_MALLOC is {chosen!r}: set it to jemalloc or glibc, or unset it")
+    library = Path(f"/usr/lib/{os.uname().machine}-linux-gnu/libjemalloc.so.2")
+    if program not in _PROGRAMS or chosen == "glibc" or not library.exists():
         return {}
-    name = os.environ.get(VARIABLE) or _DEFAULTS[program]
-    if name not in _LIBRARIES:
-        raise ToolError(f"{VARIABLE} is {name!r}: set it to {' or '.join(_LIBRARIES)}, or unset it")
-    library = Path(f"/usr/lib/{os.uname().machine}-linux-gnu", _LIBRARIES[name])
-    if not library.is_file():
-        return {}
-    return {"LD_PRELOAD": str(library), "MALLOC_CONF": _JEMALLOC_SETTINGS}
+    return {"LD_PRELOAD": str(library), "MALLOC_CONF": _SETTINGS}
