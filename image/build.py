@@ -13,7 +13,6 @@ ovnbridge has its own layer above its dependencies, so a new version builds quic
 from __future__ import annotations
 
 import argparse
-import hashlib
 import json
 import os
 import re
@@ -41,8 +40,8 @@ from oci import EPOCH, LAUNCHER, Layer, write_archive, write_layer
 from python_packages import PIP, SITE, install, locked_wheels
 
 SOURCE: Final = Path(__file__).resolve().parent.parent
-SWITCH_MODULES: Final = ("node.py", "local_ovs.py", "flows.py", "reboot.py", "supervise.py")
-"""The modules that configure and supervise the daemons of the DaemonSet ovs-ovn."""
+SWITCH_REVISION: Final = "947450e1e29c"
+"""Any other text makes the next upgrade restart Open vSwitch. Change it only if its running pods need new code."""
 
 
 class Programs(NamedTuple):
@@ -196,9 +195,8 @@ def package_version(files: Sequence[File], package: str) -> str:
 
 
 def switch_build(files: Sequence[File]) -> str:
-    """Return the chart's `switchBuild`: this release, Open vSwitch's version, and a digest of the code that runs it."""
-    code = b"".join((SOURCE / "ovnbridge" / "ovn" / name).read_bytes() for name in SWITCH_MODULES)
-    return f"{version()}/{package_version(files, 'openvswitch-switch')}/{hashlib.sha256(code).hexdigest()[:12]}"
+    """Return the chart's `switchBuild`: this release, Open vSwitch's version, and `SWITCH_REVISION`."""
+    return f"{version()}/{package_version(files, 'openvswitch-switch')}/{SWITCH_REVISION}"
 
 
 def copy_of_source(target: Path) -> Path:

@@ -7,7 +7,7 @@ must start quickly and work during an outage.
 
 - `databases`, `members`: the files and ports of the databases, and the addresses of the Raft members.
 - `raft`, `presence`, `store`: Raft status, the join handshake, and the database files.
-- `central`, `node`, `supervise`: the daemons of each container, and the loop that runs one.
+- `central`, `node`, `controller`, `supervise`: the daemons of each container, and the loop that runs one.
 - `control`: the client of the daemons' control sockets. The roles use it too.
 - `one_container`, `leader_labels`, `own_image`: what manifests and programs written for Kube-OVN expect.
 - `operate`, `command`: the operator commands and the command line.

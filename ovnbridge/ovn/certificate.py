@@ -1,6 +1,6 @@
 """Obtains and renews this node's client certificate for the southbound database.
 
-`node.OvnController` calls this before ovn-controller starts and while it runs. With this certificate, OVN's RBAC allows
+`controller.py` calls this before ovn-controller starts and while it runs. With this certificate, OVN's RBAC allows
 writes only for the node's own chassis.
 """
 

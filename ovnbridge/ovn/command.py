@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from ovnbridge import output
-from ovnbridge.ovn import central, node, one_container, operate
+from ovnbridge.ovn import central, controller, node, one_container, operate
 from ovnbridge.ovn.databases import DATABASES, IC_DATABASES
 from ovnbridge.ovn.dpdk.switch import DpdkSwitch
 from ovnbridge.ovn.ic_server import SharedDatabaseServer
@@ -64,7 +64,7 @@ def _fill(parser: argparse.ArgumentParser) -> None:
     add("switch-db", "run Open vSwitch's database", lambda _: node.run_database())
     add("switch", "run ovs-vswitchd", lambda _: node.Switch().run())
     add("dpdk-switch", "run ovs-vswitchd with DPDK", _run_dpdk_switch)
-    add("controller", "run ovn-controller", lambda _: node.OvnController().run())
+    add("controller", "run ovn-controller", lambda _: controller.OvnController().run())
     add("central", "run the databases and northd in one container", lambda _: one_container.run_central())
     add("node", "run Open vSwitch and ovn-controller in one container", lambda _: one_container.run_node())
     add_query("status", "show the state of the databases and their Raft clusters", lambda _: operate.status())

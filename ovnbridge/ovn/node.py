@@ -1,4 +1,4 @@
-"""Runs the per-node containers of `ovs-ovn` and `ovn-controller`: ovsdb-server, ovs-vswitchd and ovn-controller.
+"""Runs the per-node containers of `ovs-ovn`: ovsdb-server and ovs-vswitchd.
 
 ovs-vswitchd keeps forwarding when everything else is down, and nothing here restarts it. Each container's checks cover
 only its own process.
@@ -29,24 +29,17 @@ from __future__ import annotations
 import contextlib
 import fcntl
 import json
-import math
 import os
 import time
-import urllib.parse
 import uuid
-from collections.abc import Iterable, Sequence
-from typing import IO, Any, Final
+from collections.abc import Sequence
+from typing import IO, Final
 
 from ovnbridge.former import former_names
-from ovnbridge.kube import blocking
-from ovnbridge.ovn import versions
 from ovnbridge.ovn.central import QUIET
-from ovnbridge.ovn.certificate import NodeCertificate
-from ovnbridge.ovn.control import call, kube_ovn_sockets, listens
-from ovnbridge.ovn.databases import NODES_PORT, SOUTHBOUND
+from ovnbridge.ovn.control import call, listens
 from ovnbridge.ovn.dpdk import standby
 from ovnbridge.ovn.flows import BRIDGE, SavedFlows
-from ovnbridge.ovn.inactivity import ProbeInterval
 from ovnbridge.ovn.local_ovs import (
     database_directory,
     database_remote,
@@ -55,17 +48,11 @@ from ovnbridge.ovn.local_ovs import (
     run_directory,
     vsctl,
 )
-from ovnbridge.ovn.members import member_addresses
 from ovnbridge.ovn.reboot import remove_stale_bridges
 from ovnbridge.ovn.supervise import Supervisor, wait_for
-from ovnbridge.ovn.tools import ToolError, log_line, reconnect, run
-from ovnbridge.pki import tls
+from ovnbridge.ovn.tools import ToolError, log_line, run
 
 SCHEMA: Final = "/usr/share/openvswitch/vswitch.ovsschema"
-_CHECK_SECONDS: Final = 10.0
-"""The seconds between checks of the database members."""
-_COMPARE_SECONDS: Final = 60.0
-"""The seconds between version comparisons while the versions match. Each opens a connection to SB."""
 _RESTORE_SECONDS: Final = 60.0
 """The longest wait for a new ovs-vswitchd to create a bridge."""
 _REINSTALL_SECONDS: Final = 20.0
@@ -73,11 +60,11 @@ _REINSTALL_SECONDS: Final = 20.0
 _OUTLIVE_SECONDS: Final = 45.0
 """The longest time for which a stopping database waits for ovs-vswitchd. The pod's grace period is 60 s."""
 _DPDK_SECONDS: Final = 2.0
-_PROBE: Final = "ovn-remote-probe-interval"
-_RESTORING: Final = "flow-restore-wait"
+PROBE_KEY: Final = "ovn-remote-probe-interval"
+RESTORING_KEY: Final = "flow-restore-wait"
 
 
-def _set_or_remove(column: str, key: str, value: str) -> None:
+def set_or_remove(column: str, key: str, value: str) -> None:
     """Set an entry of a map in the Open_vSwitch row. An empty value removes it."""
     if value:
         vsctl("--no-wait", "set", "Open_vSwitch", ".", f"{column}:{key}={json.dumps(value)}")
@@ -141,7 +128,7 @@ def switch_command() -> Sequence[str]:
     return [*command, database_remote()]
 
 
-def _configured_probe() -> int:
+def configured_probe() -> int:
     return int(os.environ.get("OVN_REMOTE_PROBE_INTERVAL") or 10000)
 
 
@@ -151,7 +138,7 @@ def write_identity(*, userspace: bool) -> None:
         "system-id": system_id(),
         "hostname": os.environ.get("NODE_NAME") or os.uname().nodename,
         "ovn-encap-type": os.environ.get("TUNNEL_TYPE", "geneve"),
-        _PROBE: str(_configured_probe()),
+        PROBE_KEY: str(configured_probe()),
         "ovn-openflow-probe-interval": os.environ.get("OVN_REMOTE_OPENFLOW_INTERVAL", "180"),
         "ovn-match-northd-version": "true",
     }
@@ -161,7 +148,7 @@ def write_identity(*, userspace: bool) -> None:
         load_module()
         remove_stale_bridges(vsctl)
     offload = os.environ.get("HW_OFFLOAD", "false").lower()
-    vsctl("--no-wait", "set", "Open_vSwitch", ".", f"other_config:hw-offload={offload}", *_external(settings))
+    vsctl("--no-wait", "set", "Open_vSwitch", ".", f"other_config:hw-offload={offload}", *external_ids(settings))
 
 
 def load_module() -> None:
@@ -186,7 +173,7 @@ def tunnel_bridge(interface: str) -> None:
     vsctl("--no-wait", *add_bridge, "--", *configure, "--", *add_port)
 
 
-def _external(settings: dict[str, str]) -> list[str]:
+def external_ids(settings: dict[str, str]) -> list[str]:
     return [f'external_ids:{name}="{value}"' for name, value in settings.items()]
 
 
@@ -218,7 +205,7 @@ class Switch:
         self._restoring = self._flows.usable()
         self._awaits_controller = not self._restoring and self._controller_can_reinstall()
         # With flow-restore-wait, ovs-vswitchd leaves the kernel's cached flows alone and accepts no controller.
-        _set_or_remove("other_config", _RESTORING, "true" if self._restoring or self._awaits_controller else "")
+        set_or_remove("other_config", RESTORING_KEY, "true" if self._restoring or self._awaits_controller else "")
         return command
 
     def _controller_can_reinstall(self) -> bool:
@@ -262,7 +249,7 @@ class Switch:
             except (ToolError, OSError) as error:
                 log_line(f"cannot restore the flows of {BRIDGE}; ovn-controller installs them again: {error}")
             self._flows.discard()
-            wait_for("Open vSwitch's database", lambda: _set_or_remove("other_config", _RESTORING, ""))
+            wait_for("Open vSwitch's database", lambda: set_or_remove("other_config", RESTORING_KEY, ""))
             self._restoring = False
         elif self._awaits_controller:
             self._await_controller()
@@ -275,7 +262,7 @@ class Switch:
             log_line(f"ovn-controller has installed the flows of {BRIDGE}")
         except ToolError as error:
             log_line(f"continuing without ovn-controller's flows: {error}")
-        wait_for("Open vSwitch's database", lambda: _set_or_remove("other_config", _RESTORING, ""))
+        wait_for("Open vSwitch's database", lambda: set_or_remove("other_config", RESTORING_KEY, ""))
         self._awaits_controller = False
 
     def _have_flows(self) -> None:
@@ -300,165 +287,6 @@ class Switch:
             log_line(f"cannot save the flows of {BRIDGE}: {error}")
 
 
-def _controller_settings() -> dict[str, str]:
-    """Return the settings that only ovn-controller reads. A change of them does not restart ovs-vswitchd."""
-    return {
-        "ovn-enable-lflow-cache": os.environ.get("OVN_ENABLE_LFLOW_CACHE", "false"),
-        "ovn-monitor-all": os.environ.get("OVN_MONITOR_ALL", "true"),
-        "ovn-trim-timeout-ms": os.environ.get("OVN_TRIM_TIMEOUT_MS", "30000"),
-    }
-
-
-class OvnController:
-    """Supervises ovn-controller and updates its SB remotes when the members change."""
-
-    def __init__(self) -> None:
-        self._members: frozenset[str] = frozenset()
-        self._certificate: NodeCertificate | None = None
-        self._release = ""
-        self._mismatch: str | None = None
-        self._ahead = False
-        """Whether ovn-controller is allowed to run although northd is older."""
-        self._compared = -math.inf
-        self._saved = -math.inf
-        self._probe = ProbeInterval(_configured_probe(), run_directory() / "ovn-controller-log.sock")
-        self._written_probe = self._probe.milliseconds
-
-    def run(self) -> int:
-        """Run ovn-controller and return its exit status."""
-        return Supervisor(self.command, self.look_after, interval=_CHECK_SECONDS).run()
-
-    def command(self) -> Sequence[str]:
-        """Wait for ovs-vswitchd, the certificate and the SB address, and return ovn-controller's command line."""
-        self._release = versions.release(run("ovn-controller", "--version"))
-        wait_for("ovs-vswitchd", self._have_switch, 0.5)
-        vsctl("--no-wait", "set", "Open_vSwitch", ".", *_external(_controller_settings()))
-        self._write_probe()  # an earlier supervisor may have left a longer one
-        if tls.of_node():
-            self._certificate = NodeCertificate(system_id())
-            wait_for("this node's certificate, which ovnbridge's controller signs", self._certificate.have, 1.0)
-        wait_for("an address of the southbound database", self._update_remotes, 1.0)
-        try:
-            self._compare_versions()
-        except ToolError:  # start anyway, but delay the rollout
-            self._publish("ovn-controller has not reached the southbound database to compare its version")
-        pid_file = os.environ.get("OVN_CONTROLLER_PIDFILE", "")
-        return [*daemon_command("ovn-controller", pid_file), *self._probe.listen(), *tls.options(), database_remote()]
-
-    def look_after(self) -> bool:
-        """Update the probe, the remotes, the certificate and the version check. It never restarts. Raises ToolError."""
-        self._probe.update()
-        if self._probe.milliseconds != self._written_probe:
-            self._write_probe()
-        self._update_remotes()
-        connected = reconnect(run_directory() / "ovn-controller.ctl", "connection-status", "sb")
-        if self._certificate is not None:
-            if not connected:
-                port = _southbound_port()
-                self._certificate.check((address, port) for address in sorted(self._members))
-            self._certificate.renew()
-        if not connected:
-            self._compared = -math.inf  # an upgrade of northd restarts the database too
-        elif self._mismatch != "" or time.monotonic() - self._compared > _COMPARE_SECONDS:
-            self._compare_versions()
-        return False
-
-    def _write_probe(self) -> None:
-        _set_or_remove("external_ids", _PROBE, str(self._probe.milliseconds))
-        self._written_probe = self._probe.milliseconds
-
-    def _have_switch(self) -> None:
-        """Raise ToolError unless ovs-vswitchd runs, in a pod without its own ovn-controller.
-
-        The ovs-ovn pods of Kube-OVN and of ovnbridge 0.1.0 include one. They do not save their flows on exit, so this
-        saves them.
-        """
-        directory = run_directory()
-        if not (listens(directory / "ovn-controller.ctl") or kube_ovn_sockets("ovs-vswitchd", directory)):
-            call(directory / "ovs-vswitchd.ctl", "version")
-            # The setting alone says nothing: on a gateway node, ovn-controller 26.03 keeps it for the next boot.
-            waits = vsctl("--if-exists", "get", "Open_vSwitch", ".", f"other_config:{_RESTORING}")
-            if waits and SavedFlows(directory).usable():
-                raise ToolError("it is restoring its flows")
-            return
-        problem = "an older ovs-ovn pod still runs its own ovn-controller"
-        self._publish(problem)
-        if time.monotonic() - self._saved > _CHECK_SECONDS:
-            self._saved = time.monotonic()
-            SavedFlows(directory).save()
-        raise ToolError(problem)
-
-    def _compare_versions(self) -> None:
-        northd = versions.northd_version(_southbound_remotes(self._members))
-        mismatch = versions.mismatch(self._release, northd)
-        # The version check protects installed flows. An empty bridge, as after a reboot, would forward nothing until
-        # northd is upgraded. In that case a newer ovn-controller runs first, as in OVN's rolling upgrade.
-        ahead = bool(mismatch) and versions.newer(self._release, northd)
-        ahead = ahead and (self._ahead or SavedFlows(run_directory()).bridge_is_empty())
-        self._ahead = ahead
-        # Always write this, because each start of ovs-vswitchd enables the check. Writing an equal value has no effect.
-        _set_or_remove("external_ids", "ovn-match-northd-version", str(not ahead).lower())
-        self._publish(mismatch)
-        self._compared = time.monotonic()
-
-    def _publish(self, mismatch: str) -> None:
-        if mismatch != self._mismatch:
-            _set_or_remove("external_ids", versions.MISMATCH, mismatch)
-            self._mismatch = mismatch
-            log_line(mismatch or f"ovn-controller {self._release} matches ovn-northd")
-
-    def _update_remotes(self) -> None:
-        """Write `ovn-remote` when a member is added.
-
-        ovn-controller reconnects whenever the list changes, so a removed member stays listed until then.
-        """
-        addresses = southbound_addresses()
-        if not self._members.issuperset(addresses):
-            remotes = ",".join(_southbound_remotes(addresses))
-            vsctl("--no-wait", "set", "Open_vSwitch", ".", *_external({"ovn-remote": remotes}))
-            log_line(f"the southbound database is at {remotes}")
-            self._members = frozenset(addresses)
-
-
-def _southbound_remotes(addresses: Iterable[str]) -> list[str]:
-    return [tls.remote(address, _southbound_port()) for address in addresses]
-
-
-def _southbound_port() -> int:
-    """Return the port for nodes. Databases in another cluster may be behind a Service with other ports."""
-    usual = NODES_PORT if tls.of_node() else SOUTHBOUND.port
-    return int(os.environ.get("OVN_DB_PORT") or usual)
-
-
-def southbound_addresses() -> tuple[str, ...]:
-    """Return the SB addresses: a fixed list, else the Services' endpoints, else ovn-sb's IP. DNS may not work."""
-    if fixed := os.environ.get("OVN_DB_IPS"):
-        return tuple(part.strip(" []") for part in fixed.split(","))
-    service = os.environ.get("OVN_SB_SERVICE_HOST", "")
-    namespace = os.environ.get("POD_NAMESPACE", "")
-    if namespace:
-        # ovn-sb selects only the leader. The headless Service ovn-central has all members, if it exists.
-        selector = "kubernetes.io/service-name in (ovn-central,ovn-sb)"
-        query = urllib.parse.urlencode({"labelSelector": selector, "resourceVersion": "0"})
-        path = f"/apis/discovery.k8s.io/v1/namespaces/{namespace}/endpointslices?{query}"
-        try:
-            slices = blocking.request(path)["items"]
-        except ToolError as error:
-            log_line(f"endpoints of ovn-central: {error}")
-        else:
-            if addresses := _endpoint_addresses(slices):
-                return addresses
-    return (service,) if service else member_addresses()
-
-
-def _endpoint_addresses(slices: Iterable[dict[str, Any]]) -> tuple[str, ...]:
-    addresses: set[str] = set()
-    for endpoint_slice in slices:
-        for endpoint in endpoint_slice.get("endpoints") or ():
-            addresses.update(endpoint["addresses"])
-    return tuple(sorted(addresses))
-
-
 def move_addresses(source: str, target: str) -> None:
     """Move an interface's addresses to another one, and set both up. Raises ToolError.
 
@@ -480,6 +308,8 @@ def move_addresses(source: str, target: str) -> None:
 
 former_names(
     __name__,
+    OvnController="ovnbridge.ovn.controller:OvnController",
+    southbound_addresses="ovnbridge.ovn.controller:southbound_addresses",
     database_directory="ovnbridge.ovn.local_ovs:database_directory",
     run_directory="ovnbridge.ovn.local_ovs:run_directory",
 )
