@@ -2,7 +2,8 @@
 
 **The problem.** When a NAT rule is deleted, ovn-controller changes the OpenFlow rules and at once deletes the rule's
 conntrack entries (`ct_flush`). Open vSwitch keeps its cached datapath flows a little longer. A packet that arrives
-meanwhile creates its entry again, and OVN then translates that connection for as long as it lasts.
+meanwhile creates its entry again, and OVN then translates that connection for as long as it lasts. For SNAT and
+for the endpoints of a Service, ovn-controller deletes no entry at all.
 
 **The invariant.** After the cached flows are gone, no node has an entry that only a removed translation explains.
 `controller/removed_translations.py` writes the message, and `node/removed_translations.py` deletes the entries.
@@ -18,11 +19,15 @@ from typing import NamedTuple
 
 import msgspec
 
+from ovnbridge.model import address
 from ovnbridge.model.crd.codec import INVALID_JSON
 
 
 class EipTranslation(NamedTuple):
-    """A forwarded port or one connection. With the ports 0 it is a floating IP, which serves all protocols."""
+    """A forwarded port or one connection. With the ports 0 it is a floating IP, which serves all protocols.
+
+    Without `backend`, it stands for all that a forwarded port has ever led to, such as the endpoints of a Service.
+    """
 
     protocol: str
     eip: str
@@ -32,9 +37,24 @@ class EipTranslation(NamedTuple):
 
     def includes(self, other: EipTranslation) -> bool:
         """Return whether this also translates all that `other` does."""
+        if not self.backend:
+            return (self.protocol, self.eip, self.port) == (other.protocol, other.eip, other.port)
         if self.port:
             return self == other
         return (self.eip, self.backend) == (other.eip, other.backend) and other.port == other.backend_port
+
+
+class SourceTranslation(NamedTuple):
+    """The SNAT of an address or CIDR."""
+
+    eip: str
+    source: str
+
+    def includes(self, connection: SourceTranslation) -> bool:
+        """Return whether this translates the connections of one address."""
+        if self.eip != connection.eip or address.family(self.source) is None:
+            return False
+        return address.contains(str(address.network(self.source)), connection.source)
 
 
 class Removals(msgspec.Struct, frozen=True):
@@ -46,6 +66,14 @@ class Removals(msgspec.Struct, frozen=True):
     removed: tuple[EipTranslation, ...] = ()
     kept: tuple[EipTranslation, ...] = ()
     time: float = 0.0
+    removed_sources: tuple[SourceTranslation, ...] = ()
+    kept_sources: tuple[SourceTranslation, ...] = ()
+
+    def ends_source(self, connection: SourceTranslation) -> bool:
+        """Return whether the connections of an address have lost their SNAT."""
+        if not any(removed.includes(connection) for removed in self.removed_sources):
+            return False
+        return not any(kept.includes(connection) for kept in self.kept_sources)
 
     def ends(self, connection: EipTranslation) -> bool:
         """Return whether a connection has lost its translation."""

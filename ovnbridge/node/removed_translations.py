@@ -12,7 +12,7 @@ from collections.abc import Callable
 from typing import Final
 
 from ovnbridge.model.names import REMOVED_TRANSLATIONS
-from ovnbridge.model.removed_translations import EipTranslation, Removals, decode
+from ovnbridge.model.removed_translations import EipTranslation, Removals, SourceTranslation, decode
 from ovnbridge.model.service import Backend
 from ovnbridge.node.cluster import WITH_MESSAGES, ClusterView
 from ovnbridge.node.dataplane import conntrack
@@ -21,6 +21,8 @@ from ovnbridge.observe.log import logger
 log = logger(__name__)
 
 _ENTRY: Final = re.compile(rf"^({'|'.join(conntrack.PROTOCOL_NUMBERS)})\b{conntrack.DESTINATIONS}", re.MULTILINE)
+_SOURCE_AND_EIP: Final = re.compile(r"src=([^\s,]+)[\s,]dst=.*?src=[^\s,]+[\s,]dst=([^\s,)]+)")
+"""Matches the original source and the reply's destination."""
 
 
 class RemovedTranslations:
@@ -46,6 +48,7 @@ class RemovedTranslations:
                 self._due.clear()
                 try:
                     await self._delete_entries()
+                    await self._delete_source_entries()
                 except OSError as error:
                     log.warning("cannot end the connections of removed NAT rules", error=str(error))
 
@@ -67,6 +70,15 @@ class RemovedTranslations:
             target = (connection.eip, connection.port)
             backend = Backend(connection.backend, connection.backend_port)
             await conntrack.delete_entries(connection.protocol, target, backend, userspace=self._userspace())
+
+    async def _delete_source_entries(self) -> None:
+        if not self._removals.removed_sources:
+            return
+        listing = await conntrack.listing("--src-nat", userspace=self._userspace())
+        eips = {removed.eip for removed in self._removals.removed_sources}
+        for source, eip in set(_SOURCE_AND_EIP.findall(listing)):
+            if eip in eips and self._removals.ends_source(SourceTranslation(eip, source)):
+                await conntrack.delete_source_entries(source, eip, userspace=self._userspace())
 
 
 def stale(listing: str, removals: Removals) -> list[EipTranslation]:

@@ -124,6 +124,14 @@ async def delete_entries(protocol: str, target: _Target, backend: Backend, *, us
         await appctl("dpctl/flush-conntrack", sent, answered)
 
 
+async def delete_source_entries(source: str, eip: str, *, userspace: bool) -> None:
+    """Delete the entries of all zones that translate a source address to an EIP. Raises OSError."""
+    family, word = ("ipv6", "ct_ipv6") if ":" in source else ("ipv4", "ct_nw")
+    await _run("conntrack", "-D", "-f", family, "--orig-src", source, "--reply-dst", eip)
+    if userspace:
+        await appctl("dpctl/flush-conntrack", f"{word}_src={source}", f"{word}_dst={eip}")
+
+
 async def delete_masqueraded(cidr: str) -> None:
     """Delete the kernel's UDP entries with SNAT whose destination is in a CIDR. Raises OSError."""
     family = "ipv6" if ":" in cidr else "ipv4"
