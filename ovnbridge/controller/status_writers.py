@@ -9,8 +9,11 @@ Invariant: `chassis_name` is the chassis of the port's binding. When node2 claim
 
 ovn-controller writes a session's new status only once, and that write is lost if it precedes the name. A new session
 therefore waits for its name (`compile/vpcs/session_start.py`). A session whose port moves cannot wait, so it is
-restarted once if it is still not up some seconds later. Another source port does that: ovn-controller identifies a
-session by it, and starts an unknown one from `down`.
+restarted with its new name unless it is up. Another source port does that: ovn-controller identifies a session by it,
+and starts an unknown one from `down`.
+
+Any other failed transaction loses a status too, also without RBAC. So a session that stays down is restarted at growing
+intervals.
 """
 
 from __future__ import annotations
@@ -43,6 +46,8 @@ GATEWAY_PORTS: Final = ["type", "==", "chassisredirect"]
 """The condition for the bindings that are always replicated. Of the pods' bindings, only those with a check are."""
 RESTART_SECONDS: Final = 10.0
 """Longer than a handshake with slow timers, and the 5 s for which ovn-controller may delay its write."""
+_MAX_RESTART_SECONDS: Final = 600.0
+"""Each restart makes ovn-northd recompute."""
 _BINDING_PREFIXES: Final = {"BFD": "cr-", "Service_Monitor": ""}
 _NOT_UP: Final = ("down", "init")
 _SOURCE_PORTS: Final = range(65534, 49151, -1)
@@ -51,23 +56,32 @@ _SOURCE_PORTS: Final = range(65534, 49151, -1)
 
 class _Watch(NamedTuple):
     chassis: str
-    restart_at: float | None
-    """None once the session has been checked on this chassis."""
+    restart_at: float
+    interval: float
 
 
 class StatusWriters:
-    """Keeps the invariant while `run` runs. `timeout` is that of a transaction, in seconds."""
+    """Keeps the invariant while `run` runs. `timeout` is that of a transaction, in seconds.
+
+    Without `has_rbac`, it only restarts sessions.
+    """
 
     def __init__(
-        self, southbound: FencedDatabase, *, timeout: float, now: Callable[[], float] = time.monotonic
+        self,
+        southbound: FencedDatabase,
+        *,
+        timeout: float,
+        now: Callable[[], float] = time.monotonic,
+        has_rbac: bool = True,
     ) -> None:
+        self._has_rbac = has_rbac
         self._southbound = southbound
         self._timeout = timeout
         self._now = now
         self._changed = asyncio.Event()
         self._checked_ports: set[str] | None = None
         self._watches: dict[str, _Watch] = {}
-        """By the UUID of a session that has a chassis."""
+        """By the UUID of a session that is not up."""
         southbound.subscribe(self._database_changed)
 
     async def run(self) -> None:
@@ -88,16 +102,20 @@ class StatusWriters:
     async def write(self) -> None:
         """Correct the names, and restart the sessions that are due. Raises OvsdbError."""
         rows = self._southbound.rows
-        await self._replicate_checked_ports()
-        if names := list(_missing_names(rows)):
-            await self._southbound.transact(names, timeout=self._timeout)
+        if self._has_rbac:
+            await self._replicate_checked_ports()
+            if names := list(_missing_names(rows)):
+                moved = [uuid for table, uuid, _ in names if table == "BFD" and rows[table][uuid]["chassis_name"]]
+                updates = [_update(table, uuid, {"chassis_name": host}) for table, uuid, host in names]
+                await self._southbound.transact(updates + _restarts(rows, moved), timeout=self._timeout)
         self._watch_sessions()
         now = self._now()
-        due = [uuid for uuid, (_, restart_at) in self._watches.items() if restart_at is not None and restart_at <= now]
+        due = [uuid for uuid, watch in self._watches.items() if watch.restart_at <= now]
         if restarts := _restarts(rows, due):
             await self._southbound.transact(restarts, timeout=self._timeout)
         for uuid in due:
-            self._watches[uuid] = self._watches[uuid]._replace(restart_at=None)
+            interval = min(2 * self._watches[uuid].interval, _MAX_RESTART_SECONDS)
+            self._watches[uuid] = _Watch(self._watches[uuid].chassis, now + interval, interval)
 
     def _database_changed(self, changes: Changes) -> None:
         if not changes or changes.keys() & {"Chassis", *COLUMNS}:
@@ -113,13 +131,15 @@ class StatusWriters:
     def _watch_sessions(self) -> None:
         earlier, self._watches = self._watches, {}
         for uuid, row in self._southbound.rows["BFD"].items():
-            if chassis := row.get("chassis_name"):
+            if row["status"] in _NOT_UP:
+                chassis = row.get("chassis_name", "")
                 watch = earlier.get(uuid)
                 is_new = watch is None or watch.chassis != chassis
-                self._watches[uuid] = _Watch(chassis, self._now() + RESTART_SECONDS) if is_new else earlier[uuid]
+                first = _Watch(chassis, self._now() + RESTART_SECONDS, RESTART_SECONDS)
+                self._watches[uuid] = first if is_new else earlier[uuid]
 
     def _seconds_to_next_restart(self) -> float | None:
-        times = [watch.restart_at for watch in self._watches.values() if watch.restart_at is not None]
+        times = [watch.restart_at for watch in self._watches.values()]
         return max(0.0, min(times) - self._now()) if times else None
 
 
@@ -138,15 +158,15 @@ def publish_writable_sessions(southbound: Replicated, world: World, wake: Callab
     southbound.subscribe(publish)
 
 
-def _missing_names(rows: Rows) -> Iterator[dict[str, Any]]:
-    """Yield an update for each row that names another chassis. Before OVN 24.03, the column does not exist."""
+def _missing_names(rows: Rows) -> Iterator[tuple[str, str, str]]:
+    """Yield the table, UUID and chassis of each row that names another. Before OVN 24.03, the column does not exist."""
     names = {uuid: chassis["name"] for uuid, chassis in rows["Chassis"].items()}
     hosts = {binding["logical_port"]: names.get(binding["chassis"]) for binding in rows["Port_Binding"].values()}
     for table, prefix in _BINDING_PREFIXES.items():
         for uuid, row in rows[table].items():
             host = hosts.get(prefix + row["logical_port"])
             if host and row.get("chassis_name", host) != host:
-                yield _update(table, uuid, {"chassis_name": host})
+                yield table, uuid, host
 
 
 def _restarts(rows: Rows, sessions: list[str]) -> list[dict[str, Any]]:

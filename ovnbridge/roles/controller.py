@@ -135,7 +135,7 @@ class Controller:
         """The committers by database name. Empty unless this process is the leader."""
 
     def _southbound_database(self, remotes: Sequence[str]) -> Database:
-        columns = {**SB_COLUMNS, "Port_Binding": ("nat_addresses",)}
+        columns = {**SB_COLUMNS, "BFD": status_writers.COLUMNS["BFD"], "Port_Binding": ("nat_addresses",)}
         ports: list[Any] = [stale_bindings.ANNOUNCING_PORTS]
         if enabled():  # Without TLS, SB has no RBAC.
             columns |= status_writers.COLUMNS
@@ -291,6 +291,7 @@ class Controller:
             self.state.reactor.detach()
 
     async def _run_batches(self, north: Committer, writer: Writer) -> None:
+        await north.settled()  # No row of an upgrade or a migration waits.
         await self.state.batches.run(
             Budget(self._settings.recompute_budget),
             lambda: self._settings.recompute_time or estimated_seconds(self.database.rows),
@@ -306,9 +307,8 @@ class Controller:
         tasks.create_task(wakeups.run(), name="wakeups for BFD sessions")
         bindings = stale_bindings.StaleBindings(handle("stale MAC bindings"), timeout=timeout)
         tasks.create_task(bindings.run(), name="stale MAC bindings")
-        if enabled():
-            writers = status_writers.StatusWriters(handle("writers of statuses"), timeout=timeout)
-            tasks.create_task(writers.run(), name="writers of statuses in SB")
+        writers = status_writers.StatusWriters(handle("writers of statuses"), timeout=timeout, has_rbac=enabled())
+        tasks.create_task(writers.run(), name="writers of statuses in SB")
 
     def _nodes(self) -> Iterable[Node]:
         world = self.state.world

@@ -14,6 +14,7 @@ from nat_lab import OUTSIDE, active_node, condition, inside, public, status, vpc
 from ovnbridge_lab import complaints
 from ovnbridge_lab.processes import SLOWDOWN
 
+from ovnbridge.controller.status_writers import RESTART_SECONDS
 from tests.support.manifests import custom_resource
 from tests.support.traffic import PATIENCE, ask, background, expect
 from tests.support.waiting import until
@@ -86,6 +87,20 @@ async def test_the_deleted_eip_of_a_router_port_stays_away_for_a_while_and_no_pa
         assert await present_address() == ""
         assert await until(present_address, "the OvnEip is back", PATIENCE + 10) == address
     assert set(answered) == set(range(min(answered), max(answered) + 1))
+
+
+async def test_a_session_whose_status_was_lost_recovers_without_a_restart_of_the_agent(lab, edits):
+    async def sessions_that_are_up():
+        uuids = (await lab.sbctl("--bare", "--columns=_uuid", "find", "BFD", "status=up")).split()
+        return uuids if len(uuids) == len(NEXT_HOPS) else None
+
+    await edits.apply(*NEXT_HOPS, inside("blue", enableEcmp=True), vpc("blue", enableBfd=True))
+    await until(sessions_that_are_up, "both sessions are up", PATIENCE)
+    await asyncio.sleep(RESTART_SECONDS + 1)
+    for uuid in await until(sessions_that_are_up, "both sessions stay up", PATIENCE):
+        await lab.sbctl("set", "BFD", uuid, "status=down")
+    await until(sessions_that_are_up, "both sessions recover", PATIENCE)
+    await expect(lab, "blue/db", OUTSIDE[0], [public(20)[0]])
 
 
 async def test_ecmp_uses_the_nodes_that_answer_bfd(lab, edits):
