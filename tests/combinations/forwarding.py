@@ -426,6 +426,10 @@ class _Packet:
         forwarded_ports = self.cluster.all(Dnat, internal=server.name, protocol=self.protocol)
         return any(isinstance(self.cluster.holder_of(rule), Attachment) for rule in forwarded_ports)
 
+    def _has_rule_in_nat_gateway(self, server):
+        rules = self.cluster.all((Fip, Dnat), internal=server.name)
+        return any(isinstance(self.cluster.holder_of(rule), NatGateway) for rule in rules)
+
     def _hairpin(self, start, eip, client):
         """Return the ways from a pod to an EIP of its own VPC."""
         cluster = self.cluster
@@ -462,9 +466,8 @@ class _Packet:
         server = cluster[rule.internal]
         ways_back = {way.hops[0] for way in ways_out(cluster, server, self.family)}
         if isinstance(holder, Attachment):
-            # Replies follow the server's egress path, so a gateway pod may take them.
             arrival = _through_ovn(cluster, route, rule, receiver=server.name)
-            if not ways_back.isdisjoint({Hop.NAT_GATEWAY, Hop.EGRESS_GATEWAY}):
+            if self._has_rule_in_nat_gateway(server):
                 return replace(arrival, known_fault="two ways out")
             return (
                 replace(arrival, known_fault="recirculation")

@@ -21,6 +21,7 @@ from tests.combinations.model import (
     Eip,
     Fip,
     GatewayNodes,
+    NatGateway,
     Pod,
     Protocol,
     Service,
@@ -129,12 +130,16 @@ _RED = (
     *(Attachment("red-port", "red", 44), Eip("second", "red-port", 46), Snat("shared", "second", "red-net")),
 )
 
+_IN_NAT_GATEWAY = (NatGateway("nat", "blue-net", 50), Eip("third", "nat", 52), Fip("other", "third", "web"))
+BESIDE_EGRESS_GATEWAY = _created(*_ATTACHED, _FLOATING, EgressGateway("egress", "blue-net", 60, "blue-net"))
+"""Like the first known fault, but the floating IP gets its replies."""
+
 KNOWN_FAULTS = (
     KnownFault(
-        "a gateway takes the replies of another way's floating IP or forwarded port",
+        "an address has a floating IP or forwarded port both in OVN and in a NAT gateway",
         partial(_is_marked, "two ways out"),
-        _created(*_ATTACHED, _FLOATING, EgressGateway("egress", "blue-net", 60, "blue-net")),
-        reported_on="floating",
+        _created(*_ATTACHED, _FLOATING, *_IN_NAT_GATEWAY),
+        reported_on="other",
     ),
     KnownFault(
         "a host of a U2O network does not reach the EIPs of that VPC",

@@ -8,7 +8,7 @@ from ovnbridge_lab.options import DEFAULT_DATAPATH
 
 from ovnbridge.model.resource import EVENT
 from tests.combinations.addresses import PHYSICAL_NETWORKS, overlay_block
-from tests.combinations.known_faults import KNOWN_FAULTS, known_faults
+from tests.combinations.known_faults import BESIDE_EGRESS_GATEWAY, KNOWN_FAULTS, known_faults
 from tests.combinations.model import (
     DEFAULT_VPC,
     Attachment,
@@ -83,3 +83,8 @@ async def test_a_local_node_port_serves_pods_with_another_way_out(runner):
     ]
 
     assert await runner.run(steps) == []
+
+
+async def test_a_floating_ip_and_a_forwarded_port_get_their_replies_beside_an_egress_gateway(runner):
+    with_port = Step((Remove("floating"), Put(Dnat("forwarded", "first", "web", Protocol.TCP, 8000))))
+    assert await runner.run([*BESIDE_EGRESS_GATEWAY, with_port]) == []

@@ -89,6 +89,10 @@ CLUSTERS = {
     "a virtual machine": lambda has: [
         made("VirtualMachineInstance", "shop/vm", domain={"devices": {"interfaces": [{"binding": {}}] * (1 + has)}})
     ],
+    "a floating IP whose address": lambda has: [
+        made("OvnFip", "web") | {"status": {"vpc": "shop"}},
+        made("VpcEgressGateway", "shop/out", vpc="shop" if has else "another"),
+    ],
 }
 
 

@@ -1,4 +1,4 @@
-"""Reports the connections that a ready floating IP or forwarded port does not serve."""
+"""Checks a ready floating IP or forwarded port against the other ways out, and reports what it does not serve."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Final
 
 from ovnbridge.compile.addresses import slots
 from ovnbridge.compile.lease import lease_of
-from ovnbridge.compile.limits import datapaths, events, replies
+from ovnbridge.compile.limits import datapaths, events, replies, reply_routes
 from ovnbridge.compile.nat import contention
 from ovnbridge.compile.nat.rules import prefers_stateless
 from ovnbridge.compile.subnets.view import subnet_view, subnets_of_vpc
@@ -26,9 +26,10 @@ def _ovn_rule(kind: str, reader: Reader, name: str) -> Iterator[Item]:
     rule: OvnFip | OvnDnatRule | None = reader.get(kind, name)
     if rule is None or not rule.status.ready or rule.metadata.deleting:
         return
-    ways = filter(None, (replies.way_out(reader, server) for server in _servers(reader, rule)))
-    for owner in sorted({way.owner for way in ways if way.is_gateway_pod}):
-        yield events.failure(kind, name, _replies_are_taken(owner))
+    for server in _servers(reader, rule):
+        way = replies.way_out(reader, server)
+        if way is not None and way.is_gateway_pod:
+            yield from reply_routes.through_ovn(reader, server, rule.spec.ovn_eip)
     if subnets := reader.query(_u2o_subnets, rule.status.vpc):
         message = (
             f"hosts of the U2O subnet {abridged(subnets)} do not reach this rule, because the replies bypass its"
@@ -102,9 +103,14 @@ def _gateway_rule(kind: str, reader: Reader, name: str) -> Iterator[Item]:
     for translation in translations(rule):
         host = translation.internal
         server = replies.Server(gateway.spec.vpc, host, translation.protocol, translation.internal_port)
-        if way := replies.way_out(reader, server):
+        way = replies.way_out(reader, server)
+        if way is None or way.owner == f"VpcNatGateway {gateway.metadata.name}":
+            continue
+        if not reply_routes.yields(way, server):
             owners.add(way.owner)
-    for owner in sorted(owners - {f"VpcNatGateway {gateway.metadata.name}"}):
+        elif not rule.metadata.deleting:
+            yield from reply_routes.through_gateway(reader, server, gateway)
+    for owner in sorted(owners):
         yield events.failure(kind, name, _replies_are_taken(owner))
 
 

@@ -222,9 +222,28 @@ def announcements(objects: Mapping[str, list[Json]]) -> Iterator[Announcement]:
             yield Announcement("opened", f"pod {key_of(pod)} to Service ", _AFTER_BALANCING)
 
 
+def floating_ips_beside_gateways(objects: Mapping[str, list[Json]]) -> Iterator[Json]:
+    """Yield the floating IPs in VPCs in which another gateway takes egress."""
+    default = next((key_of(vpc) for vpc in objects.get("Vpc", ()) if _is_default_vpc(vpc)), "")
+    nat_gateways = {key_of(gateway): gateway["spec"] for gateway in objects.get("VpcNatGateway", ())}
+    takers = {
+        name: spec for name, spec in nat_gateways.items() if spec.get("internalSubnets") or spec.get("internalCIDRs")
+    }
+    takers |= {key_of(gateway): gateway["spec"] for gateway in objects.get("VpcEgressGateway", ())}
+    for rule in (*objects.get("OvnFip", ()), *objects.get("IptablesFIPRule", ())):
+        status = rule.get("status") or {}
+        own = status.get("natGwDp", "")
+        vpc = status.get("vpc") or nat_gateways.get(own, {}).get("vpc")
+        if any(name != own and (spec.get("vpc") or default) == vpc for name, spec in takers.items()):
+            yield rule
+
+
 def of_objects(objects: Mapping[str, list[Json]], minor: int = NEWEST_MINOR) -> Iterator[Difference]:
     """Yield the differences that follow from fields. `objects` has the cluster's objects by kind."""
     yield from _by_rules(_RULES, objects, minor)
+    if floating := tuple(map(key_of, floating_ips_beside_gateways(objects))):
+        effect = "its address leaves through it, also if another gateway has that address"
+        yield Difference("floating IP", floating, effect, "To keep the gateway, delete the floating IP")
     custom = {key_of(vpc) for vpc in objects.get("Vpc", ()) if not _is_default_vpc(vpc)}
     served = [one for one in objects.get("Service", ()) if one["spec"].get("clusterIP") != "None"]
     if services := [one for one in served if annotations_of(one).get(annotation("vpc")) in custom]:

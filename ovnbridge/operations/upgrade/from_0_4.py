@@ -15,6 +15,7 @@ from ovnbridge.model.submariner import REMOTE_CIDRS
 from ovnbridge.model.tenant_objects import OWNER, OWNER_UID
 from ovnbridge.node.compile.host_port_rights import DATABASE_PORTS, NODE_PORTS
 from ovnbridge.operations.installation.cluster import Json, annotations_of, identity, labels_of, name_of
+from ovnbridge.operations.migration.differences import floating_ips_beside_gateways
 from ovnbridge.operations.upgrade.running import (
     Affected,
     Change,
@@ -122,6 +123,10 @@ def _machines_with_several_routers(running: Running) -> Iterator[Affected]:
             yield affected(instance)
 
 
+def _floating_ips_beside_gateways(running: Running) -> Iterator[Affected]:
+    return map(affected, floating_ips_beside_gateways(running.objects))
+
+
 CHANGES: Final = (
     Change(
         "clients of OVN's ports other than nodes: workstations, Neutron, interconnected clusters, EIPs or underlay "
@@ -185,5 +190,11 @@ CHANGES: Final = (
         "From its next lease, it gets [a router by DHCP](../guide/kubevirt.md#bindings) on only one.",
         "To keep another, set `router` in that Subnet's `dhcpV4Options`.",
         _machines_with_several_routers,
+    ),
+    Change(
+        "a floating IP whose address also has another gateway",
+        "The floating IP begins to answer, and the address leaves through it.",
+        "To keep the gateway, delete the floating IP.",
+        _floating_ips_beside_gateways,
     ),
 )

@@ -92,7 +92,7 @@ BLUE_GATEWAY = egress_gateway(vpc="blue", internalSubnet="inside", policies=[{"s
     [
         pytest.param([], "", "", id="nothing"),
         pytest.param(PLANT, "U2O subnet plant", "U2O subnet plant", id="U2O"),
-        pytest.param(BLUE_GATEWAY, "VpcEgressGateway app/out", "VpcEgressGateway app/out", id="egress gateway"),
+        pytest.param(BLUE_GATEWAY, "", "", id="egress gateway"),
         pytest.param([dnat("d", "a")], "", "OvnFip f has the same OvnEip", id="one EIP"),
         pytest.param([dnat("d", "a", target="web.app")], "", "", id="one EIP and one pod"),
     ],
@@ -147,12 +147,15 @@ def test_a_floating_ip_that_moves_to_the_gateway_node():
     assert "the gateway node translates" in events(cluster, "OvnFip", "f", "TranslationMoved")[0]
 
 
-@pytest.mark.parametrize(("sources", "is_reported"), [([], True), (["lan"], False)])
-def test_a_rule_of_a_nat_gateway_beside_an_egress_gateway(sources, is_reported):
+@pytest.mark.parametrize(("sources", "needs_policy"), [([], True), (["lan"], False)])
+def test_a_rule_of_a_nat_gateway_beside_an_egress_gateway(sources, needs_policy):
     other = egress_gateway(vpc="v", internalSubnet="lan", policies=[{"snat": True, "subnets": ["lan"]}])
     own = (nat_gateways.gateway(internalSubnets=sources), nat_gateways.eip(), nat_gateways.dnat())
     cluster = tenant(*nat_gateways.NETWORKS, *own, *other, options=ADMIN)
-    assert ("VpcEgressGateway app/out" in limits(cluster, "IptablesDnatRule", "d")) == is_reported
+    assert limits(cluster, "IptablesDnatRule", "d") == ""
+    policies = cluster.database.rows["Logical_Router_Policy"].values()
+    hops = [set(policy["nexthops"]) for policy in policies if "tcp.src" in policy["match"]]
+    assert hops == ([{own[0]["spec"]["lanIp"]}] if needs_policy else [])
 
 
 @pytest.mark.parametrize(
