@@ -13,6 +13,7 @@ from ovnbridge.compile import rows
 from ovnbridge.compile.messages import Message, Text, listing, unit_of
 from ovnbridge.compile.nat.translations import DNAT_MARK
 from ovnbridge.compile.options import options
+from ovnbridge.compile.services.service import node_load_balancers
 from ovnbridge.compile.vpcs.load_balancers import EIPS, EIPS_OF_SERVICES, ROUTER, eip_balancers
 from ovnbridge.engine.feature import Fact
 from ovnbridge.engine.items import Item, Member
@@ -85,8 +86,9 @@ def _eips_for_nodes(reader: Reader, most_bytes: int) -> Text:
     """
     opts = options(reader)
     hosts: set[str] = set()
-    for balancer in eip_balancers(reader, opts.cluster_router):
-        hosts.update(reader.get(_VIPS, balancer.name) or ())
+    of_rules = (balancer.name for balancer in eip_balancers(reader, opts.cluster_router))
+    for name in (*of_rules, *reader.query(node_load_balancers)):
+        hosts.update(reader.get(_VIPS, name) or ())
     warning = "nodes reach only some EIPs of the default VPC, because the list of them is full"
     return listing(reader, sorted(hosts), most_bytes, "TooManyEips", warning)
 
@@ -139,7 +141,7 @@ def _router_balancer(_uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str,
 
 def _vip_addresses(_uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, frozenset[str] | None]:
     name = str(key)
-    serves_eips = _vpc_of(name, EIPS) or _vpc_of(name, EIPS_OF_SERVICES)
+    serves_eips = any(_vpc_of(name, purpose) for purpose in (EIPS, EIPS_OF_SERVICES, ROUTER))
     return name, frozenset(map(_host, row["vips"])) if serves_eips else None
 
 

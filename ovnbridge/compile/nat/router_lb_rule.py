@@ -12,11 +12,13 @@ from typing import Final
 import msgspec
 
 from ovnbridge.compile.addresses.slots import port_slot
+from ovnbridge.compile.indexes import SLICES_BY_SERVICE
 from ovnbridge.compile.lease import eip_addresses
 from ovnbridge.compile.nat import contention, uplinks
 from ovnbridge.compile.nat.rules import link_fault, usable_eip
 from ovnbridge.compile.options import unknown
 from ovnbridge.compile.services import rule_service
+from ovnbridge.compile.services.permissions import permitted_slice
 from ovnbridge.compile.services.placement import ROUTER_NOTE
 from ovnbridge.compile.services.rule_service import WRITES
 from ovnbridge.compile.vpcs.isolation import routed_address
@@ -30,7 +32,7 @@ from ovnbridge.model.crd.ovn_nat import OvnEip
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import Service
 from ovnbridge.model.resource import OVN_EIP, ROUTER_LB_RULE, SERVICE, VPC
-from ovnbridge.model.service import ROUTER_VIP_NOTE
+from ovnbridge.model.service import ROUTER_VIP_NOTE, destinations
 
 _PREFIX: Final = "rlr-"
 _KIND: Final = "RouterLBRule"
@@ -63,13 +65,23 @@ def _rule(reader: Reader, name: str) -> Iterator[Item]:
         return
     vips = [vip for vip in (lease.v4, lease.v6) if vip]
     link = reader.query(uplinks.uplink, spec.vpc, lease.subnet)
-    if link is not None and not link.on_link:
-        yield from (routed_address(link.subnet, vip) for vip in vips)
+    if link is not None:
+        yield from _through_uplink(reader, link, key, vips)
     annotations = {ROUTER_VIP_NOTE: ",".join(vips), ROUTER_NOTE: spec.vpc}
     yield from rule_service.items(reader, key, spec, annotations, [host_family(vip) or 4 for vip in vips])
     yield _record(name, msgspec.json.encode(spec).decode())
     unreachable = filter(None, [link_fault(reader, spec.vpc, lease.subnet, balancer=True)])
     yield from rule_service.outcome(rule, key, (*rule_service.without_load_balancers(reader), *unreachable))
+
+
+def _through_uplink(reader: Reader, link: uplinks.Uplink, service: str, vips: list[str]) -> Iterator[Item]:
+    """Yield what leads outside clients to the router, and the endpoints' replies back through the same port."""
+    if not link.on_link:
+        yield from (routed_address(link.subnet, vip) for vip in vips)
+    slices = filter(None, (permitted_slice(reader, name) for name in reader.by(SLICES_BY_SERVICE, service)))
+    for endpoint in destinations(slices):
+        replies = f" && {endpoint.protocol}.src == {endpoint.port}"
+        yield from uplinks.egress(reader, link, endpoint.address, uplinks.PORT, replies)
 
 
 def _missing_dependency(reader: Reader, rule: RouterLBRule, lease: Lease | Fault) -> Iterator[Fault]:

@@ -121,7 +121,9 @@ def _port_items(reader: Reader, opts: Options, shared: _Served, port: ServicePor
     """Yield the load balancer entries of one port of a Service."""
     service = shared.service
     protocol = port.protocol.lower()
-    row = _main_balancer(opts, shared, protocol)
+    of_router = reader.query(_router_balancers, service.metadata.key) if _is_of_router(service) else frozenset()
+    yield from (balancer.row(reader) for balancer in of_router)
+    row = _name_for(of_router, protocol) or _main_balancer(opts, shared, protocol)
     outer_row = _name_for(shared.outer, protocol) or row
     backends = {
         family: ",".join(sorted(map(str, chosen(shared.slices, family, port.name, port.protocol))))
@@ -266,6 +268,25 @@ def _outer_balancers(reader: Reader, key: str) -> frozenset[load_balancers.Other
     )
 
 
+def _router_balancers(reader: Reader, key: str) -> frozenset[load_balancers.OtherBalancer]:
+    """Return the load balancers of a RouterLBRule in the default VPC, which its routed switches share. Memoised query.
+
+    The join switch lacks the standard ones, and an external switch would translate before the router.
+    """
+    service = _balanced_service(reader, key)
+    vpc = options(reader).cluster_router
+    if service is None or not _is_of_router(service) or vpc_of_service(reader, key) != vpc:
+        return frozenset()
+    session = _has_affinity(service)
+    return frozenset(
+        load_balancers.OtherBalancer(vpc, load_balancers.ROUTER, protocol, session) for protocol in _protocols(service)
+    )
+
+
+def _is_of_router(service: Service) -> bool:
+    return bool(service.metadata.annotation(ROUTER_VIP_NOTE))
+
+
 def _has_outer(service: Service) -> bool:
     return not of_rule(service) and any(outer_addresses(service))
 
@@ -282,6 +303,7 @@ def extra_load_balancers(reader: Reader, vpc: str) -> frozenset[str]:
         (LOCAL_NODE_PORT_SERVICES, _node_port_balancers),
         ("timed-services", _timed_balancers),
         ("outer-services", _outer_balancers),
+        ("router-services", _router_balancers),
     ):
         for key in candidates(reader, index, vpc):
             names.update(balancer.name for balancer in reader.query(balancers_of, key) if balancer.vpc == vpc)
@@ -289,8 +311,11 @@ def extra_load_balancers(reader: Reader, vpc: str) -> frozenset[str]:
 
 
 def node_load_balancers(reader: Reader) -> frozenset[str]:
-    """Return the NodePort load balancers, for the join switch and the default VPC's pod switches. Memoised query."""
-    return frozenset(balancer.name for balancer in reader.query(_all_node_port_balancers))
+    """Return the load balancers that the join switch shares with the default VPC's pod switches. Memoised query."""
+    balancers = reader.query(_all_node_port_balancers)
+    for key in candidates(reader, "router-services", options(reader).cluster_router):
+        balancers |= reader.query(_router_balancers, key)
+    return frozenset(balancer.name for balancer in balancers)
 
 
 def _all_node_port_balancers(reader: Reader) -> frozenset[load_balancers.OtherBalancer]:
@@ -315,7 +340,7 @@ def _rule_items(
 ) -> Iterator[Item]:
     """Yield the additional items of a rule's Service: health checks, and for a RouterLBRule, a router load balancer."""
     balancers = [row]
-    if served and service.metadata.annotation(ROUTER_VIP_NOTE) and reader.get(Vpc, router.vpc) is not None:
+    if served and _is_of_router(service) and reader.get(Vpc, router.vpc) is not None:
         yield router.row(reader)
         yield Member("Logical_Router", router.vpc, "load_balancer", Ref("Load_Balancer", router.name))
         for vip, backends in served.items():
@@ -367,6 +392,7 @@ FEATURE = Feature(
     indexes=(
         Index(SLICES_BY_SERVICE, "EndpointSlice", service_of),
         service_index("outer-services", lambda service: any(outer_addresses(service))),
+        service_index("router-services", _is_of_router),
         service_index("timed-services", _has_own_timeout),
     ),
     writes=(Write(SERVICE, ("patch",)),),
