@@ -6,6 +6,7 @@ Green has pods only on node2, and no `natOutgoing`. The same tests run with each
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import subprocess
 from contextlib import AsyncExitStack, asynccontextmanager
 
@@ -533,3 +534,17 @@ async def test_a_vpc_is_closed_again_without_the_annotation(lab):
         finally:
             await lab.kubectl("annotate", "vpc", "green", "ovnbridge.io/cluster-access=true")
     await reaches(lab, "green/green-web", DNS[0], "dns")
+
+
+@LONGER
+async def test_a_vpc_has_ipv6_egress_beside_the_reverse_path_filter_of_firewalld(lab):
+    rules = "icmpv6 type nd-neighbor-solicit accept; meta nfproto ipv6 fib saddr . mark . iif oif missing drop;"
+    table = (
+        f"table inet firewalld {{ chain filter_PREROUTING {{ type filter hook prerouting priority 10; {rules} }}; }}"
+    )
+    seen = await until(lambda: ask(lab, "red/client", OUTSIDE[1]), "egress", PATIENCE)
+    async with contextlib.AsyncExitStack() as stack:
+        for node in lab.node_names:
+            await lab.node_exec(node, "nft", table)
+            stack.push_async_callback(lab.node_exec, node, "nft", "delete table inet firewalld")
+        await expect(lab, "red/client", OUTSIDE[1], seen)

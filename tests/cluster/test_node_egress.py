@@ -300,6 +300,19 @@ async def test_a_firewall_that_drops_by_default(out: Cluster, firewall: str) -> 
     await out.lab.node_exec("node1", "sh", "-c", end)
 
 
+async def test_the_join_subnet_answers_after_tailscale_has_put_its_rule_first(out: Cluster) -> None:
+    async def gateway_answers():
+        return (await out.lab.node_exec("node1", "ping", "-nc1", "-W1", "100.64.0.1", check=False)).returncode == 0
+
+    rules = ("-N ts-input", "-A ts-input -s 100.64.0.0/10 ! -i tailscale0 -j DROP", "-I INPUT 1 -j ts-input")
+    await out.lab.node_exec("node1", "iptables", "-A", "INPUT", "-i", "lo", "-j", "ACCEPT")
+    await out.quiet()
+    for rule in rules:
+        await out.lab.node_exec("node1", "iptables", *rule.split())
+    await until(gateway_answers, what="the router's reply arrives")
+    await out.lab.node_exec("node1", "iptables", "-D", "INPUT", "-j", "ts-input")
+
+
 async def test_fail_over(out: Cluster) -> None:
     """The data path of the gateway node dies: the next one takes over, and its address is seen."""
     component = out.lab.component("ovn-controller-node2")

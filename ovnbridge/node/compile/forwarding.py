@@ -35,6 +35,10 @@ _FIREWALLS: Final = (
     ("legacy ip6", "filter", "INPUT", "FORWARD"),
     ("inet", "firewalld", "filter_INPUT", "filter_FORWARD"),
 )
+_REVERSE_PATH: Final = "filter_PREROUTING"
+_ROUTED_BY_MARK: Final = f"meta mark & {marks.EITHER_KIND_BITS:#x} == {marks.NODE:#x}"
+_TAILSCALE: Final = "ts-input"
+HOST_CHAINS: Final = frozenset({_REVERSE_PATH, _TAILSCALE, *(name for entry in _FIREWALLS for name in entry[2:])})
 _SYSCTLS: Final = {4: "net.ipv4.ip_forward", 6: "net.ipv6.conf.all.forwarding"}
 _NODE_LINK: Final = "NodeLink"
 """The World table with the ifindex of ovn0, present after ovs-vswitchd has created it."""
@@ -50,9 +54,13 @@ def _forwarding(reader: Reader, _: str) -> Iterator[Item]:
     if records.is_in_use(reader):
         sources.append(marks.FROM_LINK)
         destinations.append(marks.TO_LINK)
+        # firewalld checks the reverse path of IPv6, and the host routes a VPC's packets only by their mark.
+        yield host_chain("inet", "firewalld", _REVERSE_PATH, [marks.FROM_LINK, _ROUTED_BY_MARK])
     for family, table, arriving, passing in _FIREWALLS:
         yield host_chain(family, table, arriving, sources)
         yield host_chain(family, table, passing, [*sources, *destinations])
+    for family in ("ip", "legacy ip"):  # Tailscale drops 100.64.0.0/10, which has the join subnet and the links.
+        yield host_chain(family, "filter", _TAILSCALE, sources)
     cidrs = [subnet_range.cidr for subnet_range in reader.query(ranges)]
     yield from interval_sets(LEAVING, cidrs, " counter;")
     yield from interval_sets(ARRIVING, cidrs, " counter;")

@@ -19,6 +19,8 @@ from ovnbridge.node.dataplane.tables import Rows
 from ovnbridge.node.linux import commands
 
 _COMMENT: Final = "ovnbridge"
+_WITH_MATCH: Final = f"{_COMMENT}: "
+"""A rule that matches no interface has its match in the comment."""
 _LEGACY: Final = {"legacy ip": ("iptables-legacy", "ip"), "legacy ip6": ("ip6tables-legacy", "ip6")}
 _INTERFACES: Final = {"iifname": "-i", "oifname": "-o"}
 
@@ -69,7 +71,8 @@ class HostFirewall:
 def _insertion(key: tuple[str, str, str], match: str) -> list[str]:
     family, table, chain = key
     if family not in _LEGACY:
-        return ["nft", f'insert rule {family} {table} {chain} {match} counter accept comment "{_COMMENT}"']
+        comment = _COMMENT if match.startswith(tuple(_INTERFACES)) else _WITH_MATCH + match
+        return ["nft", f'insert rule {family} {table} {chain} {match} counter accept comment "{comment}"']
     word, name = match.split()
     program = _LEGACY[family][0]
     interface = name.strip('"').replace("*", "+")
@@ -81,7 +84,9 @@ async def _rules(family: str, table: str, chain: str) -> list[str]:
     _, output, _ = await commands.complete("nft", "-j", "list", "chain", family, table, chain)
     listed = msgspec.json.decode(output or b'{"nftables": []}')["nftables"]
     rules = [entry["rule"] for entry in listed if "rule" in entry]
-    return [_match(rule["expr"][0]) for rule in rules if rule.get("comment") == _COMMENT]
+    comments = (rule.get("comment", "") for rule in rules)
+    others = [comment.removeprefix(_WITH_MATCH) for comment in comments if comment.startswith(_WITH_MATCH)]
+    return [*others, *(_match(rule["expr"][0]) for rule in rules if rule.get("comment") == _COMMENT)]
 
 
 def _match(expression: Mapping[str, Any]) -> str:

@@ -21,6 +21,7 @@ from ovnbridge.engine.engine import Engine
 from ovnbridge.engine.reader import Query
 from ovnbridge.model.kernel import LINK, NFTABLES
 from ovnbridge.node.cluster import ClusterView
+from ovnbridge.node.compile.forwarding import HOST_CHAINS
 from ovnbridge.node.compile.options import HOST_ADDRESSES, HOST_NETWORKS, OPTIONS, NodeOptions
 from ovnbridge.node.dataplane import sysctls
 from ovnbridge.node.dataplane.announcer import Announcer
@@ -52,7 +53,7 @@ _NETFILTER: Final = 12
 _NFTABLES_GROUP: Final = 1 << 6
 _HEADER: Final = struct.Struct("=IHHII")
 _NAME: Final = b"\0" + TABLE.encode() + b"\0"
-_HOST_CHAINS: Final = tuple(b"\0" + name + b"\0" for name in (b"FORWARD", b"INPUT", b"filter_FORWARD", b"filter_INPUT"))
+_HOST_CHAINS: Final = tuple(f"\0{name}\0".encode() for name in HOST_CHAINS)
 """The chain names as they appear in netlink attributes, where a zero byte precedes them."""
 
 
