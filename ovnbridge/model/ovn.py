@@ -136,6 +136,7 @@ _NB: Final = (
         write_only=("ports",),
         own_entries={
             "other_config": (
+                "enable-stateless-acl-with-lb",
                 "mcast_snoop",
                 "mcast_querier",
                 "mcast_ip4_src",

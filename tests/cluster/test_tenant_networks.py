@@ -150,3 +150,46 @@ async def test_a_packet_above_the_mtu_of_its_subnet_gets_an_icmp_error(lab):
     ping = ("ping", "-c2", "-i0.2", "-W2", "-Mdo", SMALL, "-s")
     assert "1280 bytes from" in await output(lab, "plain", *ping, "1272")
     assert "Frag needed and DF set (mtu = 1300)" in await output(lab, "plain", *ping, "1350")
+
+
+async def test_a_pod_that_meets_its_address_and_probe_port_on_its_node_gets_another_address(lab):
+    def probed(space, node, addresses=()):
+        pod = server(f"{space}/{space}", node, addresses=addresses)
+        pod["spec"]["containers"][0]["readinessProbe"] = {"httpGet": {"port": 80}, "periodSeconds": 1}
+        return pod
+
+    async def allocated():
+        return await lab.kubectl("get", "ip", "late.late", "--ignore-not-found", "-o", "jsonpath={.spec.v4IpAddress}")
+
+    for space in ("early", "late"):
+        vpc = custom_resource("Vpc", space, {"ovnbridge.io/cluster-access": "true"}, namespaces=[space])
+        subnet = custom_resource("Subnet", f"{space}-net", vpc=space, cidrBlock="10.44.0.0/24", namespaces=[space])
+        await apply(lab, namespace(space), vpc, subnet)
+    await lab.kubectl("wait", "--for=condition=Ready", "subnet", "early-net", "late-net")
+    late = probed("late", "")
+    late["spec"]["nodeSelector"] = {"takes": "late"}
+    await apply(lab, late)
+    shared = await until(allocated, "the pod has an address, and no node", PATIENCE)
+    await apply(lab, probed("early", "node1", [shared]))
+    await lab.wait_pods("early")
+
+    await lab.kubectl("label", "node", "node1", "takes=late")
+    (running,) = await lab.wait_pods("late", timeout=2 * PATIENCE)
+    for space, host in (("early", shared), ("late", running["status"]["podIP"])):
+        await expect(lab, "node1", host, [space, "100.65.0.2"])
+
+
+async def test_a_service_answers_although_a_stateless_acl_matches_its_replies(lab):
+    rule = {
+        "action": "allow-stateless",
+        "priority": 1002,
+        "match": "ip4.src == 10.63.0.0/24 && ip4.dst == 10.63.0.0/24",
+    }
+    acls = [{"direction": direction, **rule} for direction in ("from-lport", "to-lport")]
+    subnet = custom_resource("Subnet", "fast", cidrBlock="10.63.0.0/24", namespaces=["fast"], acls=acls)
+    await apply(lab, namespace("fast"), subnet)
+    await lab.kubectl("wait", "--for=condition=Ready", "subnet", "fast")
+    pods = (server("fast/web", "node1"), server("fast/client", "node2", addresses=["10.63.0.9"]))
+    await apply(lab, *pods, service("fast", "web", "web", clusterIP="10.96.63.1"))
+    await lab.wait_pods("fast")
+    await expect(lab, "fast/client", "10.96.63.1", ["web", "10.63.0.9"])

@@ -24,7 +24,7 @@ from ovnbridge.compile.pods.annotations import UnusableSubnet, network_annotatio
 from ovnbridge.compile.pods.context import PodContext
 from ovnbridge.compile.pods.other_addresses import PARTIAL_POLICIES
 from ovnbridge.compile.pods.port import add_port
-from ovnbridge.compile.pods.request import PodNetwork
+from ovnbridge.compile.pods.request import PodNetwork, is_list
 from ovnbridge.compile.switches import localnet
 from ovnbridge.compile.workloads import forwarding, networks
 from ovnbridge.compile.workloads.holder import VIRTUAL_MACHINE, alive, holder, is_allocated, name_conflict
@@ -114,6 +114,17 @@ def _add_restored_network(
     annotations.update(restored.records(reader, context.pod, net.provider))
 
 
+def _gives_address_back(reader: Reader, network: PodNetwork, lease: IP) -> bool:
+    """Return whether a pod cannot start with an address that the controller has chosen (`twins.py`)."""
+    pod = network.pod
+    if not (network.is_allocated and network.net.primary and restored.has_not_started(pod)):
+        return False
+    if not twins.cannot_start(reader, pod, lease):
+        return False
+    has_own_choice = network.net.ips or network.requested.get("vip") or is_list(network.requested.get("ip_pool", ""))
+    return not has_own_choice and restored.is_only_recorded(pod, network.net.provider, "ip_address")
+
+
 def _add_network(
     reader: Reader, context: PodContext, net: Net, items: list[Item], annotations: dict[str, str | None]
 ) -> None:
@@ -121,6 +132,9 @@ def _add_network(
     network = _pod_network(reader, context, net)
     lease = allocate(reader, context, network, items)
     if lease is None:
+        return
+    if _gives_address_back(reader, network, lease):
+        annotations.update(restored.records(reader, context.pod, net.provider))
         return
     subnet = reader.query(pod_subnet, lease.spec.subnet, net.provider, net.is_ovn)
     if isinstance(subnet, UnusableSubnet):

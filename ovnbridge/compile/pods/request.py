@@ -38,7 +38,7 @@ from ovnbridge.compile.options import ROUTER_MAC, options
 from ovnbridge.compile.pods.guest import mac_in
 from ovnbridge.compile.pods.migration import created_as_target
 from ovnbridge.compile.pods.previous_cidr import borders
-from ovnbridge.compile.pods.twins import blocked_addresses
+from ovnbridge.compile.pods.twins import blocked_addresses, probed_addresses
 from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.compile.vpcs.router import vpc_of_namespace
 from ovnbridge.compile.workloads.holder import VIRTUAL_MACHINE, ordinal
@@ -251,7 +251,7 @@ def address_request(reader: Reader, network: PodNetwork) -> AddressRequest | str
         mac=mac if net.is_ovn and address.valid_mac(mac) else "",
         want_mac=net.is_ovn,
         # Omitted once allocated, so that node changes do not recompile the pod.
-        skip=skipped(reader, subnets) if lease is None else frozenset(),
+        skip=_unusable(reader, network, subnets) if lease is None else frozenset(),
         mode=Mode.RUN if network.is_allocated else Mode.TAKE,
         pool=pool_name,
         pools=() if pool or not net.primary else reader.query(namespace_pools, pod.metadata.namespace),
@@ -263,12 +263,22 @@ def address_request(reader: Reader, network: PodNetwork) -> AddressRequest | str
     return request if lease is None else _in_place_of(reader, network, lease, request)
 
 
+def _unusable(reader: Reader, network: PodNetwork, subnets: tuple[str, ...]) -> frozenset[str]:
+    """Return the addresses that automatic allocation skips for one pod."""
+    common = skipped(reader, subnets)
+    pod = network.pod
+    probed = probed_addresses(reader, pod, subnets[0], pod.spec.node_name) if network.net.primary else None
+    return common | probed if probed else common
+
+
 def _in_place_of(reader: Reader, network: PodNetwork, lease: IP, request: AddressRequest) -> AddressRequest:
     """Adapt the request of a new pod whose workload has kept a lease."""
     if _changes_in_place(reader, lease, request):
         return msgspec.structs.replace(request, mode=Mode.CHANGE, skip=skipped(reader, request.subnets))
     if network.net.primary and not request.addresses and (blocked := blocked_addresses(reader, network.pod, lease)):
-        return msgspec.structs.replace(request, gives_up=blocked, skip=blocked | skipped(reader, request.subnets))
+        return msgspec.structs.replace(
+            request, gives_up=blocked, skip=blocked | _unusable(reader, network, request.subnets)
+        )
     return request
 
 

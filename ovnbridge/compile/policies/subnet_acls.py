@@ -27,6 +27,12 @@ _ACTIONS: Final = ("allow", "allow-related", "allow-stateless", "drop", "reject"
 _TIER: Final = 2
 
 
+def switch_config(spec: SubnetSpec) -> dict[str, str]:
+    """Return the `other_config` with which a Service's replies are translated although a stateless ACL matches them."""
+    has_stateless = any(entry.action == "allow-stateless" for entry in spec.acls)
+    return {"enable-stateless-acl-with-lb": "true"} if has_stateless else {}
+
+
 def rows(reader: Reader, view: SubnetView, spec: SubnetSpec) -> Iterator[Item]:
     """Yield all ACLs of the switch. If two have the same direction, priority and match, the first one wins."""
     by_key: dict[tuple[str, int, str], Row] = {}

@@ -152,6 +152,7 @@ def _switch(reader: Reader, view: SubnetView, spec: SubnetSpec, opts: Options) -
             "external_ids": marked(),
             "load_balancer": frozenset(Ref("Load_Balancer", lb) for lb in lbs),
             "other_config": {
+                **subnet_acls.switch_config(spec),
                 **multicast.switch_config(reader, view, spec),
                 **evpn_rows.switch_config(reader, view.name),
             },

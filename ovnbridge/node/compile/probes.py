@@ -109,7 +109,7 @@ def _twin_problem(reader: Reader, pod: Pod, address: str) -> str:
         if shared and has_access and _rank(reader, twin) < _rank(reader, pod):
             return (
                 f"the kubelet's probes would reach a pod of another VPC, which has {address} and the probe port"
-                f" {shared[0]} on this node: delete this pod, so that it gets another address or node"
+                f" {shared[0]} on this node: if this pod gets no other address, delete it, or choose another node"
             )
     return ""
 
