@@ -27,7 +27,7 @@ from ovnbridge.compile.access.client_policies import acls as client_policies
 from ovnbridge.compile.addresses import ippool
 from ovnbridge.compile.gateways import egress_gateway, iptables_eip, iptables_rules, nat_gateway
 from ovnbridge.compile.limits import feature as limits
-from ovnbridge.compile.nat import balancers, eip, gateway, router_lb_rule, rules
+from ovnbridge.compile.nat import balancers, eip, gateway, residents, router_lb_rule, rules
 from ovnbridge.compile.nodes import chassis, node
 from ovnbridge.compile.pods import address_pairs, guest, guest_dhcp, machine_endpoints, migration, pod, reservation
 from ovnbridge.compile.policies import admin_policy, denials, flow_records, match_names, network_policy, security_group
@@ -126,6 +126,7 @@ BUILT_IN: Final[tuple[Feature, ...]] = (
     eip.FEATURE,
     rules.FEATURE,
     gateway.FEATURE,
+    residents.FEATURE,
     egress_gateway.FEATURE,
     interconnection.FEATURE,
     submariner.FEATURE,

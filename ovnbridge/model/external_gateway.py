@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Final, TypeVar
+from typing import Final, NamedTuple, TypeVar
 
 import msgspec
 
@@ -17,6 +17,7 @@ NEXT_HOP_READY: Final = "ovn.kubernetes.io/node-ext-gw"
 ROUTER_ADDRESSES: Final = "ovnbridge.io/router-addresses"
 """Annotation of an OvnEip that requests BGP: the addresses of the router port that serves it."""
 
+RESIDENTS: Final = "ovnbridge.io/external-residents"
 _Value = TypeVar("_Value", bound=msgspec.Struct)
 
 
@@ -44,7 +45,21 @@ class NextHop(msgspec.Struct, frozen=True, rename="camel"):
     detect_mult: int
 
 
-def to_text(value: ExternalBridge | NextHop) -> str:
+class Resident(NamedTuple):
+    """An IPv6 EIP for which a node answers on an external subnet. Without `eip`, it is a router port."""
+
+    subnet: str
+    mac: str
+    eip: str
+
+
+class Residents(msgspec.Struct, frozen=True):
+    """The value of the annotation `RESIDENTS`."""
+
+    entries: tuple[Resident, ...]
+
+
+def to_text(value: ExternalBridge | NextHop | Residents) -> str:
     """Encode the value of an annotation."""
     return msgspec.json.encode(value).decode()
 

@@ -308,6 +308,7 @@ ANNOTATIONS: Final = (
         ("ovnbridge.io/host-addresses", _MESSAGE, "The node's addresses on physical networks, with prefix lengths"),
         ("ovnbridge.io/non-tunnel-ips", _MESSAGE, "The node's addresses that are not tunnel endpoints"),
         ("ovnbridge.io/external-bridge", _MESSAGE, "The NIC for the default VPC's external gateway, as JSON"),
+        ("ovnbridge.io/external-residents", _MESSAGE, "The IPv6 EIPs and router ports for which the node answers"),
         ("ovnbridge.io/external-next-hop", _MESSAGE, "The addresses and BFD peers of `ovnext0`, as JSON"),
         ("ovnbridge.io/rate-demands", _MESSAGE, "The demand of the node's pods for each total rate"),
         ("ovnbridge.io/rate-shares", _RECORD, "The node's shares. They stay while a total rate is invalid"),

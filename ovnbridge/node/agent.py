@@ -38,6 +38,7 @@ from ovnbridge.node.ovs import LocalSwitch
 from ovnbridge.node.probes.dns import NameServers
 from ovnbridge.node.probes.relay import ProbeRelay
 from ovnbridge.node.provider.bridges import Underlay
+from ovnbridge.node.provider.neighbours import Neighbours
 from ovnbridge.node.provider.next_hop import NextHopPort
 from ovnbridge.node.remote_flows import RemoteFlows
 from ovnbridge.node.removed_translations import RemovedTranslations
@@ -178,6 +179,7 @@ class Agent:
             cluster=cluster, ports=self.machine.ports, kernel=self.kernel, reporter=reporter, watch=watch_nat
         )
         self._handover = Handover(cluster=cluster, switch=switch, ports=self.machine.ports, reporter=reporter)
+        self._neighbours = Neighbours(cluster)
         self._remote_flows = RemoteFlows(cluster)
         self.removed_translations = RemovedTranslations(cluster=cluster, userspace=lambda: switch.userspace)
         self.flows = Recorder(cluster=cluster, switch=switch, machine=self.machine, limits=options.flows)
@@ -237,6 +239,7 @@ class Agent:
                 for name, work in (
                     ("underlay", self.underlay.run),
                     ("next hop", self.next_hop.run),
+                    ("external neighbours", self._neighbours.run),
                     ("collector", self.collector.run),
                     ("traffic", self.traffic.run),
                     ("probes", self.probes.run),

@@ -33,6 +33,7 @@ from tests.support.manifests import apply, custom_resource
 from tests.support.traffic import DUAL_STACK, PATIENCE, background, expect, namespace, server
 from tests.support.waiting import until
 
+NEW_GATEWAY_MAC = "02:00:00:00:99:01"
 pytestmark = [pytest.mark.features, pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(400 * SLOWDOWN)]
 BFD_PEER = Path(__file__).parents[1] / "support" / "bfd_peer.py"
 NODES = ("node1", "node2", "node3", "node4")
@@ -158,6 +159,9 @@ async def test_many_routers_neither_learn_each_other_nor_cost_the_host_a_broadca
     async def none_is_dropped():
         return not await broadcasts.dropped(lab, "node1", "br-net1")
 
+    async def has_new_gateway_mac():
+        return NEW_GATEWAY_MAC in await lab.sbctl("find", "MAC_Binding", "logical_port=blue-external")
+
     many = [custom_resource("Vpc", f"many{number}", enableExternal=True) for number in range(200)]
     await apply(lab, *many)
     try:
@@ -175,5 +179,11 @@ async def test_many_routers_neither_learn_each_other_nor_cost_the_host_a_broadca
         for port, address in json.loads(learned)["data"]:
             if port.startswith("many"):
                 assert f'"{address}/' in await lab.nbctl("get", "Logical_Router_Port", port, "networks")
+
+        # With `arp_notify`, Linux sends a gratuitous ARP for a new MAC address, as a gateway does in its failover.
+        await lab.node_exec("fabric", "sysctl", "net.ipv4.conf.external.arp_notify=1")
+        await lab.node_exec("fabric", "ip", "link", "set", "external", "address", NEW_GATEWAY_MAC)
+        await until(has_new_gateway_mac, "the router has the gateway's new MAC address", PATIENCE)
+        await blue_leaves_through(lab, "node1")
     finally:
         await delete(lab, *many)

@@ -26,6 +26,7 @@ from ovnbridge_lab.processes import SLOWDOWN
 from tests.support.manifests import custom_resource
 from tests.support.scenarios.tenant_networks import APPS, network, network_class, tenant
 from tests.support.traffic import (
+    ECHO_PORT,
     FAMILIES,
     PATIENCE,
     SERVER,
@@ -58,6 +59,13 @@ udp = socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET, socket.S
 udp.sendto(size.encode().ljust(int(padding)), (host, int(port)))
 answer, sender = udp.recvfrom(65535) if select.select([udp], [], [], float(patience))[0] else (b"", ())
 print(len(answer) if sender[:2] == (host, int(port)) else 0)
+"""
+FROM_ONE_PORT = """
+import select, socket, sys
+udp = socket.socket(socket.AF_INET6 if ":" in sys.argv[1] else socket.AF_INET, socket.SOCK_DGRAM)
+udp.bind(("", 20999))
+udp.sendto(b"0", (sys.argv[1], 80))
+print(udp.recv(999).decode() if select.select([udp], [], [], 2)[0] else "")
 """
 SOLICIT = """
 import select, socket, sys
@@ -350,6 +358,71 @@ async def test_a_deleted_snat_rule_stops_translating(lab, edits):
     assert await ask(lab, "red/twin", OUTSIDE[0]) == []
 
 
+async def until_ended(round_trip):
+    async def has_ended():
+        return not await round_trip()
+
+    await until(has_ended, "the connection has ended", PATIENCE)
+    assert not await round_trip()
+
+
+@features
+async def test_deleting_a_port_that_leads_to_a_service_ends_its_connections(lab, edits):
+    spec = {"clusterIP": "10.96.0.91", "selector": {"name": "db"}, "ports": [{"port": ECHO_PORT}]}
+    service = {"apiVersion": "v1", "kind": "Service", "metadata": {"name": "echo", "namespace": "blue"}, "spec": spec}
+    rule = dnat("echo", ECHO_PORT, target="", vpc="blue", v4Ip="10.96.0.91", internalPort=str(ECHO_PORT))
+    await edits.apply(service, rule)
+    await settle(lab)
+    async with (
+        open_connection(lab, "outside", public(23)[0]) as round_trip,
+        open_connection(lab, "outside", public(22)[0]) as of_another_rule,
+    ):
+        await edits.delete(rule)
+        await until_ended(round_trip)
+        assert await of_another_rule()
+
+
+@features
+@FAMILIES
+async def test_a_udp_client_that_keeps_its_port_gets_the_new_eip(lab, edits, family):
+    async def is_seen_as(number):
+        answer = await output(lab, "blue/db", "/usr/bin/python3", "-c", FROM_ONE_PORT, public(1)[family])
+        return answer.split()[-1:] == [public(number)[family]]
+
+    async with background(lab, "fabric", "/usr/bin/python3", "-c", SERVER, "gateway"):
+        await until(lambda: is_seen_as(20), "the first EIP", PATIENCE)
+        async with open_connection(lab, "red/twin", public(1)[family]) as of_another_vpc:
+            # The former EIP keeps a rule, so the router still answers for it.
+            await edits.apply(eip("next", 24), dnat("stays", 81, ovnEip="blue"))
+            await edits.apply(custom_resource("OvnSnatRule", "blue", ovnEip="next", vpcSubnet="blue-net"))
+            await until(lambda: is_seen_as(24), "the new EIP", PATIENCE)
+            assert await of_another_vpc()
+
+
+@features
+async def test_a_moved_ipv6_floating_ip_is_announced(lab, edits):
+    """The physical gateway sends nothing meanwhile, so only an announcement can change its neighbour entry."""
+
+    async def entry_has(mac):
+        return mac in await output(lab, "fabric", "ip", "neighbour", "show", public(25)[1])
+
+    async def mac_of(pod):
+        return await lab.kubectl("get", "ip", f"{pod}.blue", "-o", "jsonpath={.spec.macAddress}")
+
+    pods = [server("blue/first", "node1"), server("blue/second", "node2")]
+    await edits.apply(*pods, eip("moving", 25), fip("moving", "first.blue", type="distributed"))
+    await settle(lab)
+    router_mac = (await lab.nbctl("get", "Logical_Router_Port", "blue-external", "mac")).strip('"\n')
+    former = await mac_of("first")
+    for kind, mac in (("distributed", await mac_of("second")), ("centralized", router_mac)):
+        entry = (public(25)[1], "dev", "external", "lladdr", former, "nud", "stale")
+        await lab.node_exec("fabric", "ip", "neighbour", "replace", *entry)
+        await edits.apply(fip("moving", "second.blue", type=kind))
+        await until(lambda mac=mac: entry_has(mac), f"the {kind} floating IP is announced", PATIENCE)
+        former = mac
+    await expect(lab, "outside", public(25)[1], ["second", OUTSIDE[1]])
+
+
 @features
 @pytest.mark.parametrize(("client", "family"), [("outside", 0), ("outside", 1), ("blue/web", 0)])
 async def test_deleting_a_floating_ip_ends_its_connections_while_its_eip_has_other_rules(lab, edits, client, family):
@@ -362,12 +435,7 @@ async def test_deleting_a_floating_ip_ends_its_connections_while_its_eip_has_oth
             await edits.delete(rule)
             await wait_for_rows(lab, "NAT", f'external_ip="{eip_address}"', present=False)
             await round_trip()  # This packet creates the conntrack entry that OVN has just deleted.
-
-        async def has_ended():
-            return not await round_trip()
-
-        await until(has_ended, "the connection has ended", PATIENCE)
-        assert not await round_trip()
+        await until_ended(round_trip)
     assert await ask(lab, "outside", eip_address, 8080) == ["db", OUTSIDE[family]]
 
 
@@ -465,6 +533,16 @@ async def test_nodes_reach_a_floating_ip_of_the_default_vpc(lab, edits, family):
         await expect(lab, f"node{number}", public(33)[family], ["plain", lab.options.node_addresses(number)[family]])
         replies = await output(lab, f"node{number}", "ping", "-nc1", f"-W{SILENCE}", public(33)[family])
         assert f"bytes from {public(33)[family]}:" in replies
+
+
+@features
+async def test_nodes_reach_a_router_load_balancer_of_the_default_vpc(lab, edits):
+    port = {"name": "web", "port": 90, "targetPort": 80, "protocol": "TCP"}
+    spec = {"vpc": "ovn-cluster", "ovnEip": "plain", "namespace": "plain", "selector": ["name:plain"], "ports": [port]}
+    await edits.apply(DEFAULT_GATEWAY, eip("plain", 33), custom_resource("RouterLBRule", "plain", **spec))
+    await expect(lab, "outside", public(33)[0], ["plain", OUTSIDE[0]], 90)
+    for number in (1, 3):
+        await expect(lab, f"node{number}", public(33)[0], ["plain", lab.options.node_addresses(number)[0]], 90)
 
 
 # -- Tenant networks

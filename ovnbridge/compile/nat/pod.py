@@ -54,7 +54,9 @@ def items(reader: Reader, pod: Pod, lease: IP, view: SubnetView) -> Iterator[Ite
     """Yield the rows and events of a pod whose annotations take effect."""
     spec = lease.spec
     key = pod.metadata.key
-    target = Target(view.vpc, spec.v4_ip_address, spec.v6_ip_address, lease.metadata.name, spec.mac_address)
+    target = Target(
+        view.vpc, spec.v4_ip_address, spec.v6_ip_address, lease.metadata.name, spec.mac_address, spec.node_name
+    )
     link = reader.query(uplinks.uplink, view.vpc, options(reader).external_gateway_switch)
     floating = contention.pod_addresses(pod, annotation("eip"))
     shared = contention.pod_addresses(pod, annotation("snat"))

@@ -26,6 +26,8 @@ from ovnbridge.model.service import Backend, chosen, cluster_addresses, slice_po
 
 DNAT_MARK: Final = "ovn-dnat-vpc"
 """External ID of an OvnDnatRule's load balancer: the VPC whose router has it."""
+ANNOUNCED_BY: Final = "announced-by"
+"""External ID of a distributed IPv6 floating IP: its node and its subnet, for `residents.py`."""
 _SWITCH_RULES: Final = "switch-lb-rule-by-vip"
 _CLUSTER_IPS: Final = "service-by-cluster-ip"
 
@@ -55,11 +57,19 @@ def floating_row(one: Translation, *, distributed: bool, stateless: bool) -> Row
         "dnat_and_snat",
         one.external,
         one.internal,
+        _announcer(one) if distributed else None,
         logical_port=(target.port or None) if distributed or not target.mac else None,
         external_mac=target.mac if distributed else None,
         options={"stateless": str(stateless).lower()},
         gateway_port=_gateway_port(one.link),
     )
+
+
+def _announcer(translation: Translation) -> dict[str, str]:
+    link = translation.link
+    if link is None or not link.on_link or address.host_family(translation.external) != 6:
+        return {}
+    return {ANNOUNCED_BY: f"{translation.target.node} {link.subnet}"}
 
 
 def snat_row(one: Translation) -> Row:

@@ -37,16 +37,21 @@ def has_many_neighbours(reader: Reader, vpc: str) -> bool:
     return any(reader.query(_has_more_routers, subnet, _MAX_LEARNING) for subnet in subnets)
 
 
+def misses_broadcasts(reader: Reader, subnet: str) -> bool:
+    """Return whether an external switch has too many routers to flood a frame to them."""
+    return reader.query(_has_more_routers, subnet, _MAX_FLOODED)
+
+
 def settings(reader: Reader, subnet: str) -> Iterator[Item]:
     """Yield the settings of an external switch."""
-    if reader.query(_has_more_routers, subnet, _MAX_FLOODED):
+    if misses_broadcasts(reader, subnet):
         yield Member("Logical_Switch", subnet, "other_config", "broadcast-arps-to-all-routers", "false")
 
 
 def _annotation(reader: Reader, name: str) -> Iterator[Item]:
     if reader.query(described, name) is None:
         return
-    has_many = reader.query(_has_more_routers, name, _MAX_FLOODED)
+    has_many = misses_broadcasts(reader, name)
     yield from records.record(reader, name, MANY_ROUTERS, "true" if has_many else "")
 
 

@@ -13,13 +13,14 @@ from ovnbridge.node.linux.conntrack import Ends
 
 ETH_ARP: Final = 0x0806
 ETH_IPV6: Final = 0x86DD
+_ETH_VLAN: Final = 0x8100
 ARP_REQUEST: Final = 1
 ARP_REPLY: Final = 2
 BROADCAST: Final = b"\xff" * 6
 _ALL_NODES: Final = ipaddress.IPv6Address("ff02::1")
 _ARP: Final = struct.Struct("!HHBBH6s4s6s4s")
 _NEXT_ICMPV6: Final = 58
-_NEIGHBOUR_ADVERTISEMENT: Final = 136
+NEIGHBOUR_ADVERTISEMENT: Final = 136
 _OVERRIDE: Final = 0x20000000
 _TCP_ACK: Final = 0x5010
 """The length of a header without options, and the flag ACK."""
@@ -96,11 +97,21 @@ def neighbour_advertisement(mac: str, ip: str) -> bytes:
     """Build an unsolicited neighbour advertisement to all nodes, with the override flag."""
     source = mac_bytes(mac)
     address = ipaddress.IPv6Address(ip).packed
-    body = struct.pack("!BBHI", _NEIGHBOUR_ADVERTISEMENT, 0, 0, _OVERRIDE) + address + b"\x02\x01" + source
+    body = struct.pack("!BBHI", NEIGHBOUR_ADVERTISEMENT, 0, 0, _OVERRIDE) + address + b"\x02\x01" + source
     pseudo = address + _ALL_NODES.packed + struct.pack("!II", len(body), _NEXT_ICMPV6)
     body = body[:2] + struct.pack("!H", checksum(pseudo + body)) + body[4:]
     header = struct.pack("!IHBB", 6 << 28, len(body), _NEXT_ICMPV6, 255) + address + _ALL_NODES.packed
     return b"\x33\x33\x00\x00\x00\x01" + source + struct.pack("!H", ETH_IPV6) + header + body
+
+
+def announcement(mac: str, ip: str) -> bytes:
+    """Build a gratuitous ARP or an unsolicited neighbour advertisement."""
+    return neighbour_advertisement(mac, ip) if ":" in ip else arp_request(mac, sender=ip, target=ip)
+
+
+def with_vlan(frame: bytes, vlan: int) -> bytes:
+    """Add an 802.1Q tag to a frame, unless `vlan` is 0."""
+    return frame[:12] + struct.pack("!HH", _ETH_VLAN, vlan) + frame[12:] if vlan else frame
 
 
 def echo_request(version: int, identifier: int, sequence: int) -> bytes:
@@ -135,5 +146,4 @@ def announce(path: str, interface: str, mac: str, ips: Iterable[str]) -> None:
     with sock:
         sock.bind((interface, 0))
         for ip in ips:
-            v6 = ":" in ip
-            sock.send(neighbour_advertisement(mac, ip) if v6 else arp_request(mac, sender=ip, target=ip))
+            sock.send(announcement(mac, ip))

@@ -1,0 +1,136 @@
+"""Sends the announcements of addresses that OVN omits on an external subnet.
+
+- OVN announces a moved EIP only for IPv4. The agent sends a neighbour advertisement for each IPv6 EIP that arrives on
+  its node, so that the physical gateway does not keep the former MAC address.
+- A switch with many routers passes them no broadcast (`compile/vpcs/shared_switch.py`). When the physical gateway
+  claims its address with another MAC address, the agent repeats that to each router of its node, as unicast.
+
+The controller lists both kinds of `Resident` in an annotation of the Node.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import itertools
+import time
+from collections.abc import Iterable
+from typing import Final, NamedTuple
+
+from ovnbridge.model.external_gateway import RESIDENTS, Resident, Residents, from_text
+from ovnbridge.node.cluster import NODES, ClusterView
+from ovnbridge.node.compile.provider_network import PATCH_PORTS, network_and_tag
+from ovnbridge.node.linux import claims, commands, packets
+from ovnbridge.node.names import localnet_patch_port
+from ovnbridge.observe.log import logger
+from ovnbridge.retry import wait_for_event
+
+log = logger(__name__)
+
+_PAUSES: Final = (0.0, 1.0, 4.0, 20.0)
+"""The seconds before each advertisement. The former node may still answer at first."""
+_CHECK_SECONDS: Final = 1.0
+_SAME_MAC_SECONDS: Final = 60.0
+"""A claim with an unchanged MAC address is repeated this rarely."""
+
+
+class _Link(NamedTuple):
+    """A subnet's place on this node. `patch` is the OpenFlow port of the bridge that leads to OVN."""
+
+    subnet: str
+    bridge: str
+    vlan: int
+    patch: int
+
+
+class Neighbours:
+    """Runs one task for each group of new EIPs, and one for each gateway address that it watches."""
+
+    def __init__(self, cluster: ClusterView) -> None:
+        self._cluster = cluster
+        self._residents: frozenset[Resident] = frozenset()
+        self._changed = asyncio.Event()
+        cluster.subscribe(lambda plural, _: self._changed.set() if plural == NODES else None)
+
+    async def run(self) -> None:
+        """Send until cancelled."""
+        advertised: set[Resident] = set()
+        watchers: dict[tuple[_Link, str], asyncio.Task[None]] = {}
+        async with asyncio.TaskGroup() as tasks:
+            while True:
+                self._changed.clear()
+                links = self._read_node()
+                eips = {resident for resident in self._residents if resident.eip and resident.subnet in links}
+                for subnet, new in itertools.groupby(sorted(eips - advertised), lambda resident: resident.subnet):
+                    tasks.create_task(self._advertise(links[subnet], set(new)))
+                advertised = eips
+                gateways = {(link, host) for link in links.values() for host in self._watched_gateways(link)}
+                for ended in watchers.keys() - gateways:
+                    watchers.pop(ended).cancel()
+                for gateway in gateways - watchers.keys():
+                    watchers[gateway] = tasks.create_task(self._watch(*gateway))
+                await wait_for_event(self._changed, _CHECK_SECONDS if self._residents else None)
+
+    def _read_node(self) -> dict[str, _Link]:
+        """Update the residents, and return the links of those subnets that are connected."""
+        node = self._cluster.node
+        listed = from_text(node.metadata.annotation(RESIDENTS), Residents) if node is not None else None
+        self._residents = frozenset(listed.entries if listed is not None else ())
+        links = map(self._link, {resident.subnet for resident in self._residents})
+        return {link.subnet: link for link in links if link is not None}
+
+    def _link(self, name: str) -> _Link | None:
+        world = self._cluster.world
+        subnet = self._cluster.subnets.get(name)
+        vlan = world.get("Vlan", subnet.spec.vlan) if subnet is not None else None
+        patch = world.get(PATCH_PORTS, localnet_patch_port(name))
+        if vlan is None or not patch:
+            return None
+        network, tag = network_and_tag(vlan)
+        bridge = world.get("ProviderBridge", network)
+        return _Link(name, bridge.name, tag, patch) if bridge is not None else None
+
+    def _routers(self, link: _Link) -> list[str]:
+        return [resident.mac for resident in self._residents if resident.subnet == link.subnet and not resident.eip]
+
+    def _watched_gateways(self, link: _Link) -> Iterable[str]:
+        return filter(None, self._cluster.subnets[link.subnet].spec.gateway.split(",")) if self._routers(link) else ()
+
+    async def _advertise(self, link: _Link, eips: set[Resident]) -> None:
+        for pause in _PAUSES:
+            await asyncio.sleep(pause)
+            frames = [packets.announcement(resident.mac, resident.eip) for resident in eips & self._residents]
+            await _send(link, frames, in_port=str(link.patch), action="normal")
+
+    async def _watch(self, link: _Link, gateway: str) -> None:
+        while True:
+            try:
+                await self._repeat_claims(link, gateway)
+            except OSError as error:
+                log.warning("cannot watch the physical gateway", subnet=link.subnet, error=str(error))
+                await asyncio.sleep(10 * _CHECK_SECONDS)
+
+    async def _repeat_claims(self, link: _Link, gateway: str) -> None:
+        last_mac = ""
+        last_time = 0.0
+        with claims.listen(link.bridge, link.vlan, gateway) as sock:
+            while True:
+                mac = claims.claimed_mac(await asyncio.get_running_loop().sock_recv(sock, claims.FRAME_BYTES), gateway)
+                if mac == last_mac and time.monotonic() < last_time + _SAME_MAC_SECONDS:
+                    await asyncio.sleep(0.001)  # A socket that always has a frame would block the event loop.
+                    continue
+                last_mac = mac
+                last_time = time.monotonic()
+                claim = packets.announcement(mac, gateway)
+                frames = [packets.mac_bytes(router) + claim[6:] for router in self._routers(link)]
+                await _send(link, frames, in_port="controller", action=f"output:{link.patch}")
+                await asyncio.sleep(_CHECK_SECONDS)
+
+
+async def _send(link: _Link, frames: list[bytes], *, in_port: str, action: str) -> None:
+    tagged = (packets.with_vlan(frame, link.vlan) for frame in frames)
+    lines = [f"packet-out in_port={in_port},packet={frame.hex()},actions={action}" for frame in tagged]
+    try:
+        if lines:
+            await commands.ofctl("bundle", link.bridge, "-", text="\n".join(lines))
+    except OSError as error:
+        log.warning("cannot announce addresses", subnet=link.subnet, error=str(error))
