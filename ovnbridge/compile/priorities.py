@@ -46,9 +46,7 @@ POD_EGRESS: Final = 29250
 """Egress of a pod with the annotation `eip`, `snat` or `north_gateway`."""
 OVN_NAT_REPLIES: Final = 29241
 NAT_GATEWAY_REPLIES: Final = 29240
-"""Packets from the address of a floating IP return through it, if a gateway would take them."""
-FORWARDED_PORT_STEP: Final = 2
-"""What the same policy for a forwarded port adds to these two."""
+"""Packets from the address of a floating IP return through it. The next two priorities are for forwarded ports."""
 NAT_TO_NEIGHBOUR: Final = 29234
 """Packets of NAT rules in the default VPC to their external subnet follow the routing table."""
 NAT_EGRESS: Final = 29210

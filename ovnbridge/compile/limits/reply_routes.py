@@ -22,6 +22,7 @@ from ovnbridge.model.crd.nat_gateway import VpcNatGateway
 
 MARK: Final = "nat-replies"
 """External ID of the policies."""
+_PORT_STEP: Final = 2
 
 
 def through_ovn(reader: Reader, server: Server, eip: str) -> Iterator[Row]:
@@ -56,6 +57,6 @@ def _policy(reader: Reader, server: Server, priority: int, hops: list[str]) -> I
     source = f"ip{version}.src == {server.address}"
     if server.protocol:
         source += f" && {server.protocol}.src == {server.port}"
-        priority += priorities.FORWARDED_PORT_STEP
+        priority += _PORT_STEP
     if match := outbound(reader, server.vpc, version, source):
         yield router_policy(server.vpc, priority, match, "reroute" if hops else "allow", hops, {MARK: "true"})

@@ -7,6 +7,7 @@ as in `make test-image`, the counters of the real program are checked too. OVN 2
 from __future__ import annotations
 
 from collections.abc import Callable
+from pathlib import Path
 
 import pytest
 
@@ -108,5 +109,6 @@ def test_northd_counts_no_recompute(layout: str) -> None:
 
         assert {name: recomputes(change) for name, change in CHANGES.items()} == dict.fromkeys(CHANGES, 0)
         local = recomputes(lambda cluster: cluster.apply(local_endpoints("10.16.0.4")))
-        # A template variable has no handler, which also shows that the counter works.
-        assert (local == 0) is (layout == LARGE and northd_version() >= (26, 3))
+        handles_variables = Path("/usr/share/doc/ovn-central/northd.patch").exists()
+        assert (local == 0) is (handles_variables or (layout == LARGE and northd_version() >= (26, 3)))
+        assert recomputes(lambda cluster: cluster.apply(subnet("more", cidrBlock="10.77.0.0/24"))), "the counter works"

@@ -13,9 +13,8 @@ from tests.support.scenarios.every_kind import every_kind
 KUBE_OVN_POLICIES = {31000, 30060, 30050, 30000, 29500, 29400, 29250, 29200, 29190, 29150, 29100, 29090, 29000}
 """The priorities of the router policies that Kube-OVN writes for its own purposes."""
 TOLD_BY_MATCH = ("TO_PEER", "SOURCE_ROUTE")
-MARKS = {"SUBMARINER": "submariner"} | dict.fromkeys(
-    ("NAT_TO_NEIGHBOUR", "NAT_EGRESS", "VPC_NAT_ROUTED", "VPC_NAT_EGRESS"), "ovn-nat"
-)
+MARKS = {"SUBMARINER": "submariner", "OVN_NAT_REPLIES": "nat-replies", "NAT_GATEWAY_REPLIES": "nat-replies"}
+MARKS |= dict.fromkeys(("NAT_TO_NEIGHBOUR", "NAT_EGRESS", "VPC_NAT_ROUTED", "VPC_NAT_EGRESS"), "ovn-nat")
 
 
 def test_each_feature_with_rows_has_a_declaration():

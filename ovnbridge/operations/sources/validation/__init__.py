@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any, Final
 
-from ovnbridge.model.crd.kinds import KINDS
+from ovnbridge.model.crd.kinds import ALL_KINDS
 from ovnbridge.operations.sources.validation import network_policy, schemas
 
 _OBJECT_NAME: Final = re.compile(rf"(?=.{{1,253}}$){network_policy.DNS_LABEL}(\.{network_policy.DNS_LABEL})*")
@@ -32,7 +32,7 @@ def _errors(manifest: Mapping[str, Any]) -> Iterator[str]:
     errors = list(schemas.errors(content))
     yield from errors
     name = content["metadata"].get("name") if not errors and "metadata" in content else None
-    if name and content.get("kind") in (*KINDS, "NetworkPolicy", "Pod") and not _OBJECT_NAME.fullmatch(str(name)):
+    if name and content.get("kind") in (*ALL_KINDS, "NetworkPolicy", "Pod") and not _OBJECT_NAME.fullmatch(str(name)):
         yield "metadata.name: must be a DNS name of at most 253 characters, without a capital, underscore or slash"
     if not errors and network_policy.is_one(content):
         yield from network_policy.errors(content)
