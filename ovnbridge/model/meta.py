@@ -18,6 +18,8 @@ import msgspec
 from msgspec.structs import force_setattr
 
 T = TypeVar("T")
+_MAX_SHARED_LENGTH = 1024
+"""The cache outlives the objects, so it must not keep each version of a long annotation."""
 
 LAST_APPLIED = "kubectl.kubernetes.io/last-applied-configuration"
 """This annotation is a copy of the object of up to 256 KiB, and is dropped."""
@@ -74,7 +76,11 @@ class ObjectMeta(msgspec.Struct, frozen=True, kw_only=True, rename="camel", gc=F
         if self.labels:
             force_setattr(self, "labels", shared_labels(tuple(self.labels.items())))
         if self.annotations:
-            kept = {name: shared_text(value) for name, value in self.annotations.items() if name != LAST_APPLIED}
+            kept = {
+                name: shared_text(value) if len(value) <= _MAX_SHARED_LENGTH else value
+                for name, value in self.annotations.items()
+                if name != LAST_APPLIED
+            }
             force_setattr(self, "annotations", kept)
         if self.finalizers:
             force_setattr(self, "finalizers", shared_tuple(self.finalizers))
