@@ -160,7 +160,7 @@ async def test_many_routers_neither_learn_each_other_nor_cost_the_host_a_broadca
         return not await broadcasts.dropped(lab, "node1", "br-net1")
 
     async def has_new_gateway_mac():
-        return NEW_GATEWAY_MAC in await lab.sbctl("find", "MAC_Binding", "logical_port=blue-external")
+        return NEW_GATEWAY_MAC in await lab.sbctl("find", "MAC_Binding", f"logical_port={BLUE}-external")
 
     many = [custom_resource("Vpc", f"many{number}", enableExternal=True) for number in range(200)]
     await apply(lab, *many)
