@@ -57,6 +57,10 @@ class Network(_Message, frozen=True, kw_only=True):
     route_targets: tuple[str, ...]
     gateways: tuple[str, ...] = ()
     active: str = ""
+    gateway_mac: str = ""
+    """Of a segment: the MAC address of the VPC's router in it."""
+    preferred: str = ""
+    """Of a segment: the gateway node with the highest priority."""
 
 
 class Vrf(Network, frozen=True, kw_only=True):
@@ -89,6 +93,8 @@ class SubnetRecord(_Message, frozen=True, kw_only=True):
         for network in filter(None, (self.vrf, self.segment)):
             if not all(map(is_route_target, network.route_targets)):
                 raise ValueError("a route target is not valid")
+            if network.gateway_mac and not address.valid_mac(network.gateway_mac):
+                raise ValueError(f"{network.gateway_mac!r} is not a MAC address")
 
 
 class VniReport(_Message, frozen=True, kw_only=True):

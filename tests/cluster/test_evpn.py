@@ -426,3 +426,23 @@ async def test_a_restart_loses_no_packet_and_keeps_no_withdrawn_route(lab, role)
         await until(lambda: has_leftovers(0), "the MAC address that was withdrawn meanwhile is gone", PATIENCE)
         await asyncio.sleep(5 * SLOWDOWN if role == "cni" else 0)
         await connected(lab)
+
+
+async def test_no_other_port_of_a_segment_gets_what_a_host_sends_through_the_gateway(lab):
+    script = f"""
+        ip link add other master br100 up type veth peer name bystander
+        ip link set bystander up
+        nft add table netdev seen
+        nft add chain netdev seen in "{{type filter hook ingress device bystander priority 0;}}"
+        nft add rule netdev seen in ip daddr {WEB[0]} counter
+        nft add rule netdev seen in ip daddr 10.50.0.255 counter
+    """
+    await connected(lab)
+    await lab.node_exec("leaf", "sh", "-ec", script)
+    try:
+        await expect(lab, "segment-host", WEB[0], ["red-web", SEGMENT_HOST[0]])
+        await send(lab, "segment-host", "10.50.0.255", "to all")
+        counters = await output(lab, "leaf", "nft", "list", "table", "netdev", "seen")
+        assert re.findall(r"packets (\d+)", counters) == ["0", "1"]
+    finally:
+        await lab.node_exec("leaf", "sh", "-c", "nft delete table netdev seen; ip link del other")

@@ -76,6 +76,8 @@ async def test_traffic_returns_within_3_s_after_the_active_node_loses_power(neig
         silence = await seconds_without_replies(lab, host, lambda: plug("down"))
         print(f"{neighbour}, {kind}: no replies for {silence:.2f} s")
         assert silence < 3
+        if kind == "subnet":  # The new node's address may be the lower one, which would win in any case.
+            assert "sticky" in await output(lab, "leaf", "bridge", "fdb", "show", "dev", "vxlan100")
         await lab.component("controller").start()
         successor = (await reports(lab, kind, name, rf"^Connected: VNI \d+ on node (?!{active})(\w+)"))[1]
         port = gateway_port(Owner(kind.capitalize(), name))

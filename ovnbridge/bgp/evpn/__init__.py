@@ -13,6 +13,7 @@ Neither program knows the other. Both read and write the kernel, so the speaker 
 | `links`, `commands` | a VNI in the kernel, and in FRR |
 | `admission`, `tables` | which routes a VPC takes, and the two routing tables |
 | `activity` | whether this node has a VNI's gateway port |
+| `gateway_mac` | the route for the gateway of a segment |
 | `leftovers` | the kernel's entries that a former zebra left |
 | `fabric`, `reports` | the reconcile loop, and what it tells the agent and Prometheus |
 """

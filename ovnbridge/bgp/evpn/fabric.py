@@ -21,6 +21,7 @@ from ovnbridge.bgp.evpn import commands, leftovers, links, reports, tables, want
 from ovnbridge.bgp.evpn.activity import Activity
 from ovnbridge.bgp.evpn.admission import Admitted, admitted
 from ovnbridge.bgp.evpn.commands import Announcement, Instance
+from ovnbridge.bgp.evpn.gateway_mac import GatewayMac
 from ovnbridge.bgp.evpn.links import LinkSet
 from ovnbridge.bgp.evpn.wanted import Wanted
 from ovnbridge.bgp.frr import Daemons, Vty, VtyError
@@ -55,6 +56,7 @@ class _Served:
     wanted: Wanted
     instance: Instance
     link_set: LinkSet
+    gateway_mac: GatewayMac
     problem: str = ""
     activity: Activity = field(default_factory=Activity)
     is_advertised: bool = False
@@ -182,7 +184,9 @@ class Fabric:
                 self._dirty.add(vni)
         new = [desired for vni, desired in all_wanted.items() if vni not in self._served]
         for desired in new:
-            served = self._served[desired.vni] = _Served(desired, self._instance(desired), self._link_set(desired))
+            gateway_mac = GatewayMac(self._node, self._settings.hold_time + self._settings.restart_time)
+            served = _Served(desired, self._instance(desired), self._link_set(desired), gateway_mac)
+            self._served[desired.vni] = served
             served.activity = Activity(self._formerly_active.pop(desired.vni, None))
             await daemons.zebra_settings.configure(commands.in_zebra(served.instance, present=True))
             await daemons.bgpd.configure(commands.added(self._settings, served.instance))
@@ -302,6 +306,7 @@ class Fabric:
             announcement = Announcement(frozenset(desired.cidrs), since) if since is not None else None
             floods_changed |= desired.vrf is None and (announcement is None) != (served.announcement is None)
             await self._set_announcement(daemons, served, announcement)
+            await _announce_gateway_mac(served)
         if floods_changed:
             with contextlib.suppress(VtyError):  # It fails without an established session.
                 await daemons.bgpd.show("clear bgp l2vpn evpn * soft out")
@@ -346,6 +351,18 @@ class Fabric:
                 await leftovers.delete(served.instance, daemons.zebra)
             except (OSError, VtyError) as error:
                 log.warning("entries from before the restart not deleted", vni=vni, error=error)
+
+
+async def _announce_gateway_mac(served: _Served) -> None:
+    if not served.wanted.subnet or served.problem:
+        return
+    now = time.time()
+    entry = served.gateway_mac.wanted(now, served.wanted.network, served.activity)
+    try:
+        if served.gateway_mac.is_due(now, entry):
+            await asyncio.to_thread(served.gateway_mac.write, now, served.wanted.vni, entry)
+    except OSError as error:
+        log.warning("gateway of a segment not announced", vni=served.wanted.vni, error=error)
 
 
 def _vni_report(served: _Served, macs: Mapping[str, Any]) -> VniReport:

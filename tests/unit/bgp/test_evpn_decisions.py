@@ -10,11 +10,12 @@ from ovnbridge.bgp.evpn import wanted
 from ovnbridge.bgp.evpn.activity import Activity
 from ovnbridge.bgp.evpn.admission import admitted
 from ovnbridge.bgp.evpn.commands import Announcement
+from ovnbridge.bgp.evpn.gateway_mac import GatewayMac
 from ovnbridge.bgp.evpn.reports import WITHOUT_EVPN, session_states
 from ovnbridge.engine.world import World
 from ovnbridge.model.crd.codec import convert
 from ovnbridge.model.crd.subnet import Subnet
-from ovnbridge.model.evpn import Vrf, links_of, vni_of_link
+from ovnbridge.model.evpn import Network, Vrf, links_of, vni_of_link
 
 LEAF = frozenset({"192.0.2.1"})
 TWO_LEAVES = frozenset({"192.0.2.1", "192.0.2.2"})
@@ -198,3 +199,20 @@ def test_a_session_without_the_address_family_does_not_count():
     }
     states = session_states(("192.0.2.1", "192.0.2.2", "2001:DB8:0::1"), listing)
     assert list(states.values()) == ["Established", WITHOUT_EVPN, "down"]
+
+
+@pytest.mark.parametrize(("preferred_at_first", "is_sticky"), [("failed", True), ("this", False)])
+def test_the_gateway_is_sticky_only_while_a_failed_node_may_have_a_route(preferred_at_first, is_sticky):
+    mac = "02:00:00:00:00:01"
+    gateway = GatewayMac("this", stale_seconds=90)
+    activity = Activity()
+
+    def entry(now, preferred, is_active=True):
+        activity.observe(now, is_advertised=is_active, is_disputed=False)
+        return gateway.wanted(now, Network(vni=1, route_targets=(), gateway_mac=mac, preferred=preferred), activity)
+
+    assert entry(999, "failed", is_active=False) is None
+    assert entry(1000, preferred_at_first) == (mac, is_sticky)
+    assert entry(1089, "this") == (mac, is_sticky)
+    assert entry(1090, "this") == (mac, False)
+    assert entry(1091, "this", is_active=False) is None

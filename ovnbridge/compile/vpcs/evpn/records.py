@@ -22,6 +22,7 @@ from ovnbridge.engine.reader import Reader
 from ovnbridge.model import address
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.evpn import SUBNET_RECORD, Network, SubnetRecord, Vrf, decoded, encoded, fabric_port
+from ovnbridge.model.names import router_port_name
 
 RECORDED: Final = filtered_index("evpn-records", "Subnet", lambda subnet: subnet.metadata.annotation(SUBNET_RECORD))
 
@@ -124,13 +125,23 @@ def _vrf(reader: Reader, vpc: str) -> Vrf | None:
     )
 
 
+def _segment(reader: Reader, vpc: str, subnet: str) -> Network | None:
+    owner = Owner("Subnet", subnet)
+    network = _network(reader, owner)
+    if network is None:
+        return None
+    nodes = reader.query(gateways.group, owner, network.vni).nodes
+    gateway_mac = router_mac(reader, router_port_name(vpc, subnet))
+    return msgspec.structs.replace(network, gateway_mac=gateway_mac, preferred=nodes[0] if nodes else "")
+
+
 def _record(reader: Reader, name: str) -> SubnetRecord | None:
     placement = reader.query(_placement, name)
     if placement is None:
         return None
     vpc, cidrs = placement
     vrf = reader.query(_vrf, vpc)
-    segment = _network(reader, Owner("Subnet", name))
+    segment = _segment(reader, vpc, name)
     if vrf is None and segment is None:
         return None
     return SubnetRecord(vpc=vpc, cidrs=cidrs, origin=reader.query(origin), vrf=vrf, segment=segment)
