@@ -20,7 +20,7 @@ from ovnbridge.pki.openssl import make_self_signed
 from ovnbridge.pki.serving import KeyPair, load_key_pair
 from tests.boundary.neighbours import cluster_ips, standard_class
 from tests.support.labs import chart_lab
-from tests.support.manifests import apply, pod
+from tests.support.manifests import apply, custom_resource, pod
 from tests.support.scenarios.tenant_networks import APPS, network, tenant
 from tests.support.traffic import DUAL_STACK, PATIENCE, namespace, output
 from tests.support.waiting import until
@@ -218,3 +218,31 @@ async def test_an_isolated_guest_gets_its_ipv6_router_and_address(lab):
         await until(has_router, "a router advertisement", PATIENCE)
         host = machine.launcher.annotation("ip_address").split(",")[1]
         assert socket.inet_pton(socket.AF_INET6, host) in await dhcpv6_offer(machine.guest)
+
+
+@pytest.mark.slow
+async def test_a_centralized_gateway_or_a_forward_rule_keeps_outside_connections_in_a_migration(lab):
+    async def reported():
+        return await lab.kubectl("get", "events", "-A", "--field-selector", "reason=KnownLimit")
+
+    outside = await host_netns(lab, "outside")
+    forward = {"match": {"dstIPs": "203.0.113.0/24"}, "action": "forward"}
+    remedies = {
+        "central": {"cidrBlock": "10.91.0.0/24", "gatewayType": "centralized", "gatewayNode": "node1"},
+        "forwarded": {"cidrBlock": "10.92.0.0/24", "natOutgoingPolicyRules": [forward]},
+    }
+    await lab.outside_exec("ip", "route", "replace", "10.92.0.0/24", "via", "203.0.113.1")
+    await lab.node_exec("fabric", "ip", "route", "replace", "10.92.0.0/24", "via", "172.30.0.101")
+    for name, spec in remedies.items():
+        subnet = custom_resource("Subnet", name, natOutgoing=True, enableDHCP=True, namespaces=[name], **spec)
+        await apply(lab, namespace(name), subnet)
+        await lab.kubectl("wait", "--for=condition=Ready", "subnet", name)
+        async with defined(lab, definition(namespace=name)) as machine, Sockets() as sockets:
+            await machine.start("node1")
+            await settle(lab)
+            sockets.listen(outside)
+            pair = await sockets.connect(machine.guest.netns, "203.0.113.10")
+            await machine.migrate("node2")
+            await exchange(*pair)
+            await settle(lab)
+            assert (f"leave subnet {name} through the node" in await reported()) == (name == "forwarded")

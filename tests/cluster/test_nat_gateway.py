@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 import pytest_asyncio
+from cluster_harness import settle
 from echo import ECHO_PORT, echoing, megabyte
 from ovnbridge_lab import Lab
 
@@ -16,6 +17,7 @@ from tests.support.gateway_lab import DUAL_STACK
 from tests.support.labs import chart_lab
 from tests.support.manifests import apply, custom_resource
 from tests.support.nat_gateway_lab import FLOATING, INNER, SHARED, dual_stack_example, install_multus, ready, source_of
+from tests.support.traffic import expect
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
@@ -141,3 +143,33 @@ async def test_a_node_reaches_a_pod_of_the_default_vpc_through_an_eip(lab: Lab) 
             for node in lab.node_names:
                 assert await megabyte(lab, node, host) == host
     await lab.kubectl("delete", "iptables-fip-rules,iptables-eips,vpc-nat-gateways", "cluster")
+
+
+@pytest.mark.slow
+async def test_deleting_the_deployment_of_kube_ovn_gives_a_gateway_its_own_replicas(lab: Lab) -> None:
+    async def patch(*options, **fields):
+        await lab.kubectl("patch", "vpc-nat-gateway", "shop", "--type=merge", *options, "-p", json.dumps(fields))
+
+    async def works_with(replicas):
+        for field in (f"{{.status.replicas}}={replicas}", "{.status.ready}=true"):
+            await lab.kubectl("wait", f"--for=jsonpath={field}", "--timeout=90s", "vpc-nat-gateway/shop", timeout=95)
+        await ready(lab)
+        await expect(lab, "web", lab.options.outside_addresses[0], [SHARED[0]])
+
+    workload = ("-n", "kube-system", "vpc-nat-gw-shop")
+    template = {"metadata": {"labels": {"app": "old"}}, "spec": {"containers": [{"name": "gateway", "image": "x"}]}}
+    spec = {"replicas": 0, "selector": {"matchLabels": {"app": "old"}}, "template": template}
+    meta = {"name": "vpc-nat-gw-shop", "namespace": "kube-system", "labels": {"ovn.kubernetes.io/vpc-nat-gw": "true"}}
+    await lab.component("controller").stop()
+    await lab.kubectl("delete", "statefulset", *workload)
+    await apply(lab, {"apiVersion": "apps/v1", "kind": "Deployment", "metadata": meta, "spec": spec})
+    await patch(spec={"replicas": 2})
+    await patch("--subresource=status", status={"workload": {"kind": "Deployment", "name": "vpc-nat-gw-shop"}})
+    await lab.component("controller").start()
+    await settle(lab)
+    assert await lab.kubectl("get", "statefulset", "--ignore-not-found", *workload) == ""
+
+    await lab.kubectl("delete", "deployment", *workload)
+    await works_with(2)
+    await patch(spec={"replicas": 1})
+    await works_with(1)

@@ -113,6 +113,10 @@ async def test_a_probe_of_a_custom_vpcs_pod_reaches_no_other_network(lab):
     try:
         await until(is_refused, "the pod does not start", PATIENCE)
         await expect(lab, "node1", "10.16.1.12", ["answers", NODE])
+        await lab.kubectl("delete", "pod", "-n", "green", "probed")
+        await apply(lab, server("green/probed", "node1", addresses=["10.16.1.12"]))  # It has an exec probe.
+        await lab.wait_pods("green", timeout=PATIENCE)
+        assert "bytes from" in await output(lab, "green/probed", "ping", "-c3", "-i0.2", "10.16.1.1")
     finally:
         await lab.kubectl("delete", "pod", "-n", "green", "probed")
 

@@ -297,6 +297,10 @@ async def test_overlay_and_underlay_reach_each_other(lab: Lab) -> None:
     await until(lambda: static(1), what="the router's entry back")
     await lab.kubectl("patch", "subnet", "flat", "--type=merge", "-p", '{"spec": {"u2oInterconnection": false}}')
     await until(lambda: static(0), what="the entry gone with the router")
+    await lab.kubectl("delete", "pod", "flat-node1")  # Only a new pod gets the physical gateway.
+    await apply(lab, pod("flat-node1", "node1", subnet="flat"))
+    await lab.wait_pods("default")
+    assert lost_none((await lab.exec("flat-node1", *PING, "203.0.113.1", timeout=30)).stdout)
     await lab.node_exec("fabric", "ip", "route", "del", "10.16.0.0/16")
     await lab.kubectl("annotate", "vpc", "ovn-cluster", "ovnbridge.io/isolation-")
     await lab.kubectl("delete", "pod", *addresses)

@@ -1,6 +1,6 @@
 """The faults that ovnbridge still has. The model demands the right behaviour, and these entries explain the violations.
 
-Each has a row in docs/reference/limits.md, and a scenario that `test_known_faults.py` runs.
+Each has a row in docs/reference/limits.md or userspace-datapath.md, and a scenario that `test_known_faults.py` runs.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ from tests.combinations.model import (
     Subnet,
     Vpc,
 )
-from tests.combinations.steps import Fault, FaultKind, Put, Step
+from tests.combinations.steps import Fault, FaultKind, Put, Remove, Step
 from tests.combinations.violations import Symptom, Violation
 
 
@@ -43,6 +43,8 @@ class KnownFault:
     is_certain: bool = True
     """False if OVN's order of flows or a race decides whether the scenario shows it."""
     datapaths: tuple[str, ...] = ("userspace", "kernel")
+    remedy: tuple[Put | Remove, ...] = ()
+    """The changes of objects that the manual advises."""
 
 
 def known_faults(violation, cluster):
@@ -140,6 +142,7 @@ KNOWN_FAULTS = (
         partial(_is_marked, "two ways out"),
         _created(*_ATTACHED, _FLOATING, *_IN_NAT_GATEWAY),
         reported_on="other",
+        remedy=(Remove("other"),),
     ),
     KnownFault(
         "a host of a U2O network does not reach the EIPs of that VPC",
@@ -152,6 +155,7 @@ KNOWN_FAULTS = (
         partial(_is_marked, "recirculation"),
         _created(*_ATTACHED, _FLOATING, *_RED),
         reported_on="floating",
+        remedy=(Put(Fip("floating", "first", "web", "distributed")),),
         is_certain=False,
         datapaths=("userspace",),
     ),
@@ -177,6 +181,7 @@ KNOWN_FAULTS = (
             Subnet("narrow", "red", addresses.overlay_block(43), mtu=1360),
         ),
         reported_on="floating",
+        remedy=(Put(_FLOATING),),
     ),
     KnownFault(
         "a full-size frame of the VLAN is too large for a pod with U2O",
@@ -191,6 +196,7 @@ KNOWN_FAULTS = (
             *_ATTACHED, _FLOATING, Pod("db", "blue-net", 22, "node1"), Dnat("port", "first", "db", Protocol.TCP, 8000)
         ),
         reported_on="port",
+        remedy=(Put(Eip("own", "blue-port", 48)), Put(Dnat("port", "own", "db", Protocol.TCP, 8000))),
         is_certain=False,
     ),
     KnownFault(

@@ -7,7 +7,7 @@ import pytest_asyncio
 from ovnbridge_lab.options import DEFAULT_DATAPATH
 
 from ovnbridge.model.resource import EVENT
-from tests.combinations.addresses import PHYSICAL_NETWORKS, overlay_block
+from tests.combinations.addresses import OUTSIDE, PHYSICAL_NETWORKS, overlay_block
 from tests.combinations.known_faults import BESIDE_EGRESS_GATEWAY, KNOWN_FAULTS, known_faults
 from tests.combinations.model import (
     DEFAULT_VPC,
@@ -53,6 +53,22 @@ async def test_a_known_fault_occurs_and_is_reported(runner, fault):
     assert occurs or not fault.is_certain, "remove this fault from KNOWN_FAULTS, and its row from the manual"
     if fault.reported_on:
         assert fault.reported_on in {name for name, _ in await reporting_objects(runner) - earlier}
+
+
+@pytest.mark.parametrize("fault", [fault for fault in KNOWN_FAULTS if fault.remedy], ids=lambda fault: fault.name)
+async def test_the_remedy_ends_a_known_fault(runner, fault):
+    def other_faults(violation, cluster):
+        return [other for other in known_faults(violation, cluster) if other is not fault]
+
+    (creation,) = fault.scenario
+    failures = await runner.run([Step((*creation.edits, *fault.remedy))], other_faults)
+
+    assert [found.violation for found in failures if not other_faults(found.violation, found.cluster)] == []
+
+
+async def test_a_private_subnet_reaches_the_outside_networks_that_it_allows(runner):
+    office = Subnet("office", DEFAULT_VPC, overlay_block(31), nat_outgoing=True, private=True, allowed=(OUTSIDE,))
+    assert await runner.run([Step((Put(office), Put(Pod("web", "office", 20, "node1"))))]) == []
 
 
 async def test_an_outside_host_learns_the_mtu_of_a_subnet_behind_a_node(runner):

@@ -180,8 +180,9 @@ async def test_many_routers_neither_learn_each_other_nor_cost_the_host_a_broadca
             if port.startswith("many"):
                 assert f'"{address}/' in await lab.nbctl("get", "Logical_Router_Port", port, "networks")
 
-        # With `arp_notify`, Linux sends a gratuitous ARP for a new MAC address, as a gateway does in its failover.
+        # With these settings, Linux announces a new MAC address, as a gateway does in its failover.
         await lab.node_exec("fabric", "sysctl", "net.ipv4.conf.external.arp_notify=1")
+        await lab.node_exec("fabric", "sysctl", "net.ipv6.conf.external.ndisc_notify=1")
         await lab.node_exec("fabric", "ip", "link", "set", "external", "address", NEW_GATEWAY_MAC)
         await until(has_new_gateway_mac, "the router has the gateway's new MAC address", PATIENCE)
         await blue_leaves_through(lab, "node1")

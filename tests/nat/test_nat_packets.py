@@ -565,3 +565,14 @@ async def test_two_tenants_order_one_cidr_and_leave_with_their_own_addresses(lab
         for outside, address in zip(OUTSIDE, addresses, strict=True):
             await expect(lab, f"{space}/web", outside, [address])
     assert len(given) == 4
+
+
+@pytest.mark.slow
+async def test_an_snat_rule_leads_the_fragments_of_a_forwarded_port_out_of_the_default_vpc(lab, edits):
+    rule = custom_resource("OvnSnatRule", "plain", ovnEip="plain", vpcSubnet="ovn-default")
+    await edits.apply(
+        DEFAULT_GATEWAY, eip("plain", 34), rule, dnat("plain", 8080, "udp", "plain.plain", ovnEip="plain")
+    )
+    await expect(lab, "plain/plain", OUTSIDE[0], [public(34)[0]])
+    await expect(lab, "outside", public(34)[0], ["plain", OUTSIDE[0]], 8080, "udp")
+    assert await udp_answer_size(lab, "outside", public(34)[0], 8080, request=100, answer=4000) == 4000

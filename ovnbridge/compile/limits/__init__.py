@@ -1,1 +1,4 @@
-"""Reports the known limits (`docs/reference/limits.md`) on the objects that they affect."""
+"""Finds the objects whose combination loses packets (`docs/reference/limits.md`).
+
+Each gets a router policy or a masquerade that avoids the loss, or else an event.
+"""

@@ -38,6 +38,12 @@ def _ovn_rule(kind: str, reader: Reader, name: str) -> Iterator[Item]:
         yield events.remark(kind, name, message)
     if isinstance(rule, OvnDnatRule):
         yield from _beside_floating_ip(reader, rule)
+        if any(_loses_fragments(reader, server) for server in _servers(reader, rule)):
+            message = (
+                "fragmented replies are lost, because a fragment has no port and follows the pod's own way out:"
+                " let the pod leave with an OvnSnatRule"
+            )
+            yield events.remark(kind, name, message)
     if isinstance(rule, OvnFip) and rule.status.mac_address and prefers_stateless(reader, rule.spec):
         message = (
             "the pod does not learn a smaller MTU on the way to a peer, because OVN does not translate the packet in an"
@@ -62,6 +68,16 @@ def _servers(reader: Reader, rule: OvnFip | OvnDnatRule) -> Iterator[replies.Ser
         port = port_number(rule.status.internal_port)
     for host in filter(None, (rule.status.v4_ip, rule.status.v6_ip)):
         yield replies.Server(rule.status.vpc, host, protocol, port, pod)
+
+
+def _loses_fragments(reader: Reader, server: replies.Server) -> bool:
+    """Return whether only the packets with a UDP server's port lead to the external port."""
+    if server.protocol != "udp":
+        return False
+    of_address = replies.way_out(reader, server._replace(protocol="", port=0))
+    if of_address is not None:
+        return of_address.is_gateway_pod
+    return replies.way_out(reader, server) is not None
 
 
 def _replies_are_taken(owner: str) -> str:

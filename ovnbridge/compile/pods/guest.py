@@ -6,6 +6,7 @@ import hashlib
 from collections.abc import Iterator
 
 from ovnbridge.compile.lease import own_lease
+from ovnbridge.compile.limits import machines
 from ovnbridge.compile.options import options
 from ovnbridge.compile.pods.migration import created_as_target, placement
 from ovnbridge.compile.subnets.view import subnet_view
@@ -109,6 +110,8 @@ def _network_warnings(reader: Reader, instance: VirtualMachineInstance, net: Net
         advice = f"remove annotation {annotation('mac_address', net.provider)} if it is set, and restart the machine"
         yield _warning(meta.key, "MACAddressMismatch", f"{message}: {advice}")
     view = reader.query(subnet_view, lease.spec.subnet)
+    if view is not None and instance.status.migration_state is not None:
+        yield from machines.migration_limits(reader, meta.key, view)
     if view is None or view.enable_dhcp or not _is_managed_tap(interface_in(instance, net)):
         return
     option_keys = (annotation("dhcp-v4-options", net.provider), annotation("dhcp-v6-options", net.provider))

@@ -208,3 +208,16 @@ def test_a_subnet_that_gains_ipv6_counts_only_the_pods_with_such_an_address():
     status = cluster.get("Subnet", "s")["status"]
     assert (status["v4usingIPs"], status["v6usingIPs"]) == (2, 1)
     assert status["v6availableIPs"] == status["v4availableIPs"] + 1
+
+
+@pytest.mark.parametrize(
+    ("rules", "is_reported"),
+    [
+        ([dnat("d", "e", target="a.app", protocol="udp")], True),
+        ([dnat("d", "e", target="a.app", protocol="tcp")], False),
+        ([dnat("d", "e", target="a.app", protocol="udp"), snat("s", "e", vpcSubnet="office")], False),
+        ([dnat("d", "e", target="web.app", protocol="udp")], False),
+    ],
+)
+def test_the_fragments_of_a_forwarded_port(rules, is_reported):
+    assert ("fragmented" in limits(tenant(*OFFICE, *rules, options=ADMIN), "OvnDnatRule", "d")) == is_reported

@@ -1,0 +1,24 @@
+"""Reports the connections that a live migration ends."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from ovnbridge.compile.limits import events
+from ovnbridge.compile.options import options
+from ovnbridge.compile.subnets.view import CENTRALIZED, SubnetView, has_gateways
+from ovnbridge.compile.vpcs import cluster_access
+from ovnbridge.engine.items import Event
+from ovnbridge.engine.reader import Reader
+
+
+def migration_limits(reader: Reader, instance: str, view: SubnetView) -> Iterator[Event]:
+    """Yield an event for a migrating machine, if its node translates connections from this subnet."""
+    if has_gateways(view, options(reader)) and view.nat_outgoing and view.gateway_type != CENTRALIZED:
+        advice = "give the Subnet a centralized gateway"
+    elif reader.query(cluster_access.has_access, view.vpc):
+        advice = "let the guest connect again to DNS, the API server and imported Services"
+    else:
+        return
+    message = f"a migration ends the open connections that leave subnet {view.name} through the node: {advice}"
+    yield events.remark("VirtualMachineInstance", instance, message)
