@@ -19,6 +19,7 @@ import pytest
 import yaml
 from install_harness import IMAGE, NODES, bare_nodes, datapath_values, get, pods_reach_each_other, rolled_out
 from ovnbridge_lab.kubevirt.launcher import host_netns
+from ovnbridge_lab.nodes.node import find_node_binaries
 from ovnbridge_lab.objects import wait_for_crds
 from ovnbridge_lab.processes import run
 
@@ -37,6 +38,7 @@ pytestmark = [
 ]
 RECORDED = RECORDINGS / "03-services"
 SYSTEM = ("-n", "kube-system")
+OUTSIDE = "203.0.113.10"
 FIRST_RELEASE = RELEASES["0.1.0"]
 SERVER = ["python3", "-m", "http.server", "8080"]
 AS_KUBE_OVN = "--set=networking.ENABLE_SSL=false,ovnbridge.tenancy=open,ovnbridge.portSecurity=false"
@@ -68,7 +70,7 @@ async def addresses(lab, namespace):
 
 
 @asynccontextmanager
-async def pinging(lab, what, namespace, source, address):
+async def pinging(lab, what, namespace, source, address, *, lossless=False):
     """Ping 20 times a second while the block runs, and print what was lost."""
     inside = ("-n", namespace, "exec", source, "--")
     await lab.kubectl(*inside, "ping", "-c1", "-w60", address)
@@ -92,6 +94,7 @@ async def pinging(lab, what, namespace, source, address):
     lost = [number for number in range(1, sent + 1) if number not in answered]
     print(f"\n{what}: {seconds:.0f} s, {len(lost)} of {sent} pings lost")
     assert sent in answered, "the pods do not reach each other any more"
+    assert not (lossless and lost), what
 
 
 async def ovn_versions(lab):
@@ -151,24 +154,73 @@ async def test_helm_upgrade_from_an_earlier_release(release):
         assert "restored the flows of br-int" in log
 
 
-async def assert_check_finds_a_client(lab):
-    async def check(*options):
-        command = [sys.executable, "-m", "ovnbridge", "upgrade", "check", f"--kubeconfig={lab.kubeconfig}", *options]
-        done = await asyncio.to_thread(subprocess.run, command, stdout=subprocess.PIPE, text=True)
-        print(done.stdout)
-        return done.returncode, done.stdout
+async def test_an_upgrade_and_its_rollback_keep_open_vswitch_and_lose_no_ping_of_a_tenant():
+    async def switch_pods():
+        return await lab.kubectl(*SYSTEM, "get", "pod", "-l", "app=ovs", "-o", "name")
 
+    async def add_tenant_pod(name, node):
+        await create(lab, server(release, name, node, namespace="team"))
+        await lab.wait_pods("team", timeout=200)
+        await lab.kubectl("-n", "team", "exec", name, "--", "ping", "-c1", "-w30", OUTSIDE)
+
+    @asynccontextmanager
+    async def undisturbed(what):
+        before = await switch_pods(), await addresses(lab, "team")
+        async with (
+            pinging(lab, f"{what}, between pods", "team", "first", before[1]["second"][0], lossless=True),
+            pinging(lab, f"{what}, to the outside", "team", "second", OUTSIDE, lossless=True),
+        ):
+            yield
+            await rolled_out(lab)
+        assert (await switch_pods(), await addresses(lab, "team")) == before
+
+    release = RELEASES["0.4.0"]
+    earlier = await asyncio.to_thread(release.image)
+    published = "registry.example/ovnbridge:0.4.0"  # The chart keeps no image that a new node could not pull.
+    new_values = f"--values={IMAGE.with_name('values.yaml')}"
+    async with bare_nodes("rollback") as lab:
+        await lab.load_images(earlier)
+        for node in NODES:
+            ctr = (str(find_node_binaries() / "ctr"), "--namespace=k8s.io")
+            await lab.node_exec(node, *ctr, "images", "tag", release.image_name, published)
+        old_values = (f"--set=ovnbridge.image={published}", f"--values={earlier.with_name('values.yaml')}")
+        await helm(lab, "install", release.chart, *old_values)
+        await rolled_out(lab)
+        example = yaml.safe_load_all((release.source / "examples/tutorial-tenant.yaml").read_text())
+        await create(lab, *(item for item in example if item["kind"] != "Pod"))
+        await add_tenant_pod("first", "node1")
+        await add_tenant_pod("second", "node2")
+
+        status, output = await check(lab, f"--helm={HELM}", *datapath_values(), new_values)
+        assert (status, "will restart" in output) == (0, False)
+        async with undisturbed("helm upgrade"):
+            await helm(lab, "upgrade", CHART, new_values, "--wait", "--timeout=600s")
+        await add_tenant_pod("upgraded", "node1")
+
+        async with undisturbed("helm rollback"):
+            await run(str(HELM), "rollback", "ovnbridge", *SYSTEM, f"--kubeconfig={lab.kubeconfig}", timeout=700)
+        await add_tenant_pod("returned", "node2")
+
+
+async def check(lab, *options):
+    command = [sys.executable, "-m", "ovnbridge", "upgrade", "check", f"--kubeconfig={lab.kubeconfig}", *options]
+    done = await asyncio.to_thread(subprocess.run, command, stdout=subprocess.PIPE, text=True)
+    print(done.stdout)
+    return done.returncode, done.stdout
+
+
+async def assert_check_finds_a_client(lab):
     with netns.entered(await host_netns(lab, "outside")):
         client = socket.socket()
     with client:
-        status, output = await check()
+        status, output = await check(lab)
         assert (status, "Open vSwitch will restart" in output) == (0, True)
         client.settimeout(20)
         client.connect(("172.30.0.101", 6641))
-        status, output = await check()
+        status, output = await check(lab)
         assert (status, "host 203.0.113.10" in output) == (2, True)
         await lab.kubectl(*re.search(r"    kubectl (.*)", output)[1].split())
-        status, output = await check("--output=json")
+        status, output = await check(lab, "--output=json")
         assert (status, json.loads(output)["findings"]) == (0, [])
 
 
