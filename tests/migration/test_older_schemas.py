@@ -134,7 +134,7 @@ async def test_the_rows_of_each_example_convert(api, tmp_path, group):
 
 
 def assert_southbound_fits_each_release(northbound, directory):
-    """In a rollback, the older ovn-northd replaces the logical flows before the conversion."""
+    """The older ovn-northd replaces the logical flows and its list of DHCPv6 options before the conversion."""
     file = directory / "new-sb.db"
     subprocess.check_call(["ovsdb-tool", "create", file, str(kube_ovn.NB_SCHEMA).replace("ovn-nb", "ovn-sb")])
     with ExitStack() as stack:
@@ -145,8 +145,8 @@ def assert_southbound_fits_each_release(northbound, directory):
         northd = stack.enter_context(ovsdb.spawn("ovn-northd", f"--unixctl={directory}/northd.ctl", *remotes))
         stack.callback(northd.kill)
         ovsdb.nbctl(northbound, "--wait=sb", "sync")
-    without_flows = ["OVN_Southbound", {"op": "delete", "table": "Logical_Flow", "where": []}]
-    subprocess.check_call(["ovsdb-tool", "transact", file, json.dumps(without_flows)])
+    deletions = [{"op": "delete", "table": table, "where": []} for table in ("Logical_Flow", "DHCPv6_Options")]
+    subprocess.check_call(["ovsdb-tool", "transact", file, json.dumps(["OVN_Southbound", *deletions])])
     oldest = json.loads(gzip.decompress((kube_ovn.RECORDED_1_14 / "sb-23.03.ovsschema.gz").read_bytes()))
     for schema in (oldest, *(first_schema(kube_ovn.recorded_southbound(release)) for release in RELEASES[1:])):
         assert read_log(kube_ovn.converted(file.read_bytes(), schema))[1]["Port_Binding"]
