@@ -21,6 +21,10 @@ ROOT = Path(__file__).parents[2]
 TARGET = 0.9
 KILLED = (1, 3, 36, 24, -24, 152, 255)
 """mutmut's exit statuses for a failed test and for a timeout."""
+TYPE_ERRORS = ("argument.removal", "argument.keyword", "assignment", "lambda")
+"""These mutations leave an argument out or put None in place of a value, which mypy finds in most places."""
+MISSPELLINGS = ("string.wrap", "string.lower", "string.upper")
+"""These mostly change a message or break a rule's syntax. The remaining mutations change conditions and numbers."""
 
 
 def prepare(group, directory):
@@ -35,9 +39,14 @@ def prepare(group, directory):
         "only_mutate": [f"ovnbridge/{pattern}" for pattern in group.modules.split()],
         "also_copy": sorted({name.partition("/")[0] for name in files} - {"ovnbridge", "tests"}),
         "pytest_add_cli_args_test_selection": [f"tests/{path}" for path in group.tests.split()],
-        "pytest_add_cli_args": ["-m", "not (slow or real_kubernetes or real_nodes)"],
-        # mypy finds a missing argument, and the other two repeat the mutation of each string.
-        "disable_mutation_types": ["argument.removal", "string.lower", "string.upper"],
+        "pytest_add_cli_args": [
+            "-m",
+            "not (slow or real_kubernetes or real_nodes)",
+            "-p",
+            "tests.mutations.order",
+            "--tb=no",
+        ],
+        "disable_mutation_types": [*TYPE_ERRORS, *MISSPELLINGS],
         "use_git_change_detection": False,
     }
     with (directory / "pyproject.toml").open("a") as file:
