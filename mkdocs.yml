@@ -132,8 +132,9 @@ nav:
           - reference/nat.md
           - reference/host-networking.md
           - reference/cluster-access.md
-          - reference/api-access.md
+          - reference/userspace-datapath.md
           - reference/performance.md
+          - reference/tested.md
       - Kube-OVN and releases:
           - reference/differences.md
           - reference/unsupported.md
@@ -151,4 +152,3 @@ nav:
       - CONTRIBUTING.md
       - CNI plug-in: cni-shim/README.md
       - Benchmarks: bench/README.md
-      - bench/results.md

@@ -16,7 +16,6 @@ PUBLISHED = (
     "CONTRIBUTING.md",
     "SECURITY.md",
     "bench/README.md",
-    "bench/results.md",
     "charts/ovnbridge/examples/*.yaml",
     "cni-shim/README.md",
     "examples/*.yaml",

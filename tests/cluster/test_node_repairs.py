@@ -139,5 +139,5 @@ async def test_what_is_removed_by_hand_comes_back(lab, thing):
     began = time.monotonic()
     await lab.node_exec("node1", "env", database, "bash", "-c", removal)
     await until(is_there, timeout=5, what=f"{thing} is back")
-    print(f"{thing}: back after {time.monotonic() - began:.2f} s")  # for bench/results.md
+    print(f"{thing}: back after {time.monotonic() - began:.2f} s")
     await until(reaches_the_outside)

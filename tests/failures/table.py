@@ -255,13 +255,16 @@ FAILURES = (
 
 
 def markdown():
-    """Return the table as Markdown."""
-    lines = ["| failure | alerts | `status` and `doctor` | running pods | new pods |", "|---|---|---|---|---|"]
+    """Return the table as Markdown. Failures with the same effects share a row."""
+    by_effects = {}
     for failure in FAILURES:
         alerts = ", ".join(f"[{alert}](alerts.md#{alert.lower()})" for alert in failure.alert_names)
         traffic = "work" if failure.traffic else "cut off"
         new_pods = {True: "start", False: "wait", None: "not tested"}[failure.new_pods]
-        lines.append(f"| {failure.text} | {alerts} | {_diagnosis(failure)} | {traffic} | {new_pods} |")
+        effects = f"{alerts} | {_diagnosis(failure)} | {traffic} | {new_pods}"
+        by_effects.setdefault(effects, []).append(failure.text)
+    lines = ["| failure | alerts | `status` and `doctor` | running pods | new pods |", "|---|---|---|---|---|"]
+    lines += (f"| {'. '.join(texts)}. | {effects} |" for effects, texts in by_effects.items())
     return "\n".join(lines) + "\n"
 
 
