@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import Final
 
-from ovnbridge.compile.limits import datapaths, replies, reply_routes, rules, services, subnets
+from ovnbridge.compile.limits import datapaths, machines, replies, reply_routes, rules, services, subnets
 from ovnbridge.compile.ownership import marked_with
 from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.stored import with_id
 
 FEATURE: Final = Feature(
     name="known-limits",
-    units=(services.UNIT, *rules.UNITS, *subnets.UNITS),
+    units=(machines.UNIT, services.UNIT, *rules.UNITS, *subnets.UNITS),
     indexes=(replies.INDEX, subnets.INDEX),
     facts=(replies.FACT, datapaths.FACT),
     owns={"Logical_Router_Policy": marked_with(reply_routes.MARK)},

@@ -3,16 +3,28 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from typing import Final
 
 from ovnbridge.compile.limits import events
 from ovnbridge.compile.options import options
-from ovnbridge.compile.subnets.view import CENTRALIZED, SubnetView, has_gateways
+from ovnbridge.compile.pods import guest
+from ovnbridge.compile.subnets.view import CENTRALIZED, SubnetView, has_gateways, subnet_view
 from ovnbridge.compile.vpcs import cluster_access
 from ovnbridge.engine.items import Event
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.model.kube import VirtualMachineInstance
 
 
-def migration_limits(reader: Reader, instance: str, view: SubnetView) -> Iterator[Event]:
+def _instance(reader: Reader, key: str) -> Iterator[Event]:
+    instance = reader.get(VirtualMachineInstance, key)
+    if instance is None or instance.status.migration_state is None:
+        return
+    for subnet in sorted({lease.spec.subnet for _, lease in guest.leases(reader, instance)}):
+        if view := reader.query(subnet_view, subnet):
+            yield from _of_subnet(reader, key, view)
+
+
+def _of_subnet(reader: Reader, instance: str, view: SubnetView) -> Iterator[Event]:
     """Yield an event for a migrating machine, if its node translates connections from this subnet."""
     if has_gateways(view, options(reader)) and view.nat_outgoing and view.gateway_type != CENTRALIZED:
         advice = "give the Subnet a centralized gateway"
@@ -22,3 +34,6 @@ def migration_limits(reader: Reader, instance: str, view: SubnetView) -> Iterato
         return
     message = f"a migration ends the open connections that leave subnet {view.name} through the node: {advice}"
     yield events.remark("VirtualMachineInstance", instance, message)
+
+
+UNIT: Final = Unit("machine-limits", "VirtualMachineInstance", _instance)

@@ -6,7 +6,6 @@ import hashlib
 from collections.abc import Iterator
 
 from ovnbridge.compile.lease import own_lease
-from ovnbridge.compile.limits import machines
 from ovnbridge.compile.options import options
 from ovnbridge.compile.pods.migration import created_as_target, placement
 from ovnbridge.compile.subnets.view import subnet_view
@@ -16,6 +15,7 @@ from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Event, Item
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.former import former_names
+from ovnbridge.model.crd.address import IP
 from ovnbridge.model.kube import GuestInterface, GuestNetwork, Pod, VirtualMachineInstance
 from ovnbridge.model.names import annotation, port_name
 from ovnbridge.model.resource import VIRTUAL_MACHINE_INSTANCE
@@ -88,30 +88,33 @@ def _warnings(reader: Reader, key: str) -> Iterator[Item]:
             message = "the target pod of a migration cannot get the machine's address"
             yield _warning(key, "AddressNotKept", f"{message}: start the controller with --keep-vm-ip=true")
         return
-    placed_launchers = reader.query(placement, key)
+    for net, lease in leases(reader, instance):
+        yield from _network_warnings(reader, instance, net, lease)
+
+
+def leases(reader: Reader, instance: VirtualMachineInstance) -> Iterator[tuple[Net, IP]]:
+    """Yield each OVN network in which a running machine has an address."""
+    meta = instance.metadata
+    placed_launchers = reader.query(placement, meta.key)
     launcher = reader.get(Pod, placed_launchers[0].key) if placed_launchers else None
     if launcher is None:
         return
     nets, _ = pod_nets(reader, launcher)
     for net in nets:
         if net.is_ovn and is_allocated(launcher, net.provider):
-            yield from _network_warnings(reader, instance, net)
+            port = port_name(meta.name, meta.namespace, net.provider)
+            if lease := own_lease(reader, port, meta.namespace, meta.name):
+                yield net, lease
 
 
-def _network_warnings(reader: Reader, instance: VirtualMachineInstance, net: Net) -> Iterator[Event]:
+def _network_warnings(reader: Reader, instance: VirtualMachineInstance, net: Net, lease: IP) -> Iterator[Event]:
     meta = instance.metadata
-    port = port_name(meta.name, meta.namespace, net.provider)
-    lease = own_lease(reader, port, meta.namespace, meta.name)
-    if lease is None:
-        return
     mac = reader.query(mac_in, meta.key, net)
     if mac and mac != lease.spec.mac_address.lower():
         message = f"the guest has MAC address {mac}, but OVN delivers its packets to {lease.spec.mac_address}"
         advice = f"remove annotation {annotation('mac_address', net.provider)} if it is set, and restart the machine"
         yield _warning(meta.key, "MACAddressMismatch", f"{message}: {advice}")
     view = reader.query(subnet_view, lease.spec.subnet)
-    if view is not None and instance.status.migration_state is not None:
-        yield from machines.migration_limits(reader, meta.key, view)
     if view is None or view.enable_dhcp or not _is_managed_tap(interface_in(instance, net)):
         return
     option_keys = (annotation("dhcp-v4-options", net.provider), annotation("dhcp-v6-options", net.provider))
