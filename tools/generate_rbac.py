@@ -14,6 +14,7 @@ from typing import Final
 
 from ovnbridge.bgp.announce import FEATURE as ANNOUNCED
 from ovnbridge.compile import unsupported
+from ovnbridge.compile.limits import machines
 from ovnbridge.compile.pods import guest
 from ovnbridge.compile.tenants import removal
 from ovnbridge.engine.feature import Kind
@@ -133,7 +134,7 @@ def guarded() -> set[Resource]:
 
 def compiled() -> set[Resource]:
     """Return the other custom resources that a unit compiles. Built-in kinds are excluded."""
-    reject_nothing = (*unsupported.FEATURE.units, *guest.FEATURE.units, *removal.UNITS)
+    reject_nothing = (*unsupported.FEATURE.units, *guest.FEATURE.units, *removal.UNITS, machines.UNIT)
     tables = {unit.table for unit in FEATURES.units if unit not in reject_nothing} | {
         check.kind for check in FEATURES.checks
     }

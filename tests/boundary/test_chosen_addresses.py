@@ -175,7 +175,7 @@ def test_a_stateful_sets_pod_returns_with_another_address_only_if_its_twin_block
     ]
     twin_network = network("evil/main", APPS | {"cidr": ",".join(CHOSEN)})
     cluster = neighbours(twin_network, thing("StatefulSet", "blog/db", spec={"replicas": 1}), member)
-    first = addresses_of(cluster, "blog/db-0")
+    first = addresses_of(start(cluster, "blog/db-0"), "blog/db-0")
     static = {"ovn.kubernetes.io/ip_address": ",".join(first)}
     cluster.apply(pod("evil/twin", node, static, readinessProbe={"httpGet": {"port": port}})).run()
     start(cluster, "evil/twin").delete("Pod", "blog/db-0").run()

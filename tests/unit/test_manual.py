@@ -47,5 +47,7 @@ def test_the_links_of_the_readme_lead_to_files_and_headings() -> None:
     links = re.findall(r"\]\(([\w./-]+)(?:#([\w-]+))?\)", (ROOT / "README.md").read_text())
     assert any(anchor for _, anchor in links)
     for path, anchor in links:
-        headings = re.findall(r"^#+ (.*)", (ROOT / path).read_text(), re.M)
-        assert not anchor or anchor in [slugify(heading, "-") for heading in headings], f"{path}#{anchor}"
+        assert (ROOT / path).is_file(), path
+        if anchor:
+            headings = re.findall(r"^#+ (.*)", (ROOT / path).read_text(), re.M)
+            assert anchor in [slugify(heading, "-") for heading in headings], f"{path}#{anchor}"
