@@ -46,6 +46,8 @@ TOPOLOGY_SERVICES: Final = "near-services"
 """Services that request per-node backends, all under the empty key."""
 LOCAL_NODE_PORT_SERVICES: Final = "near-node-ports"
 """Services whose NodePorts use only the backends of the destination node, all under the empty key."""
+NAMESPACES_BY_SUBNET: Final = "namespaces-by-subnet"
+"""The namespaces that have an IP object in a subnet."""
 
 
 def filtered_index(name: str, table: str, applies: Callable[[Any], object]) -> Index:

@@ -82,6 +82,8 @@ class SubnetRecord(_Message, frozen=True, kw_only=True):
     origin: Annotated[int, msgspec.Meta(ge=0, lt=2**32)]
     vrf: Vrf | None = None
     segment: Network | None = None
+    namespaces: tuple[str, ...] | None = None
+    """Those with an address in the segment. A controller of 0.4.0 does not record them."""
 
     def check(self) -> None:
         """Raise ValueError for a text that must not reach a command of FRR or `ip`."""

@@ -39,6 +39,7 @@ from tests.support.labs import chart_lab
 from tests.support.samples import SAMPLES, contains, since_format, unpack
 
 ROOT = Path(__file__).parents[2]
+EVPN_RECORD = "ovnbridge.io/evpn-networks"
 every_format = pytest.mark.parametrize("sample", since_format(1), indirect=True)
 since_format_2 = pytest.mark.parametrize("sample", since_format(2), indirect=True)
 since_format_3 = pytest.mark.parametrize("sample", since_format(3), indirect=True)
@@ -159,10 +160,26 @@ def test_tenant_networks_cluster_access_and_evpn_stay(
             conditions = body.get("status", {}).get("conditions", ())
             assert all(condition["status"] == "True" for condition in conditions if condition["type"] != "DNS")
             continue
+        if one.get("kind") == "Subnet":  # The record of a stretched subnet gains fields.
+            assert one["body"] == {"metadata": {"annotations": {EVPN_RECORD: ANY}, "uid": ANY}}
+            stored = stored_subnet(sample / f"{name}.tar.gz", one["key"])
+            assert contains(evpn_record(one["body"]), evpn_record(stored))
+            continue
         assert one.get("table", one.get("kind")) not in kept, one
     assert not plan["summary"]["problems"]
     assert not plan["summary"]["northbound"]["foreign"]
     assert all(plan["summary"]["owners"][owner]["adopt"] for owner in owners)
+
+
+def stored_subnet(sysdump, name):
+    with tarfile.open(sysdump) as archive:
+        (member,) = (path for path in archive.getnames() if "/subnets.kubeovn.io" in path)
+        subnets = json.load(archive.extractfile(member))["items"]
+    return next(subnet for subnet in subnets if subnet["metadata"]["name"] == name)
+
+
+def evpn_record(subnet):
+    return json.loads(subnet["metadata"]["annotations"][EVPN_RECORD])
 
 
 @since_format_4

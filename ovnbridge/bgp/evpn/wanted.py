@@ -49,15 +49,20 @@ def _subnets_of(pod: Pod) -> Iterator[tuple[str, str]]:
     if pod.status.phase not in ("Succeeded", "Failed"):
         for name, value in pod.metadata.all_annotations().items():
             if name.endswith(".kubernetes.io/logical_switch"):
-                yield pod.spec.node_name, value
+                yield f"{pod.spec.node_name} {value}", pod.metadata.namespace
 
 
 INDEXES: Final = (_RECORDS.catalogue("Subnet", _record_of), Catalogue(_POD_SUBNETS, "Pod", _subnets_of))
 
 
 def has_pods(world: World, node: str, subnet: str) -> bool:
-    """Return whether a node has a pod in a subnet."""
-    return subnet in world.lookup(_POD_SUBNETS, node)
+    """Return whether a node has a pod in a subnet. A pod's annotation counts if the record lists its namespace."""
+    claiming = world.lookup(_POD_SUBNETS, f"{node} {subnet}")
+    stored = world.get("Subnet", subnet)
+    record = decoded(stored.metadata.annotation(SUBNET_RECORD), SubnetRecord) if stored is not None else None
+    if record is None or record.namespaces is None:
+        return bool(claiming)
+    return any(namespace in claiming for namespace in record.namespaces)
 
 
 def of_node(world: World, node: str) -> Mapping[int, Wanted]:

@@ -8,7 +8,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from ovnbridge.compile.access.replies import Replies, returning
-from ovnbridge.compile.indexes import filtered_index
+from ovnbridge.compile.indexes import NAMESPACES_BY_SUBNET, filtered_index
 from ovnbridge.compile.messages import Message, Text
 from ovnbridge.compile.nodes.node import node_names, node_view
 from ovnbridge.compile.options import options, options_of, service_cidrs
@@ -22,7 +22,6 @@ from ovnbridge.compile.workloads.moving import is_moving
 from ovnbridge.compile.workloads.open_endpoints import host_services
 from ovnbridge.engine.items import Annotations, Event, Fault, Item, annotation_fault, warning
 from ovnbridge.engine.reader import Reader, Unit
-from ovnbridge.engine.world import Catalogue
 from ovnbridge.model import address
 from ovnbridge.model.cluster_access import (
     CLUSTER_RECORD,
@@ -34,12 +33,10 @@ from ovnbridge.model.cluster_access import (
     encoded,
     required_labels,
 )
-from ovnbridge.model.crd.address import IP
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import Namespace
 from ovnbridge.model.tenant_objects import owner_of
 
-NAMESPACES_BY_SUBNET: Final = "namespaces-by-subnet"
 _RECORDED: Final = filtered_index(
     "subnets-with-access", "Subnet", lambda subnet: subnet.metadata.annotation(SUBNET_RECORD)
 )
@@ -163,10 +160,6 @@ def _namespace(reader: Reader, name: str) -> Iterator[Item]:
         yield warning("Namespace", name, "InvalidGrant", annotation_fault(TENANT_SERVICES, message))
 
 
-def _namespace_by_subnet(ip: IP) -> tuple[tuple[str, str], ...]:
-    return ((ip.spec.subnet, ip.spec.namespace),) if ip.spec.namespace else ()
-
-
 def _is_in_use(reader: Reader) -> bool:
     return cluster_access.any_asks(reader) or reader.any(_RECORDED.name, "")
 
@@ -175,9 +168,4 @@ UNITS: Final = (
     Unit("access-record", "Subnet", _subnet, _is_in_use),
     Unit("platform-grant", "Namespace", _namespace, lambda reader: reader.any(PLATFORMS.name, "")),
 )
-INDEXES: Final = (
-    _RECORDED,
-    PLATFORMS,
-    MOVING,
-    Catalogue(NAMESPACES_BY_SUBNET, "IP", _namespace_by_subnet),
-)
+INDEXES: Final = (_RECORDED, PLATFORMS, MOVING)

@@ -9,8 +9,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from ovnbridge.compile.access.records import NAMESPACES_BY_SUBNET
-from ovnbridge.compile.indexes import SLICES_BY_SERVICE, SUBNETS_IN_USE_BY_NAMESPACE, filtered_index
+from ovnbridge.compile.indexes import (
+    NAMESPACES_BY_SUBNET,
+    SLICES_BY_SERVICE,
+    SUBNETS_IN_USE_BY_NAMESPACE,
+    filtered_index,
+)
 from ovnbridge.compile.options import options
 from ovnbridge.compile.services.placement import vpc_of_service
 from ovnbridge.compile.subnets.spec import NO_EFFECT

@@ -16,6 +16,7 @@ from ovnbridge.compile import delays
 from ovnbridge.compile.indexes import (
     ADDRESSED_IPS_BY_SUBNET,
     IPS_BY_SUBNET,
+    NAMESPACES_BY_SUBNET,
     SUBNETS_BY_NAMESPACE,
     SUBNETS_WITH_SELECTORS,
     VIPS_BY_SUBNET,
@@ -349,6 +350,10 @@ def _by_namespace(subnet: Subnet) -> tuple[str, ...]:
     return subnet.spec.namespaces
 
 
+def _namespace_by_subnet(ip: IP) -> tuple[tuple[str, str], ...]:
+    return ((ip.spec.subnet, ip.spec.namespace),) if ip.spec.namespace else ()
+
+
 def _by_selector(subnet: Subnet) -> tuple[str, ...]:
     return ("",) if subnet.spec.namespace_selectors else ()
 
@@ -356,6 +361,7 @@ def _by_selector(subnet: Subnet) -> tuple[str, ...]:
 INDEXES = (
     Index(IPS_BY_SUBNET, "IP", _by_holder),
     Index(ADDRESSED_IPS_BY_SUBNET, "IP", _by_address),
+    Catalogue(NAMESPACES_BY_SUBNET, "IP", _namespace_by_subnet),
     subnet_holder("OvnEip", _by_external),
     Index(HOLDERS["OvnEip"], "OvnEip", _by_external),
     Index("subnet-vpc", "Subnet", _by_vpc),

@@ -8,7 +8,7 @@ from typing import Annotated, Final
 
 import msgspec
 
-from ovnbridge.compile.indexes import filtered_index
+from ovnbridge.compile.indexes import NAMESPACES_BY_SUBNET, filtered_index
 from ovnbridge.compile.options import options, options_of, router_mac
 from ovnbridge.compile.subnets.records import record
 from ovnbridge.compile.subnets.spec import described
@@ -144,7 +144,10 @@ def _record(reader: Reader, name: str) -> SubnetRecord | None:
     segment = _segment(reader, vpc, name)
     if vrf is None and segment is None:
         return None
-    return SubnetRecord(vpc=vpc, cidrs=cidrs, origin=reader.query(origin), vrf=vrf, segment=segment)
+    namespaces = tuple(reader.by(NAMESPACES_BY_SUBNET, name)) if segment is not None else None
+    return SubnetRecord(
+        vpc=vpc, cidrs=cidrs, origin=reader.query(origin), vrf=vrf, segment=segment, namespaces=namespaces
+    )
 
 
 def of_subnet(reader: Reader, name: str) -> Iterator[Item]:

@@ -6,8 +6,10 @@ import json
 
 import pytest
 
+from ovnbridge.bgp.evpn import wanted
 from ovnbridge.compile.options import Options
 from ovnbridge.operations.policy.check import Checker, check
+from tests.boundary import neighbours
 from tests.support.admission import accepted, rejected, review, validator_of, warned
 from tests.support.cluster import Cluster, namespace, node, pod, settled, subnet, underlay, vpc
 from tests.support.memory import MemoryDatabase, publish_release
@@ -193,6 +195,17 @@ def test_an_invalid_edit_of_a_subnet_keeps_its_announcement_and_its_segment():
     cluster.api.patch("Subnet", "red-net", {"spec": {"cidrBlock": "10.40.0.0/99"}})
     cluster.run()
     assert (record(cluster), vnis(cluster), cluster.memory.snapshot().keys()) == before
+
+
+def test_another_namespaces_annotation_does_not_keep_a_segments_mac_addresses_on_a_node():
+    cluster = red(conf("segment", 100), joined(network("red"), "segment"), namespace("evil"))
+    forged = {"made-up.kubernetes.io/logical_switch": "red-net"}
+    member = neighbours.pod("red/web", "n-1", {"ovn.kubernetes.io/logical_switch": "red-net"})
+    cluster.apply(member, neighbours.pod("evil/web", "n-2", forged)).run()
+    cluster.world.add_indexes(wanted.INDEXES[1:])
+    assert cluster.get("Pod", "evil/web")["metadata"]["annotations"].items() >= forged.items()
+    assert wanted.has_pods(cluster.world, "n-1", "red-net")
+    assert not wanted.has_pods(cluster.world, "n-2", "red-net")
 
 
 def test_a_node_with_a_session_comes_first_and_the_active_one_keeps_the_port():
