@@ -137,7 +137,7 @@ test-combinations: test-packages
 
 test-kernel test-kernel-old: KERNEL_TESTS := tests/kernel/test_kernel_datapath.py
 test-kernel-access: KERNEL_TESTS := tests/cluster/test_cluster_access.py -k "not (nftables or iptables or ipvs)"
-test-kernel-access-ipvs: KERNEL_TESTS := tests/cluster/test_cluster_access.py -k ipvs
+test-kernel-access-ipvs: KERNEL_TESTS := tests/cluster/test_cluster_access.py tests/cluster/test_tenant_boundary.py -k ipvs
 test-kernel-evpn: KERNEL_TESTS := tests/cluster/test_evpn.py -k "not reflector"
 test-kernel-evpn-reflector: KERNEL_TESTS := tests/cluster/test_evpn.py -k reflector
 test-kernel-cilium: KERNEL_TESTS := tests/kernel/test_cilium_filters.py

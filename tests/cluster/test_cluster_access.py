@@ -7,7 +7,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import subprocess
 from contextlib import AsyncExitStack, asynccontextmanager
 
 import pytest
@@ -134,8 +133,6 @@ async def lab(request):
     proxy = request.param
     if proxy != "agent":
         kube_proxy.program()
-    if proxy == "ipvs":
-        subprocess.run(["modprobe", "-a", "ip_vs", "ip_vs_rr", "dummy"], check=True)
     cni_args = [] if proxy == "agent" else [kube_proxy.AGENT_FLAG]
     async with AsyncExitStack() as stack:
         lab = chart_lab(nodes=2, network=DUAL_STACK, cni_args=cni_args, controller_args=[SHARED])

@@ -36,6 +36,7 @@ from evpn_fabric import (
 )
 from ovnbridge_lab import leaf
 from ovnbridge_lab.processes import SLOWDOWN
+from tenant_lab import open_among
 
 from ovnbridge.model.evpn import FIRST_OVN_TABLE
 from tests.support import commands
@@ -178,13 +179,36 @@ async def test_a_vpc_keeps_its_routes_at_the_limit_and_takes_no_more(lab):
     await reports(lab, "vpc", "red", "^Connected: .* 2 learnt")
 
 
+async def add_behind_the_leaf(lab, address, family):
+    route = ("route", "add", address, "via", HOST[family], *(("table", "5000") if leaf.has_vrfs() else ()))
+    await lab.node_exec("red-host", "ip", "address", "add", address, "dev", "lo", timeout=PATIENCE)
+    await lab.node_exec("leaf", "ip", *route, timeout=PATIENCE)
+
+
+@LONGER
+@FAMILIES
+async def test_the_fabric_does_not_lead_a_closed_vpc_into_the_cluster(lab, family):
+    """The leaf routes an address of the default subnet, one of the join subnet, and one of the nodes' network."""
+    closed = (("10.16.9.9", "100.64.9.9", "172.30.0.99"), ("fd00:10:16::999", "fd00:100:64::999", "fd00:172:30::99"))
+    async with announced(lab, ("0.0.0.0/0", "::/0")[family]):
+        for address in closed[family]:
+            await add_behind_the_leaf(lab, address, family)
+            await expect(lab, "red/client", address, ["red-host", CLIENT[family]])
+        await lab.kubectl("annotate", "vpc", "red", "ovnbridge.io/close-cluster=true")
+        try:
+            await settle(lab)
+            await expect(lab, "red/client", HOST[family], ["red-host", CLIENT[family]])
+            assert await open_among(lab, [("red/client", address) for address in closed[family]]) == []
+        finally:
+            await lab.kubectl("annotate", "vpc", "red", "ovnbridge.io/close-cluster-")
+    await reports(lab, "vpc", "red", " 2 learnt")
+
+
 @LONGER
 @FAMILIES
 async def test_a_vpc_without_a_way_out_takes_the_default_route_of_the_fabric(lab, family):
     far = ("192.0.2.77", "2001:db8:77::77")[family]
-    route = ("route", "add", far, "via", HOST[family], *(("table", "5000") if leaf.has_vrfs() else ()))
-    await lab.node_exec("red-host", "ip", "address", "add", far, "dev", "lo", timeout=PATIENCE)
-    await lab.node_exec("leaf", "ip", *route, timeout=PATIENCE)
+    await add_behind_the_leaf(lab, far, family)
     assert await ask(lab, "red/client", far) == []
     async with announced(lab, ("0.0.0.0/0", "::/0")[family]):
         await expect(lab, "red/client", far, ["red-host", CLIENT[family]])

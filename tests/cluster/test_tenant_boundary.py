@@ -15,7 +15,7 @@ from cluster_harness import running, settle
 from tenant_lab import all_answer, external_network, numbered_service, open_among, patch, thing
 
 from ovnbridge.model.tenant_objects import subnet_name, vpc_name
-from tests.boundary.neighbours import cluster_ips, selecting, standard_class
+from tests.boundary.neighbours import OFFICE, cluster_ips, selecting, standard_class
 from tests.support import kube_proxy
 from tests.support.gateway_lab import SOCKET
 from tests.support.labs import chart_lab
@@ -35,7 +35,7 @@ PLAIN = ("10.16.1.10", "fd00:10:16::110")
 FLOATING = ("172.31.0.201", "fd00:172:31::201")
 OFFICE_HOST = "192.168.77.50"
 BALANCER = "172.30.0.222"
-EXITS = ("link", "snat", "floating", "gateway", "peered")
+EXITS = ("link", "snat", "floating", "gateway", "nat-pod", "peered")
 NUMBERS = {"kube-system": 10, "plain": 21, "other": 22, "snat": 23, "link": 24}
 FROM_POOL = ovn(service_external_ip_from_subnet="public")
 FOR_ALL = {"ovnbridge.io/namespaces": "*"}
@@ -65,7 +65,7 @@ def platform():
 
 
 def workloads():
-    office = APPS | {"cidr": "192.168.77.0/24,fd00:192:168:77::/112"}
+    office = APPS | {"cidr": ",".join(OFFICE)}
     imports = ["other/web", "plain/web"]
     return (
         network("link/main", office, egress="Node", imports=imports),
@@ -73,6 +73,7 @@ def workloads():
         network("snat/main", egress="Dedicated", imports=imports),
         network("floating/main", egress="Dedicated"),
         network("gateway/main"),
+        network("nat-pod/main", office),
         network("peered/main", office),
         *(server(f"{name}/{name}", "node2" if name == "snat" else "node1") for name in EXITS),
         *(server(f"{name}/{name}", "node2") for name in ("other", "kube-system")),
@@ -105,6 +106,7 @@ async def add_exits(lab):
         custom_resource("Subnet", "wire", provider="wire.kube-system", cidrBlock="172.31.0.0/24,fd00:172:31::/64"),
         thing("kubeovn.io/v1", "VpcEgressGateway", "kube-system/gateway", spec=gateway),
     )
+    await add_nat_gateway(lab)
     peered = vpc_name("peered/main")
     for here, there, number, cidr in (
         (peered, "ovn-cluster", 1, "10.16.0.0/16"),
@@ -115,14 +117,32 @@ async def add_exits(lab):
         await patch(lab, "vpc", here, vpcPeerings=[peering], staticRoutes=[route])
 
 
+async def add_nat_gateway(lab):
+    vpc = vpc_name("nat-pod/main")
+    hops = {"0.0.0.0/0": "192.168.77.254", "::/0": "fd00:192:168:77::254"}
+    inside = {"vpc": vpc, "subnet": subnet_name("nat-pod/main", "apps"), "lanIp": ",".join(hops.values())}
+    await apply(
+        lab,
+        custom_resource("VpcNatGateway", "nat-pod", externalSubnets=["wire"], **inside),
+        custom_resource("IptablesEIP", "nat-pod", natGwDp="nat-pod", v4ip="172.31.0.41", v6ip="fd00:172:31::41"),
+        custom_resource("IptablesSnatRule", "nat-pod", eip="nat-pod", internalCIDR=",".join(OFFICE)),
+    )
+    await patch(lab, "vpc", vpc, staticRoutes=[{"cidr": cidr, "nextHopIP": hop} for cidr, hop in hops.items()])
+
+
 def listener(lab, machine, port=80):
     program = SERVER.replace(", 80)", f", {port})").replace("(80,", f"({port},").replace("args=(7,", "args=(0,")
     return running(lab, machine, "/usr/bin/python3", "-c", program, machine)
 
 
-@pytest_asyncio.fixture(
-    scope="module", loop_scope="module", params=["agent", pytest.param("iptables", marks=pytest.mark.slow)]
-)
+PROXIES = [
+    "agent",
+    pytest.param("iptables", marks=pytest.mark.slow),
+    pytest.param("ipvs", marks=(pytest.mark.kernel, pytest.mark.slow)),
+]
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module", params=PROXIES)
 async def lab(request):
     has_kube_proxy = request.param != "agent"
     if has_kube_proxy:

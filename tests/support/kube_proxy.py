@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import subprocess
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -24,6 +25,8 @@ def program() -> Path:
 @asynccontextmanager
 async def running(lab: Lab, mode: str, cluster_cidr: str) -> AsyncIterator[None]:
     """Runs kube-proxy in this mode on every node. Its output goes to the lab's logs."""
+    if mode == "ipvs":
+        subprocess.run(["modprobe", "-a", "ip_vs", "ip_vs_rr", "dummy"], check=True)
     paths, processes = lab.remote.paths, []
     flags = (
         f"--proxy-mode={mode}",
