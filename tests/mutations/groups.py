@@ -49,12 +49,13 @@ GROUPS = {
         "unit/compile/policies unit/compile/vpcs/test_access_rows.py boundary/test_real_client.py",
     ),
     "certificates": Group(
-        "pki/signer.py pki/ipsec.py",
-        "unit/ovn/test_signing.py kube/test_tunnel_authority.py kube/test_database_certificates.py",
+        "pki/signer.py pki/ipsec.py kube/tokens.py",
+        "kube/test_node_certificates.py kube/test_tunnel_authority.py kube/test_cert_manager.py",
     ),
     "authorisation": Group(
         "console/access.py console/viewer.py kube/guard.py",
-        "console/test_console_server.py console/test_console_limits.py faults/test_secure_serving.py",
+        "console/test_console_server.py console/test_console_limits.py console/test_console_flows.py"
+        " faults/test_secure_serving.py kube/test_guard.py",
     ),
     "migration": Group("operations/migration/check.py", "migration/test_migrate.py"),
 }
