@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from ovnbridge.compile.indexes import IPS_BY_NAMESPACE, filtered_index
+from ovnbridge.compile.indexes import IPS_BY_NAMESPACE
 from ovnbridge.compile.lease import lease_of
 from ovnbridge.compile.messages import Message, Text
 from ovnbridge.compile.nodes.node import node_addresses, reported_addresses
@@ -19,7 +19,7 @@ from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Event, Item, annotation_fault, warning
 from ovnbridge.engine.messages import message_text
 from ovnbridge.engine.reader import Reader, Unit
-from ovnbridge.engine.world import Index
+from ovnbridge.engine.world import Index, filtered_index
 from ovnbridge.model.address import prefixes
 from ovnbridge.model.cluster_access import entries
 from ovnbridge.model.crd.subnet import Subnet

@@ -10,7 +10,6 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from ovnbridge.compile.indexes import filtered_index
 from ovnbridge.compile.messages import Message, Text
 from ovnbridge.compile.options import STRICT, options
 from ovnbridge.compile.policies.network_policy import MAX_RATE
@@ -21,6 +20,7 @@ from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.grants import INDEX, SUMMARIES
 from ovnbridge.engine.items import Annotations, Event, Item, annotation_fault, warning
 from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.world import filtered_index
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.grants import NETWORK_ADMIN, NOTHING, PUBLISHED, Grants, grants_of, to_text, unreadable
 from ovnbridge.model.kube import Namespace, NetworkPolicy

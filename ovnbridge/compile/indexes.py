@@ -5,10 +5,9 @@ The names are here because some readers are in a lower layer than the module tha
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import Any, Final
+from typing import Final
 
-from ovnbridge.engine.world import Index
+from ovnbridge.former import former_names
 
 IPS_BY_SUBNET: Final = "ip-subnet"
 """IP objects by subnet name, except the subnet's own U2O and multicast addresses."""
@@ -49,11 +48,4 @@ LOCAL_NODE_PORT_SERVICES: Final = "near-node-ports"
 NAMESPACES_BY_SUBNET: Final = "namespaces-by-subnet"
 """The namespaces that have an IP object in a subnet."""
 
-
-def filtered_index(name: str, table: str, applies: Callable[[Any], object]) -> Index:
-    """Return an index that lists the objects for which `applies` is true, all under the empty key."""
-
-    def keys(value: Any) -> tuple[str, ...]:
-        return ("",) if applies(value) else ()
-
-    return Index(name, table, keys)
+former_names(__name__, filtered_index="ovnbridge.engine.world:filtered_index")

@@ -54,6 +54,15 @@ class Index(msgspec.Struct, frozen=True):
         return zip(entries, repeat(key)) if (entries := self.keys(value)) else ()
 
 
+def filtered_index(name: str, table: str, applies: Callable[[Any], object]) -> Index:
+    """Return an index that lists the objects for which `applies` is true, all under the empty key."""
+
+    def keys(value: Any) -> tuple[str, ...]:
+        return ("",) if applies(value) else ()
+
+    return Index(name, table, keys)
+
+
 class Catalogue(msgspec.Struct, frozen=True):
     """A reference-counted index. `mentions(value)` returns (index key, entry) pairs.
 

@@ -21,7 +21,7 @@ import msgspec
 
 from ovnbridge.compile import priorities
 from ovnbridge.compile.access.replies import MARK
-from ovnbridge.compile.indexes import SUBNETS_IN_USE_BY_NAMESPACE, filtered_index
+from ovnbridge.compile.indexes import SUBNETS_IN_USE_BY_NAMESPACE
 from ovnbridge.compile.lease import lease_of
 from ovnbridge.compile.messages import Message, Text
 from ovnbridge.compile.nodes import groups
@@ -38,6 +38,7 @@ from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.items import Event, Fault, Item, Member, warning
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.stored import policies_at
+from ovnbridge.engine.world import filtered_index
 from ovnbridge.model import address
 from ovnbridge.model.access_messages import PLATFORMS, PlatformClients, Platforms
 from ovnbridge.model.cluster_access import PLATFORM

@@ -8,7 +8,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from ovnbridge.compile.access.replies import Replies, returning
-from ovnbridge.compile.indexes import NAMESPACES_BY_SUBNET, filtered_index
+from ovnbridge.compile.indexes import NAMESPACES_BY_SUBNET
 from ovnbridge.compile.messages import Message, Text
 from ovnbridge.compile.nodes.node import node_names, node_view
 from ovnbridge.compile.options import options, options_of, service_cidrs
@@ -22,6 +22,7 @@ from ovnbridge.compile.workloads.moving import is_moving
 from ovnbridge.compile.workloads.open_endpoints import host_services
 from ovnbridge.engine.items import Annotations, Event, Fault, Item, annotation_fault, warning
 from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.world import filtered_index
 from ovnbridge.model import address
 from ovnbridge.model.cluster_access import (
     CLUSTER_RECORD,

@@ -13,7 +13,6 @@ from ovnbridge.compile.indexes import (
     NAMESPACES_BY_SUBNET,
     SLICES_BY_SERVICE,
     SUBNETS_IN_USE_BY_NAMESPACE,
-    filtered_index,
 )
 from ovnbridge.compile.options import options
 from ovnbridge.compile.services.placement import vpc_of_service
@@ -27,6 +26,7 @@ from ovnbridge.compile.workloads import open_endpoints
 from ovnbridge.engine.endpoints import merged_slice
 from ovnbridge.engine.items import Fault, Item, annotation_fault, warning
 from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.world import filtered_index
 from ovnbridge.model import address
 from ovnbridge.model.cluster_access import CLUSTER_ACCESS, EXPORTED_TO, HOST_SERVICES, IMPORTS, entries, is_exported_to
 from ovnbridge.model.crd.vpc import Vpc

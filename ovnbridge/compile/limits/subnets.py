@@ -6,7 +6,6 @@ from collections.abc import Iterator
 from functools import partial
 from typing import Final
 
-from ovnbridge.compile.indexes import filtered_index
 from ovnbridge.compile.limits import datapaths, events
 from ovnbridge.compile.options import options
 from ovnbridge.compile.subnets.spec import accepted_spec, described
@@ -14,6 +13,7 @@ from ovnbridge.compile.subnets.view import has_gateways, subnet_view, subnets_of
 from ovnbridge.compile.vpcs.router import default_switch
 from ovnbridge.engine.items import Fault, Item, warning
 from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.world import filtered_index
 from ovnbridge.model import address
 from ovnbridge.model.crd.egress_gateway import VpcEgressGateway
 from ovnbridge.model.crd.nat_gateway import VpcNatGateway

@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
-from ovnbridge.compile.indexes import filtered_index
 from ovnbridge.compile.nat.translations import ANNOUNCED_BY
 from ovnbridge.compile.nodes.chassis import chassis_of
 from ovnbridge.compile.subnets.view import subnet_view
@@ -16,7 +15,7 @@ from ovnbridge.compile.vpcs import shared_switch
 from ovnbridge.engine.feature import Fact, Feature
 from ovnbridge.engine.items import Annotations, Item
 from ovnbridge.engine.reader import Reader, Unit
-from ovnbridge.engine.world import IndexName
+from ovnbridge.engine.world import IndexName, filtered_index
 from ovnbridge.model import address
 from ovnbridge.model.external_gateway import RESIDENTS, Resident, Residents, to_text
 from ovnbridge.model.kube import Node

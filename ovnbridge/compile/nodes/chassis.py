@@ -12,14 +12,13 @@ from typing import Any, Final
 
 import msgspec
 
-from ovnbridge.compile.indexes import filtered_index
 from ovnbridge.compile.nodes.gateway_config import enabled_config
 from ovnbridge.compile.nodes.node import node_names
 from ovnbridge.compile.options import has_column
 from ovnbridge.engine.feature import Fact, Feature, Kind
 from ovnbridge.engine.items import Item, Member, Row
 from ovnbridge.engine.reader import Reader, Unit
-from ovnbridge.engine.world import Index
+from ovnbridge.engine.world import Index, filtered_index
 from ovnbridge.model.kube import Node
 from ovnbridge.model.names import annotation
 from ovnbridge.model.ovn import VENDOR

@@ -12,7 +12,6 @@ from typing import Final
 
 import msgspec
 
-from ovnbridge.compile.indexes import filtered_index
 from ovnbridge.compile.pods.migration import guest_node, has_resumed
 from ovnbridge.compile.workloads.holder import launchers, virtual_machine
 from ovnbridge.engine import endpoints
@@ -20,6 +19,7 @@ from ovnbridge.engine.endpoints import MACHINE_ENDPOINTS, MachineEndpoint
 from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.items import Annotations, Item
 from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.world import filtered_index
 from ovnbridge.model.kube import Endpoint, MigrationState, Pod, Service, VirtualMachineInstance
 from ovnbridge.model.service import serves
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
-from ovnbridge.compile.indexes import SUBNETS_IN_USE_BY_NAMESPACE, filtered_index
+from ovnbridge.compile.indexes import SUBNETS_IN_USE_BY_NAMESPACE
 from ovnbridge.compile.nodes.groups import on_node
 from ovnbridge.compile.nodes.node import node_view
 from ovnbridge.compile.options import options, service_cidrs
@@ -27,6 +27,7 @@ from ovnbridge.engine.feature import Fact
 from ovnbridge.engine.items import KEEP_ONLY, Item, Member
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.stored import StoredRow
+from ovnbridge.engine.world import filtered_index
 from ovnbridge.model import address
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.names import localnet_port_name, node_group, switch_router_port_name

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from ovnbridge.compile.deployment import KIND as DEPLOYMENTS
 from ovnbridge.compile.deployment import owner_reference, workload
-from ovnbridge.compile.indexes import SUBNETS_BY_PROVIDER, filtered_index
+from ovnbridge.compile.indexes import SUBNETS_BY_PROVIDER
 from ovnbridge.compile.options import options, service_cidrs
 from ovnbridge.compile.services.lb_pod import forwarding
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view
@@ -21,6 +21,7 @@ from ovnbridge.compile.workloads.tenancy import restricted, subnet_problem
 from ovnbridge.engine.feature import Feature, Kind, Write
 from ovnbridge.engine.items import Absent, Fault, Item, warning
 from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.world import filtered_index
 from ovnbridge.model.address import family
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.vpc import Vpc

@@ -7,11 +7,12 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from ovnbridge.compile.indexes import GATEWAYS_BY_VPC, filtered_index
+from ovnbridge.compile.indexes import GATEWAYS_BY_VPC
 from ovnbridge.compile.options import options
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.engine.items import Item, annotation_fault, warning
 from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.world import filtered_index
 from ovnbridge.model import address
 from ovnbridge.model.cluster_access import CLOSE_CLUSTER, OPEN_CIDRS, entries
 from ovnbridge.model.crd.subnet import Subnet

@@ -12,7 +12,6 @@ from typing import Final
 from msgspec.structs import replace
 
 from ovnbridge.compile import priorities
-from ovnbridge.compile.indexes import filtered_index
 from ovnbridge.compile.options import options, options_of, ours, router_mac, service_cidrs
 from ovnbridge.compile.ownership import marked_with, name_of
 from ovnbridge.compile.rows import marked, router_policy, router_port, switch_port, uplink_port
@@ -28,6 +27,7 @@ from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.items import Event, Fault, Item, Row, annotation_fault, presentable, warning
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.stored import policies_at
+from ovnbridge.engine.world import filtered_index
 from ovnbridge.model import address
 from ovnbridge.model.cluster_access import (
     CLUSTER_ACCESS,

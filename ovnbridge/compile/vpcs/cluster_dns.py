@@ -12,12 +12,12 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from ovnbridge.compile.indexes import filtered_index
 from ovnbridge.compile.options import options, options_of, service_cidrs
 from ovnbridge.compile.vpcs.access_options import AccessOptions, is_service_key
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Event, Item
 from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.world import filtered_index
 from ovnbridge.model import address
 from ovnbridge.model.crd.base import Condition
 from ovnbridge.model.dns_cache import DaemonSet, listening_addresses

@@ -10,7 +10,7 @@ from collections.abc import Iterator
 from enum import Enum
 from typing import Final, NamedTuple
 
-from ovnbridge.compile.indexes import SLICES_BY_SERVICE, filtered_index
+from ovnbridge.compile.indexes import SLICES_BY_SERVICE
 from ovnbridge.compile.nodes.node import node_addresses, reported_addresses
 from ovnbridge.compile.options import options, options_of, service_cidrs
 from ovnbridge.compile.subnets.conflicts import tenant_overlap
@@ -18,6 +18,7 @@ from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.vpcs.access_options import AccessOptions
 from ovnbridge.compile.vpcs.submariner import remote_cidrs
 from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.world import filtered_index
 from ovnbridge.model import address
 from ovnbridge.model.cluster_access import METADATA_RANGES
 from ovnbridge.model.kube import EndpointSlice

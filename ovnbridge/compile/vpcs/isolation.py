@@ -15,7 +15,7 @@ from collections.abc import Iterable, Iterator
 from typing import Final
 
 from ovnbridge.compile import rows
-from ovnbridge.compile.indexes import IPS_BY_SUBNET, VLANS_BY_NETWORK, filtered_index
+from ovnbridge.compile.indexes import IPS_BY_SUBNET, VLANS_BY_NETWORK
 from ovnbridge.compile.lease import ip_object
 from ovnbridge.compile.options import has_column, options, router_mac
 from ovnbridge.compile.ownership import marked_with
@@ -28,7 +28,7 @@ from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.items import Item, Member, Row, annotation_fault, warning
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.stored import with_id
-from ovnbridge.engine.world import Index
+from ovnbridge.engine.world import Index, filtered_index
 from ovnbridge.model import address
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.names import (

@@ -16,13 +16,13 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from ovnbridge.compile.indexes import filtered_index
 from ovnbridge.compile.subnets import records
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.vpcs.attachments import attached_subnets
 from ovnbridge.compile.vpcs.next_hops import EIPS_BY_TYPE
 from ovnbridge.engine.items import Item, Member
 from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.world import filtered_index
 from ovnbridge.model.names import MANY_ROUTERS
 
 _MAX_LEARNING: Final = 16

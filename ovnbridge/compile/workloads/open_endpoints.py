@@ -17,7 +17,7 @@ import hashlib
 from collections.abc import Iterator
 from typing import Final
 
-from ovnbridge.compile.indexes import IPS_BY_NAMESPACE, SLICES_BY_SERVICE, filtered_index
+from ovnbridge.compile.indexes import IPS_BY_NAMESPACE, SLICES_BY_SERVICE
 from ovnbridge.compile.lease import lease_of
 from ovnbridge.compile.options import options, options_of
 from ovnbridge.compile.rows import address_set
@@ -28,6 +28,7 @@ from ovnbridge.compile.workloads.platform_pods import is_behind_default_router
 from ovnbridge.engine.endpoints import merged_slice
 from ovnbridge.engine.items import Item, Member, Row
 from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.world import filtered_index
 from ovnbridge.model import address
 from ovnbridge.model.access_messages import OpenEndpoint
 from ovnbridge.model.cluster_access import HOST_SERVICES, entries

@@ -8,11 +8,13 @@ from __future__ import annotations
 
 import ipaddress
 from collections.abc import Iterator
+from typing import Final
 
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.world import filtered_index
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kernel import ROUTE, RULE
 from ovnbridge.model.kube import Node
@@ -29,11 +31,11 @@ _LOCAL_TABLES = (0, 253, 254, 255)
 def _gateway(reader: Reader, name: str) -> Iterator[Item]:
     """Compile the policy routing that sends a subnet's egress to its `externalEgressGateway`."""
     subnet = reader.get(Subnet, name)
-    node = this_node(reader)
     if subnet is None or subnet.spec.nat_outgoing or not subnet.spec.external_egress_gateway:
         return
     table = subnet.spec.policy_routing_table_id
     priority = subnet.spec.policy_routing_priority
+    node = this_node(reader)
     port = plan.node_port(node) if node is not None else None
     if not priority or table in _LOCAL_TABLES or port is None or not options(reader).primary:
         return
@@ -64,9 +66,13 @@ def _is_owned(row: ActualRow) -> bool:
     return row.columns.get("table") != rows.MAIN_TABLE and bool(row.columns["protocol"] == rows.PROTOCOL)
 
 
+_SUBNETS: Final = filtered_index(
+    "subnets-with-egress-gateways", "Subnet", lambda subnet: subnet.spec.external_egress_gateway
+)
 FEATURE = Feature(
     name="egress-gateway",
     kinds=(Kind(SUBNET, Subnet), Kind(NODE, Node)),
-    units=(Unit("egress-gateway", "Subnet", _gateway),),
+    indexes=(_SUBNETS,),
+    units=(Unit("egress-gateway", "Subnet", _gateway, lambda reader: reader.any(_SUBNETS.name, "")),),
     owns={ROUTE: _is_owned, RULE: _is_owned},
 )

@@ -38,11 +38,10 @@ def approved_slice(reader: Reader, key: str) -> EndpointSlice | None:
     (service,) = service_of(found) or ("",)
     if not _is_restricted(reader, service) or not is_hand_written(found, reader.get(Service, service)):
         return found
-    approved = reader.query(_approved_addresses, service)
     private = _private_cidrs(reader, found.metadata.namespace)
 
     def counts(host: str) -> bool:
-        return host in approved or any(contains(cidr, host) for _, cidr in private)
+        return any(contains(cidr, host) for _, cidr in private) or host in reader.query(_approved_addresses, service)
 
     endpoints = found.endpoints or ()
     kept = tuple(endpoint for endpoint in endpoints if all(map(counts, endpoint.addresses[:1])))

@@ -19,7 +19,7 @@ from ovnbridge.model.resource import NODE, SUBNET
 from ovnbridge.node.compile.access import marks, records
 from ovnbridge.node.compile.options import OPTIONS, options, this_node
 from ovnbridge.node.compile.rows import chain, host_chain, sysctl
-from ovnbridge.node.compile.subnets import FAMILIES, interval_sets, ranges
+from ovnbridge.node.compile.subnets import FAMILIES, WITH_U2O, interval_sets, ranges
 from ovnbridge.node.names import NODE_INTERFACE
 from ovnbridge.node.plan import internal_ips
 
@@ -105,10 +105,11 @@ def _rules() -> Iterator[str]:
 FEATURE = Feature(
     name="forwarding",
     kinds=(Kind(SUBNET, Subnet), Kind(NODE, Node)),
+    indexes=(WITH_U2O,),
     units=(
         Unit("forwarding", OPTIONS, _forwarding),
         Unit("sysctls", OPTIONS, _sysctls),
-        Unit("asymmetric-routes", "Subnet", _asymmetric),
+        Unit("asymmetric-routes", "Subnet", _asymmetric, lambda reader: reader.any(WITH_U2O.name, "")),
     ),
     facts=(Fact("Interface", _NODE_LINK, _node_link),),
 )

@@ -26,6 +26,7 @@ from ovnbridge.model.resource import POD, PROVIDER_NETWORK, SUBNET, VLAN
 from ovnbridge.node.compile.options import DATAPATH, options
 from ovnbridge.node.compile.pod_interfaces import of_port
 from ovnbridge.node.compile.rows import bridge, port, static_mac
+from ovnbridge.node.compile.subnets import WITH_U2O
 from ovnbridge.node.names import INTEGRATION_BRIDGE, NODE_INTERFACE, localnet_patch_port, pod_of
 
 Rows: TypeAlias = Mapping[str, Mapping[str, Mapping[str, Any]]]
@@ -263,9 +264,10 @@ def _behind_patch_port(reader: Reader, subnet: Subnet, mac: str) -> Iterator[Ite
 FEATURE = Feature(
     name="provider-network",
     kinds=(Kind(PROVIDER_NETWORK, ProviderNetwork), Kind(VLAN, Vlan), Kind(SUBNET, Subnet), Kind(POD, Pod)),
+    indexes=(WITH_U2O,),
     units=(
         Unit("provider-bridge", "ProviderBridge", _bridge),
-        Unit("router-mac", "Subnet", _router_mac),
+        Unit("router-mac", "Subnet", _router_mac, lambda reader: reader.any(WITH_U2O.name, "")),
         Unit("pod-mac", "PodPort", _pod_mac),
     ),
     facts=(

@@ -13,6 +13,7 @@ from typing import Final
 from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.world import filtered_index
 from ovnbridge.model.address import prefixes
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.underlay import Vlan
@@ -40,4 +41,11 @@ def _subnet(reader: Reader, name: str) -> Iterator[Item]:
             yield bridge_flow(bridge.name, f"table=0,priority=110,{match},actions=drop")
 
 
-FEATURE: Final = Feature(name="shared-vlan", units=(Unit("shared-vlan", "Subnet", _subnet),))
+_SUBNETS: Final = filtered_index(
+    "subnets-with-foreign-eips", "Subnet", lambda subnet: subnet.metadata.annotation(FOREIGN_EIPS)
+)
+FEATURE: Final = Feature(
+    name="shared-vlan",
+    indexes=(_SUBNETS,),
+    units=(Unit("shared-vlan", "Subnet", _subnet, lambda reader: reader.any(_SUBNETS.name, "")),),
+)

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
+from typing import Final
 
 import msgspec
 
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader, Unit
-from ovnbridge.engine.world import Index
+from ovnbridge.engine.world import Index, filtered_index
 from ovnbridge.former import former_names
 from ovnbridge.model.address import prefixes
 from ovnbridge.model.cluster_access import counts_only_in_vpc
@@ -99,6 +100,7 @@ def _sets(reader: Reader, _: str) -> Iterator[Item]:
     yield from interval_sets("subnets", [subnet_range.cidr for subnet_range in reader.query(ranges)])
 
 
+WITH_U2O: Final = filtered_index("subnets-with-u2o", "Subnet", lambda subnet: subnet.spec.u2o_interconnection)
 FEATURE = Feature(
     name="subnets", kinds=(Kind(SUBNET, Subnet),), units=(Unit("subnets", OPTIONS, _sets),), indexes=(_BY_VPC,)
 )

@@ -11,14 +11,13 @@ from collections.abc import Iterator, Mapping
 from typing import Any, Final, NamedTuple
 
 from ovnbridge.compile import ovn_defects
-from ovnbridge.compile.indexes import filtered_index
 from ovnbridge.compile.options import STRICT, options
 from ovnbridge.compile.subnets.foreign import is_external
 from ovnbridge.compile.subnets.view import leaving, subnet_view
 from ovnbridge.engine.feature import Fact
 from ovnbridge.engine.items import Fault
 from ovnbridge.engine.reader import Reader
-from ovnbridge.engine.world import Catalogue, Index, IndexName
+from ovnbridge.engine.world import Catalogue, Index, IndexName, filtered_index
 from ovnbridge.model.crd.bgp import EvpnConf, EvpnConfSpec
 from ovnbridge.model.egress_plan import LARGEST_VNI, is_route_target
 from ovnbridge.model.evpn import EVPN, vpc_of_fabric

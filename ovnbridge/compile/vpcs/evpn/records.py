@@ -8,7 +8,7 @@ from typing import Annotated, Final
 
 import msgspec
 
-from ovnbridge.compile.indexes import NAMESPACES_BY_SUBNET, filtered_index
+from ovnbridge.compile.indexes import NAMESPACES_BY_SUBNET
 from ovnbridge.compile.options import options, options_of, router_mac
 from ovnbridge.compile.subnets.records import record
 from ovnbridge.compile.subnets.spec import described
@@ -19,6 +19,7 @@ from ovnbridge.compile.vpcs.evpn.owners import Owner, membership
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.option import Option
 from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.world import filtered_index
 from ovnbridge.model import address
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.evpn import SUBNET_RECORD, Network, SubnetRecord, Vrf, decoded, encoded, fabric_port
