@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import json
+import re
 
 import pytest
 
 from ovnbridge.compile import messages
+from ovnbridge.engine.reader import Reader
 from ovnbridge.model.tenant_objects import subnet_name, vpc_name
 from ovnbridge.node.compile import FEATURES
+from ovnbridge.node.compile.endpoints import approved_slice
 from tests.boundary.neighbours import (
     MANAGED,
     NODES,
@@ -27,7 +30,7 @@ from tests.boundary.neighbours import (
     thing,
 )
 from tests.boundary.scopes import facts_of, is_in
-from tests.support.cluster import node, settled, subnet, vpc
+from tests.support.cluster import key_of, node, settled, subnet, vpc
 from tests.support.scenarios.cluster_access import annotated
 from tests.support.scenarios.tenant_networks import warnings
 
@@ -74,6 +77,23 @@ def test_no_policy_opens_it_and_policies_apply_to_the_exceptions():
         *(f"ip{version}.dst == $node_addresses.v{version} && tcp.dst == 30021" for version in (4, 6)),
     }
     assert cluster.row("Address_Set", "node_addresses.v4")["addresses"] == {"172.30.0.11/32", "172.30.0.12/32"}
+
+
+def test_anothers_node_port_stays_closed_although_its_service_names_the_vpc():
+    cluster = neighbours()
+    cluster.apply(service("plain/forged", 50, {"ovn.kubernetes.io/vpc": SHOP})).hear()
+    matches = [key[3] for table, key in cluster.engine.desired.row_keys() if table == "ACL" and key[0] == SHOP_SWITCH]
+    assert any("30021" in match for match in matches)
+    assert not any("30050" in match for match in matches)
+
+
+def test_only_closed_vpcs_get_acls_and_only_the_drops_have_a_name():
+    cluster = neighbours(vpc("own", enableExternal=True), subnet("own-net", vpc="own", cidrBlock="10.70.0.0/24"))
+    assert acls(cluster, "own-net", "pass") == set()
+    rows = [cluster.row(table, key) for table, key in cluster.memory.row_keys() if table == "ACL"]
+    assert {row["action"] for row in rows if row["name"] == "cluster is closed"} == {"drop"}
+    annotate(cluster, "Vpc", "own", close_cluster="true")
+    assert dropped(cluster, "own-net", ["10.96.0.10"])
 
 
 def test_a_published_address_is_open_unless_it_is_a_nodes():
@@ -171,9 +191,8 @@ def test_an_approval_and_a_grant_are_not_anothers():
     for number, space in enumerate(("plain", "blog", "shop"), 50):
         with_endpoints(cluster, f"{space}/manual", number, hosts)
     assert approvals(cluster) == {"plain/manual": hosts, "blog/manual": hosts[1:]}
-    chains = {fact.key: fact.text for fact in facts_of(agent(cluster, "n-1")) if fact.table == "NftChain"}
-    for space, served in (("plain", hosts), ("blog", hosts[1:]), ("shop", [])):
-        assert [host for host in hosts if f"{host}:80" in chains.get(f"service.{space}.manual.80.tcp.4", "")] == served
+    for space, expected in (("plain", hosts), ("blog", hosts[1:]), ("shop", [])):
+        assert served(cluster, f"{space}/manual", hosts) == expected
     assert elements(agent(cluster, "n-1", features=FEATURES), "unapproved-services4") == {"10.96.0.51 . tcp . 80"}
 
 
@@ -185,6 +204,51 @@ def test_a_long_list_displaces_only_its_own_namespace(monkeypatch):
     cluster.apply(endpoint_slice("shop/web", "203.0.113.10")).run()
     assert approvals(cluster) == {"shop/web": ["203.0.113.10"]}
     assert "EndpointsNotPublished" in warnings(cluster, "Service", "blog/manual")
+
+
+def served(cluster, key, hosts):
+    chains = {fact.key: fact.text for fact in facts_of(agent(cluster, "n-1")) if fact.table == "NftChain"}
+    rules = chains.get(f"service.{key.replace('/', '.')}.80.tcp.4", "")
+    return [host for host in hosts if f"{host}:80" in rules]
+
+
+def test_many_short_lists_displace_only_their_own_namespace(monkeypatch):
+    monkeypatch.setattr(messages, "MAX_TEXT_BYTES", 200)
+    cluster = neighbours()
+    for number in range(50, 57):
+        with_endpoints(cluster, f"blog/s{number}", number, ["203.0.113.10"])
+    with_endpoints(cluster, "shop/manual", 60, ["203.0.113.10", "203.0.113.11"])
+    assert list(approvals(cluster)) == ["shop/manual"]
+
+
+def test_only_the_first_address_of_a_hand_written_endpoint_needs_and_gets_an_approval():
+    """Kubernetes gives further addresses no meaning."""
+    cluster = neighbours(named("default"), service("default/kubernetes", 1, selector=None), API_SERVER)
+    cluster.apply(service("plain/headless", 50, selector=None, clusterIP="None", clusterIPs=["None"]))
+    cluster.apply(endpoint_slice("plain/headless", "203.0.113.12"), endpoint_slice("plain/missing", "203.0.113.12"))
+    cluster.apply(endpoint_slice("plain/web", "203.0.113.10", addresses=["203.0.113.10", "203.0.113.11"]))
+    cluster.apply(service("plain/podless", 51), endpoint_slice("plain/podless", "203.0.113.13")).run()
+    assert approvals(cluster) == {"plain/web": ["203.0.113.10"], "plain/podless": ["203.0.113.13"]}
+    hosts = [addresses_of(cluster, "plain/web")[0], "203.0.113.10", "203.0.113.11"]
+    assert served(cluster, "plain/web", hosts) == hosts[:2]
+    assert served(cluster, "default/kubernetes", ["198.51.100.7"])
+
+
+def test_only_the_administrators_own_namespace_needs_no_approval():
+    cluster = neighbours(named("admin", **{"ovnbridge.io/network-admin": "true"}))
+    victim = addresses_of(cluster, "plain/web")[:1]
+    with_endpoints(cluster, "admin/manual", 50, victim)
+    with_endpoints(cluster, "kube-system/admin", 51, victim)
+    assert served(cluster, "admin/manual", victim)
+    assert not served(cluster, "kube-system/admin", victim)
+
+
+def test_an_address_in_the_namespaces_underlay_subnet_needs_an_approval():
+    wire = subnet("wire", vpc="own", vlan="v", cidrBlock="192.0.2.0/24", namespaces=["plain"])
+    cluster = neighbours(vpc("own"), wire)
+    unapproved = endpoint_slice("plain/web", "192.0.2.9")
+    cluster.apply(unapproved)
+    assert not approved_slice(Reader(agent(cluster, "n-1")), key_of(unapproved)[1]).endpoints
 
 
 def test_a_missing_pod_does_not_move_a_vpcs_address_into_the_default_vpc():
@@ -209,8 +273,13 @@ def test_ovns_ports_accept_nodes_and_granted_hosts(port):
     sources = ("node//n-2", "192.0.2.2", "203.0.113.9", "203.0.113.10", "192.0.2.3", "11.0.0.1", "plain/web")
     assert all(is_allowed(cluster, source, "172.30.0.11", "6640") for source in sources)
     assert [source for source in sources if is_allowed(cluster, source, "172.30.0.11", port)] == list(sources[:3])
-    assert "'nonsense'" in warnings(cluster, "Subnet", "join")["InvalidGrant"]
+    assert re.search("'nonsense' .* write an address", warnings(cluster, "Subnet", "join")["InvalidGrant"])
     assert "set it on subnet join" in warnings(cluster, "Subnet", "external")["InvalidGrant"]
+
+
+def test_no_list_of_nodes_is_published_before_any_agent_has_reported():
+    cluster = settled(node("n-1", "172.30.0.11"))
+    assert is_allowed(cluster, "192.0.2.2", "172.30.0.11", "6642")
 
 
 def test_the_ports_close_when_the_last_agent_is_upgraded_and_stay_closed():

@@ -18,6 +18,8 @@ from tests.boundary.neighbours import (
     standard_class,
     start,
 )
+from tests.support.cluster import subnet, vpc
+from tests.support.scenarios.cluster_access import annotated
 from tests.support.scenarios.tenant_networks import guest, network
 
 
@@ -52,7 +54,7 @@ def test_into_a_network_into_anothers_and_out_again(has_policy):
         assert not is_allowed(cluster, "blog/web", "10.96.0.23")
 
     old = "web"
-    for new, node, ordered, subnet in (
+    for new, node, ordered, prefix in (
         ("own", "n-1", [network("plain/main")], "tn-plain"),
         ("joined", "n-2", [guest("plain/main", "shop/main")], "tn-shop"),
         ("back", "n-1", [], "ovn-default"),
@@ -62,9 +64,20 @@ def test_into_a_network_into_anothers_and_out_again(has_policy):
         cluster.apply(*ordered).run()
         check(old)
         add_replica(cluster, new, node)
-        assert lease_of(cluster, f"plain/{new}")["subnet"].startswith(subnet)
+        assert lease_of(cluster, f"plain/{new}")["subnet"].startswith(prefix)
         check(old, new)
         remove_replica(cluster, old)
         check(old, new)
         cluster.delete("Pod", f"plain/{old}-client").run()
         old = new
+
+
+def test_a_move_opens_nothing_to_the_namespaces_pod_in_a_third_vpc():
+    third = annotated(vpc("third"), cluster_access="true")
+    granted = annotated(subnet("third-net", vpc="third", cidrBlock="10.70.0.0/24"), namespaces="plain")
+    cluster = neighbours(standard_class(namespaceSelector={}), third, granted)
+    cluster.apply(pod("plain/away", "n-1", {"ovn.kubernetes.io/logical_switch": "third-net"})).run()
+    start(cluster, "plain/away").apply(network("plain/main")).run()
+    add_replica(cluster, "own", "n-1")
+    assert is_allowed(cluster, "plain/away", "10.96.0.10", "53", "udp")
+    assert not is_allowed(cluster, "plain/away", "10.96.0.23")

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import pytest
 
+from ovnbridge.compile.workloads import platform_pods
 from ovnbridge.controller.flow_names.directory import INDEXES, Directory
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import World
-from ovnbridge.model.tenant_objects import subnet_name
+from ovnbridge.model.tenant_objects import subnet_name, vpc_name
 from ovnbridge.node.compile.probes import start_problem
 from tests.boundary.neighbours import (
+    CHOSEN,
     addresses_of,
     agent,
     annotate,
@@ -28,9 +30,9 @@ from tests.boundary.neighbours import (
     start,
     thing,
 )
-from tests.support.cluster import subnet
+from tests.support.cluster import subnet, vpc
 from tests.support.scenarios.cluster_access import annotated
-from tests.support.scenarios.tenant_networks import APPS, network, network_class, ready
+from tests.support.scenarios.tenant_networks import APPS, network, network_class, ready, warnings
 
 PROXIES = {"ingress/near", "ingress/far"}
 NODES = {"node//n-1", "node//n-2"}
@@ -170,3 +172,40 @@ def test_a_flow_record_names_the_other_end_only_across_the_grant():
     shop, blog = (subnet_name(f"{space}/main", "apps") for space in ("shop", "blog"))
     assert (name_of("ingress/far", shop), name_of("shop/web", "ovn-default")) == ("far", "web")
     assert name_of("ingress/far", blog) == name_of("blog/web", "ovn-default") == name_of("shop/web", blog) == ""
+
+
+def platform_sets(cluster, kind):
+    names = (key for table, key in cluster.memory.row_keys() if table == "Address_Set")
+    return [set(cluster.row("Address_Set", name)["addresses"]) for name in names if name.startswith(f"platform_{kind}")]
+
+
+def test_only_granted_pods_are_routed_and_each_to_its_own_node():
+    cluster = serving()
+    cluster.apply(pod("shop/far", "n-2"), pod("shop/unscheduled", "")).run()
+    expected = [[host] for key in ("shop/web", "shop/far") for host in addresses_of(cluster, key)]
+    assert sorted(map(list, platform_sets(cluster, "servers"))) == sorted(expected)
+
+
+def test_a_selected_pod_of_a_tenant_does_not_lend_its_address_to_the_platform():
+    selected = platform("blog")["pods"] + platform("plain")["pods"] + platform("evil")["pods"]
+    cluster = neighbours(standard_class(platform={"pods": selected}), pod("plain/unscheduled", ""))
+    assert set().union(*platform_sets(cluster, "clients")) == set(addresses_of(cluster, "plain/web"))
+    warned = [space for space in ("blog", "plain", "evil") if "platform" in str(warnings(cluster, "Namespace", space))]
+    assert warned == ["blog"]
+
+
+@pytest.mark.parametrize("is_gateway", ["is_egress_pod", "is_nat_pod"])
+def test_a_selected_gateway_does_not_pass_the_grant_on(monkeypatch, is_gateway):
+    monkeypatch.setattr(platform_pods, is_gateway, lambda _, found: found.metadata.name == "near")
+    assert reaching(serving(), ["shop/web"], PROXIES) == {"ingress/far"}
+
+
+def test_nodes_route_a_granted_cidr_outside_the_pools_and_a_refused_vpc_gets_a_warning():
+    cluster = serving()
+    for name, class_name, cidr in (("own", "standard", "10.70.0.0/24"), ("typo", "standrad", "10.71.0.0/24")):
+        asking = annotated(vpc(name), cluster_access="true", platform=class_name)
+        cluster.apply(asking, subnet(f"{name}-net", vpc=name, cidrBlock=cidr)).run()
+    message = cluster.get("NodeMessage", "platforms")["spec"]["text"]
+    assert [cidr for cidr in ("10.70.0.0/24", "10.71.0.0/24", CHOSEN[0]) if cidr in message] == ["10.70.0.0/24"]
+    names = ("own", "typo", vpc_name("blog/main"))
+    assert [name for name in names if "PlatformAccessFailed" in warnings(cluster, "Vpc", name)] == ["typo"]

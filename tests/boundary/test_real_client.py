@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import pytest
 
+from ovnbridge.compile.access.client_policies import verdicts
 from ovnbridge.compile.policies import network_policy
 from tests.boundary.neighbours import (
     CHOSEN,
+    JOIN,
     addresses_of,
     annotate,
     cluster_ips,
@@ -200,3 +202,46 @@ def test_a_block_admits_only_its_own_family(space):
     cluster.apply(policy(f"{space}/one", ingress=[{"from": [{"ipBlock": {"cidr": "0.0.0.0/0"}}]}])).run()
     assert admitted(cluster, space, family=0) == ALL - {f"{space}/web"}
     assert admitted(cluster, space, family=1) == set()
+
+
+def test_a_block_means_the_join_address_of_the_clients_own_node():
+    cluster = sharing("plain")
+    join = cluster.get("Node", "n-2")["metadata"]["annotations"]["ovn.kubernetes.io/ip_address"].split(",")[0]
+    cluster.apply(policy("plain/one", ingress=[{"from": [{"ipBlock": {"cidr": f"{join}/32"}}]}])).run()
+    assert admitted(cluster, "plain") == {"blog/job"}
+
+
+def test_a_block_for_the_join_subnet_admits_nothing_to_a_tenant():
+    cluster = sharing("shop")
+    cluster.apply(policy("shop/one", ingress=[{"from": [{"ipBlock": {"cidr": JOIN[0]}}]}])).run()
+    assert admitted(cluster, "shop") == set()
+
+
+def test_a_port_without_endpoints_does_not_hide_the_next():
+    cluster = sharing("plain")
+    ports = [{"name": name, "port": port, "protocol": "TCP"} for name, port in (("idle", 79), ("p", 80))]
+    cluster.api.patch("Service", "plain/web", {"spec": {"ports": ports}})
+    cluster.apply(endpoint_slice("plain/web", "203.0.113.10"), policy("plain/one", ingress=[{"from": [BLOG]}])).run()
+    assert admitted(cluster, "plain") == OF_BLOG
+
+
+def test_a_service_that_is_not_shared_has_no_exemption_from_its_policy():
+    cluster = neighbours(policy("plain/none", ingress=[]))
+    assert not any("other_vpcs" in str(key) for _, key in cluster.memory.row_keys())
+
+
+def test_a_client_whose_check_raises_is_denied_in_both_families(monkeypatch):
+    cluster = sharing("plain")
+
+    def fail(*_):
+        raise Planted
+
+    monkeypatch.setattr(verdicts, "admits", fail)
+    cluster.apply(policy("plain/none", ingress=[])).run()
+    assert admitted(cluster, "plain", family=0) | admitted(cluster, "plain", family=1) == set()
+
+
+def test_an_importer_without_a_pod_on_the_node_does_not_hide_the_next():
+    cluster = sharing("plain")
+    cluster.delete("Pod", "blog/web").delete("Service", "blog/web").run()
+    assert is_allowed(cluster, "shop/web", "10.96.0.23")

@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import pytest
 
+from ovnbridge.compile.workloads import open_endpoints
 from ovnbridge.engine.feature import Kind
+from ovnbridge.engine.reader import Reader
 from ovnbridge.model.dns_cache import DaemonSet
 from ovnbridge.model.resource import DAEMON_SET
 from ovnbridge.operations.sources.archive import scrubbed
@@ -153,3 +155,21 @@ def test_a_network_is_not_ready_while_no_service_answers_for_the_cache():
     for name in ("Ready", "ClusterAccess", "DNS"):
         found = condition(cluster, "TenantNetwork", "shop/main", name)
         assert (found["status"], CACHE in found["message"]) == ("False", True)
+
+
+@pytest.mark.parametrize(("namespaces", "expected"), [("blog", set()), ("*", {"plain/web"})])
+def test_the_endpoints_are_open_to_the_default_vpc_only_by_a_grant(namespaces, expected):
+    cluster = neighbours(enable_lb=False)
+    share(cluster, "shop/web", namespaces)
+    assert reaching(cluster, "shop/web", among={"plain/web"}) == expected
+
+
+def test_a_headless_import_opens_only_the_declared_and_valid_ports_of_scheduled_pods():
+    numbers = {"undeclared": 22, "none": 0, "first": 1, "last": 65535, "beyond": 65536}
+    ports = [{"name": name, "port": number, "protocol": "TCP"} for name, number in numbers.items()]
+    declared = HEADLESS | {"ports": [port | {"port": 80 + index} for index, port in enumerate(ports[1:])]}
+    cluster = neighbours(service("plain/mesh", 0, **declared), pod("plain/unscheduled", ""))
+    hosts = [addresses_of(cluster, key)[0] for key in ("plain/web", "plain/unscheduled")]
+    cluster.apply(*(endpoint_slice("plain/mesh", host) | {"ports": ports} for host in hosts)).run()
+    opened = open_endpoints.of_service(Reader(cluster.engine), "plain/mesh")
+    assert [(endpoint.address, endpoint.port) for endpoint in opened] == [(hosts[0], 1), (hosts[0], 65535)]

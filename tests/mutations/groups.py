@@ -23,7 +23,7 @@ GROUPS = {
     ),
     "clients": Group(
         "compile/access/client_policies/* compile/policies/arrivals.py node/compile/access/grants.py",
-        "boundary/test_real_client.py",
+        "boundary/test_real_client.py boundary/test_shared_endpoints.py boundary/test_moving_namespace.py",
     ),
     "platform": Group(
         "compile/access/platform.py compile/workloads/platform_pods.py compile/workloads/open_endpoints.py",
@@ -32,21 +32,23 @@ GROUPS = {
     "host-ports": Group("node/compile/host_port_rights.py", "boundary/test_chosen_addresses.py"),
     "tenancy": Group(
         "compile/workloads/tenancy.py compile/services/permissions.py model/grants.py engine/grants.py",
-        "unit/compile/workloads unit/compile/services/test_tenant_services.py boundary",
+        "unit/compile/workloads/test_tenancy.py unit/compile/workloads/test_tenant_pods.py"
+        " unit/compile/workloads/test_tenant_identities.py unit/compile/services/test_tenant_services.py",
     ),
     "tenant-networks": Group(
         "compile/tenants/classes.py compile/tenants/design.py compile/tenants/members.py compile/tenants/subnets.py"
         " compile/vpcs/cluster_ranges.py",
-        "unit/compile/tenants boundary",
+        "unit/compile/tenants/test_tenant_refusals.py unit/compile/tenants/test_tenant_objects.py"
+        " unit/compile/tenants/test_tenant_sharing.py unit/compile/tenants/test_tenant_deletion.py",
     ),
     "cluster-access": Group(
         "node/compile/access/* node/compile/pod_interfaces.py compile/access/records.py model/cluster_access.py",
-        "node/test_access_rules.py unit/compile/vpcs/test_access_rows.py unit/operations/test_node_rules.py boundary",
+        "node/test_access_rules.py unit/compile/vpcs/test_access_rows.py unit/operations/test_node_rules.py",
     ),
     "policies": Group(
         "compile/policies/network_policy.py compile/policies/admin_* compile/policies/sets.py"
         " compile/policies/matches.py compile/policies/shared_services.py compile/policies/security_group.py",
-        "unit/compile/policies unit/compile/vpcs/test_access_rows.py boundary/test_real_client.py",
+        "unit/compile/policies",
     ),
     "certificates": Group(
         "pki/signer.py pki/ipsec.py kube/tokens.py",

@@ -64,3 +64,10 @@ def test_the_specific_grant_wins_when_the_message_is_full(monkeypatch):
     assert clients(cluster) == "10.16.0.5"
     reasons = [getattr(item, "reason", "") for item in cluster.engine.desired.items("Namespace", "admin")]
     assert "GrantsNotPublished" in reasons
+
+
+@pytest.mark.parametrize(("room", "expected"), [(20, "10.16.0.5,10.16.0.6"), (18, None)])
+def test_a_namespaces_clients_are_published_whole_or_not_at_all(monkeypatch, room, expected):
+    monkeypatch.setattr(messages, "MAX_TEXT_BYTES", room)
+    pods = (*running("cloud/a", "10.16.0.5"), *running("cloud/b", "10.16.0.6"))
+    assert clients(settled(node("n-1", "192.168.0.1"), granted("cloud"), *pods)) == expected
