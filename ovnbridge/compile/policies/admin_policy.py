@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Iterable, Iterator, Mapping
+from functools import partial
 from typing import Final
 
 import msgspec
@@ -82,48 +83,49 @@ _LOG_WORDS: Final = {
 
 def _unit(kind: type[Policy]) -> Unit:
     """Return the unit that compiles one kind of admin policy."""
+    return Unit(f"policy-{kind.__name__}", kind.__name__, partial(_policy, kind), fallback=partial(_fallback, kind))
 
-    def run(reader: Reader, name: str) -> Iterator[Item]:
-        """Compile a policy's ACLs in each VPC, or report why it is invalid."""
-        policy = reader.get(kind, name)
-        if policy is None or not options(reader).enable_anp:
-            return
-        fault = fault_of(reader, policy)
-        if fault is not None:
-            yield warning(kind.__name__, name, "InvalidPolicy", fault)
+
+def _policy(kind: type[Policy], reader: Reader, name: str) -> Iterator[Item]:
+    """Compile a policy's ACLs in each VPC, or report why it is invalid."""
+    policy = reader.get(kind, name)
+    if policy is None or not options(reader).enable_anp:
+        return
+    fault = fault_of(reader, policy)
+    if fault is not None:
+        yield warning(kind.__name__, name, "InvalidPolicy", fault)
+    else:
+        yield from _priority_ties(reader, kind.__name__, policy)
+        yield from log_rate_events(kind.__name__, policy.metadata)
+        yield from _log_items(kind.__name__, policy)
+        for place in reader.query(places, ""):
+            for way, number, rule in numbered_rules(policy):
+                yield from _rule_items(reader, policy, place, way, number, rule)
+    error = fault.message if fault is not None else unknown_peer(policy)
+    condition = MetaCondition(
+        type="Ready",
+        status="False" if error else "True",
+        reason="InvalidPolicy" if error else "Enforced",
+        message=error or "all its rules are in OVN",
+        observed_generation=policy.metadata.generation,
+    )
+    yield Status(kind.__name__, name, PolicyStatus(conditions=(condition,)))
+
+
+def _fallback(kind: type[Policy], reader: Reader, name: str, last: tuple[Item, ...]) -> Iterator[Item]:
+    """Keep the last ACLs and add none. A set that the policy no longer selects keeps its members."""
+    policy = reader.get(kind, name)
+    current = (
+        sets_of_failed_policy(reader, "", target_selections(policy), peer_selections(policy))
+        if policy is not None
+        else []
+    )
+    yield from current
+    for item in last:
+        if isinstance(item, Row) and item.members and item not in current:
+            yield msgspec.structs.replace(item, members=())
         else:
-            yield from _priority_ties(reader, kind.__name__, policy)
-            yield from log_rate_events(kind.__name__, policy.metadata)
-            yield from _log_items(kind.__name__, policy)
-            for place in reader.query(places, ""):
-                for way, number, rule in numbered_rules(policy):
-                    yield from _rule_items(reader, policy, place, way, number, rule)
-        error = fault.message if fault is not None else unknown_peer(policy)
-        condition = MetaCondition(
-            type="Ready",
-            status="False" if error else "True",
-            reason="InvalidPolicy" if error else "Enforced",
-            message=error or "all its rules are in OVN",
-            observed_generation=policy.metadata.generation,
-        )
-        yield Status(kind.__name__, name, PolicyStatus(conditions=(condition,)))
-
-    def fallback(reader: Reader, name: str, last: tuple[Item, ...]) -> Iterator[Item]:
-        """Keep the last ACLs and add none. A set that the policy no longer selects keeps its members."""
-        policy = reader.get(kind, name)
-        current = (
-            sets_of_failed_policy(reader, "", target_selections(policy), peer_selections(policy))
-            if policy is not None
-            else []
-        )
-        yield from current
-        for item in last:
-            if isinstance(item, Row) and item.members and item not in current:
-                yield msgspec.structs.replace(item, members=())
-            else:
-                yield item
-
-    return Unit(f"policy-{kind.__name__}", kind.__name__, run, fallback=fallback)
+            yield item
 
 
 def _priority_ties(reader: Reader, kind: str, policy: Policy) -> Iterator[Item]:
