@@ -209,3 +209,7 @@ def annotate(cluster, kind, key, **annotations):
 def elements(engine, name):
     members = engine.desired.members("NftSet", name) or engine.desired.members("NftMap", name)
     return set(members.get("elements", ()))
+
+
+def rules_of(engine, chain):
+    return engine.desired.row("NftChain", chain).columns["rules"].splitlines()

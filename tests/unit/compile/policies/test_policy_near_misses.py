@@ -1,11 +1,14 @@
 """Policies at the edge of what they select. Kubernetes' and network-policy-api's references give the results."""
 
+from types import SimpleNamespace
+
 import pytest
 
 from ovnbridge.compile.policies import admin_policy, network_policy, sets
 from ovnbridge.compile.policies.admin_rules import ingress_rules
 from ovnbridge.compile.policies.matches import Port, port_matches
 from ovnbridge.engine.reader import Reader
+from tests.support.cluster import typed
 from tests.support.containment import Planted
 from tests.support.scenarios.policies import named, policy
 from tests.support.scenarios.tenant_networks import warnings
@@ -52,12 +55,15 @@ def test_the_last_rule_of_one_priority_comes_before_the_first_of_the_next(kind, 
     assert ready(cluster, admin(kind, *idle, rule("Deny"), rule("Deny")))["reason"] == "InvalidPolicy"
     assert ready(cluster, admin(kind, rule("Deny"), priority=last_priority))["status"] == "True"
     assert passes(cluster, "a", "b")
+    assert 30000 - last_priority * most_rules in {row["priority"] for row in acl_rows(cluster)}  # as in Kube-OVN
     assert ready(cluster, admin(kind, rule("Deny"), priority=last_priority + 1))["status"] == "False"
     assert not warnings(cluster, kind, "next")
 
 
 def test_the_first_rule_of_the_baseline_decides():
-    assert not passes(two_pods(admin(BASELINE, rule("Deny"), rule("Allow"))), "a", "b")
+    cluster = two_pods(admin(BASELINE, rule("Deny"), rule("Allow")))
+    assert not passes(cluster, "a", "b")
+    assert not any(row["severity"] or row["meter"] for row in acl_rows(cluster))
 
 
 def test_the_flag_switches_cluster_wide_policies_off():
@@ -82,7 +88,6 @@ def test_each_domain_gets_a_resolver_that_its_policy_owns():
     assert sorted(found["spec"]["name"] for found in resolvers) == ["a.example."] * 2 + ["b.example."] * 2
     versions = {found["metadata"]["ownerReferences"][0]["apiVersion"] for found in resolvers}
     assert versions == {newer["apiVersion"], "policy.networking.k8s.io/v1alpha1"}
-    assert not any(row["severity"] or row["meter"] for row in acl_rows(cluster))
 
 
 def test_a_deny_that_cannot_be_compiled_again_still_follows_its_pods(monkeypatch):
@@ -220,3 +225,28 @@ def test_a_gateway_is_exempt_only_from_its_namespaces_default(monkeypatch, is_ga
     assert not passes(cluster, "a", "b")
     cluster.apply(policy("np", "app", only("b"))).run()
     assert not passes(cluster, OUTSIDE[0], "b")
+
+
+def test_a_port_name_that_a_pod_lacks_opens_no_port_of_it():
+    server = labelled_pod("b", {"containers": [{"name": "c", "ports": [{"name": "mux", "containerPort": 1}]}]})
+    cluster = two_pods(server, policy("np", "app", {"podSelector": {}, "ingress": [{"ports": [{"port": "mux"}]}]}))
+    assert [name for name in HOSTS if passes(cluster, OUTSIDE[0], name, 1)] == ["b"]
+
+
+def test_a_finished_pod_is_no_peer_while_its_address_is_not_released():
+    cluster = two_pods(policy("np", "app", {"podSelector": {}, "ingress": [{"from": [only("a")]}]}))
+    assert sets.pod_sets(Reader(cluster.engine), "app/a")
+    evicted = cluster.get("Pod", "app/a") | {"status": {"phase": "Failed", "reason": "Evicted"}}
+    cluster.world.put("Pod", "app/a", typed("Pod", evicted))
+    assert not sets.pod_sets(Reader(cluster.engine), "app/a")
+
+
+def test_policies_delete_no_row_of_a_node_or_of_another_program():
+    def is_owned(table, parent=None, **ids):
+        return network_policy.FEATURE.owns[table](SimpleNamespace(columns={"external_ids": ids}, parent=parent))
+
+    assert is_owned("Port_Group", vendor="kube-ovn", np="app/np")
+    assert not is_owned("Port_Group", vendor="neutron", np="app/np")
+    assert not is_owned("Port_Group", vendor="kube-ovn", np="node/n-1", node="n-1")
+    assert is_owned("ACL", ("Port_Group", "group"), vendor="kube-ovn")
+    assert not is_owned("ACL", ("Port_Group", "group"), vendor="neutron")

@@ -2,9 +2,11 @@
 
 import pytest
 
+from ovnbridge.compile.policies import security_group
 from ovnbridge.compile.policies.security_group import FEATURE, GroupOptions, deciding_rule
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.stored import StoredRow
+from tests.support.containment import Planted
 from tests.support.scenarios.policies import named
 from tests.support.scenarios.tenant_networks import warnings
 from tests.support.scenarios.two_pods import HOSTS, OUTSIDE, acl_rows, labelled_pod, passes, two_pods, verdict
@@ -131,3 +133,22 @@ def test_a_rollback_keeps_the_drops_that_kube_ovn_shares():
     vrrp = StoredRow(table="ACL", parent=shared, priority=2005)
     own_rule = StoredRow(table="ACL", parent=own, priority=2005)
     assert list(filter(is_removed, (shared, last, own, drop, vrrp, own_rule))) == [last, vrrp]
+
+
+def test_a_group_whose_rows_are_anothers_gets_none_of_its_rules_and_hides_no_other():
+    """A dash becomes a dot in the name of a port group."""
+    cluster = two_pods(group(rule(), name="x.y"), group(rule(remote=OUTSIDE[1])))
+    cluster.apply(group(name="x-y")).run()
+    cluster.api.patch("Pod", "app/b", {"metadata": {"annotations": {"ovn.kubernetes.io/security_groups": "x-y,sg"}}})
+    cluster.run()
+    assert [host for host in OUTSIDE if passes(cluster, host, "b")] == [OUTSIDE[1]]
+
+
+def test_the_members_of_a_group_that_cannot_be_compiled_stay_peers(monkeypatch):
+    def fail(*_):
+        raise Planted
+
+    monkeypatch.setattr(security_group, "_status", fail)
+    cluster = two_pods(member(), group(rule()))
+    assert not passes(cluster, OUTSIDE[0], "b")
+    assert cluster.row("Address_Set", "ovn.sg.sg.associated.v4")["addresses"] == {HOSTS["b"][0]}
