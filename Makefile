@@ -130,7 +130,7 @@ test-fuzz: $(VENV)/.installed
 # MUTATE names groups of tests/mutations/groups.py. All of them take hours.
 test-mutations: test-packages
 	@$(PYTHON) -m venv build/mutmut && build/mutmut/bin/pip install --quiet mutmut==3.10.0
-	@PYTHONPATH=$$(echo $(CURDIR)/build/mutmut/lib/*/site-packages) $(BIN)/python -m tests.mutations $(MUTATE)
+	@$(IMAGE) env PYTHONPATH=$$(echo $(CURDIR)/build/mutmut/lib/*/site-packages) $(BIN)/python -m tests.mutations $(MUTATE)
 
 test-combinations: test-packages
 	@$(IMAGE_PYTHON) -m tests.combinations --minutes $(MINUTES)

@@ -20,6 +20,7 @@ from tests.boundary.neighbours import (
     elements,
     endpoint_slice,
     host_interface,
+    named,
     neighbours,
     platform,
     pod,
@@ -177,3 +178,21 @@ def test_a_platform_gets_its_targets_and_a_way_back(has_nodes):
     assert (route and route.columns["source"]) == ("100.64.0.2" if has_nodes else None)
     assert bool(start_problem(Reader(engine), "blog/prying")) == has_nodes
     assert not start_problem(Reader(engine), "blog/gone")
+
+
+def test_a_vpc_that_loses_its_access_keeps_no_record_for_an_invalid_subnet():
+    cluster = neighbours(
+        annotated(vpc("own"), cluster_access="true"), subnet("net", vpc="own", cidrBlock="10.70.0.0/24")
+    )
+    cluster.api.patch("Subnet", "net", {"spec": {"cidrBlock": "10.70.0.0/99"}})
+    annotate(cluster, "Vpc", "own", cluster_access="false")
+    assert records.subnet_record(Reader(agent(cluster, "n-1")), "net") is None
+
+
+def test_an_endpoint_stays_in_its_vpc_although_the_default_vpc_has_its_address():
+    own = annotated(vpc("own", namespaces=["own"]), cluster_access="true")
+    twin = subnet("twin", vpc="own", cidrBlock="10.16.0.0/24", namespaces=["own"])
+    cluster = start(neighbours(named("own"), own, twin, pod("own/web"), service("own/web", 50)), "own/web")
+    engine = agent(cluster, "n-1")
+    (rule,) = rules_of(engine, "service.own.web.80.tcp.4")
+    assert rule.startswith(links.way_into(Reader(engine), "own").statement)

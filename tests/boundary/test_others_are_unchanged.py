@@ -68,4 +68,5 @@ def test_with_new_seeds():
     end = time.monotonic() + 60 * float(os.environ.get("MINUTES", "1"))
     while time.monotonic() < end:
         seed = random.getrandbits(32)
+        print(f"seed {seed}", flush=True)
         assert violations(seed) == [], f"seed {seed}"
