@@ -250,3 +250,19 @@ def test_policies_delete_no_row_of_a_node_or_of_another_program():
     assert not is_owned("Port_Group", vendor="kube-ovn", np="node/n-1", node="n-1")
     assert is_owned("ACL", ("Port_Group", "group"), vendor="kube-ovn")
     assert not is_owned("ACL", ("Port_Group", "group"), vendor="neutron")
+
+
+def test_a_deny_covers_the_pods_of_a_vpc_that_is_peered_with_the_default_one():
+    peered = named("Vpc", "own", {"vpcPeerings": [{"remoteVpc": "ovn-cluster", "localConnectIP": "169.254.1.1/30"}]})
+    client = labelled_pod("a")
+    client["metadata"]["annotations"] = {"ovn.kubernetes.io/logical_switch": "far"}
+    far = named("Subnet", "far", {"vpc": "own", "cidrBlock": "10.70.0.0/24"})
+    assert not passes(two_pods(peered, far, client, admin(ADMIN, rule("Deny"))), "a", "b")
+
+
+def test_a_policy_that_cannot_be_compiled_has_its_sets(monkeypatch):
+    monkeypatch.setattr(network_policy, "log_rate_events", fail)
+    cluster = two_pods(policy("np", "app", {**only("b"), "ingress": [{"from": [only("a")]}]}))
+    stored = (cluster.row(*at) for at in cluster.memory.row_keys() if at[0] in ("Port_Group", "Address_Set"))
+    members = [row.get("ports") or row.get("addresses") for row in stored if "selects" in row["external_ids"]]
+    assert list(map(len, members)) == [1, 1, 1]
