@@ -35,7 +35,7 @@ SPECIAL: Final = tuple(
         "fe80::/10",
     )
 )
-_MAC = re.compile(r"[0-9a-fA-F]{2}(:[0-9a-fA-F]{2}){5}")
+_MAC = re.compile(":".join(["[0-9a-fA-F]{2}"] * 6))
 _NOT_SHORTEST: Final = re.compile(r"[A-F]|(?:^|:)0|::.*::|(?:[^,./]*:){7}")
 """Matches every IPv6 address that is not in its shortest form, and some that are."""
 _BETWEEN_ADDRESSES: Final = re.compile(r"(,|/|\.\.)")

@@ -79,3 +79,14 @@ def test_totals_go_on_when_a_successor_counts_from_nothing() -> None:
     now[0] = 2.0
     refresh()
     assert value(metrics, "writes_total", kind="Pod") == 9
+
+
+def test_each_update_counts_once_across_pages():
+    metrics = Metrics()
+    for total in (3, 6):
+        for _ in range(3):
+            metrics.count("requests_total", "Requests", {"path": '"'})
+            metrics.observe("request_seconds", "Latency", 0.5, {"path": '"'})
+        lines = metrics.page()[0].decode().splitlines()
+        values = {line.split()[0]: float(line.split()[1]) for line in lines if line.startswith("request")}
+        assert values[r'requests_total{path="\""}'] == values[r'request_seconds_count{path="\""}'] == total
