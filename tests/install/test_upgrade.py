@@ -14,6 +14,7 @@ import subprocess
 import sys
 import time
 from contextlib import asynccontextmanager
+from datetime import UTC, datetime
 
 import pytest
 import yaml
@@ -74,7 +75,7 @@ async def pinging(lab, what, namespace, source, address, *, lossless=False):
     """Ping 20 times a second while the block runs, and print what was lost."""
     inside = ("-n", namespace, "exec", source, "--")
     await lab.kubectl(*inside, "ping", "-c1", "-w60", address)
-    ping = asyncio.create_task(lab.kubectl(*inside, "timeout", "900", "ping", "-i0.05", address, timeout=920))
+    ping = asyncio.create_task(lab.kubectl(*inside, "timeout", "900", "ping", "-Di0.05", address, timeout=920))
     await asyncio.sleep(3)
     started = time.monotonic()
     try:
@@ -93,6 +94,9 @@ async def pinging(lab, what, namespace, source, address, *, lossless=False):
     answered = {int(number) for number in re.findall(r"icmp_seq=(\d+) ttl", output)}
     lost = [number for number in range(1, sent + 1) if number not in answered]
     print(f"\n{what}: {seconds:.0f} s, {len(lost)} of {sent} pings lost")
+    for moment, number in re.findall(r"\[([\d.]+)\].* icmp_seq=(\d+) ttl", output):
+        if int(number) + 1 in lost:
+            print(f"a loss begins after {datetime.fromtimestamp(float(moment), UTC):%T.%f}")
     assert sent in answered, "the pods do not reach each other any more"
     assert not (lossless and lost), what
 
