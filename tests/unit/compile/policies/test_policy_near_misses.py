@@ -29,6 +29,11 @@ def fail(*_):
     raise Planted
 
 
+def set_sizes(cluster):
+    stored = (cluster.row(*at) for at in cluster.memory.row_keys() if at[0] in ("Port_Group", "Address_Set"))
+    return [len(row.get("ports") or row.get("addresses")) for row in stored if "selects" in row["external_ids"]]
+
+
 # -- Cluster-wide policies
 
 
@@ -100,9 +105,10 @@ def test_a_deny_that_cannot_be_compiled_again_still_follows_its_pods(monkeypatch
         cluster.api.patch("Pod", f"app/{name}", {"metadata": {"labels": {"app": "c"}}})
     cluster.run()
     assert not passes(cluster, "a", "b")
-    stored = [cluster.row(*at) for at in cluster.memory.row_keys() if at[0] in ("Port_Group", "Address_Set")]
-    selected = [row for row in stored if "selects" in row["external_ids"]]
-    assert [len(row.get("ports") or row.get("addresses")) for row in selected] == [2, 2, 2]
+    assert set_sizes(cluster) == [2, 2, 2]
+    cluster.api.patch("Pod", "app/a", {"metadata": {"labels": {"app": "a"}}})
+    cluster.run()
+    assert set_sizes(cluster) == [1, 1, 1]
 
 
 # -- NetworkPolicies
@@ -263,6 +269,4 @@ def test_a_deny_covers_the_pods_of_a_vpc_that_is_peered_with_the_default_one():
 def test_a_policy_that_cannot_be_compiled_has_its_sets(monkeypatch):
     monkeypatch.setattr(network_policy, "log_rate_events", fail)
     cluster = two_pods(policy("np", "app", {**only("b"), "ingress": [{"from": [only("a")]}]}))
-    stored = (cluster.row(*at) for at in cluster.memory.row_keys() if at[0] in ("Port_Group", "Address_Set"))
-    members = [row.get("ports") or row.get("addresses") for row in stored if "selects" in row["external_ids"]]
-    assert list(map(len, members)) == [1, 1, 1]
+    assert set_sizes(cluster) == [1, 1, 1]
