@@ -158,7 +158,7 @@ async def test_helm_upgrade_from_an_earlier_release(release):
         assert "restored the flows of br-int" in log
 
 
-async def test_an_upgrade_and_its_rollback_keep_open_vswitch_and_lose_no_ping_of_a_tenant():
+async def test_an_upgrade_loses_no_ping_of_a_tenant_and_its_rollback_keeps_open_vswitch_too():
     async def switch_pods():
         return await lab.kubectl(*SYSTEM, "get", "pod", "-l", "app=ovs", "-o", "name")
 
@@ -168,11 +168,11 @@ async def test_an_upgrade_and_its_rollback_keep_open_vswitch_and_lose_no_ping_of
         await lab.kubectl("-n", "team", "exec", name, "--", "ping", "-c1", "-w30", OUTSIDE)
 
     @asynccontextmanager
-    async def undisturbed(what):
+    async def undisturbed(what, *, lossless):
         before = await switch_pods(), await addresses(lab, "team")
         async with (
-            pinging(lab, f"{what}, between pods", "team", "first", before[1]["second"][0], lossless=True),
-            pinging(lab, f"{what}, to the outside", "team", "second", OUTSIDE, lossless=True),
+            pinging(lab, f"{what}, between pods", "team", "first", before[1]["second"][0], lossless=lossless),
+            pinging(lab, f"{what}, to the outside", "team", "second", OUTSIDE, lossless=lossless),
         ):
             yield
             await rolled_out(lab)
@@ -197,11 +197,12 @@ async def test_an_upgrade_and_its_rollback_keep_open_vswitch_and_lose_no_ping_of
 
         status, output = await check(lab, f"--helm={HELM}", *datapath_values(), new_values)
         assert (status, "will restart" in output) == (0, False)
-        async with undisturbed("helm upgrade"):
+        async with undisturbed("helm upgrade", lossless=True):
             await helm(lab, "upgrade", CHART, new_values, "--wait", "--timeout=600s")
         await add_tenant_pod("upgraded", "node1")
 
-        async with undisturbed("helm rollback"):
+        # The agent of 0.4.0 replaces its whole nftables table, which can cost a ping.
+        async with undisturbed("helm rollback", lossless=False):
             await run(str(HELM), "rollback", "ovnbridge", *SYSTEM, f"--kubeconfig={lab.kubeconfig}", timeout=700)
         await add_tenant_pod("returned", "node2")
 

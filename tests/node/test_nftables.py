@@ -122,6 +122,15 @@ async def test_a_changed_definition_and_a_bad_row(namespace: str) -> None:
         assert "accept" in listed("chain", "good"), "what is right is written"
 
 
+async def test_a_chain_gets_another_priority_and_clients_keep_their_affinity(namespace):
+    async with Kept() as kept:
+        await kept.want(*WANTED, chain("early", ["ip saddr @pods accept"], hook="filter prerouting -300"))
+        run("nft", "add", "element", "inet", "ovnbridge", "clients", "{ 192.0.2.1 }")
+        await kept.want(*WANTED, chain("early", ["ip saddr @pods accept"], hook="filter prerouting -350"))
+        assert "priority -350; policy accept; ip saddr @pods accept" in listed("chain", "early")
+        assert "192.0.2.1" in listed("set", "clients")
+
+
 async def test_repairs_back_off_when_another_process_keeps_undoing_them(
     namespace: str, caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -116,14 +116,22 @@ class Nftables:
 
 def script(changes: Sequence[Change], desired: DesiredStore) -> str:
     """Return the nft script for the changes, ordered so that each line is valid."""
-    if any(_redefines(change) for change in changes):
+    redefined = [change for change in changes if isinstance(change, Update) and _redefines(change)]
+    if not redefined:
+        return "\n".join(_lines(changes))
+    if not all(change.before.get("hook") for change in redefined):  # Rules may refer to it.
         return "\n".join([f"add table inet {TABLE}", f"delete table inet {TABLE}", *_lines(_all_changes(desired))])
-    return "\n".join(_lines(changes))
+    # Nothing refers to a base chain, so the other objects can stay, with their counters and their clients' affinity.
+    names = [change.key for change in redefined]
+    deletions = [f"{verb} chain inet {TABLE} {name}" for name in names for verb in ("flush", "delete")]
+    successors = (change for change in _all_changes(desired) if change.table == NFT_CHAIN and change.key in names)
+    others = (change for change in changes if change not in redefined)
+    return "\n".join([*deletions, *_lines([*successors, *others])])
 
 
-def _redefines(change: Change) -> bool:
-    """Return whether a change needs an object to be recreated. The whole table is then replaced atomically."""
-    return isinstance(change, Update) and bool({"definition", "hook"} & change.columns.keys())
+def _redefines(change: Update) -> bool:
+    """Return whether a change needs an object to be recreated."""
+    return bool({"definition", "hook"} & change.columns.keys())
 
 
 def _all_changes(desired: DesiredStore) -> Iterator[Change]:
