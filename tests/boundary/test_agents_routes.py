@@ -9,7 +9,7 @@ from ovnbridge.model.tenant_objects import vpc_name
 from ovnbridge.node.compile.access import aliases, links, marks, records
 from ovnbridge.node.plan import Encapsulation
 from tests.boundary.neighbours import NODES, agent, cluster_ips, neighbours, pod, rules_of, service, start
-from tests.support.cluster import settled
+from tests.support.cluster import settled, subnet, typed, vpc
 from tests.support.scenarios import cluster_access
 
 KEEPS_SOURCE = f"ct mark set ct mark | {marks.KEEPS_SOURCE:#x}"
@@ -59,8 +59,8 @@ def test_only_a_links_name_leads_to_its_vpc():
 def test_a_link_has_the_pods_mtu_and_families():
     dual_stack = agent(neighbours(), "n-1"), vpc_name("blog/main"), True
     ipv4 = cluster_access.agent(settled(*cluster_access.TWINS), "n-2"), "red", None
-    for engine, vpc, link_local in (dual_stack, ipv4):
-        name = links.way_into(Reader(engine), vpc).interface
+    for engine, tenant, link_local in (dual_stack, ipv4):
+        name = links.way_into(Reader(engine), tenant).interface
         assert links.way_into(Reader(engine), "absent") is None
         assert engine.desired.row("Link", name).columns.get("link_local") == link_local
         assert engine.desired.row("Interface", name).columns["mtu_request"] is None
@@ -96,3 +96,16 @@ def test_a_client_keeps_its_address_only_where_the_replies_return():
         assert "\nfib saddr type local" in there
     host_ports = [key for _, key in serving.desired.row_keys() if str(key).startswith("host-port.")]
     assert [len(rules_of(serving, name)) for name in host_ports] == [1, 1]
+
+
+def test_a_change_of_its_node_costs_an_agent_the_same_among_few_and_many_subnets():
+    costs = set()
+    for count in (1, 9):
+        subnets = (subnet(f"s{number}", vpc="own", cidrBlock=f"10.70.{number}.0/24") for number in range(count))
+        cluster = neighbours(vpc("own"), *subnets)
+        engine = agent(cluster, "n-1")
+        before = engine.evaluations
+        engine.world.put("Node", "n-1", typed("Node", cluster_access.annotated(cluster.get("Node", "n-1"), note="new")))
+        engine.settle()
+        costs.add(engine.evaluations - before)
+    assert len(costs) == 1
