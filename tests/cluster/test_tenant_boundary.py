@@ -206,6 +206,18 @@ async def test_a_published_address_leads_to_no_node_port(lab):
     assert await open_among(lab, [("snat/snat", BALANCER, port) for port in ports]) == []
 
 
+async def test_a_shared_cluster_ip_leads_to_no_node_port(lab):
+    """With IPVS, each cluster IP is local on every node."""
+    host, _ = cluster_ips(NUMBERS["kube-system"])
+    port = 30000 + NUMBERS["other"]
+    await all_answer(lab, [("link/link", host), ("outside", NODE1[0], port)])
+    await lab.node_exec("node1", "ip", "address", "add", f"{host}/32", "dev", "lo")
+    try:
+        assert await open_among(lab, [("link/link", host, port)]) == []
+    finally:
+        await lab.node_exec("node1", "ip", "address", "delete", f"{host}/32", "dev", "lo")
+
+
 async def test_a_grant_opens_its_addresses_to_its_vpc_but_not_ovn(lab):
     target = ("vpc", vpc_name("floating/main"))
     await lab.kubectl("annotate", *target, f"ovnbridge.io/open-cidrs={','.join(NODE2)}")

@@ -55,9 +55,18 @@ def maps(prefix: str) -> Iterator[Item]:
 def lookups(prefix: str) -> Iterator[str]:
     """Yield the rules that lead a new connection to the chain of its Service port."""
     for number in (4, 6):
-        word = keyword(number)
-        yield f"{word} daddr . {PORT} vmap @{prefix}services{number}"
-        yield f"meta nfproto ipv{number} {_to_this_node(number)} {PORT} vmap @{prefix}node-ports{number}"
+        yield address_lookup(prefix, number)
+        yield node_port_lookup(prefix, number)
+
+
+def address_lookup(prefix: str, version: int) -> str:
+    """Return the rule for a connection to an address of a Service."""
+    return f"{keyword(version)} daddr . {PORT} vmap @{prefix}services{version}"
+
+
+def node_port_lookup(prefix: str, version: int) -> str:
+    """Return the rule for a connection to a node port."""
+    return f"meta nfproto ipv{version} {_to_this_node(version)} {PORT} vmap @{prefix}node-ports{version}"
 
 
 def _to_this_node(number: int) -> str:

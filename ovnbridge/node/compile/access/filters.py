@@ -189,7 +189,7 @@ def _from_vpc(family: Family) -> Iterator[str]:
     yield f"{family.dialled} {SERVICE_CIDRS.of(family)} goto access-vpc-to-service"
     yield "ct state != new accept"
     # The VPC's own Services: node ports, health checks and outer addresses.
-    yield f"{family.daddr} {NODES.of(family)} ct zone . {PORT} @{marks.OWN_NODE_PORTS} accept"
+    yield f"{_is_own_node_port(family)} accept"
     yield f"{family.daddr} {THIS_NODE.of(family)} ct zone . {PORT} @{marks.OWN_LOCAL_PORTS} accept"
     yield f"{_is_health_check(family)} accept"
     yield f"ct zone . {family.daddr} {marks.OWN.of(family)} accept"
@@ -201,6 +201,10 @@ def _from_vpc(family: Family) -> Iterator[str]:
     yield f'{family.daddr} {CLOSED.of(family)} counter drop comment "the cluster is closed to VPCs"'
     # Broadcast, multicast, and an address that the node has only just got.
     yield "fib daddr type != unicast drop"
+
+
+def _is_own_node_port(family: Family) -> str:
+    return f"{family.daddr} {NODES.of(family)} ct zone . {PORT} @{marks.OWN_NODE_PORTS}"
 
 
 def _vpc_to_service(family: Family) -> Iterator[str]:
@@ -254,8 +258,8 @@ def _incoming_dnat(joins: _Joins, family: Family) -> Iterator[str]:
     yield f"{_OF_PLATFORM} {family.daddr} . {PORT} vmap {marks.ALIASES.of(family)}"
     yield f"{_TO_ENDPOINT} {family.daddr} . {PORT} vmap {marks.ENDPOINTS_IN_VPCS.of(family)}"
     yield f"{CLIENT_IN_VPC} {family.daddr} . {PORT} vmap {marks.DNS_CACHES.of(family)}"
-    # The pod's own node serves a node port on any node, so that no other node has to trust its address.
-    yield f"{CLIENT_IN_VPC} {family.daddr} {NODES.of(family)} {PORT} vmap {sets.NODE_PORTS.of(family)}"
+    # The pod's own node serves its VPC's node port on any node, so that no other node has to trust its address.
+    yield f"{_is_own_node_port(family)} {PORT} vmap {sets.NODE_PORTS.of(family)}"
     yield from _into_vpcs(family)
 
 
@@ -267,7 +271,11 @@ def _own_dnat(family: Family) -> Iterator[str]:
 
 def _into_vpcs(family: Family) -> Iterator[str]:
     yield f"{_OF_PLATFORM} {family.daddr} vmap {marks.PLATFORM_PODS.of(family)}"
-    yield from service_chains.lookups(marks.MAPS)
+    yield service_chains.address_lookup(marks.MAPS, family.version)
+    # Another port at a Service's address. IPVS makes those local on every node, but they have no node ports.
+    for of_services in (SERVICE_CIDRS, marks.OUTER_ADDRESSES):
+        yield f"{family.daddr} {of_services.of(family)} {family.daddr} != {THIS_NODE.of(family)} return"
+    yield service_chains.node_port_lookup(marks.MAPS, family.version)
     # A host port. Being local is not enough: so is a LoadBalancer's address, and with IPVS each cluster IP.
     to_this_node = f"{family.daddr} {THIS_NODE.of(family)}"
     yield f"{to_this_node} {family.daddr} . {PORT} vmap {marks.ADDRESSED_HOST_PORTS.of(family)}"

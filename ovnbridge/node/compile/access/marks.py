@@ -89,6 +89,8 @@ OWN_LOCAL_PORTS: Final = "access-own-local-ports"
 """A zone, and a node port of its VPC with `externalTrafficPolicy: Local`."""
 OWN_HEALTH_PORTS: Final = "access-own-health-ports"
 """A zone, and the `healthCheckNodePort` of a Service in its VPC. A process of the node answers there."""
+OUTER_ADDRESSES: Final = PerFamily("access-outer-addresses")
+"""The LoadBalancer addresses and `externalIPs` of all Services."""
 BALANCERS: Final = PerFamily("access-balancers")
 """The addresses and ports of LoadBalancers, which a subnet with `natOutgoing` reaches as any outside client does."""
 OUT_OF_RANGE: Final = PerFamily("access-out-of-range")

@@ -45,6 +45,7 @@ def service(reader: Reader, key: str) -> Iterator[Item]:
     found = granted_service(reader, key)
     if found is None or found.metadata.label(OTHER_PROXY):
         return
+    yield from (member(marks.OUTER_ADDRESSES.holding(host), element(host)) for host in outer_addresses(found))
     yield from _balancer_ports(reader, found)
     vpc = access_vpc(reader, found)
     if not vpc:

@@ -82,7 +82,7 @@ def filled_by_others() -> Iterator[Item]:
         for pair in (marks.PLATFORM_TARGETS, marks.PLATFORM_PODS, marks.PLATFORM_NODES):
             yield nft_map(pair.name(family), f"typeof {family.daddr} : verdict;")
         yield nft_map(marks.HOST_PORTS.name(family), f"typeof {PORT} : verdict;")
-        for pair in (marks.SHARED, marks.TO_HOSTS, marks.OPEN, marks.CLUSTER_IPS):
+        for pair in (marks.SHARED, marks.TO_HOSTS, marks.OPEN, marks.CLUSTER_IPS, marks.OUTER_ADDRESSES):
             yield nft_set(pair.name(family), f"typeof {family.daddr};")
         for pair in (marks.BALANCERS, marks.OUT_OF_RANGE):
             yield nft_set(pair.name(family), f"typeof {family.daddr} . {PORT};")
