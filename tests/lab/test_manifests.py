@@ -9,6 +9,7 @@ import pytest
 import pytest_asyncio
 from ovnbridge_lab import Lab
 from ovnbridge_lab.kubernetes import ALL, find_binaries
+from ovnbridge_lab.processes import SLOWDOWN
 from ovnbridge_lab.show import run_manifests
 
 from ovnbridge.model.resource import DEPLOYMENT, ENDPOINT_SLICE, NODE, POD
@@ -48,7 +49,7 @@ async def test_online_boutique_becomes_available_and_what_is_missing_is_reported
         "0 of 180 without answer",
         "container server: its gRPC readinessProbe is only a TCP connection",
         "a server that names the pod answers on TCP 8080",
-        "init container frontend-check: its program does not complete within 15 s; it counts as done",
+        f"init container frontend-check: its program does not complete within {15 * SLOWDOWN:g} s; it counts as done",
         "volumes are not mounted: redis-data",
         "no load balancer outside the cluster gives this Service an address (frontend-external)",
     ):

@@ -24,11 +24,12 @@ from ovnbridge_lab.kubelet.runs import ContainerRuns, PodContext
 from ovnbridge_lab.kubelet.status import ContainerState, PodState, as_stored, compose
 from ovnbridge_lab.kubelet.words import skipped_words, words_of
 from ovnbridge_lab.moments import now
+from ovnbridge_lab.processes import SLOWDOWN
 
 _BACK_OFF_FIRST = 0.25
 _BACK_OFF_LAST = 10.0
 _NOT_READY_PERIOD = 0.2
-_INIT_LIMIT = 15.0
+_INIT_LIMIT = 15.0 * SLOWDOWN
 _DEFAULT_GRACE = 30.0
 _SLOW = 0.5
 """Seconds without a sandbox after which the status reports that. Most pods start sooner and skip this write."""
