@@ -22,7 +22,7 @@ from tests.boundary.neighbours import (
     start,
     thing,
 )
-from tests.support.containment import Planted
+from tests.support.containment import fail
 from tests.support.scenarios.tenant_networks import ready, vpc_of
 
 CLIENTS = ("blog/web", "blog/job", "shop/web", "plain/web")
@@ -162,9 +162,6 @@ def test_a_policy_that_raises_opens_nothing_and_stops_no_clients_pod(monkeypatch
     cluster = sharing("shop")
     cluster.apply(policy("shop/one", ingress=[{"from": [BLOG]}])).run()
 
-    def fail(*_):
-        raise Planted
-
     monkeypatch.setattr(network_policy, "peers_and_ports", fail)
     cluster.apply(policy("shop/two", ingress=[{"from": [BLOG]}]), pod("plain/new")).run()
     start(cluster, "plain/new")
@@ -232,9 +229,6 @@ def test_a_service_that_is_not_shared_has_no_exemption_from_its_policy():
 
 def test_a_client_whose_check_raises_is_denied_in_both_families(monkeypatch):
     cluster = sharing("plain")
-
-    def fail(*_):
-        raise Planted
 
     monkeypatch.setattr(verdicts, "admits", fail)
     cluster.apply(policy("plain/none", ingress=[])).run()

@@ -18,6 +18,11 @@ class Planted(Exception):
     """What a test makes the product raise."""
 
 
+def fail(*_):
+    """Take the place of a function that a test wants to raise."""
+    raise Planted
+
+
 def take_unplanted(path):
     """Return and forget the exceptions that were contained since the last call."""
     file = Path(path)

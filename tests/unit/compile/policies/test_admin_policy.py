@@ -7,9 +7,9 @@ from typing import Any
 import pytest
 
 from ovnbridge.compile.options import Options
-from ovnbridge.operations.paths.reachability import End, Reach
 from tests.support.cluster import Cluster, Json, namespace, node, pod
 from tests.support.memory import MemoryDatabase, schema
+from tests.support.scenarios.two_pods import passes
 
 A = {"pods": {"namespaceSelector": {}, "podSelector": {"matchLabels": {"app": "a"}}}}
 B = {"pods": {"namespaceSelector": {}, "podSelector": {"matchLabels": {"app": "b"}}}}
@@ -31,12 +31,6 @@ def cluster(*, tiers: bool = True) -> Cluster:
         made.apply(one)
     made.apply(node("n-1", "192.168.0.1", labels={"role": "db"}), node("n-2", "192.168.0.2"), namespace("app")).run()
     return made
-
-
-def passes(made: Cluster, source: str, target: str, port: int = 80, protocol: str = "tcp") -> bool:
-    reach = Reach(made.engine)
-    ends = [reach.pod(f"app/{text}") or End(text, (text,)) for text in (source, target)]
-    return reach.verdict(*ends, protocol, port).allowed
 
 
 def condition(made: Cluster, kind: str, name: str) -> tuple[str, str, int]:

@@ -9,7 +9,7 @@ from ovnbridge.compile.policies.admin_rules import ingress_rules
 from ovnbridge.compile.policies.matches import Port, port_matches
 from ovnbridge.engine.reader import Reader
 from tests.support.cluster import typed
-from tests.support.containment import Planted
+from tests.support.containment import fail
 from tests.support.scenarios.policies import named, policy
 from tests.support.scenarios.tenant_networks import warnings
 from tests.support.scenarios.two_pods import HOSTS, OUTSIDE, acl_rows, labelled_pod, passes, two_pods, verdict
@@ -23,10 +23,6 @@ CLOSED = {"podSelector": {}, "policyTypes": ["Ingress", "Egress"]}
 
 def only(name):
     return {"podSelector": {"matchLabels": {"app": name}}}
-
-
-def fail(*_):
-    raise Planted
 
 
 def set_sizes(cluster):

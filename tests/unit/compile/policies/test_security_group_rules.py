@@ -6,7 +6,7 @@ from ovnbridge.compile.policies import security_group
 from ovnbridge.compile.policies.security_group import FEATURE, GroupOptions, deciding_rule
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.stored import StoredRow
-from tests.support.containment import Planted
+from tests.support.containment import fail
 from tests.support.scenarios.policies import named
 from tests.support.scenarios.tenant_networks import warnings
 from tests.support.scenarios.two_pods import HOSTS, OUTSIDE, acl_rows, labelled_pod, passes, two_pods, verdict
@@ -145,9 +145,6 @@ def test_a_group_whose_rows_are_anothers_gets_none_of_its_rules_and_hides_no_oth
 
 
 def test_the_members_of_a_group_that_cannot_be_compiled_stay_peers(monkeypatch):
-    def fail(*_):
-        raise Planted
-
     monkeypatch.setattr(security_group, "_status", fail)
     cluster = two_pods(member(), group(rule()))
     assert not passes(cluster, OUTSIDE[0], "b")
