@@ -157,7 +157,7 @@ class Host:
             return
         if NODE_INTERFACE not in state.links:
             return  # ovs-vswitchd will create it, and a netlink notification follows
-        self._machine.survey(state.ips, (entry.address for entry in state.addresses))
+        self._machine.observe(state)
         if state.links[NODE_INTERFACE].up and state.ips.issuperset(port.ips):
             self.port = port
             self.configured.set()

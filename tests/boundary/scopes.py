@@ -180,7 +180,7 @@ class Node:
                 "services refused access-services access-refused access-balancers access-cluster-ips access-open"
                 " vpc-services announced announced-ports unapproved-services unapproved-refused unapproved-cluster-ips"
                 " access-platform-targets access-platform-pods access-endpoints access-endpoints-in-vpcs"
-                " access-outer-addresses",
+                " access-outer-addresses local-services",
             ),
             "a node port": (
                 last in owned.node_ports,

@@ -7,6 +7,7 @@ import contextlib
 import json
 import os
 import signal
+import sys
 import tempfile
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -14,7 +15,7 @@ from typing import Any
 
 import pytest
 from ovnbridge_lab import Lab, webhook
-from ovnbridge_lab.processes import SLOWDOWN
+from ovnbridge_lab.processes import SLOWDOWN, complete
 
 from tests.support.ovsdb import NB_SCHEMA
 from tests.support.waiting import until
@@ -151,3 +152,10 @@ async def leading(cluster: Cluster) -> None:
         return bool(done.returncode == 0 and "ovnbridge_committer_queue" in done.stdout)
 
     await until(leads, timeout=60, what="the controller leads")
+
+
+async def on_node(lab: Lab, node: str, *arguments: str) -> str:
+    """Return what a command of ovnbridge prints on a node."""
+    there = (sys.executable, "-m", "ovnbridge_lab", "node", "--name", lab.name, node, "--")
+    done = await complete((*there, sys.executable, "-m", "ovnbridge", *arguments), timeout=60)
+    return done.stdout + done.stderr

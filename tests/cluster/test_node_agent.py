@@ -4,15 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import json
-import sys
 from collections.abc import AsyncIterator
 from typing import Any
 
 import pytest
 import pytest_asyncio
-from cluster_harness import grant
+from cluster_harness import grant, on_node
 from ovnbridge_lab import Lab
-from ovnbridge_lab.processes import complete
 
 from tests.support import manifests
 from tests.support.labs import chart_lab
@@ -89,13 +87,6 @@ async def test_probes_into_a_custom_vpc(lab: Lab) -> None:
     await lab.kubectl("delete", "pods", *probes, "--grace-period=1")
 
 
-async def on_node1(lab: Lab, *arguments: str) -> str:
-    """What a command of ovnbridge prints there."""
-    there = (sys.executable, "-m", "ovnbridge_lab", "node", "--name", lab.name, "node1", "--")
-    done = await complete((*there, sys.executable, "-m", "ovnbridge", *arguments), timeout=60)
-    return done.stdout + done.stderr
-
-
 async def slow_pod(lab: Lab) -> None:
     await apply(lab, manifests.pod("slow", "node1", manifests.ovn(egress_rate="10")))
     await lab.kubectl("wait", "--for=condition=Ready", "pod/slow")
@@ -104,12 +95,12 @@ async def slow_pod(lab: Lab) -> None:
 async def test_what_is_lost_while_the_agent_is_down_is_reported_and_restored(lab: Lab) -> None:
     """The agent speaks TLS, is bound to its node's address as in the chart, and has flags that add rules."""
     await slow_pod(lab)
-    assert "0 errors" in await on_node1(lab, "doctor", "--node", "node1")
+    assert "0 errors" in await on_node(lab, "node1", "doctor", "--node", "node1")
 
     await lab.component("cni-node1").stop()
     await lab.exec("slow", "tc", "qdisc", "del", "dev", "eth0", "root")
     await lab.node_exec("node1", "ip", "link", "set", "ovn0", "txqueuelen", "5")
-    output = await on_node1(lab, "doctor", "--node", "node1")
+    output = await on_node(lab, "node1", "doctor", "--node", "node1")
     assert "would update Qdisc" in output
     assert "would update Link ovn0" in output
     await lab.component("cni-node1").start()
@@ -136,16 +127,16 @@ async def test_a_pod_that_lifts_its_limit_gets_it_back(lab: Lab, edit: str) -> N
 @pytest.mark.features
 async def test_plan_and_explain_describe_a_node(lab: Lab) -> None:
     async def nothing_to_write() -> bool:
-        return (await on_node1(lab, "plan", "--node")).startswith("Node: 0 to write, ")
+        return (await on_node(lab, "node1", "plan", "--node")).startswith("Node: 0 to write, ")
 
     await until(nothing_to_write, what="an empty plan")
-    (route,) = json.loads(await on_node1(lab, "explain", "route", "10.16.0.0/16", "--node", "--output=json"))
+    (route,) = json.loads(await on_node(lab, "node1", "explain", "route", "10.16.0.0/16", "--node", "--output=json"))
     assert route["desired"]["gateway"] == route["actual"]["gateway"] == "100.64.0.1"
     assert "Subnet ovn-default" in route["because"]
-    assert "iface-id: node-node1" in await on_node1(lab, "explain", "Interface", "ovn0", "--node", "node1")
-    assert "masquerade" in await on_node1(lab, "explain", "NftChain", "translate", "--node")
-    assert "this host is node node1" in await on_node1(lab, "plan", "--node", "node2")
-    assert "tables: Bridge, " in await on_node1(lab, "explain", "Logical_Switch", "join", "--node")
+    assert "iface-id: node-node1" in await on_node(lab, "node1", "explain", "Interface", "ovn0", "--node", "node1")
+    assert "masquerade" in await on_node(lab, "node1", "explain", "NftChain", "translate", "--node")
+    assert "this host is node node1" in await on_node(lab, "node1", "plan", "--node", "node2")
+    assert "tables: Bridge, " in await on_node(lab, "node1", "explain", "Logical_Switch", "join", "--node")
 
     # Only this process may change the table: the agent's accept rule is rejected, and stays in the plan.
     table = "table inet firewalld { flags owner; chain filter_FORWARD { type filter hook forward priority 10; }; }"
@@ -155,7 +146,7 @@ async def test_plan_and_explain_describe_a_node(lab: Lab) -> None:
     owner.stdin.write(f"{table}\n".encode())
 
     async def rejected() -> bool:
-        output = await on_node1(lab, "plan", "--node")
+        output = await on_node(lab, "node1", "plan", "--node")
         return output.startswith(
             "update HostChain inet | firewalld | filter_FORWARD; wanted by forwarding\n  rejected: "
         )

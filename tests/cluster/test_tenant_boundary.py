@@ -6,12 +6,12 @@ Each tenant has the name of its exit. A destination counts as closed only after 
 from __future__ import annotations
 
 import json
-from contextlib import AsyncExitStack
+from contextlib import AsyncExitStack, asynccontextmanager
 from pathlib import Path
 
 import pytest
 import pytest_asyncio
-from cluster_harness import running, settle
+from cluster_harness import on_node, running, settle
 from tenant_lab import all_answer, external_network, numbered_service, open_among, patch, thing
 
 from ovnbridge.model.tenant_objects import subnet_name, vpc_name
@@ -35,6 +35,7 @@ PLAIN = ("10.16.1.10", "fd00:10:16::110")
 FLOATING = ("172.31.0.201", "fd00:172:31::201")
 OFFICE_HOST = "192.168.77.50"
 BALANCER = "172.30.0.222"
+IPVS_LINK = "kube-ipvs0"
 EXITS = ("link", "snat", "floating", "gateway", "nat-pod", "peered")
 NUMBERS = {"kube-system": 10, "plain": 21, "other": 22, "snat": 23, "link": 24}
 FROM_POOL = ovn(service_external_ip_from_subnet="public")
@@ -206,16 +207,50 @@ async def test_a_published_address_leads_to_no_node_port(lab):
     assert await open_among(lab, [("snat/snat", BALANCER, port) for port in ports]) == []
 
 
-async def test_a_shared_cluster_ip_leads_to_no_node_port(lab):
-    """With IPVS, each cluster IP is local on every node."""
-    host, _ = cluster_ips(NUMBERS["kube-system"])
+@asynccontextmanager
+async def local_as_with_ipvs(lab, *hosts):
+    """kube-proxy's IPVS mode makes each address of a Service local on every node."""
+    async with AsyncExitStack() as stack:
+        for node in lab.node_names:
+            if IPVS_LINK in await output(lab, node, "ip", "link"):
+                continue
+            await lab.node_exec(node, "ip", "link", "add", IPVS_LINK, "type", "bridge")
+            stack.push_async_callback(lab.node_exec, node, "ip", "link", "delete", IPVS_LINK)
+            for host in hosts:
+                await lab.node_exec(node, "ip", "address", "add", f"{host}/32", "dev", IPVS_LINK)
+        await settle(lab)
+        yield
+
+
+async def test_a_services_local_address_leads_to_no_node_port(lab):
+    hosts = (cluster_ips(NUMBERS["kube-system"])[0], BALANCER)
     port = 30000 + NUMBERS["other"]
-    await all_answer(lab, [("link/link", host), ("outside", NODE1[0], port)])
-    await lab.node_exec("node1", "ip", "address", "add", f"{host}/32", "dev", "lo")
+    targets = [(client, host) for client in ("link/link", "snat/snat") for host in hosts]
+    await all_answer(lab, [*targets, ("outside", NODE1[0], port)])
+    async with local_as_with_ipvs(lab, *hosts):
+        assert await open_among(lab, [(*target, port) for target in targets]) == []
+
+
+async def test_a_node_port_without_endpoints_rejects_nothing_at_anothers_address(lab):
+    host, _ = cluster_ips(51)
+    high = service("plain/high", number=51)
+    high["spec"]["ports"][0] |= {"port": 30050, "targetPort": 80}
+    await apply(lab, high, service("link/empty", number=50, selector={"name": "nobody"}))
+    async with local_as_with_ipvs(lab, host):
+        assert await all_answer(lab, [("node1", host, 30050)]) == ["plain"]
+
+
+async def test_doctor_derives_the_same_ranges_while_the_agent_is_down(lab):
+    await settle(lab)
+    await lab.component("cni-node2").stop()
     try:
-        assert await open_among(lab, [("link/link", host, port)]) == []
+        await lab.node_exec("node2", "nft", "flush set inet ovnbridge access-nodes4")
+        report = await on_node(lab, "node2", "doctor", "--node", "node2")
     finally:
-        await lab.node_exec("node1", "ip", "address", "delete", f"{host}/32", "dev", "lo")
+        await lab.component("cni-node2").start()
+    assert "access-nodes4" in report
+    assert "access-closed" not in report
+    await all_answer(lab, [("snat/snat", NODE1[0], 30000 + NUMBERS["snat"])])
 
 
 async def test_a_grant_opens_its_addresses_to_its_vpc_but_not_ovn(lab):

@@ -58,10 +58,12 @@ INDEXES: Final = (_RECORDS.catalogue("Subnet", _record_of), Catalogue(_POD_SUBNE
 def has_pods(world: World, node: str, subnet: str) -> bool:
     """Return whether a node has a pod in a subnet. A pod's annotation counts if the record lists its namespace."""
     claiming = world.lookup(_POD_SUBNETS, f"{node} {subnet}")
+    if not claiming:
+        return False
     stored = world.get("Subnet", subnet)
     record = decoded(stored.metadata.annotation(SUBNET_RECORD), SubnetRecord) if stored is not None else None
     if record is None or record.namespaces is None:
-        return bool(claiming)
+        return True
     return any(namespace in claiming for namespace in record.namespaces)
 
 

@@ -17,6 +17,8 @@ HOST_ADDRESSES: Final = "HostAddresses"
 """The World table with a single sorted tuple: the host's addresses, without prefix lengths."""
 HOST_NETWORKS: Final = "HostNetworks"
 """The World table with a single sorted tuple: the same addresses, with their prefix lengths."""
+IPVS_ADDRESSES: Final = "IpvsAddresses"
+"""The World table with a single frozenset: the addresses of Services that kube-proxy's IPVS mode makes local."""
 
 DATAPATH: Final = "Datapath"
 """The World table with a single string: the datapath type for new bridges."""

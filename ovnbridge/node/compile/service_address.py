@@ -20,10 +20,10 @@ from ovnbridge.model.kube import Service
 from ovnbridge.model.resource import SERVICE
 from ovnbridge.model.service import ANNOUNCED_BY, balancer_addresses
 from ovnbridge.node.compile.host_port_rights import NODE_PORTS
-from ovnbridge.node.compile.options import OPTIONS, host_addresses, options
+from ovnbridge.node.compile.options import IPVS_ADDRESSES, OPTIONS, host_addresses, options
 from ovnbridge.node.compile.outgoing import other_nodes
 from ovnbridge.node.compile.rows import PORT, chain, element, local_address, member, nft_set
-from ovnbridge.node.compile.service_chains import PROTOCOLS
+from ovnbridge.node.compile.service_chains import LOCAL_SERVICES, PROTOCOLS
 from ovnbridge.node.compile.subnets import FAMILIES
 
 _AFTER_IPVS: Final = "filter input 110"
@@ -34,6 +34,7 @@ def _rules(reader: Reader, _: str) -> Iterator[Item]:
     rules = []
     node_ports = ["ct state != new return", "meta l4proto != { tcp, udp, sctp } return"]
     for ending, word in FAMILIES:
+        yield nft_set(f"{LOCAL_SERVICES}{ending}", f"typeof {word} daddr;")
         yield nft_set(f"announced{ending}", f"typeof {word} daddr;")
         rules.append(f"{word} daddr @announced{ending} meta l4proto {{ tcp, udp, sctp }} ct state new drop")
         yield nft_set(f"announced-ports{ending}", f"typeof {word} daddr . {PORT};")
@@ -41,6 +42,11 @@ def _rules(reader: Reader, _: str) -> Iterator[Item]:
         node_ports.append(f"{word} daddr @announced{ending} th dport {NODE_PORTS[0]}-{NODE_PORTS[-1]} drop")
     yield chain("announced-node-ports", node_ports, hook="filter prerouting -150")
     yield chain("announced", rules, hook=_AFTER_IPVS)
+
+
+def _ipvs_addresses(reader: Reader, _: str) -> Iterator[Item]:
+    for address in reader.get(IPVS_ADDRESSES, "") or ():
+        yield member(LOCAL_SERVICES.holding(address), element(address))
 
 
 def _service(reader: Reader, key: str) -> Iterator[Item]:
@@ -54,6 +60,7 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
         yield local_address(address)
         if address not in host_addresses(reader):  # A pool that overlaps the nodes must not cut a node off.
             yield member(f"announced{family(address)}", element(address))
+            yield member(LOCAL_SERVICES.holding(address), element(address))
         for port in service.spec.ports or ():
             if port.port in NODE_PORTS and port.protocol in PROTOCOLS:
                 yield member(f"announced-ports{family(address)}", element(address, port.protocol.lower(), port.port))
@@ -62,6 +69,11 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
 FEATURE = Feature(
     name="service-address",
     kinds=(Kind(SERVICE, Service),),
-    units=(Unit("service-address-rules", OPTIONS, _rules), Unit("service-address", "Service", _service)),
+    units=(
+        Unit("service-address-rules", OPTIONS, _rules),
+        Unit("service-address", "Service", _service),
+        Unit("ipvs-addresses", OPTIONS, _ipvs_addresses),
+    ),
+    tables=(IPVS_ADDRESSES,),
     owns={LOCAL_ADDRESS: lambda row: True},
 )

@@ -31,6 +31,7 @@ from ovnbridge.model.service import (
 from ovnbridge.node import plan
 from ovnbridge.node.compile.access.marks import CLIENT_IN_VPC
 from ovnbridge.node.compile.endpoints import approved_slice
+from ovnbridge.node.compile.families import PerFamily
 from ovnbridge.node.compile.options import options, this_node
 from ovnbridge.node.compile.outgoing import PODS_HERE
 from ovnbridge.node.compile.rows import PORT, chain, disjoint, element, entry, member, nft_map, nft_set
@@ -40,6 +41,8 @@ MASQUERADE: Final = "meta mark set meta mark | 0x4000"
 """Marks a packet for masquerade, so that the reply returns through this node. kube-proxy uses the same mark."""
 REJECT: Final = "reject with icmpx port-unreachable"
 PROTOCOLS: Final = ("TCP", "UDP", "SCTP")
+LOCAL_SERVICES: Final = PerFamily("local-services")
+"""The addresses that are local only because a Service has them. `service_address.py` fills the set."""
 
 
 def maps(prefix: str) -> Iterator[Item]:
@@ -70,9 +73,9 @@ def node_port_lookup(prefix: str, version: int) -> str:
 
 
 def _to_this_node(number: int) -> str:
-    """Return the match for packets to this node's addresses. NodePorts are not served on loopback addresses."""
+    """Return the match for packets to this node's addresses. Loopback's and Services' have no node ports."""
     not_loopback = "ip daddr != 127.0.0.0/8" if number == 4 else "ip6 daddr != ::1"
-    return f"fib daddr type local {not_loopback}"
+    return f"fib daddr type local {not_loopback} {keyword(number)} daddr != @{LOCAL_SERVICES}{number}"
 
 
 def rejects(prefix: str) -> Iterator[str]:

@@ -52,7 +52,7 @@ async def _compare(
         machine = Machine(cluster=cluster, kernel=kernel, switch=switch, options=options)
         database.tell_again()
         machine.tunnels_end(_chosen(switch))
-        machine.survey((await kernel.run(snapshot.read)).ips)
+        machine.observe(await kernel.run(snapshot.read))
         machine.engine.settle()
         return [change for change in await machine.compare() if not _only_the_agent_knows(change)]
     finally:

@@ -22,7 +22,7 @@ from ovnbridge.engine.reader import Query
 from ovnbridge.model.kernel import LINK, NFTABLES
 from ovnbridge.node.cluster import ClusterView
 from ovnbridge.node.compile.forwarding import HOST_CHAINS
-from ovnbridge.node.compile.options import HOST_ADDRESSES, HOST_NETWORKS, OPTIONS, NodeOptions
+from ovnbridge.node.compile.options import HOST_ADDRESSES, HOST_NETWORKS, IPVS_ADDRESSES, OPTIONS, NodeOptions
 from ovnbridge.node.dataplane import sysctls
 from ovnbridge.node.dataplane.announcer import Announcer
 from ovnbridge.node.dataplane.bridge_flows import BridgeFlows
@@ -46,6 +46,7 @@ from ovnbridge.observe.log import logger
 log = logger(__name__)
 
 V = TypeVar("V")
+_IPVS_LINK: Final = "kube-ipvs0"
 _SLICE: Final = 0.02
 _STEPS: Final = 16
 _POLL_SECONDS: Final = 5.0
@@ -115,6 +116,14 @@ class Machine:
 
     def _owns(self, table: str, row: ActualRow) -> bool:
         return table in NFTABLES or self._cluster.features.own(table, row)
+
+    def observe(self, state: snapshot.HostState) -> None:
+        """Store the addresses of a snapshot. Those that IPVS adds for Services do not count as the host's."""
+        networks = [entry.address for entry in state.addresses if entry.link != _IPVS_LINK]
+        addresses = {text.partition("/")[0] for text in networks}
+        if self.world.put(IPVS_ADDRESSES, "", state.ips - addresses):
+            self._wake.set()
+        self.survey(addresses, networks)
 
     def survey(self, addresses: Iterable[str], networks: Iterable[str] = ()) -> None:
         """Store the host's addresses, and resync links and routes, which may also have changed."""

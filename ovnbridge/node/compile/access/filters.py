@@ -272,7 +272,7 @@ def _own_dnat(family: Family) -> Iterator[str]:
 def _into_vpcs(family: Family) -> Iterator[str]:
     yield f"{_OF_PLATFORM} {family.daddr} vmap {marks.PLATFORM_PODS.of(family)}"
     yield service_chains.address_lookup(marks.MAPS, family.version)
-    # Another port at a Service's address. IPVS makes those local on every node, but they have no node ports.
+    # Another port at a Service's address. It is no node port, whichever program has made the address local.
     for of_services in (SERVICE_CIDRS, marks.OUTER_ADDRESSES):
         yield f"{family.daddr} {of_services.of(family)} {family.daddr} != {THIS_NODE.of(family)} return"
     yield service_chains.node_port_lookup(marks.MAPS, family.version)
