@@ -132,13 +132,20 @@ import select, socket, sys
 made = failed = 0
 while not select.select([sys.stdin], [], [], 0.01)[0]:
     try:
-        socket.create_connection((sys.argv[1], int(sys.argv[2])), timeout=0.9).close()
+        with socket.create_connection((sys.argv[1], int(sys.argv[2])), timeout=0.9) as client:
+            client.settimeout(20)
+            client.shutdown(socket.SHUT_WR)
+            while client.recv(4096):
+                pass
         made += 1
     except OSError:
         failed += 1
 print(made, failed)
 """
-"""Opens connections until stdin closes. The timeout is shorter than TCP's first retransmission."""
+"""Opens connections until stdin closes. The timeout is shorter than TCP's first retransmission.
+
+Each connection waits until the server has closed it. A server with a full accept queue would drop the next SYN.
+"""
 
 
 @pytest.mark.features
