@@ -57,6 +57,12 @@ async def running(lab: Lab, machine: str, *command: str) -> AsyncIterator[None]:
         assert ended is None, reported
 
 
+_WRITTEN = (
+    *(f"/api/v1/{plural}" for plural in ("nodes", "namespaces", "pods", "events")),
+    *(f"/apis/kubeovn.io/v1/{plural}" for plural in ("vpcs", "subnets", "ips")),
+)
+
+
 class Cluster:
     """A lab with the questions that several tests ask."""
 
@@ -86,21 +92,20 @@ class Cluster:
 
         async def still() -> bool:
             before = (self.transactions(), await self.versions())
-            await asyncio.sleep(1.5)
+            await asyncio.sleep(1.5 * SLOWDOWN)
             return before == (self.transactions(), await self.versions())
 
-        await until(still, timeout=60 * SLOWDOWN, what="nothing being written")
+        await until(still, timeout=60, what="nothing being written")
 
     async def versions(self) -> dict[str, str]:
         """Return the resourceVersion of every object that the product writes. Equal versions mean no writes."""
-        kinds = "nodes,namespaces,pods,events,vpcs,subnets,ips"
-        found = (await self.get(kinds, "--all-namespaces"))["items"]
-        return {
-            f"{o['kind']} {o['metadata'].get('namespace', '')}/{o['metadata']['name']}": o["metadata"][
-                "resourceVersion"
-            ]
-            for o in found
-        }
+        client = await self.lab.client()
+        versions = {}
+        for path in _WRITTEN:
+            for found in (await client.request("GET", path))["items"]:
+                meta = found["metadata"]
+                versions[f"{path} {meta.get('namespace', '')}/{meta['name']}"] = meta["resourceVersion"]
+        return versions
 
     async def writes(self) -> dict[tuple[str, str], int]:
         """Write requests to the Kubernetes API since the last reset, without leases; only the embedded one counts."""

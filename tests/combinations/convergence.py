@@ -12,6 +12,7 @@ from pathlib import Path
 
 from ovnbridge_lab.cluster import API_PORT
 from ovnbridge_lab.errors import LabError
+from ovnbridge_lab.processes import SLOWDOWN
 
 from ovnbridge.model import resource as kinds
 from tests.combinations.addresses import NODES
@@ -21,7 +22,7 @@ from tests.combinations.manifests import manifests_of
 from tests.combinations.model import Attachment, LostUplink, Service
 from tests.combinations.violations import CannotContinue, Symptom, Violation
 
-SECONDS = 90
+SECONDS = 90 * SLOWDOWN
 _WITH_READY_CONDITION = (kinds.POD, kinds.SUBNET, kinds.VPC_EGRESS_GATEWAY)
 _WITH_READY_FIELD = (
     *(kinds.OVN_EIP, kinds.OVN_FIP, kinds.OVN_SNAT_RULE, kinds.OVN_DNAT_RULE, kinds.VPC_NAT_GATEWAY),

@@ -8,13 +8,14 @@ import json
 import re
 
 from ovnbridge_lab.client import ApiError
+from ovnbridge_lab.processes import SLOWDOWN
 
 from ovnbridge.model import resource as kinds
 from tests.combinations import convergence
 from tests.combinations.violations import Symptom, Violation
 from tests.support.waiting import until
 
-_WEBHOOK_SECONDS = 10
+_WEBHOOK_SECONDS = 10 * SLOWDOWN
 """The webhook may reject a valid object until it has seen what that needs."""
 _DOUBTFUL_POD_SECONDS = 6
 """How long a pod that need not start gets to start, or to be refused."""

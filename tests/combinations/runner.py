@@ -11,6 +11,7 @@ import time
 from dataclasses import dataclass
 
 from ovnbridge_lab.errors import LabError
+from ovnbridge_lab.processes import SLOWDOWN
 
 from ovnbridge.compile.options import LARGE
 from tests.combinations import capture, convergence, faults, truth
@@ -24,7 +25,7 @@ from tests.combinations.testbed import Testbed
 from tests.combinations.traffic import StepTraffic
 from tests.combinations.violations import CannotContinue, Symptom, Violation
 
-RECOVERY_SECONDS = 40
+RECOVERY_SECONDS = 40 * SLOWDOWN
 """The bound within which allowed traffic must flow, after the cluster has converged."""
 _REPEAT_SECONDS = 2
 """The bound for a failure that is already reported, or expected."""

@@ -6,8 +6,6 @@ import asyncio
 import contextlib
 import os
 
-from ovnbridge_lab.processes import SLOWDOWN
-
 from tests.support.waiting import until
 
 ROUTER = """
@@ -36,7 +34,7 @@ async def bgp_router(lab):
             files = ("-f", f"{directory}/{name}.conf", "-i", f"{directory}/{name}.pid", "-z", f"{directory}/zserv.api")
             command = (*prefix, f"/usr/lib/frr/{name}", *files, "-P", "0", "--vty_socket", str(directory))
             children.append(await asyncio.create_subprocess_exec(*command, start_new_session=True))
-            await until((directory / f"{name}.vty").exists, timeout=60 * SLOWDOWN)
+            await until((directory / f"{name}.vty").exists, timeout=60)
         yield
     finally:
         for child in children:

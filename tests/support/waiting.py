@@ -17,8 +17,9 @@ _PAUSE_SECONDS = 0.01 if SLOWDOWN == 1 else 0.3 * SLOWDOWN
 async def until(condition: Callable[[], Any], what: str = "", timeout: float = 20.0) -> Any:
     """Poll a condition, which may be a coroutine function, and return its first true result.
 
-    Raises TimeoutError, with `what` in its message, after `timeout` seconds.
+    Raises TimeoutError, with `what` in its message, after `timeout` seconds. A guest's slowdown multiplies them.
     """
+    timeout *= SLOWDOWN
     loop = asyncio.get_running_loop()
     end = loop.time() + timeout
     while True:
