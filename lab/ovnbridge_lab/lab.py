@@ -38,7 +38,6 @@ if TYPE_CHECKING:
 _KUBECTL_TIMEOUT = 120.0
 _PULL_TIMEOUT = 600.0
 _CLIENT_TIMEOUT = f"{20 * SLOWDOWN:.0f}"
-_COMMAND_TIMEOUT = 10 * SLOWDOWN
 _POLL = 0.05
 
 
@@ -265,8 +264,9 @@ class Lab:
         found: list[Object] = answer.get("items") or []
         return found
 
-    async def wait_pods(self, namespace: str | None = None, timeout: float = 60 * SLOWDOWN) -> list[Object]:
+    async def wait_pods(self, namespace: str | None = None, timeout: float = 60) -> list[Object]:
         """Wait until there is a pod, and every pod that is not terminating is Ready or has succeeded."""
+        timeout *= SLOWDOWN
         deadline = time.monotonic() + timeout
         while True:
             polled = time.monotonic()
@@ -318,7 +318,7 @@ class Lab:
         *command: str,
         namespace: str = "default",
         check: bool = True,
-        timeout: float = _COMMAND_TIMEOUT,
+        timeout: float = 10,
         input: str | None = None,
     ) -> Completed:
         """Run one of this host's programs in a pod's network namespace."""
@@ -346,17 +346,15 @@ class Lab:
         await asyncio.gather(*(pull(node, name) for node in self.node_names for name in names))
         return names
 
-    async def node_exec(
-        self, node: str, *command: str, check: bool = True, timeout: float = _COMMAND_TIMEOUT
-    ) -> Completed:
+    async def node_exec(self, node: str, *command: str, check: bool = True, timeout: float = 10) -> Completed:
         """Run a command on a node."""
         return await self._run((*await self.remote.in_machine(node), *command), check, timeout, None)
 
-    async def central_exec(self, *command: str, check: bool = True, timeout: float = _COMMAND_TIMEOUT) -> Completed:
+    async def central_exec(self, *command: str, check: bool = True, timeout: float = 10) -> Completed:
         """Run a command on the central machine."""
         return await self.node_exec("central", *command, check=check, timeout=timeout)
 
-    async def outside_exec(self, *command: str, check: bool = True, timeout: float = _COMMAND_TIMEOUT) -> Completed:
+    async def outside_exec(self, *command: str, check: bool = True, timeout: float = 10) -> Completed:
         """Run a command on the external host, whose addresses are `options.outside_addresses`."""
         return await self.node_exec("outside", *command, check=check, timeout=timeout)
 

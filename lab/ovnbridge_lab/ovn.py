@@ -7,6 +7,7 @@ newer OVN. Mounts under that root are visible only in the lab's mount namespace.
 from __future__ import annotations
 
 import asyncio
+import json
 import shutil
 import subprocess
 import sys
@@ -31,6 +32,8 @@ _DATABASES = {
 _PROGRAMS = ("ovsdb-tool", "ovsdb-server", "ovs-vswitchd", "ovs-vsctl", "ovn-northd", "ovn-controller", "ovn-nbctl")
 _QUIET = "-vconsole:off"
 _START_TIMEOUT = 30.0 * SLOWDOWN
+_PROBE_MILLISECONDS = 3_600_000
+"""The inactivity probe of the chart's database servers."""
 
 
 def check_programs(ovs_root: str) -> None:
@@ -91,6 +94,9 @@ class Daemons:
         """Start the databases and northd. Returns when both databases respond and NB_Global exists."""
         directory = self._paths.central
         environment = self.environment(directory)
+        for index in range(self._count):
+            for kind in _DATABASES:
+                await self._create_listener(kind, index)
         servers = [
             self._database(holder, environment, kind, index) for index in range(self._count) for kind in _DATABASES
         ]
@@ -132,6 +138,23 @@ class Daemons:
             return f"unix:{self.socket(kind)}"
         return self._options.remotes(_DATABASES[kind][2])
 
+    def _listener_file(self, kind: str, index: int) -> str:
+        return f"{self._paths.central}/run/{file_stem(kind, index)}.listener"
+
+    async def _create_listener(self, kind: str, index: int) -> None:
+        """Store a server's TCP listener. One on the command line would disconnect a client that is busy for 10 s."""
+        host = self._options.central_addresses[index] if self._count > 1 else "0.0.0.0"
+        _, _, port = _DATABASES[kind]
+        connection = {"target": f"ptcp:{port}:{host}", "inactivity_probe": _PROBE_MILLISECONDS}
+        transaction = [
+            "Local_Config",
+            {"op": "insert", "table": "Connection", "uuid-name": "listener", "row": connection},
+            {"op": "insert", "table": "Config", "row": {"connections": ["named-uuid", "listener"]}},
+        ]
+        file = self._listener_file(kind, index)
+        await run(*self._chroot, "ovsdb-tool", "create", file, "/usr/share/openvswitch/local-config.ovsschema")
+        await run(*self._chroot, "ovsdb-tool", "transact", file, json.dumps(transaction))
+
     def _database(
         self, holder: Holder, environment: Mapping[str, str], kind: str, index: int
     ) -> tuple[Component, Path, tuple[str, ...]]:
@@ -160,9 +183,10 @@ class Daemons:
                 f"--log-file={self._paths.log(name)}",
                 _QUIET,
                 f"--remote=punix:{self.socket(kind, index)}",
-                f"--remote=ptcp:{port}:{addresses[index] if self._count > 1 else '0.0.0.0'}",
+                "--remote=db:Local_Config,Config,connections",
                 f"--remote=db:{database},{'NB_Global' if kind == 'nb' else 'SB_Global'},connections",
                 str(file),
+                self._listener_file(kind, index),
             ),
             log=self._paths.log(name),
             environment=environment,
