@@ -7,13 +7,15 @@ import contextlib
 import signal
 import uuid
 
+from ovnbridge_lab.processes import SLOWDOWN
+
 from ovnbridge.model.resource import POD, SUBNET
 from tests.combinations.forwarding import Hop
 from tests.combinations.model import GATEWAY_NAMESPACE, NatGateway
 from tests.combinations.steps import FaultKind
 from tests.support.waiting import until
 
-_OUTAGE_SECONDS = 4
+_OUTAGE_SECONDS = 4 * SLOWDOWN
 """Longer than three BFD intervals, so that every peer notices."""
 _TRANSLATED_BY_OVN = {Hop.OVN_SNAT, Hop.OVN_FIP, Hop.OVN_DNAT}
 _GATEWAY_PODS = {Hop.NAT_GATEWAY, Hop.EGRESS_GATEWAY}

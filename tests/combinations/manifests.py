@@ -5,6 +5,8 @@ from __future__ import annotations
 import json
 from typing import NamedTuple
 
+from ovnbridge_lab.processes import SLOWDOWN
+
 from ovnbridge.model import resource as kinds
 from ovnbridge.model.resource import Resource
 from tests.combinations import addresses
@@ -36,7 +38,7 @@ from tests.combinations.model import (
 
 LOAD_BALANCER_POOL = "public"
 _UPLINK_PROVIDER = f"uplink.{GATEWAY_NAMESPACE}"
-_HEARTBEATS = {"enabled": True, "minRX": 1000, "minTX": 1000, "multiplier": 3}
+_HEARTBEATS = {"enabled": True, "minRX": round(1000 * SLOWDOWN), "minTX": round(1000 * SLOWDOWN), "multiplier": 3}
 
 
 class Key(NamedTuple):

@@ -9,10 +9,12 @@ from __future__ import annotations
 import asyncio
 from typing import NamedTuple
 
+from ovnbridge_lab.processes import SLOWDOWN
+
 from tests.combinations.expectations import Probe
 
-_SECONDS = 0.6
-_MAX_SECONDS = 5
+_SECONDS = 0.6 * SLOWDOWN
+_MAX_SECONDS = 5 * SLOWDOWN
 """Each round waits longer for a reply, up to this. On a loaded host, a round's packets queue for over a second."""
 _ROUNDS = 3
 """On a loaded host, one round can outlast a short deadline."""

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from ovnbridge_lab import Network, webhook
 from ovnbridge_lab.kubevirt import objects as kubevirt
-from ovnbridge_lab.processes import run
+from ovnbridge_lab.processes import SLOWDOWN, run
 
 from ovnbridge.compile.options import LARGE
 from ovnbridge.model import resource as kinds
@@ -21,7 +21,7 @@ from tests.support.waiting import until
 
 ROOT = Path(__file__).resolve().parents[2]
 # With the default intervals, a loaded host causes fail-overs that no step asked for.
-_SLOW_BFD = ("--gateway-failover-interval=1000", "--bfd-min-rx=1000", "--bfd-min-tx=1000")
+_SLOW_BFD = [f"--{name}={1000 * SLOWDOWN:.0f}" for name in ("gateway-failover-interval", "bfd-min-rx", "bfd-min-tx")]
 # Address conflict detection delays each underlay pod by about 6 s.
 _FAST_START = ("--enable-arp-detect-ip-conflict=false",)
 _CLUSTER_POLICIES = (kinds.ADMIN_NETWORK_POLICY, kinds.BASELINE_ADMIN_NETWORK_POLICY, kinds.CLUSTER_NETWORK_POLICY)
