@@ -17,6 +17,7 @@ import pytest
 from ovnbridge_lab import Lab, webhook
 from ovnbridge_lab.processes import SLOWDOWN, complete
 
+from ovnbridge.model.resource import EVENT, IP, NAMESPACE, NODE, POD, SUBNET, VPC
 from tests.support.ovsdb import NB_SCHEMA
 from tests.support.waiting import until
 
@@ -57,12 +58,6 @@ async def running(lab: Lab, machine: str, *command: str) -> AsyncIterator[None]:
         assert ended is None, reported
 
 
-_WRITTEN = (
-    *(f"/api/v1/{plural}" for plural in ("nodes", "namespaces", "pods", "events")),
-    *(f"/apis/kubeovn.io/v1/{plural}" for plural in ("vpcs", "subnets", "ips")),
-)
-
-
 class Cluster:
     """A lab with the questions that several tests ask."""
 
@@ -99,12 +94,11 @@ class Cluster:
 
     async def versions(self) -> dict[str, str]:
         """Return the resourceVersion of every object that the product writes. Equal versions mean no writes."""
-        client = await self.lab.client()
         versions = {}
-        for path in _WRITTEN:
-            for found in (await client.request("GET", path))["items"]:
+        for resource in (NODE, NAMESPACE, POD, EVENT, VPC, SUBNET, IP):
+            for found in await self.lab.items(resource):
                 meta = found["metadata"]
-                versions[f"{path} {meta.get('namespace', '')}/{meta['name']}"] = meta["resourceVersion"]
+                versions[f"{resource.kind} {meta.get('namespace', '')}/{meta['name']}"] = meta["resourceVersion"]
         return versions
 
     async def writes(self) -> dict[tuple[str, str], int]:
