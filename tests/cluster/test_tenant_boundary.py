@@ -207,6 +207,18 @@ async def test_a_published_address_leads_to_no_node_port(lab):
     assert await open_among(lab, [("snat/snat", BALANCER, port) for port in ports]) == []
 
 
+async def test_a_shared_cluster_ip_leads_to_no_node_port(lab):
+    """A program other than kube-proxy has made the address local."""
+    host, _ = cluster_ips(NUMBERS["kube-system"])
+    port = 30000 + NUMBERS["other"]
+    await all_answer(lab, [("link/link", host), ("outside", NODE1[0], port)])
+    await lab.node_exec("node1", "ip", "address", "add", f"{host}/32", "dev", "lo")
+    try:
+        assert await open_among(lab, [("link/link", host, port)]) == []
+    finally:
+        await lab.node_exec("node1", "ip", "address", "delete", f"{host}/32", "dev", "lo")
+
+
 @asynccontextmanager
 async def local_as_with_ipvs(lab, *hosts):
     """kube-proxy's IPVS mode makes each address of a Service local on every node."""
