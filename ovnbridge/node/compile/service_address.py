@@ -18,12 +18,12 @@ from ovnbridge.model.address import family, shortest
 from ovnbridge.model.kernel import LOCAL_ADDRESS
 from ovnbridge.model.kube import Service
 from ovnbridge.model.resource import SERVICE
-from ovnbridge.model.service import ANNOUNCED_BY, balancer_addresses
+from ovnbridge.model.service import ANNOUNCED_BY, balancer_addresses, cluster_addresses
 from ovnbridge.node.compile.host_port_rights import NODE_PORTS
 from ovnbridge.node.compile.options import IPVS_ADDRESSES, OPTIONS, host_addresses, options
 from ovnbridge.node.compile.outgoing import other_nodes
 from ovnbridge.node.compile.rows import PORT, chain, element, local_address, member, nft_set
-from ovnbridge.node.compile.service_chains import LOCAL_SERVICES, PROTOCOLS
+from ovnbridge.node.compile.service_chains import LOCAL_SERVICES, PROTOCOLS, internal_ips
 from ovnbridge.node.compile.subnets import FAMILIES
 
 _AFTER_IPVS: Final = "filter input 110"
@@ -49,6 +49,16 @@ def _ipvs_addresses(reader: Reader, _: str) -> Iterator[Item]:
         yield member(LOCAL_SERVICES.holding(address), element(address))
 
 
+def _cluster_ips(reader: Reader, key: str) -> Iterator[Item]:
+    """Keep others' node ports away from a Service's port of the same number, whichever program makes its IP local."""
+    service = reader.get(Service, key)
+    if service is None or not any(port.port in NODE_PORTS for port in service.spec.ports or ()):
+        return
+    for address in map(shortest, cluster_addresses(service)):
+        if address not in reader.query(internal_ips).values():
+            yield member(LOCAL_SERVICES.holding(address), element(address))
+
+
 def _service(reader: Reader, key: str) -> Iterator[Item]:
     service = reader.get(Service, key)
     if service is None or service.metadata.annotation(ANNOUNCED_BY) != options(reader).node_name:
@@ -72,6 +82,7 @@ FEATURE = Feature(
     units=(
         Unit("service-address-rules", OPTIONS, _rules),
         Unit("service-address", "Service", _service),
+        Unit("cluster-ips-without-node-ports", "Service", _cluster_ips),
         Unit("ipvs-addresses", OPTIONS, _ipvs_addresses),
     ),
     tables=(IPVS_ADDRESSES,),

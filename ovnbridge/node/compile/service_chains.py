@@ -42,7 +42,7 @@ MASQUERADE: Final = "meta mark set meta mark | 0x4000"
 REJECT: Final = "reject with icmpx port-unreachable"
 PROTOCOLS: Final = ("TCP", "UDP", "SCTP")
 LOCAL_SERVICES: Final = PerFamily("local-services")
-"""The addresses that are local only because a Service has them. `service_address.py` fills the set."""
+"""The addresses of Services that may be local, and have no node ports. `service_address.py` fills the set."""
 
 
 def maps(prefix: str) -> Iterator[Item]:
