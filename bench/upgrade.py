@@ -22,7 +22,6 @@ from typing import Final
 
 from ovnbridge_lab import Lab
 from ovnbridge_lab.emulation import kernel_datapath
-from ovnbridge_lab.processes import SLOWDOWN
 
 import ovnbridge
 from bench import commits
@@ -34,7 +33,7 @@ _PRODUCT: Final = _WORK / "product"
 _TRAFFIC: Final = Path(__file__).with_name("upgrade_traffic.py")
 _CONTROLLER_FLAGS: Final = ("--tenancy=strict", "--port-security=true")
 """The defaults of the earlier release's chart. Its controller does not know those of today's."""
-_PATIENCE: Final = 60 * SLOWDOWN
+_PATIENCE: Final = 60
 _SERVERS: Final = ("busy", "idle-0", "idle-1", "idle-2", "idle-3")
 """The client first contacts an idle server in a measured step, so the kernel cannot have a datapath flow for it."""
 

@@ -14,7 +14,7 @@ from ovnbridge_lab.processes import SLOWDOWN
 
 from tests.support.labs import chart_lab
 from tests.support.manifests import apply, custom_resource
-from tests.support.traffic import DUAL_STACK, PATIENCE, expect, namespace, output, server
+from tests.support.traffic import DUAL_STACK, PATIENCE, SCALED_PATIENCE, expect, namespace, output, server
 from tests.support.waiting import until
 
 EVPN = "ovnbridge.io/evpn"
@@ -148,4 +148,4 @@ async def learnt_routes(lab):
 async def pings(lab, place, host, size):
     """Send one ping of `size` bytes that may not be fragmented, and return ping's output."""
     payload = size - (48 if ":" in host else 28)
-    return await output(lab, place, "sh", "-c", f"ping -n -c1 -W{PATIENCE // 10} -Mdo -s{payload} {host} 2>&1")
+    return await output(lab, place, "sh", "-c", f"ping -n -c1 -W{SCALED_PATIENCE // 10} -Mdo -s{payload} {host} 2>&1")

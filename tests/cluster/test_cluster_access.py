@@ -21,6 +21,7 @@ from tests.support.traffic import (
     ECHO_PORT,
     FAMILIES,
     PATIENCE,
+    SCALED_PATIENCE,
     SERVER,
     ask,
     expect,
@@ -31,7 +32,7 @@ from tests.support.traffic import (
 )
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(PATIENCE * 10)]
+pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(SCALED_PATIENCE * 10)]
 LONGER = pytest.mark.features
 
 NODE1 = ("172.30.0.101", "fd00:172:30::101")

@@ -11,7 +11,17 @@ import pytest_asyncio
 
 from tests.support.labs import chart_lab
 from tests.support.manifests import apply, custom_resource
-from tests.support.traffic import DUAL_STACK, PATIENCE, ask, expect, namespace, open_connection, server, wait_for_rows
+from tests.support.traffic import (
+    DUAL_STACK,
+    PATIENCE,
+    SCALED_PATIENCE,
+    ask,
+    expect,
+    namespace,
+    open_connection,
+    server,
+    wait_for_rows,
+)
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
@@ -143,7 +153,7 @@ async def test_a_denial_stops_open_connections_and_lets_replies_pass(lab, kind, 
             client, target = allowed
             for source, host in zip(addresses[client], addresses[target]):
                 await expect(lab, f"own/{client}", host, [target, source])
-            assert await all_of(round_trip(PATIENCE) for round_trip in allowed_connections) == [True, True]
+            assert await all_of(round_trip(SCALED_PATIENCE) for round_trip in allowed_connections) == [True, True]
             if direction == "ingress":  # The router builds this reply itself.
                 for gateway in ("10.44.0.1", "fd00:10:44::1"):
                     await lab.exec("guarded", "ping", "-c1", "-w10", gateway, namespace="own")
@@ -153,7 +163,7 @@ async def test_a_denial_stops_open_connections_and_lets_replies_pass(lab, kind, 
             new_connections = [ask(lab, f"own/{client}", host) for host in addresses[target]]
             open_connections = [round_trip() for round_trip in denied_connections]
             assert await all_of([*new_connections, *open_connections]) == [[], [], False, False]
-        assert await all_of(round_trip(PATIENCE) for round_trip in denied_connections) == [True, True]
+        assert await all_of(round_trip(SCALED_PATIENCE) for round_trip in denied_connections) == [True, True]
 
 
 async def all_of(awaitables):

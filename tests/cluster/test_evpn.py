@@ -41,10 +41,10 @@ from tenant_lab import open_among
 from ovnbridge.model.evpn import FIRST_OVN_TABLE
 from tests.support import commands
 from tests.support.manifests import apply, custom_resource
-from tests.support.traffic import FAMILIES, PATIENCE, ask, background, expect, output, server
+from tests.support.traffic import FAMILIES, PATIENCE, SCALED_PATIENCE, ask, background, expect, output, server
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.features, pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(PATIENCE * 10)]
+pytestmark = [pytest.mark.features, pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(SCALED_PATIENCE * 10)]
 LONGER = pytest.mark.slow
 NEIGHBOURS = ["leaf", pytest.param("reflector", marks=pytest.mark.slow)]
 HOST_NETWORKS = {"198.51.100.0/24", "2001:db8:100::/64"}
@@ -89,7 +89,7 @@ async def listening(lab, place):
 
         async def received():
             texts = []
-            async with asyncio.timeout(PATIENCE):
+            async with asyncio.timeout(SCALED_PATIENCE):
                 while "end" not in texts:
                     texts.append((await process.stdout.readline()).decode().strip())
             with contextlib.suppress(TimeoutError):
@@ -404,7 +404,7 @@ async def losing_no_ping(lab, *pairs):
         command = ("ping", "-n", f"-i{0.05 * SLOWDOWN}")
         processes = [await stack.enter_async_context(background(lab, place, *command, host)) for place, host in pairs]
         for process in processes:
-            await asyncio.wait_for(process.stdout.readuntil(b"bytes from"), PATIENCE)
+            await asyncio.wait_for(process.stdout.readuntil(b"bytes from"), SCALED_PATIENCE)
         yield
         await asyncio.sleep(0.5 * SLOWDOWN)
     deleted = re.findall(r"Deleted (\S+) dev br5000", (await monitor.stdout.read()).decode())

@@ -22,10 +22,10 @@ from tests.boundary.neighbours import cluster_ips, standard_class
 from tests.support.labs import chart_lab
 from tests.support.manifests import apply, custom_resource, pod
 from tests.support.scenarios.tenant_networks import APPS, network, tenant
-from tests.support.traffic import DUAL_STACK, PATIENCE, namespace, output
+from tests.support.traffic import DUAL_STACK, PATIENCE, SCALED_PATIENCE, namespace, output
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(PATIENCE * 20), pytest.mark.features]
+pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(SCALED_PATIENCE * 20), pytest.mark.features]
 
 SERVICES = {"plain": 31, "store": 32}
 BACKENDS = {"first": "node1", "second": "node2"}
@@ -71,7 +71,7 @@ class Sockets(AsyncExitStack):
     async def connect(self, path, host, kind=socket.SOCK_STREAM):
         """Return the client's and the server's socket."""
         client = self.enter_context(socket_in(path, host, kind))
-        await asyncio.wait_for(asyncio.get_running_loop().sock_connect(client, (host, PORT)), PATIENCE)
+        await asyncio.wait_for(asyncio.get_running_loop().sock_connect(client, (host, PORT)), SCALED_PATIENCE)
         client.send(b".")
         (server,) = await until(lambda: select.select(self.listeners[kind], [], [], 0)[0], host, PATIENCE)
         if kind == socket.SOCK_DGRAM:
@@ -84,7 +84,7 @@ class Sockets(AsyncExitStack):
 
 
 async def receive(receiver):
-    async with asyncio.timeout(PATIENCE):
+    async with asyncio.timeout(SCALED_PATIENCE):
         assert await asyncio.get_running_loop().sock_recv(receiver, 1) == b"."
 
 

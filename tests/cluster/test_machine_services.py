@@ -18,10 +18,10 @@ from tests.support import kube_proxy
 from tests.support.labs import chart_lab
 from tests.support.manifests import apply, pod
 from tests.support.scenarios.tenant_networks import APPS, network, network_class, tenant
-from tests.support.traffic import PATIENCE, namespace, output
+from tests.support.traffic import PATIENCE, SCALED_PATIENCE, namespace, output
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(PATIENCE * 10), pytest.mark.features]
+pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(SCALED_PATIENCE * 10), pytest.mark.features]
 
 EXAMPLES = Path(__file__).parents[2] / "examples"
 NETWORKD = Path("/lib/systemd/systemd-networkd")
@@ -144,7 +144,10 @@ async def test_the_ports_of_dhcp_lead_an_isolated_guest_to_no_neighbour(lab):
             await lab.kubectl("delete", "networkpolicy", "-n", "store", machine.name)
             await settle(lab)
             sender.sendto(b"allowed", (neighbour.address, 67))
-            assert await asyncio.wait_for(asyncio.get_running_loop().sock_recv(listener, 99), PATIENCE) == b"allowed"
+            assert (
+                await asyncio.wait_for(asyncio.get_running_loop().sock_recv(listener, 99), SCALED_PATIENCE)
+                == b"allowed"
+            )
 
 
 @pytest.mark.slow

@@ -19,6 +19,7 @@ from tests.support.scenarios.tenant_networks import network, tenant
 from tests.support.traffic import (
     DUAL_STACK,
     PATIENCE,
+    SCALED_PATIENCE,
     ask,
     background,
     expect,
@@ -29,7 +30,7 @@ from tests.support.traffic import (
 )
 from tests.support.waiting import until
 
-pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(PATIENCE * 10), pytest.mark.features]
+pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(SCALED_PATIENCE * 10), pytest.mark.features]
 
 TENANTS = ("none", "node", "dedicated")
 PROXIES = {"ingress/far": "node1", "ingress/near": "node2"}
@@ -183,7 +184,7 @@ import http.client, select, sys
 while not select.select([sys.stdin], [], [], 0.05)[0]:
     for host in sys.argv[1:]:
         try:
-            connection = http.client.HTTPConnection(host, timeout={PATIENCE})
+            connection = http.client.HTTPConnection(host, timeout={SCALED_PATIENCE})
             connection.request("GET", "/")
             print(connection.getresponse().read().split()[0].decode())
         except OSError as error:
@@ -214,7 +215,9 @@ async def test_an_application_rolls_into_a_network_and_out_without_a_failed_requ
     node_ports = ("172.30.0.101:30040", "172.30.0.102:30040")
     async with background(lab, "outside", "/usr/bin/python3", "-c", CLIENT, *node_ports) as client:
         await apply(lab, network("rolling/main"))
-        await lab.kubectl("wait", "--for=condition=Ready", f"--timeout={PATIENCE}s", "-n", "rolling", "tnet/main")
+        await lab.kubectl(
+            "wait", "--for=condition=Ready", f"--timeout={SCALED_PATIENCE}s", "-n", "rolling", "tnet/main"
+        )
         await add("inside", "node2")
         assert (await addresses(lab, "rolling/inside"))[0].startswith("10.128.")
         await drain("before", "inside")

@@ -22,9 +22,9 @@ from tests.support.labs import chart_lab
 from tests.support.manifests import apply, custom_resource, ovn
 from tests.support.nat_gateway_lab import install_multus
 from tests.support.scenarios.tenant_networks import APPS, network, tenant
-from tests.support.traffic import DUAL_STACK, PATIENCE, SERVER, expect, namespace, output, server
+from tests.support.traffic import DUAL_STACK, PATIENCE, SCALED_PATIENCE, SERVER, expect, namespace, output, server
 
-pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(PATIENCE * 10), pytest.mark.features]
+pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(SCALED_PATIENCE * 10), pytest.mark.features]
 
 NODE1 = ("172.30.0.101", "fd00:172:30::101")
 NODE2 = ("172.30.0.102", "fd00:172:30::102")
@@ -207,16 +207,23 @@ async def test_a_published_address_leads_to_no_node_port(lab):
     assert await open_among(lab, [("snat/snat", BALANCER, port) for port in ports]) == []
 
 
+@asynccontextmanager
+async def local_on_loopback(lab, host):
+    """A program other than kube-proxy makes the address local."""
+    await lab.node_exec("node1", "ip", "address", "add", f"{host}/32", "dev", "lo")
+    try:
+        await settle(lab)
+        yield
+    finally:
+        await lab.node_exec("node1", "ip", "address", "delete", f"{host}/32", "dev", "lo")
+
+
 async def test_a_shared_cluster_ip_leads_to_no_node_port(lab):
-    """A program other than kube-proxy has made the address local."""
     host, _ = cluster_ips(NUMBERS["kube-system"])
     port = 30000 + NUMBERS["other"]
     await all_answer(lab, [("link/link", host), ("outside", NODE1[0], port)])
-    await lab.node_exec("node1", "ip", "address", "add", f"{host}/32", "dev", "lo")
-    try:
+    async with local_on_loopback(lab, host):
         assert await open_among(lab, [("link/link", host, port)]) == []
-    finally:
-        await lab.node_exec("node1", "ip", "address", "delete", f"{host}/32", "dev", "lo")
 
 
 @asynccontextmanager
@@ -248,8 +255,9 @@ async def test_a_node_port_without_endpoints_rejects_nothing_at_anothers_address
     high = service("plain/high", number=51)
     high["spec"]["ports"][0] |= {"port": 30050, "targetPort": 80}
     await apply(lab, high, service("link/empty", number=50, selector={"name": "nobody"}))
-    async with local_as_with_ipvs(lab, host):
-        assert await all_answer(lab, [("node1", host, 30050)]) == ["plain"]
+    for made_local in (local_as_with_ipvs, local_on_loopback):
+        async with made_local(lab, host):
+            assert await all_answer(lab, [("node1", host, 30050)]) == ["plain"]
 
 
 async def test_doctor_derives_the_same_ranges_while_the_agent_is_down(lab):
@@ -372,7 +380,9 @@ async def test_an_administrators_deny_holds_against_an_import(lab):
     spec = {"tier": "Admin", "priority": 1, "subject": {"namespaces": selecting("plain")}, "ingress": [rule]}
     await apply(lab, thing("policy.networking.k8s.io/v1alpha2", "ClusterNetworkPolicy", "one", spec=spec))
     try:
-        await lab.kubectl("wait", "--for=condition=Ready", f"--timeout={PATIENCE}s", "clusternetworkpolicy", "one")
+        await lab.kubectl(
+            "wait", "--for=condition=Ready", f"--timeout={SCALED_PATIENCE}s", "clusternetworkpolicy", "one"
+        )
         await settle(lab)
         await all_answer(lab, connections(["snat"], "plain"))
         assert await open_among(lab, denied) == []

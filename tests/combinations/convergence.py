@@ -22,7 +22,8 @@ from tests.combinations.manifests import manifests_of
 from tests.combinations.model import Attachment, LostUplink, Service
 from tests.combinations.violations import CannotContinue, Symptom, Violation
 
-SECONDS = 90 * SLOWDOWN
+UNSCALED_SECONDS = 90
+SECONDS = UNSCALED_SECONDS * SLOWDOWN
 _WITH_READY_CONDITION = (kinds.POD, kinds.SUBNET, kinds.VPC_EGRESS_GATEWAY)
 _WITH_READY_FIELD = (
     *(kinds.OVN_EIP, kinds.OVN_FIP, kinds.OVN_SNAT_RULE, kinds.OVN_DNAT_RULE, kinds.VPC_NAT_GATEWAY),

@@ -90,8 +90,8 @@ async def check_tenant_pod(lab, request):
     async def is_gone():
         return not await convergence.stored_objects(lab, [key])
 
-    symptom = await until(outcome, "the tenant's pod starts or is refused", convergence.SECONDS)
+    symptom = await until(outcome, "the tenant's pod starts or is refused", convergence.UNSCALED_SECONDS)
     await client.delete(*key)
-    await until(is_gone, "the tenant's pod is deleted", convergence.SECONDS)
+    await until(is_gone, "the tenant's pod is deleted", convergence.UNSCALED_SECONDS)
     subject = f"{request.annotation}: external" if request.value == "external" else request.annotation
     return [Violation(symptom, subject, f"in the namespace {request.namespace}: {request.value}")]

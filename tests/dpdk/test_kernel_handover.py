@@ -15,6 +15,7 @@ from ovnbridge_lab.processes import SLOWDOWN
 from ovnbridge.ovn.dpdk.switch import PROGRAM
 from tests.support.labs import chart_lab
 from tests.support.manifests import apply, pod
+from tests.support.traffic import PATIENCE, SCALED_PATIENCE
 from tests.support.waiting import until
 
 pytestmark = [
@@ -24,7 +25,6 @@ pytestmark = [
     pytest.mark.skipif(not PROGRAM.exists(), reason="no DPDK: use VARIANT=dpdk tools/with-image-programs"),
     pytest.mark.skipif(SLOWDOWN == 1, reason="it reserves hugepages: use tools/emulated"),
 ]
-PATIENCE = 30 * SLOWDOWN
 HUGEPAGES = Path("/sys/kernel/mm/hugepages/hugepages-2048kB")
 SETTINGS = {"dpdk-extra": "--no-pci", "dpdk-socket-mem": "1024", "pmd-sleep-max": "10000"}
 DEVICE = "net_af_packet0,iface=eth1"
@@ -83,7 +83,7 @@ async def test_a_kernel_node_survives_a_failed_start_and_then_runs_dpdk():
             await node.start()
         await download(lab, "before", server)
         assert await datapath_of(lab, "node1") == "system"
-        await lab.node_exec("node1", "ping", "-c1", f"-w{PATIENCE:.0f}", server, timeout=2 * PATIENCE)
+        await lab.node_exec("node1", "ping", "-c1", f"-w{SCALED_PATIENCE}", server, timeout=2 * PATIENCE)
 
         node.configure(SETTINGS, device=DEVICE, address=TUNNEL_ADDRESSES["node1"])
         try:
@@ -92,7 +92,7 @@ async def test_a_kernel_node_survives_a_failed_start_and_then_runs_dpdk():
             await apply(lab, pod("after", "node1"))
             await lab.wait_pods("default", timeout=PATIENCE)
             await download(lab, "after", server)
-            await lab.node_exec("node1", "ping", "-c1", f"-w{PATIENCE:.0f}", server, timeout=2 * PATIENCE)
+            await lab.node_exec("node1", "ping", "-c1", f"-w{SCALED_PATIENCE}", server, timeout=2 * PATIENCE)
             assert await datapath_of(lab, "node1") == "netdev"
             assert await datapath_of(lab, "node2") == "system"
             assert int((HUGEPAGES / "free_hugepages").read_text()) <= 600 - 512

@@ -25,7 +25,7 @@ from tests.support.waiting import until
 pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(300 * SLOWDOWN)]
 features, slow = pytest.mark.features, pytest.mark.slow
 FIXED = ("172.31.0.20", "fd00:172:31::20")
-PATIENCE = 60 * SLOWDOWN
+PATIENCE = 60
 CLIENTS = [f"client{number}" for number in range(10, 18)]
 TCP_FLOWS = 'address_family="ipv{}",protocol="tcp",nat_type="snat"'
 PLAN = "ovnbridge.io/egress-plan"

@@ -9,6 +9,7 @@ import pytest
 from tests.kernel.kernel_harness import PATIENCE, run
 from tests.support.labs import chart_lab
 from tests.support.manifests import apply, custom_resource, pod
+from tests.support.traffic import SCALED_PATIENCE
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.kernel, pytest.mark.slow, pytest.mark.asyncio, pytest.mark.timeout(1500)]
@@ -31,7 +32,7 @@ async def parent_of(lab, name):
 
 async def reaches(lab, place, *addresses):
     for address in addresses:
-        done = await run(lab, place, "ping", "-c1", f"-w{PATIENCE:.0f}", address, timeout=2 * PATIENCE)
+        done = await run(lab, place, "ping", "-c1", f"-w{SCALED_PATIENCE}", address, timeout=2 * PATIENCE)
         assert done.returncode == 0, f"{place} does not reach {address}"
 
 

@@ -12,7 +12,7 @@ from ovnbridge_lab import Lab
 
 from tests.support.labs import chart_lab
 from tests.support.manifests import apply, custom_resource
-from tests.support.traffic import DUAL_STACK, PATIENCE, namespace, server
+from tests.support.traffic import DUAL_STACK, PATIENCE, SCALED_PATIENCE, namespace, server
 from tests.support.waiting import until
 
 OUTSIDE = ("203.0.113.10", "2001:db8:113::10")
@@ -102,7 +102,7 @@ async def apply_in_order(lab, objects):
     if others := [obj for obj in objects if obj["kind"] != "Pod"]:
         await apply(lab, *others)
     if pods:
-        await lab.kubectl("wait", "--for=condition=Ready", "subnets", "--all", f"--timeout={PATIENCE}s")
+        await lab.kubectl("wait", "--for=condition=Ready", "subnets", "--all", f"--timeout={SCALED_PATIENCE}s")
         await apply(lab, *pods)
         await lab.wait_pods(timeout=PATIENCE)
 

@@ -16,7 +16,7 @@ from ovnbridge_lab.processes import SLOWDOWN
 
 from ovnbridge.controller.status_writers import RESTART_SECONDS
 from tests.support.manifests import custom_resource
-from tests.support.traffic import PATIENCE, ask, background, expect
+from tests.support.traffic import PATIENCE, SCALED_PATIENCE, ask, background, expect
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.features, pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(300 * SLOWDOWN)]
@@ -41,7 +41,7 @@ async def pinging(lab, place, host):
             if reply := re.match(rb"\d+ bytes .*icmp_seq=(\d+)", line):
                 answered.append(int(reply[1]))
 
-    async with background(lab, place, "ping", "-n", "-i0.05", f"-w{4 * PATIENCE}", host) as ping:
+    async with background(lab, place, "ping", "-n", "-i0.05", f"-w{4 * SCALED_PATIENCE}", host) as ping:
         reader = asyncio.create_task(read(ping))
         try:
             await flowing()

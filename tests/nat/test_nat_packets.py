@@ -29,6 +29,7 @@ from tests.support.traffic import (
     ECHO_PORT,
     FAMILIES,
     PATIENCE,
+    SCALED_PATIENCE,
     SERVER,
     SILENCE,
     ask,
@@ -554,7 +555,7 @@ async def test_two_tenants_order_one_cidr_and_leave_with_their_own_addresses(lab
     subnet = {**APPS, "cidr": ",".join(INSIDE)}
     networks = (network(f"{space}/main", subnet, egress="Dedicated") for space in spaces)
     await edits.apply(network_class(allowedCIDRs=INSIDE), *map(tenant, spaces), *networks)
-    await lab.kubectl("wait", "--for=condition=Ready", "tenantnetworks", "--all", "-A", f"--timeout={PATIENCE}s")
+    await lab.kubectl("wait", "--for=condition=Ready", "tenantnetworks", "--all", "-A", f"--timeout={SCALED_PATIENCE}s")
     await edits.apply(*(server(f"{space}/web", "node3") for space in spaces))
     await settle(lab)
     given = set()

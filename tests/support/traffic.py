@@ -17,8 +17,10 @@ from ovnbridge_lab.processes import SLOWDOWN
 from tests.support import manifests
 from tests.support.waiting import until
 
-PATIENCE = round(30 * SLOWDOWN)
-"""The seconds that a test waits for something to start working."""
+PATIENCE = 30
+"""The seconds that a test waits for something to start working. `until` and the lab multiply them in a guest."""
+SCALED_PATIENCE = round(PATIENCE * SLOWDOWN)
+"""The same for asyncio, pytest and other programs, which do not know of the guest."""
 SILENCE = round(2 * SLOWDOWN)
 """The seconds after which a client counts a request as unanswered."""
 DUAL_STACK = Network(
@@ -93,7 +95,7 @@ def server(place, node, subnet="", addresses=(), **annotations):
         "command": ["/usr/bin/python3", "-c", SERVER, name],
         "readinessProbe": {
             "exec": {"command": ["bash", "-c", "echo > /dev/tcp/127.0.0.1/80"]},
-            "periodSeconds": 1 if SLOWDOWN == 1 else PATIENCE // 10,
+            "periodSeconds": 1 if SLOWDOWN == 1 else SCALED_PATIENCE // 10,
             "timeoutSeconds": round(SLOWDOWN),
         },
     }
@@ -137,7 +139,7 @@ async def background(lab, place, *command):
 async def output(lab, place, *command):
     """Return the standard output of a command, whatever its exit status."""
     async with background(lab, place, *command) as process:
-        printed, _ = await asyncio.wait_for(process.communicate(), PATIENCE)
+        printed, _ = await asyncio.wait_for(process.communicate(), SCALED_PATIENCE)
     return printed.decode()
 
 
@@ -171,7 +173,7 @@ async def expect(lab, place, host, wanted, port=80, protocol="tcp"):
 @contextlib.asynccontextmanager
 async def open_connection(lab, place, host):
     """Connect to the echo port of `SERVER`, and yield a function that returns whether one more line comes back."""
-    arguments = (host, str(ECHO_PORT), str(PATIENCE))
+    arguments = (host, str(ECHO_PORT), str(SCALED_PATIENCE))
     async with background(lab, place, "/usr/bin/python3", "-c", _ECHO_CLIENT, *arguments) as client:
         sent = 0
 
@@ -181,7 +183,7 @@ async def open_connection(lab, place, host):
             client.stdin.write(f"{sent} {patience}\n".encode())
             return (await client.stdout.readline()).strip() == b"True"
 
-        assert await round_trip(PATIENCE), f"{place} cannot connect to {host}"
+        assert await round_trip(SCALED_PATIENCE), f"{place} cannot connect to {host}"
         yield round_trip
 
 
