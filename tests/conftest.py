@@ -41,7 +41,6 @@ def pytest_cmdline_main(config: pytest.Config) -> Generator[None, object, object
     is_worker = hasattr(config, "workerinput")
     if not is_worker and needs.is_default_run(config) and config.option.numprocesses is None:
         config.option.numprocesses = "auto"
-        config.option.dist = "loadfile"
     return (yield)
 
 

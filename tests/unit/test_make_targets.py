@@ -145,3 +145,13 @@ def test_ci_runs_every_guide(tests):
 def test_the_set_for_the_oldest_ovn_sends_packets(tests):
     features = {feature for test in selected(tests, "test-oldest-ovn") for feature in test["features"]}
     assert features >= {"pods", "services", "network-policies"}
+
+
+@pytest.mark.parametrize("selection", ["--override-ini=testpaths=", ""], ids=["with workers", "alone"])
+def test_coverage_is_reported(selection, tmp_path, monkeypatch):
+    monkeypatch.setenv("COVERAGE_FILE", str(tmp_path / "coverage"))
+    monkeypatch.setenv("COVERAGE_RCFILE", os.devnull)
+    printed = run(
+        sys.executable, "-m", "pytest", "--cov=ovnbridge/ipam", f"{selection}tests/unit/compile/test_known_limits.py"
+    )
+    assert re.search(r"^TOTAL .* [1-9]\d%$", printed, re.MULTILINE)
