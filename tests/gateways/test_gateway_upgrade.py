@@ -28,6 +28,8 @@ if roles.intersection(sys.orig_argv) and os.path.exists(release):
     sys.path.insert(0, os.path.realpath(release))
     # The lab passes today's chart defaults. The release has no layout "auto", and its default is "standard".
     sys.argv[:] = [word for word in sys.argv if word != "--nb-layout=auto"]
+    # In a guest, the lab also lengthens an interval that the release does not have.
+    sys.argv[:] = [word for word in sys.argv if not word.startswith("--gateway-retry-interval=")]
     import ovnbridge
 """
 
