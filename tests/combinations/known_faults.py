@@ -30,6 +30,7 @@ from tests.combinations.model import (
     Vpc,
 )
 from tests.combinations.steps import Fault, FaultKind, Put, Remove, Step
+from tests.combinations.traffic import REPLY_LOST
 from tests.combinations.violations import Symptom, Violation
 
 
@@ -100,7 +101,10 @@ def _changed_mtu(violation, cluster):
 
 
 def _untranslated_error(violation, cluster):
-    if violation.symptom is not Symptom.FULL_SIZE_LOST or not any(subnet.mtu for subnet in cluster.all(Subnet)):
+    # The handshake and the request have passed, and the reply has full-size segments.
+    hangs = violation.probe.protocol is Protocol.TCP and violation.detail.endswith(REPLY_LOST)
+    is_large_and_lost = hangs or violation.symptom is Symptom.FULL_SIZE_LOST
+    if not is_large_and_lost or not any(subnet.mtu for subnet in cluster.all(Subnet)):
         return False
     stateless = [rule for rule in cluster.all(Fip, type="distributed") if forwarding.is_on_pods_node(cluster, rule)]
     return any(rule in route.state for route in _routes(violation, cluster) for rule in stateless)
