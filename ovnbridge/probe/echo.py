@@ -70,7 +70,9 @@ async def echoes(address: str, *, count: int = 3, seconds: float = 1.0) -> Echoe
                     await asyncio.sleep(_PAUSE)
                 began = asyncio.get_running_loop().time()
                 try:
-                    sock.sendto(packets.echo_request(version, identifier, sequence), (address, 0))
+                    # Until it is connected, a raw socket receives the replies of all concurrent probes.
+                    sock.connect((address, 0))
+                    sock.send(packets.echo_request(version, identifier, sequence))
                 except OSError:  # no route, or an unreachable neighbour: count it as lost
                     continue
                 if await _wait_for_reply(sock, event, version, None if by_kernel else identifier, sequence, seconds):

@@ -35,6 +35,32 @@ async def main():
 
 asyncio.run(main())
 """
+EQUAL_IDENTIFIERS = """
+import asyncio, os, sys
+from ovnbridge.probe.echo import echoes
+
+os.urandom = bytes
+
+async def main():
+    print([result.lost for result in await asyncio.gather(*(echoes(host, count=1) for host in sys.argv[1:]))])
+
+asyncio.run(main())
+"""
+
+
+@pytest.mark.root
+@pytest.mark.parametrize(("silent", "answering"), [("192.0.2.1", "127.0.0.1"), ("2001:db8::1", "::1")])
+def test_the_reply_of_another_target_does_not_count(silent, answering):
+    """A new network namespace allows only raw ICMP sockets."""
+    script = f"""
+        ip link add near type veth peer far
+        for link in lo near far; do ip link set $link up; done
+        ip address add 192.0.2.2/24 dev near
+        ip address add 2001:db8::2/64 dev near nodad
+        "$@" {silent} {answering}
+    """
+    command = ["unshare", "--net", "sh", "-ec", script, "sh", sys.executable, "-c", EQUAL_IDENTIFIERS]
+    assert subprocess.check_output(command, text=True) == "[1, 0]\n"
 
 
 @pytest.mark.root
