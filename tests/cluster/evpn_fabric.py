@@ -25,6 +25,10 @@ CLIENT = ("10.40.0.11", "fd00:40::11")
 FIRST = ("10.50.0.11", "fd00:50::11")
 SECOND = ("10.50.0.12", "fd00:50::12")
 VNIS = {"red": 5000, "blue": 5001, "segment": 100}
+_BFD_PROBES = 3 if SLOWDOWN == 1 else round(10 * SLOWDOWN)
+"""An emulated ovs-vswitchd can pause for longer than the default three probes."""
+DETECTION_SECONDS = _BFD_PROBES * 0.4 * SLOWDOWN
+"""The time after which BFD declares a silent node down, with the lab's `--gateway-failover-interval`."""
 MAX_ROUTES = 10
 
 
@@ -68,8 +72,8 @@ async def fabric_lab(neighbour, nodes=2, **options):
     flags = [f"--evpn-max-routes={MAX_ROUTES}", "--flow-records=policies"]
     options |= {"network": DUAL_STACK, "controller_args": flags}
     async with chart_lab(nodes=nodes, evpn=neighbour, **options) as lab:
-        if SLOWDOWN > 1:  # An emulated ovs-vswitchd can pause for longer than three BFD probes.
-            await lab.nbctl("set", "NB_Global", ".", f"options:bfd-mult={10 * SLOWDOWN:.0f}")
+        if SLOWDOWN > 1:
+            await lab.nbctl("set", "NB_Global", ".", f"options:bfd-mult={_BFD_PROBES}")
         await lab.kubectl("label", "node", *lab.node_names, "ovn.kubernetes.io/external-gw=true")
         await apply(lab, *tenant("red"), *segment(), *(tenant("blue") if leaf.has_vrfs() else ()))
         await lab.wait_pods(timeout=PATIENCE * 3)

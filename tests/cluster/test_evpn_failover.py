@@ -6,10 +6,11 @@ import asyncio
 import signal
 
 import pytest
-from evpn_fabric import HOST, SEGMENT_HOST, active_node, fabric_lab, reports, vtysh
+from evpn_fabric import DETECTION_SECONDS, HOST, SEGMENT_HOST, active_node, fabric_lab, reports, vtysh
 from machines import running, settled_on
 from ovnbridge_lab.kubevirt.objects import install
 from ovnbridge_lab.kubevirt.traffic import watched
+from ovnbridge_lab.processes import SLOWDOWN
 
 from ovnbridge.compile.vpcs.evpn.gateways import gateway_port
 from ovnbridge.compile.vpcs.evpn.owners import Owner
@@ -75,7 +76,7 @@ async def test_traffic_returns_within_3_s_after_the_active_node_loses_power(neig
 
         silence = await seconds_without_replies(lab, host, lambda: plug("down"))
         print(f"{neighbour}, {kind}: no replies for {silence:.2f} s")
-        assert silence < 3
+        assert silence < DETECTION_SECONDS + 1.8 * SLOWDOWN  # 3 s, except in a guest
         if kind == "subnet":  # The new node's address may be the lower one, which would win in any case.
             assert "sticky" in await output(lab, "leaf", "bridge", "fdb", "show", "dev", "vxlan100")
         await lab.component("controller").start()
