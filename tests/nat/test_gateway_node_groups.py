@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import hashlib
 import itertools
 import json
@@ -28,12 +29,14 @@ from nat_lab import (
 from ovnbridge_lab.processes import SLOWDOWN
 
 from bench.tenants import broadcasts
+from ovnbridge.model.external_gateway import RESIDENTS
 from tests.support.labs import chart_lab
 from tests.support.manifests import apply, custom_resource
-from tests.support.traffic import DUAL_STACK, PATIENCE, background, expect, namespace, server
+from tests.support.traffic import DUAL_STACK, PATIENCE, SILENCE, background, expect, namespace, server
 from tests.support.waiting import until
 
 NEW_GATEWAY_MAC = "02:00:00:00:99:01"
+LATER_GATEWAY_MAC = "02:00:00:00:99:02"
 pytestmark = [pytest.mark.features, pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(400 * SLOWDOWN)]
 BFD_PEER = Path(__file__).parents[1] / "support" / "bfd_peer.py"
 NODES = ("node1", "node2", "node3", "node4")
@@ -159,8 +162,8 @@ async def test_many_routers_neither_learn_each_other_nor_cost_the_host_a_broadca
     async def none_is_dropped():
         return not await broadcasts.dropped(lab, "node1", "br-net1")
 
-    async def has_new_gateway_mac():
-        return NEW_GATEWAY_MAC in await lab.sbctl("find", "MAC_Binding", f"logical_port={BLUE}-external")
+    async def has_gateway_mac(mac):
+        return mac in await lab.sbctl("find", "MAC_Binding", f"logical_port={BLUE}-external")
 
     many = [custom_resource("Vpc", f"many{number}", enableExternal=True) for number in range(200)]
     await apply(lab, *many)
@@ -184,7 +187,21 @@ async def test_many_routers_neither_learn_each_other_nor_cost_the_host_a_broadca
         await lab.node_exec("fabric", "sysctl", "net.ipv4.conf.external.arp_notify=1")
         await lab.node_exec("fabric", "sysctl", "net.ipv6.conf.external.ndisc_notify=1")
         await lab.node_exec("fabric", "ip", "link", "set", "external", "address", NEW_GATEWAY_MAC)
-        await until(has_new_gateway_mac, "the router has the gateway's new MAC address", PATIENCE)
+        await until(lambda: has_gateway_mac(NEW_GATEWAY_MAC), "the router has the new MAC address", PATIENCE)
         await blue_leaves_through(lab, "node1")
+
+        # As after the move of a port, the agent learns of the router only after the gateway's announcement.
+        listed = json.loads(await lab.kubectl("get", "node", "node1", "-o", "json"))["metadata"]["annotations"]
+        await lab.component("controller").stop()
+        try:
+            await lab.kubectl("annotate", "node", *NODES, f"{RESIDENTS}-")
+            await asyncio.sleep(SILENCE)
+            await lab.node_exec("fabric", "ip", "link", "set", "external", "address", LATER_GATEWAY_MAC)
+            await asyncio.sleep(SILENCE)
+            assert not await has_gateway_mac(LATER_GATEWAY_MAC)
+            await lab.kubectl("annotate", "node", "node1", f"{RESIDENTS}={listed[RESIDENTS]}")
+        finally:
+            await lab.component("controller").start()
+        await until(lambda: has_gateway_mac(LATER_GATEWAY_MAC), "the late router has the MAC address", PATIENCE)
     finally:
         await delete(lab, *many)

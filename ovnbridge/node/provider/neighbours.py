@@ -4,6 +4,7 @@
   its node, so that the physical gateway does not keep the former MAC address.
 - A switch with many routers passes them no broadcast (`compile/vpcs/shared_switch.py`). When the physical gateway
   claims its address with another MAC address, the agent repeats that to each router of its node, as unicast.
+  It goes on for a minute, because the same fault may move a router, which the agent learns later than the claim.
 
 The controller lists both kinds of `Resident` in an annotation of the Node.
 """
@@ -14,6 +15,7 @@ import asyncio
 import itertools
 import time
 from collections.abc import Iterable
+from contextlib import ExitStack
 from typing import Final, NamedTuple
 
 from ovnbridge.model.external_gateway import RESIDENTS, Resident, Residents, from_text
@@ -28,6 +30,8 @@ log = logger(__name__)
 
 _PAUSES: Final = (0.0, 1.0, 4.0, 20.0)
 """The seconds before each advertisement. The former node may still answer at first."""
+_CLAIM_PAUSES: Final = (1.0, 2.0, 4.0, 8.0, 15.0, 15.0, 15.0)
+"""The seconds between the repetitions of a new MAC address."""
 _CHECK_SECONDS: Final = 1.0
 _SAME_MAC_SECONDS: Final = 60.0
 """A claim with an unchanged MAC address is repeated this rarely."""
@@ -48,6 +52,8 @@ class Neighbours:
     def __init__(self, cluster: ClusterView) -> None:
         self._cluster = cluster
         self._residents: frozenset[Resident] = frozenset()
+        self._watched_subnets: set[str] = set()
+        """The connected subnets that have had routers here. Those may return."""
         self._changed = asyncio.Event()
         cluster.subscribe(lambda plural, _: self._changed.set() if plural == NODES else None)
 
@@ -68,15 +74,18 @@ class Neighbours:
                     watchers.pop(ended).cancel()
                 for gateway in gateways - watchers.keys():
                     watchers[gateway] = tasks.create_task(self._watch(*gateway))
-                await wait_for_event(self._changed, _CHECK_SECONDS if self._residents else None)
+                await wait_for_event(self._changed, _CHECK_SECONDS if self._residents or watchers else None)
 
     def _read_node(self) -> dict[str, _Link]:
         """Update the residents, and return the links of those subnets that are connected."""
         node = self._cluster.node
         listed = from_text(node.metadata.annotation(RESIDENTS), Residents) if node is not None else None
         self._residents = frozenset(listed.entries if listed is not None else ())
-        links = map(self._link, {resident.subnet for resident in self._residents})
-        return {link.subnet: link for link in links if link is not None}
+        self._watched_subnets.update(resident.subnet for resident in self._residents if not resident.eip)
+        subnets = self._watched_subnets | {resident.subnet for resident in self._residents}
+        links = {link.subnet: link for link in map(self._link, subnets) if link is not None}
+        self._watched_subnets &= links.keys()
+        return links
 
     def _link(self, name: str) -> _Link | None:
         world = self._cluster.world
@@ -93,7 +102,9 @@ class Neighbours:
         return [resident.mac for resident in self._residents if resident.subnet == link.subnet and not resident.eip]
 
     def _watched_gateways(self, link: _Link) -> Iterable[str]:
-        return filter(None, self._cluster.subnets[link.subnet].spec.gateway.split(",")) if self._routers(link) else ()
+        if link.subnet not in self._watched_subnets:
+            return ()
+        return filter(None, self._cluster.subnets[link.subnet].spec.gateway.split(","))
 
     async def _advertise(self, link: _Link, eips: set[Resident]) -> None:
         for pause in _PAUSES:
@@ -112,18 +123,29 @@ class Neighbours:
     async def _repeat_claims(self, link: _Link, gateway: str) -> None:
         last_mac = ""
         last_time = 0.0
-        with claims.listen(link.bridge, link.vlan, gateway) as sock:
+        with claims.listen(link.bridge, link.vlan, gateway) as sock, ExitStack() as repetitions:
             while True:
                 mac = claims.claimed_mac(await asyncio.get_running_loop().sock_recv(sock, claims.FRAME_BYTES), gateway)
                 if mac == last_mac and time.monotonic() < last_time + _SAME_MAC_SECONDS:
                     await asyncio.sleep(0.001)  # A socket that always has a frame would block the event loop.
                     continue
+                claim = packets.announcement(mac, gateway)
+                if mac != last_mac:
+                    repetitions.close()
+                    repetitions.callback(asyncio.create_task(self._repeat_later(link, claim)).cancel)
                 last_mac = mac
                 last_time = time.monotonic()
-                claim = packets.announcement(mac, gateway)
-                frames = [packets.mac_bytes(router) + claim[6:] for router in self._routers(link)]
-                await _send(link, frames, in_port="controller", action=f"output:{link.patch}")
+                await self._send_to_routers(link, claim)
                 await asyncio.sleep(_CHECK_SECONDS)
+
+    async def _repeat_later(self, link: _Link, claim: bytes) -> None:
+        for pause in _CLAIM_PAUSES:
+            await asyncio.sleep(pause)
+            await self._send_to_routers(link, claim)
+
+    async def _send_to_routers(self, link: _Link, claim: bytes) -> None:
+        frames = [packets.mac_bytes(router) + claim[6:] for router in self._routers(link)]
+        await _send(link, frames, in_port="controller", action=f"output:{link.patch}")
 
 
 async def _send(link: _Link, frames: list[bytes], *, in_port: str, action: str) -> None:
