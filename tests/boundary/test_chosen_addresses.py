@@ -15,10 +15,12 @@ from ovnbridge.node.linux.listeners import is_bound
 from ovnbridge.operations.checks.tenants import privileged_tenants
 from tests.boundary.neighbours import (
     CHOSEN,
+    NODES,
     PROBE,
     addresses_of,
     agent,
     annotate,
+    cluster_ips,
     elements,
     named,
     neighbours,
@@ -184,3 +186,11 @@ def test_a_stateful_sets_pod_returns_with_another_address_only_if_its_twin_block
     second = addresses_of(cluster, "blog/db-0")
     assert len(second) == 2
     assert set(second).isdisjoint(first) == must_wait
+
+
+def test_a_cluster_ip_does_not_close_the_node_ports_of_a_node_with_that_address():
+    """The API server accepts such an address if the Service CIDR overlaps the nodes."""
+    host = NODES["n-1"][0]
+    chosen = service("evil/high", 40, port=30021, clusterIP=host, clusterIPs=[host])
+    cluster = neighbours(chosen, service("plain/high", 41, port=30021))
+    assert elements(agent(cluster, "n-1"), "local-services4") & {host, cluster_ips(41)[0]} == {cluster_ips(41)[0]}
