@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from tests.support.manifests import pod
+from tests.support.traffic import PATIENCE
 from tests.support.waiting import until
 
-PATIENCE = 30
 NODES = {f"node{n}": (f"172.30.0.10{n}", f"fd00:172:30::10{n}") for n in (1, 2, 3)}
 OUTSIDE = ("203.0.113.10", "2001:db8:113::10")
 CLUSTER_PORT, LOCAL_PORT = 30080, 30081

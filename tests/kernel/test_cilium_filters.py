@@ -17,10 +17,10 @@ from ovnbridge_lab.kubevirt.launcher import netns_of
 from ovnbridge_lab.paths import LabPaths
 
 from ovnbridge.node.linux import netns
-from tests.kernel.kernel_harness import PATIENCE
 from tests.support import cilium
 from tests.support.labs import chart_lab
 from tests.support.manifests import apply, ovn, pod
+from tests.support.traffic import PATIENCE
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.kernel, pytest.mark.slow, pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(1500)]

@@ -6,10 +6,10 @@ import json
 
 import pytest
 
-from tests.kernel.kernel_harness import PATIENCE, run
+from tests.kernel.kernel_harness import run
 from tests.support.labs import chart_lab
 from tests.support.manifests import apply, custom_resource, pod
-from tests.support.traffic import SCALED_PATIENCE
+from tests.support.traffic import PATIENCE, SCALED_PATIENCE
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.kernel, pytest.mark.slow, pytest.mark.asyncio, pytest.mark.timeout(1500)]

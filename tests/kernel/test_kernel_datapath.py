@@ -19,7 +19,6 @@ from tests.kernel.kernel_harness import (
     LOCAL_PORT,
     NODES,
     OUTSIDE,
-    PATIENCE,
     answered,
     ask,
     run,
@@ -28,7 +27,7 @@ from tests.kernel.kernel_harness import (
 )
 from tests.support.labs import chart_lab
 from tests.support.manifests import apply, custom_resource, pod
-from tests.support.traffic import wait_for_rows
+from tests.support.traffic import PATIENCE, wait_for_rows
 from tests.support.waiting import until
 
 pytestmark = [

@@ -18,7 +18,6 @@ from tests.kernel.kernel_harness import (
     LOCAL_PORT,
     NODES,
     OUTSIDE,
-    PATIENCE,
     answered,
     ask,
     run,
@@ -28,7 +27,7 @@ from tests.kernel.kernel_harness import (
 from tests.support import kube_proxy
 from tests.support.labs import chart_lab
 from tests.support.manifests import apply, custom_resource, pod
-from tests.support.traffic import wait_for_rows
+from tests.support.traffic import PATIENCE, wait_for_rows
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.kernel, pytest.mark.slow, pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(1500)]
