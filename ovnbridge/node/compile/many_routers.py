@@ -26,7 +26,7 @@ _MULTICAST: Final = "dl_dst=01:00:00:00:00:00/01:00:00:00:00:00"
 _FLOODED: Final = ("arp,arp_op=2", "icmp6,icmp_type=133", "icmp6,icmp_type=134", "icmp6,icmp_type=136")
 """ARP replies, router solicitations, router advertisements and neighbour advertisements."""
 _UNDERLAYS: Final = Index("subnets-with-vlan", "Subnet", lambda subnet: ("",) if subnet.spec.vlan else ())
-_MARKED: Final = Index("subnets-with-many-routers", "Subnet", lambda subnet: ("",) if _is_marked(subnet) else ())
+MARKED: Final = Index("subnets-with-many-routers", "Subnet", lambda subnet: ("",) if _is_marked(subnet) else ())
 
 
 def _is_marked(subnet: Subnet) -> bool:
@@ -38,7 +38,7 @@ def _bridge(reader: Reader, network: str) -> Iterator[Item]:
     nic = reader.get(PORT_NUMBERS, bridge.port) if bridge is not None else None
     if bridge is None or not nic:
         return
-    marked = _patch_ports(reader, _MARKED, network)
+    marked = _patch_ports(reader, MARKED, network)
     for tag, crowded in marked.items():
         others = _patch_ports(reader, _UNDERLAYS, network)[tag] - crowded
         # Open vSwitch skips the port on which the frame arrived.
@@ -65,5 +65,5 @@ def _patch_ports(reader: Reader, index: Index, network: str) -> dict[int, set[in
 FEATURE: Final = Feature(
     name="many-routers",
     units=(Unit("many-routers", "ProviderBridge", _bridge),),
-    indexes=(_UNDERLAYS, _MARKED),
+    indexes=(_UNDERLAYS, MARKED),
 )

@@ -19,7 +19,8 @@ from contextlib import ExitStack
 from typing import Final, NamedTuple
 
 from ovnbridge.model.external_gateway import RESIDENTS, Resident, Residents, from_text
-from ovnbridge.node.cluster import NODES, ClusterView
+from ovnbridge.node.cluster import NODES, SUBNETS, ClusterView
+from ovnbridge.node.compile import many_routers
 from ovnbridge.node.compile.provider_network import PATCH_PORTS, network_and_tag
 from ovnbridge.node.linux import claims, commands, packets
 from ovnbridge.node.names import localnet_patch_port
@@ -52,10 +53,12 @@ class Neighbours:
     def __init__(self, cluster: ClusterView) -> None:
         self._cluster = cluster
         self._residents: frozenset[Resident] = frozenset()
-        self._watched_subnets: set[str] = set()
-        """The connected subnets that have had routers here. Those may return."""
         self._changed = asyncio.Event()
-        cluster.subscribe(lambda plural, _: self._changed.set() if plural == NODES else None)
+        cluster.subscribe(self._on_change)
+
+    def _on_change(self, plural: str, key: str) -> None:
+        if plural == NODES or (plural == SUBNETS and (not key or key in self._watched_subnets())):
+            self._changed.set()
 
     async def run(self) -> None:
         """Send until cancelled."""
@@ -74,18 +77,20 @@ class Neighbours:
                     watchers.pop(ended).cancel()
                 for gateway in gateways - watchers.keys():
                     watchers[gateway] = tasks.create_task(self._watch(*gateway))
-                await wait_for_event(self._changed, _CHECK_SECONDS if self._residents or watchers else None)
+                needs_links = self._residents or self._watched_subnets()
+                await wait_for_event(self._changed, _CHECK_SECONDS if needs_links else None)
+
+    def _watched_subnets(self) -> set[str]:
+        """Return the subnets with many routers. A node without any watches too, because a router may move to it."""
+        return set(self._cluster.world.lookup(many_routers.MARKED.name, ""))
 
     def _read_node(self) -> dict[str, _Link]:
         """Update the residents, and return the links of those subnets that are connected."""
         node = self._cluster.node
         listed = from_text(node.metadata.annotation(RESIDENTS), Residents) if node is not None else None
         self._residents = frozenset(listed.entries if listed is not None else ())
-        self._watched_subnets.update(resident.subnet for resident in self._residents if not resident.eip)
-        subnets = self._watched_subnets | {resident.subnet for resident in self._residents}
-        links = {link.subnet: link for link in map(self._link, subnets) if link is not None}
-        self._watched_subnets &= links.keys()
-        return links
+        subnets = self._watched_subnets() | {resident.subnet for resident in self._residents}
+        return {link.subnet: link for link in map(self._link, subnets) if link is not None}
 
     def _link(self, name: str) -> _Link | None:
         world = self._cluster.world
@@ -102,7 +107,7 @@ class Neighbours:
         return [resident.mac for resident in self._residents if resident.subnet == link.subnet and not resident.eip]
 
     def _watched_gateways(self, link: _Link) -> Iterable[str]:
-        if link.subnet not in self._watched_subnets:
+        if link.subnet not in self._watched_subnets():
             return ()
         return filter(None, self._cluster.subnets[link.subnet].spec.gateway.split(","))
 
