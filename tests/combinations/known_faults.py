@@ -30,7 +30,6 @@ from tests.combinations.model import (
     Vpc,
 )
 from tests.combinations.steps import Fault, FaultKind, Put, Remove, Step
-from tests.combinations.traffic import REPLY_LOST
 from tests.combinations.violations import Symptom, Violation
 
 
@@ -102,7 +101,7 @@ def _changed_mtu(violation, cluster):
 
 def _untranslated_error(violation, cluster):
     # The handshake and the request have passed, and the reply has full-size segments.
-    hangs = violation.probe.protocol is Protocol.TCP and violation.detail.endswith(REPLY_LOST)
+    hangs = violation.probe.protocol is Protocol.TCP and violation.request_arrived
     is_large_and_lost = hangs or violation.symptom is Symptom.FULL_SIZE_LOST
     if not is_large_and_lost or not any(subnet.mtu for subnet in cluster.all(Subnet)):
         return False

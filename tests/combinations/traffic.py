@@ -13,7 +13,6 @@ from tests.combinations.forwarding import HOSTS, Hop, Route, ways_out
 from tests.combinations.model import Pod, Protocol
 from tests.combinations.violations import Symptom, Violation
 
-REPLY_LOST = "the reply is lost"
 _BLOCKED_SECONDS = 0.5
 """How long a packet that must be blocked gets. A later arrival within the step counts too."""
 _SERVICE_HOPS = {Hop.CLUSTER_IP, Hop.NODE_PORT}
@@ -112,7 +111,8 @@ class StepTraffic:
             if message.answered:
                 return
             if asyncio.get_running_loop().time() > first_attempt + patience:
-                lost = REPLY_LOST if message.arrivals else "the request is lost"
+                violation = replace(violation, request_arrived=bool(message.arrivals))
+                lost = "the reply is lost" if message.arrivals else "the request is lost"
                 if violation.impossible_mtu is not None:
                     lost += f", and its sender gets an ICMPv6 error with the MTU {violation.impossible_mtu}"
                 self._violations.append(replace(violation, detail=f"{probe}: {lost}"))

@@ -48,6 +48,8 @@ class Violation:
     """The fault of the step in which an open connection stopped."""
     impossible_mtu: int | None = None
     """The MTU of an ICMPv6 error that the sender of a lost datagram got, and could not use."""
+    request_arrived: bool = False
+    """Whether only the reply of an unanswered probe was lost."""
 
     @property
     def signature(self):
