@@ -6,6 +6,7 @@ requires a bearer token for metrics and for remote actions.
 
 from __future__ import annotations
 
+import functools
 import ipaddress
 import math
 import ssl
@@ -105,9 +106,9 @@ class HealthServer:
         """Serve on one more address, without /metrics if `metrics` is false. Raises Unusable if binding fails."""
         app = web.Application()
         app.router.add_get("/metrics", self._metrics if metrics else _metrics_disabled)
-        app.router.add_get("/livez", lambda _: self._checks(self._live))
-        app.router.add_get("/healthz", lambda _: self._checks(self._live))
-        app.router.add_get("/readyz", lambda _: self._checks(self._ready))
+        app.router.add_get("/livez", functools.partial(self._checks, self._live))
+        app.router.add_get("/healthz", functools.partial(self._checks, self._live))
+        app.router.add_get("/readyz", functools.partial(self._checks, self._ready))
         app.router.add_get("/observed", self._observed)
         app.router.add_post("/{action}", self._act)
         runner = web.AppRunner(app, access_log=None)
@@ -184,7 +185,7 @@ class HealthServer:
             observations = [Observation(subject, f"{subject}: {_WITHHELD}") for subject in subjects]
         return web.Response(body=msgspec.json.encode(observations), content_type="application/json")
 
-    async def _checks(self, checks: dict[str, Check]) -> web.Response:
+    async def _checks(self, checks: dict[str, Check], _: web.Request) -> web.Response:
         results = {name: check() for name, check in checks.items()}
         failed = {name: problem for name, problem in results.items() if problem is not None}
         lines = [f"[-]{name} {problem}" for name, problem in failed.items()] or ["ok"]
