@@ -13,12 +13,13 @@ import struct
 from collections.abc import Sequence
 
 from ovnbridge_lab.namespaces import Namespaces
+from ovnbridge_lab.processes import SLOWDOWN
 
 _SOURCES_AT_ONCE = 16
 _CONNECTIONS_AT_ONCE = 64
 _ROUNDS = 3
-_ROUND_SECONDS = 1.0
-_CONNECT_SECONDS = 3.0
+_ROUND_SECONDS = 1.0 * SLOWDOWN
+_CONNECT_SECONDS = 3.0 * SLOWDOWN
 _REQUEST = {4: 8, 6: 128}
 _REPLY = {4: 0, 6: 129}
 
@@ -61,7 +62,7 @@ async def _connects(
 
 
 async def _pings(namespaces: Namespaces, source: str, targets: Sequence[str], version: int) -> list[str]:
-    """Ping each target until it replies, up to three times, one second apart. Returns those that replied."""
+    """Ping each target until it replies, up to three times. Returns those that replied."""
     loop = asyncio.get_running_loop()
     try:
         opened = await namespaces.icmp(source, version)

@@ -62,7 +62,6 @@ async def test_all_reach_all_and_nothing_leaks(cluster: Cluster) -> None:
     await cluster.lab.apply(CROWD)
     await create(cluster, range(PODS))
     matrix = await cluster.lab.ping_matrix(nodes=False)
-    assert len(matrix.results) == PODS * PODS if hasattr(matrix, "results") else True
     assert len(matrix.answers) == PODS * PODS
     assert matrix.ok, matrix.table()
     before = await counted(cluster)
