@@ -9,12 +9,12 @@ No link is ever created in the host's network namespace.
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import ipaddress
 import subprocess
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
+from ovnbridge.node.linux import neighbour_table
 from ovnbridge_lab.errors import LabError
 from ovnbridge_lab.namespaces import NETNS_DIRECTORY
 from ovnbridge_lab.nodes.groups import NodeGroups, joining
@@ -128,18 +128,8 @@ async def _hold(command: Sequence[str]) -> asyncio.subprocess.Process:
 
 
 def raise_neighbour_limits() -> None:
-    """Raise the kernel's neighbour table limits, unless they are already high enough.
-
-    The limits apply to all network namespaces together, and can be set only on the host. The default of 1024 is too low
-    for a full mesh of 60 pods, and entries of deleted namespaces still count for a while. The only symptom is that
-    pings fail with "No buffer space available".
-    """
-    for family in ("ipv4", "ipv6"):
-        for name, least in (("gc_thresh3", 131072), ("gc_thresh2", 65536)):
-            path = Path(f"/proc/sys/net/{family}/neigh/default/{name}")
-            with contextlib.suppress(OSError):
-                if int(path.read_text()) < least:
-                    path.write_text(str(least))
+    """Make room in the host's neighbour table for all nodes. Their agents cannot, as they run in namespaces."""
+    neighbour_table.raise_limits({"gc_thresh3": 131072, "gc_thresh2": 65536})
 
 
 async def build_fabric(options: LabOptions) -> None:

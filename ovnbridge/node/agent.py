@@ -221,8 +221,7 @@ class Agent:
         options = self._options
         if options.plugin_directory is not None:
             await self._install_plugin(options.plugin_directory)
-            for problem in install.enable_forwarding(options.pod_ips):
-                log.warning("sysctl not set", problem=problem)
+            install.set_host_sysctls(options.pod_ips)
         try:
             async with asyncio.TaskGroup() as tasks:
                 for name, work in (

@@ -250,8 +250,7 @@ def _install_only(options: AgentOptions) -> None:
             raise install.InstallError("no CNI plug-in to install; build it with `make -C cni-shim`")
         install.install_plugin(source, options.plugin_directory)
         install.install_standard_plugins(options.plugin_directory)
-    for problem in install.enable_forwarding(options.pod_ips):
-        log.warning("sysctl not set", problem=problem)
+    install.set_host_sysctls(options.pod_ips)
     written = install.install_configuration(
         options.configuration_source,
         options.configuration,

@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Final
 
 from ovnbridge.node.cni import chain
+from ovnbridge.node.linux import neighbour_table
 from ovnbridge.observe.log import logger
 
 log = logger(__name__)
@@ -137,6 +138,12 @@ def default_configuration(socket: str) -> bytes:
         {"type": "portmap", "capabilities": {"portMappings": True}},
     ]
     return json.dumps({"name": PLUGIN_NAME, "cniVersion": "0.3.1", "plugins": plugins}, indent=4).encode() + b"\n"
+
+
+def set_host_sysctls(pod_ips: Iterable[str]) -> None:
+    """Set the sysctls that pods need on every node, and log those that cannot be set."""
+    for problem in (*enable_forwarding(pod_ips), *neighbour_table.raise_limits()):
+        log.warning("sysctl not set", problem=problem)
 
 
 def enable_forwarding(pod_ips: Iterable[str]) -> list[str]:
