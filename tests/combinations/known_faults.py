@@ -101,7 +101,8 @@ def _changed_mtu(violation, cluster):
 
 def _untranslated_error(violation, cluster):
     # The handshake and the request have passed, and the reply has full-size segments.
-    hangs = violation.probe.protocol is Protocol.TCP and violation.request_arrived
+    reply_is_lost_silently = violation.request_arrived and violation.impossible_mtu is None
+    hangs = violation.probe.protocol is Protocol.TCP and reply_is_lost_silently
     is_large_and_lost = hangs or violation.symptom is Symptom.FULL_SIZE_LOST
     if not is_large_and_lost or not any(subnet.mtu for subnet in cluster.all(Subnet)):
         return False
