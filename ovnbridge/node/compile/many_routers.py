@@ -13,7 +13,7 @@ from typing import Final
 from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader, Unit
-from ovnbridge.engine.world import Index
+from ovnbridge.engine.world import Index, filtered_index
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.underlay import Vlan
 from ovnbridge.model.names import MANY_ROUTERS
@@ -25,12 +25,10 @@ from ovnbridge.node.names import localnet_patch_port
 _MULTICAST: Final = "dl_dst=01:00:00:00:00:00/01:00:00:00:00:00"
 _FLOODED: Final = ("arp,arp_op=2", "icmp6,icmp_type=133", "icmp6,icmp_type=134", "icmp6,icmp_type=136")
 """ARP replies, router solicitations, router advertisements and neighbour advertisements."""
-_UNDERLAYS: Final = Index("subnets-with-vlan", "Subnet", lambda subnet: ("",) if subnet.spec.vlan else ())
-MARKED: Final = Index("subnets-with-many-routers", "Subnet", lambda subnet: ("",) if _is_marked(subnet) else ())
-
-
-def _is_marked(subnet: Subnet) -> bool:
-    return subnet.metadata.annotation(MANY_ROUTERS) == "true"
+_UNDERLAYS: Final = filtered_index("subnets-with-vlan", "Subnet", lambda subnet: subnet.spec.vlan)
+MARKED: Final = filtered_index(
+    "subnets-with-many-routers", "Subnet", lambda subnet: subnet.metadata.annotation(MANY_ROUTERS) == "true"
+)
 
 
 def _bridge(reader: Reader, network: str) -> Iterator[Item]:
