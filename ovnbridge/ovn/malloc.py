@@ -21,4 +21,5 @@ def environment(program: str) -> dict[str, str]:
     library = Path(f"/usr/lib/{os.uname().machine}-linux-gnu/libjemalloc.so.2")
     if program not in _PROGRAMS or chosen == "glibc" or not library.exists():
         return {}
-    return {"LD_PRELOAD": str(library), "MALLOC_CONF": _SETTINGS}
+    preloaded = [*os.environ.get("LD_PRELOAD", "").split(), str(library)]
+    return {"LD_PRELOAD": " ".join(preloaded), "MALLOC_CONF": _SETTINGS}
