@@ -441,7 +441,10 @@ TRAFFIC_RULES: Final = frozenset({"Address_Set", "Port_Group", "ACL", "Sample"})
 NAMED_SETS: Final = frozenset({"Address_Set", "Port_Group"})
 """The tables whose rows a match refers to by name."""
 
-SERVICE_TABLES: Final = frozenset({"Load_Balancer", "Logical_Switch"})
+TEMPLATE_TABLES: Final = frozenset({"Chassis_Template_Var", "Load_Balancer"})
+"""The tables that define and use template variables. ovn-controller skips a VIP whose variable is missing."""
+
+SERVICE_TABLES: Final = TEMPLATE_TABLES | {"Logical_Switch"}
 """The tables that define which VIPs a switch has. A full comparison writes them atomically, because VIPs can move."""
 
 OPTIONAL_TABLES: Final = frozenset({"Sampling_App", "Sample_Collector", "Sample", "Datapath_Binding"})

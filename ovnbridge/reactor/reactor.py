@@ -39,7 +39,7 @@ from ovnbridge.engine.engine import Engine
 from ovnbridge.engine.items import Annotations, ObjectItem, deletes_object
 from ovnbridge.engine.world import World
 from ovnbridge.former import former_members, former_names
-from ovnbridge.model.ovn import NAMED_SETS, SERVICE_TABLES, TRAFFIC_RULES, Atom, Key, same_named
+from ovnbridge.model.ovn import NAMED_SETS, SERVICE_TABLES, TEMPLATE_TABLES, TRAFFIC_RULES, Atom, Key, same_named
 from ovnbridge.observe.log import logger
 from ovnbridge.reactor.allocator import Allocator
 from ovnbridge.reactor.check import Checked, SelfCheck
@@ -452,6 +452,8 @@ class Reactor:
         whole = [row for row, members in rows.items() if members is None]
         if self._rows is not None and any(table in TRAFFIC_RULES for table, _ in whole):
             self._rows.touch([row for row in rows if row[0] in TRAFFIC_RULES], together=True)
+        if self._rows is not None and {table for table, _ in rows} >= TEMPLATE_TABLES:
+            self._rows.touch([row for row in rows if row[0] in TEMPLATE_TABLES], together=True)
         if whole:
             self.touch_rows(whole)
         for row, members in rows.items():

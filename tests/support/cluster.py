@@ -181,6 +181,7 @@ class _Touched:
 
     def __init__(self) -> None:
         self.rows: dict[RowKey, None] = {}
+        self.together: set[RowKey] = set()
         self.objects: dict[tuple[str, str], None] = {}
 
 
@@ -189,7 +190,10 @@ class _Rows:
         self._touched = touched
 
     def touch(self, keys: Iterable[RowKey], *, urgent: bool = False, together: bool = False) -> None:
-        self._touched.rows.update(dict.fromkeys(keys))
+        rows = dict.fromkeys(keys)
+        self._touched.rows.update(rows)
+        if together:
+            self._touched.together.update(rows)
 
     def busy(self, table: str, key: Key) -> bool:
         return (table, key) in self._touched.rows
@@ -319,6 +323,7 @@ class Cluster:
         while self.touched.rows:
             keys = list(self.touched.rows)
             self.touched.rows.clear()
+            self.touched.together.clear()
             northern = [key for key in keys if key[0] not in SOUTHBOUND]
             differ = self.state.to_write if self.as_committer else self.state.diff
             changes += self.memory.commit(differ, northern, batch=batch, each=each)

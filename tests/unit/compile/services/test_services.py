@@ -278,6 +278,17 @@ def test_backends_near_the_client(spec: Json, found: list[Any], expected: dict[s
     assert {key: rows for key, rows in cluster.memory.snapshot().items() if key[0] != VARIABLES} == before
 
 
+def test_a_vip_and_its_variable_are_written_in_one_transaction() -> None:
+    """If the row of variables were in another transaction at that time, the VIP would overtake it."""
+    both = {(VARIABLES, "c-1"), ("Load_Balancer", "vpc-ovn-cluster-near4-tcp-load")}
+    cluster = ready(node("n-1", "192.168.0.11", chassis="c-1"))
+    cluster.apply(service(internalTrafficPolicy="Local"), ONE).hear()
+    assert both <= cluster.touched.together
+    cluster.run()
+    cluster.delete("Service", "app/web").hear()
+    assert both <= cluster.touched.together
+
+
 def variables(cluster: Cluster) -> dict[str, int]:
     """Chassis → number of its variables."""
     return {row["chassis"]: len(row["variables"]) for row in cluster.database.content[VARIABLES].values()}
