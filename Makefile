@@ -38,6 +38,8 @@ endif
 IMAGE_PYTHON = $(IMAGE) $(if $(filter kernel,$(DATAPATH)),tools/with-kernel-datapath) python
 # User-Mode Linux has one processor, which is enough for one lab.
 IMAGE_PYTEST = $(IMAGE_PYTHON) -m pytest $(if $(filter kernel,$(DATAPATH)),--maxprocesses=1)
+# With this variable, each pytest worker of each part would compile all tests again.
+unexport PYTHONDONTWRITEBYTECODE
 # A skip that tests/support/skips.py does not list is a failure.
 export OVNBRIDGE_ONLY_LISTED_SKIPS := 1
 OLDER_KUBERNETES := test-kubernetes-1.29 test-kubernetes-1.32
@@ -150,7 +152,7 @@ $(KERNEL_PARTS): test-tools
 
 # With Debian's packaged kernel. The first command caches pytest's bytecode, which qemu would compile for minutes.
 test-kernel-old: test-tools
-	@$(IMAGE) env -u PYTHONDONTWRITEBYTECODE python -m pytest --collect-only $(KERNEL_TESTS) > /dev/null
+	@$(IMAGE) python -m pytest --collect-only $(KERNEL_TESTS) > /dev/null
 	@$(IMAGE) tools/emulated tools/with-kernel-datapath python -m pytest -v $(KERNEL_TESTS)
 
 # These run the real kube-proxy.
@@ -158,7 +160,7 @@ test-kernel-access-ipvs test-kernel-ipvs: nodes
 
 # Always emulated, because the test reserves hugepages.
 test-kernel-dpdk: test-tools
-	@VARIANT=dpdk $(IMAGE) env -u PYTHONDONTWRITEBYTECODE python -m pytest --collect-only $(KERNEL_TO_DPDK) > /dev/null
+	@VARIANT=dpdk $(IMAGE) python -m pytest --collect-only $(KERNEL_TO_DPDK) > /dev/null
 	@VARIANT=dpdk $(IMAGE) tools/emulated tools/with-kernel-datapath python -m pytest -v $(KERNEL_TO_DPDK)
 
 test-emulated: test-tools

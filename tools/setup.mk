@@ -28,7 +28,7 @@ $(SHIM): $(wildcard cni-shim/*.c cni-shim/*.h cni-shim/Makefile) | prerequisites
 	@echo "== compiling the CNI plug-in"
 	@$(QUIETLY) $(MAKE) --no-print-directory -C cni-shim all OUT=$(abspath build/cni-shim)
 
-# Tests start hundreds of processes. Where PYTHONDONTWRITEBYTECODE is set, each would compile its modules again.
+# A lab starts many processes at once, and each would compile the same modules.
 bytecode: $(VENV)/.installed
 	@$(BIN)/python -m compileall -q ovnbridge lab/ovnbridge_lab
 
