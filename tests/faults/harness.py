@@ -128,7 +128,8 @@ class Harness(FaultInjection):
 
     def _populate(self) -> None:
         for path in sorted((ROOT / "manifests/crds").glob("*.yaml")):
-            self.create("apiextensions.k8s.io", "v1", "customresourcedefinitions", yaml.safe_load(path.read_text()))
+            definition = yaml.load(path.read_text(), yaml.CSafeLoader)
+            self.create("apiextensions.k8s.io", "v1", "customresourcedefinitions", definition)
         for name in NODES:
             self.node(name)
         for name in SUBNET_OF:

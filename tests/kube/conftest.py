@@ -39,5 +39,5 @@ def no_environment(monkeypatch: pytest.MonkeyPatch) -> None:
 async def custom(connection: Connection) -> Connection:
     """A connection to a server that has the kinds of `kubeovn.io`."""
     for file in sorted(Path("manifests/crds").glob("*.yaml")):
-        await connection.create(CUSTOM_RESOURCE_DEFINITION, "", yaml.safe_load(file.read_text()))
+        await connection.create(CUSTOM_RESOURCE_DEFINITION, "", yaml.load(file.read_text(), yaml.CSafeLoader))
     return connection

@@ -354,7 +354,8 @@ class Cluster:
 
     def row(self, table: str, key: Key) -> dict[str, Any]:
         """A row's columns by name, references as (table, key)."""
-        ((row,),) = [rows for found, rows in self.memory.snapshot().items() if found == (table, key)] or [[None]]
+        of_table = self.memory.snapshot(lambda name, _: name == table)
+        (row,) = of_table.get((table, key), [None])
         assert row is not None, f"no {table} {key}"
         return dict(row)
 

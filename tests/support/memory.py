@@ -536,7 +536,7 @@ class Memory:
             for uuid, row in rows.items():
                 if where(table, row):
                     found.setdefault(names[uuid], []).append({c: plain(v) for c, v in row.items()})
-        return {key: sorted(rows, key=repr) for key, rows in found.items()}
+        return {key: sorted(rows, key=repr) if len(rows) > 1 else rows for key, rows in found.items()}
 
 
 def publish_release(database: MemoryDatabase, release: str, uuid: str = "00000000-0000-4000-8000-00000000000a") -> None:

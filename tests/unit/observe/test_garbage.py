@@ -18,6 +18,8 @@ def collector() -> Iterator[None]:
     gc.callbacks[:] = callbacks
     gc.set_threshold(*thresholds)
     gc.unfreeze()
+    gc.collect()
+    gc.freeze()  # as tests/conftest.py did
 
 
 @pytest.mark.usefixtures("collector")
