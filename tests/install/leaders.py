@@ -63,7 +63,9 @@ class Central:
             return False
         pod = leaders["nb"]
         rules = await self.lab.node_exec(pod["spec"]["nodeName"], "nft", "list", "table", "ip", "kube-proxy")
-        return f"{pod['status']['podIP']} . 6641" in rules.stdout
+        address = pod["status"]["podIP"]
+        # kube-proxy 1.36 has a map of endpoints, and 1.34 a rule for each.
+        return f"{address} . 6641" in rules.stdout or f"{address}:6641" in rules.stdout
 
     async def lose_leader(self):
         """Kill NB's leader as a failing node does, and return the seconds until each daemon's label has left it.
