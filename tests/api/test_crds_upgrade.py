@@ -14,7 +14,6 @@ from typing import Any
 import aiohttp
 import pytest
 import pytest_asyncio
-import yaml
 from api_harness import APPLY, MERGE, Backend, Client, embedded_backend, eventually, in_thread, real_backend
 from crd_rules import CASES
 from ovnbridge_lab.kubernetes import is_before
@@ -23,7 +22,7 @@ from ovnbridge.model.crd.codec import Decoder
 from ovnbridge.model.crd.kind_info import KindInfo
 from ovnbridge.model.crd.kinds import KINDS
 from ovnbridge.operations.migration import stricter_crds
-from tests.support.crds import crd_texts
+from tests.support.crds import crd_objects
 from tests.support.kube_ovn_crds import rebuilt
 from tests.support.parity import RECORDINGS
 
@@ -291,8 +290,7 @@ async def upgraded(backend: Backend) -> AsyncIterator[Upgraded]:
             await cluster.store_with_copy(item)
         if backend.real:  # the embedded server does not distinguish changed fields from stored ones
             await cluster.store_invalid()
-        for text in crd_texts():
-            crd = yaml.safe_load(text)
+        for crd in crd_objects():
             made = await api.patch(
                 f"{CRDS}/{crd['metadata']['name']}", APPLY, crd, fieldManager="upgrade", force="true"
             )

@@ -11,15 +11,13 @@ from typing import Any
 
 import aiohttp
 import pytest
-import yaml
 from ovnbridge_lab.api import ApiServer
 
 from ovnbridge.operations import doctor
 from ovnbridge.operations.checks.cluster import databases
 from ovnbridge.operations.findings import Facts
 from tests.support import ovsdb
-
-ROOT = Path(__file__).resolve().parent.parent.parent
+from tests.support.crds import crd_objects
 
 pytestmark = pytest.mark.ovn
 
@@ -43,9 +41,9 @@ async def test_doctor_and_fix(
 ) -> None:
     kubeconfig = tmp_path / "kubeconfig"
     kubeconfig.write_text(json.dumps(server.kubeconfig()))
-    for path in (ROOT / "manifests" / "crds").glob("*.yaml"):
+    for crd in crd_objects():
         where = f"{server.url}/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
-        async with http.post(where, json=yaml.safe_load(path.read_text())) as reply:
+        async with http.post(where, json=crd) as reply:
             assert reply.status == 201
     async with http.post(f"{server.url}/api/v1/nodes", json={"metadata": {"name": "n-1"}}) as reply:
         assert reply.status == 201

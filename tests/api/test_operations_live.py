@@ -11,11 +11,11 @@ from typing import Any
 
 import aiohttp
 import pytest
-import yaml
 from aiohttp import web
 from ovnbridge_lab.api import ApiServer
 
 from tests.support import ovsdb
+from tests.support.crds import crd_objects
 
 ROOT = Path(__file__).resolve().parent.parent.parent
 
@@ -28,9 +28,9 @@ async def cluster(server: ApiServer, tmp_path: Path) -> Path:
     path = tmp_path / "kubeconfig"
     path.write_text(json.dumps(server.kubeconfig()))
     async with aiohttp.ClientSession() as http:
-        for crd in sorted((ROOT / "manifests" / "crds").glob("*.yaml")):
+        for crd in crd_objects():
             where = f"{server.url}/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
-            async with http.post(where, json=yaml.safe_load(crd.read_text())) as reply:
+            async with http.post(where, json=crd) as reply:
                 assert reply.status == 201
         async with http.post(f"{server.url}/api/v1/nodes", json={"metadata": {"name": "n-1"}}) as reply:
             assert reply.status == 201

@@ -23,7 +23,6 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
-import yaml
 from ovnbridge_lab.api import ApiServer
 from ovnbridge_lab.api.errors import ApiError
 from ovnbridge_lab.api.lifecycle import DeleteOptions
@@ -34,6 +33,7 @@ from ovnbridge.model.names import node_group
 from tests.faults.fault_injection import FaultInjection
 from tests.faults.fork_server import GUARD, ROOT, ForkedProcess, ForkServer
 from tests.faults.observer import Observer
+from tests.support.crds import crd_objects
 from tests.support.ovsdb import Cluster, Server, free_port
 from tests.support.relay import Proxy
 
@@ -127,8 +127,7 @@ class Harness(FaultInjection):
         await self._stack.aclose()
 
     def _populate(self) -> None:
-        for path in sorted((ROOT / "manifests/crds").glob("*.yaml")):
-            definition = yaml.load(path.read_text(), yaml.CSafeLoader)
+        for definition in crd_objects():
             self.create("apiextensions.k8s.io", "v1", "customresourcedefinitions", definition)
         for name in NODES:
             self.node(name)

@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator
-from pathlib import Path
 
 import pytest
 import pytest_asyncio
-import yaml
 from ovnbridge_lab.api import ApiServer
 
 from ovnbridge.kube.connection import Connection
 from ovnbridge.model.resource import CUSTOM_RESOURCE_DEFINITION
+from tests.support.crds import crd_objects
 
 
 @pytest_asyncio.fixture
@@ -38,6 +37,6 @@ def no_environment(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest_asyncio.fixture
 async def custom(connection: Connection) -> Connection:
     """A connection to a server that has the kinds of `kubeovn.io`."""
-    for file in sorted(Path("manifests/crds").glob("*.yaml")):
-        await connection.create(CUSTOM_RESOURCE_DEFINITION, "", yaml.load(file.read_text(), yaml.CSafeLoader))
+    for crd in crd_objects():
+        await connection.create(CUSTOM_RESOURCE_DEFINITION, "", crd)
     return connection

@@ -14,14 +14,13 @@ from typing import Any
 
 import pytest
 import pytest_asyncio
-import yaml
 from ovnbridge_lab.kubernetes import RealControlPlane, find_binaries
 from ovnbridge_lab.kubernetes_configuration import API_SERVER, ETCD
 
 from ovnbridge.kube.connection import Connection
 from ovnbridge.model.resource import CUSTOM_RESOURCE_DEFINITION, IP, LEASE, NODE, POD
 from tests.faults.candidates import Candidate
-from tests.support.crds import crd_texts
+from tests.support.crds import crd_objects
 from tests.support.ovsdb import Server, directory, dump, eventually
 from tests.support.waiting import until
 
@@ -87,8 +86,8 @@ PORTS = "Logical_Switch_Port"
 async def election(tmp_path: Path) -> AsyncIterator[Election]:
     async with RealControlPlane(directory=tmp_path / "plane", controller_manager=False, scheduler=False) as plane:
         connection = await Connection.open(kubeconfig=str(plane.kubeconfig_path))
-        for text in crd_texts():
-            await connection.create(CUSTOM_RESOURCE_DEFINITION, "", yaml.safe_load(text))
+        for crd in crd_objects():
+            await connection.create(CUSTOM_RESOURCE_DEFINITION, "", crd)
         for number in (1, 2):
             body: dict[str, Any] = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": f"n{number}"}}
             await connection.create(NODE, "", body)

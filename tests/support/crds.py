@@ -2,6 +2,10 @@
 
 from __future__ import annotations
 
+import functools
+import json
+
+import yaml
 from ovnbridge_lab.kubernetes import selected_version
 from ovnbridge_lab.objects import crd_directory
 
@@ -10,6 +14,16 @@ from ovnbridge.model.crd.older_servers import for_version
 
 def crd_texts():
     return [for_version(path.read_text(), selected_version()) for path in sorted(crd_directory().glob("*.yaml"))]
+
+
+def crd_objects():
+    """Return new copies of the definitions. Many tests install them, so their YAML is parsed only once."""
+    return [json.loads(_as_json(text)) for text in crd_texts()]
+
+
+@functools.cache
+def _as_json(text):
+    return json.dumps(yaml.load(text, yaml.CSafeLoader))
 
 
 def crd_stream():

@@ -69,7 +69,7 @@ def test_what_is_followed_may_be_read(role: str, kinds: set[resource.Resource]) 
 
 
 def test_rules_speak_of_what_is_there() -> None:
-    crds = [yaml.safe_load(path.read_text()) for path in (MANIFESTS / "crds").glob("*.yaml")]
+    crds = [yaml.load(path.read_text(), yaml.CSafeLoader) for path in (MANIFESTS / "crds").glob("*.yaml")]
     known = {crd["spec"]["names"]["plural"] for crd in crds}
     known |= {
         f"{crd['spec']['names']['plural']}/status"

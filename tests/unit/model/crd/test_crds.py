@@ -141,7 +141,7 @@ class TestManifests:
         assert first == manifests()
         assert differences(first) == []
         for info in ALL_KINDS.values():
-            assert yaml.safe_load(first[f"{info.resource.plural}.yaml"]) == definition(info)
+            assert yaml.load(first[f"{info.resource.plural}.yaml"], yaml.CSafeLoader) == definition(info)
 
 
 def _whole(value: Any) -> Any:
