@@ -59,12 +59,16 @@ def pytest_configure(config: pytest.Config) -> None:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_collection() -> Generator[None, object, object]:
-    """Modules and test cases live until the end. Without this, each full garbage collection walks through them all."""
+    """Modules and test cases live until the end. Without this, each full garbage collection walks through them all.
+
+    A test's cluster has tens of thousands of objects. With Python's threshold, the collector scans each several times.
+    """
     gc.disable()
     try:
         return (yield)
     finally:
         gc.freeze()
+        gc.set_threshold(100_000)
         gc.enable()
 
 
