@@ -23,7 +23,7 @@ from ovnbridge.pki.serving import KeyPair, make_key_pair
 from ovnbridge.roles.shared import Shared
 from ovnbridge.roles.webhook import FLAGS, Webhook
 from ovnbridge.settings import parse
-from tests.support.crds import crd_texts
+from tests.support.crds import crd_objects
 from tests.support.hostile import hostile
 from tests.support.waiting import until as eventually
 
@@ -32,13 +32,9 @@ SECRET = "/api/v1/namespaces/kube-system/secrets/kube-ovn-webhook-serving-cert"
 CONFIGURATIONS = "/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations"
 
 
-def crds() -> list[dict[str, Any]]:
-    return [yaml.load(text, yaml.CSafeLoader) for text in crd_texts()]
-
-
 def shipped() -> list[dict[str, Any]]:
     """What the installation brings for the webhook, its configuration last."""
-    everything = yaml.safe_load_all((ROOT / "manifests" / "ovnbridge.yaml").read_text())
+    everything = yaml.load_all((ROOT / "manifests" / "ovnbridge.yaml").read_text(), yaml.CSafeLoader)
     found = [d for d in everything if "kube-ovn-webhook" in d["metadata"]["name"] and d["kind"] != "Deployment"]
     return sorted(found, key=lambda d: bool(d["kind"] == "ValidatingWebhookConfiguration"))
 
@@ -91,7 +87,7 @@ async def http() -> AsyncIterator[aiohttp.ClientSession]:
 @pytest.fixture
 async def api(server: ApiServer, http: aiohttp.ClientSession) -> ApiServer:
     """An embedded server with our kinds."""
-    for crd in crds():
+    for crd in crd_objects():
         path = "/apis/apiextensions.k8s.io/v1/customresourcedefinitions"
         async with http.post(server.url + path, json=crd) as reply:
             assert reply.status == 201, await reply.text()
@@ -166,6 +162,7 @@ async def test_reviews_over_https_follow_the_cluster(
             assert (await post(http, port, trusted, junk))[0] == 400
 
 
+@pytest.mark.exhaustive
 async def test_hostile_objects_over_https(
     api: ApiServer, kubeconfig: Path, http: aiohttp.ClientSession, tmp_path: Path
 ) -> None:
@@ -306,7 +303,7 @@ async def test_a_real_api_server_asks_and_obeys(tmp_path: Path) -> None:
 
         everything = shipped()
         plain = [d for d in everything if d["kind"] != "ValidatingWebhookConfiguration"]
-        assert await apply(*crds(), *plain) == ""
+        assert await apply(*crd_objects(), *plain) == ""
         await wait_for_crds(plane.kubectl)
         async with serving(plane.kubeconfig_path, tmp_path / "none", port, "--tenancy=strict"):
             assert await apply(configuration(port)) == ""
@@ -534,7 +531,7 @@ async def test_every_rule_of_the_spec_on_a_real_api_server(tmp_path: Path) -> No
 
         everything = shipped()
         plain = [d for d in everything if d["kind"] != "ValidatingWebhookConfiguration"]
-        assert await kubectl("apply", "-f", "-", obj=listed(*crds(), *plain)) == ""
+        assert await kubectl("apply", "-f", "-", obj=listed(*crd_objects(), *plain)) == ""
         await wait_for_crds(plane.kubectl)
         assert await kubectl("create", "serviceaccount", "default", "-n", "default") == ""
         assert await kubectl("apply", "-f", "-", obj=listed(*BASICS)) == ""

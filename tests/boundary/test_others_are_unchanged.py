@@ -57,6 +57,7 @@ def violations(seed):
     return sorted(set(found))
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("seed", range(12))
 def test_a_tenant_changes_only_its_own(seed):
     assert violations(seed) == []

@@ -14,6 +14,7 @@ def missing():
     return coverage.all_inputs() - coverage.emitted_inputs(scenarios)
 
 
+@pytest.mark.exhaustive
 def test_each_input_is_generated_or_has_a_reason(missing):
     listed = listed_inputs()
     unexplained = [found for found in missing if not any(stands_for(entry, found) for entry in listed)]

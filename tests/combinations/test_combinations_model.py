@@ -222,6 +222,7 @@ def test_each_feature_is_the_only_one_in_some_scenario():
     assert drawn >= {(feature,) for feature in generator.Feature}
 
 
+@pytest.mark.exhaustive
 def test_the_fixed_seeds_cover_every_kind_of_item_fault_and_hop():
     scenarios = [generator.generate(seed) for seed in FIXED_SEEDS]
     clusters = [cluster for steps in scenarios for cluster in clusters_of(steps)]

@@ -30,6 +30,7 @@ def test_no_entry_of_a_release_is_gone() -> None:
     assert missing(*DATA.glob("api-*.txt")) - removed == set()
 
 
+@pytest.mark.exhaustive
 def test_each_kind_of_break_is_detected(tmp_path: Path) -> None:
     broken = {
         "python ovnbridge.absent",
@@ -61,6 +62,7 @@ def test_each_kind_of_break_is_detected(tmp_path: Path) -> None:
     assert missing(tmp_path / "list") == broken
 
 
+@pytest.mark.exhaustive
 def test_a_later_release_freezes_a_new_module_only_through_the_api(tmp_path: Path) -> None:
     shutil.copy(ROOT / "pyproject.toml", tmp_path)
     package = shutil.copytree(ROOT / "ovnbridge", tmp_path / "ovnbridge", ignore=shutil.ignore_patterns("static"))

@@ -42,6 +42,7 @@ def image_builder() -> ModuleType:
         sys.path.remove(str(ROOT / "image"))
 
 
+@pytest.mark.exhaustive
 def test_plugin_and_definitions_are_in_the_package(installed: Path) -> None:
     program = (
         "import ovnbridge, subprocess\n"
@@ -76,6 +77,7 @@ def run_without_checkout(site: Path, *arguments: str) -> subprocess.CompletedPro
     return subprocess.run(command, cwd=site, env=environment, capture_output=True, text=True, check=False)
 
 
+@pytest.mark.exhaustive
 def test_build_without_the_lab_has_clean_help_and_explains_the_missing_command(installed: Path) -> None:
     assert not (installed / "ovnbridge_lab").exists()
     usage = run_without_checkout(installed, "-m", "ovnbridge", "--help")

@@ -178,6 +178,7 @@ async def cancel_all(tasks):
             await task
 
 
+@pytest.mark.exhaustive
 @given(seed=st.integers(0, 2**32), badness=st.sampled_from([0.0, 0.05, 0.3]), winding_down=st.sampled_from([0.0, 4.0]))
 def test_never_two_leaders(seed: int, badness: float, winding_down: float) -> None:
     chance = random.Random(seed)

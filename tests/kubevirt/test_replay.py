@@ -11,6 +11,7 @@ DELAY = 4
 """A delayed watch is this many events behind the others."""
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("restarts", [False, pytest.param(True, marks=pytest.mark.features)])
 @pytest.mark.parametrize("name", MACHINES)
 def test_a_running_machine_is_one_backend_on_its_node(name, restarts):

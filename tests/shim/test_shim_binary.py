@@ -96,6 +96,7 @@ async def test_under_valgrind(plugin: Path, socket_path: str) -> None:
     await check_behaviour(Path(valgrind), socket_path, "-q", "--error-exitcode=99", str(plugin))
 
 
+@pytest.mark.exhaustive
 def test_the_fuzz_target(build: Callable[..., Path]) -> None:
     """The sanitizers and the properties in fuzz.c hold for the corpus and 200 000 mutations of it."""
     out = build("{out}/fuzz")

@@ -35,7 +35,11 @@ NEEDS = {
     "userspace": Need(DEFAULT_DATAPATH == "userspace", "needs the userspace datapath"),
 }
 """The needs, by the names of their markers."""
-LONGER = {"features", "slow", "real_kubernetes", "real_nodes"}
+_LEFT_OUT = {
+    "takes long": {"features", "slow", "real_kubernetes", "real_nodes"},
+    "is exhaustive: `make test` runs it": {"exhaustive"},
+}
+"""Why the run without arguments leaves a test out, and the markers of such tests."""
 _is_default_run = False
 
 
@@ -47,6 +51,11 @@ def require(*names):
 
 def _first_unmet(names):
     return next((NEEDS[name].reason for name in names if _is_default_run or not NEEDS[name].is_met), "")
+
+
+def _reason_to_leave_out(markers):
+    reasons = (reason for reason, its_markers in _LEFT_OUT.items() if markers & its_markers)
+    return next(reasons, "") if _is_default_run else ""
 
 
 def is_default_run(config):
@@ -68,9 +77,7 @@ def pytest_configure_node(node):
 def pytest_collection_modifyitems(items):
     for item in items:
         markers = {marker.name for marker in item.iter_markers()}
-        if _is_default_run and markers & LONGER:
-            item.add_marker(pytest.mark.skip("takes long"), append=False)
-        elif reason := _first_unmet(sorted(markers & NEEDS.keys())):
+        if reason := _reason_to_leave_out(markers) or _first_unmet(sorted(markers & NEEDS.keys())):
             item.add_marker(pytest.mark.skip(reason), append=False)
 
 

@@ -6,6 +6,8 @@ import ast
 import re
 from pathlib import Path
 
+import pytest
+
 ROOT = Path(__file__).parents[2]
 UNIT = ROOT / "tests" / "unit"
 
@@ -24,6 +26,7 @@ def test_each_form_of_import_is_recognised() -> None:
     assert imported_test_modules(source) == ["a.test_b", "test_c", "test_e"]
 
 
+@pytest.mark.exhaustive
 def test_no_module_imports_a_test_module() -> None:
     """Shared code belongs in `tests/support`, or in a helper module of the one folder that uses it."""
     sources = {str(path.relative_to(ROOT)): path.read_text() for path in (ROOT / "tests").rglob("*.py")}
@@ -32,6 +35,8 @@ def test_no_module_imports_a_test_module() -> None:
 
 
 def calls_lab(source: str) -> bool:
+    if not re.search(r"\bLab\b", source):
+        return False
     calls = [node.func for node in ast.walk(ast.parse(source)) if isinstance(node, ast.Call)]
     return any(ast.unparse(function).rpartition(".")[2] == "Lab" for function in calls)
 
@@ -66,6 +71,7 @@ def private_imports(source: str) -> list[str]:
     return [name for name in imported if name.startswith("_") and not name.startswith("__")]
 
 
+@pytest.mark.exhaustive
 def test_no_module_imports_a_private_name() -> None:
     """ruff's PLC2701 allows that within one top-level package."""
     assert private_imports("from a import _b, c, __version__") == ["_b"]

@@ -14,6 +14,8 @@ from pathlib import Path
 
 import pytest
 
+pytestmark = pytest.mark.exhaustive
+
 ROOT = Path(__file__).parents[2]
 FEATURES = {
     "admin-policies",
@@ -82,19 +84,24 @@ def pytest_commands(*targets):
     for prefix, line in re.findall(r"(.*)python -m pytest (?!--collect-only)(.*)", run("make", "--dry-run", *targets)):
         command, _ = parser.parse_known_intermixed_args(shlex.split(line))
         command.other_datapath = "userspace" if "with-kernel-datapath" in prefix else "kernel"
+        command.markers = compile(command.markers, "-m", "eval")
+        command.keywords = compile(command.keywords, "-k", "eval")
         commands.append(command)
     return commands
 
 
+def is_below(test, paths):
+    return test["id"].startswith(tuple(path + separator for path in paths for separator in ("/", "::")))
+
+
 def selects(command, test):
-    file = Path(test["id"].partition("::")[0])
     # A marker expression is Python, with a name for each marker.
     has_marker = collections.defaultdict(bool, dict.fromkeys(test["markers"], True))
     return (
-        any(file.is_relative_to(path) for path in command.paths or ["tests"])
-        and not any(file.is_relative_to(path) for path in command.ignore)
+        is_below(test, command.paths or ["tests"])
+        and not is_below(test, command.ignore)
         and not has_marker[command.other_datapath]
-        and eval(command.keywords, {}, {word: word in test["id"] for word in re.findall(r"\w+", command.keywords)})
+        and eval(command.keywords, {}, {word: word in test["id"] for word in command.keywords.co_names})
         and eval(command.markers, {}, has_marker)
     )
 
@@ -127,6 +134,13 @@ def test_ci_runs_every_test_that_is_not_marked_as_long(tests):
     short = [test for test in tests if not {"slow", "real_kubernetes", "real_nodes"} & set(test["markers"])]
     in_ci = [*selected(short, *ci_targets()), *selected(short, "test-main", "DATAPATH=kernel")]
     assert {test["id"] for test in in_ci} == {test["id"] for test in short}
+
+
+def test_make_test_runs_the_exhaustive_tests_that_need_no_server(tests):
+    others = {"features", "daemons", "ovn", "slow", "real_kubernetes", "real_nodes"}
+    exhaustive = [test for test in tests if "exhaustive" in test["markers"] and not others & set(test["markers"])]
+    assert exhaustive
+    assert selected(exhaustive, "test") == exhaustive
 
 
 def test_the_commands_of_the_readme_compile_neither_a_kernel_nor_ovn():

@@ -29,6 +29,15 @@ def test_known_fault(): assert False
 """
 
 
+def run_pytest(folder, *arguments, switch=""):
+    """Run pytest in a folder, with the project's plug-ins."""
+    (folder / "pytest.ini").touch()
+    (folder / "conftest.py").write_text((ROOT / "tests" / "conftest.py").read_text())
+    command = [Path(sys.executable).with_name("pytest"), "-q", *arguments]
+    environment = os.environ | {SWITCH: switch, "PYTHONPATH": str(ROOT), "PYTEST_ADDOPTS": ""}
+    return subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True, check=False)
+
+
 @pytest.mark.parametrize(
     ("switch", "status", "summary"),
     [("1", 1, "1 failed, 1 skipped, 1 xfailed, 4 errors"), ("", 0, "6 skipped, 1 xfailed")],
@@ -36,14 +45,20 @@ def test_known_fault(): assert False
 def test_only_a_listed_skip_passes_in_ci(tmp_path, switch, status, summary):
     folder = tmp_path / "tests" / "shim"
     folder.mkdir(parents=True)
-    (tmp_path / "pytest.ini").touch()
-    (tmp_path / "conftest.py").write_text((ROOT / "tests" / "conftest.py").read_text())
     (folder / "test_shim_binary.py").write_text(TESTS)
     (folder / "test_module.py").write_text("import pytest\npytest.importorskip('absent')\n")
-    command = [Path(sys.executable).with_name("pytest"), "tests", "-q", "--continue-on-collection-errors"]
-    environment = os.environ | {SWITCH: switch, "PYTHONPATH": str(ROOT), "PYTEST_ADDOPTS": ""}
-    done = subprocess.run(command, cwd=tmp_path, env=environment, capture_output=True, text=True, check=False)
+    done = run_pytest(tmp_path, "tests", "--continue-on-collection-errors", switch=switch)
     assert (done.returncode, done.stdout.splitlines()[-1].partition(" in ")[0]) == (status, summary), done.stdout
+
+
+def test_only_the_run_without_arguments_leaves_out_an_exhaustive_test(tmp_path):
+    (tmp_path / "test_cases.py").write_text(
+        "import pytest\ndef test_one(): ...\n@pytest.mark.exhaustive\ndef test_all(): ...\n"
+    )
+    without_arguments = run_pytest(tmp_path, "-n0").stdout
+    assert "1  is exhaustive: `make test` runs it" in without_arguments
+    assert "1 passed, 1 skipped" in without_arguments
+    assert "2 passed" in run_pytest(tmp_path, "test_cases.py").stdout
 
 
 def test_every_make_target_switches_the_check_on():

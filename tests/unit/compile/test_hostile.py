@@ -33,6 +33,7 @@ def rows(cluster: Cluster) -> dict[Any, Any]:
     return {key: row for key, row in cluster.memory.snapshot().items() if key[0] in OWN}
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("seed", [*range(4), *(pytest.param(s, marks=pytest.mark.slow) for s in range(100, 130))])
 def test_two_hundred_hostile_objects(seed: int) -> None:
     cluster = healthy()
@@ -78,6 +79,7 @@ def answered(cluster: Cluster, kind: str, key: str) -> bool:
     return True
 
 
+@pytest.mark.exhaustive
 def test_the_generated_objects_are_hostile_in_every_way() -> None:
     """Every kind occurs, and most but not all are rejected: objects that validation always rejects test little."""
     cluster = healthy()
@@ -128,6 +130,7 @@ HUGE: dict[str, Json] = {
 }  # fmt: skip
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("name", HUGE)
 def test_huge_lists_and_texts(name: str) -> None:
     """Applied, or rejected with a message that can be posted; one event reports all errors of an object."""

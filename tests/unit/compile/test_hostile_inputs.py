@@ -69,6 +69,7 @@ def valid_objects(cluster, kind):
     return [next((stored[key] for key in (*PREFERRED, *stored) if key in stored), bare)]
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("texts", [WORST, pytest.param(STRINGS, marks=pytest.mark.slow)], ids=["worst", "all"])
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.timeout(1800)

@@ -87,6 +87,7 @@ def controller():
         yield every_kind(), plant
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("unit", FEATURES.units, ids=lambda unit: unit.name)
 def test_a_unit_of_the_controller(controller, unit):
     cluster, plant = controller

@@ -152,6 +152,7 @@ def test_the_texts_of_scattered_addresses_are_bounded(where: tuple[str, str]) ->
     assert steps(lambda: ledger.usage("s")) < 30 * 4096
 
 
+@pytest.mark.exhaustive
 def test_a_lease_takes_less_than_a_kibibyte() -> None:
     count = 20_000
     ledger = Ledger()

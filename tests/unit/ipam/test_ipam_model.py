@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 import msgspec
+import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, rule
@@ -247,4 +248,4 @@ Histories.TestCase.settings = settings(
     max_examples=max(150, _USUAL.max_examples), stateful_step_count=max(40, _USUAL.stateful_step_count)
 )
 """More of them than usual: each is cheap, and what goes wrong needs a history."""
-TestHistories = Histories.TestCase
+TestHistories = pytest.mark.exhaustive(Histories.TestCase)

@@ -392,6 +392,7 @@ def test_the_size_of_a_subnet_costs_nothing(cidr: str, monkeypatch: pytest.Monke
     assert sum(steps.values()) < 200 * 12 * len(cidr.split(","))
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("count", [10_000, pytest.param(100_000, marks=pytest.mark.slow)])
 def test_memory_per_lease(count: int) -> None:
     owners = [f"pod-{i}.namespace" for i in range(count)]

@@ -544,4 +544,4 @@ def _runs(obj: Json) -> bool:
     return obj["status"]["phase"] not in ("Failed", "Succeeded")
 
 
-TestHistories = Histories.TestCase
+TestHistories = pytest.mark.exhaustive(Histories.TestCase)

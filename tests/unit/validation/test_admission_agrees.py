@@ -73,6 +73,7 @@ def agree(cluster: Cluster, operation: str, new: Json, old: Json | None) -> None
         assert warnings(cluster, kind, key), f"refused, though it works: {text}: {operation} {new}"
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("kind", KINDS)
 @pytest.mark.parametrize("rounds", [40, pytest.param(150, marks=pytest.mark.slow)])
 def test_the_webhook_and_the_controller_agree(kind: str, rounds: int) -> None:

@@ -56,6 +56,7 @@ def immediate_warnings(cluster):
                 yield f"{kind} {key}: {item.reason}: {item.message}"
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize(
     "example", [path for path in sorted(EXAMPLES.glob("*.yaml")) if custom_resources(path)], ids=lambda path: path.stem
 )

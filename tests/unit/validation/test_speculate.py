@@ -59,6 +59,7 @@ def everything(reader: Reader, world: World) -> dict[tuple[str, str], list[str]]
     }
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("seed", range(60))
 def test_a_speculation_is_the_world_with_the_change(seed: int) -> None:
     pick = random.Random(seed)

@@ -205,6 +205,7 @@ def doubles(cluster: Cluster) -> list[Any]:
     return clashes
 
 
+@pytest.mark.exhaustive
 @given(scripts, scripts, st.integers(1, 9))
 def test_any_history_settles_and_a_restart_changes_nothing(first: list[Any], then: list[Any], batch: int) -> None:
     cluster = begun()

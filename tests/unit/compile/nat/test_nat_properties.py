@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -36,6 +37,7 @@ objects = st.one_of(
 )
 
 
+@pytest.mark.exhaustive
 @given(st.lists(st.tuples(objects, st.integers(0, 4)), min_size=8, max_size=20))
 def test_an_address_has_one_owner_and_a_restart_writes_nothing(edits):
     red = (vpc("red", enableExternal=True), subnet("red-net", vpc="red", cidrBlock="10.70.0.0/24"))

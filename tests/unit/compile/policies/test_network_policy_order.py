@@ -43,6 +43,7 @@ ORDER = [
 ]
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("tiers", [True, False], ids=["tiers", "no tiers"])
 @pytest.mark.parametrize("allow", [True, False], ids=["allows", "denies"])
 @pytest.mark.parametrize(("first", "second"), list(combinations(ORDER, 2)), ids=lambda entry: str(entry[0]))

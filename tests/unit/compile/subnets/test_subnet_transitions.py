@@ -195,6 +195,7 @@ STEPS: st.SearchStrategy[Step] = st.one_of(
 )
 
 
+@pytest.mark.exhaustive
 @given(st.sampled_from(list(PROFILES)), st.lists(STEPS, min_size=1, max_size=6))
 def test_random_edits(profile: str, steps: list[Step]) -> None:
     player = Player(subnet("s", **PROFILES[profile]))
@@ -239,6 +240,7 @@ def test_every_value_of_a_vlan_to_every_other(profile: str, field: str) -> None:
     _travel(Player(subnet("s", **PROFILES[profile])), "Vlan", field, profile)
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("field", PROVIDER_NETWORK)
 def test_every_value_of_a_provider_network_to_every_other(field: str) -> None:
     _travel(Player(subnet("s", **PROFILES["U2O"])), "ProviderNetwork", field, "U2O")

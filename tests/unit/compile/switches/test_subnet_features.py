@@ -827,6 +827,7 @@ def fresh() -> list[dict[Any, Any]]:
 AROUND = (vpc("v1"), *underlay("v"), underlay("w", 0)[1])
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("first", range(len(FIELDS)))
 def test_every_transition_ends_like_a_fresh_start(first: int, fresh: list[dict[Any, Any]]) -> None:
     cluster = ready(*AROUND, subnet("s1", **{**S1, **FIELDS[first]}))

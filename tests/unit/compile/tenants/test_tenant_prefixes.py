@@ -86,6 +86,7 @@ def test_the_newer_of_two_subnets_with_one_prefix_gives_it_up_when_it_is_empty(h
     assert (cidrs(cluster, MAIN), ready(cluster, MAIN)) == ({"apps": "10.128.4.0/24"}, ("True", ""))
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("seed", range(3))
 def test_restarts_between_any_two_writes_give_no_prefix_twice_and_leave_nothing(seed):
     draw = random.Random(seed)

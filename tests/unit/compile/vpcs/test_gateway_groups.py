@@ -95,6 +95,7 @@ def leaves(engine: Any) -> dict[str, set[str]]:
     return found
 
 
+@pytest.mark.exhaustive
 @given(worlds.worlds())
 @example([("put", o) for o in (NODES[0], subnet("s2", cidrBlock="fd22::/64"), pod("a/p", "n-1", logical_switch="s2"))])
 @example([("put", o) for o in (subnet("s1", cidrBlock="10.21.0.0/24", vpc="absent"), PODS[0])])

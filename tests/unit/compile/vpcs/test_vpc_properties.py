@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
@@ -66,6 +67,7 @@ def keeps_a_port(cluster: Cluster) -> bool:
     return any(cluster.engine.desired.held(port_scope(port["name"])) for port in ports)
 
 
+@pytest.mark.exhaustive
 @given(edits(bad=True), st.integers(1, 9))
 @example(LAST_GATEWAY_NODE_LEAVES, 1)
 def test_every_history_ends_where_a_fresh_start_does(script: list[worlds.Edit], batch: int) -> None:
@@ -80,6 +82,7 @@ def test_every_history_ends_where_a_fresh_start_does(script: list[worlds.Edit], 
     assert fresh.written == [], "Kubernetes says already what it should"
 
 
+@pytest.mark.exhaustive
 @given(edits(bad=False), st.integers(1, 9))
 def test_nothing_is_left_behind(script: list[worlds.Edit], batch: int) -> None:
     """When all VPCs are as in the beginning, so is the database."""

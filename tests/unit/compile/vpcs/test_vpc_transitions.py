@@ -200,6 +200,7 @@ def _structs(of: Any) -> set[type]:
     return set[type]().union(*map(_structs, typing.get_args(of)))
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize(("router", "choices"), WALKS)
 def test_every_transition_ends_where_a_fresh_start_does(router: str, choices: list[Json]) -> None:
     fresh = [fresh_start(router, json.dumps(spec)) for spec in choices]

@@ -54,6 +54,7 @@ def plan(capsys: pytest.CaptureFixture[str]) -> Plan:
 # -- NB -------------------------------------------------------------------------------------------------------------
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("scenario", SCENARIOS)
 @pytest.mark.parametrize("without", ["", "pods", "subnets", "nodes", "vpcs"])
 def test_database_file_and_readable_form_give_the_same_plan(
