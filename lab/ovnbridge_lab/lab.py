@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
+import re
 import shutil
 import time
 import uuid
@@ -39,6 +40,8 @@ _KUBECTL_TIMEOUT = 120.0
 _PULL_TIMEOUT = 600.0
 _CLIENT_TIMEOUT = f"{20 * SLOWDOWN:.0f}"
 _POLL = 0.05
+_FLOW_MAPPING = re.compile(r"\s*\{\s*\w")
+"""The start of YAML such as `{kind: Pod}`. Without a `---` before it, kubectl 1.32 reads it as JSON and fails."""
 
 
 class ComponentHandle:
@@ -250,6 +253,8 @@ class Lab:
         """Apply manifests, given as a path or as text."""
         if isinstance(source, Path) or (source[:1] not in "{[" and "\n" not in source and Path(source).exists()):
             return await self.kubectl("apply", "-f", str(source))
+        if _FLOW_MAPPING.match(source):
+            source = f"---\n{source}"
         return await self.kubectl("apply", "-f", "-", input=source)
 
     async def client(self) -> Client:
