@@ -13,6 +13,8 @@ from rig import inside, run
 
 from ovnbridge.node import kube_ovn_cleanup
 
+pytestmark = pytest.mark.root
+
 NAT = """*nat
 :OVN-POSTROUTING - [0:0]
 :OVN-MASQUERADE - [0:0]
