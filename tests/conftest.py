@@ -61,7 +61,7 @@ def pytest_configure(config: pytest.Config) -> None:
 def pytest_collection() -> Generator[None, object, object]:
     """Modules and test cases live until the end. Without this, each full garbage collection walks through them all.
 
-    A test's cluster has tens of thousands of objects. With Python's threshold, the collector scans each several times.
+    The higher threshold lets most of a test's objects die before the collector scans them.
     """
     gc.disable()
     try:

@@ -37,7 +37,7 @@ NEEDS = {
 """The needs, by the names of their markers."""
 _LEFT_OUT = {
     "takes long": {"features", "slow", "real_kubernetes", "real_nodes"},
-    "is exhaustive: `make test` runs it": {"exhaustive"},
+    "is exhaustive": {"exhaustive"},
 }
 """Why the run without arguments leaves a test out, and the markers of such tests."""
 _is_default_run = False

@@ -56,7 +56,7 @@ def test_only_the_run_without_arguments_leaves_out_an_exhaustive_test(tmp_path):
         "import pytest\ndef test_one(): ...\n@pytest.mark.exhaustive\ndef test_all(): ...\n"
     )
     without_arguments = run_pytest(tmp_path, "-n0").stdout
-    assert "1  is exhaustive: `make test` runs it" in without_arguments
+    assert "1  is exhaustive" in without_arguments
     assert "1 passed, 1 skipped" in without_arguments
     assert "2 passed" in run_pytest(tmp_path, "test_cases.py").stdout
 
