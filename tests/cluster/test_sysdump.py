@@ -10,6 +10,8 @@ from pathlib import Path
 import pytest
 from cluster_harness import Cluster
 
+from tests.support.archives import extract
+
 pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.slow]
 
 SECRET = "correct-horse-battery"
@@ -87,7 +89,7 @@ async def test_an_archive_answers_for_the_cluster_and_contains_no_secret(cluster
     # Elsewhere, with nothing but the archive: no flags, no environment.
     python = (sys.executable, "-m", "ovnbridge")
     with tarfile.open(archive) as packed:
-        packed.extractall(tmp_path, filter="data")
+        extract(packed, tmp_path)
     (unpacked,) = tmp_path.glob("ovnbridge-sysdump-*")
     for place in (archive, unpacked):
         plan = await output_of(*python, "plan", f"--from-dir={place}")

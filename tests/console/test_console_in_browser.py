@@ -19,6 +19,7 @@ from ovnbridge_lab.role_processes import network_flags
 from playwright.async_api import expect
 
 from ovnbridge.settings import FLAGS_VARIABLE
+from tests.support.archives import extract
 from tests.support.commands import command
 from tests.support.labs import chart_lab
 from tests.support.waiting import until
@@ -205,7 +206,7 @@ async def test_a_name_like_a_tag_in_a_sysdump_is_shown_as_text(lab, browser, tmp
     archive = lab.directory / "dump.tar.gz"
     await command(lab, "sysdump", "-o", str(archive))
     with tarfile.open(archive) as packed:
-        packed.extractall(tmp_path, filter="data")
+        extract(packed, tmp_path)
     (dump,) = tmp_path.iterdir()
     for file in (dump / "flows.json", *(dump / "objects").iterdir()):
         file.write_text(file.read_text().replace("only-api", TAG))

@@ -5,6 +5,8 @@ from __future__ import annotations
 import tarfile
 from pathlib import Path
 
+from tests.support.archives import extract
+
 _DATA = Path(__file__).parents[1] / "compatibility" / "data"
 SAMPLES = {path.name.removeprefix("stored-").split(".")[0]: path for path in _DATA.glob("stored-*")}
 _FIRST_FORMATS = ("996aae9", "13d37ee", "e32779c2", "289ed1ae")
@@ -17,7 +19,7 @@ def since_format(number):
 
 def unpack(commit, directory):
     with tarfile.open(SAMPLES[commit]) as archive:
-        archive.extractall(directory, filter="data")
+        extract(archive, directory)
     return directory
 
 
