@@ -12,13 +12,13 @@ from ovnbridge_lab.objects import crd_directory
 from ovnbridge.model.crd.older_servers import for_version
 
 
-def crd_texts():
+def _crd_texts():
     return [for_version(path.read_text(), selected_version()) for path in sorted(crd_directory().glob("*.yaml"))]
 
 
 def crd_objects():
     """Return new copies of the definitions. Many tests install them, so their YAML is parsed only once."""
-    return [json.loads(_as_json(text)) for text in crd_texts()]
+    return [json.loads(_as_json(text)) for text in _crd_texts()]
 
 
 @functools.cache
@@ -27,4 +27,4 @@ def _as_json(text):
 
 
 def crd_stream():
-    return "---\n".join(crd_texts())
+    return "---\n".join(_crd_texts())

@@ -14,6 +14,7 @@ import yaml
 
 from ovnbridge.features import FEATURES
 from ovnbridge.model import resource
+from tests.support.crds import crd_objects
 
 ROOT = Path(__file__).parents[2]
 MANIFESTS = ROOT / "manifests"
@@ -69,7 +70,7 @@ def test_what_is_followed_may_be_read(role: str, kinds: set[resource.Resource]) 
 
 
 def test_rules_speak_of_what_is_there() -> None:
-    crds = [yaml.load(path.read_text(), yaml.CSafeLoader) for path in (MANIFESTS / "crds").glob("*.yaml")]
+    crds = crd_objects()
     known = {crd["spec"]["names"]["plural"] for crd in crds}
     known |= {
         f"{crd['spec']['names']['plural']}/status"
