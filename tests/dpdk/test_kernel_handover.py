@@ -6,6 +6,7 @@ The test reserves hugepages, so it runs only in `tools/emulated`.
 from __future__ import annotations
 
 import json
+import re
 from pathlib import Path
 
 import pytest
@@ -36,6 +37,12 @@ LICENSE = Path("/usr/share/common-licenses/Apache-2.0")
 
 async def datapath_of(lab, node):
     return (await lab.vsctl(node, "get", "Bridge", "br-int", "datapath_type")).strip().strip('"') or "system"
+
+
+async def packets_received(lab, node, port):
+    """Return the datapath's own counter. The database gets a copy of it only every five seconds."""
+    shown = await lab.appctl(node, "ovs-vswitchd", "dpctl/show", "--statistics", "netdev@ovs-netdev")
+    return int(re.search(rf"port \d+: {port} .*\n\s+RX packets:(\d+)", shown)[1])
 
 
 async def download(lab, client, address):
@@ -96,6 +103,6 @@ async def test_a_kernel_node_survives_a_failed_start_and_then_runs_dpdk():
             assert await datapath_of(lab, "node1") == "netdev"
             assert await datapath_of(lab, "node2") == "system"
             assert int((HUGEPAGES / "free_hugepages").read_text()) <= 600 - 512
-            assert int(await lab.vsctl("node1", "get", "Interface", "dpdk0", "statistics:rx_packets")) > 0
+            assert await packets_received(lab, "node1", "dpdk0") > 0
         finally:
             await node.stop()
