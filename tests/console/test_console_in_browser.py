@@ -28,6 +28,16 @@ pytestmark = [pytest.mark.real_kubernetes, pytest.mark.asyncio(loop_scope="modul
 EXAMPLES = Path(__file__).parents[2] / "examples"
 IN_CLUSTER = "https://127.0.0.1:10668/"
 TAG = "<img src=x onerror=alert(1)>"
+POLICY_WITH_TAG = {
+    "apiVersion": "policy.networking.k8s.io/v1alpha1",
+    "kind": "AdminNetworkPolicy",
+    "metadata": {"name": "closed"},
+    "spec": {
+        "priority": 1,
+        "subject": {"namespaces": {}},
+        "ingress": [{"name": TAG, "action": "Deny", "from": [{"namespaces": {}}]}],
+    },
+}
 USERS = """
 {apiVersion: v1, kind: Namespace, metadata: {name: other}}
 ---
@@ -201,7 +211,7 @@ async def test_in_the_cluster_each_token_sees_its_namespaces(lab, beside_the_rol
 
 
 async def test_a_name_like_a_tag_in_a_sysdump_is_shown_as_text(lab, browser, tmp_path):
-    """An API server accepts no such name, but a sysdump is untrusted input."""
+    """A sysdump is untrusted input. An object with such a name is rejected, but a rule can have any name."""
     await connect(lab, "web", "db", 5432)
     archive = lab.directory / "dump.tar.gz"
     await command(lab, "sysdump", "-o", str(archive))
@@ -210,11 +220,17 @@ async def test_a_name_like_a_tag_in_a_sysdump_is_shown_as_text(lab, browser, tmp
     (dump,) = tmp_path.iterdir()
     for file in (dump / "flows.json", *(dump / "objects").iterdir()):
         file.write_text(file.read_text().replace("only-api", TAG))
-    async with console("console", "--port=0", f"--from-dir={dump}") as address, opened(browser, address) as page:
+    (dump / "objects" / "closed.json").write_text(json.dumps(POLICY_WITH_TAG))
+    async with (
+        console("console", "--port=0", f"--from-dir={dump}", "--enable-anp=true") as address,
+        opened(browser, address) as page,
+    ):
+        await expect(page.locator("main")).to_contain_text(f"NetworkPolicy {TAG}")
+        assert await page.locator("main img").count() == 0
         await page.get_by_role("link", name="Flows").click()
         dropped = page.get_by_role("row").filter(has_text="dropped")
         await expect(dropped).to_contain_text(f"store/{TAG}")
         assert await page.locator("main img").count() == 0
         await dropped.get_by_role("link", name="Trace").click()
-        await expect(page.locator(".steps li:not(.faint)").last).to_contain_text(f"NetworkPolicy store/{TAG}")
+        await expect(page.locator(".steps li:not(.faint)").last).to_contain_text(f"closed, ingress rule {TAG}")
         assert await page.locator("main img").count() == 0
