@@ -71,15 +71,16 @@ async def addresses(lab, namespace):
 
 
 @asynccontextmanager
-async def pinging(lab, what, namespace, source, address, *, lossless=False):
-    """Ping 20 times a second while the block runs, and print what was lost."""
+async def pinging(lab, what, namespace, source, address):
+    """Ping 20 times a second while the block runs. The yielded list then gets the numbers of the lost pings."""
     inside = ("-n", namespace, "exec", source, "--")
     await lab.kubectl(*inside, "ping", "-c1", "-w60", address)
     ping = asyncio.create_task(lab.kubectl(*inside, "timeout", "900", "ping", "-Di0.05", address, timeout=920))
     await asyncio.sleep(3)
     started = time.monotonic()
+    lost = []
     try:
-        yield
+        yield lost
     except BaseException:
         ping.cancel()
         print(await lab.kubectl("get", "pods", "-A", "-o", "wide"))
@@ -92,13 +93,28 @@ async def pinging(lab, what, namespace, source, address, *, lossless=False):
     output = await ping
     sent = int(re.search(r"(\d+) packets transmitted", output)[1]) - 20  # the last second's may be on their way
     answered = {int(number) for number in re.findall(r"icmp_seq=(\d+) ttl", output)}
-    lost = [number for number in range(1, sent + 1) if number not in answered]
+    lost.extend(number for number in range(1, sent + 1) if number not in answered)
     print(f"\n{what}: {seconds:.0f} s, {len(lost)} of {sent} pings lost")
     for moment, number in re.findall(r"\[([\d.]+)\].* icmp_seq=(\d+) ttl", output):
         if int(number) + 1 in lost:
             print(f"a loss begins after {datetime.fromtimestamp(float(moment), UTC):%T.%f}")
     assert sent in answered, "the pods do not reach each other any more"
-    assert not (lossless and lost), what
+
+
+async def route_cache_drops(lab):
+    """Count the tunnel packets that the userspace datapath has dropped while it reloaded the host's routes.
+
+    ovs-vswitchd does that for each new or deleted link, such as a pinger's. Meanwhile it finds no route for a packet
+    that it sends, and passes one that it receives to the host, where no socket has the tunnel's port.
+    """
+    appctl = ("ovs-appctl", "-t", "/run/openvswitch/ovs-vswitchd.ctl")
+    sent = (*appctl, "coverage/read-counter", "drop_action_tunnel_routing_failed")
+    received = ("awk", "/^Udp: [0-9]/ { print $3 }", "/proc/net/snmp")  # NoPorts
+    drops = 0
+    for pod in (await lab.kubectl(*SYSTEM, "get", "pod", "-l", "app=ovs", "-o", "name")).split():
+        for counter in (sent, received):
+            drops += int(await lab.kubectl(*SYSTEM, "exec", pod, "-c", "switch", "--", *counter))
+    return drops
 
 
 async def ovn_versions(lab):
@@ -170,12 +186,17 @@ async def test_an_upgrade_loses_no_ping_of_a_tenant_and_its_rollback_keeps_open_
     @asynccontextmanager
     async def undisturbed(what, *, lossless):
         before = await switch_pods(), await addresses(lab, "team")
+        earlier_drops = await route_cache_drops(lab)
         async with (
-            pinging(lab, f"{what}, between pods", "team", "first", before[1]["second"][0], lossless=lossless),
-            pinging(lab, f"{what}, to the outside", "team", "second", OUTSIDE, lossless=lossless),
+            pinging(lab, f"{what}, between pods", "team", "first", before[1]["second"][0]) as lost_between,
+            pinging(lab, f"{what}, to the outside", "team", "second", OUTSIDE) as lost_outside,
         ):
             yield
             await rolled_out(lab)
+        drops = await route_cache_drops(lab) - earlier_drops
+        print(f"\n{what}: {drops} packets dropped while ovs-vswitchd reloaded its routes")
+        if lossless:
+            assert len(lost_between) + len(lost_outside) <= drops, what
         assert (await switch_pods(), await addresses(lab, "team")) == before
 
     release = RELEASES["0.4.0"]
