@@ -12,6 +12,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 import pytest
+from cluster_harness import discover_crds
 from ovnbridge_lab import Lab
 from ovnbridge_lab.objects import wait_for_crds
 
@@ -35,7 +36,7 @@ async def prepare(lab: Lab, *cluster_ips: str) -> None:
     """Create Submariner's CRDs, a pod `on-NODE` on each node, a Service of that on node2, and a tenant's pod."""
     await lab.apply(EXAMPLES / "submariner-lab-crd.yaml")
     await wait_for_crds(lab.kubectl)
-    await lab.component("controller").restart()  # a running one looks for a new CRD only every 30 s
+    await discover_crds(lab)
     ports = {"ports": [{"containerPort": 80}]}
     await apply(lab, *(pod(f"on-{node}", node, labels={"on": node}, container=ports) for node in lab.node_names))
     addresses = {"clusterIP": cluster_ips[0], "clusterIPs": cluster_ips, "ipFamilyPolicy": "PreferDualStack"}
