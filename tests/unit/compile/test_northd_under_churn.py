@@ -112,16 +112,21 @@ def started(ovn):
     return cluster
 
 
+def take_step(ovn, cluster, step):
+    """Make the edits of a step, and compare what ovn-northd makes of them with a recompute."""
+    with ovn.lagging():
+        for edit in STEPS[step]:
+            edit(cluster)
+            assert cluster.run(), step
+    incremental = southbound(ovn)
+    ovn.recompute()
+    assert incremental ^ southbound(ovn) == set(), step
+
+
 def test_each_step_leaves_sb_as_a_recompute_does(ovn):
     cluster = started(ovn)
-    for step, edits in STEPS.items():
-        with ovn.lagging():
-            for edit in edits:
-                edit(cluster)
-                assert cluster.run(), step
-        incremental = southbound(ovn)
-        ovn.recompute()
-        assert incremental ^ southbound(ovn) == set(), step
+    for step in STEPS:
+        take_step(ovn, cluster, step)
 
 
 @pytest.mark.parametrize(("table", "name"), [("Logical_Switch", "wire"), ("Logical_Router", "idle")])
@@ -134,3 +139,13 @@ def test_northd_survives_the_repair_of_another_clients_deletion(ovn, table, name
     incremental = southbound(ovn)
     ovn.recompute()
     assert incremental ^ southbound(ovn) == set()
+
+
+def test_northd_survives_replacements_while_an_administrator_uses_controller_event(ovn):
+    cluster = started(ovn)
+    enable = ["options", "insert", ["map", [["controller_event", "true"]]]]
+    cluster.database.transact([{"op": "mutate", "table": "NB_Global", "where": [], "mutations": [enable]}])
+    assert not cluster.run(), "the controller leaves the option as it is"
+    for step in ("a switch without a router port replaces another", "a router replaces another"):
+        take_step(ovn, cluster, step)
+    assert cluster.row("NB_Global", ())["options"]["controller_event"].lower() == "true"
