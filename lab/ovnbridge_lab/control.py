@@ -35,10 +35,13 @@ class Controlled(Protocol):
 
 
 class ControlServer:
-    """The HTTP server on one lab's control socket."""
+    """The HTTP server on one lab's control socket. It awaits `refresh_pods` before it returns the sandboxes."""
 
-    def __init__(self, lab: Controlled, path: Path) -> None:
+    def __init__(
+        self, lab: Controlled, path: Path, *, refresh_pods: Callable[[], Awaitable[None]] | None = None
+    ) -> None:
         self._lab = lab
+        self._refresh_pods = refresh_pods
         self._path = path
         self._runner: aiohttp.web.AppRunner | None = None
 
@@ -63,6 +66,8 @@ class ControlServer:
         return _json(self._lab.status())
 
     async def _sandboxes(self, _: aiohttp.web.Request) -> aiohttp.web.Response:
+        if self._refresh_pods is not None:
+            await self._refresh_pods()
         return _json(self._lab.sandboxes())
 
     async def _words(self, _: aiohttp.web.Request) -> aiohttp.web.Response:

@@ -9,6 +9,7 @@ import asyncio
 import random
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
 
 import structlog
 
@@ -20,6 +21,7 @@ Handler = Callable[[Object | None, Object | None], None]
 
 _BACK_OFF_FIRST = 0.1
 _BACK_OFF_LAST = 5.0
+_REFRESH_SECONDS = 5.0
 
 
 def key_of(value: Object) -> str:
@@ -103,6 +105,11 @@ class Informer:
                 version = ""  # etcd may have been restored, and a resumed watch would skip events
             await asyncio.sleep(delay * random.uniform(0.5, 1.0))
             delay = min(delay * 2, _BACK_OFF_LAST)
+
+    async def refresh(self) -> None:
+        """Cache the changes that the watch has not delivered yet. Without the server's answer, the cache stays."""
+        with suppress(ApiError, *CONNECTION_ERRORS):
+            await asyncio.wait_for(self._list(), _REFRESH_SECONDS)
 
     async def _list(self) -> str:
         newest = max(map(_version, self.objects.values()), default=0)

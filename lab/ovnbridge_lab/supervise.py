@@ -67,7 +67,7 @@ class Supervisor:
         self._leaf = leaf.Leaf(options, paths, self._namespaces)
         self._tasks = Tasks()
         self._phases: dict[str, float] = {}
-        self._control = ControlServer(self, paths.control)
+        self._control = ControlServer(self, paths.control, refresh_pods=self._refresh_pods)
         self._ready = False
 
     async def up(self) -> None:
@@ -287,6 +287,11 @@ class Supervisor:
             "pod_root": self._pod_root.pid if self._pod_root is not None else None,
             "failures": self._tasks.failures,
         }
+
+    async def _refresh_pods(self) -> None:
+        """A real kubelet reports to the API server, so a client can see a ready pod before this process does."""
+        if self._real_nodes is not None and self._pods is not None:
+            await self._pods.refresh()
 
     def sandboxes(self) -> dict[str, Any]:
         if self._real_nodes is not None and self._pods is not None:
