@@ -43,6 +43,7 @@ OUTSIDE = "203.0.113.10"
 FIRST_RELEASE = RELEASES["0.1.0"]
 SERVER = ["python3", "-m", "http.server", "8080"]
 AS_KUBE_OVN = "--set=networking.ENABLE_SSL=false,ovnbridge.tenancy=open,ovnbridge.portSecurity=false"
+TUNNEL_COUNTER = "table inet test { chain tunnels { type filter hook input priority 0; udp dport 6081 counter; }; }"
 
 
 async def helm(lab, command, chart, *arguments):
@@ -101,19 +102,24 @@ async def pinging(lab, what, namespace, source, address):
     assert sent in answered, "the pods do not reach each other any more"
 
 
+async def pods_of(lab, app):
+    return (await lab.kubectl(*SYSTEM, "get", "pod", "-l", f"app={app}", "-o", "name")).split()
+
+
 async def route_cache_drops(lab):
     """Count the tunnel packets that the userspace datapath has dropped while it reloaded the host's routes.
 
     ovs-vswitchd does that for each new or deleted link, such as a pinger's. Meanwhile it finds no route for a packet
-    that it sends, and passes one that it receives to the host, where no socket has the tunnel's port.
+    that it sends, and passes one that it receives to the host. There `TUNNEL_COUNTER` counts it.
     """
     appctl = ("ovs-appctl", "-t", "/run/openvswitch/ovs-vswitchd.ctl")
-    sent = (*appctl, "coverage/read-counter", "drop_action_tunnel_routing_failed")
-    received = ("awk", "/^Udp: [0-9]/ { print $3 }", "/proc/net/snmp")  # NoPorts
+    unrouted = (*appctl, "coverage/read-counter", "drop_action_tunnel_routing_failed")
     drops = 0
-    for pod in (await lab.kubectl(*SYSTEM, "get", "pod", "-l", "app=ovs", "-o", "name")).split():
-        for counter in (sent, received):
-            drops += int(await lab.kubectl(*SYSTEM, "exec", pod, "-c", "switch", "--", *counter))
+    for pod in await pods_of(lab, "ovs"):
+        drops += int(await lab.kubectl(*SYSTEM, "exec", pod, "-c", "switch", "--", *unrouted))
+    for node in NODES:
+        counter = await lab.node_exec(node, "nft", "list table inet test")
+        drops += int(re.search(r"packets (\d+)", counter.stdout)[1])
     return drops
 
 
@@ -124,7 +130,7 @@ async def ovn_versions(lab):
         ("ovn-central", "northd", "/run/ovn/ovn-northd.ctl"),
         ("ovs", "switch", "/run/openvswitch/ovn-controller.ctl"),
     ):
-        for pod in (await lab.kubectl(*SYSTEM, "get", "pod", "-l", f"app={app}", "-o", "name")).split():
+        for pod in await pods_of(lab, app):
             answer = await lab.kubectl(
                 *SYSTEM, "exec", pod, "-c", container, "--", "ovs-appctl", "-t", control, "version"
             )
@@ -175,9 +181,6 @@ async def test_helm_upgrade_from_an_earlier_release(release):
 
 
 async def test_an_upgrade_loses_no_ping_of_a_tenant_and_its_rollback_keeps_open_vswitch_too():
-    async def switch_pods():
-        return await lab.kubectl(*SYSTEM, "get", "pod", "-l", "app=ovs", "-o", "name")
-
     async def add_tenant_pod(name, node):
         await create(lab, server(release, name, node, namespace="team"))
         await lab.wait_pods("team", timeout=200)
@@ -185,7 +188,7 @@ async def test_an_upgrade_loses_no_ping_of_a_tenant_and_its_rollback_keeps_open_
 
     @asynccontextmanager
     async def undisturbed(what, *, lossless):
-        before = await switch_pods(), await addresses(lab, "team")
+        before = await pods_of(lab, "ovs"), await addresses(lab, "team")
         earlier_drops = await route_cache_drops(lab)
         async with (
             pinging(lab, f"{what}, between pods", "team", "first", before[1]["second"][0]) as lost_between,
@@ -196,8 +199,8 @@ async def test_an_upgrade_loses_no_ping_of_a_tenant_and_its_rollback_keeps_open_
         drops = await route_cache_drops(lab) - earlier_drops
         print(f"\n{what}: {drops} packets dropped while ovs-vswitchd reloaded its routes")
         if lossless:
-            assert len(lost_between) + len(lost_outside) <= drops, what
-        assert (await switch_pods(), await addresses(lab, "team")) == before
+            assert (lost_between, lost_outside) == ([], []), f"{what}: reloads of routes dropped {drops} packets"
+        assert (await pods_of(lab, "ovs"), await addresses(lab, "team")) == before
 
     release = RELEASES["0.4.0"]
     earlier = await asyncio.to_thread(release.image)
@@ -208,6 +211,7 @@ async def test_an_upgrade_loses_no_ping_of_a_tenant_and_its_rollback_keeps_open_
         for node in NODES:
             ctr = (str(find_node_binaries() / "ctr"), "--namespace=k8s.io")
             await lab.node_exec(node, *ctr, "images", "tag", release.image_name, published)
+            await lab.node_exec(node, "nft", TUNNEL_COUNTER)
         old_values = (f"--set=ovnbridge.image={published}", f"--values={earlier.with_name('values.yaml')}")
         await helm(lab, "install", release.chart, *old_values)
         await rolled_out(lab)
