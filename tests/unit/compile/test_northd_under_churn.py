@@ -112,15 +112,19 @@ def started(ovn):
     return cluster
 
 
+def changed_by_a_recompute(ovn):
+    incremental = southbound(ovn)
+    ovn.recompute()
+    return incremental ^ southbound(ovn)
+
+
 def take_step(ovn, cluster, step):
     """Make the edits of a step, and compare what ovn-northd makes of them with a recompute."""
     with ovn.lagging():
         for edit in STEPS[step]:
             edit(cluster)
             assert cluster.run(), step
-    incremental = southbound(ovn)
-    ovn.recompute()
-    assert incremental ^ southbound(ovn) == set(), step
+    assert changed_by_a_recompute(ovn) == set(), step
 
 
 def test_each_step_leaves_sb_as_a_recompute_does(ovn):
@@ -136,9 +140,7 @@ def test_northd_survives_the_repair_of_another_clients_deletion(ovn, table, name
     with ovn.lagging():
         cluster.database.transact([{"op": "delete", "table": table, "where": [["_uuid", "==", ["uuid", uuid]]]}])
         assert cluster.run()
-    incremental = southbound(ovn)
-    ovn.recompute()
-    assert incremental ^ southbound(ovn) == set()
+    assert changed_by_a_recompute(ovn) == set()
 
 
 def test_northd_survives_replacements_while_an_administrator_uses_controller_event(ovn):
