@@ -1,14 +1,11 @@
 """The lab's cache of objects, on the embedded API."""
 
-import pytest
 from ovnbridge_lab.informer import Informer
 
 from ovnbridge.model.resource import POD
 from tests.support.labs import chart_lab
 
 from .support import pod
-
-pytestmark = pytest.mark.slow
 
 
 async def test_a_refresh_needs_no_watch_and_keeps_the_cache_while_the_server_is_down():
