@@ -129,10 +129,9 @@ test-fuzz: $(VENV)/.installed
 	@PYTHONPATH=$$(echo build/atheris/lib/*/site-packages) $(BIN)/python -m tests.fuzz $(MINUTES)
 	@$(PYTEST) tests/fuzz
 
-# MUTATE names groups of tests/mutations/groups.py. All of them take hours.
+# CONTRIBUTING.md explains the variables. Without SINCE and MUTATE, it takes all groups, and hours.
 test-mutations: test-packages
-	@$(PYTHON) -m venv build/mutmut && build/mutmut/bin/pip install --quiet mutmut==3.10.0
-	@$(IMAGE) env PYTHONPATH=$$(echo $(CURDIR)/build/mutmut/lib/*/site-packages) $(BIN)/python -m tests.mutations $(MUTATE)
+	@$(IMAGE) python -m tests.mutations $(foreach name,$(MUTATE),'$(name)') $(if $(SINCE),--since '$(SINCE)') $(OPTIONS)
 
 test-combinations: test-packages
 	@$(IMAGE_PYTHON) -m tests.combinations --minutes $(MINUTES)

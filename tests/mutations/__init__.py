@@ -1,1 +1,1 @@
-"""Measures with mutmut how many one-line faults the tests find in the modules that admit or deny."""
+"""Measures how many one-line faults of the product the tests find. `__main__.py` explains how."""

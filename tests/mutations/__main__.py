@@ -1,108 +1,112 @@
-"""Runs mutmut for each group in a copy of the checkout, and fails if the tests kill less than 90 % of the mutants.
+"""Plants one-line faults in the product, runs the tests that cover each, and prints the faults that survive.
 
-`build/mutations/GROUP/survivors.diff` has the faults that no test found.
+**The problem.** A change has hundreds of mutants, and pytest needs seconds to start.
+
+**The steps.** Each test runs once, and its lines are recorded (`covering.py`). A worker imports the product and
+collects the tests. It forks for each mutant, puts it into the imported module (`patching.py`), and runs the tests of
+that line until one fails (`trials.py`). Only code that runs on import may need a new interpreter (`readers.py`).
+
+**The invariant.** A mutant changes no file of the host, and reaches none of its processes or sockets (`sandbox.py`).
+
+**Example.** `if size > LIMIT` has the mutants `True`, `False` and `size >= LIMIT`. The last one survives until a test
+has a size of exactly `LIMIT`. Records and verdicts are in `build/mutations`, so the next run tries only that new test.
 """
 
 from __future__ import annotations
 
 import argparse
-import ast
-import difflib
-import json
+import compileall
 import os
-import shutil
 import subprocess
 import sys
+from collections import Counter, defaultdict
 from pathlib import Path
 
+from tests.mutations import lines, selection
+from tests.mutations.covering import Coverage
 from tests.mutations.groups import GROUPS
+from tests.mutations.pool import LOG
+from tests.mutations.session import FAILED
+from tests.mutations.trials import Trials, Verdict
 
-ROOT = Path(__file__).parents[2]
-TARGET = 0.9
-KILLED = (1, 3, 36, 24, -24, 152, 255)
-"""mutmut's exit statuses for a failed test and for a timeout."""
-TYPE_ERRORS = ("argument.removal", "argument.keyword", "assignment", "lambda")
-"""These mutations leave an argument out or put None in place of a value, which mypy finds in most places."""
-MISSPELLINGS = ("string.wrap", "string.lower", "string.upper")
-"""These mostly change a message or break a rule's syntax. The remaining mutations change conditions and numbers."""
+_LEFT_OUT = LOG.with_name("left-out")
+_REASONS_SHOWN = 5
 
 
-def prepare(group, directory):
-    shutil.rmtree(directory, ignore_errors=True)
-    listing = ["git", "ls-files", "--cached", "--others", "--exclude-standard"]
-    files = subprocess.check_output(listing, cwd=ROOT, text=True).splitlines()
-    for name in files:
-        (directory / name).parent.mkdir(parents=True, exist_ok=True)
-        shutil.copy(ROOT / name, directory / name, follow_symlinks=False)
-    settings = {
-        "source_paths": ["ovnbridge"],
-        "only_mutate": [f"ovnbridge/{pattern}" for pattern in group.modules.split()],
-        "also_copy": sorted({name.partition("/")[0] for name in files} - {"ovnbridge", "tests"}),
-        "pytest_add_cli_args_test_selection": [f"tests/{path}" for path in group.tests.split()],
-        "pytest_add_cli_args": [
-            "-m",
-            "not (slow or real_kubernetes or real_nodes)",
-            "-p",
-            "tests.mutations.order",
-            "--tb=no",
-        ],
-        "disable_mutation_types": [*TYPE_ERRORS, *MISSPELLINGS],
-        "use_git_change_detection": False,
-    }
-    with (directory / "pyproject.toml").open("a") as file:
-        print(
-            "[tool.mutmut]", *(f"{key} = {json.dumps(value)}" for key, value in settings.items()), sep="\n", file=file
-        )
+def _parser() -> argparse.ArgumentParser:
+    parser = argparse.ArgumentParser(prog="python -m tests.mutations", description=__doc__.partition("\n")[0])
+    parser.add_argument("modules", nargs="*", help=f"modules, folders, or the groups {', '.join(GROUPS)}")
+    parser.add_argument("--since", default="", metavar="COMMIT", help="only the lines that have changed since")
+    parser.add_argument("--tests", nargs="+", default=["tests"], metavar="PATH", help="only these files and folders")
+    parser.add_argument("--seconds", type=float, default=5, help="the time for the tests of one mutant")
+    parser.add_argument("--sample", type=int, default=100, metavar="PERCENT", help="only a part of the mutants")
+    parser.add_argument("--workers", type=int, default=len(os.sched_getaffinity(0)))
+    parser.add_argument("--package", default="ovnbridge")
+    return parser
 
 
-def differences(module, survivors):
-    """Yield the changed lines of each survivor. mutmut writes a function's mutants beside its original."""
-    functions = (
-        node for node in ast.walk(ast.parse(module.read_text())) if "__mutmut_" in str(getattr(node, "name", ""))
-    )
-    bodies = {function.name: ast.unparse(function).splitlines()[1:] for function in functions}
-    for survivor in survivors:
-        name = survivor.rpartition(".")[2]
-        yield survivor
-        original = bodies[f"{name.rpartition('_')[0]}_orig"]
-        yield from (line for line in difflib.ndiff(original, bodies[name]) if line[0] in "+-")
+def _test_files(paths: list[str]) -> list[str]:
+    files = (file for path in map(Path, paths) for file in (path.rglob("test_*.py") if path.is_dir() else [path]))
+    return sorted(set(map(str, files)))
 
 
-def measure(name):
-    """Print the score of each module of a group, and return the numbers of killed and of all mutants."""
-    directory = ROOT / "build" / "mutations" / name
-    prepare(GROUPS[name], directory)
-    command = [sys.executable, "-c", "from mutmut.__main__ import cli; cli()", "run"]
-    command += ["--max-children", str(len(os.sched_getaffinity(0)))]
-    with (directory / "log").open("w") as log:
-        if subprocess.run(command, cwd=directory, stdout=log, stderr=log, check=False).returncode:
-            sys.exit(f"mutmut failed: see {log.name}")
-    killed = total = 0
-    lines = []
-    for results in sorted((directory / "mutants").rglob("*.py.meta")):
-        if statuses := json.loads(results.read_text())["exit_code_by_key"]:
-            module = results.with_suffix("")
-            survivors = [mutant for mutant, status in statuses.items() if status not in KILLED]
-            lines += differences(module, survivors)
-            killed += len(statuses) - len(survivors)
-            total += len(statuses)
-            print(
-                f"{len(statuses) - len(survivors):5} of {len(statuses):5}  {module.relative_to(directory / 'mutants')}"
-            )
-    (directory / "survivors.diff").write_text("".join(f"{line}\n" for line in lines))
-    return killed, total
+def _print_survivors(verdicts: list[Verdict]) -> None:
+    survivors = [verdict for verdict in verdicts if not verdict.killer]
+    for mutant, _, covering, untried in sorted(
+        survivors, key=lambda verdict: (verdict.mutant.path, verdict.mutant.start)
+    ):
+        note = f"  [{covering - untried} of {covering} tests]" if untried else "" if covering else "  [no test]"
+        print(f"{mutant.path}:{mutant.lines[0]}: {mutant.difference}{note}")
 
 
-def main():
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("groups", nargs="*", help=f"by default all: {', '.join(GROUPS)}")
-    names = parser.parse_args().groups or list(GROUPS)
-    if unknown := set(names) - set(GROUPS):
-        parser.error(f"no group {', '.join(unknown)}: choose among {', '.join(GROUPS)}")
-    killed, total = map(sum, zip(*map(measure, names)))
-    print(f"== the tests kill {killed} of {total} mutants, {killed / total:.1%}; the target is {TARGET:.0%}")
-    return killed < TARGET * total
+def _print_scores(verdicts: list[Verdict]) -> None:
+    by_module = defaultdict(list)
+    for verdict in verdicts:
+        by_module[verdict.mutant.path].append(verdict)
+    for name, part in {**by_module, "in all": verdicts}.items():
+        killed = sum(bool(verdict.killer) for verdict in part)
+        print(f"== {killed:5} of {len(part):5} killed  {killed / len(part):4.0%}  {name}")
+
+
+def _print_omissions(options: argparse.Namespace, verdicts: list[Verdict], left_out: dict[str, str]) -> None:
+    if options.sample < 100:
+        print(f"== this is a sample of about {options.sample} % of the mutants")
+    if options.tests != ["tests"]:
+        print(f"== left out: all tests but {' '.join(options.tests)}")
+    reasons = Counter("fails without a mutant" if reason == FAILED else reason for reason in left_out.values())
+    _LEFT_OUT.write_text("".join(f"{test}: {reason}\n" for test, reason in left_out.items()))
+    if reasons:
+        print(f"== left out: the {len(left_out)} tests in {_LEFT_OUT}, most often for these reasons")
+    for reason, count in reasons.most_common(_REASONS_SHOWN):
+        print(f"== {count:5}  {reason}")
+    if unfinished := sum(1 for verdict in verdicts if verdict.untried and not verdict.killer):
+        print(f"== {unfinished} survivors have met only the tests that fit into {options.seconds:g} s")
+
+
+def main() -> None:
+    parser = _parser()
+    options = parser.parse_args()
+    if not lines.IS_SUPPORTED or os.geteuid():
+        parser.error("this needs root and Python 3.12 or newer: as root, run `make test-mutations`")
+    names = options.modules or ([] if options.since else list(GROUPS))
+    try:
+        mutants = selection.sample(selection.chosen_mutants(options.package, names, options.since), options.sample)
+    except (LookupError, subprocess.CalledProcessError) as error:
+        parser.error(str(error))
+    print(f"== {len(mutants)} mutants", file=sys.stderr)
+    if not mutants:
+        return
+    LOG.parent.mkdir(parents=True, exist_ok=True)
+    LOG.write_text("")
+    for folder in (options.package, "tests"):
+        compileall.compile_dir(os.path.abspath(folder), quiet=2)
+    coverage = Coverage(options.package, _test_files(options.tests), options.workers)
+    trials = Trials(options.seconds)
+    verdicts = trials.run(options.package, mutants, coverage, options.workers)
+    _print_survivors(verdicts)
+    _print_scores(verdicts)
+    _print_omissions(options, verdicts, coverage.left_out() | dict.fromkeys(trials.unreliable_tests(), FAILED))
 
 
 if __name__ == "__main__":
-    sys.exit(main())
+    main()
