@@ -111,6 +111,15 @@ def test_a_published_address_is_open_unless_it_is_a_nodes():
     ]
 
 
+def test_a_load_balancer_with_the_api_servers_address_does_not_open_its_other_ports():
+    in_front = service("plain/kube-vip", 50, port=443, type="LoadBalancer")
+    in_front["status"] = {"loadBalancer": {"ingress": [{"ip": "198.51.100.7"}]}}
+    cluster = neighbours(named("default"), API_SERVER, in_front)
+    assert dropped(cluster, SHOP_SWITCH, ["198.51.100.7", "198.51.100.8"]) == ["198.51.100.7"]
+    opened = {match for match in acls(cluster, SHOP_SWITCH, "pass") if "198.51.100.7" in match}
+    assert opened <= {"ip4.dst == 198.51.100.7 && tcp.dst == 443"}
+
+
 EXITS = {
     "external": ("Vpc", BLOG, {"spec": {"staticRoutes": [{"cidr": "0.0.0.0/0", "nextHopIP": "192.168.10.9"}]}}),
     "peering": ("Vpc", BLOG, {"spec": {"vpcPeerings": [{"remoteVpc": SHOP, "localConnectIP": "169.254.1.1/30"}]}}),

@@ -5,6 +5,7 @@ from __future__ import annotations
 import ast
 import hashlib
 import itertools
+import re
 from collections import Counter
 from collections.abc import Iterator
 from typing import NamedTuple
@@ -12,6 +13,7 @@ from typing import NamedTuple
 from tests.mutations.operators import Function, changes
 
 _CONTEXT_CHARACTERS = 40
+_WORD = re.compile(r"'[\w./-]*'|\w+|.", re.DOTALL)
 
 
 class Mutant(NamedTuple):
@@ -89,22 +91,24 @@ def mutants_of(path: str, source: bytes) -> Iterator[Mutant]:
         )
 
 
-def _common_length(one: str, other: str) -> int:
+def _common_start(one: list[str], other: list[str]) -> int:
     differing = (index for index, (left, right) in enumerate(zip(one, other)) if left != right)
     return next(differing, min(len(one), len(other)))
 
 
+def _shortened(words: list[str]) -> str:
+    text = "".join(words)
+    return (
+        text if len(text) < 3 * _CONTEXT_CHARACTERS else f"{text[:_CONTEXT_CHARACTERS]}…{text[-_CONTEXT_CHARACTERS:]}"
+    )
+
+
 def _difference(before: str, after: str) -> str:
-    """Return `BEFORE  ->  AFTER`, without most of what they have in common at both ends."""
-    same_start = _common_length(before, after)
-    same_end = _common_length(before[same_start:][::-1], after[same_start:][::-1])
-    cut_start = max(same_start - _CONTEXT_CHARACTERS, 0)
-    cut_end = max(same_end - _CONTEXT_CHARACTERS, 0)
-
-    def shortened(text: str) -> str:
-        middle = text[cut_start : len(text) - cut_end]
-        if len(middle) > 5 * _CONTEXT_CHARACTERS:
-            middle = f"{middle[: 2 * _CONTEXT_CHARACTERS]}…{middle[-2 * _CONTEXT_CHARACTERS :]}"
-        return ("…" if cut_start else "") + middle + ("…" if cut_end else "")
-
-    return f"{shortened(before)}  ->  {shortened(after)}"
+    """Return `same [-old-]{+new+} same`, as `git diff --word-diff` does."""
+    old, new = _WORD.findall(before), _WORD.findall(after)
+    start = _common_start(old, new)
+    end = _common_start(old[start:][::-1], new[start:][::-1])
+    removed = _shortened(old[start : len(old) - end])
+    added = _shortened(new[start : len(new) - end])
+    change = (f"[-{removed}-]" if removed else "") + (f"{{+{added}+}}" if added else "")
+    return "".join(old[:start])[-_CONTEXT_CHARACTERS:] + change + "".join(old[len(old) - end :])[:_CONTEXT_CHARACTERS]

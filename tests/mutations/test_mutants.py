@@ -62,8 +62,8 @@ def test_a_commit_chooses_the_changed_lines_and_the_new_files(tmp_path: Path, mo
     def differences(*names: str) -> list[str]:
         return [mutant.difference for mutant in selection.chosen_mutants("shop", list(names), "HEAD")]
 
-    assert differences() == ["20  ->  21", "4  ->  5"]
-    assert differences("new.py") == ["4  ->  5"]
+    assert differences() == ["[-20-]{+21+}", "[-4-]{+5+}"]
+    assert differences("new.py") == ["[-4-]{+5+}"]
 
 
 def test_each_pattern_of_a_group_has_a_module(monkeypatch: pytest.MonkeyPatch) -> None:

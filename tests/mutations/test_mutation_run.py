@@ -89,12 +89,12 @@ def test_survivors_are_printed_and_only_they_meet_a_new_test(tmp_path: Path) -> 
 
     first = run(tmp_path)
     assert survivors(first.stdout) == [
-        "2: ('small', 'large')  ->  ('small',)",
-        "7: size in SIZES  ->  True",
-        "13: 5  ->  6  [no test]",
-        "14: True  ->  False  [no test]",
-        "15: not is_open  ->  True  [no test]",
-        "15: not is_open  ->  False  [no test]",
+        "2: ('small',[- 'large'-])",
+        "7: [-size in SIZES-]{+True+}",
+        "13: [-5-]{+6+}  [no test]",
+        "14: [-True-]{+False+}  [no test]",
+        "15: [-not is_open-]{+True+}  [no test]",
+        "15: [-not is_open-]{+False+}  [no test]",
     ]
     left_out = (tmp_path / "build/mutations/left-out").read_text()
     assert left_out == "tests/test_shop.py::test_broken: failed\n"
@@ -104,4 +104,4 @@ def test_survivors_are_printed_and_only_they_meet_a_new_test(tmp_path: Path) -> 
     second = run(tmp_path)
     assert "1 of 1 test files recorded" in second.stderr
     assert "3 of 3 mutants tried" in second.stderr
-    assert survivors(second.stdout)[3:] == ["14: True  ->  False", "15: not is_open  ->  False"]
+    assert survivors(second.stdout)[3:] == ["14: [-True-]{+False+}", "15: [-not is_open-]{+False+}"]

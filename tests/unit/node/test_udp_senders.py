@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import pytest
 
+from ovnbridge.model.service import Backend
+from ovnbridge.node.dataplane import conntrack
 from ovnbridge.node.dataplane.conntrack import stale
 
 BACKENDS = {("10.96.0.10", 53): {"10.16.0.5:5353"}, ("0.0.0.0", 30053): {"10.16.0.5:5353"}, ("fd96::a", 53): set()}
@@ -42,3 +44,27 @@ def userspace(target: str, port: int, source: str, number: int) -> str:
 def test_stale_entries(line, entry, always: bool, after_a_new_backend: bool) -> None:
     assert bool([*stale(line(*entry), BACKENDS, ())]) == always
     assert bool([*stale(line(*entry), BACKENDS, BACKENDS)]) == after_a_new_backend
+
+
+@pytest.mark.parametrize(
+    ("service", "backend", "family", "field"),
+    [("10.96.0.10", "10.16.0.6", "ipv4", "ct_nw"), ("fd96::a", "fd16::6", "ipv6", "ct_ipv6")],
+)
+async def test_an_entry_is_deleted_by_the_services_port_and_the_target_port(
+    monkeypatch, service, backend, family, field
+):
+    """The options are those of conntrack(8), and the tuples those of ovs-vswitchd(8)."""
+    commands = []
+
+    async def run(*words):
+        commands.append(" ".join(words))
+
+    monkeypatch.setattr(conntrack, "_run", run)
+    monkeypatch.setattr(conntrack, "appctl", run)
+    await conntrack.delete_entries("udp", (service, 53), Backend(backend, 5353), userspace=True)
+    assert commands == [
+        f"conntrack -D -p udp -f {family} --orig-dst {service} --orig-port-dst 53"
+        f" --reply-src {backend} --reply-port-src 5353",
+        f"dpctl/flush-conntrack {field}_dst={service},ct_nw_proto=17,ct_tp_dst=53"
+        f" {field}_src={backend},ct_nw_proto=17,ct_tp_src=5353",
+    ]

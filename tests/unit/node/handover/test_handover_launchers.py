@@ -1,0 +1,150 @@
+"""Entries pass only between the two launchers of one machine, as `docs/guide/kubevirt.md` describes."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+
+import pytest
+from handover_agents import SERVER, Agent
+
+from ovnbridge.node.handover import launchers, peers
+from ovnbridge.node.handover.entries import parsed
+from ovnbridge.node.handover.launchers import Handover
+from tests.support.waiting import until
+
+TO = "ovnbridge.io/migrates-to"
+FROM = "ovnbridge.io/migrates-from"
+LAUNCHER = "app/launcher"
+
+
+def line(port, client="10.16.0.5", server="10.16.0.7"):
+    original = f"src={client},dst={server},sport={port},dport={port}"
+    return f"udp,orig=({original}),reply=(src={server},dst={client},sport={port},dport={port}),zone=7"
+
+
+class Zone:
+    """The "switch" is a dictionary with the lines of each port."""
+
+    def __init__(self, switch, port):
+        self._switch = switch
+        self._port = port
+
+    async def listing(self):
+        return "\n".join(self._switch.get(self._port, ()))
+
+    async def add(self, entries):
+        for entry in entries:
+            original = entry.connection.original
+            added = line(original.source_port, original.source, original.destination)
+            self._switch.setdefault(self._port, []).append(added)
+
+
+@pytest.fixture
+async def start(monkeypatch):
+    monkeypatch.setattr(launchers, "Zone", Zone)
+    monkeypatch.setattr(launchers, "_PAUSE_SECONDS", 0.005)
+    monkeypatch.setattr(launchers, "_RETRY_SECONDS", 0.005)
+    monkeypatch.setattr(peers, "_CACHE_SECONDS", 0)
+    nodes = {}
+    tasks = []
+
+    async def started(name, zones):
+        agent = Agent(nodes, name)
+        agent.zones = zones
+        agent.handover = Handover(cluster=agent.cluster, switch=zones, ports=agent, reporter=agent)
+        tasks.append(asyncio.create_task(agent.handover.run()))
+        await asyncio.sleep(0)
+        return agent
+
+    yield started
+    for task in tasks:
+        task.cancel()
+    for result in await asyncio.gather(*tasks, return_exceptions=True):
+        assert isinstance(result, asyncio.CancelledError)
+
+
+async def migrating(start, source_zones, target_zones):
+    source, target = await start("source", source_zones), await start("target", target_zones)
+    source.put_launcher({TO: "target"})
+    target.put_launcher({FROM: "source"})
+    await target.handover.connected(LAUNCHER)
+    return source, target
+
+
+async def test_the_sandbox_waits_for_the_first_copy_and_later_connections_follow(start):
+    source, target = await migrating(start, {"vm.app": [line(1)], "other.app": [line(2)]}, {})
+    assert (target.zones, target.events) == ({"vm.app": [line(1)]}, [])
+    source.zones["vm.app"].append(line(3))
+    await until(lambda: len(target.zones["vm.app"]) > 1)
+    assert target.zones == {"vm.app": [line(1), line(3)]}
+
+
+async def test_a_connection_that_the_guest_has_opened_replaces_a_reversed_entry(start):
+    reversed_entry = line(1, "10.16.0.7", "10.16.0.5")
+    _, target = await migrating(start, {"vm.app": [line(1)]}, {"vm.app": [reversed_entry]})
+    assert line(1) in target.zones["vm.app"]
+
+
+async def test_a_restarted_target_gets_the_entries_again(start):
+    _, former = await migrating(start, {"vm.app": [line(1)]}, {})
+    former.put_launcher({})
+    restarted = await start("target", {})
+    restarted.put_launcher({FROM: "source"})
+    await restarted.handover.connected(LAUNCHER)
+    assert restarted.zones == {"vm.app": [line(1)]}
+
+
+async def test_a_node_gets_only_the_ports_of_the_machine_that_migrates_to_it(start):
+    source, _ = await migrating(start, {"vm.app": [line(1)], "other.app": [line(2)], "third.app": [line(3)]}, {})
+    source.put_launcher({TO: "elsewhere"}, name="other", machine="other")
+    source.put_launcher({FROM: "origin"}, name="third", machine="third")
+    await until(lambda: len(source.handover._tasks) == 3)
+    assert await source.handover._answer("target", "vm.app") == [line(1)]
+    assert await source.handover._answer("target", "other.app") == []
+    for node in ("origin", "stranger"):
+        with pytest.raises(PermissionError):
+            await source.handover._answer(node, "third.app")
+
+
+@pytest.mark.parametrize(
+    "ending",
+    [
+        {"annotations": {}},
+        {"annotations": {TO: "target"}, "phase": "Succeeded"},
+        {"annotations": {TO: "target"}, "machine": ""},
+    ],
+    ids=["no annotation", "finished", "no machine"],
+)
+async def test_the_source_stops_listening_after_the_migration(start, ending):
+    source, _ = await migrating(start, {}, {})
+    (task,) = source.handover._tasks.values()
+    source.put_launcher(**ending)
+    await until(task.done, timeout=5)
+    server = json.loads(source.nodes["source"][SERVER])
+    with pytest.raises(ConnectionRefusedError):
+        await asyncio.open_connection(server["address"], server["port"])
+
+
+@pytest.mark.parametrize(("count", "warnings"), [(2, 0), (3, 1)])
+async def test_a_port_with_too_many_connections_keeps_the_first_and_gets_one_event(start, monkeypatch, count, warnings):
+    monkeypatch.setattr(launchers, "MAX_CONNECTIONS", 2)
+    _, target = await migrating(start, {"vm.app": [line(port) for port in range(count)]}, {})
+    await target.handover.connected(LAUNCHER)
+    assert [entry.original.source_port for entry in parsed(target.zones["vm.app"])] == [0, 1]
+    assert len(target.events) == warnings
+    assert all("port vm.app has more than 2 connections" in event for event in target.events)
+
+
+async def test_only_a_target_waits_and_it_gets_an_event_if_the_source_is_silent(start, monkeypatch):
+    monkeypatch.setattr(launchers, "_FIRST_COPY_SECONDS", 0.01)
+    agent = await start("node", {})
+    agent.put_launcher({TO: "silent"})
+    await agent.handover.connected(LAUNCHER)
+    await agent.handover.connected("app/absent")
+    assert agent.events == []
+    agent.put_launcher({FROM: "silent"})
+    await agent.handover.connected(LAUNCHER)
+    (event,) = agent.events
+    assert event.startswith("Warning ConnectionsNotCopied app/launcher 1: ")
+    assert "entries of node silent have not arrived" in event
