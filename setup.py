@@ -39,7 +39,9 @@ class BuildPackage(build_py):
         if LINUX:
             built = Path(self.build_lib).resolve().parent / "cni-shim-for-wheel"
             environment = {name: value for name, value in os.environ.items() if name not in {"MAKEFLAGS", "MAKELEVEL"}}
-            command = ["make", "--silent", "-C", os.fspath(ROOT / "cni-shim"), f"OUT={built}"]
+            source = (ROOT / "cni-shim").resolve()
+            output = os.path.relpath(built, source)  # make would split the checkout's path at a space
+            command = ["make", "--silent", "-C", os.fspath(source), f"OUT={output}"]
             if compiler := os.environ.get("CC"):
                 command.append(f"CC={compiler}")
             subprocess.run(command, check=True, env=environment)

@@ -11,7 +11,6 @@ import asyncio
 import contextlib
 import dataclasses
 import operator
-import sys
 import time
 from collections import Counter
 from collections.abc import Callable
@@ -28,7 +27,7 @@ from bench.processes import BenchError, Machine, until
 from bench.report import Measurement
 from bench.rest import Address, Rest
 from bench.settings import Settings, reference_command
-from bench.stack import Api, Controller, api_server, create_base, databases, quantile
+from bench.stack import PYTHON, Api, Controller, api_server, create_base, databases, quantile
 
 CONCURRENCY = 32
 """Concurrent requests of the driver, the bare client and the controller's writer."""
@@ -189,7 +188,7 @@ async def run(settings: Settings, directory: Path, kind: str) -> list[Measuremen
     async with api_server(kind, directory) as api, databases(directory, settings.command) as (nb, sb):
         await create_base(api, cluster)
         bare = Controller(
-            f"{sys.executable} -m bench.baseline {{kubeconfig}} {CONCURRENCY}",
+            f"{PYTHON} -m bench.baseline {{kubeconfig}} {CONCURRENCY}",
             directory,
             kubeconfig=api.kubeconfig,
             nb=nb.remote,

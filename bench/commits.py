@@ -16,5 +16,5 @@ def unpack(commit: str, directory: Path, *selection: str) -> None:
 
 def build_plug_in(directory: Path) -> None:
     """Compile the CNI plug-in of an unpacked commit."""
-    target = f"OUT={directory}/build/cni-shim"
+    target = "OUT=../build/cni-shim"
     subprocess.run(["make", "-s", "-C", directory / "cni-shim", "all", target], check=True, stdout=subprocess.DEVNULL)

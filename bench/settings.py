@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import dataclasses
 import shlex
-import sys
 from pathlib import Path
 
 from bench import commits
-from bench.stack import DEFAULT_COMMAND, real_available
+from bench.stack import DEFAULT_COMMAND, PYTHON, real_available
 
 
 @dataclasses.dataclass(frozen=True, slots=True, kw_only=True)
@@ -88,5 +87,5 @@ def reference_command(commit: str, directory: Path) -> str:
 def profiled(file: Path) -> str:
     """Return the command that runs the controller under the profiler of `hook`."""
     return DEFAULT_COMMAND.replace(
-        f"{sys.executable} -m ovnbridge", f"env BENCH_PROFILE={shlex.quote(str(file))} {sys.executable} -m bench.hook"
+        f"{PYTHON} -m ovnbridge", f"env BENCH_PROFILE={shlex.quote(str(file))} {PYTHON} -m bench.hook"
     )

@@ -26,9 +26,9 @@ from bench.processes import BenchError, Child, free_port, until
 from bench.rest import Address, Rest
 
 ROOT = Path(__file__).resolve().parent.parent
+PYTHON = shlex.quote(sys.executable)
 DEFAULT_COMMAND = (
-    f"{sys.executable} -m ovnbridge --role=controller --kubeconfig={{kubeconfig}} --ovn-nb-addr={{nb}} "
-    "--pprof-port={port}"
+    f"{PYTHON} -m ovnbridge --role=controller --kubeconfig={{kubeconfig}} --ovn-nb-addr={{nb}} --pprof-port={{port}}"
 )
 LEASES = "coordination.k8s.io/leases"
 WRITES = ("POST", "PUT", "PATCH", "DELETE")

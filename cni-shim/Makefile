@@ -8,6 +8,9 @@
 # the default on architectures that sys_linux.h does not support.
 
 OUT ?= ../build/cni-shim
+ifneq ($(words $(OUT)),1)
+  $(error OUT is "$(OUT)", and make splits a path at each space: give one that is relative to this directory)
+endif
 CC ?= cc
 CLANG ?= clang
 FUZZ_RUNS ?= 200000

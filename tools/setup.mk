@@ -1,4 +1,6 @@
 # The rules that prepare a host and build the image. Makefile includes them.
+# Each path is relative, because make splits one that has a space.
+
 # The oldest supported Python if the host has it, because the image's programs bring a newer one.
 ifndef PYTHON
   PYTHON := $(shell python3.11 -V > /dev/null 2>&1 && echo python3.11 || echo python3)
@@ -12,12 +14,16 @@ IMAGE := tools/with-image-programs
 
 .PHONY: prerequisites system bytecode image-programs test-packages lock lock-debian image release
 
-prerequisites:
-	@tools/check-host build
+# What the user has typed, also in a make that this one starts. tools/check-host repeats it.
+ifndef MAKE_GOALS
+  export MAKE_GOALS := $(MAKECMDGOALS)
+endif
 
 demo test-packages: CHECKS := lab
-system:
+prerequisites:
 	@tools/check-host $(or $(CHECKS),build)
+
+system: prerequisites
 	@tools/system-packages
 
 $(VENV)/.installed: requirements-dev.lock pyproject.toml setup.py | prerequisites
@@ -26,7 +32,7 @@ $(VENV)/.installed: requirements-dev.lock pyproject.toml setup.py | prerequisite
 
 $(SHIM): $(wildcard cni-shim/*.c cni-shim/*.h cni-shim/Makefile) | prerequisites
 	@echo "== compiling the CNI plug-in"
-	@$(QUIETLY) $(MAKE) --no-print-directory -C cni-shim all OUT=$(abspath build/cni-shim)
+	@$(QUIETLY) $(MAKE) --no-print-directory -C cni-shim all OUT=../$(@D)
 
 # A lab starts many processes at once, and each would compile the same modules.
 bytecode: $(VENV)/.installed

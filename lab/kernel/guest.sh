@@ -4,7 +4,7 @@
 # The guest's root is an overlay in its memory, so it cannot change the host. Two directories of the host are writable:
 # the job's, at /job, which has the command, its output and its status; and build/guest, for results that should stay.
 # The caller's kernel mounts these, and then runs /job/begin as process 1.
-lab_kernel=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
+lab_kernel=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd -P)
 results=${lab_kernel%/lab/kernel}/build/guest
 job=$(mktemp -d)
 trap 'rm -rf "$job"' EXIT

@@ -11,9 +11,12 @@ from __future__ import annotations
 import asyncio
 import ipaddress
 import subprocess
+import sys
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
+import ovnbridge
+import ovnbridge_lab
 from ovnbridge.node.linux import neighbour_table
 from ovnbridge_lab.errors import LabError
 from ovnbridge_lab.namespaces import NETNS_DIRECTORY
@@ -49,6 +52,7 @@ exec sleep infinity >/dev/null 2>&1
 """
 
 # Pods see the host's whole file system, copy-on-write. Their writes are in memory and vanish with the lab.
+# The arguments are directories that pods need, although they may be below /tmp or on another file system.
 _POD_ROOT = """
 set -e
 mkdir -p /run/pods
@@ -66,6 +70,11 @@ if mountpoint -q /usr; then mount -n --bind /usr root/usr && mount -n -o remount
 for directory in proc sys dev; do mount -n --rbind /$directory root/$directory; done
 mount -n -t tmpfs tmpfs root/tmp
 mount -n -t tmpfs tmpfs root/run
+for directory; do
+  if [ -z "$(ls -A "root$directory" 2>/dev/null)" ] && mkdir -p "root$directory"; then
+    mount -n --bind -o ro "$directory" "root$directory"
+  fi
+done
 cd /
 echo ready
 exec chroot /run/pods/root sleep infinity >/dev/null 2>&1
@@ -111,8 +120,19 @@ def _machine(name: str, directory: Path, before: str) -> tuple[str, ...]:
 
 async def start_pod_root() -> Holder:
     """Create the root file system of pod processes."""
-    command = ("unshare", "--mount", "--propagation=slave", "sh", "-c", _POD_ROOT)
+    command = ("unshare", "--mount", "--propagation=slave", "sh", "-c", _POD_ROOT, "sh", *_own_directories())
     return Holder(await _hold(command), ("--mount", "--root", "--wd"))
+
+
+def _own_directories() -> list[str]:
+    """Return the directories of this checkout or installation, and of its Python. Gateway pods run both.
+
+    The real paths come first, because a symbolic link in the others may lead to them.
+    """
+    packages = (Path(package.__path__[0]).parent for package in (ovnbridge, ovnbridge_lab))
+    directories = [*packages, Path(sys.prefix), Path(sys.base_prefix)]
+    real = sorted(directory.resolve() for directory in directories)
+    return [str(directory) for directory in dict.fromkeys([*real, *directories])]
 
 
 async def _hold(command: Sequence[str]) -> asyncio.subprocess.Process:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shlex
 import shutil
 import subprocess
 import sys
@@ -24,7 +25,7 @@ def run_with_product_of(commit, arguments):
         for part in ("lab", "tests/support", "tests/combinations"):
             shutil.copytree(ROOT / part, directory / part)
         shutil.copy(ROOT / "ovnbridge/ovn/malloc.py", directory / "ovnbridge/ovn")  # This tree's lab imports it.
-        build_plug_in = ["make", "-s", "-C", directory / "cni-shim", "all", f"OUT={directory}/build/cni-shim"]
+        build_plug_in = ["make", "-s", "-C", directory / "cni-shim", "all", "OUT=../build/cni-shim"]
         subprocess.run(build_plug_in, check=True, stdout=subprocess.DEVNULL)
         import_path = f"{directory}:{directory}/lab"
         _write_entry_points(directory)
@@ -49,5 +50,6 @@ def _write_entry_points(directory):
 def _write_program(path, import_path):
     """Write the `ovnbridge` that gateway pods find. They get no PYTHONPATH."""
     path.parent.mkdir()
-    path.write_text(f'#!/bin/sh\nPYTHONPATH={import_path} exec {sys.executable} -m ovnbridge "$@"\n')
+    command = shlex.join(["env", f"PYTHONPATH={import_path}", sys.executable, "-m", "ovnbridge"])
+    path.write_text(f'#!/bin/sh\nexec {command} "$@"\n')
     path.chmod(0o755)

@@ -11,6 +11,7 @@ import asyncio
 import base64
 import os
 import re
+import shlex
 import shutil
 import subprocess
 import sys
@@ -60,7 +61,7 @@ ip address add 10.0.0.{node}/24 dev br-int
 
 
 CHARON = (
-    f"STRONGSWAN_CONF={ROOT}/image/files/kube-ovn/strongswan.conf SWANCTL_DIR=/etc/ovs_ipsec_keys "
+    f"STRONGSWAN_CONF={shlex.quote(str(ROOT))}/image/files/kube-ovn/strongswan.conf SWANCTL_DIR=/etc/ovs_ipsec_keys "
     f"/usr/lib/ipsec/charon >> {HOME}/charon{{node}}.log 2>&1 &"
 )
 

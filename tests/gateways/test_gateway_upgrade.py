@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import shlex
 import subprocess
 import sys
 import tempfile
@@ -45,9 +46,8 @@ def release(monkeypatch):
         subprocess.run(["tar", "-x", "-C", directory], input=files.stdout, check=True)
         (directory / "source/build").symlink_to(ROOT / "build")  # the CNI plug-in
         (directory / "sitecustomize.py").write_text(_HOOK)
-        (directory / "ovnbridge").write_text(
-            f'#!/bin/sh\nPYTHONPATH={directory} exec {sys.executable} -m ovnbridge "$@"\n'
-        )
+        command = shlex.join(["env", f"PYTHONPATH={directory}", sys.executable, "-m", "ovnbridge"])
+        (directory / "ovnbridge").write_text(f'#!/bin/sh\nexec {command} "$@"\n')
         (directory / "ovnbridge").chmod(0o755)
         (directory / "in-use").symlink_to("source")
         monkeypatch.setenv("PYTHONPATH", name, prepend=os.pathsep)

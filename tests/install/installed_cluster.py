@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import shlex
 from contextlib import asynccontextmanager
 
 from install_harness import IMAGE, ROOT, helm, rolled_out, webhook_is_called
@@ -42,7 +43,7 @@ _VARIABLE_PARTS = VARIABLE_PARTS | {
 class InstalledCluster:
     def __init__(self, lab):
         self.lab = lab
-        functions = FUNCTIONS + _KUBECTL.format(kubeconfig=lab.kubeconfig, root=ROOT)
+        functions = FUNCTIONS + _KUBECTL.format(kubeconfig=lab.kubeconfig, root=shlex.quote(str(ROOT)))
         self.shell = Shell(lab.name, ROOT, functions, _VARIABLE_PARTS)
         self._values = None
 

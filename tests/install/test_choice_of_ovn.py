@@ -110,9 +110,10 @@ def test_the_demo_works_with_the_ovn_of_debian_stable():
     environment = {**os.environ, "OVN_SUITE": "stable", "PATCH_NORTHD": "no"}  # the patch is not for that OVN
     built = subprocess.run(build, env=environment, check=True, stdout=subprocess.PIPE)
     programs = built.stdout.decode().strip()
-    demo = f"{sys.executable} -m ovnbridge lab run --nodes 2 {ROOT}/examples/first-light.yaml"
-    script = f"mount -t overlay -o ro,lowerdir={programs}/usr:/usr overlay /usr && ovn-northd --version && {demo}"
-    done = subprocess.run(["unshare", "--mount", "sh", "-c", script], capture_output=True, text=True)
+    demo = [sys.executable, "-m", "ovnbridge", "lab", "run", "--nodes", "2", ROOT / "examples/first-light.yaml"]
+    script = 'mount -t overlay -o ro,lowerdir=usr:/usr overlay /usr && ovn-northd --version && "$@"'
+    command = ["unshare", "--mount", "sh", "-c", script, "sh", *demo]
+    done = subprocess.run(command, cwd=programs, capture_output=True, text=True)
     assert done.returncode == 0, done.stdout + done.stderr
     assert done.stdout.startswith("ovn-northd 25.03.")
 

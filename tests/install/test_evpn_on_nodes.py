@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shlex
 
 import pytest
 from install_harness import IMAGE, ROOT, helm, rolled_out, webhook_is_called
@@ -30,7 +31,8 @@ VTEP, NEIGHBOUR = "172.30.0.2", "172.31.0.2"
 
 def commands_that_start_the_speakers():
     section = GUIDE.read_text().partition("## Start the speakers")[2].partition("\n## ")[0]
-    script = "".join(re.findall(r"^    (.*\n)", section, re.M)).replace("helm ", f"{HELM} ").replace(VTEP, NEIGHBOUR)
+    script = "".join(re.findall(r"^    (.*\n)", section, re.M))
+    script = script.replace("helm ", f"{shlex.quote(str(HELM))} ").replace(VTEP, NEIGHBOUR)
     return script if leaf.has_vrfs() else script.replace("--enable-evpn", "--enable-evpn,--evpn-without-vrf")
 
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 import os
+import shlex
 import shutil
 import subprocess
 import sys
@@ -25,7 +26,7 @@ pytestmark = pytest.mark.ovn
 
 ROOT = Path(__file__).parents[2]
 SCHEMAS = Path("/usr/share/ovn")
-KUBECTL = """#!{python}
+KUBECTL = """#!/usr/bin/env -S {python}
 import os, sys
 words, places = sys.argv[1:], "{places}"
 if "exec" not in words:
@@ -48,9 +49,8 @@ class Plugin:
         self._path = directory / "bin"
         for path in (self._places, self._path):
             path.mkdir()
-        self.program(
-            "kubectl", KUBECTL.format(python=sys.executable, places=self._places, kubectl=shutil.which("kubectl"))
-        )
+        python = shlex.quote(sys.executable)
+        self.program("kubectl", KUBECTL.format(python=python, places=self._places, kubectl=shutil.which("kubectl")))
 
     def program(self, name: str, text: str) -> None:
         """Something that the plug-in finds before the system's."""

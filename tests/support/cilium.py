@@ -6,10 +6,11 @@ to a pod whose name starts with `no-ingress`, and from one whose name starts wit
 
 from __future__ import annotations
 
+import shlex
 import sys
 from pathlib import Path
 
-_PROGRAM = f"""#!{sys.executable} -S
+_PROGRAM = f"""#!/usr/bin/env -S {shlex.quote(sys.executable)} -S
 import json, os, subprocess, sys
 
 def links(*command):

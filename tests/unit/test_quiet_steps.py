@@ -6,6 +6,8 @@ import os
 import subprocess
 from pathlib import Path
 
+from tests.support.checkout import copy_build_files
+
 ROOT = Path(__file__).parents[2]
 
 
@@ -26,12 +28,9 @@ def test_a_step_that_fails_shows_both_streams_and_keeps_its_status():
 
 
 def compile_plug_in(directory, *variables):
-    """Run the Makefile's rule for the plug-in, with its results in another directory."""
-    (directory / "cni-shim").symlink_to(ROOT / "cni-shim")
-    (directory / "tools").symlink_to(ROOT / "tools")
-    return run(
-        "make", "--no-print-directory", "-C", directory, "-f", ROOT / "Makefile", "build/cni-shim/kube-ovn", *variables
-    )
+    """Run the Makefile's rule for the plug-in in a copy of the checkout."""
+    copy_build_files(directory)
+    return run("make", "--no-print-directory", "-C", directory, "build/cni-shim/kube-ovn", *variables)
 
 
 def test_the_plug_in_compiles_without_compiler_lines(tmp_path):

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import ipaddress
 import os
+import shlex
 import sys
 from collections.abc import Callable
 from dataclasses import dataclass
@@ -147,11 +148,11 @@ class RealNode:
         (directory / "runc").write_text(
             stand_in.SCRIPT.format(
                 mark=stand_in.MARK,
-                python=sys.executable,
-                program=stand_in.__file__,
-                kubectl=self.binaries / "kubectl",
+                python=shlex.quote(sys.executable),
+                program=shlex.quote(stand_in.__file__),
+                kubectl=shlex.quote(str(self.binaries / "kubectl")),
                 kubeconfig=directory / "kubelet.kubeconfig",
-                runc=self.binaries / "runc",
+                runc=shlex.quote(str(self.binaries / "runc")),
             )
         )
         (directory / "runc").chmod(0o755)
