@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from ovnbridge.compile.limits import datapaths, machines, replies, reply_routes, rules, services, subnets
+from ovnbridge.compile.limits import datapaths, machines, replies, rules, services, subnets
 from ovnbridge.compile.ownership import marked_with
 from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.stored import with_id
@@ -14,6 +14,6 @@ FEATURE: Final = Feature(
     units=(machines.UNIT, services.UNIT, *rules.UNITS, *subnets.UNITS),
     indexes=(replies.INDEX, subnets.INDEX),
     facts=(replies.FACT, datapaths.FACT),
-    owns={"Logical_Router_Policy": marked_with(reply_routes.MARK)},
-    not_in_kube_ovn=(with_id(reply_routes.MARK),),
+    owns={"Logical_Router_Policy": marked_with(replies.REPLIES_MARK)},
+    not_in_kube_ovn=(with_id(replies.REPLIES_MARK),),
 )

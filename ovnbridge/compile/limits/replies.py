@@ -22,7 +22,12 @@ from ovnbridge.model import address
 from ovnbridge.model.ovn import Key
 
 _SOURCE: Final = re.compile(r"ip[46]\.src == ([0-9a-f.:/]+)(?: && (tcp|udp|sctp)\.src == (\d+))?")
-_BY_OVN: Final = "a NAT rule in OVN"
+BY_OVN: Final = "a NAT rule in OVN"
+REPLIES_MARK: Final = "nat-replies"
+"""External ID of the policies of `reply_routes.py`."""
+PORT_STEP: Final = 2
+"""What the policy of a forwarded port adds to the priority for a floating IP."""
+_OVN_REPLIES: Final = (priorities.OVN_NAT_REPLIES, priorities.OVN_NAT_REPLIES + PORT_STEP)
 
 
 class Server(NamedTuple):
@@ -59,6 +64,12 @@ def way_out(reader: Reader, server: Server) -> WayOut | None:
     return max((way for way in ways if way.takes(server)), default=None)
 
 
+def priority_of_ovn(reader: Reader, server: Server) -> int:
+    """Return the priority of the policy that returns a server's replies through a NAT rule in OVN, or 0."""
+    ways = reader.by(_WAYS, _replies_key(server.vpc, server.address))
+    return max((way.priority for way in ways if way.takes(server)), default=0)
+
+
 def _through_egress_gateways(reader: Reader, server: Server) -> Iterator[WayOut]:
     for key in reader.keys(egress_sources.KIND):
         sources = reader.query(egress_sources.sources, key)
@@ -83,21 +94,27 @@ def _of_policy(uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, WayOut
     ids = row.get("external_ids") or {}
     if nat_routes.MARK in ids:
         owner = f"VpcNatGateway {ids[nat_routes.MARK]}"
-    elif uplinks.MARK in ids:
-        owner = _BY_OVN
+    elif uplinks.MARK in ids or (REPLIES_MARK in ids and row.get("priority") in _OVN_REPLIES):
+        owner = BY_OVN
     elif row.get("priority") == priorities.POD_EGRESS and "subnet" in ids:
         owner = "the annotation eip, snat or north_gateway"
     else:
         return uuid, None
-    # Only a NAT gateway's policy for all egress also lists destinations.
-    source = _SOURCE.match(row["match"]) if nat_routes.MARK in ids else _SOURCE.fullmatch(row["match"])
+    may_list_destinations = nat_routes.MARK in ids or REPLIES_MARK in ids
+    source = _SOURCE.match(row["match"]) if may_list_destinations else _SOURCE.fullmatch(row["match"])
     if source is None or address.family(source[1]) is None:
         return uuid, None
     port = int(source[3] or 0)
     return uuid, WayOut(row["priority"], owner, nat_routes.MARK in ids, str(key[0]), source[1], source[2] or "", port)
 
 
+def _replies_key(vpc: str, host: str) -> str:
+    return f"{vpc} {host} replies"
+
+
 def _index_entries(way: WayOut) -> list[tuple[str, WayOut]]:
+    if way.priority in _OVN_REPLIES:  # Such a policy follows from `way_out`, which therefore must not see it.
+        return [(_replies_key(way.vpc, way.source), way)]
     return [(way.vpc if "/" in way.source else f"{way.vpc} {way.source}", way)]
 
 

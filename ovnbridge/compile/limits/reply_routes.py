@@ -7,22 +7,17 @@ port all packets from its internal port.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Final
 
 from ovnbridge.compile import priorities
 from ovnbridge.compile.gateways.destinations import outbound
 from ovnbridge.compile.lease import eip_addresses
-from ovnbridge.compile.limits.replies import Server, WayOut
+from ovnbridge.compile.limits.replies import PORT_STEP, REPLIES_MARK, Server, WayOut
 from ovnbridge.compile.nat import uplinks
 from ovnbridge.compile.rows import router_policy
 from ovnbridge.engine.items import Row
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model import address
 from ovnbridge.model.crd.nat_gateway import VpcNatGateway
-
-MARK: Final = "nat-replies"
-"""External ID of the policies."""
-_PORT_STEP: Final = 2
 
 
 def through_ovn(reader: Reader, server: Server, eip: str) -> Iterator[Row]:
@@ -52,11 +47,16 @@ def yields(way: WayOut, server: Server) -> bool:
     return way.is_gateway_pod or "/" in way.source or bool(server.protocol)
 
 
+def priority_of_gateway(server: Server) -> int:
+    """Return the priority of the policy of `through_gateway`."""
+    return priorities.NAT_GATEWAY_REPLIES + (PORT_STEP if server.protocol else 0)
+
+
 def _policy(reader: Reader, server: Server, priority: int, hops: list[str]) -> Iterator[Row]:
     version = address.family(server.address) or 4
     source = f"ip{version}.src == {server.address}"
     if server.protocol:
         source += f" && {server.protocol}.src == {server.port}"
-        priority += _PORT_STEP
+        priority += PORT_STEP
     if match := outbound(reader, server.vpc, version, source):
-        yield router_policy(server.vpc, priority, match, "reroute" if hops else "allow", hops, {MARK: "true"})
+        yield router_policy(server.vpc, priority, match, "reroute" if hops else "allow", hops, {REPLIES_MARK: "true"})

@@ -121,11 +121,16 @@ def _gateway_rule(kind: str, reader: Reader, name: str) -> Iterator[Item]:
         server = replies.Server(gateway.spec.vpc, host, translation.protocol, translation.internal_port)
         way = replies.way_out(reader, server)
         if way is None or way.owner == f"VpcNatGateway {gateway.metadata.name}":
-            continue
-        if not reply_routes.yields(way, server):
+            own_priority = 0
+        elif reply_routes.yields(way, server):
+            own_priority = reply_routes.priority_of_gateway(server)
+            if not rule.metadata.deleting:
+                yield from reply_routes.through_gateway(reader, server, gateway)
+        else:
             owners.add(way.owner)
-        elif not rule.metadata.deleting:
-            yield from reply_routes.through_gateway(reader, server, gateway)
+            continue
+        if replies.priority_of_ovn(reader, server) > own_priority:
+            owners.add(replies.BY_OVN)
     for owner in sorted(owners):
         yield events.failure(kind, name, _replies_are_taken(owner))
 

@@ -158,6 +158,19 @@ def test_a_rule_of_a_nat_gateway_beside_an_egress_gateway(sources, needs_policy)
     assert hops == ([{own[0]["spec"]["lanIp"]}] if needs_policy else [])
 
 
+@pytest.mark.parametrize("is_beside_egress_gateway", [False, True])
+@pytest.mark.parametrize(("port", "is_reported"), [("8080", True), ("22", False)])
+def test_a_port_that_both_ovn_and_a_nat_gateway_forward(port, is_reported, is_beside_egress_gateway):
+    policies = [{"snat": True, "subnets": ["lan"]}]
+    other = egress_gateway(vpc="v", internalSubnet="lan", policies=policies) if is_beside_egress_gateway else ()
+    gateway = nat_gateways.gateway(internalSubnets=[] if is_beside_egress_gateway else ["lan"])
+    server = pod("app/p", "n-1", logical_switch="lan", ip_address="10.0.1.5")
+    in_ovn = (vpc("v", enableExternal=True), eip("a", 100), dnat("d", "a", target="p.app", internalPort=port))
+    own = (gateway, nat_gateways.eip(), nat_gateways.dnat())
+    cluster = tenant(*nat_gateways.NETWORKS, *own, *other, server, *in_ovn, options=ADMIN)
+    assert ("a NAT rule in OVN takes" in limits(cluster, "IptablesDnatRule", "d")) == is_reported
+
+
 @pytest.mark.parametrize(
     ("spec", "is_reported"),
     [
