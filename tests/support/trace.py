@@ -162,6 +162,10 @@ class Ovn:
             ["ovn-nbctl", f"--db=unix:{self._path('nb')}", "--no-leader-only", "--timeout=20", *command], check=True
         )
 
+    def add_ports(self, switch: str, names: Iterable[str]) -> None:
+        """Add ports to a switch of the server, of which the controller does not learn."""
+        self._nbctl("--wait=sb", *(word for name in names for word in ("--", "lsp-add", switch, name)))
+
     def recomputes(self) -> int:
         """Return how often ovn-northd has recomputed all logical flows, once it has processed every change."""
         self._nbctl("--wait=sb", "sync")

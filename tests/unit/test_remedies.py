@@ -1,67 +1,65 @@
-"""Each remedy in the tables of limits and unsupported settings has a test with packets, if it changes an object."""
+"""Each remedy in the manual's tables is applied by a test (`tests/support/remedies.py`), if it changes the cluster."""
 
+import ast
 import re
 from pathlib import Path
+from typing import NamedTuple
+
+import pytest
+
+from tests.support.remedies import Remedy
 
 ROOT = Path(__file__).parents[2]
-KNOWN_FAULT = "the_remedy_ends_a_known_fault"
-MIGRATION = "a_centralized_gateway_or_a_forward_rule_keeps_outside_connections_in_a_migration"
-TESTS = {
-    "Isolate the VPCs": "a_host_of_the_external_network_cannot_route_into_a_vpc",
-    "Delete one of the rules": KNOWN_FAULT,
-    "Add the outside networks": "a_private_subnet_reaches_the_outside_networks_that_it_allows",
-    "Recreate the pods": "overlay_and_underlay_reach_each_other",
-    "Divide the namespaces": "a_private_subnet",
-    "Use exec probes": "a_probe_of_a_custom_vpcs_pod_reaches_no_other_network",
-    "Let the controller choose": "a_pod_that_meets_its_address_and_probe_port_on_its_node_gets_another_address",
-    "Use an OvnFip of type: centralized": KNOWN_FAULT,
-    "Use a floating IP of type: distributed": KNOWN_FAULT,
-    "Use another EIP": KNOWN_FAULT,
-    "give the pod an SNAT rule": "an_snat_rule_leads_the_fragments_of_a_forwarded_port_out_of_the_default_vpc",
-    "Use distributed floating IPs": "a_distributed_floating_ip_works_on_a_node_outside_the_group",
-    "NAT gateway with two replicas": "connections_survive_a_lost_node_without_the_controller_and_the_agents",
-    "use a centralized gateway": MIGRATION,
-    "Add a forward rule": MIGRATION,
-    "Set type: centralized": "the_type_of_a_floating_ip_is_edited_in_place",
-    "Use pods in a distributed subnet": "a_local_node_port_serves_pods_with_another_way_out",
-    "Publish the pods": "load_balancer_rules_and_services_on_an_eip",
-    "Set it to 2": "the_number_of_replicas_can_change",
-    "Set replicas to 2": "the_number_of_replicas_can_change",
-    "Delete the Deployment": "deleting_the_deployment_of_kube_ovn_gives_a_gateway_its_own_replicas",
-    "Delete the gateway's Deployment": "a_takeover_routes_to_the_pods_that_another_controller_started",
-    "Set enableExternal and enableBfd": "ecmp_uses_the_nodes_that_answer_bfd",
-    "run BFD with each other": "replicas_take_over_from_a_silent_one_without_the_controller",
-    "ovnbridge.io/router-nodes": "a_router_port_on_one_node_uses_its_mac_address_on_one_switch_port",
-    "spec.policyRoutes": "routes_redirect",
-    "Set bfdId": "a_static_route_is_used_while_its_session_is_up",
-    "add allow-stateless entries": "a_service_answers_although_a_stateless_acl_matches_its_replies",
-    "Set a traffic policy": "inside_the_policy_local_means_the_same_node",
-}
-"""By some words of the remedy."""
-WITHOUT_AN_OBJECT = re.compile(
-    "Remove the |Enable the admission|Add a source route|Connect |Lower the sender|Choose the moment|Start the|Wait "
+OUTSIDE_THE_CLUSTER = re.compile(
+    "Enable the admission|Add a source route|Connect |Lower the sender|Choose the moment|Start the|Wait "
     "|Do so |Route through|Let the pod use|Find such|Send datagrams|Give requests|Take over|Migrate within|Check that"
-    "|Configure them|Upgrade to OVN 26|Set that flag|Size nf_conntrack_max|Use vtysh"
+    "|Configure them|Size nf_conntrack_max for them$|Use vtysh|Remove the option"
 )
-"""The beginnings of remedies that remove a setting without effect, or that change a host or a client."""
+"""The beginnings of remedies that choose a moment, or that change a host, a client or another program."""
 
 
-def remedies():
+class Row(NamedTuple):
+    remedy: str
+    text: str
+
+    def has(self, remedy):
+        return remedy.words in self.remedy and remedy.when in self.text
+
+
+def rows_of_the_manual():
     for page in ("limits", "unsupported", "userspace-datapath"):
         text = (ROOT / "docs/reference" / f"{page}.md").read_text().replace("`", "")
         text = re.sub(r"\[(.*?)\]\(.*?\)", r"\1", text)
         for table in re.findall(r"(?:^\|.*\n)+", text, re.M):
-            heading, _, *rows = (line.split("|") for line in table.splitlines())
-            yield from (row[heading.index(" what to do ")].strip() for row in rows)
+            heading, _, *lines = table.splitlines()
+            column = heading.split("|").index(" what to do ")
+            yield from (Row(line.split("|")[column].strip(), line) for line in lines)
 
 
-def test_each_remedy_is_listed():
-    untested = [remedy for remedy in remedies() if not any(words in remedy for words in TESTS)]
-    assert [remedy for remedy in untested if not WITHOUT_AN_OBJECT.match(remedy)] == []
-    assert [words for words in TESTS if words not in "\n".join(remedies())] == []
+def remedies_in(source):
+    for node in ast.walk(ast.parse(source)):
+        if isinstance(node, ast.Call) and ast.unparse(node.func) == "Remedy":
+            keywords = {keyword.arg: ast.literal_eval(keyword.value) for keyword in node.keywords}
+            yield Remedy(*map(ast.literal_eval, node.args), **keywords)
 
 
-def test_each_listed_test_exists():
-    folders = ("cluster", "combinations", "gateways", "nat")
-    source = "".join(path.read_text() for folder in folders for path in (ROOT / "tests" / folder).glob("test_*.py"))
-    assert [name for name in TESTS.values() if f"def test_{name}(" not in source] == []
+@pytest.fixture(scope="module")
+def applied():
+    sources = (path.read_text() for path in (ROOT / "tests").rglob("test_*.py") if path != Path(__file__))
+    return [remedy for source in sources if "Remedy(" in source for remedy in remedies_in(source)]
+
+
+def test_each_remedy_is_applied(applied):
+    untested = [row for row in rows_of_the_manual() if not any(map(row.has, applied))]
+    assert [row.text for row in untested if not OUTSIDE_THE_CLUSTER.match(row.remedy)] == []
+
+
+def test_each_applied_remedy_is_in_one_row(applied):
+    rows = list(rows_of_the_manual())
+    assert [remedy for remedy in applied if sum(row.has(remedy) for row in rows) != 1] == []
+
+
+@pytest.mark.parametrize(("answers", "failure"), [([False, False], "has not reached"), ([True, True], "stays")])
+def test_a_remedy_fails_unless_it_ends_a_limit(answers, failure):
+    with pytest.raises(AssertionError, match=failure), Remedy("any").ends(answers.pop):
+        pass
