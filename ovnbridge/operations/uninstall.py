@@ -24,6 +24,7 @@ import msgspec
 from ovnbridge.former import former_names
 from ovnbridge.kube.connection import Connection
 from ovnbridge.kube.retrying import RetryingConnection
+from ovnbridge.model import inputs
 from ovnbridge.model.resource import (
     CUSTOM_RESOURCE_DEFINITION,
     NAMESPACE,
@@ -45,6 +46,10 @@ from ovnbridge.summaries import SUMMARIES
 
 _OWN: Final = ((SERVICE_ACCOUNT, CLEANER), (parts.CLUSTER_BINDING, CLEANER))
 """The identity under which manifests/uninstall.yaml runs this command."""
+_WRITTEN: Final = {
+    (entry.kind, entry.name) for entry in (*inputs.ANNOTATIONS, *inputs.LABELS) if entry.use is not inputs.Use.INPUT
+}
+"""What ovnbridge writes, by kind. The other names of `ovnbridge.io` are an administrator's settings."""
 
 
 class Unsupported(Exception):
@@ -155,7 +160,9 @@ class Uninstaller:
             for manifest in await self._cluster.items(kind, ""):
                 metadata = manifest["metadata"]
                 gone = {
-                    part: {key: None for key in metadata.get(part) or () if is_mark(key)}
+                    part: {
+                        key: None for key in metadata.get(part) or () if is_mark(key) or (kind.kind, key) in _WRITTEN
+                    }
                     for part in ("annotations", "labels")
                 }
                 if any(gone.values()):
