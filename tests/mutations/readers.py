@@ -20,7 +20,7 @@ from tests.mutations.mutants import first_line, function_around, lines_of
 class Readers(NamedTuple):
     lines: set[Line]
     test_files: set[str]
-    """Those that name the constant themselves."""
+    """Those that read the constant themselves."""
     constants: tuple[str, ...]
     """If it is enough to evaluate constants of the module again, their names."""
 
@@ -46,8 +46,9 @@ def files_that_mention(folder: str, path: str, name: str = "") -> list[str]:
     """Return the files of a folder that may import a module, and have this name in them."""
     module = Path(path.removesuffix("/__init__.py"))
     imports = re.compile(rf"{module.parent.name}(\.| import (\([^)]*|.*)\b){module.stem}\b")
-    texts = _texts(folder).items()
-    return [file for file, text in texts if name in text and (file == path or imports.search(text))]
+    word = re.compile(rf"\b{name}\b")
+    texts = ((file, text) for file, text in _texts(folder).items() if name in text and word.search(text))
+    return [file for file, text in texts if file == path or imports.search(text)]
 
 
 def _uses(name: str, nodes: tuple[ast.AST, ...]) -> Iterator[tuple[ast.AST, ...]]:
@@ -76,7 +77,10 @@ def _readers(path: str, statement: ast.stmt) -> Readers:
         name = assigned_name(definition) or getattr(definition, "name", "")
         if not name:
             continue
-        test_files.update(files_that_mention("tests", file, name))
+        for reader in files_that_mention("tests", file, name):
+            for nodes in _uses(name, (_tree(reader),)):
+                test_files.add(reader)
+                are_only_constants &= bool(function_around(nodes))
         for reader in files_that_mention(Path(path).parts[0], file, name):
             for nodes in _uses(name, (_tree(reader),)):
                 statements = [node for node in nodes if isinstance(node, ast.stmt)]
@@ -85,4 +89,4 @@ def _readers(path: str, statement: ast.stmt) -> Readers:
                 elif (reader, statements[0]) not in definitions:
                     definitions.append((reader, statements[0]))
     names = tuple(assigned_name(definition) for _, definition in definitions)
-    return Readers(lines, test_files, names if are_only_constants and not test_files else ())
+    return Readers(lines, test_files, names if are_only_constants else ())
