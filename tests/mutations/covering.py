@@ -82,7 +82,8 @@ class Coverage:
             results = pool.map(lambda file: (file, pool.call(Worker.record, file)), stale)
             for file, outcomes in with_progress(results, len(stale), "test files recorded"):
                 self._records[file] = _record_of(file, outcomes)
-                _record_path(file).write_bytes(pickle.dumps(self._records[file]))
+                if FAILED not in self._records[file].left_out.values():  # The cause may be in another file.
+                    _record_path(file).write_bytes(pickle.dumps(self._records[file]))
 
     def tests_of(self, lines: Iterable[Line], files: Iterable[str] = ()) -> list[Test]:
         """Return the tests that run one of these lines, or are in one of these files."""

@@ -222,8 +222,9 @@ def _statements(node: ast.stmt, parents: tuple[ast.AST, ...]) -> Iterator[ast.st
             yield ast.Pass()
         case ast.Assign(targets=[ast.Subscript()]):
             yield ast.Pass()
-        case ast.Assign(targets=[ast.Attribute()]) if getattr(parent, "name", "") != "__init__":
-            yield ast.Pass()
+        case ast.Assign(targets=[ast.Attribute(value=owner)]):
+            if (getattr(parent, "name", ""), ast.unparse(owner)) != ("__init__", "self"):
+                yield ast.Pass()
         case ast.Assign(targets=[ast.Name() as target]) if _is_bound_before(target, parents):
             yield ast.Pass()
 

@@ -18,7 +18,7 @@ FAILED = "failed"
 Items = dict[str, pytest.Item]
 _OPTIONS = (
     *("--quiet", "--tb=no", "--assert=plain", "--timeout=0", "--continue-on-collection-errors"),
-    *("-p", "no:cacheprovider", "-p", "no:warnings"),
+    *("-p", "no:cacheprovider", "--disable-warnings"),
 )
 
 
