@@ -20,6 +20,7 @@ class Agent:
         self.nodes = nodes
         self.cluster = ClusterView(name)
         self.events = []
+        self.writes = 0
         self.annotate({JOIN_ADDRESS: address})
 
     def annotate(self, values):
@@ -40,6 +41,7 @@ class Agent:
         return {"tap": SimpleNamespace(ids={"iface-id": port, "ip": "fd00::5,10.16.0.5"})}
 
     async def annotate_node(self, values):
+        self.writes += 1
         self.annotate(values)
 
     async def node_annotation(self, node, name):

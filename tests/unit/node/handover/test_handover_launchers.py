@@ -8,9 +8,11 @@ import json
 import pytest
 from handover_agents import SERVER, Agent
 
+from ovnbridge.model.resource import POD
 from ovnbridge.node.handover import launchers, peers
 from ovnbridge.node.handover.entries import parsed
 from ovnbridge.node.handover.launchers import Handover
+from tests.support.virtual_time import CLOCK, in_virtual_time
 from tests.support.waiting import until
 
 TO = "ovnbridge.io/migrates-to"
@@ -148,3 +150,39 @@ async def test_only_a_target_waits_and_it_gets_an_event_if_the_source_is_silent(
     (event,) = agent.events
     assert event.startswith("Warning ConnectionsNotCopied app/launcher 1: ")
     assert "entries of node silent have not arrived" in event
+
+
+async def test_a_second_machine_joins_without_disturbing_the_first(start):
+    source, target = await migrating(start, {"vm.app": [line(1)], "other.app": [line(2)]}, {})
+    first, server = dict(source.handover._tasks), source.nodes["source"][SERVER]
+    source.put_launcher({TO: "target"}, name="other", machine="other")
+    target.put_launcher({FROM: "source"}, name="other", machine="other")
+    await until(lambda: target.zones == source.zones, timeout=5)
+    assert first.items() < source.handover._tasks.items()
+    assert source.nodes["source"][SERVER] == server
+
+
+async def test_a_launcher_in_a_new_list_of_pods_is_followed(start):
+    listed = Agent({}, "source")
+    listed.put_launcher({TO: "target"})
+    source = await start("source", {})
+    source.cluster.replace(POD, dict(listed.cluster.pods))
+    await until(lambda: SERVER in source.nodes["source"], timeout=5)
+
+
+@pytest.mark.parametrize(("seconds", "least", "most"), [(0.001, 20, 100), (1, 3, 4)])
+@in_virtual_time
+async def test_copies_are_made_several_times_a_second_but_for_a_third_of_the_time(monkeypatch, seconds, least, most):
+    monkeypatch.setattr(launchers, "time", CLOCK)
+    agent = Agent({}, "target")
+    agent.put_launcher({FROM: "source"})
+    handover = Handover(cluster=agent.cluster, switch={}, ports=agent, reporter=agent)
+    ports = []
+
+    async def ask(port):
+        ports.append(port)
+        return await asyncio.sleep(seconds, [])
+
+    with pytest.raises(TimeoutError):
+        await asyncio.wait_for(handover._keep_copying(LAUNCHER, ask), 10)
+    assert least <= len(ports) <= most

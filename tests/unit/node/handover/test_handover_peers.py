@@ -6,6 +6,8 @@ import asyncio
 import contextlib
 import json
 import ssl
+import subprocess
+from types import SimpleNamespace
 
 import pytest
 from handover_agents import JOIN_ADDRESS, SERVER, Agent
@@ -112,7 +114,7 @@ async def test_it_listens_only_on_its_present_join_address_and_until_it_is_close
     source, _ = await start("source"), await start("target")
     first = json.loads(nodes["source"][SERVER])
     await source.expect("target")
-    assert json.loads(nodes["source"][SERVER]) == first
+    assert source._reporter.writes == 1
     assert not await is_listening(first | {"address": "127.0.0.2"})
     source._reporter.annotate({JOIN_ADDRESS: "127.0.0.2"})
     await source.expect("target")
@@ -129,10 +131,30 @@ async def test_it_listens_only_on_its_present_join_address_and_until_it_is_close
 
 async def test_another_node_is_read_at_most_once_a_second(start, nodes, monkeypatch):
     source, _ = await start("source"), await start("target")
+    now = 1000
+    monkeypatch.setattr(peers, "time", SimpleNamespace(monotonic=lambda: now))
+    monkeypatch.setattr(peers, "_CACHE_SECONDS", 1)
     await source.expect("target")
     del nodes["target"]
-    monkeypatch.setattr(peers, "_CACHE_SECONDS", 3600)
+    now += 0.5
     await source.expect("target")
-    monkeypatch.setattr(peers, "_CACHE_SECONDS", 0)
+    now += 1
     with pytest.raises(OSError, match="lacks the annotation"):
         await source.expect("target")
+
+
+async def test_a_clock_that_differs_from_the_peers_does_not_matter(start, monkeypatch, tmp_path):
+    """Each certificate expires when it is made."""
+    make = peers.make_self_signed
+
+    def out_of_date(names, **options):
+        certificate, key = make(names, **options)
+        command = ["openssl", "x509", "-in", "/dev/stdin", "-days", "0", "-signkey", str(file)]
+        file.write_bytes(key)
+        return subprocess.check_output(command, input=certificate), key
+
+    file = tmp_path / "key"
+    monkeypatch.setattr(peers, "make_self_signed", out_of_date)
+    source, target = await start("source"), await start("target")
+    await source.expect("target")
+    assert await asked(target) == ["target", "port"]

@@ -6,6 +6,7 @@ import contextlib
 import os
 import subprocess
 from types import SimpleNamespace
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -112,6 +113,13 @@ async def test_the_guests_sequence_numbers_are_not_checked_against_those_of_the_
 async def test_a_port_without_a_zone_does_not_get_the_whole_table():
     with pytest.raises(OSError, match="port guest has no conntrack zone"):
         await Zone(switch({"ct-zone-neighbour": "8"}), "guest").listing()
+
+
+async def test_on_the_kernel_datapath_the_userspace_one_is_not_asked(monkeypatch):
+    monkeypatch.setattr(commands, "ofctl", ofctl := AsyncMock())
+    monkeypatch.setattr(zone_module, "appctl", appctl := AsyncMock())
+    await Zone(switch(userspace=False), "guest").add(list(missing(parsed([TO_SERVICE]), [], GUEST)))
+    assert (ofctl.await_count, appctl.await_count) == (1, 0)
 
 
 async def test_the_kernels_zone_is_read_with_ovs_dpctl(monkeypatch):
