@@ -26,7 +26,7 @@ _OTHER_ARITHMETIC: dict[type, type[ast.operator]] = {
 _OTHER_FUNCTION = {"any": "all", "all": "any", "min": "max", "max": "min"}
 _METHODS_THAT_TRIM = {"strip", "lstrip", "rstrip", "lower", "upper", "removeprefix", "removesuffix", "replace"}
 _UNCHANGED_CALLS = ("log.", "logger(", "former_names(", "TypeVar(")
-_UNCHANGED_KEYWORDS = {"help", "description", "metavar", "frozen", "slots"}
+_UNCHANGED_KEYWORDS = {"help", "description", "metavar", "frozen", "slots", "kw_only"}
 _UNCHANGED_FIELDS = {"annotation", "returns", "bases", "format_spec", "pattern"}
 
 

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import asyncio
 import base64
+import io
 import json
 import math
 import os
+import sys
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
 
@@ -97,9 +99,11 @@ async def test_a_plug_in_reads_only_a_terminal(request_of, is_terminal, fields):
     assert given.authorization == ("Bearer got-typed" if is_interactive else "Bearer got-")
 
 
-async def test_a_prompt_is_shown_and_the_token_is_not(capfd):
+async def test_a_prompt_is_shown_at_once_and_the_token_is_not(capfd, monkeypatch):
+    terminal = io.BytesIO()
+    monkeypatch.setattr(sys, "stderr", io.TextIOWrapper(terminal, "utf-8", line_buffering=True))
     await identity(rf"printf 'Code\377: ' >&2; {ANSWER}")
-    assert tuple(capfd.readouterr()) == ("", "Code\ufffd: ")
+    assert (terminal.getvalue().decode(), capfd.readouterr().out) == ("Code\ufffd: ", "")
 
 
 @pytest.mark.parametrize(

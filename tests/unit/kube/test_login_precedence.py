@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import json
+import os
 import ssl
 from pathlib import Path
 from types import SimpleNamespace
@@ -202,3 +203,19 @@ async def test_a_requested_token_is_for_one_audience_and_as_short_as_kubernetes_
         return b'{"status": {"token": "granted"}}'
 
     assert await request_token(SimpleNamespace(request=request), "ovn", "agent", "flows", 5) == "granted"
+
+
+@pytest.mark.skipif(not hasattr(os, "memfd_create"), reason="this Python has no memfd_create")
+def test_a_clients_key_is_loaded_from_memory():
+    paths = []
+    context = SimpleNamespace(load_cert_chain=lambda path: paths.append(os.readlink(path)))
+    credentials._load_client_certificate(context, b"certificate", b"key")
+    assert [path.partition(":")[0] for path in paths] == ["/memfd"]
+
+
+async def test_a_token_beats_a_password_and_an_auth_provider():
+    for other in (
+        {"username": "u", "password": "p"},
+        {"auth-provider": {"name": "oidc", "config": {"id-token": "old"}}},
+    ):
+        assert await header(await load(config("x", {"token": "own", **other}))) == "Bearer own"

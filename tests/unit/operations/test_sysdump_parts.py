@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import argparse
+import contextlib
 import io
 import json
 import sys
 import tarfile
 from types import SimpleNamespace
 
+import msgspec
 import pytest
 
 from ovnbridge.compile.options import Options
@@ -26,12 +28,25 @@ AGENT = {
 PENDING = {"metadata": {"name": "pending"}, "spec": {}}
 
 
+class NodeState(msgspec.Struct):
+    node: str
+    state: str
+    reason: str = ""
+
+
+class Page(msgspec.Struct):
+    nodes: list[NodeState]
+
+
 class Server:
-    """Has two pages of pods, and no other object."""
+    """Has two pages of pods, and no other object. It stands for the reader of flows too."""
 
     def __init__(self):
         self.requests = []
         self.errors = {}
+        self.agents = [PENDING, AGENT]
+        self.nodes = []
+        """What the reader of flows says about each node."""
 
     async def request(self, method, path, *, params=None, timeout):
         assert method == "GET"
@@ -43,11 +58,14 @@ class Server:
             return json.dumps(params).encode()
         page = {"items": [], "metadata": {}}
         if path == "/api/v1/namespaces/ovn/pods":
-            page["items"] = [PENDING, AGENT]
+            page["items"] = self.agents
         elif path == "/api/v1/pods":
             is_first = params.get("continue") != "next"
             page = {"items": [AGENT if is_first else PENDING], "metadata": {"continue": "next" if is_first else ""}}
         return json.dumps(page).encode()
+
+    async def read(self, limit):
+        return Page(self.nodes)
 
     async def close(self):
         pass
@@ -61,11 +79,12 @@ def server(monkeypatch):
         assert kubeconfig == "admin"
         return server
 
-    async def no_flows(*_):
-        pass
+    def cluster_flows(connection, options, *, namespace, scope):
+        assert (namespace, scope.backlog, scope.per_ring) == ("ovn", 10_000, True)
+        return contextlib.nullcontext(connection)
 
     monkeypatch.setattr(sysdump, "open_connection", open_connection)
-    monkeypatch.setattr(sysdump._Collector, "_dump_flows", no_flows)
+    monkeypatch.setattr(sysdump, "cluster_flows", cluster_flows)
     return server
 
 
@@ -89,12 +108,16 @@ def program(tmp_path, monkeypatch):
 def command(server, program, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
 
-    async def run(*words, sb=("tcp:south",)):
+    async def run(*words, sb=("--sb=tcp:south",)):
         tls = TlsFiles("key", "certificate", "authority")
-        sources = sysdump.Sources(("ssl:a", "ssl:b"), sb, tls, ("--a=b c",), Options(namespace="ovn"))
+
+        def sources(values):
+            remotes = (tuple(filter(None, text.split(","))) for text in (values.nb, values.sb))
+            return sysdump.Sources(*remotes, tls, ("--a=b c",), Options(namespace="ovn"))
+
         parser = argparse.ArgumentParser()
-        sysdump.add_command(parser.add_subparsers(), lambda run: run, lambda _: sources)
-        values = parser.parse_args(["sysdump", "--kubeconfig=admin", *words])
+        sysdump.add_command(parser.add_subparsers(), lambda run: run, sources)
+        values = parser.parse_args(["sysdump", "--kubeconfig=admin", "--nb=ssl:a,ssl:b", *sb, *words])
         return await values.run(values)
 
     return run
@@ -131,13 +154,14 @@ async def test_no_secret_is_read_and_no_environment_is_packed(dump, server):
     assert events["fieldSelector"] == "type=Warning"
 
 
-async def test_each_page_of_objects_is_a_list_with_kinds(dump):
+async def test_each_page_of_objects_is_a_list_with_kinds(dump, server):
     files = await dump()
     pages = [json.loads(files[f"objects/pods.core-{number}.json"]) for number in (1, 2)]
     assert [(page["apiVersion"], page["kind"]) for page in pages] == [("v1", "PodList")] * 2
     assert pages[0]["items"][0]["spec"] == {"nodeName": "n1", "containers": [{"name": "main"}]}
     assert pages[1]["items"] == [{"apiVersion": "v1", "kind": "Pod", **PENDING}]
     assert "objects/subnets.kubeovn.io-1.json" in files
+    assert all("limit" in params for path, params in server.requests if path.endswith(("/v1/pods", "events")))
 
 
 async def test_the_logs_are_those_of_the_components_and_of_their_last_crash(dump, server):
@@ -159,7 +183,7 @@ async def test_the_databases_the_flags_and_the_output_of_commands(dump, program)
     files = await dump()
     assert {name for name in files if "/" not in name} == {
         *("nb.db", "sb.db", "controller-flags", "status.txt", "doctor.txt"),
-        *("versions.txt", "warnings.json", "kubernetes-version.json"),
+        *("versions.txt", "warnings.json", "kubernetes-version.json", "flows.json"),
     }
     assert files["nb.db"].endswith(
         "--no-leader-only -p key -c certificate -C authority backup ssl:a,ssl:b OVN_Northbound\n"
@@ -193,6 +217,16 @@ async def test_what_cannot_be_had_is_named_and_leaves_no_half_file(dump, server,
     assert "objects/pods.core-1.json" in files
 
 
+async def test_silent_nodes_and_a_wrong_namespace_are_named_on_the_terminal_too(dump, server, capsys):
+    server.nodes = [NodeState("n1", "unreachable", "timed out"), NodeState("n2", "ok"), NodeState("n3", "forbidden")]
+    server.agents = []
+    files = await dump()
+    flows, logs = files["MISSING.txt"].splitlines()
+    assert (flows, "flows.json" in files) == ("flow records: n1, n3: timed out", True)
+    assert logs.startswith("logs: no pods of ovnbridge in namespace ovn ")
+    assert f"not in the archive: {flows}" in capsys.readouterr().err
+
+
 async def test_a_program_that_is_absent_or_hangs_is_named(dump, program, tmp_path, monkeypatch):
     (tmp_path / "bin/ovsdb-client").unlink()
     program("python", "exec /bin/sleep 60")
@@ -203,12 +237,13 @@ async def test_a_program_that_is_absent_or_hangs_is_named(dump, program, tmp_pat
     assert "nb.db" not in files
 
 
-async def test_standard_output_has_only_the_archive(command, monkeypatch):
+async def test_standard_output_has_only_the_archive(command, monkeypatch, tmp_path):
     output = SimpleNamespace(buffer=io.BytesIO())
     monkeypatch.setattr(sys, "stdout", output)
     result = await command("-o", "-")
     assert "nb.db" in texts(output.buffer.getvalue())
     assert list(result.lines(result.value)) == []
+    assert [path.name for path in tmp_path.iterdir()] == ["bin"]
     with pytest.raises(InputError, match="give -o FILE"):
         await command("-o", "-", "--output=json")
 

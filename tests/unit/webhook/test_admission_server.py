@@ -7,6 +7,7 @@ import asyncio
 import base64
 import ssl
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import aiohttp
 import pytest
@@ -33,7 +34,7 @@ async def restrict(body):
     return b"-" + answer(body)
 
 
-async def posted(path, body, **options):
+async def posted(path, body, answer=answer, **options):
     server = AdmissionServer(answer, malformed=ValueError, unready=lambda: None, **options)
     pair = key_pair("localhost")
     server.use(pair)
@@ -54,6 +55,14 @@ async def posted(path, body, **options):
 async def test_a_review_with_two_of_the_largest_objects_gets_json(path, text):
     assert await posted(path, bytes(3 << 20), restrict=restrict) == (200, "application/json", text)
     assert await posted(path, b"malformed", restrict=restrict) == (400, "text/plain", "no review\n")
+
+
+async def test_a_review_is_answered_again_only_if_the_cache_may_be_behind(monkeypatch):
+    monkeypatch.setattr("ovnbridge.webhook.server._CACHE_DELAY_SECONDS", 0)
+    for body, count in ((b"stale", 2), (b"fresh", 1)):
+        counted = Mock(return_value=b"reply")
+        await posted("/validating", body, counted, may_be_stale=lambda *pair: pair == (b"stale", b"reply"))
+        assert counted.call_count == count
 
 
 async def test_a_write_that_cannot_be_judged_is_left_to_the_failure_policy():

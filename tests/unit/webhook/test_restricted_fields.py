@@ -73,7 +73,8 @@ async def test_a_member_changes_no_annotation_and_no_other_label(app):
     assert await is_allowed(MEMBER, "pods", changed(pod, ("metadata", "labels", "ovn-nb-leader"), "false"), pod)
     assert not await is_allowed(MEMBER, "pods", changed(pod, ("metadata", "labels", "leader-of")), pod)
     assert not await is_allowed(MEMBER, "pods", changed(pod, ("metadata", "annotations", "any")), pod)
-    assert not await is_allowed(MEMBER, "pods", {}, pod)
+    assert not await is_allowed(MEMBER, "pods", changed(pod, ("metadata", "labels"), {"app": app}), pod)
+    assert not await is_allowed(MEMBER, "pods", {"spec": {}}, pod)
     assert not await is_allowed(MEMBER, "pods", pod, {})
 
 

@@ -11,7 +11,6 @@ import pytest
 from ovnbridge.model.resource import CUSTOM_RESOURCE_DEFINITION, DAEMON_SET, LEASE, SERVICE_ACCOUNT
 from ovnbridge.operations import uninstall
 from ovnbridge.operations.installation import databases, guard, hand_over, parts, rows
-from ovnbridge.operations.installation.cluster import annotations_of, labels_of
 from ovnbridge.operations.uninstall import Uninstaller, Unsupported
 from tests.support.installations import KUBE_OVN, OVNBRIDGE, RBAC, SYSTEM, in_release, node, pod, thing, workload
 from tests.support.kube_ovn import binding, custom_kind
@@ -268,10 +267,9 @@ OF_USERS = {"example.com/own": "1", "ovnbridge.io/subnets": "granted", "ovnbridg
     ],
     ids=lambda value: value if isinstance(value, str) else value["kind"],
 )
-async def test_other_objects_lose_what_the_network_has_written(cluster, manifest, written):
+@pytest.mark.parametrize("field", ["annotations", "labels"])
+async def test_other_objects_lose_what_the_network_has_written(cluster, manifest, written, field):
     marks = OF_USERS | {written: "1"}
-    await cluster.store(manifest | {"metadata": manifest["metadata"] | {"annotations": marks, "labels": marks}})
+    await cluster.store(manifest | {"metadata": manifest["metadata"] | {field: marks}})
     await Uninstaller(cluster.connection, SYSTEM, print).run()
-    stored = await cluster.current(manifest)
-    assert annotations_of(stored) == OF_USERS
-    assert labels_of(stored).keys() & marks.keys() == OF_USERS.keys()
+    assert (await cluster.current(manifest))["metadata"][field].keys() & marks.keys() == OF_USERS.keys()

@@ -81,3 +81,11 @@ def test_the_size_limit_counts_all_files_and_grows_with_the_archive(packed, monk
     values = packed(DUMP | {f"objects/{number}": bytes(20_000) for number in range(30)})
     with pytest.raises(InputError, match="over 200 times its size"), archive.opened(values):
         pass
+
+
+def test_empty_files_count_too(packed, monkeypatch):
+    monkeypatch.setattr(archive, "_ALWAYS_UNPACKED", 2000)
+    monkeypatch.setattr(archive, "_MAX_COMPRESSION", 0)
+    values = packed(dict.fromkeys("abcde", b""))
+    with pytest.raises(InputError, match="if you trust it"), archive.opened(values):
+        pass
