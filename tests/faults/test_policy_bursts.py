@@ -120,7 +120,7 @@ def test_a_port_leaves_a_group_that_it_lost_while_its_insert_was_in_flight(monke
 
     spec = {"podSelector": {"matchLabels": {"app": "web"}}, "policyTypes": ["Ingress"]}
     policy = {"kind": "NetworkPolicy", "metadata": {"name": "deny", "namespace": "a"}, "spec": spec}
-    cluster = Cluster(as_committer=True)
+    cluster = Cluster()
     cluster.apply(node("n1", "172.20.0.2"), namespace("a"), policy, labelled("old", "web")).run()
     groups = cluster.database.rows["Port_Group"].values()
     (group_name,) = (group["name"] for group in groups if "selects" in group["external_ids"] and group["ports"])

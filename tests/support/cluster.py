@@ -219,11 +219,7 @@ class Cluster:
         database: MemoryDatabase | None = None,
         options: Options | None = None,
         southbound: MemoryDatabase | None = None,
-        *,
-        as_committer: bool = False,
     ) -> None:
-        """With `as_committer`, a transaction also has the changes that only the controller's committer adds."""
-        self.as_committer = as_committer
         self.api = api or Api()
         self.database = database or MemoryDatabase()
         self.southbound = southbound
@@ -236,6 +232,8 @@ class Cluster:
         """Simulate a process start: list all objects, compile, and compare everything once."""
         self.database._listeners.clear()
         self.state = ControllerState(self.database, self.southbound, now=lambda: self.now)
+        self._timers: list[tuple[float, Callable[[], None]]] = []
+        self.state._port_deletions.call_later = self._call_later
         self.world, self.engine = self.state.world, self.state.engine
         self.memory = Memory(self.database, self.state.replica)
         south = self.state.southbound
@@ -254,6 +252,9 @@ class Cluster:
         self.state.reactor.attach(
             rows=_Rows(self.touched), objects=_Objects(self.touched), actual_rows=self.state.owned_rows
         )
+
+    def _call_later(self, seconds: float, callback: Callable[[], None]) -> None:
+        self._timers.append((self.now + seconds, callback))
 
     # -- external changes
 
@@ -274,6 +275,10 @@ class Cluster:
         self.state.overdue.expire()
         self.state.switch_overs.expire()
         self.state.session_timers.expire()
+        expired = [callback for end, callback in self._timers if end <= self.now]
+        self._timers = [(end, callback) for end, callback in self._timers if end > self.now]
+        for callback in expired:
+            callback()
         return self
 
     # -- steps
@@ -325,11 +330,10 @@ class Cluster:
             self.touched.rows.clear()
             self.touched.together.clear()
             northern = [key for key in keys if key[0] not in SOUTHBOUND]
-            differ = self.state.to_write if self.as_committer else self.state.diff
-            changes += self.memory.commit(differ, northern, batch=batch, each=each)
+            changes += self.memory.commit(self.state.to_write, northern, batch=batch, each=each)
             if self.south is not None:
                 southern = [key for key in keys if key[0] in SOUTHBOUND]
-                changes += self.south.commit(self.state.diff, southern, batch=batch, each=each)
+                changes += self.south.commit(self.state.to_write, southern, batch=batch, each=each)
             self.state.reactor.committed(keys)
         return changes
 

@@ -129,7 +129,7 @@ def test_northd_writes_to_sb_after_a_change_of_layout(old: str, new: str, cidr: 
     """SB rejects northd's transactions while a port group and an address set have the same name there."""
     with northd() as ovn:
         ovn.known += ["transaction error"]
-        cluster = Cluster(options=options(old), database=ovn.database, as_committer=True)
+        cluster = Cluster(options=options(old), database=ovn.database)
         cluster.apply(*OBJECTS).run()
         cluster.apply(subnet("second", cidrBlock=cidr)).run()
         ovn.sync()

@@ -105,7 +105,7 @@ def ovn(monkeypatch):
 
 
 def started(ovn):
-    cluster = Cluster(database=ovn.database, options=UNPATCHED, as_committer=True)
+    cluster = Cluster(database=ovn.database, options=UNPATCHED)
     spare = (subnet("spare", cidrBlock="10.9.0.0/24"), vpc("idle"))
     wire = (*underlay("w", 20), subnet("wire", vlan="w", cidrBlock="10.9.2.0/24"))
     cluster.apply(namespace("app"), *TENANT, *spare, *wire, DENY).run()

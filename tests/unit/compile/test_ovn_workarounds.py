@@ -28,7 +28,7 @@ NEEDED = {
 def cluster_with(release, *objects, options=UNPATCHED):
     database = MemoryDatabase()
     publish_release(database, release)
-    cluster = Cluster(database=database, options=options, as_committer=True)
+    cluster = Cluster(database=database, options=options)
     cluster.apply(namespace("app"), *TENANT, *objects).run()
     return cluster
 

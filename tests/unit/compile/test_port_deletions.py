@@ -25,7 +25,7 @@ def timers():
 @pytest.fixture
 def cluster(monkeypatch, timers):
     monkeypatch.setattr(port_deletions, "LEAST_PORTS", 6)
-    cluster = Cluster(as_committer=True)
+    cluster = Cluster()
     cluster.state._port_deletions.call_later = timers
     pods = [pod(f"app/p{number}", "n-1", phase="Running") for number in range(8)]
     cluster.apply(namespace("app"), node("n-1", "192.168.0.11"), *pods).run()
@@ -104,7 +104,7 @@ def test_the_next_leader_deletes_a_disconnected_port(cluster, timers):
 def test_a_disconnected_port_neither_sends_nor_receives(monkeypatch, timers):
     monkeypatch.setattr(port_deletions, "LEAST_PORTS", 1)
     with northd() as ovn:
-        cluster = Cluster(database=ovn.database, as_committer=True)
+        cluster = Cluster(database=ovn.database)
         cluster.state._port_deletions.call_later = timers
         pods = [pod(f"app/{name}", "n-1", phase="Running") for name in ("gone", "peer")]
         cluster.apply(namespace("app"), node("n-1", "192.168.0.11"), *pods).run()

@@ -23,7 +23,6 @@ BETWEEN_OWN_BATCHES = 32
 async def budgeted(*objects, seconds=2.0):
     """Yield a running cluster. Its list `recomputes` has the times at which it wrote costly rows."""
     cluster = tenant_cluster(network("shop/main", egress="Dedicated"), network("blog/main"), *objects)
-    cluster.as_committer = True
     cluster.recomputes = []
     batches = cluster.state.batches
 
