@@ -28,8 +28,9 @@ _NO_LAB = (
 def main(argv: Sequence[str] | None = None) -> int:
     """Run the roles or the command in `argv`, and return the exit status."""
     arguments = list(sys.argv[1:] if argv is None else argv)
+    installed = entry_points()  # Each call reads the metadata of all packages.
     # An extension may import the controller after it has defined its feature. That works only if it is imported first.
-    for point in entry_points(group="ovnbridge.features"):
+    for point in installed.select(group="ovnbridge.features"):
         point.load()
     names, rest = _role_names(arguments)
     if names.strip(", "):
@@ -41,10 +42,10 @@ def main(argv: Sequence[str] | None = None) -> int:
         description="Joins Kubernetes to OVN. Run roles with --role=controller,cni,…; or one of the commands.",
     )
     parser.add_argument("--version", action="version", version=f"ovnbridge {__version__}")
-    role_names = ", ".join(sorted(entry_points(group="ovnbridge.roles").names))
+    role_names = ", ".join(sorted(installed.select(group="ovnbridge.roles").names))
     parser.add_argument("--role", metavar="NAME[,NAME…]", help=f"roles to run: {role_names}")
     commands = parser.add_subparsers(dest="command", metavar="COMMAND")
-    points = {point.name: point for point in entry_points(group="ovnbridge.commands")}
+    points = {point.name: point for point in installed.select(group="ovnbridge.commands")}
     if find_spec("ovnbridge_lab") is None:
         points.pop("lab", None)
         if arguments[:1] == ["lab"]:

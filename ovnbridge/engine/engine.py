@@ -73,6 +73,8 @@ class Engine:
         self._needs = [(unit, Query(unit.needed, ())) for unit in units if unit.needed is not None]
         self._asleep = {unit.name for unit, _ in self._needs}
         """Units whose `needed` function is currently false."""
+        self._are_needs_current = False
+        """Whether `_asleep` follows from the changes that were taken from the World."""
         self._reader = Reader(self)
         self._reads: dict[Node, tuple[Source, ...]] = {}
         self._readers: Links[Source, Node] = Links()
@@ -245,6 +247,7 @@ class Engine:
     def mend_queries(self, answers: Mapping[Query, Any]) -> None:
         """Replace wrong query results and rebuild their dependencies. Their readers are verified separately."""
         self._answers.update(answers)
+        self._are_needs_current = False
         for query in answers:
             for source in self._reads.pop(query, ()):
                 self._unlink(source, query)
@@ -259,7 +262,12 @@ class Engine:
     def _spread_changes(self) -> None:
         """Mark the units and queries that the World's changes invalidate."""
         fresh: dict[Source, None] = {}
-        for cell in self.world.take_changes():
+        changes = self.world.take_changes()
+        if not self._suspects:
+            self._changed.clear()
+        if self._are_needs_current and not changes and not self._failed:
+            return  # `settle` comes here after every few steps.
+        for cell in changes:
             has_failed = self._failed and (cell.space, cell.key) in self._failed
             for unit in self._by_table.get(cell.space, ()):
                 if unit.name in self._asleep:
@@ -270,8 +278,6 @@ class Engine:
                     self._mark(node, urgent=True)
             if cell in self._readers:
                 fresh[cell] = None
-        if not self._suspects:
-            self._changed.clear()
         self._changed.update(fresh)
         current = self._reevaluate_leaves(fresh)
         fresh.update(dict.fromkeys(query for query in current if query in self._changed))
@@ -281,6 +287,7 @@ class Engine:
 
     def _wake_units(self) -> None:
         """Schedule the units whose `needed` result changed, to produce or to withdraw their items."""
+        self._are_needs_current = True
         for unit, needed in self._needs:
             is_asleep = unit.name in self._asleep
             try:
@@ -392,6 +399,8 @@ class Engine:
         """Evaluate a unit, and the other invalidated units of the same World value."""
         self._evaluate_unit(node)
         for name in self._beside[node.unit]:
+            if not (self._urgent or self._normal or self._suspects):
+                return
             if name in self._asleep:
                 continue
             other = UnitKey(name, node.key)

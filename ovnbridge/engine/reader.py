@@ -36,7 +36,7 @@ class Unit(msgspec.Struct, frozen=True):
     fallback: Callable[[Reader, str, tuple[Item, ...]], Iterable[Item]] | None = None
 
 
-class Query(msgspec.Struct, frozen=True):
+class Query(msgspec.Struct, frozen=True, cache_hash=True):
     """A memoised call: a function and its arguments."""
 
     function: Callable[..., Any]

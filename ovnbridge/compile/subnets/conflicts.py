@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator
+from functools import lru_cache
 from typing import Final
 
 from ovnbridge.compile import balancer_names, group_names
@@ -188,15 +189,19 @@ def _node_addresses(reader: Reader) -> tuple[tuple[int, int, str, str], ...]:
     return tuple(sorted(addresses))
 
 
-def _prefixes(vpc: str, vlan: str, net: address.Network) -> list[str]:
-    """Return the index keys of a network's supernets, from /0 to the network itself."""
+@lru_cache(maxsize=64)
+def _prefixes(vpc: str, vlan: str, net: address.Network) -> tuple[str, ...]:
+    """Return the index keys of a network's supernets, from /0 to the network itself.
+
+    Each change of a Subnet, even of its status, needs them for two indexes, and for the old and the new value.
+    """
     value = int(net.network_address)
     bits = net.max_prefixlen
     where = f"{vpc}|{vlan}|{net.version}"
-    return [f"{where}|{value >> (bits - length):x}/{length}" for length in range(net.prefixlen + 1)]
+    return tuple(f"{where}|{value >> (bits - length):x}/{length}" for length in range(net.prefixlen + 1))
 
 
-def _all_prefixes(subnet: Subnet) -> list[list[str]]:
+def _all_prefixes(subnet: Subnet) -> list[tuple[str, ...]]:
     spec = subnet.spec
     vpcs = (spec.vpc, _TENANTS if owner_of(subnet) is not None else _ADMINISTRATORS)
     return [_prefixes(vpc, spec.vlan, net) for vpc in vpcs for net in _networks(subnet)]
