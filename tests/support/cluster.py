@@ -7,10 +7,11 @@ it to a `ControllerState` and a `Memory` database. The builders create objects a
 from __future__ import annotations
 
 import copy
-import json
 from collections.abc import Callable, Iterable, Mapping
 from datetime import datetime
 from typing import Any
+
+import msgspec
 
 from ovnbridge.compile.options import Options, with_decided_layout
 from ovnbridge.controller import ControllerState
@@ -19,12 +20,13 @@ from ovnbridge.engine.diff import Change
 from ovnbridge.features import FEATURES
 from ovnbridge.kube.plan import Write, plan_writes
 from ovnbridge.kube.writer import FINALIZERS
-from ovnbridge.model.crd.codec import convert
+from ovnbridge.model.crd.codec import Decoder
 from ovnbridge.model.ovn import SOUTHBOUND, Key
 from tests.support.memory import Memory, MemoryDatabase
 
 NOW = "2026-01-01T00:00:00Z"
 _KINDS = {kind.resource.kind: (kind.resource, kind.type) for kind in FEATURES.kinds}
+_DECODERS = {kind.resource.kind: Decoder(kind.type) for kind in FEATURES.kinds}
 
 Json = dict[str, Any]
 
@@ -128,9 +130,8 @@ class Api:
         if (kind, key) in self.objects:
             raise Conflict(f"{kind} {key} exists")
         self._uids += 1
-        stored = copy.deepcopy(obj)
-        stored["metadata"] |= {"uid": f"uid-{self._uids}", "creationTimestamp": NOW}
-        self._store(kind, key, stored)
+        metadata = obj["metadata"] | {"uid": f"uid-{self._uids}", "creationTimestamp": NOW}
+        self._store(kind, key, obj | {"metadata": metadata})
 
     def apply(self, obj: Json) -> None:
         """Create, or replace what a user may write (annotations, labels, spec; status when given)."""
@@ -139,8 +140,7 @@ class Api:
         if known is None:
             self.create(obj)
         else:
-            meta = {**known["metadata"], **copy.deepcopy(obj["metadata"])}
-            self._store(kind, key, {**known, **copy.deepcopy(obj), "metadata": meta})
+            self._store(kind, key, known | obj | {"metadata": known["metadata"] | obj["metadata"]})
 
     def patch(self, kind: str, key: str, patch: Json) -> None:
         known = self.objects.get((kind, key))
@@ -158,15 +158,19 @@ class Api:
         if obj["metadata"].get("deletionTimestamp") and not obj["metadata"].get("finalizers"):
             self.objects.pop((kind, key), None)
             self.events.append((kind, key, None))
-        elif self.objects.get((kind, key)) != (stored := json.loads(json.dumps(obj))):
+        elif self.objects.get((kind, key)) != (stored := _through_json(obj)):
             self.objects[(kind, key)] = stored
-            self.events.append((kind, key, copy.deepcopy(stored)))
+            self.events.append((kind, key, _through_json(stored)))
+
+
+def _through_json(obj: Json) -> Json:
+    return msgspec.json.decode(msgspec.json.encode(obj))
 
 
 def merged(obj: Any, patch: Any) -> Any:
     """A JSON merge patch (RFC 7386)."""
     if not isinstance(patch, dict):
-        return copy.deepcopy(patch)
+        return patch if isinstance(patch, str | int) else copy.deepcopy(patch)
     result = dict(obj) if isinstance(obj, dict) else {}
     for name, value in patch.items():
         if value is None:
@@ -239,9 +243,12 @@ class Cluster:
         south = self.state.southbound
         self.south = Memory(self.southbound, south.replica) if self.southbound and south else None
         self.api.events.clear()
+        listed: dict[str, dict[str, Any]] = {kind: {} for kind in _KINDS}
+        for (kind, key), obj in self.api.objects.items():
+            if kind in listed:
+                listed[kind][key] = typed(kind, obj)
         for kind, (resource, _) in _KINDS.items():
-            known = {key: obj for (k, key), obj in self.api.objects.items() if k == kind}
-            self.state.source.replace(resource, {key: typed(kind, obj) for key, obj in known.items()})
+            self.state.source.replace(resource, listed[kind])
         self.state.describe_schema()
         self.world.put(
             "Options", "", with_decided_layout(self.options, self.world.get("Vpc", self.options.cluster_router))
@@ -365,7 +372,7 @@ class Cluster:
 
 
 def typed(kind: str, obj: Json) -> Any:
-    return convert(obj, _KINDS[kind][1])
+    return _DECODERS[kind].decode(msgspec.json.encode(obj))
 
 
 def conditions(cluster: Cluster, name: str) -> dict[str, tuple[str, str]]:

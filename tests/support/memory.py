@@ -8,9 +8,10 @@ natural keys in batches, as `ovsdb.commit` does.
 
 from __future__ import annotations
 
+import functools
 import itertools
 import re
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Set
 from typing import Any
 
 from ovnbridge.engine.diff import ActualRow, Change
@@ -21,6 +22,9 @@ from ovnbridge.ovsdb.encode import decoder
 from ovnbridge.ovsdb.replica import Replica, RowKey
 from ovnbridge.ovsdb.schema import DatabaseSchema, Kind
 from ovnbridge.ovsdb.tables import Changes, RowChange, row_difference
+
+Content = dict[str, dict[str, dict[str, Any]]]
+"""Rows by table and UUID."""
 
 _SET, _MAP, _OPTIONAL = {"min": 0, "max": "unlimited"}, {"min": 0, "max": "unlimited", "value": "string"}, {"min": 0}
 
@@ -241,6 +245,9 @@ def southbound_schema() -> DatabaseSchema:
     return DatabaseSchema.from_json({"name": "OVN_Southbound", "version": "20.27.0", "tables": described})
 
 
+_usual_schema = functools.cache(schema)
+
+
 class Invalid(AssertionError):
     """The database would be, or is, in a state that it must never be in."""
 
@@ -249,16 +256,22 @@ class MemoryDatabase:
     """What `Replica` needs of a database (`ovsdb.replica.Replicated`), and transactions."""
 
     def __init__(self, of: DatabaseSchema | None = None) -> None:
-        self.schema: DatabaseSchema | None = of or schema()
+        self.schema: DatabaseSchema | None = of or _usual_schema()
         self.name = self._known().name
         self._tables = self._known().tables
-        self.rows: dict[str, dict[str, dict[str, Any]]] = {table: {} for table in self._tables}
+        self.rows: Content = {table: {} for table in self._tables}
         """What is replicated: `content` without write-only columns."""
-        self.content: dict[str, dict[str, dict[str, Any]]] = {table: {} for table in self._tables}
+        self.content: Content = {table: {} for table in self._tables}
         self.operations = 0
         self._listeners: list[Callable[[Changes], None]] = []
         self._decoders = {t: {c: decoder(column) for c, column in k.columns.items()} for t, k in self._tables.items()}
         self._hidden = {t: frozenset(facts.write_only) for t, facts in {**NORTHBOUND, **SOUTHBOUND}.items()}
+        self._reference_columns = [
+            (table, name, column)
+            for table, known in self._tables.items()
+            for name, column in known.columns.items()
+            if column.ref_table is not None
+        ]
 
     def _known(self) -> DatabaseSchema:
         assert self.schema is not None
@@ -274,23 +287,28 @@ class MemoryDatabase:
     def transact(self, operations: Iterable[dict[str, Any]]) -> list[dict[str, int]]:
         """Execute all operations or none. Raises Invalid."""
         results: list[dict[str, int]] = []
-        self.edit(lambda content: results.extend(map(self._execute, operations)))
+        shared_rows = {table: dict(rows) for table, rows in self.content.items()}
+        self._change(shared_rows, lambda content: results.extend(map(self._execute, operations)))
         self.operations += len(results)
         return results
 
-    def edit(self, change: Callable[[dict[str, dict[str, dict[str, Any]]]], None]) -> None:
+    def edit(self, change: Callable[[Content], None]) -> None:
         """Change the content in any way, as one transaction. Raises Invalid."""
+        self._change({t: {u: dict(row) for u, row in rows.items()} for t, rows in self.content.items()}, change)
+
+    def _change(self, draft: Content, change: Callable[[Content], None]) -> None:
+        """A row that the draft shares with the present content is replaced when it changes, and never edited."""
         before = self.content
-        self.content = {t: {u: dict(row) for u, row in rows.items()} for t, rows in before.items()}
+        self.content = draft
         try:
             change(self.content)
             self._check_strong()  # OVSDB checks references before it collects unreferenced rows
             self._collect()
-            self.validate()
+            self._check_constraints()
         except BaseException:
             self.content = before
             raise
-        self._publish()
+        self._publish(before)
 
     def _execute(self, operation: dict[str, Any]) -> dict[str, int]:
         table, rows = operation["table"], self.content[operation["table"]]
@@ -301,15 +319,17 @@ class MemoryDatabase:
             rows[uuid] = {c: column.default for c, column in self._tables[table].columns.items()}
             rows[uuid] |= self._decoded(table, operation["row"])
             return {}
-        found = [uuid for uuid, row in rows.items() if self._matches(table, uuid, row, operation["where"])]
+        where = operation["where"]
+        candidates = [value[1] for column, _, value in where if column == "_uuid"][:1] or rows
+        found = [uuid for uuid in candidates if uuid in rows and self._matches(table, uuid, rows[uuid], where)]
         for uuid in found:
             if operation["op"] == "update":
-                rows[uuid] |= self._decoded(table, operation["row"])
+                rows[uuid] = rows[uuid] | self._decoded(table, operation["row"])
             elif operation["op"] == "delete":
                 del rows[uuid]
             else:
                 for column, mutator, value in operation["mutations"]:
-                    rows[uuid][column] = self._mutated(table, column, rows[uuid][column], mutator, value)
+                    rows[uuid] = rows[uuid] | {column: self._mutated(table, column, rows[uuid][column], mutator, value)}
         return {"count": len(found)}
 
     def _decoded(self, table: str, row: Mapping[str, Any]) -> dict[str, Any]:
@@ -345,40 +365,34 @@ class MemoryDatabase:
             return elements if mutator == "insert" else None if value == elements else value
         return frozenset(value | elements) if mutator == "insert" else frozenset(value - elements)
 
-    def _references(self, strong: bool) -> Iterator[tuple[str, str, str, str, str]]:
-        """(table, uuid, column, target table, target uuid)."""
-        for table, rows in self.content.items():
-            for name, column in self._tables[table].columns.items():
-                if column.ref_table is None or column.ref_strong is not strong:
-                    continue
-                for uuid, row in rows.items():
-                    value = row[name]
-                    for target in () if value is None else (value,) if isinstance(value, str) else value:
-                        yield table, uuid, name, column.ref_table, target
+    def _references(self, strong: bool) -> Iterator[tuple[str, str, str, str, Set[str]]]:
+        """(table, uuid, column, target table, target uuids)."""
+        for table, name, column in self._reference_columns:
+            if column.ref_strong is strong:
+                for uuid, row in self.content[table].items():
+                    if value := row[name]:
+                        yield table, uuid, name, column.ref_table, {value} if isinstance(value, str) else set(value)
 
     def _collect(self) -> None:
         """Drop unreferenced rows of non-root tables, then weak references to rows that are gone."""
         while True:
-            held = {(target, other) for _, _, _, target, other in self._references(strong=True)}
-            gone = [
-                (table, uuid)
-                for table, rows in self.content.items()
-                if not self._tables[table].root
-                for uuid in rows
-                if (table, uuid) not in held
-            ]
-            if not gone:
+            unreferenced = {table: set(rows) for table, rows in self.content.items() if not self._tables[table].root}
+            for _, _, _, target, others in self._references(strong=True):
+                if target in unreferenced:
+                    unreferenced[target] -= others
+            if not any(unreferenced.values()):
                 break
-            for table, uuid in gone:
-                del self.content[table][uuid]
-        for table, uuid, column, target, other in list(self._references(strong=False)):
-            if other not in self.content[target]:
-                value = self.content[table][uuid][column]
-                self.content[table][uuid][column] = None if isinstance(value, str) else frozenset(value - {other})
+            for table, uuids in unreferenced.items():
+                for uuid in uuids:
+                    del self.content[table][uuid]
+        for table, uuid, column, target, others in list(self._references(strong=False)):
+            if gone := others.difference(self.content[target]):
+                row = self.content[table][uuid]
+                kept = None if isinstance(row[column], str) else frozenset(others - gone)
+                self.content[table][uuid] = row | {column: kept}
 
-    def validate(self) -> None:
-        """Raise Invalid when the content is not what OVSDB accepts."""
-        self._check_strong()
+    def _check_constraints(self) -> None:
+        """Raise Invalid when an index is not unique, or a column has too few values."""
         for table in (table for table in _UNIQUE if table in self.content):
             names = [row["name"] for row in self.content[table].values()]
             if len(names) != len(set(names)):
@@ -391,9 +405,9 @@ class MemoryDatabase:
                 raise Invalid(f"meter {row['name']} has no bands")
 
     def _check_strong(self) -> None:
-        for table, uuid, column, target, other in self._references(strong=True):
-            if other not in self.content[target]:
-                raise Invalid(f"{table} {uuid} refers in {column} to {target} {other}, which does not exist")
+        for table, uuid, column, target, others in self._references(strong=True):
+            if missing := others.difference(self.content[target]):
+                raise Invalid(f"{table} {uuid} refers in {column} to {target} {min(missing)}, which does not exist")
 
     def dangling(self) -> set[str]:
         """Names of router ports, port groups and address sets that are referred to by name and do not exist."""
@@ -407,13 +421,15 @@ class MemoryDatabase:
         matches = [row["match"] for t in ("ACL", "Logical_Router_Policy") for row in self.content[t].values()]
         return (peers - ports) | ({name for match in matches for name in re.findall(r"[$@]([\w.]+)", match)} - known)
 
-    def _publish(self) -> None:
+    def _publish(self, before: Content) -> None:
         changes: Changes = {}
         for table, rows in self.content.items():
             shown, hidden = self.rows[table], self._hidden[table]
             for uuid in shown.keys() - rows.keys():
                 changes.setdefault(table, {})[uuid] = RowChange(shown.pop(uuid), None)
             for uuid, row in rows.items():
+                if row is before[table].get(uuid):
+                    continue
                 visible = {c: v for c, v in row.items() if c not in hidden}
                 known = shown.get(uuid)
                 if known is None:
@@ -476,10 +492,12 @@ class Memory:
             if next(rounds) > 2000:
                 raise Invalid(f"the same is written again and again: {done[-3:]}")
             transaction = Transaction(self.replica, self.facts, self._encoders)
-            while len(transaction) < batch and (key := dirty.pop()) is not None:
+            for key in dirty.drain():
                 if changes := differ(*key):
                     transaction.add(key, changes)
                     done += changes
+                    if len(transaction) >= batch:
+                        break
             transaction.build(None, {})
             for key, missing in transaction.missing.items():
                 waiting[key] = {(ref.table, ref.key) for ref in missing}
@@ -509,7 +527,7 @@ class Memory:
         """Insert a row as another program would, from Python values. Returns its UUID."""
         uuid = f"{next(self._numbers):08x}-0000-4000-8000-000000000000"
 
-        def insert(content: dict[str, dict[str, dict[str, Any]]]) -> None:
+        def insert(content: Content) -> None:
             known = self.database._known().tables[table].columns
             content[table][uuid] = {c: known[c].default for c in known} | columns
             if parent is not None:
@@ -542,7 +560,7 @@ class Memory:
 def publish_release(database: MemoryDatabase, release: str, uuid: str = "00000000-0000-4000-8000-00000000000a") -> None:
     """Write a release into NB_Global as ovn-northd does, and create the row if it is missing."""
 
-    def write(content: dict[str, dict[str, dict[str, Any]]]) -> None:
+    def write(content: Content) -> None:
         columns = database._known().tables["NB_Global"].columns
         row = content["NB_Global"].setdefault(uuid, {name: column.default for name, column in columns.items()})
         row["options"] = {**row["options"], "northd_internal_version": f"{release}-21.8.0-82.14"}
