@@ -7,7 +7,8 @@ of /metrics. If the release can make them, it also holds a sysdump and the Secre
 further labs add a sysdump of each example in `EXAMPLES`, and a sysdump and the Raft files of the large layout.
 Since format 4, two more add exported flow files and the files of a DPDK node. They need the programs of
 `VARIANT=dpdk tools/with-image-programs`. Format 5 adds sysdumps with tenant networks, cluster access, EVPN and the
-messages between controller and agents, and two migrations (`record_migration.py`).
+messages between controller and agents, and two migrations (`record_migration.py`). Format 6 adds a sysdump with a
+platform's grant, and with the NodeMessages that the other sysdumps lack.
 """
 
 from __future__ import annotations
@@ -42,6 +43,25 @@ metadata:
   annotations: {ovn.kubernetes.io/logical_switch: second, ovn.kubernetes.io/ip_address: 10.77.0.7}
 spec: {containers: [{name: pause, image: pause}]}
 """
+SERVICES = """
+apiVersion: v1
+kind: Service
+metadata: {name: peers, namespace: orders}
+spec: {clusterIP: None, selector: {app: web}, ports: [{port: 80}]}
+---
+apiVersion: v1
+kind: Service
+metadata: {name: legacy, namespace: monitoring}
+spec: {ports: [{port: 80}]}
+---
+apiVersion: discovery.k8s.io/v1
+kind: EndpointSlice
+metadata: {name: legacy, namespace: monitoring, labels: {kubernetes.io/service-name: legacy}}
+addressType: IPv4
+ports: [{port: 80}]
+endpoints: [{addresses: [203.0.113.10]}]
+"""
+"""A headless Service to share, and one with a hand-written endpoint."""
 EXAMPLES = {
     "vpc-nat": ("--for=jsonpath={.status.ready}=true", "ovn-snat-rules/shop", "ovn-dnat-rules/admin", "ovn-fips/web"),
     "nat-gateway": ("--for=condition=Ready", "iptables-snat-rules/shop", "iptables-dnat-rules/shop-web"),
@@ -169,6 +189,21 @@ async def messages(package: Any, root: Path, target: Path) -> None:
         await sending
 
 
+async def platform(package: Any, root: Path, target: Path) -> None:
+    """Save a sysdump with a platform's grant, and with the NodeMessages about endpoints and the databases' clients."""
+    async with package.Lab(f"format{os.getpid()}", nodes=2, chart_defaults=True, supervisors=False) as lab:
+        for name in ("platform", "platform-team"):
+            await lab.apply(root / "examples" / f"{name}.yaml")
+        await wait(lab, "--for=condition=PlatformAccess", "-n", "orders", "tenantnetwork/main")
+        grants = ("ovnbridge.io/allow-databases=true", "ovnbridge.io/external-ips=203.0.113.10")
+        await lab.kubectl("annotate", "namespace/monitoring", *grants)
+        await lab.kubectl("label", "-n", "orders", "pod/web", "app=web")
+        await lab.apply(SERVICES)
+        await lab.kubectl("annotate", "-n", "orders", "service/peers", "ovnbridge.io/namespaces=ingress")
+        await lab.wait_pods(timeout=PATIENCE)
+        await sysdump(lab, target / "platform.tar.gz", "--tenancy=strict", "--port-security=true")
+
+
 async def certificates(lab: Any, target: Path) -> None:
     """Let the release make its CAs and the databases' certificate, and save the Secrets."""
     from ovnbridge.ovsdb.transport import TlsFiles
@@ -231,12 +266,14 @@ async def run(root: Path, target: Path) -> None:
         await evpn(package, root, target)
         await messages(package, root, target)
         await migrations(root, target / "migrations")
+    if (root / "examples" / "platform.yaml").exists():
+        await platform(package, root, target)
 
 
 def record(commit: str) -> None:
     """Run this file with the commit's source on the import path, and pack the result."""
     with checkout(commit) as (root, environment):
-        subprocess.run(["make", "--silent", "-C", root / "cni-shim", f"OUT={root}/build/cni-shim"], check=True)
+        subprocess.run(["make", "--silent", "-C", root / "cni-shim", "OUT=../build/cni-shim"], check=True)
         target = root / "sample"
         target.mkdir()
         command: list[str | Path] = [sys.executable, Path(__file__).resolve(), root, target]

@@ -36,7 +36,7 @@ from ovnbridge.ovsdb.transport import TlsFiles, tls_context
 from ovnbridge.roles.certificates import DatabaseCertificates
 from tests.support.dpdk import dpdk_database
 from tests.support.labs import chart_lab
-from tests.support.samples import SAMPLES, contains, since_format, unpack
+from tests.support.samples import SAMPLES, contains, objects_in, since_format, unpack
 
 ROOT = Path(__file__).parents[2]
 EVPN_RECORD = "ovnbridge.io/evpn-networks"
@@ -45,6 +45,8 @@ since_format_2 = pytest.mark.parametrize("sample", since_format(2), indirect=Tru
 since_format_3 = pytest.mark.parametrize("sample", since_format(3), indirect=True)
 since_format_4 = pytest.mark.parametrize("sample", since_format(4), indirect=True)
 since_format_5 = pytest.mark.parametrize("sample", since_format(5), indirect=True)
+
+since_format_6 = pytest.mark.parametrize("sample", since_format(6), indirect=True)
 
 
 @pytest.fixture
@@ -171,11 +173,19 @@ def test_tenant_networks_cluster_access_and_evpn_stay(
     assert all(plan["summary"]["owners"][owner]["adopt"] for owner in owners)
 
 
+@since_format_6
+def test_a_platforms_rows_and_the_node_messages_stay(sample: Path) -> None:
+    plan = planned(sample / "platform.tar.gz", "--nb-layout=auto", "--vpc-source-routes=false")
+    for one in plan["operations"]:
+        assert one["operation"] != "delete", one
+        assert one.get("table", one.get("kind")) not in ("IP", "NodeMessage", "Logical_Switch_Port"), one
+    assert not plan["summary"]["problems"]
+    assert not plan["summary"]["northbound"]["foreign"]
+    assert plan["summary"]["owners"]["pod orders/web"]["adopt"]
+
+
 def stored_subnet(sysdump, name):
-    with tarfile.open(sysdump) as archive:
-        (member,) = (path for path in archive.getnames() if "/subnets.kubeovn.io" in path)
-        subnets = json.load(archive.extractfile(member))["items"]
-    return next(subnet for subnet in subnets if subnet["metadata"]["name"] == name)
+    return next(subnet for subnet in objects_in(sysdump, "Subnet") if subnet["metadata"]["name"] == name)
 
 
 def evpn_record(subnet):

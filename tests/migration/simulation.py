@@ -286,6 +286,9 @@ class Simulation:
         if process.returncode:
             raise CommandFailed(errors.decode(), output)
         if {"ovsdb-client", "convert"} <= set(words):
+            # Without Raft, ovsdb-server 4.0 announces the schema that it started with, and ovn-northd believes that.
+            self.nb.stop()
+            self.nb.start()
             self._restart_northd()
         if {"transact", "convert", "set"} & set(words) and "ovsdb-tool" not in words:
             self.after_write("EXEC", words[0])

@@ -2,14 +2,19 @@
 
 from __future__ import annotations
 
+import atexit
+import functools
+import json
+import shutil
 import tarfile
+import tempfile
 from pathlib import Path
 
 from tests.support.archives import extract
 
 _DATA = Path(__file__).parents[1] / "compatibility" / "data"
 SAMPLES = {path.name.removeprefix("stored-").split(".")[0]: path for path in _DATA.glob("stored-*")}
-_FIRST_FORMATS = ("996aae9", "13d37ee", "e32779c2", "289ed1ae")
+_FIRST_FORMATS = ("996aae9", "13d37ee", "e32779c2", "289ed1ae", "7447d247")
 
 
 def since_format(number):
@@ -17,10 +22,27 @@ def since_format(number):
     return sorted(SAMPLES.keys() - set(_FIRST_FORMATS[: number - 1]))
 
 
-def unpack(commit, directory):
+@functools.cache
+def unpacked(commit):
+    """Return the directory of a sample, which the tests of this process share. They must not change it."""
+    directory = Path(tempfile.mkdtemp(prefix=f"sample-{commit}-"))
+    atexit.register(shutil.rmtree, directory)
     with tarfile.open(SAMPLES[commit]) as archive:
         extract(archive, directory)
     return directory
+
+
+def unpack(commit, directory):
+    """Copy a sample into a directory."""
+    return shutil.copytree(unpacked(commit), directory, dirs_exist_ok=True)
+
+
+def objects_in(sysdump, kind=None):
+    """Return the Kubernetes objects of a sysdump, or those of one kind."""
+    with tarfile.open(sysdump) as archive:
+        members = (member for member in archive if member.isfile() and "/objects/" in member.name)
+        objects = [one for member in members for one in json.load(archive.extractfile(member))["items"]]
+    return [one for one in objects if kind in (None, one["kind"])]
 
 
 def contains(later, stored):
