@@ -34,7 +34,7 @@ from ovnbridge.compile.options import Options
 from ovnbridge.compile.ovn_defects import is_placeholder
 from ovnbridge.ovsdb.schema import DatabaseSchema
 from tests.support.cluster import Cluster, Json, ip, mac_of, namespace, node, pod
-from tests.support.memory import _SCHEMA, MemoryDatabase, publish_release
+from tests.support.memory import _SCHEMA, Content, MemoryDatabase, publish_release
 from tests.support.needs import require
 from tests.support.ovsdb import NB_SCHEMA, SB_SCHEMA, dump, spawn
 from tests.support.waiting import wait_until
@@ -50,6 +50,7 @@ UNPATCHED = Options(vpc_source_routes=False)
 
 _RESOLUTIONS = re.compile(r"^( *)(?:arp|nd_ns)[^\n]*\{\n.*?^\1\};\n", re.MULTILINE | re.DOTALL)
 """Matches the blocks in which a router sends ARP or a neighbour solicitation instead of the packet."""
+_RAISE_NB_CFG = {"op": "mutate", "table": "NB_Global", "where": [], "mutations": [["nb_cfg", "+=", 1]]}
 
 
 class Verdict(msgspec.Struct, frozen=True):
@@ -71,11 +72,12 @@ class Verdict(msgspec.Struct, frozen=True):
 class Mirror(MemoryDatabase):
     """An NB database in memory, and the same in a server.
 
-    It calls `after_deletion` after each transaction that deletes a port group, a switch or a router.
+    Each has its own `nb_cfg`, because `ovn-nbctl` raises that of the server too. When the controller raises the one in
+    memory, this raises the server's and calls `confirm`, which answers for ovn-northd.
     """
 
-    def __init__(self, path: Path, after_deletion: Callable[[], None]) -> None:
-        self._after_deletion = after_deletion
+    def __init__(self, path: Path, confirm: Callable[[], None]) -> None:
+        self._confirm = confirm
         real = json.loads(NB_SCHEMA.read_text())
         tables = {
             table: {**real["tables"][table], "columns": {c: s for c, s in known["columns"].items() if c in columns}}
@@ -91,17 +93,17 @@ class Mirror(MemoryDatabase):
         self._decoder = json.JSONDecoder()
 
     def transact(self, operations: Iterable[dict[str, Any]]) -> list[dict[str, int]]:
-        sent = list(operations)
-        results = super().transact(sent)
+        operations = list(operations)
+        results = super().transact(operations)
+        sent = [_RAISE_NB_CFG if "nb_cfg" in operation.get("row", ()) else operation for operation in operations]
         request = {"method": "transact", "params": ["OVN_Northbound", *sent], "id": 1}
         self._socket.sendall(json.dumps(request).encode())
         answer = self._answer()
         errors = [r for r in answer["result"] or () if r and "error" in r]
         assert not answer["error"], (answer["error"], sent)
         assert not errors, (errors, sent)
-        deleted = {operation["table"] for operation in sent if operation["op"] == "delete"}
-        if deleted & {"Port_Group", "Logical_Switch", "Logical_Router"}:
-            self._after_deletion()
+        if _RAISE_NB_CFG in sent:
+            self._confirm()
         return results
 
     def _answer(self) -> dict[str, Any]:
@@ -134,7 +136,7 @@ class Ovn:
         remotes = [f"--ovn{name}-db=unix:{self._path(name)}" for name in ("nb", "sb")]
         self._start("ovn-northd", "northd", *remotes)
         self._nbctl("init")
-        self.database = Mirror(self._path("nb"), self._process_deletion)
+        self.database = Mirror(self._path("nb"), self._confirm_nb_cfg)
         (nb_global,) = dump(f"unix:{self._path('nb')}", "OVN_Northbound", "NB_Global")
         publish_release(self.database, northd_release(), uuid=nb_global["_uuid"][1])
 
@@ -191,14 +193,18 @@ class Ovn:
         finally:
             self._is_lagging = False
             northd.send_signal(signal.SIGCONT)
+        self._confirm_nb_cfg()
 
-    def _process_deletion(self) -> None:
-        """Let ovn-northd process a deletion before the next creation. OVN 26.03.1 mishandles the two together.
+    def _confirm_nb_cfg(self) -> None:
+        """Set `sb_cfg` in memory once ovn-northd has caught up. The controller deletes a port group only after that."""
 
-        Only a Cluster with `as_committer` has the controller's workarounds, which tests verify with `lagging`.
-        """
+        def confirm(content: Content) -> None:
+            (row,) = content["NB_Global"].values()
+            row["sb_cfg"] = row["nb_cfg"]
+
         if not self._is_lagging:
             self.sync()
+            self.database.edit(confirm)
 
     def recompute(self) -> None:
         """Make ovn-northd compute SB from nothing but NB."""
