@@ -17,6 +17,7 @@ import ast
 import contextlib
 import enum
 import functools
+import gc
 import importlib
 import inspect
 import os
@@ -40,12 +41,18 @@ PYTHON_KINDS = ("python", "constant", "attribute", "tuple", "json")
 P = inspect.Parameter
 
 
+@functools.cache
+def syntax_at(path: Path) -> ast.Module:
+    """Return the syntax tree of a file."""
+    return ast.parse(path.read_bytes())
+
+
 def sources(root: Path) -> Iterator[tuple[str, ast.Module]]:
     """Yield the name and syntax tree of each module."""
     for base, package in ((root, "ovnbridge"), (root / "lab", "ovnbridge_lab")):
         for path in sorted((base / package).rglob("*.py")):
             name = ".".join(path.relative_to(base).with_suffix("").parts).removesuffix(".__init__")
-            yield name, ast.parse(path.read_bytes())
+            yield name, syntax_at(path)
 
 
 def resolve(name: str) -> Any:
@@ -122,17 +129,11 @@ def constants(body: list[ast.stmt]) -> Iterator[str]:
                     yield part.id
 
 
-@functools.cache
-def syntax_of(module: str) -> ast.Module:
-    """Return the syntax tree of an imported module."""
-    return ast.parse(inspect.getsource(sys.modules[module]))
-
-
 def body_of(cls: type) -> list[ast.stmt]:
     """Return the statements of one of this project's classes. Any other class has none."""
     if not cls.__module__.startswith("ovnbridge"):
         return []
-    body = syntax_of(cls.__module__).body
+    body = syntax_at(Path(inspect.getfile(sys.modules[cls.__module__]))).body
     for name in cls.__qualname__.split("."):
         body = next((node.body for node in body if isinstance(node, ast.ClassDef) and node.name == name), [])
     return body
@@ -146,6 +147,7 @@ def set_on_self(method: ast.FunctionDef) -> Iterator[str]:
                 yield node.attr
 
 
+@functools.cache
 def initialized(cls: type) -> set[str]:
     """Return the attributes that a new instance gets. The class itself need not have them, so this reads its source."""
     names = set(getattr(cls, "__dataclass_fields__", ()))
@@ -224,7 +226,8 @@ def literal_entries(root: Path) -> Iterator[str]:
                 yield f"metric {node.value}"
             if not isinstance(node, ast.Call) or len(node.args) < 2 or not isinstance(node.args[0], ast.Constant):
                 continue
-            called, first = ast.unparse(node.func).rpartition(".")[2], str(node.args[0].value)
+            called = getattr(node.func, "attr", None) or getattr(node.func, "id", "")
+            first = str(node.args[0].value)
             if called in ("add_get", "add_post"):
                 yield f"route {called.removeprefix('add_').upper()} {first}"
             elif called == "action":
@@ -326,6 +329,7 @@ def record(commit: str) -> None:
 
 def main() -> int:
     """Return the exit status."""
+    gc.disable()  # The syntax trees have millions of nodes, and none becomes garbage.
     match sys.argv[1:]:
         case ["record", commit]:
             record(commit)

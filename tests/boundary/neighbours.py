@@ -14,8 +14,9 @@ from ovnbridge.node.compile.options import HOST_ADDRESSES, HOST_NETWORKS, OPTION
 from ovnbridge.node.compile.switch import PodPort
 from ovnbridge.node.dataplane.tables import wanted_rows
 from ovnbridge.node.names import link_number, nic_names, pod_ids
-from ovnbridge.operations.policy.check import Checker, check
+from ovnbridge.operations.policy.check import check
 from tests.support.cluster import Cluster, merged, namespace, node, subnet, underlay
+from tests.support.paths import checker_of
 from tests.support.scenarios.cluster_access import annotated
 from tests.support.scenarios.tenant_networks import APPS, REQUIRED, network, network_class
 
@@ -198,7 +199,7 @@ def _connect(world, key, lease):
 
 def is_allowed(cluster, source, target, port="80", protocol="tcp"):
     """Follow a packet through the desired rows of OVN and of the nodes."""
-    return check(Checker(cluster.state), source, target, f"{protocol}/{port}").value.allowed
+    return check(checker_of(cluster), source, target, f"{protocol}/{port}").value.allowed
 
 
 def annotate(cluster, kind, key, **annotations):

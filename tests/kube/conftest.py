@@ -10,6 +10,7 @@ from ovnbridge_lab.api import ApiServer
 
 from ovnbridge.kube.connection import Connection
 from ovnbridge.model.resource import CUSTOM_RESOURCE_DEFINITION
+from ovnbridge.retry import Backoff
 from tests.support.crds import crd_objects
 
 
@@ -32,6 +33,13 @@ async def connection(server: ApiServer) -> AsyncIterator[Connection]:
 def no_environment(monkeypatch: pytest.MonkeyPatch) -> None:
     for name in ("KUBECONFIG", "KUBERNETES_SERVICE_HOST", "http_proxy", "HTTP_PROXY", "HTTPS_PROXY", "https_proxy"):
         monkeypatch.delenv(name, raising=False)
+
+
+@pytest.fixture
+def short_backoff(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Make each pause between two attempts a tenth as long, for a test that counts attempts."""
+    usual = Backoff._delay
+    monkeypatch.setattr(Backoff, "_delay", lambda backoff: usual(backoff) / 10)
 
 
 @pytest_asyncio.fixture

@@ -40,6 +40,7 @@ def lines(caplog: pytest.LogCaptureFixture) -> Iterator[Lines]:
     logging.getLogger("ovnbridge").removeHandler(handler)
 
 
+@pytest.mark.usefixtures("short_backoff")
 async def test_a_server_that_goes_and_comes_back(
     server: ApiServer, connection: Connection, lines: Lines, caplog
 ) -> None:
@@ -118,6 +119,7 @@ async def test_a_candidate_logs_the_leader_and_logs_failed_requests_once(
             assert [line.split(" error=")[0] for line in lines[1:]] == ["lease not acquired lease=kube-system/lock"]
 
 
+@pytest.mark.usefixtures("short_backoff")
 async def test_writes_that_wait_for_the_server(server: ApiServer, connection: Connection, lines: Lines) -> None:
     await create_pods(connection, "a")
     table, wanted = Table(), Wanted()

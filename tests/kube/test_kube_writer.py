@@ -246,6 +246,7 @@ async def test_conflicts_are_read_and_retried(server: ApiServer, connection: Con
 
 
 @pytest.mark.parametrize("code", [500, 502, 504])
+@pytest.mark.usefixtures("short_backoff")
 async def test_a_server_error_is_retried(server: ApiServer, connection: Connection, start: Start, code: int) -> None:
     await create_pods(connection, "a", "b")
     async with start() as rig:
@@ -272,6 +273,7 @@ async def test_too_many_requests_pauses_all_writes(server: ApiServer, connection
         assert [await annotations(connection, name) for name in names] == [{"x": "1"}] * 20
 
 
+@pytest.mark.usefixtures("short_backoff")
 async def test_an_outage_loses_nothing(server: ApiServer, connection: Connection, start: Start) -> None:
     names = [f"p{i}" for i in range(50)]
     await create_pods(connection, *names)

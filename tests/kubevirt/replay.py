@@ -71,7 +71,8 @@ class Replay:
         self.cluster.run()
 
     def rows(self, table):
-        return {key: dict(rows[0]) for (name, key), rows in self.cluster.memory.snapshot().items() if name == table}
+        of_table = self.cluster.memory.snapshot(lambda name, _: name == table)
+        return {key: dict(rows[0]) for (_, key), rows in of_table.items()}
 
     def backends_in_ovn(self):
         backends = (dict(row.get("vips") or {}).get(f"{CLUSTER_IP}:80") for row in self.rows("Load_Balancer").values())

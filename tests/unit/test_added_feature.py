@@ -59,8 +59,9 @@ REVIEW = """
 import json, sys
 from tests.support.admission import GROUPS, validator_of, review
 GROUPS["Lamp"] = "example.org"
-lamp = {"kind": "Lamp", "metadata": {"name": "hall"}, "spec": {"colour": sys.argv[2]}}
-print(json.dumps(review(validator_of(), sys.argv[1], **{"old" if sys.argv[1] == "DELETE" else "obj": lamp})))
+for operation, colour in json.loads(sys.argv[1]):
+    lamp = {"kind": "Lamp", "metadata": {"name": "hall"}, "spec": {"colour": colour}}
+    print(json.dumps(review(validator_of(), operation, **{"old" if operation == "DELETE" else "obj": lamp})))
 """
 ALLOCATE = """
 from tests.support.cluster import Cluster, namespace, node, pod
@@ -111,17 +112,13 @@ def python(environment: dict[str, str], *arguments: str) -> str:
     return subprocess.check_output([sys.executable, "-c", *arguments], env=environment, text=True, timeout=60)
 
 
-@pytest.mark.parametrize(
-    ("operation", "colour", "allowed"),
-    [("CREATE", "red", True), ("CREATE", "", False), ("DELETE", "blue", True), ("DELETE", "red", False)],
-)
-def test_the_webhook_rejects_what_the_feature_finds_invalid(
-    environment: dict[str, str], operation: str, colour: str, allowed: bool
-) -> None:
-    response = json.loads(python(environment, REVIEW, operation, colour))
-    assert response["allowed"] is allowed
-    if not allowed:
-        assert [cause["field"] for cause in response["status"]["details"]["causes"]] == ["spec.colour"]
+def test_the_webhook_rejects_what_the_feature_finds_invalid(environment: dict[str, str]) -> None:
+    is_allowed = {("CREATE", "red"): True, ("CREATE", ""): False, ("DELETE", "blue"): True, ("DELETE", "red"): False}
+    responses = map(json.loads, python(environment, REVIEW, json.dumps(list(is_allowed))).splitlines())
+    for (request, allowed), response in zip(is_allowed.items(), responses, strict=True):
+        assert response["allowed"] is allowed, request
+        if not allowed:
+            assert [cause["field"] for cause in response["status"]["details"]["causes"]] == ["spec.colour"]
 
 
 def test_no_pod_gets_the_address_that_it_records(environment: dict[str, str]) -> None:

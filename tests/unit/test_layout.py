@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import ast
 import re
+from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -12,11 +13,21 @@ ROOT = Path(__file__).parents[2]
 UNIT = ROOT / "tests" / "unit"
 
 
+def imports_in(statements: list[ast.stmt]) -> Iterator[ast.Import | ast.ImportFrom]:
+    """Yield the imports at any depth. An expression has none, and most nodes are expressions."""
+    for statement in statements:
+        if isinstance(statement, ast.Import | ast.ImportFrom):
+            yield statement
+        for block in ("body", "orelse", "finalbody", "handlers", "cases"):
+            yield from imports_in(getattr(statement, block, []))
+
+
 def imported_test_modules(source: str) -> list[str]:
+    if "test_" not in source.replace("def test_", ""):
+        return []
     names = []
-    for node in ast.walk(ast.parse(source)):
-        if isinstance(node, ast.Import | ast.ImportFrom):
-            names += [getattr(node, "module", None) or "", *(alias.name for alias in node.names)]
+    for node in imports_in(ast.parse(source).body):
+        names += [getattr(node, "module", None) or "", *(alias.name for alias in node.names)]
     names = [name for name in names if name != "aiohttp.test_utils"]
     return [name for name in names if any(part.startswith("test_") for part in name.split("."))]
 
@@ -66,7 +77,7 @@ def test_each_module_has_a_plain_name() -> None:
 
 
 def private_imports(source: str) -> list[str]:
-    imports = [node for node in ast.walk(ast.parse(source)) if isinstance(node, ast.ImportFrom)]
+    imports = [node for node in imports_in(ast.parse(source).body) if isinstance(node, ast.ImportFrom)]
     imported = [alias.name for node in imports for alias in node.names]
     return [name for name in imported if name.startswith("_") and not name.startswith("__")]
 

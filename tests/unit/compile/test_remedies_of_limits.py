@@ -13,9 +13,9 @@ import pytest
 from ovnbridge.compile.options import Options
 from ovnbridge.engine.reader import Reader
 from ovnbridge.node.compile import probes
-from ovnbridge.operations.policy.check import Checker
 from tests.support.cluster import Cluster, namespace, node, pod, settled, subnet, underlay, vpc
 from tests.support.everything import noted
+from tests.support.paths import paths
 from tests.support.remedies import Remedy
 from tests.support.scenarios import cluster_access as access
 from tests.support.scenarios import nat_gateways
@@ -35,12 +35,6 @@ HTTP_PROBE = {"readinessProbe": {"httpGet": {"port": 80}}}
 
 def reports(cluster, kind, key, words):
     return lambda: words in events(cluster, kind, key)
-
-
-def paths(cluster, source, target, port="80"):
-    checker = Checker(cluster.state)
-    start = checker.ends.end(source)
-    return [path for end in checker.ends.targets(target, port, start) for path in checker.paths(start, end)]
 
 
 def floating_ip_row(cluster):

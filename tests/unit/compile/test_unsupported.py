@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import json
 import re
 from importlib.metadata import entry_points
@@ -222,22 +223,27 @@ def test_no_warning_for_a_flag_that_is_off_or_that_another_role_reads(monkeypatc
 # -- the table is complete
 
 
-def source(*skipped: str) -> str:
-    paths = (path for path in (ROOT / "ovnbridge").rglob("*.py") if not any(part in str(path) for part in skipped))
-    return "\n".join(path.read_text() for path in paths)
+@functools.cache
+def found_by_module(pattern: str) -> dict[str, list[str]]:
+    paths = (ROOT / "ovnbridge").rglob("*.py")
+    return {str(path.relative_to(ROOT)): re.findall(pattern, path.read_text()) for path in paths}
+
+
+def found_in_source(pattern: str, *skipped: str) -> set[str]:
+    modules = found_by_module(pattern).items()
+    return set().union(*(found for path, found in modules if not any(part in path for part in skipped)))
 
 
 @pytest.mark.parametrize("role", sorted(ROLES))
 def test_every_flag_is_read_or_listed(role: str) -> None:
     readers = {role, "controller"} if role == "webhook" else {role}  # the webhook accepts the controller's flags
     others = [f"roles/{name.replace('-', '_')}" for name in ROLES if name not in readers]
-    text = source(*others)
     listed = unsupported.flags_of(role)
     structs = (Options, *FEATURES.options) if "controller" in readers else ()
     declared = {field.flag for struct in structs for field in option_fields(struct)}
 
-    quoted = re.findall(r'(?<!Flag\()"(?=([\w.]+)")', text)
-    mentioned = {*quoted, *re.findall(r"(?:settings|first)\.(?=(\w+))", text)}
+    quoted = found_in_source(r'(?<!Flag\()"(?=([\w.]+)")', *others)
+    mentioned = quoted | found_in_source(r"(?:settings|first)\.(?=(\w+))", *others)
 
     def read(name: str) -> bool:
         return name in declared or name.replace("-", "_") in mentioned
@@ -259,7 +265,7 @@ def attributes(holder: type[msgspec.Struct], prefix: str) -> dict[str, str]:
 
 def test_every_field_of_a_crd_is_read_or_listed() -> None:
     """A field counts as read if code outside the type definitions and the table names its attribute."""
-    read = set(re.findall(r"\.([a-z_0-9]+)", source("model/crd/", "model/unsupported.py")))
+    read = found_in_source(r"\.([a-z_0-9]+)", "model/crd/", "model/unsupported.py")
     copied = {("VpcEgressGateway", "spec.tolerations")}  # into the pod template, as a whole
     listed = {(setting.kind, setting.name) for setting in SETTINGS} | copied
     unread = [

@@ -2,27 +2,28 @@
 
 from __future__ import annotations
 
+import functools
 import gc
+import subprocess
+import sys
 import weakref
-from collections.abc import Iterator
-
-import pytest
 
 from ovnbridge.observe import loop
 
 
-@pytest.fixture
-def collector() -> Iterator[None]:
-    thresholds, callbacks = gc.get_threshold(), list(gc.callbacks)
-    yield
-    gc.callbacks[:] = callbacks
-    gc.set_threshold(*thresholds)
-    gc.unfreeze()
-    gc.collect()
-    gc.freeze()  # as tests/conftest.py did
+def in_new_interpreter(test):
+    """These tests change the collector's settings, and each collection would scan all that pytest holds."""
+
+    @functools.wraps(test)
+    def run() -> None:
+        program = f"import runpy; runpy.run_path({__file__!r})[{test.__name__!r}].__wrapped__()"
+        done = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=False)
+        assert done.returncode == 0, done.stderr
+
+    return run
 
 
-@pytest.mark.usefixtures("collector")
+@in_new_interpreter
 def test_survivors_of_full_collections_are_set_aside_and_garbage_is_not() -> None:
     class Cycle:
         def __init__(self) -> None:
@@ -38,7 +39,7 @@ def test_survivors_of_full_collections_are_set_aside_and_garbage_is_not() -> Non
     assert gc.isenabled()
 
 
-@pytest.mark.usefixtures("collector")
+@in_new_interpreter
 def test_cycles_that_die_after_they_were_set_aside_go_once_as_much_again_has_come() -> None:
     class Cycle:
         def __init__(self) -> None:

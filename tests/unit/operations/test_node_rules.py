@@ -7,15 +7,16 @@ import pytest
 from ovnbridge.node.dataplane.tables import wanted_rows
 from ovnbridge.operations.paths.evaluate import Unreadable
 from ovnbridge.operations.paths.nft_rules import steps_of
-from ovnbridge.operations.policy.check import Checker, check
+from ovnbridge.operations.policy.check import check
 from tests.support.cluster import namespace, settled, vpc
+from tests.support.paths import checker_of, paths
 from tests.support.scenarios import nat
 from tests.support.scenarios.cluster_access import TWINS, agent, annotated, endpoints, running
 from tests.support.scenarios.every_kind import every_kind
 
 
 def is_allowed(cluster, *question):
-    return check(Checker(cluster.state), *question).value.allowed
+    return check(checker_of(cluster), *question).value.allowed
 
 
 def test_every_rule_of_the_agent_can_be_read_and_no_other():
@@ -59,9 +60,3 @@ def test_a_node_reaches_a_probed_port_and_a_host_port_in_a_vpc_and_no_other():
     assert [(path.receiver, path.flow.port) for path in paths(cluster, "node//n-2", "192.168.0.11")] == [
         ("pod red/probed", 81)
     ]
-
-
-def paths(cluster, source, target):
-    checker = Checker(cluster.state)
-    start = checker.ends.end(source)
-    return [path for end in checker.ends.targets(target, "80", start) for path in checker.paths(start, end)]

@@ -8,9 +8,10 @@ import pytest
 
 from ovnbridge.compile.options import Options
 from ovnbridge.compile.vpcs.cluster_access import AccessOptions, flag_problems
-from ovnbridge.operations.policy.check import Checker, check
+from ovnbridge.operations.policy.check import check
 from tests.support.addresses import events
 from tests.support.cluster import namespace, node, pod, settled, subnet, vpc
+from tests.support.paths import checker_of
 from tests.support.scenarios.cluster_access import (
     CLUSTER_IPS,
     DNS_POD,
@@ -41,7 +42,7 @@ def record(cluster, name="red-net"):
 
 
 def verdict(cluster, source, target, port):
-    return check(Checker(cluster.state), source, target, port).value
+    return check(checker_of(cluster), source, target, port).value
 
 
 def next_hops(cluster, router="red"):

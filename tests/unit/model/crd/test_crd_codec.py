@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import functools
 import json
 import sys
 from collections.abc import Callable
@@ -29,6 +30,13 @@ ROOT = Path(__file__).parents[4]
 PARITY = sorted((RECORDINGS).glob("*/k8s.json"))
 
 ANY_KIND = pytest.mark.parametrize("info", KINDS.values(), ids=KINDS)
+schema_of = functools.cache(object_schema)
+
+
+@functools.cache
+def validator_of(kind: type) -> jsonschema.Draft202012Validator:
+    jsonschema.Draft202012Validator.check_schema(schema_of(kind))
+    return jsonschema.Draft202012Validator(schema_of(kind))
 
 
 def parity_objects() -> list[Any]:
@@ -54,10 +62,10 @@ class TestCodec:
     @pytest.mark.parametrize("item", parity_objects())
     def test_objects_of_the_real_thing_come_back_equal(self, item: dict[str, Any]) -> None:
         info = KINDS[item["kind"]]
-        jsonschema.validate(item, object_schema(info.type))
+        validator_of(info.type).validate(item)
         value = Decoder(info.type).decode(json.dumps(item))
         again = to_object(value)
-        jsonschema.validate(again, object_schema(info.type))
+        validator_of(info.type).validate(again)
         for part in ("apiVersion", "kind", "spec", "status"):
             assert without_empties(again.get(part)) == without_empties(item.get(part))
         assert again["metadata"]["name"] == item["metadata"]["name"]
@@ -67,7 +75,7 @@ class TestCodec:
     def test_a_new_object_is_valid(self, info: KindInfo) -> None:
         """Except for the required fields."""
         bare = to_object(info.type(metadata=ObjectMeta(name="x")))
-        errors = list(jsonschema.Draft202012Validator(object_schema(info.type)).iter_errors(bare))
+        errors = list(validator_of(info.type).iter_errors(bare))
         assert {error.validator for error in errors} <= {"required"}
         assert not [error for error in errors if "status" in error.absolute_path], "a status we write is complete"
 
@@ -76,21 +84,21 @@ class TestCodec:
     @given(data=st.data())
     def test_what_the_schema_allows_is_decoded(self, info: KindInfo, data: st.DataObject) -> None:
         """Any value of the schema's types decodes, and comes back as it was, but for NUL, which OVSDB cannot hold."""
-        item = data.draw(instances(object_schema(info.type)))
+        item = data.draw(instances(schema_of(info.type)))
         item |= {"apiVersion": "kubeovn.io/v1", "kind": info.resource.kind, "metadata": {"name": "x"}}
         again = to_object(Decoder(info.type).decode(json.dumps(item)))
         item = json.loads(json.dumps(item, ensure_ascii=False).replace("\\u0000", "\ufffd"))
         for part in ("spec", "status"):
             actual, theirs = again.get(part, {}), item.get(part, {})
             assert not lost(
-                json.loads(msgspec.json.encode(actual)), theirs, object_schema(info.type)["properties"].get(part, {})
+                json.loads(msgspec.json.encode(actual)), theirs, schema_of(info.type)["properties"].get(part, {})
             )
 
     @ANY_KIND
     def test_null_is_absent(self, info: KindInfo) -> None:
         item: dict[str, Any] = {"metadata": {"name": "x", "labels": None}}
         for part in ("spec", "status"):
-            schema = object_schema(info.type)["properties"].get(part, {})
+            schema = schema_of(info.type)["properties"].get(part, {})
             item[part] = dict.fromkeys(schema.get("properties", {}))
         assert Decoder(info.type).decode(json.dumps(item)) == info.type(metadata=ObjectMeta(name="x"))
         item["spec"] = item["status"] = None
@@ -178,7 +186,7 @@ class TestCodec:
     @given(data=st.data())
     def test_wrong_types_anywhere_are_a_validation_error(self, info: KindInfo, data: st.DataObject) -> None:
         """One value of a valid object is replaced with anything: it decodes, or ValidationError is raised."""
-        item = data.draw(instances(object_schema(info.type)))
+        item = data.draw(instances(schema_of(info.type)))
         item["metadata"] = {"name": "x"}
         holder: Any = item
         key: Any = data.draw(st.sampled_from(sorted(item)))
