@@ -43,7 +43,8 @@ async def _outcome(namespace: str, address: str, port: int) -> str:
             client = socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET)
         with client:
             client.setblocking(False)
-            await asyncio.wait_for(asyncio.get_running_loop().sock_connect(client, (address, port)), _SECONDS)
+            async with asyncio.timeout(_SECONDS):
+                await asyncio.get_running_loop().sock_connect(client, (address, port))
     except ConnectionRefusedError:
         return "refused"
     except OSError:

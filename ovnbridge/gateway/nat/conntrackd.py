@@ -79,7 +79,8 @@ class Conntrackd:
         child = await asyncio.create_subprocess_exec("conntrackd", "-C", file, stdin=asyncio.subprocess.DEVNULL)
         try:
             with contextlib.suppress(TimeoutError):
-                return await asyncio.wait_for(child.wait(), _RETRY_SECONDS)
+                async with asyncio.timeout(_RETRY_SECONDS):
+                    return await child.wait()
             self.problem = ""
             return await child.wait()
         finally:

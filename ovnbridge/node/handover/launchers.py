@@ -81,7 +81,8 @@ class Handover:
             return
         copied = self._copied[key] = asyncio.Event()
         try:
-            await asyncio.wait_for(copied.wait(), _FIRST_COPY_SECONDS)
+            async with asyncio.timeout(_FIRST_COPY_SECONDS):
+                await copied.wait()
         except TimeoutError:
             self._warn(
                 key, f"the conntrack entries of node {sources[0]} have not arrived: see the log of this node's agent"

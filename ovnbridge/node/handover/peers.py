@@ -86,7 +86,8 @@ class Peers:
 
         async def ask(question: str) -> list[str]:
             writer.write(f"{self._cluster.node_name} {question}\n".encode())
-            line = await asyncio.wait_for(reader.readline(), _SECONDS)
+            async with asyncio.timeout(_SECONDS):
+                line = await reader.readline()
             if not line.endswith(b"\n"):
                 raise ConnectionError("its agent closed the connection")
             return line.decode(errors="replace").split()

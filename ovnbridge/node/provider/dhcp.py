@@ -130,7 +130,8 @@ async def renew(lease: Lease) -> int:
         for _ in range(_TRIES):
             sock.sendto(request, ("255.255.255.255", _SERVER_PORT))
             try:
-                return await asyncio.wait_for(_wait_for_ack(sock, transaction), _REPLY_SECONDS)
+                async with asyncio.timeout(_REPLY_SECONDS):
+                    return await _wait_for_ack(sock, transaction)
             except TimeoutError:
                 continue
     raise NotRenewed("no server answers")

@@ -65,7 +65,8 @@ async def cluster_flows(
     watching = asyncio.create_task(cache.run())
     try:
         try:
-            await asyncio.wait_for(cache.synced(), _LIST_SECONDS)
+            async with asyncio.timeout(_LIST_SECONDS):
+                await cache.synced()
         except TimeoutError:
             missing = ", ".join(cache.unsynced())
             raise InputError(f"the Kubernetes API has not listed within {_LIST_SECONDS:g} s: {missing}") from None

@@ -186,3 +186,14 @@ async def test_copies_are_made_several_times_a_second_but_for_a_third_of_the_tim
     with pytest.raises(TimeoutError):
         await asyncio.wait_for(handover._keep_copying(LAUNCHER, ask), 10)
     assert least <= len(ports) <= most
+
+
+async def test_a_cancellation_counts_although_the_copy_arrives_with_it(start):
+    target = await start("target", {})
+    target.put_launcher({FROM: "silent"})
+    waiting = asyncio.create_task(target.handover.connected("app/launcher"))
+    await asyncio.sleep(0.001)
+    target.handover._copied["app/launcher"].set()
+    waiting.cancel()
+    with pytest.raises(asyncio.CancelledError):
+        await waiting
