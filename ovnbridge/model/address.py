@@ -110,11 +110,13 @@ def network(cidr: str) -> Network:
     return ipaddress.ip_network(cidr, strict=False)
 
 
+@lru_cache(maxsize=1024)
 def networks(cidr_block: str) -> tuple[Network, ...]:
     """Return the networks of a `cidrBlock` (`v4`, `v6` or `v4,v6`). Raise ValueError if it is malformed."""
     return tuple(network(part.strip()) for part in cidr_block.split(",") if part.strip())
 
 
+@lru_cache(maxsize=1024)
 def normalise(cidr_block: str) -> str:
     """Return a `cidrBlock` with the host bits cleared. Raise ValueError if it is malformed."""
     return ",".join(str(n) for n in networks(cidr_block))
