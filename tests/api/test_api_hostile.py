@@ -168,6 +168,7 @@ def test_the_seeds_are_accepted(name: tuple[str, str, str]) -> None:
     assert render(resource, [made], None, "Object")["rows"]
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("name", SEEDS, ids=lambda name: name[2])
 @settings(max_examples=40, deadline=None, suppress_health_check=[HealthCheck.function_scoped_fixture])
 @given(data=st.data())
@@ -184,6 +185,7 @@ def test_spoilt_objects(machine: Machine, name: tuple[str, str, str], data: st.D
         render(resource, [msgspec.json.decode(made)], None, "Object")
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("name", [name for name in SEEDS if name[2] != "customresourcedefinitions"], ids=lambda n: n[2])
 @pytest.mark.parametrize(
     "kind",

@@ -34,6 +34,7 @@ BEYOND = {
 }
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("case", CONTROLLERS, ids=lambda case: f"{case.kind}-{case.field}")
 def test_the_controller_validates_as_the_crd_does(case: Case) -> None:
     """Of objects that were stored before there was a rule, or are in a cluster that does not know CEL."""

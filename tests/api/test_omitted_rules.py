@@ -47,6 +47,7 @@ def test_the_webhook_rejects_what_the_rule_would(rule):
         assert corrected != wrong, "the rejection has another reason"
 
 
+@pytest.mark.exhaustive
 @every_rule
 def test_the_controller_reports_what_the_rule_would_reject(rule):
     case = examples(rule)[0]

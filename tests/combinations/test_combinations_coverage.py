@@ -21,6 +21,7 @@ def test_each_input_is_generated_or_has_a_reason(missing):
     assert sorted(unexplained) == [], "generate these, or give a reason in not_generated.py"
 
 
+@pytest.mark.exhaustive
 def test_each_reason_is_for_an_input_that_exists_and_is_not_generated(missing):
     stale = [entry for entry in listed_inputs() if not any(stands_for(entry, found) for found in missing)]
     assert sorted(stale) == [], "remove these from not_generated.py"

@@ -207,6 +207,7 @@ def test_a_merge_patch_removes_and_replaces_fields():
     assert merge_patch(old, new) == {"metadata": {"labels": {"a": None}}, "spec": {"list": [1], "gone": None}}
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("seed", range(15))
 def test_a_seed_always_gives_the_same_valid_scenario(seed):
     steps = generator.generate(seed)

@@ -24,6 +24,7 @@ def missing(*files: Path) -> set[str]:
     return set(done.stdout.splitlines())
 
 
+@pytest.mark.exhaustive
 def test_no_entry_of_a_release_is_gone() -> None:
     """If this fails, restore the name or argument. Do not edit the lists."""
     removed = set((DATA / "removed-before-13d37ee.txt").read_text().splitlines())

@@ -17,6 +17,7 @@ RELEASES = sorted(Path(__file__).parent.glob("data/values-*.yaml"))
 IMAGE = {"global": {"registry": {"address": "registry.example/network"}}}
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("defaults", RELEASES, ids=lambda path: path.stem)
 def test_the_defaults_of_a_release_render_what_todays_defaults_do(defaults, tmp_path):
     chart = Chart(tmp_path)

@@ -23,6 +23,7 @@ def chart(tmp_path_factory: pytest.TempPathFactory) -> Chart:
     return Chart(tmp_path_factory.mktemp("chart"))
 
 
+@pytest.mark.exhaustive
 def test_the_default_values_and_the_examples_produce_no_warning(chart: Chart) -> None:
     for example in (CHART / "values.yaml", *(CHART / "examples").glob("*.yaml")):
         rendered = chart.render({}, "-f", example)
@@ -34,6 +35,7 @@ def test_every_value_of_the_first_release_is_accepted(chart: Chart) -> None:
     assert f"--image=registry.example/network/ovnbridge:{VERSION}" in rendered.arguments("kube-ovn-controller")
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize(
     ("values", "image", "warning"),
     [
@@ -100,6 +102,7 @@ def test_values_reach_their_flags(chart: Chart) -> None:
     assert rendered.pods["kube-ovn-controller"]["containers"][0]["resources"].keys() == {"requests", "limits"}
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize(
     ("v1", "v2"),
     [

@@ -68,6 +68,7 @@ def observe(reply, known, sink):
         sink[name] = known.objects[name]
 
 
+@pytest.mark.exhaustive
 @settings(max_examples=500, deadline=None)
 @given(st.lists(st.integers(0, 11), max_size=12), st.data())
 def test_any_interleaving_ends_with_the_servers_state(choices: list[int], data: st.DataObject) -> None:

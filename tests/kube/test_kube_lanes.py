@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import pytest
 from hypothesis import settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule
@@ -82,7 +83,7 @@ class LanesMachine(RuleBasedStateMachine):
 
 
 LanesMachine.TestCase.settings = settings(max_examples=300, stateful_step_count=40, deadline=None)
-TestLanes = LanesMachine.TestCase
+TestLanes = pytest.mark.exhaustive(LanesMachine.TestCase)
 
 
 def test_urgent_first_also_when_it_becomes_urgent_later() -> None:

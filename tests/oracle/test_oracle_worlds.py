@@ -26,6 +26,7 @@ MANY = [seed for seed in range(400) if seed not in FEW]
 seeds = pytest.mark.parametrize("seed", [*FEW, *(pytest.param(seed, marks=pytest.mark.slow) for seed in MANY)])
 
 
+@pytest.mark.exhaustive
 @seeds
 def test_a_fresh_cluster(seed: int) -> None:
     """The users' objects alone, in any order; workloads come to networks that are there."""
@@ -91,6 +92,7 @@ def written(tables: database.Content, directory: Path, *, readable: bool) -> Pat
     return nb
 
 
+@pytest.mark.exhaustive
 @seeds
 def test_a_takeover_needs_nothing(seed: int, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     found, made, _ = left_behind(seed)
@@ -114,6 +116,7 @@ def test_the_oracles_databases_are_databases(seed: int, tmp_path: Path) -> None:
     assert len(reply["rows"]) == len(tables["Logical_Switch"])
 
 
+@pytest.mark.exhaustive
 @seeds
 def test_a_takeover_leaves_other_features_alone(seed: int, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     found, made, _ = left_behind(seed, eips=True)
@@ -136,6 +139,7 @@ def taken_over(found: World, made: list[Row]) -> Cluster:
     return cluster
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("edit", range(2))
 @seeds
 def test_an_edit_changes_what_depends_on_it(seed: int, edit: int) -> None:

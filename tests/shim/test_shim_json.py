@@ -246,6 +246,7 @@ def damaged(draw: st.DrawFn) -> bytes:
 module_fixtures = settings(max_examples=400, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 
 
+@pytest.mark.exhaustive
 @module_fixtures
 @given(document=documents)
 def test_well_formed_documents(extract: Callable[[bytes], str], document: bytes) -> None:
@@ -254,6 +255,7 @@ def test_well_formed_documents(extract: Callable[[bytes], str], document: bytes)
     assert extract(document) == described
 
 
+@pytest.mark.exhaustive
 @module_fixtures
 @given(document=damaged() | st.binary(max_size=20))
 @example(b'{"a":"\\ud83d\\ude00\xf0\x9f\x98\x80"}')
@@ -309,6 +311,7 @@ def random_document(rng: random.Random) -> bytes:
     return document
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("seed", range(2))
 def test_many(program: Path, seed: int) -> None:
     rng = random.Random(seed)

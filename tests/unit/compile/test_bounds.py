@@ -34,6 +34,7 @@ def cluster() -> Cluster:
     return found
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize(("note", "text"), LONG.values(), ids=LONG)
 @pytest.mark.parametrize("runs", [False, True])
 def test_a_long_annotation(note: str, text: str, runs: bool) -> None:

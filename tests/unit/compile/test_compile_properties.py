@@ -53,6 +53,7 @@ def add_foreign_rows(cluster: Cluster) -> None:
 ready = partial(settled, *worlds.BASE)
 
 
+@pytest.mark.exhaustive
 @given(worlds.worlds(), worlds.worlds(size=12), st.integers(1, 9), st.booleans())
 def test_any_history_settles_and_leaves_nothing_to_do(
     first: list[worlds.Edit], then: list[worlds.Edit], batch: int, tiers: bool
@@ -78,6 +79,7 @@ def test_any_history_settles_and_leaves_nothing_to_do(
     assert cluster.written[written:] == []
 
 
+@pytest.mark.exhaustive
 @given(worlds.worlds(), st.integers(1, 9))
 def test_a_lost_database_is_rebuilt(script: list[worlds.Edit], batch: int) -> None:
     """From Kubernetes alone, row for row, and no row names another that is not there yet."""
@@ -148,6 +150,7 @@ def merged(engine: Engine) -> Mapping[str, Any]:
     }
 
 
+@pytest.mark.exhaustive
 @given(worlds.worlds(), st.lists(worlds.leases, max_size=8), st.randoms(use_true_random=False))
 def test_order_and_duplication_of_events_do_not_matter(
     script: list[worlds.Edit], leases: list[Json], random: Any
@@ -168,6 +171,7 @@ def test_order_and_duplication_of_events_do_not_matter(
     assert merged(one) == merged(two)
 
 
+@pytest.mark.exhaustive
 @given(worlds.worlds(), st.lists(worlds.leases, max_size=8), worlds.worlds(size=15))
 def test_incremental_is_full(first: list[worlds.Edit], leases: list[Json], then: list[worlds.Edit]) -> None:
     engine = engine_of(leases, Options())
@@ -210,6 +214,7 @@ def cost(cluster: Cluster, *objects: Json) -> tuple[int, int, int, int]:
     return after[0] - before[0], len(compared), after[1] - before[1], after[2] - before[2]
 
 
+@pytest.mark.exhaustive
 def test_cost_of_a_pod_does_not_depend_on_how_many_there_are() -> None:
     few, many = crowded(10), crowded(1000)
     changes = {
@@ -249,6 +254,7 @@ def shrinks(change: Change) -> bool:
     return isinstance(change, Delete) or (isinstance(change, Mutate) and bool(change.remove))
 
 
+@pytest.mark.exhaustive
 @given(
     name=st.sampled_from(worlds.SUBNETS[:3]),
     data=st.data(),

@@ -97,6 +97,7 @@ def test_the_generated_objects_are_hostile_in_every_way() -> None:
         assert 0 < reported[kind] < seen[kind], (kind, reported, seen)
 
 
+@pytest.mark.exhaustive
 def test_the_hostile_objects_leave_nothing() -> None:
     cluster = healthy()
     before = cluster.memory.snapshot()

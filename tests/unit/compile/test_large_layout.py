@@ -89,6 +89,7 @@ def test_services_keep_their_vips_in_many_load_balancers() -> None:
         assert vips(large).keys() <= {name for _, name in large.row("Logical_Switch", switch)["load_balancer"]}
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize(("old", "new"), [(STANDARD, LARGE), (LARGE, STANDARD)])
 @pytest.mark.parametrize("batch", [1, 200])
 def test_a_change_of_layout_keeps_each_set_and_leaves_no_row(old: str, new: str, batch: int) -> None:
@@ -274,6 +275,7 @@ def test_a_new_pod_of_an_overlay_subnet_adds_no_entry_for_all_pods() -> None:
     assert peer_entries(cluster) == before
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("edit", ["layout", "excludeIps", "invalid subnet"])
 def test_all_pods_stay_peers_while_the_entries_change(edit: str) -> None:
     cluster = cluster_of(LARGE, FROM_ALL_PODS)

@@ -187,6 +187,7 @@ def varied(scenario: str, seed: int) -> Vary:
     return lambda text: re.sub(r"\b10\.(\d+)\.", network, word.sub(lambda m: exchange[m[0]], text))
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("seed", range(5))
 @pytest.mark.parametrize("scenario", SCENARIOS)
 def test_variations(scenario: str, seed: int) -> None:

@@ -48,6 +48,7 @@ def test_writes_stop_after_each_annotation(kind: str, absent: list[str]) -> None
             comes_to_rest(cluster, [(name, value)])
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("seed", [*range(8), *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(8, 200))])
 def test_writes_stop(seed: int) -> None:
     pick = random.Random(seed)

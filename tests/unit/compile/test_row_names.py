@@ -107,6 +107,7 @@ def name_errors(cluster: Cluster, obj: Json) -> list[str]:
     return [message for message in events(cluster, *key_of(obj)) if "is already used by" in message]
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("pair", BOTH_ORDERS)
 def test_the_newer_object_is_rejected_and_the_row_stays(pair: Pair) -> None:
     cluster = ready(*pair.around, pair.first)
@@ -123,6 +124,7 @@ def test_the_newer_object_is_rejected_and_the_row_stays(pair: Pair) -> None:
         assert cluster.run() == []
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("pair", BOTH_ORDERS)
 def test_the_newer_object_gets_the_name_when_the_owner_is_deleted(pair: Pair) -> None:
     cluster = ready(*pair.around, pair.first)
@@ -133,6 +135,7 @@ def test_the_newer_object_gets_the_name_when_the_owner_is_deleted(pair: Pair) ->
     assert rows_named(cluster, pair.name).keys() == rows_named(alone, pair.name).keys()
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("pair", [case for case in BOTH_ORDERS if case.values[0].second["kind"] != "Node"])
 def test_the_webhook_rejects_the_newer_object(pair: Pair) -> None:
     cluster = ready(*pair.around, pair.first)

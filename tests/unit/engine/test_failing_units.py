@@ -130,6 +130,7 @@ def write(engine, kernel):
     return parts(kernel.rows)
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("unit", WITHOUT_KUBE_PROXY.units, ids=lambda unit: unit.name)
 def test_a_unit_of_the_agent(node_world, unit):
     plant = Plant(WITHOUT_KUBE_PROXY.units)

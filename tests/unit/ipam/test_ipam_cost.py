@@ -49,6 +49,7 @@ def crowded(cidr: str, gateway: str, leases: int) -> Ledger:
     return ledger
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("where", [V8, V64], ids=["/8", "/64"])
 def test_steps_do_not_grow_with_the_leases(where: tuple[str, str]) -> None:
     few, many = crowded(*where, 100), crowded(*where, 20_000)
@@ -131,6 +132,7 @@ def test_excluding_used_addresses_costs_as_many_steps_as_are_used_there() -> Non
     assert samples[1] <= samples[0] + 20, samples
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("where", [V8, V64], ids=["/8", "/64"])
 def test_the_texts_of_scattered_addresses_are_bounded(where: tuple[str, str]) -> None:
     """Of many thousands of ranges the first ones: an object of more than 1.5 MiB could not be written at all."""

@@ -80,6 +80,7 @@ def unlisted(source: str) -> set[str]:
     return {key for key in {*keys_in(source)} - NO_KEYS if entry_for((*ANNOTATIONS, *LABELS), "", key) is None}
 
 
+@pytest.mark.exhaustive
 def test_every_key_in_the_source_is_listed() -> None:
     """Add a missing key to `model/inputs.py` with its rule, then run `make references`."""
     files = (path for path in Path(ovnbridge.__file__).parent.rglob("*.py") if path.name != "inputs.py")

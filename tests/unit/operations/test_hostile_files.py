@@ -63,6 +63,7 @@ def one_line(capsys):
     return run
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("name", HOSTILE)
 def test_objects(tmp_path, one_line, name):
     text, words = HOSTILE[name]

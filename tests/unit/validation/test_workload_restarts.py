@@ -88,6 +88,7 @@ WORKLOADS = {
 # -- restarts
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("requests", REQUESTS, ids=str)
 @pytest.mark.parametrize("kind", WORKLOADS)
 def test_a_workload_gets_its_static_address_again(kind, requests):

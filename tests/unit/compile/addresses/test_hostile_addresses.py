@@ -120,6 +120,7 @@ def healthy() -> Cluster:
     )
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("seed", range(6))
 def test_nothing_breaks_and_healthy_objects_are_unaffected(seed: int) -> None:
     cluster = healthy()

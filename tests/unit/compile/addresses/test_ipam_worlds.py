@@ -310,4 +310,4 @@ class Late(RuleBasedStateMachine):
         assert held(cluster) == found
 
 
-TestLate = Late.TestCase
+TestLate = pytest.mark.exhaustive(Late.TestCase)

@@ -56,6 +56,7 @@ def test_the_newer_object_is_rejected(name: str, swapped: bool) -> None:
 OBJECTS = [obj for pair in SAME.values() for obj in pair]
 
 
+@pytest.mark.exhaustive
 @given(st.lists(st.tuples(st.integers(0, len(OBJECTS) - 1), st.booleans(), st.booleans()), max_size=14))
 def test_whatever_comes_and_goes(steps: list[tuple[int, bool, bool]]) -> None:
     """While an object exists, no other takes a lease that it holds; each name's port has its lease's address."""

@@ -360,6 +360,7 @@ CASES = {
 }
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("restart", [False, True], ids=["", "restart"])
 @pytest.mark.parametrize("case", CASES.values(), ids=CASES.keys())
 def test_a_failure_is_reported_and_ends_with_its_cause(case: Case, restart: bool) -> None:

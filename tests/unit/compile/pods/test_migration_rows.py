@@ -95,6 +95,7 @@ class Site:
         return dict(self.cluster.row("Logical_Switch_Port", name)["options"])
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("restart", [False, True])
 def test_ten_migrations(restart: bool) -> None:
     site = Site()

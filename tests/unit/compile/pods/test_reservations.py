@@ -49,6 +49,7 @@ def labels(cluster: Cluster, name: str = "p.a") -> dict[str, str]:
 # -- answers: "controller allocates (static or random), fills it in and sets label ip_reserved=true"
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize(
     ("spec", "v4", "v6", "mac"),
     [

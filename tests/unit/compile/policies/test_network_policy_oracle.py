@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -126,6 +127,7 @@ def of(kind: str, objects: list[Json]) -> list[Json]:
     return [obj for obj in objects if obj["kind"] == kind]
 
 
+@pytest.mark.exhaustive
 @given(pods, st.lists(st.tuples(st.sampled_from(SPACES), policies), min_size=1, max_size=5), labels)
 def test_rows_match_the_kubernetes_definition(
     made: list[tuple[str, dict[str, str], list[Json]]], wanted: list[tuple[str, Json]], known: dict[str, str]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
@@ -99,6 +100,7 @@ edits = st.one_of(_made, _made, _made, st.sampled_from(_KEYS).map(lambda key: ("
 PLACES = (subnet("s1", cidrBlock="10.21.0.0/24,fd21::/112"), ip("a/p0", "s1", "10.21.0.2"), pod("a/p0", "n-1"))
 
 
+@pytest.mark.exhaustive
 @given(st.lists(edits, min_size=5, max_size=30), st.lists(edits, max_size=10))
 def test_the_rows_are_those_of_a_fresh_start(first: list[Edit], then: list[Edit]) -> None:
     cluster = Cluster(options=Options(service_address_pool="s4")).apply(*worlds.BASE, *PLACES)

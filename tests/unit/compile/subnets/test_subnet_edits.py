@@ -19,6 +19,7 @@ def message(cluster: Cluster, name: str) -> str:
     return str(cluster.get("Subnet", name)["status"]["conditions"][0].get("message", ""))
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("of_vpc", ["ovn-cluster", "v1"])
 @pytest.mark.parametrize(
     "bad",

@@ -761,6 +761,7 @@ def test_the_next_subnet_costs_what_the_first_does() -> None:
     assert reads_of_the_next(60) == reads_of_the_next(2)
 
 
+@pytest.mark.exhaustive
 def test_a_crowd_of_subnets_compiles_within_a_bound_of_runs() -> None:
     """Every unit of 2,000 subnets in 100 VPCs runs a bounded number of times; the bench measures the seconds."""
     engine = Engine(World(FEATURES.indexes), FEATURES.units)

@@ -122,6 +122,7 @@ def test_restarts_between_any_two_writes_give_no_prefix_twice_and_leave_nothing(
     assert (set(cluster.api.objects), set(cluster.memory.row_keys())) == (objects, rows)
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("namespaces", ["one for each", "one for all"])
 def test_one_more_network_costs_the_same_among_few_and_many(monkeypatch, namespaces):
     """Counts the units and the queries of tenant networks that run while one comes, gets a pod, and goes."""

@@ -114,6 +114,7 @@ CLASSES = [
 # fmt: on
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize(("others", "candidate", "field", "words"), NETWORKS, ids=[case[3] for case in NETWORKS])
 def test_a_bad_network_is_refused(others, candidate, field, words):
     cluster = tenant_cluster(*others)

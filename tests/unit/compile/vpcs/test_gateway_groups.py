@@ -131,6 +131,7 @@ def covered(cluster: Cluster) -> None:
                 assert found.get((f"{place}-{number}.a", version)) == {hop}, (place, number, version)
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize(("old", "new"), [(PER_SUBNET, PER_NODE), (PER_NODE, PER_SUBNET)])
 @pytest.mark.parametrize("batch", [1, 7, 200])
 def test_switch_over_makes_before_it_breaks(old: str, new: str, batch: int) -> None:

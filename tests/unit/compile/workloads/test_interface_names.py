@@ -71,6 +71,7 @@ def forget_records(cluster, key):
             cluster.api.patch(kind, name, {"metadata": {"annotations": removed}})
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("edits", EDITS, ids=" > ".join)
 @pytest.mark.parametrize(
     ("kind", "stops"), [("machine", False), ("machine", True), ("StatefulSet", True), ("pod", False)]

@@ -79,6 +79,7 @@ class TestCodec:
         assert {error.validator for error in errors} <= {"required"}
         assert not [error for error in errors if "status" in error.absolute_path], "a status we write is complete"
 
+    @pytest.mark.exhaustive
     @ANY_KIND
     @settings(max_examples=settings().max_examples // 4)
     @given(data=st.data())
@@ -181,6 +182,7 @@ class TestCodec:
         with pytest.raises(msgspec.ValidationError, match=r"\$"):
             Decoder(Subnet).decode(f'{{"metadata":{{"name":"x"}},"status":{{"v6usingIPs":{count}}}}}')
 
+    @pytest.mark.exhaustive
     @ANY_KIND
     @settings(max_examples=settings().max_examples // 4)
     @given(data=st.data())

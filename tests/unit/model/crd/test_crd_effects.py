@@ -472,6 +472,7 @@ ELSEWHERE: dict[str, str] = {
 }
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize(("kind", "row"), ROWS)
 def test_effect(kind: str, row: Effect) -> None:
     cluster = Cluster().apply(*BASE, *row.objects)

@@ -161,6 +161,7 @@ def uuid_of(cluster: Cluster, protocol: str) -> str:
     return str(found)
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize(("kind", "path", "text"), STATUS_CASES)
 def test_status(kind: str, path: str, text: StatusCase) -> None:
     cluster = Cluster().apply(*BASE, *text.objects)

@@ -121,6 +121,7 @@ class TestManifests:
         result = subprocess.run([sys.executable, tool, "--check"], capture_output=True, text=True, check=False)
         assert result.returncode == 0, result.stderr
 
+    @pytest.mark.exhaustive
     def test_check_finds_what_is_wrong(self, tmp_path: Path) -> None:
         tool = [sys.executable, str(ROOT / "tools" / "generate_crds.py"), "--directory", str(tmp_path)]
         assert subprocess.run([*tool, "--check"], capture_output=True, check=False).returncode == 1
@@ -136,6 +137,7 @@ class TestManifests:
         subprocess.run(tool, check=True)
         assert subprocess.run([*tool, "--check"], check=False).returncode == 0
 
+    @pytest.mark.exhaustive
     def test_generation_is_deterministic_and_parses_back(self) -> None:
         first = manifests()
         assert first == manifests()

@@ -216,6 +216,7 @@ def test_unreadable_inputs_get_a_readable_error(tmp_path: Path, capsys: pytest.C
 SCENARIOS = sorted(p.name for p in PARITY.glob("*") if (p / "nb.db").is_file())
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("scenario", SCENARIOS)
 async def test_every_row_and_object_can_be_explained(scenario: str) -> None:
     """A row by the key that is printed of it, alone; an object by its name; and back from the row to the object."""

@@ -471,6 +471,7 @@ def plan(site: Built, where: Path, capsys: pytest.CaptureFixture[str]) -> list[J
     return ecmp.other_operations([o for o in found if o.get("corrected_once") not in expected])
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("feature", FEATURES, ids=lambda f: f.__name__)
 def test_what_kube_ovn_wrote_needs_nothing(
     feature: Callable[[Built], None], tmp_path: Path, capsys: pytest.CaptureFixture[str]
@@ -503,6 +504,7 @@ def test_an_external_port_is_adopted_with_the_documented_differences(
     }
 
 
+@pytest.mark.exhaustive
 @pytest.mark.parametrize("feature", FEATURES, ids=lambda f: f.__name__)
 def test_the_rows_are_looked_at(
     feature: Callable[[Built], None], tmp_path: Path, capsys: pytest.CaptureFixture[str]
