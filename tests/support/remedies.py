@@ -25,3 +25,10 @@ class Remedy(NamedTuple):
         assert is_limited(), f"the test has not reached the limit of {self}"
         yield
         assert not is_limited(), f"the limit stays after {self}"
+
+    @contextlib.asynccontextmanager
+    async def ends_in_lab(self, is_limited):
+        """Like `ends`, for a coroutine function."""
+        assert await is_limited(), f"the test has not reached the limit of {self}"
+        yield
+        assert not await is_limited(), f"the limit stays after {self}"
