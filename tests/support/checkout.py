@@ -12,4 +12,7 @@ def copy_build_files(directory):
         shutil.copy(ROOT / name, directory)
     for name in ("cni-shim", "tools"):
         shutil.copytree(ROOT / name, directory / name, ignore=shutil.ignore_patterns("corpus", "__pycache__"))
+    for included in ROOT.glob("*/*.mk"):
+        (directory / included.parent.name).mkdir(exist_ok=True)
+        shutil.copy(included, directory / included.parent.name)
     return directory
