@@ -199,7 +199,7 @@ def _entries(node: ast.expr, parents: tuple[ast.AST, ...]) -> Iterator[ast.expr]
         case ast.Dict(keys=keys, values=values):
             for other_keys, other_values in zip(_each_left_out(keys), _each_left_out(values)):
                 yield ast.Dict(other_keys, other_values)
-            if None in keys and len(keys) > 1:  # With `**`, the order decides which value wins.
+            if keys.count(None) > 1:  # With several `**`, the order decides which value wins.
                 yield ast.Dict(keys[::-1], values[::-1])
         case ast.BinOp(left=left, op=ast.BitOr(), right=right) if _may_be_dict(left) or _may_be_dict(right):
             yield _with(node, left=right, right=left)
