@@ -41,4 +41,6 @@ async def test_an_eip_that_returns_is_advertised_again(monkeypatch):
     assert await advertised_with(STAYS) == set()
     assert await advertised_with(STAYS, MOVES, seconds=0.5) == {MOVES}
     assert await advertised_with(STAYS) == set()
+    assert await advertised_with() == set()
+    assert await advertised_with(STAYS) == {STAYS}
     assert task.cancel()

@@ -8,6 +8,8 @@ from __future__ import annotations
 import json
 import shlex
 import subprocess
+from collections import defaultdict
+from types import SimpleNamespace
 
 import pytest
 
@@ -84,7 +86,7 @@ OLDER_ROWS = f"""
 
 @pytest.mark.parametrize("newer", ["", "kube-ovn-version", "ovnbridge-epoch"])
 def test_before_1_15_the_unmarked_children_of_kube_ovns_rows_are_its_own(nb, newer):
-    nb.ctl(OLDER_ROWS + (f"set NB_Global . external_ids:{newer}=1" if newer else ""))
+    nb.ctl(OLDER_ROWS + f"set NB_Global . external_ids:{newer or 'other'}=1")
     commands = [route("blue", "10.1.0.0/16"), route("blue", "10.2.0.0/16", "external_ids:owner=me")]
     commands += [route("neutron", "10.3.0.0/16"), acl("web.app", "ip4", ""), acl("foreign", "ip6", "")]
     for name in ("dnat", "cluster-tcp-loadbalancer"):
@@ -142,12 +144,50 @@ def test_the_rows_that_kube_ovn_keeps_lose_only_ovnbridges_children(nb, only_ovn
         fields = f"name={switch}-blue options:router-port=to-{switch} {ids}"
         commands.append(child("Logical_Switch", switch, "ports", "Logical_Switch_Port", fields))
     commands.append(child("Logical_Switch", "net", "ports", "Logical_Switch_Port", f"name=own {own}"))
+    commands.append("lsp-add link without-router")
     nb.ctl("\n".join(commands))
     nb.apply(rows.for_kube_ovn)
     assert nb.listed("ACL", "match") == ["foreign", "foreign", "shared", "shared"]
     assert nb.listed("Logical_Router_Policy", "match") == ["foreign", "shared"]
     assert nb.listed("Logical_Switch_Port", "name") == ["net-blue"]
     assert nb.listed("Logical_Router_Port", "name") == ["to-net"]
+
+
+def test_the_features_get_each_rows_columns_its_parent_and_the_routers(nb, monkeypatch):
+    asked = {}
+    monkeypatch.setattr(type(rows.FEATURES), "kube_ovn_lacks", lambda _, row: asked.update({row.table: row}))
+    nb.ctl(f"create Logical_Router name=blue {OURS}\ncreate Logical_Switch name=net {OURS} external_ids:key=value")
+    port = child("Logical_Switch", "net", "ports", "Logical_Switch_Port", "name=pod")
+    nb.ctl("\n".join([acl("net", "ip4", table="Logical_Switch"), policy(7, "ip6", "10.0.0.1"), port]))
+    nb.apply(rows.for_kube_ovn)
+    children = {table: asked[table] for table in ("ACL", "Logical_Router_Policy", "Logical_Switch_Port")}
+    assert [(row.parent.table, row.parent.name) for row in children.values()] == [
+        ("Logical_Switch", "net"),
+        ("Logical_Router", "blue"),
+        ("Logical_Switch", "net"),
+    ]
+    assert (asked["ACL"].priority, asked["ACL"].match, asked["ACL"].action) == (1000, "ip4", "drop")
+    assert (asked["Logical_Switch"].ids, asked["Logical_Router"].routers) == ({"key": "value"}, {"blue"})
+
+
+@pytest.mark.parametrize(
+    ("table", "known"),
+    [
+        ("Logical_Switch_Port", "network_name router-port virtual-ip virtual-parents arp_proxy"),
+        ("Logical_Router", "always_learn_from_arp_request dynamic_neigh_routers mac_binding_age_threshold"),
+        ("Logical_Router_Port", "route_table bfd-only"),
+        ("Logical_Router_Policy", ""),
+        ("Logical_Router_Static_Route", "ecmp_symmetric_reply"),
+        ("Load_Balancer", "affinity_timeout ct_flush prefer_local_backend"),
+        ("NAT", "stateless staleless"),
+    ],
+)
+def test_a_new_row_keeps_the_options_that_kube_ovn_writes_too(monkeypatch, table, known):
+    monkeypatch.setattr(own_options, "NORTHBOUND", defaultdict(lambda: SimpleNamespace(own_entries={})))
+    options = ["map", [[name, "1"] for name in (*known.split(), "own")]]
+    tables = {table: {"uuid": {"external_ids": ["map", [["vendor", "kube-ovn"]]], "options": options}}}
+    ((change,),) = own_options.removed(tables, {})
+    assert change["mutations"] == [["options", "delete", ["set", ["own"]]]]
 
 
 def test_the_policies_of_one_route_are_joined_and_only_security_groups_lose_their_late_stage(nb, only_ovnbridge_has):

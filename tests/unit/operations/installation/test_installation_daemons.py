@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import json
+import shlex
 import subprocess
 
 import pytest
 
+from ovnbridge.kube.connection import ApiError
 from ovnbridge.kube.execute import CommandFailed
 from ovnbridge.operations.installation import database_clients, databases, parts, switches
 from ovnbridge.operations.installation.hand_over import HandOver, northbound
@@ -65,7 +67,9 @@ async def test_stopping_ovnbridges_agents_ends_the_wait_and_a_broken_pod_is_only
     await cluster.store(pod("ovs-ovn", "old"), *(pod("ovs-ovn", node, OVNBRIDGE) for node in ("new", "broken")))
     cluster.broken = {"ovs-ovn-broken"}
     await HandOver(cluster, parts.Installation([], []), cluster.report).stop_agents()
-    assert [(name, "flow-restore-wait" in words) for name, words in cluster.commands] == [("ovs-ovn-new", True)]
+    assert [(name, words[0], "flow-restore-wait" in words) for name, words in cluster.commands] == [
+        ("ovs-ovn-new", "ovs-vsctl", True)
+    ]
     (line,) = cluster.lines
     assert "If broken forwards nothing afterwards, run there: ovs-vsctl -- remove" in line
 
@@ -173,6 +177,17 @@ async def test_northd_has_caught_up_when_it_has_copied_the_new_sequence_number(c
     await databases.wait_for_northd(cluster)
 
 
+async def test_a_follower_answers_when_the_first_members_node_does_not(cluster):
+    def reply(name, words, _):
+        if name == "ovn-central-a":
+            raise ApiError(500, "InternalError", "error dialing backend")
+        return b"backup" if "--no-leader-only" in words else b""
+
+    await cluster.store(pod("ovn-central", "a"), pod("ovn-central", "b"))
+    cluster.reply = reply
+    assert await databases.backup(cluster, NORTHBOUND) == b"backup"
+
+
 async def test_each_running_member_compacts_both_databases(cluster):
     await cluster.store(pod("ovn-central", "a"), pod("ovn-central", "b"), pod("ovn-central", "c", status=PENDING))
     await databases.compact(cluster)
@@ -201,7 +216,7 @@ SOCKETS = b"""\
 """The first columns of /proc/net/tcp and tcp6, as proc(5) describes them, each with a remark."""
 
 
-async def test_a_grant_is_asked_only_for_clients_that_the_nodes_would_refuse(cluster):
+async def test_a_grant_is_asked_only_for_clients_that_the_nodes_would_refuse(cluster, tmp_path):
     def with_address(address, **annotations):
         return thing("v1", "Pod", "p", metadata={"annotations": annotations}, status={"podIPs": [{"ip": address}]})
 
@@ -209,8 +224,15 @@ async def test_a_grant_is_asked_only_for_clients_that_the_nodes_would_refuse(clu
         metadata = {"annotations": {"ovnbridge.io/allow-databases-from": granted}}
         return thing("kubeovn.io/v1", "Subnet", name, metadata=metadata, spec={"cidrBlock": cidr})
 
-    await cluster.store(pod("ovn-central"))
-    cluster.reply = lambda *_: SOCKETS
+    await cluster.store(pod("ovn-central"), pod("ovn-ic-server"))
+    header, first, *others = SOCKETS.splitlines(keepends=True)
+
+    def read(name, words, _):
+        (tmp_path / "tcp").write_bytes(header + (first if name.startswith("ovn-ic-server") else b"".join(others[:-3])))
+        (tmp_path / "tcp6").write_bytes(b"".join(others[-3:]))
+        return run([word.replace("/proc/net", shlex.quote(str(tmp_path))) for word in words])
+
+    cluster.reply = read
     objects = {
         "Node": [{"status": {"addresses": [{"address": "172.30.0.102"}]}}],
         "Pod": [with_address("10.16.0.5"), with_address("10.17.0.5", **{"ovn.kubernetes.io/vlan_id": "7"})],

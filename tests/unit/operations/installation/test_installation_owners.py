@@ -165,6 +165,7 @@ async def test_an_unreadable_revision_in_the_releases_namespace_stops_the_comman
 
 def test_a_crd_is_read_in_its_stored_version():
     definition = custom_kind("example.com", "Thing")
+    assert not owners.resource_defined_by({"spec": definition["spec"] | {"scope": "Cluster"}}).namespaced
     definition["spec"]["versions"].insert(0, {"name": "v1alpha1", "storage": False})
     resource = owners.resource_defined_by(definition)
     assert (resource.path("app"), resource.kind) == ("/apis/example.com/v1/namespaces/app/things", "Thing")

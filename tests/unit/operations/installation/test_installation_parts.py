@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from unittest.mock import AsyncMock
+
 import pytest
 import yaml
 
@@ -93,11 +95,19 @@ async def test_an_object_with_a_known_name_is_anothers_if_it_comes_with_anothers
     assert set(map(identity, found.foreign)) == set(map(identity, foreign))
 
 
+async def test_other_secrets_are_not_read_and_one_workload_of_ovnbridge_is_enough(cluster, monkeypatch):
+    await cluster.store(workload("DaemonSet", "ovs-ovn"), workload("Deployment", "ovn-central", OVNBRIDGE))
+    monkeypatch.setattr(cluster, "items", items := AsyncMock(wraps=cluster.items))
+    assert (await parts.find(cluster)).is_ovnbridge
+    assert {call.args[0].kind for call in items.await_args_list}.isdisjoint({"Secret", "ConfigMap"})
+
+
 async def test_the_pods_of_a_workload_are_not_those_of_one_with_a_longer_name(cluster):
     replica = {"generateName": "ovn-central-5d4f-", "labels": {"pod-template-hash": "5d4f"}}
     await cluster.store(
         *(pod("ovs-ovn", node) for node in ("n1", "n2")),
         pod("ovs-ovn-dpdk"),
+        pod("ovs-ovn", "long", metadata={"generateName": "ovs-ovn-long"}),
         pod("ovs-ovn", "n3", OTHER),
         pod("ovn-central-5d4f", metadata=replica),
         pod("ovn-central-backup-77", metadata={"labels": {"pod-template-hash": "77"}}),
@@ -189,3 +199,13 @@ async def test_anothers_binding_to_a_role_of_the_network_is_copied_in_its_own_na
         ("Role", SYSTEM, "ovn-leases-kept"),
         ("RoleBinding", SYSTEM, "leases-kept"),
     }
+
+
+async def test_a_workload_counts_in_place_of_its_pods_also_if_an_operator_owns_it(cluster):
+    operator = await cluster.reference_to(thing("v1", "ConfigMap", "operator"))
+    backup = workload(
+        "StatefulSet", "backup", OTHER, metadata={"ownerReferences": [operator]}, serviceAccountName="ovn"
+    )
+    owned = {"ownerReferences": [await cluster.reference_to(backup)]}
+    found = await borrowed(cluster, pod("backup", image=OTHER, metadata=owned, serviceAccountName="ovn"))
+    assert found.users == {"ovn": ["StatefulSet backup"]}

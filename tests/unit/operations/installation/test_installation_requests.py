@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import argparse
+import json
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -147,3 +149,12 @@ async def test_the_namespace_is_the_given_one_or_the_only_one_with_agents(cluste
         await chosen()
     monkeypatch.setenv("KUBE_OVN_NS", "variable")
     assert [await chosen(), await chosen("-n", "given")] == ["variable", "given"]
+
+
+async def test_put_names_the_version_that_it_replaces(cluster, monkeypatch):
+    """The API server requires that for custom resources and CRDs."""
+    stored = await cluster.put(settings())
+    monkeypatch.setattr(cluster.connection, "request", request := AsyncMock(wraps=cluster.connection.request))
+    await cluster.put(settings() | {"metadata": stored["metadata"] | {"resourceVersion": "of a backup"}})
+    sent = json.loads(request.await_args.kwargs["body"])
+    assert sent["metadata"]["resourceVersion"] == stored["metadata"]["resourceVersion"]

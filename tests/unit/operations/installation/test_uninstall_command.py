@@ -235,7 +235,9 @@ async def test_a_step_ends_only_when_the_pods_are_gone(cluster):
     cluster.patience = 0
     with pytest.raises(TimeoutError, match="pod kube-ovn-cni-n1 on n1"):
         await hand_over.HandOver(cluster, parts.Installation([agents], []), print).stop_agents()
-    await cluster.store(workload("DaemonSet", "ovs-ovn"))
+    await cluster.store(workload("DaemonSet", "ovs-ovn"), pod(CLEANER, image=OVNBRIDGE))
+    with pytest.raises(TimeoutError, match=f"pod {CLEANER}-n1"):
+        await hand_over.HandOver(cluster, parts.Installation([], []), print).stop_cleaner()
     with pytest.raises(TimeoutError, match="the DaemonSet ovs-ovn is gone"):
         await hand_over.HandOver(cluster, parts.Installation([], []), print).release_switch_pods()
 
@@ -273,3 +275,14 @@ async def test_other_objects_lose_what_the_network_has_written(cluster, manifest
     await cluster.store(manifest | {"metadata": manifest["metadata"] | {field: marks}})
     await Uninstaller(cluster.connection, SYSTEM, print).run()
     assert (await cluster.current(manifest))["metadata"][field].keys() & marks.keys() == OF_USERS.keys()
+
+
+async def test_only_the_selectors_of_the_chart_v2_are_rewritten(cluster):
+    selector = {"app.kubernetes.io/name": "other", "app.kubernetes.io/part-of": "other"}
+    services = [
+        thing("v1", "Service", "ovn-nb", spec={"ports": [{"port": 6641}], "selector": selector}),
+        thing("v1", "Service", "ovn-sb", spec={"ports": [{"port": 6642}]}),
+    ]
+    await cluster.store(*services)
+    await hand_over.HandOver(cluster, parts.Installation(services, []), print).select_by_app()
+    assert [(await cluster.current(service))["spec"].get("selector") for service in services] == [selector, None]
