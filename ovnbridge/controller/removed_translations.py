@@ -13,6 +13,7 @@ from typing import Any, Final, TypeAlias
 
 import msgspec
 
+from ovnbridge.activity import Wakeup
 from ovnbridge.compile.nat.balancers import REMOVALS, ends_connections, host_and_port
 from ovnbridge.compile.nat.translations import DNAT_MARK
 from ovnbridge.engine.world import World
@@ -46,7 +47,7 @@ class RemovedTranslations:
         self._removed_at: dict[_Translation, float] = {}
         """The oldest removal comes first."""
         self._published: Removals | None = Removals()
-        self._changed = asyncio.Event()
+        self._changed = Wakeup("removed translations")
         northbound.subscribe(self._database_changed)
 
     async def publish(self, world: World, wake: Callable[[], None]) -> None:

@@ -11,11 +11,11 @@ may still give the old answer, so the deletion is repeated.
 
 from __future__ import annotations
 
-import asyncio
 import time
 from collections.abc import Callable, Iterable
 from typing import Any, Final, NamedTuple
 
+from ovnbridge.activity import Wakeup
 from ovnbridge.model import address
 from ovnbridge.observe.log import logger
 from ovnbridge.ovsdb.commit.fenced import FencedDatabase
@@ -45,7 +45,7 @@ class StaleBindings:
         self._southbound = southbound
         self._timeout = timeout
         self._now = now
-        self._changed = asyncio.Event()
+        self._changed = Wakeup("stale MAC bindings")
         self._due: dict[_Announcement, list[float]] = {}
         """The times of the remaining deletions, in ascending order."""
         ports = southbound.rows["Port_Binding"]

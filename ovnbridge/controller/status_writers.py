@@ -23,6 +23,7 @@ import time
 from collections.abc import Callable, Iterator
 from typing import Any, Final, NamedTuple
 
+from ovnbridge.activity import Wakeup
 from ovnbridge.compile.vpcs import session_start
 from ovnbridge.compile.vpcs.failover.states import session_key
 from ovnbridge.controller.stale_bindings import ANNOUNCING_PORTS
@@ -78,7 +79,7 @@ class StatusWriters:
         self._southbound = southbound
         self._timeout = timeout
         self._now = now
-        self._changed = asyncio.Event()
+        self._changed = Wakeup("writers of statuses")
         self._checked_ports: set[str] | None = None
         self._watches: dict[str, _Watch] = {}
         """By the UUID of a session that is not up."""

@@ -29,6 +29,7 @@ from typing import Any
 
 import msgspec
 
+from ovnbridge.activity import Work
 from ovnbridge.engine import fair_queue
 from ovnbridge.engine.failures import log_contained
 from ovnbridge.engine.items import Event, Object, ObjectItem, Status
@@ -131,6 +132,7 @@ class Writer:
         self._paused_until = 0.0
         self._timer: asyncio.TimerHandle | None = None
         self._settled: list[asyncio.Future[None]] = []
+        self._activity = Work("writer", lambda: not self.idle())
 
     # ---- public interface
 

@@ -12,6 +12,7 @@ from typing import Any, Final
 
 import msgspec
 
+from ovnbridge.activity import Work
 from ovnbridge.engine.reader import Reader
 from ovnbridge.gateway.nat.agent import NatGateways
 from ovnbridge.gateway.nat.watch import Watch
@@ -215,6 +216,7 @@ class Agent:
         self._serving = asyncio.Event()
         self.ready = asyncio.Event()
         """Set when the node can connect pods and the CNI configuration is installed."""
+        self._start = Work("start", lambda: not self.ready.is_set())
 
     async def run(self) -> None:
         """Run all components until cancelled."""

@@ -11,6 +11,7 @@ from typing import Final
 
 import msgspec
 
+from ovnbridge.activity import Wakeup
 from ovnbridge.model.address import network, special_range
 from ovnbridge.model.kube import Node
 from ovnbridge.model.names import HOST_ADDRESSES, NON_TUNNEL_IPS, POD_MTU, VERSION_MISMATCH
@@ -74,7 +75,7 @@ class Host:
         self._reporter = reporter
         self._machine = machine
         self._options = options
-        self._dirty = asyncio.Event()
+        self._dirty = Wakeup("host")
         self._encapsulation: Encapsulation | None = None
         self._watched: set[int] = set()
         self._problems: dict[str, str] = {}

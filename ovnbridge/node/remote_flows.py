@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 
+from ovnbridge.activity import Wakeup
 from ovnbridge.model.address import prefixes
 from ovnbridge.model.submariner import REMOTE_CIDRS
 from ovnbridge.node.cluster import WITH_MESSAGES, ClusterView
@@ -25,7 +26,7 @@ class RemoteFlows:
         self._known: set[str] = set()
         self._added: set[str] = set()
         self._changed = asyncio.Event()
-        self._due = asyncio.Event()
+        self._due = Wakeup("flows to other clusters")
 
     async def run(self) -> None:
         """Delete entries until cancelled."""

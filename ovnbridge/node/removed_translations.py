@@ -11,6 +11,7 @@ import re
 from collections.abc import Callable
 from typing import Final
 
+from ovnbridge.activity import Wakeup
 from ovnbridge.model.names import REMOVED_TRANSLATIONS
 from ovnbridge.model.removed_translations import EipTranslation, Removals, SourceTranslation, decode
 from ovnbridge.model.service import Backend
@@ -34,7 +35,7 @@ class RemovedTranslations:
         self._seen = ""
         self._removals = Removals()
         self._changed = asyncio.Event()
-        self._due = asyncio.Event()
+        self._due = Wakeup("connections of removed translations")
 
     async def run(self) -> None:
         """Delete entries until cancelled."""

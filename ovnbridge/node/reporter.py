@@ -11,6 +11,7 @@ import secrets
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, Final, NamedTuple, Protocol
 
+from ovnbridge.activity import Work
 from ovnbridge.kube.connection import ApiError
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.kube import Node, Pod
@@ -57,6 +58,7 @@ class Reporter:
         self._node_name = node_name
         self._failures: tuple[type[Exception], ...] = (*failures, TimeoutError)
         self._jobs: asyncio.Queue[_Job] = asyncio.Queue(_QUEUE)
+        self._work = Work("reporter", lambda: not self._jobs.empty())
 
     async def run(self) -> None:
         """Send the queued writes until cancelled."""

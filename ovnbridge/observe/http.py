@@ -1,4 +1,4 @@
-"""The HTTP server for /metrics, /livez, /readyz, /healthz and /observed, shared by the roles of a process.
+"""The HTTP server for /metrics, /livez, /readyz, /healthz, /observed and /activity, shared by the roles of a process.
 
 A role may add POST actions. An action can be restricted to local clients and rate-limited. `secure` enables TLS, and
 requires a bearer token for metrics and for remote actions.
@@ -17,6 +17,7 @@ from typing import Any, Final, TypeAlias
 import msgspec
 from aiohttp import web
 
+from ovnbridge import activity
 from ovnbridge.engine.failures import is_contained, log_contained
 from ovnbridge.observe.log import logger
 from ovnbridge.observe.metrics import Metrics
@@ -110,6 +111,7 @@ class HealthServer:
         app.router.add_get("/healthz", functools.partial(self._checks, self._live))
         app.router.add_get("/readyz", functools.partial(self._checks, self._ready))
         app.router.add_get("/observed", self._observed)
+        app.router.add_get("/activity", _activity)
         app.router.add_post("/{action}", self._act)
         runner = web.AppRunner(app, access_log=None)
         await runner.setup()
@@ -190,6 +192,12 @@ class HealthServer:
         failed = {name: problem for name, problem in results.items() if problem is not None}
         lines = [f"[-]{name} {problem}" for name, problem in failed.items()] or ["ok"]
         return web.Response(text="\n".join(lines) + "\n", status=503 if failed else 200)
+
+
+async def _activity(request: web.Request) -> web.Response:
+    if not _local(request.remote):
+        raise web.HTTPForbidden(text="only a client on the same host may read /activity\n")
+    return web.Response(body=msgspec.json.encode(activity.report()), content_type="application/json")
 
 
 async def _metrics_disabled(_: web.Request) -> web.Response:

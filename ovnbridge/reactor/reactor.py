@@ -33,6 +33,7 @@ from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, Final, Protocol
 
+from ovnbridge.activity import Wakeup, Work
 from ovnbridge.engine import fair_queue
 from ovnbridge.engine.desired import ObjectKey, RowKey
 from ovnbridge.engine.engine import Engine
@@ -99,7 +100,7 @@ class Reactor:
         self._suspects: set[RowKey] = set()
         """Rows that changed while this process was not writing them, and that are not compared yet."""
         self._behind_since: float | None = None
-        self._wake = asyncio.Event()
+        self._wake = Wakeup("reactor")
         self._rows: RowSink | None = None
         self._objects: ObjectSink | None = None
         self._owned_rows: Callable[[], Iterable[RowKey]] = tuple
@@ -110,6 +111,7 @@ class Reactor:
         self._waiting: dict[ObjectKey, None] = {}
         """Objects whose status waits for a commit."""
         self._usage_due: float | None = None
+        self._usage = Work("address counts", lambda: self._usage_due is not None)
         self._deciding = False
         self._delayed_since: float | None = None
         """Since when changes are delayed because pods are still being added to a changed policy's groups."""

@@ -18,6 +18,7 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import Any
 
+from ovnbridge.activity import Work
 from ovnbridge.compile.problem import TABLE, problem_key
 from ovnbridge.compile.vpcs import access_options, tunnel_keys
 from ovnbridge.compile.vpcs.access_options import AccessOptions
@@ -130,6 +131,7 @@ class Controller:
             status_writers.publish_writable_sessions(self.southbound, self.state.world, self.state.reactor.wake)
         self._conflicts = ConflictWatch(self.state.reactor)
         self.leading = False
+        self._start = Work("start and election", lambda: not self.leading)
         self._writer: Writer | None = None
         self._committers: dict[str, Committer] = {}
         """The committers by database name. Empty unless this process is the leader."""

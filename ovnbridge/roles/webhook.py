@@ -10,6 +10,7 @@ import asyncio
 from collections.abc import Iterable
 from typing import Final
 
+from ovnbridge.activity import Wakeup
 from ovnbridge.features import FEATURES
 from ovnbridge.kube.cache import Cache
 from ovnbridge.observe.log import logger
@@ -50,7 +51,7 @@ class Webhook:
         self.validator = Validator(compile_options(settings))
         self._kinds = {kind.resource.kind for kind in FEATURES.kinds}
         self._cache: Cache | None = None
-        self._changed = asyncio.Event()
+        self._changed = Wakeup("validator")
         self.server = AdmissionServer(
             lambda body: answer(self.validator, body),
             malformed=MalformedReview,

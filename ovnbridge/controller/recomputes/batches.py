@@ -7,6 +7,7 @@ import dataclasses
 from collections.abc import Awaitable, Callable, Iterator
 from typing import Any, Final
 
+from ovnbridge.activity import Wakeup, Work
 from ovnbridge.compile import delays
 from ovnbridge.compile.indexes import IPS_BY_SUBNET
 from ovnbridge.controller.recomputes import costly
@@ -49,7 +50,8 @@ class Batches:
         """The tenant of each object that waits."""
         self._batch: _Batch | None = None
         self._count = 0
-        self._changed = asyncio.Event()
+        self._work = Work("delayed changes", lambda: bool(self._delayed))
+        self._changed = Wakeup("recompute batches")
 
     def observe(self, kind: str, key: str, value: Any | None) -> None:
         """Delay the change of an object if it is costly. Call this before the World has the new value."""

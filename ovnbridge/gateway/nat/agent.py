@@ -14,6 +14,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from ovnbridge.activity import Wakeup
 from ovnbridge.gateway.common.restarter import Restarter
 from ovnbridge.gateway.nat import iptables_listing
 from ovnbridge.gateway.nat.sandbox import Sandbox
@@ -80,7 +81,7 @@ class NatGateways:
         self._kernel = kernel
         self._reporter = reporter
         self._watcher = Restarter(watch) if watch else None
-        self._wake = asyncio.Event()
+        self._wake = Wakeup("NAT gateways")
         self._gateways: dict[str, _Gateway] = {}
         self._dirty: set[str] = set()
         self._objects = Objects(frozenset(), self._touch)

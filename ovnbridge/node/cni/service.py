@@ -41,6 +41,7 @@ from typing import Final, TypeVar
 
 import msgspec
 
+from ovnbridge.activity import Work
 from ovnbridge.model.kube import Pod
 from ovnbridge.node.cluster import ClusterView
 from ovnbridge.node.cni import connect, vhost_user
@@ -161,6 +162,7 @@ class CniService:
             kubelet_directory=kubelet_directory,
         )
         self._sandboxes: dict[tuple[str, str], _Sandbox] = {}
+        self._work = Work("CNI requests", lambda: bool(self._sandboxes))
 
     def active(self) -> set[str]:
         """Return the host interfaces that have a request in progress."""

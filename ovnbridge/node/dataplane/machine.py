@@ -15,6 +15,7 @@ from typing import Any, Final, TypeVar
 
 import msgspec
 
+from ovnbridge.activity import Wakeup
 from ovnbridge.engine.desired import RowKey
 from ovnbridge.engine.diff import ActualRow, Change
 from ovnbridge.engine.engine import Engine
@@ -88,7 +89,7 @@ class Machine:
         """The names of the links that units have configured. `host` watches them."""
         self._cluster = cluster
         self._running = False
-        self._wake = asyncio.Event()
+        self._wake = Wakeup("dataplane engine")
         self._surveyed = asyncio.Event()
         self.world.put(OPTIONS, "", options)
         cluster.subscribe(lambda plural, key: self._wake.set())

@@ -24,6 +24,7 @@ import asyncio
 from collections.abc import Mapping, Sequence
 from typing import Final, Protocol
 
+from ovnbridge.activity import Wakeup
 from ovnbridge.engine.desired import DesiredStore, RowKey
 from ovnbridge.engine.diff import ActualRow, Change, Differ, Owns
 from ovnbridge.former import former_names
@@ -79,7 +80,7 @@ class Reconciler:
         self._calm_at = 0.0
         self._dirty: dict[RowKey, set[tuple[str, Atom]] | None] = {}
         """The rows to compare, each with the members of its sets that changed. None stands for the whole row."""
-        self._wake = asyncio.Event()
+        self._wake = Wakeup(f"reconciler {min(self.tables)}")
 
     def touch(self, rows: Mapping[RowKey, set[tuple[str, Atom]] | None]) -> None:
         """Mark rows, or only the given members of them, as possibly outdated."""

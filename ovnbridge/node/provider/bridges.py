@@ -35,6 +35,7 @@ from typing import Any, Final
 import msgspec
 from pyroute2.netlink.rtnl import RTM_NEWADDR
 
+from ovnbridge.activity import Wakeup
 from ovnbridge.model.address import derived_mac
 from ovnbridge.model.kube import Node
 from ovnbridge.node.cluster import NODES, ClusterView
@@ -96,7 +97,7 @@ class Underlay:
         self._switch = switch
         self._kernel = kernel
         self._reporter = reporter
-        self._dirty = asyncio.Event()
+        self._dirty = Wakeup("underlay")
         self._links: set[int] = set()
         self._names: set[str] = set()
         self._problems: dict[str, str] = {}

@@ -14,6 +14,7 @@ import socket
 from pathlib import Path
 from typing import Final
 
+from ovnbridge.activity import Wakeup
 from ovnbridge.model.external_gateway import NEXT_HOP, NEXT_HOP_READY, NextHop, from_text
 from ovnbridge.node.cluster import NODES, ClusterView
 from ovnbridge.node.compile.external_gateway import NEXT_HOP_LINK
@@ -51,7 +52,7 @@ class NextHopPort:
         self._switch = switch
         self._kernel = kernel
         self._reporter = reporter
-        self._dirty = asyncio.Event()
+        self._dirty = Wakeup("next hop")
         self._namespace: int | None = None
         self._speaker: bfd.Speaker | None = None
         self._built: NextHop | None = None

@@ -12,6 +12,7 @@ import asyncio
 from contextlib import suppress
 from typing import Final
 
+from ovnbridge.activity import Wakeup
 from ovnbridge.model.kube import Pod
 from ovnbridge.node.cluster import PODS, ClusterView
 from ovnbridge.node.compile import limits
@@ -57,7 +58,7 @@ class PodTraffic:
         self._dirty: set[str] = set()
         self._lost: set[str] = set()
         """The interfaces whose limits must be reapplied."""
-        self._wake = asyncio.Event()
+        self._wake = Wakeup("limits of pods")
         self._lock = asyncio.Lock()
         self._shared = SharedRates(
             cluster=cluster, ports=machine.ports, kernel=kernel, reporter=reporter, changed=self._share_changed

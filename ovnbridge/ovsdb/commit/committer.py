@@ -36,6 +36,7 @@ from typing import TypeAlias
 
 import msgspec
 
+from ovnbridge.activity import Work
 from ovnbridge.engine.diff import Change
 from ovnbridge.engine.failures import log_contained
 from ovnbridge.model.ovn import Key, TableFacts
@@ -136,6 +137,7 @@ class Committer:
         self._pause_ends: asyncio.TimerHandle | None = None
         self._wake = asyncio.Event()
         self._quiet = asyncio.Event()
+        self._work = Work(f"committer of {database.name}", lambda: not self.idle(), lambda: self.stats.transactions)
         self._gathered_sent = asyncio.Event()
         self._gathered_sent.set()
         replica.subscribe(self._replica_changed)
