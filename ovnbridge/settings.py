@@ -71,6 +71,8 @@ class Flag(msgspec.Struct, frozen=True):
     env: str = ""
     choices: tuple[str, ...] = ()
     inert: str = ""
+    env_suffix: str = ""
+    """What follows the variable's value, such as the name of a file in the directory that it names."""
 
 
 _PARSERS: Final[Mapping[Any, Callable[[str], Any]]] = {
@@ -164,7 +166,7 @@ def parse(flags: Iterable[Flag], argv: Sequence[str], *, prog: str) -> tuple[arg
         value: Any = os.environ.get(flag.env) if flag.env else None
         if value is not None and value != "":
             try:
-                value = flag.parse(value)
+                value = flag.parse(value + flag.env_suffix)
             except ValueError as error:
                 parser.error(f"environment variable {flag.env}: {error}")
         else:
@@ -197,7 +199,7 @@ def _help(flag: Flag) -> str:
         value = str(value).lower()
     elif isinstance(value, tuple):
         value = ",".join(value)
-    details = [f"default {value}" if value != "" else "", f"or ${flag.env}" if flag.env else ""]
+    details = [f"default {value}" if value != "" else "", f"or ${flag.env}{flag.env_suffix}" if flag.env else ""]
     suffix = " ".join(filter(None, details)).removeprefix("or ")
     text = f"{flag.help}: {flag.inert}" if flag.inert else flag.help + (f" ({suffix})" if suffix else "")
     return text.replace("%", "%%")

@@ -73,7 +73,7 @@ def flag_table(flags: Iterable[Flag]) -> Iterator[str]:
         elif flag.parse is duration:
             default = f"{default:.10g}s"
         choices = f". One of {code(*flag.choices)}" if flag.choices else ""
-        return code(f"--{flag.name}"), code(str(default)), code(flag.env), prose(flag.help) + choices
+        return code(f"--{flag.name}"), code(str(default)), code(flag.env + flag.env_suffix), prose(flag.help) + choices
 
     flags = sorted(flags, key=lambda flag: flag.name)
     yield from table(("flag", "default", "variable", "meaning"), (row(flag) for flag in flags if not flag.inert))

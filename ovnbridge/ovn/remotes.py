@@ -35,16 +35,15 @@ _POLL_SECONDS: Final = 30.0
 _START_SECONDS: Final = 120.0
 """The seconds to wait for the API server's first reply."""
 
+
+def _tls_flag(name: str, file: str, help: str) -> Flag:
+    return Flag(name, f"{tls.DEFAULT_DIRECTORY}/{file}", help, env=tls.DIRECTORY_VARIABLE, env_suffix=f"/{file}")
+
+
 TLS_FLAGS: Final = (
-    Flag("ovn-db-private-key", os.fspath(tls.directory() / "key"), "private key for ssl: remotes of the OVN databases"),
-    Flag(
-        "ovn-db-certificate", os.fspath(tls.directory() / "cert"), "certificate for ssl: remotes of the OVN databases"
-    ),
-    Flag(
-        "ovn-db-ca-cert",
-        os.fspath(tls.directory() / "cacert"),
-        "CA that has signed the certificates of the OVN databases",
-    ),
+    _tls_flag("ovn-db-private-key", "key", "private key for ssl: remotes of the OVN databases"),
+    _tls_flag("ovn-db-certificate", "cert", "certificate for ssl: remotes of the OVN databases"),
+    _tls_flag("ovn-db-ca-cert", "cacert", "CA that has signed the certificates of the OVN databases"),
 )
 
 

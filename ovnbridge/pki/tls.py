@@ -13,6 +13,8 @@ from typing import Final
 
 from ovnbridge.programs import ToolError
 
+DIRECTORY_VARIABLE: Final = "OVN_TLS_DIR"
+DEFAULT_DIRECTORY: Final = "/var/run/tls"
 _OPTIONS: Final = {"private-key": "key", "certificate": "cert", "ca-cert": "cacert"}
 
 
@@ -28,7 +30,7 @@ def of_node() -> bool:
 
 def directory() -> Path:
     """Return the directory of the key and the certificates."""
-    return Path(os.environ.get("OVN_TLS_DIR", "/var/run/tls"))
+    return Path(os.environ.get(DIRECTORY_VARIABLE, DEFAULT_DIRECTORY))
 
 
 def options(**files: str) -> list[str]:
