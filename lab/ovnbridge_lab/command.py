@@ -362,6 +362,7 @@ async def _outside(values: argparse.Namespace) -> int:
 
 
 async def _kubectl(values: argparse.Namespace) -> int:
+    from ovnbridge_lab.forking.client import python_command
     from ovnbridge_lab.kubectl_words import exec_target, ko_command
     from ovnbridge_lab.lab import kubectl_binary
 
@@ -371,7 +372,8 @@ async def _kubectl(values: argparse.Namespace) -> int:
         values.namespace, values.pod, values.command_line = target
         return await _exec(values)
     if options.ovn != "none" and (command := ko_command(values.command_line)):
-        values.node, values.command_line = "central", [sys.executable, "-m", "ovnbridge", *command]
+        values.node = "central"
+        values.command_line = [*python_command(options.fork_server), "-m", "ovnbridge", *command]
         return await _node(values)
     if not values.command_line:
         print(f"export KUBECONFIG={kubeconfig}")

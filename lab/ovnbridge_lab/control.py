@@ -35,13 +35,22 @@ class Controlled(Protocol):
 
 
 class ControlServer:
-    """The HTTP server on one lab's control socket. It awaits `refresh_pods` before it returns the sandboxes."""
+    """The HTTP server on one lab's control socket.
+
+    It awaits `refresh_pods` before it returns the sandboxes. `GET /idle` returns the result of `idle`.
+    """
 
     def __init__(
-        self, lab: Controlled, path: Path, *, refresh_pods: Callable[[], Awaitable[None]] | None = None
+        self,
+        lab: Controlled,
+        path: Path,
+        *,
+        refresh_pods: Callable[[], Awaitable[None]] | None = None,
+        idle: Callable[[], Awaitable[dict[str, int]]] | None = None,
     ) -> None:
         self._lab = lab
         self._refresh_pods = refresh_pods
+        self._idle = idle
         self._path = path
         self._runner: aiohttp.web.AppRunner | None = None
 
@@ -50,6 +59,7 @@ class ControlServer:
         application.router.add_get("/status", self._status)
         application.router.add_get("/sandboxes", self._sandboxes)
         application.router.add_get("/words", self._words)
+        application.router.add_get("/idle", self._wait_until_idle)
         application.router.add_post("/components/{name}/{action}", self._component)
         application.router.add_post("/api/{action}", self._api)
         application.router.add_post("/reach", self._reach)
@@ -72,6 +82,9 @@ class ControlServer:
 
     async def _words(self, _: aiohttp.web.Request) -> aiohttp.web.Response:
         return _json(self._lab.words())
+
+    async def _wait_until_idle(self, _: aiohttp.web.Request) -> aiohttp.web.Response:
+        return _json(await self._idle() if self._idle is not None else {})
 
     async def _component(self, request: aiohttp.web.Request) -> aiohttp.web.Response:
         arguments = await _arguments(request)

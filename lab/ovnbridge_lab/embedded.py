@@ -2,26 +2,21 @@
 
 from __future__ import annotations
 
+import functools
 import os
 import socket
 from typing import Any
-
-from aiohttp import AddrInfoType
 
 from ovnbridge_lab.api import ApiServer
 from ovnbridge_lab.cluster import API_PORT, write_kubeconfig
 from ovnbridge_lab.errors import LabError
 from ovnbridge_lab.machine import CENTRAL
-from ovnbridge_lab.namespaces import Namespaces, enter_and
+from ovnbridge_lab.namespaces import Namespaces, socket_in
 from ovnbridge_lab.options import LabOptions
 from ovnbridge_lab.paths import LabPaths
 
 API = "api"
-
-
-def _central_socket(address: AddrInfoType) -> socket.socket:
-    family, kind, protocol, _, _ = address
-    return enter_and(CENTRAL, lambda: socket.socket(family, kind, protocol))
+_WRITES = ("POST", "PUT", "PATCH", "DELETE")
 
 
 class EmbeddedCluster:
@@ -40,7 +35,7 @@ class EmbeddedCluster:
             dial=self._dial,
             calls_webhooks=options.chart_defaults and options.webhook,
             authorizes=options.supervised,
-            webhook_sockets=_central_socket,
+            webhook_sockets=functools.partial(socket_in, CENTRAL),
         )
 
     async def _dial(self, node: str, port: int) -> socket.socket:
@@ -68,6 +63,11 @@ class EmbeddedCluster:
     async def stop(self) -> None:
         self._running = False
         await self._server.stop()
+
+    def writes(self) -> int:
+        """Return the number of write requests, without the periodic ones for Leases."""
+        counts = self._server.requests.items()
+        return sum(count for (method, resource), count in counts if method in _WRITES and "leases" not in resource)
 
     def components(self) -> dict[str, int | None]:
         return {API: os.getpid() if self._running else None}

@@ -111,6 +111,7 @@ class Lab:
         supervisors: bool = True,
         progress: Callable[[dict[str, Any]], None] | None = None,
         evpn: str = "",
+        fork_server: str = "",
     ) -> None:
         self.options = LabOptions(
             name=name or f"t{uuid.uuid4().hex[:8]}",
@@ -133,6 +134,7 @@ class Lab:
             chart_defaults=chart_defaults,
             webhook=webhook,
             supervisors=supervisors and (not chart_defaults or runs_under_supervisors()),
+            fork_server=fork_server,
         )
         self._progress = progress
         self._logs = Complaints()
@@ -175,12 +177,16 @@ class Lab:
 
     async def close(self) -> None:
         """Close the connections to the lab without stopping it."""
+        await self.disconnect()
+        self._attached = None
+
+    async def disconnect(self) -> None:
+        """Close the connections of this event loop. The next call opens new ones."""
         if self._client is not None:
             await self._client.close()
             self._client = None
         if self._attached is not None:
             await self._attached.close()
-            self._attached = None
 
     def detach(self) -> None:
         """Let the lab outlive this process."""
@@ -282,6 +288,28 @@ class Lab:
             if time.monotonic() > deadline:
                 raise LabError(await self.why(waiting, timeout) if pods else f"there are no pods after {timeout:g} s")
             await asyncio.sleep(max(_POLL, 5 * (time.monotonic() - polled)))
+
+    async def wait_until_idle(self) -> dict[str, int]:
+        """Wait until the controller and the agents have no work. Return the number of writes so far, by component."""
+        writes: dict[str, int] = await self.remote.ask("/idle")
+        return writes
+
+    async def settle(self, timeout: float = 60) -> None:
+        """Wait until the controller and the agents are idle, and every node forwards by the result.
+
+        A round passes `nb_cfg` to all nodes, and waits until Open vSwitch has revalidated its cached flows. It is the
+        last one if nothing was written meanwhile, because a write can cause further work in another process.
+        """
+        deadline = time.monotonic() + timeout * SLOWDOWN
+        before = await self.wait_until_idle()
+        while time.monotonic() < deadline:
+            await self.nbctl("--wait=hv", "sync")
+            await asyncio.gather(*(self.appctl(node, "ovs-vswitchd", "revalidator/wait") for node in self.node_names))
+            after = await self.wait_until_idle()
+            if after == before:
+                return
+            before = after
+        raise LabError(f"the lab still writes after {timeout:g} s: {before}")
 
     async def why(self, waiting: Iterable[Object], timeout: float) -> str:
         """Describe pods that are not ready, with their phase and events."""

@@ -17,7 +17,7 @@ import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
-from typing import TypeVar
+from typing import Any, TypeVar
 
 NETNS_DIRECTORY = Path("/run/netns")
 
@@ -36,6 +36,11 @@ def _check(result: int, what: str) -> None:
     if result != 0:
         number = ctypes.get_errno()
         raise OSError(number, f"{what}: {os.strerror(number)}")
+
+
+def join(namespace: int) -> None:
+    """Enter the namespace of a file descriptor. A pid namespace applies only to later children."""
+    _check(_libc.setns(namespace, 0), "setns")
 
 
 @contextlib.contextmanager
@@ -57,6 +62,12 @@ def enter_and(name: str, function: Callable[[], Result]) -> Result:
         finally:
             os.close(descriptor)
         return function()
+
+
+def socket_in(name: str, address: tuple[int, int, int, str, Any]) -> socket.socket:
+    """Return a socket of a namespace for an entry of `getaddrinfo`, as aiohttp's `socket_factory` does."""
+    family, kind, protocol, _, _ = address
+    return enter_and(name, lambda: socket.socket(family, kind, protocol))
 
 
 def _create(name: str) -> None:

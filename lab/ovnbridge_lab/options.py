@@ -62,6 +62,8 @@ class LabOptions(msgspec.Struct, frozen=True, kw_only=True):
     """With `chart_defaults`, False leaves out the webhook."""
     supervisors: bool = True
     """With `chart_defaults`, False keeps only the chart's flags: OVN has no TLS, and the roles may do everything."""
+    fork_server: str = ""
+    """The socket of a process that forks the roles (`forking/__init__.py`). Without it, each role imports its code."""
 
     @property
     def supervised(self) -> bool:

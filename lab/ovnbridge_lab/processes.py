@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from ovnbridge_lab.errors import LabError
+from ovnbridge_lab.forking.client import ForkedProcess, can_fork, fork
 
 SLOWDOWN = float(os.environ.get("OVNBRIDGE_LAB_SLOWDOWN", "1"))
 """A factor for the lab's timeouts. `tools/user-mode-linux` and `tools/emulated` set it, because a guest is slower."""
@@ -24,6 +25,7 @@ _TAIL_BYTES = 4096
 _CRASHES = (-signal.SIGABRT, -signal.SIGSEGV, 256 - signal.SIGABRT, 256 - signal.SIGSEGV)
 """The exit status after a crash: of a daemon, and of its supervisor."""
 _UNCATCHABLE = (signal.SIGKILL, signal.SIGSTOP, signal.SIGCONT)
+_Process = asyncio.subprocess.Process | ForkedProcess
 
 
 class Component:
@@ -47,12 +49,14 @@ class Component:
         self.name = name
         self.command = tuple(command)
         self.log = log
+        self.fork_server = ""
+        """The socket of a fork server for the first start, if the daemon is written in Python."""
         self._environment = dict(environment or {})
         self._before = before
         self._revived = revived
         self._supervises = supervises
         self._reviver: asyncio.Task[None] | None = None
-        self._process: asyncio.subprocess.Process | None = None
+        self._process: _Process | None = None
         self._ended = "never started"
 
     @property
@@ -79,18 +83,19 @@ class Component:
         if self._before is not None:
             self._before()
         with self.log.open("ab") as log:
-            self._process = await asyncio.create_subprocess_exec(
-                *self.command,
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=log,
-                env={**os.environ, **self._environment},
-                start_new_session=True,
-            )
+            self._process = await self._spawn(log.fileno())
         if self._revived:
             self._reviver = asyncio.create_task(self._revive(self._process))
 
-    async def _revive(self, process: asyncio.subprocess.Process) -> None:
+    async def _spawn(self, log: int) -> _Process:
+        environment = {**os.environ, **self._environment}
+        if self.fork_server and self._process is None and can_fork(self.command):
+            return await fork(self.fork_server, self.command, log, environment)
+        return await asyncio.create_subprocess_exec(
+            *self.command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment, start_new_session=True
+        )
+
+    async def _revive(self, process: _Process) -> None:
         if await process.wait() in _CRASHES and process is self._process:
             await self.start()
 

@@ -22,11 +22,11 @@ import msgspec
 import structlog
 
 from ovnbridge.model.resource import POD
-from ovnbridge_lab import accounts, bgp, leaf, machine, outside, power, role_processes, webhook
+from ovnbridge_lab import accounts, bgp, idle, leaf, machine, outside, power, role_processes, webhook
 from ovnbridge_lab.client import Client
 from ovnbridge_lab.cluster import Cluster, RealCluster
 from ovnbridge_lab.control import ControlServer
-from ovnbridge_lab.embedded import EmbeddedCluster
+from ovnbridge_lab.embedded import API, EmbeddedCluster
 from ovnbridge_lab.errors import LabError
 from ovnbridge_lab.informer import Informer, Informers
 from ovnbridge_lab.kubelet.environment import NodeEnvironment
@@ -67,7 +67,7 @@ class Supervisor:
         self._leaf = leaf.Leaf(options, paths, self._namespaces)
         self._tasks = Tasks()
         self._phases: dict[str, float] = {}
-        self._control = ControlServer(self, paths.control, refresh_pods=self._refresh_pods)
+        self._control = ControlServer(self, paths.control, refresh_pods=self._refresh_pods, idle=self.wait_until_idle)
         self._ready = False
 
     async def up(self) -> None:
@@ -257,6 +257,7 @@ class Supervisor:
         return [f"cni-{n}" for n in nodes if not await role_processes.serves_pods(self._options, self._paths, n)]
 
     def _register(self, component: Component) -> Component:
+        component.fork_server = self._options.fork_server
         self._components[component.name] = component
         return component
 
@@ -325,6 +326,13 @@ class Supervisor:
 
     async def reach(self, sources: list[str], targets: list[str], port: int | None) -> dict[str, list[str]]:
         return await reach(self._namespaces, sources, targets, port)
+
+    async def wait_until_idle(self) -> dict[str, int]:
+        """Return how often each role has written to OVSDB, and all clients to the API server, once they are idle."""
+        writes = await idle.wait_until_idle(self._options, self._components)
+        if isinstance(self._cluster, EmbeddedCluster):
+            writes[API] = self._cluster.writes()
+        return writes
 
     async def api(self, action: str, arguments: dict[str, Any]) -> Any:
         if self._cluster is None:
