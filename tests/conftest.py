@@ -15,7 +15,7 @@ import pytest
 from hypothesis import HealthCheck, Phase, settings
 from ovnbridge_lab.processes import SLOWDOWN
 
-from tests.support import containment, needs, skips
+from tests.support import containment, needs, parts, scheduling, shared_labs, skips
 
 _FOLDERS_WITH_DAEMONS = {
     *("cluster", "combinations", "console", "faults", "gateways", "install"),
@@ -51,10 +51,13 @@ def pytest_itemcollected(item: pytest.Item) -> None:
         item.add_marker(pytest.mark.timeout(float(item.config.getini("timeout")) * SLOWDOWN))
 
 
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parts.add_option(parser)
+
+
 def pytest_configure(config: pytest.Config) -> None:
-    config.pluginmanager.register(containment)
-    config.pluginmanager.register(needs)
-    config.pluginmanager.register(skips)
+    for plugin in (containment, needs, parts, scheduling, shared_labs, skips):
+        config.pluginmanager.register(plugin)
 
 
 @pytest.hookimpl(wrapper=True)

@@ -22,9 +22,23 @@ jobs:
           python-version: ${{ matrix.python }}
       - run: pip install -e '.[dev]'
       - run: pytest ${{ matrix.python == '3.14' && '--cov' || '' }}
-  ci:
+  list:
     runs-on: ubuntu-latest
-    timeout-minutes: 90
+    outputs:
+      jobs: ${{ steps.list.outputs.jobs }}
+    steps:
+      - uses: actions/checkout@v4
+      - id: list
+        run: echo "jobs=$(tools/generate_test_parts.py --jobs ci | jq --compact-output '[{part:"lint"}] + .')" >> "$GITHUB_OUTPUT"
+  ci:  # .ci/run, with a job for each of its parts
+    needs: list
+    name: ${{ matrix.part }}
+    runs-on: ubuntu-latest
+    timeout-minutes: 60
+    strategy:
+      fail-fast: false
+      matrix:
+        include: ${{ fromJSON(needs.list.outputs.jobs) }}
     container:
       image: debian:12
       options: --privileged --init --pid=host  # the labs create network and mount namespaces
@@ -37,4 +51,6 @@ jobs:
           fetch-depth: 0  # the compatibility tests read earlier releases
       - name: Load the runner's modules, so that the labs use its kernel datapath
         run: tools/runner-modules
-      - run: git config --global --add safe.directory "$PWD" && .ci/run
+      - run: git config --global --add safe.directory "$PWD" && .ci/run "$PART"
+        env:
+          PART: ${{ matrix.part }}

@@ -10,11 +10,11 @@ jobs:
   list:
     runs-on: ubuntu-latest
     outputs:
-      parts: ${{ steps.list.outputs.parts }}
+      jobs: ${{ steps.list.outputs.jobs }}
     steps:
       - uses: actions/checkout@v4
       - id: list
-        run: echo "parts=$(make scheduled-parts | jq --raw-input --compact-output 'split(" ")')" >> "$GITHUB_OUTPUT"
+        run: echo "jobs=$(tools/generate_test_parts.py --jobs scheduled)" >> "$GITHUB_OUTPUT"
   part:
     needs: list
     name: ${{ matrix.part }}
@@ -23,7 +23,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: ${{ fromJSON(needs.list.outputs.parts) }}
+        include: ${{ fromJSON(needs.list.outputs.jobs) }}
     env:
       OVNBRIDGE_SHARED: /var/tmp/other-projects
     container:
@@ -46,10 +46,10 @@ jobs:
         with:
           path: ~/.cache/ovnbridge
           key: ${{ hashFiles('kubernetes/**', 'tools/helm', 'image/debian.lock', 'image/*northd*') }}-${{ matrix.part }}
-      - if: startsWith(matrix.part, 'test-kubernetes-') || matrix.part == 'test-install'
+      - if: contains(matrix.downloads, 'micromamba')
         uses: mamba-org/setup-micromamba@v2
       - name: Fetch the files of other projects that this part reads
-        if: contains(fromJSON('["test-cluster", "test-cluster-real", "test-components", "test-console", "test-install", "test-migration", "test-migration-charts"]'), matrix.part)
+        if: contains(matrix.downloads, 'files')
         run: make bytecode && .venv/bin/python tools/fetch_reference.py "$OVNBRIDGE_SHARED"
       - name: Load the runner's modules, so that the labs use its kernel datapath
         run: tools/runner-modules

@@ -7,7 +7,6 @@ import contextlib
 import json
 import os
 import signal
-import sys
 import tempfile
 from collections.abc import AsyncIterator
 from pathlib import Path
@@ -18,6 +17,7 @@ from ovnbridge_lab import Lab, webhook
 from ovnbridge_lab.processes import SLOWDOWN, complete
 
 from ovnbridge.model.resource import EVENT, IP, NAMESPACE, NODE, POD, SUBNET, VPC
+from tests.support.labs import forked_python
 from tests.support.ovsdb import NB_SCHEMA
 from tests.support.waiting import until
 
@@ -83,7 +83,7 @@ class Cluster:
         return text.count(b"OVSDB JSON ") + text.count(b"OVSDB CLUSTER ")
 
     async def quiet(self) -> None:
-        """Wait until the controller has nothing left to write."""
+        """Wait until nothing has been written for a while. Unlike `settle`, this writes nothing itself."""
 
         async def still() -> bool:
             before = (self.transactions(), await self.versions())
@@ -114,12 +114,13 @@ class Cluster:
 
 
 async def settle(lab: Lab) -> None:
-    """Wait until the controller writes no more, and every node has applied its rows.
+    """Wait until the controller and the agents are idle, and every node forwards by the result.
 
     A check that something is blocked follows this, and runs once: a retry would pass on a single lost packet.
     """
-    await Cluster(lab, counts_requests=False).quiet()
-    await lab.nbctl("--wait=hv", "sync")
+    if lab.options.kubernetes == "real":  # Its controllers and watches do not report when they are idle.
+        await Cluster(lab, counts_requests=False).quiet()
+    await lab.settle()
 
 
 async def grant(lab: Lab, namespace: str = "default", **grants: str) -> None:
@@ -155,6 +156,6 @@ async def leading(cluster: Cluster) -> None:
 
 async def on_node(lab: Lab, node: str, *arguments: str) -> str:
     """Return what a command of ovnbridge prints on a node."""
-    there = (sys.executable, "-m", "ovnbridge_lab", "node", "--name", lab.name, node, "--")
-    done = await complete((*there, sys.executable, "-m", "ovnbridge", *arguments), timeout=60)
+    there = (*forked_python(), "-m", "ovnbridge_lab", "node", "--name", lab.name, node, "--")
+    done = await complete((*there, *forked_python(), "-m", "ovnbridge", *arguments), timeout=60)
     return done.stdout + done.stderr

@@ -1,4 +1,4 @@
-"""One lab per module of cluster tests, on the embedded Kubernetes API or (test-full) on the real one."""
+"""The lab of a module of cluster tests, on the embedded Kubernetes API or (test-full) on the real one."""
 
 from __future__ import annotations
 
@@ -17,6 +17,8 @@ from tests.support.labs import chart_lab
     params=["embedded", pytest.param("real", marks=pytest.mark.real_kubernetes)],
 )
 async def cluster(request: pytest.FixtureRequest) -> AsyncIterator[Cluster]:
-    """A fresh three-node lab."""
-    async with chart_lab(nodes=3, kubernetes=request.param) as lab:
+    """A three-node lab. It is the module's own, unless the module sets `LAB = THREE_NODES`."""
+    shared = getattr(request.module, "LAB", None)
+    options = {"kubernetes": request.param}
+    async with shared.borrow(**options) if shared else chart_lab(nodes=3, **options) as lab:
         yield Cluster(lab, counts_requests=request.param == "embedded")

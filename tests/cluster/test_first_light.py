@@ -5,7 +5,6 @@ from __future__ import annotations
 import argparse
 import asyncio
 import json
-import sys
 from collections.abc import Iterator
 from importlib.metadata import entry_points
 
@@ -17,9 +16,12 @@ from ovnbridge_lab.role_processes import network_flags
 
 from ovnbridge.cli import main
 from tests.support.commands import python
+from tests.support.labs import forked_python
+from tests.support.shared_labs import THREE_NODES
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
+LAB = THREE_NODES
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module", autouse=True)
@@ -173,7 +175,7 @@ async def ovnbridge(cluster: Cluster, *arguments: str) -> Completed:
         *("--nb=tcp:172.30.0.10:6641", "--sb=tcp:172.30.0.10:6642"),
         *network_flags(cluster.lab.options),
     )
-    return await cluster.lab.central_exec(sys.executable, "-m", "ovnbridge", *arguments, *where, timeout=90)
+    return await cluster.lab.central_exec(*forked_python(), "-m", "ovnbridge", *arguments, *where, timeout=90)
 
 
 @pytest.mark.oldest_ovn

@@ -1,4 +1,4 @@
-"""Runs the commands of each page of the manual, each page in a new lab with the chart's defaults."""
+"""Runs the commands of each page of the manual, in a lab with the chart's defaults."""
 
 from __future__ import annotations
 
@@ -10,9 +10,10 @@ import yaml
 from cluster_harness import has_sampling, settle
 from ovnbridge_lab import Lab
 
-from tests.support.labs import chart_lab
+from tests.support.labs import forked_python
 from tests.support.manual_pages import PAGES, ROOT, applied, blocks, commands, missing_lines
 from tests.support.manual_shell import Shell, check
+from tests.support.shared_labs import SUPERVISED
 
 TUTORIAL = ROOT / "docs/tutorial.md"
 GUIDES = [page for page in PAGES if page != TUTORIAL]
@@ -36,9 +37,10 @@ async def test_the_commands_print_what_the_guide_shows(page):
     needs_bgp = any("ovn.kubernetes.io/bgp" in example.read_text() for example in applied(page))
     flags = CONTROLLER_FLAGS.get(page.stem, [])
     evpn = "leaf" if page.stem == "evpn" else ""
-    async with chart_lab(nodes=2, bgp=needs_bgp, evpn=evpn, controller_args=flags, supervisors=True) as lab:
+    installs_crds = page.stem == "kubevirt" or any(example.stem.endswith("-crd") for example in applied(page))
+    async with SUPERVISED.borrow(alone=installs_crds, bgp=needs_bgp, evpn=evpn, controller_args=flags) as lab:
         for command in commands(page):
-            await check(Shell(lab.name, ROOT), command, lambda: settle(lab))
+            await check(Shell(lab.name, ROOT, python=forked_python()), command, lambda: settle(lab))
 
 
 @pytest.mark.slow

@@ -13,8 +13,8 @@ import pytest_asyncio
 from cluster_harness import grant, settle
 
 from tests.support import kube_proxy, manifests
-from tests.support.labs import chart_lab
 from tests.support.manifests import custom_resource
+from tests.support.shared_labs import TWO_NODES
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.features]
@@ -62,7 +62,7 @@ async def lab(request):
     if proxied:
         kube_proxy.program()
     async with AsyncExitStack() as stack:
-        lab = await stack.enter_async_context(chart_lab(nodes=2, cni_args=[kube_proxy.AGENT_FLAG] if proxied else []))
+        lab = await stack.enter_async_context(TWO_NODES.borrow(cni_args=[kube_proxy.AGENT_FLAG] if proxied else []))
         if proxied:
             await stack.enter_async_context(kube_proxy.running(lab, "nftables", lab.options.network.pods))
         await grant(lab, subnets="external")

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import json
-import sys
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack
 
@@ -15,7 +14,7 @@ from ovnbridge_lab.processes import complete
 
 from tests.support import manifests
 from tests.support.gateway_lab import OUTSIDE, open_connections
-from tests.support.labs import chart_lab
+from tests.support.labs import chart_lab, forked_python
 from tests.support.manifests import apply
 from tests.support.nat_gateway_lab import (
     INNER,
@@ -98,7 +97,7 @@ async def settled(lab: Lab) -> None:
 
 
 async def ovnbridge(lab: Lab, *arguments: str) -> str:
-    program = (sys.executable, "-m", "ovnbridge")
+    program = (*forked_python(), "-m", "ovnbridge")
     done = await complete(
         (*program, "lab", "node", "--name", lab.name, "central", "--", *program, *arguments), timeout=90
     )

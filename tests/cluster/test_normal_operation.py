@@ -9,6 +9,7 @@ import sys
 import pytest
 from cluster_harness import ROOT, Cluster
 
+from tests.support.labs import forked_python
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
@@ -21,7 +22,7 @@ async def doctor(cluster: Cluster, machine: str, *arguments: str) -> str:
     """As a person runs it in a lab (docs/develop/lab.md)."""
     command = ("ovnbridge_lab", "node", "--name", cluster.lab.name, machine, "--")
     process = await asyncio.create_subprocess_exec(
-        *(sys.executable, "-m", *command, sys.executable, "-m", "ovnbridge", "doctor", *arguments),
+        *(sys.executable, "-m", *command, *forked_python(), "-m", "ovnbridge", "doctor", *arguments),
         stdout=asyncio.subprocess.PIPE,
         stderr=asyncio.subprocess.STDOUT,
     )

@@ -3,14 +3,13 @@
 from __future__ import annotations
 
 import json
-import sys
 
 import pytest
 import pytest_asyncio
 from ovnbridge_lab import complaints
 from ovnbridge_lab.role_processes import network_flags
 
-from tests.support.labs import chart_lab
+from tests.support.labs import chart_lab, forked_python
 from tests.support.manifests import apply, pod
 from tests.support.waiting import until
 
@@ -30,7 +29,7 @@ async def lab():
 async def run(lab, command):
     places = (f"--nb={lab.options.remotes(6641)}", f"--sb={lab.options.remotes(6642)}")
     flags = (f"--kubeconfig={lab.remote.paths.nodes_kubeconfig}", *places, *network_flags(lab.options))
-    return await lab.central_exec(sys.executable, "-m", "ovnbridge", command, *flags, check=False, timeout=60)
+    return await lab.central_exec(*forked_python(), "-m", "ovnbridge", command, *flags, check=False, timeout=60)
 
 
 @pytest.mark.packets("vxlan")

@@ -12,8 +12,9 @@ import pytest
 import pytest_asyncio
 from cluster_harness import Cluster, grant, settle
 
-from tests.support.labs import chart_lab
 from tests.support.manifests import apply, ovn, pod
+from tests.support.shared_labs import TWO_NODES
+from tests.support.traffic import SCALED_PATIENCE, background
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
@@ -21,11 +22,12 @@ pytestmark = pytest.mark.asyncio(loop_scope="module")
 FLOW = Path(__file__).with_name("flow.py")
 UNLIMITED = 20
 """Mbit/s that an idle link passes by far, and no limit of this test."""
+IS_OPEN_VSWITCH_3_1 = "(Open vSwitch) 3.1." in subprocess.getoutput("ovs-vsctl --version")
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def cluster() -> AsyncIterator[Cluster]:
-    async with chart_lab(nodes=2) as lab:
+    async with TWO_NODES.borrow() as lab:
         await grant(lab, mirror_targets=lab.options.outside_addresses[0])
         await apply(lab, pod("far", "node2"))
         yield Cluster(lab, counts_requests=False)
@@ -121,17 +123,23 @@ async def _more_events(cluster: Cluster, before: int) -> bool:
     return await events(cluster) > before
 
 
+async def mirror_ends(cluster: Cluster) -> None:
+    await settle(cluster.lab)
+    if IS_OPEN_VSWITCH_3_1:  # It forgets the mirror of a connection only when that is silent for 10 s.
+        await asyncio.sleep(11)
+
+
 @pytest.mark.packets("mirroring")
 async def test_mirror_of_a_running_connection(pair: Cluster) -> None:
     """Copies of a connection from before the annotation, and none without the annotation."""
     target = await address(pair, "far")
     capture = ("timeout", "20", "tcpdump", "-lnni", "mirror0", "icmp", "and", "host", target)
-    running = asyncio.create_task(pair.lab.exec("near", "ping", "-i0.1", "-w8", target, timeout=20))
-    await annotate(pair, mirror="true")
-    await until(lambda: _mirror_is_up(pair), what="mirror0 is up")
-    seen = await pair.lab.node_exec("node1", *capture, "-c", "10", timeout=25)
+    async with background(pair.lab, "near", "ping", "-i0.1", target) as pings:
+        await asyncio.wait_for(pings.stdout.readuntil(b"bytes from"), SCALED_PATIENCE)
+        await annotate(pair, mirror="true")
+        await until(lambda: _mirror_is_up(pair), what="mirror0 is up")
+        seen = await pair.lab.node_exec("node1", *capture, "-c", "10", timeout=25)
     assert {"request", "reply"} <= set(re.findall(r"request|reply", seen.stdout)), seen.stdout
-    await running
 
     await annotate(pair, mirror=None)
 
@@ -140,13 +148,13 @@ async def test_mirror_of_a_running_connection(pair: Cluster) -> None:
         await pair.lab.exec("near", "ping", "-i0.05", "-c10", target, timeout=20)
         return await copies(pair) == before
 
-    await asyncio.sleep(11)  # Open vSwitch 3.1 forgets the mirror of a connection when that is silent for 10 s
+    await mirror_ends(pair)
     assert await nothing_copied()
 
 
 @pytest.mark.oldest_ovn
 @pytest.mark.xfail(
-    "(Open vSwitch) 3.1." not in subprocess.getoutput("ovs-vsctl --version"),
+    not IS_OPEN_VSWITCH_3_1,
     reason="a later Open vSwitch copies a packet from the pod before connection tracking, and again after it",
     raises=AssertionError,
     strict=True,
@@ -179,7 +187,7 @@ async def test_copies_for_a_machine_elsewhere(pair: Cluster) -> None:
 
     await until(both, what="copies of both directions")
     await annotate(pair, mirror=None)
-    await asyncio.sleep(11)  # as above
+    await mirror_ends(pair)
     assert not await seen()
     ports = await pair.lab.node_exec("node1", "ovs-vsctl", "list-ports", "br-int")
     assert "copy-" not in ports.stdout

@@ -13,7 +13,7 @@ import pytest_asyncio
 from cluster_harness import STANDARD_LAYOUT, Cluster, lab_options, settle
 
 from tests.support import manifests
-from tests.support.labs import chart_lab
+from tests.support.shared_labs import THREE_NODES
 from tests.support.waiting import until
 from tests.support.web_server import WEB_SERVER
 
@@ -82,7 +82,7 @@ WEB = "10.16.7.7"
     params=["embedded", pytest.param("real", marks=pytest.mark.real_kubernetes), STANDARD_LAYOUT],
 )
 async def cluster(request: pytest.FixtureRequest) -> AsyncIterator[Cluster]:
-    async with chart_lab(nodes=3, **lab_options(request.param)) as lab:
+    async with THREE_NODES.borrow(**lab_options(request.param)) as lab:
         yield Cluster(lab, counts_requests=False)
 
 

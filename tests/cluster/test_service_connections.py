@@ -15,7 +15,7 @@ import pytest_asyncio
 from cluster_harness import grant, settle
 
 from tests.support import kube_proxy, manifests
-from tests.support.labs import chart_lab
+from tests.support.shared_labs import TWO_NODES
 from tests.support.traffic import outdated_datapath_flows
 from tests.support.waiting import until
 
@@ -70,7 +70,7 @@ async def lab(request):
     if proxied:
         kube_proxy.program()
     async with AsyncExitStack() as stack:
-        lab = await stack.enter_async_context(chart_lab(nodes=2, cni_args=[kube_proxy.AGENT_FLAG] if proxied else []))
+        lab = await stack.enter_async_context(TWO_NODES.borrow(cni_args=[kube_proxy.AGENT_FLAG] if proxied else []))
         if proxied:
             await stack.enter_async_context(kube_proxy.running(lab, "nftables", lab.options.network.pods))
         await grant(lab, subnets="inside", external_ips=f"{NODE1},198.51.100.0/28")

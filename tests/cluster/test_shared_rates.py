@@ -12,8 +12,8 @@ import pytest
 import pytest_asyncio
 from cluster_harness import Cluster
 
-from tests.support.labs import chart_lab
 from tests.support.manifests import pod
+from tests.support.shared_labs import THREE_NODES
 from tests.support.waiting import until
 
 pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.slow]
@@ -39,7 +39,7 @@ async def cluster() -> AsyncIterator[Cluster]:
     net = {"cidrBlock": "10.60.0.0/24", "namespaces": ["team"]}
     subnet = {"apiVersion": "kubeovn.io/v1", "kind": "Subnet", "metadata": {"name": "team-net"}, "spec": net}
     pods = [pod(name, node, namespace="team") for name, node in TEAM.items()] + [pod(name, "node3") for name in PEERS]
-    async with chart_lab(nodes=3) as lab:
+    async with THREE_NODES.borrow() as lab:
         await lab.apply(json.dumps({"apiVersion": "v1", "kind": "List", "items": [team, subnet]}))
         found = Cluster(lab, counts_requests=False)
 

@@ -6,8 +6,8 @@ import pytest
 import pytest_asyncio
 from cluster_harness import grant, settle
 
-from tests.support.labs import chart_lab
 from tests.support.manifests import apply, custom_resource
+from tests.support.shared_labs import TWO_NODES
 from tests.support.traffic import PATIENCE, ask, background, expect, namespace, output, server
 from tests.support.waiting import until
 
@@ -40,7 +40,7 @@ def node_port_service(space, pod, number):
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def lab():
-    async with chart_lab(nodes=2) as lab:
+    async with TWO_NODES.borrow() as lab:
         await apply(
             lab,
             namespace("green"),

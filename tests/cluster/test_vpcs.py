@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import signal
 from typing import Any
 
@@ -10,9 +11,11 @@ from cluster_harness import Cluster, leading, settle
 
 from tests.support import manifests
 from tests.support.manifests import apply
+from tests.support.shared_labs import THREE_NODES
 from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
+LAB = THREE_NODES
 
 Json = dict[str, Any]
 NOTE = "ovn.kubernetes.io"
@@ -63,8 +66,9 @@ async def reaches(cluster: Cluster, source: str, address: str) -> None:
     await until(lambda: pings(cluster, source, address), timeout=10, what=f"{source} → {address}")
 
 
-async def never_reaches(cluster: Cluster, source: str, address: str) -> None:
-    assert not await pings(cluster, source, address, count=4), f"{source} → {address}"
+async def never_reaches(cluster: Cluster, source: str, *addresses: str) -> None:
+    answered = await asyncio.gather(*(pings(cluster, source, address, count=4) for address in addresses))
+    assert not any(answered), f"{source} → {dict(zip(addresses, answered))}"
 
 
 async def stops_reaching(cluster: Cluster, source: str, address: str) -> None:
@@ -223,10 +227,10 @@ async def test_routes_redirect(cluster: Cluster) -> None:
     await cluster.lab.wait_pods("routed")
     # By route, by policy, and the pods' addresses up to their last digit.
     families = {4: ("198.51.100.1", "203.0.113.1", "10.53.0.1"), 6: ("2001:db8:1::1", "2001:db8:2::1", "fd53::1")}
-    for by_route, by_policy, _ in families.values():
-        for address in (by_route, by_policy):
-            await cluster.lab.exec("appliance", "ip", "address", "add", address, "dev", "lo", namespace="routed")
-            await never_reaches(cluster, "routed/one", address)
+    behind = [address for by_route, by_policy, _ in families.values() for address in (by_route, by_policy)]
+    for address in behind:
+        await cluster.lab.exec("appliance", "ip", "address", "add", address, "dev", "lo", namespace="routed")
+    await never_reaches(cluster, "routed/one", *behind)
     routes: list[Json] = []
     policies: list[Json] = []
     for version, (by_route, by_policy, pods) in families.items():
@@ -236,16 +240,12 @@ async def test_routes_redirect(cluster: Cluster) -> None:
         policies.append({"priority": 20000, "match": f"{source}1 && {target} {by_policy}", **reroute})
         policies.append({"priority": 32000, "match": f"{source}2 && {target} {by_route}", "action": "drop"})
     await apply(cluster.lab, vpc("vpc-routed", **spec, staticRoutes=routes, policyRoutes=policies))
-    for by_route, by_policy, _ in families.values():
-        await reaches(cluster, "routed/one", by_route)
-        await reaches(cluster, "routed/one", by_policy)
-        await never_reaches(cluster, "routed/two", by_policy)
-        await never_reaches(cluster, "routed/two", by_route)
+    for address in behind:
+        await reaches(cluster, "routed/one", address)
+    await never_reaches(cluster, "routed/two", *behind)
     await apply(cluster.lab, vpc("vpc-routed", **spec))
     await settle(cluster.lab)
-    for by_route, by_policy, _ in families.values():
-        for address in (by_route, by_policy):
-            await never_reaches(cluster, "routed/one", address)
+    await never_reaches(cluster, "routed/one", *behind)
 
 
 @pytest.mark.packets("private-subnets")

@@ -6,9 +6,7 @@ A packet that must be blocked is sent only once, so everything that carries it m
 from __future__ import annotations
 
 import asyncio
-import contextlib
 import logging
-from pathlib import Path
 
 from ovnbridge_lab.cluster import API_PORT
 from ovnbridge_lab.errors import LabError
@@ -43,7 +41,7 @@ async def converge(lab, commands, cluster, deleted):
 async def reach_nodes(lab):
     """Wait until the agents and OVN have handled what the controller has written."""
     await _until_none(lab, Symptom.NOT_CONVERGED, lambda: _undelivered_events(lab))
-    await _until_none(lab, Symptom.NOT_CONVERGED, lambda: _busy_agents(lab))
+    await _until_none(lab, Symptom.NOT_CONVERGED, lambda: _busy_roles(lab))
     await synchronize(lab)
 
 
@@ -180,21 +178,9 @@ async def _undelivered_events(lab):
     return problems
 
 
-async def _busy_agents(lab):
-    """Return the agents that have work. An agent reports no progress, but an unread event makes it runnable."""
-    problems = []
-    for component in (await lab.status())["components"]:
-        is_agent = component["name"].startswith("cni-") and component["pid"]
-        if is_agent and _has_work(lab.remote.outer_pid(component["pid"])):
-            problems.append(("agent", f"{component['name']} is busy"))
-    return problems
-
-
-def _has_work(pid):
-    """Return whether a thread of a process runs or waits for a processor."""
-    with contextlib.suppress(FileNotFoundError, ProcessLookupError):
-        for thread in Path(f"/proc/{pid}/task").iterdir():
-            state = (thread / "stat").read_text().rpartition(")")[2].split()[0]
-            if state in "RD":
-                return True
-    return False
+async def _busy_roles(lab):
+    try:
+        await lab.wait_until_idle()
+    except LabError as error:
+        return [("agent", str(error))]
+    return []

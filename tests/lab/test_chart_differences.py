@@ -70,7 +70,8 @@ KINDS_LEFT_OUT = {
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def lab():
-    async with chart_lab(nodes=1, supervisors=True) as lab:
+    # /proc does not have the arguments and the environment of a forked role.
+    async with chart_lab(nodes=1, supervisors=True, fork_server="") as lab:
         yield lab
 
 

@@ -3,9 +3,13 @@
 from __future__ import annotations
 
 import argparse
+import atexit
+import contextlib
+import functools
 import os
 
 from ovnbridge_lab import Lab
+from ovnbridge_lab.forking.client import python_command, running_server
 from ovnbridge_lab.processes import run
 
 from tests.support.needs import require
@@ -27,7 +31,22 @@ def chart_lab(name=None, *, reason="", **options):
     if runs_controller and _departs_from_chart(options) and not reason:
         raise ValueError("this lab departs from the chart's defaults: pass reason='…'")
     require("root", "ovn")
+    if runs_controller and "fork_server" not in options:
+        options["fork_server"] = _fork_server()
     return Lab(name, **options)
+
+
+def forked_python():
+    """Return the words that take the place of `sys.executable` before `-m ovnbridge`, and spare the imports."""
+    return python_command(_fork_server())
+
+
+@functools.cache
+def _fork_server():
+    """Start the process from which the labs of this pytest worker fork their roles."""
+    stack = contextlib.ExitStack()
+    atexit.register(stack.close)
+    return stack.enter_context(running_server())
 
 
 def _departs_from_chart(options):

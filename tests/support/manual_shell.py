@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import os
 import re
+import shlex
 import sys
 from collections.abc import Mapping
 from pathlib import Path
@@ -18,9 +19,9 @@ from tests.support.waiting import until
 FUNCTIONS = """
 ovnbridge() {
     if [ "$2" = examples ]; then
-        "$PYTHON" -m ovnbridge "$@"
+        python -m ovnbridge "$@"
     else
-        "$PYTHON" -m ovnbridge "$1" "$2" --name "$LAB" "${@:3}"
+        python -m ovnbridge "$1" "$2" --name "$LAB" "${@:3}"
     fi
 }
 kubectl() { ovnbridge lab kubectl "$@"; }
@@ -45,12 +46,13 @@ class Shell(NamedTuple):
     directory: Path
     functions: str = FUNCTIONS
     variable_parts: Mapping[str, str] = VARIABLE_PARTS
+    python: tuple[str, ...] = (sys.executable,)
 
     async def run(self, text):
         child = await asyncio.create_subprocess_exec(
-            *("bash", "-ec", self.functions + text),
+            *("bash", "-ec", f'python() {{ {shlex.join(self.python)} "$@"; }}\n{self.functions}{text}'),
             cwd=self.directory,
-            env={**os.environ, "PYTHON": sys.executable, "LAB": self.lab_name},
+            env={**os.environ, "LAB": self.lab_name},
             stdout=asyncio.subprocess.PIPE,
             stderr=asyncio.subprocess.STDOUT,
         )

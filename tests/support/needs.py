@@ -2,7 +2,7 @@
 
 A test states a need with a marker. A helper that starts a lab or a server calls `require`, so that its tests need none.
 
-`pytest` without paths, `-m` or `-k` runs the same tests on every host: the short ones that need nothing of `NEEDS`.
+`pytest` without a selection runs the same tests on every host: the short ones that need nothing of `NEEDS`.
 It uses all cores, and ends with a count of what it left out.
 In the make targets, `skips.py` turns an unmet need into a failure.
 """
@@ -62,7 +62,7 @@ def is_default_run(config):
     if hasattr(config, "workerinput"):
         return config.workerinput["is_default_run"]
     has_paths = config.args_source is pytest.Config.ArgsSource.ARGS
-    return not (has_paths or config.option.markexpr or config.option.keyword)
+    return not (has_paths or config.option.markexpr or config.option.keyword or config.option.part)
 
 
 def pytest_configure(config):

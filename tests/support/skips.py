@@ -9,7 +9,7 @@ import pytest
 
 SWITCH = "OVNBRIDGE_ONLY_LISTED_SKIPS"
 ALLOWED = (
-    # The other datapath. tests/unit/test_make_targets.py requires a job with the right one.
+    # The other datapath. tests/unit/test_parts.py requires a job with the right one.
     ("tests/", "needs the kernel datapath"),
     ("tests/", "needs the userspace datapath"),
     # The host's kernel or network. The parts on the kernel datapath run the first two.

@@ -12,6 +12,12 @@ from ovnbridge_lab.processes import SLOWDOWN
 
 _PAUSE_SECONDS = 0.01 if SLOWDOWN == 1 else 0.3 * SLOWDOWN
 """On an emulated host, a condition that starts a process would otherwise take a whole core."""
+_LONGEST_PAUSE_SECONDS = 0.25
+
+
+def _pause(waited):
+    """Return the time until the next attempt. Many conditions start a process, which slows down what they wait for."""
+    return max(_PAUSE_SECONDS, min(waited / 5, _LONGEST_PAUSE_SECONDS))
 
 
 async def until(condition: Callable[[], Any], what: str = "", timeout: float = 20.0) -> Any:
@@ -21,16 +27,16 @@ async def until(condition: Callable[[], Any], what: str = "", timeout: float = 2
     """
     timeout *= SLOWDOWN
     loop = asyncio.get_running_loop()
-    end = loop.time() + timeout
+    start = loop.time()
     while True:
         answer = condition()
         if inspect.isawaitable(answer):
             answer = await answer
         if answer:
             return answer
-        if loop.time() > end:
+        if loop.time() > start + timeout:
             raise TimeoutError(f"not within {timeout:g} s: {what or condition}; last answer {answer!r}")
-        await asyncio.sleep(_PAUSE_SECONDS)
+        await asyncio.sleep(_pause(loop.time() - start))
 
 
 def wait_until(condition: Callable[[], Any], what: str, deadline: float = 15.0) -> Any:
