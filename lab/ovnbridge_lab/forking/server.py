@@ -72,7 +72,8 @@ def _fork_into(pid_namespace: int, connection: socket.socket) -> None:
         return
     os.closerange(0, connection.fileno())
     os.closerange(connection.fileno() + 1, os.sysconf("SC_OPEN_MAX"))
-    if connection in select.select([connection, os.pidfd_open(child)], [], [])[0]:
+    readable, _, _ = select.select([connection.fileno(), os.pidfd_open(child)], [], [])
+    if connection.fileno() in readable:  # The client has gone.
         os.kill(child, signal.SIGKILL)
     _, status = os.waitpid(child, 0)
     try:
