@@ -23,8 +23,6 @@ from typing import Any, BinaryIO
 
 import msgspec
 
-import ovnbridge
-import ovnbridge_lab
 from ovnbridge_lab import paths as lab_paths
 from ovnbridge_lab.emulation import kernel_datapath
 from ovnbridge_lab.errors import LabError
@@ -190,7 +188,7 @@ class Launcher:
 
 def _environment() -> dict[str, str]:
     """Return this process's environment, with sbin and `ovnbridge` on PATH and the running packages on PYTHONPATH."""
-    packages = (str(Path(module.__path__[0]).parent) for module in (ovnbridge, ovnbridge_lab))
+    packages = lab_paths.package_directories()
     return {
         **os.environ,
         "PATH": f"{os.environ.get('PATH', os.defpath)}:/usr/sbin:/sbin:{Path(sys.executable).parent}",

@@ -15,14 +15,13 @@ import sys
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
-import ovnbridge
-import ovnbridge_lab
 from ovnbridge.node.linux import neighbour_table
 from ovnbridge_lab.errors import LabError
 from ovnbridge_lab.namespaces import NETNS_DIRECTORY
 from ovnbridge_lab.nodes.groups import NodeGroups, joining
 from ovnbridge_lab.nodes.machine import ROOT
 from ovnbridge_lab.options import LabOptions
+from ovnbridge_lab.paths import package_directories
 from ovnbridge_lab.processes import run
 
 FABRIC = "fabric"
@@ -129,8 +128,7 @@ def _own_directories() -> list[str]:
 
     The real paths come first, because a symbolic link in the others may lead to them.
     """
-    packages = (Path(package.__path__[0]).parent for package in (ovnbridge, ovnbridge_lab))
-    directories = [*packages, Path(sys.prefix), Path(sys.base_prefix)]
+    directories = [Path(name) for name in (*package_directories(), sys.prefix, sys.base_prefix)]
     real = sorted(directory.resolve() for directory in directories)
     return [str(directory) for directory in dict.fromkeys([*real, *directories])]
 

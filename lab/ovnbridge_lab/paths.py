@@ -13,6 +13,8 @@ import shutil
 import time
 from pathlib import Path
 
+import ovnbridge
+import ovnbridge_lab
 from ovnbridge_lab.errors import LabError
 
 STATE_ROOT = Path("/run/ovnbridge-lab")
@@ -157,3 +159,8 @@ def _empty(paths: LabPaths) -> None:
             shutil.rmtree(entry, ignore_errors=True)
         else:
             entry.unlink(missing_ok=True)
+
+
+def package_directories() -> list[str]:
+    """Return the directories from which this process has imported ovnbridge and the lab."""
+    return [str(Path(package.__path__[0]).parent) for package in (ovnbridge, ovnbridge_lab)]

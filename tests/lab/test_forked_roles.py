@@ -79,8 +79,9 @@ async def test_a_lab_names_a_fork_server_that_is_gone(tmp_path):
         (["ovnbridge", "plan", "--from-dir=absent"], {}, "absent"),
         (["ovnbridge", "--role=monitor", "--help"], {"COLUMNS": "200"}, "$OVN_TLS_DIR/key"),
         (["timeit", "-n1", "-r1", "import ovs.dirs; exit(ovs.dirs.RUNDIR)"], {"OVS_RUNDIR": "/other"}, "/other"),
+        (["timeit", "-n1", "-r1", "import sys; exit(str('/more' in sys.path))"], {"PYTHONPATH": "/more"}, "True"),
     ],
-    ids=["an error", "a variable", "a variable that is read on import"],
+    ids=["an error", "a variable", "a variable that is read on import", "an import path"],
 )
 async def test_a_forked_command_prints_what_a_new_python_prints(words, environment, shown):
     forked = await complete([*forked_python(), "-m", *words], environment=environment, timeout=60)

@@ -5,8 +5,9 @@ labs. So one `server` imports the roles once, and serves any number of labs. A l
 commands that tests run in a lab reach it through `python.py`.
 
 The invariant: a forked role has what `nsenter … python -m MODULE …` would give it. That is the machine's namespaces,
-the lab's pid namespace, a session of its own, the arguments, the environment and the log. A module may read an
-environment variable on import. If a request has another value for one, the forked process executes a new Python.
+the lab's pid namespace, a session of its own, the arguments, the environment and the log. Imports can depend on the
+environment. If a request has a further directory in PYTHONPATH, or another value for a variable that a module has read
+on import, the forked process executes a new Python.
 
 A forked role differs in three ways:
 

@@ -17,6 +17,7 @@ import msgspec
 
 from ovnbridge_lab.errors import LabError
 from ovnbridge_lab.forking.request import Request
+from ovnbridge_lab.paths import package_directories
 
 _NAMESPACE_OF_FLAG: Final = {"--mount": "mnt", "--net": "net", "--uts": "uts", "--cgroup": "cgroup"}
 _NUMBER_BYTES: Final = 16
@@ -32,7 +33,12 @@ def running_server() -> Iterator[str]:
             listener.listen()
             command = (sys.executable, "-m", "ovnbridge_lab.forking.server", str(listener.fileno()))
             server = subprocess.Popen(
-                command, stdin=subprocess.PIPE, pass_fds=(listener.fileno(),), start_new_session=True
+                command,
+                stdin=subprocess.PIPE,
+                pass_fds=(listener.fileno(),),
+                cwd="/",
+                env=os.environ | {"PYTHONPATH": os.pathsep.join(package_directories())},
+                start_new_session=True,
             )
         with server:
             yield path

@@ -11,7 +11,7 @@ import signal
 import socket
 import sys
 import tempfile
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any, Final
 from unittest import mock
 
@@ -49,6 +49,13 @@ def _import_all() -> dict[str, str | None]:
         for module in _IMPORTED:
             importlib.import_module(module)
     return read
+
+
+def _imports_the_same(environment: Mapping[str, str], read_on_import: Mapping[str, str | None]) -> bool:
+    """Return whether a new Python with this environment would get the modules that this process has."""
+    import_path = filter(None, environment.get("PYTHONPATH", "").split(os.pathsep))
+    has_same_values = all(environment.get(name) == value for name, value in read_on_import.items())
+    return has_same_values and set(import_path) <= set(sys.path)
 
 
 def _accept_in_child(listener: socket.socket) -> socket.socket:
@@ -110,7 +117,7 @@ def main() -> None:
     for descriptor in descriptors:
         os.close(descriptor)
 
-    if any(request.environment.get(name) != value for name, value in read_on_import.items()):
+    if not _imports_the_same(request.environment, read_on_import):
         os.execve(sys.executable, [sys.executable, "-m", request.module, *request.arguments], request.environment)
     os.environ.clear()
     os.environ.update(request.environment)
