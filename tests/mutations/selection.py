@@ -8,7 +8,7 @@ from collections.abc import Container, Iterable
 from pathlib import Path
 
 from tests.mutations.groups import GROUPS
-from tests.mutations.mutants import Mutant, mutants_of
+from tests.mutations.mutants import Mutant, digest, mutants_of
 
 _HUNK = re.compile(r"^@@ \S+ \+(\d+)(?:,(\d+))? @@", re.MULTILINE)
 _ALL_LINES = range(1, 1_000_000)
@@ -55,5 +55,5 @@ def chosen_mutants(package: str, names: list[str], commit: str) -> list[Mutant]:
 
 
 def sample(mutants: list[Mutant], percent: int) -> list[Mutant]:
-    """The keys are digests, so the choice is random but the same in each run, and a larger sample includes it."""
-    return [mutant for mutant in mutants if int(mutant.key.replace("-", ""), 16) % 101 <= percent]
+    """The choice looks random, but it is the same in each run, and a larger sample includes it."""
+    return [mutant for mutant in mutants if int(digest(mutant.key), 16) % 100 < percent]

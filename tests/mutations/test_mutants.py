@@ -71,3 +71,10 @@ def test_each_pattern_of_a_group_has_a_module(monkeypatch: pytest.MonkeyPatch) -
     assert "ovnbridge/pki/signer.py" in selection.named_modules("ovnbridge", GROUPS)
     with pytest.raises(LookupError, match="nor one of the groups"):
         selection.named_modules("ovnbridge", ["absent.py"])
+
+
+def test_a_sample_has_its_share_and_is_part_of_a_larger_one() -> None:
+    mutants = list(mutants_of("module.py", "".join(f"A = {number}\n" for number in range(500)).encode()))
+    none, some, more, everything = (set(selection.sample(mutants, percent)) for percent in (0, 20, 50, 100))
+    assert set() == none < some < more < everything == set(mutants)
+    assert 70 < len(some) < 130
