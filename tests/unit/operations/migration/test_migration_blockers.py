@@ -13,7 +13,15 @@ from ovnbridge.operations.installation import databases, parts
 from ovnbridge.operations.installation.cluster import annotations_of, labels_of, name_of
 from ovnbridge.operations.installation.owners import GitOps, Owners, Release
 from ovnbridge.operations.installation.parts import Installation
-from ovnbridge.operations.migration import chart, check, installers, rehearsal, rollback_check, unknown_fields
+from ovnbridge.operations.migration import (
+    chart,
+    check,
+    installers,
+    rehearsal,
+    rollback_check,
+    stricter_crds,
+    unknown_fields,
+)
 from ovnbridge.operations.migration.saved import Directory
 from ovnbridge.operations.sources.files import InputError
 from tests.support.installations import OTHER, OVNBRIDGE, READY, SYSTEM, node, pod, thing, workload
@@ -284,3 +292,11 @@ async def test_only_rows_that_do_not_convert_block_a_rollback(cluster, tmp_path,
     assert ("was not tried: planted" in verdict.notes[0]) == (failing == "backup")
     assert [difference.kind for difference in verdict.differences] == ["flag --tenancy=strict"]
     assert list((await rollback_check.verdict_of(cluster, directory, journal(), 1)).lines()) == []
+
+
+@pytest.mark.parametrize(
+    ("binding", "shared", "blocks"), [("NATGW", False, True), ("NATGW", True, False), ("EIP", False, False)]
+)
+def test_a_qos_policy_that_kubernetes_1_29_would_freeze(binding, shared, blocks):
+    policy = thing("kubeovn.io/v1", "QoSPolicy", "x", "", spec={"bindingType": binding, "shared": shared})
+    assert ["must be shared" in text for text in stricter_crds.blockers([policy], 29)] == [True] * blocks

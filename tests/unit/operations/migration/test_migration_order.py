@@ -268,6 +268,15 @@ async def test_an_early_rollback_leaves_kube_ovns_running_parts_alone(cluster, d
     assert await cluster.current(agent)
 
 
+async def test_an_early_rollback_waits_only_for_the_pods_that_can_end(cluster, directory, steps):
+    await cluster.store(*core()[:2], pod("ovs-ovn"), pod("kube-ovn-pinger"), agent := pod("kube-ovn-cni"))
+    with pytest.raises(TimeoutError, match=r"their pods are gone: pod kube-ovn-cni-n1 [^;]*$"):
+        await roll_back(cluster, directory, kube_ovn_stopped=False)
+    assert "switches.pause_controllers" not in steps
+    await cluster.delete(agent)
+    await roll_back(cluster, directory, kube_ovn_stopped=False)
+
+
 async def test_a_rollback_deletes_what_only_ovnbridge_has_unless_users_objects_would_go(cluster, directory, steps):
     kinds = [custom_kind("ovnbridge.io", kind) for kind in ("Used", "Unused")]
     gateway = pod("gateway", metadata={"namespace": "default", "labels": {"ovn.kubernetes.io/vpc-nat-gw": "true"}})

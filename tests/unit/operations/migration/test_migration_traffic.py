@@ -136,5 +136,8 @@ async def test_the_probes_are_started_only_when_each_node_runs_the_new_image(clu
     assert await traffic.directory_in_use(cluster) == "/directory"
     spec = parts.pod_spec(await cluster.find(DAEMON_SET, "ovnbridge-migration"))
     assert (spec["nodeSelector"], spec["imagePullSecrets"], spec["hostPID"]) == ({"os": "linux"}, [{"name": "a"}], True)
+    paths = {volume["name"]: volume["hostPath"]["path"] for volume in spec["volumes"]}
+    mounts = {mount["mountPath"]: paths[mount["name"]] for mount in spec["containers"][0]["volumeMounts"]}
+    assert mounts == {path: path for path in ("/run/openvswitch", "/run/netns")}
     await traffic.stop_probes(cluster)
     assert await traffic.directory_in_use(cluster) == ""
