@@ -58,9 +58,6 @@ def test_subprocess():
     program = "from shop import rules; print(rules.opening_hour())"
     assert subprocess.check_output([sys.executable, "-c", program]) == b"9\\n"
 
-def test_broken():
-    assert rules.untested() == 0
-
 def test_isolation():
     for kind in ("net", "mnt", "pid"):
         assert os.readlink(f"/proc/self/ns/{kind}") not in os.environ["OUTER_NAMESPACES"]
@@ -85,6 +82,9 @@ def test_survivors_are_printed_and_only_they_meet_a_new_test(tmp_path: Path) -> 
     (tmp_path / "shop").mkdir()
     (tmp_path / "shop/rules.py").write_text(PRODUCT)
     (tmp_path / "tests/test_shop.py").write_text(TESTS)
+    (tmp_path / "tests/test_broken.py").write_text(
+        "from shop import rules\ndef test_it():\n    1 / (rules.untested() - 5)\n"
+    )
     (tmp_path / "pytest.ini").touch()
 
     first = run(tmp_path)
@@ -97,11 +97,11 @@ def test_survivors_are_printed_and_only_they_meet_a_new_test(tmp_path: Path) -> 
         "15: [-not is_open-]{+False+}  [no test]",
     ]
     left_out = (tmp_path / "build/mutations/left-out").read_text()
-    assert left_out == "tests/test_shop.py::test_broken: failed\n"
+    assert left_out == "tests/test_broken.py::test_it: failed\n"
     assert (tmp_path / "shop/rules.py").read_text() == PRODUCT
 
     (tmp_path / "tests/test_wait.py").write_text("from shop import rules\ndef test_wait():\n    rules.wait(True)\n")
     second = run(tmp_path)
-    assert "1 of 1 test files recorded" in second.stderr
+    assert "2 of 2 test files recorded" in second.stderr, "the new one and the broken one"
     assert "3 of 3 mutants tried" in second.stderr
     assert survivors(second.stdout)[3:] == ["14: [-True-]{+False+}", "15: [-not is_open-]{+False+}"]
