@@ -345,3 +345,57 @@ async def test_after_a_finished_migration_the_traffic_is_sampled_again_if_possib
     recorded = directory.journal()
     assert bool(recorded.traffic.sources) == is_new
     assert [told.effect for told in recorded.announcements] == (["opened"] if is_new else [])
+
+
+async def test_a_rollback_continues_after_a_failure_and_replaces_each_agent_only_in_its_turn(cluster, directory, steps):
+    await cluster.store(pod("kube-ovn-cni", "n1"), waiting := pod("kube-ovn-cni", "n2"))
+    steps.results["wait_for"] = TimeoutError("n1 is broken")
+    with pytest.raises(TimeoutError):
+        await roll_back(cluster, directory, finished=True)
+    assert await cluster.current(waiting)
+    assert not directory.journal().finished
+    del steps.results["wait_for"]
+    steps.clear()
+    await Rollback(cluster, directory, directory.journal(), cluster.report).run()
+    assert steps[:2] == ["guard.lift", "taints.remove n1"]
+
+
+async def test_the_journal_tells_of_a_step_that_fails_at_once(cluster, directory, steps):
+    steps.results["install"] = steps.results["lift"] = TimeoutError()
+    with pytest.raises(TimeoutError):
+        await start(cluster, directory)[0].run(journal())
+    assert directory.journal().kube_ovn_stopped
+    with pytest.raises(TimeoutError):
+        await roll_back(cluster, directory)
+    assert directory.journal().direction == "rollback"
+
+
+async def test_the_namespace_keeps_later_labels_the_leader_its_lease_and_only_a_revision_waits(
+    cluster, directory, steps
+):
+    def namespace(label):
+        return thing("v1", "Namespace", SYSTEM, "", metadata={"labels": {label: "1"}})
+
+    saved_objects = [manifest for manifest in OLD if manifest is not LEASE]
+    saved_objects += [namespace("flux"), revision("kube-ovn"), thing("v1", "Secret", "kube-ovn-tls")]
+    directory.write_objects(saved.INSTALLATION, saved_objects)
+    await cluster.store(namespace("later"), LEASE, pinger := workload("DaemonSet", "kube-ovn-pinger", OVNBRIDGE))
+    steps.results["pause_controllers"] = TimeoutError()
+    with pytest.raises(TimeoutError):
+        await roll_back(cluster, directory)
+    assert await cluster.current(pinger) is None
+    del steps.results["pause_controllers"]
+    await roll_back(cluster, directory)
+    assert {"flux", "later"} <= labels_of(await cluster.current(namespace(""))).keys()
+    assert await cluster.current(LEASE)
+    assert steps.have_order("put kube-ovn-tls", "put ovn-central", "own_marks.remove", "put kube-ovn.v1")
+    assert steps.count("put kube-ovn.v1") == 1
+
+
+@pytest.mark.parametrize(("releases", "manager"), [([], "kubectl"), ([Release(SYSTEM, "kube-ovn")], "helm")])
+async def test_the_fields_belong_to_the_tool_that_will_upgrade(
+    cluster, directory, steps, monkeypatch, releases, manager
+):
+    monkeypatch.setattr(chart, "apply", apply := AsyncMock())
+    await start(cluster, directory)[0].run(journal(owners=Owners(releases, [], [])))
+    assert {call.args[2] for call in apply.await_args_list} == {manager}
