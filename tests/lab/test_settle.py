@@ -9,7 +9,8 @@ import pytest
 import pytest_asyncio
 
 from tests.support.labs import chart_lab
-from tests.support.manifests import apply, custom_resource
+from tests.support.manifests import apply, custom_resource, pod
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 
@@ -46,3 +47,19 @@ async def test_it_waits_for_a_daemon_that_is_behind(lab, number, daemon):
 
     assert not done
     assert await is_in_force(lab, name, network) == (True, True, True)
+
+
+async def test_a_pod_that_gets_no_address_does_not_keep_it_waiting(lab):
+    await apply(lab, custom_resource("Subnet", "full", cidrBlock="10.80.0.0/30", namespaces=["default"]))
+    await lab.settle()
+    await apply(lab, pod("first", "node1"))
+    await lab.wait_pods()
+    await apply(lab, pod("second", "node1"))
+
+    async def requests():
+        """Return the pid of each running CNI plug-in."""
+        return (await lab.node_exec("node1", "pgrep", "--exact", "kube-ovn", check=False)).stdout
+
+    waiting = await until(requests, "the ADD has arrived")
+    await lab.settle()
+    assert await requests() == waiting

@@ -162,11 +162,15 @@ class CniService:
             kubelet_directory=kubelet_directory,
         )
         self._sandboxes: dict[tuple[str, str], _Sandbox] = {}
-        self._work = Work("CNI requests", lambda: bool(self._sandboxes))
+        self._work = Work("CNI requests", self._has_request_that_ends)
 
     def active(self) -> set[str]:
         """Return the host interfaces that have a request in progress."""
         return {nic_names(*key)[0] for key in self._sandboxes}
+
+    def _has_request_that_ends(self) -> bool:
+        """An ADD does not count: it waits for as long as the controller rejects its pod."""
+        return any(sandbox.adding is None for sandbox in self._sandboxes.values())
 
     # ---- requests
 
