@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import gc
 import logging
+import os
 import sys
 from collections.abc import Generator, Iterator
 
@@ -37,10 +38,10 @@ settings.load_profile("ci")
 
 @pytest.hookimpl(wrapper=True)
 def pytest_cmdline_main(config: pytest.Config) -> Generator[None, object, object]:
-    """The run without arguments uses all cores, unless `-n` says otherwise."""
+    """The run without arguments uses all cores, unless `-n` says otherwise. One more worker fills their waits."""
     is_worker = hasattr(config, "workerinput")
     if not is_worker and needs.is_default_run(config) and config.option.numprocesses is None:
-        config.option.numprocesses = "auto"
+        config.option.numprocesses = (os.cpu_count() or 1) + 1
     return (yield)
 
 

@@ -40,6 +40,8 @@ _LEFT_OUT = {
     "is exhaustive": {"exhaustive"},
 }
 """Why the run without arguments leaves a test out, and the markers of such tests."""
+_DESELECTED = pytest.StashKey[dict[str, int]]()
+"""The number of deselected tests, by the reason."""
 _is_default_run = False
 
 
@@ -74,16 +76,34 @@ def pytest_configure_node(node):
     node.workerinput["is_default_run"] = _is_default_run
 
 
-def pytest_collection_modifyitems(items):
+def pytest_collection_modifyitems(config, items):
+    """The run without arguments deselects what it leaves out, because thousands of skips take seconds."""
+    reasons = {}
     for item in items:
         markers = {marker.name for marker in item.iter_markers()}
         if reason := _reason_to_leave_out(markers) or _first_unmet(sorted(markers & NEEDS.keys())):
+            reasons[item] = reason
+    if not _is_default_run:
+        for item, reason in reasons.items():
             item.add_marker(pytest.mark.skip(reason), append=False)
+        return
+    items[:] = [item for item in items if item not in reasons]
+    config.hook.pytest_deselected(items=list(reasons))
+    config.stash[_DESELECTED] = dict(collections.Counter(reasons.values()))
+    if hasattr(config, "workeroutput"):
+        config.workeroutput["deselected"] = config.stash[_DESELECTED]
 
 
-def pytest_terminal_summary(terminalreporter):
+@pytest.hookimpl(optionalhook=True)
+def pytest_testnodedown(node):
+    if deselected := getattr(node, "workeroutput", {}).get("deselected"):
+        node.config.stash[_DESELECTED] = deselected
+
+
+def pytest_terminal_summary(terminalreporter, config):
     skipped = terminalreporter.stats.get("skipped", ())
     reasons = collections.Counter(report.longrepr[2].removeprefix("Skipped: ") for report in skipped)
+    reasons.update(config.stash.get(_DESELECTED, {}))
     if not reasons:
         return
     terminalreporter.section("left out")

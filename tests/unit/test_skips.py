@@ -57,7 +57,8 @@ def test_only_the_run_without_arguments_leaves_out_an_exhaustive_test(tmp_path):
     )
     without_arguments = run_pytest(tmp_path, "-n0").stdout
     assert "1  is exhaustive" in without_arguments
-    assert "1 passed, 1 skipped" in without_arguments
+    assert "1 passed, 1 deselected" in without_arguments
+    assert "1  is exhaustive" in run_pytest(tmp_path, "-n1").stdout
     assert "2 passed" in run_pytest(tmp_path, "test_cases.py").stdout
 
 
