@@ -22,7 +22,6 @@ pytestmark = pytest.mark.asyncio(loop_scope="module")
 FLOW = Path(__file__).with_name("flow.py")
 UNLIMITED = 20
 """Mbit/s that an idle link passes by far, and no limit of this test."""
-IS_OPEN_VSWITCH_3_1 = "(Open vSwitch) 3.1." in subprocess.getoutput("ovs-vsctl --version")
 
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
@@ -124,9 +123,14 @@ async def _more_events(cluster: Cluster, before: int) -> bool:
 
 
 async def mirror_ends(cluster: Cluster) -> None:
+    """Open vSwitch revalidates no cached flow when a mirror goes. Such a flow ends when it has been idle for 10 s."""
+
+    async def no_flow_copies() -> bool:
+        flows = await cluster.lab.appctl("node1", "ovs-vswitchd", "dpctl/dump-flows", "--names")
+        return not re.search(r"actions:.*mirror0", flows)
+
     await settle(cluster.lab)
-    if IS_OPEN_VSWITCH_3_1:  # It forgets the mirror of a connection only when that is silent for 10 s.
-        await asyncio.sleep(11)
+    await until(no_flow_copies, "the cached flows have expired")
 
 
 @pytest.mark.packets("mirroring")
@@ -154,7 +158,7 @@ async def test_mirror_of_a_running_connection(pair: Cluster) -> None:
 
 @pytest.mark.oldest_ovn
 @pytest.mark.xfail(
-    not IS_OPEN_VSWITCH_3_1,
+    "(Open vSwitch) 3.1." not in subprocess.getoutput("ovs-vsctl --version"),
     reason="a later Open vSwitch copies a packet from the pod before connection tracking, and again after it",
     raises=AssertionError,
     strict=True,
@@ -187,7 +191,7 @@ async def test_copies_for_a_machine_elsewhere(pair: Cluster) -> None:
 
     await until(both, what="copies of both directions")
     await annotate(pair, mirror=None)
-    await mirror_ends(pair)
+    await settle(pair.lab)
     assert not await seen()
     ports = await pair.lab.node_exec("node1", "ovs-vsctl", "list-ports", "br-int")
     assert "copy-" not in ports.stdout

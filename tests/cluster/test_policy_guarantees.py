@@ -9,7 +9,7 @@ import pytest_asyncio
 from cluster_harness import settle
 
 from tests.support import manifests
-from tests.support.shared_labs import TWO_NODES
+from tests.support.labs import chart_lab
 from tests.support.waiting import until
 from tests.support.web_server import WEB_SERVER
 
@@ -44,7 +44,7 @@ def isolation(**rules):
 
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def lab():
-    async with TWO_NODES.borrow() as lab:
+    async with chart_lab(nodes=2) as lab:
         pods = (server("web", "node1", ip_address="10.16.7.7"), server("near", "node1"), server("far", "node2"))
         await manifests.apply(lab, *pods, service("web", "10.96.0.74", nodePort=30074))
         await lab.wait_pods("default")
