@@ -14,7 +14,12 @@ from tests.support.shared_labs import borrowed_by
 
 SPREAD = ("tests/cluster/test_guides.py",)
 """Long files whose tests share no fixture of their module. Any worker may take a single one of them."""
-LONGEST = ("tests/combinations/test_combinations.py",)
+LONGEST = (
+    "tests/combinations/test_combinations.py",
+    "tests/migration/test_migrate.py",
+    "tests/nat/test_nat_availability.py",
+    "tests/nat/test_nat_packets.py",
+)
 """Files that take minutes on one worker. They start first, so that the run does not end with one of them alone."""
 _FROM_THE_END = (1, 3)
 """The workers that begin with the tests without daemons: one for each of two cores."""
