@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import re
 from typing import NamedTuple
 
 from ovnbridge_lab.client import ApiError
@@ -13,8 +14,8 @@ from tests.support.waiting import until
 
 _LEFT_TO_THE_PRODUCT = ("Lease", "NodeMessage")
 _NETWORK = "ip -brief address; ip route show table all; ip -6 route show table all; ip rule; ip -6 rule"
-_MIRROR = "mirror0"
-"""An agent keeps this interface when the last mirror ends."""
+_IGNORED = re.compile(r"mirror0|^(anycast|local) fe80::")
+"""An agent keeps the interface when the last mirror ends. The routes appear after duplicate address detection."""
 _FORGET_PEERS = "ip neighbour flush all; conntrack --flush"
 
 
@@ -122,7 +123,7 @@ async def _delete_new_objects(lab, state):
 async def _surroundings(lab):
     async def network(machine):
         lines = (await lab.node_exec(machine, "sh", "-c", _NETWORK)).stdout.splitlines()
-        return machine, {line for line in lines if _MIRROR not in line}
+        return machine, {line for line in lines if not _IGNORED.search(line)}
 
     networks = await asyncio.gather(*map(network, ("fabric", "outside", *lab.node_names)))
     return {"NB": set((await lab.nbctl("show")).splitlines()), **dict(networks)}
