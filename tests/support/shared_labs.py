@@ -1,4 +1,4 @@
-"""A few labs that many modules use in turn, and a pytest plug-in that runs those modules one after another.
+"""A few labs that many modules use in turn, and a pytest plug-in that stops one when no borrower follows.
 
     async with TWO_NODES.borrow() as lab:
 

@@ -10,7 +10,6 @@ import select
 import signal
 import socket
 import sys
-import tempfile
 from collections.abc import Mapping, Sequence
 from typing import Any, Final
 from unittest import mock
@@ -121,7 +120,6 @@ def main() -> None:
         os.execve(sys.executable, [sys.executable, "-m", request.module, *request.arguments], request.environment)
     os.environ.clear()
     os.environ.update(request.environment)
-    tempfile.tempdir = None  # It depends on the environment.
     sys.argv[1:] = request.arguments
     runpy.run_module(request.module, run_name="__main__", alter_sys=True)
 
