@@ -12,6 +12,7 @@ from tests.support.parts import ROOT
 MAKEFILE = """
 ci-parts:
 \t@echo test-image test-features test-main
+test-packages: ;
 %:
 \t@echo $@ $(DATAPATH) >> ran && test $@ != "$$FAILS"
 Makefile: ;
