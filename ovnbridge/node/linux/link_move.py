@@ -3,6 +3,10 @@
 Each item is copied before it is removed, so an interrupted move can be repeated safely. The kernel's own messages are
 sent back with the other link's index, which preserves route attributes that this module does not know.
 
+The invariant: a lookup of any destination gives the same next hop and source as before, through the other link. So
+routes with the protocol `kernel` move too. NetworkManager writes such routes itself, and the kernel ignores the copy of
+one that it has just added for an address.
+
 A floating address does not move, because kube-vip or keepalived will delete it from the link where they added it. The
 other link has a copy for as long as the original exists, and a route to its subnet.
 """
@@ -37,10 +41,13 @@ _ROUTE_HEADER = 12
 _NEIGHBOUR_HEADER = 12
 _IFA_ADDRESS = 1
 _IFA_LOCAL = 2
+_IFA_LABEL = 3
 _IFA_BROADCAST = 4
+_IFA_CACHEINFO = 6
 _IFA_FLAGS = 8
 _IFA_PRIORITY = 9
 _PERMANENT: Final = 0x80
+_FOREVER: Final = 0xFFFFFFFF
 _NO_PREFIX_ROUTE: Final = 0x200
 _COPY_METRIC: Final = struct.pack("=I", 1079)
 """The metric that marks an address as the copy of a floating one."""
@@ -50,13 +57,15 @@ _RTA_DST = 1
 _RTA_PRIORITY = 6
 _LINK_SCOPE = 253
 _RTA_OIF = 4
+_RTA_GATEWAY = 5
+_RTA_VIA = 18
 _RTA_MULTIPATH = 9
 _RTA_CACHEINFO = 12
 _RTA_NEXTHOP = 30
 _NDA_CACHEINFO = 3
 _NDA_PROBES = 4
 _BY_KERNEL: Final = 2
-"""The protocol of the routes that the kernel creates and removes with an address."""
+"""The protocol of the route to an address's subnet."""
 _ON_LINK: Final = 4
 _INET6: Final = 10
 _FAMILIES: Final = (2, _INET6)
@@ -108,7 +117,9 @@ def move_to_bridge(interface: int, bridge: int, *, joined: bool = False, own: Co
         added = [thing for prefix, thing in wanted.items() if prefix not in have]
         _create(sock, added)
         moved = {_prefix(payload).network for payload in addresses if _is_movable(payload, bridge)}
-        routed = {_prefix(payload).network for payload in floating if _has_route(payload)}
+        on_link = {_destination(route) for route in _routes_to(sock, interface) if _is_by_kernel(route)}
+        subnets = {_prefix(payload).network for payload in floating if _has_route(payload, on_link)}
+        routed = {subnet for subnet in subnets if subnet.num_addresses > 1}
         _route_subnets(sock, bridge, routed - moved)
         return len(added) + _move(sock, interface, bridge, _read(sock, interface, without=floating))
 
@@ -155,7 +166,7 @@ def _move(sock: Netlink, source: int, target: int, things: Things) -> int:
     before = set(_copies(_read(sock, target), target, target))
     try:
         _create(sock, copies)
-        _remove(sock, originals)
+        _remove(sock, [_removal(thing, original) for thing, original in zip(things, originals, strict=True)])
     except NetlinkError:
         with contextlib.suppress(NetlinkError):  # the kernel processes every request even if some fail
             _create(sock, originals)
@@ -163,6 +174,16 @@ def _move(sock: Netlink, source: int, target: int, things: Things) -> int:
             _remove(sock, [thing for thing in copies if thing not in before])
         raise
     return len(things)
+
+
+def _removal(thing: tuple[int, bytes], original: tuple[int, bytes]) -> tuple[int, bytes]:
+    """Return what deletes an item. A route with a nexthop object, as of systemd-networkd, matches only by its ID."""
+    kind, payload = thing
+    attributes = dict(_attributes(payload, _ROUTE_HEADER)) if kind == RTM_NEWROUTE else {}
+    if _RTA_NEXTHOP not in attributes:
+        return original
+    hop = (_RTA_OIF, _RTA_GATEWAY, _RTA_VIA, _RTA_MULTIPATH, _RTA_CACHEINFO)
+    return kind, payload[:8] + bytes(4) + _encoded([entry for entry in attributes.items() if entry[0] not in hop])
 
 
 def _floating(
@@ -193,11 +214,17 @@ def _floating(
     return [payload for prefix, payload in here.items() if floats(prefix, payload)]
 
 
-def _has_route(address: bytes) -> bool:
-    """Return whether the kernel has added a route to the subnet of an address."""
-    attributes = dict(_attributes(address, _ADDRESS_HEADER))
-    (flags,) = struct.unpack("=I", attributes.get(_IFA_FLAGS, bytes(4)))
-    return _prefix(address).network.num_addresses > 1 and not flags & _NO_PREFIX_ROUTE
+def _has_route(address: bytes, on_link: Collection[_Network]) -> bool:
+    """Return whether the subnet of an address has a route: the kernel's own, or one of `on_link`."""
+    return not _flags(address) & _NO_PREFIX_ROUTE or _prefix(address).network in on_link
+
+
+def _flags(address: bytes) -> int:
+    return int(struct.unpack("=I", dict(_attributes(address, _ADDRESS_HEADER)).get(_IFA_FLAGS, bytes(4)))[0])
+
+
+def _is_by_kernel(route: bytes) -> bool:
+    return route[netlink.ROUTE_PROTOCOL] == _BY_KERNEL
 
 
 def _route_subnets(sock: Netlink, bridge: int, subnets: Collection[_Network]) -> None:
@@ -255,7 +282,14 @@ def _read(sock: Netlink, link: int, without: Collection[bytes] = ()) -> Things:
     left_out = set(map(_prefix, without))
     addresses = _dump(sock, netlink.get_addresses(), RTM_NEWADDR)
     addresses = [payload for payload in addresses if _is_movable(payload, link) and _prefix(payload) not in left_out]
-    routes = _routes_to(sock, link)
+    staying = {prefix.network for prefix in left_out} - {_prefix(payload).network for payload in addresses}
+    routes = [
+        route for route in _routes_to(sock, link) if not (_is_by_kernel(route) and _destination(route) in staying)
+    ]
+    addresses = [_without_unwanted_route(payload, routes) for payload in addresses]
+    # The kernel lists IPv6 addresses with the latest first, and prefers that one as a source.
+    of_ipv6 = [payload for payload in addresses if payload[netlink.FAMILY] == _INET6]
+    addresses = [*(payload for payload in addresses if payload not in of_ipv6), *reversed(of_ipv6)]
     neighbours = _permanent_neighbours(sock, link)
     # Routes to gateways must come first. The narrowest scope has the highest number.
     routes.sort(key=lambda payload: -payload[netlink.ROUTE_SCOPE])
@@ -266,17 +300,38 @@ def _read(sock: Netlink, link: int, without: Collection[bytes] = ()) -> Things:
     ]
 
 
+def _without_unwanted_route(address: bytes, routes: list[bytes]) -> bytes:
+    """Give `noprefixroute` to an address whose route the host has replaced by one with another metric."""
+    attributes = dict(_attributes(address, _ADDRESS_HEADER))
+    usual = struct.pack("=I", 256 if address[netlink.FAMILY] == _INET6 else 0)
+    to_subnet = (route for route in routes if _destination(route) == _prefix(address).network)
+    in_main_table = (route for route in to_subnet if route[netlink.ROUTE_TABLE] == netlink.MAIN_TABLE)
+    metrics = {dict(_attributes(route, _ROUTE_HEADER)).get(_RTA_PRIORITY, bytes(4)) for route in in_main_table}
+    if not metrics or attributes.get(_IFA_PRIORITY, usual) in metrics:
+        return address
+    attributes[_IFA_FLAGS] = struct.pack("=I", _flags(address) | _NO_PREFIX_ROUTE)
+    return address[:_ADDRESS_HEADER] + _encoded(list(attributes.items()))
+
+
 def _routes_to(sock: Netlink, link: int) -> list[bytes]:
-    """Return the routes through a link, except the kernel's own and those of floating addresses."""
+    """Return the routes through a link, except those that each link has, and those to floating addresses' subnets."""
     routes = []
     for family in _FAMILIES:
         for route in _dump(sock, netlink.get_routes(family), RTM_NEWROUTE):
             for payload in _separate_hops(route):
                 is_local = payload[netlink.ROUTE_TABLE] == netlink.LOCAL_TABLE
-                is_derived = payload[netlink.ROUTE_PROTOCOL] in (_BY_KERNEL, _COPY_PROTOCOL)
-                if not is_local and not is_derived and _leads_to(payload, link):
+                is_copy = payload[netlink.ROUTE_PROTOCOL] == _COPY_PROTOCOL
+                if not is_local and not is_copy and _leads_to(payload, link) and not _is_of_each_link(payload):
                     routes.append(payload)
     return routes
+
+
+def _is_of_each_link(route: bytes) -> bool:
+    """Return whether the kernel gives each link such a route. In a VRF, the local ones are in its table."""
+    if not _is_by_kernel(route):
+        return False
+    destination = _destination(route)
+    return route[7] != netlink.UNICAST or (destination.version == 6 and destination.is_link_local)
 
 
 def _permanent_neighbours(sock: Netlink, link: int) -> list[bytes]:
@@ -327,10 +382,18 @@ def _is_copy(payload: bytes) -> bool:
 
 
 def _address(payload: bytes, _source: int, link: int, *, copy: bool = False) -> bytes:
-    """Rewrite an address without its label and lifetime. It is already in use, so DAD is disabled."""
-    kept = (_IFA_ADDRESS, _IFA_LOCAL, _IFA_BROADCAST, _IFA_PRIORITY)
+    """Rewrite an address without its lifetime. It is already in use, so DAD is disabled.
+
+    It keeps the label of an alias, such as `eth0:1`, and stays deprecated, so that it does not become a source.
+    """
     by_kind = dict(_attributes(payload, _ADDRESS_HEADER))
-    flags = struct.unpack("=I", by_kind.get(_IFA_FLAGS, bytes(4)))[0] & _NO_PREFIX_ROUTE
+    kept = [_IFA_ADDRESS, _IFA_LOCAL, _IFA_BROADCAST, _IFA_PRIORITY]
+    if b":" in by_kind.get(_IFA_LABEL, b"") and not copy:
+        kept.append(_IFA_LABEL)
+    if by_kind.get(_IFA_CACHEINFO, b"").startswith(bytes(4)):  # Its preferred lifetime is over.
+        by_kind[_IFA_CACHEINFO] = struct.pack("=4I", 0, _FOREVER, 0, 0)
+        kept.append(_IFA_CACHEINFO)
+    flags = _flags(payload) & _NO_PREFIX_ROUTE
     if copy:
         by_kind[_IFA_PRIORITY] = _COPY_METRIC
         flags = _NO_PREFIX_ROUTE
