@@ -37,6 +37,7 @@ from ovnbridge.compile.subnets.view import (
 from ovnbridge.compile.subnets.vlan import Waiting
 from ovnbridge.compile.switches.dhcp import dhcp_key, row_key
 from ovnbridge.compile.switches.multicast import querier_lease
+from ovnbridge.compile.switches.u2o import waits_for_former_router
 from ovnbridge.compile.unsupported import with_condition
 from ovnbridge.compile.vpcs.evpn import status as evpn_status
 from ovnbridge.compile.vpcs.evpn.owners import Owner
@@ -280,7 +281,7 @@ def _own_address_problem(reader: Reader, name: str, view: SubnetView, spec: obje
         owners.append(mcast_owner(name))
     for owner in owners:
         error = reader.get(Refusal, owner)
-        if error is not None:
+        if error is not None and not waits_for_former_router(owner, error.message):
             return _transient("AcquireAddressFailed", "", f"{owner}: {error.reason}: {error.message}")
     return None
 

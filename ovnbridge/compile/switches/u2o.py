@@ -17,13 +17,13 @@ from ovnbridge.compile.rows import address_set, port_group, router_policy
 from ovnbridge.compile.subnets.spec import accepted_spec, described
 from ovnbridge.compile.subnets.view import SubnetView, leaving, subnet_view
 from ovnbridge.engine.feature import Feature, Kind
-from ovnbridge.engine.items import Item, Row
+from ovnbridge.engine.items import Claim, Item, Row
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.ipam import AddressRequest, Mode
 from ovnbridge.model.address import family, split
 from ovnbridge.model.crd.subnet import Subnet, SubnetSpec
 from ovnbridge.model.crd.vpc import Vpc
-from ovnbridge.model.names import named_set, overlay_set, u2o_owner
+from ovnbridge.model.names import U2O_PREFIX, named_set, overlay_set, u2o_owner
 from ovnbridge.model.resource import SUBNET
 
 
@@ -62,7 +62,15 @@ def own_address(reader: Reader, owner: str, subnet: str, addresses: str = "") ->
         pod=owner,
         namespace=OWNER_NAMESPACE,
     )
-    return claimed(reader, ("Subnet", subnet), owner, request, part=owner)
+    result = claimed(reader, ("Subnet", subnet), owner, request, part=owner)
+    if waits_for_former_router(owner, result.refusal):
+        return Claimed(None, tuple(item for item in result.items if isinstance(item, Claim)))
+    return result
+
+
+def waits_for_former_router(owner: str, refusal: str) -> bool:
+    """Return whether a U2O address is refused only because the subnet's former VPC is about to release it."""
+    return owner.startswith(U2O_PREFIX) and f" used by {U2O_PREFIX}" in refusal
 
 
 def ungrouped(view: SubnetView, opts: Options) -> bool:

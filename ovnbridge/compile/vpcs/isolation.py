@@ -209,7 +209,7 @@ def _shared_vlan(reader: Reader, name: str) -> Iterator[Item]:
 
     OVN answers for a NAT address on every port of the router, and translates it only on the external subnet's. An ACL
     drops the ARP requests. No ACL applies to neighbour discovery, so the nodes drop the advertisements in their
-    provider bridges (`node/compile/shared_vlan.py`).
+    provider bridges (`node/compile/shared_vlan.py`). That also hides the IPv6 address of an isolated U2O router.
     """
     view = reader.query(subnet_view, name)
     if view is None:
@@ -222,7 +222,17 @@ def _shared_vlan(reader: Reader, name: str) -> Iterator[Item]:
             yield _drop(reader, Ref("Logical_Switch", name), "from-lport", match)
         if v6_cidr:
             v6_cidrs.add(v6_cidr)
+    if hidden := _hidden_u2o_address(reader, view):
+        v6_cidrs.add(f"{hidden}/128")
     yield from records.record(reader, name, FOREIGN_EIPS, ",".join(sorted(v6_cidrs)))
+
+
+def _hidden_u2o_address(reader: Reader, view: SubnetView) -> str:
+    """Return the IPv6 address of a U2O router port that must not answer the physical network, or ""."""
+    if not _is_u2o(view) or not reader.query(is_isolated, view.vpc):
+        return ""
+    subnet = reader.query(described, view.name)
+    return "" if subnet is None or subnet.metadata.annotation(ROUTER_NODES) else address.split(view.u2o_ip)[1]
 
 
 def _external_neighbours(reader: Reader, view: SubnetView) -> Iterator[SubnetView]:

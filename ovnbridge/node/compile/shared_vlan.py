@@ -2,7 +2,7 @@
 
 OVN answers for a NAT address on every port of a router, and no ACL applies to neighbour discovery. Each subnet has its
 own patch port in the provider bridge, so a flow there can tell the wrong answers from the right one. The controller
-names the CIDRs in the Subnet's annotation `FOREIGN_EIPS`.
+names the CIDRs in the Subnet's annotation `FOREIGN_EIPS`, and adds the address of an isolated U2O router.
 """
 
 from __future__ import annotations

@@ -15,7 +15,7 @@ from ovnbridge.operations.findings import Facts
 from ovnbridge.operations.tracing import command, ovn_trace
 from ovnbridge.ovsdb.transport import TlsFiles
 from tests.support.admission import review, validator_of, warned
-from tests.support.cluster import Cluster, ip, namespace, pod, subnet, underlay, vpc
+from tests.support.cluster import Cluster, ip, namespace, pod, settled, subnet, underlay, vpc
 from tests.support.everything import noted
 from tests.support.scenarios.nat import EXTERNAL, TENANT, UNPATCHED, custom, eip, events, fip, snat, tenant
 from tests.support.trace import needs_ovn, northd
@@ -203,6 +203,29 @@ def test_a_u2o_address_answers_no_arp_from_the_wire(ovn):
     assert ovn.inject("localnet.plant", request).dropped
     cluster.apply(noted(BLUE, {ISOLATION: "false"})).run()
     assert "localnet.plant" in ovn.inject("localnet.plant", request).ports
+
+
+@pytest.mark.parametrize(
+    ("of_vpc", "of_subnet", "hidden"),
+    [({}, {}, "fd00:17::2/128"), ({ISOLATION: "false"}, {}, None), ({}, {"ovnbridge.io/router-nodes": "n-1"}, None)],
+)
+def test_the_nodes_hide_an_isolated_u2o_address_of_ipv6(of_vpc, of_subnet, hidden):
+    spec = {"cidrBlock": "172.17.0.0/24,fd00:17::/64", "u2oInterconnectionIP": "172.17.0.2,fd00:17::2"}
+    plant = subnet("plant", vpc="blue", vlan="w", u2oInterconnection=True, **spec)
+    cluster = settled(noted(BLUE, of_vpc), *PLANT[:-1], noted(plant, of_subnet))
+    assert cluster.get("Subnet", "plant")["metadata"].get("annotations", {}).get("ovnbridge.io/foreign-eips") == hidden
+
+
+def test_a_u2o_subnet_moves_to_another_vpc_without_a_conflict_with_itself():
+    plant = subnet(
+        "plant", vlan="w", cidrBlock="172.17.0.0/24", u2oInterconnection=True, u2oInterconnectionIP="172.17.0.2"
+    )
+    cluster = settled(BLUE, *PLANT[:-1], plant)
+    cluster.api.patch("Subnet", "plant", {"spec": {"vpc": "blue"}})
+    events = []
+    cluster.run(each=lambda: events.extend(str(items) for items in cluster.engine.desired.snapshot().values()))
+    assert cluster.get("Subnet", "plant")["status"]["u2oInterconnectionVPC"] == "blue"
+    assert "AddressConflict" not in str([events, cluster.written])
 
 
 @pytest.mark.parametrize(
