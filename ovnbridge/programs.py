@@ -26,6 +26,8 @@ def run(
         done = subprocess.run(words, input=stdin, capture_output=True, text=True, timeout=timeout, check=False, cwd=cwd)
     except subprocess.TimeoutExpired:
         raise ToolError(f"{words[0]}: no answer within {timeout:g} s") from None
+    except PermissionError as error:  # AppArmor can deny the signal that ends a program after its time limit.
+        raise ToolError(f"{words[0]}: {error}") from None
     except FileNotFoundError:
         raise ToolError(f"{words[0]} is not installed") from None
     if check and done.returncode:

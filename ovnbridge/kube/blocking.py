@@ -9,8 +9,9 @@ from __future__ import annotations
 import base64
 import http.client
 import json
+import threading
 from collections.abc import Mapping
-from contextlib import closing
+from contextlib import suppress
 from typing import Any, Final
 from urllib.parse import unquote, urlsplit
 
@@ -19,6 +20,8 @@ from ovnbridge.kube import access
 from ovnbridge.programs import ToolError
 
 _SECONDS: Final = 10
+_idle: Final = threading.local()
+"""Each thread's open connection, by server."""
 
 
 class RequestError(ToolError):
@@ -53,16 +56,40 @@ def _send(method: str, path: str, body: Mapping[str, Any] | None, content_type: 
             "Content-Type": content_type,
             "User-Agent": "ovnbridge",
         }
-        with closing(_connection(server)) as connection:
-            connection.request(method, path, json.dumps(body) if body else None, headers)
-            reply = connection.getresponse()
-            content = reply.read()
+        reply, content = _exchange(server, method, path, json.dumps(body) if body else None, headers)
         if not 200 <= reply.status < 300:
             kind = NotFound if reply.status == 404 else RequestError
             raise kind(f"{server}{path}: HTTP {reply.status}: {_message(content)}", reply.status)
         return json.loads(content)
     except (OSError, ValueError, http.client.HTTPException, access.CredentialsError) as error:
         raise RequestError(f"{server}{path}: {error}") from None
+
+
+def _exchange(
+    server: str, method: str, path: str, body: str | None, headers: Mapping[str, str]
+) -> tuple[http.client.HTTPResponse, bytes]:
+    """Send a request. A GET reuses the thread's last connection, because a TLS handshake costs more than all else.
+
+    The server may have closed that connection, and only a GET can then be sent again.
+    """
+
+    def over(connection: http.client.HTTPSConnection) -> tuple[http.client.HTTPResponse, bytes]:
+        try:
+            connection.request(method, path, body, headers)
+            reply = connection.getresponse()
+            content = reply.read()
+        except BaseException:
+            connection.close()
+            raise
+        vars(_idle)[server] = connection
+        return reply, content
+
+    if (kept := vars(_idle).pop(server, None)) is not None:
+        with suppress(OSError, http.client.HTTPException):
+            if method == "GET":
+                return over(kept)
+        kept.close()
+    return over(_connection(server))
 
 
 def _connection(server: str) -> http.client.HTTPSConnection:

@@ -6,6 +6,7 @@ upgrades the schema. A member that the cluster has removed renames its file and 
 
 from __future__ import annotations
 
+import functools
 import math
 import os
 import shutil
@@ -15,13 +16,13 @@ from pathlib import Path
 from typing import Final
 
 from ovnbridge.ovn import presence, raft, store
-from ovnbridge.ovn.control import Busy, call, listens
+from ovnbridge.ovn.control import Busy, call, invoke, listens
 from ovnbridge.ovn.databases import DATABASES, NODES_PORT, NORTHBOUND, SOUTHBOUND, Database, run_directory
 from ovnbridge.ovn.inactivity import ProbeInterval
 from ovnbridge.ovn.leader_labels import LeaderLabel, Role, database_view, northd_view
 from ovnbridge.ovn.members import latest, members_at_start, own_address
 from ovnbridge.ovn.supervise import Supervisor, wait_for
-from ovnbridge.ovn.tools import ToolError, log_line, reconnect, run
+from ovnbridge.ovn.tools import SECONDS, ToolError, log_line, reconnect, run
 from ovnbridge.ovn.versions import newer
 from ovnbridge.pki import tls
 
@@ -150,11 +151,9 @@ class DatabaseServer:
             )
             raft.kick(database, server)
             return  # one at a time, because each removal needs a quorum
-        remote = f"unix:{database.socket}"
-        if newer(
-            run("ovsdb-tool", "schema-version", database.schema),
-            run("ovsdb-client", "get-schema-version", remote, database.name),
-        ):
+        served = invoke(database.socket, "get_schema", database.name, seconds=SECONDS)
+        if newer(_schema_version(database), served["version"]):
+            remote = f"unix:{database.socket}"
             run("ovsdb-client", "--timeout=60", "convert", remote, database.schema, timeout=70)
             log_line(f"{database.name}: converted to the schema of this OVN")
 
@@ -195,6 +194,11 @@ class DatabaseServer:
         return presence.listed(self._database, leader, self._own, status.own) is False
 
 
+@functools.cache
+def _schema_version(database: Database) -> str:
+    return run("ovsdb-tool", "schema-version", database.schema)
+
+
 class Relay:
     """Runs an SB relay for nodes, which forwards only the writes that OVN's RBAC allows.
 
@@ -204,6 +208,8 @@ class Relay:
 
     def __init__(self) -> None:
         self._cluster = ""
+        self._read_at = 0
+        """The modification time of SB's file when `_cluster` was read from it."""
 
     def run(self) -> int:
         """Run the relay and return its exit status."""
@@ -218,6 +224,7 @@ class Relay:
         """Return the relay's command line. Raises ToolError."""
         wait_for(_CERTIFICATES, lambda: tls.have(cacert="nodes"))
         self._cluster = ""
+        self._read_at = 0
         listening = store.listeners("ovnsb_relay", NODES_PORT, listen_addresses(), role="ovn-controller")
         return [
             "ovsdb-server",
@@ -235,7 +242,9 @@ class Relay:
         if not SOUTHBOUND.file.exists() or not store.clustered(SOUTHBOUND.file):
             return False
         before = self._cluster
-        self._cluster = run("ovsdb-tool", "db-cid", SOUTHBOUND.file)
+        if (modified := SOUTHBOUND.file.stat().st_mtime_ns) != self._read_at:
+            self._cluster = run("ovsdb-tool", "db-cid", SOUTHBOUND.file)
+            self._read_at = modified
         return before not in ("", self._cluster)
 
 

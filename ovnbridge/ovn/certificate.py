@@ -20,6 +20,8 @@ SIGNER: Final = "ovnbridge.io/ovn-node"
 _RENEW_SECONDS: Final = 120 * 86400
 """The remaining validity at which a certificate is renewed: a third of its lifetime."""
 _AGAIN_SECONDS: Final = 60.0
+_CHECK_SECONDS: Final = 3600.0
+"""The period in which an unchanged certificate is checked once. Each check starts openssl twice."""
 
 
 class NodeCertificate:
@@ -30,6 +32,8 @@ class NodeCertificate:
         self._directory = tls.directory()
         self._signer = Signer(SIGNER, "ovn-node-", "digital signature", "client auth")
         self._discarded = -_AGAIN_SECONDS
+        self._checked: tuple[int, float] | None = None
+        """The file's modification time, and the period in which it was found valid."""
 
     def have(self) -> None:
         """Ensure that a valid certificate exists. Raises ToolError until it does."""
@@ -38,7 +42,12 @@ class NodeCertificate:
 
     def renew(self) -> None:
         """Renew the certificate if it is due. Raises ToolError until the new one is signed."""
+        file = self._directory / "cert"
+        state = (file.stat().st_mtime_ns, time.time() // _CHECK_SECONDS) if file.exists() else None
+        if state is not None and state == self._checked:
+            return
         if self._valid(_RENEW_SECONDS):
+            self._checked = state
             return
         key = self._directory / "key"
         openssl.have_key(key)

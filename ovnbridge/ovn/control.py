@@ -16,7 +16,7 @@ import socket
 import time
 from contextlib import closing
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import ovs.jsonrpc
 import ovs.stream
@@ -53,15 +53,20 @@ def control_socket(directory: Path, daemon: str) -> Path:
 
 def call(path: Path, command: str, *arguments: str, seconds: float = SECONDS) -> str:
     """Run a command on a daemon, and return its output without surrounding white space. Raises ControlError."""
+    return str(invoke(path, command, *arguments, seconds=seconds)).strip()
+
+
+def invoke(path: Path, method: str, *parameters: Any, seconds: float = SECONDS) -> Any:
+    """Call a JSON-RPC method at a Unix socket, such as a database's, and return the result. Raises ControlError."""
     deadline = time.monotonic() + seconds
-    with closing(_Request(path, command, arguments)) as request:
+    with closing(_Request(path, method, parameters)) as request:
         poller = select.poll()
         poller.register(request, select.POLLIN)
-        while (output := request.receive()) is None:
+        while (reply := request.receive()) is None:
             left = deadline - time.monotonic()
             if left <= 0 or not poller.poll(left * 1000):
                 raise Busy(f"{path.name} does not answer in time")
-    return output.strip()
+    return reply.result
 
 
 async def ask(path: Path, command: str, *arguments: str, seconds: float = SECONDS) -> str:
@@ -74,20 +79,20 @@ async def ask(path: Path, command: str, *arguments: str, seconds: float = SECOND
         loop.add_reader(request.fileno(), readable.set)
         try:
             async with asyncio.timeout(seconds):
-                while (output := request.receive()) is None:
+                while (reply := request.receive()) is None:
                     await readable.wait()
                     readable.clear()
         except TimeoutError:
             raise Busy(f"{path.name} does not answer in time") from None
         finally:
             loop.remove_reader(request.fileno())
-    return output
+    return str(reply.result)
 
 
 class _Request:
     """A command that has been sent. No method blocks. Raises ControlError."""
 
-    def __init__(self, path: Path, command: str, arguments: tuple[str, ...]) -> None:
+    def __init__(self, path: Path, command: str, arguments: tuple[Any, ...]) -> None:
         self._name = path.name
         self._command = command
         self._received = bytearray()
@@ -108,8 +113,8 @@ class _Request:
     def close(self) -> None:
         self._stream.close()
 
-    def receive(self) -> str | None:
-        """Read what has arrived. Return the command's output, or None while the reply is incomplete."""
+    def receive(self) -> Any:
+        """Read what has arrived. Return the reply, or None while it is incomplete."""
         failure, chunk = self._stream.recv(_READ_BYTES)
         if failure == errno.EAGAIN:
             return None
@@ -128,7 +133,7 @@ class _Request:
             raise self._no_answer(reply)
         if reply.error is not None:
             raise Rejected(f"{self._command}: {str(reply.error).strip()}")
-        return str(reply.result)
+        return reply
 
     def _no_answer(self, reason: str) -> ControlError:
         return ControlError(f"{self._name} does not answer: {reason}")

@@ -13,8 +13,11 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable
+from pathlib import Path
+from typing import Any
 
 from ovnbridge.ovn import raft
+from ovnbridge.ovn.control import invoke
 from ovnbridge.ovn.databases import Database
 from ovnbridge.ovn.tools import log_line, run
 from ovnbridge.pki import tls
@@ -44,7 +47,7 @@ def attend(database: Database, status: raft.Status) -> None:
 
     A server that was active recently is never removed, whatever a request claims.
     """
-    remote = f"unix:{database.socket}"
+    remote = database.socket
     for address, request in _requests(remote).items():
         server, _, answer = request.partition(" ")
         if answer:
@@ -61,26 +64,28 @@ def attend(database: Database, status: raft.Status) -> None:
 
 def forget(database: Database) -> None:
     """Remove all requests, which were meant for an earlier leader. Raises ToolError."""
-    _transact(f"unix:{database.socket}", {"op": "update", "row": {"external_ids": ["map", []]}})
+    _transact(database.socket, {"op": "update", "row": {"external_ids": ["map", []]}})
 
 
 def _has(servers: Iterable[raft.Server], id: str) -> bool:
     return any(server.id == id for server in servers)
 
 
-def _requests(remote: str) -> dict[str, str]:
+def _requests(remote: str | Path) -> dict[str, str]:
     """Return the requests by address. Each is a server ID, followed by a space and the reply if there is one."""
     rows = _transact(remote, {"op": "select", "columns": ["external_ids"]})["rows"]
     return dict(rows[0]["external_ids"][1]) if rows else {}
 
 
-def _write(remote: str, address: str, request: str) -> None:
+def _write(remote: str | Path, address: str, request: str) -> None:
     new = [["external_ids", "insert", ["map", [[address, request]]]]] if request else []
     _transact(remote, {"op": "mutate", "mutations": [["external_ids", "delete", ["set", [address]]], *new]})
 
 
-def _transact(remote: str, operation: dict[str, object]) -> dict[str, list[dict[str, list[list[list[str]]]]]]:
-    query = json.dumps(["Local_Config", {"table": "Connection", "where": [], **operation}])
-    output = run("ovsdb-client", *tls.options(), "--timeout=3", "transact", remote, query, timeout=5)
-    result: dict[str, list[dict[str, list[list[list[str]]]]]] = json.loads(output)[0]
-    return result
+def _transact(remote: str | Path, operation: dict[str, object]) -> Any:
+    """The leader asks its own socket at each check, and starts no process for that."""
+    query = ["Local_Config", {"table": "Connection", "where": [], **operation}]
+    if isinstance(remote, Path):
+        return invoke(remote, "transact", *query, seconds=3)[0]
+    output = run("ovsdb-client", *tls.options(), "--timeout=3", "transact", remote, json.dumps(query), timeout=5)
+    return json.loads(output)[0]

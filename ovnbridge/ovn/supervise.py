@@ -10,6 +10,7 @@ import contextlib
 import math
 import os
 import resource
+import select
 import signal
 import subprocess
 import time
@@ -73,10 +74,7 @@ class Supervisor:
 
     def _watch(self, process: subprocess.Popen[bytes]) -> bool:
         """Wait until the process exits, and return whether to restart it."""
-        while True:
-            with contextlib.suppress(subprocess.TimeoutExpired):
-                process.wait(self._interval)
-                return False
+        while not _ends_within(process, self._interval):
             try:
                 if self._look_after() and not self._ending:
                     process.terminate()
@@ -84,6 +82,7 @@ class Supervisor:
                     return True
             except ToolError as error:
                 log_line(f"cannot check {process.args[0]!s}: {error}")  # type: ignore[index]
+        return False
 
     def _stop(self, _signal: int, _frame: FrameType | None) -> None:
         self._ending = True
@@ -94,6 +93,20 @@ class Supervisor:
                 self._stopping()
             finally:
                 self._process.terminate()
+
+
+def _ends_within(process: subprocess.Popen[bytes], seconds: float) -> bool:
+    """Wait for a process. With a time limit, `Popen.wait` would wake twenty times a second."""
+    with contextlib.suppress(OSError):  # It has ended, or the runtime's seccomp profile is older than this call.
+        ended = os.pidfd_open(process.pid)
+        try:
+            if not select.select([ended], [], [], seconds)[0]:
+                return False
+        finally:
+            os.close(ended)
+    with contextlib.suppress(subprocess.TimeoutExpired):
+        process.wait(seconds)
+    return process.returncode is not None
 
 
 @contextlib.contextmanager

@@ -154,6 +154,8 @@ async def test_blocking_requests(
     async def handler(request: web.Request) -> web.Response:
         if request.path == "/gone":
             return web.json_response(status(404, "NotFound", message="no such thing"), status=404)
+        if request.path == "/last":  # The server closes an idle connection without a notice.
+            asyncio.get_running_loop().call_soon(request.transport.close)
         return web.json_response([request.method, request.headers["Authorization"], await request.text()])
 
     (tmp_path / "token").write_text("secret\n")
@@ -168,7 +170,11 @@ async def test_blocking_requests(
         assert await asyncio.to_thread(blocking.request, "/x", {"a": 1}) == ["POST", "Bearer secret", '{"a": 1}']
         with pytest.raises(blocking.NotFound, match="no such thing"):
             await asyncio.to_thread(blocking.request, "/gone")
-    assert [context.verify_flags & ssl.VERIFY_X509_STRICT for context in contexts] == [0, 0, 0]
+        contexts_before = len(contexts)
+        await asyncio.to_thread(lambda: [blocking.request("/x") for _ in range(3)])
+        assert len(contexts) <= contexts_before + 1, "a thread keeps its connection"
+        assert await asyncio.to_thread(lambda: [blocking.request(path)[0] for path in ("/last", "/x")]) == ["GET"] * 2
+    assert {context.verify_flags & ssl.VERIFY_X509_STRICT for context in contexts} == {0}
 
 
 def test_pods_do_not_import_what_they_do_not_need(tmp_path: Path, authority: CertificateAuthority) -> None:
@@ -187,3 +193,40 @@ def test_pods_do_not_import_what_they_do_not_need(tmp_path: Path, authority: Cer
         "from pyroute2 import IPRoute\n"
     )
     subprocess.run([sys.executable, "-c", program, tmp_path], env={"KUBERNETES_SERVICE_HOST": "127.0.0.1"}, check=True)
+
+
+async def test_the_tls_server_name_counts_through_a_socks_proxy(authority):
+    async def copy(reader, writer):
+        while data := await reader.read(65536):
+            writer.write(data)
+        writer.close()
+
+    async def socks(reader, writer):
+        """RFC 1928: no authentication, and CONNECT to an IPv4 address."""
+        await reader.readexactly((await reader.readexactly(2))[1])
+        writer.write(b"\5\0")
+        replies, requests = await asyncio.open_connection(
+            "127.0.0.1", int.from_bytes((await reader.readexactly(10))[8:])
+        )
+        writer.write(b"\5\0\0\1" + bytes(6))
+        await asyncio.gather(copy(reader, requests), copy(replies, writer), return_exceptions=True)
+
+    async def handler(_):
+        return web.json_response("answer")
+
+    async def answer(name):
+        cluster = {"server": url, "certificate-authority": str(authority.certificate), "tls-server-name": name}
+        cluster["proxy-url"] = f"socks5://127.0.0.1:{proxy.sockets[0].getsockname()[1]}"
+        contexts = {"contexts": [{"name": "c", "context": {"cluster": "c"}}], "current-context": "c"}
+        connection = await Connection.open(kubeconfig={"clusters": [{"name": "c", "cluster": cluster}], **contexts})
+        try:
+            return await connection.request("GET", "/version")
+        finally:
+            await connection.close()
+
+    async with serving(handler, server_context(authority, "kubernetes")) as url:
+        proxy = await asyncio.start_server(socks, "127.0.0.1")
+        assert await answer("kubernetes") == b'"answer"'
+        with pytest.raises(ApiError, match="mismatch"):
+            await answer("another")
+        proxy.close()
