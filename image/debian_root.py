@@ -44,8 +44,9 @@ def debian_root(processor: Processor, files: Sequence[File], work: Path) -> Path
 def as_scripts_would(root: Path) -> None:
     """Create the files that the packages' maintainer scripts would have created."""
     users = "root:x:0:0:root:/root:/bin/bash\nnobody:x:65534:65534:nobody:/nonexistent:/usr/sbin/nologin\n"
-    (root / "etc/passwd").write_text(users + "frr:x:100:100:FRR:/nonexistent:/usr/sbin/nologin\n")
-    (root / "etc/group").write_text("root:x:0:\nnogroup:x:65534:\nfrr:x:100:\nfrrvty:x:101:frr\n")
+    users += "frr:x:100:100:FRR:/nonexistent:/usr/sbin/nologin\ntcpdump:x:101:102::/nonexistent:/usr/sbin/nologin\n"
+    (root / "etc/passwd").write_text(users)
+    (root / "etc/group").write_text("root:x:0:\nnogroup:x:65534:\nfrr:x:100:\nfrrvty:x:101:frr\ntcpdump:x:102:\n")
     (root / "etc/nsswitch.conf").write_text("passwd: files\ngroup: files\nhosts: files dns\n")
     for name, target in {"run": "/run", "lock": "/run/lock"}.items():
         shutil.rmtree(root / "var" / name)

@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (56589d9e72183901) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (ef4ee1b4ec355feb) by `make manifests`; do not edit.
 # For Kubernetes 1.29 to 1.31. See docs/install/requirements.md.
 ---
 apiVersion: v1
@@ -7268,7 +7268,7 @@ spec:
       enableServiceLinks: true
       hostPID: true  # some container runtimes name a pod's network by the process that has it
       priorityClassName: system-node-critical
-      nodeSelector: {kubernetes.io/os: linux}
+      nodeSelector: {"kubernetes.io/os":"linux"}
       serviceAccountName: kube-ovn-cni
       automountServiceAccountToken: true
       containers:
@@ -7278,6 +7278,7 @@ spec:
           command: [ovnbridge, --role=cni]
           args:
             - --cni-bin-dir=/host/opt/cni/bin
+            - --cni-follow-runtime
             - --cni-conf-dir=/host/etc/cni/net.d
             - --cni-conf-name=01-kube-ovn.conflist
             - --iface=
@@ -7306,7 +7307,7 @@ spec:
             - {name: ENABLE_BIND_LOCAL_IP, value: "true"}
             - {name: ENABLE_SSL, value: "true"}
             - {name: OVN_DB_NODES, value: "node-role.kubernetes.io/control-plane"}            
-          resources: {"limits":{"memory":"1Gi"},"requests":{"cpu":"100m","memory":"100Mi"}}
+          resources: {"limits":{"memory":"1Gi"},"requests":{"cpu":"75m","memory":"100Mi"}}
           volumeMounts:
             - {name: run, mountPath: /run/openvswitch}
             - {name: namespaces, mountPath: /run/netns, mountPropagation: HostToContainer}
@@ -7396,7 +7397,7 @@ spec:
             - {name: OVN_DB_NODES, value: "node-role.kubernetes.io/control-plane"}
             - {name: OVN_NORTHD_PROBE_INTERVAL, value: "5000"}
             - {name: OVN_NORTHD_N_THREADS, value: "1"}  
-          resources: {"limits":{"memory":"4Gi"},"requests":{"cpu":"100m","memory":"100Mi"}}
+          resources: {"limits":{"memory":"4Gi"},"requests":{"cpu":"50m","memory":"100Mi"}}
           volumeMounts:
             - {name: run, mountPath: /run/ovn}
             - {name: tmp, mountPath: /tmp}
@@ -7442,7 +7443,7 @@ spec:
             - {name: OVN_DB_NODES, value: "node-role.kubernetes.io/control-plane"}
             - {name: OVN_NORTHD_PROBE_INTERVAL, value: "5000"}
             - {name: OVN_NORTHD_N_THREADS, value: "1"}  
-          resources: {"limits":{"memory":"4Gi"},"requests":{"cpu":"100m","memory":"100Mi"}}
+          resources: {"limits":{"memory":"4Gi"},"requests":{"cpu":"50m","memory":"100Mi"}}
           volumeMounts:
             - {name: run, mountPath: /run/ovn}
             - {name: tmp, mountPath: /tmp}
@@ -7480,7 +7481,7 @@ spec:
             - {name: OVN_DB_NODES, value: "node-role.kubernetes.io/control-plane"}
             - {name: OVN_NORTHD_PROBE_INTERVAL, value: "5000"}
             - {name: OVN_NORTHD_N_THREADS, value: "1"}  
-          resources: {"limits":{"memory":"4Gi"},"requests":{"cpu":"100m","memory":"100Mi"}}
+          resources: {"limits":{"memory":"4Gi"},"requests":{"cpu":"50m","memory":"100Mi"}}
           volumeMounts:
             - {name: run, mountPath: /run/ovn}
             - {name: tmp, mountPath: /tmp}
@@ -7518,7 +7519,7 @@ spec:
             - {name: OVN_DB_NODES, value: "node-role.kubernetes.io/control-plane"}
             - {name: OVN_NORTHD_PROBE_INTERVAL, value: "5000"}
             - {name: OVN_NORTHD_N_THREADS, value: "1"}  
-          resources: {"limits":{"memory":"4Gi"},"requests":{"cpu":"100m","memory":"100Mi"}}
+          resources: {"limits":{"memory":"4Gi"},"requests":{"cpu":"50m","memory":"100Mi"}}
           volumeMounts:
             - {name: run, mountPath: /run/ovn}
             - {name: tmp, mountPath: /tmp}
@@ -7565,7 +7566,7 @@ spec:
             - {name: ENABLE_BIND_LOCAL_IP, value: "true"}
             - {name: ENABLE_SSL, value: "true"}
             - {name: OVN_DB_NODES, value: "node-role.kubernetes.io/control-plane"}    
-          resources: {"limits":{"memory":"200Mi"},"requests":{"cpu":"50m","memory":"50Mi"}}
+          resources: {"limits":{"memory":"200Mi"},"requests":{"cpu":"10m","memory":"50Mi"}}
           livenessProbe:
             httpGet: {path: /livez, port: 10661, scheme: HTTP}
             initialDelaySeconds: 60
@@ -7759,7 +7760,7 @@ spec:
     spec:
       tolerations: [{operator: Exists}]
       securityContext: {seLinuxOptions: {type: spc_t}}      
-      nodeSelector: {kubernetes.io/os: linux}
+      nodeSelector: {"kubernetes.io/os":"linux"}
       serviceAccountName: kube-ovn-pinger
       automountServiceAccountToken: true
       containers:
@@ -7793,7 +7794,7 @@ spec:
             - {name: ENABLE_SSL, value: "true"}
             - name: HOST_IP
               valueFrom: {fieldRef: {fieldPath: status.hostIP}}            
-          resources: {"limits":{"memory":"400Mi"},"requests":{"cpu":"50m","memory":"50Mi"}}
+          resources: {"limits":{"memory":"400Mi"},"requests":{"cpu":"10m","memory":"50Mi"}}
           volumeMounts:
             - {name: run, mountPath: /run/openvswitch}
             - {name: tmp, mountPath: /tmp}
@@ -7909,7 +7910,7 @@ spec:
             - {name: ENABLE_BIND_LOCAL_IP, value: "true"}
             - {name: ENABLE_SSL, value: "true"}
             - {name: OVN_DB_NODES, value: "node-role.kubernetes.io/control-plane"}            
-          resources: {"limits":{"memory":"1Gi"},"requests":{"cpu":"200m","memory":"200Mi"}}
+          resources: {"limits":{"memory":"1Gi"},"requests":{"cpu":"100m","memory":"200Mi"}}
           volumeMounts:
             - {name: tmp, mountPath: /tmp}
             - {name: tls, mountPath: /var/run/tls}  # it makes the certificates itself
@@ -7994,7 +7995,7 @@ spec:
             - {name: ENABLE_BIND_LOCAL_IP, value: "true"}
             - {name: ENABLE_SSL, value: "true"}
             - {name: OVN_DB_NODES, value: "node-role.kubernetes.io/control-plane"}            
-          resources: {"limits":{"memory":"1Gi"},"requests":{"cpu":"200m","memory":"200Mi"}}
+          resources: {"limits":{"memory":"1Gi"},"requests":{"cpu":"100m","memory":"200Mi"}}
           volumeMounts: [{name: tmp, mountPath: /tmp}]
           readinessProbe: {httpGet: {path: /readyz, port: 10663, scheme: HTTP}, periodSeconds: 3, timeoutSeconds: 5}
           livenessProbe:

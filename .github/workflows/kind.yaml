@@ -39,7 +39,7 @@ jobs:
       - run: sudo modprobe -a openvswitch geneve
       - run: kind create cluster --config kubernetes/kind/cluster.yaml --image "${{ matrix.node }}"
       - run: kind load image-archive ovnbridge-amd64.tar
-      - run: helm install ovnbridge charts/ovnbridge -n kube-system --wait --timeout 10m
+      - run: helm install ovnbridge charts/ovnbridge -n kube-system && kubectl-ko/kubectl-ko wait
       - name: Reach a Service on the other node by its name
         run: |
           kubectl wait --for=condition=Ready node --all --timeout=5m

@@ -116,6 +116,7 @@ ovnbridge:
   # Identifies the image's Open vSwitch, so that an upgrade restarts it only after a change. `make image` writes the
   # value to build/image/values.yaml. See docs/install/upgrade.md
   switchBuild: ""
+  nodeSelector: {}  # The labels of the nodes that get the DaemonSets. Other nodes have no pod network from ovnbridge.
   tolerations: []  # Additional tolerations of the Deployments. The DaemonSets tolerate all taints.
   # Controller replicas, of which one leads. Each needs a node with MASTER_NODES_LABEL. 0 means one for each such node
   # when Helm runs, at most 3. `helm template` then renders 1.
@@ -147,6 +148,7 @@ ovnbridge:
   # `strict` limits pods and Services to what their namespace is entitled to. `open` lets them request any subnet or
   # address, as in Kube-OVN. See docs/operations/tenancy.md
   tenancy: strict
+  closedCIDRs: []  # Further CIDRs that no tenant network reaches, such as the nodes' subnet on Google Cloud.
   portSecurity: true  # A pod can send only from its own addresses.
   # `all` records each new connection and each drop, and `policies` only those that a policy decides. `none` records
   # nothing. See docs/guide/flow-records.md
@@ -199,7 +201,7 @@ ovnbridge:
   speaker: []
 
 ovn-central:
-  requests: {cpu: 100m, memory: 100Mi}  # Requests of each container.
+  requests: {cpu: 50m, memory: 100Mi}  # Requests of each container.
   limits: {memory: 4Gi}  # Limits of each container.
   storage:
     storageClassName: ""  # With `OVN_CENTRAL_MODE: single`, the class of the claim. Empty means the default class.
@@ -227,16 +229,16 @@ ovs-ovn:
   requests: {cpu: 50m, memory: 50Mi}  # Requests of each container.
   limits: {memory: 1000Mi}  # Limits of each container.
 kube-ovn-controller:
-  requests: {cpu: 200m, memory: 200Mi}  # Requests of each container.
+  requests: {cpu: 100m, memory: 200Mi}  # Requests of each container.
   limits: {memory: 1Gi}  # Limits of each container.
 kube-ovn-cni:
-  requests: {cpu: 100m, memory: 100Mi}  # Requests of each container.
+  requests: {cpu: 75m, memory: 100Mi}  # Requests of each container.
   limits: {memory: 1Gi}  # Limits of each container.
 kube-ovn-monitor:
-  requests: {cpu: 50m, memory: 50Mi}  # Requests of each container.
+  requests: {cpu: 10m, memory: 50Mi}  # Requests of each container.
   limits: {memory: 200Mi}  # Limits of each container.
 kube-ovn-pinger:
-  requests: {cpu: 50m, memory: 50Mi}  # Requests of each container.
+  requests: {cpu: 10m, memory: 50Mi}  # Requests of each container.
   limits: {memory: 400Mi}  # Limits of each container.
 kube-ovn-speaker:
   requests: {cpu: 50m, memory: 100Mi}  # Requests of each container.

@@ -153,6 +153,13 @@ groups:
         annotations:
           summary: "{{ $value }} nodes have the chassis ID {{ $labels.chassis }}"
           runbook: docs/operations/alerts.md#ovnbridgeduplicatechassis
+      - alert: OvnbridgeRulesRejected
+        expr: ovnbridge_node_rules_rejected == 1
+        for: 3m
+        labels: {severity: critical}
+        annotations:
+          summary: "The kernel of {{ $labels.node_name }} rejects nftables rules, because it lacks {{ $labels.missing }}"
+          runbook: docs/operations/alerts.md#ovnbridgerulesrejected
       - alert: OvnbridgeUplinkDown
         expr: ovnbridge_node_uplink_up == 0
         for: 3m

@@ -197,8 +197,8 @@ class EventPoster:
             try:
                 await self._post(occurrence)
             except ApiError as error:
-                retry = error.status in (0, 401, 429) or error.status >= 500
-                if not retry or backoff.failures + 1 >= ATTEMPTS:
+                retry = error.status in (401, 429) or error.status >= 500
+                if not error.unreachable and (not retry or backoff.failures + 1 >= ATTEMPTS):
                     self.dropped += 1
                     event = occurrence.event
                     write_log = log.debug if error.namespace_ends else log.warning

@@ -47,7 +47,13 @@ CLOSE_CLUSTER: Final = "ovnbridge.io/close-cluster"
 """Annotation of a Vpc: `true` closes the cluster's own ranges at all its exits. That is the default of a tenant's."""
 OPEN_CIDRS: Final = "ovnbridge.io/open-cidrs"
 """Annotation of such a Vpc: the addresses and CIDRs that stay open at its exits other than the link."""
-METADATA_RANGES: Final = ("169.254.0.0/16", "fd00:ec2::/32")
+METADATA_RANGES: Final = (
+    "169.254.0.0/16",
+    "fd00:ec2::/32",  # AWS
+    "168.63.129.16/32",  # Azure's WireServer
+    "100.100.100.200/32",  # Alibaba Cloud
+    "fd20:ce::254/128",  # Google Cloud
+)
 """The addresses of the clouds' metadata services."""
 CHECKED_TTL: Final = 255
 """The TTL with which a node sends a packet into OVN if the server's policies were applied at the client's port."""
@@ -105,10 +111,13 @@ class ClusterFacts(_Record, frozen=True, kw_only=True):
     dns_caches: tuple[str, ...] = ()
     dns_service: str = ""
     """The Service that answers at `dns_caches`."""
+    closed_cidrs: tuple[str, ...] = ()
+    """What the administrator closes beside the cluster's own ranges."""
 
     def check(self) -> None:
         """Raise ValueError for an address that must not reach a rule."""
         address.networks(",".join((*self.service_cidrs, *self.external_addresses, *self.dns_caches)))
+        address.networks(",".join(self.closed_cidrs))
         if not all(address.host_family(host) for hosts in self.internal_ips.values() for host in hosts.split(",")):
             raise ValueError("an InternalIP is no address")
         for cidr in self.link_cidrs:

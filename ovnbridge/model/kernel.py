@@ -7,7 +7,7 @@ handle both. `node/compile/rows.py` builds the rows, and `node/dataplane/` reads
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Final
+from typing import Final, NamedTuple
 
 from ovnbridge.model.ovn import TableFacts
 
@@ -29,6 +29,18 @@ ANY_ADDRESS: Final = {4: "0.0.0.0", 6: "::"}
 LOCAL_ADDRESS: Final = "LocalAddress"
 SYSCTL: Final = "Sysctl"
 HEALTH_PORT: Final = "HealthPort"
+GUARDS: Final = "guards"
+"""A column of a desired `NftChain` that the kernel does not store. Each line has the fields of a `Guard`."""
+
+
+class Guard(NamedTuple):
+    """Packets to drop while a check is incomplete. Guards with the same name apply together."""
+
+    name: str
+    hook: str
+    priority: int
+    match: str
+
 
 _TABLES: Final = (
     TableFacts(name=NFT_SET, key=("name",), columns=("definition", "elements"), rank=10),

@@ -16,9 +16,10 @@ from ovnbridge.activity import Work
 from ovnbridge.engine.reader import Reader
 from ovnbridge.gateway.nat.agent import NatGateways
 from ovnbridge.gateway.nat.watch import Watch
-from ovnbridge.node import kube_ovn_cleanup
+from ovnbridge.model.names import PLUGIN_NOT_FOUND, RULES_REJECTED
+from ovnbridge.node import conditions, kube_ovn_cleanup
 from ovnbridge.node.cluster import ClusterView
-from ovnbridge.node.cni import chain, install
+from ovnbridge.node.cni import chain, install, runtime
 from ovnbridge.node.cni.gc import Collector
 from ovnbridge.node.cni.server import CniServer
 from ovnbridge.node.cni.service import CniService, Limits
@@ -49,6 +50,7 @@ from ovnbridge.node.shaping.pods import PodTraffic
 from ovnbridge.node.vpc_links import VpcLinks
 from ovnbridge.observe.log import logger
 from ovnbridge.observe.metrics import Metrics
+from ovnbridge.retry import wait_for_event
 
 log = logger(__name__)
 
@@ -76,6 +78,8 @@ class AgentOptions(msgspec.Struct, frozen=True, kw_only=True):
     plugin_source: Path | None = None
     plugin_directory: Path | None = None
     """Where to install the CNI plug-in. None skips the installation."""
+    follows_runtime: bool = False
+    """Whether to install the plug-in also where the configuration of the container runtime says."""
     cilium: bool = False
     """Whether Cilium's plug-in runs after ovnbridge's."""
     pod_ips: tuple[str, ...] = ()
@@ -114,6 +118,8 @@ class Agent:
     ) -> None:
         self._options = options
         self._metrics = metrics
+        self._cluster = cluster
+        self.plugin = runtime.PluginWatch(cluster, reporter)
         self._node = {"node_name": cluster.node_name}
         for kind in _WAITS:  # A series must exist before the first wait, or `rate` misses that one.
             self._add_wait(kind, 0)
@@ -252,6 +258,9 @@ class Agent:
                     ("removed translations", self.removed_translations.run),
                     ("migrating machines", self._handover.run),
                     ("flow records", self.flows.run),
+                    ("plug-in", self.plugin.run),
+                    ("plug-in condition", self._report_plugin),
+                    ("rules condition", self._report_rules),
                 ):
                     tasks.create_task(keep_running(name, work, failures, self.machine.node_name), name=name)
                 # DEL must work even while the node is not ready for an ADD.
@@ -272,7 +281,26 @@ class Agent:
             return self.encryption.problem or self._chain_problem()
         return self.host.problems or "the node's network is not set up yet"
 
+    def rejected_rules(self) -> str:
+        """Describe the nftables rows that the kernel rejects, or return ""."""
+        return conditions.rejection_text(self.machine.nftables.rejection)
+
+    async def _report_rules(self) -> None:
+        changed = self.machine.nftables.rejection_changed
+        # The condition of an earlier agent holds until this one has tried the rules.
+        while not (self.machine.rules.settled.is_set() or await wait_for_event(changed, 1.0)):
+            pass
+        await conditions.keep_condition(self._cluster, self.reporter, RULES_REJECTED, self.rejected_rules, changed)
+
+    async def _report_plugin(self) -> None:
+        plugin = self.plugin
+        await conditions.keep_condition(
+            self._cluster, self.reporter, PLUGIN_NOT_FOUND, lambda: plugin.problem, plugin.changed
+        )
+
     async def _connected(self, pod: str) -> None:
+        # The kernel ends masqueraded connections when the node's address moves to a bridge, as it does after a boot.
+        await self.underlay.has_passed.wait()
         await self.traffic.connected(pod)
         await self.nat_gateways.connected(pod)
         await self.links.connected(pod)
@@ -326,6 +354,15 @@ class Agent:
         written = install.install_plugin(source, directory)
         others = install.install_standard_plugins(directory)
         log.info("cni plug-in installed", directory=str(directory), written=written, others=others)
+        searched = runtime.plugin_directories() if self._options.follows_runtime else []
+        if searched and not any(other.is_dir() and other.samefile(directory) for other in searched):
+            try:
+                install.install_plugin(source, searched[0])
+                install.install_standard_plugins(searched[0])
+            except OSError as error:
+                log.warning("cni plug-in not installed for the runtime", directory=str(searched[0]), error=error)
+            else:
+                log.info("cni plug-in installed for the runtime", directory=str(searched[0]))
 
     def _add_wait(self, kind: str, seconds: float) -> None:
         if name := _WAITS.get(kind):
@@ -339,6 +376,7 @@ class Agent:
             self._metrics.observe("ovnbridge_cni_phase_seconds", doc, seconds, phase_labels)
 
     def _observe(self, path: str, status: int, seconds: float) -> None:
+        self.plugin.called()
         labels = {**self._node, "method": path, "status_code": str(status)}
         name = "cni_op_latency_seconds"
         self._metrics.observe(name, "Latency of CNI requests", seconds, labels, buckets=_LATENCY_BUCKETS)

@@ -12,7 +12,7 @@ from functools import partial
 from typing import Final
 
 from ovnbridge import programs
-from ovnbridge.node.dataplane.host_firewall import legacy_in_use
+from ovnbridge.node.dataplane.host_tables import legacy_in_use
 
 _FAMILIES: Final = ("iptables", "ip6tables")
 _CHAIN: Final = re.compile(r":(OVN-\S+) ")

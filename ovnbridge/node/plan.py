@@ -174,10 +174,10 @@ def _tunnel_address(
         address = ipaddress.ip_interface(entry.address)
         if address.is_link_local or address.is_loopback:
             continue
-        if not host_tunnel_source and address.network.prefixlen == address.max_prefixlen:
-            continue
-        return str(address.ip)
-    raise PlanError(f"interface {link} has no usable address")
+        may_float = address.network.prefixlen == address.max_prefixlen and str(address.ip) not in preferred
+        if host_tunnel_source or not may_float:
+            return str(address.ip)
+    raise PlanError(f"interface {link} has no usable address: for a /32 or /128, set func.HOST_TUNNEL_SRC")
 
 
 def _own_address(node: Node, pod_ip: str, addresses: Sequence[HostAddress]) -> tuple[str, str]:

@@ -1,6 +1,7 @@
 """Performs the agent's writes to Kubernetes: events, the node of an IP object, and the Node's metadata and condition.
 
-Events and IP object updates never delay a pod. They go through a bounded queue and are dropped if it is full.
+Events and IP object updates never delay a pod. They go through a bounded queue and are dropped if it is full. An event
+is sent again until the API server answers, because many report a change that has also broken the connection.
 """
 
 from __future__ import annotations
@@ -19,6 +20,7 @@ from ovnbridge.model.names import LABEL_NODE_NAME, label_value
 from ovnbridge.model.resource import EVENT, NODE, Resource
 from ovnbridge.model.resource import IP as IPS
 from ovnbridge.observe.log import logger
+from ovnbridge.retry import Backoff
 
 log = logger(__name__)
 
@@ -116,10 +118,24 @@ class Reporter:
             "lastTimestamp": now,
             "count": 1,
         }
-        self._queue(f"event {reason} of {namespace}/{about['name']}", lambda: self._api.create(EVENT, namespace, body))
+        self._queue(f"event {reason} of {namespace}/{about['name']}", lambda: self._post(namespace, body))
 
-    async def pod_warning(self, pod: Pod) -> str:
-        """Return the latest Warning event of a pod that is from neither this agent nor the kubelet, or ""."""
+    async def _post(self, namespace: str, event: Mapping[str, Any]) -> None:
+        backoff = Backoff(first=0.2, longest=10.0)
+        while True:
+            try:
+                await self._api.create(EVENT, namespace, event)
+            except ApiError as error:
+                if error.status == 409:  # An attempt without an answer has created it.
+                    return
+                if not error.unreachable:
+                    raise
+                await asyncio.sleep(backoff.next())
+            else:
+                return
+
+    async def pod_warning(self, pod: Pod, *, of_kubelet: bool = False) -> str:
+        """Return the latest Warning event of a pod, or "". It is the kubelet's, or of neither that nor this agent."""
         selector = f"involvedObject.uid={pod.metadata.uid},type=Warning"
         try:
             async with asyncio.timeout(_WARNINGS_SECONDS):
@@ -131,7 +147,8 @@ class Reporter:
             for item in events.get("items") or ()
             if item.get("message")
             and item.get("reportingComponent") != COMPONENT
-            and (item.get("source") or {}).get("component") not in (COMPONENT, "kubelet")
+            and (item.get("source") or {}).get("component") != COMPONENT
+            and ((item.get("source") or {}).get("component") == "kubelet") == of_kubelet
             and (item.get("involvedObject") or {}).get("uid") == pod.metadata.uid
             and item.get("type") == "Warning"
         ]
@@ -158,17 +175,18 @@ class Reporter:
 
     async def node_condition(self, node: Node, *, available: bool, reason: str, message: str) -> bool:
         """Set the NetworkUnavailable condition. Return False on failure."""
+        return await self._condition(node, "NetworkUnavailable", not available, reason, message)
+
+    async def set_condition(self, node: Node, name: str, problem: str) -> bool:
+        """Make a condition true, with a problem as its message, or false. Return False on failure."""
+        return await self._condition(node, name, bool(problem), name if problem else "Resolved", problem)
+
+    async def _condition(self, node: Node, name: str, is_true: bool, reason: str, message: str) -> bool:
         now = datetime.datetime.now(datetime.UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
-        status = "False" if available else "True"
-        condition = {
-            "type": "NetworkUnavailable",
-            "status": status,
-            "reason": reason,
-            "message": message,
-            "lastHeartbeatTime": now,
-        }
+        status = str(is_true)
+        condition = {"type": name, "status": status, "reason": reason, "message": message, "lastHeartbeatTime": now}
         known = {condition.type: condition.status for condition in node.status.conditions or ()}
-        if known.get("NetworkUnavailable") != status:
+        if known.get(name) != status:
             condition["lastTransitionTime"] = now
         patch = {"status": {"conditions": [condition]}}
         return await self._patch_node(patch, subresource="status", kind="strategic")

@@ -14,9 +14,11 @@ from pathlib import Path
 from typing import Any, Final
 
 from ovnbridge.model.evpn import links_of, vni_of_link
+from ovnbridge.node.cni import runtime
 from ovnbridge.node.cni.install import PLUGIN_NAME, STANDARD, STANDARD_DIRECTORY
 from ovnbridge.node.compile.provider_network import CARRIED, INTERFACE, NETWORK, ProviderBridge
 from ovnbridge.node.compile.rows import PROTOCOL
+from ovnbridge.node.dataplane import host_tables
 from ovnbridge.node.ipsec.keys import KEYS
 from ovnbridge.node.names import link_number
 from ovnbridge.node.provider.bridges import give_back
@@ -25,8 +27,6 @@ from ovnbridge.ovn.databases import directory
 from ovnbridge.ovn.local_ovs import database_directory, run_directory
 
 TABLE: Final = "ovnbridge"
-_MARK: Final = "ovnbridge"
-"""The comment on ovnbridge's rules in other programs' chains."""
 _LINKS: Final = ("ovn0", "br-int", "br-phy", "ovs-netdev", "genev_sys_6081", "vxlan_sys_4789")
 
 
@@ -34,7 +34,7 @@ def clean_node(configuration: Path, plugins: Path) -> list[str]:
     """Remove everything, and return a description of each step. A failed step does not stop the others."""
     steps = (
         _network_configuration(configuration),
-        _plugins(plugins),
+        *map(_plugins, (plugins, *runtime.plugin_directories())),
         _moved_addresses(),
         return_interfaces(database_directory() / "conf.db"),
         _links(),
@@ -135,9 +135,16 @@ def _rules() -> Iterator[str]:
         rule = entry.get("rule")
         if table and table["name"] == TABLE:
             yield _attempt(f"{TABLE}: firewall table", "nft", "delete", "table", table["family"], TABLE)
-        elif rule and rule["table"] != TABLE and rule.get("comment") == _MARK:
+        elif rule and rule["table"] != TABLE and rule.get("comment", "").partition(":")[0] == host_tables.COMMENT:
             place = (rule["family"], rule["table"], rule["chain"])
             yield _attempt(f"{' '.join(place)}: rule", "nft", "delete", "rule", *place, "handle", str(rule["handle"]))
+    for chain in (entry["chain"] for entry in listed if entry.get("chain", {}).get("name") == host_tables.OWN_CHAIN):
+        place = (chain["family"], chain["table"], chain["name"])
+        yield _attempt(f"{' '.join(place)}: chain", "nft", "delete", "chain", *place)
+    try:
+        yield from [_attempt(" ".join(command), *command) for command in host_tables.legacy_removals()]
+    except OSError as error:
+        yield f"rules of iptables-legacy NOT REMOVED: {error}"
 
 
 def _state() -> Iterator[str]:

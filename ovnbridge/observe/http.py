@@ -36,7 +36,7 @@ Query: TypeAlias = Callable[[bytes], Awaitable[tuple[int, bytes]]]
 
 
 class Observation(msgspec.Struct, frozen=True):
-    """A problem on a node. `subject` is ovn-controller, ovs, agent, uplink, bgp, failure, cluster or other."""
+    """A problem on a node. `operations/checks/observed.py` lists the values of `subject`."""
 
     subject: str
     text: str

@@ -1,8 +1,9 @@
 """`ovnbridge uninstall`: removes ovnbridge or Kube-OVN from a cluster completely.
 
-The order ensures that no component recreates what was removed: first the controller and the webhook, then the node
-agents and daemons, then their state on each node (through a cleanup DaemonSet), then the custom resources with their
-finalizers, and the CRDs. Running pods have no network until they are restarted under another network plug-in.
+The order ensures that no component recreates what was removed: first the controller and the webhook, then the
+provider networks, the node agents and daemons, then their state on each node (through a cleanup DaemonSet), then the
+custom resources with their finalizers, and the CRDs. Running pods have no network until they are restarted under
+another network plug-in.
 
 `--keep-pods` stops only the components that manage the network, so that ovnbridge can replace Kube-OVN or the reverse.
 Open vSwitch keeps forwarding with its existing flows. `ovnbridge migrate` takes the same steps, with checks and a
@@ -25,20 +26,24 @@ from ovnbridge.former import former_names
 from ovnbridge.kube.connection import Connection
 from ovnbridge.kube.retrying import RetryingConnection
 from ovnbridge.model import inputs
+from ovnbridge.model.names import PLUGIN_NOT_FOUND, RULES_REJECTED
 from ovnbridge.model.resource import (
     CUSTOM_RESOURCE_DEFINITION,
     NAMESPACE,
     NETWORK_ATTACHMENT_DEFINITION,
     NODE,
     POD,
+    PROVIDER_NETWORK,
     SERVICE,
     SERVICE_ACCOUNT,
+    Resource,
 )
 from ovnbridge.model.tenant_objects import OWNER_UID
+from ovnbridge.node.provider.status import SUFFIX
 from ovnbridge.node.uninstall import clean_node, clean_rules
 from ovnbridge.operations.installation import accounts, databases, guard, owners, parts, switches, taints
 from ovnbridge.operations.installation.cleaner import CLEANER, KEEP_PODS, wait_until_ready
-from ovnbridge.operations.installation.cluster import FAILURES, Cluster, Json
+from ovnbridge.operations.installation.cluster import FAILURES, Cluster, Json, is_ready, labels_of, name_of
 from ovnbridge.operations.installation.hand_over import HandOver
 from ovnbridge.operations.installation.parts import Installation
 from ovnbridge.output import FAILED, Result, add_option, show
@@ -72,6 +77,8 @@ class Uninstaller:
         await self._end_migration()
         await steps.stop_pinger()
         await steps.stop_writers()
+        if installation.is_ovnbridge:
+            await self._release_interfaces()
         await steps.stop(*parts.AGENTS, parts.OVN_CONTROLLER, parts.SWITCH, parts.DPDK_SWITCH)
         await steps.stop(*parts.CENTRAL, *parts.IC_SERVERS)
         if await steps.start_cleaner():
@@ -79,9 +86,10 @@ class Uninstaller:
             await wait_until_ready(cluster, CLEANER, "every node is clean")
             await steps.stop_cleaner()
         for definition in installation.of_kind(CUSTOM_RESOURCE_DEFINITION):
-            await self._delete_custom_resources(definition)
+            await self._delete_custom_resources(owners.resource_defined_by(definition))
         await cluster.delete(*await cluster.items(NETWORK_ATTACHMENT_DEFINITION, "", labelSelector=OWNER_UID))
         await self._remove_annotations()
+        await self._remove_conditions()
         await cluster.delete(*installation.objects, *await accounts.kept(cluster))
         await self._delete_own_account()
 
@@ -142,9 +150,22 @@ class Uninstaller:
         for account, users in borrowed.users.items():
             self._report_step(f"the ServiceAccount {account} keeps its permissions for {', '.join(users)}")
 
-    async def _delete_custom_resources(self, definition: Json) -> None:
+    async def _release_interfaces(self) -> None:
+        """Let the agents move the hosts' addresses back, while Open vSwitch still forwards for them."""
+        cluster = self._cluster
+        labels = {f"{name_of(network)}{SUFFIX}ready" for network in await cluster.items(PROVIDER_NETWORK)}
+        await self._delete_custom_resources(PROVIDER_NETWORK)
+
+        async def remaining() -> list[str]:
+            served = {pod["spec"]["nodeName"] for pod in await parts.pods_of(cluster, parts.AGENT) if is_ready(pod)}
+            holding = (name_of(node) for node in await cluster.items(NODE) if not labels.isdisjoint(labels_of(node)))
+            return [f"read the agent's log on {node}" for node in holding if node in served]
+
+        if labels:
+            await cluster.wait("the nodes have left their provider networks", remaining)
+
+    async def _delete_custom_resources(self, resource: Resource) -> None:
         """Delete all objects of a CRD, removing their finalizers first."""
-        resource = owners.resource_defined_by(definition)
         objects = await self._cluster.items(resource, "")
         if objects:
             self._report_step(f"removing {len(objects)} {resource.plural}")
@@ -168,9 +189,25 @@ class Uninstaller:
                 if any(gone.values()):
                     await self._cluster.patch(manifest, {"metadata": gone})
 
+    async def _remove_conditions(self) -> None:
+        """Remove the agents' conditions. A true `NetworkUnavailable` would keep the next network's pods off a node."""
+        for node in await self._cluster.items(NODE):
+            conditions = (node.get("status") or {}).get("conditions") or ()
+            gone = [{"type": entry["type"], "$patch": "delete"} for entry in conditions if _is_own_condition(entry)]
+            if gone:
+                patch = {"status": {"conditions": gone}}
+                await self._cluster.connection.patch(
+                    NODE, "", name_of(node), patch, kind="strategic", subresource="status"
+                )
+
     async def _delete_own_account(self) -> None:
         own = [await self._cluster.find(kind, name) for kind, name in _OWN]
         await self._cluster.delete(*filter(None, own))
+
+
+def _is_own_condition(condition: Json) -> bool:
+    is_of_gateway = str(condition.get("reason")).startswith("JoinSubnetGateway")
+    return is_of_gateway or condition["type"] in (RULES_REJECTED, PLUGIN_NOT_FOUND)
 
 
 def is_mark(key: str) -> bool:
@@ -271,7 +308,7 @@ async def _uninstall(values: argparse.Namespace, report_step: Callable[[str], No
         return False, f"ovnbridge uninstall: {error}\nFix the cause and run the command again to continue."
     if values.keep_pods:
         return True, "ready for ovnbridge or Kube-OVN to be installed; until then no pod can start"
-    return True, "nothing is left; install another network plug-in, then restart the pods"
+    return True, "the network is removed; install another network plug-in, then restart the pods"
 
 
 former_names(

@@ -13,6 +13,7 @@ for them has ended. The setting `flow-restore-wait` does that. A restart of the 
 
 1. The kubelet signals both containers. ovsdb-server stays (`_outlive_switch`), because step 2 needs it.
 2. `Switch.stopping` saves the rules of br-int in a directory of the host (`flows.py`), and ovs-vswitchd stops.
+   The host's own addresses on a provider bridge then get flows of their own (`host_flows.py`).
 3. In the new pod, `Switch.command` finds them, sets `flow-restore-wait`, and starts ovs-vswitchd.
 4. `Switch.started` installs the saved rules, and removes the setting. It does so after a failure too, because the
    setting also keeps new connections from working.
@@ -40,6 +41,7 @@ from ovnbridge.ovn.central import QUIET
 from ovnbridge.ovn.control import call, listens
 from ovnbridge.ovn.dpdk import standby
 from ovnbridge.ovn.flows import BRIDGE, SavedFlows
+from ovnbridge.ovn.host_flows import keep_host_reachable
 from ovnbridge.ovn.local_ovs import (
     database_directory,
     database_remote,
@@ -197,7 +199,10 @@ class Switch:
     def run(self) -> int:
         """Run ovs-vswitchd and return its exit status."""
         must_stop = dpdk_record().exists
-        return Supervisor(self.command, must_stop, started=self.started, stopping=self.stopping).run()
+        status = Supervisor(self.command, must_stop, started=self.started, stopping=self.stopping).run()
+        if not _userspace():
+            keep_host_reachable()
+        return status
 
     def command(self) -> Sequence[str]:
         """Prepare the database and return the command line. Raises ToolError."""

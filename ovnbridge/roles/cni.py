@@ -19,7 +19,7 @@ from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.flows import wire
 from ovnbridge.model.kube import Node, Pod
 from ovnbridge.model.resource import ENDPOINT_SLICE, NODE, POD, SUBNET
-from ovnbridge.node import daemons
+from ovnbridge.node import conditions, daemons
 from ovnbridge.node.agent import Agent, AgentOptions
 from ovnbridge.node.cluster import ClusterView
 from ovnbridge.node.cni import install
@@ -31,6 +31,7 @@ from ovnbridge.node.flows import serving
 from ovnbridge.node.flows.export.exporter import export
 from ovnbridge.node.flows.recorder import FlowLimits
 from ovnbridge.node.host import HostOptions
+from ovnbridge.node.names import valid_link_name
 from ovnbridge.node.ovs import LocalSwitch
 from ovnbridge.node.reporter import Reporter
 from ovnbridge.observe.http import Observation
@@ -70,6 +71,8 @@ class CniRole:
         for flag, port in (("tcp", settings.tcp_conn_check_port), ("udp", settings.udp_conn_check_port)):
             if settings.enable_verbose_conn_check and not 1 <= port <= 65535:
                 yield f"--{flag}-conn-check-port {port} must be 1 to 65535"
+        if settings.mirror_iface and not valid_link_name(settings.mirror_iface):
+            yield f"--mirror-iface {settings.mirror_iface!r} must be the name of a link, with at most 15 characters"
         if settings.cert_manager_ipsec_cert and not settings.cert_manager_issuer_name:
             yield "--cert-manager-ipsec-cert needs --cert-manager-issuer-name"
         if settings.cni_chaining and settings.non_primary_cni_mode:
@@ -162,7 +165,20 @@ def _export_health(settings: argparse.Namespace, shared: Shared, agent: Agent, n
         lost = (network for network, up in (await agent.underlay.carriers()).items() if not up)
         return [Observation("uplink", f"the interface of provider network {network} has no link") for network in lost]
 
+    async def publish_rejection() -> None:
+        rejection = agent.machine.nftables.rejection
+        missing = conditions.missing_part(rejection) if rejection else ""
+        doc = "Whether the kernel rejects nftables rows of the agent, and what it lacks"
+        samples = [((node, missing), float(rejection is not None))]
+        await metrics.family("ovnbridge_node_rules_rejected", doc, ("node_name", "missing"), samples)
+
+    async def observe_host() -> list[Observation]:
+        texts = {"kernel": agent.rejected_rules(), "runtime": agent.plugin.problem}
+        return [Observation(subject, text) for subject, text in texts.items() if text]
+
     shared.health.observer(observe_uplinks)
+    shared.health.observer(observe_host)
+    shared.health.before_scrape(publish_rejection)
     shared.health.before_scrape(publish_readiness)
     shared.health.before_scrape(without_blocking(publish_uplinks))
     shared.health.before_scrape(without_blocking(lambda: daemons.publish_metrics(directories, metrics, node)))
@@ -218,6 +234,7 @@ def agent_options(settings: argparse.Namespace) -> AgentOptions:
         configuration=configuration if connects else None,
         plugin_source=Path(settings.cni_shim) if settings.cni_shim else None,
         plugin_directory=directory,
+        follows_runtime=settings.cni_follow_runtime,
         cilium=settings.cni_chaining == "cilium",
         pod_ips=pod_ips,
         kubelet_directory=Path(settings.kubelet_dir),

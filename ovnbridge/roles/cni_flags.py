@@ -41,6 +41,7 @@ _DECLARED: Final = (
     Flag("cni-conf-name", "01-kube-ovn.conflist", "file name of the network configuration"),
     Flag("cni-chaining", "", "program whose CNI plug-in runs after this one (ovnbridge only)", choices=("", "cilium")),
     Flag("cni-bin-dir", "", "directory to install the CNI plug-in in; nothing is installed when empty"),
+    Flag("cni-follow-runtime", False, "also install the plug-in where the runtime looks (ovnbridge only)", boolean),
     Flag("cni-shim", "", "the built CNI plug-in; found beside the package when empty"),
     Flag("iface", "", "tunnel interface: names or patterns, comma separated; by default the one with POD_IP"),
     Flag("host-tunnel-src", False, "allow /32 and /128 addresses as tunnel addresses", boolean),

@@ -8,6 +8,7 @@ import re
 import pytest
 
 from ovnbridge.compile import messages
+from ovnbridge.compile.vpcs.access_options import AccessOptions
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model.tenant_objects import subnet_name, vpc_name
 from ovnbridge.node.compile import FEATURES
@@ -44,8 +45,9 @@ CLOSED = (
     *NODES["n-1"],
     *("172.30.0.5", "fd00:172:30::5", "172.31.0.99", "fd00:172:31::99", "10.16.0.99", "fd00:10:16::99", "100.64.0.9"),
     *("169.254.169.254", "fd00:ec2::254", "198.51.100.7", "10.18.0.9"),
+    *("168.63.129.16", "100.100.100.200", "fd20:ce::254"),
 )
-OPEN = ("203.0.113.10", "2001:db8::1", "198.51.100.8", "172.30.1.0", "10.19.0.0")
+OPEN = ("203.0.113.10", "2001:db8::1", "198.51.100.8", "172.30.1.0", "10.19.0.0", "168.63.129.17")
 
 
 def acls(cluster, switch, action):
@@ -65,6 +67,17 @@ def test_each_range_of_the_cluster_is_closed_at_the_switch_and_at_the_link():
     engine = agent(cluster, "n-2")
     at_link = elements(engine, "access-closed4") | elements(engine, "access-closed6")
     assert [host for host in (*CLOSED, *OPEN) if is_in(host, at_link)] == list(CLOSED)
+
+
+def test_an_administrator_closes_more_and_a_tenant_keeps_its_own_subnet_there():
+    cluster = neighbours(features=(AccessOptions(closed_cidrs=("10.0.0.0/8", "2001:db8::1")),))
+    own, _ = addresses_of(cluster, "shop/web")
+    hosts = ["10.19.0.0", "2001:db8::1", "2001:db8::2", "10.96.0.10", own]
+    assert dropped(cluster, SHOP_SWITCH, hosts) == hosts[:2]
+    engine = agent(cluster, "n-2")
+    at_link = elements(engine, "access-closed4") | elements(engine, "access-closed6")
+    assert [host for host in hosts[:3] if is_in(host, at_link)] == hosts[:2]
+    assert warnings(cluster, "TenantNetwork", "shop/main") == warnings(neighbours(), "TenantNetwork", "shop/main")
 
 
 def test_no_policy_opens_it_and_policies_apply_to_the_exceptions():
@@ -191,6 +204,12 @@ def test_no_closed_endpoint_is_approved(space, labels):
     cluster = neighbours(named("default"), API_SERVER, REMOTE)
     with_endpoints(cluster, f"{space}/manual", 50, (*CLOSED, *OPEN, *addresses_of(cluster, "plain/web")), labels=labels)
     assert approvals(cluster) == {f"{space}/manual": sorted(OPEN)}
+
+
+def test_no_endpoint_is_approved_that_the_administrator_has_closed():
+    cluster = neighbours(features=(AccessOptions(closed_cidrs=("203.0.113.8/30",)),))
+    with_endpoints(cluster, "shop/manual", 50, ("203.0.113.10", "203.0.113.12"))
+    assert approvals(cluster) == {"shop/manual": ["203.0.113.12"]}
 
 
 def test_an_approval_and_a_grant_are_not_anothers():

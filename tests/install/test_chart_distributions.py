@@ -7,6 +7,7 @@ from typing import Any
 import pytest
 import yaml
 
+from ovnbridge.model.numbers import quantity
 from tests.support.chart import CHART, Chart, Rendered, needs_helm, nested
 
 pytestmark = needs_helm
@@ -146,3 +147,27 @@ def test_probes_wait_45_seconds_for_a_busy_database_or_northd(everything: Render
 def test_a_controller_rollout_needs_only_one_available_replica(chart: Chart) -> None:
     spec = chart.render(nested({"ovnbridge.controllers": 3})).find("kube-ovn-controller")["spec"]
     assert spec["replicas"] - spec["strategy"]["rollingUpdate"]["maxUnavailable"] == 1
+
+
+def test_a_node_with_two_cpus_keeps_half_of_one_beside_kubeadm(chart):
+    """kubeadm's control plane and CoreDNS request 850m."""
+    containers = [container for pod in chart.render().pods.values() for container in pod["containers"]]
+    assert (
+        sum(quantity(container["resources"]["requests"]["cpu"]) for container in containers)
+        <= (2000 - 850 - 500) / 1000
+    )
+
+
+def test_the_daemon_sets_of_nodes_can_be_confined(chart):
+    values = {"nodeSelector": {"network": "ovn"}, "speaker": ["--cluster-as=65000"]}
+    rendered = chart.render({"ovnbridge": values, "HYBRID_DPDK": True, "func": {"ENABLE_OVN_IPSEC": False}})
+    confined = {name for name, pod in rendered.pods.items() if pod.get("nodeSelector", {}).get("network") == "ovn"}
+    daemon_sets = {one["metadata"]["name"] for one in rendered.objects if one["kind"] == "DaemonSet"}
+    assert confined == daemon_sets - {"ovn-central"}
+    assert rendered.pods["kube-ovn-speaker"]["nodeSelector"]["ovn.kubernetes.io/bgp"] == "true"
+
+
+def test_closed_cidrs_reach_the_controller_and_the_webhook(chart):
+    rendered = chart.render({"ovnbridge": {"closedCIDRs": ["10.20.0.0/16", "fd00:20::/48"]}})
+    for name in ("kube-ovn-controller", "kube-ovn-webhook"):
+        assert "--closed-cidrs=10.20.0.0/16,fd00:20::/48" in rendered.arguments(name)

@@ -57,6 +57,8 @@ class Simulation:
         self.unpullable = set()
         self.sockets = b""
         """/proc/net/tcp of the databases' nodes."""
+        self.input_rules = b""
+        """The output of `iptables -S INPUT` on each node."""
         self.closed = set()
         """The names of the targets that the traffic test does not reach."""
         self.paused = set()
@@ -267,6 +269,10 @@ class Simulation:
             return self.sockets
         elif "saved-flows" in words[-1]:
             return b"saved"
+        elif "ovnbridge.probe.ports" in words:
+            return b'{"taken": [], "pid": 0}'
+        elif words[-1].startswith(("kill ", "iptables ")):
+            return self.input_rules
         elif words[-1] == "ovnbridge.probe.sample":
             request = json.loads(stdin)
             names = request["targets"] if request["only"] is None else request["only"][f"node {node}"]

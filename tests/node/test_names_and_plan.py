@@ -125,6 +125,13 @@ def test_tunnel_interface(
     assert (chosen.interface, chosen.ip, chosen.mtu) == expected
 
 
+def test_the_nodes_own_address_may_be_a_host_prefix():
+    addresses = [HostAddress(link="ens3", address=text) for text in ("192.0.2.99/32", "192.0.2.1/32")]
+    assert plan.encapsulation(node({}, {}), LINKS, addresses, iface="ens3").ip == "192.0.2.1"
+    with pytest.raises(plan.PlanError, match="HOST_TUNNEL_SRC"):
+        plan.encapsulation(node({}, {}), LINKS, addresses[:1], iface="ens3")
+
+
 @pytest.mark.parametrize(
     ("options", "message"),
     [

@@ -134,13 +134,48 @@ async def test_the_queue_of_events_takes_more_after_each_overflow(monkeypatch):
     assert poster.events.dropped == 6
 
 
-@pytest.mark.parametrize(("status", "attempts"), [(0, 6), (401, 6), (429, 6), (500, 6), (403, 1), (422, 1)])
+@pytest.mark.parametrize(("status", "attempts"), [(401, 6), (429, 6), (500, 6), (403, 1), (422, 1)])
 async def test_each_event_has_its_own_attempts(monkeypatch, status, attempts):
     monkeypatch.setattr(events, "Backoff", lambda **_: Backoff(first=0, longest=0))
     poster = Poster()
     poster.api.error = ApiError(status, "Planted", "")
     assert [await poster.post(1) for _ in range(2)] == [attempts] * 2
     assert (poster.events.posted, poster.events.dropped) == (0, 2)
+
+
+class Unreachable(Api):
+    """Gives no answer to the first writes, and then `last`."""
+
+    def __init__(self, last=None):
+        super().__init__()
+        self.last = last
+
+    async def request(self, *_, **__):
+        self.error = ApiError(0, "ConnectionReset", "") if self.writes < 20 else self.last
+        await super().request()
+
+    create = patch = request
+
+
+async def test_an_event_of_the_controller_survives_a_broken_connection(monkeypatch):
+    monkeypatch.setattr(events, "Backoff", lambda **_: Backoff(first=0, longest=0))
+    poster = Poster()
+    poster.api = poster.events._connection = Unreachable()
+    assert await poster.post(1) == 21
+    assert (poster.events.posted, poster.events.dropped) == (1, 0)
+
+
+@pytest.mark.parametrize("last", [None, ApiError(409, "AlreadyExists", "")], ids=["was lost", "had arrived"])
+async def test_an_event_of_an_agent_survives_a_broken_connection(monkeypatch, caplog, last):
+    monkeypatch.setattr(reporter, "Backoff", lambda **_: Backoff(first=0, longest=0))
+    api = Unreachable(last)
+    node = reporter.Reporter(api, node_name="n1", failures=(ApiError,))
+    task = asyncio.create_task(node.run())
+    for _ in range(2):
+        node.node_event(reason="DynamicAddressMoved", message="")
+    await until(lambda: api.writes == 22, "both events are sent")
+    task.cancel()
+    assert "write to Kubernetes failed" not in caplog.text
 
 
 def test_the_log_is_still_limited_after_more_kinds_of_message_than_it_remembers():

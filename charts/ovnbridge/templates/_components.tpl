@@ -80,6 +80,11 @@ annotations: {{ toJson . }}
 nodeSelector: {{ toJson $labels }}
 {{- end }}
 
+{{/* The same, among the nodes of `ovnbridge.nodeSelector`. Arguments: the root context, the additional labels. */}}
+{{- define "networkNodes" -}}
+{{ include "nodeSelector" (merge (dict) (last . | default dict) ((first .).Values.ovnbridge.nodeSelector | default dict)) }}
+{{- end }}
+
 {{/*
 A `nodeAffinity` for the nodes that run the databases. A label without a value matches any value: kubeadm leaves the
 control-plane label empty, and k3s and RKE2 set it to "true". The section's required terms allow additional nodes.

@@ -3,7 +3,7 @@
 {{- define "switch.pod" -}}
 {{ include "of node" . }}
 priorityClassName: system-node-critical
-{{ include "nodeSelector" (.Values.ovsOvn).nodeSelector }}
+{{ include "networkNodes" (list . (.Values.ovsOvn).nodeSelector) }}
 {{- with (.Values.ovsOvn).affinity }}
 affinity: {{ toJson . }}
 {{- end }}

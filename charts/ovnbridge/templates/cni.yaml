@@ -42,7 +42,7 @@ spec:
       {{- include "of node" . | nindent 6 }}
       hostPID: true  # some container runtimes name a pod's network by the process that has it
       priorityClassName: system-node-critical
-      nodeSelector: {kubernetes.io/os: linux}
+      {{- include "nodeSelector" .Values.ovnbridge.nodeSelector | nindent 6 }}
       {{- include "token" "kube-ovn-cni" | nindent 6 }}
       containers:
         - name: {{ include "containerName" (list . "cni" "cni-server") }}
@@ -50,6 +50,7 @@ spec:
           command: [ovnbridge, --role=cni]
           args:
             - --cni-bin-dir=/host/opt/cni/bin
+            - --cni-follow-runtime
             - --cni-conf-dir=/host/etc/cni/net.d
             - --cni-conf-name={{ .Values.cni_conf.CNI_CONFIG_PRIORITY }}-kube-ovn.conflist
             - --iface={{ .Values.networking.IFACE | default (ternary "br-phy" "" (eq .Values.ovnbridge.datapath "netdev")) }}

@@ -88,6 +88,9 @@ spec:
             - --enable-live-migration-optimize={{ .Values.func.ENABLE_LIVE_MIGRATION_OPTIMIZE }}
             - --ovsdb-con-timeout={{ .Values.func.OVSDB_CON_TIMEOUT }}
             - --ovsdb-inactivity-timeout={{ .Values.func.OVSDB_INACTIVITY_TIMEOUT }}
+            {{- with .Values.ovnbridge.closedCIDRs }}
+            - --closed-cidrs={{ join "," . }}
+            {{- end }}
             - --node-local-dns-ip={{ .Values.networking.NODE_LOCAL_DNS_IP }}
             - --skip-conntrack-dst-cidrs={{ .Values.networking.SKIP_CONNTRACK_DST_CIDRS }}
             - --non-primary-cni-mode={{ .Values.cni_conf.NON_PRIMARY_CNI }}

@@ -22,7 +22,7 @@ spec:
     spec:
       {{- include "of node" . | nindent 6 }}
       priorityClassName: system-node-critical
-      {{- include "nodeSelector" (.Values.ovsOvn).nodeSelector | nindent 6 }}
+      {{- include "networkNodes" (list . (.Values.ovsOvn).nodeSelector) | nindent 6 }}
       automountServiceAccountToken: false
       terminationGracePeriodSeconds: 10
       containers:

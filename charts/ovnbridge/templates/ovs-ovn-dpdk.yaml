@@ -35,7 +35,7 @@ spec:
     spec:
       {{- include "of node" . | nindent 6 }}
       priorityClassName: system-node-critical
-      {{- include "nodeSelector" (merge $label ($given.nodeSelector | default dict)) | nindent 6 }}
+      {{- include "networkNodes" (list . (merge $label ($given.nodeSelector | default dict))) | nindent 6 }}
       {{- with $given.affinity }}
       affinity: {{ toJson . }}
       {{- end }}

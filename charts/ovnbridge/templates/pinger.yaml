@@ -32,7 +32,7 @@ spec:
       tolerations: [{operator: Exists}]
       {{- include "host files" . | nindent 6 }}
       {{- include "pull secrets" . | indent 6 }}
-      nodeSelector: {kubernetes.io/os: linux}
+      {{- include "nodeSelector" .Values.ovnbridge.nodeSelector | nindent 6 }}
       {{- include "token" "kube-ovn-pinger" | nindent 6 }}
       containers:
         - name: pinger

@@ -28,7 +28,7 @@ spec:
     spec:
       {{- include "of node" $ | nindent 6 }}
       priorityClassName: system-cluster-critical
-      {{- include "nodeSelector" $.Values.derived.speakerNodes | nindent 6 }}
+      {{- include "networkNodes" (list $ $.Values.derived.speakerNodes) | nindent 6 }}
       {{- include "token" "kube-ovn-speaker" | nindent 6 }}
       containers:
         - name: {{ include "containerName" (list $ "speaker" "kube-ovn-speaker") }}

@@ -55,6 +55,9 @@ spec:
             - --enable-dns-name-resolver={{ .Values.func.ENABLE_DNS_NAME_RESOLVER }}
             - --tenancy={{ .Values.ovnbridge.tenancy }}
             - --port-security={{ .Values.ovnbridge.portSecurity }}
+            {{- with .Values.ovnbridge.closedCIDRs }}
+            - --closed-cidrs={{ join "," . }}
+            {{- end }}
             - --port={{ $port }}
             - --health-probe-port=10663
             {{- include "flags" (list . "webhook") | nindent 12 }}

@@ -121,6 +121,7 @@ def cluster_facts(reader: Reader) -> ClusterFacts | None:
         host_services=reader.query(host_services),
         dns_caches=caches,
         dns_service=reader.query(cluster_dns.shared_dns) if caches else "",
+        closed_cidrs=given.closed_cidrs,
     )
 
 

@@ -18,7 +18,7 @@ from ovnbridge.compile.options import STRICT, options
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view, subnets_of_vpc
 from ovnbridge.compile.vpcs import platform
 from ovnbridge.compile.vpcs.closed_vpcs import granted_cidrs, is_closed
-from ovnbridge.compile.vpcs.cluster_ranges import overlapping, routed_subnets
+from ovnbridge.compile.vpcs.cluster_ranges import also_closed, overlapping, routed_subnets
 from ovnbridge.compile.workloads.tenancy import (
     bgp_problem,
     granted,
@@ -241,7 +241,7 @@ def _closed_problem(reader: Reader, namespace: str, host: str) -> str | None:
         return None
     if any(address.contains(cidr, host) for vpc in closed for cidr in reader.query(granted_cidrs, vpc)):
         return None
-    used = overlapping(reader, host)
+    used = overlapping(reader, host) or also_closed(reader, host)
     return f"{host} overlaps {used[0]}, which is closed to namespace {namespace}" if used else None
 
 

@@ -18,7 +18,7 @@ from ovnbridge.compile.selector import matches
 from ovnbridge.compile.subnets.vlan import subnets_on, vlan_view
 from ovnbridge.engine.admission import DELETE, Caution, Check, Denial, Request
 from ovnbridge.engine.feature import Feature, Kind, Write
-from ovnbridge.engine.items import Annotations, Event, Finalizer, Item, Spec, Status
+from ovnbridge.engine.items import Annotations, Event, Fault, Finalizer, Item, Spec, Status
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Index
 from ovnbridge.model.crd.underlay import (
@@ -28,7 +28,7 @@ from ovnbridge.model.crd.underlay import (
     ProviderNetworkStatus,
 )
 from ovnbridge.model.kube import Node, Pod
-from ovnbridge.model.names import FINALIZER
+from ovnbridge.model.names import FINALIZER, bridge_name_problem
 from ovnbridge.model.resource import NODE, POD, PROVIDER_NETWORK
 
 _AGENT: Final = "kube-ovn-cni"
@@ -54,6 +54,8 @@ def _provider_network(reader: Reader, name: str) -> Iterator[Item]:
     yield Finalizer("ProviderNetwork", name, FINALIZER, present=bool(subnets))
     if subnets and network.metadata.deleting:
         yield deletion.waits("ProviderNetwork", name, _in_use(name, subnets))
+    if (problem := bridge_name_problem(name)) and not network.metadata.deleting:
+        yield Event("ProviderNetwork", name, "Warning", "InvalidName", problem, (Fault("metadata.name", problem),))
     yield from _apply_node_annotations(reader, name, network.spec)
     views = (reader.query(vlan_view, vlan) for vlan in reader.by(VLANS_BY_NETWORK, name))
     vlans = [view.name for view in views if view is not None and not view.conflict]

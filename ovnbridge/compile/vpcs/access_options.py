@@ -36,6 +36,10 @@ class AccessOptions(msgspec.Struct, frozen=True, kw_only=True):
             " cluster IPs first; --enable-lb=false implies it (ovnbridge only)"
         ),
     ] = False
+    closed_cidrs: Annotated[
+        tuple[str, ...],
+        Option("CIDRs that are closed to tenant networks, like the cluster's own ranges (ovnbridge only)"),
+    ] = ()
 
 
 def flag_problems(given: AccessOptions) -> Iterator[str]:
@@ -49,6 +53,9 @@ def flag_problems(given: AccessOptions) -> Iterator[str]:
                 link_addresses(cidr)
         except ValueError as error:
             yield f"--vpc-link-cidr: {error}"
+    for cidr in given.closed_cidrs:
+        if address.family(cidr) is None:
+            yield f"--closed-cidrs: {cidr!r} is no CIDR, such as 10.20.0.0/16"
     for key in given.shared_services:
         if not is_service_key(key):
             yield f"--shared-services: {key!r} is not of the form namespace/name"

@@ -51,8 +51,8 @@ class Range(NamedTuple):
 
     @property
     def is_skipped_in_pools(self) -> bool:
-        """Whether a class's pool may contain the range. Others can add such a one at any time."""
-        return self.use in (Use.REMOTE, Use.HOST_NETWORK)
+        """Whether a class's pool may contain the range. Others, or a release, can add such a one at any time."""
+        return self.use in (Use.REMOTE, Use.HOST_NETWORK, Use.METADATA)
 
     def __str__(self) -> str:
         return str(self.use.value.format(self.network))
@@ -77,6 +77,12 @@ def overlapping(reader: Reader, cidr_block: str) -> tuple[Range, ...]:
                 positions += (position for _, position in starts[first:end])
         found += (ranges[position] for position in sorted(positions))
     return tuple(found)
+
+
+def also_closed(reader: Reader, cidr_block: str = "") -> list[str]:
+    """Return the CIDRs of `--closed-cidrs`, or those that overlap a list. A tenant's own subnets may lie in them."""
+    closed = address.prefixes(",".join(options_of(reader, AccessOptions).closed_cidrs))
+    return [cidr for cidr in closed if not cidr_block or address.overlaps(cidr, cidr_block)]
 
 
 def _by_size(reader: Reader) -> dict[tuple[int, int], list[tuple[int, int]]]:

@@ -299,9 +299,9 @@ def _provider_network_mtu(node: Node | None, provider_network: str) -> int:
     """Read the MTU from the Node's label. Raises CniError unless it is a positive integer."""
     text = node.metadata.label(f"{provider_network}.provider-network.kubernetes.io/mtu") if node else ""
     if not is_whole(text, 1):
-        raise CniError(
-            INVALID_POD, f"failed to get MTU of provider network {provider_network}: label is {text!r}", stage="mtu"
-        )
+        waits = f"it is not ready on this node: see `kubectl describe provider-network {provider_network}`"
+        cause = f"label is {text!r}" if text else waits
+        raise CniError(INVALID_POD, f"failed to get MTU of provider network {provider_network}: {cause}", stage="mtu")
     return int(text)
 
 

@@ -121,7 +121,7 @@ class Connector:
                 build = self._build_vhost_user if is_vhost_user(request) else self._build
                 built = await build(request, attachment, wanted, doubt)
             keep = keep and not built.created
-            waiting.what = f"ovn-controller has not installed the flows of interface {wanted.host}"
+            waiting.what = f"ovn-controller has not installed the flows of interface {request.interface}"
             with self._timed("flows"):
                 await self._wait_for_flows(attachment, wanted)
             is_in_sandbox = built.index != 0

@@ -17,7 +17,7 @@ from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.model.address import shortest
 from ovnbridge.model.kube import EndpointSlice
 from ovnbridge.model.service import OTHER_PROXY, cluster_addresses
-from ovnbridge.node.compile import service_chains
+from ovnbridge.node.compile import guards, service_chains
 from ovnbridge.node.compile.endpoints import approved_slice, needs_approvals
 from ovnbridge.node.compile.options import OPTIONS
 from ovnbridge.node.compile.rows import chain, member, nft_set
@@ -33,7 +33,7 @@ class _PortRules(PortRules):
     maps = _MAPS
 
 
-def _rules(_reader: Reader, _: str) -> Iterator[Item]:
+def _rules(reader: Reader, _: str) -> Iterator[Item]:
     yield from service_chains.maps(_MAPS)
     redirect = []
     for ending, word in FAMILIES:
@@ -42,8 +42,9 @@ def _rules(_reader: Reader, _: str) -> Iterator[Item]:
         redirect.append(f"{word} daddr @{_CLUSTER_IPS}{ending} {word} saddr != @subnets{ending} {MASQUERADE}")
     redirect += service_chains.lookups(_MAPS)
     for name, hook in (("incoming", "prerouting"), ("own", "output")):
-        yield chain(f"{_MAPS}refused-{name}", service_chains.rejects(_MAPS), hook=f"filter {hook} -110")
-        yield chain(f"{_MAPS}{name}", redirect, hook=f"nat {hook} -105")
+        refusing = chain(f"{_MAPS}refused-{name}", service_chains.rejects(_MAPS), hook=f"filter {hook} -110")
+        translating = chain(f"{_MAPS}{name}", redirect, hook=f"nat {hook} -105")
+        yield from (guards.guarding(row, *guards.proxied(reader)) for row in (refusing, translating))
 
 
 def _service(reader: Reader, key: str) -> Iterator[Item]:

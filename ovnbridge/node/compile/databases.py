@@ -18,8 +18,10 @@ from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.model.address import host_family, prefixes
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.grants import DATABASE_CLIENTS, DATABASE_HOSTS, NODE_ADDRESSES
+from ovnbridge.model.kernel import Guard
+from ovnbridge.node.compile import guards
 from ovnbridge.node.compile.families import BOTH, PerFamily
-from ovnbridge.node.compile.options import OPTIONS, join_subnet, message, this_node
+from ovnbridge.node.compile.options import OPTIONS, host_addresses, join_subnet, message, this_node
 from ovnbridge.node.compile.outgoing import other_nodes
 from ovnbridge.node.compile.rows import chain, element, member, nft_set
 from ovnbridge.node.compile.subnets import interval_sets
@@ -53,10 +55,22 @@ def _databases(reader: Reader, _: str) -> Iterator[Item]:
     if pods:
         yield from (nft_set(_PODS.name(family), f"typeof {family.saddr};") for family in BOTH)
         yield from (member(_PODS.holding(address), element(address)) for address in pods)
-    yield chain("databases-here", [f"{_PORTS} goto databases-check"], hook=_AFTER_IPVS)
+    all_nodes = [*nodes, *other_nodes(reader), *host_addresses(reader)]
+    only_nodes = list(_guards(all_nodes, knows_nodes=bool(nodes)))
+    yield guards.guarding(chain("databases-here", [f"{_PORTS} goto databases-check"], hook=_AFTER_IPVS), *only_nodes)
     to_nodes = [f"{_PORTS} {family.daddr} {_NODES.of(family)} goto databases-check" for family in BOTH]
-    yield chain("databases-forwarded", to_nodes, hook="filter postrouting -150")
+    yield guards.guarding(chain("databases-forwarded", to_nodes, hook="filter postrouting -150"), *only_nodes)
     yield chain("databases-check", _rules(has_pods=bool(pods), knows_nodes=bool(nodes)))
+
+
+def _guards(nodes: list[str], *, knows_nodes: bool) -> Iterator[Guard]:
+    """Yield guards that admit only nodes, whose ovn-controller must keep its connection."""
+    opening = f"{_PORTS} {guards.SYN}"
+    strangers = list(guards.not_addressed("saddr", nodes)) if knows_nodes else []
+    for source in (f'iifname "{NODE_INTERFACE}"', *strangers):
+        yield Guard("databases", "input", guards.FIRST, f'iifname != "lo" {opening} {source}')
+    for to_node in guards.addressed("daddr", nodes):
+        yield Guard("databases", "forward", guards.FIRST, f"{opening} {to_node}")
 
 
 def _rules(*, has_pods: bool, knows_nodes: bool) -> Iterator[str]:

@@ -15,6 +15,8 @@ from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Index
 from ovnbridge.model.evpn import NODE_REPORT, SUBNET_RECORD, UNUSED_PORT, VXLAN_PORT, Report, decoded
+from ovnbridge.model.kernel import Guard
+from ovnbridge.node.compile import guards
 from ovnbridge.node.compile.access import marks
 from ovnbridge.node.compile.options import OPTIONS, this_node
 from ovnbridge.node.compile.rows import chain
@@ -58,8 +60,9 @@ def _rules(reader: Reader, _: str) -> Iterator[Item]:
     drop = f'udp dport {VXLAN_PORT} counter drop comment "pods may not send VXLAN to a VTEP"'
     from_pods = [f'iifname "{NODE_INTERFACE}" {drop}', f"{marks.FROM_LINK} {drop}"]
     unused = f'udp dport {UNUSED_PORT} counter drop comment "the links of EVPN carry no packets"'
-    yield chain("evpn", [*from_pods, unused], hook="filter input -150")
-    yield chain("evpn-elsewhere", from_pods, hook="filter forward -150")
+    for name, hook, rules in (("evpn", "input", [*from_pods, unused]), ("evpn-elsewhere", "forward", from_pods)):
+        dropped = (Guard("vxlan", hook, guards.FIRST, rule.partition(" counter ")[0]) for rule in rules)
+        yield guards.guarding(chain(name, rules, hook=f"filter {hook} -150"), *dropped)
 
 
 FEATURE = Feature(name="evpn", units=(Unit("evpn", OPTIONS, _rules),), indexes=(_RECORDED,))

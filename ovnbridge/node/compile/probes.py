@@ -26,11 +26,13 @@ from ovnbridge.engine.world import Index
 from ovnbridge.model.address import contains, prefixes, split
 from ovnbridge.model.cluster_access import is_unrouted
 from ovnbridge.model.crd.subnet import Subnet
+from ovnbridge.model.kernel import Guard
 from ovnbridge.model.kube import EndpointSlice, Pod
 from ovnbridge.model.names import annotation
 from ovnbridge.model.probes import probed_ports
 from ovnbridge.model.resource import ENDPOINT_SLICE, POD, SUBNET
 from ovnbridge.model.service import service_of
+from ovnbridge.node.compile import guards
 from ovnbridge.node.compile.access import links, marks, platform, records
 from ovnbridge.node.compile.access.marks import Way
 from ovnbridge.node.compile.cluster_ranges import INDEX as RANGES
@@ -242,9 +244,14 @@ def _rules(reader: Reader, _: str) -> Iterator[Item]:
         for ending, word in FAMILIES
     ]
     reject = [f"{word} daddr . tcp dport @probes-closed{ending} reject with tcp reset" for ending, word in FAMILIES]
+    # Without the rules, a probe would reach the pod or host that has its address outside the VPC.
+    probed = {target.address for key in reader.keys("Pod") for target in reader.query(targets, key)}
+    dropped = [
+        Guard("probes", "output", guards.FIRST, f"{guards.SYN} {to}") for to in guards.addressed("daddr", probed)
+    ]
     if relay:
-        yield chain("probes", redirect, hook="nat output -105")
-    yield chain("probes-refused", reject, hook="filter output -110")
+        yield guards.guarding(chain("probes", redirect, hook="nat output -105"), *dropped)
+    yield guards.guarding(chain("probes-refused", reject, hook="filter output -110"), *dropped)
 
 
 def _way_to(reader: Reader, key: str, target: Target) -> Way | None:

@@ -20,7 +20,7 @@ from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.underlay import ProviderNetwork, Vlan
 from ovnbridge.model.kernel import STATIC_MAC
 from ovnbridge.model.kube import Pod
-from ovnbridge.model.names import ROUTER_NODES
+from ovnbridge.model.names import ROUTER_NODES, bridge_name_problem
 from ovnbridge.model.ovn import VENDOR, Columns, Key
 from ovnbridge.model.resource import POD, PROVIDER_NETWORK, SUBNET, VLAN
 from ovnbridge.node.compile.options import DATAPATH, options
@@ -129,7 +129,9 @@ class ProviderBridge(msgspec.Struct, frozen=True):
 
 
 def name_problem(uplink: Uplink, bridges: Mapping[str, ProviderBridge]) -> str:
-    """Return an error if an uplink needs the name of a link that is in use, or "". `bridges` are the existing ones."""
+    """Return an error if an uplink needs a link name that is too long or in use, or "". `bridges` exist."""
+    if problem := bridge_name_problem(uplink.network):
+        return problem
     if uplink.network in bridges:
         return ""
     users = dict.fromkeys((INTEGRATION_BRIDGE, NODE_INTERFACE), "OVN")

@@ -15,10 +15,11 @@ from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.model.address import family, shortest
-from ovnbridge.model.kernel import LOCAL_ADDRESS
+from ovnbridge.model.kernel import LOCAL_ADDRESS, Guard
 from ovnbridge.model.kube import Service
 from ovnbridge.model.resource import SERVICE
 from ovnbridge.model.service import ANNOUNCED_BY, balancer_addresses, cluster_addresses
+from ovnbridge.node.compile import guards
 from ovnbridge.node.compile.host_port_rights import NODE_PORTS
 from ovnbridge.node.compile.options import IPVS_ADDRESSES, OPTIONS, host_addresses, options
 from ovnbridge.node.compile.outgoing import other_nodes
@@ -40,8 +41,13 @@ def _rules(reader: Reader, _: str) -> Iterator[Item]:
         yield nft_set(f"announced-ports{ending}", f"typeof {word} daddr . {PORT};")
         node_ports.append(f"{word} daddr . {PORT} @announced-ports{ending} return")
         node_ports.append(f"{word} daddr @announced{ending} th dport {NODE_PORTS[0]}-{NODE_PORTS[-1]} drop")
-    yield chain("announced-node-ports", node_ports, hook="filter prerouting -150")
-    yield chain("announced", rules, hook=_AFTER_IPVS)
+    yield guards.guarding(
+        chain("announced-node-ports", node_ports, hook="filter prerouting -150"), *guards.proxied(reader)
+    )
+    unicast = f"{guards.NEW_FROM_ELSEWHERE} meta pkttype host"
+    to_others = guards.not_addressed("daddr", host_addresses(reader))
+    dropped = (Guard("service-addresses", "input", 110, f"{unicast} {match}") for match in to_others)
+    yield guards.guarding(chain("announced", rules, hook=_AFTER_IPVS), *dropped)
 
 
 def _ipvs_addresses(reader: Reader, _: str) -> Iterator[Item]:

@@ -22,7 +22,7 @@ from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import EndpointSlice, Pod, Service
 from ovnbridge.model.resource import ENDPOINT_SLICE, SERVICE, SUBNET
 from ovnbridge.model.service import OTHER_PROXY, cluster_addresses, outer_addresses, service_of
-from ovnbridge.node.compile import host_port_rights
+from ovnbridge.node.compile import guards, host_port_rights
 from ovnbridge.node.compile.access import records
 from ovnbridge.node.compile.endpoints import BOUND_CIDRS, endpoint_addresses, service_vpc
 from ovnbridge.node.compile.options import OPTIONS, options
@@ -76,8 +76,8 @@ def _rules(reader: Reader, _: str) -> Iterator[Item]:
         rules.append(f"{word} daddr . {PORT} @{_ADDRESSES}{ending} {reject}")
     yield nft_set(_NODE_PORTS, f"typeof {PORT};")
     rules.append(f"{PORT} @{_NODE_PORTS} fib daddr type local {reject}")
-    yield chain("vpc-services-incoming", rules, hook="filter prerouting -110")
-    yield chain("vpc-services-own", rules, hook="filter output -110")
+    for name, hook in (("incoming", "prerouting"), ("own", "output")):
+        yield guards.guarding(chain(f"vpc-services-{name}", rules, hook=f"filter {hook} -110"), *guards.proxied(reader))
 
 
 def _service(reader: Reader, key: str) -> Iterator[Item]:

@@ -30,8 +30,10 @@ from ovnbridge.node.dataplane.bridge_flows import BridgeFlows
 from ovnbridge.node.dataplane.conntrack import Conntrack, again
 from ovnbridge.node.dataplane.fdb import StaticMacs
 from ovnbridge.node.dataplane.health_ports import HealthPorts
-from ovnbridge.node.dataplane.host_firewall import HostFirewall, legacy_in_use
-from ovnbridge.node.dataplane.nftables import TABLE, Nftables
+from ovnbridge.node.dataplane.host_firewall import HostFirewall
+from ovnbridge.node.dataplane.host_tables import legacy_in_use
+from ovnbridge.node.dataplane.nft_script import TABLE
+from ovnbridge.node.dataplane.nftables import Nftables
 from ovnbridge.node.dataplane.ovs_reconciler import SwitchReconciler
 from ovnbridge.node.dataplane.ports import PodPorts
 from ovnbridge.node.dataplane.qdiscs import Qdiscs
@@ -55,8 +57,7 @@ _NETFILTER: Final = 12
 _NFTABLES_GROUP: Final = 1 << 6
 _HEADER: Final = struct.Struct("=IHHII")
 _NAME: Final = b"\0" + TABLE.encode() + b"\0"
-_HOST_CHAINS: Final = tuple(f"\0{name}\0".encode() for name in HOST_CHAINS)
-"""The chain names as they appear in netlink attributes, where a zero byte precedes them."""
+"""A name as it appears in a netlink attribute, where a zero byte precedes it."""
 
 
 class Machine:
@@ -69,7 +70,8 @@ class Machine:
         self.nftables = Nftables()
         self.rules = Reconciler(self.nftables, desired, self._owns)
         self.routes = Reconciler(Routing(kernel), desired, self._owns, always_read=True)
-        self.firewall = Reconciler(HostFirewall(), desired, self._owns, always_read=True)
+        self._host_firewall = HostFirewall()
+        self.firewall = Reconciler(self._host_firewall, desired, self._owns, always_read=True)
         self.node_name = cluster.node_name
         self.senders = Reconciler(
             Conntrack(self._rules_written, lambda: switch.userspace), desired, self._owns, always_read=True
@@ -276,7 +278,7 @@ class Machine:
                 continue
             if changed_by_others(data, _NAME, self.nftables.own):
                 self.rules.look()
-            if any(changed_by_others(data, name, ()) for name in _HOST_CHAINS):
+            if any(f"\0{name}\0".encode() in data for name in HOST_CHAINS | self._host_firewall.watched):
                 self.firewall.look()
 
 

@@ -2,35 +2,53 @@
 
 nft does not print a rule exactly as it was written. Each rule and set definition therefore has a digest of its text in
 its comment, which identifies it even after a restart of the agent. A rule that another program added has no digest.
+
+If the kernel rejects a transaction, the rows that it accepts are written in parts. `nft_guards` says what is dropped
+meanwhile, and for as long as a row stays rejected.
 """
 
 from __future__ import annotations
 
-import hashlib
+import asyncio
+import contextlib
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from typing import Any, Final
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
 from ovnbridge.engine.desired import DesiredStore, RowKey
-from ovnbridge.engine.diff import Change, Delete, Insert, Mutate, Update
+from ovnbridge.engine.diff import Change, Insert
 from ovnbridge.engine.items import Row
+from ovnbridge.former import former_names
 from ovnbridge.model.kernel import NFT_CHAIN, NFT_MAP, NFT_SET, NFTABLES
+from ovnbridge.node.dataplane import nft_features, nft_guards, nft_script
+from ovnbridge.node.dataplane.nft_script import TABLE, digest, script
 from ovnbridge.node.dataplane.tables import Rows
 from ovnbridge.node.linux import commands
+from ovnbridge.observe.log import logger
 
-TABLE: Final = "ovnbridge"
-"""The name of ovnbridge's table in the `inet` family."""
+log = logger(__name__)
 
-_KIND: Final = {NFT_SET: "set", NFT_MAP: "map", NFT_CHAIN: "chain"}
-_COMMENT: Final = re.compile(r'\s+comment "([^"]*)"$')
 _DIGEST: Final = re.compile(r"#([0-9a-f]{10})$")
-_WORD: Final = re.compile(r"[A-Za-z][\w.-]*")
+_TRIAL: Final = "trial"
+"""The chain in which a rule is tried."""
 
 
 class NftError(Exception):
     """nft rejected a transaction. The message is nft's error output."""
+
+
+class Rejection(NamedTuple):
+    """What the kernel does not take."""
+
+    rows: tuple[str, ...]
+    """The names of the rejected rows. Empty if the table cannot be read or written at all."""
+    error: str
+    missing: tuple[str, ...]
+    """The modules and options that the kernel lacks."""
+    closed: tuple[str, ...]
+    """The names of the guards that apply."""
 
 
 class Nftables:
@@ -44,6 +62,11 @@ class Nftables:
         """The PIDs of the latest nft calls, which identify this agent's changes in kernel notifications."""
         self.transactions = 0
         """The number of transactions submitted."""
+        self.rejection: Rejection | None = None
+        self.rejection_changed = asyncio.Event()
+        self._rejected: Collection[RowKey] = ()
+        self._without_reject: frozenset[str] | None = None
+        """The hooks in which the kernel refuses `reject`. They are tried after the first rejected transaction."""
 
     async def read(self, desired: DesiredStore) -> Rows:
         """Read all rows of the table. Raises NftError, OSError."""
@@ -51,7 +74,10 @@ class Nftables:
         if code:
             if "No such file" in error:
                 return {}
+            self._report(Rejection((), " ".join(error.split()), (nft_features.TABLES.missing,), ()))
             raise NftError(error.strip())
+        if self.rejection is not None and not self.rejection.rows:
+            self._report(None)
         return rows_of(msgspec.json.decode(output)["nftables"], texts_of(desired))
 
     async def elements(self, name: str) -> list[Any]:
@@ -65,26 +91,115 @@ class Nftables:
         return elements
 
     async def write(self, changes: Sequence[Change], desired: DesiredStore) -> Mapping[RowKey, str]:
-        """Apply the changes atomically, bisecting them if nft rejects the batch. Return the error of each bad row."""
+        """Apply the changes atomically, or else those that the kernel accepts. Return the error of each other row.
+
+        Raises NftError if the kernel also rejects the guards. No row has changed then.
+        """
+        error = await self._attempt(changes, desired)
+        if error and self._without_reject is None and await self._try_reject():
+            error = await self._attempt(changes, desired)
+        if not error:
+            self._rejected = ()
+            self._report(None)
+            return {}
         try:
-            await self._commit(script(changes, desired))
+            return await self._write_in_parts(changes, desired)
+        except NftError as failure:
+            self._report(Rejection((), str(failure), await self._missing(), ()))
+            raise
+
+    async def _write_in_parts(self, changes: Sequence[Change], desired: DesiredStore) -> Mapping[RowKey, str]:
+        """Write what the kernel accepts. A guard applies before the first part of its rows is written."""
+        closed = {str(change.key) for change in changes if str(change.key).startswith(nft_guards.PREFIX)}
+        pending = [change for change in changes if change.key not in closed]
+        known = [change for change in pending if _row(change) in self._rejected]
+        others = [change for change in pending if _row(change) not in self._rejected]
+        # A row that stays rejected must not interrupt the traffic that other rows guard.
+        if known and (not others or not await self._attempt(others, desired)):
+            pending = known
+        guards = nft_guards.Guards(desired)
+        closed |= await self._close(guards.closing(set(map(_row, pending))))
+        await self._make_containers(pending)
+        failed = await self._bisect(pending, desired)
+        dropping = [nft_script.dropping_chain(str(row[1])) for row in failed if guards.drops_alone(row)]
+        needed = guards.closing(failed)
+        await self._commit("\n".join([*dropping, *map(nft_script.deletion, sorted(closed - needed.keys()))]))
+        await self._note(failed, needed)
+        return failed | {(NFT_CHAIN, name): "it drops what rejected rows guard" for name in needed}
+
+    async def _bisect(self, changes: Sequence[Change], desired: DesiredStore) -> dict[RowKey, str]:
+        error = await self._attempt(changes, desired)
+        rows = list(dict.fromkeys(map(_row, changes)))
+        if not error or len(rows) <= 1:
+            return dict.fromkeys(rows if error else (), error)
+        failed: dict[RowKey, str] = {}
+        for part in (set(rows[: len(rows) // 2]), set(rows[len(rows) // 2 :])):
+            failed |= await self._bisect([change for change in changes if _row(change) in part], desired)
+        return failed
+
+    async def _attempt(self, changes: Sequence[Change], desired: DesiredStore) -> str:
+        """Apply the changes in one transaction. Return nft's error, or ""."""
+        try:
+            await self._commit(script(changes, desired, self._without_reject or ()))
         except NftError as error:
-            rows = list(dict.fromkeys((change.table, change.key) for change in changes))
-            if len(rows) == 1:
-                return {rows[0]: str(error)}
-            await self._make_containers(changes)
-            failed: dict[RowKey, str] = {}
-            for part in (rows[: len(rows) // 2], rows[len(rows) // 2 :]):
-                failed |= await self.write(
-                    [change for change in changes if (change.table, change.key) in part], desired
-                )
-            return failed
-        return {}
+            return str(error) or "nft has failed"
+        return ""
+
+    async def _close(self, chains: Mapping[str, Sequence[str]]) -> set[str]:
+        """Write the chains of guards, and return their names. One that is rejected does not keep the others out."""
+        failure = None
+        for name, (hook, *rules) in chains.items():
+            try:
+                await self._commit(nft_script.base_chain(name, hook, rules))
+            except NftError as error:
+                failure = error
+        if failure is not None:
+            raise failure
+        return set(chains)
+
+    async def _note(self, failed: Mapping[RowKey, str], closed: Iterable[str]) -> None:
+        rows = tuple(sorted(str(key) for _, key in failed))
+        self._rejected = set(failed)
+        if not failed:
+            self._report(None)
+        elif self.rejection is None or self.rejection.rows != rows:
+            guards = tuple(sorted({name.split(".")[1] for name in closed}))
+            self._report(Rejection(rows, next(iter(failed.values())), await self._missing(), guards))
+
+    def _report(self, rejection: Rejection | None) -> None:
+        if rejection != self.rejection:
+            self.rejection = rejection
+            self.rejection_changed.set()
+
+    async def _missing(self) -> tuple[str, ...]:
+        if not await self._has(nft_features.TABLES):
+            return (nft_features.TABLES.missing,)
+        return tuple([feature.missing for feature in nft_features.FEATURES if not await self._has(feature)])
+
+    async def _try_reject(self) -> bool:
+        """Find the hooks in which the kernel refuses `reject`, and return whether there are any."""
+        if not await self._has(nft_features.TABLES):
+            return False
+        hooks = [hook for hook in nft_features.REJECT_HOOKS if not await self._has(nft_features.rejecting(hook))]
+        self._without_reject = frozenset(hooks)
+        if hooks:
+            log.info("this kernel refuses reject, so the rules drop in its place", hooks=",".join(hooks))
+        return bool(hooks)
+
+    async def _has(self, feature: nft_features.Feature) -> bool:
+        """Try a rule behind one that accepts each packet. Before Linux 5.10, `nft --check` does not check hooks."""
+        try:
+            await self._commit(nft_script.base_chain(_TRIAL, feature.hook, ["accept", feature.rule]))
+        except NftError:
+            return False
+        with contextlib.suppress(NftError):
+            await self._commit(nft_script.deletion(_TRIAL))
+        return True
 
     async def _make_containers(self, changes: Sequence[Change]) -> None:
         """Create the new chains, sets and maps empty. They refer to each other, so bisection needs them to exist."""
         lines = [
-            _container(change.table, f"inet {TABLE} {change.key}", change.columns)
+            nft_script.container(change.table, f"inet {TABLE} {change.key}", change.columns)
             for change in changes
             if isinstance(change, Insert)
         ]
@@ -97,6 +212,8 @@ class Nftables:
                 return
 
     async def _commit(self, text: str) -> None:
+        if not text:
+            return
         self.transactions += 1
         code, _, error = await self._run(["-f", "-"], text)
         if code:
@@ -111,112 +228,8 @@ class Nftables:
             del self.own[next(iter(self.own))]
 
 
-# ---- writing
-
-
-def script(changes: Sequence[Change], desired: DesiredStore) -> str:
-    """Return the nft script for the changes, ordered so that each line is valid."""
-    redefined = [change for change in changes if isinstance(change, Update) and _redefines(change)]
-    if not redefined:
-        return "\n".join(_lines(changes))
-    if not all(change.before.get("hook") for change in redefined):  # Rules may refer to it.
-        return "\n".join([f"add table inet {TABLE}", f"delete table inet {TABLE}", *_lines(_all_changes(desired))])
-    # Nothing refers to a base chain, so the other objects can stay, with their counters and their clients' affinity.
-    names = [change.key for change in redefined]
-    deletions = [f"{verb} chain inet {TABLE} {name}" for name in names for verb in ("flush", "delete")]
-    successors = (change for change in _all_changes(desired) if change.table == NFT_CHAIN and change.key in names)
-    others = (change for change in changes if change not in redefined)
-    return "\n".join([*deletions, *_lines([*successors, *others])])
-
-
-def _redefines(change: Update) -> bool:
-    """Return whether a change needs an object to be recreated."""
-    return bool({"definition", "hook"} & change.columns.keys())
-
-
-def _all_changes(desired: DesiredStore) -> Iterator[Change]:
-    for table, key in desired.row_keys():
-        row = desired.row(table, key) if table in NFTABLES else None
-        if row is None:
-            continue
-        columns = dict(row.columns)
-        for column, values in desired.members(table, key).items():
-            if table == NFT_MAP:
-                columns[column] = {str(value): values.first(value) or "" for value in values}
-            else:
-                columns[column] = frozenset(values)
-        yield Insert(table, key, "", columns, None, "")
-
-
-def _lines(changes: Iterable[Change]) -> Iterator[str]:
-    """Yield the commands in this order: create objects, delete elements, write rules, add elements, delete objects.
-
-    A map is deleted before the chains that it jumps to, and both after the rules that refer to them.
-    """
-    create: list[str] = []
-    delete_elements: list[str] = []
-    write_rules: list[str] = []
-    add_elements: list[str] = []
-    delete_sets: list[str] = []
-    delete_chains: list[str] = []
-    for change in changes:
-        name = f"inet {TABLE} {change.key}"
-        if isinstance(change, Delete):
-            if change.table == NFT_CHAIN:
-                write_rules.append(f"flush chain {name}")
-                delete_chains.append(f"delete chain {name}")
-            else:
-                delete_sets.append(f"delete {_KIND[change.table]} {name}")
-        elif isinstance(change, Mutate):
-            if change.remove:
-                removed = ", ".join(sorted(map(str, change.remove)))
-                delete_elements.append(f"delete element {name} {{ {removed} }}")
-            if change.add:
-                add_elements.append(_elements(name, change.add))
-        else:
-            if isinstance(change, Insert):
-                create.append(_container(change.table, name, change.columns))
-            if "rules" in change.columns:
-                write_rules.append(f"flush chain {name}")
-                rules = str(change.columns["rules"] or "").splitlines()
-                write_rules.extend(f"add rule {name} {signed(rule)}" for rule in rules)
-            if elements := change.columns.get("elements"):
-                add_elements.append(_elements(name, elements))  # type: ignore[arg-type]
-    table = f"add table inet {TABLE}"
-    return iter([table, *create, *delete_elements, *write_rules, *add_elements, *delete_sets, *delete_chains])
-
-
-def _container(table: str, name: str, columns: Mapping[str, Any]) -> str:
-    if table != NFT_CHAIN:
-        definition = columns["definition"]
-        return f'add {_KIND[table]} {name} {{ {definition} comment "#{digest(definition)}"; }}'
-    if not columns.get("hook"):
-        return f"add chain {name}"
-    kind, hook, priority = columns["hook"].split()
-    return f"add chain {name} {{ type {kind} hook {hook} priority {priority}; policy accept; }}"
-
-
-def _elements(name: str, elements: Iterable[Any]) -> str:
-    if isinstance(elements, Mapping):
-        texts = [f"{value} : {data}" for value, data in sorted(elements.items())]
-    else:
-        texts = sorted(map(str, elements))
-    return f"add element {name} {{ {', '.join(texts)} }}"
-
-
-def digest(text: str) -> str:
-    """Return the digest that identifies a text in a comment."""
-    return hashlib.blake2b(text.encode(), digest_size=5).hexdigest()
-
-
-def signed(rule: str) -> str:
-    """Return the rule with its digest appended to its comment."""
-    comment = _COMMENT.search(rule)
-    words = f"{comment[1]} " if comment else ""
-    return f'{_COMMENT.sub("", rule)} comment "{words}#{digest(rule)}"'
-
-
-# ---- reading
+def _row(change: Change) -> RowKey:
+    return change.table, change.key
 
 
 def texts_of(desired: DesiredStore) -> dict[str, str]:
@@ -271,3 +284,6 @@ def element_of(value: Any) -> str:
     if kind == "range":
         return "-".join(element_of(end) for end in inner)
     return f"{kind} {inner['target']}" if inner else str(kind)
+
+
+former_names(__name__, signed="ovnbridge.node.dataplane.nft_script:signed")

@@ -136,13 +136,14 @@ class Reconciler:
     async def _round(self) -> Mapping[RowKey, str]:
         dirty = self._dirty
         self._dirty = {}
-        if self._stale or self._always_read:
+        # Around a rejected row, a backend may have written what the copy lacks.
+        if self._stale or self._always_read or self.problems:
             self._stale = False
             changes = await self.compare()
         else:
             keys = sorted(dirty, key=lambda key: KERNEL[key[0]].rank)
             changes = [change for key in keys for change in self._differ.diff(*key, dirty[key])]
-        if not changes:
+        if not changes and not self.problems:
             return {}
         await self._back_off_if_undone(changes)
         failed = await self.facility.write(changes, self._desired)

@@ -45,6 +45,7 @@ class ProbeRelay:
         self._switch = switch
         self._kernel = kernel
         self._port = port
+        self._relays: set[asyncio.Task[None]] = set()
 
     async def run(self) -> None:
         """Serve until cancelled."""
@@ -54,7 +55,7 @@ class ProbeRelay:
         async with contextlib.AsyncExitStack() as stack:
             for host in ("127.0.0.1", "::1"):
                 try:
-                    server = await asyncio.start_server(self._accepted, host, self._port)
+                    server = await asyncio.start_server(self._start_relay, host, self._port)
                 except OSError as error:
                     log.warning("probes not served", address=host, port=self._port, error=error)
                 else:
@@ -62,6 +63,12 @@ class ProbeRelay:
             await self._poll_open_ports()
 
     # ---- connections
+
+    def _start_relay(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        """Hold the task. The server forgets it when the client closes, and the loop has only a weak reference."""
+        task = asyncio.create_task(self._accepted(reader, writer))
+        self._relays.add(task)
+        task.add_done_callback(self._relays.discard)
 
     async def _accepted(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
         """Connect an accepted probe to its pod. Reset the connection if the pod is unreachable."""

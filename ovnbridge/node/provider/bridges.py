@@ -53,6 +53,7 @@ from ovnbridge.node.linux import link_move, netlink, packets, snapshot
 from ovnbridge.node.linux.executor import Kernel
 from ovnbridge.node.linux.netlink import Netlink, NetlinkError
 from ovnbridge.node.linux.veth import read_addresses, read_link
+from ovnbridge.node.names import valid_link_name
 from ovnbridge.node.ovs import Changes, LocalSwitch, SwitchError, changed_names
 from ovnbridge.node.plan import HostLink, internal_ips
 from ovnbridge.node.provider import host_vlans, status
@@ -98,6 +99,8 @@ class Underlay:
         self._kernel = kernel
         self._reporter = reporter
         self._dirty = Wakeup("underlay")
+        self.has_passed = asyncio.Event()
+        """Set after the first pass, whatever its result."""
         self._links: set[int] = set()
         self._names: set[str] = set()
         self._problems: dict[str, str] = {}
@@ -125,7 +128,11 @@ class Underlay:
         backoff = Backoff(first=1.0, longest=30.0, jitter=False)
         while True:
             self._dirty.clear()
-            if await self.reconcile():
+            try:
+                is_done = await self.reconcile()
+            finally:
+                self.has_passed.set()
+            if is_done:
                 backoff.reset()
                 await self._dirty.wait()
             else:
@@ -177,7 +184,8 @@ class Underlay:
         complete = True
         for network, bridge in self._bridges().items():
             uplink = wanted.get(network)
-            if uplink is not None and (uplink.bridge, uplink.port) == (bridge.name, bridge.port):
+            is_wanted = uplink is not None and (uplink.bridge, uplink.port) == (bridge.name, bridge.port)
+            if is_wanted and valid_link_name(bridge.name):  # 0.5.0 wrote the row of a bridge with a longer name
                 continue
             if await self._attempt(network, self._release(network, bridge)):
                 complete = False
@@ -473,7 +481,7 @@ def _ports(switch: LocalSwitch) -> dict[str, set[str]]:
 
 def _read_link(name: str) -> HostLink | None:
     with Netlink() as sock:
-        return read_link(sock, name) if name else None
+        return read_link(sock, name) if valid_link_name(name) else None
 
 
 def _set_link_up(index: int) -> None:

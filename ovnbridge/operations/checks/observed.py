@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Final
 
+from ovnbridge.model.cni_errors import unfound_plugin
 from ovnbridge.model.kube import Pod
 from ovnbridge.model.names import abridged, node_port_name
 from ovnbridge.operations.checks.pods import connected, lease_name
@@ -15,6 +16,8 @@ _SUBJECTS: Final[Mapping[str, tuple[Check, Severity, str]]] = {
     "ovn-controller": ("ovn-controller-disconnected", "error", f"read its log, `kubectl ko log ovs`; {_WAITS}"),
     "ovs": ("ovs-down", "error", "read its log, `kubectl ko log ovs`"),
     "agent": ("agent-not-ready", "error", "read the log of the node's pod kube-ovn-cni"),
+    "kernel": ("rules-rejected", "error", "load that module, or boot a kernel that has it; the agent tries again"),
+    "runtime": ("plugin-not-found", "error", "run `helm upgrade` with that value"),
     "uplink": ("uplink-down", "error", "check its cable and its switch port, or exclude the node from the network"),
     "bgp": ("bgp-session-down", "error", "check the router, and read the log of the node's pod kube-ovn-speaker"),
     "failure": ("internal-error", "error", "find the object: `kubectl get events -A | grep InternalError`"),
@@ -36,7 +39,8 @@ def pods_that_cannot_start(facts: Facts) -> Iterator[Finding]:
     for key, pod in starting(facts):
         if warning := facts.pod_warnings.get(key):
             message = f"it has no network on node {pod.spec.node_name}: {warning}"
-            action = f"see `kubectl describe pod -n {pod.metadata.namespace} {pod.metadata.name}`"
+            describe = f"see `kubectl describe pod -n {pod.metadata.namespace} {pod.metadata.name}`"
+            action = unfound_plugin(warning) or describe
             yield Finding("pod-not-started", "error", (f"Pod {key}",), message, action)
 
 

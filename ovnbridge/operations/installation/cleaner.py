@@ -109,7 +109,7 @@ def cleaner(image: str, *options: str, directories: Mapping[str, str] | None = N
         "readinessProbe": {"exec": {"command": ["test", "-e", "/tmp/clean"]}, "periodSeconds": 1},
         "volumeMounts": [{"name": name, "mountPath": path} for name, path in inside.items()],
     }
-    return node_daemon(CLEANER, container, places, hostPID=KEEP_PODS in options)
+    return node_daemon(CLEANER, container, places, hostPID=True)
 
 
 async def wait_until_ready(cluster: Cluster, name: str, goal: str) -> None:

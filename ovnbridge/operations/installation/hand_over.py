@@ -112,6 +112,8 @@ class HandOver:
         manifest = cleaner.cleaner(image, *options, directories=cleaner.host_directories(workloads))
         if secrets := cleaner.placement(workloads[0]).get("imagePullSecrets"):
             manifest["spec"]["template"]["spec"]["imagePullSecrets"] = secrets
+        if selector := parts.node_selector([*self._installation.select(parts.AGENT), *filter(None, [previous])]):
+            manifest["spec"]["template"]["spec"]["nodeSelector"] = selector
         await self._cluster.delete(manifest)
         await self._cluster.put(manifest)
         return True

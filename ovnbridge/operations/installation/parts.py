@@ -125,6 +125,13 @@ def pod_spec(manifest: Mapping[str, Any]) -> Json:
     return dict(spec.get("template", {}).get("spec", spec))
 
 
+def node_selector(workloads: Iterable[Json]) -> dict[str, str]:
+    """Return the labels that all these workloads require of a node, apart from its operating system."""
+    selectors = [(pod_spec(workload).get("nodeSelector") or {}).items() for workload in workloads]
+    common = [entry for entry in next(iter(selectors), ()) if all(entry in selector for selector in selectors)]
+    return {key: value for key, value in common if key != "kubernetes.io/os"}
+
+
 def image_of(manifest: Mapping[str, Any]) -> str:
     """Return the image of the first container."""
     return str(pod_spec(manifest)["containers"][0]["image"])

@@ -186,7 +186,7 @@ def _notes_on_releases(version: str, kubernetes_minor: int) -> Iterator[str]:
 def _lost_settings(installation: Installation) -> Iterator[Difference]:
     workloads: dict[str, list[str]] = {}
     for workload in installation.select(*parts.WORKLOADS):
-        if lost := ", ".join(pod_settings.lost(workload)):
+        if lost := ", ".join(pod_settings.lost(workload, pod_settings.network_nodes(installation))):
             workloads.setdefault(lost, []).append(name_of(workload))
     advice = "If you need that, add it to the rendered chart, and give --manifests"
     for lost, names in workloads.items():

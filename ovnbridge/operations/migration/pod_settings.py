@@ -1,13 +1,14 @@
 """Compares Kube-OVN's pod templates with what its installers write. Each difference is an operator's setting.
 
-The chart's values carry resources, labels, annotations, variables and tolerations over. The verdict names the rest.
-The tables below list what is usual, so a field that this module does not know is named too.
+The chart's values carry resources, labels, annotations, variables, tolerations and the DaemonSets' common
+`nodeSelector` over. The verdict names the rest. The tables below list what is usual, so a field that this module does
+not know is named too.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 from typing import Any, Final
 
 import yaml
@@ -76,7 +77,13 @@ def carried(installation: Installation) -> dict[str, Any]:
         if name in _SECTIONS:
             settings |= _resources(name, pod["containers"][0].get("resources") or {}, defaults[name])
             settings |= {f"{_SECTIONS[name]}.{key}": value for key, value in _additions(workload).items()}
-    return settings | ({"ovnbridge.tolerations": tolerations} if tolerations else {})
+    placement = {"ovnbridge.tolerations": tolerations, "ovnbridge.nodeSelector": network_nodes(installation)}
+    return settings | {key: value for key, value in placement.items() if value}
+
+
+def network_nodes(installation: Installation) -> dict[str, str]:
+    """Return the labels to which both the agent and Open vSwitch are confined."""
+    return parts.node_selector(installation.select(parts.AGENT, parts.SWITCH))
 
 
 def _resources(name: str, running: Json, default: Json) -> dict[str, Any]:
@@ -102,8 +109,8 @@ def _additions(workload: Json) -> dict[str, Any]:
     return {key: value for key, value in added.items() if value}
 
 
-def lost(workload: Json) -> Iterator[str]:
-    """Yield the operator's settings that the chart's values lack."""
+def lost(workload: Json, carried_labels: Collection[str] = ()) -> Iterator[str]:
+    """Yield the operator's settings that the chart's values lack. `carried_labels` are those of `network_nodes`."""
     pod = parts.pod_spec(workload)
     first, *others = pod["containers"]
     yield from sorted(pod.keys() - _USUAL["pod"])
@@ -118,7 +125,8 @@ def lost(workload: Json) -> Iterator[str]:
     if name_of(workload) not in _SECTIONS:
         yield from _additions(workload)
     if name_of(workload) not in (parts.CENTRAL[0][1], parts.MONITOR[1], parts.SPEAKER[1]):  # `values` places these.
-        yield from (f"nodeSelector {key}" for key in pod.get("nodeSelector") or () if key not in _USUAL["nodeSelector"])
+        known = {*_USUAL["nodeSelector"], *(carried_labels if workload["kind"] == "DaemonSet" else ())}
+        yield from (f"nodeSelector {key}" for key in pod.get("nodeSelector") or () if key not in known)
         if "requiredDuringSchedulingIgnoredDuringExecution" in pod.get("affinity", {}).get("nodeAffinity", {}):
             yield "nodeAffinity"
 

@@ -24,7 +24,7 @@ from ovnbridge.operations.installation import databases, guard, owners, parts, s
 from ovnbridge.operations.installation.cluster import Cluster, Json, identity, is_ready, name_of
 from ovnbridge.operations.installation.hand_over import HandOver
 from ovnbridge.operations.installation.parts import Installation
-from ovnbridge.operations.migration import chart, nodes, own_marks, rehearsal, saved, traffic
+from ovnbridge.operations.migration import chart, firewalls, nodes, own_marks, rehearsal, saved, traffic
 from ovnbridge.operations.migration.check import Survey
 from ovnbridge.operations.migration.saved import Directory, Journal, Step
 from ovnbridge.operations.sources.files import parse_manifests
@@ -71,6 +71,11 @@ class Start:
         try:
             self._report("starting ovnbridge's image on each node")
             await traffic.start_probes(cluster, _agent(objects), str(self._directory.path))
+            self._report("trying the ports that ovnbridge needs")
+            if closed := await firewalls.closed_ports(cluster, firewalls.needed_ports(objects)):
+                raise Blocked(*closed)
+            for warning in await firewalls.rules_of_kube_ovn(cluster):
+                self._report(warning)
             self._report("converting copies of the databases there and back")
             await self._try_conversion(found.backups)
             self._report("trying a sample of connections")

@@ -162,6 +162,17 @@ async def baseline(cluster: Cluster, outside: Iterable[Target], first_node: str 
     return sample
 
 
+async def unreached(cluster: Cluster, nodes: Iterable[str], targets: list[Target]) -> list[str]:
+    """Try each target from these nodes themselves, and describe the connections that do not open."""
+    outcomes = await _try(cluster, Baseline({node: [] for node in nodes}, targets))
+    return sorted(
+        f"from {source} to {target}"
+        for source, by_target in outcomes.items()
+        for target, outcome in by_target.items()
+        if outcome != "open"
+    )
+
+
 def _silent(outcomes: _Outcomes) -> dict[str, list[str]]:
     return {
         source: [target for target, outcome in by_target.items() if outcome == _SILENT]

@@ -10,7 +10,7 @@ from ovnbridge.compile.policies.matches import fewest_cidrs, ranges_of
 from ovnbridge.compile.vpcs.closed_vpcs import granted_cidrs, own_cidrs
 from ovnbridge.compile.vpcs.cluster_access import has_access
 from ovnbridge.compile.vpcs.cluster_dns import cache_addresses
-from ovnbridge.compile.vpcs.cluster_ranges import Use, cluster_ranges, overlapping
+from ovnbridge.compile.vpcs.cluster_ranges import Use, also_closed, cluster_ranges, overlapping
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Catalogue
 from ovnbridge.ipam.ranges import RangeSet
@@ -26,7 +26,7 @@ _NOT_CLOSED: Final = (Use.SPECIAL, Use.POOL, Use.SERVICES, Use.LINK)
 
 def of_all_vpcs(reader: Reader, version: int) -> tuple[str, ...]:
     """Return the closed CIDRs of one family. Memoised query."""
-    closed = _having(reader, set(Use).difference(_NOT_CLOSED), version)
+    closed = _having(reader, set(Use).difference(_NOT_CLOSED), version) | ranges_of(also_closed(reader), version)
     published = ranges_of(reader.by(_PUBLISHED, ""), version) - _having(reader, _HOSTS, version)
     caches = ranges_of(reader.query(cache_addresses), version)
     return fewest_cidrs(closed - published - caches - _having(reader, (Use.SERVICES, Use.LINK), version), version)
@@ -36,7 +36,8 @@ def differs(reader: Reader, vpc: str) -> bool:
     """Return whether a VPC needs closed addresses of its own. Memoised query."""
     if reader.query(granted_cidrs, vpc) or not reader.query(has_access, vpc):
         return True
-    return bool(reader.query(overlapping, ",".join(reader.query(own_cidrs, vpc))))
+    own = ",".join(reader.query(own_cidrs, vpc))
+    return bool(reader.query(overlapping, own) or also_closed(reader, own))
 
 
 def of_vpc(reader: Reader, vpc: str, version: int) -> tuple[str, ...]:

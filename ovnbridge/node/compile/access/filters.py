@@ -36,8 +36,9 @@ from ovnbridge.engine.reader import Reader
 from ovnbridge.former import former_names
 from ovnbridge.model.address import normalise
 from ovnbridge.model.cluster_access import CHECKED_TTL, LinkAddresses
+from ovnbridge.model.kernel import Guard
 from ovnbridge.node import plan
-from ovnbridge.node.compile import service_chains
+from ovnbridge.node.compile import guards, service_chains
 from ovnbridge.node.compile.access import aliases, marks, records, sets
 from ovnbridge.node.compile.access.marks import CLIENT_IN_VPC, FROM_LINK, TO_LINK
 from ovnbridge.node.compile.access.sets import (
@@ -68,6 +69,12 @@ _IS_MARKED: Final = f"mark & {marks.EITHER_KIND_BITS:#x} == {marks.NODE:#x}"
 _OF_PLATFORM: Final = f"ct mark & {marks.OF_PLATFORM:#x} != 0"
 _TO_ENDPOINT: Final = f"ct mark & {marks.TO_ENDPOINT:#x} != 0"
 _RESET: Final = "meta l4proto tcp ct state established reject with tcp reset"
+_LINKS: Final = (
+    Guard("vpc-links", "prerouting", guards.FIRST, FROM_LINK),
+    Guard("vpc-links", "postrouting", guards.FIRST, TO_LINK),
+    Guard("vpc-links", "postrouting", guards.FIRST, f"meta {_IS_MARKED}"),
+)
+"""All packets from a VPC and into one, also through another node."""
 
 _Joins = Mapping[Family, str]
 """This node's join addresses, with their prefix lengths."""
@@ -82,6 +89,14 @@ def chains(reader: Reader, _: str) -> Iterator[Item]:
     port = plan.node_port(node) if node is not None else None
     joins = {family_of(text): text for text in port.addresses} if port is not None else {}
     yield from sets.filled_by_others()
+    boundary = (*_LINKS, *guards.proxied(reader))
+    for row in _all_chains(links, joins):
+        yield guards.guarding(row, *boundary) if row.columns["hook"] else row
+    for family in links:
+        yield from marks.surrounding_rules(family.version)
+
+
+def _all_chains(links: Mapping[Family, LinkAddresses], joins: _Joins) -> Iterator[Row]:
     yield chain("access-zones", _zones(), hook=_ZONES_HOOK)
     yield _chain("access-incoming", _incoming, "filter prerouting -150")
     yield _chain("access-outgoing", _outgoing, "filter output -150")
@@ -108,8 +123,6 @@ def chains(reader: Reader, _: str) -> Iterator[Item]:
     yield _chain("access-checked", partial(_checked, joins), "filter postrouting 85")
     yield _chain("access-snat", partial(_snat, links, joins), "nat postrouting 90")
     yield _chain("access-snat-here", partial(_snat_here, links), "nat input 90")
-    for family in links:
-        yield from marks.surrounding_rules(family.version)
 
 
 def closed_links(_reader: Reader, _: str, last: tuple[Item, ...]) -> Iterator[Item]:

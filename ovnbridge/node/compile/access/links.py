@@ -17,10 +17,10 @@ from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model.cluster_access import LINK_MAC, link_switch, vpc_of_link
 from ovnbridge.model.ovn import Key
+from ovnbridge.node.compile import guards
 from ovnbridge.node.compile.access import marks, records
 from ovnbridge.node.compile.access.marks import Way
-from ovnbridge.node.compile.families import BOTH, family_of
-from ovnbridge.node.compile.rows import chain, disjoint, entry, link, port, sysctl
+from ovnbridge.node.compile.rows import chain, entry, link, port, sysctl
 from ovnbridge.node.names import link_number
 from ovnbridge.node.plan import Encapsulation
 
@@ -136,9 +136,7 @@ def _chains(reader: Reader, vpc: str, way: Way) -> Iterator[Item]:
 
 def from_any_of(cidrs: list[str]) -> Iterator[str]:
     """Yield a match for the packets from these CIDRs, for each family that they have."""
-    for family in BOTH:
-        if of_family := disjoint(cidr for cidr in cidrs if family_of(cidr) == family):
-            yield f"{family.saddr} {{ {', '.join(of_family)} }}"
+    return guards.addressed("saddr", cidrs)
 
 
 def is_link(row: ActualRow) -> bool:

@@ -46,7 +46,7 @@ def address_sets(reader: Reader, _: str) -> Iterator[Item]:
     yield from interval_sets(NODES, ranges.nodes)
     yield from interval_sets(THIS_NODE, [*_LOOPBACK, *reader.query(own_addresses)])
     yield from interval_sets(API_SERVERS, ranges.api_servers)
-    yield from interval_sets(CLOSED, [*_UNROUTABLE, *METADATA_RANGES, *ranges.all()])
+    yield from interval_sets(CLOSED, [*_UNROUTABLE, *METADATA_RANGES, *facts.closed_cidrs, *ranges.all()])
 
 
 def closed_sets(_reader: Reader, _: str, last: tuple[Item, ...]) -> Iterator[Item]:

@@ -111,6 +111,7 @@ def test_a_subnet_beside_the_nodes_addresses_is_accepted():
         {"vpc_link_cidr": ("100.65.0.0/29", "100.66.0.0/29")},
         {"vpc_link_cidr": ()},
         {"shared_services": ("kube-dns",)},
+        {"closed_cidrs": ("10.0.0.0/33",)},
     ],
 )
 def test_an_invalid_flag_is_reported(given):

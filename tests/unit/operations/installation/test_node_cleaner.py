@@ -62,12 +62,18 @@ async def test_a_second_run_finds_the_image_and_the_directories_in_the_first_one
     assert len(uids) == 2, "the first one's pods may be Ready without having cleaned all"
 
 
+async def test_only_the_nodes_of_the_agents_are_cleaned(cluster):
+    await cluster.store(workload("DaemonSet", "kube-ovn-cni", OVNBRIDGE, nodeSelector={"network": "ovn"}))
+    assert await HandOver(cluster, await parts.find(cluster), print).start_cleaner()
+    assert parts.pod_spec(await cluster.find(DAEMON_SET, cleaner.CLEANER))["nodeSelector"] == {"network": "ovn"}
+
+
 def test_the_pod_may_change_the_host_but_not_the_cluster_and_is_ready_only_afterwards():
     manifest = cleaner.cleaner(OTHER, "--keep-pods")
     pod = parts.pod_spec(manifest)
     (container,) = pod["containers"]
     assert (pod["automountServiceAccountToken"], container["securityContext"]) == (False, {"privileged": True})
-    assert (pod["hostPID"], parts.pod_spec(cleaner.cleaner(OTHER))["hostPID"]) == (True, False)
+    assert (pod["hostPID"], parts.pod_spec(cleaner.cleaner(OTHER))["hostPID"]) == (True, True), "it finds the runtime"
     assert container["readinessProbe"]["exec"]["command"] == ["test", "-e", "/tmp/clean"]
     assert manifest["spec"]["selector"] == {"matchLabels": {"app": "ovnbridge-uninstall"}}
     assert manifest["spec"]["template"]["metadata"] == {"labels": {"app": "ovnbridge-uninstall"}}

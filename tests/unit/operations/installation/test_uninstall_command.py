@@ -14,6 +14,7 @@ from ovnbridge.operations.installation import databases, guard, hand_over, parts
 from ovnbridge.operations.uninstall import Uninstaller, Unsupported
 from tests.support.installations import KUBE_OVN, OVNBRIDGE, RBAC, SYSTEM, in_release, node, pod, thing, workload
 from tests.support.kube_ovn import binding, custom_kind
+from tests.support.waiting import until
 
 CLEANER = "ovnbridge-uninstall"
 FINALIZER = "kubeovn.io/kube-ovn-controller"
@@ -59,7 +60,7 @@ def command(server, tmp_path, monkeypatch, capsys):
     [
         ((), 1, "This removes the network from the cluster, with all subnets and addresses. Add --yes"),
         (("--keep-pods",), 1, "This removes the network from the cluster, and no pod can start"),
-        (("--yes",), 0, "removing in kube-system\nnothing is left"),
+        (("--yes",), 0, "removing in kube-system\nthe network is removed"),
         (("--yes", "--keep-pods"), 0, "handing over in kube-system\nready for ovnbridge or Kube-OVN"),
         (("--yes", "--context=typo"), 1, "ovnbridge uninstall: "),
         (("--node",), 0, "/etc/cni/net.d\n/opt/cni/bin\n"),
@@ -186,6 +187,39 @@ async def test_nothing_is_removed_while_something_would_create_it_again(cluster,
     assert await cluster.names(CUSTOM_RESOURCE_DEFINITION) == []
     assert await cluster.find(SERVICE_ACCOUNT, CLEANER) is None
     assert not (await cluster.current(node("n1")))["spec"].get("taints")
+
+
+async def test_open_vswitch_stops_only_when_each_running_agent_has_released_its_nic(cluster, steps):
+    await install(cluster, OVNBRIDGE)
+    ready = {"own.provider-network.kubernetes.io/ready": "true"}
+    with_agent, without = (thing("v1", "Node", name, "", metadata={"labels": ready}) for name in ("n1", "n2"))
+    kind = custom_kind("kubeovn.io", "ProviderNetwork")
+    kind["metadata"]["name"] = "provider-networks.kubeovn.io"
+    kind["spec"] |= {"scope": "Cluster", "names": {"kind": "ProviderNetwork", "plural": "provider-networks"}}
+    network = thing("kubeovn.io/v1", "ProviderNetwork", "own", "", metadata={"finalizers": [FINALIZER]})
+    await cluster.store(kind, network, with_agent, without, agent := pod("kube-ovn-cni", "n1", OVNBRIDGE))
+    steps.clear()
+    removal = asyncio.create_task(Uninstaller(cluster.connection, SYSTEM, print).run())
+    await until(lambda: "DELETE kubeovn.io/v1/provider-networks/own" in steps, "the deletion")
+    assert not (await asyncio.wait([removal], timeout=0.2))[0]
+    assert deleted("kube-ovn-cni") not in steps
+    await cluster.patch(with_agent, {"metadata": {"labels": dict.fromkeys(ready)}})
+    await until(lambda: deleted("kube-ovn-cni") in steps, "the agents stop")
+    await cluster.delete(agent)
+    await removal
+
+
+async def test_only_the_agents_conditions_are_removed(cluster, steps):
+    reasons = {"n1": "JoinSubnetGatewayUnreachable", "n2": "NoRouteCreated"}
+    for name, reason in reasons.items():
+        conditions = [{"type": "NetworkUnavailable", "status": "True", "reason": reason}]
+        conditions += [{"type": kind, "status": "True"} for kind in ("Ready", "NetworkRulesRejected")]
+        await cluster.store(node(name) | {"status": {"conditions": conditions}})
+    await Uninstaller(cluster.connection, SYSTEM, print).run()
+    left = [
+        [entry["type"] for entry in (await cluster.current(node(name)))["status"]["conditions"]] for name in reasons
+    ]
+    assert left == [["Ready"], ["NetworkUnavailable", "Ready"]]
 
 
 @pytest.mark.parametrize(

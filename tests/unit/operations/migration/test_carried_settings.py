@@ -155,3 +155,13 @@ def test_the_databases_stay_on_exactly_the_nodes_that_have_their_files(placement
 def test_a_setting_that_the_values_lack_is_named(container, pod, lost):
     agent = workload("DaemonSet", "kube-ovn-cni", containers=[{"name": "main", "image": KUBE_OVN, **container}], **pod)
     assert list(pod_settings.lost(agent)) == lost
+
+
+def test_the_labels_that_confine_both_the_agent_and_open_vswitch_are_carried():
+    confined = {"kubernetes.io/os": "linux", "network": "ovn"}
+    agent = workload("DaemonSet", "kube-ovn-cni", nodeSelector=confined | {"rack": "a"})
+    switch = workload("DaemonSet", "ovs-ovn", nodeSelector=confined)
+    installation = Installation([agent, switch], [])
+    assert pod_settings.carried(installation)["ovnbridge.nodeSelector"] == {"network": "ovn"}
+    lost = [list(pod_settings.lost(one, pod_settings.network_nodes(installation))) for one in (agent, switch)]
+    assert lost == [["nodeSelector rack"], []]

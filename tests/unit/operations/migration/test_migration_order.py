@@ -14,7 +14,17 @@ from ovnbridge.operations.installation import cleaner, databases, guard, owners,
 from ovnbridge.operations.installation.cluster import annotations_of, labels_of
 from ovnbridge.operations.installation.hand_over import HandOver
 from ovnbridge.operations.installation.owners import GitOps, Owners, Release
-from ovnbridge.operations.migration import chart, enforcement, nodes, own_marks, rehearsal, rollback, saved, traffic
+from ovnbridge.operations.migration import (
+    chart,
+    enforcement,
+    firewalls,
+    nodes,
+    own_marks,
+    rehearsal,
+    rollback,
+    saved,
+    traffic,
+)
 from ovnbridge.operations.migration.check import Survey, Verdict
 from ovnbridge.operations.migration.rollback import Rollback
 from ovnbridge.operations.migration.saved import Directory
@@ -29,6 +39,7 @@ STAND_INS = {
     cleaner: "wait_until_ready",
     databases: "backup members transact convert compact wait_for_northd",
     enforcement: "unenforced",
+    firewalls: "closed_ports rules_of_kube_ovn",
     guard: "install lift",
     nodes: "replace_switch wait_for start_a_pod delete_new_pods",
     owners: "disown",
@@ -205,7 +216,12 @@ async def test_the_journal_exists_only_when_all_is_tried_and_saved(cluster, tmp_
     steps.results["there_and_back"] = CommandFailed("rejected")
     with pytest.raises(Blocked, match="cannot convert OVN_Northbound and back: rejected"):
         await start(cluster, directory)[0].prepare(survey())
-    assert steps == ["traffic.start_probes", "Copies.there_and_back nb", "traffic.stop_probes"]
+    tried = ["firewalls.closed_ports", "firewalls.rules_of_kube_ovn", "Copies.there_and_back nb"]
+    assert steps == ["traffic.start_probes", *tried, "traffic.stop_probes"]
+    steps.results["closed_ports"] = ["TCP 16642 is closed"]
+    with pytest.raises(Blocked, match="TCP 16642 is closed"):
+        await start(cluster, directory)[0].prepare(survey())
+    del steps.results["closed_ports"]
     assert directory.journal() is None
 
     del steps.results["there_and_back"]
