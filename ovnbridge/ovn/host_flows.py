@@ -11,6 +11,7 @@ them with the other flows that its rules do not explain.
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterator
 from typing import Final
 
@@ -19,17 +20,20 @@ from ovnbridge.ovn.tools import ToolError, log_line, run
 
 _INTERFACE: Final = "provider-interface"
 """The key in a provider bridge's external_ids that names its NIC."""
+_DATAPATH: Final = "system@ovs-system"
+_PORT: Final = re.compile(r"^ +port (\d+): (\S+)", re.MULTILINE)
 _GROUP: Final = "01:00:00:00:00:00/01:00:00:00:00:00"
-_TAGGED: Final = ",eth_type(0x8100),vlan(vid=0/0,pcp=0/0),encap()"
-"""The datapath always tells a tagged frame from an untagged one."""
+_TAGGED: Final = ",eth_type(0x8100),vlan(vid=0/0,pcp=0/0),encap(eth_type(0x88b5/0))"
+"""The datapath always tells a tagged frame from an untagged one. It needs an inner type, which the mask ignores."""
 
 
 def keep_host_reachable() -> None:
     """Add the flows for each provider bridge, and log a failure."""
     try:
         for bridge, interface, mac in _bridges():
-            for match, output in _flows(bridge, interface, mac):
-                run("ovs-dpctl", "--may-create", "mod-flow", "system@ovs-system", match, output)
+            numbers = {name: number for number, name in _PORT.findall(run("ovs-dpctl", "show", _DATAPATH))}
+            for match, output in _flows(numbers[bridge], numbers[interface], mac):
+                run("ovs-dpctl", "--may-create", "mod-flow", _DATAPATH, match, output)
             log_line(f"the kernel forwards between {bridge} and {interface} until ovs-vswitchd is back")
     except ToolError as error:
         log_line(f"the host's addresses on provider bridges depend on cached flows: {error}")
@@ -49,7 +53,8 @@ def _bridges() -> Iterator[tuple[str, str, str]]:
 
 
 def _flows(bridge: str, interface: str, mac: str) -> Iterator[tuple[str, str]]:
+    """Yield each flow's match and action. The arguments are the ports' numbers in the datapath."""
     for tag in ("", _TAGGED):
-        yield f"in_port({bridge}),eth(){tag}", interface
+        yield f"recirc_id(0),in_port({bridge}),eth(){tag}", interface
         for destination in (mac, _GROUP):
-            yield f"in_port({interface}),eth(dst={destination}){tag}", bridge
+            yield f"recirc_id(0),in_port({interface}),eth(dst={destination}){tag}", bridge

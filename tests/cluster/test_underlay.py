@@ -358,7 +358,8 @@ async def test_pods_start_on_a_switch_that_reflects_frames(lab: Lab) -> None:
     await lab.kubectl("delete", "pod", "--all")
 
     async def removed() -> bool:
-        return "static" not in (await lab.node_exec("node1", "ovs-appctl", "fdb/show", "br-net1")).stdout
+        shown = (await lab.node_exec("node1", "ovs-appctl", "fdb/show", "br-net1")).stdout
+        return {line.split()[0] for line in shown.splitlines() if "static" in line} == {"LOCAL"}
 
     await until(removed, what="the pod's entry is removed")
     await lab.node_exec("fabric", "bridge", "link", "set", "dev", "x-node1", "hairpin", "off")

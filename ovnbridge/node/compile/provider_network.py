@@ -215,6 +215,9 @@ def _bridge(reader: Reader, network: str) -> Iterator[Item]:
             "other_config": {"ovnbridge-trunks": ",".join(map(str, sorted(wanted.tags)))},
         }
         yield from port(wanted.port, {}, more, bridge=wanted.name)
+    if wanted.served and wanted.mac and not options(reader).learn_pod_macs:
+        # A switch in hairpin mode reflects the host's broadcasts, and the bridge would learn its address at the NIC.
+        yield from (static_mac(wanted.name, tag, wanted.mac, wanted.name) for tag in wanted.tags)
 
 
 def _patch_port(_uuid: str, _key: Key, row: Mapping[str, Any]) -> tuple[str, Any]:

@@ -1,7 +1,7 @@
 """Manages static FDB entries on provider bridges.
 
-ovnbridge owns the static entries that point to OVN's patch ports. ovs-vswitchd keeps them only in memory and does not
-report their loss, so `machine` polls every few seconds.
+ovnbridge owns the static entries that point to OVN's patch ports or to a bridge's own link. ovs-vswitchd keeps them
+only in memory and does not report their loss, so `machine` polls every few seconds.
 """
 
 from __future__ import annotations
@@ -14,9 +14,10 @@ from ovnbridge.engine.desired import DesiredStore, RowKey
 from ovnbridge.engine.diff import Change
 from ovnbridge.model.kernel import STATIC_MAC
 from ovnbridge.node.dataplane.tables import Rows, wanted_rows
+from ovnbridge.node.names import INTEGRATION_BRIDGE
 from ovnbridge.node.ovs import LocalSwitch, appctl
 
-_STATIC: Final = re.compile(r"^ *(\d+) +(\d+) +(\S+) +static$", re.MULTILINE)
+_STATIC: Final = re.compile(r"^ *(\d+|LOCAL) +(\d+) +(\S+) +static$", re.MULTILINE)
 """Matches the port number, VLAN and MAC address in a line of `fdb/show`."""
 
 
@@ -31,15 +32,17 @@ class StaticMacs:
     async def read(self, desired: DesiredStore) -> Rows:
         """Read the owned entries of the desired bridges. Raises OSError."""
         bridges = wanted_rows(desired, "Bridge")
-        patches = {}
+        owned_ports = {}
         for name, bridge in self._switch.bridges_by_port().items():
             row = self._switch.interface(name)
             if bridge in bridges and row and row["type"] == "patch":
-                patches[bridge, row["ofport"]] = name
+                owned_ports[bridge, str(row["ofport"])] = name
+            elif bridge in bridges and row and row["ofport"] and name == bridge != INTEGRATION_BRIDGE:
+                owned_ports[bridge, "LOCAL"] = name
         rows: Rows = {}
-        for bridge in {bridge for bridge, _ in patches}:
+        for bridge in {bridge for bridge, _ in owned_ports}:
             for number, vlan, mac in _STATIC.findall(await appctl("fdb/show", bridge)):
-                if port := patches.get((bridge, int(number))):
+                if port := owned_ports.get((bridge, number)):
                     rows[STATIC_MAC, (bridge, int(vlan), mac)] = {"port": port}
         return rows
 
