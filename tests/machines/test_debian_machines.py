@@ -1,0 +1,297 @@
+"""The README's installation on two whole Debian machines, and what then happens to such machines.
+
+The tests are the steps of one story, in the order of this file. `GUESTS=qemu` boots Debian's own kernels.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import json
+import os
+import re
+import shutil
+import sys
+import tempfile
+from pathlib import Path
+
+import pytest
+import pytest_asyncio
+from ovnbridge_lab.errors import LabError
+from ovnbridge_lab.guests import disk
+from ovnbridge_lab.guests.site import GATEWAY, LEASE_SECONDS, OUTSIDE, WEB_PORT, site
+
+from tests.install.install_harness import IMAGE, ROOT
+from tests.support.chart import HELM
+from tests.support.waiting import until
+
+pytestmark = [pytest.mark.root, pytest.mark.slow, pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(3600)]
+
+EMULATED = os.environ.get("GUESTS") == "qemu"
+PATIENCE = 1800 if EMULATED else 300
+WORKLOADS = Path(__file__).with_name("workloads.yaml")
+KO = ROOT / "kubectl-ko" / "kubectl-ko"
+ON_DELETE = {"spec": {"updateStrategy": {"type": "OnDelete", "rollingUpdate": None}}}
+PORTS = "6081/udp 10250/tcp 10665/tcp 30080/tcp"
+"""Those of the requirements, the kubelet's, the agent's for `status`, and a node port."""
+
+
+class Machines:
+    def __init__(self, running):
+        self.site = running
+        self.node1, self.node2 = self.guests = running.guests
+        self.state_before = {}
+
+    async def kubectl(self, words):
+        return await self.site.run(f"kubectl {words}")
+
+    async def get(self, words):
+        return json.loads(await self.kubectl(f"get {words} -o json"))
+
+    async def ko(self, words):
+        return await self.site.run(f"'{KO}' {words}")
+
+    async def apply(self, kind, name, **spec):
+        manifest = {"apiVersion": "kubeovn.io/v1", "kind": kind, "metadata": {"name": name}, "spec": spec}
+        await self.site.run(f"echo '{json.dumps(manifest)}' | kubectl apply -f -")
+
+    async def address(self, pod):
+        return (await self.get(f"pod {pod}"))["status"]["podIP"]
+
+    async def fetched(self, pod, target):
+        """Return the page that a pod gets, or ""."""
+        try:
+            return (await self.kubectl(f"exec {pod} -- timeout 5 wget -qO- http://{target}/")).strip()
+        except LabError:
+            return ""
+
+    async def expect(self, pod, target, page):
+        async def is_served():
+            return await self.fetched(pod, target) == page
+
+        await until(is_served, f"{page} from {target} in {pod}", PATIENCE)
+
+    async def answers(self, guest, script="true"):
+        await until(lambda: guest.succeeds(script), f"{script} on {guest.name}", PATIENCE)
+
+    async def has_provider_network(self, name):
+        await self.kubectl(f"wait --for=jsonpath={{.status.ready}}=true provider-network/{name} --timeout={PATIENCE}s")
+
+    async def traffic_flows(self):
+        await self.expect("a", "10.96.0.80", "b")
+        await self.expect("b", f"{await self.address('a')}:8080", "a")
+        for pod, guest in (("a", self.node1), ("-n store t", self.node2)):
+            await self.expect(pod, f"{OUTSIDE}:{WEB_PORT}", guest.address)
+
+    async def host_state(self, guest):
+        lookups = "; ".join(f"ip route get {host} | head -n 1" for host in (GATEWAY, OUTSIDE, "172.31.0.7"))
+        links = "ls /sys/class/net; ip -4 -o address | awk '{print $2, $4}'; ip rule"
+        files = "find /etc/cni /opt/cni /usr/lib/cni /etc/origin -type f 2> /dev/null || true"
+        return await guest.run(f"{links}; {lookups}; nft list ruleset | grep -i ovn || true; {files}")
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def machines():
+    directory = Path(tempfile.mkdtemp(prefix="ovnbridge-machines.", dir="/var/tmp"))
+    (directory / "bin").mkdir()
+    (directory / "bin" / "helm").write_text(f"#!/bin/sh\nexec '{HELM}' \"$@\"\n")
+    (directory / "bin" / "helm").chmod(0o755)
+    try:
+        async with site(directory, emulated=EMULATED) as running:
+            yield await prepared(Machines(running))
+    finally:
+        logs = ROOT / "build" / "machines"
+        logs.mkdir(exist_ok=True)
+        for log in directory.glob("*.log"):
+            shutil.copy(log, logs)
+        shutil.rmtree(directory)
+
+
+async def prepared(machines):
+    """Do what kubeadm and an administrator do before the README begins."""
+
+    async def prepare(guest):
+        await machines.answers(guest, "ctr version")
+        pause = "$(containerd config dump | sed -n 's/.*sandbox_image = .\\(.*\\)./\\1/p')"
+        await guest.run(f"ctr -n k8s.io images import {disk.SMALL_IMAGES}")
+        await guest.run(f"ctr -n k8s.io images tag $(ctr -n k8s.io images ls -q | grep /pause:) {pause}")
+        await machines.kubectl(f"wait --for=create node/{guest.name} --timeout={PATIENCE}s")
+        machines.state_before[guest.name] = await machines.host_state(guest)
+
+    await asyncio.gather(*map(prepare, machines.guests))
+    ports = " ".join(f"--add-port={port}" for port in PORTS.split())
+    await machines.node2.run(f"firewall-cmd --permanent {ports}; firewall-cmd --reload")
+    await machines.kubectl("label node node1 node-role.kubernetes.io/control-plane=")
+    dns = ROOT / "lab" / "ovnbridge_lab" / "nodes" / "dns.yaml"
+    await machines.site.run(f"sed s/DNS_ADDRESS/{disk.DNS_ADDRESS}/ '{dns}' | kubectl apply -f -")
+    return machines
+
+
+def install_section():
+    section = (ROOT / "README.md").read_text().partition("## Install\n")[2].partition("\n## ")[0]
+    return re.findall(r"^    (\S.*)$", section, re.MULTILINE)
+
+
+async def test_the_readme_installs_word_for_word(machines):
+    build, *commands = install_section()
+    assert build.startswith("make image")  # The part has run it, because the site reaches no registry.
+    output = ""
+    for command in commands:
+        if command.endswith("# on each node"):
+            archive = IMAGE.relative_to(ROOT)
+            script = f"mkdir -p {archive.parent}; cat > {archive}; {command}"
+            await asyncio.gather(*(guest.run(script, stdin=IMAGE, timeout=PATIENCE) for guest in machines.guests))
+        else:
+            output = await machines.site.run(command, cwd=ROOT)
+    assert output.startswith("all is well")
+
+
+async def test_pods_start_with_the_packaged_containerd(machines):
+    for guest in machines.guests:
+        assert await guest.run("dpkg --verify containerd") == ""
+        assert "/usr/lib/cni" in await guest.run("grep bin_dir /etc/containerd/config.toml")
+    await machines.kubectl(f"apply -f '{WORKLOADS}'")
+    await machines.kubectl(f"wait --for=condition=Ready pod -A -l test=machines --timeout={PATIENCE}s")
+
+
+async def test_traffic(machines):
+    await machines.traffic_flows()
+    b = await machines.address("b")
+    assert (await machines.kubectl("exec a -- cat /sys/class/net/eth0/mtu")).strip() == "1400"
+    await machines.kubectl(f"exec a -- ping -c 1 -w 20 -s 20000 {b}")
+    await machines.expect("a", "b.default.svc.cluster.local", "b")
+    for target in (
+        f"{machines.node1.address}:30080",
+        f"{machines.node2.address}:30080",
+        f"{machines.node2.address}:8088",
+    ):
+        assert (await machines.site.run(f"curl -sS --retry 5 -m 10 {target}")).strip() == "b"
+    for guest in machines.guests:
+        assert (await guest.run("curl -sS -m 10 10.96.0.80")).strip() == "b"
+
+
+async def test_a_policy_and_the_tenants_boundary(machines):
+    await machines.expect("-n store t", "t.store.svc.cluster.local", "t")
+    await machines.kubectl("-n store exec t -- nc -w 5 10.96.0.1 443")
+    await machines.expect("b", f"{await machines.address('guarded')}:8080", "guarded")
+    closed = (
+        f"{await machines.address('b')}:8080",
+        "10.96.0.80",
+        f"{machines.node1.address}:30080",
+        f"{GATEWAY}:{WEB_PORT}",
+    )
+    attempts = [machines.fetched("-n store t", target) for target in closed]
+    attempts.append(machines.fetched("a", f"{await machines.address('guarded')}:8080"))
+    assert await asyncio.gather(*attempts) == [""] * 5
+
+
+async def test_the_commands(machines):
+    await machines.ko("doctor")
+    assert "Open vSwitch on node1" in await machines.ko(f"trace default/a {await machines.address('b')} tcp 8080")
+    capture = asyncio.create_task(machines.ko("tcpdump default/b -c 1 -nn tcp port 8080"))
+    while not capture.done():
+        await machines.fetched("a", "10.96.0.80")
+    assert ".8080" in await capture
+    await machines.ko(f"sysdump '{machines.site.directory}/dump.tar.gz'")
+    agent = "-n kube-system exec ds/kube-ovn-cni --"
+    assert "listening on" in await machines.kubectl(f"{agent} sh -c 'timeout 5 tcpdump -nn -i lo -c 1 2>&1; true'")
+
+
+async def test_the_hosts_programs_restart(machines):
+    rules = await machines.node2.run("ip rule")
+    await machines.node1.run("systemctl restart systemd-networkd containerd")
+    await machines.node2.run("systemctl restart NetworkManager containerd; firewall-cmd --reload")
+    await machines.traffic_flows()
+    assert await machines.node2.run("ip rule") == rules
+
+
+async def test_an_upgrade(machines):
+    switches = "-n kube-system get pod -l app=ovs -o name"
+    before = await machines.kubectl(switches)
+    values = "-f build/image/values.yaml --set ovnbridge.connectionChecks=true"
+    await machines.site.run(f"helm upgrade ovnbridge charts/ovnbridge -n kube-system {values}", cwd=ROOT)
+    await machines.ko(f"wait {PATIENCE}")
+    agents = (await machines.get("-n kube-system pod -l app=kube-ovn-cni"))["items"]
+    assert all("--enable-verbose-conn-check" in pod["spec"]["containers"][0]["args"] for pod in agents)
+    assert await machines.kubectl(switches) == before
+    await machines.traffic_flows()
+
+
+async def test_a_second_nic_keeps_its_subnet_in_a_provider_bridge_behind_a_reflecting_switch(machines):
+    node2 = machines.node2
+    await machines.site.run("for port in /sys/class/net/lan1/brif/*; do echo 1 > $port/hairpin_mode; done")
+    await machines.apply("ProviderNetwork", "storage", defaultInterface=node2.nics[1])
+    await machines.apply("Vlan", "untagged", provider="storage", id=0)
+    plant = {"cidrBlock": "172.31.0.0/24", "gateway": "172.31.0.1", "excludeIps": ["172.31.0.1..172.31.0.127"]}
+    await machines.apply("Subnet", "plant", vlan="untagged", **plant)
+    await machines.has_provider_network("storage")
+    assert await node2.run(f"curl -sS -m 10 172.31.0.1:{WEB_PORT}") == "172.31.0.12"
+    image = (await machines.get("pod a"))["spec"]["containers"][0]["image"]
+    options = (
+        "--annotations=ovn.kubernetes.io/logical_switch=plant --annotations=ovn.kubernetes.io/ip_address=172.31.0.200"
+    )
+    await machines.kubectl(f"-n kube-system run u --image={image} {options} -- sleep 9999")
+    await machines.expect("-n kube-system u", f"172.31.0.1:{WEB_PORT}", "172.31.0.200")
+    await machines.kubectl("-n kube-system delete pod u --grace-period=1")
+
+
+async def test_the_nodes_own_nics_move_to_a_provider_bridge(machines):
+    await machines.apply("ProviderNetwork", "own", defaultInterface=machines.node1.nics[0])
+    await machines.has_provider_network("own")
+    for guest in machines.guests:
+        assert " dev br-own " in await guest.run(f"ip route get {OUTSIDE}")
+    await machines.traffic_flows()
+
+    async def both_have_warned():
+        events = (await machines.get("events --field-selector reason=DynamicAddressMoved"))["items"]
+        return {event["involvedObject"]["name"] for event in events} == {"node1", "node2"}
+
+    await until(both_have_warned, "the event of each node", PATIENCE)
+
+
+async def test_a_node_needs_no_cached_flow_while_open_vswitch_is_away(machines):
+    node2 = machines.node2
+    elsewhere = json.dumps({"spec": {"template": {"spec": {"nodeSelector": {"kubernetes.io/hostname": "node1"}}}}})
+    await machines.kubectl(f"-n kube-system patch ds ovs-ovn -p '{json.dumps(ON_DELETE)}'")
+    await machines.kubectl(f"-n kube-system patch ds ovs-ovn -p '{elsewhere}'")
+    await machines.answers(node2, "! pgrep -x ovs-vswitchd")
+    await machines.site.run("ip neighbour flush all; ip address add 192.168.77.99/24 dev lan0")
+    await machines.answers(node2, "ip neighbour flush all")
+    assert await node2.run(f"curl -sS -m 10 192.168.77.99:{WEB_PORT}") == node2.address
+    await machines.kubectl("-n kube-system rollout undo ds ovs-ovn")
+    await machines.ko(f"wait {PATIENCE}")
+    await machines.traffic_flows()
+
+
+async def test_the_hosts_own_leases_expire(machines):
+    """The host's client gets no reply on a NIC in a bridge. The agent's renewals keep the address."""
+    leases = machines.site.directory / "leases"
+    first = leases.read_text()
+    await asyncio.sleep(LEASE_SECONDS * (5 if EMULATED else 1.1))
+    for guest in machines.guests:
+        assert f" {guest.address} " in leases.read_text()
+        assert f" dev br-own src {guest.address} " in await guest.run(f"ip route get {OUTSIDE}")
+    assert leases.read_text() != first
+    await machines.traffic_flows()
+
+
+async def test_a_reboot_and_a_power_cut_with_the_only_nic_in_a_bridge(machines):
+    addresses = [await machines.address(pod) for pod in ("a", "b")]
+    await machines.node1.run("sync")
+    await machines.node1.power_off()
+    machines.node1.power_on()
+    await machines.node2.reboot()
+    for guest in machines.guests:
+        await machines.answers(guest, f"ip route get {OUTSIDE} | grep ' dev br-own '")
+    await machines.traffic_flows()
+    assert [await machines.address(pod) for pod in ("a", "b")] == addresses
+
+
+async def test_uninstall_leaves_the_machines_as_they_were(machines):
+    await machines.kubectl("delete pod -A -l test=machines")
+    await machines.kubectl("-n kube-system delete deployment coredns --cascade=foreground")
+    await machines.site.run(f"'{sys.executable}' -m ovnbridge uninstall --yes")
+    for guest in machines.guests:
+        assert await machines.host_state(guest) == machines.state_before[guest.name]
+    for node in (await machines.get("nodes"))["items"]:
+        assert "ovn" not in json.dumps([node["metadata"]["annotations"], node["metadata"]["labels"]])
+        assert not any(condition["type"].startswith("Network") for condition in node["status"]["conditions"])
