@@ -47,11 +47,15 @@ async def _install(lab: Lab, tree: Path) -> None:
         await lab.kubectl("-n", "kube-system", "rollout", "status", name, "--timeout=480s", timeout=490)
 
 
+def _name(pod: str, container: str) -> str:
+    return "ovn-controller" if pod.startswith("ovn-controller") else container
+
+
 async def _sample(lab: Lab) -> dict[str, tuple[float, float]]:
     """Return when each container's CPU time was read, and that time, both in seconds."""
     summary = json.loads(await lab.kubectl("get", "--raw", "/api/v1/nodes/node1/proxy/stats/summary"))
     pods = (pod for pod in summary["pods"] if "ovn" in pod["podRef"]["name"])
-    usage = {container["name"]: container["cpu"] for pod in pods for container in pod["containers"]}
+    usage = {_name(pod["podRef"]["name"], part["name"]): part["cpu"] for pod in pods for part in pod["containers"]}
     return {
         name: (datetime.datetime.fromisoformat(cpu["time"]).timestamp(), cpu["usageCoreNanoSeconds"] / 1e9)
         for name, cpu in usage.items()

@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (ef4ee1b4ec355feb) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (355f2bc2e28006fd) by `make manifests`; do not edit.
 # For Kubernetes 1.29 to 1.31. See docs/install/requirements.md.
 ---
 apiVersion: v1
@@ -7415,8 +7415,9 @@ spec:
                 - sh
                 - -c
                 - "ovs-appctl -T 45 -t /run/ovn/ovnnb_db.ctl cluster/status OVN_Northbound | grep -q '^Status: cluster member'"
-            periodSeconds: 5
+            periodSeconds: 10
             timeoutSeconds: 50
+            failureThreshold: 2
         - name: northd
           command: [python3, -m, ovnbridge.ovn, northd]
           image: localhost/ovnbridge/ovnbridge:0.5.0
@@ -7537,8 +7538,9 @@ spec:
                 - sh
                 - -c
                 - "ovs-appctl -T 45 -t /run/ovn/ovnsb_db.ctl cluster/status OVN_Southbound | grep -q '^Status: cluster member'"
-            periodSeconds: 5
+            periodSeconds: 10
             timeoutSeconds: 50
+            failureThreshold: 2
         - name: monitor
           image: localhost/ovnbridge/ovnbridge:0.5.0
           imagePullPolicy: IfNotPresent

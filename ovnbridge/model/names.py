@@ -51,7 +51,6 @@ MANY_ROUTERS: Final = "ovnbridge.io/many-routers"
 """Annotation of an external Subnet: `true` if OVN cannot flood a frame to all its routers."""
 FOREIGN_EIPS: Final = "ovnbridge.io/foreign-eips"
 """Annotation of an underlay Subnet: the IPv6 CIDRs of its VLAN for which its router ports must not answer."""
-_NETWORK_NAME_LIMIT: Final = 12
 RULES_REJECTED: Final = "NetworkRulesRejected"
 """Condition of a Node: its kernel rejects rows of the agent's nftables table."""
 PLUGIN_NOT_FOUND: Final = "NetworkPluginNotFound"
@@ -129,16 +128,6 @@ def switch_router_port_name(subnet: str, router: str) -> str:
 U2O_PREFIX: Final = "u2o-interconnection."
 MCAST_PREFIX: Final = "mcast-querier."
 """Name prefixes of a subnet's own IP objects, which do not block its deletion."""
-
-
-def bridge_name_problem(network: str) -> str:
-    """Return an error if the bridge of a provider network cannot have its name, or ""."""
-    if len(network.encode()) <= _NETWORK_NAME_LIMIT:
-        return ""
-    return (
-        f"Linux allows 15 characters in the name of the bridge br-{network}:"
-        f" give the provider network a name of at most {_NETWORK_NAME_LIMIT}"
-    )
 
 
 def u2o_owner(vpc: str, subnet: str) -> str:

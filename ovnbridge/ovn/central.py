@@ -346,13 +346,15 @@ class Northd:
 
         During an election northd's delay between attempts grows to 8 s, and each attempt tries only one member.
         """
+        if len(self._members) < 2:
+            return False
         try:
             leads = database_view(SOUTHBOUND).role is Role.LEADER
         except Busy:
             return False
         self._polls_as_leader = self._polls_as_leader + 1 if leads else 0
         # At the first poll, northd may still be following a leader that handed over without an election.
-        if self._polls_as_leader != 2 or len(self._members) < 2:
+        if self._polls_as_leader != 2:
             return False
         control = run_directory() / "ovn-northd.ctl"
         return call(control, "sb-connection-status") != "connected"

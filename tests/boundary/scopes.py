@@ -144,7 +144,7 @@ class Node:
             "Rule": lambda: fact.key[2] >> 16 in (0x4E, 0x4F) and "'mask'" in fact.text,
             "LocalAddress": lambda: fact.key in self.owned.published,
             "UdpService": lambda: self.owned.has_frontend(*fact.key),
-            "NftChain": lambda: self._chain(fact),
+            "NftChain": lambda: self._chain(fact) if fact.member is None else self._guard(fact),
             **dict.fromkeys(("NftSet", "NftMap"), lambda: fact.member is None or self._element(fact)),
         }
         return fact.table in scope and scope[fact.table]()
@@ -162,6 +162,11 @@ class Node:
                 if is_foreign and not marks and port not in self.owned.node_ports:
                     return False
         return True
+
+    def _guard(self, fact):
+        """The guard of a probe has the same address and port as its element."""
+        host, port = re.fullmatch(r"probes output -400 ip6? daddr (\S+) tcp dport (\d+)", fact.member).groups()
+        return self._element(fact._replace(key="probes-closed", member=f"{host} . tcp . {port}"))
 
     def _element(self, fact):
         owned = self.owned

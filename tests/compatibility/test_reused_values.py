@@ -22,8 +22,12 @@ IMAGE = {"global": {"registry": {"address": "registry.example/network"}}}
 def test_the_defaults_of_a_release_render_what_todays_defaults_do(defaults, tmp_path):
     chart = Chart(tmp_path)
     # A release that names its layout keeps it. Today's default decides at the controller's start.
-    layout = yaml.safe_load(defaults.read_text())["ovnbridge"].get("nbLayout", "auto")
-    expected = chart.render(IMAGE | {"ovnbridge": {"nbLayout": layout}}).objects
+    released = yaml.safe_load(defaults.read_text())
+    layout = released["ovnbridge"].get("nbLayout", "auto")
+    # So does a release that names its requests.
+    sections = {name: section for name, section in released.items() if isinstance(section, dict)}
+    requests = {name: {"requests": section["requests"]} for name, section in sections.items() if "requests" in section}
+    expected = chart.render(IMAGE | requests | {"ovnbridge": {"nbLayout": layout}}).objects
     shutil.copy(defaults, chart.path / "values.yaml")
     rendered = chart.render(IMAGE)
     assert rendered.objects == expected

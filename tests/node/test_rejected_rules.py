@@ -30,7 +30,7 @@ from ovnbridge.node.dataplane.nftables import Nftables, NftError
 from ovnbridge.node.dataplane.reconciler import Reconciler
 from ovnbridge.node.dataplane.tables import wanted_rows
 from tests.support.cluster import settled
-from tests.support.scenarios.cluster_access import CLUSTER_IPS, NODES, TWINS, WEB, agent
+from tests.support.scenarios.cluster_access import CLUSTER_IPS, NODES, TWINS, WEB, agent, running
 
 pytestmark = pytest.mark.root
 
@@ -283,6 +283,16 @@ async def test_a_kernel_that_refuses_reject_before_routing_gets_drop(node):
     transactions = backend.transactions
     await write(backend)
     assert backend.transactions == transactions
+
+
+async def test_a_probe_of_a_tenants_pod_is_dropped_while_it_might_reach_a_twin(node):
+    probed = running("red/web", "n-2", WEB, readinessProbe={"httpGet": {"port": 80}})
+    backend = RejectingWithoutTrials()
+    backend.pattern = "^add element inet ovnbridge access-probes4 "
+    await write(backend, agent(settled(*TWINS, probed), "n-2").desired)
+    assert f"ip daddr {WEB} tcp dport 80 drop" in run(
+        "nft", "list", "chain", "inet", "ovnbridge", "closed.probes.output"
+    )
 
 
 UNGUARDED = {

@@ -25,8 +25,9 @@
         - sh
         - -c
         - "ovs-appctl -T 45 -t {{ $control }} cluster/status {{ $name }} | grep -q '^Status: cluster member'"
-    periodSeconds: 5
+    periodSeconds: 10
     timeoutSeconds: 50
+    failureThreshold: 2
   {{- else if $port }}
   readinessProbe: {tcpSocket: {port: {{ $port }}}, periodSeconds: 3}
   {{- end }}

@@ -32,12 +32,13 @@ def running_server() -> Iterator[str]:
             listener.bind(path)
             listener.listen()
             command = (sys.executable, "-m", "ovnbridge_lab.forking.server", str(listener.fileno()))
+            import_path = filter(None, (*package_directories(), os.environ.get("PYTHONPATH")))
             server = subprocess.Popen(
                 command,
                 stdin=subprocess.PIPE,
                 pass_fds=(listener.fileno(),),
                 cwd="/",
-                env=os.environ | {"PYTHONPATH": os.pathsep.join(package_directories())},
+                env=os.environ | {"PYTHONPATH": os.pathsep.join(import_path)},
                 start_new_session=True,
             )
         with server:

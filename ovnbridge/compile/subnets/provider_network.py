@@ -28,7 +28,8 @@ from ovnbridge.model.crd.underlay import (
     ProviderNetworkStatus,
 )
 from ovnbridge.model.kube import Node, Pod
-from ovnbridge.model.names import FINALIZER, bridge_name_problem
+from ovnbridge.model.link_names import bridge_name_problem
+from ovnbridge.model.names import FINALIZER
 from ovnbridge.model.resource import NODE, POD, PROVIDER_NETWORK
 
 _AGENT: Final = "kube-ovn-cni"

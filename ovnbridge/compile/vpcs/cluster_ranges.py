@@ -95,12 +95,12 @@ def _by_size(reader: Reader) -> dict[tuple[int, int], list[tuple[int, int]]]:
 
 def _entries(reader: Reader) -> Iterator[tuple[str, Use]]:
     yield from ((str(special), Use.SPECIAL) for special in address.SPECIAL)
-    yield from ((cidr, Use.METADATA) for cidr in METADATA_RANGES)
     yield from ((cidr, Use.SERVICES) for cidr in reader.query(service_cidrs))
     yield from ((host, Use.NODE) for host in sorted(reader.query(node_addresses)))
     yield from ((host, Use.API_SERVER) for host in _api_servers(reader))
     yield from _subnets(reader)
     yield from ((cidr, Use.LINK) for cidr in options_of(reader, AccessOptions).vpc_link_cidr)
+    yield from ((cidr, Use.METADATA) for cidr in METADATA_RANGES)
     yield from ((text, Use.HOST_NETWORK) for text in reported_addresses(reader))
     yield from ((cidr, Use.REMOTE) for cidr in remote_cidrs(reader))
 

@@ -11,9 +11,9 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from ovnbridge.engine.items import Row
+from ovnbridge.engine.items import Member, Row
 from ovnbridge.engine.reader import Reader
-from ovnbridge.model.kernel import GUARDS, Guard
+from ovnbridge.model.kernel import GUARDS, NFT_CHAIN, Guard
 from ovnbridge.node.compile.families import BOTH, family_of
 from ovnbridge.node.compile.host_port_rights import NODE_PORTS
 from ovnbridge.node.compile.options import options
@@ -27,8 +27,17 @@ NEW_FROM_ELSEWHERE: Final = 'iifname != "lo" ct state new'
 
 def guarding(base_chain: Row, *guards: Guard) -> Row:
     """Return a base chain with the guards that apply while it, or a row that it uses, is rejected."""
-    lines = sorted(f"{guard.name} {guard.hook} {guard.priority} {guard.match}" for guard in guards)
+    lines = sorted(map(_line, guards))
     return replace(base_chain, columns={**base_chain.columns, GUARDS: "\n".join(lines)})
+
+
+def added_to(base_chain: str, guard: Guard) -> Member:
+    """Return a further guard of a base chain that another unit yields."""
+    return Member(NFT_CHAIN, base_chain, GUARDS, _line(guard))
+
+
+def _line(guard: Guard) -> str:
+    return " ".join(map(str, guard))
 
 
 def proxied(reader: Reader) -> Iterator[Guard]:

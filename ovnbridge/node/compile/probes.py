@@ -37,6 +37,7 @@ from ovnbridge.node.compile.access import links, marks, platform, records
 from ovnbridge.node.compile.access.marks import Way
 from ovnbridge.node.compile.cluster_ranges import INDEX as RANGES
 from ovnbridge.node.compile.cluster_ranges import cluster_ranges
+from ovnbridge.node.compile.families import family_of
 from ovnbridge.node.compile.options import OPTIONS, options, this_node
 from ovnbridge.node.compile.pod_interfaces import interfaces, is_in_subnet
 from ovnbridge.node.compile.rows import chain, element, entry, member, nft_set
@@ -244,14 +245,9 @@ def _rules(reader: Reader, _: str) -> Iterator[Item]:
         for ending, word in FAMILIES
     ]
     reject = [f"{word} daddr . tcp dport @probes-closed{ending} reject with tcp reset" for ending, word in FAMILIES]
-    # Without the rules, a probe would reach the pod or host that has its address outside the VPC.
-    probed = {target.address for key in reader.keys("Pod") for target in reader.query(targets, key)}
-    dropped = [
-        Guard("probes", "output", guards.FIRST, f"{guards.SYN} {to}") for to in guards.addressed("daddr", probed)
-    ]
     if relay:
-        yield guards.guarding(chain("probes", redirect, hook="nat output -105"), *dropped)
-    yield guards.guarding(chain("probes-refused", reject, hook="filter output -110"), *dropped)
+        yield guards.guarding(chain("probes", redirect, hook="nat output -105"))
+    yield guards.guarding(chain("probes-refused", reject, hook="filter output -110"))
 
 
 def _way_to(reader: Reader, key: str, target: Target) -> Way | None:
@@ -276,9 +272,17 @@ def _pod(reader: Reader, key: str) -> Iterator[Item]:
             yield entering
             probed = element(target.address, "tcp", target.port)
             yield entry(marks.PROBES.holding(target.address), probed, f"goto {entering.key}")
+            yield guards.added_to("access-services-own", _guard(target))
             continue
         served = options(reader).probe_relay and (not target.only_opened or reader.get(LISTENING, target.key))
         yield member(f"probes{'' if served else '-closed'}{family(target.address)}", target.key)
+        yield guards.added_to("probes" if served else "probes-refused", _guard(target))
+
+
+def _guard(target: Target) -> Guard:
+    """Without its rule, a probe would reach the pod or host that has its address outside the VPC."""
+    probe = f"{family_of(target.address).daddr} {target.address} tcp dport {target.port}"
+    return Guard("probes", "output", guards.FIRST, probe)
 
 
 FEATURE = Feature(

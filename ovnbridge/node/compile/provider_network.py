@@ -20,7 +20,8 @@ from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.underlay import ProviderNetwork, Vlan
 from ovnbridge.model.kernel import STATIC_MAC
 from ovnbridge.model.kube import Pod
-from ovnbridge.model.names import ROUTER_NODES, bridge_name_problem
+from ovnbridge.model.link_names import bridge_name_problem
+from ovnbridge.model.names import ROUTER_NODES
 from ovnbridge.model.ovn import VENDOR, Columns, Key
 from ovnbridge.model.resource import POD, PROVIDER_NETWORK, SUBNET, VLAN
 from ovnbridge.node.compile.options import DATAPATH, options

@@ -47,9 +47,13 @@ class Guards:
         incomplete = {row for row in rejected if not self.drops_alone(row)}
         chains: dict[str, list[str]] = {}
         for name, columns in self._chains.items():
-            if not columns.get(GUARDS) or incomplete.isdisjoint(_reached([(NFT_CHAIN, name)], self._used)):
+            guards = [
+                *str(columns.get(GUARDS, "")).splitlines(),
+                *self._desired.members(NFT_CHAIN, name).get(GUARDS, ()),
+            ]
+            if not guards or incomplete.isdisjoint(_reached([(NFT_CHAIN, name)], self._used)):
                 continue
-            for line in str(columns[GUARDS]).splitlines():
+            for line in map(str, guards):
                 guard, hook, priority, match = line.split(" ", 3)
                 lines = chains.setdefault(f"{PREFIX}{guard}.{hook}", [f"filter {hook} {priority}"])
                 if f"{match} drop" not in lines:
