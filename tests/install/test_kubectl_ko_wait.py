@@ -5,11 +5,12 @@ from __future__ import annotations
 import asyncio
 import json
 import os
+import shutil
 
 import pytest
 
 from tests.support.chart import ROOT
-from tests.support.installations import cluster, server, workload
+from tests.support.installations import cluster, pod, server, workload
 
 __all__ = ["cluster", "server"]
 pytestmark = pytest.mark.tools
@@ -20,6 +21,19 @@ def daemon_set(name="kube-ovn-cni", wanted=2, ready=2, updated=2, strategy="Roll
     manifest["spec"]["updateStrategy"] = {"type": strategy}
     counts = {"desiredNumberScheduled": wanted, "numberReady": ready, "updatedNumberScheduled": updated}
     return manifest | {"status": {"observedGeneration": observed, **counts}}
+
+
+async def ko(server, directory, *words):
+    (directory / "config").write_text(json.dumps(server.kubeconfig()))
+    settings = {
+        "KUBECONFIG": f"{directory}/config",
+        "HOME": str(directory),
+        "PATH": f"{directory}:{os.environ['PATH']}",
+    }
+    program = ROOT / "kubectl-ko" / "kubectl-ko"
+    process = await asyncio.create_subprocess_exec(program, *words, env=settings, stderr=asyncio.subprocess.PIPE)
+    errors = (await process.communicate())[1].decode()
+    return process.returncode, errors
 
 
 def deployment(**status):
@@ -42,11 +56,16 @@ def deployment(**status):
 )
 async def test_the_answer(server, cluster, tmp_path, objects, missing):
     await cluster.store(*objects)
-    (tmp_path / "config").write_text(json.dumps(server.kubeconfig()))
-    environment = os.environ | {"KUBECONFIG": str(tmp_path / "config"), "HOME": str(tmp_path)}
-    process = await asyncio.create_subprocess_exec(
-        ROOT / "kubectl-ko" / "kubectl-ko", "wait", "0", env=environment, stderr=asyncio.subprocess.PIPE
-    )
-    errors = (await process.communicate())[1].decode()
-    assert process.returncode == bool(missing), errors
+    status, errors = await ko(server, tmp_path, "wait", "0")
+    assert status == bool(missing), errors
     assert missing in errors
+
+
+async def test_a_pod_that_is_not_ready_is_not_taken_for_another_namespace(server, cluster, tmp_path):
+    await cluster.store(
+        pod("controller", status={"phase": "Running"}, metadata={"labels": {"app": "kube-ovn-controller"}})
+    )
+    (tmp_path / "sleep").symlink_to(shutil.which("true"))
+    status, errors = await ko(server, tmp_path, "status")
+    assert (status, "KUBE_OVN_NS" in errors) == (1, False)
+    assert "no pod with label app=kube-ovn-controller is ready" in errors

@@ -31,6 +31,7 @@ from ovnbridge.node.dataplane.reconciler import Reconciler
 from ovnbridge.node.dataplane.tables import wanted_rows
 from tests.support.cluster import settled
 from tests.support.scenarios.cluster_access import CLUSTER_IPS, NODES, TWINS, WEB, agent, running
+from tests.support.waiting import until
 
 pytestmark = pytest.mark.root
 
@@ -257,6 +258,23 @@ async def test_no_row_is_written_without_its_guards(node):
     assert not reconciler.settled.is_set(), "a tenant's pod would start"
     assert "the module nft_ct" in backend.rejection.missing
     assert not any(name.startswith("a tenant") for name in node.open_paths())
+
+
+@pytest.mark.usefixtures("node")
+async def test_a_rejection_ends_when_its_row_is_no_longer_desired():
+    desired = DesiredStore()
+    desired.set(UnitKey("unit", ""), (chain("bad", ["no such rule"], hook="nat prerouting -900"),))
+    backend = Nftables()
+    reconciler = Reconciler(backend, desired, lambda table, row: True)
+    task = asyncio.create_task(reconciler.run())
+    await until(lambda: backend.rejection, "the rejection")
+    assert (backend.rejection.rows, backend.rejection.missing) == (("bad",), ())
+    assert "syntax error" in conditions.rejection_text(backend.rejection)
+    desired.set(UnitKey("unit", ""), ())
+    reconciler.touch(desired.take_touched().rows)
+    await until(lambda: backend.rejection is None, "its end")
+    task.cancel()
+    assert "chain" not in run("nft", "list", "ruleset", "inet")
 
 
 async def test_the_chain_of_one_service_drops_only_its_own_packets(node):

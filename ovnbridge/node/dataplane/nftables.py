@@ -76,8 +76,6 @@ class Nftables:
                 return {}
             self._report(Rejection((), " ".join(error.split()), (nft_features.TABLES.missing,), ()))
             raise NftError(error.strip())
-        if self.rejection is not None and not self.rejection.rows:
-            self._report(None)
         return rows_of(msgspec.json.decode(output)["nftables"], texts_of(desired))
 
     async def elements(self, name: str) -> list[Any]:

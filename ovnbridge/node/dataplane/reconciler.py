@@ -75,6 +75,8 @@ class Reconciler:
         self._always_read = always_read
         self._stale = True
         """Whether `rows` may differ from the kernel."""
+        self._has_failed = False
+        """Whether the last round has ended with an exception or a rejected row."""
         self._written: list[Change] = []
         self._repeated = 0
         self._calm_at = 0.0
@@ -136,17 +138,21 @@ class Reconciler:
     async def _round(self) -> Mapping[RowKey, str]:
         dirty = self._dirty
         self._dirty = {}
-        # Around a rejected row, a backend may have written what the copy lacks.
-        if self._stale or self._always_read or self.problems:
+        # Around a failure, a backend may have written what the copy lacks. It learns of the end by an empty write.
+        follows_failure = self._has_failed
+        self._has_failed = True
+        if self._stale or self._always_read or follows_failure:
             self._stale = False
             changes = await self.compare()
         else:
             keys = sorted(dirty, key=lambda key: KERNEL[key[0]].rank)
             changes = [change for key in keys for change in self._differ.diff(*key, dirty[key])]
-        if not changes and not self.problems:
+        if not changes and not follows_failure:
+            self._has_failed = False
             return {}
         await self._back_off_if_undone(changes)
         failed = await self.facility.write(changes, self._desired)
+        self._has_failed = bool(failed)
         written = [change for change in changes if (change.table, change.key) not in failed]
         for change in written:
             self.rows.follow(change)

@@ -157,7 +157,7 @@ async def _running_version(cluster: Cluster, installation: Installation) -> str:
 async def _read_nodes(cluster: Cluster, running: Running) -> None:
     async def routed(pod: Json) -> tuple[str, ...]:
         routes = json.loads(await cluster.run(pod, "ip", "-json", "route", "show", "table", "all"))
-        return address.prefixes(",".join(route["dst"] for route in routes if _leads_to_another_router(route)))
+        return address.prefixes(",".join(route["dst"] for route in routes if leads_to_another_router(route)))
 
     pods = (await switches.by_node(cluster)).values()
     cluster.report(f"reading Open vSwitch and the routes of {len(pods)} nodes")
@@ -169,7 +169,7 @@ async def _read_nodes(cluster: Cluster, running: Running) -> None:
     running.database_clients = [Affected(f"host {host}", grant) for host in hosts]
 
 
-def _leads_to_another_router(route: Json) -> bool:
+def leads_to_another_router(route: Json) -> bool:
     """Return whether a route of the main table has a next hop outside OVN. `via` is one of the other IP family."""
     hops = route.get("nexthops", [route])
     return "table" not in route and any(hop.keys() & {"gateway", "via"} and hop.get("dev") != "ovn0" for hop in hops)
