@@ -23,6 +23,8 @@ from ovnbridge.ovn.databases import Database
 from ovnbridge.ovn.tools import log_line
 
 _POLL_SECONDS: Final = 0.5
+_LEADER_POLLS: Final = 4
+"""A leader asks only at each fourth poll. Its successor takes the label away."""
 _RESYNC_SECONDS: Final = 5.0
 """The seconds after which the leader compares the labels again, because a former leader may have changed them."""
 _FOLLOWER_RESYNC_SECONDS: Final = 60.0
@@ -96,11 +98,12 @@ class LeaderLabel:
 
     def _run(self) -> None:
         """Publish the label at each change of role, and periodically in case another writer has changed it."""
-        published = None
+        published: View | None = None
         due = -math.inf
         last_error = ""
         while True:
-            time.sleep(_POLL_SECONDS)
+            has_led = published is not None and published.role is Role.LEADER
+            time.sleep(_POLL_SECONDS * (_LEADER_POLLS if has_led else 1))
             try:
                 view = self._view()
                 if view != published or time.monotonic() >= due:
