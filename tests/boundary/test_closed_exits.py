@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import ipaddress
 import json
 import re
 
 import pytest
 
 from ovnbridge.compile import messages
+from ovnbridge.compile.tenants import ranges
 from ovnbridge.compile.vpcs.access_options import AccessOptions
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model.tenant_objects import subnet_name, vpc_name
@@ -78,6 +80,13 @@ def test_an_administrator_closes_more_and_a_tenant_keeps_its_own_subnet_there():
     at_link = elements(engine, "access-closed4") | elements(engine, "access-closed6")
     assert [host for host in hosts[:3] if is_in(host, at_link)] == hosts[:2]
     assert warnings(cluster, "TenantNetwork", "shop/main") == warnings(neighbours(), "TenantNetwork", "shop/main")
+
+
+def test_a_pool_may_contain_a_metadata_service_and_a_subnet_may_not():
+    reader = Reader(neighbours().engine)
+    around = ipaddress.ip_network("100.100.0.0/16")
+    assert ranges.pool_overlap(reader, around) == ""
+    assert ranges.reserved_overlap(reader, around) == "the metadata services at 100.100.100.200/32"
 
 
 def test_no_policy_opens_it_and_policies_apply_to_the_exceptions():

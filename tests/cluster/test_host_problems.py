@@ -1,4 +1,4 @@
-"""A kernel that rejects a rule shows on the Node, in `status` and in the alert's metric, until it takes the rule."""
+"""A running agent reports a kernel that rejects a rule, and follows the host's firewall."""
 
 from __future__ import annotations
 
@@ -43,3 +43,18 @@ async def test_a_missing_module_is_reported_until_it_is_loaded(tmp_path, monkeyp
         await until(lambda: condition("False"), "it is false")
         assert "nft_fib_inet" not in await served("observed") + await served("metrics")
         assert "closed." not in (await lab.node_exec("node1", "nft", "list", "chains")).stdout
+
+
+async def test_the_agent_notices_a_destination_that_a_chain_of_the_host_closes():
+    async with chart_lab(nodes=1) as lab:
+
+        async def own_rules_have(words):
+            return words in (await lab.node_exec("node1", "iptables-nft", "-S")).stdout
+
+        await lab.node_exec(
+            "node1", "sh", "-c", "iptables-nft -N DOCKER-USER && iptables-nft -A FORWARD -j DOCKER-USER"
+        )
+        await until(lambda: own_rules_have("-A OVNBRIDGE-FORWARD -i ovn0"), "the accept")
+        await lab.wait_until_idle()
+        await lab.node_exec("node1", "iptables-nft", "-A", "DOCKER-USER", "-d", "203.0.113.9", "-j", "DROP")
+        await until(lambda: own_rules_have("-A OVNBRIDGE-FORWARD -d 203.0.113.9/32"), "the exception")

@@ -26,6 +26,8 @@ ROWS = (
     host_chain("legacy ip", "filter", "FORWARD", ACCEPTED),
     host_chain("ip", "filter", "INPUT", ACCEPTED[::2]),
     host_chain("legacy ip", "filter", "INPUT", ACCEPTED[::2]),
+    host_chain("ip6", "filter", "FORWARD", ACCEPTED),
+    host_chain("legacy ip6", "filter", "FORWARD", ACCEPTED),
     host_chain("inet", "firewalld", "filter_FORWARD", ACCEPTED),
     host_chain("inet", "firewalld", "filter_PREROUTING", ["meta mark & 0x7e == 0x4e"]),
 )
@@ -117,6 +119,21 @@ def test_other_drops_are_overridden_and_uninstall_leaves_only_the_hosts_rules(re
     assert run(program, "-S") == before
 
 
+@pytest.mark.usefixtures("reaches")
+@pytest.mark.parametrize("program", ["ip6tables-nft", "ip6tables-legacy"])
+def test_only_packets_from_pods_are_left_to_the_host_also_over_ipv6(program):
+    iptables(program, "-A FORWARD -d 2001:db8::/32 -j DROP", "-A FORWARD ! -i eth0 -d 2001:db9::1 -j DROP")
+    reconcile()
+    rules = [rule.split() for rule in run(program, "-S", "OVNBRIDGE-FORWARD").splitlines()[1:]]
+    assert [(*words[2:4], words[-1]) for words in rules] == [
+        *(("-o", link, "ACCEPT") for link in ("ovn0", "ovnvpc+")),
+        *(("-d", cidr, "RETURN") for cidr in ("2001:db8::/32", "2001:db9::1/128")),
+        *(("-i", link, "ACCEPT") for link in ("ovn0", "ovnvpc+")),
+    ]
+    clean_rules()
+    assert "OVNBRIDGE" not in run(program, "-S")
+
+
 def test_the_accept_of_an_earlier_release_is_replaced(reaches):
     iptables("iptables-nft", f"-A FORWARD -d {CLOSED} -j DROP")
     run("nft", 'insert rule ip filter FORWARD iifname "ovnvpc*" counter accept comment "ovnbridge"')
@@ -129,7 +146,7 @@ def test_a_policy_of_firewalld_keeps_a_destination_closed(reaches):
     run(
         "nft",
         f"""table inet firewalld {{
-            chain filter_FWD_public {{ ip daddr {{ {CLOSED}, 192.0.2.0/24 }} drop; reject; }}
+            chain filter_FWD_public {{ ip daddr {{ {CLOSED}, 192.0.2.0/24 }} reject; reject; }}
             chain filter_FORWARD {{ type filter hook forward priority 10; jump filter_FWD_public; reject; }}
             chain filter_PREROUTING {{ type filter hook prerouting priority 10; }}
         }}""",

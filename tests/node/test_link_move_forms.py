@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import os
 import socket
@@ -86,20 +87,41 @@ def state(link):
     return addresses, [(hop["dev"].replace(link, ""), hop.get("gateway"), hop["prefsrc"]) for hop in lookups]
 
 
-@pytest.mark.parametrize("form", FORMS)
-def test_there_and_back(form):
+def routes_through(link):
+    """Return the destinations of a link's routes, after checking that it has kept the one that each link has."""
+    routes = [route for family in ("-4", "-6") for route in json.loads(run("ip", family, "-json", "route"))]
+    destinations = [route["dst"] for route in routes if link in json.dumps(route)]
+    destinations.remove("fe80::/64")
+    return destinations
+
+
+@contextlib.contextmanager
+def host_with(form):
+    """Enter a new namespace, and yield the indexes of its NIC and its bridge."""
     name = f"obn-forms-{os.getpid()}"
     run("ip", "netns", "add", name)
     try:
         with inside(name):
             for line in (LINKS + FORMS[form]).strip().splitlines():
                 run("ip", *line.split())
-            nic, bridge = map(socket.if_nametoindex, ("nic", "bridge0"))
-            before = state("nic")
-            link_move.move_to_bridge(nic, bridge, own=["192.0.2.12"])
-            assert state("bridge0") == before
-            assert link_move.move_to_bridge(nic, bridge, joined=True) == 0
-            link_move.move(bridge, nic)
-            assert state("nic") == before
+            yield map(socket.if_nametoindex, ("nic", "bridge0"))
     finally:
         run("ip", "netns", "del", name)
+
+
+@pytest.mark.parametrize("form", FORMS)
+def test_there_and_back(form):
+    with host_with(form) as (nic, bridge):
+        before = state("nic")
+        link_move.move_to_bridge(nic, bridge, own=["192.0.2.12"])
+        assert (state("bridge0"), routes_through("nic")) == (before, [])
+        assert link_move.move_to_bridge(nic, bridge, joined=True) == 0
+        link_move.move(bridge, nic)
+        assert (state("nic"), routes_through("bridge0")) == (before, [])
+
+
+def test_a_subnet_that_networkmanager_adds_after_the_move_is_routed_through_the_bridge():
+    with host_with("NetworkManager, static, without a gateway") as (nic, bridge):
+        link_move.move_to_bridge(nic, bridge, joined=True)
+        assert " dev bridge0 " in run("ip", "route", "get", "192.0.2.7")
+        assert routes_through("nic") == ["192.0.2.0/24"]

@@ -13,6 +13,7 @@ import itertools
 import os
 import re
 import socket
+from unittest import mock
 
 import pytest
 from rig import inside, run
@@ -21,14 +22,18 @@ from ovnbridge.engine.desired import DesiredStore, UnitKey
 from ovnbridge.engine.messages import message_name
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model.grants import NODE_ADDRESSES
-from ovnbridge.model.kernel import GUARDS, NFT_CHAIN, NFTABLES
+from ovnbridge.model.kernel import GUARDS, NFT_CHAIN, NFT_SET, NFTABLES, Guard
 from ovnbridge.node import conditions
-from ovnbridge.node.compile import FEATURES, WITHOUT_KUBE_PROXY
+from ovnbridge.node.compile import FEATURES, WITHOUT_KUBE_PROXY, before_kube_proxy, evpn, service_address
 from ovnbridge.node.compile.access import links
-from ovnbridge.node.compile.rows import chain, entry, nft_map
+from ovnbridge.node.compile.guards import guarding
+from ovnbridge.node.compile.rows import chain, entry, nft_map, nft_set
+from ovnbridge.node.dataplane import nft_script
+from ovnbridge.node.dataplane.nft_guards import Guards
 from ovnbridge.node.dataplane.nftables import Nftables, NftError
 from ovnbridge.node.dataplane.reconciler import Reconciler
 from ovnbridge.node.dataplane.tables import wanted_rows
+from ovnbridge.node.linux import nft
 from tests.support.cluster import settled
 from tests.support.scenarios.cluster_access import CLUSTER_IPS, NODES, TWINS, WEB, agent, running
 from tests.support.waiting import until
@@ -61,6 +66,11 @@ NEEDED = {
 }
 EGRESS = {"a tenant to the outside": ("vpc", WEB, OUTSIDE, 80)}
 ALL = CLOSED | NEEDED | EGRESS
+NODES_MESSAGE = {
+    "kind": "NodeMessage",
+    "metadata": {"name": message_name(NODE_ADDRESSES)},
+    "spec": {"text": ",".join(NODES.values())},
+}
 KUBE_PROXY = f"""table ip proxy {{ chain services {{ type nat hook prerouting priority -100
     ip daddr {CLUSTER_IPS["plain"]} tcp dport 80 dnat to {POD}:8080
     ip daddr {CLUSTER_IPS["red"]} tcp dport 80 dnat to {WEB}:8080
@@ -69,8 +79,7 @@ KUBE_PROXY = f"""table ip proxy {{ chain services {{ type nat hook prerouting pr
 
 @functools.cache
 def engine(features=FEATURES):
-    nodes = {"kind": "NodeMessage", "metadata": {"name": message_name(NODE_ADDRESSES)}}
-    return agent(settled(*TWINS), "n-2", nodes | {"spec": {"text": ",".join(NODES.values())}}, features=features)
+    return agent(settled(*TWINS), "n-2", NODES_MESSAGE, features=features)
 
 
 class Rejecting(Nftables):
@@ -123,8 +132,8 @@ class Node:
         for command in there:
             run("ip", "-n", name, *command.split())
 
-    def open_paths(self):
-        return {name for name, path in ALL.items() if self._arrives(*path)}
+    def open_paths(self, paths=ALL):
+        return {name for name, path in paths.items() if self._arrives(*path)}
 
     def _arrives(self, role, source, target, port):
         mark = 1000 + next(self._ports) % 200
@@ -316,21 +325,99 @@ async def test_a_probe_of_a_tenants_pod_is_dropped_while_it_might_reach_a_twin(n
 UNGUARDED = {
     "resets": "it keeps a pod's address from leaking",
     "invalid": "the same",
+    "probes-refused": "each probe adds its own guard",
     "services-refused-incoming": "nothing else serves a port without endpoints",
     "services-refused-own": "the same",
     "node-ports-unserved": "the same",
 }
 
 
+@functools.cache
+def with_each_feature(features):
+    """Return the rows of a node that also has EVPN, and announced and hand-written endpoints of Services."""
+    full = agent(settled(*TWINS), "n-2", NODES_MESSAGE, features=features)
+    desired = DesiredStore()
+    for unit, items in full.desired.snapshot().items():
+        desired.set(unit, items)
+    with mock.patch.object(evpn, "is_in_use", return_value=True):
+        for module in (evpn, service_address, *[before_kube_proxy] * (features is FEATURES)):
+            desired.set(UnitKey(module.__name__, ""), tuple(module._rules(Reader(full), "")))
+    return desired
+
+
 @pytest.mark.parametrize("features", [FEATURES, WITHOUT_KUBE_PROXY])
 def test_each_base_chain_that_drops_has_guards(features):
-    chains = wanted_rows(engine(features).desired, NFT_CHAIN)
+    chains = wanted_rows(with_each_feature(features), NFT_CHAIN)
 
     def drops(name):
-        rules = chains[name]["rules"]
-        return re.search(r"\b(drop|reject)\b(?! the replies)", rules) or any(
-            map(drops, re.findall(r"(?:goto|jump) ([\w.-]+)", rules))
-        )
+        rules = re.sub('comment ".*"', "", chains[name]["rules"])
+        return re.search(r"\b(drop|reject)\b", rules) or any(map(drops, re.findall(r"(?:goto|jump) ([\w.-]+)", rules)))
 
-    unguarded = {name for name, columns in chains.items() if columns["hook"] and drops(name) and GUARDS not in columns}
-    assert unguarded <= UNGUARDED.keys()
+    dropping = {name for name, columns in chains.items() if columns["hook"] and drops(name)}
+    assert {name for name in dropping if not chains[name].get(GUARDS)} <= UNGUARDED.keys()
+
+
+BY_GUARD = {
+    "access-leaving": {
+        "into a VPC": ("outside", OUTSIDE, WEB, 80),
+        "out of a VPC": ("vpc", WEB, OUTSIDE, 80),
+        "handed to another node": ("outside", OUTSIDE, POD, 7),
+    },
+    "vpc-services-incoming": {
+        "translated and forwarded": ("outside", OUTSIDE, CLUSTER_IPS["plain"], 80),
+        "translated to this node": ("outside", OUTSIDE, CLUSTER_IPS["blue"], 80),
+        "a node port of IPVS": ("outside", OUTSIDE, HERE, 30000),
+        "a cluster IP of IPVS": ("outside", OUTSIDE, "10.96.0.99", 80),
+    },
+    "databases-forwarded": {name: path for name, path in CLOSED.items() if "OVN" in name},
+    "announced": {"the node's port at a Service's address": ("outside", OUTSIDE, "192.168.0.200", 22)},
+}
+
+
+@pytest.mark.parametrize("rejected", BY_GUARD)
+def test_the_guards_of_a_chain_close_its_paths_without_any_other_row(node, rejected):
+    run("nft", f"add rule ip proxy services ip daddr {CLUSTER_IPS['blue']} dnat to {HERE}")
+    run("nft", "add rule ip proxy services tcp dport 7 meta mark set 0x1004e")
+    for address in ("10.96.0.99", "192.168.0.200"):
+        run("ip", "route", "add", "local", address, "dev", "lo")
+    own = {"this node to another": ("node", HERE, NODES["n-1"], 6641), "to itself": ("node", HERE, HERE, 30000)}
+    paths = BY_GUARD[rejected] | NEEDED | own
+    assert node.open_paths(paths) == set(paths)
+    for name, (hook, *rules) in Guards(with_each_feature(FEATURES)).closing({(NFT_CHAIN, rejected)}).items():
+        nft.load(nft_script.base_chain(name, hook, rules))
+    assert node.open_paths(paths) == set(NEEDED | own)
+
+
+def test_a_set_counts_that_only_an_entry_of_a_map_leads_to():
+    desired = DesiredStore()
+    base = guarding(
+        chain("base", ["ip daddr vmap @map"], hook="filter input 0"), Guard("all", "input", 0, "tcp dport 1")
+    )
+    inner = chain("inner", ["ip saddr @granted accept", "ip saddr @seen accept", "drop"])
+    sets = (nft_set("granted", "typeof ip saddr;"), nft_set("seen", "typeof ip saddr; flags dynamic;"))
+    mapped = (nft_map("map", "typeof ip daddr : verdict;"), entry("map", WEB, "goto inner"))
+    desired.set(UnitKey("unit", ""), (base, inner, *sets, *mapped))
+    closing = [
+        Guards(desired).closing({row}) for row in ((NFT_SET, "granted"), (NFT_SET, "seen"), (NFT_CHAIN, "inner"))
+    ]
+    assert closing == [{"closed.all.input": ["filter input 0", "tcp dport 1 drop"]}, {}, {}]
+
+
+@pytest.mark.usefixtures("node")
+@pytest.mark.parametrize(
+    ("words", "missing"),
+    [
+        ("ct zone", "CONFIG_NF_CONNTRACK_ZONES"),
+        ("ct mark", "CONFIG_NF_CONNTRACK_MARK"),
+        ("counter", "nft_counter"),
+        ("numgen", "nft_numgen"),
+        ("snat", "and nft_nat"),
+        ("masquerade", "nft_masq"),
+        ("add table", "nf_tables"),
+    ],
+)
+async def test_only_what_the_kernel_lacks_is_named(words, missing):
+    backend = Rejecting()
+    backend.pattern = words
+    (named,) = await backend._missing()
+    assert missing in named

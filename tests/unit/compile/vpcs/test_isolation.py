@@ -15,7 +15,7 @@ from ovnbridge.operations.findings import Facts
 from ovnbridge.operations.tracing import command, ovn_trace
 from ovnbridge.ovsdb.transport import TlsFiles
 from tests.support.admission import review, validator_of, warned
-from tests.support.cluster import Cluster, ip, namespace, pod, settled, subnet, underlay, vpc
+from tests.support.cluster import Cluster, ip, namespace, node, pod, settled, subnet, underlay, vpc
 from tests.support.everything import noted
 from tests.support.scenarios.nat import EXTERNAL, TENANT, UNPATCHED, custom, eip, events, fip, snat, tenant
 from tests.support.trace import needs_ovn, northd
@@ -214,6 +214,16 @@ def test_the_nodes_hide_an_isolated_u2o_address_of_ipv6(of_vpc, of_subnet, hidde
     plant = subnet("plant", vpc="blue", vlan="w", u2oInterconnection=True, **spec)
     cluster = settled(noted(BLUE, of_vpc), *PLANT[:-1], noted(plant, of_subnet))
     assert cluster.get("Subnet", "plant")["metadata"].get("annotations", {}).get("ovnbridge.io/foreign-eips") == hidden
+
+
+def test_a_u2o_address_that_a_pod_has_is_still_a_conflict():
+    plant = subnet("plant", vlan="w", cidrBlock="172.17.0.0/24")
+    cluster = settled(
+        *PLANT[:-1], plant, node("n-1"), pod("app/under", "n-1", logical_switch="plant", ip_address="172.17.0.2")
+    )
+    cluster.api.patch("Subnet", "plant", {"spec": {"u2oInterconnection": True, "u2oInterconnectionIP": "172.17.0.2"}})
+    cluster.run()
+    assert "AddressConflict" in str(cluster.get("Subnet", "plant")["status"]["conditions"])
 
 
 def test_a_u2o_subnet_moves_to_another_vpc_without_a_conflict_with_itself():
