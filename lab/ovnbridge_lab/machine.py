@@ -75,8 +75,8 @@ for directory; do
   fi
 done
 cd /
-echo ready
-exec chroot /run/pods/root sleep infinity >/dev/null 2>&1
+# Whoever enters takes this process's root directory, so it is ready only after the chroot.
+exec chroot /run/pods/root sh -c 'echo ready; exec sleep infinity >/dev/null 2>&1'
 """
 
 

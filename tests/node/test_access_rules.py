@@ -92,7 +92,8 @@ def test_of_two_pods_with_one_probe_target_the_connected_one_keeps_it():
 
 def test_two_connected_pods_with_one_probe_target_do_not_answer_for_each_other():
     cluster = settled(*TWINS, *(running(f"{space}/web", "n-2", WEB, **PROBE) for space in ("red", "blue")))
-    sets = {member.key for member in items_of(agent(cluster, "n-2"), Member) if "probes" in str(member.key)}
+    elements = (member for member in items_of(agent(cluster, "n-2"), Member) if member.column == "elements")
+    sets = {member.key for member in elements if "probes" in str(member.key)}
     assert sets == {"probes-closed4"}
 
 
