@@ -202,9 +202,9 @@ async def test_an_upgrade_loses_no_ping_of_a_tenant_and_its_rollback_keeps_open_
             assert (lost_between, lost_outside) == ([], []), f"{what}: reloads of routes dropped {drops} packets"
         assert (await pods_of(lab, "ovs"), await addresses(lab, "team")) == before
 
-    release = RELEASES["0.4.0"]
+    release = RELEASES["0.5.0"]
     earlier = await asyncio.to_thread(release.image)
-    published = "registry.example/ovnbridge:0.4.0"  # The chart keeps no image that a new node could not pull.
+    published = "registry.example/ovnbridge:0.5.0"  # The chart keeps no image that a new node could not pull.
     new_values = f"--values={IMAGE.with_name('values.yaml')}"
     async with bare_nodes("rollback") as lab:
         await lab.load_images(earlier)

@@ -129,3 +129,32 @@ def test_a_floating_address_on_an_interface_without_addresses(when, address, nei
     command = ("unshare", "--net", "sh", "-ec", batch, sys.executable, FAILOVER, when, address, neighbour)
     done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
     assert (done.returncode, done.stderr) == (0, "")
+
+
+ADDED_MEANWHILE = """
+import socket, subprocess, sys
+from ovnbridge.node.linux import link_move
+from ovnbridge.node.linux.netlink import Netlink
+
+nic, br = (socket.if_nametoindex(name) for name in ("nic", "br0"))
+real_dump, dumps = Netlink.dump, []
+
+def dump(*arguments, **options):
+    if len(dumps) == int(sys.argv[1]):
+        subprocess.check_call("ip address add 192.0.2.5/24 dev nic".split())
+    dumps.append(None)
+    return real_dump(*arguments, **options)
+
+Netlink.dump = dump
+for _ in range(3):
+    link_move.move_to_bridge(nic, br, joined=True)
+print(*sorted(line.split()[1] for line in subprocess.getoutput("ip -o address show to 192.0.2.5").splitlines()))
+"""
+
+
+@pytest.mark.parametrize("earlier_dumps", range(10))
+def test_an_address_that_is_added_during_a_pass_floats_too(earlier_dumps) -> None:
+    batch = f'ip -batch - <<\'END\'\n{BARE}\nEND\nexec "$0" -c "$@"'
+    command = ("unshare", "--net", "sh", "-ec", batch, sys.executable, ADDED_MEANWHILE, str(earlier_dumps))
+    done = subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
+    assert (done.stdout, done.stderr) == ("br0 nic\n", "")

@@ -41,4 +41,5 @@ RELEASES = {
     "0.2.0": Release("e32779c2", "26.03", "localhost/ovnbridge/ovnbridge:0.2.0"),
     "0.3.0": Release("289ed1ae", "26.03", "localhost/ovnbridge/ovnbridge:0.3.0"),
     "0.4.0": Release("7447d247", "26.03", "localhost/ovnbridge/released:0.4.0"),
+    "0.5.0": Release("bf2a5019", "26.03", "localhost/ovnbridge/released:0.5.0"),
 }

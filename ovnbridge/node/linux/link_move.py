@@ -108,6 +108,8 @@ def move_to_bridge(interface: int, bridge: int, *, joined: bool = False, own: Co
     `joined` means that the host's addresses have moved before. `own` has the node's addresses, which never float.
     """
     with Netlink() as sock:
+        # One reading decides and moves, or an address that is added meanwhile would move although it floats.
+        routes = _routes_to(sock, interface)
         addresses = _dump(sock, netlink.get_addresses(), RTM_NEWADDR)
         floating = _floating(addresses, interface, bridge, joined=joined, node_addresses=own)
         wanted = {_prefix(payload): (RTM_NEWADDR, _address(payload, 0, bridge, copy=True)) for payload in floating}
@@ -117,11 +119,12 @@ def move_to_bridge(interface: int, bridge: int, *, joined: bool = False, own: Co
         added = [thing for prefix, thing in wanted.items() if prefix not in have]
         _create(sock, added)
         moved = {_prefix(payload).network for payload in addresses if _is_movable(payload, bridge)}
-        on_link = {_destination(route) for route in _routes_to(sock, interface) if _is_by_kernel(route)}
+        on_link = {_destination(route) for route in routes if _is_by_kernel(route)}
         subnets = {_prefix(payload).network for payload in floating if _has_route(payload, on_link)}
         routed = {subnet for subnet in subnets if subnet.num_addresses > 1}
         _route_subnets(sock, bridge, routed - moved)
-        return len(added) + _move(sock, interface, bridge, _read(sock, interface, without=floating))
+        things = _things(interface, addresses, routes, _permanent_neighbours(sock, interface), without=floating)
+        return len(added) + _move(sock, interface, bridge, things)
 
 
 def snapshot(*links: int) -> Things:
@@ -278,19 +281,22 @@ def _create(sock: Netlink, things: Things) -> None:
 
 
 def _read(sock: Netlink, link: int, without: Collection[bytes] = ()) -> Things:
-    """Read a link's addresses, routes and neighbours, in that order. `without` lists addresses to omit."""
-    left_out = set(map(_prefix, without))
     addresses = _dump(sock, netlink.get_addresses(), RTM_NEWADDR)
+    return _things(link, addresses, _routes_to(sock, link), _permanent_neighbours(sock, link), without)
+
+
+def _things(
+    link: int, addresses: list[bytes], routes: list[bytes], neighbours: list[bytes], without: Collection[bytes]
+) -> Things:
+    """Return a link's addresses, routes and neighbours, in that order. `without` lists addresses to omit."""
+    left_out = set(map(_prefix, without))
     addresses = [payload for payload in addresses if _is_movable(payload, link) and _prefix(payload) not in left_out]
     staying = {prefix.network for prefix in left_out} - {_prefix(payload).network for payload in addresses}
-    routes = [
-        route for route in _routes_to(sock, link) if not (_is_by_kernel(route) and _destination(route) in staying)
-    ]
+    routes = [route for route in routes if not (_is_by_kernel(route) and _destination(route) in staying)]
     addresses = [_without_unwanted_route(payload, routes) for payload in addresses]
     # The kernel lists IPv6 addresses with the latest first, and prefers that one as a source.
     of_ipv6 = [payload for payload in addresses if payload[netlink.FAMILY] == _INET6]
     addresses = [*(payload for payload in addresses if payload not in of_ipv6), *reversed(of_ipv6)]
-    neighbours = _permanent_neighbours(sock, link)
     # Routes to gateways must come first. The narrowest scope has the highest number.
     routes.sort(key=lambda payload: -payload[netlink.ROUTE_SCOPE])
     return [
