@@ -38,7 +38,7 @@ include $(dir $(firstword $(MAKEFILE_LIST)))tests/parts.mk
 PARTS := $(CI_PARTS) $(SCHEDULED_PARTS)
 
 .DEFAULT_GOAL := help
-.PHONY: help coverage kernel demo test test-full test-mutations test-live test-tools ci-parts scheduled-parts $(PARTS) lint kube nodes multus conformance conformance-tools conformance-installed console manifests install-demo bench crds references annotations docs clean
+.PHONY: help coverage kernel demo test test-full test-mutations test-live test-tools ci-parts scheduled-parts $(PARTS) lint kube nodes multus conformance conformance-tools conformance-installed console manifests install-demo bench bench-dataplane crds references annotations docs clean
 
 help:
 	@echo "make demo       bring up a three-node cluster on this machine, run an example, tear down"
@@ -135,6 +135,9 @@ conformance-installed: system $(VENV)/.installed $(SHIM) image
 
 bench: system bytecode $(SHIM)
 	@$(BIN)/python -m bench
+
+bench-dataplane: test-tools nodes
+	@$(IMAGE) tools/with-kernel-datapath python -m bench dataplane --output build/guest/bench.json
 
 crds: $(VENV)/.installed
 	@$(BIN)/python tools/generate_crds.py

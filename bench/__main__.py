@@ -15,6 +15,7 @@ from pathlib import Path
 from bench import burst, change, cni, committer, gateways, hosts, restart, rollout, services
 from bench.cluster import ovn_settings
 from bench.cluster import scenario as cluster
+from bench.dataplane import scenario as dataplane
 from bench.processes import BenchError, calibrate
 from bench.report import Measurement, Report
 from bench.rest import RequestRejected
@@ -73,15 +74,16 @@ SCENARIOS: dict[str, Callable[[Settings, Path], Awaitable[list[Measurement]]]] =
     "ovn-settings": ovn_settings.run,
     "tenants": tenants.run,
     "platform": platform.run,
+    "dataplane": dataplane.run,
 }
-_ONLY_BY_NAME = ("cluster", "ovn-settings", "tenants", "platform")
+_ONLY_BY_NAME = ("cluster", "ovn-settings", "tenants", "platform", "dataplane")
 
 
 def main() -> int:
     """Run the scenarios. Returns status 1 if one failed; a missed target is reported but is not a failure."""
     parser = argparse.ArgumentParser(prog="python -m bench", description=__doc__)
     parser.add_argument(
-        "names", nargs="*", metavar="SCENARIO", help=f"some of {', '.join(SCENARIOS)}; by default all but the last 3"
+        "names", nargs="*", metavar="SCENARIO", help=f"some of {', '.join(SCENARIOS)}; by default all but the last 5"
     )
     parser.add_argument("--scale", choices=("small", "full"), default="full", help="small finishes within a minute")
     parser.add_argument("--api", choices=("auto", "embedded", "real"), default="auto", help="API server to measure on")

@@ -82,6 +82,33 @@ spec:
                   description: Subnet of the networks' egress addresses; required with the mode Dedicated.
                   maxLength: 253
                   type: string
+                limits:
+                  description: Each network's share of a node. A change also applies to existing networks. A class from release
+                    0.5.0 or earlier has no limits until this is set, and {} gives it the defaults.
+                  properties:
+                    connections:
+                      description: Conntrack entries in OVN, as a number or as a percentage of the node's table; 10% when
+                        absent.
+                      x-kubernetes-int-or-string: true
+                    controlPackets:
+                      description: Packets per second that ovn-controller answers, such as DHCP; 500 when absent.
+                      format: int32
+                      maximum: 1000000
+                      minimum: 0
+                      type: integer
+                    sourcePorts:
+                      description: Connections that leave with the node's address; 16000 when absent.
+                      format: int32
+                      maximum: 64512
+                      minimum: 0
+                      type: integer
+                    upcalls:
+                      description: Packets per second that ovs-vswitchd handles itself; 2000 when absent.
+                      format: int32
+                      maximum: 1000000
+                      minimum: 0
+                      type: integer
+                  type: object
                 maxNamespaces:
                   default: 16
                   description: Most namespaces of one network, with its own. 1 forbids sharing.
@@ -274,6 +301,32 @@ spec:
                         type: string
                     type: object
                   type: array
+                limits:
+                  description: The limits in force; absent if the class has none.
+                  properties:
+                    connections:
+                      description: Conntrack entries in OVN, as a number or as a percentage of the node's table; 10% when
+                        absent.
+                      x-kubernetes-int-or-string: true
+                    controlPackets:
+                      description: Packets per second that ovn-controller answers, such as DHCP; 500 when absent.
+                      format: int32
+                      maximum: 1000000
+                      minimum: 0
+                      type: integer
+                    sourcePorts:
+                      description: Connections that leave with the node's address; 16000 when absent.
+                      format: int32
+                      maximum: 64512
+                      minimum: 0
+                      type: integer
+                    upcalls:
+                      description: Packets per second that ovs-vswitchd handles itself; 2000 when absent.
+                      format: int32
+                      maximum: 1000000
+                      minimum: 0
+                      type: integer
+                  type: object
                 pools:
                   description: Use of each pool.
                   items:

@@ -62,17 +62,21 @@ def acl(
     )
 
 
-def meter(name: str, rate: int) -> Iterator[Row]:
-    """Yield a Meter and its band, which limit each ACL that uses them to `rate` log lines per second and per burst."""
-    band = Ref("Meter_Band", name)
-    yield Row("Meter_Band", name, {"action": "drop", "rate": rate, "burst_size": rate, "external_ids": {"meter": name}})
-    columns: dict[str, Value] = {"name": name, "unit": "pktps", "fair": True, "bands": frozenset({band})}
+def meter(name: str, rate: int, *, burst: int = 0, fair: bool = True) -> Iterator[Row]:
+    """Yield a Meter and its band, for `rate` packets per second and, by default, per burst.
+
+    Each ACL that uses a `fair` meter has that rate for itself.
+    """
+    band: Columns = {"action": "drop", "rate": rate, "burst_size": burst or rate}
+    yield Row("Meter_Band", name, {**band, "external_ids": {"meter": name}})
+    bands = frozenset({Ref("Meter_Band", name)})
+    columns: dict[str, Value] = {"name": name, "unit": "pktps", "fair": fair, "bands": bands}
     yield Row("Meter", name, {**columns, "external_ids": marked()})
 
 
-def logical_router(name: str, options: Mapping[str, str]) -> Row:
+def logical_router(name: str, options: Mapping[str, str], more: Columns | None = None) -> Row:
     """Return the Logical_Router of a VPC."""
-    return Row("Logical_Router", name, {"name": name, "options": options, "external_ids": marked()})
+    return Row("Logical_Router", name, {"name": name, "options": options, "external_ids": marked(), **(more or {})})
 
 
 def router_policy(

@@ -14,6 +14,7 @@ from ovnbridge.model.ovn import TableFacts
 NFT_SET: Final = "NftSet"
 NFT_MAP: Final = "NftMap"
 NFT_CHAIN: Final = "NftChain"
+NFT_COUNTER: Final = "NftCounter"
 LINK: Final = "Link"
 QDISC: Final = "Qdisc"
 STATIC_MAC: Final = "StaticMac"
@@ -31,6 +32,8 @@ SYSCTL: Final = "Sysctl"
 HEALTH_PORT: Final = "HealthPort"
 GUARDS: Final = "guards"
 """A column of a desired `NftChain` that the kernel does not store. Each line has the fields of a `Guard`."""
+OPTIONAL: Final = "optional"
+"""Another such column. It is true for a chain that admits nothing, and so may stay empty if the kernel rejects it."""
 
 
 class Guard(NamedTuple):
@@ -43,6 +46,7 @@ class Guard(NamedTuple):
 
 
 _TABLES: Final = (
+    TableFacts(name=NFT_COUNTER, key=("name",), columns=(), rank=5),
     TableFacts(name=NFT_SET, key=("name",), columns=("definition", "elements"), rank=10),
     TableFacts(name=NFT_MAP, key=("name",), columns=("definition", "elements"), rank=20),
     TableFacts(name=NFT_CHAIN, key=("name",), columns=("hook", "rules"), rank=30),
@@ -81,5 +85,5 @@ _TABLES: Final = (
 KERNEL: Final[Mapping[str, TableFacts]] = {table.name: table for table in _TABLES}
 """Tables of the kernel, by name."""
 
-NFTABLES: Final = frozenset({NFT_SET, NFT_MAP, NFT_CHAIN})
+NFTABLES: Final = frozenset({NFT_COUNTER, NFT_SET, NFT_MAP, NFT_CHAIN})
 """The tables whose rows are in ovnbridge's nftables table."""

@@ -128,11 +128,12 @@ _NB: Final = (
         rank=11,
     ),
     TableFacts(name="Meter", key=("name",), columns=("name", "unit", "bands", "fair", "external_ids"), rank=11),
+    TableFacts(name="Copp", key=("name",), columns=("name", "meters", "external_ids"), rank=12),
     TableFacts(name="Address_Set", key=("name",), columns=("name", "addresses", "external_ids"), rank=12),
     TableFacts(
         name="Logical_Switch",
         key=("name",),
-        columns=("name", "ports", "acls", "load_balancer", "other_config", "external_ids"),
+        columns=("name", "ports", "acls", "load_balancer", "copp", "other_config", "external_ids"),
         write_only=("ports",),
         own_entries={
             "other_config": (
@@ -161,6 +162,7 @@ _NB: Final = (
             "policies",
             "nat",
             "load_balancer",
+            "copp",
             "options",
             "external_ids",
         ),

@@ -36,6 +36,8 @@ from ovnbridge.node.ipsec.keys import KEYS, TunnelKeys
 from ovnbridge.node.ipsec.strongswan import Encryption, StrongSwan
 from ovnbridge.node.linux.executor import Kernel
 from ovnbridge.node.linux.listeners import is_bound
+from ovnbridge.node.networks.limits import NetworkLimits
+from ovnbridge.node.networks.usage import Usage
 from ovnbridge.node.ovs import LocalSwitch
 from ovnbridge.node.probes.dns import NameServers
 from ovnbridge.node.probes.relay import ProbeRelay
@@ -47,6 +49,7 @@ from ovnbridge.node.removed_translations import RemovedTranslations
 from ovnbridge.node.reporter import Reporter
 from ovnbridge.node.restarts import keep_running
 from ovnbridge.node.shaping.pods import PodTraffic
+from ovnbridge.node.tunnel.tuner import Tuner
 from ovnbridge.node.vpc_links import VpcLinks
 from ovnbridge.observe.log import logger
 from ovnbridge.observe.metrics import Metrics
@@ -100,6 +103,10 @@ class AgentOptions(msgspec.Struct, frozen=True, kw_only=True):
     """The ClusterIssuer of cert-manager that signs it, or "" for the controller's CA."""
     flows: FlowLimits = msgspec.field(default_factory=FlowLimits)
     kubelet_directory: Path = Path("/var/lib/kubelet")
+    tunnel_offload: str = "auto"
+    tunnel_notrack: str = "auto"
+    run_directories: tuple[Path, ...] = (Path("/run/openvswitch"), Path("/run/ovn"))
+    """Those of Open vSwitch and of OVN."""
 
 
 class Agent:
@@ -142,6 +149,8 @@ class Agent:
                 mirror_all=options.mirror_all,
                 probe_relay=options.probe_relay,
                 learn_pod_macs=options.learn_pod_macs,
+                tunnel_offload=options.tunnel_offload,
+                tunnel_notrack=options.tunnel_notrack,
             ),
         )
         self.host = Host(
@@ -152,6 +161,7 @@ class Agent:
             machine=self.machine,
             options=options.host,
         )
+        self._tuner = Tuner(cluster=cluster, host=self.host, machine=self.machine, switch=switch, reporter=reporter)
         self.encryption = Encryption(
             switch=switch,
             kernel=self.kernel,
@@ -180,6 +190,11 @@ class Agent:
             cluster=cluster, machine=self.machine, switch=switch, kernel=self.kernel, port=options.probe_relay
         )
         self.links = VpcLinks(machine=self.machine, switch=switch)
+        directories = options.run_directories
+        self.network_limits = NetworkLimits(
+            cluster=cluster, machine=self.machine, switch=switch, reporter=reporter, directory=directories[0]
+        )
+        self.usage = Usage(machine=self.machine, switch=switch, directories=directories, met=self.network_limits.met)
         self.evpn = EvpnReports(cluster=cluster, machine=self.machine, reporter=reporter)
         self.name_servers = NameServers(cluster=cluster, switch=switch, kernel=self.kernel, reporter=reporter)
         self.nat_gateways = NatGateways(
@@ -245,12 +260,15 @@ class Agent:
                 failures = self.machine.world.failures
                 for name, work in (
                     ("underlay", self.underlay.run),
+                    ("tunnel settings", self._tuner.run),
                     ("next hop", self.next_hop.run),
                     ("external neighbours", self._neighbours.run),
                     ("collector", self.collector.run),
                     ("traffic", self.traffic.run),
                     ("probes", self.probes.run),
                     ("vpc links", self.links.run),
+                    ("limits of vpcs", self.network_limits.run),
+                    ("usage of vpcs", self.usage.run),
                     ("evpn reports", self.evpn.run),
                     ("name servers", self.name_servers.run),
                     ("nat gateways", self.nat_gateways.run),

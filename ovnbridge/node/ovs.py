@@ -79,6 +79,11 @@ class LocalSwitch:
         """Return the Bridge row with this name."""
         return next((row for row in self.rows.get("Bridge", {}).values() if row["name"] == name), None)
 
+    def integration_ids(self) -> Mapping[str, str]:
+        """Return the external_ids of the integration bridge."""
+        bridge = self.bridge(INTEGRATION_BRIDGE)
+        return bridge["external_ids"] if bridge is not None else {}
+
     def interfaces(self) -> Iterable[Mapping[str, Any]]:
         """Return all Interface rows."""
         return self.rows.get("Interface", {}).values()

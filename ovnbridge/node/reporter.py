@@ -17,8 +17,9 @@ from ovnbridge.kube.connection import ApiError
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.kube import Node, Pod
 from ovnbridge.model.names import LABEL_NODE_NAME, label_value
-from ovnbridge.model.resource import EVENT, NODE, Resource
+from ovnbridge.model.resource import EVENT, NODE, TENANT_NETWORK, VPC, Resource
 from ovnbridge.model.resource import IP as IPS
+from ovnbridge.node.compile.networks import Network
 from ovnbridge.observe.log import logger
 from ovnbridge.retry import Backoff
 
@@ -26,6 +27,7 @@ log = logger(__name__)
 
 COMPONENT: Final = "kube-ovn-cni"
 _QUEUE: Final = 1000
+_NODES_IN_PAGE: Final = 100
 _WARNINGS_SECONDS: Final = 2.0
 
 
@@ -101,6 +103,15 @@ class Reporter:
         about = {"kind": "Node", "name": self._node_name, "uid": self._node_name}
         self._event("default", about, kind="Warning", reason=reason, message=message)
 
+    def network_event(self, network: Network, *, reason: str, message: str) -> None:
+        """Queue a Warning event about a TenantNetwork, or about a Vpc that has none."""
+        about = {"apiVersion": VPC.api_version, "kind": VPC.kind, "name": network.vpc, "uid": network.vpc_uid}
+        if network.owner is not None:
+            namespace, _, name = network.owner.key.partition("/")
+            about = {"apiVersion": TENANT_NETWORK.api_version, "kind": TENANT_NETWORK.kind}
+            about |= {"namespace": namespace, "name": name, "uid": network.owner.uid}
+        self._event(about.get("namespace", "default"), about, kind="Warning", reason=reason, message=message)
+
     def _event(self, namespace: str, about: Mapping[str, str], *, kind: str, reason: str, message: str) -> None:
         now = datetime.datetime.now(datetime.UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
         body = {
@@ -163,6 +174,22 @@ class Reporter:
             return ""
         annotations = nodes[0]["metadata"].get("annotations") if nodes else None
         return str((annotations or {}).get(name, ""))
+
+    async def annotation_of_other_nodes(self, name: str) -> list[str] | None:
+        """Return the values that the other Nodes have for an annotation, or None if they cannot be read."""
+        values = []
+        params: dict[str, str | int] = {"limit": _NODES_IN_PAGE}
+        while True:
+            try:
+                page = await self._api.list(NODE, params=params)
+            except self._failures as error:
+                log.warning("nodes not listed", error=error)
+                return None
+            others = (node["metadata"] for node in page.get("items") or ())
+            values += [(one.get("annotations") or {}).get(name) for one in others if one["name"] != self._node_name]
+            params["continue"] = (page.get("metadata") or {}).get("continue", "")
+            if not params["continue"]:
+                return list(filter(None, values))
 
     async def annotate_node(self, values: Mapping[str, str | None]) -> bool:
         """Set annotations of this Node; None removes one. Return False on failure."""

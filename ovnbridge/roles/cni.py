@@ -75,6 +75,8 @@ class CniRole:
             yield f"--mirror-iface {settings.mirror_iface!r} must be the name of a link, with at most 15 characters"
         if settings.cert_manager_ipsec_cert and not settings.cert_manager_issuer_name:
             yield "--cert-manager-ipsec-cert needs --cert-manager-issuer-name"
+        if settings.network_type == "vxlan" and settings.set_vxlan_tx_off and settings.tunnel_offload == "on":
+            yield "--set-vxlan-tx-off contradicts --tunnel-offload=on: remove one"
         if settings.cni_chaining and settings.non_primary_cni_mode:
             yield "--cni-chaining needs ovnbridge as the primary CNI: remove it, or --non-primary-cni-mode"
 
@@ -139,6 +141,8 @@ class CniRole:
         shared.health.before_scrape(lambda: dataplane_metrics.publish(agent.machine, shared.health.metrics))
         shared.health.before_scrape(lambda: agent.nat_gateways.publish(shared.health.metrics))
         shared.health.before_scrape(lambda: serving.publish(agent.flows, shared.health.metrics))
+        shared.health.before_scrape(without_blocking(lambda: agent.usage.publish(shared.health.metrics)))
+        shared.health.before_scrape(lambda: agent.network_limits.publish(shared.health.metrics))
         guard = Guard(await shared.connection(), audience=wire.AUDIENCE, resource=wire.RESOURCE)
         shared.health.query(wire.PATH, partial(serving.answer, agent.flows, guard))
         shared.health.action("rows", agent.machine.report, refusal="run this on the node itself: ovnbridge plan --node")
@@ -173,7 +177,11 @@ def _export_health(settings: argparse.Namespace, shared: Shared, agent: Agent, n
         await metrics.family("ovnbridge_node_rules_rejected", doc, ("node_name", "missing"), samples)
 
     async def observe_host() -> list[Observation]:
-        texts = {"kernel": agent.rejected_rules(), "runtime": agent.plugin.problem}
+        texts = {
+            "kernel": agent.rejected_rules(),
+            "runtime": agent.plugin.problem,
+            "limits": agent.network_limits.problem,
+        }
         return [Observation(subject, text) for subject, text in texts.items() if text]
 
     shared.health.observer(observe_uplinks)
@@ -244,6 +252,9 @@ def agent_options(settings: argparse.Namespace) -> AgentOptions:
         certificate_seconds=settings.ovn_ipsec_cert_duration,
         cluster_issuer=settings.cert_manager_issuer_name if settings.cert_manager_ipsec_cert else "",
         learn_pod_macs=settings.mac_learning_fallback,
+        tunnel_offload=settings.tunnel_offload,
+        tunnel_notrack=settings.tunnel_notrack,
+        run_directories=daemons.run_directories(ovs_remote(settings.ovs_socket)),
         flows=FlowLimits(
             ring=settings.flow_ring_size, samples=settings.flow_sample_limit, namespace=settings.pod_namespace
         ),

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from typing import Final
 from urllib.parse import urlsplit
 
+from ovnbridge.model.tunnel import AUTO, MODES
 from ovnbridge.roles.serving import SERVING_FLAGS
 from ovnbridge.settings import Flag, boolean, with_unsupported
 
@@ -62,6 +63,8 @@ _DECLARED: Final = (
     Flag("cluster-router", "ovn-cluster", "router of the default VPC"),
     Flag("node-switch", "join", "subnet that joins nodes and pods", inert="the Node's annotations specify it"),
     Flag("encap-checksum", True, "checksum tunnel packets", boolean),
+    Flag("tunnel-offload", AUTO, "let the NIC segment tunnel packets; auto tests it (ovnbridge only)", choices=MODES),
+    Flag("tunnel-notrack", AUTO, "exempt tunnel packets from conntrack; auto tests it (ovnbridge only)", choices=MODES),
     Flag("enable-pprof", False, "serve profiles", boolean, inert="it profiles Go programs"),
     Flag("pprof-port", 10665, "port of /metrics, /livez and /readyz; 0 for none", int),
     Flag("mac-learning-fallback", False, "provider bridges learn local pods' MAC addresses", boolean),

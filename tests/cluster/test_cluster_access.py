@@ -12,8 +12,8 @@ from contextlib import AsyncExitStack, asynccontextmanager
 import pytest
 import pytest_asyncio
 from cluster_harness import running, settle
+from ovnbridge_lab import kube_proxy
 
-from tests.support import kube_proxy
 from tests.support.labs import chart_lab
 from tests.support.manifests import apply, custom_resource
 from tests.support.traffic import (

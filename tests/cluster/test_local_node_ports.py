@@ -11,8 +11,9 @@ from contextlib import AsyncExitStack
 import pytest
 import pytest_asyncio
 from cluster_harness import grant, settle
+from ovnbridge_lab import kube_proxy
 
-from tests.support import kube_proxy, manifests
+from tests.support import manifests
 from tests.support.manifests import custom_resource
 from tests.support.shared_labs import TWO_NODES
 from tests.support.waiting import until

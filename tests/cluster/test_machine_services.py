@@ -10,11 +10,11 @@ import pytest
 import pytest_asyncio
 from cluster_harness import settle
 from machines import MANAGED_TAP, POD_NETWORK, defined, definition, multus, subnet_named
+from ovnbridge_lab import kube_proxy
 from ovnbridge_lab.kubevirt.objects import install
 from tenant_lab import thing
 
 from ovnbridge.node.linux import netns
-from tests.support import kube_proxy
 from tests.support.labs import chart_lab
 from tests.support.manifests import apply, pod
 from tests.support.scenarios.tenant_networks import APPS, network, network_class, tenant

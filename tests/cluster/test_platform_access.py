@@ -8,11 +8,11 @@ import pytest
 import pytest_asyncio
 from cluster_harness import settle
 from machines import MANAGED_TAP, defined, definition
+from ovnbridge_lab import kube_proxy
 from ovnbridge_lab.kubevirt.objects import install
 from tenant_lab import all_answer, external_network, numbered_service, open_among, patch, thing
 
 from tests.boundary.neighbours import cluster_ips, platform, selecting, standard_class
-from tests.support import kube_proxy
 from tests.support.labs import chart_lab
 from tests.support.manifests import apply
 from tests.support.scenarios.tenant_networks import network, tenant

@@ -13,8 +13,9 @@ from contextlib import AsyncExitStack, asynccontextmanager
 import pytest
 import pytest_asyncio
 from cluster_harness import grant, settle
+from ovnbridge_lab import kube_proxy
 
-from tests.support import kube_proxy, manifests
+from tests.support import manifests
 from tests.support.shared_labs import TWO_NODES
 from tests.support.traffic import outdated_datapath_flows
 from tests.support.waiting import until

@@ -12,11 +12,11 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 from cluster_harness import on_node, running, settle
+from ovnbridge_lab import kube_proxy
 from tenant_lab import all_answer, external_network, numbered_service, open_among, patch, thing
 
 from ovnbridge.model.tenant_objects import subnet_name, vpc_name
 from tests.boundary.neighbours import OFFICE, cluster_ips, selecting, standard_class
-from tests.support import kube_proxy
 from tests.support.gateway_lab import SOCKET
 from tests.support.labs import chart_lab
 from tests.support.manifests import apply, custom_resource, ovn

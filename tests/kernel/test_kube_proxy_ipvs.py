@@ -11,7 +11,7 @@ import subprocess
 
 import pytest
 import pytest_asyncio
-from ovnbridge_lab import Network
+from ovnbridge_lab import Network, kube_proxy
 
 from tests.kernel.kernel_harness import (
     CLUSTER_PORT,
@@ -24,7 +24,6 @@ from tests.kernel.kernel_harness import (
     server,
     service,
 )
-from tests.support import kube_proxy
 from tests.support.labs import chart_lab
 from tests.support.manifests import apply, custom_resource, pod
 from tests.support.traffic import PATIENCE, wait_for_rows

@@ -87,10 +87,10 @@ class Rejecting(Nftables):
 
     pattern = "(?!)"
 
-    async def _commit(self, text):
+    async def commit(self, text):
         if re.search(self.pattern, text, re.MULTILINE):
             raise NftError(NO_MODULE)
-        await super()._commit(text)
+        await super().commit(text)
 
 
 class Node:
@@ -230,8 +230,8 @@ async def test_nothing_opens_between_the_parts_of_a_rejected_transaction(node):
     seen = []
 
     class Watched(RejectingWithoutTrials):
-        async def _commit(self, text):
-            await super()._commit(text)
+        async def commit(self, text):
+            await super().commit(text)
             seen.append(node.open_paths())
 
     await write(Nftables())

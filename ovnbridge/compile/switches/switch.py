@@ -24,7 +24,7 @@ from ovnbridge.compile.subnets.view import DELAYED, SubnetView, checked, closing
 from ovnbridge.compile.subnets.vlan import Waiting
 from ovnbridge.compile.switches import dhcp, host_ports, localnet, multicast, router_nodes
 from ovnbridge.compile.switches.boundary import acls as boundary
-from ovnbridge.compile.vpcs import cluster_access
+from ovnbridge.compile.vpcs import cluster_access, network_limits
 from ovnbridge.compile.vpcs.evpn import rows as evpn_rows
 from ovnbridge.compile.vpcs.load_balancers import eip_balancers, shards
 from ovnbridge.compile.vpcs.mtu import port_limit
@@ -156,6 +156,7 @@ def _switch(reader: Reader, view: SubnetView, spec: SubnetSpec, opts: Options) -
                 **multicast.switch_config(reader, view, spec),
                 **evpn_rows.switch_config(reader, view.name),
             },
+            **network_limits.copp_column(reader, view.vpc),
         },
     )
 

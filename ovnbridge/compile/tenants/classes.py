@@ -6,6 +6,8 @@ import re
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
+import msgspec
+
 from ovnbridge.compile.selector import NOTHING, Term, matches, terms
 from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.compile.tenants import problems, ranges
@@ -23,11 +25,13 @@ from ovnbridge.model.crd.tenant import (
     NetworkClass,
     NetworkClassSpec,
     NetworkClassStatus,
+    NetworkLimits,
     PrefixPool,
     PrefixPoolStatus,
 )
 from ovnbridge.model.kube import Namespace, Service
 from ovnbridge.model.names import abridged
+from ovnbridge.model.network_limits import Limits, overridden
 from ovnbridge.model.service import cluster_addresses
 
 _KIND: Final = "NetworkClass"
@@ -114,6 +118,35 @@ def _other_errors(spec: NetworkClassSpec) -> Iterator[Fault]:
     for number, server in enumerate(spec.dns_servers):
         if address.host_family(server) is None:
             yield Fault(f"spec.dnsServers[{number}]", f"{server!r} in dnsServers is not an IP address")
+    if isinstance(problem := _with_defaults(spec.limits), str):
+        yield Fault("spec.limits", problem)
+
+
+def _with_defaults(given: NetworkLimits | None) -> Limits | str:
+    """Return complete limits, or an error message."""
+    values = msgspec.to_builtins(given or NetworkLimits())
+    try:
+        return overridden(Limits(), {name: value for name, value in values.items() if value is not None})
+    except ValueError as error:
+        return str(error)
+
+
+def limits_of(reader: Reader, name: str) -> Limits | None:
+    """Return the limits of a class's networks. With an error in them, the last valid ones stay. Memoised query.
+
+    A class whose status has conditions but no limits is from an earlier release, and its networks stay without limits.
+    """
+    network_class = reader.get(NetworkClass, name)
+    if network_class is None:
+        return None
+    status = network_class.status
+    is_unlimited = bool(status.conditions) and status.limits is None
+    if is_unlimited and network_class.spec.limits is None:
+        return None
+    limits = _with_defaults(network_class.spec.limits)
+    if isinstance(limits, str) and not is_unlimited:
+        limits = _with_defaults(status.limits)
+    return limits if isinstance(limits, Limits) else None
 
 
 def permitted(reader: Reader, name: str, namespace: str) -> NetworkClassSpec | Problem:
@@ -207,4 +240,7 @@ def report(reader: Reader, name: str) -> Iterator[Item]:
     if doubts := tuple(_platform_faults(spec)):
         yield warning(_KIND, name, "InvalidPlatform", *doubts)
     pools = (PrefixPoolStatus(cidr=pool.cidr, used_percent=reader.get(POOL_USE, pool.cidr) or 0) for pool in spec.pools)
-    yield Status(_KIND, name, NetworkClassStatus(conditions=(ready,), pools=tuple(pools)), after_commit=False)
+    limits = reader.query(limits_of, name)
+    in_force = NetworkLimits(**msgspec.structs.asdict(limits)) if limits is not None else None
+    status = NetworkClassStatus(conditions=(ready,), pools=tuple(pools), limits=in_force)
+    yield Status(_KIND, name, status, after_commit=False)

@@ -31,6 +31,7 @@ from ovnbridge.model.crd.tenant import DEDICATED_EGRESS, NODE_EGRESS
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import Namespace
 from ovnbridge.model.names import FINALIZER, ISOLATION, OVN_PROVIDER, router_port_name
+from ovnbridge.model.network_limits import CLASS_LIMITS
 from ovnbridge.model.resource import NETWORK_ATTACHMENT_DEFINITION, OVN_SNAT_RULE, SUBNET, VPC, Resource
 from ovnbridge.model.tenant_objects import owner_of
 
@@ -51,10 +52,10 @@ def compile_network(reader: Reader, key: str) -> Iterator[Item]:
         if former := reader.query(succession.predecessor, key):
             yield from succession.take_over(reader, network, former)
         elif not design.problems and not is_deleted:
-            yield _new_vpc(network, design)
+            yield _new_vpc(reader, network, design)
         return
     vpc = network.vpc.metadata.name
-    yield Annotations("Vpc", vpc, _vpc_annotations(network, design))
+    yield Annotations("Vpc", vpc, _vpc_annotations(reader, network, design))
     yield Spec("Vpc", vpc, _vpc_fields(network, design))
     bound = () if succession.leaves_objects(reader, network) else design.namespaces
     yield from bindings(network.vpc, network.subnets.values(), design.primary, bound)
@@ -134,22 +135,29 @@ def _present(values: Mapping[str, Any]) -> dict[str, Any]:
 # -- The Vpc
 
 
-def _new_vpc(network: Network, design: Design) -> Object:
+def _new_vpc(reader: Reader, network: Network, design: Design) -> Object:
     name = tenant_objects.vpc_name(network.key)
     # An upgraded cluster does not isolate VPCs by default, and the tenants share their external subnet.
-    annotations = {ISOLATION: "true", **_vpc_annotations(network, design)}
+    annotations = {ISOLATION: "true", **_vpc_annotations(reader, network, design)}
     spec = {**_vpc_fields(network, design), "namespaces": list(design.namespaces) or None}
     return Object("Vpc", name, _body(network, VPC, name, annotations, spec))
 
 
-def _vpc_annotations(network: Network, design: Design) -> dict[str, str | None]:
+def _vpc_annotations(reader: Reader, network: Network, design: Design) -> dict[str, str | None]:
     return {
         cluster_access.CLUSTER_ACCESS: "true",
         cluster_access.IMPORTS: ",".join(design.imports) or None,
         tenant_objects.CLASS_NAME: network.class_name,
         tenant_objects.EGRESS: design.egress.mode,
         tenant_objects.GUESTS: ",".join(design.guests) or None,
+        CLASS_LIMITS: _class_limits(reader, network) or None,
     }
+
+
+def _class_limits(reader: Reader, network: Network) -> str:
+    """Without its class, a network keeps the limits that it has."""
+    limits = reader.query(classes.limits_of, network.class_name)
+    return limits.text() if limits is not None else network.recorded(CLASS_LIMITS)
 
 
 def _vpc_fields(network: Network, design: Design) -> dict[str, Any]:

@@ -21,6 +21,7 @@ from ovnbridge.compile.vpcs import (
     cluster_access,
     external,
     load_balancers,
+    network_limits,
     peering,
     platform,
     routes,
@@ -36,7 +37,7 @@ from ovnbridge.engine.admission import CONFLICT, CREATE, DELETE, FORBIDDEN, Caut
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.disputes import NAME_IN_USE
 from ovnbridge.engine.feature import Fact, Feature, Kind
-from ovnbridge.engine.items import Event, Fault, Finalizer, Hold, Item, Member, Row, Status, warning
+from ovnbridge.engine.items import Event, Fault, Finalizer, Hold, Item, Member, Status, warning
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Index
 from ovnbridge.former import former_names
@@ -96,7 +97,10 @@ def _accepted_vpc(reader: Reader, name: str) -> Iterator[Item]:
         yield warning("Vpc", name, "VpcIncomplete", *missing)
     on_wire = reader.query(connects_underlay, name) or bool(reader.query(attachments.attached_subnets, name))
     among_many = shared_switch.has_many_neighbours(reader, name)
-    yield _router(vpc, evpn_rows.router_options(reader, name), on_wire=on_wire, among_many=among_many)
+    router_options = _router_options(
+        vpc, evpn_rows.router_options(reader, name), on_wire=on_wire, among_many=among_many
+    )
+    yield logical_router(name, router_options, network_limits.copp_column(reader, name))
     if opts.enable_lb:
         yield from load_balancers.load_balancers(reader, name, opts)
     peered = peering.peerings(reader, vpc)
@@ -144,12 +148,12 @@ def _deletion_blocked(vpc: Vpc, opts: Options, users: list[str]) -> Event:
     return Event("Vpc", name, "Warning", "DeleteVpcFailed", f"vpc {name} cannot be deleted, {why}")
 
 
-def _router(vpc: Vpc, more_options: Mapping[str, str], *, on_wire: bool, among_many: bool) -> Row:
+def _router_options(vpc: Vpc, more_options: Mapping[str, str], *, on_wire: bool, among_many: bool) -> dict[str, str]:
     values = {"mac_binding_age_threshold": "300", "dynamic_neigh_routers": "true", **more_options}
     learns = vpc.spec.enable_external or vpc.spec.vpc_peerings or on_wire
     if among_many or not learns:
         values["always_learn_from_arp_request"] = "false"
-    return logical_router(vpc.metadata.name, values)
+    return values
 
 
 def _overlay_cidrs(vpc: str, subnets: list[SubnetView], *, complete: bool) -> Iterator[Item]:

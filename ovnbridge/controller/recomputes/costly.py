@@ -75,6 +75,7 @@ TABLES: Final = (
     "Logical_Router_Policy",
     "Logical_Router_Static_Route",
     "Meter",
+    "Copp",
 )
 """The NB tables in which those changes write their costly rows."""
 

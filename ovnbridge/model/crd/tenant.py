@@ -8,6 +8,7 @@ from ovnbridge.model.crd.base import (
     Conditions,
     Int32,
     Int64,
+    IntOrString,
     Object,
     ObjectSchema,
     Rule,
@@ -71,6 +72,27 @@ class Platform(Value, frozen=True, kw_only=True):
     ] = False
 
 
+class NetworkLimits(Value, frozen=True, kw_only=True):
+    """What all pods of one network may use on each node. 0 means no limit."""
+
+    connections: Annotated[
+        IntOrString | None,
+        doc("Conntrack entries in OVN, as a number or as a percentage of the node's table; 10% when absent."),
+    ] = None
+    source_ports: Annotated[
+        Int32 | None,
+        doc("Connections that leave with the node's address; 16000 when absent.", minimum=0, maximum=64512),
+    ] = None
+    control_packets: Annotated[
+        Int32 | None,
+        doc("Packets per second that ovn-controller answers, such as DHCP; 500 when absent.", minimum=0, maximum=10**6),
+    ] = None
+    upcalls: Annotated[
+        Int32 | None,
+        doc("Packets per second that ovs-vswitchd handles itself; 2000 when absent.", minimum=0, maximum=10**6),
+    ] = None
+
+
 class NetworkClassSpec(Value, frozen=True, kw_only=True, rename=names(allowed_cidrs="allowedCIDRs")):
     """What the TenantNetworks of the class may have. A change applies only to what they add afterwards."""
 
@@ -121,6 +143,13 @@ class NetworkClassSpec(Value, frozen=True, kw_only=True, rename=names(allowed_ci
             "networks and open connections."
         ),
     ] = None
+    limits: Annotated[
+        NetworkLimits | None,
+        doc(
+            "Each network's share of a node. A change also applies to existing networks. A class from release 0.5.0 "
+            "or earlier has no limits until this is set, and {} gives it the defaults."
+        ),
+    ] = None
 
 
 class PrefixPoolStatus(Status, frozen=True, kw_only=True):
@@ -135,6 +164,7 @@ class NetworkClassStatus(Status, frozen=True, kw_only=True):
 
     conditions: Annotated[Conditions, doc("Conditions of the class.")] = ()
     pools: Annotated[tuple[PrefixPoolStatus, ...], doc("Use of each pool.")] = ()
+    limits: Annotated[NetworkLimits | None, doc("The limits in force; absent if the class has none.")] = None
 
 
 class NetworkClass(Object, frozen=True, kw_only=True):

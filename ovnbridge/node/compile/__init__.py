@@ -34,6 +34,7 @@ from ovnbridge.node.compile import (
     shared_vlan,
     subnets,
     switch,
+    tunnel,
     underlay_addresses,
     untranslated,
     vpc_services,
@@ -43,6 +44,7 @@ from ovnbridge.node.compile.access import feature as access
 BUILT_IN: Final[tuple[Feature, ...]] = (
     Feature(name="messages", kinds=(MESSAGES,)),
     switch.FEATURE,
+    tunnel.FEATURE,
     routes.FEATURE,
     subnets.FEATURE,
     outgoing.FEATURE,

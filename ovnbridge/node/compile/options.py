@@ -45,6 +45,8 @@ class NodeOptions(msgspec.Struct, frozen=True, kw_only=True):
     """The port of `node/probes/relay.py`, or 0 if kubelet probes into custom VPCs are not relayed."""
     learn_pod_macs: bool = False
     """Whether provider bridges learn the MAC addresses of this node's pods, instead of having static entries."""
+    tunnel_offload: str = "auto"
+    tunnel_notrack: str = "auto"
 
 
 def options(reader: Reader) -> NodeOptions:

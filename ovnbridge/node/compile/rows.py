@@ -20,8 +20,10 @@ from ovnbridge.model.kernel import (
     LINK,
     LOCAL_ADDRESS,
     NFT_CHAIN,
+    NFT_COUNTER,
     NFT_MAP,
     NFT_SET,
+    OPTIONAL,
     QDISC,
     ROUTE,
     RULE,
@@ -123,6 +125,16 @@ def chain(name: str, rules: Iterable[str], *, hook: str = "") -> Row:
     rule may end with `comment "…"` of at most 100 characters.
     """
     return Row(NFT_CHAIN, name, {"hook": hook, "rules": "\n".join(rules)})
+
+
+def optional_chain(name: str, rules: Iterable[str]) -> Row:
+    """Return a chain whose packets pass if the kernel rejects its rules."""
+    return Row(NFT_CHAIN, name, {**chain(name, rules).columns, OPTIONAL: True})
+
+
+def counter(name: str) -> Row:
+    """Return a named counter. It keeps its value when the rules that use it change."""
+    return Row(NFT_COUNTER, name, {})
 
 
 class _UdpService(Row, frozen=True, gc=False):

@@ -56,8 +56,6 @@ ENCAPSULATION: Final = "encap-ip"
 """The key in an Interface's external_ids that selects its local tunnel address."""
 _HANDS_OFF: Final = "linux-noop"
 _BETWEEN_NODES: Final = frozenset({"geneve", "vxlan", "stt"})
-_TUNNEL_LINKS: Final = {"geneve": "genev_sys_6081", "vxlan": "vxlan_sys_4789"}
-"""The link that the kernel datapath creates for all tunnels of each type."""
 _QUEUE_LENGTH: Final = 1000
 _POLICER: Final = "egress-policer"
 _BURST_SECONDS: Final = 0.1
@@ -94,16 +92,6 @@ def _tunnels(reader: Reader, _: str) -> Iterator[Item]:
 def _shares_zones(reader: Reader) -> bool:
     """Return whether cluster access needs conntrack zones of its own on this node. Memoised query."""
     return bool(message(reader, CLUSTER_RECORD))
-
-
-def _tunnel_link(reader: Reader, _: str) -> Iterator[Item]:
-    """Yield the tunnel link, with transmit checksum offload disabled where NICs compute wrong checksums."""
-    given = options(reader)
-    if name := _TUNNEL_LINKS.get(given.network_type):
-        if given.network_type == "geneve" or given.vxlan_tx_off:
-            yield link(name, tx_checksum=False)
-        else:
-            yield link(name)
 
 
 def _node_port(reader: Reader, _: str) -> Iterator[Item]:
@@ -196,7 +184,6 @@ FEATURE = Feature(
     units=(
         Unit("integration-bridge", OPTIONS, _bridge),
         Unit("tunnels", OPTIONS, _tunnels),
-        Unit("tunnel-link", OPTIONS, _tunnel_link),
         Unit("node-port", OPTIONS, _node_port),
         Unit("pod-port", "PodPort", _pod_port),
     ),

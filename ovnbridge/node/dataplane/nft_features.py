@@ -25,6 +25,7 @@ FEATURES: Final = (
     Feature("the option CONFIG_NF_CONNTRACK_ZONES", _FILTER, "ct zone 1"),
     Feature("the option CONFIG_NF_CONNTRACK_MARK", _FILTER, "ct mark 1"),
     Feature("the module nft_counter", _FILTER, "counter"),
+    Feature("the module nft_connlimit", _FILTER, "ct count over 1"),
     Feature("the module nft_fib_inet", _FILTER, "fib daddr type local"),
     Feature("the module nft_numgen", _FILTER, "numgen random mod 2 == 0"),
     Feature("the modules nft_chain_nat and nft_nat", _NAT, "snat ip to 192.0.2.1"),

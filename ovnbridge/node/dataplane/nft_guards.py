@@ -8,7 +8,7 @@ The invariant: no packet meets an incomplete check. A rejected row is one of thr
 - A chain that only an entry of a map leads to, such as that of one Service. It gets the single rule `drop`.
 - Another row that a base chain with guards uses, directly or through other rows. The table then has a further base
   chain `closed.NAME.HOOK`, which drops the packets that those guards match (`compile/guards.py`).
-- A row that guards nothing, such as the SNAT of pods. It stays as it is.
+- A row that guards nothing, such as the SNAT of pods or a chain that counts. It stays as it is.
 
 Example: the kernel rejects `access-from-vpc`, to which `access-incoming` leads. `closed.vpc-links.prerouting` now drops
 each packet from a VPC. The transaction that finally writes the chain also deletes that one.
@@ -21,7 +21,7 @@ from collections.abc import Callable, Collection, Iterable, Iterator
 from typing import Final
 
 from ovnbridge.engine.desired import DesiredStore, RowKey
-from ovnbridge.model.kernel import GUARDS, NFT_CHAIN, NFT_MAP, NFT_SET
+from ovnbridge.model.kernel import GUARDS, NFT_CHAIN, NFT_MAP, NFT_SET, OPTIONAL
 from ovnbridge.node.dataplane.tables import wanted_rows
 
 PREFIX: Final = "closed."
@@ -41,6 +41,10 @@ class Guards:
     def drops_alone(self, row: RowKey) -> bool:
         """Return whether a rejected row is a chain whose own packets can be dropped."""
         return row[0] == NFT_CHAIN and row[1] in self._chains and row not in self._always_met
+
+    def must_drop(self, row: RowKey) -> bool:
+        """Return whether a rejected row is such a chain, and checks its packets."""
+        return self.drops_alone(row) and not self._chains[row[1]].get(OPTIONAL)
 
     def closing(self, rejected: Collection[RowKey]) -> dict[str, list[str]]:
         """Return the chains that drop what these rows guard, by name. Each has its hook, and then its rules."""

@@ -9,14 +9,14 @@ from typing import Any, Final
 
 from ovnbridge.engine.desired import DesiredStore
 from ovnbridge.engine.diff import Change, Delete, Insert, Mutate, Update
-from ovnbridge.model.kernel import NFT_CHAIN, NFT_MAP, NFT_SET, NFTABLES
+from ovnbridge.model.kernel import NFT_CHAIN, NFT_COUNTER, NFT_MAP, NFT_SET, NFTABLES
 from ovnbridge.model.ovn import Key
 from ovnbridge.node.dataplane import nft_features
 
 TABLE: Final = "ovnbridge"
 """The name of ovnbridge's table in the `inet` family."""
 
-_KIND: Final = {NFT_SET: "set", NFT_MAP: "map", NFT_CHAIN: "chain"}
+_KIND: Final = {NFT_SET: "set", NFT_MAP: "map", NFT_CHAIN: "chain", NFT_COUNTER: "counter"}
 _COMMENT: Final = re.compile(r'\s+comment "([^"]*)"$')
 
 
@@ -133,7 +133,9 @@ def _rules(text: str, refuses_reject: bool) -> Iterator[str]:
 
 
 def container(table: str, name: str, columns: Mapping[str, Any]) -> str:
-    """Return the command that creates a chain, a set or a map empty."""
+    """Return the command that creates a chain, a set, a map or a counter empty."""
+    if table == NFT_COUNTER:
+        return f"add counter {name}"
     if table != NFT_CHAIN:
         definition = columns["definition"]
         return f'add {_KIND[table]} {name} {{ {definition} comment "#{digest(definition)}"; }}'

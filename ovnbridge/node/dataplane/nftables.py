@@ -21,7 +21,7 @@ from ovnbridge.engine.desired import DesiredStore, RowKey
 from ovnbridge.engine.diff import Change, Insert
 from ovnbridge.engine.items import Row
 from ovnbridge.former import former_names
-from ovnbridge.model.kernel import NFT_CHAIN, NFT_MAP, NFT_SET, NFTABLES
+from ovnbridge.model.kernel import NFT_CHAIN, NFT_COUNTER, NFT_MAP, NFT_SET, NFTABLES
 from ovnbridge.node.dataplane import nft_features, nft_guards, nft_script
 from ovnbridge.node.dataplane.nft_script import TABLE, digest, script
 from ovnbridge.node.dataplane.tables import Rows
@@ -52,7 +52,7 @@ class Rejection(NamedTuple):
 
 
 class Nftables:
-    """The backend for `NftSet`, `NftMap` and `NftChain` rows."""
+    """The backend for `NftSet`, `NftMap`, `NftCounter` and `NftChain` rows."""
 
     tables: Final = NFTABLES
 
@@ -62,6 +62,8 @@ class Nftables:
         """The PIDs of the latest nft calls, which identify this agent's changes in kernel notifications."""
         self.transactions = 0
         """The number of transactions submitted."""
+        self.creations = 0
+        """How often the table was found missing."""
         self.rejection: Rejection | None = None
         self.rejection_changed = asyncio.Event()
         self._rejected: Collection[RowKey] = ()
@@ -73,6 +75,7 @@ class Nftables:
         code, output, error = await self._run(["-j", "list", "table", "inet", TABLE])
         if code:
             if "No such file" in error:
+                self.creations += 1
                 return {}
             self._report(Rejection((), " ".join(error.split()), (nft_features.TABLES.missing,), ()))
             raise NftError(error.strip())
@@ -87,6 +90,14 @@ class Nftables:
             if "set" in entry:
                 elements += entry["set"].get("elem", ())
         return elements
+
+    async def counters(self) -> dict[str, tuple[int, int]]:
+        """Return the packets and bytes of the named counters, in ovnbridge's tables of all families. Raises OSError."""
+        code, output, error = await self._run(["-j", "list", "counters"])
+        if code:
+            raise OSError(error.strip())
+        found = (entry["counter"] for entry in msgspec.json.decode(output)["nftables"] if "counter" in entry)
+        return {one["name"]: (one["packets"], one["bytes"]) for one in found if one["table"] == TABLE}
 
     async def write(self, changes: Sequence[Change], desired: DesiredStore) -> Mapping[RowKey, str]:
         """Apply the changes atomically, or else those that the kernel accepts. Return the error of each other row.
@@ -119,9 +130,9 @@ class Nftables:
         closed |= await self._close(guards.closing(set(map(_row, pending))))
         await self._make_containers(pending)
         failed = await self._bisect(pending, desired)
-        dropping = [nft_script.dropping_chain(str(row[1])) for row in failed if guards.drops_alone(row)]
+        dropping = [nft_script.dropping_chain(str(row[1])) for row in failed if guards.must_drop(row)]
         needed = guards.closing(failed)
-        await self._commit("\n".join([*dropping, *map(nft_script.deletion, sorted(closed - needed.keys()))]))
+        await self.commit("\n".join([*dropping, *map(nft_script.deletion, sorted(closed - needed.keys()))]))
         await self._note(failed, needed)
         return failed | {(NFT_CHAIN, name): "it drops what rejected rows guard" for name in needed}
 
@@ -138,7 +149,7 @@ class Nftables:
     async def _attempt(self, changes: Sequence[Change], desired: DesiredStore) -> str:
         """Apply the changes in one transaction. Return nft's error, or ""."""
         try:
-            await self._commit(script(changes, desired, self._without_reject or ()))
+            await self.commit(script(changes, desired, self._without_reject or ()))
         except NftError as error:
             return str(error) or "nft has failed"
         return ""
@@ -148,7 +159,7 @@ class Nftables:
         failure = None
         for name, (hook, *rules) in chains.items():
             try:
-                await self._commit(nft_script.base_chain(name, hook, rules))
+                await self.commit(nft_script.base_chain(name, hook, rules))
             except NftError as error:
                 failure = error
         if failure is not None:
@@ -187,11 +198,11 @@ class Nftables:
     async def _has(self, feature: nft_features.Feature) -> bool:
         """Try a rule behind one that accepts each packet. Before Linux 5.10, `nft --check` does not check hooks."""
         try:
-            await self._commit(nft_script.base_chain(_TRIAL, feature.hook, ["accept", feature.rule]))
+            await self.commit(nft_script.base_chain(_TRIAL, feature.hook, ["accept", feature.rule]))
         except NftError:
             return False
         with contextlib.suppress(NftError):
-            await self._commit(nft_script.deletion(_TRIAL))
+            await self.commit(nft_script.deletion(_TRIAL))
         return True
 
     async def _make_containers(self, changes: Sequence[Change]) -> None:
@@ -203,13 +214,14 @@ class Nftables:
         ]
         for text in dict.fromkeys(("\n".join(lines), *lines)):
             try:
-                await self._commit(f"add table inet {TABLE}\n{text}")
+                await self.commit(f"add table inet {TABLE}\n{text}")
             except NftError:
                 continue  # the invalid row fails again later and is reported then
             if text not in lines:
                 return
 
-    async def _commit(self, text: str) -> None:
+    async def commit(self, text: str) -> None:
+        """Run a script as one transaction. Raises NftError, OSError."""
         if not text:
             return
         self.transactions += 1
@@ -257,6 +269,8 @@ def rows_of(listing: Iterable[Mapping[str, Any]], texts: Mapping[str, str]) -> R
             rows[NFT_CHAIN, chain["name"]] = {"hook": hook, "rules": ""}
         elif (rule := entry.get("rule")) is not None:
             rules.setdefault(rule["chain"], []).append(text(rule))
+        elif (counter := entry.get("counter")) is not None:
+            rows[NFT_COUNTER, counter["name"]] = {}
         elif (nft_set := entry.get("set")) is not None:
             elements = frozenset(element_of(element) for element in nft_set.get("elem", ()))
             rows[NFT_SET, nft_set["name"]] = {"definition": text(nft_set), "elements": elements}

@@ -62,4 +62,4 @@ def write(sock: Netlink, change: Update, wanted: Mapping[str, Any]) -> None:
     sock.apply(requests, tolerate=(errno.EEXIST, errno.EADDRNOTAVAIL))
     if "tx_checksum" in changed:
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as control:
-            netns.disable_tx_checksum(control, name)
+            (netns.enable_tx_checksum if wanted["tx_checksum"] else netns.disable_tx_checksum)(control, name)

@@ -22,6 +22,9 @@ _CLONE_NEWNET: Final = 0x40000000
 _SIOCETHTOOL: Final = 0x8946
 _ETHTOOL_STXCSUM: Final = 0x00000017
 _ETHTOOL_GTXCSUM: Final = 0x00000016
+_ETHTOOL_GGRO: Final = 0x0000002B
+_ETHTOOL_GDRVINFO: Final = 0x00000003
+_DRIVER_INFO_WORDS: Final = 49
 _IFREQ: Final = struct.Struct("16sQ16x")
 _SYSCTLS: Final = (("disable_ipv6", "0"), ("accept_ra", "0"))
 
@@ -118,8 +121,28 @@ def disable_tx_checksum(sock: socket.socket, interface: str) -> bool:
     return True
 
 
+def enable_tx_checksum(sock: socket.socket, interface: str) -> None:
+    """Do `ethtool -K interface tx on`. The kernel then also restores the segmentation offloads, which depend on it."""
+    _ethtool(sock, interface, _ETHTOOL_STXCSUM, 1)
+
+
+def has_gro(sock: socket.socket, interface: str) -> bool:
+    """Return whether an interface merges the segments that it receives."""
+    return bool(_ethtool(sock, interface, _ETHTOOL_GGRO, 0))
+
+
+def driver(sock: socket.socket, interface: str) -> str:
+    """Return the name of an interface's driver. Raises OSError."""
+    info = _ethtool_struct(sock, interface, [_ETHTOOL_GDRVINFO] + [0] * _DRIVER_INFO_WORDS)
+    return info[1:].tobytes().partition(b"\0")[0].decode(errors="replace")
+
+
 def _ethtool(sock: socket.socket, interface: str, command: int, value: int) -> int:
-    data = array.array("I", [command, value])
+    return _ethtool_struct(sock, interface, [command, value])[1]
+
+
+def _ethtool_struct(sock: socket.socket, interface: str, words: list[int]) -> array.array[int]:
+    data = array.array("I", words)
     request = bytearray(_IFREQ.pack(interface.encode(), data.buffer_info()[0]))
     fcntl.ioctl(sock.fileno(), _SIOCETHTOOL, request)
-    return data[1]
+    return data

@@ -1,7 +1,7 @@
 """Passes the first packet of a connection through the nftables rules that an agent's units yield.
 
 A rule that chooses at random gives both outcomes, so a Service yields one packet for each of its endpoints. Sets that
-packets fill count as empty. The rules of other programs are unknown.
+packets fill count as empty, and no limit is reached. The rules of other programs are unknown.
 """
 
 from __future__ import annotations
@@ -100,7 +100,7 @@ class Ruleset:
         for step in steps:
             if step.kind == "random":
                 yield packet
-            elif step.kind == "match" and not self._matches(step, packet):
+            elif step.kind == "limit" or (step.kind == "match" and not self._matches(step, packet)):
                 break
             elif step.kind in ("set", "vmap", "verdict", "nat", "masquerade"):
                 value = self._value(step, packet)

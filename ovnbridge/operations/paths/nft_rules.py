@@ -23,9 +23,10 @@ _FIELD: Final = rf"{_NAME}(?: [&|] {_BITS})*"
 _FIELDS: Final = rf"(?P<fields>{_FIELD}(?: \. {_FIELD})*)"
 _OPERAND: Final = r'(?P<operand>\{[^}]*\}|"[^"]*"|\S+(?: \| \S+)*)'
 _PATTERNS: Final = {
-    "ignored": r"counter|fully-random|tcp option maxseg size set rt mtu|update @\S+ \{[^}]*\}",
+    "ignored": r"counter(?: name \S+)?|notrack|fully-random|tcp option maxseg size set rt mtu|update @\S+ \{[^}]*\}",
     "comment": r'comment "(?P<operand>[^"]*)"',
     "verdict": r"(?P<operand>accept|drop|return|reject|(?:goto|jump) \S+)(?: with (?:tcp reset|icmpx \S+))?",
+    "limit": r"ct count over \d+",
     "random": r"numgen random mod \d+ 0",
     "masquerade": r"masquerade",
     "nat": rf"(?P<target>[sd]nat ip6?) to (?:{_FIELDS}(?: map @(?P<map>\S+))?|{_OPERAND})",

@@ -24,5 +24,6 @@ For example, a client connects to a node port on node1, and the endpoint 10.40.0
 | `services`, `aliases`, `host_ports` | lead connections into a VPC. `node/compile/probes.py` does that for probes |
 | `grants`, `open_endpoints` | open a Service to pods of other VPCs |
 | `platform` | opens pods and cluster IPs to a platform |
+| `usage` | counts each link's traffic, and limits its connections |
 | `dns_cache` | serves the address of a node-local DNS cache |
 """

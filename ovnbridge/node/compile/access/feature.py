@@ -6,6 +6,7 @@ from typing import Final
 
 from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.reader import Unit
+from ovnbridge.node.compile import networks
 from ovnbridge.node.compile.access import (
     dns_cache,
     filters,
@@ -16,6 +17,7 @@ from ovnbridge.node.compile.access import (
     records,
     services,
     sets,
+    usage,
 )
 from ovnbridge.node.compile.options import OPTIONS
 
@@ -25,6 +27,7 @@ FEATURE: Final = Feature(
         Unit("access-chains", OPTIONS, filters.chains, records.is_in_use, filters.closed_links),
         Unit("access-sets", OPTIONS, sets.address_sets, records.is_in_use, sets.closed_sets),
         Unit("access-links", OPTIONS, links.all_links, records.is_in_use),
+        Unit("access-usage", OPTIONS, usage.rows, records.is_in_use),
         Unit("access-service", "Service", services.service, records.is_in_use),
         Unit("access-grants", "Service", grants.service, records.is_in_use),
         Unit("access-host-ports", "Pod", host_ports.pod, records.is_in_use),
@@ -33,7 +36,8 @@ FEATURE: Final = Feature(
         Unit("platform-pod", "Pod", platform.pod, platform.is_in_use),
         Unit("platform-service", "Service", platform.service, platform.is_in_use),
     ),
-    indexes=records.INDEXES,
+    indexes=(*records.INDEXES, networks.BY_VPC),
+    tables=(networks.TABLE_SIZE,),
     facts=(links.FACT,),
     owns={"Port": links.is_link},
 )

@@ -66,9 +66,14 @@ def way_into(reader: Reader, vpc: str) -> Way | None:
     return Way(marks.LINK, number) if number is not None else None
 
 
+def ways(reader: Reader) -> dict[str, Way]:
+    """Return the link of each VPC that has one."""
+    return {vpc: Way(marks.LINK, number) for vpc, number in reader.query(_numbers).items()}
+
+
 def zones(reader: Reader) -> list[int]:
     """Return the conntrack zones of all links."""
-    return [Way(marks.LINK, number).zone for number in reader.query(_numbers).values()]
+    return [way.zone for way in ways(reader).values()]
 
 
 def _is_in_kernel(reader: Reader, way: Way) -> bool:
@@ -84,8 +89,8 @@ def of_pod(reader: Reader, key: str) -> tuple[Way, ...]:
 
 def all_links(reader: Reader, _: str) -> Iterator[Item]:
     """Yield the rows of every link."""
-    for vpc, number in reader.query(_numbers).items():
-        yield from reader.query(_rows, vpc, Way(marks.LINK, number))
+    for vpc, way in ways(reader).items():
+        yield from reader.query(_rows, vpc, way)
 
 
 def _rows(reader: Reader, vpc: str, way: Way) -> tuple[Item, ...]:

@@ -3,30 +3,32 @@
 from __future__ import annotations
 
 import asyncio
-import subprocess
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
 
-from ovnbridge_lab import Lab
+from ovnbridge_lab.errors import LabError
 from ovnbridge_lab.kubernetes import find_binaries
+from ovnbridge_lab.lab import Lab
+from ovnbridge_lab.processes import run
 
 AGENT_FLAG = "--kube-proxy-replacement=false"
 """The node agents of such a lab need this flag."""
 
 
 def program() -> Path:
-    """The built kube-proxy. Without one the test fails, because a skip would let its make target pass."""
+    """Return the built kube-proxy. Without one a test fails, because a skip would let its make target pass."""
     folder = find_binaries(names=("kube-proxy",))
-    assert folder is not None, "kube-proxy is not built: run `make nodes`"
+    if folder is None:
+        raise LabError("kube-proxy is not built: run `make nodes`")
     return folder / "kube-proxy"
 
 
 @asynccontextmanager
 async def running(lab: Lab, mode: str, cluster_cidr: str) -> AsyncIterator[None]:
-    """Runs kube-proxy in this mode on every node. Its output goes to the lab's logs."""
+    """Run kube-proxy in this mode on every node. Its output goes to the lab's logs."""
     if mode == "ipvs":
-        subprocess.run(["modprobe", "-a", "ip_vs", "ip_vs_rr", "dummy"], check=True)
+        await run("modprobe", "-a", "ip_vs", "ip_vs_rr", "dummy")
     paths, processes = lab.remote.paths, []
     flags = (
         f"--proxy-mode={mode}",
