@@ -48,9 +48,7 @@ def turn(ring: Ring, path: Operations, kind: str) -> float:
     return statistics.quantiles(samples[_WARM_UP:], n=4)[0] / _REPEATS[kind]
 
 
-def one_round(
-    ring: Ring, paths: Mapping[str, Operations], references: Mapping[str, str]
-) -> Ratios:
+def one_round(ring: Ring, paths: Mapping[str, Operations], references: Mapping[str, str]) -> Ratios:
     """Return each path's ratio to its reference, which is timed right before and after it."""
     ratios = {}
     for kind in KINDS:

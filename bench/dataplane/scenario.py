@@ -43,13 +43,7 @@ async def run(settings: Settings, _: File) -> list[Measurement]:
             found += _with_targets(_ratios(ring, bare, site.paths(), rounds))
             found += await _cost_of_limits(ring, bare, site, rounds)
         if not settings.small:
-            async with (
-                _site("--kube-proxy-replacement=false") as site,
-                kube_proxy.running(site.lab, "nftables", DUAL_STACK.pods),
-            ):
-                paths = {f"kube_proxy_{name}": site.paths()[name] for name in _WITH_PROXY}
-                ratios = _ratios(ring, bare, paths, rounds)
-                found += (_ratio(f"{name}_{kind}", value) for (name, kind), value in ratios.items())
+            found += await _with_kube_proxy(ring, bare, rounds)
     return found
 
 

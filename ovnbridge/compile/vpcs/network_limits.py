@@ -92,7 +92,7 @@ def _is_in_use(reader: Reader) -> bool:
 
 FEATURE: Final = Feature(
     name="network-limits",
-    units=(Unit("vpc-limits", "Vpc", _vpc, _is_in_use), Unit("subnet-limits", "Subnet", _subnet, _is_in_use)),
+    units=(Unit("vpc-meter", "Vpc", _vpc, _is_in_use), Unit("limits-record", "Subnet", _subnet, _is_in_use)),
     indexes=(_LIMITED, _RECORDED),
     owns={"Copp": ours, "Meter": ours},
 )

@@ -58,8 +58,10 @@ def _databases(reader: Reader, _: str) -> Iterator[Item]:
     all_nodes = [*nodes, *other_nodes(reader), *host_addresses(reader)]
     only_nodes = list(_guards(all_nodes, knows_nodes=bool(nodes)))
     yield guards.guarding(chain("databases-here", [f"{_PORTS} goto databases-check"], hook=_AFTER_IPVS), *only_nodes)
-    to_nodes = [f"{_PORTS} {family.daddr} {_NODES.of(family)} goto databases-check" for family in BOTH]
-    yield guards.guarding(chain("databases-forwarded", to_nodes, hook="filter postrouting -150"), *only_nodes)
+    to_nodes = [f"{family.daddr} {_NODES.of(family)} goto databases-check" for family in BOTH]
+    yield chain("databases-to-nodes", to_nodes)
+    forwarded = chain("databases-forwarded", [f"{_PORTS} goto databases-to-nodes"], hook="filter postrouting -150")
+    yield guards.guarding(forwarded, *only_nodes)
     yield chain("databases-check", _rules(has_pods=bool(pods), knows_nodes=bool(nodes)))
 
 

@@ -25,7 +25,7 @@ from ovnbridge.node.compile.connection_marks import Bit
 from ovnbridge.node.compile.options import OPTIONS, options, this_node
 from ovnbridge.node.compile.outgoing import ALL_BITS, HAIRPINS, MASQUERADE_MARK, PODS_HERE
 from ovnbridge.node.compile.pod_interfaces import private_subnet
-from ovnbridge.node.compile.rows import EVERYTHING, PORT, chain, element, member, nft_set, route, rule
+from ovnbridge.node.compile.rows import EVERYTHING, PORT, SKIP_UNTRACKED, chain, element, member, nft_set, route, rule
 from ovnbridge.node.compile.subnets import FAMILIES, family, interval_sets, ranges
 from ovnbridge.node.compile.vpc_services import access_vpc
 from ovnbridge.node.names import NODE_INTERFACE
@@ -80,13 +80,14 @@ def _host_rules(internal_ips: Mapping[int, str]) -> Iterator[str]:
     to the node.
     """
     through_ovn = f"meta mark set meta mark | {_THROUGH_OVN:#x}"
+    yield SKIP_UNTRACKED
     # A host process may be the endpoint of another node's connection, and OVN must see its reply.
     yield f"ct direction reply ct mark & {_FROM_OVN:#x} != 0 {through_ovn}"
     for ending, word in FAMILIES:
-        yield f"{word} daddr @nodes{ending} {PORT} @{_PORTS} {through_ovn}"
+        yield f"{PORT} @{_PORTS} {word} daddr @nodes{ending} {through_ovn}"
         if address := internal_ips.get(int(ending)):
             here = f"{word} saddr {address} fib daddr type local"
-            yield f"{here} {PORT} @{_PORTS} ct mark set ct mark | {_KEEP_SOURCE:#x}"
+            yield f"{PORT} @{_PORTS} {here} ct mark set ct mark | {_KEEP_SOURCE:#x}"
 
 
 def _rejection(reader: Reader, _: str) -> Iterator[Item]:
@@ -98,7 +99,8 @@ def _rejection(reader: Reader, _: str) -> Iterator[Item]:
 
 def _unserved() -> Iterator[str]:
     """Yield the rules that reject remote pods, which reach the host only if it has no endpoint."""
-    reject = f"ct state new fib daddr type local {PORT} @{_PORTS} reject with icmpx port-unreachable"
+    reject = f"fib daddr type local {PORT} @{_PORTS} reject with icmpx port-unreachable"
+    yield "ct state != new return"
     for ending, word in FAMILIES:
         pods = f"{word} saddr @{_BALANCED}{ending} {word} saddr != @{PODS_HERE}{ending}"
         yield f'iifname "{NODE_INTERFACE}" {pods} {reject}'

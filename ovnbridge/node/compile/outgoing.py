@@ -173,7 +173,7 @@ def _resets() -> Iterator[str]:
     """Yield rules that drop an invalid TCP reset. It bypasses NAT and would leak the pod's address."""
     for ending, word in FAMILIES:
         inside = f"{word} saddr @translated{ending} {word} daddr != @subnets{ending}"
-        yield f"{inside} tcp flags & rst != 0x0 ct state invalid drop"
+        yield f"tcp flags & rst != 0x0 ct state invalid {inside} drop"
 
 
 def _subnet(reader: Reader, name: str) -> Iterator[Item]:

@@ -44,6 +44,8 @@ SCOPE_LINK: Final = 253
 EVERYTHING: Final = {4: "0.0.0.0/0", 6: "::/0"}
 PORT: Final = "meta l4proto . th dport"
 """The nft expression for a packet's protocol and destination port, used as a key of sets and maps."""
+SKIP_UNTRACKED: Final = "ct state untracked return"
+"""The first rule of a chain about connections. Each tunnel packet passes all base chains, and pays for each rule."""
 
 
 def element(*parts: str | int) -> str:

@@ -37,7 +37,7 @@ def _rules(reader: Reader, _: str) -> Iterator[Item]:
     for ending, word in FAMILIES:
         yield nft_set(f"{LOCAL_SERVICES}{ending}", f"typeof {word} daddr;")
         yield nft_set(f"announced{ending}", f"typeof {word} daddr;")
-        rules.append(f"{word} daddr @announced{ending} meta l4proto {{ tcp, udp, sctp }} ct state new drop")
+        rules.append(f"ct state new {word} daddr @announced{ending} meta l4proto {{ tcp, udp, sctp }} drop")
         yield nft_set(f"announced-ports{ending}", f"typeof {word} daddr . {PORT};")
         node_ports.append(f"{word} daddr . {PORT} @announced-ports{ending} return")
         node_ports.append(f"{word} daddr @announced{ending} th dport {NODE_PORTS[0]}-{NODE_PORTS[-1]} drop")

@@ -109,7 +109,7 @@ def _memories() -> Iterator[tuple[str, str]]:
 
 
 def _invalid(*, has_remote: bool) -> Iterator[str]:
-    yield "ct state established,related return"
+    yield "ct state established,related,untracked return"
     for name, key in _memories():
         # Conntrack sees one direction of a routed connection, so it stays new and expires after five idle minutes.
         yield f"tcp flags & syn == 0x0 {key} @{name} update @{name} {{ {key} }}"

@@ -202,6 +202,10 @@ class Machine:
         if self._running:
             await self.rules.settled.wait()
 
+    async def evaluated(self) -> None:
+        """Bring the answers of `ask` up to date with the World."""
+        await self._settle()
+
     async def written(self) -> None:
         """Wait until the rules, routes and sysctls that the present World asks for are in the kernel."""
         await self._settle()

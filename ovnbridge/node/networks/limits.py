@@ -101,8 +101,9 @@ class NetworkLimits:
 
     async def _adjust(self) -> float | None:
         """Return the pause until the next pass, or None if there is nothing to watch."""
-        if self._machine.world.put(networks.TABLE_SIZE, "", conntrack_table.size()):
-            self._machine.wake()
+        is_resized = self._machine.world.put(networks.TABLE_SIZE, "", conntrack_table.size())
+        if is_resized or self._is_applying:
+            await self._machine.evaluated()
         known = self._machine.ask(networks.all_networks)
         limited = {vpc: network for vpc, network in known.items() if network.limits is not None}
         is_busy = False

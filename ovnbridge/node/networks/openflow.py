@@ -29,7 +29,10 @@ _DNAT_ZONE: Final = "_dnat"
 
 
 class Crossing(NamedTuple):
-    """The counters of one flow between a logical datapath and its neighbour. `bytes` are those of the IP packets."""
+    """The counters of one flow between a logical datapath and its neighbour. `bytes` are those of the IP packets.
+
+    The names are empty for other flows, and while ovn-controller is changing the zones.
+    """
 
     flow: str
     datapath: str
@@ -57,17 +60,19 @@ async def crossings(zones: Mapping[str, int]) -> list[Crossing]:
 def parse_crossings(leaving: str, entering: str, zones: Mapping[str, int]) -> Iterator[Crossing]:
     """Join the dumps of the two tables. Broadcasts that enter a router are not its traffic, and do not count."""
     by_zone = {hex(zone): name.removesuffix(_DNAT_ZONE) for name, zone in zones.items() if name.endswith(_DNAT_ZONE)}
-    patches = [flow for flow in _flows(leaving) if flow.loaded.get("reg11") in by_zone and "metadata" in flow.loaded]
+    outputs = list(_flows(leaving))
+    patches = [flow for flow in outputs if flow.loaded.get("reg11") in by_zone and "metadata" in flow.loaded]
     names = {flow.loaded["metadata"]: by_zone[flow.loaded["reg11"]] for flow in patches}
-    ends: dict[tuple[str | None, str | None], tuple[str, str]] = {}
-    for flow in patches:
-        if datapath := names.get(flow.fields.get("metadata", "")):
-            pair = ends[flow.fields["metadata"], flow.fields.get("reg15")] = datapath, names[flow.loaded["metadata"]]
-            yield Crossing(flow.match, *pair, True, flow.packets, flow.bytes)
-    for flow in _flows(entering):
-        found = ends.get((flow.fields.get("metadata"), flow.fields.get("reg14")))
-        if found is not None and _UNICAST.search(flow.match):
-            yield Crossing(flow.match, *found, False, flow.packets, flow.bytes)
+    ends = {
+        (flow.fields["metadata"], flow.fields.get("reg15")): (datapath, names[flow.loaded["metadata"]])
+        for flow in patches
+        if (datapath := names.get(flow.fields.get("metadata", "")))
+    }
+    unicast = [flow for flow in _flows(entering) if _UNICAST.search(flow.match)]
+    for flows, port, is_leaving in ((outputs, "reg15", True), (unicast, "reg14", False)):
+        for flow in flows:
+            pair = ends.get((flow.fields.get("metadata", ""), flow.fields.get(port)), ("", ""))
+            yield Crossing(flow.match, *pair, is_leaving, flow.packets, flow.bytes)
 
 
 def _flows(dump: str) -> Iterator[_Flow]:

@@ -14,7 +14,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from pathlib import Path
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -29,6 +29,10 @@ class Series(NamedTuple):
     direction: str = ""
     exit: str = ""
     via: str = ""
+
+
+NO_TOTAL: Final = Series("", "")
+"""The series of a source that counts for nothing now. If it does later, it then adds only what it gains."""
 
 
 class Reading(NamedTuple):
@@ -58,12 +62,13 @@ class Totals:
 
     def add(self, readings: Iterable[Reading]) -> set[Series]:
         """Take the readings of all sources, and return the totals that have grown."""
-        before = {(reading.source, reading.series): reading.value for reading in self._readings}
+        before = {reading.source: reading.value for reading in self._readings}
         self._readings = [reading for reading in readings if reading.value]
         grown = set()
         for source, series, value in self._readings:
-            last = before.get((source, series), 0)
-            if gain := value - last if value >= last else value:
+            last = before.get(source, 0)
+            gain = value - last if value >= last else value
+            if gain and series.vpc:
                 self.values[series] = self.values.get(series, 0) + gain
                 grown.add(series)
         return grown

@@ -18,7 +18,7 @@ from ovnbridge.node.compile.networks import Network
 from ovnbridge.node.compile.options import options
 from ovnbridge.node.dataplane.machine import Machine
 from ovnbridge.node.networks import openflow, upcalls, zones
-from ovnbridge.node.networks.totals import Reading, Series, Totals
+from ovnbridge.node.networks.totals import NO_TOTAL, Reading, Series, Totals
 from ovnbridge.node.ovs import LocalSwitch
 from ovnbridge.observe.log import logger
 from ovnbridge.observe.metrics import Metrics
@@ -105,7 +105,7 @@ class Usage:
         for vpc in limited:
             throttled, _ = counters.get(upcalls.counter_name(vpc), (0, 0))
             by_limit = {"controlPackets": drops.get(meter_name(vpc), 0), "upcalls": throttled}
-            readings += (Reading("", Series(vpc, _DROPS, via=limit), count) for limit, count in by_limit.items())
+            readings += (Reading(f"{vpc} {name}", Series(vpc, _DROPS, via=name), n) for name, n in by_limit.items())
         return readings
 
     def _of_links(self, counters: Mapping[str, tuple[int, int]]) -> Iterator[Reading]:
@@ -120,12 +120,13 @@ class Usage:
                         yield Reading(name, Series(vpc, what, opener, exit_name), packets)
             name = on_link.counter_name(way, on_link.NODE, on_link.OVER_LIMIT)
             _, limit = self._machine.ask(on_link.link_limit, vpc)
-            yield Reading(name, Series(vpc, _DROPS, via=limit), counters.get(name, (0, 0))[0] if limit else 0)
+            yield Reading(name, Series(vpc, _DROPS, via=limit) if limit else NO_TOTAL, counters.get(name, (0, 0))[0])
 
     def _of_routers(self, crossings: Iterable[openflow.Crossing], known: Mapping[str, Network]) -> Iterator[Reading]:
         for one in crossings:
             network = known.get(one.datapath)
             if network is None or one.neighbour in (*network.subnets, link_switch(network.vpc)):
+                yield from _traffic(one.flow, NO_TOTAL, one.packets, one.bytes)
                 continue
             is_router = one.neighbour in known or one.neighbour == self._machine.ask(_cluster_router)
             exit_name = "peering" if is_router else "external"
@@ -147,8 +148,8 @@ def _cluster_router(reader: Reader) -> str:
 
 
 def _traffic(source: str, series: Series, packets: int, size: int) -> Iterator[Reading]:
-    yield Reading(source, series._replace(unit="packets"), packets)
-    yield Reading(source, series._replace(unit="bytes"), size)
+    for unit, value in (("packets", packets), ("bytes", size)):
+        yield Reading(f"{source} {unit}", series._replace(unit=unit), value)
 
 
 def labels_of(network: Network) -> tuple[str, str]:

@@ -55,15 +55,16 @@ from ovnbridge.node.compile.families import BOTH, Family, family_of
 from ovnbridge.node.compile.forwarding import CLAMP_MSS
 from ovnbridge.node.compile.options import this_node
 from ovnbridge.node.compile.outgoing import ALL_BITS, MASQUERADE_MARK
-from ovnbridge.node.compile.rows import PORT, chain
+from ovnbridge.node.compile.rows import PORT, SKIP_UNTRACKED, chain
 from ovnbridge.node.compile.service_chains import REJECT
-from ovnbridge.node.names import NODE_INTERFACE
+from ovnbridge.node.names import LINK_PREFIX, NODE_INTERFACE
 
 _ZONES_HOOK: Final = "filter prerouting -310"
 """Ahead of iptables' table `raw`, in which a DNS cache turns conntrack off for packets that have no zone yet."""
 _FROM_OVN: Final = f'iifname "{NODE_INTERFACE}"'
 _TO_OVN: Final = f'oifname "{NODE_INTERFACE}"'
 _NOT_TO_OVN: Final = f'oifname != "{NODE_INTERFACE}"'
+_TO_PHYSICAL: Final = f'{_NOT_TO_OVN} oifname != "{LINK_PREFIX}*"'
 _NEIGHBOUR_DISCOVERY: Final = "icmpv6 type { nd-neighbor-solicit, nd-neighbor-advert } ip6 hoplimit 255"
 _IS_MARKED: Final = f"mark & {marks.EITHER_KIND_BITS:#x} == {marks.NODE:#x}"
 _OF_PLATFORM: Final = f"ct mark & {marks.OF_PLATFORM:#x} != 0"
@@ -99,6 +100,7 @@ def chains(reader: Reader, _: str) -> Iterator[Item]:
 def _all_chains(links: Mapping[Family, LinkAddresses], joins: _Joins) -> Iterator[Row]:
     yield chain("access-zones", _zones(), hook=_ZONES_HOOK)
     yield _chain("access-incoming", _incoming, "filter prerouting -150")
+    yield _chain("access-opening", _opening)
     yield _chain("access-outgoing", _outgoing, "filter output -150")
     yield _chain("access-of-platform", _of_platform)
     yield _chain("access-to-endpoint", _to_endpoint)
@@ -156,13 +158,24 @@ def _zones() -> Iterator[str]:
 
 def _incoming(family: Family) -> Iterator[str]:
     yield f"iifname vmap @{marks.SOURCES}"
+    yield SKIP_UNTRACKED
+    yield "ct state new goto access-opening"
+    yield f"{_OF_PLATFORM} goto access-of-platform"
+    yield from _by_client(family)
+
+
+def _opening(family: Family) -> Iterator[str]:
     # The platform. Its pods and nodes come only through OVN, where no pod can forge its source.
     for source in (_FROM_OVN, _is_api_server(family)):
-        yield f"ct state new {source} {family.dialled} vmap {marks.PLATFORM_TARGETS.of(family)}"
+        yield f"{source} {family.dialled} vmap {marks.PLATFORM_TARGETS.of(family)}"
     yield f"{_OF_PLATFORM} goto access-of-platform"
     # A pod that dials an endpoint of a shared Service.
     for from_pod in (CLIENT_IN_VPC, f"{_FROM_OVN} {family.saddr} {DEFAULT_VPC.of(family)}"):
-        yield f"ct state new {from_pod} {family.daddr} . {PORT} vmap {marks.ENDPOINTS.of(family)}"
+        yield f"{from_pod} {family.daddr} . {PORT} vmap {marks.ENDPOINTS.of(family)}"
+    yield from _by_client(family)
+
+
+def _by_client(family: Family) -> Iterator[str]:
     yield f"{_TO_ENDPOINT} goto access-to-endpoint"
     yield f"{CLIENT_IN_VPC} goto access-from-vpc"
     yield f"{family.dialled} {marks.CLUSTER_IPS.of(family)} goto access-from-cluster"
@@ -175,7 +188,7 @@ def _is_api_server(family: Family) -> str:
 
 def _outgoing(family: Family) -> Iterator[str]:
     # The resets of `_of_platform`, and ICMP errors.
-    yield "ct state related accept"
+    yield "ct state related,untracked accept"
     yield f"ct state new {family.dialled} vmap {marks.PLATFORM_TARGETS.of(family)}"
     yield f"{_OF_PLATFORM} goto access-of-platform"
 
@@ -296,6 +309,7 @@ def _into_vpcs(family: Family) -> Iterator[str]:
 
 
 def _route_marks(family: Family) -> Iterator[str]:
+    yield SKIP_UNTRACKED
     yield "ct direction original goto access-to-server"
     yield f"ct zone vmap @{marks.CLIENTS}"
     # The node of a platform's pod has handed the connection over, and must get the replies.
@@ -323,6 +337,7 @@ def _passing(family: Family) -> Iterator[str]:
 
 def _leaving(joins: _Joins, family: Family) -> Iterator[str]:
     yield f"meta {_IS_MARKED} goto access-routed"
+    yield f"{_TO_PHYSICAL} {SKIP_UNTRACKED}"
     # The default route takes a packet whose alias or conntrack entry is gone.
     if family in joins:
         to_alias = f"{family.saddr} {normalise(joins[family])} {family.daddr} {ALIAS_RANGES.of(family)}"
@@ -362,6 +377,8 @@ def _destination(joins: _Joins, family: Family) -> Iterator[str]:
 def _to_this_node(family: Family) -> Iterator[str]:
     # A packet for a pod that has an address of this node.
     yield f"meta {_IS_MARKED} drop"
+    yield f"ct zone != {marks.CLIENT_ZONES} return"
+    yield SKIP_UNTRACKED
     yield from _to_shared(family)
     yield f"{_is_health_check(family)} accept"
     yield f'{CLIENT_IN_VPC} ct state new counter drop comment "the ports of a node are closed to VPCs"'
@@ -384,6 +401,7 @@ def _is_health_check(family: Family) -> str:
 def _checked(joins: _Joins, family: Family) -> Iterator[str]:
     """Give `CHECKED_TTL` to a pod's packets for a Service of another VPC (`compile/access/client_policies`)."""
     set_ttl = f"{family.ttl} set {CHECKED_TTL} return"
+    yield f"{_TO_PHYSICAL} return"
     yield "ct direction reply return"
     yield f"{_OF_PLATFORM} return"
     yield f"ct zone . {family.dialled} {marks.OWN.of(family)} return"

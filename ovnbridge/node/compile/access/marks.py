@@ -48,7 +48,8 @@ RULE_PRIORITY: Final = 5
 
 FROM_LINK: Final = f'iifname "{LINK_PREFIX}*"'
 TO_LINK: Final = f'oifname "{LINK_PREFIX}*"'
-CLIENT_IN_VPC: Final = f"ct zone {_FIRST_ZONE + LINK_NUMBERS[0]}-{_FIRST_ZONE + LINK_NUMBERS[-1]}"
+CLIENT_ZONES: Final = f"{_FIRST_ZONE + LINK_NUMBERS[0]}-{_FIRST_ZONE + LINK_NUMBERS[-1]}"
+CLIENT_IN_VPC: Final = f"ct zone {CLIENT_ZONES}"
 
 # Maps that lead a new connection into a VPC.
 MAPS: Final = "access-"
