@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (d3d9b56bc63b467d) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (fff338bb695d7e80) by `make manifests`; do not edit.
 # For Kubernetes 1.29 to 1.31. See docs/install/requirements.md.
 ---
 apiVersion: v1
@@ -7339,6 +7339,8 @@ spec:
             - --service-cluster-ip-range=10.96.0.0/12
             - --cluster-router=ovn-cluster
             - --set-vxlan-tx-off=false
+            - --tunnel-notrack=auto
+            - --tunnel-offload=auto
             - --enable-tproxy=false
             - --enable-ovn-ipsec=false
             - --kube-proxy-replacement=false

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import json
 import os
 import statistics
 from collections.abc import AsyncIterator, Iterator, Mapping
@@ -17,7 +18,7 @@ from ovnbridge_lab.dataplane.places import BareLink, bare_geneve
 from ovnbridge_lab.dataplane.ring import Ring
 from ovnbridge_lab.dataplane.site import CLUSTER_IPS, DUAL_STACK, Site
 
-from bench.dataplane import costs
+from bench.dataplane import costs, neighbours
 from bench.processes import BenchError
 from bench.report import Measurement
 from bench.settings import Settings
@@ -42,9 +43,26 @@ async def run(settings: Settings, _: File) -> list[Measurement]:
             found = [one async for one in _counts(ring, site, bare)]
             found += _with_targets(_ratios(ring, bare, site.paths(), rounds))
             found += await _cost_of_limits(ring, bare, site, rounds)
+            if not settings.small:
+                found += [one async for one in neighbours.measure(site, ring)]
+            found += await _without_filters(ring, bare, site, rounds)
         if not settings.small:
             found += await _with_kube_proxy(ring, bare, rounds)
     return found
+
+
+async def _without_filters(ring: Ring, bare: BareLink, site: Site, rounds: int) -> list[Measurement]:
+    """Measure what remains if the hosts only translate and route. The lab is of no use afterwards."""
+    for node in site.lab.node_names:
+        await site.lab.component(f"cni-{node}").kill()
+        listed = json.loads(site[node].shell("nft -j list chains inet"))["nftables"]
+        names = (one["chain"]["name"] for one in listed if one.get("chain", {}).get("type") in ("filter", "route"))
+        unneeded = (name for name in names if not name.startswith("tunnel-"))
+        deletions = "; ".join(f"delete chain inet ovnbridge {name}" for name in unneeded)
+        site[node].shell(f"nft '{deletions}'")
+    paths = {name: site.paths()[name] for name in (_PODS, "node_port_remote")}
+    ratios = _ratios(ring, bare, paths, rounds)
+    return [_ratio(f"unfiltered_{name}_{kind}", value) for (name, kind), value in ratios.items()]
 
 
 async def _with_kube_proxy(ring: Ring, bare: BareLink, rounds: int) -> list[Measurement]:

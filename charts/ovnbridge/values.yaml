@@ -139,6 +139,10 @@ ovnbridge:
   datapath: system
   # With `netdev`, the interface that joins the bridge `br-phy`. Use one that does not have the node's own address.
   tunnelInterface: ""
+  # `on`, `off`, or `auto`, which turns the setting on after a test of the real path. The first lets the NIC segment tunnel
+  # packets. See docs/operations/tunnel.md
+  tunnelOffload: auto
+  tunnelNotrack: auto  # The same for exempting the node's tunnel packets from conntrack.
   dpdk:
     image: ""  # The image of `make image VARIANT=dpdk`. Empty means the ordinary image with `-dpdk` after its tag.
     queues: 1  # The receive queues of each DPDK NIC.

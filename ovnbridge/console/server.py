@@ -19,6 +19,7 @@ from ovnbridge.console.connections import Connections
 from ovnbridge.console.graph import visible
 from ovnbridge.console.overview import overview
 from ovnbridge.console.snapshot import Snapshots
+from ovnbridge.console.usage import UsageReader
 from ovnbridge.console.viewer import Viewer
 from ovnbridge.model.flows.flow import Flow
 from ovnbridge.operations.flows.coverage import covered
@@ -59,6 +60,7 @@ class Console:
         self._connections = connections
         self._local = local
         self._sessions = Sessions()
+        self._usage_reader = UsageReader()
 
     def application(self) -> web.Application:
         """Return the routes."""
@@ -72,6 +74,7 @@ class Console:
         app.router.add_post("/api/session", self._sign_in)
         app.router.add_delete("/api/session", self._sign_out)
         app.router.add_get("/api/overview", self._overview)
+        app.router.add_get("/api/usage", self._usage)
         app.router.add_get("/api/topology", self._topology)
         app.router.add_get("/api/flows", self._flows)
         app.router.add_get("/api/flow-times", self._flow_times)
@@ -143,6 +146,10 @@ class Console:
     async def _overview(self, request: web.Request) -> web.Response:
         viewer = await self._viewer(request)
         return _json(overview(await self._snapshots.get(), viewer))
+
+    async def _usage(self, request: web.Request) -> web.Response:
+        viewer = await self._viewer(request)
+        return _json((await self._usage_reader.get((await self._snapshots.get()).agents)).visible(viewer))
 
     async def _topology(self, request: web.Request) -> web.Response:
         viewer = await self._viewer(request)

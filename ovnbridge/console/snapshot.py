@@ -24,7 +24,7 @@ from ovnbridge.console.graph import Graph, graph
 from ovnbridge.console.viewer import Viewer
 from ovnbridge.controller import ControllerState
 from ovnbridge.operations import doctor, loading, status
-from ovnbridge.operations.findings import Finding
+from ovnbridge.operations.findings import Finding, Observer
 from ovnbridge.operations.paths.topology import Topology
 from ovnbridge.operations.sources.files import Notes
 from ovnbridge.operations.sources.live import open_connection
@@ -67,6 +67,7 @@ class Snapshot:
     ovn_trace: Callable[[ovn_trace.Packet], str] | None
     inputs: argparse.Namespace = field(default_factory=argparse.Namespace)
     """The options that name the cluster or the files, for a question that must read more of them."""
+    agents: tuple[Observer, ...] = ()
 
 
 async def take(values: argparse.Namespace) -> Snapshot:
@@ -115,6 +116,7 @@ async def take(values: argparse.Namespace) -> Snapshot:
         cluster_policies=settings.enable_anp,
         ovn_trace=run,
         inputs=values,
+        agents=tuple(observer for observer in facts.observers if observer.role == "agent"),
     )
 
 

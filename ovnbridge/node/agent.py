@@ -34,6 +34,7 @@ from ovnbridge.node.handover.launchers import Handover
 from ovnbridge.node.host import GatewayWatch, Host, HostOptions
 from ovnbridge.node.ipsec.keys import KEYS, TunnelKeys
 from ovnbridge.node.ipsec.strongswan import Encryption, StrongSwan
+from ovnbridge.node.linux import conntrack_table
 from ovnbridge.node.linux.executor import Kernel
 from ovnbridge.node.linux.listeners import is_bound
 from ovnbridge.node.networks.limits import NetworkLimits
@@ -59,6 +60,8 @@ log = logger(__name__)
 
 # The same buckets as in Kube-OVN: 1 ms × 2^n.
 _LATENCY_BUCKETS: Final = tuple(0.001 * 2**n for n in range(10))
+_NEARLY_FULL: Final = 0.7
+"""Below the share at which `networks/limits.py` deletes closed connections, so that `doctor` sees it first."""
 _WAITS: Final = {
     "address": "cni_wait_address_seconds_total",
     "route": "cni_wait_route_seconds_total",
@@ -161,7 +164,7 @@ class Agent:
             machine=self.machine,
             options=options.host,
         )
-        self._tuner = Tuner(cluster=cluster, host=self.host, machine=self.machine, switch=switch, reporter=reporter)
+        self.tuner = Tuner(cluster=cluster, host=self.host, machine=self.machine, switch=switch, reporter=reporter)
         self.encryption = Encryption(
             switch=switch,
             kernel=self.kernel,
@@ -260,7 +263,7 @@ class Agent:
                 failures = self.machine.world.failures
                 for name, work in (
                     ("underlay", self.underlay.run),
-                    ("tunnel settings", self._tuner.run),
+                    ("tunnel settings", self.tuner.run),
                     ("next hop", self.next_hop.run),
                     ("external neighbours", self._neighbours.run),
                     ("collector", self.collector.run),
@@ -302,6 +305,20 @@ class Agent:
     def rejected_rules(self) -> str:
         """Describe the nftables rows that the kernel rejects, or return ""."""
         return conditions.rejection_text(self.machine.nftables.rejection)
+
+    def host_problems(self) -> dict[str, str]:
+        """Describe what an administrator should change on this host, by the subject of an observation."""
+        problems = {
+            "kernel": self.rejected_rules(),
+            "runtime": self.plugin.problem,
+            "limits": self.network_limits.problem,
+        }
+        if nics := self.tuner.nics_without_gro():
+            problems["gro"] = f"GRO is off at {', '.join(nics)}, which triples the cost of streams from other nodes"
+        if conntrack_table.share_in_use() >= _NEARLY_FULL:
+            used = f"{conntrack_table.entries()} of {conntrack_table.size()} entries"
+            problems["conntrack"] = f"the conntrack table has {used}, and a full one drops all new connections"
+        return {subject: text for subject, text in problems.items() if text}
 
     async def _report_rules(self) -> None:
         changed = self.machine.nftables.rejection_changed

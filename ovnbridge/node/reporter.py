@@ -19,7 +19,7 @@ from ovnbridge.model.kube import Node, Pod
 from ovnbridge.model.names import LABEL_NODE_NAME, label_value
 from ovnbridge.model.resource import EVENT, NODE, TENANT_NETWORK, VPC, Resource
 from ovnbridge.model.resource import IP as IPS
-from ovnbridge.node.compile.networks import Network
+from ovnbridge.model.tenant_objects import Owner
 from ovnbridge.observe.log import logger
 from ovnbridge.retry import Backoff
 
@@ -103,13 +103,13 @@ class Reporter:
         about = {"kind": "Node", "name": self._node_name, "uid": self._node_name}
         self._event("default", about, kind="Warning", reason=reason, message=message)
 
-    def network_event(self, network: Network, *, reason: str, message: str) -> None:
+    def network_event(self, vpc: str, vpc_uid: str, owner: Owner | None, *, reason: str, message: str) -> None:
         """Queue a Warning event about a TenantNetwork, or about a Vpc that has none."""
-        about = {"apiVersion": VPC.api_version, "kind": VPC.kind, "name": network.vpc, "uid": network.vpc_uid}
-        if network.owner is not None:
-            namespace, _, name = network.owner.key.partition("/")
+        about = {"apiVersion": VPC.api_version, "kind": VPC.kind, "name": vpc, "uid": vpc_uid}
+        if owner is not None:
+            namespace, _, name = owner.key.partition("/")
             about = {"apiVersion": TENANT_NETWORK.api_version, "kind": TENANT_NETWORK.kind}
-            about |= {"namespace": namespace, "name": name, "uid": network.owner.uid}
+            about |= {"namespace": namespace, "name": name, "uid": owner.uid}
         self._event(about.get("namespace", "default"), about, kind="Warning", reason=reason, message=message)
 
     def _event(self, namespace: str, about: Mapping[str, str], *, kind: str, reason: str, message: str) -> None:

@@ -177,12 +177,7 @@ def _export_health(settings: argparse.Namespace, shared: Shared, agent: Agent, n
         await metrics.family("ovnbridge_node_rules_rejected", doc, ("node_name", "missing"), samples)
 
     async def observe_host() -> list[Observation]:
-        texts = {
-            "kernel": agent.rejected_rules(),
-            "runtime": agent.plugin.problem,
-            "limits": agent.network_limits.problem,
-        }
-        return [Observation(subject, text) for subject, text in texts.items() if text]
+        return [Observation(subject, text) for subject, text in agent.host_problems().items()]
 
     shared.health.observer(observe_uplinks)
     shared.health.observer(observe_host)

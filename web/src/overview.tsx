@@ -3,6 +3,7 @@ import { useAnswer } from "./api";
 import { Badge, clock, counted, Findings, Heading, Notice, Progress } from "./parts";
 import { href, type Query } from "./route";
 import type { Count, Overview, Session, Status, SubnetUse } from "./types";
+import { UsageCard } from "./usage";
 
 const FIRST_ROWS = 12;
 const NEARLY_FULL = 0.9;
@@ -26,6 +27,7 @@ export function OverviewView({ query, session }: { query: Query; session: Sessio
       </Heading>
       <Progress answer={answer} doing="Reading the cluster" />
       {overview && <Content overview={overview} all={Boolean(query.all)} />}
+      {overview && session.live && <UsageCard rows={query.all ? Infinity : FIRST_ROWS} />}
     </div>
   );
 }

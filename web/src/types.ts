@@ -51,6 +51,27 @@ export interface Overview {
   limits: string[];
 }
 
+export interface Exit {
+  name: string;
+  sent: number;
+  received: number;
+  packets: number;
+  refused: number;
+}
+
+export interface NetworkUsage {
+  vpc: string;
+  network: string;
+  exits: Record<string, Exit>;
+  fullest: number | null;
+  limits_reached: string[];
+}
+
+export interface Usage {
+  networks: NetworkUsage[];
+  unread_nodes: number;
+}
+
 export interface Item {
   id: string;
   kind: string;

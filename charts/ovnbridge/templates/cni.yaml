@@ -58,6 +58,10 @@ spec:
             - --service-cluster-ip-range={{ $stack.SVC_CIDR }}
             - --cluster-router={{ .Values.networking.DEFAULT_VPC }}
             - --set-vxlan-tx-off={{ .Values.func.SET_VXLAN_TX_OFF }}
+            {{- /* YAML reads an unquoted `on` or `off` as a boolean. */}}
+            {{- range $flag, $mode := dict "offload" .Values.ovnbridge.tunnelOffload "notrack" .Values.ovnbridge.tunnelNotrack }}
+            - --tunnel-{{ $flag }}={{ if kindIs "bool" $mode }}{{ ternary "on" "off" $mode }}{{ else }}{{ $mode }}{{ end }}
+            {{- end }}
             - --enable-tproxy={{ .Values.func.ENABLE_TPROXY }}
             - --enable-ovn-ipsec={{ .Values.func.ENABLE_OVN_IPSEC }}
             {{- with .Values.ovnbridge.ipsecIssuer }}

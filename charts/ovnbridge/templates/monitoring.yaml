@@ -67,11 +67,7 @@ spec:
 {{- end }}
 {{- $grafana := .Values.grafanaDashboards | default dict }}
 {{- if eq (toString $grafana.enabled) "true" }}
-{{- $dashboard := .Files.Get "files/monitoring/dashboard.json" | fromJson }}
 {{- $source := $grafana.datasource | default "Prometheus" }}
-{{- range $dashboard.templating.list }}
-{{- if eq .type "datasource" }}{{ $_ := set . "current" (dict "text" $source "value" $source) }}{{ end }}
-{{- end }}
 ---
 apiVersion: v1
 kind: ConfigMap
@@ -81,5 +77,11 @@ metadata:
   {{- $labels := merge (dict) ($grafana.labels | default dict) (dict "grafana_dashboard" "1") }}
   {{- include "metadata.fields" (list $labels $grafana.annotations "") | nindent 2 }}
 data:
-  ovnbridge.json: {{ toJson $dashboard | quote }}
+  {{- range $key, $file := dict "ovnbridge" "dashboard" "ovnbridge-usage" "usage-dashboard" }}
+  {{- $dashboard := $.Files.Get (printf "files/monitoring/%s.json" $file) | fromJson }}
+  {{- range $dashboard.templating.list }}
+  {{- if eq .type "datasource" }}{{ $_ := set . "current" (dict "text" $source "value" $source) }}{{ end }}
+  {{- end }}
+  {{ $key }}.json: {{ toJson $dashboard | quote }}
+  {{- end }}
 {{- end }}

@@ -220,7 +220,9 @@ class NetworkLimits:
         self._reported[key] = now + _EVENT_SECONDS
         where = f"the network has met its limit {limit} on node {self._cluster.node_name}"
         message = f"{where}, which {_EFFECTS[limit]}, or ask an administrator for a higher limit"
-        self._reporter.network_event(network, reason="LimitReached", message=message)
+        self._reporter.network_event(
+            network.vpc, network.vpc_uid, network.owner, reason="LimitReached", message=message
+        )
 
     async def publish(self, metrics: Metrics) -> None:
         """Replace the samples about limits."""
@@ -236,7 +238,10 @@ class NetworkLimits:
         await metrics.family(
             "ovnbridge_network_connections_limit", doc, names, ((one, most) for one, _, most in entries)
         )
-        met = [((*labels[vpc], limit), times) for (vpc, limit), times in self._times_met.items()]
+        # A series must exist before its first increase, or `rate` misses that one.
+        with_pods = known.keys() & self._machine.ask(networks.local_ports).keys()
+        unmet = {(vpc, limit): 0 for vpc in with_pods if known[vpc].limits is not None for limit in _EFFECTS}
+        met = [((*labels[vpc], limit), times) for (vpc, limit), times in sorted((unmet | self._times_met).items())]
         doc = "Checks that found a limit of a VPC reached"
         await metrics.family("ovnbridge_network_limit_reached_total", doc, (*names, "limit"), met, kind="counter")
 

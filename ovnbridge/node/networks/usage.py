@@ -61,13 +61,16 @@ class Usage:
             await self._collect()
 
     async def publish(self, metrics: Metrics) -> None:
-        """Collect, and replace the samples. A total that is still 0 has none."""
+        """Collect, and replace the samples. Those of a link begin at 0, so that `rate` sees the first increase."""
         await self._collect()
         known = self._machine.ask(networks.all_networks)
+        of_links = (reading.series for reading in self._of_links({}))
+        unused = (one._replace(unit=_REFUSED) if one.unit == ATTEMPTS else one for one in of_links)
+        totals = dict.fromkeys(unused, 0) | self._totals.values
         for unit, (name, doc) in _FAMILIES.items():
             samples = [
                 ((self._machine.node_name, *labels_of(known[one.vpc]), one.direction, one.exit, one.via), value)
-                for one, value in self._totals.values.items()
+                for one, value in totals.items()
                 if one.unit == unit and one.vpc in known
             ]
             await metrics.family(name, doc, _LABELS, samples, kind="counter")

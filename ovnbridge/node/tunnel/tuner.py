@@ -59,6 +59,7 @@ class Tuner:
         self._switch = switch
         self._reporter = reporter
         self._modes = tunnel.modes(options(Reader(machine.engine)))
+        self._nics: tuple[nics.Nic, ...] = ()
         self._identity = ""
         self._on: frozenset[str] = frozenset()
         self._off: dict[str, str] = {}
@@ -98,6 +99,10 @@ class Tuner:
                 await asyncio.sleep(_BETWEEN_TESTS_SECONDS)
                 await wait_for_event(self._asked, min(pause, _WATCH_SECONDS))
 
+    def nics_without_gro(self) -> list[str]:
+        """Return the tunnel's NICs that pass each segment on by itself. A veth needs no GRO, as it cuts no packet."""
+        return [nic.name for nic in self._nics if not nic.has_gro and nic.driver != "veth"]
+
     def _admits(self, peer: str) -> bool:
         """While this node searches for a fault, its settings would falsify another node's test."""
         joins = self._host.port.addresses if self._host.port is not None else ()
@@ -112,9 +117,9 @@ class Tuner:
         """Start afresh if the kernel, the NICs or the flags are not those of the record, or if that was deleted."""
         encapsulation = self._machine.world.get(Encapsulation.__name__, "")
         assert isinstance(encapsulation, Encapsulation)
-        found = nics.below(encapsulation.interface, self._switch.bridges_by_port())
+        self._nics = nics.below(encapsulation.interface, self._switch.bridges_by_port())
         kernel = os.uname().release
-        parts = (kernel, *(f"{nic.name}={nic.driver}" for nic in found), *self._modes.values())
+        parts = (kernel, *(f"{nic.name}={nic.driver}" for nic in self._nics), *self._modes.values())
         identity = " ".join(parts)
         record = record_of(self._cluster.node)
         is_deleted = self._is_recorded and not record.host
@@ -127,7 +132,7 @@ class Tuner:
         else:
             self._off = {name: f"--tunnel-{name} is off" for name, mode in self._modes.items() if mode == "off"}
             await self._apply(frozenset())
-            if self._modes[OFFLOAD] == AUTO and (defect := nics.known_defect(kernel, found)):
+            if self._modes[OFFLOAD] == AUTO and (defect := nics.known_defect(kernel, self._nics)):
                 self._keep_off(OFFLOAD, defect)
         self._identity = identity
         self._knows_peers = False

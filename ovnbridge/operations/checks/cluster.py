@@ -51,7 +51,9 @@ from ovnbridge.operations.checks.tenants import (
     generated_objects,
     pools_nearly_full,
     privileged_tenants,
+    unlimited_tenants,
 )
+from ovnbridge.operations.checks.tunnels import slow_tunnels
 from ovnbridge.operations.findings import CORRECT, Check, Facts, Finding
 from ovnbridge.operations.formatting import complaints, failing, key_text
 
@@ -336,6 +338,8 @@ CHECKS: Final[tuple[Callable[[Facts], Iterator[Finding]], ...]] = (
     active_workarounds,
     neutron_settings,
     exposed_vpcs,
+    unlimited_tenants,
+    slow_tunnels,
     privileged_tenants,
     matches.unresolved_matches,
     failing_conditions,

@@ -7,8 +7,9 @@ from typing import Final
 
 from ovnbridge.compile.tenants.existing import GENERATED_KINDS
 from ovnbridge.model import address
-from ovnbridge.model.names import DEFAULT_ISOLATION, ISOLATION, ROUTED_VPCS
-from ovnbridge.model.tenant_objects import NAMESPACE_LABEL, REQUIRED, Owner, owner_of
+from ovnbridge.model.names import DEFAULT_ISOLATION, ISOLATION, ROUTED_VPCS, abridged
+from ovnbridge.model.network_limits import CLASS_LIMITS, LIMITS
+from ovnbridge.model.tenant_objects import CLASS_NAME, NAMESPACE_LABEL, REQUIRED, Owner, owner_of
 from ovnbridge.operations.findings import Facts, Finding
 
 _FULL_PERCENT: Final = 90
@@ -71,3 +72,19 @@ def privileged_tenants(facts: Facts) -> Iterator[Finding]:
         message = "a pod with the host's network or with privileges would be outside its tenant network"
         action = f"label the Namespace with {_POD_SECURITY}=baseline, unless another admission rule rejects such pods"
         yield Finding("tenant-privileged", "warning", tuple(subjects), message, action)
+
+
+def unlimited_tenants(facts: Facts) -> Iterator[Finding]:
+    """Report the classes that have networks without limits, as after an upgrade."""
+    networks: dict[str, list[str]] = {}
+    for vpc in facts.all("Vpc").values():
+        owner = owner_of(vpc)
+        if owner is not None and not (vpc.metadata.annotation(CLASS_LIMITS) or vpc.metadata.annotation(LIMITS)):
+            networks.setdefault(vpc.metadata.annotation(CLASS_NAME), []).append(owner.key)
+    for name, keys in sorted(networks.items()):
+        message = (
+            f"its networks have no limits, so one pod can use up a node's conntrack table: {abridged(sorted(keys))}"
+        )
+        patch = """'{"spec": {"limits": {}}}'"""
+        action = f"give them the defaults: kubectl patch networkclass {name} --type=merge -p {patch}"
+        yield Finding("tenant-unlimited", "warning", (f"NetworkClass {name}",), message, action)

@@ -22,6 +22,7 @@ from ovnbridge.operations.installation import (
     preview,
     rows,
     switches,
+    tunnel_change,
 )
 from ovnbridge.operations.installation.cluster import Cluster, Json, annotations_of, is_ready, name_of
 from ovnbridge.operations.installation.owners import Owners
@@ -242,6 +243,7 @@ async def _plan(cluster: Cluster, found: Survey, flags: list[str]) -> None:
     if hosts:
         verdict.blockers.append(f"Host {abridged(hosts)} uses OVN's ports, which will close to it. Run {grant}")
     verdict.blockers += _database_clients(found.backups["nb"], objects["Namespace"])
+    verdict.notes += tunnel_change.notes(objects["Node"], found.switch_settings)
     verdict.notes.append(f"Hosts other than nodes will need annotation {DATABASE_HOSTS} to reach OVN.")
     if foreign := [f"{row['table']} {row['key']}" for row in report.summary["foreign_rows"]]:
         verdict.notes.append(f"These rows of NB belong to other programs, and will stay: {abridged(foreign)}.")

@@ -14,7 +14,7 @@ import msgspec
 from ovnbridge import output
 from ovnbridge.kube.retrying import RetryingConnection
 from ovnbridge.model import address
-from ovnbridge.operations.installation import database_clients, own_chart, parts, preview, switches
+from ovnbridge.operations.installation import database_clients, own_chart, parts, preview, switches, tunnel_change
 from ovnbridge.operations.installation.arguments import add_cluster_options, find_namespace
 from ovnbridge.operations.installation.cluster import FAILURES, Cluster, Json, annotations_of, is_running
 from ovnbridge.operations.installation.parts import Installation
@@ -138,6 +138,7 @@ async def _verdict(cluster: Cluster, values: argparse.Namespace) -> Verdict:
         notes += preview.shared_addresses(running.all("IP"))
     else:
         notes = ["The databases run outside this cluster, so their rows and their clients were not checked."]
+    notes += tunnel_change.notes(running.all("Node"), running.switch_settings)
     switch = await _switch_restart(cluster, installation, values)
     return Verdict(cluster.namespace, version, list(findings(running, version)), switch, notes)
 
