@@ -60,6 +60,7 @@ nav:
           - guide/cluster-access.md
           - guide/tenant-networks.md
           - guide/network-classes.md
+          - guide/limits-and-usage.md
           - guide/platform.md
       - Reach the outside:
           - guide/egress.md
@@ -113,6 +114,7 @@ nav:
           - operations/security.md
           - operations/tenancy.md
           - operations/webhook.md
+          - operations/tunnel.md
           - operations/encrypted-tunnels.md
           - SECURITY.md
   - Reference:

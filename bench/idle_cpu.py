@@ -88,6 +88,7 @@ def main() -> None:
     parser.add_argument("--reference", default="bf2a5019", help="the commit to compare with; by default release 0.5.0")
     parser.add_argument("--seconds", type=int, default=120)
     values = parser.parse_args()
+    subprocess.run([sys.executable, ROOT / "image" / "build.py"], check=True)
     print(table(asyncio.run(_compare(_with_image(values.reference), values.seconds))))
 
 

@@ -36,7 +36,7 @@ async def measure(site: Site, calls: ring.Ring) -> AsyncIterator[Measurement]:
             yield _connections(f"{kind}_{len(senders)}", connected)
         yield _connections(f"source_ports_{len(senders)}", _beside_all_low_ports(site, senders))
         if "User Mode Linux" in Path("/proc/cpuinfo").read_text():
-            async for found in _beside_held_connections(site, senders):
+            async for found in _beside_many_connections(site, calls, senders):
                 yield found
 
 
@@ -80,7 +80,7 @@ def _beside_all_low_ports(site: Site, pods: Sequence[str]) -> int:
         return min(held.open(site[key], target, range(1, 1 + _TRIES), _PATIENCE_SECONDS) for key in clients)
 
 
-async def _beside_held_connections(site: Site, pods: Sequence[str]) -> AsyncIterator[Measurement]:
+async def _beside_many_connections(site: Site, calls: ring.Ring, pods: Sequence[str]) -> AsyncIterator[Measurement]:
     """Only a guest may do this, because the size of the table belongs to the whole kernel."""
     targets = {
         "to_outside": ("outside", OUTSIDE, _LOAD_PORT),
@@ -97,6 +97,11 @@ async def _beside_held_connections(site: Site, pods: Sequence[str]) -> AsyncIter
                 for key in itertools.islice(itertools.cycle(pods), _SMALL_TABLE // 250):
                     held.open(site[key], (host, port), [0] * 250, 0.3)
                 yield _connections(f"{name}_{len(pods)}", _neighbours_connect(site))
+        for key in pods:
+            with site.paths()["tenant_pods"]._replace(client=site[key]).opened() as opened, opened.as_client():
+                for _ in range(2 * _SMALL_TABLE // len(pods) // 50):
+                    calls.run(opened.connection() * 50)
+        yield _connections(f"closed_{len(pods)}", _neighbours_connect(site))
 
 
 @contextlib.contextmanager

@@ -21,7 +21,7 @@ from bench.cluster.scenario import controller_command
 from bench.cluster.site import Site, site
 from bench.report import Measurement
 from bench.settings import Settings
-from bench.tenants import broadcasts, churn, failover, neighbour, objects, reference
+from bench.tenants import broadcasts, churn, failover, limits, neighbour, objects, reference
 from bench.tenants.population import ACTIVE, NODES, STANDBY, WORKER, Population
 
 _AS_THE_CHART: Final = " --tenancy=strict --port-security=true --gateways-per-vpc=2"
@@ -68,6 +68,8 @@ async def _measure_sizes(settings: Settings, directory: Path) -> list[Measuremen
                 by_size[size] = await _measure_size(running, population, size, server, at_rest=settings.at_rest)
             if settings.churn:
                 return compared(by_size) + await churn.measure(running, population, server, settings.churn)
+            if settings.tenant_networks and not settings.reference:
+                by_size[sizes[-1]] += await limits.measure(running)
             if settings.tenant_networks and not settings.at_rest:
                 by_size[sizes[-1]] += await neighbour.measure(running, population, server)
                 await asyncio.sleep(_REST_SECONDS)

@@ -13,6 +13,7 @@ from typing import Final
 import msgspec
 
 from ovnbridge.model.crd.codec import INVALID_JSON
+from ovnbridge.model.numbers import is_whole
 
 LIMITS: Final = "ovnbridge.io/limits"
 CLASS_LIMITS: Final = "ovnbridge.io/class-limits"
@@ -55,7 +56,7 @@ def overridden(limits: Limits, values: Mapping[str, int | str]) -> Limits:
         text = str(value)
         if name == "connections" and _PERCENTAGE.fullmatch(text):
             merged[name] = text
-        elif re.fullmatch("[0-9]{1,10}", text) and int(text) <= _LARGEST[name]:
+        elif is_whole(text, most=_LARGEST[name]):
             merged[name] = int(text)
         else:
             share = ", or a percentage such as 10%" if name == "connections" else ""

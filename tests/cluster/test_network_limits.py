@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import re
 
 import pytest
@@ -11,9 +12,12 @@ from ovnbridge_lab.dataplane.paths import Path
 from ovnbridge_lab.dataplane.site import CLUSTER_IPS, NODE1, NODE_PORTS, OUTSIDE, Site, pod, service_port
 from ovnbridge_lab.processes import SLOWDOWN
 
+from ovnbridge.console.usage import Usage, summed
+from ovnbridge.console.viewer import Viewer
 from ovnbridge.model.tenant_objects import vpc_name
+from tests.support.checkout import ROOT
 from tests.support.labs import chart_lab
-from tests.support.network_metrics import limit_events, metric
+from tests.support.network_metrics import limit_events, metric, page
 from tests.support.waiting import until
 
 pytestmark = [
@@ -269,3 +273,44 @@ async def test_the_counters_survive_the_agent_and_a_failover(site):
         send_datagrams(paths[dedicated])
         await wait_for_usage(site, before[dedicated], [times * size for size in sent], **labels[dedicated])
         assert await metric(site, new, "bytes_total", network="green/main") >= on_new + sum(sent)
+
+
+async def test_the_console_adds_the_nodes_up_and_shows_a_tenant_only_its_own(site):
+    send_datagrams(site.paths()["tenant_egress_node"])
+    send_datagrams(site.paths()["tenant_egress_dedicated"])
+    await site.lab.settle()
+    found = Usage(summed([await page(site, node) for node in site.lab.node_names]), 0)
+
+    (blue,) = found.visible(Viewer("user", frozenset({"blue"}))).networks
+    assert [blue.exits["node"].sent, blue.exits["node"].received] == await usage(site, network="blue/main", exit="node")
+    assert blue.exits["node"].packets == sum(await usage(site, "packets", network="blue/main", exit="node"))
+    assert 0 <= blue.fullest < 1
+    assert {one.network for one in found.visible(Viewer("admin")).networks} == {"blue/main", "red/main", "green/main"}
+
+
+async def test_each_query_of_the_dashboard_names_series_that_the_agents_export(site):
+    exported = await page(site, "node1")
+    panels = json.loads((ROOT / "manifests/monitoring/usage-dashboard.json").read_text())["panels"]
+    for query in (target["expr"] for panel in panels for target in panel["targets"]):
+        grouping = re.search(r"by \((.*?)\)", query)[1].split(", ")
+        for name in re.findall(r"ovnbridge_\w+", query):
+            assert set(grouping) <= set(re.findall(r'(\w+)="', re.search(rf"^{name}{{.*", exported, re.MULTILINE)[0]))
+
+
+async def test_a_peering_counts_for_both_vpcs(site):
+    ends = {"blue": ("red", "169.254.9.1/30", "169.254.9.2"), "red": ("blue", "169.254.9.2/30", "169.254.9.1")}
+    for own, (other, address, next_hop) in ends.items():
+        subnet = site.address(f"{other}/far").rpartition(".")[0] + ".0/24"
+        spec = {
+            "vpcPeerings": [{"remoteVpc": vpc_name(f"{other}/main"), "localConnectIP": address}],
+            "staticRoutes": [{"cidr": subnet, "nextHopIP": next_hop, "policy": "policyDst"}],
+        }
+        await site.lab.kubectl(
+            "patch", "vpc", vpc_name(f"{own}/main"), "--type=merge", "-p", json.dumps({"spec": spec})
+        )
+    await site.lab.settle()
+
+    sent = send_datagrams(Path("", site["blue/client"], site["red/far"], site.address("red/far"), 7205))
+
+    await wait_for_usage(site, [0, 0], sent, network="blue/main", exit="peering", via=vpc_name("red/main"))
+    await wait_for_usage(site, [0, 0], sent[::-1], network="red/main", exit="peering")

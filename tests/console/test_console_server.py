@@ -28,7 +28,7 @@ from tests.support.manifests import custom_resource
 
 pytestmark = pytest.mark.asyncio(loop_scope="module")
 ROUTES = [
-    *(("GET", route) for route in ("overview", "topology", "flows", "flow-choices")),
+    *(("GET", route) for route in ("overview", "usage", "topology", "flows", "flow-choices")),
     *(("POST", route) for route in ("trace", "what-if", "suggest")),
 ]
 

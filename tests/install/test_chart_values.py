@@ -214,6 +214,8 @@ def test_monitoring_objects_and_extra_objects(chart: Chart) -> None:
     )
     dashboard = json.loads(rendered.find("ovnbridge-dashboard", "ConfigMap")["data"]["ovnbridge.json"])
     assert dashboard["panels"] == json.loads((monitoring / "dashboard.json").read_text())["panels"]
+    usage = json.loads(rendered.find("ovnbridge-dashboard", "ConfigMap")["data"]["ovnbridge-usage.json"])
+    assert usage["panels"] == json.loads((monitoring / "usage-dashboard.json").read_text())["panels"]
     selector = rendered.find("kube-ovn-cni", "ServiceMonitor")["spec"]["selector"]["matchLabels"]
     assert selector == rendered.find("kube-ovn-cni", "Service")["metadata"]["labels"]
     assert rendered.find("ovnbridge-extra", "ConfigMap")
@@ -245,3 +247,20 @@ def test_only_the_controller_asks_cert_manager(chart: Chart) -> None:
         assert {"--cert-manager-ipsec-cert", "--cert-manager-issuer-name=company"} <= {*rendered.arguments(workload)}
     roles = [one for one in rendered.objects if "cert-manager.io" in str(one.get("rules"))]
     assert [(one["kind"], one["metadata"]["name"]) for one in roles] == [("Role", "ovn-leases")]
+
+
+def test_uninstall_knows_each_object_that_the_chart_can_create(chart: Chart) -> None:
+    parts_on = {"func.ENABLE_IC": True, "func.ENABLE_OVN_IPSEC": True, "ovnbridge.speaker": ["--cluster-as=65000"]}
+    parts_on |= {"ovnbridge.flowRecords": "all"}
+    monitors = {f"{part}.serviceMonitor.enabled": True for part in ("agent", "controller", "pinger", "monitor")}
+    optional = {"prometheusRule.enabled": True, "grafanaDashboards.enabled": True, "ovnbridge.console": True}
+    rendered = chart.render(nested({**parts_on, **monitors, **optional}))
+    created = {(one["apiVersion"], one["kind"], one["metadata"]["name"]) for one in rendered.objects}
+    assert created <= {(resource.api_version, resource.kind, name) for resource, name in parts.NAMED}
+
+
+@pytest.mark.parametrize(("given", "mode"), [("auto", "auto"), ("off", "off"), (False, "off"), (True, "on")])
+def test_the_tunnels_settings_may_be_unquoted(chart: Chart, given: str | bool, mode: str) -> None:
+    rendered = chart.render({"ovnbridge": {"tunnelOffload": given}})
+    arguments = rendered.pods["kube-ovn-cni"]["containers"][0]["args"]
+    assert {f"--tunnel-offload={mode}", "--tunnel-notrack=auto"} <= set(arguments)

@@ -69,6 +69,7 @@ _SCHEMA: dict[str, tuple[dict[str, Any], bool]] = {
         True,
     ),
     "Meter_Band": ({"action": _S, "rate": _I, "burst_size": _I, "external_ids": _SM}, False),
+    "Copp": ({"name": _S, "meters": _SM, "external_ids": _SM}, True),
     "Address_Set": ({"name": _S, "addresses": _SS, "external_ids": _SM}, True),
     "Chassis_Template_Var": ({"chassis": _S, "variables": _SM, "external_ids": _SM}, True),
     "Logical_Switch": (
@@ -77,6 +78,7 @@ _SCHEMA: dict[str, tuple[dict[str, Any], bool]] = {
             "ports": _ref("Logical_Switch_Port", "strong", **_SET),
             "acls": _ref("ACL", "strong", **_SET),
             "load_balancer": _ref("Load_Balancer", "weak", **_SET),
+            "copp": _ref("Copp", "weak", **_OPTIONAL),
             "other_config": _SM,
             "external_ids": _SM,
         },
@@ -90,6 +92,7 @@ _SCHEMA: dict[str, tuple[dict[str, Any], bool]] = {
             "policies": _ref("Logical_Router_Policy", "strong", **_SET),
             "nat": _ref("NAT", "strong", **_SET),
             "load_balancer": _ref("Load_Balancer", "weak", **_SET),
+            "copp": _ref("Copp", "weak", **_OPTIONAL),
             "options": _SM,
             "external_ids": _SM,
         },
@@ -212,7 +215,7 @@ _SCHEMA: dict[str, tuple[dict[str, Any], bool]] = {
 }
 _UNIQUE = (
     *("Logical_Switch_Port", "Logical_Router_Port", "Port_Group", "Address_Set"),
-    *("HA_Chassis_Group", "Gateway_Chassis", "Meter"),
+    *("HA_Chassis_Group", "Gateway_Chassis", "Meter", "Copp"),
     *("Chassis", "Chassis_Private"),
 )
 

@@ -6,10 +6,13 @@ import json
 import re
 
 
+async def page(site, node):
+    return (await site.lab.node_exec(node, "curl", "-sS", "--noproxy", "*", "127.0.0.1:10665/metrics")).stdout
+
+
 async def metric(site, node, name, **labels):
     """Return the sum of a node's series `ovnbridge_network_NAME` that have these labels."""
-    page = await site.lab.node_exec(node, "curl", "-sS", "--noproxy", "*", "127.0.0.1:10665/metrics")
-    found = re.findall(rf"^ovnbridge_network_{name}{{(.*)}} (\S+)$", page.stdout, re.MULTILINE)
+    found = re.findall(rf"^ovnbridge_network_{name}{{(.*)}} (\S+)$", await page(site, node), re.MULTILINE)
     wanted = {f'{label}="{value}"' for label, value in labels.items()}
     return sum(float(value) for present, value in found if wanted <= set(present.split(",")))
 

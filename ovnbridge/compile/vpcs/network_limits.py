@@ -95,4 +95,5 @@ FEATURE: Final = Feature(
     units=(Unit("vpc-meter", "Vpc", _vpc, _is_in_use), Unit("limits-record", "Subnet", _subnet, _is_in_use)),
     indexes=(_LIMITED, _RECORDED),
     owns={"Copp": ours, "Meter": ours},
+    not_in_kube_ovn=(lambda row: row.table in ("Copp", "Meter") and row.name.startswith(meter_name("")),),
 )

@@ -40,4 +40,4 @@ async def delete_closed() -> None:
     after the table is full.
     """
     for family in ("ipv4", "ipv6"):
-        await commands.complete("conntrack", "-D", "-f", family, "-p", "tcp", "--state", "TIME_WAIT")
+        await commands.complete("sh", "-c", f"conntrack -D -f {family} -p tcp --state TIME_WAIT > /dev/null")

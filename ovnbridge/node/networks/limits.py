@@ -194,7 +194,9 @@ class NetworkLimits:
         # A firewall's reload removes all tables, and the other one notices that.
         written = script, self._machine.nftables.creations
         if written != self._written:
-            await self._machine.nftables.commit(script)
+            # A kernel without the family netdev has no table to remove.
+            with contextlib.nullcontext() if throttles else contextlib.suppress(NftError):
+                await self._machine.nftables.commit(script)
             self._written = written
 
     async def _find_excess(self, links: Mapping[str, list[str]], rates: Mapping[str, int]) -> None:

@@ -17,6 +17,7 @@ from collections.abc import Iterable, Mapping
 from typing import Final, NamedTuple
 
 from ovnbridge.model.cluster_access import link_switch
+from ovnbridge.model.numbers import is_whole
 from ovnbridge.node.compile.networks import LocalPort, Network
 from ovnbridge.node.ovs import appctl
 
@@ -35,7 +36,7 @@ class Use(NamedTuple):
 
 def numbers(bridge_ids: Mapping[str, str]) -> dict[str, int]:
     """Return the zones by OVN's name for them, from the external_ids of the integration bridge."""
-    found = ((key, text) for key, text in bridge_ids.items() if key.startswith(_PREFIX) and text.isdecimal())
+    found = ((key, text) for key, text in bridge_ids.items() if key.startswith(_PREFIX) and is_whole(text))
     return {key.removeprefix(_PREFIX): int(text) for key, text in found}
 
 

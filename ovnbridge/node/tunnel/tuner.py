@@ -84,11 +84,17 @@ class Tuner:
         await self._host.configured.wait()
         if self._switch.userspace or options(Reader(self._machine.engine)).network_type not in tunnel.TUNNELS:
             return
-        assert self._host.port is not None
+        while True:
+            await self._run_at(self._join_address)
+
+    @property
+    def _join_address(self) -> str:
+        return self._host.port.ips[0] if self._host.port is not None else ""
+
+    async def _run_at(self, own_address: str) -> None:
         self._identity = ""
-        server = await probe.listen(self._host.port.ips[0], self._admits, self._schedule_asked)
-        with contextlib.closing(server):
-            while True:
+        with contextlib.closing(await probe.listen(own_address, self._admits, self._schedule_asked)):
+            while self._join_address == own_address:
                 self._asked.clear()
                 await self._follow_host()
                 if not self._knows_peers:

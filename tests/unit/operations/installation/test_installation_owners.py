@@ -21,6 +21,8 @@ HELM_RELEASE = ("helm.toolkit.fluxcd.io", "HelmRelease")
 KUSTOMIZATION = ("kustomize.toolkit.fluxcd.io", "Kustomization")
 APPLICATION = ("argoproj.io", "Application")
 
+OWN_HOOK = {"manifest": "name: the-platforms-backup"}
+
 
 def flux_labels(group):
     return {"labels": {f"{group}/name": "network", f"{group}/namespace": "default"}}
@@ -123,7 +125,7 @@ async def test_only_the_revisions_of_this_release_lose_the_objects_and_the_names
     switch = workload("DaemonSet", "ovs-ovn", metadata=in_release("network"))
     others = [thing("v1", "ConfigMap", "ovs-ovn"), {"kind": "List"}]
     manifest = yaml.safe_dump_all([switch, thing("v1", "Namespace", SYSTEM, ""), *others], explicit_start=True)
-    content = {"manifest": manifest + "---\n# empty\n", "hooks": [{"manifest": "name: restart-ovs-ovn"}]}
+    content = {"manifest": manifest + "---\n# empty\n", "hooks": [{"manifest": "name: restart-ovs-ovn"}, OWN_HOOK]}
     own = revision("by-flux", stored_in="default", namespace=SYSTEM, **content)
     foreign = [
         revision("same-name", namespace="tenant", **content),
@@ -139,7 +141,7 @@ async def test_only_the_revisions_of_this_release_lose_the_objects_and_the_names
     stored = json.loads(
         gzip.decompress(base64.b64decode(base64.b64decode((await cluster.current(own))["data"]["release"])))
     )
-    assert (list(yaml.safe_load_all(stored["manifest"])), stored["hooks"]) == (others, [])
+    assert (list(yaml.safe_load_all(stored["manifest"])), stored["hooks"]) == (others, [OWN_HOOK])
     assert [(await cluster.current(secret))["data"] for secret in foreign] == [secret["data"] for secret in foreign]
 
 

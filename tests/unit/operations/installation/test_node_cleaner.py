@@ -133,3 +133,8 @@ async def test_the_nodes_are_clean_only_when_each_has_a_ready_pod(cluster, statu
     done = {"observedGeneration": 1, "desiredNumberScheduled": 1, "numberReady": 1}
     await cluster.store(workload("DaemonSet", "clean") | {"status": done})
     await cleaner.wait_until_ready(cluster, "clean", "all are clean")
+
+
+def test_the_cleaner_runs_in_the_hosts_network_on_each_node_whatever_its_taints():
+    pod = parts.pod_spec(cleaner.cleaner(OVNBRIDGE))
+    assert (pod["hostNetwork"], pod["tolerations"]) == (True, [{"operator": "Exists"}])

@@ -165,3 +165,45 @@ def test_the_labels_that_confine_both_the_agent_and_open_vswitch_are_carried():
     assert pod_settings.carried(installation)["ovnbridge.nodeSelector"] == {"network": "ovn"}
     lost = [list(pod_settings.lost(one, pod_settings.network_nodes(installation))) for one in (agent, switch)]
     assert lost == [["nodeSelector rack"], []]
+
+
+def test_a_dual_stack_cluster_keeps_its_ranges_and_its_registrys_secret():
+    given = {"default-cidr": "10.16.0.0/16,fd00::/112", "service-cluster-ip-range": "10.96.0.0/12,fd01::/112"}
+    controller = {"args": [f"--{name}={text}" for name, text in given.items()]}
+    result = derived(core(kube_ovn_controller=controller, ovs_ovn={"pod": {"imagePullSecrets": [{"name": "own"}]}}))
+    assert result.values["networking"]["NET_STACK"] == "dual_stack"
+    assert [result.values["dual_stack"][key] for key in ("POD_CIDR", "SVC_CIDR")] == list(given.values())
+    assert result.values["global"]["registry"]["imagePullSecrets"] == ["own"]
+
+
+@pytest.mark.parametrize(
+    ("containers", "key", "value"),
+    [
+        ({"kube_ovn_controller": flag("--cluster-router=main")}, "networking.DEFAULT_VPC", "main"),
+        ({"kube_ovn_controller": flag("--default-ls=pods")}, "networking.DEFAULT_SUBNET", "pods"),
+        ({"kube_ovn_controller": flag("--default-gateway=10.16.0.9")}, "ipv4.POD_GATEWAY", "10.16.0.9"),
+        ({"kube_ovn_controller": flag("--node-switch-cidr=100.70.0.0/16")}, "ipv4.JOIN_CIDR", "100.70.0.0/16"),
+        ({"kube_ovn_controller": flag("--network-type=vlan")}, "networking.NETWORK_TYPE", "vlan"),
+        ({"kube_ovn_controller": flag("--default-vlan-id=7")}, "networking.vlan.VLAN_ID", "7"),
+        ({"kube_ovn_controller": flag("--default-interface-name=eth1")}, "networking.vlan.VLAN_INTERFACE_NAME", "eth1"),
+        ({"kube_ovn_controller": flag("--keep-vm-ip=false")}, "func.ENABLE_KEEP_VM_IP", False),
+        ({"kube_ovn_cni": flag("--iface=bond0")}, "networking.IFACE", "bond0"),
+        ({"kube_ovn_cni": flag("--set-vxlan-tx-off=true")}, "func.SET_VXLAN_TX_OFF", True),
+        ({"kube_ovn_cni": flag("--enable-tproxy=true")}, "func.ENABLE_TPROXY", True),
+        (
+            {"kube_ovn_cni": {"command": ["x", "--cni-conf-name", "09-kube-ovn.conflist"]}},
+            "cni_conf.CNI_CONFIG_PRIORITY",
+            "09",
+        ),
+    ],
+    ids=lambda value: value if isinstance(value, str) else "",
+)
+def test_a_setting_that_decides_addresses_or_interfaces_arrives(containers, key, value):
+    assert value_at(core(**containers), key) == value
+
+
+@pytest.mark.parametrize(("given", "kept"), [("192.0.2.9", "192.0.2.9"), ("1.1.1.1 --external-dns=x", None)])
+def test_the_pinger_keeps_its_outside_target(given, kept):
+    container = {"name": "main", "image": KUBE_OVN, "args": [f"--external-address={given}", "--external-dns=a.example"]}
+    found = derived([*core(), workload("DaemonSet", "kube-ovn-pinger", containers=[container])]).values["ipv4"]
+    assert (found.get("PINGER_EXTERNAL_ADDRESS"), found["PINGER_EXTERNAL_DOMAIN"]) == (kept, "a.example")

@@ -300,3 +300,46 @@ async def test_only_rows_that_do_not_convert_block_a_rollback(cluster, tmp_path,
 def test_a_qos_policy_that_kubernetes_1_29_would_freeze(binding, shared, blocks):
     policy = thing("kubeovn.io/v1", "QoSPolicy", "x", "", spec={"bindingType": binding, "shared": shared})
     assert ["must be shared" in text for text in stricter_crds.blockers([policy], 29)] == [True] * blocks
+
+
+@pytest.mark.parametrize(
+    ("switch_ids", "annotations", "blocks"),
+    [
+        ({"neutron:network_name": "n", "other": ""}, {}, True),
+        ({"neutron:network_name": "n"}, {"ovnbridge.io/allow-databases": "true"}, False),
+        ({"vendor": "kube-ovn"}, {}, False),
+    ],
+)
+async def test_neutron_needs_its_grant_first(monkeypatch, switch_ids, annotations, blocks):
+    rows = {"Logical_Switch": {"uuid": {"external_ids": ["map", list(switch_ids.items())]}}}
+    monkeypatch.setattr(check, "read_log", lambda _: ({}, rows))
+    namespaces = [
+        thing("v1", "Namespace", "a", ""),
+        thing("v1", "Namespace", "b", "", metadata={"annotations": annotations}),
+    ]
+    found = check._database_clients(b"", namespaces)
+    assert ["ovnbridge.io/allow-databases=true" in text for text in found] == [True] * blocks
+
+
+async def test_a_rollback_names_the_objects_that_kube_ovn_treats_differently(cluster, tmp_path, monkeypatch):
+    monkeypatch.setattr(databases, "backup", AsyncMock(side_effect=CommandFailed("down")))
+    await cluster.store(*core(OVNBRIDGE, kube_ovn_controller={"args": ["--port-security=true"]}))
+    groups = [
+        thing("kubeovn.io/v1", "SecurityGroup", name, "", spec={"egressRules": [{"remoteAddress": cidr}]})
+        for name, cidr in (("narrow", "10.0.0.0/8"), ("open", "0.0.0.0/0"))
+    ]
+    stored = {
+        "SecurityGroup": groups,
+        "TenantNetwork": [thing("ovnbridge.io/v1alpha1", "TenantNetwork", "main", "team")],
+    }
+    monkeypatch.setattr(cluster, "items", AsyncMock(side_effect=lambda kind, *_, **__: stored.get(kind.kind, [])))
+
+    verdict = await rollback_check.verdict_of(cluster, Directory(tmp_path), journal(kube_ovn_stopped=True), 1)
+
+    assert (verdict.namespace, verdict.version, verdict.nodes) == (SYSTEM, "1.14.5", 2)
+    assert [(one.kind, one.objects) for one in verdict.differences] == [
+        ("TenantNetwork", ("team/main",)),
+        ("SecurityGroup", ("narrow",)),
+        ("flag --port-security=true", ()),
+    ]
+    assert all(one.effect and one.advice for one in verdict.differences)

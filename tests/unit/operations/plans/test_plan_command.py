@@ -287,7 +287,7 @@ def test_natural_keys_may_be_named_by_their_parts(
         (("Subnet", "sub-dits"), "'sub-dist'"),
         (("Logical_Switch_Port", "wep1.dist"), "'web1.dist'"),
         (("Logical_Router_Policy", "ip4.dst == 10.99.0.0/16"), "no Logical_Router_Policy"),
-        (("copp", "x"), "the controller does not manage the table Copp: its rows are foreign"),
+        (("dhcp_relay", "x"), "the controller does not manage the table DHCP_Relay: its rows are foreign"),
         (("Nonsense", "x"), "neither a table nor a kind"),
     ],
 )
