@@ -91,7 +91,10 @@ class Northbound:
         self.groups_with_others = {fact.key for fact in members if not _is_named(fact.member.key)}
 
     def is_own(self, fact):
-        by_name = ("Logical_Router", "Logical_Switch", "Logical_Switch_Port", "HA_Chassis_Group", "DHCP_Options")
+        by_name = (
+            *("Logical_Router", "Logical_Switch", "Logical_Switch_Port", "HA_Chassis_Group", "DHCP_Options"),
+            *("Copp", "Meter", "Meter_Band"),
+        )
         by_parent = (
             *("Logical_Router_Port", "Logical_Router_Policy", "Logical_Router_Static_Route"),
             *("NAT", "Gateway_Chassis", "HA_Chassis"),
@@ -139,6 +142,7 @@ class Node:
         scope = {
             **dict.fromkeys(("Interface", "Port", "Link"), lambda: fact.key in self.interfaces),
             "Sysctl": lambda: fact.key.split(".")[3] in self.interfaces,
+            "NftCounter": lambda: fact.key.split(".")[1] in self.interfaces,
             # Only a mark leads to these tables, and only a chain sets one.
             "Route": lambda: fact.key[0] >> 16 in (0x4E, 0x4F),
             "Rule": lambda: fact.key[2] >> 16 in (0x4E, 0x4F) and "'mask'" in fact.text,
@@ -178,7 +182,8 @@ class Node:
             "an interface": (first in self.interfaces, "access-zones access-sources"),
             "a zone": (
                 first in self.zones,
-                "access-client-ways access-own access-own-node-ports access-own-local-ports access-own-health-ports",
+                "access-client-ways access-own access-own-node-ports access-own-local-ports access-own-health-ports"
+                " usage-clients usage-opening",
             ),
             "an allocated address": (
                 first in owned.addresses,
@@ -199,7 +204,7 @@ class Node:
             ),
             "the mark of its link, or of a node": (
                 first.isdigit() and (int(first) in self.marks or int(first) & 0x7F == 0x4E),
-                "access-ways",
+                "access-ways usage-servers",
             ),
             "a host port": (is_free_port, "access-host-ports"),
             "one at an address": (is_free_port and first in neighbours.NODES[self.name], "access-addressed-host-ports"),

@@ -28,9 +28,8 @@ def _cluster(seed):
     dns_for_all = policy("kube-system/dns", ingress=[{"from": [{"namespaceSelector": {}}]}])
     served = [neighbours.standard_class(platform=neighbours.platform("plain") | {"nodes": True})] if seed % 2 else []
     is_chained = seed % 5 == 4
-    return neighbours.neighbours(
-        *services, *served, dns_for_all, pod("shop/starting", **PROBE), enable_lb=not is_chained
-    )
+    pods = (pod("shop/starting", **PROBE), pod("blog/far", "n-2"))
+    return neighbours.neighbours(*services, *served, dns_for_all, *pods, enable_lb=not is_chained)
 
 
 def violations(seed):

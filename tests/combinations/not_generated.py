@@ -17,7 +17,7 @@ NOT_GENERATED = {
         "IptablesSnatRule": f"{_OVN}vpc-nat-gw-name",
         "Namespace": f"kubernetes.io/metadata.name {_OVN}logical_switch",
         "Node": f"{_OVN}allocated {_OVN}ip_address {_OVN}mac_address {_OWN}rate-shares {_PROVIDER_NETWORK}mtu"
-                f" {_PROVIDER_NETWORK}vlan_interfaces",
+                f" {_PROVIDER_NETWORK}vlan_interfaces {_OWN}tunnel-settings",
         "NodeMessage": "spec.text",
         "OvnDnatRule": f"{_OWN}applied-spec",
         "OvnEip": f"{_OVN}subnet {_OWN}created-for-vpc",
@@ -33,7 +33,7 @@ NOT_GENERATED = {
         "NetworkAttachmentDefinition": f"{_OWN}owner {_OWN}owner-subnet {_OWN}owner-uid",
         "OvnSnatRule": f"{_OWN}owner {_OWN}owner-subnet {_OWN}owner-uid",
         "Subnet": f"{_OWN}owner {_OWN}owner-subnet {_OWN}owner-uid {_OWN}subnet-request",
-        "Vpc": f"{_OWN}egress-mode {_OWN}joined-by {_OWN}network-class {_OWN}owner {_OWN}owner-uid",
+        "Vpc": f"{_OWN}class-limits {_OWN}egress-mode {_OWN}joined-by {_OWN}network-class {_OWN}owner {_OWN}owner-uid",
     },
     "It has no effect on packets.": {
         "ConfigMap": f"{_OWN}changed",
@@ -82,6 +82,10 @@ NOT_GENERATED = {
         "Subnet": f"{_OWN}total-egress-rate {_OWN}total-ingress-rate",
         "VpcEgressGateway": "spec.bandwidth",
         "VpcNatGateway": "spec.qosPolicy",
+    },
+    "The probes stay far below a network's limits. tests/cluster/test_network_limits.py meets each.": {
+        "NetworkClass": "spec.limits",
+        "Vpc": f"{_OWN}limits",
     },
     "It changes the nodes' links or the default subnet, which all scenarios of a lab share.": {
         "Node": f"{_OVN}node_networks {_OVN}ovs_dp_type {_OVN}tunnel_interface topology.kubernetes.io/zone"

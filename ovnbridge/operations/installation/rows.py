@@ -152,9 +152,9 @@ def _own_switches(tables: WireTables) -> Iterator[list[Json]]:
 
 
 def _own_rows(tables: WireTables) -> Iterator[list[Json]]:
-    """Delete ovnbridge's own routers, load balancers, groups and sets."""
+    """Delete ovnbridge's own routers, load balancers, groups, sets and meters."""
     routers = {router["name"] for _, router in marked(tables, "Logical_Router")}
-    for table in ("Logical_Router", "Load_Balancer", "Port_Group", "Address_Set"):
+    for table in ("Logical_Router", "Load_Balancer", "Port_Group", "Address_Set", "Copp", "Meter"):
         for uuid, row in marked(tables, table):
             if FEATURES.kube_ovn_lacks(_stored(table, row, routers=routers)):
                 yield [operation("delete", table, uuid)]

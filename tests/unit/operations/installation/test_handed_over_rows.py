@@ -299,3 +299,14 @@ def test_a_value_that_an_older_schema_rejects_goes_with_its_row_only_if_the_row_
     nb.apply(lambda tables: older_schema.fitted(tables, schema))
     assert nb.listed("ACL", "priority,name") == ["10,four", "20,", "30,foreign"]
     assert nb.listed("Load_Balancer", "selection_fields") == ["ip_src"]
+
+
+def test_kube_ovn_gets_no_meter_of_a_vpcs_limits_but_those_of_logs_and_of_others(nb):
+    for name, mark in (("limits_shop", OURS), ("acl-log", OURS), ("limits_own", "")):
+        nb.ctl(f"""
+            --id=@band create Meter_Band action=drop rate=5
+            create Meter name={name} unit=pktps bands=@band {mark}
+            create Copp name={name} {mark}
+        """)
+    nb.apply(rows.for_kube_ovn)
+    assert nb.listed("Meter", "name") == nb.listed("Copp", "name") == ["acl-log", "limits_own"]
