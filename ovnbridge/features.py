@@ -142,6 +142,7 @@ BUILT_IN: Final[tuple[Feature, ...]] = (
     limits.FEATURE,
     messages.publishing(
         access_records.MESSAGE,
+        access_records.BALANCED_MESSAGE,
         node.MESSAGE,
         submariner.MESSAGE,
         grants.MESSAGE,

@@ -10,7 +10,7 @@ from bench.cluster.site import Site
 from bench.report import Measurement
 
 _RECOMPUTES: Final = 5
-_RECOMPUTE: Final = ("ovn-appctl", "-t", "/run/ovn/ovn-northd.ctl", "inc-engine/recompute")
+_RECOMPUTE: Final = ("central", "ovn-northd", "inc-engine/recompute")
 
 
 async def measure(running: Site) -> list[Measurement]:
@@ -37,5 +37,5 @@ async def _set_limits(running: Site, control_packets: int | None) -> None:
 
 
 async def _recomputes(running: Site) -> list[float]:
-    costs = [await running.meter.cost(running.lab.central_exec(*_RECOMPUTE, timeout=120)) for _ in range(_RECOMPUTES)]
+    costs = [await running.meter.cost(running.lab.appctl(*_RECOMPUTE)) for _ in range(_RECOMPUTES)]
     return [cost.cpu["northd"] for cost in costs]

@@ -7,7 +7,9 @@ from typing import Final
 from ovnbridge.engine.reader import Reader
 
 TABLE: Final = "Delayed"
-"""World table: True for each such object. Key: `delay_key`. Only the leader fills it."""
+"""World table: for each such object, the seconds that it had to wait at first. Key: `delay_key`."""
+WAITING_ROWS: Final = "returns-replies"
+"""The key in the external_ids of the rows that lead Services' packets to a link. They change only in a batch."""
 REASON: Final = "Delayed"
 MESSAGE: Final = (
     "this change makes OVN recompute all networks, so it waits for the next batch of such changes: no action is needed"
@@ -22,3 +24,9 @@ def delay_key(kind: str, key: str) -> str:
 def is_delayed(reader: Reader, kind: str, key: str) -> bool:
     """Return whether an object's costly change must not be compiled yet."""
     return reader.get(TABLE, delay_key(kind, key)) is not None
+
+
+def message(reader: Reader, kind: str, key: str) -> str:
+    """Return `MESSAGE` with the length of a delayed object's wait."""
+    seconds = reader.get(TABLE, delay_key(kind, key))
+    return f"{MESSAGE}. It waits for about {seconds:.0f} s in all" if seconds else MESSAGE

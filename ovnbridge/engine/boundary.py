@@ -9,15 +9,14 @@ would be deleted and its addresses given away.
 - A unit that raises keeps its last rows, claims and holds, and writes nothing to Kubernetes. `Unit.fallback` can add
   what must hold even so.
 - A query that raises keeps the exception as its result, and so fails each of its readers.
-- A join leaves out the objects that make it raise (`joins.py`). Its readers go on, but keep the items that they lose at
-  that moment, and delete no Kubernetes object.
+- A join takes the previous version of each object that makes it raise, and leaves out one that has none (`joins.py`).
+  Its readers go on, but keep the items that they lose at that moment, and delete no Kubernetes object.
 - A process that starts with a failure has no last items. `retention.py` applies the same rule to the database.
 
 A failed function depends on all that it read before it raised, so any change of those inputs runs it again.
 
-**Example.** The query for a node's subnets raises for the Subnet `red`. It runs again without `red`, which gets the
-event. The unit that fills the nftables set would lose the CIDR of `red`, and so keeps that element. It still adds a new
-subnet and removes a deleted one.
+**Example.** The query for a node's subnets raises for an edit of the Subnet `red`. It runs again with `red` as it was,
+and `red` gets the event. The unit that fills the nftables set still adds a new subnet and removes a deleted one.
 """
 
 from __future__ import annotations
@@ -76,6 +75,8 @@ class Boundary:
         self._answers = answers
         self._dependencies = dependencies
         self._blamed: dict[Node, set[Cell]] = {}
+        self._previous: dict[Cell, Any] = {}
+        """The version of each blamed object from before its failure."""
 
     # -- Queries
 
@@ -168,6 +169,10 @@ class Boundary:
             cell = max(trials.objects_named(name), key=read.__contains__)
             trials.get(cell.space, cell.key)  # Its next change tries again.
             culprits[cell] = error
+            if self._world.replaced.get(cell) is not None:
+                self._previous.setdefault(cell, self._world.replaced[cell])
+        if previous := {cell: self._previous[cell] for cell in culprits if cell in self._previous}:
+            trials.run_with(previous, {cell.key for cell in culprits if cell not in previous})
         return culprits
 
     def _left_out(self, reads: _Reads) -> frozenset[Cell]:
@@ -182,6 +187,9 @@ class Boundary:
             self._world.failures.record(cell.space, cell.key, step, error)
         if errors:
             self._blamed[node] = set(errors)
+        if self._previous:
+            blamed = set[Cell]().union(*self._blamed.values())
+            self._previous = {cell: value for cell, value in self._previous.items() if cell in blamed}
 
 
 def _step(node: Node) -> str:

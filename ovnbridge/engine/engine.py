@@ -130,6 +130,7 @@ class Engine:
                 self._evaluate_value(self._normal.take())
         self._urgent.clear()  # Release the memory that the emptied dicts retain.
         self._normal.clear()
+        self.world.replaced.clear()
         self.desired.report_disputes()
         return False
 

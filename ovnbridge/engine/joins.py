@@ -10,7 +10,7 @@ out. So only a unit without an object of its own, and a query without arguments,
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Set
+from collections.abc import Callable, Iterable, Mapping, Set
 from typing import Any, Final
 
 from ovnbridge.engine.reader import Arguments, QuerySource, Reader, Source
@@ -30,6 +30,7 @@ class Trials(Reader):
         self._function = function
         self._hidden: Set[str] = frozenset()
         self._listed: dict[str, None] = {}
+        self._substitutes: Mapping[Cell, Any] = {}
 
     @property
     def reads(self) -> tuple[Source, ...]:
@@ -72,6 +73,15 @@ class Trials(Reader):
                 return {} if fails_for_all else errors
         return {}
 
+    def run_with(self, substitutes: Mapping[Cell, Any], hidden: Set[str]) -> None:
+        """Run the function with earlier versions of some objects. If it raises, `result` stays."""
+        self._substitutes = substitutes
+        self.run(hidden)
+
+    def get(self, table: Any, key: str) -> Any:
+        value = super().get(table, key)
+        return self._substitutes.get(Cell(table if isinstance(table, str) else table.__name__, key), value)
+
     def objects_named(self, name: str) -> list[Cell]:
         """Return the Kubernetes objects of any kind that have this key."""
         world = self._world
@@ -84,7 +94,12 @@ class Trials(Reader):
         return self._visible(super().by(index, key))
 
     def query(self, function: Callable[[Reader, *Arguments], Any], *arguments: *Arguments) -> Any:
-        result = super().query(function, *arguments)
+        try:
+            result = super().query(function, *arguments)
+        except Exception:
+            if not self._substitutes:
+                raise
+            result = function(self, *arguments)
         if type(result) in (tuple, list, frozenset) and all(isinstance(entry, str) for entry in result):
             return type(result)(self._visible(result))
         return result

@@ -101,6 +101,8 @@ class World:
         """The indexes of each table, with the `Cell.space` of each."""
         self._key_sets: dict[str, Cell] = {}
         self._changes: dict[Cell, None] = {}
+        self.replaced: dict[Cell, Any] = {}
+        """What each changed cell had when the engine last had no work left."""
         self.add_indexes(indexes)
 
     def add_indexes(self, indexes: Iterable[Index | Catalogue]) -> None:
@@ -130,7 +132,9 @@ class World:
             rows[key] = value
         if old is None or value is None:
             self._changes[self._key_sets[table]] = None
-        self._changes[Cell(table, key)] = None
+        cell = Cell(table, key)
+        self._changes[cell] = None
+        self.replaced.setdefault(cell, old)
         listed = self._listed.pop((table, key), None) if self._listed else None
         for index, space in self._by_table.get(table, ()):
             if listed and index in listed:

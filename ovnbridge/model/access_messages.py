@@ -15,6 +15,10 @@ from ovnbridge.model.crd.codec import INVALID_JSON
 
 PLATFORMS: Final = "ovnbridge.io/platforms"
 OPEN_ENDPOINTS: Final = "ovnbridge.io/open-endpoints"
+FORMER: Final = " former"
+"""In that message, a Service's key with this ending has the endpoints that keep only their open connections."""
+BALANCED_CIDRS: Final = "ovnbridge.io/balanced-cidrs"
+"""The Service CIDRs, while OVN's load balancers translate them for pods."""
 
 
 class PlatformClients(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -12,7 +12,7 @@ join subnet.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from functools import lru_cache
 from typing import Final, NamedTuple, TypeVar
 
@@ -23,6 +23,7 @@ from ovnbridge.model.crd.codec import INVALID_JSON
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import Service
 from ovnbridge.model.names import ROUTED_FROM_NODES, is_ovn
+from ovnbridge.model.service import cluster_addresses
 
 CLUSTER_ACCESS: Final = "ovnbridge.io/cluster-access"
 """Annotation of a Vpc: `true` connects it to the cluster."""
@@ -40,6 +41,8 @@ SUBNET_RECORD: Final = "ovnbridge.io/subnet-access"
 CLUSTER_RECORD: Final = "ovnbridge.io/access-facts"
 ENDPOINT_NODES: Final = "ovnbridge.io/endpoint-nodes"
 """Annotation of a Service: `ADDRESS=NODE` for its endpoints without a `nodeName`."""
+SERVED_ENDPOINTS: Final = "ovnbridge.io/served-endpoints"
+"""Annotation of a Service: the pods at which it may have open connections."""
 CONDITION: Final = "ClusterAccess"
 EVERYONE: Final = "*"
 
@@ -55,6 +58,12 @@ METADATA_RANGES: Final = (
     "fd20:ce::254/128",  # Google Cloud
 )
 """The addresses of the clouds' metadata services."""
+MAX_SERVICE_PORTS: Final = 2000
+"""Each node has rules for each port of a VPC's Service. It serves this many of one namespace."""
+MAX_DESTINATIONS: Final = 10_000
+"""It also has one for each port of each endpoint. It uses this many of one Service."""
+MAX_OPEN_ENDPOINTS: Final = 2000
+"""Clients of other VPCs may dial this many ports of one namespace's endpoints themselves."""
 CHECKED_TTL: Final = 255
 """The TTL with which a node sends a packet into OVN if the server's policies were applied at the client's port."""
 
@@ -113,11 +122,15 @@ class ClusterFacts(_Record, frozen=True, kw_only=True):
     """The Service that answers at `dns_caches`."""
     closed_cidrs: tuple[str, ...] = ()
     """What the administrator closes beside the cluster's own ranges."""
+    ranges: tuple[str, ...] = ()
+    """The controller's list of the cluster's addresses, with every network of every node."""
+    taken_ports: tuple[str, ...] = ()
+    """The node ports on which a process of any node listens, as `TCP/31000`."""
 
     def check(self) -> None:
         """Raise ValueError for an address that must not reach a rule."""
         address.networks(",".join((*self.service_cidrs, *self.external_addresses, *self.dns_caches)))
-        address.networks(",".join(self.closed_cidrs))
+        address.networks(",".join((*self.closed_cidrs, *self.ranges)))
         if not all(address.host_family(host) for hosts in self.internal_ips.values() for host in hosts.split(",")):
             raise ValueError("an InternalIP is no address")
         for cidr in self.link_cidrs:
@@ -185,6 +198,19 @@ def endpoint_nodes(service: Service) -> dict[str, str]:
 def is_exported_to(service: Service, namespace: str) -> bool:
     """Return whether a Service's own annotation admits the pods of a namespace in another VPC."""
     return not {namespace, EVERYONE}.isdisjoint(entries(service.metadata.annotation(EXPORTED_TO)))
+
+
+def beyond_port_limit(services: Iterable[Service]) -> frozenset[str]:
+    """Return those of a namespace's Services for which `MAX_SERVICE_PORTS` has no room. The older ones come first."""
+    remaining = MAX_SERVICE_PORTS
+    beyond = set()
+    for service in sorted(services, key=lambda found: (found.metadata.creation_timestamp, found.metadata.name)):
+        ports = len(service.spec.ports or ()) if any(cluster_addresses(service)) else 0
+        if ports > remaining:
+            beyond.add(service.metadata.key)
+        else:
+            remaining -= ports
+    return frozenset(beyond)
 
 
 def required_labels(text: str) -> dict[str, str] | None:

@@ -158,11 +158,18 @@ class NodeCondition(Struct, frozen=True, kw_only=True):
     status: str = ""
 
 
+class NodeSystemInfo(Struct, frozen=True, kw_only=True):
+    """`status.nodeInfo` of a Node."""
+
+    container_runtime_version: str = ""
+
+
 class NodeStatus(Struct, frozen=True, kw_only=True):
     """`status` of a Node."""
 
     addresses: tuple[NodeAddress, ...] | None = None
     conditions: tuple[NodeCondition, ...] | None = None
+    node_info: NodeSystemInfo = NodeSystemInfo()
 
 
 class Node(Struct, frozen=True, kw_only=True):

@@ -65,6 +65,9 @@ HOST_PORT_PODS: Final = "ovnbridge.io/host-port-pods"
 """Annotation of a centralized Subnet: the comma-separated addresses or CIDRs of its pods with a TCP `hostPort`."""
 HOST_ADDRESSES: Final = "ovnbridge.io/host-addresses"
 """Annotation of a Node: its addresses on physical networks, with their prefix lengths."""
+LISTENING_PORTS: Final = "ovnbridge.io/listening-ports"
+"""Annotation of a Node: the ports of its own processes that a tenant has chosen or could choose, as `TCP/31000`."""
+MAX_LISTENING_PORTS: Final = 256
 NON_TUNNEL_IPS: Final = "ovnbridge.io/non-tunnel-ips"
 """Annotation with the comma-separated InternalIPs that are not tunnel endpoints.
 

@@ -119,6 +119,14 @@ def serves(endpoint: Endpoint) -> bool | None:
     return False if conditions.terminating and conditions.serving is not False else None
 
 
+def by_port(ports: Iterable[SlicePort]) -> dict[tuple[str, str], list[SlicePort]]:
+    """Group ports by name and protocol, so that a Service with many is not searched for each."""
+    grouped: dict[tuple[str, str], list[SlicePort]] = {}
+    for port in ports:
+        grouped.setdefault((port.name, port.protocol), []).append(port)
+    return grouped
+
+
 def chosen(ports: Iterable[SlicePort], family: int, name: str, protocol: str) -> set[Backend]:
     """Return the ready backends of a Service port, or if there are none, the terminating ones that still serve."""
     mine = [port for port in ports if (port.family, port.name, port.protocol) == (family, name, protocol)]
@@ -175,6 +183,18 @@ def by_asked_node(service: Service) -> bool:
     if service.spec.external_traffic_policy != "Local":
         return False
     return any(port.node_port for port in service.spec.ports or ())
+
+
+def port_text(protocol: str, number: int) -> str:
+    """Return a port in the form `TCP/31000`, in which nodes report it."""
+    return f"{protocol}/{number}"
+
+
+def chosen_node_ports(service: Service) -> set[str]:
+    """Return the node ports and the health check port of a Service, as `port_text`."""
+    ports = [(port.protocol, port.node_port) for port in service.spec.ports or ()]
+    ports.append(("TCP", service.spec.health_check_node_port))
+    return {port_text(protocol, number) for protocol, number in ports if number}
 
 
 def keeps_client_address(service: Service) -> bool:

@@ -37,6 +37,7 @@ from ovnbridge.node.ipsec.strongswan import Encryption, StrongSwan
 from ovnbridge.node.linux import conntrack_table
 from ovnbridge.node.linux.executor import Kernel
 from ovnbridge.node.linux.listeners import is_bound
+from ovnbridge.node.listeners import Listeners
 from ovnbridge.node.networks.limits import NetworkLimits
 from ovnbridge.node.networks.usage import Usage
 from ovnbridge.node.ovs import LocalSwitch
@@ -204,6 +205,7 @@ class Agent:
             cluster=cluster, ports=self.machine.ports, kernel=self.kernel, reporter=reporter, watch=watch_nat
         )
         self._handover = Handover(cluster=cluster, switch=switch, ports=self.machine.ports, reporter=reporter)
+        self._listeners = Listeners(cluster=cluster, machine=self.machine, reporter=reporter)
         self._neighbours = Neighbours(cluster)
         self._remote_flows = RemoteFlows(cluster)
         self.removed_translations = RemovedTranslations(cluster=cluster, userspace=lambda: switch.userspace)
@@ -270,6 +272,7 @@ class Agent:
                     ("traffic", self.traffic.run),
                     ("probes", self.probes.run),
                     ("vpc links", self.links.run),
+                    ("own ports", self._listeners.run),
                     ("limits of vpcs", self.network_limits.run),
                     ("usage of vpcs", self.usage.run),
                     ("evpn reports", self.evpn.run),

@@ -22,7 +22,7 @@ from ovnbridge.node.linux import reachability, snapshot
 from ovnbridge.node.linux.executor import Kernel
 from ovnbridge.node.linux.netlink import kernel_has_ipv6
 from ovnbridge.node.linux.snapshot import HostState
-from ovnbridge.node.names import NODE_INTERFACE, link_number
+from ovnbridge.node.names import IPVS_LINK, NODE_INTERFACE, link_number
 from ovnbridge.node.ovs import Changes, LocalSwitch, changed_names
 from ovnbridge.node.plan import Encapsulation, NodePort, PlanError
 from ovnbridge.node.reporter import Reporter
@@ -223,10 +223,12 @@ class Host:
 
 
 def _reported_addresses(state: HostState) -> list[str]:
-    """Return the host's addresses on its physical networks. IPVS and speakers add Services' as host prefixes."""
-    own_links = {name for name in state.links if name == NODE_INTERFACE or link_number(name)}
+    """Return the host's own addresses. Those with a network come first, because the controller reads only so many."""
+    own_links = {name for name in state.links if name in (NODE_INTERFACE, IPVS_LINK) or link_number(name)}
     texts = {entry.address for entry in state.addresses if entry.link not in own_links}
-    return sorted(text for text in texts if network(text).num_addresses > 1 and not special_range(text))
+    return sorted(
+        (text for text in texts if not special_range(text)), key=lambda text: (network(text).num_addresses == 1, text)
+    )
 
 
 class GatewayWatch:

@@ -32,6 +32,7 @@ from ovnbridge.operations.plans.explain import (
 )
 from ovnbridge.operations.plans.report import PlanReport
 from ovnbridge.operations.policy import command as policy_command
+from ovnbridge.operations.policy import stand_ins
 from ovnbridge.operations.sources import archive
 from ovnbridge.operations.sources.files import FLAGS_TOO, InputError
 from ovnbridge.operations.sources.live import open_connection
@@ -150,7 +151,12 @@ async def _compiled(values: argparse.Namespace) -> ControllerState:
         for kind in _CLUSTER_POLICIES:
             if count := state.world.size(kind):
                 remark(f"ignored: {count} {kind}: the controller enforces them only with --enable-anp")
+    has_stand_ins = notes.manifests and stand_ins.are_needed(state)
+    if has_stand_ins:
+        stand_ins.schedule(state)
     await dry_run(state, compile_options(settings))
+    if has_stand_ins:
+        stand_ins.start(state)
     _remark_on_failures(state)
     return state
 

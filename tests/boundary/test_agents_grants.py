@@ -145,7 +145,8 @@ def test_an_open_endpoint_admits_the_importers_address_of_its_family():
     annotate(cluster, "Service", "shop/web", namespaces="blog")
     engine = agent(cluster, "n-1")
     server, client = (addresses_of(cluster, key)[0] for key in ("shop/web", "blog/web"))
-    assert elements(engine, f"endpoint.{server}.tcp.80.pods") == {f"{zone(engine, BLOG)} . {client}"}
+    verdict = engine.desired.members("NftMap", "access-endpoints4")["elements"].first(f"{server} . tcp . 80")
+    assert elements(engine, f"{verdict.removeprefix('jump ')}.pods4") == {f"{zone(engine, BLOG)} . {client}"}
 
 
 def test_a_host_port_leads_only_to_the_first_interface_in_the_family_of_its_address():

@@ -14,7 +14,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[2]
 
 
-def run_with_product_of(commit, arguments):
+def run_with_product_of(commit, arguments, module="tests.combinations"):
     """Return the exit status of the command."""
     # The lab's pods have a /tmp of their own, and gateway pods run the product.
     (ROOT / "build").mkdir(exist_ok=True)
@@ -31,7 +31,7 @@ def run_with_product_of(commit, arguments):
         _write_entry_points(directory)
         _write_program(directory / "bin/ovnbridge", import_path)
         environment = os.environ | {"PYTHONPATH": import_path, "PATH": f"{directory}/bin:{os.environ['PATH']}"}
-        command = [sys.executable, "-m", "tests.combinations", *arguments]
+        command = [sys.executable, "-m", module, *arguments]
         return subprocess.run(command, cwd=directory, env=environment, check=False).returncode
 
 

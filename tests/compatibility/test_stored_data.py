@@ -39,6 +39,7 @@ from tests.support.labs import chart_lab
 from tests.support.samples import SAMPLES, contains, objects_in, since_format, unpack
 
 ROOT = Path(__file__).parents[2]
+NEW_MESSAGES = {"ovnbridge.io/approved-endpoints", "ovnbridge.io/balanced-cidrs"}
 EVPN_RECORD = "ovnbridge.io/evpn-networks"
 every_format = pytest.mark.parametrize("sample", since_format(1), indirect=True)
 since_format_2 = pytest.mark.parametrize("sample", since_format(2), indirect=True)
@@ -151,9 +152,11 @@ def test_tenant_networks_cluster_access_and_evpn_stay(
     )
     for one in plan["operations"]:
         assert one["operation"] != "delete", one
-        if one.get("key") == "join":  # The sample has no CRD for NodeMessages, so the new one is an annotation.
-            metadata = {"annotations": {"ovnbridge.io/approved-endpoints": "{}"}, "uid": ANY}
-            assert one["body"] == {"metadata": metadata}
+        if one.get("key") == "join":  # The sample has no CRD for NodeMessages, so the new ones are annotations.
+            assert one["body"] == {"metadata": {"annotations": ANY, "uid": ANY}}
+            stored = stored_subnet(sample / f"{name}.tar.gz", "join")["metadata"]["annotations"]
+            for key, text in one["body"]["metadata"]["annotations"].items():
+                assert key in NEW_MESSAGES or contains(json.loads(text), json.loads(stored[key])), key
             continue
         if one.get("kind") in ("Vpc", "TenantNetwork"):  # They gain conditions, and a record of their addresses.
             body = one["body"]
@@ -178,7 +181,11 @@ def test_a_platforms_rows_and_the_node_messages_stay(sample: Path) -> None:
     plan = planned(sample / "platform.tar.gz", "--nb-layout=auto", "--vpc-source-routes=false")
     for one in plan["operations"]:
         assert one["operation"] != "delete", one
-        assert one.get("table", one.get("kind")) not in ("IP", "NodeMessage", "Logical_Switch_Port"), one
+        assert one.get("table", one.get("kind")) not in ("IP", "Logical_Switch_Port"), one
+        if one.get("kind") == "NodeMessage" and f"ovnbridge.io/{one['key']}" not in NEW_MESSAGES:  # It gains fields.
+            messages = objects_in(sample / "platform.tar.gz", "NodeMessage")
+            (stored,) = (message for message in messages if message["metadata"]["name"] == one["key"])
+            assert contains(json.loads(one["body"]["spec"]["text"]), json.loads(stored["spec"]["text"])), one
     assert not plan["summary"]["problems"]
     assert not plan["summary"]["northbound"]["foreign"]
     assert plan["summary"]["owners"]["pod orders/web"]["adopt"]

@@ -57,7 +57,8 @@ def _set_name(kind: str, version: int | None, node: str = "") -> str:
 
 
 def _set(kind: str, version: int, node: str = "") -> Item:
-    return address_set(_set_name(kind, version, node), {"selects": f"{kind} of platforms on {node or 'all nodes'}"})
+    ids = {"selects": f"{kind} of platforms on {node or 'all nodes'}"}
+    return address_set(_set_name(kind, version, node), ids | {MARK: kind} if kind == _SUBNETS else ids)
 
 
 def _member(kind: str, cidr: str, node: str = "") -> Member:

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from ovnbridge.compile.access.replies import Replies, returning
 from ovnbridge.compile.indexes import NAMESPACES_BY_SUBNET
 from ovnbridge.compile.messages import Message, Text
-from ovnbridge.compile.nodes.node import node_names, node_view
+from ovnbridge.compile.nodes.node import listening_ports, node_names, node_view, reported_addresses
 from ovnbridge.compile.options import options, options_of, service_cidrs
 from ovnbridge.compile.subnets import records
 from ovnbridge.compile.subnets.spec import NO_EFFECT, described
@@ -18,12 +18,14 @@ from ovnbridge.compile.subnets.view import CENTRALIZED, SubnetView, subnet_view
 from ovnbridge.compile.vpcs import cluster_access, cluster_dns, platform
 from ovnbridge.compile.vpcs.access_options import AccessOptions
 from ovnbridge.compile.vpcs.cluster_access import has_access
+from ovnbridge.compile.vpcs.cluster_ranges import closed_to_links
 from ovnbridge.compile.workloads.moving import is_moving
 from ovnbridge.compile.workloads.open_endpoints import host_services
 from ovnbridge.engine.items import Annotations, Event, Fault, Item, annotation_fault, warning
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import filtered_index
 from ovnbridge.model import address
+from ovnbridge.model.access_messages import BALANCED_CIDRS
 from ovnbridge.model.cluster_access import (
     CLUSTER_RECORD,
     SUBNET_RECORD,
@@ -122,6 +124,8 @@ def cluster_facts(reader: Reader) -> ClusterFacts | None:
         dns_caches=caches,
         dns_service=reader.query(cluster_dns.shared_dns) if caches else "",
         closed_cidrs=given.closed_cidrs,
+        ranges=reader.query(closed_to_links),
+        taken_ports=tuple(sorted(reader.query(listening_ports))),
     )
 
 
@@ -140,7 +144,14 @@ def _facts_text(reader: Reader, most_bytes: int) -> Text:
     return Text(None, (Event("Subnet", options(reader).node_switch, "Warning", cluster_access.FAILED, message),))
 
 
+def _balanced_text(reader: Reader, _most_bytes: int) -> Text:
+    """The message waits for the first agent, so that a takeover from Kube-OVN writes nothing. Memoised query."""
+    is_needed = options(reader).enable_lb and bool(reported_addresses(reader))
+    return Text(",".join(reader.query(service_cidrs)) if is_needed else "")
+
+
 MESSAGE: Final = Message(CLUSTER_RECORD, _facts_text)
+BALANCED_MESSAGE: Final = Message(BALANCED_CIDRS, _balanced_text, is_for_old_agents=False)
 
 
 def platform_grants(reader: Reader) -> Mapping[str, str]:

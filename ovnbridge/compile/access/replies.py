@@ -17,6 +17,7 @@ from enum import Enum
 from typing import Final
 
 from ovnbridge.compile import priorities
+from ovnbridge.compile.delays import WAITING_ROWS
 from ovnbridge.compile.indexes import GATEWAYS_BY_VPC, SLICES_BY_SERVICE
 from ovnbridge.compile.rows import address_set, router_policy
 from ovnbridge.compile.services.permissions import permitted_slice
@@ -24,16 +25,17 @@ from ovnbridge.compile.services.placement import vpc_of_service
 from ovnbridge.compile.vpcs import cluster_access
 from ovnbridge.compile.vpcs.evpn.owners import has_vrf
 from ovnbridge.compile.vpcs.isolation import exposing_subnets, is_isolated
+from ovnbridge.compile.workloads import served_endpoints
+from ovnbridge.compile.workloads.served_endpoints import Served
 from ovnbridge.engine.items import Event, Item, Member
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Index
 from ovnbridge.model import address
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import Service
-from ovnbridge.model.service import destinations, keeps_client_address
+from ovnbridge.model.service import Destination, destinations, keeps_client_address
 
-MARK: Final = "returns-replies"
-"""The key in the external_ids of this module's rows."""
+MARK: Final = WAITING_ROWS
 _WAYS_IN: Final = "inbound-rules-by-vpc"
 
 
@@ -53,21 +55,28 @@ def returning(reader: Reader, name: str) -> Replies:
     spec = vpc.spec
     has_route = any(route.policy == "policySrc" or route.cidr.endswith(("/0", "/1")) for route in spec.static_routes)
     has_policy = any(route.action == "reroute" for route in spec.policy_routes)
-    if has_route or has_policy or reader.any(GATEWAYS_BY_VPC, name):
+    if has_route or has_policy or reader.any(GATEWAYS_BY_VPC, name) or has_vrf(reader, name):
         return Replies.NONE
     if not spec.enable_external:
         return Replies.ALL
     is_closed = reader.query(is_isolated, name) and not reader.query(exposing_subnets, name)
     has_way_in = spec.static_routes or spec.vpc_peerings or reader.any(_WAYS_IN, name) or not is_closed
-    return Replies.NONE if has_way_in or has_vrf(reader, name) else Replies.OF_TCP_SERVICES
+    return Replies.NONE if has_way_in else Replies.OF_TCP_SERVICES
+
+
+def of_service(reader: Reader, service: Service) -> Replies:
+    """Return which replies of a Service's endpoints to outside clients reach their node."""
+    if not keeps_client_address(service):
+        return Replies.ALL
+    vpc = vpc_of_service(reader, service.metadata.key)
+    return reader.query(returning, vpc) if reader.query(cluster_access.has_access, vpc) else Replies.ALL
 
 
 def _service(reader: Reader, key: str) -> Iterator[Item]:
     service = reader.get(Service, key)
-    if service is None or not keeps_client_address(service):
+    if service is None or (replies := of_service(reader, service)) is Replies.ALL:
         return
     vpc = vpc_of_service(reader, key)
-    replies = reader.query(returning, vpc) if reader.query(cluster_access.has_access, vpc) else Replies.ALL
     if replies is Replies.OF_TCP_SERVICES:
         yield from _policies(reader, key, vpc)
     is_tcp = all(port.protocol == "TCP" for port in service.spec.ports or ())
@@ -86,9 +95,10 @@ def _policies(reader: Reader, key: str, vpc: str) -> Iterator[Item]:
     slices = filter(None, (permitted_slice(reader, name) for name in reader.by(SLICES_BY_SERVICE, key)))
     digest = hashlib.blake2s(vpc.encode(), digest_size=8).hexdigest()
     ids = {MARK: vpc}
-    for endpoint in destinations(slices):
+    endpoints: list[Destination | Served] = [*destinations(slices), *reader.query(served_endpoints.former, key)]
+    for endpoint in endpoints:
         version = address.family(endpoint.address)
-        if endpoint.protocol == "tcp" and version in hops:
+        if endpoint.protocol.upper() == "TCP" and version in hops:
             servers = f"cluster_access.h{digest}.port{endpoint.port}.v{version}"
             match = f"ip{version}.src == ${servers} && tcp.src == {endpoint.port}"
             yield address_set(servers, ids)

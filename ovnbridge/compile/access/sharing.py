@@ -22,7 +22,7 @@ from ovnbridge.compile.vpcs import cluster_access
 from ovnbridge.compile.vpcs.access_options import is_service_key
 from ovnbridge.compile.vpcs.cluster_access import has_access
 from ovnbridge.compile.vpcs.cluster_ranges import Use, overlapping
-from ovnbridge.compile.workloads import open_endpoints
+from ovnbridge.compile.workloads import open_endpoints, served_endpoints
 from ovnbridge.engine.endpoints import merged_slice
 from ovnbridge.engine.items import Fault, Item, annotation_fault, warning
 from ovnbridge.engine.reader import Reader, Unit
@@ -79,7 +79,7 @@ def _endpoint_problem(reader: Reader, key: str) -> str:
     slices = filter(None, (merged_slice(reader, name) for name in reader.by(SLICES_BY_SERVICE, key)))
     ports = (port for found in slices for port in slice_ports(found))
     hosts = {address.shortest(backend.address) for port in ports for backend in port.ready}
-    pods = hosts.intersection(reader.query(open_endpoints.ports_by_address, service.metadata.namespace))
+    pods = hosts.intersection(reader.query(served_endpoints.ports_by_address, service.metadata.namespace))
     uses = {used.use for host in hosts - pods for used in overlapping(reader, host)}
     if uses & {Use.NODE, Use.HOST_NETWORK} and not open_endpoints.may_lead_anywhere(reader, key):
         return f"it leads to the nodes' network, so an administrator must list it in {HOST_SERVICES} of its Namespace"

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterable, Iterator
 from typing import Final
 
@@ -24,12 +25,21 @@ from ovnbridge.ipam import AddressRequest, Mode
 from ovnbridge.model import address
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import Node
-from ovnbridge.model.names import HOST_ADDRESSES, NON_TUNNEL_IPS, annotation, node_group, node_port_name
+from ovnbridge.model.names import (
+    HOST_ADDRESSES,
+    LISTENING_PORTS,
+    MAX_LISTENING_PORTS,
+    NON_TUNNEL_IPS,
+    annotation,
+    node_group,
+    node_port_name,
+)
 from ovnbridge.model.resource import NODE, SUBNET
 
 _INTERNAL_IPS: Final = "node-internal-ips"
 _MOST_REPORTED: Final = 64
 _SHORTEST_REPORTED: Final = 8
+_PORT: Final = re.compile(r"(TCP|UDP)/[0-9]{1,5}")
 
 
 class NodeView(msgspec.Struct, frozen=True):
@@ -104,6 +114,16 @@ def _reported(node: Node) -> list[tuple[str, str]]:
     """The limits keep one node from closing the Internet to all tenants, and from filling a message."""
     texts = filter(address.family, node.metadata.annotation(HOST_ADDRESSES).split(",")[:_MOST_REPORTED])
     return [("", text) for text in texts if address.network(text).prefixlen >= _SHORTEST_REPORTED]
+
+
+def listening_ports(reader: Reader) -> frozenset[str]:
+    """Return the ports that the agents have reported for the nodes' own processes. Memoised query."""
+    return frozenset(reader.by(LISTENING_PORTS, ""))
+
+
+def _listening(node: Node) -> list[tuple[str, str]]:
+    texts = node.metadata.annotation(LISTENING_PORTS).split(",")[:MAX_LISTENING_PORTS]
+    return [("", text) for text in texts if _PORT.fullmatch(text)]
 
 
 def _node(reader: Reader, name: str) -> Iterator[Item]:
@@ -213,6 +233,7 @@ FEATURE = Feature(
     indexes=(
         groups.FORWARDING_NAMESPACES,
         Catalogue(HOST_ADDRESSES, "Node", _reported),
+        Catalogue(LISTENING_PORTS, "Node", _listening),
         Catalogue(NON_TUNNEL_IPS, "Node", _non_tunnel_ips),
         Index(_INTERNAL_IPS, "Node", lambda node: _addresses(node, "InternalIP")),
     ),

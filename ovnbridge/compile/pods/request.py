@@ -45,7 +45,7 @@ from ovnbridge.compile.workloads.holder import VIRTUAL_MACHINE, ordinal
 from ovnbridge.compile.workloads.namespace import namespace_subnets
 from ovnbridge.compile.workloads.networks import Net, attached_subnet
 from ovnbridge.compile.workloads.sticky import keeps_address, still_fits
-from ovnbridge.compile.workloads.tenant_namespaces import waiting_reason
+from ovnbridge.compile.workloads.tenant_namespaces import deleted_network, waiting_reason
 from ovnbridge.compile.workloads.vip import vip_of
 from ovnbridge.engine.items import Fault, annotation_fault
 from ovnbridge.engine.reader import Reader
@@ -233,7 +233,7 @@ def address_request(reader: Reader, network: PodNetwork) -> AddressRequest | str
     subnets = candidate_subnets(reader, network, pool_name)
     if not subnets:
         return _without_subnet(reader, network)
-    if problem := _switch_problem(reader, network):
+    if problem := _switch_problem(reader, network) or _deletion_problem(reader, network, subnets[0]):
         return problem
     static = _static_addresses(network, "" if pool_name else pool)
     if isinstance(static, str):
@@ -305,6 +305,12 @@ def _switch_problem(reader: Reader, network: PodNetwork) -> str:
     if view is None or view.is_ovn:
         return ""
     return f"subnet {subnet} has another provider, and so no switch in OVN: name another subnet in annotation {name}"
+
+
+def _deletion_problem(reader: Reader, network: PodNetwork, subnet: str) -> str:
+    """Return an error if a new interface would be in a deleted tenant network, otherwise ""."""
+    deleted = "" if network.is_allocated else reader.query(deleted_network, subnet)
+    return f"TenantNetwork {deleted} is deleted, and takes no new pod: create it again" if deleted else ""
 
 
 def _changes_in_place(reader: Reader, lease: IP, request: AddressRequest) -> bool:
@@ -401,7 +407,7 @@ def _stays_in_subnet(reader: Reader, network: PodNetwork, lease: IP) -> bool:
     """Return whether a new pod that names no subnet stays in that of its workload's IP object."""
     if not lease.spec.pod_type:
         return True
-    if not reader.query(keeps_address, network.ip_name):
+    if not reader.query(keeps_address, network.ip_name) or reader.query(deleted_network, lease.spec.subnet):
         return False
     if network.pod_type != VIRTUAL_MACHINE or reserved(lease):
         return True

@@ -17,16 +17,18 @@ from collections.abc import Iterable, Iterator
 from typing import NamedTuple
 
 from ovnbridge.compile.indexes import SLICES_BY_SERVICE
+from ovnbridge.compile.lease import lease_of
 from ovnbridge.compile.policies.matches import Port
 from ovnbridge.compile.policies.sets import names_of_port
 from ovnbridge.compile.selector import Labels, Selection, satisfied
 from ovnbridge.compile.vpcs import cluster_access, cluster_dns
-from ovnbridge.compile.workloads import moving, open_endpoints
+from ovnbridge.compile.workloads import moving, open_endpoints, served_endpoints
+from ovnbridge.compile.workloads.holder import users
 from ovnbridge.engine.endpoints import merged_slice
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model import address
 from ovnbridge.model.kube import Endpoint, EndpointSlice, Namespace, Pod, Service, ServicePort
-from ovnbridge.model.service import FAMILIES, serves
+from ovnbridge.model.service import serves
 
 
 class Rule(NamedTuple):
@@ -107,22 +109,32 @@ def _frontends(reader: Reader, key: str) -> tuple[_Frontend, ...]:
     if service is None:
         return ()
     slices = [found for name in reader.by(SLICES_BY_SERVICE, key) if (found := merged_slice(reader, name))]
+    targets = {port: set(_targets(reader, slices, port)) for port in service.spec.ports or ()}
+    former = {port: set(_former_targets(reader, service, port)) for port in targets}
     frontends = []
     for host in cluster_dns.addresses_in_vpcs(reader, service):
-        of_family = [found for found in slices if FAMILIES.get(found.address_type) == address.family(host)]
-        for port in service.spec.ports or ():
+        for port in targets:
             if port.protocol in ("TCP", "UDP", "SCTP"):
-                frontends.append(
-                    _Frontend(host, port.protocol, port.port, frozenset(_targets(reader, of_family, port)))
-                )
+                behind = _of_family(host, targets[port]) or _of_family(host, former[port])
+                frontends.append(_Frontend(host, port.protocol, port.port, behind))
     opened = {(end.port_name, end.address, end.port) for end in reader.query(open_endpoints.of_service, key)}
-    if not opened:
-        return tuple(frontends)
-    for port in service.spec.ports or ():
-        for target in _targets(reader, slices, port):
+    for port in targets:
+        for target in sorted(targets[port] | former[port]):
             if (port.name, target.address, target.port) in opened:
                 frontends.append(_Frontend(target.address, port.protocol, target.port, frozenset({target})))
     return tuple(frontends)
+
+
+def _of_family(host: str, targets: set[Target]) -> frozenset[Target]:
+    return frozenset(target for target in targets if address.family(target.address) == address.family(host))
+
+
+def _former_targets(reader: Reader, service: Service, wanted: ServicePort) -> Iterator[Target]:
+    for host, port_name, protocol, number in reader.query(served_endpoints.former, service.metadata.key):
+        if (port_name, protocol) == (wanted.name, wanted.protocol):
+            names = reader.query(served_endpoints.ports_by_address, service.metadata.namespace)[host]
+            for lease in filter(None, (lease_of(reader, name) for name in names)):
+                yield from (_pod_target(pod, host, protocol, number) for pod in users(reader, lease))
 
 
 def _targets(reader: Reader, slices: Iterable[EndpointSlice], wanted: ServicePort) -> Iterator[Target]:
@@ -131,9 +143,10 @@ def _targets(reader: Reader, slices: Iterable[EndpointSlice], wanted: ServicePor
             if not port.port or (port.name or "", port.protocol or "TCP") != (wanted.name, wanted.protocol):
                 continue
             for endpoint in found.endpoints or ():
-                if endpoint.addresses and serves(endpoint) is not None:
+                if endpoint.addresses and address.host_family(endpoint.addresses[0]):
                     target = _target(reader, found.metadata.namespace, endpoint, wanted.protocol, port.port)
-                    if target is not None:
+                    # A pod that is not ready may have open connections.
+                    if target is not None and (target.namespace or serves(endpoint) is not None):
                         yield target
 
 
@@ -149,5 +162,9 @@ def _target(reader: Reader, namespace: str, endpoint: Endpoint, protocol: str, p
     # A slice can name a pod that does not have the address.
     if pod.spec.host_network or all(entry.ip != host for entry in pod.status.pod_ips or ()):
         return Target(host, port)
+    return _pod_target(pod, host, protocol, port)
+
+
+def _pod_target(pod: Pod, host: str, protocol: str, port: int) -> Target:
     names = names_of_port(pod.spec, protocol, port)
-    return Target(host, port, namespace, tuple(sorted(pod.metadata.all_labels().items())), names)
+    return Target(host, port, pod.metadata.namespace, tuple(sorted(pod.metadata.all_labels().items())), names)

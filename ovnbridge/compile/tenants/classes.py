@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 
 import msgspec
@@ -17,7 +17,7 @@ from ovnbridge.engine.items import Fault, Item, Status, presentable, warning
 from ovnbridge.engine.reader import Reader
 from ovnbridge.ipam.prefixes import POOL_USE
 from ovnbridge.model import address
-from ovnbridge.model.cluster_access import PLATFORM
+from ovnbridge.model.cluster_access import IMPORTS, PLATFORM, entries
 from ovnbridge.model.crd.base import Condition
 from ovnbridge.model.crd.tenant import (
     DEDICATED_EGRESS,
@@ -29,9 +29,10 @@ from ovnbridge.model.crd.tenant import (
     PrefixPool,
     PrefixPoolStatus,
 )
+from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import Namespace, Service
 from ovnbridge.model.names import abridged
-from ovnbridge.model.network_limits import Limits, overridden
+from ovnbridge.model.network_limits import CLASS_LIMITS, Limits, overridden
 from ovnbridge.model.service import cluster_addresses
 
 _KIND: Final = "NetworkClass"
@@ -147,6 +148,24 @@ def limits_of(reader: Reader, name: str) -> Limits | None:
     if isinstance(limits, str) and not is_unlimited:
         limits = _with_defaults(status.limits)
     return limits if isinstance(limits, Limits) else None
+
+
+def allows_import(reader: Reader, name: str, in_force: str, service: str) -> bool:
+    """Return whether a class lets its VPCs import a Service. Without the class, a VPC keeps the imports `in_force`."""
+    spec = reader.query(spec_of, name)
+    allowed = spec.allowed_imports if spec is not None else entries(in_force)
+    return allowed is None or service in allowed or f"{service.partition('/')[0]}/*" in allowed
+
+
+def governed(reader: Reader, name: str, imports: Iterable[str], vpc: Vpc | None) -> dict[str, str | None]:
+    """Return the annotations of a Vpc that follow its class, also when its TenantNetwork is gone."""
+    in_force = vpc.metadata.all_annotations() if vpc is not None else {}
+    allowed = (key for key in imports if allows_import(reader, name, in_force.get(IMPORTS, ""), key))
+    limits = reader.query(limits_of, name)
+    return {
+        IMPORTS: ",".join(allowed) or None,
+        CLASS_LIMITS: limits.text() if limits is not None else in_force.get(CLASS_LIMITS) or None,
+    }
 
 
 def permitted(reader: Reader, name: str, namespace: str) -> NetworkClassSpec | Problem:

@@ -13,7 +13,7 @@ from ovnbridge.compile.tenants.problems import Problem
 from ovnbridge.compile.tenants.subnets import NewSubnet
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model import tenant_objects
-from ovnbridge.model.cluster_access import IMPORTS, entries
+from ovnbridge.model.cluster_access import IMPORTS
 from ovnbridge.model.crd import tenant
 from ovnbridge.model.crd.tenant import DEDICATED_EGRESS, DNS_LABEL, NO_EGRESS
 from ovnbridge.model.crd.vpc import Vpc
@@ -53,10 +53,12 @@ def design_of(reader: Reader, key: str) -> Design:
     if network is None or network.is_guest:
         return Design()
     design = _requested_design(reader, network)
-    return _without_costly_changes(network, design) if delays.is_delayed(reader, existing.KIND, key) else design
+    if not delays.is_delayed(reader, existing.KIND, key):
+        return design
+    return _without_costly_changes(network, design, delays.message(reader, existing.KIND, key))
 
 
-def _without_costly_changes(network: Network, design: Design) -> Design:
+def _without_costly_changes(network: Network, design: Design, message: str) -> Design:
     """Keep the subnets and the egress that are in force. The end of egress does not wait."""
     egress = design.egress if design.egress.mode == NO_EGRESS else _egress_in_force(network)
     kept = design._replace(new_subnets=(), removed=(), egress=egress)
@@ -64,7 +66,7 @@ def _without_costly_changes(network: Network, design: Design) -> Design:
         return design
     if any(new.entry.primary for new in design.new_subnets):
         kept = kept._replace(primary=_primary_in_force(network) or design.primary)
-    return kept._replace(problems=(*design.problems, problems.pending(delays.MESSAGE, delays.REASON)))
+    return kept._replace(problems=(*design.problems, problems.pending(message, delays.REASON)))
 
 
 def _requested_design(reader: Reader, network: Network) -> Design:
@@ -163,10 +165,7 @@ def _egress(reader: Reader, network: Network) -> Egress | Problem:
 
 
 def _may_import(reader: Reader, network: Network, service: str) -> bool:
-    """Without its class, a network keeps the imports that it has."""
-    spec = reader.query(classes.spec_of, network.class_name)
-    allowed = spec.allowed_imports if spec is not None else entries(network.recorded(IMPORTS))
-    return allowed is None or service in allowed or f"{service.partition('/')[0]}/*" in allowed
+    return classes.allows_import(reader, network.class_name, network.recorded(IMPORTS), service)
 
 
 def _import_problems(reader: Reader, network: Network) -> Iterator[Problem]:

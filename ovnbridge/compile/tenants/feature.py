@@ -38,6 +38,7 @@ FEATURE: Final = Feature(
     units=(
         Unit("network-class", NETWORK_CLASS.kind, classes.report),
         Unit("tenant-network", TENANT_NETWORK.kind, objects.compile_network),
+        Unit("tenant-network-finalizer", TENANT_NETWORK.kind, objects.finalizer),
         Unit("tenant-network-status", TENANT_NETWORK.kind, status.report),
         Unit("tenant-label", "Namespace", _report_label),
         *removal.UNITS,

@@ -31,7 +31,6 @@ from ovnbridge.model.crd.tenant import DEDICATED_EGRESS, NODE_EGRESS
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import Namespace
 from ovnbridge.model.names import FINALIZER, ISOLATION, OVN_PROVIDER, router_port_name
-from ovnbridge.model.network_limits import CLASS_LIMITS
 from ovnbridge.model.resource import NETWORK_ATTACHMENT_DEFINITION, OVN_SNAT_RULE, SUBNET, VPC, Resource
 from ovnbridge.model.tenant_objects import owner_of
 
@@ -41,31 +40,34 @@ _CNI_SOCKET: Final = "/run/openvswitch/kube-ovn-daemon.sock"
 def compile_network(reader: Reader, key: str) -> Iterator[Item]:
     """Yield the items of one TenantNetwork."""
     network = reader.query(existing.network_of, key)
-    if network is None:
-        return
-    is_deleted = network.resource.metadata.deleting
-    yield Finalizer(KIND, key, FINALIZER, present=not is_deleted or _has_remains(reader, network))
-    if network.is_guest:
-        return
+    if network is None or network.is_guest or network.resource.metadata.deleting:
+        return  # `removal.py` has the objects of a deleted network, so an error in its spec cannot hold them.
     design = reader.query(design_of, key)
     if network.vpc is None:
         if former := reader.query(succession.predecessor, key):
             yield from succession.take_over(reader, network, former)
-        elif not design.problems and not is_deleted:
+        elif not design.problems:
             yield _new_vpc(reader, network, design)
         return
     vpc = network.vpc.metadata.name
     yield Annotations("Vpc", vpc, _vpc_annotations(reader, network, design))
     yield Spec("Vpc", vpc, _vpc_fields(network, design))
-    bound = () if succession.leaves_objects(reader, network) else design.namespaces
-    yield from bindings(network.vpc, network.subnets.values(), design.primary, bound)
+    yield from bindings(network.vpc, network.subnets.values(), design.primary, design.namespaces)
     for new in design.new_subnets:
         yield _new_subnet(reader, network, design, new)
     for name, subnet in network.subnets.items():
         yield from _subnet_items(reader, network, design, subnet)
-        if not (is_deleted or subnet.metadata.deleting):
+        if not subnet.metadata.deleting:
             yield from _attachment(reader, network, name, subnet)
             yield from _rule(reader, network, design, name)
+
+
+def finalizer(reader: Reader, key: str) -> Iterator[Item]:
+    """Yield the finalizer of one TenantNetwork."""
+    network = reader.query(existing.network_of, key)
+    if network is not None:
+        is_deleted = network.resource.metadata.deleting
+        yield Finalizer(KIND, key, FINALIZER, present=not is_deleted or _has_remains(reader, network))
 
 
 def _has_remains(reader: Reader, network: Network) -> bool:
@@ -81,7 +83,15 @@ def _has_remains(reader: Reader, network: Network) -> bool:
     namespace = network.resource.metadata.namespace
     is_recorded = namespace in host.guests or namespace in host.vpc.spec.namespaces
     is_other = namespace != host.owner.namespace
-    return is_other and is_recorded and namespace not in reader.query(design_of, host.key).guests
+    return is_other and is_recorded and _is_being_removed(reader, host, namespace)
+
+
+def _is_being_removed(reader: Reader, host: Network, guest: str) -> bool:
+    """Return whether a host is about to remove a guest. One that is deleted or has failed must not hold the guest."""
+    try:
+        return not host.resource.metadata.deleting and guest not in reader.query(design_of, host.key).guests
+    except Exception:  # noqa: BLE001 - the host's unit records it
+        return False
 
 
 def _outlives_namespace(reader: Reader, network: Network) -> bool:
@@ -146,18 +156,11 @@ def _new_vpc(reader: Reader, network: Network, design: Design) -> Object:
 def _vpc_annotations(reader: Reader, network: Network, design: Design) -> dict[str, str | None]:
     return {
         cluster_access.CLUSTER_ACCESS: "true",
-        cluster_access.IMPORTS: ",".join(design.imports) or None,
         tenant_objects.CLASS_NAME: network.class_name,
         tenant_objects.EGRESS: design.egress.mode,
         tenant_objects.GUESTS: ",".join(design.guests) or None,
-        CLASS_LIMITS: _class_limits(reader, network) or None,
+        **classes.governed(reader, network.class_name, design.imports, network.vpc),
     }
-
-
-def _class_limits(reader: Reader, network: Network) -> str:
-    """Without its class, a network keeps the limits that it has."""
-    limits = reader.query(classes.limits_of, network.class_name)
-    return limits.text() if limits is not None else network.recorded(CLASS_LIMITS)
 
 
 def _vpc_fields(network: Network, design: Design) -> dict[str, Any]:

@@ -18,13 +18,14 @@ from typing import Any, Final
 
 from ovnbridge.compile.options import unknown
 from ovnbridge.compile.subnets.spec import described
-from ovnbridge.compile.tenants import existing, objects, succession
+from ovnbridge.compile.tenants import classes, existing, objects, succession
 from ovnbridge.compile.tenants.design import design_of
 from ovnbridge.compile.tenants.existing import ATTACHMENT, KIND, RULE, Network
-from ovnbridge.engine.items import Absent, Event, Item
+from ovnbridge.engine.items import Absent, Annotations, Event, Item
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Index
 from ovnbridge.model import address, tenant_objects
+from ovnbridge.model.cluster_access import IMPORTS, entries
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.tenant import DEDICATED_EGRESS
 from ovnbridge.model.crd.vpc import Vpc
@@ -87,8 +88,15 @@ def _vpc(reader: Reader, name: str) -> Iterator[Item]:
         return
     if not reader.any("subnet-vpc", name):
         yield _delete("Vpc", name)
-    elif network is None:
+        return
+    # The class governs the Vpc for as long as that exists.
+    imports = entries(vpc.metadata.annotation(IMPORTS))
+    class_name = vpc.metadata.annotation(tenant_objects.CLASS_NAME)
+    yield Annotations("Vpc", name, classes.governed(reader, class_name, imports, vpc))
+    if network is None:
         yield from _abandoned(reader, vpc, owner)
+    elif succession.leaves_objects(reader, network):
+        yield from objects.bindings(vpc, network.subnets.values(), vpc.spec.default_subnet, ())
 
 
 def _abandoned(reader: Reader, vpc: Vpc, owner: Owner) -> Iterator[Item]:
@@ -119,8 +127,8 @@ def _rule(reader: Reader, name: str) -> Iterator[Item]:
     if owner is None:
         return
     network = _living(reader, owner)
-    has_vpc = network is not None and network.vpc is not None
-    is_turned_off = has_vpc and reader.query(design_of, owner.key).egress.mode != DEDICATED_EGRESS
+    is_designed = network is not None and network.vpc is not None and not network.resource.metadata.deleting
+    is_turned_off = is_designed and reader.query(design_of, owner.key).egress.mode != DEDICATED_EGRESS
     if is_turned_off or _lacks_subnet(reader, rule, owner):
         yield _delete(RULE, name)
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections.abc import Iterator
 from enum import Enum
+from ipaddress import IPv4Network, IPv6Network, collapse_addresses
 from typing import Final, NamedTuple
 
 from ovnbridge.compile.indexes import SLICES_BY_SERVICE
@@ -77,6 +78,15 @@ def overlapping(reader: Reader, cidr_block: str) -> tuple[Range, ...]:
                 positions += (position for _, position in starts[first:end])
         found += (ranges[position] for position in sorted(positions))
     return tuple(found)
+
+
+def closed_to_links(reader: Reader) -> tuple[str, ...]:
+    """Return the list for the nodes, as few CIDRs. They close the other uses by rules of their own. Memoised query."""
+    uses = (Use.NODE, Use.API_SERVER, Use.SUBNET, Use.HOST_NETWORK, Use.REMOTE)
+    networks = [entry.network for entry in reader.query(cluster_ranges) if entry.use in uses]
+    ipv4 = collapse_addresses(network for network in networks if isinstance(network, IPv4Network))
+    ipv6 = collapse_addresses(network for network in networks if isinstance(network, IPv6Network))
+    return (*map(str, ipv4), *map(str, ipv6))
 
 
 def also_closed(reader: Reader, cidr_block: str = "") -> list[str]:

@@ -20,6 +20,7 @@ from ovnbridge.engine.reader import Reader
 from ovnbridge.model import address
 from ovnbridge.model.cluster_access import CLUSTER_ACCESS, PLATFORM, is_unrouted
 from ovnbridge.model.crd.base import Condition
+from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.tenant import NetworkClass, Platform
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.tenant_objects import CLASS_NAME, SUBNET_NAME, has_chosen_cidr
@@ -76,17 +77,36 @@ def class_of_subnet(reader: Reader, name: str) -> str:
 
 def ambiguity(reader: Reader, name: str) -> str:
     """Return why the addresses of a custom VPC's subnet identify no pod outside it, or "". Memoised query."""
+    if reason := _own_ambiguity(reader, name):
+        return reason
+    return "a subnet of another VPC overlaps it. Use another CIDR" if _twins(reader, name) else ""
+
+
+def identifies_endpoints(reader: Reader, name: str) -> bool:
+    """Return whether the clients of a shared Service may dial a subnet's pods. Memoised query.
+
+    A chosen CIDR that overlaps it does not count. A tenant could otherwise end the imports of others, and no client
+    outside that tenant's VPC ever dials its pods.
+    """
+    return not _own_ambiguity(reader, name) and all(map(has_chosen_cidr, _twins(reader, name)))
+
+
+def _own_ambiguity(reader: Reader, name: str) -> str:
     subnet = reader.query(described, name)
     view = reader.query(subnet_view, name)
     if subnet is None or view is None or not is_unrouted(subnet):
         return "it is no valid overlay subnet"
     if has_chosen_cidr(subnet):
         return "it has a chosen CIDR. Use a subnet without cidr"
-    if used := reader.query(overlapping, view.cidr_block):
-        return f"it overlaps {used[0]}. Use another CIDR"
-    if set(private_subnets_under(reader, view.cidr_block)) - {name}:
-        return "a subnet of another VPC overlaps it. Use another CIDR"
-    return ""
+    used = reader.query(overlapping, view.cidr_block)
+    return f"it overlaps {used[0]}. Use another CIDR" if used else ""
+
+
+def _twins(reader: Reader, name: str) -> list[Subnet]:
+    """Return the other Subnets of custom VPCs that overlap a subnet."""
+    view = reader.query(subnet_view, name)
+    others = set(private_subnets_under(reader, view.cidr_block if view is not None else "")) - {name}
+    return list(filter(None, (reader.query(described, other) for other in sorted(others))))
 
 
 def pools(reader: Reader) -> tuple[str, ...]:

@@ -12,14 +12,20 @@ cluster IP leaves the default VPC's load balancer, and the frontend's node leads
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Final
 
-from ovnbridge.compile.indexes import SUBNETS_IN_USE_BY_NAMESPACE
+from ovnbridge.compile.indexes import NAMESPACES_BY_SUBNET, SUBNETS_IN_USE_BY_NAMESPACE
 from ovnbridge.compile.options import options
+from ovnbridge.compile.rows import acl
 from ovnbridge.compile.subnets.spec import described
-from ovnbridge.engine.reader import Reader
+from ovnbridge.compile.subnets.view import subnet_view
+from ovnbridge.compile.vpcs.cluster_access import any_asks
+from ovnbridge.engine.items import Item
+from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Index
 from ovnbridge.model.names import OVN_PROVIDER
+from ovnbridge.model.ovn import Ref
 from ovnbridge.model.tenant_objects import owner_of
 
 SERVICES: Final = Index("services-by-namespace", "Service", lambda service: (service.metadata.namespace,))
@@ -41,3 +47,21 @@ def is_moving(reader: Reader, namespace: str) -> bool:
 def services_of(reader: Reader, namespace: str) -> list[str]:
     """Return a namespace's Services while it moves."""
     return reader.by(SERVICES.name, namespace) if namespace and reader.query(is_moving, namespace) else []
+
+
+def _tracking(reader: Reader, name: str) -> Iterator[Item]:
+    """Make a switch track all connections while a namespace moves to it or from it.
+
+    OVN takes each packet of an untracked connection for a new one. A connection that a node has translated would so be
+    translated again, to another pod, when its cluster IP enters the load balancer. The ACL matches no packet.
+    """
+    view = reader.query(subnet_view, name)
+    if (
+        view is not None
+        and view.is_ovn
+        and any(reader.query(is_moving, one) for one in reader.by(NAMESPACES_BY_SUBNET, name))
+    ):
+        yield acl(Ref("Logical_Switch", name), "from-lport", 0, "0", "allow-related", ids={"parent": name})
+
+
+UNIT: Final = Unit("tracking-while-moving", "Subnet", _tracking, any_asks)

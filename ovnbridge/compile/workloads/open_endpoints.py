@@ -17,23 +17,24 @@ import hashlib
 from collections.abc import Iterator
 from typing import Final
 
-from ovnbridge.compile.indexes import IPS_BY_NAMESPACE, SLICES_BY_SERVICE
+from ovnbridge.compile.delays import WAITING_ROWS
 from ovnbridge.compile.lease import lease_of
 from ovnbridge.compile.options import options, options_of
 from ovnbridge.compile.rows import address_set
 from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.compile.vpcs import cluster_access, cluster_dns, platform
 from ovnbridge.compile.vpcs.access_options import AccessOptions
+from ovnbridge.compile.workloads import served_endpoints
 from ovnbridge.compile.workloads.platform_pods import is_behind_default_router
-from ovnbridge.engine.endpoints import merged_slice
+from ovnbridge.compile.workloads.served_endpoints import ports_by_address
 from ovnbridge.engine.items import Item, Member, Row
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import filtered_index
 from ovnbridge.model import address
 from ovnbridge.model.access_messages import OpenEndpoint
-from ovnbridge.model.cluster_access import HOST_SERVICES, entries
+from ovnbridge.model.cluster_access import HOST_SERVICES, MAX_OPEN_ENDPOINTS, entries
 from ovnbridge.model.kube import Namespace, Service
-from ovnbridge.model.service import cluster_addresses, slice_ports
+from ovnbridge.model.service import cluster_addresses
 
 WITH_HOST_SERVICES: Final = filtered_index(
     "namespaces-with-host-services", "Namespace", lambda namespace: namespace.metadata.annotation(HOST_SERVICES)
@@ -65,32 +66,23 @@ def is_dialled_by_endpoint(reader: Reader, service: Service) -> bool:
     return service.spec.type != "ExternalName" and (is_headless or is_translated_by_another(reader))
 
 
-def ports_by_address(reader: Reader, namespace: str) -> dict[str, list[str]]:
-    """Return the names of a namespace's IP objects, which are those of their switch ports. Memoised query."""
-    ports: dict[str, list[str]] = {}
-    for name in reader.by(IPS_BY_NAMESPACE, namespace):
-        if (lease := lease_of(reader, name)) is not None:
-            for host in filter(None, (lease.spec.v4_ip_address, lease.spec.v6_ip_address)):
-                ports.setdefault(host, []).append(name)
-    return ports
-
-
 def of_service(reader: Reader, key: str) -> tuple[OpenEndpoint, ...]:
-    """Return the endpoints that a grant of this Service opens. Memoised query."""
+    """Return the endpoints that a grant of this Service opens, the former ones too. Memoised query."""
     service = reader.get(Service, key)
-    if service is None or not is_dialled_by_endpoint(reader, service):
+    if service is None or not is_dialled_by_endpoint(reader, service) or is_too_large(reader, key):
         return ()
-    declared = {(port.name, port.protocol) for port in service.spec.ports or ()}
-    slices = filter(None, (merged_slice(reader, name) for name in reader.by(SLICES_BY_SERVICE, key)))
-    opened = set()
-    for port in (port for found in slices for port in slice_ports(found)):
-        if (port.name, port.protocol) not in declared or port.protocol not in ("TCP", "UDP", "SCTP"):
-            continue
-        for text, number in (*port.ready, *port.last):
-            host = address.shortest(text)
-            if address.host_family(host) and 0 < number < 65536 and (place := _place(reader, key, host)):
-                opened.add(OpenEndpoint(host, port.protocol, number, port.name, *place))
+    opened = []
+    for host, name, protocol, number in reader.query(served_endpoints.listed, key) | reader.query(
+        served_endpoints.former, key
+    ):
+        if place := _place(reader, key, host):
+            opened.append(OpenEndpoint(host, protocol, number, name, *place))
     return tuple(sorted(opened))
+
+
+def is_too_large(reader: Reader, key: str) -> bool:
+    """Return whether one Service has more ports of endpoints than its whole namespace may open."""
+    return len(reader.query(served_endpoints.listed, key)) > MAX_OPEN_ENDPOINTS
 
 
 def _place(reader: Reader, service: str, host: str) -> tuple[str, str] | None:
@@ -103,7 +95,7 @@ def _place(reader: Reader, service: str, host: str) -> tuple[str, str] | None:
         if is_behind_default_router(reader, view.name):
             return "", ""
         if reader.query(cluster_access.has_access, view.vpc):
-            return None if reader.query(platform.ambiguity, view.name) else (view.vpc, lease.spec.node_name)
+            return (view.vpc, lease.spec.node_name) if reader.query(platform.identifies_endpoints, view.name) else None
     return ("", "") if may_lead_anywhere(reader, service) else None
 
 
@@ -122,20 +114,30 @@ def set_members(reader: Reader, service: str) -> Iterator[Item]:
 
 def matches(reader: Reader, vpc: str) -> Iterator[tuple[int, str, Row]]:
     """Yield the family, the match and the address set of the endpoints that a VPC reaches through its link."""
-    families = {link.version for link in reader.query(cluster_access.routed_links, vpc)}
     for service in cluster_access.foreign_services(reader, vpc):
-        for version, ports in reader.query(_ports, service):
-            if version in families:
-                row = address_set(_set_name(service, version), {"selects": f"endpoints of Service {service}"})
-                yield version, f"ip{version}.dst == ${row.key} && {ports}", row
+        for link in reader.query(cluster_access.routed_links, vpc):
+            for ports in reader.query(_ports, service):
+                ids = {"selects": f"endpoints of Service {service}", WAITING_ROWS: service}
+                row = address_set(_set_name(service, link.version), ids)
+                yield link.version, f"ip{link.version}.dst == ${row.key} && {ports}", row
 
 
-def _ports(reader: Reader, service: str) -> tuple[tuple[int, str], ...]:
-    """Return a match for each family and protocol. One more endpoint reruns no VPC. Memoised query."""
-    numbers: dict[tuple[int, str], set[str]] = {}
-    for endpoint in reader.query(of_service, service):
-        version = address.network(endpoint.address).version
-        numbers.setdefault((version, endpoint.protocol.lower()), set()).add(str(endpoint.port))
-    return tuple(
-        (version, f"{protocol}.dst == {{{', '.join(sorted(ports))}}}") for (version, protocol), ports in numbers.items()
-    )
+def _ports(reader: Reader, key: str) -> tuple[str, ...]:
+    """Return a match for each protocol. Memoised query.
+
+    A new match makes ovn-northd recompute. So it has the declared ports too, which stay when the last endpoint goes.
+    """
+    service = reader.get(Service, key)
+    if service is None or not is_dialled_by_endpoint(reader, service):
+        return ()
+    ports = {(endpoint.protocol, endpoint.port) for endpoint in reader.query(of_service, key)}
+    for port in service.spec.ports or ():
+        if not isinstance(port.target_port, str):
+            ports.add((port.protocol, port.target_port or port.port))
+    if len(ports) > MAX_OPEN_ENDPOINTS:
+        return ()
+    numbers: dict[str, list[str]] = {"TCP": [], "UDP": [], "SCTP": []}
+    for protocol, number in ports:
+        if protocol in numbers and 0 < number < 65536:
+            numbers[protocol].append(str(number))
+    return tuple(f"{name.lower()}.dst == {{{', '.join(sorted(listed))}}}" for name, listed in numbers.items() if listed)

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from ovnbridge.compile.indexes import VPCS_BY_NAMESPACE
-from ovnbridge.compile.options import options
+from ovnbridge.compile.options import options, unknown
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import IndexName
@@ -66,6 +66,16 @@ def tenant_vpc(reader: Reader, namespace: str) -> tuple[str, str] | None:
         return None
     oldest = min(generated, key=lambda vpc: (vpc.metadata.creation_timestamp, vpc.metadata.name))
     return oldest.metadata.name, oldest.spec.default_subnet
+
+
+def deleted_network(reader: Reader, subnet: str) -> str:
+    """Return the TenantNetwork of a generated Subnet if it is deleted or gone, otherwise "". Memoised query."""
+    owner = owner_of(reader.query(described, subnet))
+    if owner is None or unknown(reader, TenantNetwork.__name__):
+        return ""
+    network = reader.get(TenantNetwork, owner.key)
+    is_alive = network is not None and network.metadata.uid == owner.uid and not network.metadata.deleting
+    return "" if is_alive else owner.key
 
 
 def waiting_reason(reader: Reader, namespace: str) -> str:

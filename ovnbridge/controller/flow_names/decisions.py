@@ -16,6 +16,7 @@ from ovnbridge.engine.engine import Engine
 from ovnbridge.engine.items import Member, Row
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import World
+from ovnbridge.model import stops
 from ovnbridge.model.flows.flow import Endpoint, Policy
 from ovnbridge.model.flows.sampling import direction_of, verdict_of
 from ovnbridge.model.kube import Pod
@@ -38,6 +39,8 @@ class Decisions:
 
     def explain(self, number: int, acls: list[Acl], end: Endpoint, time: float) -> Decision:
         """Explain a record. `acls` have its rule number, and `end` is the end at whose port OVN evaluated them."""
+        if reason := stops.BY_RULE.get(number):
+            return (), f"Dropped on the pod's node: {reason.text()}."
         acls = self._at(acls, end)
         if not acls:
             return (), "The deciding rule was changed or deleted."

@@ -5,7 +5,8 @@ Among 1,000 tenants that takes seconds, and every new pod waits meanwhile. A ten
 
 **The invariant.** A tenant's costly change is compiled only in a batch, and batches take a bounded share of
 ovn-northd's time. The change waits as an object, before it has rows. So NB always has the complete rows of a valid
-state, and no pod, endpoint or policy queues behind it. A revocation never waits. It delays the tenant's next batch.
+state, and no pod, endpoint or policy queues behind it. A revocation never waits, and the deletion of a network starts
+a batch at once. Both delay the tenant's next batch, by a bounded time.
 
 **Example.** A recompute takes 2 s. The tenant a adds a subnet, which starts a batch at once. The committer pauses until
 the subnet's objects are complete, and writes their rows in one transaction. Then a removes the subnet, and b and c each

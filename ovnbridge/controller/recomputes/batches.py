@@ -48,6 +48,8 @@ class Batches:
         self._recompute_seconds: Callable[[], float] = lambda: 0.0
         self._delayed: dict[ObjectKey, str] = {}
         """The tenant of each object that waits."""
+        self._deletions: set[ObjectKey] = set()
+        """The objects whose change is a `costly.Deletion`."""
         self._batch: _Batch | None = None
         self._count = 0
         self._work = Work("delayed changes", lambda: bool(self._delayed))
@@ -56,11 +58,14 @@ class Batches:
     def observe(self, kind: str, key: str, value: Any | None) -> None:
         """Delay the change of an object if it is costly. Call this before the World has the new value."""
         if value is None:
+            self._deletions.discard((kind, key))
             self._release((kind, key))
             return
         if not self._is_large():
             return
         change = costly.BY_KIND[kind](self._reactor.engine, self._reactor.world.get(kind, key), value)
+        if isinstance(change, costly.Deletion):
+            self._deletions.add((kind, key))
         if change is not None and change.may_wait:
             self._request((kind, key), change.tenant)
         if change is not None and change.revokes:
@@ -121,13 +126,15 @@ class Batches:
     def _request(self, target: ObjectKey, tenant: str) -> None:
         if target not in self._delayed and not self._join(target, tenant):
             self._delayed[target] = tenant
-            self._reactor.world.put(delays.TABLE, delays.delay_key(*target), True)
+            seconds = max(self._budget.seconds_to_wait(tenant, _now()), 1.0)
+            self._reactor.world.put(delays.TABLE, delays.delay_key(*target), seconds)
         self._changed.set()
 
     def _join(self, target: ObjectKey, tenant: str) -> bool:
         """Add a change to the open batch or to a new one. Return False if it must wait."""
         now = _now()
-        if not self._budget.may_start(now) or not self._budget.may_join(tenant, now) or self._has_addresses(*target):
+        is_due = (self._batch is not None or self._budget.may_start(now)) and self._budget.may_join(tenant, now)
+        if not (is_due or target in self._deletions) or self._has_addresses(*target):
             return False
         if self._batch is None:
             self._batch = _Batch(now + min(_MAX_BATCH_SECONDS, self._recompute_seconds()))
@@ -138,7 +145,7 @@ class Batches:
         return True
 
     def _has_addresses(self, kind: str, key: str) -> bool:
-        """Return whether a Subnet's deletion cannot happen yet. Its tenant must not choose the moment."""
+        """Return whether a Subnet's deletion cannot happen yet."""
         if kind != "Subnet" or self._reactor.engine.desired.row("Logical_Switch", key) is None:
             return False
         return Reader(self._reactor.engine).any(IPS_BY_SUBNET, key)

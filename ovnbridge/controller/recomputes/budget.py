@@ -10,6 +10,8 @@ NEGLIGIBLE_SECONDS: Final = 0.2
 """While a recompute is shorter, nothing waits."""
 _TENANTS_PART: Final = 0.25
 """The part of the budget that one tenant can use. Another tenant then usually finds the budget free."""
+_MOST_PAUSES: Final = 3
+"""A tenant owes at most this many recomputes. Only changes that cannot wait lead to more than one."""
 _SECONDS_PER_ROW: Final = {"Logical_Router": 0.0006, "Logical_Switch": 0.0006, "Logical_Switch_Port": 0.00005}
 
 
@@ -44,4 +46,9 @@ class Budget:
     def charge(self, tenant: str, seconds: float, now: float) -> None:
         """Record time of ovn-northd that one tenant has used. This delays no other tenant."""
         start = max(now, self._next_by_tenant.get(tenant, 0.0))
-        self._next_by_tenant[tenant] = start + seconds / (self._share * _TENANTS_PART)
+        pause = seconds / (self._share * _TENANTS_PART)
+        self._next_by_tenant[tenant] = max(start, min(start + pause, now + _MOST_PAUSES * pause))
+
+    def seconds_to_wait(self, tenant: str, now: float) -> float:
+        """Return for how long a tenant's change waits, unless others start a batch meanwhile."""
+        return max(self._next_batch, self._next_by_tenant.get(tenant, 0.0), now) - now

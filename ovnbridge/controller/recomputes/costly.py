@@ -10,46 +10,66 @@ import msgspec
 from ovnbridge.compile.options import options
 from ovnbridge.compile.policies.network_policy import log_meter, requested_log_rate
 from ovnbridge.compile.subnets.foreign import EXTERNAL_VPC
+from ovnbridge.compile.workloads.tenant_namespaces import deleted_network
 from ovnbridge.engine.diff import Change, Insert
 from ovnbridge.engine.engine import Engine
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model.crd.subnet import Subnet
-from ovnbridge.model.crd.tenant import NO_EGRESS, TenantNetwork
+from ovnbridge.model.crd.tenant import DEDICATED_EGRESS, NO_EGRESS, TenantNetwork
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import NetworkPolicy
-from ovnbridge.model.tenant_objects import owner_of
+from ovnbridge.model.tenant_objects import EGRESS, Owner, owner_of
 
 
 class CostlyChange(NamedTuple):
-    """A change of one object. `tenant` is a namespace, or `vpc/NAME` for a VPC that no TenantNetwork has."""
+    """A change of one object. `tenant` is a namespace, or `vpc/NAME` for a VPC that no TenantNetwork has.
+
+    One that `revokes` changes its rows at once, and is only charged.
+    """
 
     tenant: str
     may_wait: bool = True
     revokes: bool = False
 
 
+class Deletion(CostlyChange):
+    """A deletion for which a user waits. It starts a batch whatever the budget says."""
+
+    __slots__ = ()
+
+
 def _of_network(_: Engine, old: TenantNetwork | None, new: TenantNetwork) -> CostlyChange | None:
-    tenant = new.metadata.namespace
+    """The mode `Node` has no rows, and the end of egress does not wait."""
     if new.spec.join is not None:
         return None
-    if old is None:
-        return CostlyChange(tenant)
-    changes_egress = new.spec.egress != old.spec.egress
-    ends_egress = changes_egress and new.spec.egress == NO_EGRESS
-    changes_subnets = new.spec.subnets != old.spec.subnets or new.spec.class_name != old.spec.class_name
-    return CostlyChange(tenant, may_wait=changes_subnets or (changes_egress and not ends_egress), revokes=ends_egress)
+    if old is None or (new.spec.subnets, new.spec.class_name) != (old.spec.subnets, old.spec.class_name):
+        return CostlyChange(new.metadata.namespace)
+    modes = {old.spec.egress, new.spec.egress}
+    changes_rows = len(modes) > 1 and DEDICATED_EGRESS in modes and new.spec.egress != NO_EGRESS
+    return CostlyChange(new.metadata.namespace) if changes_rows else None
+
+
+def _of_generated(engine: Engine, owner: Owner, old: Vpc | Subnet | None, new: Vpc | Subnet) -> CostlyChange | None:
+    """The creation of a generated object has waited already, as a change of its TenantNetwork."""
+    if new.metadata.deleting and not (old is not None and old.metadata.deleting):
+        is_removed_subnet = isinstance(new, Subnet) and not deleted_network(Reader(engine), new.metadata.name)
+        return CostlyChange(owner.namespace) if is_removed_subnet else Deletion(owner.namespace)
+    had_port = isinstance(old, Vpc) and old.spec.enable_external
+    has_lost_port = had_port and isinstance(new, Vpc) and not new.spec.enable_external
+    if has_lost_port and new.metadata.annotation(EGRESS) == NO_EGRESS:
+        return CostlyChange(owner.namespace, may_wait=False, revokes=True)
+    return None
 
 
 def _of_datapath(engine: Engine, old: Vpc | Subnet | None, new: Vpc | Subnet) -> CostlyChange | None:
-    """The creation of a generated object has waited already, as a change of its TenantNetwork."""
+    if owner := owner_of(new):
+        return _of_generated(engine, owner, old, new)
     if old is not None and old.metadata.deleting == new.metadata.deleting:
         return None
-    if owner := owner_of(new):
-        return CostlyChange(owner.namespace) if new.metadata.deleting else None
     vpc = new.metadata.name if isinstance(new, Vpc) else new.spec.vpc
     if vpc in ("", options(Reader(engine)).cluster_router) or new.metadata.label(EXTERNAL_VPC) == "true":
         return None
-    return CostlyChange(f"vpc/{vpc}")
+    return Deletion(f"vpc/{vpc}") if new.metadata.deleting else CostlyChange(f"vpc/{vpc}")
 
 
 def _of_policy(engine: Engine, _: NetworkPolicy | None, new: NetworkPolicy) -> CostlyChange | None:

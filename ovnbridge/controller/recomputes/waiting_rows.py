@@ -1,10 +1,11 @@
 """Leaves the costly rows of Services and policies to a batch, while their other rows are written at once.
 
 - An unused load balancer or meter is deleted in the batch. A load balancer loses its VIPs at once.
-- A VPC has a router policy for each port number of some Services (`compile/access/replies.py`). A new one waits. So
-  does the deletion of one, and its address set is emptied at once.
+- A VPC has a router policy for the port numbers of some Services (`compile/access`), and an ACL that lets those packets
+  reach it. New ones wait, and so do deletions, so that an old policy stays until its replacement exists. An unused
+  address set is emptied at once.
 
-A row that waits for its deletion thus has no effect.
+A row that waits for its deletion thus opens nothing: at most it leads a packet to the node, which checks the grant.
 """
 
 from __future__ import annotations
@@ -14,8 +15,7 @@ from typing import Any, Final
 
 import msgspec
 
-from ovnbridge.compile import priorities
-from ovnbridge.compile.access import replies
+from ovnbridge.compile.delays import WAITING_ROWS
 from ovnbridge.controller.recomputes.batches import Batches
 from ovnbridge.engine.desired import RowKey
 from ovnbridge.engine.diff import Change, Delete, Insert, Update
@@ -30,6 +30,7 @@ _EMPTIED: Final[Mapping[str, Columns]] = {
     _BALANCERS: {"vips": {}},
     "Meter": {},
     _POLICIES: {},
+    "ACL": {},
     "Address_Set": {"addresses": frozenset()},
 }
 """By table, the columns of a row that waits for its deletion."""
@@ -63,8 +64,8 @@ class WaitingRows:
         if table == _SWITCHES:
             return [kept for change in changes if (kept := self._with_unused_balancers(change))]
         match changes:
-            case [Insert() as insert] if table == _POLICIES and _is_for_services(insert.columns):
-                self._wait(table, key, f"vpc/{key[0]}")
+            case [Insert() as insert] if table in (_POLICIES, "ACL") and _is_for_services(insert.columns):
+                self._wait(table, key, _tenant_of(insert.columns))
                 return []
             case [Delete() as deletion]:
                 return self._in_place_of(deletion)
@@ -75,9 +76,7 @@ class WaitingRows:
         row = self._replica.find(table, deletion.key)
         if row is None or row.uuid != deletion.uuid:  # It is a duplicate.
             return [deletion]
-        if table in (_POLICIES, "Address_Set") and not _is_for_services(row.columns):
-            return [deletion]
-        if table == _POLICIES and row.columns["priority"] != priorities.REPLY_TO_NODE:  # Other VPCs share its set.
+        if table in (_POLICIES, "ACL", "Address_Set") and not _is_for_services(row.columns):
             return [deletion]
         self._wait(table, deletion.key)
         before = {column: row.columns[column] for column in _EMPTIED[table]}
@@ -115,4 +114,8 @@ class WaitingRows:
 
 
 def _is_for_services(columns: Mapping[str, Any]) -> bool:
-    return replies.MARK in columns["external_ids"]
+    return WAITING_ROWS in columns.get("external_ids", ())
+
+
+def _tenant_of(columns: Mapping[str, Any]) -> str:
+    return f"vpc/{columns['external_ids'][WAITING_ROWS]}"

@@ -1,7 +1,8 @@
-"""Serves a Service in place of kube-proxy while its stored endpoints are wrong. These rules run before kube-proxy's.
+"""Serves a Service in place of kube-proxy while that would get it wrong. These rules run before kube-proxy's.
 
 kube-proxy would serve an endpoint that the controller has not approved (`endpoints.py`). Of the two entries of a
-migrating machine, it takes that of its own node, even if only the other is ready (`engine/endpoints.py`).
+migrating machine, it takes that of its own node, even if only the other is ready (`engine/endpoints.py`). And
+the portmap plug-in could take a Service's connections for a tenant's host port (`own_ports.py`).
 """
 
 from __future__ import annotations
@@ -17,13 +18,12 @@ from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.model.address import shortest
 from ovnbridge.model.kube import EndpointSlice
 from ovnbridge.model.service import OTHER_PROXY, cluster_addresses
-from ovnbridge.node.compile import guards, service_chains
-from ovnbridge.node.compile.endpoints import approved_slice, needs_approvals
+from ovnbridge.node.compile import guards, own_ports, service_chains
+from ovnbridge.node.compile.endpoints import approved_slice, has_custom_vpc, is_out_of_reach, needs_approvals
 from ovnbridge.node.compile.options import OPTIONS
 from ovnbridge.node.compile.rows import chain, member, nft_set
 from ovnbridge.node.compile.service_chains import MASQUERADE, PROTOCOLS, PortRules
 from ovnbridge.node.compile.subnets import FAMILIES, family
-from ovnbridge.node.compile.vpc_services import is_out_of_reach
 
 _MAPS: Final = "unapproved-"
 _CLUSTER_IPS: Final = f"{_MAPS}cluster-ips"
@@ -49,10 +49,11 @@ def _rules(reader: Reader, _: str) -> Iterator[Item]:
 
 def _service(reader: Reader, key: str) -> Iterator[Item]:
     slices = reader.by("service-slices", key)
-    if all(reader.query(approved_slice, name) == reader.get(EndpointSlice, name) for name in slices):
-        return
     service = granted_service(reader, key)
-    if service is None or service.metadata.label(OTHER_PROXY) or is_out_of_reach(reader, service):
+    if service is None or service.metadata.label(OTHER_PROXY):
+        return
+    is_stored = all(reader.query(approved_slice, name) == reader.get(EndpointSlice, name) for name in slices)
+    if (is_stored and not own_ports.hides_from_kube_proxy(reader, service)) or is_out_of_reach(reader, service):
         return
     for host in cluster_addresses(service):
         yield member(f"{_CLUSTER_IPS}{family(host)}", shortest(host))
@@ -66,7 +67,7 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
 
 
 def _is_needed(reader: Reader) -> bool:
-    return needs_approvals(reader) or endpoints.any_may_repeat(reader)
+    return needs_approvals(reader) or endpoints.any_may_repeat(reader) or has_custom_vpc(reader)
 
 
 FEATURE: Final = Feature(

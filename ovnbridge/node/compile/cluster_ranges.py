@@ -1,7 +1,8 @@
 """Lists the addresses that the cluster itself uses, as this node sees them.
 
-They are closed to VPCs, and no address that a tenant has chosen may displace one. `compile/vpcs/cluster_ranges.py` is
-the controller's list. An agent derives its own, so that the rules also hold while the controller is down.
+They are closed to VPCs, and no address that a tenant has chosen may displace one. The controller publishes the
+complete list (`compile/vpcs/cluster_ranges.py`). An agent adds these, so that a new address is closed at once, and
+while the controller is down.
 """
 
 from __future__ import annotations

@@ -19,7 +19,8 @@ from ovnbridge.model.address import host_family, prefixes
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.grants import DATABASE_CLIENTS, DATABASE_HOSTS, NODE_ADDRESSES
 from ovnbridge.model.kernel import Guard
-from ovnbridge.node.compile import guards
+from ovnbridge.model.stops import Reason
+from ovnbridge.node.compile import guards, stops
 from ovnbridge.node.compile.families import BOTH, PerFamily
 from ovnbridge.node.compile.options import OPTIONS, host_addresses, join_subnet, message, this_node
 from ovnbridge.node.compile.outgoing import other_nodes
@@ -81,7 +82,7 @@ def _rules(*, has_pods: bool, knows_nodes: bool) -> Iterator[str]:
     if has_pods:
         yield from (f"{_CLIENT_PORTS} {family.saddr} {_PODS.of(family)} accept" for family in BOTH)
     # Any other pod, whichever source it claims.
-    yield f'iifname "{NODE_INTERFACE}" counter drop comment "databases of OVN are not for pods"'
+    yield stops.drop(Reason.DATABASES_PODS, f'iifname "{NODE_INTERFACE}"')
     # A controller up to 0.4.0 lists no nodes, and a new node has no tunnel before it has reached SB.
     if not knows_nodes:
         return
@@ -89,7 +90,7 @@ def _rules(*, has_pods: bool, knows_nodes: bool) -> Iterator[str]:
     for family in BOTH:
         yield f"{family.saddr} {_NODES.of(family)} accept"
         yield f"{family.saddr} {_HOSTS.of(family)} accept"
-    yield 'counter drop comment "databases of OVN are for nodes and granted hosts"'
+    yield stops.drop(Reason.DATABASES_HOSTS)
 
 
 FEATURE = Feature(name="databases", units=(Unit("databases", OPTIONS, _databases),))

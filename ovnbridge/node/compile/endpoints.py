@@ -17,7 +17,7 @@ from msgspec.structs import replace
 from ovnbridge.engine.endpoints import merged_slice
 from ovnbridge.engine.grants import published_grants
 from ovnbridge.engine.reader import Reader
-from ovnbridge.engine.world import IndexName
+from ovnbridge.engine.world import Catalogue, IndexName
 from ovnbridge.model.address import contains, prefixes
 from ovnbridge.model.cluster_access import SUBNET_RECORD, SubnetAccess, decoded, is_unrouted
 from ovnbridge.model.crd.codec import INVALID_JSON
@@ -28,6 +28,8 @@ from ovnbridge.model.service import API_SERVICE, VPC_NOTE, is_hand_written, serv
 from ovnbridge.node.compile.options import message, options
 
 _BOUND: Final[IndexName[tuple[str, str]]] = IndexName("unrouted-cidrs-by-namespace")
+_UNROUTED: Final = "unrouted-cidrs"
+"""Index: by VPC, the CIDRs of its overlay subnets. The key "" lists the VPCs that have any."""
 
 
 def approved_slice(reader: Reader, key: str) -> EndpointSlice | None:
@@ -104,6 +106,31 @@ def moving_cidrs(reader: Reader, namespace: str) -> list[tuple[str, str]]:
     return reader.by(_BOUND, f"moving {namespace}")
 
 
+def _unrouted(subnet: Subnet) -> Iterator[tuple[str, str]]:
+    spec = subnet.spec
+    if spec.vpc and is_unrouted(subnet):
+        yield "", spec.vpc
+        yield from ((spec.vpc, cidr) for cidr in prefixes(spec.cidr_block))
+
+
+def has_custom_vpc(reader: Reader) -> bool:
+    """Return whether a custom VPC has a subnet to which nodes have no route."""
+    return any(vpc != options(reader).cluster_router for vpc in reader.by(_UNROUTED, ""))
+
+
+def is_out_of_reach(reader: Reader, service: Service) -> bool:
+    """Return whether a Service is in a custom VPC, and this node cannot reach its endpoints.
+
+    A Service without endpoints counts too, so that the rules are in place before kube-proxy sees the first one.
+    """
+    vpc = service_vpc(reader, service)
+    cidrs = reader.by(_UNROUTED, vpc) if vpc not in ("", options(reader).cluster_router) else []
+    if not cidrs:
+        return False
+    hosts = list(endpoint_addresses(reader, service.metadata.key))
+    return not hosts or any(contains(cidr, host) for cidr in cidrs for host in hosts)
+
+
 def _cidrs_by_namespace(subnet: Subnet) -> Iterator[tuple[str, tuple[str, str]]]:
     if record := decoded(subnet.metadata.annotation(SUBNET_RECORD), SubnetAccess):
         for namespace in record.moving:
@@ -114,3 +141,4 @@ def _cidrs_by_namespace(subnet: Subnet) -> Iterator[tuple[str, tuple[str, str]]]
 
 
 BOUND_CIDRS: Final = _BOUND.catalogue("Subnet", _cidrs_by_namespace)
+UNROUTED_CIDRS: Final = Catalogue(_UNROUTED, "Subnet", _unrouted)

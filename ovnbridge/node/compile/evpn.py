@@ -16,7 +16,8 @@ from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Index
 from ovnbridge.model.evpn import NODE_REPORT, SUBNET_RECORD, UNUSED_PORT, VXLAN_PORT, Report, decoded
 from ovnbridge.model.kernel import Guard
-from ovnbridge.node.compile import guards
+from ovnbridge.model.stops import Reason
+from ovnbridge.node.compile import guards, stops
 from ovnbridge.node.compile.access import marks
 from ovnbridge.node.compile.options import OPTIONS, this_node
 from ovnbridge.node.compile.rows import chain
@@ -57,11 +58,11 @@ def switch_ids(reader: Reader) -> dict[str, str]:
 def _rules(reader: Reader, _: str) -> Iterator[Item]:
     if not is_in_use(reader):
         return
-    drop = f'udp dport {VXLAN_PORT} counter drop comment "pods may not send VXLAN to a VTEP"'
-    from_pods = [f'iifname "{NODE_INTERFACE}" {drop}', f"{marks.FROM_LINK} {drop}"]
-    unused = f'udp dport {UNUSED_PORT} counter drop comment "the links of EVPN carry no packets"'
-    for name, hook, rules in (("evpn", "input", [*from_pods, unused]), ("evpn-elsewhere", "forward", from_pods)):
-        dropped = (Guard("vxlan", hook, guards.FIRST, rule.partition(" counter ")[0]) for rule in rules)
+    from_pods = [f"{link} udp dport {VXLAN_PORT}" for link in (f'iifname "{NODE_INTERFACE}"', marks.FROM_LINK)]
+    unused = f"udp dport {UNUSED_PORT}"
+    for name, hook, matches in (("evpn", "input", [*from_pods, unused]), ("evpn-elsewhere", "forward", from_pods)):
+        rules = [stops.drop(Reason.VXLAN, match) for match in matches]
+        dropped = (Guard("vxlan", hook, guards.FIRST, match) for match in matches)
         yield guards.guarding(chain(name, rules, hook=f"filter {hook} -150"), *dropped)
 
 

@@ -16,10 +16,13 @@ from ovnbridge.engine.reader import Reader
 from ovnbridge.model import address
 from ovnbridge.model.grants import NETWORK_ADMIN
 from ovnbridge.model.kube import ContainerPort, Pod
+from ovnbridge.model.service import port_text
 from ovnbridge.node.compile.options import HOST_NETWORKS, this_node
 from ovnbridge.node.compile.subnets import is_in_private_vpc
 
 ANY_ADDRESS: Final = ("", "0.0.0.0", "::")
+LISTENERS: Final = "Listener"
+"""The World table whose keys are the ports of the node's own processes, such as `TCP/9100`."""
 NODE_PORTS: Final = range(30000, 32768)
 """Kubernetes' default range."""
 DATABASE_PORTS: Final = (*range(6641, 6649), 16642)
@@ -51,25 +54,33 @@ def requested(pod: Pod) -> list[ContainerPort]:
 def start_problem(reader: Reader, key: str, subnet: str, is_bound: Callable[[str, int], bool]) -> str:
     """Return why a pod must not start in a subnet, or "". `is_bound` tells whether a process has a port."""
     pod = reader.get(Pod, key)
-    if pod is None or not reader.query(is_in_private_vpc, subnet) or not _is_restricted(reader, pod):
+    if pod is None or not reader.query(is_in_private_vpc, subnet) or not is_restricted(reader, pod.metadata.namespace):
         return ""
     for port in requested(pod):
         problem = _problem(reader, pod, port)
         if not problem and is_bound(port.protocol, port.host_port):
             problem = f"a process of the node listens on hostPort {port.host_port}"
+        if not problem and has_listener(reader, port_text(port.protocol, port.host_port)):
+            problem = f"a process of the node has listened on hostPort {port.host_port} in the last minutes"
         if problem:
             return f"{problem}: change it, or ask an administrator for the label {NETWORK_ADMIN}=true on the Namespace"
     return ""
 
 
-def _is_restricted(reader: Reader, pod: Pod) -> bool:
-    return not reader.query(published_grants, pod.metadata.namespace).unrestricted
+def is_restricted(reader: Reader, namespace: str) -> bool:
+    """Return whether strict tenancy applies to a namespace."""
+    return not reader.query(published_grants, namespace).unrestricted
+
+
+def has_listener(reader: Reader, port: str) -> bool:
+    """Return whether a process of this node listens on a port, or did so a moment ago."""
+    return reader.get(LISTENERS, port) is not None
 
 
 def _problem(reader: Reader, pod: Pod, port: ContainerPort) -> str:
     if port.host_ip not in ANY_ADDRESS and not _is_of_node(reader, port.host_ip):
         return f"hostIP {port.host_ip!r} is not an address of the node"
-    if not _is_restricted(reader, pod):
+    if not is_restricted(reader, pod.metadata.namespace):
         return ""
     if port.host_port in NODE_PORTS:
         return f"hostPort {port.host_port} is in the range of node ports"

@@ -24,11 +24,10 @@ from ovnbridge.model.service import (
     keeps_client_address,
     service_of,
 )
-from ovnbridge.node.compile.endpoints import approved_slice
+from ovnbridge.node.compile.endpoints import approved_slice, is_out_of_reach
 from ovnbridge.node.compile.options import OPTIONS, options
 from ovnbridge.node.compile.rows import element, member, nft_set
 from ovnbridge.node.compile.subnets import FAMILIES, family
-from ovnbridge.node.compile.vpc_services import is_out_of_reach
 
 HERE: Final = "endpoints-here"
 ELSEWHERE: Final = "endpoints-elsewhere"

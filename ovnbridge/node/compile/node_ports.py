@@ -20,7 +20,9 @@ from ovnbridge.former import former_names
 from ovnbridge.model.kube import Node, Pod, Service
 from ovnbridge.model.resource import NODE, POD, SERVICE
 from ovnbridge.model.service import OTHER_PROXY, by_asked_node
+from ovnbridge.model.stops import Reason
 from ovnbridge.node import plan
+from ovnbridge.node.compile import stops
 from ovnbridge.node.compile.connection_marks import Bit
 from ovnbridge.node.compile.options import OPTIONS, options, this_node
 from ovnbridge.node.compile.outgoing import ALL_BITS, HAIRPINS, MASQUERADE_MARK, PODS_HERE
@@ -99,11 +101,11 @@ def _rejection(reader: Reader, _: str) -> Iterator[Item]:
 
 def _unserved() -> Iterator[str]:
     """Yield the rules that reject remote pods, which reach the host only if it has no endpoint."""
-    reject = f"fib daddr type local {PORT} @{_PORTS} reject with icmpx port-unreachable"
+    to_port = f"fib daddr type local {PORT} @{_PORTS}"
     yield "ct state != new return"
     for ending, word in FAMILIES:
         pods = f"{word} saddr @{_BALANCED}{ending} {word} saddr != @{PODS_HERE}{ending}"
-        yield f'iifname "{NODE_INTERFACE}" {pods} {reject}'
+        yield from stops.reject(Reason.EXTERNAL_LOCAL, f'iifname "{NODE_INTERFACE}" {pods} {to_port}')
 
 
 def _service(reader: Reader, key: str) -> Iterator[Item]:

@@ -37,12 +37,12 @@ from ovnbridge.node.compile.access import links, marks, platform, records
 from ovnbridge.node.compile.access.marks import Way
 from ovnbridge.node.compile.cluster_ranges import INDEX as RANGES
 from ovnbridge.node.compile.cluster_ranges import cluster_ranges
+from ovnbridge.node.compile.endpoints import has_custom_vpc
 from ovnbridge.node.compile.families import family_of
 from ovnbridge.node.compile.options import OPTIONS, options, this_node
 from ovnbridge.node.compile.pod_interfaces import interfaces, is_in_subnet
 from ovnbridge.node.compile.rows import chain, element, entry, member, nft_set
 from ovnbridge.node.compile.subnets import FAMILIES, family
-from ovnbridge.node.compile.vpc_services import has_custom_vpc
 from ovnbridge.node.plan import internal_ips
 
 LISTENING: Final = "ListeningPort"

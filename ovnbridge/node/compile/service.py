@@ -23,9 +23,12 @@ from ovnbridge.model.resource import ENDPOINT_SLICE, NODE, SERVICE, SERVICE_CIDR
 from ovnbridge.model.service import (
     OTHER_PROXY,
     cluster_addresses,
+    port_text,
     service_of,
 )
 from ovnbridge.node.compile import service_chains
+from ovnbridge.node.compile.endpoints import is_out_of_reach
+from ovnbridge.node.compile.host_port_rights import has_listener
 from ovnbridge.node.compile.options import OPTIONS, options, this_node
 from ovnbridge.node.compile.rows import (
     chain,
@@ -34,7 +37,7 @@ from ovnbridge.node.compile.rows import (
 )
 from ovnbridge.node.compile.service_chains import MASQUERADE, PROTOCOLS, PortRules
 from ovnbridge.node.compile.subnets import keyword
-from ovnbridge.node.compile.vpc_services import access_vpc, is_out_of_reach
+from ovnbridge.node.compile.vpc_services import access_vpc
 
 _HEALTH_PORT: Final = 10256
 """kube-proxy's health port, where cloud load balancers check whether the node accepts connections."""
@@ -78,7 +81,9 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
     if is_in_vpc and not access_vpc(reader, service):
         return
     everywhere, here = service_chains.endpoints(reader, key)
-    if check_port := service.spec.health_check_node_port:
+    check_port = service.spec.health_check_node_port
+    # A tenant's health check must not take the port of a daemon that restarts.
+    if check_port and not (is_in_vpc and has_listener(reader, port_text("TCP", check_port))):
         first = next(map(family, cluster_addresses(service)), 0)
         ready = {backend.address for port in here if port.family == first for backend in port.ready}
         yield health_port(check_port, key, len(ready))

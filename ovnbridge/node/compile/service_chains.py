@@ -28,7 +28,9 @@ from ovnbridge.model.service import (
     cluster_addresses,
     slice_ports,
 )
+from ovnbridge.model.stops import Reason
 from ovnbridge.node import plan
+from ovnbridge.node.compile import stops
 from ovnbridge.node.compile.access.marks import CLIENT_IN_VPC
 from ovnbridge.node.compile.endpoints import approved_slice
 from ovnbridge.node.compile.families import PerFamily
@@ -39,7 +41,7 @@ from ovnbridge.node.compile.subnets import keyword
 
 MASQUERADE: Final = "meta mark set meta mark | 0x4000"
 """Marks a packet for masquerade, so that the reply returns through this node. kube-proxy uses the same mark."""
-REJECT: Final = "reject with icmpx port-unreachable"
+REJECT: Final = stops.REJECT
 PROTOCOLS: Final = ("TCP", "UDP", "SCTP")
 LOCAL_SERVICES: Final = PerFamily("local-services")
 """The addresses of Services that may be local, and have no node ports. `service_address.py` fills the set."""
@@ -83,8 +85,9 @@ def rejects(prefix: str) -> Iterator[str]:
     yield "ct state != new return"
     for number in (4, 6):
         word = keyword(number)
-        yield f"{word} daddr . {PORT} @{prefix}refused{number} {REJECT}"
-        yield f"meta nfproto ipv{number} {PORT} @{prefix}refused-ports{number} {_to_this_node(number)} {REJECT}"
+        yield from stops.reject(Reason.NO_ENDPOINT, f"{word} daddr . {PORT} @{prefix}refused{number}")
+        node_port = f"meta nfproto ipv{number} {PORT} @{prefix}refused-ports{number} {_to_this_node(number)}"
+        yield from stops.reject(Reason.NO_ENDPOINT, node_port)
 
 
 def endpoints(reader: Reader, key: str) -> tuple[list[SlicePort], list[SlicePort]]:
@@ -157,7 +160,7 @@ class PortRules:
         outside = f"external.{self._name}"
         yield chain(any_backend, self.spread(backends))
         if spec.internal_traffic_policy == "Local":
-            yield chain(inner, self.spread(near))
+            yield chain(inner, self.spread(near) if near else [stops.drop(Reason.INTERNAL_LOCAL)])
         else:
             inner = any_backend
         yield from self._entries(cluster, inner)
@@ -212,13 +215,13 @@ class PortRules:
             yield f"{CLIENT_IN_VPC} goto {target}"
         if of_family := [cidr for cidr in map(str.strip, ranges) if family(cidr) == self._number]:
             yield f"{self.word} saddr {{ {', '.join(disjoint(of_family))} }} goto {target}"
-        yield "drop"
+        yield stops.drop(Reason.OUT_OF_RANGE)
 
     def spread(self, backends: set[Backend]) -> Iterator[str]:
         """Yield rules that choose a backend at random or, with session affinity, the client's previous backend."""
         ordered = sorted(backends)
         if not ordered:
-            yield "drop"
+            yield stops.drop(Reason.EXTERNAL_LOCAL)
         elif affinity_seconds(self.service):
             names = [self._clients_of(backend) for backend in ordered]
             yield from (f"{self.word} saddr @{name} goto {name}" for name in names)

@@ -15,67 +15,54 @@ from ovnbridge.engine.grants import INDEX as GRANTS
 from ovnbridge.engine.grants import granted_service
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader, Unit
-from ovnbridge.engine.world import Catalogue, Index
-from ovnbridge.model.address import contains, prefixes, shortest
-from ovnbridge.model.cluster_access import is_unrouted
+from ovnbridge.engine.world import Index
+from ovnbridge.model.address import shortest
+from ovnbridge.model.cluster_access import beyond_port_limit
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import EndpointSlice, Pod, Service
 from ovnbridge.model.resource import ENDPOINT_SLICE, SERVICE, SUBNET
 from ovnbridge.model.service import OTHER_PROXY, cluster_addresses, outer_addresses, service_of
-from ovnbridge.node.compile import guards, host_port_rights
+from ovnbridge.model.stops import Reason
+from ovnbridge.node.compile import guards, host_port_rights, own_ports, stops
 from ovnbridge.node.compile.access import records
-from ovnbridge.node.compile.endpoints import BOUND_CIDRS, endpoint_addresses, service_vpc
+from ovnbridge.node.compile.endpoints import BOUND_CIDRS, UNROUTED_CIDRS, has_custom_vpc, is_out_of_reach
 from ovnbridge.node.compile.options import OPTIONS, options
 from ovnbridge.node.compile.pod_interfaces import private_subnet
 from ovnbridge.node.compile.rows import PORT, chain, element, member, nft_set
 from ovnbridge.node.compile.subnets import FAMILIES, family
 
-_UNROUTED: Final = "unrouted-cidrs"
-"""Index: by VPC, the CIDRs of its overlay subnets. The key "" lists the VPCs that have any."""
 _ADDRESSES: Final = "vpc-services"
+_ALL_PORTS: Final = "vpc-cluster-ips"
+"""The cluster IPs of the Services beyond their namespace's limit, whose ports must cost a node nothing."""
 _NODE_PORTS: Final = "vpc-node-ports"
+_BY_NAMESPACE: Final = Index("services-by-namespace", "Service", lambda service: (service.metadata.namespace,))
 _PROTOCOLS: Final = ("TCP", "UDP", "SCTP")
-
-
-def _unrouted(subnet: Subnet) -> Iterator[tuple[str, str]]:
-    spec = subnet.spec
-    if spec.vpc and is_unrouted(subnet):
-        yield "", spec.vpc
-        yield from ((spec.vpc, cidr) for cidr in prefixes(spec.cidr_block))
-
-
-def has_custom_vpc(reader: Reader) -> bool:
-    """Return whether a custom VPC has a subnet to which nodes have no route."""
-    return any(vpc != options(reader).cluster_router for vpc in reader.by(_UNROUTED, ""))
-
-
-def is_out_of_reach(reader: Reader, service: Service) -> bool:
-    """Return whether a Service is in a custom VPC, and this node cannot reach its endpoints.
-
-    A Service without endpoints counts too, so that the rules are in place before kube-proxy sees the first one.
-    """
-    vpc = service_vpc(reader, service)
-    cidrs = reader.by(_UNROUTED, vpc) if vpc not in ("", options(reader).cluster_router) else []
-    if not cidrs:
-        return False
-    hosts = list(endpoint_addresses(reader, service.metadata.key))
-    return not hosts or any(contains(cidr, host) for cidr in cidrs for host in hosts)
 
 
 def access_vpc(reader: Reader, service: Service) -> str:
     """Return a Service's VPC if this node reaches its endpoints through cluster access, otherwise ""."""
     vpc = records.vpc_of_service(reader, service) if records.is_in_use(reader) else ""
-    return vpc if vpc and is_out_of_reach(reader, service) else ""
+    if not vpc or service.metadata.key in reader.query(_beyond_limit, service.metadata.namespace):
+        return ""
+    return vpc if is_out_of_reach(reader, service) else ""
+
+
+def _beyond_limit(reader: Reader, namespace: str) -> frozenset[str]:
+    """Memoised query."""
+    return beyond_port_limit(
+        filter(None, (reader.get(Service, key) for key in reader.by(_BY_NAMESPACE.name, namespace)))
+    )
 
 
 def _rules(reader: Reader, _: str) -> Iterator[Item]:
-    reject = "reject with icmpx port-unreachable"
     rules = ["ct state != new return"]
     for ending, word in FAMILIES:
         yield nft_set(f"{_ADDRESSES}{ending}", f"typeof {word} daddr . {PORT};")
-        rules.append(f"{word} daddr . {PORT} @{_ADDRESSES}{ending} {reject}")
+        rules += stops.reject(Reason.OUT_OF_REACH, f"{word} daddr . {PORT} @{_ADDRESSES}{ending}")
+        yield nft_set(f"{_ALL_PORTS}{ending}", f"typeof {word} daddr;")
+        rules += stops.reject(Reason.OUT_OF_REACH, f"{word} daddr @{_ALL_PORTS}{ending}")
     yield nft_set(_NODE_PORTS, f"typeof {PORT};")
-    rules.append(f"{PORT} @{_NODE_PORTS} fib daddr type local {reject}")
+    rules += stops.reject(Reason.OUT_OF_REACH, f"{PORT} @{_NODE_PORTS} fib daddr type local")
     for name, hook in (("incoming", "prerouting"), ("own", "output")):
         yield guards.guarding(chain(f"vpc-services-{name}", rules, hook=f"filter {hook} -110"), *guards.proxied(reader))
 
@@ -86,8 +73,13 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
         return
     if access_vpc(reader, service):
         return
-    addresses = [shortest(address) for address in (*cluster_addresses(service), *outer_addresses(service))]
-    for port in service.spec.ports or ():
+    addresses = [shortest(address) for address in outer_addresses(service)]
+    cluster_ips = [shortest(address) for address in cluster_addresses(service)]
+    if key in reader.query(_beyond_limit, service.metadata.namespace):
+        yield from (member(f"{_ALL_PORTS}{family(address)}", address) for address in cluster_ips)
+    else:
+        addresses += cluster_ips
+    for port in own_ports.with_free_node_ports(reader, service).spec.ports or ():
         if port.protocol not in _PROTOCOLS:
             continue
         protocol = port.protocol.lower()
@@ -100,7 +92,7 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
 def _pod(reader: Reader, key: str) -> Iterator[Item]:
     """Reject the host ports of a pod that the node cannot reach. The portmap plug-in would lead them to a twin."""
     pod = reader.get(Pod, key)
-    ports = host_port_rights.permitted(reader, pod) if pod is not None and options(reader).primary else []
+    ports = own_ports.free_host_ports(reader, pod) if pod is not None and options(reader).primary else []
     subnet = private_subnet(reader, key) if ports else ""
     if not subnet or reader.query(records.subnet_record, subnet) is not None:
         return
@@ -121,8 +113,9 @@ FEATURE: Final = Feature(
         Unit("vpc-host-ports", "Pod", _pod, needed=has_custom_vpc),
     ),
     indexes=(
-        Catalogue(_UNROUTED, "Subnet", _unrouted),
+        UNROUTED_CIDRS,
         Index("service-slices", "EndpointSlice", service_of),
+        _BY_NAMESPACE,
         GRANTS,
         BOUND_CIDRS,
     ),

@@ -41,7 +41,7 @@ from ovnbridge.node.dataplane.reconciler import Reconciler
 from ovnbridge.node.dataplane.routing import Routing
 from ovnbridge.node.linux import snapshot
 from ovnbridge.node.linux.executor import Kernel
-from ovnbridge.node.names import NEXT_HOP_INTERFACE, link_number
+from ovnbridge.node.names import IPVS_LINK, NEXT_HOP_INTERFACE, link_number
 from ovnbridge.node.ovs import LocalSwitch
 from ovnbridge.node.plan import Encapsulation
 from ovnbridge.observe.log import logger
@@ -49,7 +49,6 @@ from ovnbridge.observe.log import logger
 log = logger(__name__)
 
 V = TypeVar("V")
-_IPVS_LINK: Final = "kube-ipvs0"
 _SLICE: Final = 0.02
 _STEPS: Final = 16
 _POLL_SECONDS: Final = 5.0
@@ -122,7 +121,7 @@ class Machine:
 
     def observe(self, state: snapshot.HostState) -> None:
         """Store the addresses of a snapshot. Those that IPVS adds for Services do not count as the host's."""
-        networks = [entry.address for entry in state.addresses if entry.link != _IPVS_LINK]
+        networks = [entry.address for entry in state.addresses if entry.link != IPVS_LINK]
         addresses = {text.partition("/")[0] for text in networks}
         if self.world.put(IPVS_ADDRESSES, "", state.ips - addresses):
             self._wake.set()

@@ -16,7 +16,8 @@ Example: with the default limit of 5,000 samples a second, a pod opens 9,000 con
 seconds, 10,000 samples, is used up after 2.5 s. The node records nothing for 10 s, and `ovnbridge flows` says so.
 
 A datagram passes through `ipfix.py`, `classifier.py` and `rings.py`. Beside that, `holders.py` remembers which pod had
-which address, because a reader may ask after the pod is gone.
+which address, because a reader may ask after the pod is gone, and `stopped.py` which connections the node's rules have
+dropped.
 """
 
 from __future__ import annotations
@@ -34,16 +35,19 @@ import msgspec
 
 from ovnbridge.former import former_names
 from ovnbridge.model.cluster_access import CLUSTER_RECORD
-from ovnbridge.model.flows.sampling import APPLICATION, Sampling, is_rule_number, sampling_of, verdict_of
+from ovnbridge.model.flows.sampling import APPLICATION, Sampling, direction_of, is_rule_number, sampling_of, verdict_of
 from ovnbridge.model.flows.wire import Record
 from ovnbridge.node.cluster import NODES, PODS, SUBNETS, WITH_MESSAGES, ClusterView
+from ovnbridge.node.compile.access import links
 from ovnbridge.node.compile.flow_export import TARGET
+from ovnbridge.node.compile.options import options
 from ovnbridge.node.dataplane.machine import Machine
 from ovnbridge.node.flows.classifier import Classifier, Handshakes
 from ovnbridge.node.flows.holders import Holders
 from ovnbridge.node.flows.ipfix import MAX_MESSAGE_LENGTH, Decoder, Sample
 from ovnbridge.node.flows.overload import Overload
 from ovnbridge.node.flows.rings import Rings
+from ovnbridge.node.flows.stopped import Stopped
 from ovnbridge.node.names import pod_of
 from ovnbridge.node.ovs import Changes, LocalSwitch
 from ovnbridge.observe.log import logger
@@ -100,6 +104,7 @@ class Recorder:
         self._decoder = Decoder()
         self._classifier = Classifier(limits.namespace)
         self._handshakes = Handshakes()
+        self._stopped = Stopped(self._vpc_behind)
         self._for_export: list[Record] | None = None
         """The records that the exporter has not taken yet, or None without an export."""
         self._overload = Overload(limits.samples)
@@ -177,7 +182,7 @@ class Recorder:
         await self._cluster.pods_synced.wait()
         while True:
             await self._wanted.wait()
-            with _listener() as listener:
+            with _listener() as listener, self._stopped:
                 log.info("flow records started", port=listener.getsockname()[1])
                 self.started = time.time()
                 await self._record(listener)
@@ -202,6 +207,7 @@ class Recorder:
             if self._pods_changed:
                 self._learn_pods()
             for _ in range(slices):
+                self._lost["overflow"] += self._stopped.read(2 * _SLICE, time.monotonic())
                 if not self._read(listener):
                     break
                 await asyncio.sleep(0)
@@ -263,7 +269,10 @@ class Recorder:
         subnet = self._subnets.get(tunnel_key)
         if subnet and sample.source and sample.destination:
             ends = _text(sample.source), _text(sample.destination)
-            is_allowed = verdict == "allowed"
+            if self._stopped.has_reports and verdict != "dropped" and direction_of(rule) == "egress":
+                reason = self._stopped.reason_of(self._vpc_of(subnet), sample)
+                rule, handshake = (reason.rule, "new") if reason is not None else (rule, handshake)
+            is_allowed = verdict_of(rule) == "allowed"
             traffic = self._classifier.traffic(
                 subnet, ends, sample.protocol, sample.destination_port, allowed=is_allowed
             )
@@ -289,6 +298,21 @@ class Recorder:
                 self._count_drops(rule, packets)
         # Open vSwitch multiplies the count by the inverse of the collector's probability.
         return max(packets / self._drop_one_in, 1) if verdict == "dropped" else packets
+
+    def _vpc_of(self, subnet: str) -> str:
+        """Return a subnet's VPC, or "" for the default one."""
+        found = self._cluster.subnets.get(subnet)
+        return (
+            found.spec.vpc if found is not None and found.spec.vpc != self._machine.ask(options).cluster_router else ""
+        )
+
+    def _vpc_behind(self, interface: int) -> str | None:
+        """Return the VPC of a link, "" for any other interface, or None if the kernel has named none."""
+        try:
+            name = socket.if_indextoname(interface)
+        except OSError:
+            return None
+        return next((vpc for vpc, way in self._machine.ask(links.ways).items() if way.interface == name), "")
 
     def _count_drops(self, rule: int, packets: int) -> None:
         self.drops[rule] = self.drops.pop(rule, 0) + packets  # moves the rule to the end

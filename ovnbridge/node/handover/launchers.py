@@ -15,7 +15,7 @@ from ovnbridge.node.dataplane.ports import PodPorts
 from ovnbridge.node.handover import entries
 from ovnbridge.node.handover.peers import Peers
 from ovnbridge.node.handover.zone import Zone
-from ovnbridge.node.names import has_finished, machines_of
+from ovnbridge.node.names import has_finished, machines_of, pod_of
 from ovnbridge.node.ovs import LocalSwitch
 from ovnbridge.node.reporter import Reporter
 from ovnbridge.observe.log import logger
@@ -68,8 +68,7 @@ class Handover:
                     for part in self._tasks.keys() - parts:
                         self._tasks.pop(part).cancel()
                     for part in parts - self._tasks.keys():
-                        work = self._receive if part.annotation == MIGRATES_FROM else self._offer
-                        self._tasks[part] = group.create_task(work(part), name=f"handover of {part.pod}")
+                        self._tasks[part] = group.create_task(self._take_part(part), name=f"handover of {part.pod}")
                     if not parts:
                         self._peers.close()
                     await self._changed.wait()
@@ -77,7 +76,7 @@ class Handover:
     async def connected(self, key: str) -> None:
         """Wait until a target's ports have the source's entries, so that the guest cannot arrive before them."""
         sources = [part.peer for part in _parts(self._cluster.pods.get(key)) if part.annotation == MIGRATES_FROM]
-        if not sources:
+        if not sources or not self._runs_machine(key):
             return
         copied = self._copied[key] = asyncio.Event()
         try:
@@ -89,6 +88,16 @@ class Handover:
             )
         finally:
             self._copied.pop(key, None)
+
+    def _runs_machine(self, key: str) -> bool:
+        """Return whether a pod has a machine's port. Unlike annotations, a port was checked against its IP object."""
+        pod = self._cluster.pods.get(key)
+        return pod is not None and any(pod_of(port.ids) != key for port in self._ports.of(pod).values())
+
+    async def _take_part(self, part: _Part) -> None:
+        while not self._runs_machine(part.pod):
+            await asyncio.sleep(_PAUSE_SECONDS)
+        await (self._receive(part) if part.annotation == MIGRATES_FROM else self._offer(part))
 
     def _addresses_by_port(self, key: str) -> dict[str, list[str]]:
         pod = self._cluster.pods.get(key)

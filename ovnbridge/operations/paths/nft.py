@@ -17,7 +17,7 @@ import msgspec
 from msgspec.structs import replace
 
 from ovnbridge.engine.desired import DesiredStore
-from ovnbridge.model import address
+from ovnbridge.model import address, stops
 from ovnbridge.model.kernel import NFT_CHAIN, NFT_MAP, NFT_SET
 from ovnbridge.model.service import Backend
 from ovnbridge.operations.paths.nft_rules import Step, steps_of
@@ -53,6 +53,11 @@ class Packet(msgspec.Struct, frozen=True, kw_only=True):
     def is_stopped(self) -> bool:
         """Whether a rule has dropped or rejected the packet."""
         return self.verdict in ("drop", "reject")
+
+    @property
+    def reason(self) -> stops.Reason | None:
+        """Why a rule has stopped the packet, if that rule says so."""
+        return stops.BY_MARK.get(self.mark) if self.is_stopped else None
 
 
 class Ruleset:

@@ -23,7 +23,10 @@ _FIELD: Final = rf"{_NAME}(?: [&|] {_BITS})*"
 _FIELDS: Final = rf"(?P<fields>{_FIELD}(?: \. {_FIELD})*)"
 _OPERAND: Final = r'(?P<operand>\{[^}]*\}|"[^"]*"|\S+(?: \| \S+)*)'
 _PATTERNS: Final = {
-    "ignored": r"counter(?: name \S+)?|notrack|fully-random|tcp option maxseg size set rt mtu|update @\S+ \{[^}]*\}",
+    "ignored": (
+        r"counter(?: name \S+)?|notrack|log group \d+ snaplen \d+|fully-random|tcp option maxseg size set rt mtu"
+        r"|update @\S+ \{[^}]*\}"
+    ),
     "comment": r'comment "(?P<operand>[^"]*)"',
     "verdict": r"(?P<operand>accept|drop|return|reject|(?:goto|jump) \S+)(?: with (?:tcp reset|icmpx \S+))?",
     "limit": r"ct count over \d+",

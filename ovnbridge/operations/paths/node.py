@@ -12,11 +12,13 @@ from typing import Final, Literal, NamedTuple, TypeAlias
 import msgspec
 from msgspec.structs import replace
 
+from ovnbridge.compile.nodes.node import reported_addresses
 from ovnbridge.model import address
 from ovnbridge.model.cluster_access import CHECKED_TTL
 from ovnbridge.model.kube import Service, ServicePort
 from ovnbridge.model.names import abridged, node_port_name
 from ovnbridge.model.service import Backend, cluster_addresses
+from ovnbridge.model.stops import Reason
 from ovnbridge.node.compile.access.marks import OF_PLATFORM, TO_ENDPOINT
 from ovnbridge.node.names import NODE_INTERFACE
 from ovnbridge.operations.paths import node_reasons
@@ -90,7 +92,7 @@ class Kernel:
         elif admitted.is_stopped:
             yield self.stop(path, admitted, sender)
         else:
-            if service_at(self._topology, path.flow) is None:
+            if service_at(self._topology, path.flow) is None and not reported_addresses(self._topology.reader):
                 path = path.limited("the node also drops packets for its own networks, which no object describes")
             path = path.via(Place("node", self.name, (f"cluster access of vpc {vpc}",)))
             if self.name:
@@ -185,7 +187,7 @@ class Kernel:
             reason = unserved(topology, path.flow)
         if reason:
             return path.via(Place("node", self.name)).stopped("unanswered", reason)
-        if node_reasons.chain_kind(packet) in node_reasons.LOCAL_CHAINS and sender is not None and sender.kind == "pod":
+        if packet.reason is Reason.EXTERNAL_LOCAL and sender is not None and sender.kind == "pod":
             path = path.limited("kube-proxy leads a pod in its --cluster-cidr to an endpoint on another node")
         return self._drop(path, node_reasons.reason_of(topology, packet, sender, service))
 

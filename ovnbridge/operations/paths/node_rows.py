@@ -1,7 +1,7 @@
 """Runs the agent's own units for one node, on the objects as the controller would leave them.
 
-The units are those of a node that replaces kube-proxy, which translates Services in the same way. No object describes
-the networks of a host, so its rules for those are missing.
+The units are those of a node that replaces kube-proxy, which translates Services in the same way. They know the
+networks of the hosts only if the agents have reported them.
 """
 
 from __future__ import annotations
@@ -19,15 +19,16 @@ from ovnbridge.engine.engine import Engine
 from ovnbridge.engine.items import Annotations, Spec, Status
 from ovnbridge.engine.world import World
 from ovnbridge.model import address
-from ovnbridge.model.cluster_access import link_switch
+from ovnbridge.model.cluster_access import entries, link_switch
 from ovnbridge.model.crd.codec import convert
 from ovnbridge.model.kernel import ROUTE, RULE
 from ovnbridge.model.kube import Node, Pod, PodStatus
 from ovnbridge.model.meta import ObjectMeta
-from ovnbridge.model.names import annotation, node_port_name
+from ovnbridge.model.names import LISTENING_PORTS, annotation, node_port_name
 from ovnbridge.node import plan
 from ovnbridge.node.compile import WITHOUT_KUBE_PROXY as FEATURES
 from ovnbridge.node.compile.access import links
+from ovnbridge.node.compile.host_port_rights import LISTENERS
 from ovnbridge.node.compile.options import HOST_ADDRESSES, OPTIONS, TUNNEL_ENDS, NodeOptions
 from ovnbridge.node.compile.rows import MAIN_TABLE
 from ovnbridge.node.compile.switch import PodPort
@@ -103,7 +104,9 @@ def _world(topology: Topology, node: str) -> World:
         for key in cluster.keys(kind):
             world.put(kind, key, _as_written(desired, kind, key, cluster.get(kind, key)))
     if node:
-        world.put("Node", node, _as_written(desired, "Node", node, cluster.get("Node", node)))
+        written = _as_written(desired, "Node", node, cluster.get("Node", node))
+        world.put("Node", node, written)
+        world.replace(LISTENERS, dict.fromkeys(entries(written.metadata.annotation(LISTENING_PORTS)), True))
         joins = topology.reach.addresses_of(node_port_name(node))
         world.put(HOST_ADDRESSES, "", tuple(host for host in topology.nodes[node].addresses if host not in joins))
     else:

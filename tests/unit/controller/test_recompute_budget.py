@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import re
 
 from bench import generate
 from ovnbridge.controller.recomputes import costly
@@ -115,11 +116,11 @@ async def test_a_delayed_subnet_keeps_no_removed_route_and_sends_its_pods_nowher
 
 
 @in_virtual_time
-async def test_the_end_of_a_subnets_last_pod_does_not_pass_the_budget():
+async def test_the_end_of_a_removed_subnets_last_pod_does_not_pass_the_budget():
     switch = ("Logical_Switch", subnet_name("blog/main", "apps"))
     async with budgeted(pod("blog/web", "n-1")) as cluster:
-        cluster.delete("TenantNetwork", "blog/main")
-        await asyncio.sleep(BETWEEN_BATCHES)
+        await apply(cluster, network("blog/main", DATA))
+        await asyncio.sleep(BETWEEN_OWN_BATCHES)
         await use_budget(cluster)
         cluster.delete("Pod", "blog/web")
         await asyncio.sleep(1)
@@ -127,7 +128,41 @@ async def test_the_end_of_a_subnets_last_pod_does_not_pass_the_budget():
         assert has_row(cluster, *switch)
         await asyncio.sleep(BETWEEN_BATCHES)
         assert not has_row(cluster, *switch)
-        assert ("TenantNetwork", "blog/main") not in cluster.api.objects
+
+
+@in_virtual_time
+async def test_a_deletion_ends_at_once_and_is_charged():
+    async with budgeted() as cluster:
+        await use_budget(cluster)
+        cluster.delete("TenantNetwork", "shop/main")
+        await asyncio.sleep(2)
+        assert ("TenantNetwork", "shop/main") not in cluster.api.objects
+        assert not has_row(cluster, "Logical_Router", vpc_name("shop/main"))
+        await apply(cluster, network("shop/main"))
+        await asyncio.sleep(BETWEEN_OWN_BATCHES + BETWEEN_BATCHES)
+        assert ready(cluster, "shop/main")[0] == "Delayed"
+        await asyncio.sleep(BETWEEN_OWN_BATCHES)
+        assert "apps" in cidrs(cluster, "shop/main")
+
+
+@in_virtual_time
+async def test_edits_that_change_no_row_cost_nothing_and_the_end_of_a_gateway_costs_one_recompute():
+    async with budgeted() as cluster:
+        for mode in ("Node", "None") * 20:
+            await apply(cluster, network("blog/main", egress=mode))
+        await apply(cluster, network("shop/main"))
+        await asyncio.sleep(BETWEEN_BATCHES)
+        await apply(cluster, network("shop/main", APPS, DATA), network("blog/main", APPS, DATA))
+        assert "data" in cidrs(cluster, "blog/main")
+        seconds = re.search(r"about (\d+) s", ready(cluster, "shop/main")[1])[1]
+        assert abs(int(seconds) - (BETWEEN_OWN_BATCHES - BETWEEN_BATCHES)) <= 1
+
+
+def test_a_tenant_owes_at_most_three_recomputes():
+    budget = Budget(0.25)
+    for _ in range(100):
+        budget.charge("shop", 2, now=0)
+    assert [budget.seconds_to_wait(tenant, 0) for tenant in ("shop", "blog")] == [3 * BETWEEN_OWN_BATCHES, 0]
 
 
 @in_virtual_time

@@ -11,7 +11,7 @@ from ovnbridge.engine.engine import Engine
 from ovnbridge.engine.extensions import checked
 from ovnbridge.engine.failures import CONTAINED
 from ovnbridge.engine.feature import Feature
-from ovnbridge.engine.items import Absent, Member
+from ovnbridge.engine.items import Absent, Member, Spec
 from ovnbridge.engine.reader import Unit
 from ovnbridge.engine.world import Index, World
 from ovnbridge.features import FEATURES
@@ -89,6 +89,26 @@ def test_a_join_keeps_what_it_had_of_the_bad_object_and_follows_the_others(join,
     assert members(engine) == {"3", "4", "5"}
     assert engine.desired.items("Deployment", "for-2")
     assert not engine.world.failures.by_object
+
+
+@pytest.mark.parametrize("join", JOINS)
+def test_a_text_from_a_join_keeps_the_last_value_of_the_bad_object(join):
+    def run(reader, _):
+        yield Spec("NodeMessage", "all", {"text": ",".join(JOINS[join](reader))})
+
+    def text():
+        engine.settle()
+        (item,) = engine.desired.items("NodeMessage", "all")
+        return item.fields["text"]
+
+    world = World()
+    world.put("Options", "", True)
+    engine = Engine(world, [Unit("join", "Options", run)])
+    texts = []
+    for change in ({"a": "1", "b": "2"}, {"a": "bad"}, {"b": "3", "c": "bad"}, {"a": "4"}, {"a": "bad"}, {"a": None}):
+        put(world, **change)
+        texts.append(text())
+    assert texts == ["1,2", "1,2", "1,3", "4,3", "4,3", "3"]
 
 
 def test_a_join_finds_several_bad_objects_among_many():

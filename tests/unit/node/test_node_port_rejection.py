@@ -6,6 +6,7 @@ import pytest
 
 from ovnbridge.engine.engine import Engine
 from ovnbridge.engine.world import World
+from ovnbridge.model.stops import Reason
 from ovnbridge.node.compile import FEATURES, WITHOUT_KUBE_PROXY
 from ovnbridge.node.compile.options import OPTIONS, NodeOptions
 
@@ -18,4 +19,4 @@ def test_only_a_node_without_kube_proxy_rejects_remote_pods(features, rejects):
     engine.settle()
     rules = str(engine.desired.snapshot())
     assert "@local-node-ports" in rules
-    assert ("@local-node-ports reject" in rules) == rejects
+    assert (Reason.EXTERNAL_LOCAL.comment in rules) == rejects

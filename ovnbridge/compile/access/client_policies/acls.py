@@ -105,7 +105,8 @@ def _pod(reader: Reader, key: str) -> Iterator[Item]:
         for service in reader.query(_services_for, vpc, pod.metadata.namespace):
             if reader.query(_servers, service) != frozenset():
                 client = (pod.metadata.namespace, verdicts.labels_of(pod), pod.spec.node_name)
-                for name, version in reader.query(_denying_ports, service, *client):
+                own_vpc = vpc if _is_own(reader, service, vpc) else None
+                for name, version in reader.query(_denying_ports, service, *client, own_vpc):
                     yield Member("Port_Group", _group(service, name, version), "ports", port)
 
 
@@ -136,7 +137,7 @@ def _switch_ports(reader: Reader, pod: Pod) -> Iterator[tuple[Ref, str]]:
 
 def _services_for(reader: Reader, vpc: str, namespace: str) -> tuple[str, ...]:
     """Return the Services of other VPCs that a node may open to a namespace's pods in a VPC. Memoised query."""
-    keys = [*reader.query(cluster_dns.shared_services), *moving.services_of(reader, namespace)]
+    keys = list(reader.query(cluster_dns.shared_services))
     if vpc and not reader.query(cluster_access.has_access, vpc):
         return ()
     if vpc:
@@ -145,8 +146,12 @@ def _services_for(reader: Reader, vpc: str, namespace: str) -> tuple[str, ...]:
         keys += (*reader.by(_EXPORTS.name, namespace), *reader.by(_EXPORTS.name, EVERYONE))
         if grant := reader.query(records.platform_grants).get(namespace):
             keys += (found.metadata.key for found in reader.all(Service) if is_open_to_platform(found, grant))
-    own_vpc = vpc or options(reader).cluster_router
-    return tuple(key for key in dict.fromkeys(keys) if vpc_of_service(reader, key) != own_vpc)
+    foreign = (key for key in keys if not _is_own(reader, key, vpc))
+    return tuple(dict.fromkeys((*foreign, *moving.services_of(reader, namespace))))
+
+
+def _is_own(reader: Reader, service: str, vpc: str) -> bool:
+    return vpc_of_service(reader, service) == (vpc or options(reader).cluster_router)
 
 
 def _servers(reader: Reader, service: str) -> frozenset[tuple[str, Server]] | None:
@@ -165,13 +170,20 @@ def _servers(reader: Reader, service: str) -> frozenset[tuple[str, Server]] | No
     return frozenset((endpoint.service_port, endpoint.server) for endpoint in endpoints)
 
 
-def _denying_ports(reader: Reader, service: str, namespace: str, labels: Labels, node: str) -> tuple[_Port, ...]:
-    """Return a Service's ports that are closed to such pods. Memoised query."""
+def _denying_ports(
+    reader: Reader, service: str, namespace: str, labels: Labels, node: str, own_vpc: str | None
+) -> tuple[_Port, ...]:
+    """Return a Service's ports that are closed to such pods. Memoised query.
+
+    A moving namespace's Service is in the pod's `own_vpc`, whose servers judge the pod itself, and has others too.
+    """
     servers = reader.query(_servers, service)
     if servers is None:
         return _all_ports(reader, service)
     denying = set()
     for name, server in servers:
+        if server.vpc == own_vpc:
+            continue
         sources = address.split(",".join(_seen_sources(reader, server.vpc, node)))
         for version, source in zip((4, 6), sources):
             if not source or not verdicts.admits(reader, server, Client(namespace, labels, source)):

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from ovnbridge.compile.indexes import SLICES_BY_SERVICE
 from ovnbridge.compile.lease import lease_of
 from ovnbridge.compile.options import options
 from ovnbridge.compile.policies import admin_rules, network_policy
@@ -14,15 +13,13 @@ from ovnbridge.compile.policies.sets import KINDS, names_of_port, narrowing, sub
 from ovnbridge.compile.policies.shared_services import Rule, Target, covers, selects
 from ovnbridge.compile.selector import Labels, Selection
 from ovnbridge.compile.subnets.spec import described
+from ovnbridge.compile.workloads import served_endpoints
 from ovnbridge.compile.workloads.holder import users
-from ovnbridge.compile.workloads.open_endpoints import ports_by_address
-from ovnbridge.engine.endpoints import merged_slice
+from ovnbridge.compile.workloads.served_endpoints import Served, ports_by_address
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Index
-from ovnbridge.model import address
 from ovnbridge.model.kube import NetworkPolicy, Pod
 from ovnbridge.model.names import OVN_PROVIDER
-from ovnbridge.model.service import slice_ports
 
 POLICIES: Final = Index("policies-by-namespace", "NetworkPolicy", lambda policy: (policy.metadata.namespace,))
 
@@ -82,23 +79,30 @@ def admits(reader: Reader, server: Server, client: Client) -> bool:
 def endpoints(reader: Reader, service: str) -> frozenset[Endpoint]:
     """Return a Service's endpoints that have ingress rules. Memoised query.
 
-    They are found by address, because the Service's owner can omit or forge a `targetRef`.
+    They are found by address, because the Service's owner can omit or forge a `targetRef`. A former endpoint counts
+    only if it adds no rules to those of the present ones. A pod in quarantine would otherwise close the Service.
     """
     namespace = service.partition("/")[0]
-    found = set()
-    for endpoint_slice in filter(None, (merged_slice(reader, key) for key in reader.by(SLICES_BY_SERVICE, service))):
-        for port in slice_ports(endpoint_slice):
-            for host, number in (*port.ready, *port.last):
-                for name in reader.query(ports_by_address, namespace).get(address.shortest(host), ()):
-                    servers = _servers(reader, name, port.protocol, number)
-                    found.update({Endpoint(port.name, name, server) for server in servers})
-    return frozenset(found)
+    listed = reader.query(served_endpoints.listed, service)
+    present = set(_with_rules(reader, namespace, listed))
+    known = {(endpoint.service_port, endpoint.server) for endpoint in present}
+    served_ports = {served.port_name for served in listed}
+    for endpoint in _with_rules(reader, namespace, reader.query(served_endpoints.former, service)):
+        if endpoint.service_port not in served_ports or (endpoint.service_port, endpoint.server) in known:
+            present.add(endpoint)
+    return frozenset(present)
+
+
+def _with_rules(reader: Reader, namespace: str, served: frozenset[Served]) -> Iterator[Endpoint]:
+    for host, port_name, protocol, number in served:
+        for name in reader.query(ports_by_address, namespace).get(host, ()):
+            yield from (Endpoint(port_name, name, server) for server in _servers(reader, name, protocol, number))
 
 
 def _servers(reader: Reader, switch_port: str, protocol: str, port: int) -> Iterator[Server]:
     lease = lease_of(reader, switch_port)
     subnet = reader.query(described, lease.spec.subnet) if lease is not None else None
-    if lease is None or subnet is None or protocol not in ("TCP", "UDP", "SCTP"):
+    if lease is None or subnet is None:
         return
     vpc = reader.query(subnet_place, lease.spec.subnet).vpc
     for pod in users(reader, lease):

@@ -6,10 +6,11 @@ The exceptions have the action `pass`, so egress policies still apply to them. A
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from typing import Final
 
-from ovnbridge.compile.nodes.node import node_addresses
+from ovnbridge.compile.delays import WAITING_ROWS
+from ovnbridge.compile.nodes.node import listening_ports
 from ovnbridge.compile.ownership import marked_with
 from ovnbridge.compile.policies.matches import EGRESS, Port, port_matches
 from ovnbridge.compile.policies.tiers import has_tiers
@@ -31,7 +32,7 @@ from ovnbridge.model import address
 from ovnbridge.model.kube import Service
 from ovnbridge.model.names import switch_router_port_name
 from ovnbridge.model.ovn import Ref
-from ovnbridge.model.service import balancer_addresses
+from ovnbridge.model.service import balancer_addresses, port_text
 
 _MARK: Final = "closes-cluster"
 _PASS: Final = 32764
@@ -77,6 +78,9 @@ def _exceptions(reader: Reader, name: str) -> Iterator[Item]:
     view = reader.query(subnet_view, name)
     if view is not None and view.is_ovn and has_tiers(reader) and reader.query(closed_vpcs.needs_acls, view.vpc):
         yield from (_acl(view, _PASS, match, "pass") for match in _passing(reader, view))
+        # The router sends these to the link, where the node checks the grant. Each changes together with its route.
+        for _, match, _ in open_endpoints.matches(reader, view.vpc):
+            yield _acl(view, _PASS, match, "pass", {WAITING_ROWS: view.vpc})
 
 
 def _passing(reader: Reader, view: SubnetView) -> Iterator[str]:
@@ -88,27 +92,27 @@ def _passing(reader: Reader, view: SubnetView) -> Iterator[str]:
         for ports in port_matches(reader.query(_own_node_ports, view.vpc)):
             yield f"ip{version}.dst == ${_node_set(version)} && {ports}"
     yield from reader.query(_balancers_on_nodes)
-    # The router sends these to the link, where the node checks the grant.
-    yield from (match for _, match, _ in open_endpoints.matches(reader, view.vpc))
 
 
 def _own_node_ports(reader: Reader, vpc: str) -> frozenset[Port]:
-    """Memoised query."""
+    """Return the ports of a VPC's Services, unless a node's own process has them. Memoised query."""
     numbers = set()
     for key in candidates(reader, _NODE_PORTS.name, vpc):
         service = reader.get(Service, key)
         if service is not None and vpc_of_service(reader, key) == vpc:
             numbers.update({(port.protocol, port.node_port) for port in service.spec.ports or ()})
             numbers.add(("TCP", service.spec.health_check_node_port))
+    valid = [(protocol, number) for protocol, number in numbers if number and protocol in _PROTOCOLS]
+    taken = reader.query(listening_ports) if valid else frozenset()
     return frozenset(
-        Port(protocol, number, number) for protocol, number in numbers if number and protocol in _PROTOCOLS
+        Port(protocol, number, number) for protocol, number in valid if port_text(protocol, number) not in taken
     )
 
 
 def _balancers_on_nodes(reader: Reader) -> tuple[str, ...]:
     """Return the matches for the LoadBalancers that have the addresses of nodes. Memoised query."""
     matches: list[str] = []
-    for host in sorted(reader.query(node_addresses)):
+    for host in sorted(reader.query(addresses.of_hosts)):
         services = filter(None, (reader.get(Service, key) for key in reader.by(_BALANCERS.name, host)))
         served = (port for service in services for port in service.spec.ports or () if port.protocol in _PROTOCOLS)
         ports = port_matches(Port(port.protocol, port.port, port.port) for port in served if port.port)
@@ -120,10 +124,10 @@ def _versions(view: SubnetView) -> list[int]:
     return [address.network(cidr).version for cidr, _ in view.pairs()]
 
 
-def _acl(view: SubnetView, priority: int, match: str, action: str) -> Row:
+def _acl(view: SubnetView, priority: int, match: str, action: str, more_ids: Mapping[str, str] | None = None) -> Row:
     switch = Ref("Logical_Switch", view.name)
     name = CLOSED_ACL if action == "drop" else None
-    ids = {"parent": view.name}
+    ids = {"parent": view.name, **(more_ids or {})}
     return acl(switch, EGRESS.direction, priority, match, action, ids=ids, options=EGRESS.options, name=name)
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator
 from typing import Final
 
+from ovnbridge.compile.nodes.node import node_addresses, reported_addresses
 from ovnbridge.compile.options import service_cidrs
 from ovnbridge.compile.policies.matches import fewest_cidrs, ranges_of
 from ovnbridge.compile.vpcs.closed_vpcs import granted_cidrs, own_cidrs
@@ -14,6 +15,7 @@ from ovnbridge.compile.vpcs.cluster_ranges import Use, also_closed, cluster_rang
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Catalogue
 from ovnbridge.ipam.ranges import RangeSet
+from ovnbridge.model import address
 from ovnbridge.model.crd.ovn_nat import OvnEip
 from ovnbridge.model.service import balancer_addresses
 
@@ -27,7 +29,8 @@ _NOT_CLOSED: Final = (Use.SPECIAL, Use.POOL, Use.SERVICES, Use.LINK)
 def of_all_vpcs(reader: Reader, version: int) -> tuple[str, ...]:
     """Return the closed CIDRs of one family. Memoised query."""
     closed = _having(reader, set(Use).difference(_NOT_CLOSED), version) | ranges_of(also_closed(reader), version)
-    published = ranges_of(reader.by(_PUBLISHED, ""), version) - _having(reader, _HOSTS, version)
+    hosts = _having(reader, _HOSTS, version) | ranges_of(reader.query(of_hosts), version)
+    published = ranges_of(reader.by(_PUBLISHED, ""), version) - hosts
     caches = ranges_of(reader.query(cache_addresses), version)
     return fewest_cidrs(closed - published - caches - _having(reader, (Use.SERVICES, Use.LINK), version), version)
 
@@ -47,6 +50,12 @@ def of_vpc(reader: Reader, vpc: str, version: int) -> tuple[str, ...]:
         closed += (*reader.query(service_cidrs), *reader.query(cache_addresses))
     opened = (*reader.query(own_cidrs, vpc), *reader.query(granted_cidrs, vpc))
     return fewest_cidrs(ranges_of(closed, version) - ranges_of(opened, version), version)
+
+
+def of_hosts(reader: Reader) -> frozenset[str]:
+    """Return each address at which a node's own processes answer. Memoised query."""
+    reported = (address.shortest(text.partition("/")[0]) for text in reported_addresses(reader))
+    return reader.query(node_addresses).union(reported)
 
 
 def of_nodes(reader: Reader, version: int) -> tuple[str, ...]:

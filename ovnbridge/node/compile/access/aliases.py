@@ -20,7 +20,7 @@ from ovnbridge.engine.endpoints import merged_slice
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model import address
-from ovnbridge.model.cluster_access import endpoint_nodes
+from ovnbridge.model.cluster_access import MAX_DESTINATIONS, endpoint_nodes
 from ovnbridge.model.kube import Service
 from ovnbridge.model.service import HEADLESS, Backend, Destination, cluster_addresses, destinations
 from ovnbridge.node.compile.access import links, marks, records
@@ -41,9 +41,13 @@ class Peer(NamedTuple):
     way: Way
     addresses: str
 
+    def gateway(self, version: int) -> str:
+        """Return the join address of one family, or ""."""
+        return address.split(self.addresses)[version == 6]
+
     def routing(self, version: int) -> Iterator[Item]:
         """Yield the way's rows for one family, or none if the node has no such address."""
-        if gateway := address.split(self.addresses)[version == 6]:
+        if gateway := self.gateway(version):
             yield from self.way.marking()
             yield from self.way.routing(version, gateway)
 
@@ -58,7 +62,7 @@ def of_service(reader: Reader, key: str) -> Mapping[Destination, Backend]:
     served = (found for found in slices if HEADLESS not in found.metadata.all_labels())
     aliases = {}
     taken: set[tuple[str, str, Backend]] = set()
-    for endpoint in sorted(set(destinations(served, endpoint_nodes(service)))):
+    for endpoint in sorted(set(destinations(served, endpoint_nodes(service))))[:MAX_DESTINATIONS]:
         host = hosts.get(address.family(endpoint.address))
         if host is None:
             continue
@@ -89,13 +93,12 @@ def alias_range(service_cidr: str) -> str:
 def lead_to(
     reader: Reader, namespace: str, vpc: str, endpoint: Destination, alias: Backend
 ) -> Generator[Item, None, str]:
-    """Yield the route to an endpoint's node, or its alias on this one. Return the statement that reaches it, or ""."""
+    """Yield the alias of an endpoint on this node. Return the statement that reaches it, or ""."""
     family = family_of(endpoint.address)
     if endpoint.node != options(reader).node_name:
         other = reader.query(peer, endpoint.node)
-        if other is None or not (routing := list(other.routing(family.version))):
+        if other is None or not other.gateway(family.version):
             return ""
-        yield from routing
         return other.way.translation(endpoint.protocol, family.word, alias)
     way = reader.query(links.way_into, vpc)
     if way is None or (vpc, endpoint.address) not in reader.query(records.attachments_in, namespace):
@@ -109,6 +112,18 @@ def lead_to(
 
 def _hash(text: str) -> int:
     return int.from_bytes(hashlib.blake2s(text.encode(), digest_size=8).digest(), "big")
+
+
+def ways_to_peers(reader: Reader, _: str) -> Iterator[Item]:
+    """Yield the route to every other node. An open connection needs it after its endpoint has left the Service."""
+    for name, other in reader.query(_peers).items():
+        if name != options(reader).node_name:
+            yield from reader.query(_way_to, other)
+
+
+def _way_to(_reader: Reader, other: Peer) -> tuple[Item, ...]:
+    """Memoised query."""
+    return (*other.routing(4), *other.routing(6))
 
 
 def peer(reader: Reader, node: str) -> Peer | None:

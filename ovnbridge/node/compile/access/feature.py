@@ -8,6 +8,7 @@ from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.reader import Unit
 from ovnbridge.node.compile import networks
 from ovnbridge.node.compile.access import (
+    aliases,
     dns_cache,
     filters,
     grants,
@@ -27,6 +28,7 @@ FEATURE: Final = Feature(
         Unit("access-chains", OPTIONS, filters.chains, records.is_in_use, filters.closed_links),
         Unit("access-sets", OPTIONS, sets.address_sets, records.is_in_use, sets.closed_sets),
         Unit("access-links", OPTIONS, links.all_links, records.is_in_use),
+        Unit("access-peers", OPTIONS, aliases.ways_to_peers, records.is_in_use),
         Unit("access-usage", OPTIONS, usage.rows, records.is_in_use),
         Unit("access-service", "Service", services.service, records.is_in_use),
         Unit("access-grants", "Service", grants.service, records.is_in_use),

@@ -18,7 +18,7 @@ The chains in the order in which a packet meets them:
 | forward -150 | `access-passing` | keeps other hosts from using this node's routes to tenant networks |
 | postrouting 80, input 110 | `access-leaving`, `access-arriving` | the second check. IPVS has translated by then |
 | postrouting 85 | `access-checked` | tells the server's ACLs that policies were applied at the client |
-| postrouting, input 90 | `access-snat…` | SNAT, which makes the replies of equal clients differ |
+| postrouting 90 and 190, input 90 | `access-snat…` | SNAT, which makes the replies of equal clients differ |
 
 Each function below yields the rules of one chain for one IP family. `_chain` joins both families.
 """
@@ -37,8 +37,9 @@ from ovnbridge.former import former_names
 from ovnbridge.model.address import normalise
 from ovnbridge.model.cluster_access import CHECKED_TTL, LinkAddresses
 from ovnbridge.model.kernel import Guard
+from ovnbridge.model.stops import Reason
 from ovnbridge.node import plan
-from ovnbridge.node.compile import guards, service_chains
+from ovnbridge.node.compile import guards, service_chains, stops
 from ovnbridge.node.compile.access import aliases, marks, records, sets
 from ovnbridge.node.compile.access.marks import CLIENT_IN_VPC, FROM_LINK, TO_LINK
 from ovnbridge.node.compile.access.sets import (
@@ -56,7 +57,6 @@ from ovnbridge.node.compile.forwarding import CLAMP_MSS
 from ovnbridge.node.compile.options import this_node
 from ovnbridge.node.compile.outgoing import ALL_BITS, MASQUERADE_MARK
 from ovnbridge.node.compile.rows import PORT, SKIP_UNTRACKED, chain
-from ovnbridge.node.compile.service_chains import REJECT
 from ovnbridge.node.names import LINK_PREFIX, NODE_INTERFACE
 
 _ZONES_HOOK: Final = "filter prerouting -310"
@@ -124,6 +124,7 @@ def _all_chains(links: Mapping[Family, LinkAddresses], joins: _Joins) -> Iterato
     yield _chain("access-arriving", _to_this_node, "filter input 110")
     yield _chain("access-checked", partial(_checked, joins), "filter postrouting 85")
     yield _chain("access-snat", partial(_snat, links, joins), "nat postrouting 90")
+    yield _chain("access-snat-last", partial(_snat_last, links), "nat postrouting 190")
     yield _chain("access-snat-here", partial(_snat_here, links), "nat input 90")
 
 
@@ -204,7 +205,8 @@ def _to_endpoint(family: Family) -> Iterator[str]:
     """Yield the rules for an open connection to an endpoint. Only the client's packets have the dialled port."""
     yield "ct direction reply accept"
     yield "ct state related accept"
-    yield f"{family.daddr} . {PORT} vmap {marks.ENDPOINTS.of(family)}"
+    for endpoints in (marks.ENDPOINTS, marks.FORMER_ENDPOINTS):
+        yield f"{family.daddr} . {PORT} vmap {endpoints.of(family)}"
     yield _RESET
     yield "drop"
 
@@ -220,13 +222,13 @@ def _from_vpc(family: Family) -> Iterator[str]:
     yield f"{_is_health_check(family)} accept"
     yield f"ct zone . {family.daddr} {marks.OWN.of(family)} accept"
     # All that follows is egress.
-    yield f'ct mark & {marks.MAY_LEAVE:#x} == 0 counter drop comment "the subnet has no natOutgoing"'
+    yield stops.drop(Reason.NO_EGRESS, f"ct mark & {marks.MAY_LEAVE:#x} == 0")
     # Another's LoadBalancer. For its source ranges, the client has this node's address.
-    yield f'{family.daddr} . {PORT} {marks.OUT_OF_RANGE.of(family)} counter drop comment "not in the source ranges"'
+    yield stops.drop(Reason.NODE_OUT_OF_RANGE, f"{family.daddr} . {PORT} {marks.OUT_OF_RANGE.of(family)}")
     yield f"{family.daddr} . {PORT} {marks.BALANCERS.of(family)} accept"
-    yield f'{family.daddr} {CLOSED.of(family)} counter drop comment "the cluster is closed to VPCs"'
+    yield stops.drop(Reason.CLOSED, f"{family.daddr} {CLOSED.of(family)}")
     # Broadcast, multicast, and an address that the node has only just got.
-    yield "fib daddr type != unicast drop"
+    yield stops.drop(Reason.NOT_UNICAST, "fib daddr type != unicast")
 
 
 def _is_own_node_port(family: Family) -> str:
@@ -239,7 +241,7 @@ def _vpc_to_service(family: Family) -> Iterator[str]:
     # The VPC's own Service, which OVN has not translated.
     yield f"ct zone . {family.dialled} {marks.OWN.of(family)} accept"
     yield from _granted(family)
-    yield 'counter drop comment "the Service is not shared with this pod"'
+    yield stops.drop(Reason.NOT_SHARED)
 
 
 def _from_cluster(family: Family) -> Iterator[str]:
@@ -249,14 +251,14 @@ def _from_cluster(family: Family) -> Iterator[str]:
     # A node or an API server. Only a pod that forges its source sends such a packet through OVN.
     for hosts in (NODES, API_SERVERS):
         yield f'iifname != "{NODE_INTERFACE}" {family.saddr} {hosts.of(family)} accept'
-    yield REJECT
+    yield from stops.reject(Reason.NOT_GRANTED)
 
 
 def _pod_to_service(family: Family) -> Iterator[str]:
     # A Service that is shared with all namespaces.
     yield f"{family.dialled} {marks.OPEN.of(family)} accept"
     yield from _granted(family)
-    yield f"ct direction original {REJECT}"
+    yield from stops.reject(Reason.NOT_EXPORTED, "ct direction original")
     yield "drop"
 
 
@@ -272,7 +274,8 @@ def _granted(family: Family) -> Iterator[str]:
 def _rejects(family: Family) -> Iterator[str]:
     yield from service_chains.rejects(marks.MAPS)
     # A pod's connection to a node port on another node, which this node serves.
-    yield f"{CLIENT_IN_VPC} {family.daddr} {NODES.of(family)} {PORT} {sets.REFUSED_NODE_PORTS.of(family)} {REJECT}"
+    to_node = f"{CLIENT_IN_VPC} {family.daddr} {NODES.of(family)}"
+    yield from stops.reject(Reason.NO_ENDPOINT, f"{to_node} {PORT} {sets.REFUSED_NODE_PORTS.of(family)}")
 
 
 def _incoming_dnat(joins: _Joins, family: Family) -> Iterator[str]:
@@ -329,7 +332,7 @@ def _passing(family: Family) -> Iterator[str]:
     yield f"meta {_IS_MARKED} accept"
     yield f"{_is_api_server(family)} accept"
     # With this node's address after SNAT, any other client would count as a node.
-    yield f'{family.daddr} {PLATFORM_RANGES.of(family)} counter drop comment "only the platform reaches the pod"'
+    yield stops.drop(Reason.PLATFORM_ONLY, f"{family.daddr} {PLATFORM_RANGES.of(family)}")
 
 
 # -- The second check: where the connection really goes
@@ -344,7 +347,7 @@ def _leaving(joins: _Joins, family: Family) -> Iterator[str]:
         yield f'{_NOT_TO_OVN} {to_alias} counter drop comment "an alias without a connection"'
     # A proxy has translated this node's own connection, to an endpoint that anyone may have written.
     to_tenant = f"{family.daddr} {PLATFORM_RANGES.of(family)} {family.dialled} != {PLATFORM_RANGES.of(family)}"
-    yield f'{to_tenant} counter drop comment "an endpoint in a tenant network"'
+    yield stops.drop(Reason.TENANT_ENDPOINT, to_tenant)
     # Without a mark, nothing but neighbour discovery enters a VPC.
     yield f"{TO_LINK} {_NEIGHBOUR_DISCOVERY} accept"
     yield f"{TO_LINK} drop"
@@ -368,10 +371,10 @@ def _destination(joins: _Joins, family: Family) -> Iterator[str]:
     # A pod of the default VPC. Only a Service that `_from_vpc` has admitted leads there.
     if family in joins:
         yield f"{family.daddr} {DEFAULT_VPC.of(family)} {family.daddr} != {normalise(joins[family])} accept"
-    yield f'{family.daddr} {CLOSED.of(family)} counter drop comment "an endpoint in the closed networks"'
+    yield stops.drop(Reason.CLOSED_ENDPOINT, f"{family.daddr} {CLOSED.of(family)}")
     # A host outside.
     yield f"ct mark & {marks.MAY_LEAVE:#x} != 0 {_NOT_TO_OVN} accept"
-    yield "drop"
+    yield stops.drop(Reason.OUTSIDE_ENDPOINT)
 
 
 def _to_this_node(family: Family) -> Iterator[str]:
@@ -381,7 +384,7 @@ def _to_this_node(family: Family) -> Iterator[str]:
     yield SKIP_UNTRACKED
     yield from _to_shared(family)
     yield f"{_is_health_check(family)} accept"
-    yield f'{CLIENT_IN_VPC} ct state new counter drop comment "the ports of a node are closed to VPCs"'
+    yield stops.drop(Reason.CLOSED_PORT, f"{CLIENT_IN_VPC} ct state new")
 
 
 def _to_shared(family: Family) -> Iterator[str]:
@@ -404,7 +407,8 @@ def _checked(joins: _Joins, family: Family) -> Iterator[str]:
     yield f"{_TO_PHYSICAL} return"
     yield "ct direction reply return"
     yield f"{_OF_PLATFORM} return"
-    yield f"ct zone . {family.dialled} {marks.OWN.of(family)} return"
+    # The VPC's own Service, unless the endpoint is in the default VPC, which its namespace is leaving.
+    yield f"ct {_IS_MARKED} ct zone . {family.dialled} {marks.OWN.of(family)} return"
     # A pod of a custom VPC, and any that dials an endpoint.
     for into_ovn in (_TO_OVN, TO_LINK):
         yield f"{CLIENT_IN_VPC} {into_ovn} {family.dialled} {SERVICE_CIDRS.of(family)} {set_ttl}"
@@ -427,6 +431,7 @@ def _snat(links: Mapping[Family, LinkAddresses], joins: _Joins, family: Family) 
         # A client that keeps its address. An `accept` would let other programs translate it.
         yield f"{TO_LINK} ct mark & {marks.KEEPS_SOURCE:#x} != 0 {snat} {family.saddr}"
         # This node's own processes, and then every other client.
+        yield f"oifname @{marks.RETURNING_LINKS} fib saddr type local return"
         yield f"{TO_LINK} fib saddr type local {snat} {links[family].node}"
         yield f"{TO_LINK} {snat} {links[family].forwarded} fully-random"
     if family in joins:
@@ -438,6 +443,12 @@ def _snat(links: Mapping[Family, LinkAddresses], joins: _Joins, family: Family) 
         yield f"{_TO_OVN} {family.daddr} {PLATFORM_RANGES.of(family)} {snat} {join}"
     # Egress, and the Services of the default VPC.
     yield f"{CLIENT_IN_VPC} meta mark set meta mark & {ALL_BITS ^ MASQUERADE_MARK:#x} masquerade fully-random"
+
+
+def _snat_last(links: Mapping[Family, LinkAddresses], family: Family) -> Iterator[str]:
+    """Yield the rule for this node's own connections, unless a service mesh has given a probe an address of its own."""
+    if family in links:
+        yield f"{TO_LINK} snat {family.word} to {links[family].node}"
 
 
 def _snat_here(links: Mapping[Family, LinkAddresses], family: Family) -> Iterator[str]:

@@ -49,10 +49,10 @@ def service(reader: Reader, key: str) -> Iterator[Item]:
         for zone, host in clients:
             if family(host) == family(cluster_ip):
                 yield member(marks.GRANTED.holding(cluster_ip), element(zone, host, cluster_ip))
-    for endpoint in reader.query(open_endpoints.of_service, key):
+    if reader.query(open_endpoints.is_published, key):
         zones = links.zones(reader) if is_shared else []
         zones += [_DEFAULT_ZONE] if is_open else []
-        yield from open_endpoints.admit(reader, found.metadata.namespace, endpoint, zones, clients)
+        yield from open_endpoints.admit(reader, key, zones, clients)
 
 
 def _pods_of_default_vpc(reader: Reader, found: Service, grants: Mapping[str, str]) -> Iterator[tuple[int, str]]:

@@ -13,7 +13,7 @@ from ovnbridge.engine.reader import Reader
 from ovnbridge.model import address
 from ovnbridge.model.kube import ContainerPort, Pod
 from ovnbridge.model.service import Backend
-from ovnbridge.node.compile import host_port_rights
+from ovnbridge.node.compile import host_port_rights, own_ports
 from ovnbridge.node.compile.access import links, marks, records
 from ovnbridge.node.compile.access.services import keep_source_rule
 from ovnbridge.node.compile.rows import chain, element, entry
@@ -26,7 +26,7 @@ def pod(reader: Reader, key: str) -> Iterator[Item]:
     found = reader.get(Pod, key)
     if found is None:
         return
-    ports = host_port_rights.permitted(reader, found)
+    ports = own_ports.free_host_ports(reader, found)
     if not ports:
         return
     for attachment in reader.query(records.attachments, key):

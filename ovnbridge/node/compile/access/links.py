@@ -17,10 +17,12 @@ from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model.cluster_access import LINK_MAC, link_switch, vpc_of_link
 from ovnbridge.model.ovn import Key
-from ovnbridge.node.compile import guards
+from ovnbridge.model.stops import Reason
+from ovnbridge.node.compile import guards, stops
 from ovnbridge.node.compile.access import marks, records
 from ovnbridge.node.compile.access.marks import Way
-from ovnbridge.node.compile.rows import chain, entry, link, port, sysctl
+from ovnbridge.node.compile.families import BOTH, family_of
+from ovnbridge.node.compile.rows import chain, entry, link, member, port, sysctl
 from ovnbridge.node.names import link_number
 from ovnbridge.node.plan import Encapsulation
 
@@ -131,6 +133,13 @@ def _chains(reader: Reader, vpc: str, way: Way) -> Iterator[Item]:
         f"ct direction reply ct mark & {marks.ROUTE_BITS:#x} != {way.mark:#x} drop",
         *(f"ct state new {match} ct mark set ct mark | {marks.MAY_LEAVE:#x}" for match in from_any_of(leaving)),
     ]
+    balanced = records.balanced_cidrs(reader, vpc)
+    for family in BOTH:
+        for match in from_any_of([cidr for cidr in balanced if family_of(cidr) == family]):
+            untranslated = f"ct state new {match} ct zone . {family.daddr} {marks.LEFT_TO_OVN.of(family)}"
+            checks += stops.reject(Reason.NOT_IN_OVN, untranslated)
+    if not any(one.has_own_egress for one in subnets):
+        yield member(marks.RETURNING_LINKS, way.interface)
     yield chain(f"zone.{way.interface}", [*zone, "drop"])
     yield chain(f"from.{way.interface}", checks)
     yield entry(marks.ZONES, way.interface, f"goto zone.{way.interface}")

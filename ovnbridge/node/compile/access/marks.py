@@ -72,6 +72,8 @@ PLATFORM_NODES: Final = PerFamily("access-platform-nodes")
 # Maps that lead to the chain which knows the clients of a destination.
 PLATFORM_TARGETS: Final = PerFamily("access-platform-targets")
 ENDPOINTS: Final = PerFamily("access-endpoints")
+FORMER_ENDPOINTS: Final = PerFamily("access-former-endpoints")
+"""Only open connections pass this one."""
 
 # Maps with an entry for each link.
 ZONES: Final = "access-zones"
@@ -85,6 +87,10 @@ TO_HOSTS: Final = PerFamily("access-to-hosts")
 """The cluster IPs that may lead their importers to any endpoint."""
 OWN: Final = PerFamily("access-own")
 """A zone, and an address of a Service in its VPC."""
+LEFT_TO_OVN: Final = PerFamily("access-left-to-ovn")
+"""Those of `OWN` that are cluster IPs, and that only OVN may translate (`node/compile/left_to_ovn.py`)."""
+RETURNING_LINKS: Final = "access-returning-links"
+"""The links of the VPCs that route the reply to any address back to the node."""
 OWN_NODE_PORTS: Final = "access-own-node-ports"
 OWN_LOCAL_PORTS: Final = "access-own-local-ports"
 """A zone, and a node port of its VPC with `externalTrafficPolicy: Local`."""

@@ -1,20 +1,22 @@
 """Admits a Service's clients to the endpoints that they dial themselves (`compile/workloads/open_endpoints.py`).
 
-Each endpoint has a chain and its sets of clients. Several Services may have one endpoint, and then fill the same sets.
+Several Services may have one endpoint. So the endpoints that are in the same Services share a chain and its sets of
+clients, which those Services fill. A node has rows only for the endpoints that it has, or whose clients it has.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping
+import hashlib
+from collections.abc import Collection, Generator, Iterator, Mapping
 from typing import Final
 
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader
-from ovnbridge.model.access_messages import OPEN_ENDPOINTS, OpenEndpoint, endpoints_in
+from ovnbridge.model.access_messages import FORMER, OPEN_ENDPOINTS, OpenEndpoint, endpoints_in
 from ovnbridge.model.service import Backend, Destination
 from ovnbridge.node.compile.access import aliases, marks
-from ovnbridge.node.compile.families import family_of
-from ovnbridge.node.compile.options import message
+from ovnbridge.node.compile.families import BOTH, PerFamily
+from ovnbridge.node.compile.options import message, options
 from ovnbridge.node.compile.rows import chain, element, entry, member, nft_set
 
 _ADMIT: Final = f"ct mark set ct mark | {marks.TO_ENDPOINT:#x} accept"
@@ -25,30 +27,71 @@ def _published(reader: Reader) -> Mapping[str, tuple[OpenEndpoint, ...]]:
     return endpoints_in(message(reader, OPEN_ENDPOINTS))
 
 
-def of_service(reader: Reader, key: str) -> tuple[OpenEndpoint, ...]:
-    """Return the endpoints that a grant of a Service opens. Memoised query."""
-    return reader.query(_published).get(key, ())
+def is_published(reader: Reader, key: str) -> bool:
+    """Return whether a grant of a Service opens any endpoint. Memoised query."""
+    return not reader.query(_published).keys().isdisjoint((key, key + FORMER))
 
 
-def admit(
-    reader: Reader, namespace: str, endpoint: OpenEndpoint, zones: Collection[int], pods: Collection[tuple[int, str]]
-) -> Iterator[Item]:
-    """Open an endpoint to all pods of some conntrack zones, and to single pods."""
-    family = family_of(endpoint.address)
+def _groups(reader: Reader) -> Mapping[tuple[str, bool], str]:
+    """Return the name of each endpoint's chain, by its element and whether it is a former one. Memoised query."""
+    keys: dict[tuple[str, bool], set[str]] = {}
+    for key, endpoints in reader.query(_published).items():
+        for endpoint in endpoints:
+            keys.setdefault((_element(endpoint), key.endswith(FORMER)), set()).add(key)
+    return {target: _group_name(of_target) for target, of_target in keys.items()}
+
+
+def _group_name(keys: set[str]) -> str:
+    return f"endpoints.{hashlib.blake2s(','.join(sorted(keys)).encode(), digest_size=8).hexdigest()}"
+
+
+def _groups_of(reader: Reader, key: str) -> Mapping[OpenEndpoint, str]:
+    """Return the endpoints of one key of the message, with their chains. Memoised query."""
+    endpoints = reader.query(_published).get(key, ())
+    return {endpoint: reader.query(_groups)[_element(endpoint), key.endswith(FORMER)] for endpoint in endpoints}
+
+
+def _element(endpoint: OpenEndpoint) -> str:
+    return element(endpoint.address, endpoint.protocol.lower(), endpoint.port)
+
+
+def admit(reader: Reader, key: str, zones: Collection[int], pods: Collection[tuple[int, str]]) -> Iterator[Item]:
+    """Open a Service's endpoints to all pods of some conntrack zones, and to single pods."""
+    has_clients = bool(zones or pods)
+    reached = []
+    for endpoint, group in reader.query(_groups_of, key).items():
+        is_needed = has_clients or endpoint.node == options(reader).node_name
+        if is_needed and (yield from _lead_to(reader, key.partition("/")[0], endpoint)):
+            reached.append((marks.ENDPOINTS, endpoint, group))
+    if not has_clients:
+        return
+    reached += ((marks.FORMER_ENDPOINTS, *former) for former in reader.query(_groups_of, key + FORMER).items())
+    for targets, endpoint, group in reached:
+        yield entry(targets.holding(endpoint.address), _element(endpoint), f"jump {group}")
+    for group in sorted({group for _, _, group in reached}):
+        yield from _clients(group, zones, pods)
+
+
+def _lead_to(reader: Reader, namespace: str, endpoint: OpenEndpoint) -> Generator[Item, None, bool]:
+    """Yield the DNAT for new connections to a pod of a custom VPC. Return whether this node can reach the endpoint."""
+    if not endpoint.vpc:
+        return True
     protocol = endpoint.protocol.lower()
-    key = element(endpoint.address, protocol, endpoint.port)
-    name = f"endpoint.{endpoint.address.replace(':', '-')}.{protocol}.{endpoint.port}"
-    if endpoint.vpc:
-        destination = Destination(endpoint.address, protocol, endpoint.port, endpoint.node)
-        alias = Backend(aliases.alias_address(endpoint.address), endpoint.port)
-        statement = yield from aliases.lead_to(reader, namespace, endpoint.vpc, destination, alias)
-        if not statement:
-            return
-        yield chain(f"{name}.dnat", [statement])
-        yield entry(marks.ENDPOINTS_IN_VPCS.name(family), key, f"goto {name}.dnat")
-    yield nft_set(f"{name}.zones", "typeof ct zone;")
-    yield nft_set(f"{name}.pods", f"typeof ct zone . {family.saddr};")
-    yield from (member(f"{name}.zones", element(zone)) for zone in zones)
-    yield from (member(f"{name}.pods", element(zone, host)) for zone, host in pods if family_of(host) == family)
-    yield chain(name, [f"ct zone @{name}.zones {_ADMIT}", f"ct zone . {family.saddr} @{name}.pods {_ADMIT}"])
-    yield entry(marks.ENDPOINTS.name(family), key, f"jump {name}")
+    destination = Destination(endpoint.address, protocol, endpoint.port, endpoint.node)
+    alias = Backend(aliases.alias_address(endpoint.address), endpoint.port)
+    statement = yield from aliases.lead_to(reader, namespace, endpoint.vpc, destination, alias)
+    if statement:
+        name = f"endpoint.{endpoint.address.replace(':', '-')}.{protocol}.{endpoint.port}.dnat"
+        yield chain(name, [statement])
+        yield entry(marks.ENDPOINTS_IN_VPCS.holding(endpoint.address), _element(endpoint), f"goto {name}")
+    return bool(statement)
+
+
+def _clients(group: str, zones: Collection[int], pods: Collection[tuple[int, str]]) -> Iterator[Item]:
+    single = PerFamily(f"{group}.pods")
+    yield nft_set(f"{group}.zones", "typeof ct zone;")
+    yield from (nft_set(single.name(family), f"typeof ct zone . {family.saddr};") for family in BOTH)
+    yield from (member(f"{group}.zones", element(zone)) for zone in zones)
+    yield from (member(single.holding(host), element(zone, host)) for zone, host in pods)
+    of_pods = (f"ct zone . {family.saddr} {single.of(family)} {_ADMIT}" for family in BOTH)
+    yield chain(group, [f"ct zone @{group}.zones {_ADMIT}", *of_pods])

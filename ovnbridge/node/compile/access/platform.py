@@ -97,8 +97,7 @@ def _chains(class_name: str, granted: PlatformClients, joins: tuple[str, ...]) -
 def _ways_back(reader: Reader, granted: PlatformClients) -> Iterator[Item]:
     for host, node in granted.pods.items():
         peer = reader.query(aliases.peer, node) if node != options(reader).node_name else None
-        if peer is not None and (routing := list(peer.routing(family_of(host).version))):
-            yield from routing
+        if peer is not None and peer.gateway(family_of(host).version):
             yield entry(marks.PLATFORM_NODES.holding(host), element(host), f"goto {peer.way.chain}")
 
 
@@ -130,10 +129,15 @@ def service(reader: Reader, key: str) -> Iterator[Item]:
     vpcs = {vpc, *records.moving_between(reader, found.metadata.namespace)}
     endpoints = reader.query(aliases.of_service, key)
     classes = {_class_at(reader, name, endpoint.address) for endpoint in endpoints for name in vpcs} - {None}
+    if not classes:  # Only open connections are left.
+        platforms = (subnet.platform for subnet in reader.query(records.vpc_records, vpc))
+        classes = {name for name in platforms if reader.query(_is_published, name)}
     if len(classes) != 1 or not (class_name := classes.pop()):
         return
-    local = {alias.address for endpoint, alias in endpoints.items() if endpoint.node == options(reader).node_name}
-    for host in (*cluster_addresses(found), *sorted(local)):
+    hosts = list(cluster_addresses(found))
+    if any(reader.query(links.way_into, name) for name in vpcs):
+        hosts += [aliases.alias_address(host) for host in hosts]
+    for host in hosts:
         yield entry(marks.PLATFORM_TARGETS.holding(host), element(host), f"jump {_for_services(class_name)}")
 
 

@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Catalogue, Index
 from ovnbridge.model import address
+from ovnbridge.model.access_messages import BALANCED_CIDRS
 from ovnbridge.model.cluster_access import (
     CLUSTER_RECORD,
     SUBNET_RECORD,
@@ -55,7 +56,23 @@ def all_facts(reader: Reader) -> ClusterFacts | None:
 def facts(reader: Reader) -> ClusterFacts | None:
     """Return `all_facts` without the lists of nodes, so that a new node reruns few units. Memoised query."""
     record = reader.query(all_facts)
-    return replace(record, nodes={}, internal_ips={}, external_addresses=()) if record is not None else None
+    return (
+        replace(record, nodes={}, internal_ips={}, external_addresses=(), ranges=(), taken_ports=())
+        if record is not None
+        else None
+    )
+
+
+def published_ranges(reader: Reader) -> tuple[str, ...]:
+    """Return the controller's list of the cluster's addresses. Memoised query."""
+    record = reader.query(all_facts)
+    return record.ranges if record is not None else ()
+
+
+def taken_ports(reader: Reader) -> frozenset[str]:
+    """Return the node ports that the controller has closed to VPCs, because a node listens there. Memoised query."""
+    record = reader.query(all_facts)
+    return frozenset(record.taken_ports if record is not None else ())
 
 
 def internal_ip(reader: Reader, node: str, version: int) -> str:
@@ -90,6 +107,13 @@ def subnet_record(reader: Reader, name: str) -> SubnetAccess | None:
 def vpc_records(reader: Reader, vpc: str) -> tuple[SubnetAccess, ...]:
     """Return the records of a VPC's subnets. Memoised query."""
     return tuple(filter(None, (reader.query(subnet_record, name) for name in reader.by(_RECORDS, vpc))))
+
+
+def balanced_cidrs(reader: Reader, vpc: str) -> list[str]:
+    """Return the CIDRs of a VPC's subnets for whose pods OVN translates the VPC's own cluster IPs."""
+    names = reader.by(_RECORDS, vpc) if message(reader, BALANCED_CIDRS) else []
+    subnets = filter(None, (reader.get(Subnet, name) for name in names))
+    return [cidr for subnet in subnets if subnet.spec.enable_lb for cidr in address.prefixes(subnet.spec.cidr_block)]
 
 
 def importers(reader: Reader, service: str) -> list[str]:

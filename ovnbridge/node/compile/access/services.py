@@ -22,14 +22,17 @@ from ovnbridge.model.service import (
     affinity_seconds,
     balancer_addresses,
     by_asked_node,
+    by_port,
     chosen,
     cluster_addresses,
     outer_addresses,
+    port_text,
 )
-from ovnbridge.node.compile import service_chains
+from ovnbridge.node.compile import own_ports, service_chains
 from ovnbridge.node.compile.access import aliases, links, marks, records
 from ovnbridge.node.compile.endpoints import moving_cidrs
 from ovnbridge.node.compile.families import family_of
+from ovnbridge.node.compile.host_port_rights import has_listener
 from ovnbridge.node.compile.rows import chain, disjoint, element, member
 from ovnbridge.node.compile.service_chains import PROTOCOLS, PortRules
 from ovnbridge.node.compile.subnets import family, keyword, ranges
@@ -50,23 +53,24 @@ def service(reader: Reader, key: str) -> Iterator[Item]:
     vpc = access_vpc(reader, found)
     if not vpc:
         return
+    found = own_ports.with_free_node_ports(reader, found)
     yield from _own_clients(reader, found, vpc)
     for host in cluster_addresses(found):
         yield member(marks.CLUSTER_IPS.holding(host), element(host))
     statements: dict[tuple[str, Backend], str] = {}
     yield from _endpoints(reader, found, vpc, statements)
-    everywhere, here = service_chains.endpoints(reader, key)
+    everywhere, here = (by_port(_reachable(ports, statements)) for ports in service_chains.endpoints(reader, key))
     for port in found.spec.ports or ():
         if port.protocol in PROTOCOLS:
+            reachable = everywhere.get((port.name, port.protocol), [])
             for number in (4, 6):
                 rules = _PortRules(found, port, number, statements)
                 rules.keeps_source = reader.query(keep_source_rule, vpc, number, port.protocol == "TCP")
                 rules.admits_vpcs = service_chains.admits_this_node(reader, found, number)
                 rules.node_address = reader.query(service_chains.internal_ips).get(number, "")
-                reachable = _reachable(everywhere, statements)
-                if by_asked_node(found) and port.node_port:
+                if port.node_port and by_asked_node(found):
                     rules.serving_ports = partial(_serving_ports, reader, key, port, number, reachable)
-                yield from rules.items(reachable, _reachable(here, statements))
+                yield from rules.items(reachable, here.get((port.name, port.protocol), []))
 
 
 def _balancer_ports(reader: Reader, found: Service) -> Iterator[Item]:
@@ -83,16 +87,24 @@ def _own_clients(reader: Reader, found: Service, vpc: str) -> Iterator[Item]:
     way = reader.query(links.way_into, vpc)
     if way is None:
         return
-    cluster_ips = () if _is_served_elsewhere(reader, found, vpc) else cluster_addresses(found)
+    cluster_ips = () if _is_served_elsewhere(reader, found, vpc) else tuple(cluster_addresses(found))
     for host in (*cluster_ips, *outer_addresses(found)):
         yield member(marks.OWN.holding(host), element(way.zone, host))
-    if found.spec.health_check_node_port:
-        yield member(marks.OWN_HEALTH_PORTS, element(way.zone, "tcp", found.spec.health_check_node_port))
+    if not moving_cidrs(reader, found.metadata.namespace):
+        yield from (member(marks.LEFT_TO_OVN.holding(host), element(way.zone, host)) for host in cluster_ips)
+    check_port = found.spec.health_check_node_port
+    if check_port and not _has_other_listener(reader, port_text("TCP", check_port)):
+        yield member(marks.OWN_HEALTH_PORTS, element(way.zone, "tcp", check_port))
     # OVN translates a `Local` node port of a node with an endpoint. Of the others, only the pod's own node serves it.
     node_ports = marks.OWN_LOCAL_PORTS if by_asked_node(found) else marks.OWN_NODE_PORTS
     for port in found.spec.ports or ():
         if port.node_port and port.protocol in PROTOCOLS:
             yield member(node_ports, element(way.zone, port.protocol.lower(), port.node_port))
+
+
+def _has_other_listener(reader: Reader, port: str) -> bool:
+    """Return whether a process of any node, other than a health check, answers at a port."""
+    return port in reader.query(records.taken_ports) or has_listener(reader, port)
 
 
 def _is_served_elsewhere(reader: Reader, found: Service, vpc: str) -> bool:

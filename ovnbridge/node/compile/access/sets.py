@@ -41,12 +41,13 @@ def address_sets(reader: Reader, _: str) -> Iterator[Item]:
     if facts is None:
         return
     ranges = reader.query(cluster_ranges)
+    published = reader.query(records.published_ranges)
     yield from interval_sets(SERVICE_CIDRS, (*ranges.services, *facts.dns_caches))
     yield from interval_sets(ALIAS_RANGES, map(aliases.alias_range, ranges.services))
     yield from interval_sets(NODES, ranges.nodes)
     yield from interval_sets(THIS_NODE, [*_LOOPBACK, *reader.query(own_addresses)])
     yield from interval_sets(API_SERVERS, ranges.api_servers)
-    yield from interval_sets(CLOSED, [*_UNROUTABLE, *METADATA_RANGES, *facts.closed_cidrs, *ranges.all()])
+    yield from interval_sets(CLOSED, [*_UNROUTABLE, *METADATA_RANGES, *facts.closed_cidrs, *ranges.all(), *published])
 
 
 def closed_sets(_reader: Reader, _: str, last: tuple[Item, ...]) -> Iterator[Item]:
@@ -65,6 +66,7 @@ def filled_by_others() -> Iterator[Item]:
     yield nft_map(marks.SOURCES, "typeof iifname : verdict;")
     yield nft_map(marks.CLIENTS, "typeof ct zone : verdict;")
     yield nft_map(marks.WAYS, "typeof ct mark : verdict;")
+    yield nft_set(marks.RETURNING_LINKS, "typeof oifname;")
     yield from interval_sets(PLATFORM_RANGES, ())
     for name in (marks.OWN_NODE_PORTS, marks.OWN_LOCAL_PORTS, marks.OWN_HEALTH_PORTS):
         yield nft_set(name, f"typeof ct zone . {PORT};")
@@ -75,6 +77,7 @@ def filled_by_others() -> Iterator[Item]:
             marks.PROBES,
             marks.ADDRESSED_HOST_PORTS,
             marks.ENDPOINTS,
+            marks.FORMER_ENDPOINTS,
             marks.ENDPOINTS_IN_VPCS,
             marks.DNS_CACHES,
         ):
@@ -86,5 +89,6 @@ def filled_by_others() -> Iterator[Item]:
             yield nft_set(pair.name(family), f"typeof {family.daddr};")
         for pair in (marks.BALANCERS, marks.OUT_OF_RANGE):
             yield nft_set(pair.name(family), f"typeof {family.daddr} . {PORT};")
-        yield nft_set(marks.OWN.name(family), f"typeof ct zone . {family.daddr};")
+        for pair in (marks.OWN, marks.LEFT_TO_OVN):
+            yield nft_set(pair.name(family), f"typeof ct zone . {family.daddr};")
         yield nft_set(marks.GRANTED.name(family), f"typeof ct zone . {family.saddr} . {family.daddr};")

@@ -13,7 +13,8 @@ from typing import Final
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model.network_limits import SNAT_PORTS
-from ovnbridge.node.compile import networks
+from ovnbridge.model.stops import Reason
+from ovnbridge.node.compile import networks, stops
 from ovnbridge.node.compile.access import links, marks
 from ovnbridge.node.compile.access.marks import Way
 from ovnbridge.node.compile.access.sets import SERVICE_CIDRS
@@ -89,7 +90,8 @@ def _opening(reader: Reader, vpc: str, way: Way) -> Iterator[Item]:
     over_limit = counter_name(way, NODE, OVER_LIMIT)
     yield counter(over_limit)
     yield optional_chain(
-        f"{name}.limits", (f"{match} counter name {over_limit} drop" for match in _excess(reader, vpc))
+        f"{name}.limits",
+        (stops.drop(Reason.LIMIT, f"{match} counter name {over_limit}") for match in _excess(reader, vpc)),
     )
 
 

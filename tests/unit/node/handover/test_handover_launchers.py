@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+from types import SimpleNamespace
 
 import pytest
 from handover_agents import SERVER, Agent
@@ -197,3 +198,13 @@ async def test_a_cancellation_counts_although_the_copy_arrives_with_it(start):
     waiting.cancel()
     with pytest.raises(asyncio.CancelledError):
         await waiting
+
+
+async def test_a_pod_whose_port_is_no_machines_takes_no_part(start):
+    source = await start("source", {})
+    ids = {"iface-id": "launcher.app", "vendor": "kube-ovn", "pod_name": "launcher", "pod_namespace": "app"}
+    source.of = lambda _: {"veth": SimpleNamespace(ids=ids)}
+    source.put_launcher({TO: "target", FROM: "origin"})
+    await source.handover.connected(LAUNCHER)
+    await asyncio.sleep(0.05)
+    assert (SERVER in source.nodes["source"], source.events) == (False, [])
