@@ -50,10 +50,16 @@ def _beside_a_burst(site: Site, calls: ring.Ring, kind: str, pods: Sequence[str]
     with contextlib.ExitStack() as stack:
         for sender in (*senders, neighbour):
             stack.enter_context(sender.socket)
-        for frames in loads.burst_steps(kind, senders, neighbour):
-            calls.run([ring.send(sender.fileno(), frame) for sender, frame in frames])
-        connected = _neighbours_connect(site)
-        return neighbour.dhcp_answers(_PATIENCE_SECONDS), connected
+
+        def send() -> None:
+            for frames in loads.burst_steps(kind, senders, neighbour):
+                calls.run([ring.send(sender.fileno(), frame) for sender, frame in frames])
+
+        # Each result has a burst of its own, because the connections' packets would fill the neighbour's packet socket.
+        send()
+        answers = neighbour.dhcp_answers(_PATIENCE_SECONDS)
+        send()
+        return answers, _neighbours_connect(site)
 
 
 def _neighbours_connect(site: Site) -> int:

@@ -132,6 +132,7 @@ class Node:
     def __init__(self, owned, name, engine):
         self.owned = owned
         self.name = name
+        self.engine = engine
         interfaces = wanted_rows(engine.desired, "Interface")
         links = [key for key, row in interfaces.items() if "access.tn-evil-main" in str(row["external_ids"])]
         self.interfaces = {*links, *(neighbours.host_interface(f"evil/{pod}") for pod in NAMES)}
@@ -152,6 +153,11 @@ class Node:
             **dict.fromkeys(("NftSet", "NftMap"), lambda: fact.member is None or self._element(fact)),
         }
         return fact.table in scope and scope[fact.table]()
+
+    def _endpoints_of(self, chain):
+        maps = (self.engine.desired.members("NftMap", f"access-endpoints{version}") for version in (4, 6))
+        entries = (members["elements"] for members in maps if members)
+        return {key.partition(" . ")[0] for found in entries for key in found if found.first(key) == f"jump {chain}"}
 
     def _chain(self, fact):
         """A chain has no hook, marks only for the tenant's link or a node, and leads to nothing that is closed."""
@@ -179,18 +185,18 @@ class Node:
         # The scheduler allocates host ports, but knows neither node ports nor those of OVN.
         is_free_port = last in ("53", "80") or parts[-2:] == ["udp", "6641"]
         scopes = {
-            "an interface": (first in self.interfaces, "access-zones access-sources"),
+            "an interface": (first in self.interfaces, "access-zones access-sources access-returning-links"),
             "a zone": (
                 first in self.zones,
                 "access-client-ways access-own access-own-node-ports access-own-local-ports access-own-health-ports"
-                " usage-clients usage-opening",
+                " access-left-to-ovn usage-clients usage-opening",
             ),
             "an allocated address": (
                 first in owned.addresses,
                 "services refused access-services access-refused access-balancers access-cluster-ips access-open"
                 " vpc-services announced announced-ports unapproved-services unapproved-refused unapproved-cluster-ips"
                 " access-platform-targets access-platform-pods access-endpoints access-endpoints-in-vpcs"
-                " access-outer-addresses local-services",
+                " access-former-endpoints access-outer-addresses local-services left-to-nodes",
             ),
             "a node port": (
                 last in owned.node_ports,
@@ -206,12 +212,12 @@ class Node:
                 first.isdigit() and (int(first) in self.marks or int(first) & 0x7F == 0x4E),
                 "access-ways usage-servers",
             ),
-            "a host port": (is_free_port, "access-host-ports"),
+            "a host port": (is_free_port, "access-host-ports own-ports"),
             "one at an address": (is_free_port and first in neighbours.NODES[self.name], "access-addressed-host-ports"),
             "a CIDR that the class grants": (first in owned.private, "access-probes probes-closed"),
         }
-        if fact.key.startswith("endpoint."):  # The clients of one endpoint.
-            return first in self.zones or any(f".{host.replace(':', '-')}." in fact.key for host in owned.unique)
+        if fact.key.startswith("endpoints."):  # The clients of some endpoints.
+            return first in self.zones or self._endpoints_of(fact.key.rpartition(".")[0]) <= owned.unique
         if fact.key[:-1] in ("endpoints-here", "endpoints-elsewhere"):  # Rules read them only for the default VPC.
             return not owned.is_closed(first)
         return any(holds for holds, names in scopes.values() if fact.key.rstrip("46") in names.split())

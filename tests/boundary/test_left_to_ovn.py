@@ -4,11 +4,15 @@ from __future__ import annotations
 
 import pytest
 
+from ovnbridge.engine.reader import Reader
 from ovnbridge.model.stops import Reason
+from ovnbridge.model.tenant_objects import vpc_name
+from ovnbridge.node.compile.access import links
 from ovnbridge.operations.paths.nft import Packet, Ruleset
 from ovnbridge.operations.paths.path import Flow
 from tests.boundary.neighbours import NODES, addresses_of, agent, annotate, neighbours, service
-from tests.boundary.test_agents_grants import BLOG, zone
+
+BLOG = vpc_name("blog/main")
 
 
 def reason(engine, source, target, link="ovn0"):
@@ -34,7 +38,7 @@ def test_a_pod_of_a_tenant_is_rejected_only_for_its_own_service():
     cluster.api.patch("TenantNetwork", "blog/main", {"spec": {"imports": ["plain/web"]}})
     annotate(cluster, "Service", "plain/web", namespaces="blog")
     engine = agent(cluster, "n-1")
-    link = f"ovnvpc{int(zone(engine, BLOG)) - 60000}"
+    link = links.way_into(Reader(engine), BLOG).interface
     client = addresses_of(cluster, "blog/web")[0]
     assert [reason(engine, client, host, link) for host in ("10.96.0.22", "10.96.0.23")] == [Reason.NOT_IN_OVN, None]
 
@@ -48,7 +52,7 @@ def test_the_node_serves_pods_where_ovn_has_no_load_balancer():
         cluster.run()
         engine = agent(cluster, "n-1")
         assert reason(engine, addresses_of(cluster, "plain/web")[0], "10.96.0.23") is None
-        link = f"ovnvpc{int(zone(engine, BLOG)) - 60000}"
+        link = links.way_into(Reader(engine), BLOG).interface
         assert reason(engine, addresses_of(cluster, "blog/web")[0], "10.96.0.22", link) is None
 
 

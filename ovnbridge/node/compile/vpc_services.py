@@ -16,6 +16,7 @@ from ovnbridge.engine.grants import granted_service
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import Index
+from ovnbridge.former import former_names
 from ovnbridge.model.address import shortest
 from ovnbridge.model.cluster_access import beyond_port_limit
 from ovnbridge.model.crd.subnet import Subnet
@@ -120,3 +121,6 @@ FEATURE: Final = Feature(
         BOUND_CIDRS,
     ),
 )
+
+
+former_names(__name__, is_unrouted="ovnbridge.model.cluster_access:is_unrouted")
