@@ -129,8 +129,9 @@ class Northbound:
 
 
 class Node:
-    def __init__(self, owned, name, engine):
+    def __init__(self, owned, name, engine, without_kube_proxy):
         self.owned = owned
+        self.without_kube_proxy = without_kube_proxy
         self.name = name
         self.engine = engine
         interfaces = wanted_rows(engine.desired, "Interface")
@@ -152,7 +153,14 @@ class Node:
             "NftChain": lambda: self._chain(fact) if fact.member is None else self._guard(fact),
             **dict.fromkeys(("NftSet", "NftMap"), lambda: fact.member is None or self._element(fact)),
         }
-        return fact.table in scope and scope[fact.table]()
+        return (fact.table in scope and scope[fact.table]()) or self._replaces_kube_proxy(fact)
+
+    def _replaces_kube_proxy(self, fact):
+        """Beside a tenant's port, the node serves a Service itself: with the rules that it had without the tenant."""
+        if fact.table == "NftSet" and fact.key[:-1] == "unapproved-cluster-ips":
+            return any(str(other.member).startswith(f"{fact.member} . ") for other in self.without_kube_proxy)
+        is_rule = fact.table.startswith("Nft")
+        return is_rule and fact._replace(key=fact.key.removeprefix("unapproved-")) in self.without_kube_proxy
 
     def _endpoints_of(self, chain):
         maps = (self.engine.desired.members("NftMap", f"access-endpoints{version}") for version in (4, 6))

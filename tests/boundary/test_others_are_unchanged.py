@@ -37,6 +37,7 @@ def violations(seed):
     features = (WITHOUT_KUBE_PROXY, FEATURES)[seed % 3 == 2]
     before = {"NB": facts_of(cluster.engine)}
     before |= {name: facts_of(agent(cluster, name, features=features)) for name in NODES}
+    served = {name: facts_of(agent(cluster, name, features=WITHOUT_KUBE_PROXY)) for name in NODES}
     edits = HostileTenant(cluster, seed).act().edits
     owned = scopes.Property(cluster)
     found = []
@@ -46,7 +47,7 @@ def violations(seed):
         after = facts_of(engine)
         added = after - before[name]
         changes += len(added)
-        scope = scopes.Northbound(owned, added) if name == "NB" else scopes.Node(owned, name, engine)
+        scope = scopes.Northbound(owned, added) if name == "NB" else scopes.Node(owned, name, engine, served[name])
         found += [f"{name} loses {fact}" for fact in before[name] - after]
         found += [f"{name} gains {fact}" for fact in added if not scope.is_own(fact)]
         if name == "n-1":
@@ -57,7 +58,7 @@ def violations(seed):
 
 
 @pytest.mark.exhaustive
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", [*range(12), 17, 35])
 def test_a_tenant_changes_only_its_own(seed):
     assert violations(seed) == []
 
