@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (fff338bb695d7e80) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (b6b571105fd183d9) by `make manifests`; do not edit.
 # For Kubernetes 1.29 to 1.31. See docs/install/requirements.md.
 ---
 apiVersion: v1
@@ -1181,7 +1181,7 @@ spec:
                         absent.
                       x-kubernetes-int-or-string: true
                     controlPackets:
-                      description: Packets per second that ovn-controller answers, such as DHCP; 500 when absent.
+                      description: Packets per second that ovn-controller answers, such as DHCP; 100 when absent.
                       format: int32
                       maximum: 1000000
                       minimum: 0
@@ -1397,7 +1397,7 @@ spec:
                         absent.
                       x-kubernetes-int-or-string: true
                     controlPackets:
-                      description: Packets per second that ovn-controller answers, such as DHCP; 500 when absent.
+                      description: Packets per second that ovn-controller answers, such as DHCP; 100 when absent.
                       format: int32
                       maximum: 1000000
                       minimum: 0

@@ -91,7 +91,7 @@ spec:
                         absent.
                       x-kubernetes-int-or-string: true
                     controlPackets:
-                      description: Packets per second that ovn-controller answers, such as DHCP; 500 when absent.
+                      description: Packets per second that ovn-controller answers, such as DHCP; 100 when absent.
                       format: int32
                       maximum: 1000000
                       minimum: 0
@@ -309,7 +309,7 @@ spec:
                         absent.
                       x-kubernetes-int-or-string: true
                     controlPackets:
-                      description: Packets per second that ovn-controller answers, such as DHCP; 500 when absent.
+                      description: Packets per second that ovn-controller answers, such as DHCP; 100 when absent.
                       format: int32
                       maximum: 1000000
                       minimum: 0

@@ -32,7 +32,7 @@ class Limits(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
 
     connections: int | str = "10%"
     source_ports: int = 16000
-    control_packets: int = 500
+    control_packets: int = 100
     upcalls: int = 2000
 
     def entries(self, table_size: int) -> int:

@@ -85,7 +85,7 @@ class NetworkLimits(Value, frozen=True, kw_only=True):
     ] = None
     control_packets: Annotated[
         Int32 | None,
-        doc("Packets per second that ovn-controller answers, such as DHCP; 500 when absent.", minimum=0, maximum=10**6),
+        doc("Packets per second that ovn-controller answers, such as DHCP; 100 when absent.", minimum=0, maximum=10**6),
     ] = None
     upcalls: Annotated[
         Int32 | None,

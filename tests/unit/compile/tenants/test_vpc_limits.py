@@ -14,7 +14,7 @@ from tests.support.scenarios.tenant_networks import network, network_class, tena
 SHOP = "shop/main"
 SHOPS_VPC = vpc_name(SHOP)
 SHOPS_SUBNET = subnet_name(SHOP, "apps")
-DEFAULTS = {"connections": "10%", "sourcePorts": 16000, "controlPackets": 500, "upcalls": 2000}
+DEFAULTS = {"connections": "10%", "sourcePorts": 16000, "controlPackets": 100, "upcalls": 2000}
 
 
 def recorded(cluster, name=SHOPS_SUBNET):
@@ -71,7 +71,7 @@ def test_a_class_of_an_earlier_release_has_none_until_it_asks_and_doctor_says_so
     patch = json.loads(finding.action.partition("-p ")[2].strip("'"))
     cluster.api.patch("NetworkClass", "standard", patch)
     cluster.run()
-    assert (recorded(cluster), meter_rate(cluster), findings(cluster)) == (DEFAULTS, 500, [])
+    assert (recorded(cluster), meter_rate(cluster), findings(cluster)) == (DEFAULTS, 100, [])
 
 
 def test_a_change_of_the_class_reaches_existing_networks_and_a_vpcs_own_value_wins():
@@ -112,7 +112,7 @@ def test_a_vpc_without_a_class_has_limits_only_while_it_asks():
     cluster = tenant_cluster(vpc("own"), subnet("own", vpc="own", cidrBlock="10.9.0.0/24"))
     assert recorded(cluster, "own") is None
     annotate(cluster, "default", "own")
-    assert (recorded(cluster, "own"), meter_rate(cluster, "own")) == (DEFAULTS, 500)
+    assert (recorded(cluster, "own"), meter_rate(cluster, "own")) == (DEFAULTS, 100)
     annotate(cluster, "connections=100%,sourcePorts=64512", "own")
     assert recorded(cluster, "own") == DEFAULTS | {"connections": "100%", "sourcePorts": 64512}
     annotate(cluster, None, "own")
