@@ -6,6 +6,7 @@ import asyncio
 import functools
 import time
 from collections.abc import Mapping
+from http import HTTPStatus
 from typing import Final, NamedTuple
 
 import aiohttp
@@ -20,6 +21,8 @@ from ovnbridge_lab.processes import SLOWDOWN, Component
 
 _TIMEOUT: Final = 60.0 * SLOWDOWN
 _PAUSE: Final = 0.03 * SLOWDOWN
+_WITHOUT_REPORT: Final = 1.5 * SLOWDOWN
+"""The time for a role of release 0.5.0 or earlier, which has no such route."""
 
 
 class _Server(NamedTuple):
@@ -44,7 +47,11 @@ async def _report(server: _Server) -> Report:
     timeout = aiohttp.ClientTimeout(total=_TIMEOUT)
     try:
         async with aiohttp.ClientSession(connector=connector, timeout=timeout) as session:
-            response = await session.get(server.url, raise_for_status=True)
+            response = await session.get(server.url)
+            if response.status in (HTTPStatus.NOT_FOUND, HTTPStatus.METHOD_NOT_ALLOWED):
+                await asyncio.sleep(_WITHOUT_REPORT)
+                return Report([], 0)
+            response.raise_for_status()
             return msgspec.json.decode(await response.read(), type=Report)
     except (aiohttp.ClientError, TimeoutError) as error:
         return Report([f"no answer ({error!r})"], 0)
