@@ -6,6 +6,7 @@ import json
 import statistics
 from typing import Final
 
+from bench import rest
 from bench.cluster.site import Site
 from bench.report import Measurement
 
@@ -15,6 +16,7 @@ _RECOMPUTE: Final = ("central", "ovn-northd", "inc-engine/recompute")
 
 async def measure(running: Site) -> list[Measurement]:
     """Time recomputes with the default limits before and after those without them."""
+    await _set_limits(running, None)
     before = await _recomputes(running)
     await _set_limits(running, 0)
     without = statistics.median(await _recomputes(running))
@@ -27,8 +29,10 @@ async def measure(running: Site) -> list[Measurement]:
 
 
 async def _set_limits(running: Site, control_packets: int | None) -> None:
-    patch = json.dumps({"spec": {"limits": {"controlPackets": control_packets}}})
-    await running.lab.kubectl("patch", "networkclass", "teams", "--type=merge", "-p", patch)
+    patch = json.dumps({"spec": {"limits": {"controlPackets": control_packets}}}).encode()
+    path = rest.path("ovnbridge.io", "v1alpha1", "networkclasses", name="teams")
+    async with rest.connection(rest.Address(running.api.kubeconfig)) as client:
+        await client.request("PATCH", path, patch, rest.MERGE)
     while bool((await running.lab.nbctl("--bare", "--columns=name", "list", "Meter")).strip()) == (
         control_packets == 0
     ):

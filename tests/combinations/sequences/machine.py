@@ -13,7 +13,7 @@ from ovnbridge_lab.dataplane.places import Place
 from ovnbridge_lab.errors import LabError
 from ovnbridge_lab.processes import SLOWDOWN
 
-from ovnbridge.model.resource import POD
+from ovnbridge.model.resource import ENDPOINT_SLICE, POD
 from tests.combinations.commands import Commands
 from tests.combinations.sequences import model, objects
 from tests.combinations.sequences.model import APPLICATIONS, DAEMON_PORTS, PATHS, SERVERS, State
@@ -145,8 +145,27 @@ class Machine:
             )
 
         await until(has_its_pods, "the pods are as the model has them", 60)
+        await until(self._has_its_slices, "the EndpointSlices are as the model has them", 60)
         await self._run_servers()
         await self._lab.settle()
+
+    async def _has_its_slices(self):
+        """`settle` waits for ovnbridge, and not for Kubernetes' own controllers."""
+        state = self.state
+        found = {
+            (
+                one["metadata"]["namespace"],
+                one["metadata"]["labels"]["kubernetes.io/service-name"],
+                endpoint["targetRef"]["name"],
+                endpoint["conditions"]["ready"],
+                len(one["ports"]),
+            )
+            for one in await self._lab.items(ENDPOINT_SLICE)
+            if one["metadata"]["namespace"] in APPLICATIONS
+            for endpoint in one.get("endpoints") or ()
+        }
+        wanted = (state.pod_of(state.selected), state.selected not in state.unready, 1 + state.has_second_port)
+        return found == {(space, name, *wanted) for space in APPLICATIONS for name in ("web", "members")}
 
     # -- Servers
 
