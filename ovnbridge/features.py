@@ -24,6 +24,7 @@ from ovnbridge.compile.access import feature as access
 from ovnbridge.compile.access import offers, platform
 from ovnbridge.compile.access import records as access_records
 from ovnbridge.compile.access.client_policies import acls as client_policies
+from ovnbridge.compile.access.client_policies import message as service_ingress
 from ovnbridge.compile.addresses import ippool
 from ovnbridge.compile.gateways import egress_gateway, iptables_eip, iptables_rules, nat_gateway
 from ovnbridge.compile.limits import feature as limits
@@ -153,6 +154,7 @@ BUILT_IN: Final[tuple[Feature, ...]] = (
         platform.MESSAGE,
         approvals.MESSAGE,
         offers.MESSAGE,
+        service_ingress.MESSAGE,
     ),
     problem.FEATURE,
     row_names.FEATURE,

@@ -339,6 +339,7 @@ ANNOTATIONS: Final = (
         ("ovnbridge.io/allow-databases-from", _IN, "On the join subnet: hosts outside that may connect to OVN's ports"),
         ("ovnbridge.io/approved-endpoints", _MESSAGE, "On the join subnet: the permitted hand-written endpoints"),
         ("ovnbridge.io/open-endpoints", _MESSAGE, "On the join subnet: the endpoints that other VPCs may dial"),
+        ("ovnbridge.io/service-ingress", _MESSAGE, "On the join subnet: the ingress rules behind shared Services"),
         ("ovnbridge.io/platforms", _MESSAGE, "On the join subnet: the clients of each NetworkClass's platform"),
         ("ovnbridge.io/balanced-cidrs", _MESSAGE, "On the join subnet: the Service CIDRs that only OVN translates"),
         ("ovnbridge.io/node-addresses", _MESSAGE, "On the join subnet: the addresses of all nodes"),

@@ -88,6 +88,7 @@ class Reason(enum.Enum):
     )
     VXLAN = 21, "pods may not send VXLAN to a VTEP", "pods may not send VXLAN to a VTEP"
     LIMIT = 22, "beyond a limit of the VPC", "{vpc} has reached its limit of connections on this node"
+    POLICY = 23, "a policy of the server denies this pod", "an ingress policy of the pods of {service} denies the pod"
 
     def __init__(self, number: int, comment: str, sentence: str) -> None:
         self.comment = comment

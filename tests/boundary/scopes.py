@@ -162,8 +162,12 @@ class Node:
         is_rule = fact.table.startswith("Nft")
         return is_rule and fact._replace(key=fact.key.removeprefix("unapproved-")) in self.without_kube_proxy
 
-    def _endpoints_of(self, chain):
-        maps = (self.engine.desired.members("NftMap", f"access-endpoints{version}") for version in (4, 6))
+    def _denies_only_the_tenant(self, chain):
+        pods = [element for version in (4, 6) for element in neighbours.elements(self.engine, f"{chain}.pods{version}")]
+        return bool(pods) and all(element.partition(" . ")[0] in self.zones for element in pods)
+
+    def _addresses_of(self, chain, map_name):
+        maps = (self.engine.desired.members("NftMap", f"{map_name}{version}") for version in (4, 6))
         entries = (members["elements"] for members in maps if members)
         return {key.partition(" . ")[0] for found in entries for key in found if found.first(key) == f"jump {chain}"}
 
@@ -204,7 +208,7 @@ class Node:
                 "services refused access-services access-refused access-balancers access-cluster-ips access-open"
                 " vpc-services announced announced-ports unapproved-services unapproved-refused unapproved-cluster-ips"
                 " access-platform-targets access-platform-pods access-endpoints access-endpoints-in-vpcs"
-                " access-former-endpoints access-outer-addresses local-services left-to-nodes",
+                " access-former-endpoints access-restricted access-outer-addresses local-services left-to-nodes",
             ),
             "a node port": (
                 last in owned.node_ports,
@@ -224,8 +228,13 @@ class Node:
             "one at an address": (is_free_port and first in neighbours.NODES[self.name], "access-addressed-host-ports"),
             "a CIDR that the class grants": (first in owned.private, "access-probes probes-closed"),
         }
+        chain = fact.key.rpartition(".")[0]
         if fact.key.startswith("endpoints."):  # The clients of some endpoints.
-            return first in self.zones or self._endpoints_of(fact.key.rpartition(".")[0]) <= owned.unique
+            return first in self.zones or self._addresses_of(chain, "access-endpoints") <= owned.unique
+        if fact.key.startswith("denied."):  # The clients that some policies deny.
+            return first in self.zones or self._addresses_of(chain, "access-restricted") <= owned.addresses
+        if fact.key[:-1] == "access-restricted" and first not in owned.addresses:
+            return self._denies_only_the_tenant(fact.text.removeprefix("jump "))
         if fact.key[:-1] in ("endpoints-here", "endpoints-elsewhere"):  # Rules read them only for the default VPC.
             return not owned.is_closed(first)
         return any(holds for holds, names in scopes.values() if fact.key.rstrip("46") in names.split())

@@ -20,47 +20,26 @@ from tests.boundary.neighbours import (
     selecting,
     standard_class,
     start,
-    thing,
+)
+from tests.boundary.policy_cases import (
+    ALL,
+    BLOG,
+    CLIENTS,
+    NUMBERS,
+    OF_BLOG,
+    POLICIES,
+    WEB,
+    cluster_policy,
+    sharing,
+    tier_steps,
 )
 from tests.support.containment import fail
 from tests.support.scenarios.tenant_networks import ready, vpc_of
-
-CLIENTS = ("blog/web", "blog/job", "shop/web", "plain/web")
-NUMBERS = {"shop": 21, "plain": 23}
-
-
-def sharing(space):
-    cluster = start(neighbours(pod("blog/job", "n-2")), "blog/job")
-    for importer in ("blog", "shop"):
-        cluster.api.patch("TenantNetwork", f"{importer}/main", {"spec": {"imports": [f"{space}/web"]}})
-    annotate(cluster, "Service", f"{space}/web", namespaces="*")
-    return cluster
 
 
 def admitted(cluster, space, family=0):
     others = (client for client in CLIENTS if client != f"{space}/web")
     return {client for client in others if is_allowed(cluster, client, cluster_ips(NUMBERS[space])[family])}
-
-
-BLOG = {"namespaceSelector": selecting("blog")}
-WEB = {"matchLabels": {"app": "web"}}
-ALL = set(CLIENTS)
-OF_BLOG = {"blog/web", "blog/job"}
-POLICIES = {
-    "no rule": ({"ingress": []}, set()),
-    "any peer": ({"ingress": [{}]}, ALL),
-    "a namespace": ({"ingress": [{"from": [BLOG]}]}, OF_BLOG),
-    "its pods": ({"ingress": [{"from": [BLOG | {"podSelector": WEB}]}]}, {"blog/web"}),
-    "the server's own namespace": ({"ingress": [{"from": [{"podSelector": WEB}]}]}, set()),
-    "the second rule": ({"ingress": [{"ports": [{"port": 81}]}, {"from": [BLOG], "ports": [{"port": 80}]}]}, OF_BLOG),
-    "another protocol": ({"ingress": [{"ports": [{"port": 80, "protocol": "UDP"}]}]}, set()),
-    "a named port": ({"ingress": [{"from": [BLOG], "ports": [{"port": "http"}]}]}, OF_BLOG),
-    "another name": ({"ingress": [{"ports": [{"port": "metrics"}]}]}, set()),
-    "the private address": ({"ingress": [{"from": [{"ipBlock": {"cidr": CHOSEN[0]}}]}]}, set()),
-    "the nodes' addresses": ({"ingress": [{"from": [{"ipBlock": {"cidr": "100.64.0.0/15"}}]}]}, ALL),
-    "other pods": ({"podSelector": {"matchLabels": {"app": "db"}}, "ingress": []}, ALL),
-    "only egress": ({"policyTypes": ["Egress"]}, ALL),
-}
 
 
 @pytest.mark.parametrize("space", NUMBERS)
@@ -82,31 +61,10 @@ def test_a_policy_that_is_not_enforced_at_the_endpoint_neither_denies_nor_admits
     assert admitted(cluster, "shop") == set()
 
 
-def cluster_policy(name, space, *rules, tier="Admin", priority=5):
-    ingress = [{"action": action, "from": [{"namespaces": peers}]} for action, peers in rules]
-    spec = {"tier": tier, "priority": priority, "subject": {"namespaces": selecting(space)}, "ingress": ingress}
-    return thing("ClusterNetworkPolicy", name, spec=spec)
-
-
 @pytest.mark.parametrize("space", NUMBERS)
 def test_the_tiers_in_their_order(space):
     cluster = sharing(space)
-    others = ALL - {f"{space}/web"}
-    blog = selecting("blog")
-    steps = (
-        (cluster_policy("elsewhere", "evil", ("Deny", {}), priority=0), others),
-        (cluster_policy("base", space, ("Accept", blog), ("Deny", {}), tier="Baseline"), OF_BLOG),
-        (
-            policy(f"{space}/one", ingress=[{"from": [{"namespaceSelector": {}, "podSelector": WEB}]}]),
-            others - {"blog/job"},
-        ),
-        (cluster_policy("late", space, ("Deny", {})), set()),
-        (cluster_policy("soon", space, ("Pass", blog), priority=4), {"blog/web"}),
-        (cluster_policy("soon", space, ("Accept", blog), priority=4), OF_BLOG),
-        (cluster_policy("soon", space, ("Accept", blog), priority=6), set()),
-        (cluster_policy("soon", space, ("Accept", blog), ("Unknown", blog), priority=4), set()),
-    )
-    for number, (applied, expected) in enumerate(steps):
+    for number, (applied, expected) in enumerate(tier_steps(space)):
         cluster.apply(applied).run()
         assert admitted(cluster, space, family=number % 2) == expected, number
 

@@ -13,6 +13,10 @@ pytestmark = [pytest.mark.features, pytest.mark.timeout(600)]
 
 HOSTILE_STEPS = (
     Step("admin deny"),
+    Step("grant", "cni-node1"),
+    Step("grant", "controller"),
+    Step("import", "cni-node1"),
+    Step("import", "northd"),
     Step("network policy", "cni-node1"),
     Step("probe"),
     Step("probe", "controller"),

@@ -80,17 +80,18 @@ def _matches_of_service(reader: Reader, key: str, rule: Rule, allows: bool) -> t
 
 def covers(reader: Reader, rule: Rule, protocol: str, target: Target) -> bool:
     """Return whether a rule has both the port and the peer."""
-    by_number = any(_has_port(port, protocol, target.port) for port in rule.ports)
-    by_name = not set(rule.port_names).isdisjoint(target.port_names)
-    if (rule.ports or rule.port_names) and not (by_number or by_name):
+    if not has_port(rule, protocol, target.port, target.port_names):
         return False
     if rule.any_peer or any(address.contains(cidr, target.address) for cidr in rule.cidrs):
         return True
     return any(selects(reader, selected, target.namespace, target.labels) for selected in rule.selections)
 
 
-def _has_port(port: Port, protocol: str, number: int) -> bool:
-    return port.protocol == protocol and (not port.first or port.first <= number <= port.last)
+def has_port(rule: Rule, protocol: str, number: int, names: Iterable[str]) -> bool:
+    """Return whether a rule covers a port, by its number or by one of its names."""
+    of_protocol = (port for port in rule.ports if port.protocol == protocol)
+    by_number = any(not port.first or port.first <= number <= port.last for port in of_protocol)
+    return by_number or not set(rule.port_names).isdisjoint(names) or not (rule.ports or rule.port_names)
 
 
 def selects(reader: Reader, selected: Selection, namespace: str, labels: Labels) -> bool:

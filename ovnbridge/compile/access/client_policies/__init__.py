@@ -12,6 +12,10 @@ can imitate that, because the node decrements the TTL of all else that it forwar
 label join a port group whose ACL drops `ip4.dst == 10.96.0.10 && udp.dst == 53`. The DNS pods get an ACL that allows
 `ip4.src == 100.64.0.0/16 && ip.ttl == 254 && udp.dst == 53`.
 
+A node opens a Service as soon as it sees a grant, which can be before OVN has that ACL. So the nodes get the servers'
+rules too (`message`), and evaluate them for the clients that they admit. The ACL names the policy, and serves agents up
+to 0.5.0.
+
 The node may choose any endpoint, so a client needs the consent of all. An administrator's Deny also matches every
 checked connection, unless these rows exempt the endpoint. One that is not known as a pod so stays closed.
 """

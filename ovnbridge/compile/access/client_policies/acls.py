@@ -38,7 +38,8 @@ _Port = tuple[str, int]
 """The name of a Service's port, and an IP version."""
 
 
-def _is_needed(reader: Reader) -> bool:
+def is_needed(reader: Reader) -> bool:
+    """Return whether the cluster has both a policy and a VPC with cluster access."""
     return cluster_access.any_asks(reader) and reader.query(any_policy)
 
 
@@ -103,7 +104,7 @@ def _pod(reader: Reader, key: str) -> Iterator[Item]:
         return
     for port, vpc in _switch_ports(reader, pod):
         for service in reader.query(_services_for, vpc, pod.metadata.namespace):
-            if reader.query(_servers, service) != frozenset():
+            if reader.query(servers_of, service) != frozenset():
                 client = (pod.metadata.namespace, verdicts.labels_of(pod), pod.spec.node_name)
                 own_vpc = vpc if _is_own(reader, service, vpc) else None
                 for name, version in reader.query(_denying_ports, service, *client, own_vpc):
@@ -154,7 +155,7 @@ def _is_own(reader: Reader, service: str, vpc: str) -> bool:
     return vpc_of_service(reader, service) == (vpc or options(reader).cluster_router)
 
 
-def _servers(reader: Reader, service: str) -> frozenset[tuple[str, Server]] | None:
+def servers_of(reader: Reader, service: str) -> frozenset[tuple[str, Server]] | None:
     """Return the servers by the name of the Service's port. One more replica reruns no client. Memoised query.
 
     None means that their policies cannot be evaluated. The Service's unit reports that. The clients must not fail with
@@ -177,7 +178,7 @@ def _denying_ports(
 
     A moving namespace's Service is in the pod's `own_vpc`, whose servers judge the pod itself, and has others too.
     """
-    servers = reader.query(_servers, service)
+    servers = reader.query(servers_of, service)
     if servers is None:
         return _all_ports(reader, service)
     denying = set()
@@ -202,8 +203,8 @@ def _seen_sources(reader: Reader, vpc: str, node: str) -> tuple[str, ...]:
 FEATURE: Final = Feature(
     name=arrivals.UNIT,
     units=(
-        Unit(arrivals.UNIT, "Service", _service, _is_needed),
-        Unit("client-of-other-vpcs", "Pod", _pod, _is_needed, _deny_all),
+        Unit(arrivals.UNIT, "Service", _service, is_needed),
+        Unit("client-of-other-vpcs", "Pod", _pod, is_needed, _deny_all),
     ),
     indexes=(verdicts.POLICIES, _EXPORTS),
     not_in_kube_ovn=(),

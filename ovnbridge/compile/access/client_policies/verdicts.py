@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Final, NamedTuple
 
 from ovnbridge.compile.lease import lease_of
@@ -10,18 +10,20 @@ from ovnbridge.compile.options import options
 from ovnbridge.compile.policies import admin_rules, network_policy
 from ovnbridge.compile.policies.matches import INGRESS
 from ovnbridge.compile.policies.sets import KINDS, names_of_port, narrowing, subnet_place
-from ovnbridge.compile.policies.shared_services import Rule, Target, covers, selects
+from ovnbridge.compile.policies.shared_services import Rule, has_port, selects
 from ovnbridge.compile.selector import Labels, Selection
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.workloads import served_endpoints
 from ovnbridge.compile.workloads.holder import users
 from ovnbridge.compile.workloads.served_endpoints import Served, ports_by_address
+from ovnbridge.engine.ingress import Action, Clause, Pods, Sender, Tiers
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Index
-from ovnbridge.model.kube import NetworkPolicy, Pod
+from ovnbridge.model.kube import Namespace, NetworkPolicy, Pod
 from ovnbridge.model.names import OVN_PROVIDER
 
 POLICIES: Final = Index("policies-by-namespace", "NetworkPolicy", lambda policy: (policy.metadata.namespace,))
+_ACTIONS: Final[Mapping[str, Action]] = {"Deny": "Deny", "Pass": "Pass"}
 
 
 class Client(NamedTuple):
@@ -60,20 +62,30 @@ class Endpoint(NamedTuple):
 
 def admits(reader: Reader, server: Server, client: Client) -> bool:
     """Return whether a server's policies admit a client."""
-    end = Target(client.source, server.port, client.namespace, client.labels, server.port_names)
+    namespace = reader.get(Namespace, client.namespace)
+    namespace_labels = namespace.metadata.all_labels() if namespace is not None else {}
+    return tiers_of(server).admit(Sender(client.namespace, namespace_labels, dict(client.labels), client.source))
 
-    def matches(rule: Rule) -> bool:
-        return covers(reader, rule, server.protocol, end)
 
-    def first_action(rules: tuple[tuple[str, Rule], ...]) -> str:
-        return next((action for action, rule in rules if matches(rule)), "Pass")
+def tiers_of(server: Server) -> Tiers:
+    """Return the rules that cover a server's port. NetworkPolicies deny the rest, so no baseline follows them."""
+
+    def clauses(rules: Iterable[tuple[str, Rule]]) -> tuple[Clause, ...]:
+        return tuple(
+            Clause(_ACTIONS.get(action, "Allow"), rule.any_peer, rule.cidrs, tuple(map(_pods, rule.selections)))
+            for action, rule in rules
+            if has_port(rule, server.protocol, server.port, server.port_names)
+        )
 
     ingress = server.ingress
-    if (action := first_action(ingress.admin)) != "Pass":
-        return action != "Deny"
-    if ingress.namespaced is not None:
-        return any(map(matches, ingress.namespaced))
-    return first_action(ingress.baseline) != "Deny"
+    if ingress.namespaced is None:
+        return Tiers((clauses(ingress.admin), clauses(ingress.baseline)), server.vpc)
+    allowed = clauses(("Allow", rule) for rule in ingress.namespaced)
+    return Tiers((clauses(ingress.admin), (*allowed, Clause("Deny", everyone=True))), server.vpc)
+
+
+def _pods(selected: Selection) -> Pods:
+    return Pods(selected.objects, selected.namespace, selected.namespaces)
 
 
 def endpoints(reader: Reader, service: str) -> frozenset[Endpoint]:

@@ -23,6 +23,7 @@ For example, a client connects to a node port on node1, and the endpoint 10.40.0
 | `filters` | the base chains: what a VPC may reach, who may reach its Services, and SNAT |
 | `services`, `aliases`, `host_ports` | lead connections into a VPC. `node/compile/probes.py` does that for probes |
 | `grants`, `open_endpoints` | open a Service to pods of other VPCs |
+| `ingress` | closes it again to those pods that its servers' policies deny |
 | `platform` | opens pods and cluster IPs to a platform |
 | `usage` | counts each link's traffic, and limits its connections |
 | `dns_cache` | serves the address of a node-local DNS cache |

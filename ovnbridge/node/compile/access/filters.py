@@ -40,7 +40,7 @@ from ovnbridge.model.kernel import Guard
 from ovnbridge.model.stops import Reason
 from ovnbridge.node import plan
 from ovnbridge.node.compile import guards, service_chains, stops
-from ovnbridge.node.compile.access import aliases, marks, records, sets
+from ovnbridge.node.compile.access import aliases, ingress, marks, records, sets
 from ovnbridge.node.compile.access.marks import CLIENT_IN_VPC, FROM_LINK, TO_LINK
 from ovnbridge.node.compile.access.sets import (
     ALIAS_RANGES,
@@ -108,6 +108,8 @@ def _all_chains(links: Mapping[Family, LinkAddresses], joins: _Joins) -> Iterato
     yield _chain("access-vpc-to-service", _vpc_to_service)
     yield _chain("access-from-cluster", _from_cluster)
     yield _chain("access-pod-to-service", _pod_to_service)
+    yield _chain("access-with-grant", _with_grant)
+    yield chain(ingress.UNKNOWN_PORT, stops.reject(Reason.NO_ENDPOINT))
     yield _chain("access-refused-incoming", _rejects, "filter prerouting -110")
     yield _chain("access-refused-own", _rejects, "filter output -110")
     yield _chain("access-services-incoming", partial(_incoming_dnat, joins), "nat prerouting -106")
@@ -256,16 +258,22 @@ def _from_cluster(family: Family) -> Iterator[str]:
 
 def _pod_to_service(family: Family) -> Iterator[str]:
     # A Service that is shared with all namespaces.
-    yield f"{family.dialled} {marks.OPEN.of(family)} accept"
+    yield f"{family.dialled} {marks.OPEN.of(family)} goto access-with-grant"
     yield from _granted(family)
     yield from stops.reject(Reason.NOT_EXPORTED, "ct direction original")
     yield "drop"
 
 
 def _granted(family: Family) -> Iterator[str]:
-    yield f"ct zone . {family.client} . {family.dialled} {marks.GRANTED.of(family)} accept"
+    yield f"ct zone . {family.client} . {family.dialled} {marks.GRANTED.of(family)} goto access-with-grant"
     # Both ends of a connection whose grant is withdrawn get a reset for their next packet.
     yield _RESET
+
+
+def _with_grant(family: Family) -> Iterator[str]:
+    yield "ct state != new accept"
+    yield f"{family.daddr} . {PORT} vmap {marks.RESTRICTED.of(family)}"
+    yield "accept"
 
 
 # -- DNAT and routing

@@ -74,6 +74,8 @@ PLATFORM_TARGETS: Final = PerFamily("access-platform-targets")
 ENDPOINTS: Final = PerFamily("access-endpoints")
 FORMER_ENDPOINTS: Final = PerFamily("access-former-endpoints")
 """Only open connections pass this one."""
+RESTRICTED: Final = PerFamily("access-restricted")
+"""The ports of cluster IPs that stop some new connections although their clients have a grant."""
 
 # Maps with an entry for each link.
 ZONES: Final = "access-zones"

@@ -1,7 +1,8 @@
 """Admits a Service's clients to the endpoints that they dial themselves (`compile/workloads/open_endpoints.py`).
 
-Several Services may have one endpoint. So the endpoints that are in the same Services share a chain and its sets of
-clients, which those Services fill. A node has rows only for the endpoints that it has, or whose clients it has.
+Several Services may have one endpoint. So the endpoints that are in the same Services, with the same ingress rules,
+share a chain and its sets of clients, which those Services fill. A node has rows only for the endpoints that it has, or
+whose clients it has.
 """
 
 from __future__ import annotations
@@ -14,7 +15,8 @@ from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model.access_messages import FORMER, OPEN_ENDPOINTS, OpenEndpoint, endpoints_in
 from ovnbridge.model.service import Backend, Destination
-from ovnbridge.node.compile.access import aliases, marks
+from ovnbridge.node.compile.access import aliases, ingress, marks
+from ovnbridge.node.compile.access.records import Client
 from ovnbridge.node.compile.families import BOTH, PerFamily
 from ovnbridge.node.compile.options import message, options
 from ovnbridge.node.compile.rows import chain, element, entry, member, nft_set
@@ -37,8 +39,13 @@ def _groups(reader: Reader) -> Mapping[tuple[str, bool], str]:
     keys: dict[tuple[str, bool], set[str]] = {}
     for key, endpoints in reader.query(_published).items():
         for endpoint in endpoints:
-            keys.setdefault((_element(endpoint), key.endswith(FORMER)), set()).add(key)
+            rules = _servers(reader, key.removesuffix(FORMER), endpoint).name
+            keys.setdefault((_element(endpoint), key.endswith(FORMER)), set()).add(key + rules)
     return {target: _group_name(of_target) for target, of_target in keys.items()}
+
+
+def _servers(reader: Reader, key: str, endpoint: OpenEndpoint) -> ingress.Servers:
+    return reader.query(ingress.servers_by_port_name, key).get(endpoint.port_name, ingress.Servers())
 
 
 def _group_name(keys: set[str]) -> str:
@@ -55,9 +62,9 @@ def _element(endpoint: OpenEndpoint) -> str:
     return element(endpoint.address, endpoint.protocol.lower(), endpoint.port)
 
 
-def admit(reader: Reader, key: str, zones: Collection[int], pods: Collection[tuple[int, str]]) -> Iterator[Item]:
-    """Open a Service's endpoints to all pods of some conntrack zones, and to single pods."""
-    has_clients = bool(zones or pods)
+def admit(reader: Reader, key: str, zones: Collection[int], pods: Collection[Client]) -> Iterator[Item]:
+    """Open a Service's endpoints to all pods of some conntrack zones, and to single pods that no policy denies."""
+    has_clients = bool(zones or pods) and reader.query(ingress.servers_by_port, key) != {}
     reached = []
     for endpoint, group in reader.query(_groups_of, key).items():
         is_needed = has_clients or endpoint.node == options(reader).node_name
@@ -68,8 +75,8 @@ def admit(reader: Reader, key: str, zones: Collection[int], pods: Collection[tup
     reached += ((marks.FORMER_ENDPOINTS, *former) for former in reader.query(_groups_of, key + FORMER).items())
     for targets, endpoint, group in reached:
         yield entry(targets.holding(endpoint.address), _element(endpoint), f"jump {group}")
-    for group in sorted({group for _, _, group in reached}):
-        yield from _clients(group, zones, pods)
+    for group, servers in {(group, _servers(reader, key, endpoint)) for _, endpoint, group in reached}:
+        yield from _clients(group, zones, set(pods) - ingress.denied(reader, servers, pods))
 
 
 def _lead_to(reader: Reader, namespace: str, endpoint: OpenEndpoint) -> Generator[Item, None, bool]:
@@ -87,11 +94,11 @@ def _lead_to(reader: Reader, namespace: str, endpoint: OpenEndpoint) -> Generato
     return bool(statement)
 
 
-def _clients(group: str, zones: Collection[int], pods: Collection[tuple[int, str]]) -> Iterator[Item]:
+def _clients(group: str, zones: Collection[int], pods: Collection[Client]) -> Iterator[Item]:
     single = PerFamily(f"{group}.pods")
     yield nft_set(f"{group}.zones", "typeof ct zone;")
     yield from (nft_set(single.name(family), f"typeof ct zone . {family.saddr};") for family in BOTH)
     yield from (member(f"{group}.zones", element(zone)) for zone in zones)
-    yield from (member(single.holding(host), element(zone, host)) for zone, host in pods)
+    yield from (member(single.holding(pod.address), element(pod.zone, pod.address)) for pod in pods)
     of_pods = (f"ct zone . {family.saddr} {single.of(family)} {_ADMIT}" for family in BOTH)
     yield chain(group, [f"ct zone @{group}.zones {_ADMIT}", *of_pods])

@@ -43,6 +43,16 @@ class Attachment(NamedTuple):
     is_primary: bool
 
 
+class Client(NamedTuple):
+    """An address of a local pod, with the conntrack zone of its connections and with what a policy selects."""
+
+    zone: int
+    vpc: str
+    address: str
+    namespace: str
+    labels: tuple[tuple[str, str], ...]
+
+
 # -- The cluster
 
 
@@ -181,6 +191,21 @@ def attachments_in(reader: Reader, namespace: str) -> frozenset[tuple[str, str]]
     """Return the VPC and address of each local pod of a namespace. Memoised query."""
     found = (one for key in reader.by(_PODS, namespace) for one in reader.query(attachments, key))
     return frozenset((one.vpc, one.address) for one in found)
+
+
+def clients_in(reader: Reader, namespace: str, vpc: str, zone: int) -> frozenset[Client]:
+    """Return a namespace's local pods in one VPC. Memoised query."""
+    return frozenset(
+        Client(zone, vpc, one.address, namespace, tuple(sorted(pod.metadata.all_labels().items())))
+        for key in reader.by(_PODS, namespace)
+        for one in reader.query(attachments, key)
+        if one.vpc == vpc and (pod := reader.get(Pod, key)) is not None
+    )
+
+
+def local_namespaces(reader: Reader) -> frozenset[str]:
+    """Return the namespaces of this node's pods. Memoised query."""
+    return frozenset(key.partition("/")[0] for key in reader.keys("Pod"))
 
 
 def _record_in(subnet: Subnet) -> SubnetAccess | None:

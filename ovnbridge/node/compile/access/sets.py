@@ -78,6 +78,7 @@ def filled_by_others() -> Iterator[Item]:
             marks.ADDRESSED_HOST_PORTS,
             marks.ENDPOINTS,
             marks.FORMER_ENDPOINTS,
+            marks.RESTRICTED,
             marks.ENDPOINTS_IN_VPCS,
             marks.DNS_CACHES,
         ):
