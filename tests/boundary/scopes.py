@@ -201,7 +201,7 @@ class Node:
             "a zone": (
                 first in self.zones,
                 "access-client-ways access-own access-own-node-ports access-own-local-ports access-own-health-ports"
-                " access-left-to-ovn usage-clients usage-opening",
+                " access-left-to-ovn access-without-egress usage-clients usage-opening",
             ),
             "an allocated address": (
                 first in owned.addresses,

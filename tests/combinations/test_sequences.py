@@ -30,6 +30,7 @@ HOSTILE_STEPS = (
     Step("hostile health"),
     Step("hostile proxy"),
     Step("daemon restart"),
+    Step("importer_egress None"),
     Step("importer_egress Dedicated"),
 )
 """Each change meets the pause or the state in which it can open the boundary or end a connection."""

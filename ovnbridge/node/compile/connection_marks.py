@@ -16,5 +16,6 @@ class Bit(enum.IntEnum):
     MAY_LEAVE = 0x100
     OF_PLATFORM = 0x200
     TO_ENDPOINT = 0x400
+    IS_EGRESS = 0x800
     TO_OWN_NODE_PORT = 0x1000
     FROM_NODE_THROUGH_OVN = 0x2000

@@ -69,6 +69,7 @@ _NEIGHBOUR_DISCOVERY: Final = "icmpv6 type { nd-neighbor-solicit, nd-neighbor-ad
 _IS_MARKED: Final = f"mark & {marks.EITHER_KIND_BITS:#x} == {marks.NODE:#x}"
 _OF_PLATFORM: Final = f"ct mark & {marks.OF_PLATFORM:#x} != 0"
 _TO_ENDPOINT: Final = f"ct mark & {marks.TO_ENDPOINT:#x} != 0"
+_MARK_AS_EGRESS: Final = f"ct mark set ct mark | {marks.IS_EGRESS:#x}"
 _RESET: Final = "meta l4proto tcp ct state established reject with tcp reset"
 _LINKS: Final = (
     Guard("vpc-links", "prerouting", guards.FIRST, FROM_LINK),
@@ -102,6 +103,7 @@ def _all_chains(links: Mapping[Family, LinkAddresses], joins: _Joins) -> Iterato
     yield _chain("access-incoming", _incoming, "filter prerouting -150")
     yield _chain("access-opening", _opening)
     yield _chain("access-outgoing", _outgoing, "filter output -150")
+    yield chain(marks.ENDED, [_RESET, "drop"])
     yield _chain("access-of-platform", _of_platform)
     yield _chain("access-to-endpoint", _to_endpoint)
     yield _chain("access-from-vpc", _from_vpc)
@@ -199,8 +201,7 @@ def _outgoing(family: Family) -> Iterator[str]:
 def _of_platform(family: Family) -> Iterator[str]:
     """Yield the rules for both directions of a platform's open connection."""
     yield f"{family.dialled} vmap {marks.PLATFORM_TARGETS.of(family)}"
-    yield _RESET
-    yield "drop"
+    yield f"goto {marks.ENDED}"
 
 
 def _to_endpoint(family: Family) -> Iterator[str]:
@@ -209,12 +210,12 @@ def _to_endpoint(family: Family) -> Iterator[str]:
     yield "ct state related accept"
     for endpoints in (marks.ENDPOINTS, marks.FORMER_ENDPOINTS):
         yield f"{family.daddr} . {PORT} vmap {endpoints.of(family)}"
-    yield _RESET
-    yield "drop"
+    yield f"goto {marks.ENDED}"
 
 
 def _from_vpc(family: Family) -> Iterator[str]:
     """Yield the rules for both directions of a connection whose client is in a VPC."""
+    yield f"ct mark & {marks.IS_EGRESS:#x} != 0 ct zone vmap @{marks.WITHOUT_EGRESS}"
     # Each packet to or from a cluster IP is checked, so that a withdrawn grant ends the connection.
     yield f"{family.dialled} {SERVICE_CIDRS.of(family)} goto access-vpc-to-service"
     yield "ct state != new accept"
@@ -225,6 +226,7 @@ def _from_vpc(family: Family) -> Iterator[str]:
     yield f"ct zone . {family.daddr} {marks.OWN.of(family)} accept"
     # All that follows is egress.
     yield stops.drop(Reason.NO_EGRESS, f"ct mark & {marks.MAY_LEAVE:#x} == 0")
+    yield _MARK_AS_EGRESS
     # Another's LoadBalancer. For its source ranges, the client has this node's address.
     yield stops.drop(Reason.NODE_OUT_OF_RANGE, f"{family.daddr} . {PORT} {marks.OUT_OF_RANGE.of(family)}")
     yield f"{family.daddr} . {PORT} {marks.BALANCERS.of(family)} accept"
@@ -381,7 +383,7 @@ def _destination(joins: _Joins, family: Family) -> Iterator[str]:
         yield f"{family.daddr} {DEFAULT_VPC.of(family)} {family.daddr} != {normalise(joins[family])} accept"
     yield stops.drop(Reason.CLOSED_ENDPOINT, f"{family.daddr} {CLOSED.of(family)}")
     # A host outside.
-    yield f"ct mark & {marks.MAY_LEAVE:#x} != 0 {_NOT_TO_OVN} accept"
+    yield f"ct mark & {marks.MAY_LEAVE:#x} != 0 {_NOT_TO_OVN} {_MARK_AS_EGRESS} accept"
     yield stops.drop(Reason.OUTSIDE_ENDPOINT)
 
 

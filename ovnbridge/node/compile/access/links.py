@@ -140,6 +140,10 @@ def _chains(reader: Reader, vpc: str, way: Way) -> Iterator[Item]:
             checks += stops.reject(Reason.NOT_IN_OVN, untranslated)
     if not any(one.has_own_egress for one in subnets):
         yield member(marks.RETURNING_LINKS, way.interface)
+    if staying := [cidr for one in subnets if not one.nat_outgoing for cidr in one.cidrs]:
+        name = f"no-egress.{way.interface}"
+        yield chain(name, (f"ct original {match} goto {marks.ENDED}" for match in from_any_of(staying)))
+        yield entry(marks.WITHOUT_EGRESS, str(way.zone), f"jump {name}")
     yield chain(f"zone.{way.interface}", [*zone, "drop"])
     yield chain(f"from.{way.interface}", checks)
     yield entry(marks.ZONES, way.interface, f"goto zone.{way.interface}")

@@ -37,6 +37,8 @@ KEEPS_SOURCE: Final = Bit.KEEPS_SOURCE.value
 """Bit of a connection mark: the server sees the client's address."""
 MAY_LEAVE: Final = Bit.MAY_LEAVE.value
 """Bit of a connection mark: the client's subnet has `natOutgoing`."""
+IS_EGRESS: Final = Bit.IS_EGRESS.value
+"""Bit of a connection mark: only `natOutgoing` has admitted the connection, so it ends with that."""
 OF_PLATFORM: Final = Bit.OF_PLATFORM.value
 """Bit of a connection mark: the client is a part of the platform."""
 TO_ENDPOINT: Final = Bit.TO_ENDPOINT.value
@@ -81,6 +83,10 @@ RESTRICTED: Final = PerFamily("access-restricted")
 ZONES: Final = "access-zones"
 SOURCES: Final = "access-sources"
 CLIENTS: Final = "access-client-ways"
+WITHOUT_EGRESS: Final = "access-without-egress"
+"""Only a link of a VPC that has a subnet without `natOutgoing` has an entry."""
+ENDED: Final = "access-ended"
+"""The chain that ends an open connection."""
 
 # Sets that admit connections.
 SHARED: Final = PerFamily("access-shared")

@@ -64,7 +64,7 @@ def filled_by_others() -> Iterator[Item]:
     """Yield the sets and maps that the units of links, Services and pods fill."""
     yield nft_map(marks.ZONES, "typeof iifname : verdict;")
     yield nft_map(marks.SOURCES, "typeof iifname : verdict;")
-    yield nft_map(marks.CLIENTS, "typeof ct zone : verdict;")
+    yield from (nft_map(name, "typeof ct zone : verdict;") for name in (marks.CLIENTS, marks.WITHOUT_EGRESS))
     yield nft_map(marks.WAYS, "typeof ct mark : verdict;")
     yield nft_set(marks.RETURNING_LINKS, "typeof oifname;")
     yield from interval_sets(PLATFORM_RANGES, ())
