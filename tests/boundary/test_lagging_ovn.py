@@ -170,3 +170,11 @@ def test_a_namespace_with_long_policies_displaces_only_itself():
     cluster.api.patch("NodeMessage", "service-ingress", {"spec": {"text": text.value}})
     assert not any(key.startswith("10.96.0.23") for key in elements(agent(cluster, "n-1"), "access-restricted4"))
     assert admitted(cluster, "shop") == set()
+
+
+def test_a_platform_with_a_grant_on_its_namespace_is_checked_and_admitted():
+    cluster = neighbours(policy("shop/one", ingress=[{"from": [{"namespaceSelector": selecting("plain")}]}]))
+    annotate(cluster, "Namespace", "plain", tenant_services="*")
+    assert [stop(cluster, "plain/web", host) for host in ("10.96.0.21", "10.96.0.22")] == [None, None]
+    cluster.apply(policy("blog/none", ingress=[])).run()
+    assert stop(cluster, "plain/web", "10.96.0.22") is Reason.POLICY

@@ -39,7 +39,7 @@ from tests.support.labs import chart_lab
 from tests.support.samples import SAMPLES, contains, objects_in, since_format, unpack
 
 ROOT = Path(__file__).parents[2]
-NEW_MESSAGES = {"ovnbridge.io/approved-endpoints", "ovnbridge.io/balanced-cidrs"}
+NEW_MESSAGES = {"ovnbridge.io/approved-endpoints", "ovnbridge.io/balanced-cidrs", "ovnbridge.io/service-ingress"}
 EVPN_RECORD = "ovnbridge.io/evpn-networks"
 every_format = pytest.mark.parametrize("sample", since_format(1), indirect=True)
 since_format_2 = pytest.mark.parametrize("sample", since_format(2), indirect=True)

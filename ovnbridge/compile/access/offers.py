@@ -7,11 +7,12 @@ from typing import Final
 
 from ovnbridge.compile import priorities
 from ovnbridge.compile.access import records, replies, sharing
+from ovnbridge.compile.indexes import NAMESPACES_BY_SUBNET
 from ovnbridge.compile.messages import Message, Text, fairly_shared
 from ovnbridge.compile.rows import router_policy
 from ovnbridge.compile.vpcs import cluster_access, cluster_dns
 from ovnbridge.compile.workloads import open_endpoints, served_endpoints
-from ovnbridge.compile.workloads.moving import is_moving
+from ovnbridge.compile.workloads.moving import is_moving, services_of
 from ovnbridge.engine.items import Event, Item
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.engine.world import filtered_index
@@ -35,6 +36,17 @@ def is_offered(reader: Reader, service: Service) -> bool:
         return False
     grants = reader.query(records.platform_grants).values()
     return reader.query(is_moving, meta.namespace) or any(is_open_to_platform(service, grant) for grant in grants)
+
+
+def may_be_offered(reader: Reader) -> Iterator[str]:
+    """Yield the keys of all offered Services, and of few others."""
+    yield from reader.query(cluster_dns.shared_services)
+    yield from reader.by(sharing.EXPORTED.name, "")
+    for subnet in reader.by(records.MOVING.name, ""):
+        for namespace in reader.by(NAMESPACES_BY_SUBNET, subnet):
+            yield from services_of(reader, namespace)
+    if reader.query(records.platform_grants):
+        yield from reader.keys("Service")
 
 
 def _offered_endpoints(reader: Reader, key: str) -> tuple[OpenEndpoint, ...]:

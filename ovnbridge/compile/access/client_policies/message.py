@@ -10,7 +10,7 @@ from typing import Final
 import msgspec
 
 from ovnbridge.compile.access.client_policies import acls, verdicts
-from ovnbridge.compile.access.offers import is_offered
+from ovnbridge.compile.access.offers import is_offered, may_be_offered
 from ovnbridge.compile.messages import Message, Text
 from ovnbridge.compile.workloads import served_endpoints
 from ovnbridge.engine.ingress import NAME_LABEL, SERVICE_INGRESS, ServiceIngress, Tiers
@@ -29,7 +29,7 @@ def _text(reader: Reader, most_bytes: int) -> Text:
     """Leave out the namespaces with the longest entries until the rest fits. Memoised query."""
     if not acls.is_needed(reader):
         return Text("")
-    entries = {key: entry for key in reader.keys("Service") if (entry := reader.query(_of_service, key)) is not None}
+    entries = {key: entry for key in may_be_offered(reader) if (entry := reader.query(_of_service, key)) is not None}
     if len(text := _encoded(reader, entries.values(), is_complete=True)) <= most_bytes:
         return Text(text)
     by_namespace: dict[str, list[ServiceIngress]] = {}
