@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import contextlib
 import json
+import os
+import signal
 import socket
 
 import pytest
@@ -11,7 +13,7 @@ import pytest_asyncio
 from ovnbridge_lab.dataplane import counts, loads
 from ovnbridge_lab.dataplane.paths import Path
 from ovnbridge_lab.dataplane.places import bare_geneve
-from ovnbridge_lab.dataplane.ring import Ring
+from ovnbridge_lab.dataplane.ring import Ring, send
 from ovnbridge_lab.dataplane.site import DUAL_STACK, NODE1, OUTSIDE, Site
 from ovnbridge_lab.processes import SLOWDOWN
 
@@ -203,3 +205,31 @@ async def test_arp_has_its_limit_at_once_and_again_after_a_reload_of_the_firewal
         for _ in range(10):
             blue.socket.send(blue.arp_request(blue.gateway))
     assert drops(site, "node1")[-1] > 0
+
+
+async def test_a_dhcp_answer_overtakes_the_upcalls_of_a_neighbour(site, ring):
+    await site.lab.kubectl("annotate", "--overwrite", "vpc", vpc_name("blue/main"), "ovnbridge.io/limits=upcalls=0")
+    await site.lab.settle()
+    blue, red = (loads.Sender(site, key) for key in ("blue/client", "red/client"))
+    server = site.lab.component("ovn-controller-node1").pid
+
+    async def has_the_requests():
+        return f"packets:{loads.DHCP_REQUESTS - 1}," in await requests_in_datapath()
+
+    async def requests_in_datapath():
+        flows = await site.lab.appctl("node1", "ovs-vswitchd", "dpctl/dump-flows")
+        return "".join(line for line in flows.splitlines() if "dst=67" in line and "controller" in line)
+
+    with blue.socket, red.socket:
+        red.socket.send(red.dhcp_request(0))
+        await until(requests_in_datapath, "the flow of the requests", PATIENCE)
+        os.kill(server, signal.SIGSTOP)
+        try:
+            for number in range(1, loads.DHCP_REQUESTS):
+                red.socket.send(red.dhcp_request(number))
+            await until(has_the_requests, "the requests wait for ovn-controller", PATIENCE)
+            for frames in loads.burst_steps("unused_addresses", [blue], red):
+                ring.run([send(sender.fileno(), frame) for sender, frame in frames if sender is blue.socket])
+        finally:
+            os.kill(server, signal.SIGCONT)
+        assert red.dhcp_answers(PATIENCE) == loads.DHCP_REQUESTS

@@ -19,7 +19,7 @@ from ovnbridge.compile.ownership import marked_with
 from ovnbridge.compile.pods.guest import interface_in
 from ovnbridge.compile.rows import acl, address_set
 from ovnbridge.compile.subnets.view import SubnetView
-from ovnbridge.compile.switches.dhcp import SERVER_ID
+from ovnbridge.compile.switches.dhcp import ACL_MARK, HIGHEST, SERVER_ID, answers_acl
 from ovnbridge.compile.vpcs.mtu import on_every_node
 from ovnbridge.compile.workloads.holder import virtual_machine
 from ovnbridge.compile.workloads.networks import Net, pod_nets
@@ -31,9 +31,6 @@ from ovnbridge.model import address
 from ovnbridge.model.kube import Pod, VirtualMachineInstance
 from ovnbridge.model.names import annotation
 from ovnbridge.model.ovn import Ref
-
-_MARK: Final = "dhcp-clients"
-_HIGHEST: Final = 32767
 
 
 def _requests(view: SubnetView, version: int) -> str:
@@ -50,14 +47,15 @@ def request_acls(view: SubnetView, version: int, mac: str) -> Iterator[Item]:
     """Yield the rows that let a guest reach OVN's server of one IP version. A subnet's guests share them."""
     subnet = view.name
     name = f"dhcp_clients.{subnet.replace('-', '_')}.v{version}"
-    ids = {_MARK: subnet}
+    ids = {ACL_MARK: subnet}
     yield address_set(name, {**ids, "ls": subnet})
     yield Member("Address_Set", name, "addresses", mac)
     switch = Ref("Logical_Switch", subnet)
     match = f"{_requests(view, version)} && eth.src == ${name}"
-    yield acl(switch, "from-lport", _HIGHEST, match, "allow", ids=ids)
-    yield acl(switch, "from-lport", _HIGHEST - 1, match, "allow", ids=ids, options={"apply-after-lb": "true"})
-    yield acl(switch, "to-lport", _HIGHEST, match, "drop", ids=ids)
+    yield acl(switch, "from-lport", HIGHEST, match, "allow", ids=ids)
+    yield acl(switch, "from-lport", HIGHEST - 1, match, "allow", ids=ids, options={"apply-after-lb": "true"})
+    yield acl(switch, "to-lport", HIGHEST, match, "drop", ids=ids)
+    yield answers_acl(subnet)
 
 
 def defaults(reader: Reader, pod: Pod, net: Net, view: SubnetView) -> dict[str, str]:
@@ -92,6 +90,6 @@ def _default_provider(reader: Reader, pod: Pod, instance: VirtualMachineInstance
 
 FEATURE: Final = Feature(
     name="guest-dhcp",
-    owns={"Address_Set": marked_with(_MARK)},
-    not_in_kube_ovn=(with_id(_MARK),),
+    owns={"Address_Set": marked_with(ACL_MARK)},
+    not_in_kube_ovn=(with_id(ACL_MARK),),
 )

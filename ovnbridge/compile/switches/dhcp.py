@@ -12,7 +12,7 @@ from typing import Any, Final, TypeAlias
 
 from ovnbridge.compile.bounds import MAX_OPTIONS_LENGTH
 from ovnbridge.compile.options import Options
-from ovnbridge.compile.rows import marked
+from ovnbridge.compile.rows import acl, marked
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.subnets.view import SubnetView
 from ovnbridge.engine.feature import Fact
@@ -27,6 +27,9 @@ from ovnbridge.model.ovn import Key, Ref
 SERVER_ID = "169.254.0.254"
 """The address to which a guest sends its renewals."""
 TABLE: Final = "DHCP_Options"
+ACL_MARK: Final = "dhcp-clients"
+HIGHEST: Final = 32767
+"""The priority of the ACLs for DHCP."""
 SERVER_MAC: Final = "DHCPServerMac"
 """World table: the server MAC address of each existing DHCP_Options row. Key: `dhcp_key`."""
 _OVERHEAD: Final = {"vxlan": 50, "stt": 72}
@@ -83,6 +86,17 @@ def subnet_faults(spec: SubnetSpec) -> Iterator[Fault]:
 def advertisement_options(spec: SubnetSpec) -> dict[str, str]:
     """Return the valid options of a subnet's router advertisements."""
     return _valid_options(spec.ipv6_ra_configs or RA_DEFAULTS, router_advertisements.problem)
+
+
+def answers_acl(subnet: str) -> Row:
+    """Return the ACL that keeps OVN's own DHCP answers out of conntrack. No packet of another port has its flag.
+
+    After conntrack, an answer would wait behind the upcalls of all other pods. ovs-vswitchd forgets the rest of its way
+    after about half a second, and then drops it.
+    """
+    ports = "(udp.src == 67 && udp.dst == 68) || (udp.src == 547 && udp.dst == 546)"
+    match = f"flags.loopback == 1 && ({ports})"
+    return acl(Ref("Logical_Switch", subnet), "to-lport", HIGHEST, match, "allow-stateless", ids={ACL_MARK: subnet})
 
 
 def subnet_rows(reader: Reader, view: SubnetView, spec: SubnetSpec, opts: Options) -> Iterator[Row]:

@@ -109,6 +109,8 @@ def _rows(reader: Reader, view: SubnetView, spec: SubnetSpec, opts: Options) -> 
     if has_access:
         yield from node_access.link_acls(reader, view)
     yield from dhcp.subnet_rows(reader, view, spec, opts)
+    if spec.enable_dhcp and network_limits.any_has_limits(reader):
+        yield dhcp.answers_acl(view.name)
     if faults := tuple(dhcp.subnet_faults(spec)):
         yield warning("Subnet", view.name, "InvalidDHCPOptions", *faults)
 

@@ -15,6 +15,7 @@ from ovnbridge.compile.rows import marked, meter
 from ovnbridge.compile.subnets import records
 from ovnbridge.compile.subnets.foreign import is_external
 from ovnbridge.compile.subnets.spec import described
+from ovnbridge.compile.subnets.view import subnets_of_vpc
 from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.items import Item, Row, annotation_fault, warning
 from ovnbridge.engine.reader import Reader, Unit
@@ -26,7 +27,7 @@ from ovnbridge.model.ovn import Columns, Ref
 _TO_CONTROLLER: Final = (
     *("arp", "arp-resolve", "nd-na", "nd-ns", "nd-ns-resolve", "nd-ra-opts"),
     *("dhcpv4-opts", "dhcpv6-opts", "dns", "igmp"),
-    *("icmp4-error", "icmp6-error", "tcp-reset", "reject"),
+    *("icmp4-error", "icmp6-error", "tcp-reset"),
 )
 """The kinds of packets that a pod can cause. BFD and health checks are OVN's own, and must not wait behind them."""
 _BURST: Final = 50
@@ -76,7 +77,14 @@ def _vpc(reader: Reader, name: str) -> Iterator[Item]:
     if rate := reader.query(_control_packets, name):
         row = meter_name(name)
         yield from meter(row, rate, burst=min(rate, _BURST), fair=False)
-        yield Row("Copp", row, {"name": row, "meters": dict.fromkeys(_TO_CONTROLLER, row), "external_ids": marked()})
+        kinds = (*_TO_CONTROLLER, "reject") if reader.query(_has_rejecting_acl, name) else _TO_CONTROLLER
+        yield Row("Copp", row, {"name": row, "meters": dict.fromkeys(kinds, row), "external_ids": marked()})
+
+
+def _has_rejecting_acl(reader: Reader, vpc: str) -> bool:
+    """A meter for `reject` costs ovn-northd three flows for each switch, also without such an ACL. Memoised query."""
+    subnets = filter(None, (reader.query(described, name) for name in reader.query(subnets_of_vpc, vpc)))
+    return any(entry.action == "reject" for subnet in subnets for entry in subnet.spec.acls)
 
 
 def _subnet(reader: Reader, name: str) -> Iterator[Item]:
@@ -86,8 +94,13 @@ def _subnet(reader: Reader, name: str) -> Iterator[Item]:
         yield from records.record(reader, name, RECORD, record.encoded() if record is not None else "")
 
 
+def any_has_limits(reader: Reader) -> bool:
+    """Return whether any VPC has limits."""
+    return reader.any(_LIMITED.name, "")
+
+
 def _is_in_use(reader: Reader) -> bool:
-    return reader.any(_LIMITED.name, "") or reader.any(_RECORDED.name, "")
+    return any_has_limits(reader) or reader.any(_RECORDED.name, "")
 
 
 FEATURE: Final = Feature(

@@ -56,10 +56,19 @@ def test_a_new_class_gives_the_defaults_and_each_network_its_own_meter():
         assert {cluster.state.engine.desired.row(*row).columns["copp"] for row in datapaths} == {Ref("Copp", name)}
         meters = cluster.row("Copp", name)["meters"]
         assert set(meters.values()) == {name}
-        assert {"dhcpv4-opts", "icmp4-error", "tcp-reset", "reject", "arp-resolve", "nd-na"} <= meters.keys()
+        assert {"dhcpv4-opts", "icmp4-error", "tcp-reset", "arp-resolve", "nd-na"} <= meters.keys()
         assert not {"bfd", "svc-monitor"} & meters.keys()
         assert cluster.row("Meter", name)["fair"] is False
     assert (recorded(cluster, "external"), findings(cluster)) == (None, [])
+
+
+def test_the_meter_covers_rejections_once_an_acl_of_the_vpc_rejects():
+    cluster = tenant_cluster(vpc("own"), vpc("other"))
+    annotate(cluster, "default", "own")
+    for name, action, is_metered in (("other", "reject", False), ("own", "drop", False), ("own", "reject", True)):
+        acls = [{"direction": "to-lport", "priority": 1000, "match": "tcp", "action": action}]
+        cluster.apply(subnet(f"{name}-net", cidrBlock="10.50.0.0/24", vpc=name, acls=acls)).run()
+        assert ("reject" in cluster.row("Copp", "limits_own")["meters"]) == is_metered
 
 
 def test_a_class_of_an_earlier_release_has_none_until_it_asks_and_doctor_says_so():
