@@ -51,6 +51,7 @@ from ovnbridge.node.removed_translations import RemovedTranslations
 from ovnbridge.node.reporter import Reporter
 from ovnbridge.node.restarts import keep_running
 from ovnbridge.node.shaping.pods import PodTraffic
+from ovnbridge.node.switch_buffers import SwitchBuffers
 from ovnbridge.node.tunnel.tuner import Tuner
 from ovnbridge.node.vpc_links import VpcLinks
 from ovnbridge.observe.log import logger
@@ -199,6 +200,7 @@ class Agent:
             cluster=cluster, machine=self.machine, switch=switch, reporter=reporter, directory=directories[0]
         )
         self.usage = Usage(machine=self.machine, switch=switch, directories=directories, met=self.network_limits.met)
+        self._buffers = SwitchBuffers(switch)
         self.evpn = EvpnReports(cluster=cluster, machine=self.machine, reporter=reporter)
         self.name_servers = NameServers(cluster=cluster, switch=switch, kernel=self.kernel, reporter=reporter)
         self.nat_gateways = NatGateways(
@@ -275,6 +277,7 @@ class Agent:
                     ("own ports", self._listeners.run),
                     ("limits of vpcs", self.network_limits.run),
                     ("usage of vpcs", self.usage.run),
+                    ("switch buffers", self._buffers.run),
                     ("evpn reports", self.evpn.run),
                     ("name servers", self.name_servers.run),
                     ("nat gateways", self.nat_gateways.run),
@@ -315,6 +318,7 @@ class Agent:
             "kernel": self.rejected_rules(),
             "runtime": self.plugin.problem,
             "limits": self.network_limits.problem,
+            "buffers": self._buffers.problem,
         }
         if nics := self.tuner.nics_without_gro():
             problems["gro"] = f"GRO is off at {', '.join(nics)}, which triples the cost of streams from other nodes"

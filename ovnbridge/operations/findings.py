@@ -46,6 +46,7 @@ Check = Literal[
     "foreign-rows",
     "gateway-not-ready",
     "gro-off",
+    "small-buffers",
     "hardware-offload",
     "held-rows",
     "kernel-differs",

@@ -207,3 +207,12 @@ async def _mirror_is_up(cluster: Cluster) -> bool:
     # For a link that is down, `ip` prints nothing and succeeds.
     links = await cluster.lab.node_exec("node1", "ip", "link", "show", "up", "mirror0", check=False)
     return "mirror0" in links.stdout
+
+
+@pytest.mark.userspace
+async def test_the_switch_reads_each_port_from_a_large_buffer(pair: Cluster) -> None:
+    await settle(pair.lab)
+    sockets = (await pair.lab.node_exec("node1", "ss", "--packet", "--memory", "--processes")).stdout
+    sizes = re.findall(r"\*:\S+ .*ovs-vswitchd.*\s+skmem:\(r\d+,rb(\d+)", sockets)
+    assert len(sizes) > 1, sockets
+    assert set(sizes) == {str(8 << 20)}

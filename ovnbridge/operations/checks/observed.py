@@ -20,6 +20,7 @@ _SUBJECTS: Final[Mapping[str, tuple[Check, Severity, str]]] = {
     "runtime": ("plugin-not-found", "error", "run `helm upgrade` with that value"),
     "limits": ("limits-not-in-force", "error", "read the log of the node's pod kube-ovn-cni"),
     "gro": ("gro-off", "warning", "run `ethtool -K NIC gro on` there, and keep that in the host's configuration"),
+    "buffers": ("small-buffers", "warning", "use Linux 5.6 or newer, or set net.core.rmem_default to 8388608"),
     "conntrack": ("conntrack-nearly-full", "warning", "raise net.netfilter.nf_conntrack_max, or lower tenants' limits"),
     "uplink": ("uplink-down", "error", "check its cable and its switch port, or exclude the node from the network"),
     "bgp": ("bgp-session-down", "error", "check the router, and read the log of the node's pod kube-ovn-speaker"),
