@@ -17,6 +17,7 @@ from ovnbridge.ipam.values import (
     SubnetFacts,
     SubnetUsage,
     answers,
+    generated_mac,
     is_ip_object,
 )
 
@@ -33,5 +34,6 @@ __all__ = [
     "SubnetFacts",
     "SubnetUsage",
     "answers",
+    "generated_mac",
     "is_ip_object",
 ]

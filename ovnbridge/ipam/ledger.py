@@ -31,9 +31,10 @@ from ovnbridge.ipam.values import (
     SubnetFacts,
     SubnetUsage,
     answers,
+    generated_mac,
     request_matches,
 )
-from ovnbridge.model.address import IPV4, IPV6, derived_mac, host_family, number_of, split, text_of
+from ovnbridge.model.address import IPV4, IPV6, host_family, number_of, split, text_of
 
 _REASON_ORDER: Final = (CONFLICT, NO_ADDRESS, NO_SUBNET, INVALID_FAMILY, OUT_OF_RANGE)
 """Reasons for a failed allocation, the most informative first."""
@@ -312,7 +313,7 @@ class Ledger:
             return mac
         salt = 0
         while True:
-            mac = derived_mac(config.name, owner, str(salt))
+            mac = generated_mac(config.name, owner, salt)
             if subnet.macs.get(mac) in (None, owner):
                 return mac
             salt += 1

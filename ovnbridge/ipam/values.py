@@ -8,7 +8,7 @@ from typing import Final, TypeAlias
 import msgspec
 
 from ovnbridge.former import former_members
-from ovnbridge.model.address import host_family, networks, number_of, split, usable
+from ovnbridge.model.address import derived_mac, host_family, networks, number_of, split, usable
 
 OUT_OF_RANGE: Final = "AddressOutOfRange"
 CONFLICT: Final = "AddressConflict"
@@ -186,3 +186,8 @@ def request_matches(group: str, lease: Lease) -> bool:
 
 def _same(text: str, other: str) -> bool:
     return bool(host_family(text)) and bool(host_family(other)) and number_of(text) == number_of(other)
+
+
+def generated_mac(subnet: str, owner: str, attempt: int = 0) -> str:
+    """Return the MAC address of an owner that requests none. The ledger tries again if another has it."""
+    return derived_mac(subnet, owner, str(attempt))

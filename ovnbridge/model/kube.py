@@ -291,6 +291,13 @@ class MigrationState(Struct, frozen=True, kw_only=True):
     failed: bool = False
 
 
+class InterfaceStatus(Struct, frozen=True, kw_only=True):
+    """`status.interfaces[]` of a VirtualMachineInstance. A link that only the guest's agent knows has no name."""
+
+    name: str = ""
+    mac: str = ""
+
+
 class InstanceStatus(Struct, frozen=True, kw_only=True):
     """`status` of a VirtualMachineInstance."""
 
@@ -298,6 +305,7 @@ class InstanceStatus(Struct, frozen=True, kw_only=True):
     migration_state: MigrationState | None = None
     phase: str = ""
     conditions: tuple[NodeCondition, ...] | None = None
+    interfaces: tuple[InterfaceStatus, ...] | None = None
 
 
 class VirtualMachineInstance(Struct, frozen=True, kw_only=True):

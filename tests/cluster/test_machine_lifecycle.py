@@ -211,6 +211,23 @@ async def test_a_connection_survives_the_plugging_and_unplugging_of_another_inte
         assert (traffic.broken, machine.address_of("two")) == ("", second)
 
 
+async def test_a_running_guest_works_in_another_attachment_after_its_migration(lab, namespace):
+    old, new = [await new_attachment(lab, namespace, enableDHCP=True) for _ in range(2)]
+    async with defined(
+        lab, definition(namespace=namespace, interface=MANAGED_TAP, x=multus(old, default=True))
+    ) as machine:
+        await start(machine)
+        await machine.attach("x", new)
+        await lab.settle()
+        await answers(lab, machine.address, old, namespace)
+        await machine.migrate("node2")
+        await released(lab, machine, old)
+        await machine.guest.renew()
+        await answers(lab, machine.address, new, namespace)
+        selector = f"--field-selector=reason=MACAddressMismatch,involvedObject.name={machine.name}"
+        assert not await lab.kubectl("get", "-n", namespace, "events", selector, "-o=name")
+
+
 async def test_a_guest_on_a_default_network_from_multus_keeps_its_address_with_another_mac_address(lab, namespace):
     network = await new_attachment(lab, namespace, enableDHCP=True)
     interface = {**MANAGED_TAP, "macAddress": "02:aa:00:00:00:07"}

@@ -121,6 +121,11 @@ class NamespaceGuest:
         assert client.stdout is not None
         return (await client.stdout.readline()).decode()
 
+    async def renew(self) -> None:
+        """Ask DHCP anew on the first interface, as a guest does that finds itself in another network."""
+        await self.run("ip", "address", "flush", "dev", "eth0")
+        await self._configure(0, {})
+
     async def _add_card(self, launcher: Launcher, mac: str) -> int:
         """Connect a new interface to the launcher's bridge, and return its number."""
         assert self._process is not None

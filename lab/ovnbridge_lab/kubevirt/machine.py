@@ -70,7 +70,7 @@ class Machine:
     """The target of the latest migration, from the phase `Scheduled`."""
     network: str
     migrates_on_update = False
-    """Whether `plug` and `unplug` start a migration, as with KubeVirt's `workloadUpdateMethods: [LiveMigrate]`."""
+    """Whether a change of interfaces starts a migration, as with KubeVirt's `workloadUpdateMethods: [LiveMigrate]`."""
 
     def __init__(self, lab: Lab, machine: Object, guest: Guest) -> None:
         objects.interface_of(machine)
@@ -137,8 +137,12 @@ class Machine:
         await self._status(conditions=_ready(True))
 
     def _interface_statuses(self) -> list[Object]:
-        names = (interface.spec["name"] for interface in self._interfaces)
-        return [{"name": name, "ipAddress": self.address_of(name)} for name in names]
+        cards = self.guest.cards if isinstance(self.guest, NamespaceGuest) else {}
+        return [
+            {"name": one.spec["name"], "ipAddress": self.address_of(one.spec["name"])}
+            | ({"mac": cards[one.link].mac} if one.link in cards else {})
+            for one in self._interfaces
+        ]
 
     async def _set_gate(self, launcher: Launcher, *, is_open: bool) -> None:
         """Set a launcher's readiness gate, and wait until the kubelet has followed."""
@@ -194,18 +198,30 @@ class Machine:
         await self._namespace_guest().unplug(link)
         await self._update()
 
+    async def attach(self, name: str, attachment: str) -> None:
+        """Give an interface another attachment, as KubeVirt 1.8 and later do: the launcher keeps the old one."""
+        spec = copy.deepcopy(self._instance["spec"])
+        for network in spec["networks"]:
+            if network["name"] == name:
+                network["multus"]["networkName"] = attachment
+        await self._write_spec(spec)
+        await self._update()
+
     async def _update(self) -> None:
         if self.migrates_on_update:
             await self.migrate(self.other_node)
 
     async def _edit(self, spec: Object) -> None:
         """Change the interfaces. virt-controller edits the running launcher's annotation at once."""
+        await self._write_spec(spec)
+        patch = {"metadata": {"annotations": {NETWORKS: multus_annotations(self._instance).get(NETWORKS)}}}
+        await (await self._lab.client()).patch(POD, self.namespace, self.launcher.name, patch)
+
+    async def _write_spec(self, spec: Object) -> None:
         interfaces(spec, self.namespace)
         client = await self._lab.client()
         await client.patch(VIRTUAL_MACHINE, self.namespace, self.name, {"spec": {"template": {"spec": spec}}})
         self._instance = await client.patch(VIRTUAL_MACHINE_INSTANCE, self.namespace, self.name, {"spec": spec})
-        annotations = {NETWORKS: multus_annotations(self._instance).get(NETWORKS)}
-        await client.patch(POD, self.namespace, self.launcher.name, {"metadata": {"annotations": annotations}})
 
     async def migrate(self, node: str, observer: Callable[[str], Awaitable[None]] | None = None) -> float | None:
         """Migrate the guest. Returns the seconds for which it was paused, or None if the observer ended the migration.

@@ -9,6 +9,7 @@ from ovnbridge.compile.gateways.nat_workload import is_gateway_pod
 from ovnbridge.compile.lease import lease_value, reserved
 from ovnbridge.compile.pods import restored
 from ovnbridge.compile.pods.context import PodContext
+from ovnbridge.compile.pods.guest import carried_lease
 from ovnbridge.compile.pods.request import PodNetwork, address_request, annotation_faults, foreign_mac
 from ovnbridge.compile.pods.reservation import reservation_fault
 from ovnbridge.compile.workloads.holder import is_allocated, launchers
@@ -23,7 +24,7 @@ from ovnbridge.compile.workloads.tenancy import (
 from ovnbridge.compile.workloads.vip import vip_with_port
 from ovnbridge.engine.items import Event, Fault, Item, annotation_fault
 from ovnbridge.engine.reader import Reader
-from ovnbridge.ipam import AddressRequest
+from ovnbridge.ipam import AddressRequest, generated_mac
 from ovnbridge.model import address
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.names import MAX_NAME_LENGTH, annotation
@@ -111,6 +112,9 @@ def _mac_fault(reader: Reader, network: PodNetwork, request: AddressRequest) -> 
     # The lease of another plugin's interface has no MAC address to compare with.
     if lease is not None and (not network.net.is_ovn or lease.spec.mac_address.lower() == mac.lower()):
         return None
+    carried = carried_lease(reader, network.pod, network.net)
+    if carried is not None and mac == generated_mac(carried.spec.subnet, carried.metadata.name):
+        return None  # Nobody has chosen it.
     for subnet in request.subnets:
         if problem := chosen_mac_problem(reader, request.namespace, subnet, mac):
             return annotation_fault(annotation("mac_address", network.net.provider), problem)

@@ -1,4 +1,14 @@
-"""Reads the guest's MAC address from a VirtualMachineInstance, and reports settings that leave a guest unreachable."""
+"""Finds the guest's card behind a launcher's interface, and reports settings that leave a guest unreachable.
+
+**The problem.** KubeVirt gives a running instance a new attachment at once, and applies it with the next migration. The
+source launcher keeps the old one meanwhile, and the guest's card keeps its MAC address throughout.
+
+**The invariant.** A card is known by its name in the machine, from which KubeVirt derives the name of the launcher's
+interface. Each port of a card has the card's MAC address.
+
+**Example.** The card `second` changes from `red` to `blue`. The source's port in `red` stays a guest's port, and the
+target's new port in `blue` gets its MAC address.
+"""
 
 from __future__ import annotations
 
@@ -25,14 +35,21 @@ def interface_in(instance: VirtualMachineInstance | None, net: Net) -> GuestInte
     """Return the guest's interface in one of its launcher's networks, or an empty one."""
     if instance is None:
         return GuestInterface()
-    namespace = instance.metadata.namespace
-    declared = instance.spec.networks or ()
-    networks = [network for network in declared if _attachment(network, namespace) == net.attachment]
-    if len(networks) > 1:
-        networks = [network for network in networks if _pod_interface(network) == net.interface]
-    names = {network.name for network in networks}
+    name = _card_name(instance, net)
     interfaces = instance.spec.domain.devices.interfaces or ()
-    return next((interface for interface in interfaces if interface.name in names), GuestInterface())
+    return next((interface for interface in interfaces if interface.name == name), GuestInterface())
+
+
+def _card_name(instance: VirtualMachineInstance, net: Net) -> str | None:
+    """A machine that an old KubeVirt has started numbers its secondary interfaces, and the attachment tells more."""
+    declared = instance.spec.networks or ()
+    by_name = [network for network in declared if _pod_interface(network) == net.interface]
+    by_attachment = [one for one in declared if _attachment(one, instance.metadata.namespace) == net.attachment]
+    secondary = filter(_pod_interface, declared)
+    by_number = [network for number, network in enumerate(secondary, 1) if f"net{number}" == net.interface]
+    alone = by_attachment if len(by_attachment) == 1 else []
+    candidates = (*by_name, *alone, *by_number) if net.interface else (*alone, *by_name)
+    return candidates[0].name if candidates else None
 
 
 def _attachment(network: GuestNetwork, namespace: str) -> str | None:
@@ -79,6 +96,15 @@ def mac_in(reader: Reader, machine: str, net: Net) -> str:
     return interface.mac_address.lower().replace("-", ":")
 
 
+def carried_lease(reader: Reader, target: Pod, net: Net) -> IP | None:
+    """Return the IP object that the card behind a target's interface has in the launcher where the guest runs."""
+    instance = reader.get(VirtualMachineInstance, f"{target.metadata.namespace}/{virtual_machine(target)}")
+    card = interface_in(instance, net)
+    if instance is None or not created_as_target(target) or not _is_bridged(card):
+        return None
+    return next((lease for other, lease in leases(reader, instance) if interface_in(instance, other) == card), None)
+
+
 def _warnings(reader: Reader, key: str) -> Iterator[Item]:
     instance = reader.get(VirtualMachineInstance, key)
     if instance is None:
@@ -109,7 +135,7 @@ def leases(reader: Reader, instance: VirtualMachineInstance) -> Iterator[tuple[N
 
 def _network_warnings(reader: Reader, instance: VirtualMachineInstance, net: Net, lease: IP) -> Iterator[Event]:
     meta = instance.metadata
-    mac = reader.query(mac_in, meta.key, net)
+    mac = _reported_mac(instance, net) or reader.query(mac_in, meta.key, net)
     if mac and mac != lease.spec.mac_address.lower():
         message = f"the guest has MAC address {mac}, but OVN delivers its packets to {lease.spec.mac_address}"
         advice = f"remove annotation {annotation('mac_address', net.provider)} if it is set, and restart the machine"
@@ -121,6 +147,12 @@ def _network_warnings(reader: Reader, instance: VirtualMachineInstance, net: Net
     if not any(map(meta.annotation, option_keys)):
         message = f"no DHCP server answers a guest with the binding managedTap in subnet {view.name}"
         yield _warning(meta.key, "DHCPDisabled", f"{message}: set spec.enableDHCP of the Subnet")
+
+
+def _reported_mac(instance: VirtualMachineInstance, net: Net) -> str:
+    card = interface_in(instance, net)
+    reported = (status.mac for status in instance.status.interfaces or () if status.name == card.name)
+    return next(reported, "").lower() if _is_bridged(card) else ""
 
 
 def _warning(key: str, reason: str, message: str) -> Event:

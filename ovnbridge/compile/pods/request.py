@@ -35,7 +35,7 @@ from ovnbridge.compile.bounds import list_faults
 from ovnbridge.compile.lease import lease_value, reserved, vip_lease, vip_owner
 from ovnbridge.compile.nodes.node import node_addresses
 from ovnbridge.compile.options import ROUTER_MAC, options
-from ovnbridge.compile.pods.guest import mac_in
+from ovnbridge.compile.pods.guest import carried_lease, mac_in
 from ovnbridge.compile.pods.migration import created_as_target
 from ovnbridge.compile.pods.previous_cidr import borders
 from ovnbridge.compile.pods.twins import blocked_addresses, probed_addresses
@@ -238,9 +238,7 @@ def address_request(reader: Reader, network: PodNetwork) -> AddressRequest | str
     static = _static_addresses(network, "" if pool_name else pool)
     if isinstance(static, str):
         return static
-    mac = _static_value(network, "mac_address", net.mac)
-    if of_machine and net.is_ovn and not mac:
-        mac = reader.query(mac_in, f"{pod.metadata.namespace}/{network.holder_name}", net)
+    mac = _requested_mac(reader, network)
     is_new_mac = lease is None or mac.lower() != lease.spec.mac_address.lower()
     if is_new_mac and net.is_ovn and (problem := mac_problem(reader, subnets, mac)):
         return problem
@@ -261,6 +259,17 @@ def address_request(reader: Reader, network: PodNetwork) -> AddressRequest | str
         pod_type=network.pod_type,
     )
     return request if lease is None else _in_place_of(reader, network, lease, request)
+
+
+def _requested_mac(reader: Reader, network: PodNetwork) -> str:
+    """Return the MAC address for a new interface, or "". That of a running guest's card cannot change."""
+    net = network.net
+    static = _static_value(network, "mac_address", net.mac)
+    if network.pod_type != VIRTUAL_MACHINE or not net.is_ovn:
+        return static
+    if not network.is_allocated and (carried := carried_lease(reader, network.pod, net)):
+        return carried.spec.mac_address
+    return static or reader.query(mac_in, f"{network.pod.metadata.namespace}/{network.holder_name}", net)
 
 
 def _unusable(reader: Reader, network: PodNetwork, subnets: tuple[str, ...]) -> frozenset[str]:

@@ -12,7 +12,14 @@ from ovnbridge.compile.bounds import MAX_NETWORKS
 from ovnbridge.compile.indexes import SUBNETS_BY_PROVIDER
 from ovnbridge.compile.lease import own_lease
 from ovnbridge.compile.options import options, unknown
-from ovnbridge.compile.workloads.holder import holder, is_allocated, is_holder, name_conflict
+from ovnbridge.compile.workloads.holder import (
+    holder,
+    is_allocated,
+    is_holder,
+    launchers,
+    name_conflict,
+    virtual_machine,
+)
 from ovnbridge.engine.items import Fault, annotation_fault
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Index
@@ -405,7 +412,7 @@ def _with_short_name(reader: Reader, pod: Pod, short: str, macs: Mapping[str, st
     if not unnamed:
         return None
     if len(macs) == 1:
-        return unnamed[0]
+        return None if _is_of_another_card(reader, pod, recorded) else unnamed[0]
     if recorded or (lease is None and not in_use):
         return None
     # Kube-OVN and earlier releases wrote no record. KubeVirt and Multus append a new interface to the list.
@@ -414,6 +421,12 @@ def _with_short_name(reader: Reader, pod: Pod, short: str, macs: Mapping[str, st
         if mac and macs[interface].lower() == mac.lower():
             return interface
     return unnamed[0]
+
+
+def _is_of_another_card(reader: Reader, pod: Pod, interface: str) -> bool:
+    """Return whether a migration's source may still use a port for this card. KubeVirt renames only `netN`."""
+    machine = f"{pod.metadata.namespace}/{virtual_machine(pod)}"
+    return interface.startswith("pod") and len(launchers(reader, machine)) > 1
 
 
 def _kept_lease(reader: Reader, pod: Pod, provider: str) -> IP | None:
