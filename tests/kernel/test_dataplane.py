@@ -28,6 +28,7 @@ pytestmark = [
     pytest.mark.asyncio(loop_scope="module"),
     pytest.mark.timeout(900),
 ]
+NODE2 = "172.30.0.102"
 BOTH = ["notrack", "offload"]
 PATIENCE = 60 * SLOWDOWN
 BETWEEN_NODES = (
@@ -156,6 +157,34 @@ async def test_a_firewall_that_comes_to_need_conntrack_on_all_nodes_gets_it(site
     await ask_for_a_test(site, *site.lab.node_names)
     for node in site.lab.node_names:
         await settings_become(site, node, BOTH)
+
+
+@contextlib.contextmanager
+def encrypted(site):
+    """Give both nodes the policies that strongSwan installs for the tunnel, with a fixed key."""
+    ends = {"node1": (NODE1, NODE2), "node2": (NODE2, NODE1)}
+    for node, (own, other) in ends.items():
+        for source, target, direction in ((own, other, "out"), (other, own, "in")):
+            pair = f"src {source} dst {target}"
+            key = f"aead 'rfc4106(gcm(aes))' 0x{'5a' * 20} 128"
+            site[node].shell(f"ip xfrm state add {pair} proto esp spi 4096 mode transport {key}")
+            site[node].shell(f"ip xfrm policy add {pair} proto udp dport 6081 dir {direction} tmpl proto esp")
+    try:
+        yield
+    finally:
+        for node in ends:
+            site[node].shell("ip xfrm policy flush; ip xfrm state flush")
+
+
+async def test_ipsec_carries_the_tunnel_with_both_settings(site):
+    hook = 'type filter hook ingress device "u-node1" priority 0'
+    with encrypted(site), table(site["fabric"], "netdev wire", f"chain plain {{ {hook}; udp dport 6081 drop; }}"):
+        await ask_for_a_test(site, *site.lab.node_names)
+        for node in site.lab.node_names:
+            await settings_become(site, node, BOTH)
+        site["node1"].shell("conntrack -F")
+        stream_arrives(site)
+        assert "dport=6081" not in site["node1"].shell("conntrack -L")
 
 
 async def test_a_node_that_does_not_answer_turns_nothing_off_for_good(site):
