@@ -60,6 +60,12 @@ def any_may_repeat(reader: Reader) -> bool:
     return reader.any(INDEX.name, "")
 
 
+def services_that_may_repeat(reader: Reader) -> tuple[str, ...]:
+    """Return the Services that can have a repeated address. Memoised query."""
+    slices = filter(None, (reader.get(EndpointSlice, key) for key in reader.by(INDEX.name, "")))
+    return tuple(sorted({service for found in slices for service in service_of(found)}))
+
+
 def repeated_entries(reader: Reader, service: str) -> Mapping[str, Sequence[Endpoint]]:
     """Return the entries of each address that a Service lists on several nodes, or has a record for. Memoised query."""
     listed: dict[str, list[Endpoint]] = {}

@@ -142,6 +142,7 @@ ANNOTATIONS: Final = (
         (f"{_EACH}virtualmachine", _MESSAGE, "The virtual machine that holds the addresses", _CONFIRMED),
         ("ovnbridge.io/migrates-from", _MESSAGE, "On the target of a live migration: the source node", _OWN_INTERFACE),
         ("ovnbridge.io/migrates-to", _MESSAGE, "On the source of a live migration: the target node", _OWN_INTERFACE),
+        ("ovnbridge.io/migrated-to", _MESSAGE, "On both after the switch-over: the guest's node", _OWN_INTERFACE),
         (f"{_EACH}logical_router", _OUT, "VPC of the subnet", _RESTORED),
         (f"{_EACH}vlan_id", _OUT, "VLAN of an underlay subnet", _RESTORED),
         (f"{_EACH}provider_network", _OUT, "ProviderNetwork of an underlay subnet", _RESTORED),

@@ -31,6 +31,7 @@ from ovnbridge.node.dataplane.machine import Machine
 from ovnbridge.node.evpn_reports import EvpnReports
 from ovnbridge.node.flows.recorder import FlowLimits, Recorder
 from ovnbridge.node.handover.launchers import Handover
+from ovnbridge.node.handover.moved_endpoints import MovedEndpoints
 from ovnbridge.node.host import GatewayWatch, Host, HostOptions
 from ovnbridge.node.ipsec.keys import KEYS, TunnelKeys
 from ovnbridge.node.ipsec.strongswan import Encryption, StrongSwan
@@ -48,6 +49,7 @@ from ovnbridge.node.provider.neighbours import Neighbours
 from ovnbridge.node.provider.next_hop import NextHopPort
 from ovnbridge.node.remote_flows import RemoteFlows
 from ovnbridge.node.removed_translations import RemovedTranslations
+from ovnbridge.node.repeated_endpoints import RepeatedEndpoints
 from ovnbridge.node.reporter import Reporter
 from ovnbridge.node.restarts import keep_running
 from ovnbridge.node.shaping.pods import PodTraffic
@@ -206,7 +208,15 @@ class Agent:
         self.nat_gateways = NatGateways(
             cluster=cluster, ports=self.machine.ports, kernel=self.kernel, reporter=reporter, watch=watch_nat
         )
-        self._handover = Handover(cluster=cluster, switch=switch, ports=self.machine.ports, reporter=reporter)
+        self._handover = Handover(
+            cluster=cluster,
+            switch=switch,
+            ports=self.machine.ports,
+            reporter=reporter,
+            engine=self.machine.engine,
+        )
+        self._moved_endpoints = MovedEndpoints(self.machine)
+        self._repeated_endpoints = RepeatedEndpoints(cluster=cluster, machine=self.machine)
         self._listeners = Listeners(cluster=cluster, machine=self.machine, reporter=reporter)
         self._neighbours = Neighbours(cluster)
         self._remote_flows = RemoteFlows(cluster)
@@ -284,6 +294,8 @@ class Agent:
                     ("flows to other clusters", self._remote_flows.run),
                     ("removed translations", self.removed_translations.run),
                     ("migrating machines", self._handover.run),
+                    ("moved endpoints", self._moved_endpoints.run),
+                    ("repeated endpoints", self._repeated_endpoints.run),
                     ("flow records", self.flows.run),
                     ("plug-in", self.plugin.run),
                     ("plug-in condition", self._report_plugin),

@@ -25,14 +25,21 @@ def _instance(reader: Reader, key: str) -> Iterator[Event]:
 
 
 def _of_subnet(reader: Reader, instance: str, view: SubnetView) -> Iterator[Event]:
-    """Yield an event for a migrating machine, if its node translates connections from this subnet."""
+    """Yield an event for a migrating machine, if some of its connections use an address of its node."""
     if has_gateways(view, options(reader)) and view.nat_outgoing and view.gateway_type != CENTRALIZED:
+        destinations = "hosts outside the cluster"
         advice = "give the Subnet a centralized gateway"
     elif reader.query(cluster_access.has_access, view.vpc):
-        advice = "let the guest connect again to DNS, the API server and imported Services"
+        outside = ", hosts outside the cluster" if view.nat_outgoing else ""
+        destinations = f"DNS, the API server{outside} and imported Services"
+        advice = "let the guest connect again"
     else:
         return
-    message = f"a migration ends the open connections that leave subnet {view.name} through the node: {advice}"
+    message = (
+        f"a migration resets the TCP connections that leave subnet {view.name} through the node, which are the guest's"
+        f" to {destinations}. It also resets those of outside clients to the old node's port of a Service with"
+        f" externalTrafficPolicy Local: {advice}, and give those clients a LoadBalancer"
+    )
     yield events.remark("VirtualMachineInstance", instance, message)
 
 

@@ -20,10 +20,11 @@ from ovnbridge.engine.feature import Fact, Feature, Kind
 from ovnbridge.engine.items import Item, Labels, Spec
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.model.kube import MigrationState, Pod, VirtualMachineInstance
-from ovnbridge.model.names import LABEL_NODE_NAME, MIGRATES_FROM, MIGRATES_TO, label_value
+from ovnbridge.model.names import LABEL_NODE_NAME, MIGRATED_TO, MIGRATES_FROM, MIGRATES_TO, label_value
 from ovnbridge.model.ovn import Key
 from ovnbridge.model.resource import VIRTUAL_MACHINE_INSTANCE
 
+PEER_ANNOTATIONS: Final = (MIGRATES_FROM, MIGRATES_TO, MIGRATED_TO)
 _JOB_UID: Final = "kubevirt.io/migrationJobUID"
 _JOB_NAME: Final = "kubevirt.io/migrationJobName"
 _REQUESTED: Final = "requested-chassis"
@@ -135,14 +136,23 @@ def port_options(reader: Reader, machine: str, provider: str, port: str) -> dict
 def peer_annotations(reader: Reader, machine: str, pod: Pod) -> dict[str, str | None]:
     """Return the annotations that name the other node of a launcher's migration. None removes an outdated one."""
     meta = pod.metadata
-    values: dict[str, str | None] = dict.fromkeys(filter(meta.annotation, (MIGRATES_FROM, MIGRATES_TO)))
+    values: dict[str, str | None] = dict.fromkeys(filter(meta.annotation, PEER_ANNOTATIONS))
     placed = reader.query(placement, machine) if machine else ()
     target = next((launcher for launcher in placed if launcher.incoming), None)
     if target is not None and meta.key == target.key:
         values[MIGRATES_FROM] = placed[0].node
     elif target is not None and meta.key == placed[0].key:
         values[MIGRATES_TO] = target.node
+    elif placed and _has_moved(pod, placed[0]):
+        values[MIGRATED_TO] = placed[0].node
     return values
+
+
+def _has_moved(pod: Pod, current: Launcher) -> bool:
+    """Return whether the guest has left this source, or has arrived in this target."""
+    meta = pod.metadata
+    before = MIGRATES_FROM if meta.key == current.key else MIGRATES_TO
+    return bool(meta.annotation(before) or meta.annotation(MIGRATED_TO))
 
 
 def _two_chassis(_uuid: str, key: Key, row: Mapping[str, Any]) -> tuple[str, str | None]:

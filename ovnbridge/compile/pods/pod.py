@@ -45,8 +45,6 @@ from ovnbridge.model.crd.address import IP
 from ovnbridge.model.interconnection import is_transit_switch
 from ovnbridge.model.kube import Namespace, NetworkAttachmentDefinition, Pod
 from ovnbridge.model.names import (
-    MIGRATES_FROM,
-    MIGRATES_TO,
     OVN_PROVIDER,
     annotation,
     localnet_port_name,
@@ -82,7 +80,7 @@ def _pod_items(reader: Reader, key: str) -> list[Item]:
             _add_restored_network(reader, context, net, items, annotations)
         else:
             _add_network(reader, context, net, items, annotations)
-    if machine or MIGRATES_FROM in current or MIGRATES_TO in current:
+    if machine or not current.keys().isdisjoint(migration.PEER_ANNOTATIONS):
         annotations.update(migration.peer_annotations(reader, machine, pod))
     if annotations:
         # Share the dict if equal, to save memory.

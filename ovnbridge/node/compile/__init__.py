@@ -21,6 +21,7 @@ from ovnbridge.node.compile import (
     forwarding,
     left_to_ovn,
     local_endpoints,
+    machines,
     many_routers,
     mirror,
     nat_gateway,
@@ -74,6 +75,7 @@ BUILT_IN: Final[tuple[Feature, ...]] = (
     own_ports.FEATURE,
     left_to_ovn.FEATURE,
     access.FEATURE,
+    machines.FEATURE,
 )
 
 FEATURES: Final = Features((*BUILT_IN, before_kube_proxy.FEATURE))

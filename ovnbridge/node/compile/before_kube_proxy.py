@@ -25,6 +25,8 @@ from ovnbridge.node.compile.rows import chain, member, nft_set
 from ovnbridge.node.compile.service_chains import MASQUERADE, PROTOCOLS, PortRules
 from ovnbridge.node.compile.subnets import FAMILIES, family
 
+RECENTLY_REPEATED: Final = "RecentlyRepeated"
+"""World table: the Services that list an address twice, or have just done so (`node/repeated_endpoints.py`)."""
 _MAPS: Final = "unapproved-"
 _CLUSTER_IPS: Final = f"{_MAPS}cluster-ips"
 
@@ -53,7 +55,8 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
     if service is None or service.metadata.label(OTHER_PROXY):
         return
     is_stored = all(reader.query(approved_slice, name) == reader.get(EndpointSlice, name) for name in slices)
-    if (is_stored and not own_ports.hides_from_kube_proxy(reader, service)) or is_out_of_reach(reader, service):
+    is_left_to_proxy = is_stored and not reader.get(RECENTLY_REPEATED, key)
+    if (is_left_to_proxy and not own_ports.hides_from_kube_proxy(reader, service)) or is_out_of_reach(reader, service):
         return
     for host in cluster_addresses(service):
         yield member(f"{_CLUSTER_IPS}{family(host)}", shortest(host))
@@ -64,6 +67,12 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
                 rules = _PortRules(service, port, version)
                 rules.admits_vpcs = service_chains.admits_this_node(reader, service, version)
                 yield from rules.items(everywhere, here)
+
+
+def repeating_services(reader: Reader) -> frozenset[str]:
+    """Return the Services that list an address twice. Memoised query."""
+    candidates = reader.query(endpoints.services_that_may_repeat)
+    return frozenset(key for key in candidates if reader.query(endpoints.repeated_entries, key))
 
 
 def _is_needed(reader: Reader) -> bool:
@@ -77,4 +86,5 @@ FEATURE: Final = Feature(
         Unit("unapproved-service", "Service", _service, _is_needed),
     ),
     indexes=(endpoints.INDEX,),
+    tables=(RECENTLY_REPEATED,),
 )

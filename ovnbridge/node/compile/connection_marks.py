@@ -19,3 +19,4 @@ class Bit(enum.IntEnum):
     IS_EGRESS = 0x800
     TO_OWN_NODE_PORT = 0x1000
     FROM_NODE_THROUGH_OVN = 0x2000
+    ENDED_BY_MIGRATION = 0x8000

@@ -88,6 +88,7 @@ class Machine:
         self.settings = Reconciler(sysctls.Sysctls(), desired, self._owns, always_read=True)
         self.links: set[str] = set()
         """The names of the links that units have configured. `host` watches them."""
+        self._subscribers: list[Callable[[], None]] = []
         self._cluster = cluster
         self._running = False
         self._wake = Wakeup("dataplane engine")
@@ -140,6 +141,10 @@ class Machine:
         """Store the tunnel interface, address and MTU that `host` has chosen."""
         self.world.put(Encapsulation.__name__, "", chosen)
         self._wake.set()
+
+    def subscribe(self, evaluated: Callable[[], None]) -> None:
+        """Call a function after each evaluation that has all inputs. `ask` is up to date then."""
+        self._subscribers.append(evaluated)
 
     def wake(self) -> None:
         """Schedule an evaluation after a change of the World."""
@@ -268,6 +273,8 @@ class Machine:
         if any(table == "Bridge" for table, _ in touched.rows):
             self.flows.look()  # A bridge that Kube-OVN created can have its flows.
         self.switch.look()
+        for evaluated in self._subscribers if self._running else ():
+            evaluated()
 
     def _on_notification(self, monitor: socket.socket) -> None:
         while True:

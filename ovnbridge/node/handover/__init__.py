@@ -11,4 +11,7 @@ between the two zones of one port, and between the two nodes that the controller
 
 **Example.** The source has `guest > cluster IP`, translated to a backend. The target has `backend > guest`. Its agent
 replaces that entry with the source's.
+
+The nodes' own kernels have further entries for the machine, such as those of a node port. `host_entries.py` explains
+what becomes of them.
 """

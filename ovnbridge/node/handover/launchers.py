@@ -8,11 +8,13 @@ import time
 from collections.abc import Awaitable, Callable
 from typing import Final, NamedTuple
 
+from ovnbridge.engine.engine import Engine
 from ovnbridge.model.kube import Pod
-from ovnbridge.model.names import MIGRATES_FROM, MIGRATES_TO
+from ovnbridge.model.names import MIGRATED_TO, MIGRATES_FROM, MIGRATES_TO
 from ovnbridge.node.cluster import PODS, ClusterView
 from ovnbridge.node.dataplane.ports import PodPorts
-from ovnbridge.node.handover import entries
+from ovnbridge.node.handover import entries, host
+from ovnbridge.node.handover.host import MAX_CONNECTIONS
 from ovnbridge.node.handover.peers import Peers
 from ovnbridge.node.handover.zone import Zone
 from ovnbridge.node.names import has_finished, machines_of, pod_of
@@ -22,8 +24,6 @@ from ovnbridge.observe.log import logger
 
 log = logger(__name__)
 
-MAX_CONNECTIONS: Final = 10_000
-"""For each port."""
 _PAUSE_SECONDS: Final = 0.2
 _RETRY_SECONDS: Final = 0.5
 _FIRST_COPY_SECONDS: Final = 10.0
@@ -39,9 +39,20 @@ class _Part(NamedTuple):
 
 
 class Handover:
-    """Follows the launchers of this node."""
+    """Follows the launchers of this node. Without the node's `engine`, it hands over only the zones of ports."""
 
-    def __init__(self, *, cluster: ClusterView, switch: LocalSwitch, ports: PodPorts, reporter: Reporter) -> None:
+    def __init__(
+        self,
+        *,
+        cluster: ClusterView,
+        switch: LocalSwitch,
+        ports: PodPorts,
+        reporter: Reporter,
+        engine: Engine | None = None,
+    ) -> None:
+        self._engine = engine
+        self._sources: dict[_Part, host.Source] = {}
+        self._targets: dict[_Part, host.Target] = {}
         self._cluster = cluster
         self._switch = switch
         self._ports = ports
@@ -67,11 +78,25 @@ class Handover:
                     parts = {part for pod in self._cluster.pods.values() for part in _parts(pod)}
                     for part in self._tasks.keys() - parts:
                         self._tasks.pop(part).cancel()
+                        group.create_task(self._finish(part), name=f"end of the handover of {part.pod}")
                     for part in parts - self._tasks.keys():
                         self._tasks[part] = group.create_task(self._take_part(part), name=f"handover of {part.pod}")
                     if not parts:
                         self._peers.close()
                     await self._changed.wait()
+
+    async def _finish(self, part: _Part) -> None:
+        """Change the host's entries if the guest has moved. After a cancelled migration, it has not."""
+        source, target = self._sources.pop(part, None), self._targets.pop(part, None)
+        pod = self._cluster.pods.get(part.pod)
+        has_moved = pod is not None and bool(pod.metadata.annotation(MIGRATED_TO))
+        try:
+            if source is not None and (has_moved or pod is None or has_finished(pod)):
+                await source.leave(part.peer)
+            elif target is not None and has_moved:
+                await target.arrive()
+        except OSError as error:
+            log.warning("connections of a migrated machine not handed over", pod=part.pod, error=str(error))
 
     async def connected(self, key: str) -> None:
         """Wait until a target's ports have the source's entries, so that the guest cannot arrive before them."""
@@ -106,44 +131,55 @@ class Handover:
 
     async def _offer(self, part: _Part) -> None:
         """Keep trusting the target's agent, which has a new certificate after a restart. It reports any failure."""
+        source = self._sources[part] = host.Source(self._engine, part.pod)
         while True:
+            source.observe()
             with contextlib.suppress(OSError):
                 await self._peers.expect(part.peer)
             await asyncio.sleep(_RETRY_SECONDS)
 
-    async def _answer(self, node: str, port: str) -> list[str]:
-        """Return a port's entries if its machine migrates to the node. A hot-plugged port exists only there."""
-        pods = [part.pod for part in self._tasks if part == (part.pod, MIGRATES_TO, node)]
-        if not pods:
+    async def _answer(self, node: str, question: str) -> list[str]:
+        """Return the entries of a port or an address, if its machine migrates to the node."""
+        parts = [part for part in self._tasks if part == (part.pod, MIGRATES_TO, node)]
+        if any(question in self._addresses_by_port(part.pod) for part in parts):
+            return entries.open_lines(await Zone(self._switch, question).listing())[: MAX_CONNECTIONS + 1]
+        for part in parts:
+            if part in self._sources and self._sources[part].has(question):
+                lines = await self._sources[part].answer(question)
+                return lines if part in self._tasks else []  # `leave` may have changed the entries meanwhile.
+        if not parts:
             raise PermissionError
-        if not any(port in self._addresses_by_port(pod) for pod in pods):
-            return []
-        return entries.open_lines(await Zone(self._switch, port).listing())[: MAX_CONNECTIONS + 1]
+        return []  # A hot-plugged port exists only on the target.
 
     async def _receive(self, part: _Part) -> None:
         problem = ""
+        target = self._targets[part] = host.Target(self._engine, part.pod)
         while True:
             try:
                 async with self._peers.connected(part.peer) as ask:
-                    await self._keep_copying(part.pod, ask)
+                    await self._keep_copying(part.pod, target, ask)
             except OSError as error:
                 if repr(error) != problem:
                     log.info("waiting for conntrack entries", pod=part.pod, source=part.peer, reason=repr(error))
                 problem = repr(error)
             await asyncio.sleep(_RETRY_SECONDS)
 
-    async def _keep_copying(self, pod: str, ask: Callable[[str], Awaitable[list[str]]]) -> None:
+    async def _keep_copying(self, pod: str, target: host.Target, ask: Callable[[str], Awaitable[list[str]]]) -> None:
         """Pause for longer than a copy takes, so that a machine with many connections does not occupy the agents."""
         has_warned = False
         while True:
             started = time.monotonic()
             copied = self._copied.get(pod)
+            crowded = []
             for port, addresses in self._addresses_by_port(pod).items():
                 lines = await ask(port)
-                if len(lines) > MAX_CONNECTIONS and not has_warned:
-                    self._warn(pod, f"port {port} has more than {MAX_CONNECTIONS:,} connections, and keeps only those")
-                    has_warned = True
+                if len(lines) > MAX_CONNECTIONS:
+                    crowded.append(f"port {port}")
                 await self._copy(port, addresses, lines[:MAX_CONNECTIONS])
+            crowded += (f"address {address}" for address in await target.copy(ask))
+            if crowded and not has_warned:
+                self._warn(pod, f"{crowded[0]} has more than {MAX_CONNECTIONS:,} connections, and keeps only those")
+                has_warned = True
             if copied is not None:
                 copied.set()
             await asyncio.sleep(max(_PAUSE_SECONDS, 2 * (time.monotonic() - started)))

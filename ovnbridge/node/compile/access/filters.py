@@ -429,7 +429,8 @@ def _checked(joins: _Joins, family: Family) -> Iterator[str]:
         yield f"{family.dialled} {marks.CLUSTER_IPS.of(family)} {from_pod} {set_ttl}"
         # Either of them on another node. This node has decremented the TTL since.
         handed_over = f"{family.saddr} {normalise(joins[family])} {family.dialled} {aliases.RANGES[family.version]}"
-        yield f"{TO_LINK} {handed_over} {family.ttl} {CHECKED_TTL - 1} {set_ttl}"
+        for onwards in (TO_LINK, _TO_OVN):  # The source of a migration relays them to the target.
+            yield f"{onwards} {handed_over} {family.ttl} {CHECKED_TTL - 1} {set_ttl}"
 
 
 def _snat(links: Mapping[Family, LinkAddresses], joins: _Joins, family: Family) -> Iterator[str]:

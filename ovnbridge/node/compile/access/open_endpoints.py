@@ -8,13 +8,15 @@ whose clients it has.
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Collection, Generator, Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from typing import Final
 
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model.access_messages import FORMER, OPEN_ENDPOINTS, OpenEndpoint, endpoints_in
 from ovnbridge.model.service import Backend, Destination
+from ovnbridge.model.stops import Reason
+from ovnbridge.node.compile import stops
 from ovnbridge.node.compile.access import aliases, ingress, marks
 from ovnbridge.node.compile.access.records import Client
 from ovnbridge.node.compile.families import BOTH, PerFamily
@@ -68,7 +70,8 @@ def admit(reader: Reader, key: str, zones: Collection[int], pods: Collection[Cli
     reached = []
     for endpoint, group in reader.query(_groups_of, key).items():
         is_needed = has_clients or endpoint.node == options(reader).node_name
-        if is_needed and (yield from _lead_to(reader, key.partition("/")[0], endpoint)):
+        if is_needed:
+            yield from _lead_to(reader, key.partition("/")[0], endpoint)
             reached.append((marks.ENDPOINTS, endpoint, group))
     if not has_clients:
         return
@@ -79,19 +82,28 @@ def admit(reader: Reader, key: str, zones: Collection[int], pods: Collection[Cli
         yield from _clients(group, zones, set(pods) - ingress.denied(reader, servers, pods))
 
 
-def _lead_to(reader: Reader, namespace: str, endpoint: OpenEndpoint) -> Generator[Item, None, bool]:
-    """Yield the DNAT for new connections to a pod of a custom VPC. Return whether this node can reach the endpoint."""
+def _lead_to(reader: Reader, namespace: str, endpoint: OpenEndpoint) -> Iterator[Item]:
+    """Yield the DNAT for new connections to a pod of a custom VPC.
+
+    A machine may have left this node before the controller says so. Only its open connections go on then.
+    """
     if not endpoint.vpc:
-        return True
+        return
     protocol = endpoint.protocol.lower()
-    destination = Destination(endpoint.address, protocol, endpoint.port, endpoint.node)
-    alias = Backend(aliases.alias_address(endpoint.address), endpoint.port)
-    statement = yield from aliases.lead_to(reader, namespace, endpoint.vpc, destination, alias)
-    if statement:
-        name = f"endpoint.{endpoint.address.replace(':', '-')}.{protocol}.{endpoint.port}.dnat"
-        yield chain(name, [statement])
-        yield entry(marks.ENDPOINTS_IN_VPCS.holding(endpoint.address), _element(endpoint), f"goto {name}")
-    return bool(statement)
+    statement = yield from aliases.lead_to(reader, namespace, *_with_alias(endpoint))
+    name = f"endpoint.{endpoint.address.replace(':', '-')}.{protocol}.{endpoint.port}.dnat"
+    yield chain(name, [statement or stops.drop(Reason.NO_ENDPOINT)])
+    yield entry(marks.ENDPOINTS_IN_VPCS.holding(endpoint.address), _element(endpoint), f"goto {name}")
+
+
+def aliased(reader: Reader, key: str) -> list[tuple[str, Destination, Backend]]:
+    """Return the VPC and the alias of each open endpoint that a Service has in a custom VPC."""
+    return [_with_alias(endpoint) for endpoint in reader.query(_groups_of, key) if endpoint.vpc]
+
+
+def _with_alias(endpoint: OpenEndpoint) -> tuple[str, Destination, Backend]:
+    destination = Destination(endpoint.address, endpoint.protocol.lower(), endpoint.port, endpoint.node)
+    return endpoint.vpc, destination, Backend(aliases.alias_address(endpoint.address), endpoint.port)
 
 
 def _clients(group: str, zones: Collection[int], pods: Collection[Client]) -> Iterator[Item]:

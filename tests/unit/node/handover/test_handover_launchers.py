@@ -10,7 +10,7 @@ import pytest
 from handover_agents import SERVER, Agent
 
 from ovnbridge.model.resource import POD
-from ovnbridge.node.handover import launchers, peers
+from ovnbridge.node.handover import host, launchers, peers
 from ovnbridge.node.handover.entries import parsed
 from ovnbridge.node.handover.launchers import Handover
 from tests.support.virtual_time import CLOCK, in_virtual_time
@@ -185,7 +185,7 @@ async def test_copies_are_made_several_times_a_second_but_for_a_third_of_the_tim
         return await asyncio.sleep(seconds, [])
 
     with pytest.raises(TimeoutError):
-        await asyncio.wait_for(handover._keep_copying(LAUNCHER, ask), 10)
+        await asyncio.wait_for(handover._keep_copying(LAUNCHER, host.Target(None, LAUNCHER), ask), 10)
     assert least <= len(ports) <= most
 
 

@@ -1,0 +1,168 @@
+"""Tells `node/handover` how this node reaches virtual machines, and yields the rules that their migrations need."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from typing import Final, NamedTuple
+
+from ovnbridge.engine import endpoints
+from ovnbridge.engine.feature import Feature
+from ovnbridge.engine.items import Item
+from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.world import filtered_index
+from ovnbridge.model import address
+from ovnbridge.model.crd.subnet import Subnet
+from ovnbridge.model.kube import Service
+from ovnbridge.model.service import Backend, Destination, keeps_client_address, outer_addresses
+from ovnbridge.node import plan
+from ovnbridge.node.compile.access import aliases, links, open_endpoints, records, sets
+from ovnbridge.node.compile.access.marks import Way
+from ovnbridge.node.compile.access.records import Attachment
+from ovnbridge.node.compile.cluster_ranges import cluster_ranges
+from ovnbridge.node.compile.connection_marks import Bit
+from ovnbridge.node.compile.families import family_of
+from ovnbridge.node.compile.host_port_rights import own_addresses
+from ovnbridge.node.compile.options import OPTIONS, options, this_node
+from ovnbridge.node.compile.rows import chain
+from ovnbridge.node.compile.subnets import ranges
+from ovnbridge.node.compile.vpc_services import access_vpc
+from ovnbridge.node.names import NODE_INTERFACE, machines_of
+
+ENDED: Final = Bit.ENDED_BY_MIGRATION.value
+"""Bit of a connection mark: the connection cannot go on, so its next packet gets a reset."""
+_LAUNCHERS: Final = filtered_index("launchers", "Pod", machines_of)
+
+
+class Alias(NamedTuple):
+    """The address and port with which a node hands a connection to an endpoint's node."""
+
+    protocol: str
+    address: str
+    port: int
+
+
+class Target(NamedTuple):
+    """The endpoint of an alias, and this node's way to it."""
+
+    vpc: str
+    endpoint: Backend
+    way: Way
+
+
+class Guest(NamedTuple):
+    """One address of a local machine, and what this node knows about the other ends of its connections."""
+
+    address: str
+    link: Way | None
+    """None in the default VPC."""
+    has_gateway_here: bool
+    """Whether its packets for other networks leave OVN on the machine's own node."""
+    join: str
+    """This node's join address in the same family."""
+    aliases: Mapping[tuple[str, int], Alias]
+    """By the protocol and number of the machine's port."""
+    following: frozenset[str]
+    """The outer addresses of Services with `externalTrafficPolicy: Local`, which outside clients find on its node."""
+    this_node: frozenset[str]
+    cluster: str
+    """The CIDRs of the nodes and of the default VPC."""
+
+
+def targets(reader: Reader) -> Mapping[Alias, Target]:
+    """Return the aliases in the Services that have a machine. Memoised query."""
+    if not records.is_in_use(reader):
+        return {}
+    services = reader.query(endpoints.services_that_may_repeat)
+    return {alias: target for key in services for alias, target in reader.query(_targets_of, key)}
+
+
+def _targets_of(reader: Reader, key: str) -> tuple[tuple[Alias, Target], ...]:
+    """Memoised query."""
+    found = []
+    for vpc, endpoint, alias in _aliased_endpoints(reader, key):
+        if endpoint.node == options(reader).node_name:
+            way = reader.query(links.way_into, vpc)
+        else:
+            way = peer.way if (peer := reader.query(aliases.peer, endpoint.node)) else None
+        if way is not None:
+            found.append((Alias(endpoint.protocol, *alias), Target(vpc, Backend(endpoint.address, endpoint.port), way)))
+    return tuple(found)
+
+
+def _aliased_endpoints(reader: Reader, key: str) -> Iterator[tuple[str, Destination, Backend]]:
+    yield from open_endpoints.aliased(reader, key)
+    service = reader.get(Service, key)
+    if service is not None and (vpc := access_vpc(reader, service)):
+        yield from ((vpc, endpoint, alias) for endpoint, alias in reader.query(aliases.of_service, key).items())
+
+
+def guest(reader: Reader, attachment: Attachment) -> Guest | None:
+    """Return an address of a local launcher, or None if its packets do not pass this node's kernel."""
+    link = reader.query(links.way_into, attachment.vpc) if attachment.vpc else None
+    subnets = [one.subnet for one in reader.query(ranges) if address.contains(one.cidr, attachment.address)]
+    subnet = reader.get(Subnet, subnets[0]) if subnets and not attachment.vpc else None
+    joins = [join.partition("/")[0] for join in _joins(reader) if family_of(join) == family_of(attachment.address)]
+    if not joins or (link is None and subnet is None):
+        return None
+    services = filter(None, (reader.get(Service, key) for key in reader.query(endpoints.services_that_may_repeat)))
+    following = (host for found in services if keeps_client_address(found) for host in outer_addresses(found))
+    own = frozenset(reader.query(own_addresses))
+    known = reader.query(cluster_ranges)
+    return Guest(
+        address=attachment.address,
+        link=link,
+        has_gateway_here=subnet is None or subnet.spec.gateway_type != "centralized",
+        join=joins[0],
+        aliases=_aliases_of(reader, attachment),
+        following=frozenset(map(address.shortest, following)) - own,
+        this_node=own,
+        cluster=",".join((*known.nodes, *known.default_vpc)),
+    )
+
+
+def _aliases_of(reader: Reader, attachment: Attachment) -> dict[tuple[str, int], Alias]:
+    """Any alias of a port will do. That of a cluster IP wins, because a platform may use only that."""
+    service_aliases = ",".join(map(aliases.alias_range, reader.query(cluster_ranges).services))
+    found = reader.query(targets)
+    return {
+        (alias.protocol, found[alias].endpoint.port): alias
+        for alias in sorted(found, key=lambda one: (address.valid_and_contains(service_aliases, one.address), one))
+        if (found[alias].vpc, found[alias].endpoint.address) == attachment[:2]
+    }
+
+
+def local_clients(reader: Reader) -> frozenset[str]:
+    """Return the sources with which this node itself hands connections over: its join addresses, and its pods'."""
+    attached = (one for key in reader.keys("Pod") for one in reader.query(records.attachments, key))
+    return frozenset(
+        (*(join.partition("/")[0] for join in _joins(reader)), *(one.address for one in attached if not one.vpc))
+    )
+
+
+def _joins(reader: Reader) -> tuple[str, ...]:
+    node = this_node(reader)
+    port = plan.node_port(node) if node is not None and options(reader).primary else None
+    return port.addresses if port is not None else ()
+
+
+def _rules(reader: Reader, _: str) -> Iterator[Item]:
+    rules = [f"ct mark & {ENDED:#x} != 0 meta l4proto tcp ct state established reject with tcp reset"]
+    # The target can answer before the source has its entry for that. The answer must not create another one.
+    early = f'iifname "{NODE_INTERFACE}" ct state invalid,new'
+    for join in _joins(reader) if records.is_in_use(reader) else ():
+        family = family_of(join)
+        rules.append(f"{early} {family.saddr} {sets.ALIAS_RANGES.of(family)} drop")
+        to_this_node = f"{family.daddr} {join.partition('/')[0]}"
+        rules.append(f"{early} {family.saddr} {aliases.RANGES[family.version]} {to_this_node} drop")
+    yield chain("migrated", rules, hook="filter prerouting -160")
+
+
+def _is_needed(reader: Reader) -> bool:
+    return options(reader).primary and (endpoints.any_may_repeat(reader) or reader.any(_LAUNCHERS.name, ""))
+
+
+FEATURE: Final = Feature(
+    name="machines",
+    units=(Unit("migrated-connections", OPTIONS, _rules, _is_needed),),
+    indexes=(endpoints.INDEX, _LAUNCHERS),
+)

@@ -1,0 +1,70 @@
+"""Lets the connections that this node hands over follow a machine to its new node (`host_entries.py`)."""
+
+from __future__ import annotations
+
+import asyncio
+from collections.abc import Mapping
+from typing import Final
+
+from ovnbridge.activity import Wakeup
+from ovnbridge.model.address import host_family
+from ovnbridge.node.compile import machines
+from ovnbridge.node.compile.access import marks
+from ovnbridge.node.compile.machines import Alias, Target
+from ovnbridge.node.dataplane.machine import Machine
+from ovnbridge.node.handover import host_entries
+from ovnbridge.node.linux import host_conntrack
+from ovnbridge.retry import wait_for_event
+
+_RULES_SECONDS: Final = 2.0
+_ONE_AT_A_TIME: Final = asyncio.Lock()
+"""With an outdated listing, a second caller would delete the entry that the first has joined."""
+
+
+class MovedEndpoints:
+    """Follows the ways of the machines' aliases. A new agent checks them all, because it may have missed a move."""
+
+    def __init__(self, machine: Machine) -> None:
+        self._machine = machine
+        self._changed = Wakeup("connections of moved machines")
+        machine.subscribe(self._changed.set)
+
+    async def run(self) -> None:
+        """Change entries until cancelled. Raises OSError."""
+        known: Mapping[Alias, Target] = {}
+        while True:
+            await self._changed.wait()
+            self._changed.clear()
+            targets: Mapping[Alias, Target] = self._machine.ask(machines.targets)
+            if targets is known:
+                continue
+            if moved := {alias: target for alias, target in targets.items() if known.get(alias) != target}:
+                # The old rules would make more entries with the old way.
+                await wait_for_event(self._machine.rules.settled, _RULES_SECONDS)
+                await follow(moved)
+            known = targets
+
+
+async def follow(moved: Mapping[Alias, Target]) -> None:
+    """Give each entry that leads to one of these aliases its new way. Raises OSError."""
+    async with _ONE_AT_A_TIME:
+        await _follow(moved)
+
+
+async def _follow(moved: Mapping[Alias, Target]) -> None:
+    outdated = []
+    for version in {host_family(alias.address) or 4 for alias in moved}:
+        for entry in await host_conntrack.listed(version, "--mark", f"{marks.NODE:#x}/{marks.KIND_BITS:#x}"):
+            target = moved.get(host_entries.alias_of(entry))
+            if target is not None and entry.mark & marks.ROUTE_BITS != target.way.mark:
+                outdated.append((entry, target))
+    copies = {}
+    for host in {target.endpoint.address for _, target in outdated if target.way.kind == marks.LINK}:
+        waiting = ("--reply-src", host, "--mark", f"0/{marks.KIND_BITS:#x}")
+        for copy in await host_conntrack.listed(host_family(host) or 4, *waiting):
+            copies[copy.protocol, copy.original] = copy
+    changes = [(entry, host_entries.followed(entry, target, copies)) for entry, target in outdated]
+    await host_conntrack.update(new for old, new in changes if new is not None and new.translated == old.translated)
+    joined = [(old, new) for old, new in changes if new is None or new.translated != old.translated]
+    await host_conntrack.replace((copies[old.protocol, old.translated], None) for old, new in joined if new)
+    await host_conntrack.replace(joined)
