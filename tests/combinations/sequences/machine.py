@@ -11,12 +11,15 @@ from pathlib import Path
 
 from ovnbridge_lab.dataplane.places import Place
 from ovnbridge_lab.errors import LabError
+from ovnbridge_lab.kubevirt import machine as kubevirt
+from ovnbridge_lab.kubevirt.guest import NamespaceGuest
+from ovnbridge_lab.kubevirt.objects import install
 from ovnbridge_lab.processes import SLOWDOWN
 
-from ovnbridge.model.resource import ENDPOINT_SLICE, POD
+from ovnbridge.model.resource import ENDPOINT_SLICE, POD, VIRTUAL_MACHINE
 from tests.combinations.commands import Commands
 from tests.combinations.sequences import model, objects
-from tests.combinations.sequences.model import APPLICATIONS, DAEMON_PORTS, PATHS, SERVERS, State
+from tests.combinations.sequences.model import APPLICATIONS, DAEMON_PORTS, MACHINE, PATHS, PODS, SERVERS, State
 from tests.combinations.sequences.sockets import Connection, Server
 from tests.support import commands
 from tests.support.labs import chart_lab
@@ -43,6 +46,7 @@ class Machine:
         self._places = {}
         self._addresses = {}
         self._held = {}
+        self._guests = {}
         self._count = 0
 
     @classmethod
@@ -56,7 +60,7 @@ class Machine:
             )
             await stack.enter_async_context(lab)
             machine = cls(lab, await stack.enter_async_context(Commands.started(lab)) if compares_tools else None)
-            stack.callback(machine._close)
+            stack.push_async_callback(machine._close)
             await machine._install()
             yield machine
 
@@ -69,18 +73,29 @@ class Machine:
         await lab.apply(_EXAMPLES / "domain-names-lab-crd.yaml")
         await lab.kubectl("label", "node", "--all", "ovn.kubernetes.io/external-gw=true")
         await lab.apply(_EXAMPLES / "network-class.yaml")
-        await lab.component("controller").restart()  # It looks for new CRDs only every 30 s.
+        await install(lab, restart=True)
         await apply(lab, *objects.namespaces())
         await apply(lab, *objects.of_state(self.state).values())
+        await lab.kubectl("wait", "--for=condition=Ready", "-n", "team", "tenantnetwork/main")
+        await asyncio.gather(*map(self._start_guest, APPLICATIONS))
         await self._converge()
         if violations := await self._check_at_rest():
             raise AssertionError(violations)
 
-    def _close(self):
+    async def _start_guest(self, space):
+        defined = await (await self._lab.client()).create(VIRTUAL_MACHINE, objects.machine(space))
+        machine = self._guests[space] = kubevirt.Machine(self._lab, defined, NamespaceGuest())
+        await machine.start("node2")
+        self._places["guest", space] = Place(machine.guest.netns)
+        await self._serve(("guest", space), objects.PORT, MACHINE)
+
+    async def _close(self):
         for connection in self._held.values():
             connection.close()
         for server in self._servers.values():
             server.stop()
+        for machine in self._guests.values():
+            await machine.stop()
 
     # -- One step
 
@@ -89,8 +104,12 @@ class Machine:
         before, after = self.state, model.changes(self.state)[step.change][1]
         violations = []
         async with self._sending(before, after, violations):
-            async with self._paused(step.paused):
-                await self._change(before, after)
+            if before.migrations != after.migrations:
+                self.state = after
+                await self._migrate(step.paused)
+            else:
+                async with self._paused(step.paused):
+                    await self._change(before, after)
             await self._converge()
         violations += await self._check_open_connections(before, after)
         return [*dict.fromkeys(violations), *await self._check_at_rest()]
@@ -107,6 +126,26 @@ class Machine:
             await asyncio.sleep(_PAUSE_SECONDS)
         finally:
             os.kill(process, signal.SIGCONT)
+
+    async def _migrate(self, component):
+        """The pause begins at the switch-over, because a target cannot start without the controller or its agent."""
+
+        async def pause():
+            await ready.wait()
+            async with self._paused(component):
+                pass
+
+        async def observe(phase):
+            if phase == "Running":
+                await ready.wait()
+
+        async def migrate(machine):
+            source = machine.launcher.name
+            await machine.migrate(machine.other_node, observe)
+            await self._lab.kubectl("delete", "pod", "-n", machine.namespace, source)
+
+        ready = asyncio.Barrier(1 + len(self._guests))
+        await asyncio.gather(pause(), *map(migrate, self._guests.values()))
 
     async def _change(self, before, after):
         self.state = after
@@ -135,10 +174,12 @@ class Machine:
     async def _converge(self):
         async def has_its_pods():
             await self._run_servers()
+            metadata = [(pod["metadata"], pod) for pod in await self._lab.items(POD)]
             pods = {
-                f"{pod['metadata']['namespace']}/{pod['metadata']['name']}": pod for pod in await self._lab.items(POD)
+                f"{meta['namespace']}/{self._known_as(meta['namespace'], meta['name'])}": pod for meta, pod in metadata
             }
-            wanted = dict.fromkeys(objects.CLIENTS, True) | self._server_pods()
+            machines = (f"{space}/{MACHINE}" for space in APPLICATIONS)
+            wanted = dict.fromkeys((*objects.CLIENTS, *machines), True) | self._server_pods()
             self._addresses = {key: pod["status"].get("podIP") for key, pod in pods.items()}
             return pods.keys() - {"importer/squatter"} == wanted.keys() and all(
                 _is_ready(pods[key]) == is_ready for key, is_ready in wanted.items()
@@ -149,6 +190,9 @@ class Machine:
         await self._run_servers()
         await self._lab.settle()
 
+    def _known_as(self, space, pod):
+        return MACHINE if space in self._guests and pod == self._guests[space].launcher.name else pod
+
     async def _has_its_slices(self):
         """`settle` waits for ovnbridge, and not for Kubernetes' own controllers."""
         state = self.state
@@ -156,7 +200,7 @@ class Machine:
             (
                 one["metadata"]["namespace"],
                 one["metadata"]["labels"]["kubernetes.io/service-name"],
-                endpoint["targetRef"]["name"],
+                self._known_as(one["metadata"]["namespace"], endpoint["targetRef"]["name"]),
                 endpoint["conditions"]["ready"],
                 len(one["ports"]),
             )
@@ -173,9 +217,7 @@ class Machine:
         """Return whether each server's pod is ready."""
         state = self.state
         return {
-            f"{space}/{state.pod_of(colour)}": colour not in state.unready
-            for space in APPLICATIONS
-            for colour in SERVERS
+            f"{space}/{state.pod_of(colour)}": colour not in state.unready for space in APPLICATIONS for colour in PODS
         }
 
     async def _run_servers(self):

@@ -11,7 +11,10 @@ from typing import NamedTuple
 
 APPLICATIONS = ("plain", "team")
 """The namespace in the default VPC, and the one in a tenant network."""
-SERVERS = {"blue": "node2", "green": "node1"}
+PODS = {"blue": "node2", "green": "node1"}
+MACHINE = "red"
+"""The colour of the server that is a virtual machine."""
+SERVERS = (*PODS, MACHINE)
 DAEMON_PORTS = {"exporter": 9100, "health": 31000, "proxy": 31001}
 """A process of each node listens on these, and a hostile tenant asks for them."""
 PAUSES = ("", "controller", "northd", "cni-node1", "cni-node2")
@@ -36,9 +39,10 @@ class State:
     stray_imports: bool = True
     hostile: frozenset[str] = frozenset()
     daemon_restarts: int = 0
+    migrations: int = 0
 
     def pod_of(self, colour):
-        return f"{colour}-{self.rollouts[list(SERVERS).index(colour)]}"
+        return colour if colour == MACHINE else f"{colour}-{self.rollouts[SERVERS.index(colour)]}"
 
 
 class Path(NamedTuple):
@@ -120,7 +124,9 @@ def changes(state):
     allows = not state.class_allows_imports
     found = {
         "selector": (3, {"selected": colour}),
-        "probe": (4, {"unready": state.unready ^ {state.selected}}),
+        "selector of the machine": (1.5, {"selected": MACHINE}),
+        "migration": (2, {"migrations": state.migrations + 1}),
+        "probe": (4, {"unready": state.unready ^ ({state.selected} - {MACHINE})}),
         "port": (1, {"has_second_port": not state.has_second_port}),
         "network policy": (2, {"has_network_policy": not state.has_network_policy}),
         "admin deny": (2, {"has_admin_deny": not state.has_admin_deny}),
@@ -139,7 +145,7 @@ def changes(state):
         ),
         "daemon restart": (1, {"daemon_restarts": state.daemon_restarts + 1}),
     }
-    for number, name in enumerate(SERVERS):
+    for number, name in enumerate(PODS):
         rollouts = tuple(count + (index == number) for index, count in enumerate(state.rollouts))
         found[f"rollout of {name}"] = (0.5, {"rollouts": rollouts, "unready": state.unready - {name}})
     for name in DAEMON_PORTS:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from tests.combinations.sequences.model import APPLICATIONS, DAEMON_PORTS, SERVERS
+from tests.combinations.sequences.model import APPLICATIONS, DAEMON_PORTS, MACHINE, PODS
 from tests.support import manifests
 from tests.support.scenarios.tenant_networks import network, network_class, tenant
 
@@ -37,6 +37,13 @@ def namespaces():
     return [*plain, *map(tenant, ("team", "importer", "stray"))]
 
 
+def machine(space):
+    devices = {"interfaces": [{"name": "default", "bridge": {}}]}
+    spec = {"domain": {"devices": devices}, "networks": [{"name": "default", "pod": {}}]}
+    template = {"metadata": {"labels": {"colour": MACHINE}}, "spec": spec}
+    return _object("kubevirt.io/v1", "VirtualMachine", f"{space}/{MACHINE}", template=template)
+
+
 def of_state(state):
     """Return the objects by kind, namespace and name."""
     objects = [*_networks(state), *(_pod(key, "node1") for key in CLIENTS), *_hostile(state)]
@@ -55,7 +62,7 @@ def _networks(state):
 
 def _application(state, space):
     probe = {"tcpSocket": {"port": PROBE_PORT}, "periodSeconds": 1, "failureThreshold": 1, "timeoutSeconds": 5}
-    for colour, node in SERVERS.items():
+    for colour, node in PODS.items():
         yield _pod(f"{space}/{state.pod_of(colour)}", node, colour, readinessProbe=probe)
     shared = {"ovnbridge.io/namespaces": "importer,stray,other" if state.is_shared else "nobody"}
     first = {"name": "first", "port": PORT}

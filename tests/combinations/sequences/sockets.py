@@ -3,10 +3,15 @@
 from __future__ import annotations
 
 import asyncio
+import collections
 import contextlib
+import itertools
 import socket
 
 from ovnbridge_lab.dataplane.places import Place
+
+_SOURCE_PORTS = collections.defaultdict(lambda: itertools.cycle(range(32768, 61000)))
+"""By place. A SYN that repeats the port of a dropped one within two minutes is no new connection to conntrack."""
 
 
 class Server:
@@ -44,7 +49,10 @@ class Connection:
     def __init__(self, place: Place):
         self._socket = place.socket()
         self._socket.setblocking(False)
-        self._socket.bind(("", 0))
+        for port in _SOURCE_PORTS[place]:
+            with contextlib.suppress(OSError):  # An open connection has it.
+                self._socket.bind(("", port))
+                break
         self.source_port = self._socket.getsockname()[1]
         self.server = ""
         self._reader = self._writer = None
