@@ -1,12 +1,15 @@
 """The silence of a qemu guest in live migrations, under a ping every 10 ms and a busy TCP connection.
 
-    python -m bench.migration [--migrations N] [--services KUBE_PROXY]
+    python -m bench.migration [--migrations N] [--services KUBE_PROXY | --open KUBE_PROXY]
 
 After N migrations in a row, it kills the controller in each phase, one phase a migration, and cancels one migration.
 It prints one JSON line for each migration, and a summary. Times are in seconds.
 
 With `--services`, a network namespace migrates on real nodes, while clients connect to its Services ten times a second.
 It prints one line for each kind of address, in the default VPC and in a tenant network.
+
+With `--open`, it holds connections on each path instead, in both families and on three nodes, and prints a table of
+their fates. `--open lab` uses the lab's own nodes, which also run in `tools/with-kernel-datapath`.
 """
 
 from __future__ import annotations
@@ -23,8 +26,9 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from ovnbridge_lab import Lab
-from ovnbridge_lab.kubevirt import service_clients
+from ovnbridge_lab import Lab, Network
+from ovnbridge_lab.kubevirt import paths, service_clients
+from ovnbridge_lab.kubevirt.held import Result
 from ovnbridge_lab.kubevirt.launcher import netns_of
 from ovnbridge_lab.kubevirt.machine import PHASES, Cancelled, Machine
 from ovnbridge_lab.kubevirt.objects import install
@@ -37,6 +41,11 @@ from ovnbridge.node.linux import netns
 _EXAMPLE = Path(__file__).parents[1] / "examples/virtual-machine.yaml"
 _ETH_P_ALL, _RARP, _IPV4 = 0x0003, 0x8035, 0x0800
 _SO_TIMESTAMPNS = 35
+_DUAL_STACK = Network(
+    pods="10.16.0.0/16,fd00:10:16::/112",
+    join="100.64.0.0/16,fd00:100:64::/112",
+    services="10.96.0.0/12,fd00:10:96::/112",
+)
 
 
 def _capture(path: str) -> socket.socket:
@@ -130,11 +139,34 @@ async def _measure_services(count: int, kube_proxy: str) -> dict[str, Any]:
         return {"kube-proxy": kube_proxy, "migrations": count, "load": round(os.getloadavg()[0], 1)}
 
 
+async def _measure_open(count: int, kube_proxy: str) -> dict[str, Any]:
+    real_nodes: dict[str, Any] = {"kubernetes": "real", "nodes_run": "containers", "kube_proxy": kube_proxy}
+    async with Lab(nodes=3, network=_DUAL_STACK, **({} if kube_proxy == "lab" else real_nodes)) as lab:
+        await install(lab, restart=True)
+        await paths.prepare(lab)
+        print("| network | path | survived | reset | hung | silence, s |\n|---|---|---:|---:|---:|---:|")
+        hung = 0
+        for network, namespace in paths.NAMESPACES.items():
+            async with paths.machine_in(lab, namespace) as machine:
+                tallies = await paths.migrate_with_connections(lab, machine, count)
+            for name, tally in tallies.items():
+                cells = (network, name, *(tally.results[result] for result in Result), f"{tally.silence:.2f}")
+                print(f"| {' | '.join(map(str, cells))} |", flush=True)
+                hung += tally.results[Result.HUNG]
+        return {"kube-proxy": kube_proxy, "migrations": count, "hung": hung, "load": round(os.getloadavg()[0], 1)}
+
+
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--migrations", type=int, default=20, help="migrations in a row")
-    parser.add_argument("--services", choices=("nftables", "iptables", "none"), help="the mode of kube-proxy")
+    modes = ("nftables", "iptables", "none")
+    clients = parser.add_mutually_exclusive_group()
+    clients.add_argument("--services", choices=modes, help="measure new connections, with this mode of kube-proxy")
+    clients.add_argument("--open", choices=(*modes, "lab"), help="measure open connections, with this mode")
     arguments = parser.parse_args()
     rounds = max(1, arguments.migrations)
-    work = _measure_services(rounds, arguments.services) if arguments.services else _measure(rounds)
+    if arguments.open:
+        work = _measure_open(rounds, arguments.open)
+    else:
+        work = _measure_services(rounds, arguments.services) if arguments.services else _measure(rounds)
     print(json.dumps(asyncio.run(work)))

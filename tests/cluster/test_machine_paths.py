@@ -10,9 +10,11 @@ from ovnbridge_lab.kubevirt import paths
 from ovnbridge_lab.kubevirt.held import Result
 from ovnbridge_lab.kubevirt.launcher import host_netns
 from ovnbridge_lab.kubevirt.objects import install
+from tenant_lab import external_network, patch
 
 from ovnbridge.node.linux import netns
 from tests.support.labs import chart_lab
+from tests.support.manifests import apply
 from tests.support.traffic import DUAL_STACK, SCALED_PATIENCE
 
 pytestmark = [pytest.mark.asyncio(loop_scope="module"), pytest.mark.timeout(SCALED_PATIENCE * 20), pytest.mark.features]
@@ -59,3 +61,40 @@ async def test_each_path_survives_or_is_reset_and_hides_the_machines_address(lab
     assert wrong == {}
     assert seen
     assert seen.isdisjoint(own)
+
+
+async def not_survived(lab, space):
+    async with paths.machine_in(lab, space) as machine:
+        tallies = await paths.migrate_with_connections(lab, machine, 2, reported_late)
+    return {name: tally.not_survived for name, tally in tallies.items() if tally.not_survived}
+
+
+def is_reset(ended):
+    """Nothing tells a UDP socket of its end."""
+    return all(one.endswith(Result.RESET.value) or "UDP" in one for one in ended)
+
+
+@pytest.mark.slow
+async def test_with_dedicated_egress_only_the_old_nodes_local_port_ends(lab):
+    network = ("-n", paths.NAMESPACES["tenant network"], "tenantnetwork/main")
+    await lab.kubectl("label", "node", "node3", "ovn.kubernetes.io/external-gw=true", "--overwrite")
+    await apply(lab, *external_network())
+    await patch(lab, "networkclass/held", egressModes=["Node", "Dedicated"], externalSubnet="external")
+    await patch(lab, *network, egress="Dedicated")
+    try:
+        ended = await not_survived(lab, network[1])
+    finally:
+        await patch(lab, *network, egress="Node")
+    assert ended.keys() == {"the same with Local"}, ended
+    assert is_reset(ended["the same with Local"])
+
+
+@pytest.mark.slow
+async def test_with_a_centralized_gateway_only_the_clients_of_a_local_service_are_reset(lab):
+    await patch(lab, "subnet/ovn-default", gatewayType="centralized", gatewayNode="node1")
+    try:
+        ended = await not_survived(lab, paths.NAMESPACES["default VPC"])
+    finally:
+        await patch(lab, "subnet/ovn-default", gatewayType="distributed", gatewayNode="")
+    assert ended.keys() == {"LoadBalancer with Local"}, ended
+    assert is_reset(ended["LoadBalancer with Local"])

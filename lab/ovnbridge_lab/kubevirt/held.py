@@ -77,9 +77,10 @@ class Connection:
         """Send in both directions once more. A busy connection is idle afterwards."""
         self._is_ending = True
         ends = (self.client, self.server) if self.use in (Use.BUSY, Use.CLIENT_FIRST) else (self.server, self.client)
+        exchange = _exchange_datagrams if self.use is Use.DATAGRAMS else _exchange
         busy, self._busy = self._busy, None
         try:
-            await asyncio.wait_for(busy or _exchange(*ends), _HANGS_AFTER)
+            await asyncio.wait_for(busy or exchange(*ends), _HANGS_AFTER)
         except TimeoutError:
             return Result.HUNG
         except ConnectionError:
@@ -106,6 +107,13 @@ async def _exchange(first: _End, second: _End) -> None:
             raise ConnectionResetError
     finally:
         echoing.cancel()
+
+
+async def _exchange_datagrams(first: _End, second: _End) -> None:
+    """Repeat a lost datagram, as TCP does with a segment."""
+    while True:
+        with contextlib.suppress(TimeoutError):
+            return await asyncio.wait_for(_exchange(first, second), _ATTEMPT_SECONDS)
 
 
 class Connections(contextlib.AsyncExitStack):

@@ -1,4 +1,4 @@
-"""Reports the connections that a live migration ends."""
+"""Reports the connections that a live migration ends: those that use an address of the machine's node."""
 
 from __future__ import annotations
 
@@ -10,9 +10,11 @@ from ovnbridge.compile.options import options
 from ovnbridge.compile.pods import guest
 from ovnbridge.compile.subnets.view import CENTRALIZED, SubnetView, has_gateways, subnet_view
 from ovnbridge.compile.vpcs import cluster_access
+from ovnbridge.compile.workloads.moving import SERVICES
 from ovnbridge.engine.items import Event
 from ovnbridge.engine.reader import Reader, Unit
-from ovnbridge.model.kube import VirtualMachineInstance
+from ovnbridge.model.kube import Service, VirtualMachineInstance
+from ovnbridge.model.service import keeps_client_address
 
 
 def _instance(reader: Reader, key: str) -> Iterator[Event]:
@@ -21,26 +23,37 @@ def _instance(reader: Reader, key: str) -> Iterator[Event]:
         return
     for subnet in sorted({lease.spec.subnet for _, lease in guest.leases(reader, instance)}):
         if view := reader.query(subnet_view, subnet):
-            yield from _of_subnet(reader, key, view)
+            for message in (*_of_the_guest(reader, view), *_of_clients(reader, instance, view)):
+                yield events.remark("VirtualMachineInstance", key, f"a migration resets {message}")
 
 
-def _of_subnet(reader: Reader, instance: str, view: SubnetView) -> Iterator[Event]:
-    """Yield an event for a migrating machine, if some of its connections use an address of its node."""
+def _of_the_guest(reader: Reader, view: SubnetView) -> Iterator[str]:
+    leaving = f"the guest's TCP connections that leave subnet {view.name} through the node"
     if has_gateways(view, options(reader)) and view.nat_outgoing and view.gateway_type != CENTRALIZED:
-        destinations = "hosts outside the cluster"
-        advice = "give the Subnet a centralized gateway"
+        yield f"{leaving}, to hosts outside the cluster: give the Subnet a centralized gateway"
     elif reader.query(cluster_access.has_access, view.vpc):
         outside = ", hosts outside the cluster" if view.nat_outgoing else ""
-        destinations = f"DNS, the API server{outside} and imported Services"
-        advice = "let the guest connect again"
-    else:
-        return
-    message = (
-        f"a migration resets the TCP connections that leave subnet {view.name} through the node, which are the guest's"
-        f" to {destinations}. It also resets those of outside clients to the old node's port of a Service with"
-        f" externalTrafficPolicy Local: {advice}, and give those clients a LoadBalancer"
-    )
-    yield events.remark("VirtualMachineInstance", instance, message)
+        yield f"{leaving}, to DNS, the API server{outside} and imported Services: let the guest connect again"
+
+
+def _of_clients(reader: Reader, instance: VirtualMachineInstance, view: SubnetView) -> Iterator[str]:
+    is_behind_nodes = has_gateways(view, options(reader)) or reader.query(cluster_access.has_access, view.vpc)
+    for name in _local_services(reader, instance) if is_behind_nodes else ():
+        clients = f"the connections of outside clients to Service {name}"
+        if has_gateways(view, options(reader)) and view.gateway_type == CENTRALIZED:
+            yield f"{clients}, unless the old node is the gateway: set its externalTrafficPolicy to Cluster"
+        else:
+            yield f"{clients} at the old node's port: let them use a LoadBalancer's address"
+
+
+def _local_services(reader: Reader, instance: VirtualMachineInstance) -> Iterator[str]:
+    """Yield the machine's Services with `externalTrafficPolicy: Local`. Its launchers have the instance's labels."""
+    labels = instance.metadata.all_labels()
+    for key in reader.by(SERVICES.name, instance.metadata.namespace):
+        service = reader.get(Service, key)
+        selector = service.spec.selector if service is not None and keeps_client_address(service) else None
+        if selector and selector.items() <= labels.items():
+            yield key.partition("/")[2]
 
 
 UNIT: Final = Unit("machine-limits", "VirtualMachineInstance", _instance)

@@ -64,8 +64,9 @@ class Guest(NamedTuple):
     following: frozenset[str]
     """The outer addresses of Services with `externalTrafficPolicy: Local`, which outside clients find on its node."""
     this_node: frozenset[str]
-    cluster: str
-    """The CIDRs of the nodes and of the default VPC."""
+    nodes: frozenset[str]
+    default_vpc: tuple[str, ...]
+    """The CIDRs of its subnets."""
 
 
 def targets(reader: Reader) -> Mapping[Alias, Target]:
@@ -116,17 +117,18 @@ def guest(reader: Reader, attachment: Attachment) -> Guest | None:
         aliases=_aliases_of(reader, attachment),
         following=frozenset(map(address.shortest, following)) - own,
         this_node=own,
-        cluster=",".join((*known.nodes, *known.default_vpc)),
+        nodes=frozenset(host.partition("/")[0] for host in known.nodes),
+        default_vpc=known.default_vpc,
     )
 
 
 def _aliases_of(reader: Reader, attachment: Attachment) -> dict[tuple[str, int], Alias]:
     """Any alias of a port will do. That of a cluster IP wins, because a platform may use only that."""
-    service_aliases = ",".join(map(aliases.alias_range, reader.query(cluster_ranges).services))
+    service_aliases = [aliases.alias_range(cidr) for cidr in reader.query(cluster_ranges).services]
     found = reader.query(targets)
     return {
         (alias.protocol, found[alias].endpoint.port): alias
-        for alias in sorted(found, key=lambda one: (address.valid_and_contains(service_aliases, one.address), one))
+        for alias in sorted(found, key=lambda one: (address.is_among(one.address, service_aliases), one))
         if (found[alias].vpc, found[alias].endpoint.address) == attachment[:2]
     }
 

@@ -113,6 +113,10 @@ class Target:
             self._written[question] = wanted
         return crowded
 
+    async def discard(self) -> None:
+        """Delete the copies, because the guest has stayed on the source. Raises OSError."""
+        await host_conntrack.replace((entry, None) for written in self._written.values() for entry in written)
+
     async def arrive(self) -> None:
         """Join this node's own entries with their copies, because the guest now runs here. Raises OSError."""
         for question, guest in _guests(self._engine, self._pod).items():

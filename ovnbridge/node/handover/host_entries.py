@@ -79,15 +79,20 @@ def _of_server(guest: Guest, entry: HostEntry) -> Iterator[Move]:
     original, translated = entry.original, entry.translated
     copy = HostEntry(entry.protocol, original, translated, entry.mark & _COPIED_BITS)
     shows_client = translated.source == original.source
-    is_from_outside = not entry.zone and not address.valid_and_contains(guest.cluster, original.source)
+    is_from_pod = entry.zone or any(address.contains(cidr, original.source) for cidr in guest.default_vpc)
+    is_from_outside = not is_from_pod and original.source not in guest.nodes
+    is_following = is_from_outside and original.destination in guest.following
     if guest.link is None and not (shows_client and is_from_outside and original != translated):
-        return  # The guest's replies find the source through OVN, or need no node.
+        # The guest's replies find the source through OVN. But a client that follows it reaches it from the target's
+        # address, and is reset. Without the entry, the source's kernel resets the guest too.
+        yield from [Move(entry, None, None)] if is_following else ()
+        return
     is_platform = shows_client and bool(entry.mark & marks.OF_PLATFORM)
     if not entry.is_answered:
         yield Move(entry, None, None)  # The client's next packet opens it again.
     elif address.contains(_ALIAS_RANGES, original.destination):
         yield Move(entry, HostEntry(entry.protocol, original, original), copy)
-    elif (is_from_outside and original.destination in guest.following) or (is_platform and original == translated):
+    elif is_following or (is_platform and original == translated):
         yield Move(entry, entry, copy)
     elif is_platform or not shows_client:
         source = original.source if is_platform else guest.join

@@ -93,8 +93,8 @@ class Handover:
         try:
             if source is not None and (has_moved or pod is None or has_finished(pod)):
                 await source.leave(part.peer)
-            elif target is not None and has_moved:
-                await target.arrive()
+            elif target is not None:
+                await (target.arrive() if has_moved else target.discard())
         except OSError as error:
             log.warning("connections of a migrated machine not handed over", pod=part.pod, error=str(error))
 

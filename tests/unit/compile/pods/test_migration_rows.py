@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import itertools
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -331,3 +332,52 @@ def test_managed_tap_without_dhcp_is_reported() -> None:
     cluster.api.patch("Subnet", "s1", {"spec": {"enableDHCP": True}})
     cluster.run()
     assert events(cluster, VMI, "a/vm") == []
+
+
+def peers(site: Site, number: int) -> dict[str, str]:
+    site.cluster.run()
+    annotations = site.cluster.get("Pod", f"a/l{number}")["metadata"]["annotations"]
+    return {key.partition("/")[2]: value for key, value in annotations.items() if key.startswith("ovnbridge.io/migrat")}
+
+
+def test_both_launchers_learn_of_the_switch_over_and_neither_of_a_failed_migration() -> None:
+    site = Site()
+    seen = [(peers(site, 0), peers(site, 1)) for _ in itertools.islice(site.steps(1, 1, 2), 5)]
+    assert seen[2] == ({"migrates-to": "n-2"}, {"migrates-from": "n-1"})
+    assert seen[3] == seen[4] == ({"migrated-to": "n-2"}, {"migrated-to": "n-2"})
+    site.patch(0, status={"phase": "Succeeded"})
+    for _ in itertools.islice(site.steps(2, 2, 3), 3):
+        site.cluster.run()
+    assert peers(site, 1) == {"migrates-to": "n-3"}
+    site.status(migrationState={"failed": True, "completed": True})
+    assert (peers(site, 1), peers(site, 2)) == ({}, {})
+
+
+@pytest.mark.parametrize(
+    ("gateway", "guests", "clients"),
+    [
+        ({"natOutgoing": True}, ["to hosts outside the cluster"], "at the old node's port"),
+        ({"natOutgoing": False}, [], "at the old node's port"),
+        ({"natOutgoing": True, "gatewayType": "centralized", "gatewayNode": "n-1"}, [], "unless the old node is"),
+    ],
+)
+def test_the_event_names_the_connections_that_use_the_old_nodes_address(gateway, guests, clients) -> None:
+    def service(name: str, policy: str, app: str) -> Json:
+        ports = [{"port": 22, "nodePort": 30022}]
+        spec = {"type": "NodePort", "externalTrafficPolicy": policy, "selector": {"app": app}, "ports": ports}
+        return {"kind": "Service", "metadata": {"name": name, "namespace": "a"}, "spec": spec}
+
+    site = Site(vmi=merged(instance(), {"metadata": {"labels": {"app": "vm"}}}))
+    site.cluster.run()
+    site.cluster.api.patch("Subnet", site.cluster.get("IP", "vm.a")["spec"]["subnet"], {"spec": gateway})
+    site.cluster.apply(
+        service("own", "Local", "vm"), service("anothers", "Local", "web"), service("any", "Cluster", "vm")
+    )
+    site.cluster.run()
+    site.status(migrationState={"migrationUid": "m1"})
+    site.cluster.run()
+    items = site.cluster.state.reactor.items(VMI, "a/vm")
+    messages = sorted(item.message for item in items if getattr(item, "reason", "") == "KnownLimit")
+    assert len(messages) == 1 + len(guests)
+    assert "Service own" in messages[0]
+    assert all(text in message for text, message in zip((clients, *guests), messages, strict=True))

@@ -1,0 +1,130 @@
+"""The kernel has the entries that the agent writes, as the program `conntrack` lists them."""
+
+from __future__ import annotations
+
+import asyncio
+import json
+
+import msgspec
+import pytest
+from rig import inside, run
+
+from ovnbridge.model.service import Backend
+from ovnbridge.node.compile.access import marks
+from ovnbridge.node.compile.access.marks import Way
+from ovnbridge.node.compile.machines import Alias, Guest, Target
+from ovnbridge.node.handover import host, moved_endpoints
+from ovnbridge.node.linux import host_conntrack
+from ovnbridge.node.linux.conntrack import Ends
+from ovnbridge.node.linux.host_conntrack import HostEntry
+
+pytestmark = pytest.mark.root
+
+LINK, OLD_NODE, NEW_NODE = Way(marks.LINK, 7), Way(marks.NODE, 2), Way(marks.NODE, 3)
+DIALLED = Ends("203.0.113.9", 40000, "172.30.0.101", 30022)
+HANDED_OVER = Ends("100.64.0.2", 5000, "250.96.0.5", 2222)
+SEEN = Ends("100.65.0.3", 6000, "10.128.0.2", 22)
+ALIAS = Alias("tcp", "250.96.0.5", 2222)
+GUEST = Guest("10.128.0.2", LINK, True, "100.64.0.2", {}, frozenset(), frozenset(), frozenset(), ())
+
+
+@pytest.fixture
+def in_node(sandboxes):
+    """Return a function that runs a coroutine in a network namespace with NAT."""
+
+    def run_there(work):
+        with inside(node.name):
+            return asyncio.run(work)
+
+    node = sandboxes()
+    with inside(node.name):
+        run("nft", "table inet nat { chain out { type nat hook postrouting priority 100; masquerade; }; }")
+    return run_there
+
+
+async def write(*entries):
+    await host_conntrack.replace((entry, entry) for entry in entries)
+
+
+async def everything():
+    return {*await host_conntrack.listed(4), *await host_conntrack.listed(6)}
+
+
+def test_an_entry_has_its_nat_zone_mark_and_state_and_replaces_only_its_own(in_node):
+    six = HostEntry("udp", Ends("2001:db8::9", 1, "fd00::5", 53), Ends("fd00::3", 2, "fd00::7", 5353), 0x10004F)
+    closed = HostEntry("tcp", SEEN, SEEN, 0x8000, 60007, is_closed=True)
+    first, twin = (HostEntry("tcp", DIALLED, SEEN._replace(source_port=zone), 1, zone) for zone in (60001, 60002))
+    in_node(write(six, closed, first, twin))
+    assert in_node(everything()) == {six, closed, first, twin}
+    changed = first._replace(translated=HANDED_OVER)
+    in_node(host_conntrack.replace([(six, None), (first, changed)]))
+    in_node(host_conntrack.update([twin._replace(mark=5), six]))
+    assert in_node(everything()) == {closed, changed, twin._replace(mark=5)}
+
+
+def test_a_new_entry_does_not_displace_another_connection_with_its_replies(in_node):
+    other = HostEntry("tcp", DIALLED, SEEN)
+    in_node(write(other))
+    in_node(write(HostEntry("tcp", HANDED_OVER, SEEN)))
+    assert in_node(everything()) == {other}
+
+
+def test_thousands_of_entries_are_written(in_node):
+    many = {HostEntry("tcp", *[DIALLED._replace(source_port=port)] * 2) for port in range(1, 3000)}
+    in_node(write(*many))
+    assert in_node(everything()) == many
+
+
+def test_ovns_zones_and_other_protocols_are_not_the_hosts(in_node):
+    async def insert():
+        hosts = ("-s", "10.0.0.1", "-d", "10.0.0.2", "-t", "60")
+        run("conntrack", "-I", "-p", "udp", *hosts, "--sport", "1", "--dport", "2", "--zone", "7")
+        run("conntrack", "-I", "-p", "icmp", *hosts, "--icmp-type", "8", "--icmp-code", "0", "--icmp-id", "1")
+        run("conntrack", "-I", "-p", "tcp", *hosts, "--sport", "1", "--dport", "2", "--state", "SYN_SENT")
+        return await everything()
+
+    assert [(entry.protocol, entry.is_answered) for entry in in_node(insert())] == [("tcp", False)]
+
+
+def test_only_the_entries_of_a_moved_alias_get_its_way(in_node):
+    moving = HostEntry("tcp", DIALLED, HANDED_OVER, OLD_NODE.mark)
+    staying = HostEntry("tcp", SEEN, HANDED_OVER._replace(destination_port=1), OLD_NODE.mark)
+    in_node(write(moving, staying))
+    in_node(moved_endpoints.follow({ALIAS: Target("red", Backend("10.128.0.2", 22), NEW_NODE)}))
+    assert in_node(everything()) == {moving._replace(mark=NEW_NODE.mark), staying}
+
+
+def test_the_target_joins_an_entry_that_has_a_copy_and_deletes_one_without(in_node):
+    own = HostEntry("tcp", DIALLED, HANDED_OVER, OLD_NODE.mark)
+    young = HostEntry("tcp", DIALLED._replace(source_port=1), HANDED_OVER._replace(source_port=1), OLD_NODE.mark)
+    in_node(write(own, young, HostEntry("tcp", HANDED_OVER, SEEN)))
+    in_node(moved_endpoints.follow({ALIAS: Target("red", Backend("10.128.0.2", 22), LINK)}))
+    assert in_node(everything()) == {HostEntry("tcp", DIALLED, SEEN, LINK.mark)}
+
+
+def test_the_copies_follow_the_sources_answers_and_go_with_a_cancelled_migration(in_node, monkeypatch):
+    def copied(*lines):
+        async def ask(_):
+            return list(lines)
+
+        in_node(target.copy(ask))
+        return {entry.original.source_port for entry in in_node(everything())}
+
+    def line(port, **changes):
+        entry = HostEntry("tcp", HANDED_OVER._replace(source_port=port), SEEN._replace(source_port=port))
+        return msgspec.json.encode(entry._replace(**changes)).decode()
+
+    monkeypatch.setattr(host, "_guests", lambda engine, pod: {"red/10.128.0.2": GUEST})
+    target = host.Target(None, "app/launcher")
+    invalid = [
+        line(0),
+        line(65536),
+        line(3, protocol="sctp"),
+        line(4, original=Ends("::1", 4, "::2", 4)),
+        json.dumps(1),
+    ]
+    assert copied("entries", line(1), line(2), *invalid) == {1, 2}
+    assert copied("entries", line(2), line(5)) == {2, 5}
+    assert copied() == {2, 5}
+    in_node(target.discard())
+    assert in_node(everything()) == set()
