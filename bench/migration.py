@@ -22,6 +22,7 @@ import os
 import socket
 import statistics
 import struct
+from collections import Counter
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -145,14 +146,14 @@ async def _measure_open(count: int, kube_proxy: str) -> dict[str, Any]:
         await install(lab, restart=True)
         await paths.prepare(lab)
         print("| network | path | survived | reset | hung | silence, s |\n|---|---|---:|---:|---:|---:|")
-        hung = 0
+        hung: Counter[str] = Counter()
         for network, namespace in paths.NAMESPACES.items():
             async with paths.machine_in(lab, namespace) as machine:
                 tallies = await paths.migrate_with_connections(lab, machine, count)
             for name, tally in tallies.items():
                 cells = (network, name, *(tally.results[result] for result in Result), f"{tally.silence:.2f}")
                 print(f"| {' | '.join(map(str, cells))} |", flush=True)
-                hung += tally.results[Result.HUNG]
+                hung.update(f"{network}, {one.partition(', ')[2]}" for one in tally.not_survived if "hung" in one)
         return {"kube-proxy": kube_proxy, "migrations": count, "hung": hung, "load": round(os.getloadavg()[0], 1)}
 
 

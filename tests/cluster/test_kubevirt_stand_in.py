@@ -7,7 +7,7 @@ from functools import partial
 
 import pytest
 from machines import defined, definition
-from ovnbridge_lab.kubevirt.machine import Cancelled, Failed
+from ovnbridge_lab.kubevirt.machine import Cancelled, Failed, Machine
 from ovnbridge_lab.kubevirt.objects import MIGRATION, install
 
 from ovnbridge.model.resource import POD, VIRTUAL_MACHINE_INSTANCE
@@ -65,7 +65,9 @@ async def compared_with(lab, step):
             watch.cancel()
 
 
-async def test_a_start_and_each_end_of_a_migration_have_the_recorded_states():
+async def test_a_start_and_each_end_of_a_migration_have_the_recorded_states(monkeypatch):
+    monkeypatch.setattr(Machine, "release", (1, 7))
+
     async def end(error, phase):
         if phase == "Running":
             raise error

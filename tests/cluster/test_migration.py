@@ -234,10 +234,11 @@ async def test_a_router_advertisement_names_the_dns_server_on_both_nodes(lab: La
 
 
 @pytest.mark.features
-async def test_a_masqueraded_guest_keeps_the_pods_address_and_its_connection(lab: Lab) -> None:
+@pytest.mark.parametrize("binding", ["masquerade", pytest.param("passtBinding", marks=pytest.mark.slow)])
+async def test_a_masqueraded_guest_keeps_the_pods_address_and_its_connection(lab: Lab, binding: str) -> None:
     """The guest's RARP and its MAC address stay inside the pod."""
     guest = NamespaceGuest()
-    async with running(lab, guest, interface={"masquerade": {}, "macAddress": "02:00:00:00:be:e0"}) as machine:
+    async with running(lab, guest, interface={binding: {}, "macAddress": "02:00:00:00:be:e0"}) as machine:
         address, client = machine.address, await lab.kubectl("get", "pod", "client", "-o", "jsonpath={.status.podIP}")
         assert machine.network.startswith("address 10.0.2.2/24")
         async with watched(await netns_of(lab, "default", "client"), address) as traffic:

@@ -71,6 +71,8 @@ class Machine:
     network: str
     migrates_on_update = False
     """Whether a change of interfaces starts a migration, as with KubeVirt's `workloadUpdateMethods: [LiveMigrate]`."""
+    release = (1, 9)
+    """In 1.9, unlike in 1.7, a cancelled or failed migration is also `completed`, and a cancelled target succeeds."""
 
     def __init__(self, lab: Lab, machine: Object, guest: Guest) -> None:
         objects.interface_of(machine)
@@ -266,7 +268,7 @@ class Machine:
         except Failed:
             await self.guest.abandon()
             await self._end(self.target)
-            await self._status(migrationState={"failed": True, "endTimestamp": now()})
+            await self._status(migrationState=self._failure())
             await client.patch(objects.MIGRATION, self.namespace, name, {"status": {"phase": "Failed"}})
         finally:
             await client.patch(objects.MIGRATION, self.namespace, name, {"metadata": {"finalizers": None}})
@@ -309,6 +311,9 @@ class Machine:
         """Wait while neither launcher is ready. A test can replace this method, to look at that state."""
         await asyncio.sleep(_UNREADY_SECONDS)
 
+    def _failure(self) -> Object:
+        return {"failed": True, "endTimestamp": now()} | ({"completed": True} if self.release >= (1, 9) else {})
+
     async def _cancel(self, pod: Object | None, reached: list[str]) -> None:
         """Undo a migration whose object was deleted. A running one fails only when virt-handler has aborted it."""
         if "Running" in reached:
@@ -318,9 +323,9 @@ class Machine:
         await self.guest.abandon()
         if "Scheduled" in reached:
             aborted = "Succeeded" if "Running" in reached else None
-            await self._status(migrationState={"abortStatus": aborted, "failed": True, "endTimestamp": now()})
+            await self._status(migrationState={"abortStatus": aborted, **self._failure()})
         if "Running" in reached:
-            await self._end(self.target, "Failed")
+            await self._end(self.target, "Succeeded" if self.release >= (1, 9) else "Failed")
         elif pod is not None:
             await (await self._lab.client()).delete(POD, self.namespace, pod["metadata"]["name"])
 

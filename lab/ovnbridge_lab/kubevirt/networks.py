@@ -29,7 +29,8 @@ class Interface:
 
     @property
     def masquerade(self) -> bool:
-        return "masquerade" in self.spec
+        """Whether the pod keeps its addresses, and the guest's frames stay in it. NAT stands in for passt too."""
+        return "masquerade" in self.spec or "passtBinding" in self.spec
 
 
 def interfaces(spec: Object, namespace: str) -> list[Interface]:
@@ -44,8 +45,9 @@ def interfaces(spec: Object, namespace: str) -> list[Interface]:
 
 def _interface(entry: Object, network: Object, namespace: str) -> Interface:
     name, plugin = entry.get("name", ""), (entry.get("binding") or {}).get("name", "").lower()
-    if not ("bridge" in entry or plugin == "managedtap" or ("masquerade" in entry and "pod" in network)):
-        bindings = "`bridge: {}`, `binding: {name: managedtap}` or, in the pod network, `masquerade: {}`"
+    is_translated = Interface(entry, "", "").masquerade and "pod" in network
+    if not ("bridge" in entry or plugin == "managedtap" or is_translated):
+        bindings = "`bridge: {}`, `binding: {name: managedtap}` or, in the pod network, `masquerade` or `passtBinding`"
         raise LabError(f"give interface {name} {bindings}")
     if "pod" in network:
         return Interface(entry, DEFAULT_LINK, "")
