@@ -53,7 +53,7 @@ async def reported_late(phase):
 
 @pytest.mark.parametrize("space", paths.NAMESPACES.values())
 async def test_each_path_survives_or_is_reset_and_hides_the_machines_address(lab, space):
-    async with paths.machine_in(lab, space) as machine, senders_seen_in(await host_netns(lab, "outside")) as seen:
+    async with senders_seen_in(await host_netns(lab, "outside")) as seen, paths.machine_in(lab, space) as machine:
         tallies = await paths.migrate_with_connections(lab, machine, 2, reported_late)
         own = machine.launcher.annotation("ip_address").split(",")
     expected = {name: {Result.RESET if tally.uses_source else Result.SURVIVED} for name, tally in tallies.items()}

@@ -53,9 +53,11 @@ def moves(guest: Guest, entries: Iterable[HostEntry]) -> Iterator[Move]:
     """Yield what must change for those entries of the source that belong to one address of a machine."""
     zone, mark = (guest.link.zone, guest.link.mark) if guest.link else (0, 0)
     for entry in entries:
+        is_from_guest = (entry.original.source, entry.zone) == (guest.address, zone)
         if entry.is_closed:
-            continue
-        if (entry.original.source, entry.zone) == (guest.address, zone):
+            if is_from_guest and entry.mark & ENDED:  # The guest has sent nothing since an earlier migration.
+                yield Move(entry, None, _ending(entry.original))
+        elif is_from_guest:
             yield from _of_client(guest, entry)
         elif entry.translated.destination == guest.address and _way_mark(entry) == mark:
             yield from _of_server(guest, entry)

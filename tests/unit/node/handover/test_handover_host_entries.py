@@ -145,6 +145,9 @@ def test_the_guests_tcp_connection_from_the_sources_address_is_reset_on_both_nod
     found = entry(sent, "172.30.0.101:2 203.0.113.9:443", zone=before)
     assert migrated(guest, found) == (reset("203.0.113.9:443 172.30.0.101:2"), reset(sent, after))
     assert migrated(guest, found._replace(protocol="udp")) is None
+    assert migrated(guest, found._replace(is_closed=True)) is None
+    assert migrated(guest, reset(sent, before)) == (None, reset(sent, after))
+    assert migrated(guest, reset(sent, TWINS_LINK.zone)) is None
 
 
 @pytest.mark.parametrize(
