@@ -6,6 +6,7 @@ import pytest
 
 from ovnbridge.engine.reader import Reader
 from ovnbridge.node.compile import FEATURES, host_port_rights
+from ovnbridge.node.names import LINK_PREFIX
 from tests.boundary.neighbours import (
     FROM_POOL,
     NODES,
@@ -15,6 +16,7 @@ from tests.boundary.neighbours import (
     is_allowed,
     neighbours,
     pod,
+    rules_of,
     service,
     start,
 )
@@ -98,6 +100,25 @@ def test_a_node_port_goes_to_the_daemon_once_the_controller_has_closed_it_to_the
     assert is_allowed(cluster, "blog/web", NODE, "30022")
     assert "TCP/30021" in warnings(cluster, "Service", "shop/web")["NodePortInUse"]
     assert "NodePortInUse" not in warnings(cluster, "Service", "blog/web")
+
+
+@pytest.mark.parametrize(
+    ("node", "spec", "ports", "untracked"),
+    [
+        ("n-1", {"selector": {}}, ["TCP/30040"], {"tcp . 30040"}),
+        ("n-1", {"selector": {}}, ["UDP/30040", "TCP/30041"], set()),
+        ("n-2", {}, ["TCP/30040"], set()),
+        ("n-1", {"externalTrafficPolicy": "Local"}, ["TCP/30040"], set()),
+        ("n-2", {"externalTrafficPolicy": "Local"}, ["TCP/30040"], {"tcp . 30040"}),
+    ],
+)
+def test_a_daemons_port_is_untracked_only_where_kube_proxy_would_reject_it(node, spec, ports, untracked):
+    cluster = start(neighbours(pod("blog/db"), service("blog/db", 40, **spec)), "blog/db")
+    annotate(cluster, "Node", node, listening_ports=",".join(ports))
+    engine = listening(agent(cluster, node, features=FEATURES), *ports)
+    assert elements(engine, "untracked-ports") == untracked
+    if untracked:
+        assert rules_of(engine, "untracked-ports-incoming")[0] == f'iifname "{LINK_PREFIX}*" return'
 
 
 def test_the_default_vpcs_node_port_is_not_the_agents_business():

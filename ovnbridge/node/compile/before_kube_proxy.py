@@ -16,18 +16,22 @@ from ovnbridge.engine.grants import granted_service
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.model.address import shortest
-from ovnbridge.model.kube import EndpointSlice
-from ovnbridge.model.service import OTHER_PROXY, cluster_addresses
+from ovnbridge.model.kube import EndpointSlice, Service
+from ovnbridge.model.service import OTHER_PROXY, chosen, cluster_addresses, port_text
 from ovnbridge.node.compile import guards, own_ports, service_chains
+from ovnbridge.node.compile.access.marks import FROM_LINK
 from ovnbridge.node.compile.endpoints import approved_slice, has_custom_vpc, is_out_of_reach, needs_approvals
+from ovnbridge.node.compile.families import family_of
+from ovnbridge.node.compile.host_port_rights import own_addresses
 from ovnbridge.node.compile.options import OPTIONS
-from ovnbridge.node.compile.rows import chain, member, nft_set
+from ovnbridge.node.compile.rows import PORT, chain, element, member, nft_set
 from ovnbridge.node.compile.service_chains import MASQUERADE, PROTOCOLS, PortRules
 from ovnbridge.node.compile.subnets import FAMILIES, family
 
 RECENTLY_REPEATED: Final = "RecentlyRepeated"
 """World table: the Services that list an address twice, or have just done so (`node/repeated_endpoints.py`)."""
 _MAPS: Final = "unapproved-"
+_UNTRACKED: Final = "untracked-ports"
 _CLUSTER_IPS: Final = f"{_MAPS}cluster-ips"
 
 
@@ -69,6 +73,37 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
                 yield from rules.items(everywhere, here)
 
 
+def _unserved_ports(reader: Reader, key: str) -> Iterator[Item]:
+    """Keep kube-proxy from rejecting a process's connections, at the node port of a Service without endpoints.
+
+    No verdict here overrides a rejection in another table. But kube-proxy rejects only what conntrack calls new.
+    """
+    lost = own_ports.node_ports_of_processes(reader, key)
+    service = reader.get(Service, key) if lost else None
+    if service is None:
+        return
+    everywhere, here = service_chains.endpoints(reader, key)
+    serving = here if service.spec.external_traffic_policy == "Local" else everywhere
+    versions = {family_of(host).version for host in cluster_addresses(service)}
+    for port in service.spec.ports or ():
+        is_served = all(chosen(serving, version, port.name, port.protocol) for version in versions)
+        if port_text(port.protocol, port.node_port) in lost and not is_served:
+            yield from reader.query(_untracking)
+            yield member(_UNTRACKED, element(port.protocol.lower(), port.node_port))
+
+
+def _untracking(reader: Reader) -> tuple[Item, ...]:
+    """A VPC's packets stay tracked, because its boundary depends on that. Memoised query."""
+    own = reader.query(own_addresses)
+    requests = [f"{match} {PORT} @{_UNTRACKED} notrack" for match in guards.addressed("daddr", own)]
+    replies = [f"{match} meta l4proto . th sport @{_UNTRACKED} notrack" for match in guards.addressed("saddr", own)]
+    return (
+        nft_set(_UNTRACKED, f"typeof {PORT};"),
+        chain(f"{_UNTRACKED}-incoming", [f"{FROM_LINK} return", *requests], hook="filter prerouting -300"),
+        chain(f"{_UNTRACKED}-own", [*requests, *replies], hook="filter output -300"),
+    )
+
+
 def repeating_services(reader: Reader) -> frozenset[str]:
     """Return the Services that list an address twice. Memoised query."""
     candidates = reader.query(endpoints.services_that_may_repeat)
@@ -84,6 +119,7 @@ FEATURE: Final = Feature(
     units=(
         Unit("unapproved-service-rules", OPTIONS, _rules, _is_needed),
         Unit("unapproved-service", "Service", _service, _is_needed),
+        Unit("unserved-node-ports", "Service", _unserved_ports, has_custom_vpc),
     ),
     indexes=(endpoints.INDEX,),
     tables=(RECENTLY_REPEATED,),

@@ -121,6 +121,11 @@ def _lost_node_ports(reader: Reader, key: str) -> frozenset[str]:
     return frozenset(lost if lost and is_out_of_reach(reader, service) else ())
 
 
+def node_ports_of_processes(reader: Reader, key: str) -> frozenset[str]:
+    """Return the node ports that a Service has lost to a process of this node, and that no other Service needs."""
+    return frozenset(port for port in reader.query(_lost_node_ports, key) if not _has_service(reader, port))
+
+
 def _is_kept(reader: Reader, port: str) -> bool:
     """Return whether `_rules` keep other programs from translating a port. Memoised query."""
     if any(port in reader.query(tenants_host_ports, key) for key in reader.by(BY_HOST_PORT.name, port)):

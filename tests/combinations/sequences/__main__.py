@@ -25,7 +25,11 @@ def parse_arguments():
 
 async def search(options):
     """Return the number of steps with a violation."""
-    real_nodes = {"kubernetes": "real", "kube_proxy": options.kube_proxy} if options.kube_proxy else {}
+    real_nodes = (
+        {"kubernetes": "real", "nodes_run": "containers", "kube_proxy": options.kube_proxy}
+        if options.kube_proxy
+        else {}
+    )
     failed = 0
     async with Machine.started(compares_tools=options.tools, **real_nodes) as machine:
         end = time.monotonic() + 60 * options.minutes

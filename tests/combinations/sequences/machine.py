@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import json
 import os
+import re
 import signal
 from pathlib import Path
 
@@ -13,6 +14,7 @@ from ovnbridge_lab.dataplane.places import Place
 from ovnbridge_lab.errors import LabError
 from ovnbridge_lab.kubevirt import machine as kubevirt
 from ovnbridge_lab.kubevirt.guest import NamespaceGuest
+from ovnbridge_lab.kubevirt.launcher import host_netns
 from ovnbridge_lab.kubevirt.objects import install
 from ovnbridge_lab.processes import SLOWDOWN
 
@@ -67,7 +69,7 @@ class Machine:
     async def _install(self):
         lab = self._lab
         for name in ("outside", *_NODES):
-            self._places[name] = Place(f"/proc/{lab.remote.supervisor}/root/run/netns/{name}")
+            self._places[name] = Place(await host_netns(lab, name))
         await self._serve("outside", _OUTSIDE[1], "outside")
         await self._start_daemons()
         await lab.apply(_EXAMPLES / "domain-names-lab-crd.yaml")
@@ -174,7 +176,8 @@ class Machine:
     async def _converge(self):
         async def has_its_pods():
             await self._run_servers()
-            metadata = [(pod["metadata"], pod) for pod in await self._lab.items(POD)]
+            listed = await self._lab.items(POD)
+            metadata = [(pod["metadata"], pod) for pod in listed if pod["metadata"]["namespace"] != "kube-system"]
             pods = {
                 f"{meta['namespace']}/{self._known_as(meta['namespace'], meta['name'])}": pod for meta, pod in metadata
             }
@@ -189,6 +192,21 @@ class Machine:
         await until(self._has_its_slices, "the EndpointSlices are as the model has them", 60)
         await self._run_servers()
         await self._lab.settle()
+        if self._lab.options.kube_proxy != "none":
+            await until(self._has_kube_proxy_written, "kube-proxy has written its rules", 60)
+
+    async def _has_kube_proxy_written(self):
+        for node in _NODES:
+            metrics = (
+                await self._lab.node_exec(node, "curl", "-s", "--noproxy", "*", "127.0.0.1:10249/metrics")
+            ).stdout
+            queued, written = (
+                float(re.search(rf'rules_last_{name}timestamp_seconds{{ip_family="IPv4"}} (\S+)', metrics)[1])
+                for name in ("queued_", "")
+            )
+            if written < queued:
+                return False
+        return True
 
     def _known_as(self, space, pod):
         return MACHINE if space in self._guests and pod == self._guests[space].launcher.name else pod
@@ -222,7 +240,7 @@ class Machine:
 
     async def _run_servers(self):
         for key, sandbox in (await self._lab.remote.sandboxes()).items():
-            self._places[key] = Place(f"/proc/{self._lab.remote.supervisor}/root/run/netns/{sandbox['netns']}")
+            self._places[key] = Place(f"/proc/{self._lab.remote.supervisor}/root{Path('/run/netns', sandbox['netns'])}")
         wanted = {(key, objects.PORT) for key in self._server_pods()}
         wanted |= {(key, objects.PROBE_PORT) for key, is_ready in self._server_pods().items() if is_ready}
         for key in [key for key in self._servers if "/" in key[0] and key not in wanted]:

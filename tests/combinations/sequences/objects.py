@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from ovnbridge_lab.kubevirt.objects import IMAGE
+
 from tests.combinations.sequences.model import APPLICATIONS, DAEMON_PORTS, MACHINE, PODS
 from tests.support import manifests
 from tests.support.scenarios.tenant_networks import network, network_class, tenant
@@ -23,6 +25,7 @@ def _object(version, kind, key, annotations=None, **spec):
 def _pod(key, node, colour="", **container):
     space, _, name = key.partition("/")
     labels = {"colour": colour} if colour else {}
+    container |= {"image": IMAGE, "command": ["sleep", "86400"]}
     return manifests.pod(
         name, node, namespace=space, labels=labels, container=container, terminationGracePeriodSeconds=0
     )
