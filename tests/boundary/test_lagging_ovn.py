@@ -32,6 +32,8 @@ from tests.boundary.neighbours import (
 from tests.boundary.policy_cases import ALL, BLOG, CLIENTS, NUMBERS, OF_BLOG, POLICIES, sharing, tier_steps
 from tests.support.containment import fail
 
+HEADLESS = {"type": "ClusterIP", "clusterIP": "None", "clusterIPs": ["None"]}
+
 
 def stop(cluster, client, target, port=80):
     """Return why a pod's node stops its packet, whatever OVN would have done."""
@@ -178,3 +180,45 @@ def test_a_platform_with_a_grant_on_its_namespace_is_checked_and_admitted():
     assert [stop(cluster, "plain/web", host) for host in ("10.96.0.21", "10.96.0.22")] == [None, None]
     cluster.apply(policy("blog/none", ingress=[])).run()
     assert stop(cluster, "plain/web", "10.96.0.22") is Reason.POLICY
+
+
+def test_one_restricted_port_is_enough_to_judge_each_pod_of_the_default_vpc():
+    cluster = start(neighbours(pod("shop/db", "n-2"), service("shop/db", 0, **HEADLESS)), "shop/db")
+    ports = [{"name": name, "port": port, "protocol": "TCP"} for name, port in (("p", 80), ("q", 81))]
+    cluster.api.patch("Service", "shop/web", {"spec": {"ports": ports}})
+    cluster.apply(policy("shop/one", ingress=[{"from": [BLOG]}]))
+    for name in ("web", "db"):
+        annotate(cluster, "Service", f"shop/{name}", namespaces="*")
+    assert stop(cluster, "plain/web", "10.96.0.21") is Reason.POLICY
+    engine = agent(cluster, "n-2")
+    zones = [key for table, key in engine.desired.row_keys() if table == "NftSet" and key.endswith(".zones")]
+    assert not any(elements(engine, name) for name in zones)
+
+
+def test_a_block_means_the_links_address_for_a_server_in_a_vpc():
+    cluster = sharing("shop")
+    for cidr, expected in (("100.64.0.0/16", set()), ("100.65.0.3/32", ALL - {"shop/web"})):
+        cluster.apply(policy("shop/one", ingress=[{"from": [{"ipBlock": {"cidr": cidr}}]}])).run()
+        assert admitted(cluster, "shop") == expected
+
+
+def test_two_services_with_other_policies_stop_other_clients():
+    cluster = sharing("shop")
+    cluster.apply(pod("shop/db", "n-2"), service("shop/db", 40)).run()
+    annotate(start(cluster, "shop/db"), "Service", "shop/db", namespaces="*")
+    cluster.api.patch("TenantNetwork", "blog/main", {"spec": {"imports": ["shop/web", "shop/db"]}})
+    for name, space in (("web", "blog"), ("db", "plain")):
+        peers = [{"from": [{"namespaceSelector": selecting(space)}]}]
+        cluster.apply(policy(f"shop/{name}", podSelector={"matchLabels": {"app": name}}, ingress=peers)).run()
+    assert [stop(cluster, "blog/web", host) for host in ("10.96.0.21", "10.96.0.40")] == [None, Reason.POLICY]
+    assert [stop(cluster, "plain/web", host) for host in ("10.96.0.21", "10.96.0.40")] == [Reason.POLICY, None]
+
+
+def test_the_importer_of_one_headless_service_does_not_reach_the_endpoints_of_another():
+    cluster = neighbours()
+    for name, importer in (("blue", "shop"), ("green", "blog")):
+        cluster.apply(pod(f"plain/{name}", "n-2"), service(f"plain/{name}", 0, **HEADLESS)).run()
+        cluster.api.patch("TenantNetwork", f"{importer}/main", {"spec": {"imports": [f"plain/{name}"]}})
+        annotate(start(cluster, f"plain/{name}"), "Service", f"plain/{name}", namespaces=importer)
+    hosts = [addresses_of(cluster, f"plain/{name}")[0] for name in ("blue", "green")]
+    assert [stop(cluster, "blog/web", host) for host in hosts] == [Reason.CLOSED, None]

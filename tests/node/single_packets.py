@@ -48,6 +48,10 @@ class Path(NamedTuple):
         """The opposite. Call `passes` first, which also resolves the neighbours."""
         return not self._arrives(port, flags, LOST)
 
+    def send(self, port: int, flags: int | None = SYN) -> None:
+        """Send without waiting. On a veth with a known neighbour, the peer has handled the packet by the return."""
+        self._arrives(port, flags, 0)
+
     def _arrives(self, port: int, flags: int | None, seconds: float) -> str | None:
         family = socket.AF_INET6 if ":" in self.source else socket.AF_INET
         protocol = socket.IPPROTO_UDP if flags is None else socket.IPPROTO_TCP

@@ -5,20 +5,17 @@ The middle namespace of `gateway_net` is the node. The namespace on its other si
 
 from __future__ import annotations
 
-import asyncio
 from contextlib import ExitStack
 
 import pytest
 from gateway_net import V4, Net
-from rig import inside
 from single_packets import Path
+from written_rules import load
 
 from ovnbridge.engine.items import Member, Row
 from ovnbridge.engine.reader import Reader
 from ovnbridge.node.compile import probes
 from ovnbridge.node.compile.access import aliases, links
-from ovnbridge.node.dataplane.nftables import Nftables
-from ovnbridge.node.dataplane.reconciler import Reconciler
 from tests.support.cluster import merged, settled
 from tests.support.needs import require
 from tests.support.scenarios.cluster_access import TWINS, WEB, agent, annotated, connected, endpoints, running, service
@@ -95,21 +92,6 @@ def test_two_connected_pods_with_one_probe_target_do_not_answer_for_each_other()
     elements = (member for member in items_of(agent(cluster, "n-2"), Member) if member.column == "elements")
     sets = {member.key for member in elements if "probes" in str(member.key)}
     assert sets == {"probes-closed4"}
-
-
-def load(namespace, engine):
-    """Write a node's rules, and return what a second comparison would change."""
-
-    async def write():
-        reconciler = Reconciler(Nftables(), engine.desired, lambda table, row: True)
-        task = asyncio.create_task(reconciler.run())
-        await asyncio.wait_for(reconciler.settled.wait(), 60)
-        task.cancel()
-        assert reconciler.problems == {}
-        return await reconciler.compare()
-
-    with inside(namespace.name):
-        return asyncio.run(write())
 
 
 @pytest.fixture

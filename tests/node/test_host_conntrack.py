@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import json
+from types import SimpleNamespace
 
 import msgspec
 import pytest
@@ -12,7 +13,7 @@ from rig import inside, run
 from ovnbridge.model.service import Backend
 from ovnbridge.node.compile.access import marks
 from ovnbridge.node.compile.access.marks import Way
-from ovnbridge.node.compile.machines import Alias, Guest, Target
+from ovnbridge.node.compile.machines import ENDED, Alias, Guest, Target
 from ovnbridge.node.handover import host, moved_endpoints
 from ovnbridge.node.linux import host_conntrack
 from ovnbridge.node.linux.conntrack import Ends
@@ -114,7 +115,7 @@ def test_the_copies_follow_the_sources_answers_and_go_with_a_cancelled_migration
         entry = HostEntry("tcp", HANDED_OVER._replace(source_port=port), SEEN._replace(source_port=port))
         return msgspec.json.encode(entry._replace(**changes)).decode()
 
-    monkeypatch.setattr(host, "_guests", lambda engine, pod: {"red/10.128.0.2": GUEST})
+    monkeypatch.setattr(host, "guests_of", lambda engine, pod: {"red/10.128.0.2": GUEST})
     target = host.Target(None, "app/launcher")
     invalid = [
         line(0),
@@ -128,3 +129,29 @@ def test_the_copies_follow_the_sources_answers_and_go_with_a_cancelled_migration
     assert copied() == {2, 5}
     in_node(target.discard())
     assert in_node(everything()) == set()
+
+
+def test_the_source_hands_over_what_it_has_offered_and_what_came_later_also_without_its_link(in_node, monkeypatch):
+    def entry(port):
+        return HostEntry("tcp", DIALLED._replace(source_port=port), SEEN._replace(source_port=port), LINK.mark)
+
+    monkeypatch.setattr(host, "guests_of", lambda engine, pod: {"red/10.128.0.2": GUEST})
+    monkeypatch.setattr(host, "_LATE_SECONDS", 0)
+    monkeypatch.setattr(host, "Reader", lambda _: SimpleNamespace(query=lambda _, node: SimpleNamespace(way=NEW_NODE)))
+    source = host.Source(object(), "app/launcher")
+    source.observe()
+    assert (source.has("red/10.128.0.2"), source.has("blue/10.128.0.2")) == (True, False)
+    twin = entry(3)._replace(mark=Way(marks.LINK, 8).mark)
+    own = HostEntry(
+        "tcp", Ends("10.128.0.2", 4, "203.0.113.9", 80), Ends("172.30.0.101", 4, "203.0.113.9", 80), 0, LINK.zone
+    )
+    in_node(write(entry(1), twin, own))
+    assert len(in_node(source.answer("red/10.128.0.2"))) == 1 + 2
+    in_node(host_conntrack.replace([(entry(1), entry(2))]))
+    in_node(source.leave("node3"))
+    left = in_node(everything()) - {twin}
+    assert {(one.original.source_port, one.mark) for one in left} == {
+        (1, NEW_NODE.mark),
+        (2, NEW_NODE.mark),
+        (80, ENDED),
+    }

@@ -28,7 +28,7 @@ _LATE_SECONDS: Final = 1.0
 """The source's rules can lead new connections to its link for this long after the guest has left."""
 
 
-def _guests(engine: Engine | None, pod: str) -> dict[str, Guest]:
+def guests_of(engine: Engine | None, pod: str) -> dict[str, Guest]:
     """Return a launcher's addresses by the target's question for their entries. No port's name has a slash."""
     if engine is None:
         return {}
@@ -49,7 +49,7 @@ class Source:
 
     def observe(self) -> None:
         """Remember the launcher's addresses, and the aliases that this node has for them."""
-        self._guests |= _guests(self._engine, self._pod)
+        self._guests |= guests_of(self._engine, self._pod)
 
     def has(self, question: str) -> bool:
         """Return whether a question names an address of the launcher."""
@@ -98,7 +98,7 @@ class Target:
     async def copy(self, ask: Callable[[str], Awaitable[list[str]]]) -> list[str]:
         """Ask the source once. Return the addresses that have too many connections. Raises OSError."""
         crowded = []
-        for question, guest in _guests(self._engine, self._pod).items():
+        for question, guest in guests_of(self._engine, self._pod).items():
             first, *lines = await ask(question) or [""]
             if first != _COMPLETE:
                 continue
@@ -119,7 +119,7 @@ class Target:
 
     async def arrive(self) -> None:
         """Join this node's own entries with their copies, because the guest now runs here. Raises OSError."""
-        for question, guest in _guests(self._engine, self._pod).items():
+        for question, guest in guests_of(self._engine, self._pod).items():
             await moved_endpoints.follow(host_entries.waiting_aliases(guest, self._written.get(question, ())))
 
 

@@ -19,6 +19,7 @@ from ovnbridge.node.cluster import ClusterView
 from ovnbridge.node.dataplane.health_ports import HealthPorts
 from ovnbridge.node.linux.listeners import Listener, listeners
 from ovnbridge.node.listeners import KEPT_SECONDS, Listeners
+from tests.support.waiting import until
 
 ANNOTATION = "ovnbridge.io/listening-ports"
 
@@ -112,3 +113,33 @@ async def test_only_its_answer_makes_a_listener_a_health_check(is_health_check):
         body = {"metadata": {"namespace": "app", "name": "web"}, "spec": {"healthCheckNodePort": port}}
         agent.cluster.apply(SERVICE, "app/web", convert(body, Service))
         assert await agent.poll(tcp(port)) == (set() if is_health_check else {f"TCP/{port}"})
+
+
+async def test_a_new_agent_keeps_the_reported_ports_of_daemons_that_are_down(monkeypatch):
+    monkeypatch.setattr("ovnbridge.node.listeners.listeners", lambda: [tcp(9100)])
+    monkeypatch.setattr("ovnbridge.node.listeners.has_custom_vpc", lambda _: True)
+    agent = Agent()
+    metadata = {"name": "n-1", "annotations": {ANNOTATION: "TCP/30000,UDP/30001"}}
+    agent.cluster.apply(NODE, "n-1", convert({"metadata": metadata}, Node))
+    agent.cluster.listed.set()
+    running = asyncio.create_task(agent.listeners.run())
+    await until(lambda: set(agent.cluster.world.keys("Listener")), "the first poll", 10)
+    running.cancel()
+    assert set(agent.cluster.world.keys("Listener")) == {"TCP/30000", "UDP/30001", "TCP/9100"}
+
+
+async def test_an_answer_like_a_health_check_counts_only_for_tcp_at_a_services_health_check_port(monkeypatch):
+    async def answers(_):
+        return True
+
+    monkeypatch.setattr("ovnbridge.node.listeners._answers_as_health_check", answers)
+    agent = Agent()
+    spec = {"healthCheckNodePort": 31000, "ports": [{"port": 80, "nodePort": 31001}]}
+    agent.cluster.apply(
+        SERVICE, "app/web", convert({"metadata": {"namespace": "app", "name": "web"}, "spec": spec}, Service)
+    )
+    udp = Listener("UDP", "0.0.0.0", 31000, inode=1)
+    assert await agent.poll(tcp(31000), tcp(31001), udp) == {"TCP/31001", "UDP/31000"}
+    assert await agent.poll(now=1) == set()
+    monkeypatch.undo()
+    assert await agent.poll(tcp(31000), now=2) == {"TCP/31000"}

@@ -208,3 +208,52 @@ async def test_a_pod_whose_port_is_no_machines_takes_no_part(start):
     await source.handover.connected(LAUNCHER)
     await asyncio.sleep(0.05)
     assert (SERVER in source.nodes["source"], source.events) == (False, [])
+
+
+@pytest.fixture
+def steps(monkeypatch):
+    """Return the list of what the agents do to the hosts' entries. Each launcher has one address."""
+
+    def recording(name):
+        async def record(_, *arguments):
+            done.append((name, *arguments))
+            return [f"entries-of-{arguments[0]}"] if name == "answer" else None
+
+        return record
+
+    done = []
+    monkeypatch.setattr(host.Source, "has", lambda source, question: question == f"/{source._pod}")
+    for kind, name in (
+        (host.Source, "answer"),
+        (host.Source, "leave"),
+        (host.Target, "arrive"),
+        (host.Target, "discard"),
+    ):
+        monkeypatch.setattr(kind, name, recording(name))
+    return done
+
+
+@pytest.mark.parametrize(
+    ("ending", "expected"),
+    [
+        ({"annotations": {"ovnbridge.io/migrated-to": "target"}}, {("leave", "target"), ("arrive",)}),
+        ({"annotations": {}}, {("discard",)}),
+        ({"annotations": {}, "phase": "Succeeded"}, {("leave", "target"), ("discard",)}),
+    ],
+    ids=["moved", "cancelled", "finished"],
+)
+async def test_the_hosts_entries_change_only_where_the_guest_has_left_or_arrived(start, steps, ending, expected):
+    for agent in await migrating(start, {}, {}):
+        agent.put_launcher(**ending)
+    await until(lambda: len(steps) >= len(expected), timeout=5)
+    await asyncio.sleep(0.02)
+    assert set(steps) == expected
+
+
+async def test_a_node_gets_only_the_addresses_of_the_machine_that_migrates_to_it(start, steps):
+    source, _ = await migrating(start, {}, {})
+    source.put_launcher({TO: "elsewhere"}, name="other", machine="other")
+    await until(lambda: len(source.handover._sources) == 2)
+    assert await source.handover._answer("target", f"/{LAUNCHER}") == [f"entries-of-/{LAUNCHER}"]
+    assert await source.handover._answer("target", "/app/other") == []
+    assert steps == [("answer", f"/{LAUNCHER}")]
