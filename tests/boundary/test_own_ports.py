@@ -107,6 +107,7 @@ def test_a_node_port_goes_to_the_daemon_once_the_controller_has_closed_it_to_the
     [
         ("n-1", {"selector": {}}, ["TCP/30040"], {"tcp . 30040"}),
         ("n-1", {"selector": {}}, ["UDP/30040", "TCP/30041"], set()),
+        ("n-1", {"selector": {}}, ["TCP/30022"], set()),
         ("n-2", {}, ["TCP/30040"], set()),
         ("n-1", {"externalTrafficPolicy": "Local"}, ["TCP/30040"], set()),
         ("n-2", {"externalTrafficPolicy": "Local"}, ["TCP/30040"], {"tcp . 30040"}),

@@ -14,7 +14,7 @@ from contextlib import ExitStack, suppress
 import pytest
 from gateway_net import PORT, V4, Net
 from rig import inside, run
-from single_packets import ACK, SYN, Path
+from single_packets import ACK, SYN, SYN_ACK, Path
 from written_rules import load
 
 from ovnbridge.compile.vpcs.access_options import AccessOptions
@@ -96,6 +96,13 @@ class Node:
             Path(sender, source, self._net.outside, target, source_port).send(port, flags)
         passed = [hook for hook, count in self._counts().items() if count > before[hook]]
         return "input" if "input" in passed else passed[-1] if passed else ""
+
+    def sends_reply(self, source, port):
+        """Return whether a SYN-ACK without a request leaves the node."""
+        before = self._counts()
+        with suppress(PermissionError):
+            Path(self._net.pod, source, self._net.outside, V4.remote, port).send(4000, SYN_ACK)
+        return self._counts()["postrouting"] > before["postrouting"]
 
     def marks(self):
         with inside(self._net.pod.name):
@@ -236,3 +243,22 @@ def test_no_proxy_gets_a_service_of_a_vpc_without_cluster_access(stack, is_own):
     targets = (("10.96.0.40", 80), (NODE, 30040), ("10.96.0.41", 80), (NODE, 30041))
     reached = [node.reached(NODE if is_own else V4.a, *target, is_own=is_own) for target in targets]
     assert [hook == "postrouting" for hook in reached] == [False, False, True, True]
+
+
+@pytest.mark.parametrize("space", ["", "blog"])
+def test_only_a_daemons_port_escapes_kube_proxys_rejection_and_no_tenant_does(stack, space):
+    cluster = neighbours(service("blog/none", 40, selector={}), service("blog/other", 41, selector={}))
+    annotate(cluster, "Node", "n-1", listening_ports="TCP/30040")
+    node, _ = node_of(stack, cluster, space, listeners=["TCP/30040"])
+    for hook in ("input", "postrouting"):
+        node.nft(
+            f"table ip proxy {{ chain {hook}s {{ type filter hook {hook} priority 0; ct state new,invalid drop; }}; }}"
+        )
+    client = first(cluster, "blog/web") if space else V4.a
+    targets = ((NODE, 30040), (NODE, 30041), (NODE, 22), (V4.remote, 30040))
+    reached = [node.reached(client, *target) in ("input", "postrouting") for target in targets]
+    assert reached == [not space, False, False, False]
+    if not space:
+        assert [node.reached(NODE, NODE, port, is_own=True) == "input" for port in (30040, 22)] == [True, False]
+        replies = ((NODE, 30040), (NODE, 30041), (V4.own, 30040))
+        assert [node.sends_reply(*source) for source in replies] == [True, False, False]
