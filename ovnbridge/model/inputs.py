@@ -586,6 +586,7 @@ FIELDS: Final = (
         "VirtualMachineInstance",
         ("spec.domain spec.networks", _IN, "The guest's binding and MAC address", "anyone, for a free MAC address"),
         ("spec.hostname", _IN, "The host name that DHCP gives the guest", _ANYONE),
+        ("status.interfaces", _IN, "The guest's MAC addresses, for the event `MACAddressMismatch`", _ANYONE),
         ("spec.readinessProbe status.phase status.conditions", _IN, "Whether a migrating machine is a backend",
          _ANYONE),
         ("status.nodeName status.migrationState", _IN, "In which of its pods the guest runs",
