@@ -125,7 +125,7 @@ def test_the_copies_follow_the_sources_answers_and_go_with_a_cancelled_migration
         json.dumps(1),
     ]
     assert copied("entries", line(1), line(2), *invalid) == {1, 2}
-    assert copied("entries", line(2), line(5)) == {2, 5}
+    assert [copied("entries", line(2), line(5)) for _ in range(2)] == [{1, 2, 5}, {2, 5}]
     assert copied() == {2, 5}
     in_node(target.discard())
     assert in_node(everything()) == set()

@@ -94,6 +94,8 @@ class Target:
         self._engine = engine
         self._pod = pod
         self._written: dict[str, set[HostEntry]] = {}
+        self._offered: dict[str, set[HostEntry]] = {}
+        """The latest answers. A listing can skip an entry while the table changes, so a copy outlasts one answer."""
 
     async def copy(self, ask: Callable[[str], Awaitable[list[str]]]) -> list[str]:
         """Ask the source once. Return the addresses that have too many connections. Raises OSError."""
@@ -108,9 +110,11 @@ class Target:
             offered = _decoded(lines[:MAX_CONNECTIONS], guest.address)
             wanted = set(filter(None, (host_entries.on_target(guest, entry, clients) for entry in offered)))
             written = self._written.get(question, set())
-            await host_conntrack.replace((entry, None) for entry in written - wanted)
+            replaced = {entry[:2] for entry in wanted - written}
+            kept = wanted | {entry for entry in self._offered.get(question, ()) if entry[:2] not in replaced}
+            await host_conntrack.replace((entry, None) for entry in written - kept)
             await host_conntrack.replace((entry, entry) for entry in wanted - written)
-            self._written[question] = wanted
+            self._written[question], self._offered[question] = kept, wanted
         return crowded
 
     async def discard(self) -> None:

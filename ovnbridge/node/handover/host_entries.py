@@ -94,7 +94,7 @@ def _of_server(guest: Guest, entry: HostEntry) -> Iterator[Move]:
         yield Move(entry, None, None)  # The client's next packet opens it again.
     elif address.contains(_ALIAS_RANGES, original.destination):
         yield Move(entry, HostEntry(entry.protocol, original, original), copy)
-    elif is_following or (is_platform and original == translated):
+    elif is_following or (is_platform and original.destination == guest.address):
         yield Move(entry, entry, copy)
     elif is_platform or not shows_client:
         source = original.source if is_platform else guest.join
@@ -136,7 +136,7 @@ def on_target(guest: Guest, offered: HostEntry, local_clients: Container[str]) -
         return _ending(offered.original, guest.link.zone if guest.link else 0) if is_own else None
     if offered.translated.destination != guest.address:
         return None
-    is_own_client = offered.original.source in local_clients and offered.original != offered.translated
+    is_own_client = offered.original.source in local_clients and offered.original.destination != guest.address
     way = guest.link.mark if guest.link and not is_own_client else 0
     return HostEntry(offered.protocol, offered.original, offered.translated, offered.mark & _COPIED_BITS | way)
 

@@ -179,7 +179,7 @@ def _field(name: str) -> Callable[[Packet], int | None]:
         return _echo_field(int(protocol[4]), part)
     if name == "flags.loopback":
         return lambda packet: 0  # connections of a pod to itself are not evaluated
-    if name in ("eth.dst", "arp.op", "arp.tpa"):
+    if name in ("eth.src", "eth.dst", "arp.op", "arp.tpa"):
         return lambda packet: None  # the packet has no Ethernet header, and is not ARP
     if name == "ct_mark.blocked":
         return lambda packet: 0  # only new connections and their replies are evaluated

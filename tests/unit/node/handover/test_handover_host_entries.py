@@ -113,6 +113,13 @@ def test_a_platform_keeps_its_address_and_stays_subject_to_its_grant(aliases, al
     )
 
 
+def test_a_platforms_direct_connection_is_copied_also_if_conntrack_has_changed_its_port():
+    """It does so if the client has used the same port for the machine's cluster IP."""
+    found = entry("10.16.0.4:1 10.128.0.2:22", "10.16.0.4:2 10.128.0.2:22", LINK.mark | marks.OF_PLATFORM)
+    copy = found._replace(mark=TARGETS_LINK.mark | marks.OF_PLATFORM)
+    assert migrated(IN_VPC, found, clients={"10.16.0.4"}) == (found, copy)
+
+
 def test_the_nodes_own_connection_is_no_platforms_on_the_target():
     own = entry("100.64.0.2:1 10.128.0.2:22", "100.65.0.2:1 10.128.0.2:22", LINK.mark | marks.OF_PLATFORM)
     assert migrated(IN_VPC, own)[1].mark == TARGETS_LINK.mark
