@@ -1,16 +1,15 @@
 """A machine migrates under the clients of its Services, with the chart and Kubernetes' EndpointSlice controller."""
 
-import asyncio
+import re
 
 import pytest
 from install_harness import IMAGE
 from installed_cluster import installed_cluster
 from ovnbridge_lab.kubevirt import objects, paths, service_clients
-from ovnbridge_lab.kubevirt.held import PORT, Connections, Result, Use
+from ovnbridge_lab.kubevirt.held import Connections, Result, Use
 from ovnbridge_lab.kubevirt.launcher import host_netns
 
 from ovnbridge.model.resource import SERVICE
-from ovnbridge.model.service import ANNOUNCED_BY
 from tests.support.remedies import Remedy
 from tests.support.waiting import until
 
@@ -21,8 +20,7 @@ pytestmark = [
     pytest.mark.skipif(not IMAGE.exists(), reason="no image: make image"),
 ]
 
-KUBE_PROXY_SECONDS = 5
-"""It writes its rules and cleans conntrack at most once a second."""
+NODES = {"node1": "172.30.0.101", "node2": "172.30.0.102"}
 
 
 async def test_every_address_answers_and_the_agents_copy_the_connections():
@@ -37,19 +35,28 @@ async def test_every_address_answers_and_the_agents_copy_the_connections():
 
 
 async def test_open_connections_survive_and_kube_proxy_ends_only_a_tenants_udp_flow_between_nodes():
-    async def is_announced_by_its_node():
-        service = await (await lab.client()).get(SERVICE, space, "cluster")
-        return service["metadata"]["annotations"].get(ANNOUNCED_BY) == machine.launcher.node
+    async def kube_proxy_has(node, *, is_served):
+        async def has_followed():
+            rules = await lab.node_exec(node, "nft", "list", "table", "ip", "kube-proxy")
+            return bool(re.search(r"goto endpoint-\w+-other/node1/", rules.stdout)) == is_served
+
+        await until(has_followed, "kube-proxy's rules", 60)
+
+    async def set_policy(policy):
+        await (await lab.client()).patch(SERVICE, space, "cluster", {"spec": {"externalTrafficPolicy": policy}})
+        await cluster.settle()
 
     async def loses_its_flow():
-        service = await (await lab.client()).get(SERVICE, space, "cluster")
+        spec = (await (await lab.client()).get(SERVICE, space, "cluster"))["spec"]
+        node = machine.launcher.node if spec["externalTrafficPolicy"] == "Local" else machine.other_node
+        (port,) = (port["nodePort"] for port in spec["ports"] if port["protocol"] == "UDP")
         async with Connections() as connections:
             connections.listen(machine.guest.netns)
-            address = (service["status"]["loadBalancer"]["ingress"][0]["ip"], PORT)
-            flow = await connections.open(await host_netns(lab, "outside"), address, Use.DATAGRAMS)
+            flow = await connections.open(await host_netns(lab, "outside"), (NODES[node], port), Use.DATAGRAMS)
             await lab.kubectl("-n", "other", "expose", "pod", "node1", "--port=53", "--protocol=UDP")
-            await asyncio.sleep(KUBE_PROXY_SECONDS)
+            await kube_proxy_has(node, is_served=True)
             await lab.kubectl("-n", "other", "delete", "service", "node1")
+            await kube_proxy_has(node, is_served=False)  # So the first cleanup of conntrack is over.
             return await flow.result() is Result.HUNG
 
     space = paths.NAMESPACES["tenant network"]
@@ -59,12 +66,9 @@ async def test_open_connections_survive_and_kube_proxy_ends_only_a_tenants_udp_f
         await paths.prepare(lab)
         await lab.kubectl("-n", "other", "label", "pod", "node1", "app=unrelated")
         async with paths.machine_in(lab, space) as machine:
-            for tally in (await paths.migrate_with_connections(lab, machine, 2)).values():
+            async with Remedy("use externalTrafficPolicy: Local", when="UDP flow").ends_in_lab(loses_its_flow):
+                await set_policy("Local")
+            await set_policy("Cluster")
+            for tally in (await paths.migrate_with_connections(lab, machine, 1)).values():
                 ended = [one for one in tally.not_survived if "UDP" not in one]
                 assert all(tally.uses_source and one.endswith(Result.RESET.value) for one in ended), ended
-            if await is_announced_by_its_node():
-                await machine.migrate(machine.other_node)
-            async with Remedy("use externalTrafficPolicy: Local", when="UDP flow").ends_in_lab(loses_its_flow):
-                local = '{"spec": {"externalTrafficPolicy": "Local"}}'
-                await lab.kubectl("-n", space, "patch", "service", "cluster", "-p", local)
-                await until(is_announced_by_its_node, "the address is on the machine's node", 60)
