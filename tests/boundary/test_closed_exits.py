@@ -14,6 +14,7 @@ from ovnbridge.compile.vpcs.access_options import AccessOptions
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model.tenant_objects import subnet_name, vpc_name
 from ovnbridge.node.compile import FEATURES
+from ovnbridge.node.compile.access import links
 from ovnbridge.node.compile.endpoints import approved_slice
 from tests.boundary.neighbours import (
     MANAGED,
@@ -28,6 +29,7 @@ from tests.boundary.neighbours import (
     neighbours,
     pod,
     policy,
+    rules_of,
     service,
     start,
     thing,
@@ -350,3 +352,14 @@ def test_a_local_service_leaves_the_replies_to_an_evpn_fabric_alone():
     assert diverts_replies()
     annotate(cluster, "Vpc", vpc_name("shop/main"), evpn="red")
     assert not diverts_replies()
+
+
+def test_each_link_without_egress_ends_the_open_connections_of_its_own_subnets():
+    cluster = neighbours()
+    cluster.api.patch("TenantNetwork", "blog/main", {"spec": {"egress": "None"}})
+    cluster.run()
+    engine = agent(cluster, "n-1")
+    for space in ("shop", "blog"):
+        link = links.way_into(Reader(engine), vpc_name(f"{space}/main"))
+        cidr = cluster.get("TenantNetwork", f"{space}/main")["status"]["subnets"][0]["cidr"].partition(",")[0]
+        assert cidr in rules_of(engine, f"no-egress.{link.interface}")[0]

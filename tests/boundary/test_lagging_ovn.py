@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from ovnbridge.compile.access.client_policies import message, verdicts
+from ovnbridge.compile.vpcs.access_options import AccessOptions
 from ovnbridge.engine.ingress import service_ingress_in
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model.stops import Reason
@@ -21,6 +22,7 @@ from tests.boundary.neighbours import (
     cluster_ips,
     elements,
     endpoint_slice,
+    is_allowed,
     named,
     neighbours,
     pod,
@@ -183,16 +185,28 @@ def test_a_platform_with_a_grant_on_its_namespace_is_checked_and_admitted():
 
 
 def test_one_restricted_port_is_enough_to_judge_each_pod_of_the_default_vpc():
-    cluster = start(neighbours(pod("shop/db", "n-2"), service("shop/db", 0, **HEADLESS)), "shop/db")
+    def open_zones():
+        engine = agent(cluster, "n-2")
+        names = [key for table, key in engine.desired.row_keys() if table == "NftSet" and key.endswith(".zones")]
+        return {zone for name in names for zone in elements(engine, name)}
+
+    cluster = start(neighbours(pod("shop/db", "n-2"), features=(AccessOptions(share_endpoints=True),)), "shop/db")
     ports = [{"name": name, "port": port, "protocol": "TCP"} for name, port in (("p", 80), ("q", 81))]
     cluster.api.patch("Service", "shop/web", {"spec": {"ports": ports}})
-    cluster.apply(policy("shop/one", ingress=[{"from": [BLOG]}]))
-    for name in ("web", "db"):
-        annotate(cluster, "Service", f"shop/{name}", namespaces="*")
-    assert stop(cluster, "plain/web", "10.96.0.21") is Reason.POLICY
-    engine = agent(cluster, "n-2")
-    zones = [key for table, key in engine.desired.row_keys() if table == "NftSet" and key.endswith(".zones")]
-    assert not any(elements(engine, name) for name in zones)
+    second = endpoint_slice("shop/web", addresses_of(cluster, "shop/db")[0], labels=MANAGED, nodeName="n-2")
+    annotate(cluster.apply(second | {"ports": ports[1:]}), "Service", "shop/web", namespaces="*")
+    assert "0" in open_zones()
+    cluster.apply(policy("shop/one", podSelector={"matchLabels": {"app": "web"}}, ingress=[{"from": [BLOG]}])).run()
+    assert [stop(cluster, "plain/web", "10.96.0.21", port) for port in (80, 81)] == [Reason.POLICY, None]
+    assert "0" not in open_zones()
+
+
+def test_an_egress_rule_with_a_named_port_opens_no_other_port_of_a_shared_service():
+    cluster = sharing("plain")
+    for name, is_open in (("http", True), ("other", False)):
+        rule = {"to": [{"namespaceSelector": selecting("plain")}], "ports": [{"port": name}]}
+        cluster.apply(policy("blog/out", policyTypes=["Egress"], egress=[rule])).run()
+        assert is_allowed(cluster, "blog/web", "10.96.0.23") == is_open
 
 
 def test_a_block_means_the_links_address_for_a_server_in_a_vpc():

@@ -154,3 +154,18 @@ def test_the_webhook_rejects_only_a_tenants_further_port_that_is_taken():
     accepted(review(validator, "UPDATE", service("shop/new", 30, port=81), taken))
     for other in (service("shop/new", 31), service("plain/new", 30)):
         accepted(review(validator, "CREATE", other))
+
+
+@pytest.mark.parametrize("protocol", ["UDP", "SCTP"])
+def test_portmap_gets_a_tenants_host_port_in_no_protocol(protocol):
+    cluster = start(neighbours(pod("blog/exporter", ports=[EXPORTER[0] | {"protocol": protocol}])), "blog/exporter")
+    assert elements(agent(cluster, "n-1"), "own-ports") == {f"{protocol.lower()} . 9100"}
+
+
+def test_a_service_at_the_nodes_address_also_wins_against_a_node_port():
+    cluster = neighbours()
+    cluster.api.patch("Namespace", "plain", {"metadata": {"labels": {"ovnbridge.io/network-admin": "true"}}})
+    cluster.apply(pod("plain/db", "n-2"), service("plain/db", 40, port=30022, externalIPs=[NODE])).run()
+    engine = agent(start(cluster, "plain/db"), "n-1", features=FEATURES)
+    assert "tcp . 30022" not in elements(engine, "access-node-ports4")
+    assert f"{NODE} . tcp . 30022" in elements(engine, "unapproved-services4")
