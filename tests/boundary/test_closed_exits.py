@@ -16,6 +16,7 @@ from ovnbridge.model.tenant_objects import subnet_name, vpc_name
 from ovnbridge.node.compile import FEATURES
 from ovnbridge.node.compile.access import links
 from ovnbridge.node.compile.endpoints import approved_slice
+from ovnbridge.node.compile.options import HOST_NETWORKS
 from tests.boundary.neighbours import (
     MANAGED,
     NODES,
@@ -363,3 +364,10 @@ def test_each_link_without_egress_ends_the_open_connections_of_its_own_subnets()
         link = links.way_into(Reader(engine), vpc_name(f"{space}/main"))
         cidr = cluster.get("TenantNetwork", f"{space}/main")["status"]["subnets"][0]["cidr"].partition(",")[0]
         assert cidr in rules_of(engine, f"no-egress.{link.interface}")[0]
+
+
+def test_a_node_closes_its_new_network_before_the_controller_knows_it():
+    engine = agent(neighbours(), "n-1")
+    engine.world.put(HOST_NETWORKS, "", ("198.19.0.1/24",))
+    engine.settle()
+    assert "198.19.0.0/24" in elements(engine, "access-closed4")

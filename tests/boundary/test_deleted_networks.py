@@ -5,6 +5,10 @@ from __future__ import annotations
 import pytest
 
 from ovnbridge.compile.tenants import design
+from ovnbridge.compile.workloads.tenant_namespaces import deleted_network
+from ovnbridge.engine.reader import Reader
+from ovnbridge.model.crd.codec import convert
+from ovnbridge.model.crd.tenant import TenantNetwork
 from ovnbridge.model.tenant_objects import subnet_name, vpc_name
 from tests.boundary.neighbours import (
     addresses_of,
@@ -19,7 +23,7 @@ from tests.boundary.neighbours import (
     start,
     thing,
 )
-from tests.support.cluster import subnet, vpc
+from tests.support.cluster import merged, subnet, vpc
 from tests.support.containment import fail
 from tests.support.scenarios.cluster_access import annotated
 from tests.support.scenarios.tenant_networks import APPS, guest, network, warnings
@@ -119,3 +123,13 @@ def test_only_an_administrators_twin_ends_an_import(is_chosen):
     twin = [vpc("twin"), subnet("twin-net", vpc="twin", cidrBlock="192.168.48.0/22")]
     cluster.apply(*([network("evil/main", APPS | {"cidr": "192.168.48.0/22"})] if is_chosen else twin)).run()
     assert is_allowed(cluster, "shop/web", "data/db") == is_chosen
+
+
+@pytest.mark.parametrize("changed", [{"uid": "another"}, {"deletionTimestamp": "2026-01-01T00:00:00Z"}])
+def test_a_subnet_counts_as_deleted_before_the_controller_has_acted_on_its_network(changed):
+    cluster = neighbours()
+    name = cluster.get("TenantNetwork", "blog/main")["status"]["subnets"][0]["subnet"]
+    assert deleted_network(Reader(cluster.engine), name) == ""
+    stored = merged(cluster.get("TenantNetwork", "blog/main"), {"metadata": changed})
+    cluster.engine.world.put("TenantNetwork", "blog/main", convert(stored, TenantNetwork))
+    assert deleted_network(Reader(cluster.engine), name) == "blog/main"

@@ -169,3 +169,10 @@ def test_a_service_at_the_nodes_address_also_wins_against_a_node_port():
     engine = agent(start(cluster, "plain/db"), "n-1", features=FEATURES)
     assert "tcp . 30022" not in elements(engine, "access-node-ports4")
     assert f"{NODE} . tcp . 30022" in elements(engine, "unapproved-services4")
+
+
+def test_a_daemon_gets_its_node_port_back_also_in_a_cluster_without_cluster_access():
+    cluster = neighbours()
+    cluster.delete("NodeMessage", "access-facts")
+    engine = agent(cluster, "n-1", {("Subnet", "join"): {"ovnbridge.io/access-facts": ""}})
+    assert elements(listening(engine, "TCP/30022"), "own-ports") == {"tcp . 30022"}

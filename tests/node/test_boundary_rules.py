@@ -22,6 +22,7 @@ from ovnbridge.engine.reader import Reader
 from ovnbridge.model.tenant_objects import vpc_name
 from ovnbridge.node.compile import FEATURES, host_port_rights
 from ovnbridge.node.compile.access import links, marks
+from ovnbridge.node.compile.access.marks import Way
 from ovnbridge.node.compile.machines import ENDED
 from ovnbridge.node.linux import host_conntrack
 from ovnbridge.node.linux.conntrack import Ends
@@ -262,3 +263,13 @@ def test_only_a_daemons_port_escapes_kube_proxys_rejection_and_no_tenant_does(st
         assert [node.reached(NODE, NODE, port, is_own=True) == "input" for port in (30040, 22)] == [True, False]
         replies = ((NODE, 30040), (NODE, 30041), (V4.own, 30040))
         assert [node.sends_reply(*source) for source in replies] == [True, False, False]
+
+
+def test_a_vpcs_own_service_is_not_marked_as_checked_so_its_servers_policy_applies(stack):
+    cluster = neighbours()
+    node, zone = node_of(stack, cluster, "blog", outer=Way(marks.LINK, 9999).interface)
+    node.nft("table ip checked { chain late { type filter hook postrouting priority 400; ip ttl 255 drop; }; }")
+    entry = (Way(marks.LINK, zone - Way(marks.LINK, 0).zone).mark, zone)
+    client = first(cluster, "blog/web")
+    own, shared = (node.reached(client, host, flags=ACK, entry=entry) for host in ("10.96.0.22", "10.96.0.10"))
+    assert (own, shared) == ("postrouting", "prerouting")
