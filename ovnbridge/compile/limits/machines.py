@@ -37,10 +37,12 @@ def _of_the_guest(reader: Reader, view: SubnetView) -> Iterator[str]:
 
 
 def _of_clients(reader: Reader, instance: VirtualMachineInstance, view: SubnetView) -> Iterator[str]:
-    is_behind_nodes = has_gateways(view, options(reader)) or reader.query(cluster_access.has_access, view.vpc)
-    for name in _local_services(reader, instance) if is_behind_nodes else ():
+    uses_gateways = has_gateways(view, options(reader))
+    if not (uses_gateways or reader.query(cluster_access.has_access, view.vpc)):
+        return
+    for name in _local_services(reader, instance):
         clients = f"the connections of outside clients to Service {name}"
-        if has_gateways(view, options(reader)) and view.gateway_type == CENTRALIZED:
+        if uses_gateways and view.gateway_type == CENTRALIZED:
             yield f"{clients}, unless the old node is the gateway: set its externalTrafficPolicy to Cluster"
         else:
             yield f"{clients} at the old node's port: let them use a LoadBalancer's address"

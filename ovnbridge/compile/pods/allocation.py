@@ -114,7 +114,7 @@ def _mac_fault(reader: Reader, network: PodNetwork, request: AddressRequest) -> 
         return None
     carried = carried_lease(reader, network.pod, network.net)
     if carried is not None and mac == generated_mac(carried.spec.subnet, carried.metadata.name):
-        return None  # Nobody has chosen it.
+        return None  # The controller generated it, so it needs no grant.
     for subnet in request.subnets:
         if problem := chosen_mac_problem(reader, request.namespace, subnet, mac):
             return annotation_fault(annotation("mac_address", network.net.provider), problem)

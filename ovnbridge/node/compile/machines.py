@@ -100,9 +100,8 @@ def _aliased_endpoints(reader: Reader, key: str) -> Iterator[tuple[str, Destinat
 def guest(reader: Reader, attachment: Attachment) -> Guest | None:
     """Return an address of a local launcher, or None if its packets do not pass this node's kernel."""
     link = reader.query(links.way_into, attachment.vpc) if attachment.vpc else None
-    subnets = [one.subnet for one in reader.query(ranges) if address.contains(one.cidr, attachment.address)]
-    subnet = reader.get(Subnet, subnets[0]) if subnets and not attachment.vpc else None
-    joins = [join.partition("/")[0] for join in _joins(reader) if family_of(join) == family_of(attachment.address)]
+    subnet = None if attachment.vpc else _subnet_around(reader, attachment.address)
+    joins = [join for join in _joins(reader) if family_of(join) == family_of(attachment.address)]
     if not joins or (link is None and subnet is None):
         return None
     services = filter(None, (reader.get(Service, key) for key in reader.query(endpoints.services_that_may_repeat)))
@@ -122,6 +121,14 @@ def guest(reader: Reader, attachment: Attachment) -> Guest | None:
     )
 
 
+def _subnet_around(reader: Reader, host: str) -> Subnet | None:
+    """Return the subnet of the default VPC that contains an address."""
+    for subnet_range in reader.query(ranges):
+        if address.contains(subnet_range.cidr, host):
+            return reader.get(Subnet, subnet_range.subnet)
+    return None
+
+
 def _aliases_of(reader: Reader, attachment: Attachment) -> dict[tuple[str, int], Alias]:
     """Any alias of a port will do. That of a cluster IP wins, because a platform may use only that."""
     service_aliases = [aliases.alias_range(cidr) for cidr in reader.query(cluster_ranges).services]
@@ -135,27 +142,28 @@ def _aliases_of(reader: Reader, attachment: Attachment) -> dict[tuple[str, int],
 
 def local_clients(reader: Reader) -> frozenset[str]:
     """Return the sources with which this node itself hands connections over: its join addresses, and its pods'."""
-    attached = (one for key in reader.keys("Pod") for one in reader.query(records.attachments, key))
-    return frozenset(
-        (*(join.partition("/")[0] for join in _joins(reader)), *(one.address for one in attached if not one.vpc))
-    )
+    clients = set(_joins(reader))
+    for key in reader.keys("Pod"):
+        clients.update(one.address for one in reader.query(records.attachments, key) if not one.vpc)
+    return frozenset(clients)
 
 
 def _joins(reader: Reader) -> tuple[str, ...]:
+    """Return this node's join addresses, without their prefix lengths."""
     node = this_node(reader)
     port = plan.node_port(node) if node is not None and options(reader).primary else None
-    return port.addresses if port is not None else ()
+    return tuple(text.partition("/")[0] for text in port.addresses) if port is not None else ()
 
 
 def _rules(reader: Reader, _: str) -> Iterator[Item]:
     rules = [f"ct mark & {ENDED:#x} != 0 meta l4proto tcp ct state established reject with tcp reset"]
     # The target can answer before the source has its entry for that. The answer must not create another one.
     early = f'iifname "{NODE_INTERFACE}" ct state invalid,new'
-    for join in _joins(reader) if records.is_in_use(reader) else ():
-        family = family_of(join)
-        rules.append(f"{early} {family.saddr} {sets.ALIAS_RANGES.of(family)} drop")
-        to_this_node = f"{family.daddr} {join.partition('/')[0]}"
-        rules.append(f"{early} {family.saddr} {aliases.RANGES[family.version]} {to_this_node} drop")
+    if records.is_in_use(reader):
+        for join in _joins(reader):
+            family = family_of(join)
+            rules.append(f"{early} {family.saddr} {sets.ALIAS_RANGES.of(family)} drop")
+            rules.append(f"{early} {family.saddr} {aliases.RANGES[family.version]} {family.daddr} {join} drop")
     yield chain("migrated", rules, hook="filter prerouting -160")
 
 

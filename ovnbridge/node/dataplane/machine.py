@@ -273,8 +273,9 @@ class Machine:
         if any(table == "Bridge" for table, _ in touched.rows):
             self.flows.look()  # A bridge that Kube-OVN created can have its flows.
         self.switch.look()
-        for evaluated in self._subscribers if self._running else ():
-            evaluated()
+        if self._running:
+            for evaluated in self._subscribers:
+                evaluated()
 
     def _on_notification(self, monitor: socket.socket) -> None:
         while True:

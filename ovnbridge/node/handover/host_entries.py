@@ -68,7 +68,7 @@ def _way_mark(entry: HostEntry) -> int:
 
 
 def _of_client(guest: Guest, entry: HostEntry) -> Iterator[Move]:
-    """The target translates UDP anew. In the default VPC, OVN still leads to the source what is for its addresses."""
+    """UDP gets a new SNAT on the target. In the default VPC, OVN still routes the source node's addresses there."""
     has_node_address = entry.translated.source != guest.address
     is_still_routed = guest.link is None and (
         not guest.has_gateway_here or entry.original.destination in guest.this_node
@@ -87,7 +87,8 @@ def _of_server(guest: Guest, entry: HostEntry) -> Iterator[Move]:
     if guest.link is None and not (shows_client and is_from_outside and original != translated):
         # The guest's replies find the source through OVN. But a client that follows it reaches it from the target's
         # address, and is reset. Without the entry, the source's kernel resets the guest too.
-        yield from [Move(entry, None, None)] if is_following else ()
+        if is_following:
+            yield Move(entry, None, None)
         return
     is_platform = shows_client and bool(entry.mark & marks.OF_PLATFORM)
     if not entry.is_answered:
