@@ -30,6 +30,7 @@ from ovnbridge.node.compile.probes import start_problem
 from ovnbridge.node.dataplane.machine import Machine
 from ovnbridge.node.evpn_reports import EvpnReports
 from ovnbridge.node.flows.recorder import FlowLimits, Recorder
+from ovnbridge.node.handed_over_flows import HandedOverFlows
 from ovnbridge.node.handover.launchers import Handover
 from ovnbridge.node.handover.moved_endpoints import MovedEndpoints
 from ovnbridge.node.host import GatewayWatch, Host, HostOptions
@@ -216,6 +217,7 @@ class Agent:
             engine=self.machine.engine,
         )
         self._moved_endpoints = MovedEndpoints(self.machine)
+        self._handed_over_flows = HandedOverFlows(self.machine)
         self._repeated_endpoints = RepeatedEndpoints(cluster=cluster, machine=self.machine)
         self._listeners = Listeners(cluster=cluster, machine=self.machine, reporter=reporter)
         self._neighbours = Neighbours(cluster)
@@ -295,6 +297,7 @@ class Agent:
                     ("removed translations", self.removed_translations.run),
                     ("migrating machines", self._handover.run),
                     ("moved endpoints", self._moved_endpoints.run),
+                    ("handed-over flows", self._handed_over_flows.run),
                     ("repeated endpoints", self._repeated_endpoints.run),
                     ("flow records", self.flows.run),
                     ("plug-in", self.plugin.run),

@@ -17,11 +17,12 @@ from ovnbridge.model.removed_translations import EipTranslation, Removals, Sourc
 from ovnbridge.model.service import Backend
 from ovnbridge.node.cluster import WITH_MESSAGES, ClusterView
 from ovnbridge.node.dataplane import conntrack
+from ovnbridge.node.linux.conntrack import PROTOCOL_NUMBERS
 from ovnbridge.observe.log import logger
 
 log = logger(__name__)
 
-_ENTRY: Final = re.compile(rf"^({'|'.join(conntrack.PROTOCOL_NUMBERS)})\b{conntrack.DESTINATIONS}", re.MULTILINE)
+_ENTRY: Final = re.compile(rf"^({'|'.join(PROTOCOL_NUMBERS)})\b{conntrack.DESTINATIONS}", re.MULTILINE)
 _SOURCE_AND_EIP: Final = re.compile(r"src=([^\s,]+)[\s,]dst=.*?src=[^\s,]+[\s,]dst=([^\s,)]+)")
 """Matches the original source and the reply's destination."""
 

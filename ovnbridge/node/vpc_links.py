@@ -8,7 +8,7 @@ from typing import Final
 from ovnbridge.node.compile.access import links, marks
 from ovnbridge.node.compile.access.marks import Way
 from ovnbridge.node.dataplane.machine import Machine
-from ovnbridge.node.linux import commands
+from ovnbridge.node.linux import commands, host_conntrack
 from ovnbridge.node.names import link_number
 from ovnbridge.node.ovs import Changes, LocalSwitch
 from ovnbridge.observe.log import logger
@@ -57,8 +57,11 @@ class VpcLinks:
             as_client = ("--orig-zone", str(way.zone))
             as_server = ("--mark", f"{way.mark:#x}/{marks.ROUTE_BITS:#x}")
             try:
-                for family in ("ipv4", "ipv6"):
+                for version in (4, 6):
+                    # `handed_over_flows.py` would restore an entry that the program `conntrack` deletes.
+                    flows = await host_conntrack.listed(version, "-p", "udp", *as_client)
+                    await host_conntrack.replace((entry, None) for entry in flows)
                     for selection in (as_client, as_server):
-                        await commands.complete("conntrack", "-D", "-f", family, *selection)
+                        await commands.complete("conntrack", "-D", "-f", f"ipv{version}", *selection)
             except OSError as error:
                 log.warning("connections of a link not deleted", link=way.interface, error=error)

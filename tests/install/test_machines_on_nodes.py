@@ -10,7 +10,6 @@ from ovnbridge_lab.kubevirt.held import Connections, Result, Use
 from ovnbridge_lab.kubevirt.launcher import host_netns
 
 from ovnbridge.model.resource import SERVICE
-from tests.support.remedies import Remedy
 from tests.support.waiting import until
 
 pytestmark = [
@@ -34,7 +33,7 @@ async def test_every_address_answers_and_the_agents_copy_the_connections():
         assert "ConnectionsNotCopied" not in await cluster.output("kubectl get events -A")
 
 
-async def test_open_connections_survive_and_kube_proxy_ends_only_a_tenants_udp_flow_between_nodes():
+async def test_open_connections_survive_a_cleanup_of_kube_proxy_and_a_migration():
     async def kube_proxy_has(node, *, is_served):
         async def has_followed():
             rules = await lab.node_exec(node, "nft", "list", "table", "ip", "kube-proxy")
@@ -42,13 +41,9 @@ async def test_open_connections_survive_and_kube_proxy_ends_only_a_tenants_udp_f
 
         await until(has_followed, "kube-proxy's rules", 60)
 
-    async def set_policy(policy):
-        await (await lab.client()).patch(SERVICE, space, "cluster", {"spec": {"externalTrafficPolicy": policy}})
-        await cluster.settle()
-
-    async def loses_its_flow():
+    async def flow_after_cleanup():
         spec = (await (await lab.client()).get(SERVICE, space, "cluster"))["spec"]
-        node = machine.launcher.node if spec["externalTrafficPolicy"] == "Local" else machine.other_node
+        node = machine.other_node
         (port,) = (port["nodePort"] for port in spec["ports"] if port["protocol"] == "UDP")
         async with Connections() as connections:
             connections.listen(machine.guest.netns)
@@ -57,7 +52,7 @@ async def test_open_connections_survive_and_kube_proxy_ends_only_a_tenants_udp_f
             await kube_proxy_has(node, is_served=True)
             await lab.kubectl("-n", "other", "delete", "service", "node1")
             await kube_proxy_has(node, is_served=False)  # So the first cleanup of conntrack is over.
-            return await flow.result() is Result.HUNG
+            return await flow.result()
 
     space = paths.NAMESPACES["tenant network"]
     async with installed_cluster("paths", with_multus=False) as cluster:
@@ -66,9 +61,7 @@ async def test_open_connections_survive_and_kube_proxy_ends_only_a_tenants_udp_f
         await paths.prepare(lab)
         await lab.kubectl("-n", "other", "label", "pod", "node1", "app=unrelated")
         async with paths.machine_in(lab, space) as machine:
-            async with Remedy("use externalTrafficPolicy: Local", when="UDP flow").ends_in_lab(loses_its_flow):
-                await set_policy("Local")
-            await set_policy("Cluster")
+            assert await flow_after_cleanup() is Result.SURVIVED
             for tally in (await paths.migrate_with_connections(lab, machine, 1)).values():
-                ended = [one for one in tally.not_survived if "UDP" not in one]
+                ended = tally.not_survived
                 assert all(tally.uses_source and one.endswith(Result.RESET.value) for one in ended), ended

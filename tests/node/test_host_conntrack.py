@@ -10,7 +10,9 @@ import msgspec
 import pytest
 from rig import inside, run
 
+from ovnbridge.engine.engine import Engine
 from ovnbridge.model.service import Backend
+from ovnbridge.node.cluster import ClusterView
 from ovnbridge.node.compile.access import marks
 from ovnbridge.node.compile.access.marks import Way
 from ovnbridge.node.compile.machines import ENDED, Alias, Guest, Target
@@ -116,7 +118,7 @@ def test_the_copies_follow_the_sources_answers_and_go_with_a_cancelled_migration
         return msgspec.json.encode(entry._replace(**changes)).decode()
 
     monkeypatch.setattr(host, "guests_of", lambda engine, pod: {"red/10.128.0.2": GUEST})
-    target = host.Target(None, "app/launcher")
+    target = host.Target(Engine(ClusterView("node2").world, ()), "app/launcher")
     invalid = [
         line(0),
         line(65536),

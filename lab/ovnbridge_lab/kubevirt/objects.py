@@ -196,3 +196,15 @@ def hotplug_pod(of: Object, launcher_pod: Object) -> Object | None:
         "containers": [{"name": "hotplug-disk", "image": "virt-launcher"}],
     }
     return {"metadata": {**owner, "name": f"hp-volume-{secrets.token_hex(3)}", "labels": labels}, "spec": spec}
+
+
+def bridged_machine(namespace: str, name: str, labels: dict[str, str]) -> Object:
+    """Return a VirtualMachine with one interface, which is bridged to the pod network. Its pods get the labels."""
+    devices = {"interfaces": [{"name": "default", "bridge": {}}]}
+    spec = {"domain": {"devices": devices}, "networks": [{"name": "default", "pod": {}}]}
+    return {
+        "apiVersion": "kubevirt.io/v1",
+        "kind": "VirtualMachine",
+        "metadata": {"name": name, "namespace": namespace},
+        "spec": {"template": {"metadata": {"labels": labels}, "spec": spec}},
+    }

@@ -113,10 +113,7 @@ async def _node_addresses(lab: Lab, name: str) -> list[str]:
 @asynccontextmanager
 async def machine_in(lab: Lab, namespace: str) -> AsyncIterator[Machine]:
     """Run the backend of a namespace's Services on the first node."""
-    devices = {"interfaces": [{"name": "default", "bridge": {}}]}
-    spec = {"domain": {"devices": devices}, "networks": [{"name": "default", "pod": {}}]}
-    template = {"metadata": {"labels": {"app": "held"}}, "spec": spec}
-    manifest = {"metadata": {"name": "held", "namespace": namespace}, "spec": {"template": template}}
+    manifest = objects.bridged_machine(namespace, "held", {"app": "held"})
     guest = NamespaceGuest()
     machine = Machine(lab, await (await lab.client()).create(VIRTUAL_MACHINE, manifest), guest)
     try:

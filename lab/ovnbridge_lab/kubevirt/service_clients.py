@@ -133,10 +133,7 @@ async def _all_answer(clients: dict[str, Client]) -> None:
 
 @asynccontextmanager
 async def _machine(lab: Lab, namespace: str) -> AsyncIterator[Machine]:
-    devices = {"interfaces": [{"name": "default", "bridge": {}}]}
-    spec = {"domain": {"devices": devices}, "networks": [{"name": "default", "pod": {}}]}
-    template = {"metadata": {"labels": {"app": "echo"}}, "spec": spec}
-    manifest = {"metadata": {"name": "echo", "namespace": namespace}, "spec": {"template": template}}
+    manifest = objects.bridged_machine(namespace, "echo", {"app": "echo"})
     machine = Machine(lab, await (await lab.client()).create(VIRTUAL_MACHINE, manifest), NamespaceGuest())
     try:
         await machine.start(lab.node_names[0])

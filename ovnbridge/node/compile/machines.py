@@ -98,7 +98,7 @@ def _aliased_endpoints(reader: Reader, key: str) -> Iterator[tuple[str, Destinat
 
 
 def guest(reader: Reader, attachment: Attachment) -> Guest | None:
-    """Return an address of a local launcher, or None if its packets do not pass this node's kernel."""
+    """Return an address of a local launcher, or None if its packets do not pass this node's kernel. Memoised query."""
     link = reader.query(links.way_into, attachment.vpc) if attachment.vpc else None
     subnet = None if attachment.vpc else _subnet_around(reader, attachment.address)
     joins = [join for join in _joins(reader) if family_of(join) == family_of(attachment.address)]

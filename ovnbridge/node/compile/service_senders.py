@@ -8,7 +8,7 @@ neither when OVN's flows change nor the addresses of load balancer rules.
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Final
+from typing import Final, TypeAlias
 
 from ovnbridge.engine.endpoints import merged_slice
 from ovnbridge.engine.feature import Feature, Kind
@@ -16,7 +16,7 @@ from ovnbridge.engine.grants import INDEX as GRANTS
 from ovnbridge.engine.grants import granted_service
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.reader import Reader, Unit
-from ovnbridge.engine.world import Index
+from ovnbridge.engine.world import Index, filtered_index
 from ovnbridge.model.address import host_family, host_port, shortest
 from ovnbridge.model.kernel import ANY_ADDRESS
 from ovnbridge.model.kube import EndpointSlice, Service
@@ -30,12 +30,35 @@ from ovnbridge.model.service import (
     service_of,
     slice_ports,
 )
-from ovnbridge.node.compile.access import aliases
+from ovnbridge.node.compile.access import aliases, records
 from ovnbridge.node.compile.rows import udp_service
 from ovnbridge.node.compile.vpc_services import access_vpc
 
+_Dialled: TypeAlias = tuple[str, int]
+"""A Service's address and port. A node port has `ANY_ADDRESS`."""
+_WITH_UDP: Final = filtered_index(
+    "udp-services", "Service", lambda service: any(port.protocol == "UDP" for port in service.spec.ports or ())
+)
+
 
 def _service(reader: Reader, key: str) -> Iterator[Item]:
+    for dialled, serving in _backends(reader, key):
+        yield from udp_service(*dialled, serving)
+
+
+def serving_aliases(reader: Reader) -> frozenset[tuple[_Dialled, str]]:
+    """Return each address and port of a UDP Service with each alias that serves it. Memoised query."""
+    keys = reader.by(_WITH_UDP.name, "") if records.is_in_use(reader) else ()
+    return frozenset(pair for key in keys for pair in reader.query(_serving_aliases_of, key))
+
+
+def _serving_aliases_of(reader: Reader, key: str) -> frozenset[tuple[_Dialled, str]]:
+    """Memoised query."""
+    of_service = set(_udp_aliases(reader, key).values())
+    return frozenset((dialled, alias) for dialled, serving in _backends(reader, key) for alias in serving & of_service)
+
+
+def _backends(reader: Reader, key: str) -> Iterator[tuple[_Dialled, set[str]]]:
     service = granted_service(reader, key)
     if service is None or service.metadata.label(OTHER_PROXY):
         return
@@ -53,9 +76,9 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
             serving |= {alias_of[endpoint] for endpoint in serving if endpoint in alias_of}
             for address in addresses:
                 if host_family(address) == family:
-                    yield from udp_service(shortest(address), port.port, serving)
+                    yield (shortest(address), port.port), serving
             if port.node_port:
-                yield from udp_service(anywhere, port.node_port, serving)
+                yield (anywhere, port.node_port), serving
 
 
 def _udp_aliases(reader: Reader, key: str) -> dict[str, str]:
@@ -87,5 +110,5 @@ FEATURE: Final = Feature(
     name="service-senders",
     kinds=(Kind(SERVICE, Service), Kind(ENDPOINT_SLICE, EndpointSlice)),
     units=(Unit("service-senders", "Service", _service),),
-    indexes=(Index("service-slices", "EndpointSlice", service_of), GRANTS),
+    indexes=(Index("service-slices", "EndpointSlice", service_of), GRANTS, _WITH_UDP),
 )

@@ -23,9 +23,9 @@ from ovnbridge.model.kernel import ANY_ADDRESS, UDP_SERVICE
 from ovnbridge.model.service import Backend
 from ovnbridge.node.dataplane.tables import Rows, wanted_rows
 from ovnbridge.node.linux import commands
+from ovnbridge.node.linux.conntrack import PROTOCOL_NUMBERS
 from ovnbridge.node.ovs import appctl
 
-PROTOCOL_NUMBERS: Final = {"tcp": 6, "udp": 17, "sctp": 132}
 DESTINATIONS: Final = r".*?dst=([^\s,]+)[\s,]sport=\d+[\s,]dport=(\d+).*?src=([^\s,]+)[\s,]dst=[^\s,]+[\s,]sport=(\d+)"
 """Matches the original destination and the reply source in a line of `conntrack -L` or `dpctl/dump-conntrack`."""
 _FLOW: Final = re.compile(f"^udp{DESTINATIONS}", re.MULTILINE)

@@ -39,7 +39,7 @@ from ovnbridge.node.dataplane.ports import PodPorts
 from ovnbridge.node.dataplane.qdiscs import Qdiscs
 from ovnbridge.node.dataplane.reconciler import Reconciler
 from ovnbridge.node.dataplane.routing import Routing
-from ovnbridge.node.linux import snapshot
+from ovnbridge.node.linux import netlink, snapshot
 from ovnbridge.node.linux.executor import Kernel
 from ovnbridge.node.names import IPVS_LINK, NEXT_HOP_INTERFACE, link_number
 from ovnbridge.node.ovs import LocalSwitch
@@ -52,7 +52,6 @@ V = TypeVar("V")
 _SLICE: Final = 0.02
 _STEPS: Final = 16
 _POLL_SECONDS: Final = 5.0
-_NETFILTER: Final = 12
 _NFTABLES_GROUP: Final = 1 << 6
 _HEADER: Final = struct.Struct("=IHHII")
 _NAME: Final = b"\0" + TABLE.encode() + b"\0"
@@ -175,7 +174,7 @@ class Machine:
         self.switch.touch(next_hop_ports)
         self.switch.touch([("Port", name) for name in ports if link_number(str(name)) is not None])
         with (
-            socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, _NETFILTER) as monitor,
+            socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, netlink.NETFILTER) as monitor,
             snapshot.watching(sysctls.of_node, self.settings.look, sysctls.NOTIFICATIONS),
         ):
             monitor.bind((0, _NFTABLES_GROUP))

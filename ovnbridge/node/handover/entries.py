@@ -7,7 +7,7 @@ from collections.abc import Container, Iterable, Iterator
 from typing import Final, NamedTuple
 
 from ovnbridge.model.address import host_family
-from ovnbridge.node.linux.conntrack import Ends
+from ovnbridge.node.linux.conntrack import Ends, opposite
 
 _ENDS: Final = r"\(src=([0-9a-f:.]+),dst=([0-9a-f:.]+),sport=(\d{1,5}),dport=(\d{1,5})\)"
 _LINE: Final = re.compile(
@@ -38,11 +38,6 @@ class Missing(NamedTuple):
     connection: Connection
     wrong: Connection | None
     is_reversed: bool
-
-
-def opposite(ends: Ends) -> Ends:
-    """Return the ends of a packet in the other direction."""
-    return Ends(ends.destination, ends.destination_port, ends.source, ends.source_port)
 
 
 def open_lines(listing: str) -> list[str]:

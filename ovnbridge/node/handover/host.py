@@ -28,19 +28,17 @@ _LATE_SECONDS: Final = 1.0
 """The source's rules can lead new connections to its link for this long after the guest has left."""
 
 
-def guests_of(engine: Engine | None, pod: str) -> dict[str, Guest]:
+def guests_of(engine: Engine, pod: str) -> dict[str, Guest]:
     """Return a launcher's addresses by the target's question for their entries. No port's name has a slash."""
-    if engine is None:
-        return {}
     reader = Reader(engine)
-    found = {f"{one.vpc}/{one.address}": machines.guest(reader, one) for one in records.attachments(reader, pod)}
+    found = {f"{one.vpc}/{one.address}": reader.query(machines.guest, one) for one in records.attachments(reader, pod)}
     return {question: guest for question, guest in found.items() if guest is not None}
 
 
 class Source:
     """Offers a launcher's entries, and changes them once the guest has left. All methods raise OSError."""
 
-    def __init__(self, engine: Engine | None, pod: str) -> None:
+    def __init__(self, engine: Engine, pod: str) -> None:
         self._engine = engine
         self._pod = pod
         self._offered: dict[str, list[Move]] = {}
@@ -71,7 +69,7 @@ class Source:
         await self._change(target, [])
 
     async def _change(self, target: str, offered: list[Move]) -> None:
-        peer = Reader(self._engine).query(aliases.peer, target) if self._engine else None
+        peer = Reader(self._engine).query(aliases.peer, target)
         latest = {(move.entry.protocol, move.entry.original, move.entry.zone): move for move in offered}
         for guest in self._guests.values():
             for move in await _moves(guest):
@@ -90,12 +88,12 @@ async def _moves(guest: Guest) -> list[Move]:
 class Target:
     """Keeps this node's entries equal to those that the source offers."""
 
-    def __init__(self, engine: Engine | None, pod: str) -> None:
+    def __init__(self, engine: Engine, pod: str) -> None:
         self._engine = engine
         self._pod = pod
         self._written: dict[str, set[HostEntry]] = {}
         self._offered: dict[str, set[HostEntry]] = {}
-        """The latest answers. A listing can skip an entry while the table changes, so a copy outlasts one answer."""
+        """The latest answers."""
 
     async def copy(self, ask: Callable[[str], Awaitable[list[str]]]) -> list[str]:
         """Ask the source once. Return the addresses that have too many connections. Raises OSError."""
@@ -106,16 +104,23 @@ class Target:
                 continue
             if len(lines) > MAX_CONNECTIONS:
                 crowded.append(guest.address)
-            clients = machines.local_clients(Reader(self._engine)) if self._engine else ()
+            clients = machines.local_clients(Reader(self._engine))
             offered = _decoded(lines[:MAX_CONNECTIONS], guest.address)
-            wanted = set(filter(None, (host_entries.on_target(guest, entry, clients) for entry in offered)))
-            written = self._written.get(question, set())
-            replaced = {entry[:2] for entry in wanted - written}
-            kept = wanted | {entry for entry in self._offered.get(question, ()) if entry[:2] not in replaced}
-            await host_conntrack.replace((entry, None) for entry in written - kept)
-            await host_conntrack.replace((entry, entry) for entry in wanted - written)
-            self._written[question], self._offered[question] = kept, wanted
+            wanted = (host_entries.on_target(guest, entry, clients) for entry in offered)
+            await self._write(question, set(filter(None, wanted)))
         return crowded
+
+    async def _write(self, question: str, wanted: set[HostEntry]) -> None:
+        """A listing can skip an entry while the table changes, so a copy outlasts one answer that lacks it."""
+        written = self._written.get(question, set())
+        new = wanted - written
+        replaced = {(entry.protocol, entry.original) for entry in new}
+        previous = self._offered.get(question, ())
+        kept = wanted | {entry for entry in previous if (entry.protocol, entry.original) not in replaced}
+        await host_conntrack.replace((entry, None) for entry in written - kept)
+        await host_conntrack.replace((entry, entry) for entry in new)
+        self._written[question] = kept
+        self._offered[question] = wanted
 
     async def discard(self) -> None:
         """Delete the copies, because the guest has stayed on the source. Raises OSError."""

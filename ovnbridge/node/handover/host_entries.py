@@ -30,8 +30,7 @@ from ovnbridge.model.service import Backend
 from ovnbridge.node.compile.access import aliases, marks
 from ovnbridge.node.compile.access.marks import Way
 from ovnbridge.node.compile.machines import ENDED, Alias, Guest, Target
-from ovnbridge.node.handover.entries import opposite
-from ovnbridge.node.linux.conntrack import Ends
+from ovnbridge.node.linux.conntrack import Ends, opposite
 from ovnbridge.node.linux.host_conntrack import HostEntry
 
 _COPIED_BITS: Final = marks.KEEPS_SOURCE | marks.OF_PLATFORM

@@ -39,7 +39,7 @@ class _Part(NamedTuple):
 
 
 class Handover:
-    """Follows the launchers of this node. Without the node's `engine`, it hands over only the zones of ports."""
+    """Follows the launchers of this node."""
 
     def __init__(
         self,
@@ -48,7 +48,7 @@ class Handover:
         switch: LocalSwitch,
         ports: PodPorts,
         reporter: Reporter,
-        engine: Engine | None = None,
+        engine: Engine,
     ) -> None:
         self._engine = engine
         self._sources: dict[_Part, host.Source] = {}

@@ -15,10 +15,9 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from ovnbridge.model.address import host_port
-from ovnbridge.node.dataplane.conntrack import PROTOCOL_NUMBERS
-from ovnbridge.node.handover.entries import Connection, Missing, opposite
+from ovnbridge.node.handover.entries import Connection, Missing
 from ovnbridge.node.linux import commands, packets
-from ovnbridge.node.linux.conntrack import Ends
+from ovnbridge.node.linux.conntrack import PROTOCOL_NUMBERS, Ends, opposite
 from ovnbridge.node.names import INTEGRATION_BRIDGE
 from ovnbridge.node.ovs import LocalSwitch, appctl
 

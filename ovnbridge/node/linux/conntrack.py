@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from typing import Final, NamedTuple
 
+PROTOCOL_NUMBERS: Final = {"tcp": 6, "udp": 17, "sctp": 132}
 _TUPLE: Final = r"src=([0-9a-f:.]+) dst=([0-9a-f:.]+) (?:sport=(\d+) dport=(\d+) )?"
 _ENTRY: Final = re.compile(rf"(\w+) +(\d+) .*?{_TUPLE}.*?{_TUPLE}")
 
@@ -16,6 +17,11 @@ class Ends(NamedTuple):
     source_port: int
     destination: str
     destination_port: int
+
+
+def opposite(ends: Ends) -> Ends:
+    """Return the ends of a packet in the other direction."""
+    return Ends(ends.destination, ends.destination_port, ends.source, ends.source_port)
 
 
 class Entry(NamedTuple):

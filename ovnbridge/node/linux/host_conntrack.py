@@ -9,6 +9,8 @@ from __future__ import annotations
 
 import asyncio
 import errno
+import ipaddress
+import itertools
 import os
 import re
 import socket
@@ -17,21 +19,24 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
 from ovnbridge.node.linux import commands, conntrack, netlink
-from ovnbridge.node.linux.conntrack import Ends
+from ovnbridge.node.linux.conntrack import PROTOCOL_NUMBERS, Ends, opposite
 
-_PROTOCOLS: Final = {"tcp": socket.IPPROTO_TCP, "udp": socket.IPPROTO_UDP}
+_PROTOCOLS: Final = {PROTOCOL_NUMBERS[name]: name for name in ("tcp", "udp")}
 _TIMEOUTS: Final = {"tcp": 5 * 24 * 3600, "udp": 120}
 """The kernel's defaults for a connection that has had a reply."""
 _FIELD: Final = re.compile(r"\b(mark|zone|zone-orig)=(\d+)")
 _CLOSED: Final = re.compile(r" (TIME_WAIT|CLOSE|LAST_ACK) ")
 _BATCH: Final = 100
 """The requests in one datagram. An even number keeps the two of `replace` together."""
+_OWN_SENDERS: Final = range(0x4F420000, 0x4F430000)
+"""The netlink addresses of this module's requests. The kernel chooses none of them for another program."""
+_CHANNELS: Final = itertools.count()
 
 # From linux/netfilter/nfnetlink_conntrack.h, nf_conntrack_common.h and nf_conntrack_tcp.h.
-_NETFILTER: Final = 12
 _NEW, _DELETE = 0x100, 0x102
 _REQUEST_WITH_ACK, _CREATE_EXCLUSIVELY, _NESTED = 0x5, 0x600, 0x8000
-_ORIGINAL, _REPLY, _STATUS, _PROTOINFO, _NAT_SOURCE, _TIMEOUT, _MARK, _NAT_DESTINATION = 1, 2, 3, 4, 6, 7, 8, 13
+_ORIGINAL, _REPLY, _STATUS, _PROTOINFO, _NAT_SOURCE, _TIMEOUT, MARK, _NAT_DESTINATION = 1, 2, 3, 4, 6, 7, 8, 13
+_ZONE, _SEEN_REPLY = 18, 0x2
 _SEEN_REPLY_AND_CONFIRMED, _ASSURED = 0xA, 0x4
 _TCP_ESTABLISHED, _TCP_CLOSE = 3, 8
 _CLOSE_INIT, _BE_LIBERAL = 0x4, 0x8
@@ -57,7 +62,7 @@ def parsed(listing: str) -> Iterator[HostEntry]:
     for line in listing.splitlines():
         entry = conntrack.parse(line)
         numbers = {name: int(number) for name, number in _FIELD.findall(line)}
-        if entry is not None and entry.protocol in _PROTOCOLS and not numbers.get("zone"):
+        if entry is not None and entry.protocol_number in _PROTOCOLS and not numbers.get("zone"):
             yield HostEntry(
                 entry.protocol,
                 entry.original,
@@ -67,6 +72,34 @@ def parsed(listing: str) -> Iterator[HostEntry]:
                 is_closed=bool(_CLOSED.search(line)),
                 is_answered="[UNREPLIED]" not in line and " SYN_RECV " not in line,
             )
+
+
+def decoded(payload: bytes) -> HostEntry | None:
+    """Return the entry of a netlink message, if it is one of the host's for TCP or UDP. TCP's state is left out."""
+    attributes = netlink.attributes(payload[4:])
+    original, reply = (netlink.attributes(attributes[kind]) for kind in (_ORIGINAL, _REPLY))
+    protocol = _PROTOCOLS.get(netlink.attributes(original[2])[1][0])
+    if protocol is None or _ZONE in attributes:
+        return None
+    return HostEntry(
+        protocol,
+        _ends(original),
+        opposite(_ends(reply)),
+        mark=int.from_bytes(attributes.get(MARK, b"")),
+        zone=int.from_bytes(original.get(3, b"")),
+        is_answered=bool(int.from_bytes(attributes.get(_STATUS, b"")) & _SEEN_REPLY),
+    )
+
+
+def _ends(direction: dict[int, bytes]) -> Ends:
+    hosts, ports = netlink.attributes(direction[1]), netlink.attributes(direction[2])
+    source, destination = (str(ipaddress.ip_address(hosts[kind])) for kind in sorted(hosts))
+    return Ends(source, int.from_bytes(ports[2]), destination, int.from_bytes(ports[3]))
+
+
+def is_own_sender(address: int) -> bool:
+    """Return whether this module has sent the request that a notification names."""
+    return address in _OWN_SENDERS
 
 
 async def listed(version: int, *filters: str) -> list[HostEntry]:
@@ -90,7 +123,7 @@ async def update(entries: Iterable[HostEntry]) -> None:
     """Give existing entries their mark, and let them pass TCP packets with any sequence number. Raises OSError."""
     requests = []
     for entry in entries:
-        changes = _number(_MARK, entry.mark) + _tcp_details(entry, None, _BE_LIBERAL)
+        changes = _number(MARK, entry.mark) + _tcp_details(entry, None, _BE_LIBERAL)
         requests.append(_request(_NEW, 0, entry, changes))
     await _send(requests)
 
@@ -101,13 +134,12 @@ def _deletion(entry: HostEntry) -> bytes:
 
 def _creation(entry: HostEntry) -> bytes:
     original, translated = entry.original, entry.translated
-    reply = Ends(original.destination, original.destination_port, original.source, original.source_port)
-    attributes = _tuple(_REPLY, entry.protocol, reply, 0)  # The kernel applies the NAT to it.
+    attributes = _tuple(_REPLY, entry.protocol, opposite(original), 0)  # The kernel applies the NAT to it.
     if original[:2] != translated[:2]:
         attributes += _nat(_NAT_SOURCE, translated.source, translated.source_port)
     if original[2:] != translated[2:]:
         attributes += _nat(_NAT_DESTINATION, translated.destination, translated.destination_port)
-    attributes += _number(_TIMEOUT, _TIMEOUTS[entry.protocol]) + _number(_MARK, entry.mark)
+    attributes += _number(_TIMEOUT, _TIMEOUTS[entry.protocol]) + _number(MARK, entry.mark)
     if entry.is_closed:
         attributes += _number(_STATUS, _SEEN_REPLY_AND_CONFIRMED)
         attributes += _tcp_details(entry, _TCP_CLOSE, _BE_LIBERAL | _CLOSE_INIT)
@@ -126,7 +158,7 @@ def _request(kind: int, flags: int, entry: HostEntry, attributes: bytes) -> byte
 def _tuple(kind: int, protocol: str, ends: Ends, zone: int) -> bytes:
     first = 3 if ":" in ends.source else 1
     hosts = _nested(1, _address(first, ends.source), _address(first + 1, ends.destination))
-    number = _attribute(1, bytes([_PROTOCOLS[protocol]]))
+    number = _attribute(1, bytes([PROTOCOL_NUMBERS[protocol]]))
     ports = _nested(2, number, _port(2, ends.source_port), _port(3, ends.destination_port))
     return _nested(kind, hosts, ports, _port(3, zone) if zone else b"")
 
@@ -166,7 +198,8 @@ def _attribute(kind: int, value: bytes) -> bytes:
 async def _send(requests: Sequence[bytes]) -> None:
     if not requests:
         return
-    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, _NETFILTER) as channel:
+    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, netlink.NETFILTER) as channel:
+        channel.bind((_OWN_SENDERS[next(_CHANNELS) % len(_OWN_SENDERS)], 0))
         channel.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1 << 20)
         codes = await asyncio.to_thread(lambda: set(_exchange(channel, requests)))
     if unexpected := codes - {0, errno.ENOENT, errno.EEXIST}:

@@ -79,6 +79,10 @@ _INVERTED: Final = 2
 _NLMSG_ERROR: Final = 2
 _NLMSG_DONE: Final = 3
 _NLM_F_DUMP_INTR: Final = 0x10
+NETFILTER: Final = 12
+"""The netlink family of conntrack, nftables and their logs."""
+_ATTRIBUTE: Final = struct.Struct("=HH")
+_TYPE_BITS: Final = 0x3FFF
 _HEADER: Final = struct.Struct("=IHHII")
 _RECEIVE: Final = 1 << 18
 _DECODERS: Final[dict[int, Callable[[bytes], Any]]] = {
@@ -201,6 +205,17 @@ def split(data: bytes) -> list[tuple[int, int, int, bytes]]:
         messages.append((kind, flags, sequence, data[offset + _HEADER.size : offset + length]))
         offset += (length + 3) & ~3
     return messages
+
+
+def attributes(data: bytes) -> dict[int, bytes]:
+    """Split a payload, or a nested attribute, into its attributes by their type."""
+    found = {}
+    offset = 0
+    while offset + _ATTRIBUTE.size <= len(data):
+        length, kind = _ATTRIBUTE.unpack_from(data, offset)
+        found[kind & _TYPE_BITS] = data[offset + _ATTRIBUTE.size : offset + length]
+        offset += (max(length, _ATTRIBUTE.size) + 3) & ~3
+    return found
 
 
 def decode(kind: int, flags: int, sequence: int, payload: bytes) -> Any:

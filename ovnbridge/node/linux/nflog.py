@@ -7,7 +7,8 @@ import struct
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-_NETLINK_NETFILTER: Final = 12
+from ovnbridge.node.linux import netlink
+
 _PACKET: Final = 4 << 8
 _CONFIGURE: Final = 4 << 8 | 1
 _REQUEST_WITH_ACK: Final = 0x5
@@ -39,7 +40,7 @@ def subscribe(group: int) -> socket.socket:
     body = _FAMILY_AND_GROUP.pack(socket.AF_UNSPEC, group)
     for kind, value in settings.items():
         body += _ATTRIBUTE.pack(_ATTRIBUTE.size + len(value), kind) + value.ljust(_aligned(len(value)), b"\0")
-    link = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, _NETLINK_NETFILTER)
+    link = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, netlink.NETFILTER)
     try:
         link.send(_MESSAGE.pack(_MESSAGE.size + len(body), _CONFIGURE, _REQUEST_WITH_ACK, 1, 0) + body)
         if error := struct.unpack_from("=i", link.recv(4096), _MESSAGE.size)[0]:
@@ -53,22 +54,11 @@ def subscribe(group: int) -> socket.socket:
 
 def parse(datagram: bytes) -> Iterator[Logged]:
     """Yield the packets of one datagram."""
-    start = 0
-    while start + _MESSAGE.size <= len(datagram):
-        length, kind, *_ = _MESSAGE.unpack_from(datagram, start)
+    for kind, _, _, payload in netlink.split(datagram):
         if kind == _PACKET:
-            values = dict(_attributes(datagram[start + _MESSAGE.size + _FAMILY_AND_GROUP.size : start + length]))
+            values = netlink.attributes(payload[_FAMILY_AND_GROUP.size :])
             mark, interface = (int.from_bytes(values.get(name, b"")) for name in (_MARK, _IN_DEVICE))
             yield Logged(mark, interface, values.get(_PAYLOAD, b""))
-        start += _aligned(max(length, _MESSAGE.size))
-
-
-def _attributes(data: bytes) -> Iterator[tuple[int, bytes]]:
-    start = 0
-    while start + _ATTRIBUTE.size <= len(data):
-        length, kind = _ATTRIBUTE.unpack_from(data, start)
-        yield kind, data[start + _ATTRIBUTE.size : start + length]
-        start += _aligned(max(length, _ATTRIBUTE.size))
 
 
 def _aligned(length: int) -> int:

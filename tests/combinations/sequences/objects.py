@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from ovnbridge_lab.kubevirt.objects import IMAGE
+from ovnbridge_lab.kubevirt.objects import IMAGE, bridged_machine
 
 from tests.combinations.sequences.model import APPLICATIONS, DAEMON_PORTS, MACHINE, PODS
 from tests.support import manifests
@@ -41,10 +41,7 @@ def namespaces():
 
 
 def machine(space):
-    devices = {"interfaces": [{"name": "default", "bridge": {}}]}
-    spec = {"domain": {"devices": devices}, "networks": [{"name": "default", "pod": {}}]}
-    template = {"metadata": {"labels": {"colour": MACHINE}}, "spec": spec}
-    return _object("kubevirt.io/v1", "VirtualMachine", f"{space}/{MACHINE}", template=template)
+    return bridged_machine(space, MACHINE, {"colour": MACHINE})
 
 
 def of_state(state):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from types import SimpleNamespace
 
+from ovnbridge.engine.engine import Engine
 from ovnbridge.model.crd.codec import convert
 from ovnbridge.model.kube import Node, Pod
 from ovnbridge.model.resource import NODE, POD
@@ -19,6 +20,7 @@ class Agent:
     def __init__(self, nodes, name, address="127.0.0.1,fd00::2"):
         self.nodes = nodes
         self.cluster = ClusterView(name)
+        self.engine = Engine(self.cluster.world, ())
         self.events = []
         self.writes = 0
         self.annotate({JOIN_ADDRESS: address})

@@ -55,7 +55,7 @@ async def start(monkeypatch):
     async def started(name, zones):
         agent = Agent(nodes, name)
         agent.zones = zones
-        agent.handover = Handover(cluster=agent.cluster, switch=zones, ports=agent, reporter=agent)
+        agent.handover = Handover(cluster=agent.cluster, switch=zones, ports=agent, reporter=agent, engine=agent.engine)
         tasks.append(asyncio.create_task(agent.handover.run()))
         await asyncio.sleep(0)
         return agent
@@ -177,7 +177,7 @@ async def test_copies_are_made_several_times_a_second_but_for_a_third_of_the_tim
     monkeypatch.setattr(launchers, "time", CLOCK)
     agent = Agent({}, "target")
     agent.put_launcher({FROM: "source"})
-    handover = Handover(cluster=agent.cluster, switch={}, ports=agent, reporter=agent)
+    handover = Handover(cluster=agent.cluster, switch={}, ports=agent, reporter=agent, engine=agent.engine)
     ports = []
 
     async def ask(port):
@@ -185,7 +185,7 @@ async def test_copies_are_made_several_times_a_second_but_for_a_third_of_the_tim
         return await asyncio.sleep(seconds, [])
 
     with pytest.raises(TimeoutError):
-        await asyncio.wait_for(handover._keep_copying(LAUNCHER, host.Target(None, LAUNCHER), ask), 10)
+        await asyncio.wait_for(handover._keep_copying(LAUNCHER, host.Target(agent.engine, LAUNCHER), ask), 10)
     assert least <= len(ports) <= most
 
 
