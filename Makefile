@@ -41,7 +41,7 @@ PARTS := $(CI_PARTS) $(SCHEDULED_PARTS)
 .PHONY: help coverage kernel demo test test-full test-mutations test-live test-tools ci-parts scheduled-parts $(PARTS) lint kube nodes multus conformance conformance-tools conformance-installed console manifests install-demo bench bench-dataplane crds references annotations docs clean
 
 help:
-	@echo "make demo       bring up a three-node cluster on this machine, run an example, tear down"
+	@echo "make demo       start three nodes on this machine, show pods, tenants and a policy, and remove them"
 	@echo "make test       the short tests, with packets for each feature      make test-full  all tests, in hours"
 	@echo "make test-features  the exhaustive tests, other labs, the guides     make coverage  branch coverage of plain pytest"
 	@echo "make test-combinations MINUTES=10  generated clusters with features in combination, from new seeds"
@@ -61,7 +61,7 @@ help:
 
 # The demo does not need the patch of ovn-northd, which takes minutes to compile.
 demo: system $(VENV)/.installed $(SHIM)
-	@PATCH_NORTHD=no $(IMAGE) ovnbridge lab run --nodes 3 examples/first-light.yaml
+	@PATCH_NORTHD=no $(IMAGE) ovnbridge lab demo
 	@echo "== the demo has passed, and its cluster is removed. docs/tutorial.md starts one that keeps running"
 
 # Neither do the short tests.

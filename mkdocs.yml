@@ -97,6 +97,7 @@ nav:
   - Operate:
       - Diagnose:
           - operations/troubleshooting.md
+          - operations/verify.md
           - reference/limits.md
           - operations/kubectl-ko.md
           - operations/doctor.md

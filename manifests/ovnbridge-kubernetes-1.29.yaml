@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (b6b571105fd183d9) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (4c93e00fb0fcb434) by `make manifests`; do not edit.
 # For Kubernetes 1.29 to 1.31. See docs/install/requirements.md.
 ---
 apiVersion: v1

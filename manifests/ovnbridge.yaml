@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (b6b571105fd183d9) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (4c93e00fb0fcb434) by `make manifests`; do not edit.
 ---
 apiVersion: v1
 kind: ServiceAccount

@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (b6b571105fd183d9) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (4c93e00fb0fcb434) by `make manifests`; do not edit.
 # The permissions of the controller and the node agent, for Kube-OVN's ServiceAccounts in kube-system. The names differ
 # from those of Kube-OVN's roles, which an operator would restore. See docs/install/kube-ovn-manifests.md.
 ---

@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (b6b571105fd183d9) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (4c93e00fb0fcb434) by `make manifests`; do not edit.
 # The ServiceAccounts and RBAC permissions of the controller (ovn) and the node agent (kube-ovn-cni), for a cluster
 # whose workloads you deploy yourself. ovnbridge.yaml contains the same objects.
 ---

@@ -14,11 +14,18 @@ import sys
 from collections.abc import Sequence
 from importlib.metadata import EntryPoint, entry_points
 from importlib.util import find_spec
+from typing import Any
 
-from ovnbridge import __version__
+from ovnbridge import __version__, usage
 from ovnbridge.former import former_names
 from ovnbridge.summaries import BY_ENTRY_POINT
 
+_EPILOG = """examples:
+  ovnbridge status
+  ovnbridge trace shop/cart shop/db tcp/5432
+  ovnbridge help verify
+
+The exit status is 0 for yes, 2 for no, and 1 if a command has no answer, as after a typing error."""
 _NO_LAB = (
     "ovnbridge: this build does not include the lab (the container image leaves it out). "
     "Install ovnbridge with pip on a Linux host and run `ovnbridge lab` there."
@@ -37,32 +44,61 @@ def main(argv: Sequence[str] | None = None) -> int:
         from ovnbridge.roles import process
 
         return process.run_named(names, rest)
-    parser = argparse.ArgumentParser(
-        prog="ovnbridge",
-        description="Joins Kubernetes to OVN. Run roles with --role=controller,cni,…; or one of the commands.",
-    )
-    parser.add_argument("--version", action="version", version=f"ovnbridge {__version__}")
-    role_names = ", ".join(sorted(installed.select(group="ovnbridge.roles").names))
-    parser.add_argument("--role", metavar="NAME[,NAME…]", help=f"roles to run: {role_names}")
-    commands = parser.add_subparsers(dest="command", metavar="COMMAND")
-    points = {point.name: point for point in installed.select(group="ovnbridge.commands")}
-    if find_spec("ovnbridge_lab") is None:
-        points.pop("lab", None)
-        if arguments[:1] == ["lab"]:
-            print(_NO_LAB, file=sys.stderr)
-            return 2
-    _add_completion(commands, parser)
-    chosen = next((argument for argument in arguments if not argument.startswith("-")), "")
-    for name in sorted(points):
-        _add_commands(commands, points[name], chosen)
+    arguments = usage.with_options_last(arguments)
+    if arguments[:1] == ["lab"] and find_spec("ovnbridge_lab") is None:
+        print(_NO_LAB, file=sys.stderr)
+        return 2
+    parser = _parser(installed, next((argument for argument in arguments if not argument.startswith("-")), ""))
     values, rest = parser.parse_known_args(arguments)
     if rest and not getattr(values, "takes_rest", False):
-        parser.error(f"unrecognized arguments: {' '.join(rest)}")
+        values.parser.error(f"unrecognized arguments: {' '.join(rest)}{usage.advice(values.parser, rest)}")
     values.rest = rest
     if not hasattr(values, "run"):
         parser.print_help()
-        return 2
+        return 1
     return int(values.run(values))
+
+
+def _parser(installed: Any, chosen: str) -> argparse.ArgumentParser:
+    parser = argparse.ArgumentParser(
+        prog="ovnbridge",
+        usage="ovnbridge COMMAND [--context NAME] [--kubeconfig FILE] [-o json] …",
+        description="A Kubernetes network on OVN. The commands need only a kubeconfig.",
+        epilog=_EPILOG,
+        add_help=False,
+    )
+    commands = parser.add_subparsers(title="commands", dest="command", metavar="COMMAND", prog="ovnbridge")
+    points = {point.name: point for point in installed.select(group="ovnbridge.commands")}
+    if find_spec("ovnbridge_lab") is None:
+        points.pop("lab", None)
+    for name in sorted(points, key=_place_in_help):
+        _add_commands(commands, points[name], chosen)
+    _add_help(commands, parser)
+    _add_completion(commands, parser)
+    options = parser.add_argument_group("options")
+    options.add_argument("-h", "--help", action="help", help="show this help")
+    options.add_argument("--version", action="version", version=f"ovnbridge {__version__}", help="print the version")
+    roles = sorted(installed.select(group="ovnbridge.roles").names)
+    about = f"run roles in place of a command, as the chart's pods do: {', '.join(roles)}"
+    options.add_argument("--role", choices=roles, metavar="NAME[,NAME…]", help=about)
+    usage.complete(parser)
+    return parser
+
+
+def _place_in_help(entry_point: str) -> tuple[int, str]:
+    """The commands of other packages come last."""
+    order = list(BY_ENTRY_POINT)
+    return order.index(entry_point) if entry_point in order else len(order), entry_point
+
+
+def _add_help(commands: argparse._SubParsersAction[argparse.ArgumentParser], root: argparse.ArgumentParser) -> None:
+    def show(values: argparse.Namespace) -> int:
+        root.parse_args([*values.words, "--help"])
+        return 0
+
+    parser = commands.add_parser("help", help="show the options and examples of a command")
+    parser.add_argument("words", nargs="*", metavar="COMMAND")
+    parser.set_defaults(run=show)
 
 
 def _add_commands(
@@ -70,7 +106,7 @@ def _add_commands(
 ) -> None:
     """Add an entry point's commands. Only their summaries are added if the user has chosen another command."""
     summaries = BY_ENTRY_POINT.get(point.name)
-    if summaries is None or chosen in (*summaries, "completion"):
+    if summaries is None or chosen in (*summaries, "completion", "help"):
         point.load()(commands)
         return
     for name, summary in summaries.items():

@@ -1,4 +1,4 @@
-"""Prints what a command returns, as text or as JSON. Commands print no results themselves."""
+"""Prints what a command returns, as text, JSON or YAML. Commands print no results themselves."""
 
 from __future__ import annotations
 
@@ -40,39 +40,46 @@ Command: TypeAlias = Callable[[argparse.Namespace], Coroutine[Any, Any, Result[A
 Runner: TypeAlias = Callable[[Command], Callable[[argparse.Namespace], int]]
 
 
-def add_option(parser: argparse.ArgumentParser) -> None:
-    """Add `--output`."""
-    parser.add_argument("--output", choices=("text", "json"), default="text", help="json is for programs")
+def add_option(parser: argparse.ArgumentParser, *, with_short_name: bool = True) -> None:
+    """Add `--output`, and by default `-o`."""
+    names = ("-o", "--output") if with_short_name else ("--output",)
+    parser.add_argument(*names, choices=("text", "json", "yaml"), default="text", help="json is for programs")
 
 
 def show(result: Result[Any], form: str) -> int:
     """Print a result on standard output and return its exit status."""
-    if form == "json":
-        import msgspec  # imported late: the OVN supervisors load this module but print no JSON
-
-        for line in msgspec.json.format(msgspec.json.encode(result.value), indent=2).decode().split("\n"):
-            print(_printable_json(line))
-    else:
+    if form == "text":
         for line in result.lines(result.value):
             print(printable(line))
+    else:
+        print(_document(result.value, form, indent=2))
     return result.status
 
 
 async def show_stream(stream: Stream[Any], form: str) -> int:
     """Print each result on standard output as it arrives, until the stream ends or the output is closed."""
-    import msgspec
-
+    separator = "---\n" if form == "yaml" else ""
     async with aclosing(stream.values) as values:
         async for value in values:
             try:
-                if form == "json":
-                    print(_printable_json(msgspec.json.encode(value).decode()), flush=True)
-                else:
-                    print(printable(stream.line(value)), flush=True)
+                print(
+                    printable(stream.line(value)) if form == "text" else separator + _document(value, form), flush=True
+                )
             except BrokenPipeError:
                 os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())  # Python flushes again at its exit
                 break
     return 0
+
+
+def _document(value: Any, form: str, indent: int = -1) -> str:
+    import msgspec  # imported late: the OVN supervisors load this module but print no JSON
+
+    encoded = msgspec.json.encode(value)
+    if form == "yaml":
+        import yaml
+
+        return yaml.safe_dump(msgspec.json.decode(encoded), sort_keys=False).rstrip("\n")
+    return "\n".join(map(_printable_json, msgspec.json.format(encoded, indent=indent).decode().split("\n")))
 
 
 def _printable_json(line: str) -> str:

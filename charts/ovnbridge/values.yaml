@@ -191,6 +191,7 @@ ovnbridge:
   console: false  # Run the web console. See docs/guide/console.md
   consolePort: 10668  # The console's port on its node.
   consoleSecret: ""  # A TLS Secret with the console's certificate. Without one, the certificate is self-signed.
+  verifyArgs: []  # Arguments of `ovnbridge verify` for `helm test`, such as [--class=standard].
   monitor: true  # Export metrics of OVN's databases and of ovn-northd, on port 10661.
   pinger: true  # Check connectivity from each node, and export the results on port 8080.
   # The labels by which your Prometheus selects ServiceMonitors and PrometheusRules. Empty means those that the cluster's

@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from ovnbridge_lab.lab import Lab
 
 _DEFAULT_NAME = "lab"
+_WORKLOAD_SECONDS = 180.0
 
 
 def add_commands(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
@@ -34,6 +35,10 @@ def add_commands(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]
     up = commands.add_parser("up", help="start a lab")
     _add_options(up)
     up.set_defaults(run=_sync(_up))
+
+    demo = commands.add_parser("demo", help="start a lab, show pods, tenants and a policy with packets, and stop it")
+    _add_options(demo)
+    demo.set_defaults(run=_sync(_demo), flow_records=True)
 
     status = commands.add_parser("status", help="show labs and their daemons")
     _add_name(status, default="")
@@ -102,7 +107,7 @@ def add_commands(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]
     run = commands.add_parser("run", help="start a lab, apply manifests, check their connectivity, and stop the lab")
     _add_options(run)
     run.add_argument("files", nargs="+", metavar="FILE", help="manifests, or `examples/NAME` for one of the package")
-    run.add_argument("--timeout", type=float, default=180.0, help="seconds to wait for the workloads (180)")
+    run.add_argument("--timeout", type=float, default=_WORKLOAD_SECONDS, help="seconds to wait for the workloads (180)")
     run.add_argument("--keep", action="store_true", help="keep the lab running")
     run.set_defaults(run=_sync(_run))
 
@@ -434,6 +439,18 @@ async def _copy_examples(values: argparse.Namespace) -> int:
         print(f"kept {file}, which differs from the package's example", file=sys.stderr)
     print(f"the examples are in {values.directory}")
     return 0
+
+
+async def _demo(values: argparse.Namespace) -> int:
+    from ovnbridge_lab import demo
+
+    _emulate_if_needed(values, shell=False)
+    lab = _make(values)
+    await _start(lab)
+    try:
+        return 0 if await demo.show(lab, _WORKLOAD_SECONDS) else 1
+    finally:
+        await lab.stop()
 
 
 async def _run(values: argparse.Namespace) -> int:

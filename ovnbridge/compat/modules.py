@@ -182,6 +182,7 @@ MOVED = {
     "ovnbridge.operations.trace": "ovnbridge.operations.tracing.trace",
     "ovnbridge.operations.trace_command": "ovnbridge.operations.tracing.command",
     "ovnbridge.operations.trace_ends": "ovnbridge.operations.tracing.endpoints",
+    "ovnbridge.operations.upgrade.running": "ovnbridge.operations.installation.running",
     "ovnbridge.operations.words": "ovnbridge.operations.formatting",
     "ovnbridge.ovn.interconnection": "ovnbridge.interconnect.state",
     "ovnbridge.ovn.signing": "ovnbridge.pki.requests",

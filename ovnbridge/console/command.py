@@ -36,7 +36,7 @@ def add_commands(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]
         "-n",
         "--namespace",
         default="",
-        help="namespace of ovnbridge (default: $KUBE_OVN_NS, $POD_NAMESPACE or kube-system)",
+        help="namespace of ovnbridge (default: $KUBE_OVN_NS, or the one with its controller)",
     )
     source.add_option(parser)
     doctor.add_agent_port(parser)
@@ -49,9 +49,12 @@ def _run(values: argparse.Namespace) -> int:
     configure(verbosity=-1)
     try:
         with archive.opened(values), _socket(values) as listening:
+            loading.controller_settings(values)  # rejects unknown arguments
             asyncio.run(_serve(values, listening))
     except InputError as error:
         remark(str(error))
+        return FAILED
+    except SystemExit:  # an invalid value of a controller's flag
         return FAILED
     except KeyboardInterrupt:  # before the console serves
         return INTERRUPTED

@@ -11,7 +11,7 @@ import msgspec
 from aiohttp import hdrs, web
 from msgspec.structs import replace
 
-from ovnbridge.console import suggest, tracing, what_if
+from ovnbridge.console import names, suggest, tracing, what_if
 from ovnbridge.console.access import Access, Rejected, Sessions
 from ovnbridge.console.arrangement import Arrangement, filter_choices
 from ovnbridge.console.charts import port_text
@@ -21,6 +21,7 @@ from ovnbridge.console.overview import overview
 from ovnbridge.console.snapshot import Snapshots
 from ovnbridge.console.usage import UsageReader
 from ovnbridge.console.viewer import Viewer
+from ovnbridge.model import tenant_names
 from ovnbridge.model.flows.flow import Flow
 from ovnbridge.operations.flows.coverage import covered
 from ovnbridge.operations.flows.filters import parse_filter
@@ -64,7 +65,7 @@ class Console:
 
     def application(self) -> web.Application:
         """Return the routes."""
-        app = web.Application(middlewares=[self._checked], client_max_size=_LARGEST_REQUEST)
+        app = web.Application(middlewares=[self._with_tenants_names, self._checked], client_max_size=_LARGEST_REQUEST)
         app.on_response_prepare.append(_add_headers)
         for file in files(__package__).joinpath("static").iterdir():
             kind = _TYPES.get(file.name.rpartition(".")[2], "text/plain")
@@ -83,6 +84,18 @@ class Console:
         app.router.add_post("/api/trace", self._trace)
         app.router.add_post("/api/what-if", self._what_if)
         return app
+
+    @web.middleware
+    async def _with_tenants_names(
+        self, request: web.Request, handler: Callable[[web.Request], Awaitable[web.StreamResponse]]
+    ) -> web.StreamResponse:
+        response = await handler(request)
+        if isinstance(response, web.Response) and response.content_type == "application/json":
+            assert isinstance(response.body, bytes)
+            response.body = names.in_answer(
+                response.body, self._snapshots.lookup, for_page=names.HEADER in request.headers
+            )
+        return response
 
     @web.middleware
     async def _checked(
@@ -149,7 +162,9 @@ class Console:
 
     async def _usage(self, request: web.Request) -> web.Response:
         viewer = await self._viewer(request)
-        return _json((await self._usage_reader.get((await self._snapshots.get()).agents)).visible(viewer))
+        snapshot = await self._snapshots.get()
+        usage = await self._usage_reader.get(snapshot.agents, getattr(snapshot.inputs, "servers", None))
+        return _json(usage.visible(viewer))
 
     async def _topology(self, request: web.Request) -> web.Response:
         viewer = await self._viewer(request)
@@ -190,6 +205,7 @@ class Console:
     async def _trace(self, request: web.Request) -> web.Response:
         viewer = await self._viewer(request)
         question = await _body(request, tracing.Question)
+        question = replace(question, vpc=tenant_names.generated(question.vpc))
         recent_rows = await self._connections.recent(viewer) if viewer.is_tenant else []
         seen = any(_repeats(question, row.flow) for row in recent_rows)
         work = functools.partial(tracing.trace, question=question, viewer=viewer, seen=seen)

@@ -8,14 +8,13 @@ from __future__ import annotations
 
 import argparse
 import asyncio
-import functools
 import shutil
 import time
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from typing import Final, TypeVar
+from typing import Any, Final, TypeVar
 
 import msgspec
 
@@ -26,10 +25,10 @@ from ovnbridge.controller import ControllerState
 from ovnbridge.operations import doctor, loading, status
 from ovnbridge.operations.findings import Finding, Observer
 from ovnbridge.operations.paths.topology import Topology
+from ovnbridge.operations.sources import api_server
 from ovnbridge.operations.sources.files import Notes
-from ovnbridge.operations.sources.live import open_connection
+from ovnbridge.operations.sources.servers import ThroughPods
 from ovnbridge.operations.tracing import ovn_trace
-from ovnbridge.ovn.remotes import northbound_remotes, southbound_remotes, tls_files
 
 T = TypeVar("T")
 _MAX_WAITING: Final = 8
@@ -91,15 +90,13 @@ async def take(values: argparse.Namespace) -> Snapshot:
     has_nb = bool(values.nb)
     run = None
     if values.from_dir is None:
-        connection = await open_connection(values.kubeconfig)
-        try:
+        async with api_server.of(values).connected() as connection:
             daemons, warnings = await status.read(connection, values.namespace)
-        finally:
-            await connection.close()
-        has_nb = bool(northbound_remotes(values.nb or settings.ovn_nb_addr))
-        if has_nb and not notes.nb_problem and state.southbound is not None and shutil.which("ovn-trace"):
-            remotes = southbound_remotes(values.sb or settings.ovn_sb_addr)
-            run = functools.partial(ovn_trace.run, remotes, tls_files(settings))
+        servers = loading.servers_of(values, settings)
+        has_nb = bool(servers.nb)
+        has_program = isinstance(servers, ThroughPods) or shutil.which("ovn-trace")
+        if has_nb and not notes.nb_problem and state.southbound is not None and has_program:
+            run = ovn_trace.runner(servers)
     limits = []
     if not has_nb:
         limits.append("OVN NB was not read, so only Kubernetes objects are examined. Give --nb.")
@@ -130,6 +127,10 @@ class Snapshots:
         self._latest: Snapshot | None = None
         self._finished = self._cost = 0.0
         self._waiting: list[str] = []
+
+    def lookup(self, kind: str, name: str) -> Any:
+        """Return an object of the latest snapshot, or None."""
+        return self._latest.state.world.get(kind, name) if self._latest is not None else None
 
     @property
     def live(self) -> bool:

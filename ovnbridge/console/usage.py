@@ -13,7 +13,10 @@ import aiohttp
 import msgspec
 
 from ovnbridge.console.viewer import Viewer
+from ovnbridge.kube.connection import ApiError, Connection
+from ovnbridge.operations.checks.observers import page_by_proxy
 from ovnbridge.operations.findings import Observer
+from ovnbridge.operations.sources.servers import Servers, ThroughPods
 
 _SAMPLE: Final = re.compile(r"^ovnbridge_network_(\w+)\{(.*)\} (\d+)$", re.MULTILINE)
 _LABEL: Final = re.compile(r'(\w+)="([^"]*)"')
@@ -93,16 +96,31 @@ class UsageReader:
         self._fresh_until = 0.0
         self._lock = asyncio.Lock()
 
-    async def get(self, agents: Iterable[Observer]) -> Usage:
-        """Return the usage of all VPCs."""
+    async def get(self, agents: Iterable[Observer], servers: Servers | None = None) -> Usage:
+        """Return the usage of all VPCs. The agents are read on the same way as the databases."""
         async with self._lock:
             if time.monotonic() >= self._fresh_until:
                 room = asyncio.Semaphore(_AT_ONCE)
-                async with aiohttp.ClientSession(timeout=_TIMEOUT) as session:
-                    pages = await asyncio.gather(*(_page(session, room, agent) for agent in agents))
+                if isinstance(servers, ThroughPods):
+                    async with servers.api.connected() as connection:
+                        proxied = (_page_by_proxy(connection, servers.namespace, room, agent) for agent in agents)
+                        pages = await asyncio.gather(*proxied)
+                else:
+                    async with aiohttp.ClientSession(timeout=_TIMEOUT) as session:
+                        pages = await asyncio.gather(*(_page(session, room, agent) for agent in agents))
                 self._latest = Usage(summed(filter(None, pages)), pages.count(None))
                 self._fresh_until = time.monotonic() + _FRESH_SECONDS
         return self._latest
+
+
+async def _page_by_proxy(
+    connection: Connection, namespace: str, room: asyncio.Semaphore, agent: Observer
+) -> str | None:
+    try:
+        async with room:
+            return (await page_by_proxy(connection, namespace, agent, "metrics")).decode(errors="replace")
+    except ApiError:
+        return None
 
 
 async def _page(session: aiohttp.ClientSession, room: asyncio.Semaphore, agent: Observer) -> str | None:

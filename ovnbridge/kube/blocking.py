@@ -46,6 +46,11 @@ def patch(path: str, change: Mapping[str, Any]) -> Any:
     return _send("PATCH", path, change, "application/merge-patch+json")
 
 
+def delete(path: str) -> None:
+    """Delete an object. Raises RequestError."""
+    _send("DELETE", path, None, "application/json")
+
+
 def _send(method: str, path: str, body: Mapping[str, Any] | None, content_type: str) -> Any:
     server = access.in_cluster_url()
     if not server:

@@ -177,6 +177,11 @@ class Connection:
         return cls(credentials=credentials, timeout=timeout, connections=connections, on_request=on_request)
 
     @property
+    def credentials(self) -> Credentials:
+        """The login, which another connection can share."""
+        return self._credentials
+
+    @property
     def url(self) -> str:
         """The URL of the API server."""
         return self._credentials.url

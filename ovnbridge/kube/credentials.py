@@ -46,6 +46,8 @@ class Credentials:
     ) -> None:
         """`renew` returns a new identity; None means it never changes. `impersonation` has extra request headers."""
         self.impersonation = tuple(impersonation)
+        self.context = ""
+        """The name of the kubeconfig's context, if there is one."""
         self.url = cluster.server.rstrip("/")
         self.tls_server_name = cluster.tls_server_name
         self.proxy = cluster.proxy_url or access.environment_proxy(self.url)
@@ -114,7 +116,9 @@ async def load_credentials(
     if not cluster.server:
         raise CredentialsError("unusable configuration: the cluster has no server")
     if source:
-        return await _of_user(cluster, user)
+        credentials = await _of_user(cluster, user)
+        credentials.context = context or ("" if isinstance(source, Mapping) else files.current_context(source))
+        return credentials
     if in_cluster:
         return Credentials(cluster, await _service_account(), _service_account)
     return Credentials(cluster, Identity())

@@ -25,6 +25,7 @@ from ovnbridge.engine.items import Event
 from ovnbridge.former import former_names
 from ovnbridge.kube.connection import PATCH_TYPES, ApiError, Connection, encode, object_path
 from ovnbridge.kube.plan import timestamp
+from ovnbridge.model import tenant_names
 from ovnbridge.model.resource import EVENT, Resource
 from ovnbridge.observe.log import logger
 from ovnbridge.retry import Backoff, wait_for_event
@@ -92,6 +93,8 @@ class EventPoster:
         self._free.set()
         self._busy = False
         self._unique = itertools.count(int(now().timestamp() * 1e9))
+        self.lookup: tenant_names.Lookup | None = None
+        """Finds the generated objects that a message names."""
         self.posted = 0
         self.dropped = 0
         self.on_idle: Callable[[], None] = lambda: None
@@ -234,6 +237,7 @@ class EventPoster:
         series = _Series(name[: MAX_NAME_LENGTH - len(unique)] + unique, occurrence.uid)
         body = {
             **event_body(event, resource, occurrence.uid, series.name, now),
+            "message": tenant_names.for_people(event.message, self.lookup),
             "source": {"component": self._component},
             "reportingComponent": self._component,
             "reportingInstance": self._instance,

@@ -107,6 +107,16 @@ def read(paths: str, context: str = "") -> tuple[Cluster, User]:
 
     The first entry with a name wins, and missing files are skipped. Raises CredentialsError.
     """
+    return select(_documents(paths), context)
+
+
+def current_context(paths: str) -> str:
+    """Return the name of the context that `read` takes by default. Raises CredentialsError."""
+    names = (content.get("current-context") for _, content in _documents(paths) if isinstance(content, Mapping))
+    return str(next(filter(None, names), ""))
+
+
+def _documents(paths: str) -> list[tuple[Path, Any]]:
     listed = (Path(part).expanduser() for part in paths.split(os.pathsep) if part)
     existing = [path for path in listed if path.is_file()]
     if not existing:
@@ -122,7 +132,7 @@ def read(paths: str, context: str = "") -> tuple[Cluster, User]:
             files.append((path.resolve().parent, first_document))
         except (OSError, ValueError, yaml.YAMLError) as error:
             raise CredentialsError(f"{path} cannot be read: {' '.join(str(error).split())}") from error
-    return select(files, context)
+    return files
 
 
 def select(files: Iterable[tuple[Path, Any]], context: str = "") -> tuple[Cluster, User]:

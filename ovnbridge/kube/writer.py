@@ -107,6 +107,7 @@ class Writer:
         self.stats = Stats()
         self.events = EventPoster(connection=connection, component=component, instance=instance, now=now)
         self.events.on_idle = self._check_settled
+        self.events.lookup = objects.get
         self._connection = connection
         self._resources = resources
         self._desired = desired

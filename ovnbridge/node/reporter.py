@@ -14,6 +14,7 @@ from typing import Any, Final, NamedTuple, Protocol
 
 from ovnbridge.activity import Work
 from ovnbridge.kube.connection import ApiError
+from ovnbridge.model import tenant_names
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.kube import Node, Pod
 from ovnbridge.model.names import LABEL_NODE_NAME, label_value
@@ -121,7 +122,7 @@ class Reporter:
             "involvedObject": {"apiVersion": "v1", **about},
             "type": kind,
             "reason": reason,
-            "message": message[:1024],
+            "message": tenant_names.for_people(message)[:1024],
             "source": {"component": COMPONENT, "host": self._node_name},
             "reportingComponent": COMPONENT,
             "reportingInstance": self._node_name,

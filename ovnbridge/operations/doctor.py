@@ -12,9 +12,9 @@ import asyncio
 import socket
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from typing import Any, Final, TypeAlias
 
-import aiohttp
 import msgspec
 
 from ovnbridge.compile.vpcs.isolation import exposing_subnets
@@ -23,12 +23,14 @@ from ovnbridge.engine.conflicts import conflicts
 from ovnbridge.engine.items import Event
 from ovnbridge.engine.reader import Reader
 from ovnbridge.features import FEATURES
+from ovnbridge.former import former_names
 from ovnbridge.kube.connection import ApiError
+from ovnbridge.model.address import host_family
+from ovnbridge.model.kube import Node
 from ovnbridge.model.names import abridged
 from ovnbridge.model.ovn import NORTHBOUND, Key
-from ovnbridge.model.resource import LEASE, POD
-from ovnbridge.operations import obstacles
-from ovnbridge.operations.checks import node, observers
+from ovnbridge.operations import loading, obstacles
+from ovnbridge.operations.checks import node, observers, repair
 from ovnbridge.operations.checks.cluster import examine, examine_objects
 from ovnbridge.operations.checks.denied_writes import denied_writes
 from ovnbridge.operations.checks.matches import switches_of_ports
@@ -41,17 +43,15 @@ from ovnbridge.operations.loading import controller_settings
 from ovnbridge.operations.plans import corrections
 from ovnbridge.operations.plans.foreign import foreign_entries
 from ovnbridge.operations.plans.node import AGENT_PORT
+from ovnbridge.operations.sources import api_server
 from ovnbridge.operations.sources.files import FLAGS_TOO, InputError, Malformed, Notes
-from ovnbridge.operations.sources.live import SECONDS, Unreadable, loaded, open_connection
+from ovnbridge.operations.sources.live import Unreadable, loaded
+from ovnbridge.operations.sources.servers import Servers, ThroughPods
 from ovnbridge.output import NEGATIVE, Result, Runner
-from ovnbridge.ovn.remotes import northbound_remotes, southbound_remotes, tls_files
-from ovnbridge.ovsdb.client import Database
-from ovnbridge.ovsdb.transport import TlsFiles
 from ovnbridge.roles.controller_flags import compile_options
 from ovnbridge.summaries import SUMMARIES
 
 _SEVERITIES: Final = ("error", "warning", "note")
-_CONTROLLER_PORT: Final = 10660
 _SB_COLUMNS: Final = {
     **SB_COLUMNS,
     "Port_Binding": ("logical_port", "chassis", "up", "type"),
@@ -104,17 +104,18 @@ async def look(values: argparse.Namespace, read: Read) -> tuple[Facts, Notes, li
     """Take a snapshot of the cluster and run the cluster-wide checks on it."""
     state, notes, settings = await read(values, _SB_COLUMNS)
     southbound = southbound_of(state.southbound.database.rows) if state.southbound is not None else None
-    servers = [] if values.from_dir is not None else await _database_states(values, settings)
-    facts = await gather(state, notes, settings, southbound, servers)
-    if values.from_dir is None:
-        connection = await open_connection(values.kubeconfig)
-        try:
+    if values.from_dir is not None:
+        facts = await gather(state, notes, settings, southbound)
+        has_nb = bool(values.nb)
+    else:
+        servers = loading.servers_of(values, settings)
+        facts = await gather(state, notes, settings, southbound, await _database_states(servers))
+        async with api_server.of(values).connected() as connection:
             namespace = getattr(values, "namespace", "") or settings.pod_namespace
             agent_port = getattr(values, "agent_port", AGENT_PORT)
-            facts = await observers.observed(facts, connection, namespace, agent_port)
-        finally:
-            await connection.close()
-    has_nb = values.nb or (values.from_dir is None and northbound_remotes(settings.ovn_nb_addr))
+            through_api = isinstance(servers, ThroughPods)
+            facts = await observers.observed(facts, connection, namespace, agent_port, through_api=through_api)
+        has_nb = bool(servers.nb)
     findings = examine(facts) if has_nb and not notes.nb_problem else examine_objects(facts)
     return facts, notes, [_unreadable(problem) for problem in notes.problems] + findings
 
@@ -122,7 +123,7 @@ async def look(values: argparse.Namespace, read: Read) -> tuple[Facts, Notes, li
 async def _doctor(values: argparse.Namespace, read: Read) -> Result[Any]:
     if values.fix and values.from_dir is not None:
         raise InputError("--fix needs a running cluster")
-    repairs = await fix(values) if values.fix else {}
+    repairs = await repair.fix(values) if values.fix else {}
     facts, notes, findings = await look(values, read)
     if values.from_dir is None:
         findings += await _findings_in_logs(values)
@@ -131,6 +132,7 @@ async def _doctor(values: argparse.Namespace, read: Read) -> Result[Any]:
         if this_node is None:
             known = ", ".join(sorted(facts.all("Node"))) or "none"
             raise InputError(f"there is no node called {values.node!r}: give --node NAME (nodes: {known})")
+        _require_this_host(values, this_node)
         here = node.examine(facts, await collect(facts, this_node, values.ovs, values.agent_port))
         # The local findings replace the shorter ones that the agent reported.
         local = {(finding.check, (f"Node {values.node}",)) for finding in here}
@@ -141,16 +143,27 @@ async def _doctor(values: argparse.Namespace, read: Read) -> Result[Any]:
     return Result(document, lambda _: text(findings, unseen=notes.unseen, fix=repairs).split("\n"), status)
 
 
+def _require_this_host(values: argparse.Namespace, wanted: Node) -> None:
+    """A laptop would get the findings of a broken node. Raises InputError."""
+    if not isinstance(getattr(values, "servers", None), ThroughPods):
+        return
+    for host in filter(host_family, (entry.address for entry in wanted.status.addresses or ())):
+        with (
+            suppress(OSError),
+            socket.create_server((host, 0), family=socket.AF_INET6 if ":" in host else socket.AF_INET),
+        ):
+            return
+    raise InputError(f"--node examines this host, which is not node {values.node}: run the command there, or remove it")
+
+
 async def _findings_in_logs(values: argparse.Namespace) -> list[Finding]:
     """Read a log on every node. `look` leaves that out, because `status` and the console call it often."""
     namespace = getattr(values, "namespace", "") or controller_settings(values).pod_namespace
-    connection = await open_connection(values.kubeconfig)
-    try:
-        return await denied_writes(connection, namespace)
-    except ApiError as error:
-        raise InputError(f"the Kubernetes API: {error.message}") from error
-    finally:
-        await connection.close()
+    async with api_server.of(values).connected() as connection:
+        try:
+            return await denied_writes(connection, namespace)
+        except ApiError as error:
+            raise InputError(f"the Kubernetes API: {error.message}") from error
 
 
 def _unreadable(problem: Malformed) -> Finding:
@@ -296,19 +309,10 @@ def _counted(number: int, noun: str) -> str:
 # -- OVN SB and the servers
 
 
-async def _database_states(values: argparse.Namespace, settings: argparse.Namespace) -> list[DatabaseState]:
+async def _database_states(servers: Servers) -> list[DatabaseState]:
     """Query the state of each NB and SB server."""
-    tls = tls_files(settings)
-    return await asyncio.gather(
-        *(
-            _database_state("OVN_Northbound", remote, tls)
-            for remote in northbound_remotes(values.nb or settings.ovn_nb_addr)
-        ),
-        *(
-            _database_state("OVN_Southbound", remote, tls)
-            for remote in southbound_remotes(values.sb or settings.ovn_sb_addr)
-        ),
-    )
+    named = {"OVN_Northbound": servers.nb, "OVN_Southbound": servers.sb}
+    return await asyncio.gather(*(_database_state(servers, name, remote) for name in named for remote in named[name]))
 
 
 def southbound_of(rows: Mapping[str, Mapping[str, Mapping[str, Any]]]) -> Southbound:
@@ -327,10 +331,10 @@ def southbound_of(rows: Mapping[str, Mapping[str, Mapping[str, Any]]]) -> Southb
     )
 
 
-async def _database_state(name: str, remote: str, tls: TlsFiles | None = None) -> DatabaseState:
+async def _database_state(servers: Servers, name: str, remote: str) -> DatabaseState:
     """Read a server's state from its `_Server` database, which is available even without a Raft leader."""
     columns = {"Database": ("name", "model", "connected", "leader")}
-    database = Database(name="_Server", remotes=[remote], columns=columns, leader_only=False, tls=tls)
+    database = servers.client("_Server", [remote], columns)
     try:
         async with loaded(database, [remote]):
             row = next((row for row in database.rows["Database"].values() if row["name"] == name), None)
@@ -343,49 +347,4 @@ async def _database_state(name: str, remote: str, tls: TlsFiles | None = None) -
     return DatabaseState(name, remote, True, clustered, bool(row["connected"]), bool(row["leader"]))
 
 
-# -- --fix
-
-
-async def fix(values: argparse.Namespace) -> dict[str, Any]:
-    """Request a self-check from the leading controller and wait until its repairs are written. Raises InputError."""
-    url = values.controller or await _leader_url(values.kubeconfig, controller_settings(values).pod_namespace)
-    if not url.startswith(("http://", "https://")):
-        raise InputError(f"--controller {url}: give http://HOST:PORT")
-    timeout = aiohttp.ClientTimeout(total=SECONDS)
-    try:
-        async with aiohttp.ClientSession(timeout=timeout) as session, session.post(f"{url}/self-check") as reply:
-            body = await reply.text()
-    except (aiohttp.ClientError, TimeoutError) as error:
-        hint = "" if values.controller else "; run this on the leading controller's host, or give --controller"
-        raise InputError(f"{url}: {error or 'no answer'}{hint}") from error
-    if reply.status != 200:
-        raise InputError(f"{url}/self-check: {reply.status} {body.strip()}")
-    return {"controller": url, **msgspec.json.decode(body)}
-
-
-async def _leader_url(kubeconfig: str, namespace: str) -> str:
-    """Return the URL of the pod that holds the Lease `kube-ovn-controller`.
-
-    If the holder is not a pod (a controller started by hand or by the lab), the URL is on localhost.
-    """
-    connection = await open_connection(kubeconfig)
-    holder = ""
-    try:
-        lease = await connection.get(LEASE, namespace, "kube-ovn-controller")
-        holder = (lease.get("spec") or {}).get("holderIdentity") or ""
-        pod = await connection.get(POD, namespace, holder) if holder else {}
-    except ApiError as error:
-        if holder and error.status == 404:
-            return f"http://127.0.0.1:{_CONTROLLER_PORT}"
-        reason = error.message if error.unreachable else error
-        raise InputError(
-            f"cannot find the leading controller ({reason}); give --namespace or --controller URL"
-        ) from error
-    finally:
-        await connection.close()
-    host = (pod.get("status") or {}).get("podIP", "")
-    if not host:
-        raise InputError("no controller is the leader; start one, or give --controller URL")
-    if ":" in host:
-        host = f"[{host}]"
-    return f"http://{host}:{_CONTROLLER_PORT}"
+former_names(__name__, fix="ovnbridge.operations.checks.repair:fix")

@@ -163,6 +163,7 @@ class Observer(msgspec.Struct, frozen=True):
     observations: tuple[Observation, ...] = ()
     refused: bool = False
     unknown: str = ""
+    pod: str = ""
 
 
 class DatabaseState(msgspec.Struct, frozen=True):

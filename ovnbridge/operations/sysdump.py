@@ -30,13 +30,17 @@ from ovnbridge.kube.connection import ApiError, Connection
 from ovnbridge.model.flows.wire import MAX_RECORDS
 from ovnbridge.model.names import abridged
 from ovnbridge.model.resource import EVENT, POD
+from ovnbridge.operations import loading
 from ovnbridge.operations.flows.reader import Scope, cluster_flows
+from ovnbridge.operations.sources import api_server
 from ovnbridge.operations.sources.archive import FLAGS, FLOWS, MISSING, NB, OBJECTS, SB, scrubbed
-from ovnbridge.operations.sources.files import FLAGS_TOO, InputError
-from ovnbridge.operations.sources.live import open_connection
+from ovnbridge.operations.sources.files import InputError
+from ovnbridge.operations.sources.servers import ThroughPods
 from ovnbridge.operations.status import PARTS
 from ovnbridge.output import Result, Runner, add_option, remark
+from ovnbridge.ovn.remotes import tls_files
 from ovnbridge.ovsdb.transport import TlsFiles
+from ovnbridge.roles.controller_flags import compile_options
 from ovnbridge.summaries import SUMMARIES
 
 _PAGE: Final = 500
@@ -68,29 +72,31 @@ class Sources(msgspec.Struct, frozen=True):
 def add_command(
     subparsers: argparse._SubParsersAction[argparse.ArgumentParser],
     runner: Runner,
-    sources: Callable[[argparse.Namespace], Sources],
+    sources: Callable[[argparse.Namespace], Sources] | None = None,
 ) -> None:
-    """Add `sysdump`."""
+    """Add `sysdump`. `sources` replaces what the command would find."""
     parser = subparsers.add_parser(
         "sysdump",
         help=SUMMARIES["sysdump"],
-        description=FLAGS_TOO,
     )
     parser.add_argument(
         "-o", dest="file", default="", metavar="FILE", help="the archive (.tar.gz); - for standard output"
     )
     parser.add_argument("--nb", default="", help="remotes of the NB database")
     parser.add_argument("--sb", default="", help="remotes of the SB database")
-    parser.add_argument("--kubeconfig", default="", help="kubeconfig of the cluster")
+    api_server.add_options(parser)
     parser.add_argument("--lines", type=int, default=5000, help="number of lines to keep of each log")
-    add_option(parser)
+    add_option(parser, with_short_name=False)
 
     async def run(values: argparse.Namespace) -> Result[Packed]:
-        if values.file == "-" and values.output == "json":
+        if values.file == "-" and values.output != "text":
             raise InputError("-o - writes the archive to standard output: with --output json, give -o FILE")
+        if values.file in ("json", "yaml"):
+            remark(f"-o names the archive, which will be the file {values.file}; for that format, give --output")
+        found = sources(values) if sources else await _find_sources(values)
         name = time.strftime("ovnbridge-sysdump-%Y%m%d-%H%M%S")
         with tempfile.TemporaryDirectory(prefix="ovnbridge-") as place:
-            missing = await _Collector(Path(place), values, sources(values)).everything()
+            missing = await _Collector(Path(place), values, found).everything()
             target = values.file or f"{name}.tar.gz"
             try:
                 _pack(Path(place), name, target)
@@ -101,6 +107,17 @@ def add_command(
         return Result(Packed(target, missing), lambda packed: [packed.file] if packed.file != "-" else [])
 
     parser.set_defaults(run=runner(run))
+
+
+async def _find_sources(values: argparse.Namespace) -> Sources:
+    """The archive is needed most when something is down, so an API server that does not answer is no error here."""
+    try:
+        servers, settings = await loading.find_servers(values)
+    except InputError:
+        settings = loading.controller_settings(values)
+        servers = loading.named_servers(values, settings)
+    flags = tuple(loading.given_flags(values))
+    return Sources(servers.nb, servers.sb, tls_files(settings), flags, compile_options(settings))
 
 
 def _pack(place: Path, name: str, target: str) -> None:
@@ -126,6 +143,8 @@ class _Collector:
         self._values = values
         self._sources = sources
         self._missing: list[str] = []
+        servers = getattr(values, "servers", None)
+        self._pods = servers if isinstance(servers, ThroughPods) else None
 
     async def everything(self) -> list[str]:
         """Collect all parts. Returns the missing ones, each with its reason."""
@@ -160,25 +179,27 @@ class _Collector:
     async def _dump_database(self, name: str, remotes: Sequence[str], file: str) -> None:
         if not remotes:
             raise InputError("its address is unknown: give --nb and --sb")
+
+        def backup(remote: str, tls: Sequence[str]) -> tuple[str, ...]:
+            return "ovsdb-client", f"--timeout={_SECONDS:g}", "--no-leader-only", *tls, "backup", remote, name
+
+        if self._pods is not None:
+            self._write(file, await self._pods.output(remotes, backup))
+            return
         remote = ",".join(remotes)
-        files = self._sources.tls.arguments(remote)
-        program = ("ovsdb-client", f"--timeout={_SECONDS:g}", "--no-leader-only", *files, "backup", remote, name)
-        status, errors = await _run(program, self._place / file)
+        status, errors = await _run(backup(remote, self._sources.tls.arguments(remote)), self._place / file)
         if status:
             (self._place / file).unlink()
             raise InputError(errors or f"ovsdb-client: status {status}")
 
     async def _from_kubernetes(self) -> None:
-        connection = await open_connection(self._values.kubeconfig)
-        try:
+        async with api_server.of(self._values).connected() as connection:
             for kind in FEATURES.kinds:
                 await self._collect_part(kind.resource.plural, self._dump_kind(connection, kind))
             await self._collect_part("events", self._dump_events(connection))
             await self._collect_part("flow records", self._dump_flows(connection))
             await self._collect_part("logs", self._dump_logs(connection))
             self._write("kubernetes-version.json", await connection.request("GET", "/version", timeout=_SECONDS))
-        finally:
-            await connection.close()
 
     async def _dump_kind(self, connection: Connection, kind: Kind) -> None:
         """Write the objects of a kind that any feature selects."""
@@ -264,6 +285,9 @@ class _Collector:
                 await _run((program, "--version"), output)
                 lines.append(output.read_text().partition("\n")[0])
                 output.unlink()
+        if self._pods is not None:
+            printed = await self._pods.output(self._pods.nb, lambda *_: ("ovn-nbctl", "--version"))
+            lines.append(f"in the cluster: {printed.decode(errors='replace').splitlines()[0]}")
         self._write("versions.txt", "".join(f"{line}\n" for line in lines).encode())
 
     async def _output_of(self, command: str) -> None:
@@ -272,7 +296,10 @@ class _Collector:
         """
         values = self._values
         sources = self._sources
-        where = [f"--nb={','.join(sources.nb)}", f"--sb={','.join(sources.sb)}", f"--kubeconfig={values.kubeconfig}"]
+        where = [] if self._pods else [f"--nb={','.join(sources.nb)}", f"--sb={','.join(sources.sb)}"]
+        where.append(f"--kubeconfig={values.kubeconfig}")
+        if context := getattr(values, "context", ""):
+            where.append(f"--context={context}")
         program = (sys.executable, "-m", "ovnbridge", command, *where, *sources.flags)
         file = self._place / f"{command}.txt"
         _, errors = await _run(program, file)

@@ -46,6 +46,7 @@ from ovnbridge.operations.installation.cleaner import CLEANER, KEEP_PODS, wait_u
 from ovnbridge.operations.installation.cluster import FAILURES, Cluster, Json, is_ready, labels_of, name_of
 from ovnbridge.operations.installation.hand_over import HandOver
 from ovnbridge.operations.installation.parts import Installation
+from ovnbridge.operations.sources import api_server
 from ovnbridge.output import FAILED, Result, add_option, show
 from ovnbridge.summaries import SUMMARIES
 
@@ -235,8 +236,7 @@ def add_command(subparsers: argparse._SubParsersAction[argparse.ArgumentParser])
         default=os.environ.get("KUBE_OVN_NS", ""),
         help="namespace of the installation (default: $KUBE_OVN_NS, $POD_NAMESPACE or kube-system)",
     )
-    parser.add_argument("--kubeconfig", default="")
-    parser.add_argument("--context", default="", help="the kubeconfig's context (default: its current one)")
+    api_server.add_options(parser)
     parser.add_argument("--node", action="store_true", help="clean only the host that this command runs on")
     parser.add_argument("--cni-conf-dir", type=Path, default=Path("/etc/cni/net.d"))
     parser.add_argument("--cni-bin-dir", type=Path, default=Path("/opt/cni/bin"))
@@ -259,9 +259,12 @@ def _run(values: argparse.Namespace) -> int:
     def report_step(step: str) -> None:
         """Print a step immediately, because each can take minutes."""
         steps.append(step)
-        print(step, file=sys.stderr if values.output == "json" else sys.stdout)
+        print(step, file=sys.stderr if values.output != "text" else sys.stdout)
 
-    if values.node:
+    if values.node and values.context:
+        done = False
+        message = "--node cleans this host, and not a cluster: remove it, or --context."
+    elif values.node:
         cleanup = clean_rules() if values.keep_pods else clean_node(values.cni_conf_dir, values.cni_bin_dir)
         for step in cleanup:
             report_step(step)
@@ -290,6 +293,7 @@ async def _uninstall(values: argparse.Namespace, report_step: Callable[[str], No
     try:
         connection = await RetryingConnection.open(kubeconfig=values.kubeconfig or None, context=values.context or None)
         try:
+            print(api_server.cluster_line(connection), file=sys.stderr, flush=True)
             namespace = values.namespace or os.environ.get("POD_NAMESPACE") or "kube-system"
             # In a wrong namespace, the command would delete all subnets and addresses under the running components.
             other = None if values.namespace else await _other_namespace(connection, namespace)

@@ -23,8 +23,7 @@ from ovnbridge.summaries import SUMMARIES
 
 def add_commands(commands: Any) -> None:
     """Add `ovn` to ovnbridge's commands."""
-    about = SUMMARIES["ovn"]
-    _fill(commands.add_parser("ovn", help=about, description=about))
+    _fill(commands.add_parser("ovn", help=SUMMARIES["ovn"]))
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -40,7 +39,7 @@ def _fill(parser: argparse.ArgumentParser) -> None:
     parts = parser.add_subparsers(dest="part", metavar="PART", required=True)
 
     def add(name: str, help: str, run: Callable[[argparse.Namespace], int | None]) -> argparse.ArgumentParser:
-        part = parts.add_parser(name, help=help, description=help)
+        part = parts.add_parser(name, help=help)
         part.set_defaults(run=lambda values: _report_errors(run, values))
         return part
 

@@ -16,7 +16,7 @@ import asyncio
 import gc
 import logging
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Any, TypeAlias
 
 from ovnbridge.observe.log import logger
@@ -65,8 +65,12 @@ class Database:
         probe_interval: float = 60.0,
         connect_timeout: float = 3.0,
         conditions: Mapping[str, list[Any]] | None = None,
+        opener: Callable[[str], Awaitable[tuple[asyncio.StreamReader, asyncio.StreamWriter]]] | None = None,
     ) -> None:
-        """`conditions` limits the replicated rows of some tables, as `replicate_only` does."""
+        """`conditions` limits the replicated rows of some tables, as `replicate_only` does.
+
+        `opener` connects to remotes of another kind, and raises OSError.
+        """
         if not remotes:
             raise ValueError("no remotes")
         self.name = name
@@ -84,8 +88,8 @@ class Database:
         """The rows by table and UUID. See `tables.py` for the rules of access."""
         self.remote = ""
         self.server: server.ServerRow | None = None
-        self._remotes = [Remote.parse(remote) for remote in remotes]
-        self._texts = list(remotes)
+        self._opener = opener
+        self.use(remotes)
         self._wanted = {table: tuple(names) for table, names in columns.items()}
         self._conditions = dict(conditions or {})
         self._leader_only = leader_only
@@ -112,7 +116,8 @@ class Database:
 
     def use(self, remotes: Sequence[str]) -> None:
         """Use these remotes for future connections. A working connection is kept."""
-        self._remotes = [Remote.parse(remote) for remote in remotes]
+        for remote in () if self._opener else remotes:
+            Remote.parse(remote)  # raises ValueError
         self._texts = list(remotes)
 
     async def replicate_only(self, table: str, conditions: list[Any]) -> None:
@@ -189,10 +194,10 @@ class Database:
         """Connect, replicate and reconnect until cancelled."""
         backoff, loop = Backoff(first=_FIRST_DELAY, longest=_LAST_DELAY), asyncio.get_running_loop()
         while True:
-            for text, remote in zip(self._texts, self._remotes, strict=True):
+            for text in self._texts:
                 generation, began = self.generation, loop.time()
                 try:
-                    await self._connection(text, remote)
+                    await self._connection(text)
                 except SessionLost as error:
                     self._state("disconnected", str(error))
                 except (OSError, RequestError) as error:
@@ -208,11 +213,12 @@ class Database:
 
     # -- one connection
 
-    async def _connection(self, text: str, remote: Remote) -> None:
+    async def _connection(self, text: str) -> None:
         """Replicate over one connection, until that connection or the replication ends."""
         self.remote = text
         self._state("connecting", "")
-        reader, writer = await connect(remote, self._tls, self._connect_timeout)
+        opening = self._opener(text) if self._opener else connect(Remote.parse(text), self._tls, self._connect_timeout)
+        reader, writer = await opening
         session = Session(
             reader, writer, probe_interval=self._probe_interval, notified=self._notified, closed=self.synced.clear
         )

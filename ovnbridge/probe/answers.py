@@ -1,6 +1,7 @@
 """DNS, TCP and UDP probes, and a server for the TCP and UDP ones.
 
-`python3 -m ovnbridge.probe.answers TCP-PORT UDP-PORT` runs the server; `kubectl ko diagnose subnet` uses it.
+`python3 -m ovnbridge.probe.answers TCP-PORT UDP-PORT [NAME [TCP-PORT…]]` runs the server of `ovnbridge verify` and of
+`kubectl ko diagnose subnet`. It sends its name to each TCP client, and at the end the number of bytes that it has got.
 """
 
 from __future__ import annotations
@@ -9,7 +10,8 @@ import asyncio
 import socket
 import sys
 from collections.abc import Awaitable
-from contextlib import closing
+from contextlib import closing, suppress
+from functools import partial
 from typing import Any, Final
 
 GREETING: Final = b"health check"
@@ -28,9 +30,10 @@ async def timed(question: Awaitable[Any], seconds: float) -> float | None:
     return (loop.time() - began) * 1000
 
 
-async def name(text: str) -> None:
-    """Resolve a name with the pod's system resolver. Raises OSError."""
-    await asyncio.get_running_loop().getaddrinfo(text, None, type=socket.SOCK_STREAM)
+async def name(text: str) -> list[str]:
+    """Return the addresses of a name, from the pod's system resolver. Raises OSError."""
+    found = await asyncio.get_running_loop().getaddrinfo(text, None, type=socket.SOCK_STREAM)
+    return [str(entry[4][0]) for entry in found]
 
 
 async def tcp(address: str, port: int) -> None:
@@ -95,8 +98,25 @@ async def keep_answering(host: str, tcp_port: int, udp_port: int) -> None:
                 await loop.create_future()
 
 
-async def _main(tcp_port: str, udp_port: str) -> None:
-    await answer(None, int(tcp_port), int(udp_port))
+async def _count_bytes(own_name: str, reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    with closing(writer), suppress(OSError):
+        writer.write(f"{own_name}\n".encode())
+        total = 0
+        while data := await reader.read(1 << 20):
+            total += len(data)
+        writer.write(b"%d\n" % total)
+
+
+async def _main(tcp_port: str, udp_port: str, own_name: str = "", *more_tcp_ports: str) -> None:
+    for port in (tcp_port, *more_tcp_ports):
+        await asyncio.start_server(partial(_count_bytes, own_name), None, int(port))
+    try:
+        bound = socket.socket(socket.AF_INET6, socket.SOCK_DGRAM)
+        bound.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
+    except OSError:  # The kernel has no IPv6.
+        bound = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
+    bound.bind(("", int(udp_port)))
+    await asyncio.get_running_loop().create_datagram_endpoint(EchoServer, sock=bound)
     await asyncio.Event().wait()
 
 

@@ -18,9 +18,8 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from ovnbridge.node.linux import netns
+from ovnbridge.probe import attempts
 
-_SECONDS: Final = 4.0
-"""Enough for two retransmissions of a SYN."""
 _INTERVAL: Final = 0.02
 _OWN_NAMESPACE: Final = "/proc/self/ns/net"
 
@@ -40,16 +39,11 @@ def pod_namespaces() -> dict[str, str]:
 async def _outcome(namespace: str, address: str, port: int) -> str:
     try:
         with netns.entered(namespace):
-            client = socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET)
-        with client:
-            client.setblocking(False)
-            async with asyncio.timeout(_SECONDS):
-                await asyncio.get_running_loop().sock_connect(client, (address, port))
-    except ConnectionRefusedError:
-        return "refused"
+            client = socket.socket(attempts.family_of(address))
     except OSError:
-        return "no answer"
-    return "open"
+        return attempts.SILENT
+    with client:
+        return await attempts.connect(client, address, port)
 
 
 async def outcomes(

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
 import os
 
 import pytest
 import yaml
 from cluster_harness import has_sampling, settle
-from ovnbridge_lab import Lab
+from ovnbridge_lab import Lab, demo
 
 from tests.support.labs import forked_python
 from tests.support.manual_pages import PAGES, ROOT, applied, blocks, commands, missing_lines
@@ -28,6 +29,17 @@ def skip_without_sampling():
         pytest.skip("this OVN has no sampling: use tools/with-image-programs")
 
 
+async def follow(page, steps, shell, lab):
+    """Before a page cleans up, the doctor has nothing to warn of, unless the page is about such a finding."""
+    cleanup = list(itertools.takewhile(lambda step: step.text.startswith("kubectl delete"), reversed(steps)))
+    for step in steps[: len(steps) - len(cleanup)]:
+        await check(shell, step, lambda: settle(lab))
+    if page.stem != "troubleshooting":
+        await shell.check_eventually(steps[0]._replace(text="kubectl ko doctor", shown=["0 errors, 0 warnings…"]), 0)
+    for step in reversed(cleanup):
+        await check(shell, step, lambda: settle(lab))
+
+
 @pytest.mark.features
 @pytest.mark.parametrize("page", GUIDES, ids=lambda page: page.stem)
 async def test_the_commands_print_what_the_guide_shows(page):
@@ -39,8 +51,14 @@ async def test_the_commands_print_what_the_guide_shows(page):
     evpn = "leaf" if page.stem == "evpn" else ""
     installs_crds = page.stem == "kubevirt" or any(example.stem.endswith("-crd") for example in applied(page))
     async with SUPERVISED.borrow(alone=installs_crds, bgp=needs_bgp, evpn=evpn, controller_args=flags) as lab:
-        for command in commands(page):
-            await check(Shell(lab.name, ROOT, python=forked_python()), command, lambda: settle(lab))
+        await follow(page, commands(page), Shell(lab.name, ROOT, python=forked_python()), lab)
+
+
+@pytest.mark.features
+async def test_the_demo_passes(capsys):
+    skip_without_sampling()
+    async with SUPERVISED.borrow(bgp=False, evpn="", controller_args=CONTROLLER_FLAGS["flow-records"]) as lab:
+        assert await demo.show(lab, 120), capsys.readouterr().out
 
 
 @pytest.mark.slow
@@ -56,8 +74,7 @@ async def test_the_tutorial_works_in_an_empty_directory(tmp_path):
         await shell.check_once(start_lab)
         lab = await Lab.attach(shell.lab_name)
         cleanup.push_async_callback(lab.close)
-        for command in steps:
-            await check(shell, command, lambda: settle(lab))
+        await follow(TUTORIAL, steps, shell, lab)
 
 
 @pytest.mark.parametrize(
@@ -87,7 +104,7 @@ def test_the_objects_in_a_guide_are_those_of_its_example(page):
 
 
 def test_every_example_has_a_guide():
-    """`make demo` runs first-light. Tests of their own apply the examples that need two clusters or DPDK."""
+    """`make demo` runs the example demo. Tests of their own apply the examples that need two clusters or DPDK."""
     unused = set((ROOT / "examples").glob("*.yaml")) - {example for page in PAGES for example in applied(page)}
-    elsewhere = {"first-light", "first-light-policy", "interconnection", "vhost-user"}
+    elsewhere = {"demo", "first-light", "first-light-policy", "interconnection", "vhost-user"}
     assert {example.stem for example in unused} == elsewhere

@@ -4,11 +4,15 @@ from __future__ import annotations
 
 import asyncio
 import functools
+import importlib.util
 import json
 import platform
+import subprocess
+import sys
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
+from types import ModuleType
 from typing import Any
 
 from ovnbridge_lab import Lab, webhook
@@ -84,3 +88,26 @@ async def pods_reach_each_other(lab: Lab, prefix: str, subnet: str) -> None:
         address = (await get(lab, "pod", target))["status"]["podIP"]
         assert address.startswith(subnet)
         await lab.kubectl("exec", source, "--", "ping", "-c", "1", "-w", "20", address)
+
+
+def install_package(work: Path) -> Path:
+    """Return where the package went. Its wheel is made of a copy, as the image's is, and needs only what is locked."""
+    pip = [sys.executable, "-m", "pip", "--quiet", "--disable-pip-version-check"]
+    source = image_builder().copy_of_source(work / "source")
+    subprocess.run([*pip, "wheel", "--no-index", "--no-deps", "--no-build-isolation", "-w", work, source], check=True)
+    (wheel,) = work.glob("*.whl")
+    subprocess.run([*pip, "install", "--no-index", "--no-deps", "--target", work / "site", wheel], check=True)
+    return work / "site"
+
+
+def image_builder() -> ModuleType:
+    sys.path.insert(0, str(ROOT / "image"))
+    try:
+        spec = importlib.util.spec_from_file_location("image_build", ROOT / "image" / "build.py")
+        assert spec is not None
+        assert spec.loader is not None
+        module = importlib.util.module_from_spec(spec)
+        spec.loader.exec_module(module)
+        return module
+    finally:
+        sys.path.remove(str(ROOT / "image"))

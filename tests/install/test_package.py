@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-import importlib.util
 import os
 import subprocess
 import sys
 import tempfile
 from pathlib import Path
-from types import ModuleType
 
 import pytest
+from install_harness import install_package
 
 from tests.support.chart import HELM
 
@@ -19,27 +18,7 @@ ROOT = Path(__file__).parents[2]
 
 @pytest.fixture(scope="module")
 def installed(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """Where the package went. Its wheel is made of a copy, as the image's is, and needs nothing but what is locked."""
-    work = tmp_path_factory.mktemp("package")
-    pip = [sys.executable, "-m", "pip", "--quiet", "--disable-pip-version-check"]
-    source = image_builder().copy_of_source(work / "source")
-    subprocess.run([*pip, "wheel", "--no-index", "--no-deps", "--no-build-isolation", "-w", work, source], check=True)
-    (wheel,) = work.glob("*.whl")
-    subprocess.run([*pip, "install", "--no-index", "--no-deps", "--target", work / "site", wheel], check=True)
-    return work / "site"
-
-
-def image_builder() -> ModuleType:
-    sys.path.insert(0, str(ROOT / "image"))
-    try:
-        spec = importlib.util.spec_from_file_location("image_build", ROOT / "image" / "build.py")
-        assert spec is not None
-        assert spec.loader is not None
-        module = importlib.util.module_from_spec(spec)
-        spec.loader.exec_module(module)
-        return module
-    finally:
-        sys.path.remove(str(ROOT / "image"))
+    return install_package(tmp_path_factory.mktemp("package"))
 
 
 @pytest.mark.exhaustive

@@ -142,7 +142,7 @@ async def test_the_readme_installs_word_for_word(machines):
             await asyncio.gather(*(guest.run(script, stdin=IMAGE, timeout=PATIENCE) for guest in machines.guests))
         else:
             output = await machines.site.run(command, cwd=ROOT)
-    assert output.startswith("all is well")
+    assert "\nthe network works: " in output
 
 
 async def test_pods_start_with_the_packaged_containerd(machines):
@@ -194,6 +194,16 @@ async def test_the_commands(machines):
     await machines.ko(f"sysdump '{machines.site.directory}/dump.tar.gz'")
     agent = "-n kube-system exec ds/kube-ovn-cni --"
     assert "listening on" in await machines.kubectl(f"{agent} sh -c 'timeout 5 tcpdump -nn -i lo -c 1 2>&1; true'")
+
+
+async def test_verify_names_a_nic_that_loses_offloaded_packets(machines):
+    """Only a packet that is still to be segmented is longer than the MTU."""
+    drops = "type filter hook postrouting priority 0; udp dport 6081 meta length > 1500 drop"
+    await machines.node2.run(f"nft 'table inet fault {{ chain nic {{ {drops}; }}; }}'")
+    output = await machines.site.run(f"'{sys.executable}' -m ovnbridge verify -o json 2> /dev/null || true")
+    await machines.node2.run("nft delete table inet fault")
+    failed = [test for test in json.loads(output)["tests"] if test["result"] == "failed"]
+    assert {(test["group"], "tunnelOffload to off" in test["remedy"]) for test in failed} == {("bulk stream", True)}
 
 
 async def test_the_hosts_programs_restart(machines):

@@ -18,7 +18,9 @@ export const SIGNED_OUT = "signed-out";
 export async function call<T>(path: string, body?: string, method = body ? "POST" : "GET"): Promise<T> {
   let response: Response;
   try {
-    response = await fetch(`api/${path}`, { method, body, headers: { "Content-Type": "application/json" } });
+    // With this header, a tenant's network is called `team/main`, and not by its generated name.
+    const headers = { "Content-Type": "application/json", "Ovnbridge-Names": "people" };
+    response = await fetch(`api/${path}`, { method, body, headers });
   } catch {
     throw new Failure("The console's server does not answer.");
   }

@@ -73,7 +73,7 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
         return
     if lease is None and _is_for_metallb(service):
         return
-    if lease is not None and (problem := _private_lease_problem(reader, lease)):
+    if lease is not None and (problem := private_lease_problem(reader, lease)):
         yield warning("Service", key, REFUSED, Fault("metadata.annotations", problem))
         yield from _withdraw(reader, service, lease)
     else:
@@ -118,7 +118,7 @@ def _assign(reader: Reader, service: Service, owner: str, lease: IP | None) -> I
         yield Status("Service", key, ServiceStatus(load_balancer=LoadBalancerStatus(ingress=ingress)))
 
 
-def _private_lease_problem(reader: Reader, lease: IP) -> str:
+def private_lease_problem(reader: Reader, lease: IP) -> str:
     """Return why a Service loses an address that a release up to 0.4.0 has given it, or ""."""
     spec = lease.spec
     given = options(reader).service_address_pool

@@ -54,7 +54,7 @@ def requested(pod: Pod) -> list[ContainerPort]:
 def start_problem(reader: Reader, key: str, subnet: str, is_bound: Callable[[str, int], bool]) -> str:
     """Return why a pod must not start in a subnet, or "". `is_bound` tells whether a process has a port."""
     pod = reader.get(Pod, key)
-    if pod is None or not reader.query(is_in_private_vpc, subnet) or not is_restricted(reader, pod.metadata.namespace):
+    if pod is None or not reader.query(is_in_private_vpc, subnet) or not _is_restricted(reader, pod):
         return ""
     for port in requested(pod):
         problem = _problem(reader, pod, port)
@@ -72,6 +72,10 @@ def is_restricted(reader: Reader, namespace: str) -> bool:
     return not reader.query(published_grants, namespace).unrestricted
 
 
+def _is_restricted(reader: Reader, pod: Pod) -> bool:
+    return is_restricted(reader, pod.metadata.namespace)
+
+
 def has_listener(reader: Reader, port: str) -> bool:
     """Return whether a process of this node listens on a port, or did so a moment ago."""
     return reader.get(LISTENERS, port) is not None
@@ -80,7 +84,7 @@ def has_listener(reader: Reader, port: str) -> bool:
 def _problem(reader: Reader, pod: Pod, port: ContainerPort) -> str:
     if port.host_ip not in ANY_ADDRESS and not _is_of_node(reader, port.host_ip):
         return f"hostIP {port.host_ip!r} is not an address of the node"
-    if not is_restricted(reader, pod.metadata.namespace):
+    if not _is_restricted(reader, pod):
         return ""
     if port.host_port in NODE_PORTS:
         return f"hostPort {port.host_port} is in the range of node ports"

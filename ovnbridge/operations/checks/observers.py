@@ -21,11 +21,13 @@ from ovnbridge.observe.http import Observation
 from ovnbridge.operations.checks.observed import starting
 from ovnbridge.operations.findings import Facts, Observer
 from ovnbridge.operations.sources.files import InputError
+from ovnbridge.operations.sources.servers import probe_port
 
 _SECONDS: Final = 8.0
 """Longer than an agent waits for its daemons."""
 _CONNECT_SECONDS: Final = 2.0
 _AT_ONCE: Final = 256
+_AT_ONCE_BY_PROXY: Final = 48
 _ROLES: Final[Mapping[str, tuple[Literal["pinger", "speaker"], int]]] = {
     "kube-ovn-pinger": ("pinger", 8080),
     "kube-ovn-speaker": ("speaker", 10667),
@@ -35,8 +37,13 @@ _REASONS: Final = ("PodNetworkWaiting", "PodNetworkConfigureFailed", "FailedCrea
 """Reasons of the events in which the agent and the kubelet report a failed network set-up."""
 
 
-async def observed(facts: Facts, connection: Connection, namespace: str, agent_port: int) -> Facts:
-    """Add `observers` and `pod_warnings` to a snapshot. `agent_port` 0 skips all nodes. Raises InputError."""
+async def observed(
+    facts: Facts, connection: Connection, namespace: str, agent_port: int, *, through_api: bool = False
+) -> Facts:
+    """Add `observers` and `pod_warnings` to a snapshot. `agent_port` 0 skips all nodes. Raises InputError.
+
+    `through_api` uses the API server's proxy, for a computer that has no route to the nodes and pods.
+    """
     selector = {"labelSelector": "app in (kube-ovn-cni,kube-ovn-pinger,kube-ovn-speaker)"}
     try:
         listed = await connection.request("GET", POD.path(namespace), params=selector)
@@ -45,12 +52,12 @@ async def observed(facts: Facts, connection: Connection, namespace: str, agent_p
     pods = msgspec.json.decode(listed)["items"]
     to_ask = _observers(facts, pods, agent_port) if agent_port else ()
     timeout = aiohttp.ClientTimeout(total=_SECONDS, sock_connect=_CONNECT_SECONDS)
-    room = asyncio.Semaphore(_AT_ONCE)
+    room = asyncio.Semaphore(_AT_ONCE_BY_PROXY if through_api else _AT_ONCE)
     async with aiohttp.ClientSession(timeout=timeout, connector=aiohttp.TCPConnector(limit=0)) as session:
 
         async def in_turn(observer: Observer) -> Observer:
             async with room:
-                return await ask(session, observer)
+                return await (_ask_by_proxy(connection, namespace, observer) if through_api else ask(session, observer))
 
         observers = await asyncio.gather(*map(in_turn, to_ask))
     warnings = await _pod_warnings(facts, connection)
@@ -58,26 +65,22 @@ async def observed(facts: Facts, connection: Connection, namespace: str, agent_p
 
 
 def _observers(facts: Facts, pods: list[Mapping[str, Any]], agent_port: int) -> Iterator[Observer]:
-    ports = {}
+    agents = {}
     for pod in pods:
         node = pod["spec"].get("nodeName", "")
         status = pod.get("status", {})
         if pod["metadata"]["labels"]["app"] == "kube-ovn-cni":
-            ports[node] = _probe_port(pod) or agent_port
+            agents[node] = (pod["metadata"]["name"], probe_port(pod) or agent_port)
         elif status.get("phase") == "Running" and status.get("podIP") and not pod["metadata"].get("deletionTimestamp"):
             role, usual_port = _ROLES[pod["metadata"]["labels"]["app"]]
-            yield Observer(role, node, host_port(status["podIP"], _probe_port(pod) or usual_port))
+            address = host_port(status["podIP"], probe_port(pod) or usual_port)
+            yield Observer(role, node, address, pod=pod["metadata"]["name"])
     for name, node in sorted(facts.all("Node").items()):
         internal_ips = (entry.address for entry in node.status.addresses or () if entry.type == "InternalIP")
         host = next(filter(host_family, internal_ips), "")
         if host and node.metadata.annotation(annotation("chassis")):  # an agent has run there
-            yield Observer("agent", name, host_port(host, ports.get(name, agent_port)))
-
-
-def _probe_port(pod: Mapping[str, Any]) -> int:
-    """Return the port of a pod's HTTP readiness probe, or 0."""
-    probes = (container.get("readinessProbe", {}).get("httpGet", {}) for container in pod["spec"]["containers"])
-    return next((probe["port"] for probe in probes if isinstance(probe.get("port"), int)), 0)
+            pod_name, port = agents.get(name, ("", agent_port))
+            yield Observer("agent", name, host_port(host, port), pod=pod_name)
 
 
 async def ask(session: aiohttp.ClientSession, observer: Observer) -> Observer:
@@ -102,6 +105,33 @@ async def ask(session: aiohttp.ClientSession, observer: Observer) -> Observer:
         except (aiohttp.ClientError, msgspec.DecodeError):
             continue  # it may serve TLS
     return msgspec.structs.replace(observer, unknown="no answer")
+
+
+async def page_by_proxy(connection: Connection, namespace: str, observer: Observer, path: str) -> bytes:
+    """Get a page of an observer's pod through the API server, over HTTP or else HTTPS. Raises ApiError."""
+    place = f"{observer.pod}:{observer.address.rpartition(':')[2]}/proxy/{path}"
+    try:
+        return await connection.request("GET", f"{POD.path(namespace)}/http:{place}", timeout=_SECONDS)
+    except ApiError as plain:
+        if plain.unreachable or plain.status in (401, 403, 404):
+            raise
+        return await connection.request("GET", f"{POD.path(namespace)}/https:{place}", timeout=_SECONDS)
+
+
+async def _ask_by_proxy(connection: Connection, namespace: str, observer: Observer) -> Observer:
+    if not observer.pod:
+        return msgspec.structs.replace(observer, refused=True)
+    try:
+        page = await page_by_proxy(connection, namespace, observer, "observed")
+        return msgspec.structs.replace(observer, observations=msgspec.json.decode(page, type=tuple[Observation, ...]))
+    except msgspec.DecodeError:
+        unknown = "its answer is invalid"
+    except ApiError as error:
+        if "connection refused" in error.message:
+            return msgspec.structs.replace(observer, refused=True)
+        forbidden = f"no permission: you need `get` on pods/proxy in namespace {namespace}"
+        unknown = {401: forbidden, 403: forbidden, 404: "it runs an earlier release"}.get(error.status, "no answer")
+    return msgspec.structs.replace(observer, unknown=unknown)
 
 
 async def _pod_warnings(facts: Facts, connection: Connection) -> dict[str, str]:

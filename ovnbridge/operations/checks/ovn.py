@@ -67,12 +67,9 @@ def neutron_settings(facts: Facts) -> Iterator[Finding]:
 
 
 def active_workarounds(facts: Facts) -> Iterator[Finding]:
-    """Report each workaround that applies to the release of ovn-northd."""
+    """Report the workarounds that apply to the release of ovn-northd, in one note."""
     release = northd_release(facts.rows.get("NB_Global", {}).get((), {}))
-    if release is None:
-        return
-    for defect in DEFECTS:
-        if affects(defect, release):
-            message = f"OVN {release_text(release)} {defect.effect}, so the controller {defect.workaround}"
-            action = f"no action is needed; the workaround ends with OVN {release_text(defect.fixed)}"
-            yield Finding("ovn-workaround", "note", (defect.name,), message, action)
+    names = tuple(defect.name for defect in DEFECTS if release is not None and affects(defect, release))
+    if release is not None and names:
+        message = f"the controller works around these defects of OVN {release_text(release)}"
+        yield Finding("ovn-workaround", "note", names, message, "no action is needed")

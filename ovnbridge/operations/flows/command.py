@@ -53,7 +53,7 @@ def add_command(subparsers: argparse._SubParsersAction[argparse.ArgumentParser],
     loading.add_options(parser)
 
     async def run(values: argparse.Namespace) -> Stream[Flow]:
-        if values.output == "json" and not values.traffic:
+        if values.output != "text" and not values.traffic:
             values.traffic = "all"  # Programs for 0.2.0 expect every record, and each line names its class.
         wanted = parse_filter(vars(values), "--")
         if values.follow and (values.from_dir is not None or values.flows):
@@ -62,7 +62,6 @@ def add_command(subparsers: argparse._SubParsersAction[argparse.ArgumentParser],
             raise InputError("--follow prints new flows: remove it, or --until")
         if values.flows and values.from_dir is not None:
             raise InputError("--flows and --from-dir both name flows: remove one of them")
-        loading.controller_settings(values)  # rejects unknown arguments
         return Stream(_flows(values, wanted), _Lines().line)
 
     parser.set_defaults(run=runner(run), takes_rest=True)

@@ -8,6 +8,7 @@ from datetime import UTC, datetime, timedelta
 from ipaddress import ip_network
 from typing import Any, Final, NamedTuple, get_args
 
+from ovnbridge.model import tenant_names, typed_ports
 from ovnbridge.model.flows.traffic import APPLICATION, TRAFFIC, protocol_name
 from ovnbridge.model.numbers import is_whole, port_in
 from ovnbridge.operations.flows.flow import VERDICTS, Direction, FlowFilter
@@ -26,9 +27,10 @@ def _parse_name(text: str) -> str:
 
 
 def _parse_port(text: str) -> int:
-    if not port_in(text):
-        raise ValueError("give a number from 1 to 65535")
-    return int(text)
+    protocol, port = typed_ports.split(text)
+    if not port_in(port) or protocol not in ("", *typed_ports.PROTOCOLS):
+        raise ValueError("give a number from 1 to 65535, as 53 or udp/53")
+    return int(port)
 
 
 def _parse_cidr(text: str) -> str:
@@ -80,12 +82,12 @@ FILTERS: Final = (
     Filter("service", "flows with this Service or one of its backends at an end", "[NAMESPACE/]NAME", _parse_name),
     Filter("address", "flows with an end at this address or in this CIDR", "ADDRESS|CIDR", _parse_cidr),
     Filter("policy", "flows that this policy decided", "[NAMESPACE/]NAME", _parse_name),
-    Filter("vpc", "flows in this VPC"),
+    Filter("vpc", "flows in this VPC, or in this TenantNetwork", "VPC|NAMESPACE/NETWORK", tenant_names.generated),
     Filter("node", "flows that this node recorded"),
     Filter("verdict", "flows with this verdict", choices=VERDICTS),
     Filter("direction", "flows that leave their source pod, or enter their destination", choices=get_args(Direction)),
     Filter("protocol", "flows of tcp, udp, sctp, icmp or a protocol's number", parse=_parse_protocol),
-    Filter("port", "flows to this port", parse=_parse_port),
+    Filter("port", "flows to this port, as 53 or udp/53", parse=_parse_port),
     Filter("family", "flows of IPv4 or IPv6", "4|6", _parse_family),
     Filter(
         "since",
@@ -111,6 +113,9 @@ def parse_filter(texts: Mapping[str, str], prefix: str = "") -> FlowFilter:
             fields[entry.name] = entry.parse(text)
         except ValueError as error:
             raise InputError(f"{prefix}{entry.name} {text}: {error}") from None
+    protocol, _ = typed_ports.split(texts.get("port") or "")
+    if protocol and fields.setdefault("protocol", protocol) != protocol:
+        raise InputError(f"{prefix}port {texts['port']} is not of {prefix}protocol {fields['protocol']}: remove one")
     namespace, _, name = fields.get("pod", "").rpartition("/")
     if namespace and fields.setdefault("namespace", namespace) != namespace:
         raise InputError(f"{prefix}pod {fields['pod']} is not in {prefix}namespace {fields['namespace']}: remove one")

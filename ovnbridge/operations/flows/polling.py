@@ -83,6 +83,7 @@ class ClusterFlows:
         self, world: World, agents: Agents, options: Options, scope: Scope, agent_port: int = AGENT_PORT
     ) -> None:
         self._world = world
+        self.lookup = world.get
         self._agents = agents
         self._scope = scope
         self._port = agent_port

@@ -28,8 +28,8 @@ from ovnbridge.operations.flows.files import ExportedFiles
 from ovnbridge.operations.flows.flow import FlowFilter, FlowReader, NodeRecords
 from ovnbridge.operations.flows.reader import Scope, archived_flows, cluster_flows
 from ovnbridge.operations.flows.text import shortcomings
+from ovnbridge.operations.sources import api_server
 from ovnbridge.operations.sources.files import InputError
-from ovnbridge.operations.sources.live import open_connection
 from ovnbridge.roles.controller_flags import compile_options
 
 _WHOLE_PAGE: Final = 1_000_000
@@ -144,17 +144,17 @@ async def open_source(
 @asynccontextmanager
 async def open_reader(values: argparse.Namespace, scope: Scope) -> AsyncIterator[FlowReader]:
     """Open the flows of the sysdump or of the cluster that a command line names. Raises InputError."""
-    options = compile_options(loading.controller_settings(values))
+    options = compile_options(await loading.find_installation(values))
     if values.from_dir is not None:
         yield archived_flows(values.from_dir)
         return
-    connection = await open_connection(values.kubeconfig)
-    try:
-        port = getattr(values, "agent_port", AGENT_PORT)
-        async with cluster_flows(connection, options, scope=scope, agent_port=port) as reader:
-            yield reader
-    finally:
-        await connection.close()
+    port = getattr(values, "agent_port", AGENT_PORT)
+    async with (
+        api_server.of(values).connected() as connection,
+        cluster_flows(connection, options, scope=scope, agent_port=port) as reader,
+    ):
+        values.lookup = getattr(values, "lookup", None) or getattr(reader, "lookup", None)
+        yield reader
 
 
 def require_recording(nodes: Sequence[NodeRecords]) -> None:

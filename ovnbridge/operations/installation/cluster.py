@@ -171,7 +171,13 @@ class Cluster:
         """Run a command in a pod's first container, and return its output."""
         container = pod["spec"]["containers"][0]["name"]
         namespace = pod["metadata"]["namespace"]
-        return await execute(self.connection, namespace, name_of(pod), container, command, stdin=stdin)
+        try:
+            return await execute(self.connection, namespace, name_of(pod), container, command, stdin=stdin)
+        except ApiError as error:
+            if error.status != 403:
+                raise
+            needed = f"you need `get` and `create` on pods/exec in namespace {namespace}"
+            raise ApiError(403, "Forbidden", needed) from error
 
     async def wait(self, goal: str, remaining: Callable[[], Awaitable[Iterable[str]]]) -> None:
         """Poll until `remaining` returns nothing. The TimeoutError says what it has returned last."""

@@ -11,14 +11,15 @@ from typing import NamedTuple
 
 import msgspec
 
-from ovnbridge.controller import ControllerState
+from ovnbridge.controller import NB_COLUMNS, ControllerState
 from ovnbridge.features import FEATURES
 from ovnbridge.model.names import abridged
 from ovnbridge.operations.dry_run import DryRun, dry_run
 from ovnbridge.operations.installation import databases
 from ovnbridge.operations.installation.cluster import Cluster, Json, name_of
-from ovnbridge.operations.sources.files import Notes, from_files
+from ovnbridge.operations.sources.files import Notes, feed_objects, from_files
 from ovnbridge.ovn.databases import NORTHBOUND, SOUTHBOUND
+from ovnbridge.ovsdb.file import FileDatabase
 from ovnbridge.reactor import allocator
 from ovnbridge.roles.controller_flags import FLAGS, compile_options
 from ovnbridge.settings import KLOG_FLAGS, parse
@@ -72,6 +73,18 @@ async def reconciled(
         return Preview(settings, state, notes, await dry_run(state, compile_options(settings)))
     finally:
         log.disabled = False
+
+
+async def without_databases(objects: Mapping[str, list[Json]], flags: Sequence[str]) -> ControllerState:
+    """Reconcile a copy of the objects alone."""
+    settings, _ = parse((*FLAGS, *KLOG_FLAGS), flags, prog="the controller")
+    database = FileDatabase.empty(NB_COLUMNS)
+    state = ControllerState(database, None)
+    database.publish()
+    known_kinds = ({"kind": f"{kind.resource.kind}List"} for kind in FEATURES.kinds)
+    feed_objects(state, (*known_kinds, *(manifest for items in objects.values() for manifest in items)))
+    await dry_run(state, compile_options(settings))
+    return state
 
 
 def shared_addresses(leases: list[Json]) -> list[str]:

@@ -27,6 +27,7 @@ from ovnbridge.operations.installation import (
 from ovnbridge.operations.installation.cluster import Cluster, Json, annotations_of, is_ready, name_of
 from ovnbridge.operations.installation.owners import Owners
 from ovnbridge.operations.installation.parts import Installation
+from ovnbridge.operations.installation.running import Running
 from ovnbridge.operations.installation.wire_rows import ids_of
 from ovnbridge.operations.migration import (
     differences,
@@ -232,13 +233,14 @@ async def _plan(cluster: Cluster, found: Survey, flags: list[str]) -> None:
     verdict.blockers += [f"ovnbridge cannot read {problem}. Correct or delete it." for problem in notes.problems]
     if pods := differences.disconnected_pods(run, objects["Pod"]):
         verdict.blockers.append(f"Pod {abridged(pods)} would lose its address. The plan says why.")
+    running = Running(objects, {"cluster-router": settings.cluster_router}, state)
     unsupported = [*unsupported_flags, *obstacles.of_objects(state)]
     verdict.differences += differences.of_dry_run(state, run)
     verdict.differences += differences.of_obstacles(one for one in unsupported if one.kind != "ConfigMap")
-    verdict.differences += differences.of_objects(objects, parts.minor_of(verdict.version))
-    verdict.blockers += differences.blockers(objects, parts.minor_of(verdict.version))
+    verdict.differences += differences.of_objects(running, parts.minor_of(verdict.version))
+    verdict.blockers += differences.blockers(running, parts.minor_of(verdict.version))
     verdict.blockers += await unknown_fields.blockers(cluster, found.installation, objects)
-    found.announcements += differences.announcements(objects)
+    found.announcements += differences.announcements(running)
     hosts, grant = await database_clients.without_grant(cluster, objects, found.values["networking"]["NODE_SUBNET"])
     if hosts:
         verdict.blockers.append(f"Host {abridged(hosts)} uses OVN's ports, which will close to it. Run {grant}")

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import argparse
-import ipaddress
 import sys
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -14,18 +13,18 @@ import msgspec
 from ovnbridge import output
 from ovnbridge.kube.connection import ApiError
 from ovnbridge.kube.retrying import RetryingConnection
-from ovnbridge.model.numbers import is_whole, port_in
+from ovnbridge.model.numbers import is_whole
 from ovnbridge.model.resource import NAMESPACE
 from ovnbridge.model.text import printable
-from ovnbridge.operations.installation.arguments import add_cluster_options, find_namespace
+from ovnbridge.operations.installation.arguments import add_cluster_options, count, find_namespace, tcp_server
 from ovnbridge.operations.installation.cluster import FAILURES, Cluster
 from ovnbridge.operations.migration import chart, check, rollback_check, saved, traffic
 from ovnbridge.operations.migration.rollback import Rollback
 from ovnbridge.operations.migration.saved import Directory, Journal
 from ovnbridge.operations.migration.start import Blocked, Request, Start
 from ovnbridge.operations.migration.traffic_report import TrafficReport, report_of
+from ovnbridge.operations.sources.api_server import cluster_line, open_connection
 from ovnbridge.operations.sources.files import InputError
-from ovnbridge.operations.sources.live import open_connection
 from ovnbridge.output import NEGATIVE, Result, Runner
 from ovnbridge.summaries import SUMMARIES
 
@@ -91,7 +90,7 @@ def add_command(subparsers: argparse._SubParsersAction[argparse.ArgumentParser],
 def _add_common_options(parser: argparse.ArgumentParser) -> None:
     add_cluster_options(parser)
     parser.add_argument(
-        "--parallel", type=_count, default=1, metavar="NODES", help="the nodes that change at once, after the first"
+        "--parallel", type=count, default=1, metavar="NODES", help="the nodes that change at once, after the first"
     )
     parser.add_argument(
         "--directory",
@@ -103,12 +102,6 @@ def _add_common_options(parser: argparse.ArgumentParser) -> None:
     output.add_option(parser)
 
 
-def _count(text: str) -> int:
-    if not is_whole(text) or int(text) < 1:
-        raise argparse.ArgumentTypeError(f"{text} is not a positive number")
-    return int(text)
-
-
 def _version(text: str) -> str:
     numbers = text.removeprefix("v").split(".")
     if text and (len(numbers) != 3 or numbers[0] != "1" or not all(map(is_whole, numbers))):
@@ -117,14 +110,7 @@ def _version(text: str) -> str:
 
 
 def _outside_target(text: str) -> traffic.Target:
-    host, _, port = text.rpartition(":")
-    try:
-        address = ipaddress.ip_address(host.strip("[]"))
-    except ValueError:
-        raise argparse.ArgumentTypeError(f"{text} is not an IP address with a port, such as 192.0.2.1:443") from None
-    if not port_in(port):
-        raise argparse.ArgumentTypeError(f"{text} has no valid port")
-    return traffic.Target(text, str(address), int(port))
+    return traffic.Target(text, *tcp_server(text))
 
 
 async def _migrate(values: argparse.Namespace) -> Result[Any]:
@@ -132,13 +118,13 @@ async def _migrate(values: argparse.Namespace) -> Result[Any]:
     connection = await open_connection(values.kubeconfig, context=values.context, kind=RetryingConnection)
 
     def report(line: str) -> None:
-        print(printable(line), file=sys.stderr if values.output == "json" else sys.stdout, flush=True)
+        print(printable(line), file=sys.stderr if values.output != "text" else sys.stdout, flush=True)
 
     try:
         journal = directory.journal()
         cluster = Cluster(connection, values.namespace, values.timeout)
         cluster.report = report
-        report(f"the cluster is {connection.url}")
+        report(cluster_line(connection))
         await _choose_namespace(cluster, journal, directory)
         if values.action == "check":
             return await _check(cluster, directory, journal, values)

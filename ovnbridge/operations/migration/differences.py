@@ -6,9 +6,8 @@ the rows and events that a dry run of the controller yields.
 
 from __future__ import annotations
 
-import math
-from collections.abc import Callable, Iterable, Iterator, Mapping
-from typing import Any, Final, NamedTuple
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Any, Final, TypeAlias
 
 import msgspec
 
@@ -16,15 +15,31 @@ from ovnbridge.compile.services import health_checks
 from ovnbridge.controller import ControllerState
 from ovnbridge.engine.diff import Delete, Insert, Update
 from ovnbridge.engine.items import Event
+from ovnbridge.model.crd.address import IPPool
+from ovnbridge.model.crd.egress_gateway import VpcEgressGateway
+from ovnbridge.model.crd.loadbalancer import SwitchLBRule
+from ovnbridge.model.crd.nat_gateway import IptablesFIPRule, VpcNatGateway
+from ovnbridge.model.crd.ovn_nat import OvnFip
+from ovnbridge.model.crd.security import SecurityGroup
+from ovnbridge.model.crd.subnet import Subnet
+from ovnbridge.model.crd.vpc import Vpc
+from ovnbridge.model.kube import NetworkPolicy, Pod, Service
 from ovnbridge.model.names import DEFAULT_ROUTE, ROUTED_FROM_NODES, abridged, annotation
+from ovnbridge.model.service import OTHER_PROXY, cluster_addresses
 from ovnbridge.model.unsupported import REASON
+from ovnbridge.node.compile.endpoints import is_out_of_reach
 from ovnbridge.operations.dry_run import DryRun
 from ovnbridge.operations.formatting import key_text
-from ovnbridge.operations.installation.cluster import Json, annotations_of, identity, key_of, labels_of
+from ovnbridge.operations.installation.changes import Affected, Change, affected, each, in_cluster
+from ovnbridge.operations.installation.cluster import Json, annotations_of, identity, key_of
 from ovnbridge.operations.installation.parts import NEWEST_MINOR
+from ovnbridge.operations.installation.running import Running
 from ovnbridge.operations.migration.traffic_report import Announcement, Effect
 from ovnbridge.operations.obstacles import Obstacle
 from ovnbridge.settings import comma_list
+
+_Cluster: TypeAlias = Running | Mapping[str, list[Json]]
+"""A mapping has the objects by kind."""
 
 
 class Difference(msgspec.Struct, frozen=True):
@@ -40,216 +55,214 @@ class Difference(msgspec.Struct, frozen=True):
         return f"{subject}: {self.effect}. {self.advice}."
 
 
-class _Rule(NamedTuple):
-    kind: str
-    applies: Callable[[Json, Json], object]
-    """Gets an object's spec, and the object."""
-    effect: str
-    advice: str
-    until_minor: float = math.inf
-    """The last release of Kube-OVN that differs."""
-    announces: tuple[tuple[Effect, str], ...] = ()
-    """What the traffic test can find, and the words in such a line. `{}` is the object."""
+def _has_unlisted_direction(policy: NetworkPolicy) -> bool:
+    spec = policy.spec
+    listed = spec.policy_types or ("Ingress", "Egress")
+    return bool((spec.ingress and "Ingress" not in listed) or (spec.egress and "Egress" not in listed))
 
 
-def _has_unlisted_direction(spec: Json, _: Json) -> bool:
-    types = spec.get("policyTypes") or ("Ingress", "Egress")
-    return any(spec.get(direction.lower()) and direction not in types for direction in ("Ingress", "Egress"))
+def _has_named_port(policy: NetworkPolicy) -> bool:
+    ports = [rule.ports for rule in policy.spec.ingress or ()] + [rule.ports for rule in policy.spec.egress or ()]
+    return any(isinstance(port.port, str) for of_rule in ports for port in of_rule or ())
 
 
-def _has_named_port(spec: Json, _: Json) -> bool:
-    rules = (*(spec.get("ingress") or ()), *(spec.get("egress") or ()))
-    return any(isinstance(port.get("port"), str) for rule in rules for port in rule.get("ports") or ())
-
-
-def limits_egress(spec: Json, _: Json) -> bool:
+def limits_egress(group: SecurityGroup) -> bool:
     """Return whether a SecurityGroup has an egress rule for some destinations only."""
-    return any(rule.get("remoteAddress") not in ("0.0.0.0/0", "::/0") for rule in spec.get("egressRules") or ())
+    return any(rule.remote_address not in ("0.0.0.0/0", "::/0") for rule in group.spec.egress_rules)
 
 
-def _is_default_vpc(vpc: Json) -> bool:
-    return bool((vpc.get("status") or {}).get("default"))
+def floating_ips_beside_gateways(running: Running) -> Iterator[Affected]:
+    """Yield the floating IPs in VPCs in which another gateway takes egress."""
+    default = next((vpc.metadata.name for vpc in running.all(Vpc) if vpc.status.default), "")
+    nat_gateways = {gateway.metadata.key: gateway.spec for gateway in running.all(VpcNatGateway)}
+    takers = {name: spec.vpc for name, spec in nat_gateways.items() if spec.internal_subnets or spec.internal_cidrs}
+    takers |= {gateway.metadata.key: gateway.spec.vpc for gateway in running.all(VpcEgressGateway)}
+
+    def has_another(vpc: str, own: str = "") -> bool:
+        return any(name != own and (taken or default) == vpc for name, taken in takers.items())
+
+    yield from (affected(rule) for rule in running.all(OvnFip) if has_another(rule.status.vpc))
+    for rule in running.all(IptablesFIPRule):
+        own = rule.status.nat_gw_dp
+        if own in nat_gateways and has_another(nat_gateways[own].vpc, own):
+            yield affected(rule)
 
 
-def _is_local(policy: str) -> Callable[[Json, Json], bool]:
-    return lambda spec, _: spec.get(policy) == "Local"
+def _services_out_of_reach(running: Running) -> Iterator[Affected]:
+    if any(map(running.is_private, running.all(Subnet))):
+        agent = running.agent()
+        served = (service for service in agent.all(Service) if any(cluster_addresses(service)))
+        yield from (affected(service) for service in served if is_out_of_reach(agent, service))
 
 
 _AFTER_BALANCING: Final = "egress rules apply after load balancing"
 _QUIET_TIME: Final = "Migrate at a quiet time"
-_RULES: Final = (
-    _Rule(
+_INTERNAL_LOCAL: Final = Change(
+    "Service",
+    "pods reach only the endpoints of their own node",
+    "Check that each node has one",
+    each(Service, lambda service: service.spec.internal_traffic_policy == "Local"),
+)
+_EXTERNAL_LOCAL: Final = Change(
+    "Service",
+    "other nodes and their pods also reach its node ports",
+    "To prevent that, give its backends a NetworkPolicy",
+    each(Service, lambda service: service.spec.external_traffic_policy == "Local"),
+)
+_ANNOUNCED: Final[tuple[tuple[Change, Effect, str], ...]] = (
+    (_INTERNAL_LOCAL, "lost", " to Service {} ("),
+    (_EXTERNAL_LOCAL, "opened", " of Service {} on "),
+)
+"""What the traffic test can find of a change, and the words in such a line. `{}` is the object."""
+_CHANGES: Final = (
+    Change(
         "NetworkPolicy",
-        _has_named_port,
         "a named port means each destination pod's own number, not the first pod's",
         "Check the pods that use another number",
+        each(NetworkPolicy, _has_named_port),
     ),
-    _Rule(
+    Change(
         "SecurityGroup",
-        limits_egress,
         _AFTER_BALANCING,
         "Allow a Service's backends, not its cluster IP",
+        each(SecurityGroup, limits_egress),
     ),
-    _Rule(
+    Change(
         "Subnet",
-        lambda spec, _: spec.get("enableEcmp") and "," in spec.get("gatewayNode", ""),
         "a pod can move to another gateway once, which ends its connections to the outside",
         _QUIET_TIME,
+        each(Subnet, lambda subnet: subnet.spec.enable_ecmp and "," in subnet.spec.gateway_node),
     ),
-    _Rule(
+    Change(
         "Subnet",
-        lambda spec, _: spec.get("private"),
         "policies and ACLs also apply to connections through a node port",
-        "Allow the join subnet in the policies of such backends",
+        "Allow the join subnet in the policies of such backends, which admits every client of their node ports",
+        each(Subnet, lambda subnet: subnet.spec.private),
     ),
-    _Rule(
+    Change(
         "Subnet",
-        lambda spec, _: spec.get("enableDHCP") and spec.get("provider", "").endswith(".ovn"),
         "a virtual machine with several interfaces gets a router by DHCP on only one",
         "To keep this subnet's, set router in dhcpV4Options",
+        each(Subnet, lambda subnet: subnet.spec.enable_dhcp and subnet.spec.provider.endswith(".ovn")),
     ),
-    _Rule(
+    Change(
         "IPPool",
-        lambda spec, _: spec.get("namespaces"),
         "as since Kube-OVN 1.15, the pods of its namespaces wait when it is full",
         "Check its size",
+        each(IPPool, lambda pool: pool.spec.namespaces),
         until_minor=14,
     ),
-    _Rule(
+    Change(
         "OvnFip",
-        lambda spec, _: spec.get("type") == "centralized",
         "the translation moves to the gateway node once",
         _QUIET_TIME,
+        each(OvnFip, lambda rule: rule.spec.type == "centralized"),
     ),
-    _Rule(
+    Change(
         "VpcNatGateway",
-        lambda spec, _: True,
         "traffic that no rule translates is dropped, not forwarded",
         "Add a rule for each pod that uses the gateway",
+        each(VpcNatGateway, lambda _: True),
     ),
-    _Rule(
+    _INTERNAL_LOCAL,
+    _EXTERNAL_LOCAL,
+    Change(
         "Service",
-        _is_local("internalTrafficPolicy"),
-        "pods reach only the endpoints of their own node",
-        "Check that each node has one",
-        announces=(("lost", " to Service {} ("),),
-    ),
-    _Rule(
-        "Service",
-        _is_local("externalTrafficPolicy"),
-        "other nodes and their pods also reach its node ports",
-        "To prevent that, give its backends a NetworkPolicy",
-        announces=(("opened", " of Service {} on "),),
-    ),
-    _Rule(
-        "Service",
-        lambda _, service: "service.kubernetes.io/service-proxy-name" in labels_of(service),
         "OVN leaves the Service to the proxy that its label names",
         "Check that this proxy runs",
+        each(Service, lambda service: service.metadata.label(OTHER_PROXY)),
+    ),
+    Change(
+        "floating IP",
+        "its address leaves through it, also if another gateway has that address",
+        "To keep the gateway, delete the floating IP",
+        floating_ips_beside_gateways,
+    ),
+    Change(
+        "Service",
+        "nodes reject connections to a Service of a custom VPC",
+        f"If they have routes to its Subnet, and its addresses are unique, annotate that with {ROUTED_FROM_NODES}=true",
+        _services_out_of_reach,
     ),
 )
 
 
-def _gets_unrequested_routes(spec: Json, vpc: Json) -> bool:
-    has_bfd_routes = spec.get("enableExternal") and spec.get("enableBfd") and not _is_default_vpc(vpc)
-    return bool(has_bfd_routes) and DEFAULT_ROUTE not in annotations_of(vpc)
+def _gets_unrequested_routes(vpc: Vpc) -> bool:
+    has_bfd_routes = vpc.spec.enable_external and vpc.spec.enable_bfd and not vpc.status.default
+    return has_bfd_routes and not vpc.metadata.annotation(DEFAULT_ROUTE)
 
 
-def _is_full_pool(spec: Json, pool: Json) -> bool:
-    status = pool.get("status") or {}
-    families = [family for family in ("v4", "v6") if status.get(f"{family}UsingIPs")]
-    return bool(spec.get("namespaces")) and not all(status.get(f"{family}AvailableIPs") for family in families)
+def _is_full_pool(pool: IPPool) -> bool:
+    status = pool.status
+    families = ((status.v4_using_ips, status.v4_available_ips), (status.v6_using_ips, status.v6_available_ips))
+    return bool(pool.spec.namespaces) and any(used and not free for used, free in families)
 
 
-_BLOCKING_RULES: Final = (
-    _Rule(
-        "Vpc",
-        _gets_unrequested_routes,
-        "default routes would replace its routes with BFD, so all its subnets would reach the external gateway",
-        f"Annotate it with {DEFAULT_ROUTE}=true, and add policyRoutes that drop what must not leave",
+_BLOCKING_CHANGES: Final = (
+    Change(
+        "NetworkPolicy",
+        "it has rules of a direction that policyTypes omits, which would open",
+        "Add that direction there",
+        each(NetworkPolicy, _has_unlisted_direction),
     ),
-    _Rule(
+    Change(
+        "Pod",
+        "it has an internal port, which Kube-OVN 1.15 removed",
+        "Recreate it with a veth pair",
+        each(Pod, lambda pod: pod.metadata.annotation(annotation("pod_nic_type")) == "internal-port"),
+    ),
+    Change(
+        "Vpc",
+        "default routes would replace its routes with BFD, so all its subnets would reach the external gateway",
+        f"Add policyRoutes that drop what must not leave, and annotate it with {DEFAULT_ROUTE}=true",
+        each(Vpc, _gets_unrequested_routes),
+    ),
+    Change(
         "IPPool",
-        _is_full_pool,
         "it is full, and as since Kube-OVN 1.15, new pods of its namespaces would wait",
         "Add addresses to it",
+        each(IPPool, _is_full_pool),
         until_minor=14,
     ),
-    _Rule(
+    Change(
         "SwitchLBRule",
-        lambda spec, rule: spec.get("endpoints") and health_checks.NOTE not in annotations_of(rule),
         "as since Kube-OVN 1.15, OVN would check the health of its endpoints",
         f"Annotate it with {health_checks.NOTE}=false, or with true to accept that",
+        each(SwitchLBRule, lambda rule: rule.spec.endpoints and not rule.metadata.annotation(health_checks.NOTE)),
         until_minor=14,
     ),
 )
 
 
-def _affected(rule: _Rule, objects: Mapping[str, list[Json]]) -> list[Json]:
-    return [manifest for manifest in objects.get(rule.kind, ()) if rule.applies(manifest.get("spec") or {}, manifest)]
+def _running(cluster: _Cluster) -> Running:
+    return cluster if isinstance(cluster, Running) else Running(cluster)
 
 
-def blockers(objects: Mapping[str, list[Json]], minor: int = NEWEST_MINOR) -> Iterator[str]:
+def _differences(changes: Iterable[Change], cluster: _Cluster, minor: int) -> Iterator[Difference]:
+    for change, found in in_cluster(changes, _running(cluster), minor):
+        yield Difference(change.condition, tuple(entry.key for entry in found), change.effect, change.advice)
+
+
+def blockers(objects: _Cluster, minor: int = NEWEST_MINOR) -> Iterator[str]:
     """Yield the objects with which a migration would open or cut connections, and which the operator can correct."""
-    policies = [policy for policy in objects["NetworkPolicy"] if _has_unlisted_direction(policy["spec"], policy)]
-    if policies:
-        names = abridged(list(map(key_of, policies)))
-        yield f"NetworkPolicy {names} has rules of a direction that policyTypes omits, which would open. Add it there."
-    pods = [pod for pod in objects["Pod"] if annotations_of(pod).get(annotation("pod_nic_type")) == "internal-port"]
-    if pods:
-        names = abridged(list(map(key_of, pods)))
-        yield f"Pod {names} has an internal port, which Kube-OVN 1.15 removed. Recreate it with a veth pair."
-    yield from map(str, _by_rules(_BLOCKING_RULES, objects, minor))
+    return map(str, _differences(_BLOCKING_CHANGES, objects, minor))
 
 
-def _by_rules(rules: Iterable[_Rule], objects: Mapping[str, list[Json]], minor: int) -> Iterator[Difference]:
-    for rule in rules:
-        affected = _affected(rule, objects)
-        if affected and minor <= rule.until_minor:
-            yield Difference(rule.kind, tuple(map(key_of, affected)), rule.effect, rule.advice)
+def of_objects(objects: _Cluster, minor: int = NEWEST_MINOR) -> Iterator[Difference]:
+    """Yield the differences that follow from the objects."""
+    return _differences(_CHANGES, objects, minor)
 
 
-def announcements(objects: Mapping[str, list[Json]]) -> Iterator[Announcement]:
+def announcements(objects: _Cluster) -> Iterator[Announcement]:
     """Yield the changes of connections that follow from the differences."""
-    for rule in _RULES:
-        for effect, words in rule.announces:
-            for manifest in _affected(rule, objects):
-                yield Announcement(effect, words.format(key_of(manifest)), rule.effect)
-    limited = {key_of(group) for group in objects.get("SecurityGroup", ()) if limits_egress(group["spec"], group)}
-    for pod in objects["Pod"]:
-        if not limited.isdisjoint(comma_list(annotations_of(pod).get(annotation("security_groups"), ""))):
-            yield Announcement("lost", f"pod {key_of(pod)} to Service ", _AFTER_BALANCING)
-            yield Announcement("opened", f"pod {key_of(pod)} to Service ", _AFTER_BALANCING)
-
-
-def floating_ips_beside_gateways(objects: Mapping[str, list[Json]]) -> Iterator[Json]:
-    """Yield the floating IPs in VPCs in which another gateway takes egress."""
-    default = next((key_of(vpc) for vpc in objects.get("Vpc", ()) if _is_default_vpc(vpc)), "")
-    nat_gateways = {key_of(gateway): gateway["spec"] for gateway in objects.get("VpcNatGateway", ())}
-    takers = {
-        name: spec for name, spec in nat_gateways.items() if spec.get("internalSubnets") or spec.get("internalCIDRs")
-    }
-    takers |= {key_of(gateway): gateway["spec"] for gateway in objects.get("VpcEgressGateway", ())}
-    for rule in (*objects.get("OvnFip", ()), *objects.get("IptablesFIPRule", ())):
-        status = rule.get("status") or {}
-        own = status.get("natGwDp", "")
-        vpc = status.get("vpc") or nat_gateways.get(own, {}).get("vpc")
-        if any(name != own and (spec.get("vpc") or default) == vpc for name, spec in takers.items()):
-            yield rule
-
-
-def of_objects(objects: Mapping[str, list[Json]], minor: int = NEWEST_MINOR) -> Iterator[Difference]:
-    """Yield the differences that follow from fields. `objects` has the cluster's objects by kind."""
-    yield from _by_rules(_RULES, objects, minor)
-    if floating := tuple(map(key_of, floating_ips_beside_gateways(objects))):
-        effect = "its address leaves through it, also if another gateway has that address"
-        yield Difference("floating IP", floating, effect, "To keep the gateway, delete the floating IP")
-    custom = {key_of(vpc) for vpc in objects.get("Vpc", ()) if not _is_default_vpc(vpc)}
-    served = [one for one in objects.get("Service", ()) if one["spec"].get("clusterIP") != "None"]
-    if services := [one for one in served if annotations_of(one).get(annotation("vpc")) in custom]:
-        effect = "nodes reject connections to a Service of a custom VPC"
-        advice = f"If they have routes to its Subnet, annotate that with {ROUTED_FROM_NODES}=true"
-        yield Difference("Service", tuple(map(key_of, services)), effect, advice)
+    running = _running(objects)
+    for change, effect, words in _ANNOUNCED:
+        yield from (Announcement(effect, words.format(entry.key), change.effect) for entry in change.find(running))
+    limited = {group.metadata.name for group in running.all(SecurityGroup) if limits_egress(group)}
+    for pod in running.all(Pod):
+        if not limited.isdisjoint(comma_list(pod.metadata.annotation(annotation("security_groups")))):
+            yield Announcement("lost", f"pod {pod.metadata.key} to Service ", _AFTER_BALANCING)
+            yield Announcement("opened", f"pod {pod.metadata.key} to Service ", _AFTER_BALANCING)
 
 
 def of_obstacles(obstacles: Iterable[Obstacle]) -> Iterator[Difference]:
@@ -284,17 +297,17 @@ def of_dry_run(state: ControllerState, run: DryRun) -> Iterator[Difference]:
 def disconnected_pods(run: DryRun, pods: Iterable[Json]) -> list[str]:
     """Return the running pods that would lose their port or get another address."""
     running = {key_of(pod): pod for pod in pods if pod.get("status", {}).get("phase") == "Running"}
-    affected = set()
+    losing = set()
     deleted = {row for row, change in run.changes if isinstance(change, Delete)}
     deleted -= {row for row, change in run.changes if isinstance(change, Insert)}
     for key, pod in running.items():
         _, namespace, name = identity(pod)
         if ("Logical_Switch_Port", f"{name}.{namespace}") in deleted:
-            affected.add(key)
+            losing.add(key)
     for (kind, key), write in run.writes:
         if kind == "Pod" and key in running and _changes_address(annotations_of(running[key]), write.body):
-            affected.add(key)
-    return sorted(affected)
+            losing.add(key)
+    return sorted(losing)
 
 
 def _changes_address(annotations: Mapping[str, str], patch: Mapping[str, Any]) -> bool:

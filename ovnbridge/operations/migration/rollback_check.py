@@ -5,6 +5,8 @@ from __future__ import annotations
 from typing import Final
 
 from ovnbridge.kube.execute import CommandFailed
+from ovnbridge.model.crd.codec import convert
+from ovnbridge.model.crd.security import SecurityGroup
 from ovnbridge.model.resource import SECURITY_GROUP, TENANT_NETWORK, VPC_NAT_GATEWAY
 from ovnbridge.operations.installation import databases, parts
 from ovnbridge.operations.installation.cluster import FAILURES, Cluster, is_ready, key_of
@@ -43,7 +45,7 @@ async def _rehearse(cluster: Cluster, directory: Directory, verdict: Verdict) ->
 
 
 async def _differences(cluster: Cluster) -> list[Difference]:
-    groups = [group for group in await cluster.items(SECURITY_GROUP) if limits_egress(group["spec"], group)]
+    groups = [group for group in await cluster.items(SECURITY_GROUP) if limits_egress(convert(group, SecurityGroup))]
     networks = await cluster.items(TENANT_NETWORK, "")
     gateways = await cluster.items(VPC_NAT_GATEWAY)
     affected = (

@@ -17,6 +17,8 @@ import msgspec
 from ovnbridge.model.resource import DAEMON_SET, NODE, POD, SERVICE
 from ovnbridge.operations.installation import cleaner, parts, switches
 from ovnbridge.operations.installation.cluster import Cluster, Json, annotations_of, identity, is_ready, key_of, name_of
+from ovnbridge.operations.verify.sample import of_namespaces
+from ovnbridge.probe.attempts import OPEN, SILENT
 
 PROBE: Final = "ovnbridge-migration"
 DIRECTORY: Final = "ovnbridge.io/migration-directory"
@@ -31,7 +33,6 @@ _MAX_PORTS: Final = 4
 _CLOSED_PORT: Final = 9
 """For a pod that declares no port. Its refusal shows that the packets pass."""
 _TRIES: Final = 4
-_SILENT: Final = "no answer"
 _Outcomes = dict[str, dict[str, str]]
 
 
@@ -101,21 +102,12 @@ async def stop_probes(cluster: Cluster) -> None:
     await cluster.delete(*filter(None, [await cluster.find(DAEMON_SET, PROBE)]))
 
 
-def _spread(objects: Iterable[Json], limit: int) -> list[Json]:
-    """Choose objects from as many namespaces as possible."""
-    by_namespace: dict[str, list[Json]] = {}
-    for manifest in sorted(objects, key=identity):
-        by_namespace.setdefault(identity(manifest)[1], []).append(manifest)
-    rounds = itertools.zip_longest(*by_namespace.values())
-    return list(itertools.islice(filter(None, itertools.chain.from_iterable(rounds)), limit))
-
-
 def _tcp_ports(ports: Iterable[Json] | None) -> list[Json]:
     return [port for port in ports or () if port.get("protocol", "TCP") == "TCP"]
 
 
 def _pod_targets(pods: list[Json]) -> Iterator[Target]:
-    for pod in _spread(pods, _MAX_TARGETS):
+    for pod in of_namespaces(pods, _MAX_TARGETS):
         declared = [port for container in pod["spec"]["containers"] for port in _tcp_ports(container.get("ports"))]
         numbers = [port["containerPort"] for port in declared[:_MAX_PORTS]] or [_CLOSED_PORT]
         for entry, port in itertools.product(pod["status"].get("podIPs", ()), numbers):
@@ -126,7 +118,7 @@ def _service_targets(services: list[Json], node: Json) -> Iterator[Target]:
     served = [
         one for one in services if _tcp_ports(one["spec"].get("ports")) and one["spec"].get("clusterIP") != "None"
     ]
-    for service in _spread(served, _MAX_TARGETS):
+    for service in of_namespaces(served, _MAX_TARGETS):
         port = _tcp_ports(service["spec"]["ports"])[0]["port"]
         for address in service["spec"].get("clusterIPs", ()):
             yield Target(
@@ -134,7 +126,7 @@ def _service_targets(services: list[Json], node: Json) -> Iterator[Target]:
             )
     addresses = [entry["address"] for entry in node["status"].get("addresses", ()) if entry["type"] == "InternalIP"]
     published = [service for service in served if "nodePort" in _tcp_ports(service["spec"]["ports"])[0]]
-    for service in _spread(published, _MAX_TARGETS) if addresses else ():
+    for service in of_namespaces(published, _MAX_TARGETS) if addresses else ():
         port = _tcp_ports(service["spec"]["ports"])[0]["nodePort"]
         name = f"node port {port} of Service {key_of(service)} on {name_of(node)}"
         yield Target(name, addresses[0], port, service["metadata"]["uid"])
@@ -152,7 +144,7 @@ async def baseline(cluster: Cluster, outside: Iterable[Target], first_node: str 
     nodes = sorted(await cluster.items(NODE), key=lambda node: (name_of(node) != first_node, name_of(node)))
     sample = Baseline(targets=[*_pod_targets(pods), *_service_targets(services, nodes[0]), *outside])
     for name in map(name_of, nodes[:_MAX_NODES]):
-        local = _spread((pod for pod in pods if pod["spec"].get("nodeName") == name), _MAX_SOURCES)
+        local = of_namespaces((pod for pod in pods if pod["spec"].get("nodeName") == name), _MAX_SOURCES)
         sample.sources[name] = list(map(key_of, local))
     sample.outcomes = await _try(cluster, sample)
     # A round can overflow a server's backlog, or wait for ARP. Such a connection must not seem newly open later.
@@ -169,13 +161,13 @@ async def unreached(cluster: Cluster, nodes: Iterable[str], targets: list[Target
         f"from {source} to {target}"
         for source, by_target in outcomes.items()
         for target, outcome in by_target.items()
-        if outcome != "open"
+        if outcome != OPEN
     )
 
 
 def _silent(outcomes: _Outcomes) -> dict[str, list[str]]:
     return {
-        source: [target for target, outcome in by_target.items() if outcome == _SILENT]
+        source: [target for target, outcome in by_target.items() if outcome == SILENT]
         for source, by_target in outcomes.items()
     }
 

@@ -57,7 +57,7 @@ class NodeRows:
         self.addresses = topology.nodes[node].addresses if node else ()
         self.links: dict[str, str] = {}
         """By interface, the switch port of each VPC's link."""
-        engine = Engine(_world(topology, node), FEATURES.units)
+        engine = Engine(world_of(topology, node), FEATURES.units)
         engine.settle()
         for name, columns in wanted_rows(engine.desired, "Interface").items():
             if link_number(str(name)) is not None:  # A link gets its routes once the kernel has it.
@@ -94,7 +94,8 @@ def _selects(source: str, rule: Mapping[str, Any], packet: Packet) -> bool:
     return "skip_to" not in rule and has_mark and address.contains(source, packet.flow.source)
 
 
-def _world(topology: Topology, node: str) -> World:
+def world_of(topology: Topology, node: str) -> World:
+    """Return the inputs of a node's agent."""
     cluster = topology.state.world
     desired = topology.state.engine.desired
     world = World(FEATURES.indexes, FEATURES.tables)

@@ -1,6 +1,6 @@
 """`plan --node` and `explain --node`: report on a node's routes, rules, links and Open vSwitch rows.
 
-Both query the running agent, which serves this data only to clients on its own host.
+Both query the running agent, which serves this data only to clients on its own host or in its pod.
 """
 
 from __future__ import annotations
@@ -18,6 +18,7 @@ from ovnbridge.model.ovn import OPEN_VSWITCH, Key
 from ovnbridge.operations.formatting import key_text
 from ovnbridge.operations.plans.explain import matching
 from ovnbridge.operations.sources.files import InputError
+from ovnbridge.operations.sources.servers import ThroughPods, probe_port
 
 AGENT_PORT: Final = 10665
 _TABLES: Final = {table.lower(): table for table in (*KERNEL, *OPEN_VSWITCH)}
@@ -47,7 +48,7 @@ class _Report(msgspec.Struct):
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Add `--node`; its value is None without it, and "" without a name."""
     parser.add_argument(
-        "--node", nargs="?", const="", metavar="NAME", help="query this host's agent about its kernel and Open vSwitch"
+        "--node", nargs="?", const="", metavar="NAME", help="ask a node's agent about its kernel and Open vSwitch"
     )
     parser.add_argument("--agent-port", type=int, default=AGENT_PORT, help="port of the node's agent")
 
@@ -78,6 +79,13 @@ async def node_rows(port: int, node: str = "", seconds: float = 30) -> list[Node
     if node and node != report.node:
         raise InputError(f"this host is node {report.node}: run the command on {node}, or use kubectl ko")
     return report.rows
+
+
+async def through_pod(servers: ThroughPods, node: str, usual_port: int) -> list[NodeRow]:
+    """Fetch the rows of any node's agent, with a command in its pod. Raises InputError."""
+    for pod in await servers.pods("kube-ovn-cni", node):
+        return msgspec.json.decode(await servers.post(pod, probe_port(pod) or usual_port, "/rows"), type=_Report).rows
+    raise InputError(f"no pod of kube-ovn-cni runs on a node {node}: `kubectl get nodes` lists the names")
 
 
 def node_table(name: str) -> str | None:

@@ -76,7 +76,7 @@ def add_command(
     single = commands.add_parser("check", help="check one connection; exit status 2 if it is denied")
     single.add_argument("source", metavar="FROM", help="[namespace/]pod or workload, node or address")
     single.add_argument("target", metavar="TO", help="as FROM, or a Service or its address")
-    single.add_argument("port", metavar="PORT", help="80, http, udp/53 or icmp")
+    single.add_argument("port", metavar="PORT", help="80, http, udp/53, udp 53 or icmp")
     single.add_argument("-n", "--namespace", default="", help="namespace for unqualified names (default: default)")
     matrix = commands.add_parser("matrix", help="check all pairs of pods, on the ports that their containers declare")
     change = commands.add_parser(
@@ -108,6 +108,7 @@ def add_command(
         add_agent_port(command)
         add_inputs(command)
         command.set_defaults(run=runner(run))
+    suggest.set_defaults(prints_manifests=True)
 
     def with_state(work: Callable[[argparse.Namespace, ControllerState], Result[Any]]) -> Callable[..., int]:
         async def run(values: argparse.Namespace) -> Result[Any]:

@@ -11,6 +11,7 @@ from typing import Final
 import msgspec
 
 from ovnbridge.controller import ControllerState
+from ovnbridge.model import typed_ports
 from ovnbridge.model.address import canonical, host_family
 from ovnbridge.model.kube import Pod, Service, ServicePort
 from ovnbridge.model.numbers import is_whole, port_in
@@ -177,13 +178,13 @@ def _workloads(pod: str) -> tuple[str, ...]:
 
 
 def _port_name(port: str) -> str:
-    return port.lower().rpartition("/")[2]
+    return typed_ports.split(port)[1]
 
 
 def _port(text: str) -> tuple[str, int | None]:
     """Parse a port into its protocol and number. The number is None for a named port. Raises InputError."""
-    protocol, slash, port = text.lower().rpartition("/")
-    if port == "icmp" and not slash:
+    protocol, port = typed_ports.split(text)
+    if port == "icmp" and not protocol:
         return "icmp", 0
     protocol = protocol or "tcp"
     if protocol not in _PROTOCOLS or not port or (is_whole(port) and not port_in(port)):

@@ -14,8 +14,8 @@ from ovnbridge.model.flows.flow import Endpoint
 from ovnbridge.model.flows.workload import CHANGING_LABELS
 from ovnbridge.model.kube import LabelSelector
 from ovnbridge.model.resource import DAEMON_SET, DEPLOYMENT, REPLICA_SET, STATEFUL_SET
+from ovnbridge.operations.sources import api_server
 from ovnbridge.operations.sources.files import InputError, read_objects
-from ovnbridge.operations.sources.live import open_connection
 
 _RESOURCES: Final = {resource.kind: resource for resource in (DEPLOYMENT, STATEFUL_SET, DAEMON_SET, REPLICA_SET)}
 """The kinds whose `spec.selector` lasts. That of a Job has the Job's UID."""
@@ -94,7 +94,7 @@ async def read_selectors(values: argparse.Namespace, ends: Iterable[Endpoint]) -
     if values.from_dir is not None:
         objects: Iterable[tuple[Workload, Any]] = await asyncio.to_thread(lambda: list(_of_files(values)))
     else:
-        objects = await _of_cluster(values.kubeconfig, wanted)
+        objects = await _of_cluster(api_server.of(values), wanted)
     selectors = {workload: _selector(content) for workload, content in objects if workload in wanted}
     return {workload: selector for workload, selector in selectors.items() if any(selector)}
 
@@ -107,13 +107,10 @@ def _of_files(values: argparse.Namespace) -> Iterator[tuple[Workload, Any]]:
             yield Workload(namespace, content["kind"], content["metadata"]["name"]), content
 
 
-async def _of_cluster(kubeconfig: str, wanted: Iterable[Workload]) -> list[tuple[Workload, Any]]:
-    connection = await open_connection(kubeconfig)
+async def _of_cluster(api: api_server.ApiServer, wanted: Iterable[Workload]) -> list[tuple[Workload, Any]]:
     room = asyncio.Semaphore(_AT_ONCE)
-    try:
+    async with api.connected() as connection:
         return await asyncio.gather(*(_get(connection, room, workload) for workload in wanted))
-    finally:
-        await connection.close()
 
 
 async def _get(connection: Connection, room: asyncio.Semaphore, workload: Workload) -> tuple[Workload, Any]:

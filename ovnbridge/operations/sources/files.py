@@ -39,8 +39,8 @@ _KIND = re.compile(r'\bkind"?: *"?(\w+)')
 
 
 FLAGS_TOO = (
-    "The controller's flags (--default-cidr=…, --enable-lb=false, …) also apply here. "
-    f"Pass those that the controller runs with, or set them in the environment variable {FLAGS_VARIABLE}."
+    "A cluster's controller tells its own flags. With --from-dir, give those that matter, such as --default-cidr=…, "
+    f"here or in ${FLAGS_VARIABLE}."
 )
 GIVE_SB = "give --sb"
 """The reason shown when OVN SB is not examined because its location is unknown."""

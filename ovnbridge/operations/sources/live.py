@@ -15,11 +15,14 @@ from typing import Final
 
 from ovnbridge.controller import NB_COLUMNS, SB_COLUMNS, ControllerState
 from ovnbridge.features import FEATURES
+from ovnbridge.former import former_names
 from ovnbridge.kube import permissions
 from ovnbridge.kube.connection import ApiError, Connection
 from ovnbridge.kube.reflector import Reflector
 from ovnbridge.model.resource import Resource
+from ovnbridge.operations.sources.api_server import ApiServer
 from ovnbridge.operations.sources.files import GIVE_SB, InputError, Malformed, Notes, held
+from ovnbridge.operations.sources.servers import Servers, ThroughPods
 from ovnbridge.ovn.remotes import remote_problems
 from ovnbridge.ovsdb.client import Database
 from ovnbridge.ovsdb.errors import OvsdbError
@@ -51,7 +54,7 @@ async def loaded(database: Database, remotes: Sequence[str], seconds: float = SE
 
     def on_change(state: str, remote: str, reason: str) -> None:
         if state in ("failed", "disconnected"):
-            reasons[remote] = "no answer" if reason.startswith("TimeoutError") else reason
+            reasons[remote] = "no answer" if reason.startswith("TimeoutError") else reason.removeprefix("OSError: ")
             failures[remote] += 1
             if all(failures[remote] >= _TRIES for remote in remotes):
                 failed_everywhere.set()
@@ -85,37 +88,45 @@ async def from_cluster(
     """
     if not nb and nb_needed:
         raise InputError("no OVN NB remotes: give --nb or set OVN_NB_ADDR")
-    _check_remotes("NB", nb)
-    _check_remotes("SB", sb)
-    database: Database | FileDatabase = FileDatabase.empty(NB_COLUMNS)
-    if nb:
-        database = Database(name="OVN_Northbound", remotes=nb, columns=NB_COLUMNS, leader_only=False, tls=tls)
-    southbound = None
-    if sb:
-        southbound = Database(name="OVN_Southbound", remotes=sb, columns=sb_columns, leader_only=False, tls=tls)
-    state = ControllerState(database, southbound, now=time.time)
-    notes = Notes(unseen="" if sb else GIVE_SB)
-    connection = await open_connection(kubeconfig)
-    reading = [asyncio.create_task(_read_objects(connection, state, notes))]
-    if isinstance(database, Database):
-        reading.append(asyncio.create_task(_read_northbound(database, nb, notes)))
-    if southbound is not None:
-        reading.append(asyncio.create_task(_read_southbound(southbound, sb, state, notes)))
+    return await from_servers(ApiServer(kubeconfig), Servers(nb, sb, tls), sb_columns, nb_needed=nb_needed)
+
+
+async def from_servers(
+    api: ApiServer, servers: Servers, sb_columns: Mapping[str, Sequence[str]], *, nb_needed: bool
+) -> tuple[ControllerState, Notes]:
+    """Load the state as `from_cluster` does, on either way to the databases."""
+    if not isinstance(servers, ThroughPods):
+        _check_remotes("NB", servers.nb)
+        _check_remotes("SB", servers.sb)
     try:
-        await asyncio.gather(*reading)
+        return await _read(api, servers, servers.nb, sb_columns)
     except _NoNorthbound as error:
         if nb_needed:
             raise
+        state, notes = await _read(api, servers, (), sb_columns)
         notes.nb_problem = str(error)
-    finally:
-        for task in reading:
-            task.cancel()
-        await asyncio.gather(*reading, return_exceptions=True)
-        await connection.close()
-    if problem := notes.nb_problem:
-        state, notes = await from_cluster(kubeconfig, (), sb, sb_columns, tls, nb_needed=False)
-        notes.nb_problem = problem
         return state, notes
+
+
+async def _read(
+    api: ApiServer, servers: Servers, nb: Sequence[str], sb_columns: Mapping[str, Sequence[str]]
+) -> tuple[ControllerState, Notes]:
+    database = servers.client("OVN_Northbound", nb, NB_COLUMNS) if nb else FileDatabase.empty(NB_COLUMNS)
+    southbound = servers.client("OVN_Southbound", servers.sb, sb_columns) if servers.sb else None
+    state = ControllerState(database, southbound, now=time.time)
+    notes = Notes(unseen="" if servers.sb else GIVE_SB)
+    async with api.connected() as connection:
+        reading = [asyncio.create_task(_read_objects(connection, state, notes))]
+        if isinstance(database, Database):
+            reading.append(asyncio.create_task(_read_northbound(database, nb, notes)))
+        if southbound is not None:
+            reading.append(asyncio.create_task(_read_southbound(southbound, servers.sb, state, notes)))
+        try:
+            await asyncio.gather(*reading)
+        finally:
+            for task in reading:
+                task.cancel()
+            await asyncio.gather(*reading, return_exceptions=True)
     notes.warnings += held(state)
     return state, notes
 
@@ -123,14 +134,6 @@ async def from_cluster(
 def _check_remotes(database: str, remotes: tuple[str, ...]) -> None:
     if problems := "; ".join(remote_problems(remotes)):
         raise InputError(f"OVN {database}: {problems}")
-
-
-async def open_connection(kubeconfig: str, *, context: str = "", kind: type[Connection] = Connection) -> Connection:
-    """Connect to the API server. Raises InputError."""
-    try:
-        return await kind.open(kubeconfig=kubeconfig or None, context=context or None)
-    except (ApiError, OSError, ValueError) as error:
-        raise InputError(f"no Kubernetes API: {getattr(error, 'message', error)}") from error
 
 
 async def _is_dispensable(connection: Connection, resource: Resource) -> bool:
@@ -206,3 +209,6 @@ async def _read_objects(connection: Connection, state: ControllerState, notes: N
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks, return_exceptions=True)
+
+
+former_names(__name__, open_connection="ovnbridge.operations.sources.api_server:open_connection")

@@ -14,15 +14,22 @@ import msgspec
 from msgspec.structs import replace
 
 from ovnbridge.controller import ControllerState
-from ovnbridge.model.numbers import port_in
+from ovnbridge.model import typed_ports
+from ovnbridge.model.address import host_family
+from ovnbridge.model.numbers import is_whole, port_in
+from ovnbridge.operations import loading
+from ovnbridge.operations.dry_run import dry_run
 from ovnbridge.operations.paths.path import Path, Verdict, path_lines, verdict_line
 from ovnbridge.operations.paths.reachability import End
 from ovnbridge.operations.paths.walk import Walker
 from ovnbridge.operations.sources.files import InputError
+from ovnbridge.operations.tracing import ovn_trace
 from ovnbridge.operations.tracing.endpoints import first_flow, first_port, receiver, sender
 from ovnbridge.operations.tracing.ovn_trace import Packet
 from ovnbridge.operations.tracing.trace import Tracer
-from ovnbridge.output import NEGATIVE, Result
+from ovnbridge.output import NEGATIVE, Result, Runner
+from ovnbridge.roles.controller_flags import compile_options
+from ovnbridge.summaries import SUMMARIES
 
 FORMS: Final = "[MAC] [icmp | tcp PORT | udp PORT | sctp PORT | arp [request | reply]]"
 _MAC: Final = re.compile(r"[0-9a-f]{1,2}(:[0-9a-f]{1,2}){5}")
@@ -60,11 +67,36 @@ class Report(msgspec.Struct, frozen=True, kw_only=True, rename="camel"):
     openflow: Injection | None = None
 
 
+def add_command(subparsers: argparse._SubParsersAction[argparse.ArgumentParser], runner: Runner) -> None:
+    """Add `trace`."""
+    parser = subparsers.add_parser("trace", help=SUMMARIES["trace"])
+    add_arguments(parser)
+    loading.add_namespace(parser, of_objects=True)
+    loading.add_options(parser)
+    parser.set_defaults(run=runner(_run), takes_rest=True)
+
+
+async def _run(values: argparse.Namespace) -> Result[Report]:
+    if values.from_dir is not None:
+        raise InputError("trace needs a running OVN SB; use `ovnbridge policy` for files")
+    request = parse(values.source, values.target, values.words)
+    state, _, settings = await loading.read_state(values)
+    await dry_run(state, compile_options(settings))
+    loading.remark_on_failures(state)
+    source, target = (
+        text if host_family(text) else loading.qualified(values, state.world, text, "Pod", "Service")
+        for text in (request.source, request.target)
+    )
+    run = ovn_trace.runner(loading.servers_of(values, settings))
+    request = replace(request, source=source, target=target)
+    return trace(state, request, run, texts=values.ovn_trace, openflow=values.openflow)
+
+
 def add_arguments(parser: argparse.ArgumentParser) -> None:
     """Add the arguments of `trace` that describe the packet and the output."""
     parser.add_argument("source", metavar="FROM", help="[NAMESPACE/]POD or node//NODE")
     parser.add_argument("target", metavar="TO", help="as FROM, or an address, or [NAMESPACE/]SERVICE")
-    parser.add_argument("words", nargs="*", metavar="PACKET", help=f"{FORMS}; icmp if not given")
+    parser.add_argument("words", nargs="*", metavar="PACKET", help=f"{FORMS}; also tcp/80 or 80; icmp if not given")
     parser.add_argument("--ovn-trace", action="store_true", help="also print the output of ovn-trace")
     parser.add_argument(
         "--openflow", action="store_true", help="also print the node, port and flow for `ovs-appctl ofproto/trace`"
@@ -77,6 +109,9 @@ def parse(source: str, target: str, words: Sequence[str]) -> Request:
     mac = ""
     if rest and _MAC.fullmatch(rest[0]):
         mac = ":".join(part.zfill(2) for part in rest.pop(0).split(":"))
+    protocol, port = typed_ports.split(" ".join(rest))
+    if protocol in typed_ports.PROTOCOLS or (not protocol and is_whole(port)):
+        rest = [protocol or "tcp", port]
     match rest:
         case [] | ["icmp"]:
             return Request(source, target, mac)

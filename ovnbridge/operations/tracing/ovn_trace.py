@@ -5,13 +5,16 @@ from __future__ import annotations
 import asyncio
 import re
 import subprocess
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from typing import Final
 
 import msgspec
 
 from ovnbridge.model import address
 from ovnbridge.operations.sources.files import InputError
+from ovnbridge.operations.sources.servers import Servers, ThroughPods
 from ovnbridge.ovsdb.transport import TlsFiles
 
 BROADCAST: Final = "ff:ff:ff:ff:ff:ff"
@@ -142,21 +145,33 @@ def _steps(body: str) -> Iterator[Step]:
         yield Step(stage[1], stage[2], int(stage[3]), actions)
 
 
+def _command(packet: Packet, remote: str, tls: Sequence[str]) -> tuple[str, ...]:
+    states = ["--ct=est,rpl" if packet.reply else "--ct=new"] * _LOOKUPS
+    return "ovn-trace", f"--db={remote}", *tls, "--no-leader-only", *states, packet.switch, packet.flow()
+
+
+def runner(servers: Servers) -> Callable[[Packet], str]:
+    """Return a function that runs ovn-trace, here or in a pod, and blocks. It raises InputError."""
+
+    def in_pod(packet: Packet) -> str:
+        assert isinstance(servers, ThroughPods)
+        with ThreadPoolExecutor(1) as thread:  # The caller's thread may have an event loop.
+            output = thread.submit(asyncio.run, servers.output(servers.sb, partial(_command, packet)))
+            return output.result().decode(errors="replace")
+
+    return in_pod if isinstance(servers, ThroughPods) else partial(run, servers.sb, servers.tls or TlsFiles("", "", ""))
+
+
 def run(remotes: Iterable[str], tls: TlsFiles, packet: Packet) -> str:
     """Run ovn-trace and return its output. Raises InputError."""
     remote = ",".join(remotes)
     if not remote:
         raise InputError("no OVN SB remotes: give --sb or set OVN_SB_ADDR")
-    states = ["--ct=est,rpl" if packet.reply else "--ct=new"] * _LOOKUPS
-    command = ("ovn-trace", f"--db={remote}", *tls.arguments(remote), "--no-leader-only", *states)
     try:
-        done = subprocess.run(
-            (*command, packet.switch, packet.flow()), capture_output=True, timeout=_SECONDS, check=False
-        )
+        command = _command(packet, remote, tls.arguments(remote))
+        done = subprocess.run(command, capture_output=True, timeout=_SECONDS, check=False)
     except FileNotFoundError as error:
-        raise InputError(
-            "ovn-trace is not installed here: run this in a pod of ovnbridge (kubectl ko trace)"
-        ) from error
+        raise InputError("ovn-trace is not installed here: leave out --nb and --sb, or use kubectl ko trace") from error
     except subprocess.TimeoutExpired:
         raise InputError(f"ovn-trace got no answer from OVN SB in {_SECONDS:g} s: kubectl ko sb status") from None
     if done.returncode:

@@ -16,19 +16,20 @@ from ovnbridge.kube.retrying import RetryingConnection
 from ovnbridge.model import address
 from ovnbridge.operations.installation import database_clients, own_chart, parts, preview, switches, tunnel_change
 from ovnbridge.operations.installation.arguments import add_cluster_options, find_namespace
+from ovnbridge.operations.installation.changes import in_cluster
 from ovnbridge.operations.installation.cluster import FAILURES, Cluster, Json, annotations_of, is_running
 from ovnbridge.operations.installation.parts import Installation
+from ovnbridge.operations.installation.running import Running
 from ovnbridge.operations.migration import chart, differences
 from ovnbridge.operations.migration.values import flags_of
+from ovnbridge.operations.sources.api_server import cluster_line, open_connection
 from ovnbridge.operations.sources.files import InputError
-from ovnbridge.operations.sources.live import open_connection
-from ovnbridge.operations.upgrade import from_0_3, from_0_4
-from ovnbridge.operations.upgrade.running import Affected, Running
+from ovnbridge.operations.upgrade import from_0_3, from_0_4, from_0_5
 from ovnbridge.output import NEGATIVE, Result, Runner
 from ovnbridge.ovsdb.log import read_log
 from ovnbridge.summaries import SUMMARIES
 
-CHANGES: Final = {"0.3.0": from_0_3.CHANGES, "0.4.0": from_0_4.CHANGES}
+CHANGES: Final = {"0.3.0": from_0_3.CHANGES, "0.4.0": from_0_4.CHANGES, "0.5.0": from_0_5.CHANGES}
 """By the last release that lacks them."""
 _DIGEST: Final = "ovnbridge.io/switch-digest"
 
@@ -88,12 +89,10 @@ def findings(running: Running, version: str) -> Iterator[Finding]:
     changes = [
         change for release, listed in CHANGES.items() if _series(version) <= _series(release) for change in listed
     ]
-    for change in changes:
-        found = list(change.find(running))
-        if found:
-            commands = sorted({entry.command for entry in found} - {""})
-            names = sorted({entry.name for entry in found})
-            yield Finding(_plain(change.condition), _plain(change.effect), _plain(change.advice), names, commands)
+    for change, found in in_cluster(changes, running):
+        commands = sorted({entry.command for entry in found} - {""})
+        names = sorted({f"{entry.kind} {entry.key}" for entry in found})
+        yield Finding(_plain(change.condition), _plain(change.effect), _plain(change.advice), names, commands)
 
 
 def _series(version: str) -> list[int]:
@@ -108,7 +107,7 @@ async def _check(values: argparse.Namespace) -> Result[Verdict]:
     connection = await open_connection(values.kubeconfig, context=values.context, kind=RetryingConnection)
     cluster = Cluster(connection, values.namespace)
     cluster.report = output.remark
-    cluster.report(f"the cluster is {connection.url}")
+    cluster.report(cluster_line(connection))
     try:
         await find_namespace(cluster)
         verdict = await _verdict(cluster, values)
@@ -134,11 +133,12 @@ async def _verdict(cluster: Cluster, values: argparse.Namespace) -> Verdict:
         running.northbound = read_log(backups["nb"])[1]
         arguments = parts.command_line(installation.select(parts.CONTROLLER)[0])
         planned = await preview.reconciled(cluster, running.objects, backups, arguments)
+        running.state = planned.state
         notes = list(map(str, differences.of_dry_run(planned.state, planned.run)))
-        notes += preview.shared_addresses(running.all("IP"))
+        notes += preview.shared_addresses(running.objects["IP"])
     else:
         notes = ["The databases run outside this cluster, so their rows and their clients were not checked."]
-    notes += tunnel_change.notes(running.all("Node"), running.switch_settings)
+    notes += tunnel_change.notes(running.objects["Node"], running.switch_settings)
     switch = await _switch_restart(cluster, installation, values)
     return Verdict(cluster.namespace, version, list(findings(running, version)), switch, notes)
 
@@ -160,14 +160,17 @@ async def _read_nodes(cluster: Cluster, running: Running) -> None:
         routes = json.loads(await cluster.run(pod, "ip", "-json", "route", "show", "table", "all"))
         return address.prefixes(",".join(route["dst"] for route in routes if leads_to_another_router(route)))
 
+    async def listeners(pod: Json) -> list[str]:
+        return from_0_5.listeners((await cluster.run(pod, "ss", "-Hlntu")).decode(errors="replace"))
+
     pods = (await switches.by_node(cluster)).values()
-    cluster.report(f"reading Open vSwitch and the routes of {len(pods)} nodes")
+    cluster.report(f"reading Open vSwitch, the routes and the ports of {len(pods)} nodes")
     running.switch_settings = await switches.on_each(pods, lambda pod: switches.settings(cluster, pod))
     running.routed_cidrs = frozenset().union(*(await switches.on_each(pods, routed)).values())
-    hosts, grant = await database_clients.without_grant(
+    running.listeners = await switches.on_each(pods, listeners)
+    running.database_clients, running.database_grant = await database_clients.without_grant(
         cluster, running.objects, running.flags.get("node-switch", "join")
     )
-    running.database_clients = [Affected(f"host {host}", grant) for host in hosts]
 
 
 def leads_to_another_router(route: Json) -> bool:

@@ -2,107 +2,100 @@
 
 from __future__ import annotations
 
-import ipaddress
 from collections import Counter
 from collections.abc import Iterator
 from typing import Final
 
 from ovnbridge.model import address
+from ovnbridge.model.crd.egress_gateway import VpcEgressGateway
+from ovnbridge.model.crd.ovn_nat import OvnDnatRule, OvnEip, OvnFip, OvnSnatRule
+from ovnbridge.model.crd.subnet import Subnet
+from ovnbridge.model.crd.vpc import Vpc
+from ovnbridge.model.kube import Pod, Service
 from ovnbridge.model.names import ISOLATION, ROUTED_FROM_NODES, annotation
-from ovnbridge.operations.installation.cluster import annotations_of, identity, labels_of, name_of
+from ovnbridge.node.compile import host_port_rights
+from ovnbridge.operations.installation.changes import Affected, Change, affected, annotating
+from ovnbridge.operations.installation.running import Running
 from ovnbridge.operations.installation.wire_rows import entries, marked
-from ovnbridge.operations.upgrade.running import (
-    Affected,
-    Change,
-    Running,
-    affected,
-    annotating,
-    has_network_probe,
-    host_ports,
-    is_within,
-    pod_addresses,
-)
+from ovnbridge.operations.upgrade import addresses
 
-_NAT_RULES: Final = ("OvnFip", "OvnSnatRule", "OvnDnatRule")
 _MANY_ROUTERS: Final = 100
 
 
 def _isolated_without_nat(running: Running) -> Iterator[Affected]:
-    translated = {rule.get("status", {}).get("vpc") for rule in running.all(*_NAT_RULES)}
-    for vpc in running.all("Vpc"):
-        if annotations_of(vpc).get(ISOLATION) == "true" and name_of(vpc) not in translated:
+    translated = {rule.status.vpc for rule in running.all(OvnFip)}
+    translated |= {rule.status.vpc for rule in running.all(OvnSnatRule)}
+    translated |= {rule.status.vpc for rule in running.all(OvnDnatRule)}
+    for vpc in running.all(Vpc):
+        if vpc.metadata.annotation(ISOLATION) == "true" and vpc.metadata.name not in translated:
             yield affected(vpc, annotating(vpc, ISOLATION, "false"))
 
 
 def _routed_from_nodes(running: Running) -> Iterator[Affected]:
-    for subnet in running.custom_subnets:
-        is_routed = any(address.overlaps(subnet["spec"]["cidrBlock"], cidr) for cidr in running.routed_cidrs)
-        if is_routed and ROUTED_FROM_NODES not in annotations_of(subnet):
+    for subnet in filter(running.is_private, running.all(Subnet)):
+        blocks = address.prefixes(subnet.spec.cidr_block)
+        is_routed = any(address.overlaps(block, cidr) for block in blocks for cidr in running.routed_cidrs)
+        if is_routed and not subnet.metadata.annotation(ROUTED_FROM_NODES):
             yield affected(subnet, annotating(subnet, ROUTED_FROM_NODES, "true"))
 
 
+def _translated_sources(running: Running) -> tuple[str, ...]:
+    sources = [host for rule in running.all(OvnFip) for host in (rule.status.v4_ip, rule.status.v6_ip)]
+    sources += (host for rule in running.all(OvnDnatRule) for host in (rule.status.v4_ip, rule.status.v6_ip))
+    sources += (cidr for rule in running.all(OvnSnatRule) for cidr in (rule.status.v4_ip_cidr, rule.status.v6_ip_cidr))
+    return address.prefixes(",".join(sources))
+
+
 def _local_services_of_translated_pods(running: Running) -> Iterator[Affected]:
-    statuses = [rule.get("status", {}) for rule in running.all(*_NAT_RULES)]
-    sources = [status.get(name, "") for status in statuses for name in ("v4Ip", "v6Ip", "v4IpCidr", "v6IpCidr")]
-    translated = address.prefixes(",".join(sources))
-    own_exits = {annotation(name) for name in ("eip", "snat", "north_gateway")}
-    has_gateways = bool(running.all("VpcEgressGateway"))
-    pods = [
-        pod
-        for pod in running.all("Pod")
-        if has_gateways
-        or own_exits & annotations_of(pod).keys()
-        or any(is_within(host, translated) for host in pod_addresses(pod))
-    ]
-    for service in running.all("Service"):
-        selector = service["spec"].get("selector") if service["spec"].get("externalTrafficPolicy") == "Local" else None
-        neighbours = (pod for pod in pods if identity(pod)[1] == identity(service)[1])
-        if selector and any(selector.items() <= labels_of(pod).items() for pod in neighbours):
+    translated = _translated_sources(running)
+    has_gateways = bool(running.all(VpcEgressGateway))
+
+    def has_own_exit(pod: Pod) -> bool:
+        is_annotated = any(pod.metadata.annotation(annotation(name)) for name in ("eip", "snat", "north_gateway"))
+        return (
+            has_gateways or is_annotated or any(addresses.is_within(host, translated) for host in addresses.of_pod(pod))
+        )
+
+    pods = list(filter(has_own_exit, running.all(Pod)))
+    for service in running.all(Service):
+        selector = service.spec.selector if service.spec.external_traffic_policy == "Local" else None
+        neighbours = (pod for pod in pods if pod.metadata.namespace == service.metadata.namespace)
+        if selector and any(selector.items() <= pod.metadata.all_labels().items() for pod in neighbours):
             yield affected(service)
 
 
 def _allocated_load_balancers(running: Running) -> Iterator[Affected]:
-    if running.flags.get("kube-proxy-replacement") == "true":
-        return
-    for service in running.all("Service"):
-        if annotation("service_external_ip_from_subnet") in annotations_of(service):
-            yield affected(service)
+    if running.flags.get("kube-proxy-replacement") != "true":
+        pool = annotation("service_external_ip_from_subnet")
+        yield from (affected(service) for service in running.all(Service) if service.metadata.annotation(pool))
 
 
 def _relayed_probes(running: Running) -> Iterator[Affected]:
-    if running.flags.get("enable-tproxy") != "true":
-        return
-    servers = [host for endpoints, host in running.hand_written_endpoints() if name_of(endpoints) == "kubernetes"]
-    others = (*running.node_addresses(), *servers, running.flags.get("service-cluster-ip-range", ""))
-    taken = [*running.cluster_cidrs(), *address.prefixes(",".join(others))]
-    probed = [(pod, host) for pod in filter(has_network_probe, running.custom_pods) for host in pod_addresses(pod)]
-    yield from (affected(pod) for pod, host in probed if is_within(host, taken))
-    yield from running.granting((pod, host) for pod, host in probed if ipaddress.ip_address(host).is_global)
+    if running.flags.get("enable-tproxy") == "true":
+        yield from map(affected, addresses.pods_with_failing_probes(running))
 
 
 def _evpn_by_hand(running: Running) -> Iterator[Affected]:
     for _, switch in marked(running.northbound, "Logical_Switch"):
         if any(key.startswith("dynamic-routing-") for key in entries(switch, "other_config")):
-            yield Affected(f"Subnet {switch['name']}")
+            yield Affected("Subnet", switch["name"])
     for node, settings in running.switch_settings.items():
         if any(key.startswith("ovn-evpn-") for key in settings):
-            yield Affected(f"Node {node}")
+            yield Affected("Node", node)
 
 
 def _subnets_with_many_routers(running: Running) -> Iterator[Affected]:
-    ports = Counter(
-        eip["spec"].get("externalSubnet") for eip in running.all("OvnEip") if eip["spec"].get("type") == "lrp"
-    )
-    return (Affected(f"Subnet {name}") for name, count in ports.items() if count > _MANY_ROUTERS)
+    ports = Counter(eip.spec.external_subnet for eip in running.all(OvnEip) if eip.spec.type == "lrp")
+    return (Affected("Subnet", name) for name, count in ports.items() if count > _MANY_ROUTERS)
 
 
 def _routed_pods_with_nat(running: Running) -> Iterator[Affected]:
-    for subnet in running.all("Subnet"):
-        if subnet["spec"].get("natOutgoing") and annotation("bgp") in annotations_of(subnet):
+    for subnet in running.all(Subnet):
+        if subnet.spec.nat_outgoing and subnet.metadata.annotation(annotation("bgp")):
             yield affected(subnet)
-    for pod in filter(host_ports, running.all("Pod")):
-        spec = (running.subnet_of(pod) or {}).get("spec", {})
-        if spec.get("natOutgoing") and spec.get("gatewayType") == "centralized":
+    for pod in filter(host_port_rights.requested, running.all(Pod)):
+        own = running.subnet_of(pod)
+        if own is not None and own.spec.nat_outgoing and own.spec.gateway_type == "centralized":
             yield affected(pod)
 
 
@@ -110,14 +103,16 @@ CHANGES: Final = (
     Change(
         'a Vpc with `ovnbridge.io/isolation: "true"` and no NAT rule',
         "It [closes](../reference/nat.md#isolation) at once.",
-        "Set the annotation to `false` if hosts route to its pods.",
+        "Give its pods NAT rules. If hosts must route to them, set the annotation to `false`, which opens all its pods "
+        "to the external subnet.",
         _isolated_without_nat,
     ),
     Change(
         "routes from the nodes into a custom VPC",
         "Nodes [reject connections](../reference/services.md#nodes-and-custom-vpcs) to its Services, host ports and "
         "probe ports.",
-        'Annotate the Subnet with `ovnbridge.io/routed-from-nodes: "true"`.',
+        'Annotate the Subnet with `ovnbridge.io/routed-from-nodes: "true"`. Nodes then take its addresses for unique, '
+        "so do that only if no other VPC has them.",
         _routed_from_nodes,
     ),
     Change(
@@ -136,7 +131,8 @@ CHANGES: Final = (
         "`ENABLE_TPROXY`",
         "[Probes](../guide/vpcs.md#probes) fail for a pod with the address of a node, the API server, a Service or "
         "the default VPC. With strict tenancy, they also fail for a public address without a grant.",
-        "Use `exec` probes, or grant the address with `ovnbridge.io/external-ips`.",
+        "Use `exec` probes. Or grant a public address with `ovnbridge.io/external-ips`, which lets the namespace take "
+        "all connections to it on every node.",
         _relayed_probes,
     ),
     Change(

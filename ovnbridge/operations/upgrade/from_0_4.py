@@ -5,126 +5,104 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from ovnbridge.compile.services.external_address import private_lease_problem
+from ovnbridge.compile.services.permissions import permitted_slice
+from ovnbridge.compile.switches.boundary import addresses as closed_addresses
+from ovnbridge.compile.vpcs import closed_vpcs
+from ovnbridge.engine.endpoints import merged
 from ovnbridge.model import address
 from ovnbridge.model.cluster_access import EXPORTED_TO, OPEN_CIDRS
-from ovnbridge.model.evpn import EVPN
-from ovnbridge.model.grants import NETWORK_ADMIN
-from ovnbridge.model.names import annotation
-from ovnbridge.model.service import ANNOUNCED_BY
-from ovnbridge.model.submariner import REMOTE_CIDRS
+from ovnbridge.model.cluster_policy import AdminNetworkPolicy, BaselineAdminNetworkPolicy, ClusterNetworkPolicy
+from ovnbridge.model.crd.address import IP
+from ovnbridge.model.crd.subnet import Subnet
+from ovnbridge.model.crd.vpc import Vpc
+from ovnbridge.model.kube import EndpointSlice, Node, Service, VirtualMachineInstance
+from ovnbridge.model.service import ANNOUNCED_BY, API_SERVICE, is_hand_written, service_of
 from ovnbridge.model.tenant_objects import OWNER, OWNER_UID
-from ovnbridge.node.compile.host_port_rights import DATABASE_PORTS, NODE_PORTS
-from ovnbridge.operations.installation.cluster import Json, annotations_of, identity, labels_of, name_of
+from ovnbridge.node.compile import host_port_rights
+from ovnbridge.node.plan import internal_ips
+from ovnbridge.operations.installation.changes import Affected, Change, affected, annotating, each
+from ovnbridge.operations.installation.running import Running
 from ovnbridge.operations.migration.differences import floating_ips_beside_gateways
-from ovnbridge.operations.upgrade.running import (
-    Affected,
-    Change,
-    Running,
-    affected,
-    annotating,
-    has_network_probe,
-    host_ports,
-    is_within,
-    pod_addresses,
+from ovnbridge.operations.upgrade import addresses
+
+_ADMIN_LABEL: Final = (
+    "The label `ovnbridge.io/network-admin` on the Namespace also keeps it, but ends strict tenancy there: its users "
+    "can then take any node's port and reach into any tenant's network."
 )
 
-_OWN_PORTS: Final = (22, 2379, 2380, 6443, 10250)
-"""The usual listeners of a node: SSH, etcd, the API server and the kubelet."""
+
+def _hand_written_slices(running: Running) -> Iterator[EndpointSlice]:
+    for found in running.all(EndpointSlice):
+        service = next(iter(service_of(found)), API_SERVICE)
+        if service != API_SERVICE and is_hand_written(found, running.get(Service, service)):
+            yield found
 
 
 def _tenants_with_exits(running: Running) -> Iterator[Affected]:
-    closed = address.prefixes(",".join((*running.node_addresses(), *running.cluster_cidrs())))
-    gateways = {gateway["spec"].get("vpc") for gateway in running.all("VpcEgressGateway", "VpcNatGateway")}
-    writers = {
-        identity(endpoints)[1] for endpoints, host in running.hand_written_endpoints() if is_within(host, closed)
-    }
-    for vpc in running.all("Vpc"):
-        spec, annotations = vpc["spec"], annotations_of(vpc)
-        has_exit = (
-            spec.get("enableExternal") or spec.get("vpcPeerings") or EVPN in annotations or name_of(vpc) in gateways
+    written: dict[str, list[str]] = {}
+    for found in _hand_written_slices(running):
+        hosts = (host for endpoint in found.endpoints or () for host in endpoint.addresses[:1])
+        written.setdefault(found.metadata.namespace, []).extend(filter(address.host_family, hosts))
+    for vpc in running.all(Vpc):
+        name = vpc.metadata.name
+        if not vpc.metadata.label(OWNER_UID) or running.controller.query(closed_vpcs.granted_cidrs, name):
+            continue
+        closed = (
+            addresses.is_within(
+                host, running.controller.query(closed_addresses.of_vpc, name, address.family(host) or 4)
+            )
+            for host in written.get(vpc.metadata.annotation(OWNER).partition("/")[0], ())
         )
-        has_endpoints = annotations.get(OWNER, "").partition("/")[0] in writers
-        if OWNER_UID in labels_of(vpc) and OPEN_CIDRS not in annotations and (has_exit or has_endpoints):
+        if running.controller.query(closed_vpcs.needs_acls, name) or any(closed):
             yield affected(vpc, annotating(vpc, OPEN_CIDRS, "THE-CIDRS-THAT-IT-NEEDS"))
 
 
-def _announced_addresses(running: Running) -> Iterator[Affected]:
-    return (affected(service) for service in running.all("Service") if ANNOUNCED_BY in annotations_of(service))
-
-
 def _shared_services(running: Running) -> Iterator[Affected]:
-    policies = running.all("AdminNetworkPolicy", "BaselineAdminNetworkPolicy", "ClusterNetworkPolicy")
-    if any(rule["action"] == "Deny" for policy in policies for rule in policy["spec"].get("ingress") or ()):
-        yield from (affected(service) for service in running.all("Service") if EXPORTED_TO in annotations_of(service))
+    specs = [policy.spec for policy in running.all(AdminNetworkPolicy)]
+    specs += (policy.spec for policy in running.all(BaselineAdminNetworkPolicy))
+    specs += (policy.spec for policy in running.all(ClusterNetworkPolicy))
+    if any(rule.action == "Deny" for spec in specs for rule in spec.ingress or ()):
+        yield from (affected(service) for service in running.all(Service) if service.metadata.annotation(EXPORTED_TO))
 
 
 def _private_source_ranges(running: Running) -> Iterator[Affected]:
-    private = [subnet["spec"]["cidrBlock"] for subnet in running.custom_subnets]
-    for service in running.all("Service"):
-        ranges = address.prefixes(",".join(service["spec"].get("loadBalancerSourceRanges") or ()))
-        lists_pods = any(address.overlaps(cidr, block) for cidr in ranges for block in private)
-        if lists_pods and not all(is_within(host, ranges) for host in running.node_addresses()):
+    private = [subnet.spec.cidr_block for subnet in running.all(Subnet) if running.is_private(subnet)]
+    nodes = [host for node in running.all(Node) for host in internal_ips(node).values()]
+    for service in running.all(Service):
+        ranges = address.prefixes(",".join(service.spec.load_balancer_source_ranges or ()))
+        lists_pods = any(address.overlaps(cidr, block) for cidr in ranges for block in private if block)
+        if lists_pods and not all(addresses.is_within(host, ranges) for host in nodes):
             yield affected(service)
 
 
 def _private_load_balancers(running: Running) -> Iterator[Affected]:
-    return running.granting(
-        (service, entry["ip"])
-        for service in running.all("Service")
-        if running.is_custom(
-            running.get("Subnet", annotations_of(service).get(annotation("service_external_ip_from_subnet"), ""))
-        )
-        for entry in service.get("status", {}).get("loadBalancer", {}).get("ingress", ())
-        if "ip" in entry
-    )
+    """A namespace gets one command for all its Services."""
+    losing: dict[str, dict[str, str]] = {}
+    for service in running.all(Service):
+        meta = service.metadata
+        lease = running.get(IP, f"lb.{meta.name}.{meta.namespace}")
+        if lease is not None and private_lease_problem(running.controller, lease):
+            losing.setdefault(meta.namespace, {})[meta.key] = lease.spec.ip_address
+    for namespace, hosts in losing.items():
+        yield from (Affected("Service", key, addresses.granting(running, namespace, hosts.values())) for key in hosts)
 
 
-def _as_administrator(manifest: Json) -> Affected:
-    return affected(manifest, f"kubectl label --overwrite namespace {identity(manifest)[1]} {NETWORK_ADMIN}=true")
-
-
-def _endpoints_of_others(running: Running) -> Iterator[Affected]:
-    holders: dict[str, set[str]] = {}
-    for pod in running.all("Pod"):
-        for host in pod_addresses(pod):
-            holders.setdefault(host, set()).add(identity(pod)[1])
-    for endpoints, host in running.hand_written_endpoints():
-        is_of_another = host in holders and identity(endpoints)[1] not in holders[host]
-        if is_of_another and not running.grants(endpoints).unrestricted:
-            yield _as_administrator(endpoints)
+def _unapproved_endpoints(running: Running) -> Iterator[Affected]:
+    for found in _hand_written_slices(running):
+        if permitted_slice(running.controller, found.metadata.key) != merged(running.controller, found):
+            yield affected(found)
 
 
 def _reserved_host_ports(running: Running) -> Iterator[Affected]:
-    for pod in running.custom_pods:
-        for port in host_ports(pod):
-            is_reserved = any(port["hostPort"] in numbers for numbers in (NODE_PORTS, DATABASE_PORTS, _OWN_PORTS))
-            own = ("", "0.0.0.0", "::", *running.node_addresses(pod["spec"].get("nodeName", "")))
-            if port.get("hostIP", "") not in own:
-                yield affected(pod)
-            elif is_reserved and not running.grants(pod).unrestricted:
-                yield _as_administrator(pod)
-
-
-def _probes_at_repeated_addresses(running: Running) -> Iterator[Affected]:
-    taken: list[str] = []
-    for subnet in running.all("Subnet"):
-        taken += address.prefixes(annotations_of(subnet).get(REMOTE_CIDRS, ""))
-        if subnet["spec"].get("vlan"):
-            taken += address.prefixes(subnet["spec"].get("cidrBlock", ""))
-    for pod in filter(has_network_probe, running.custom_pods):
-        if any(is_within(host, taken) for host in pod_addresses(pod)):
+    for pod, agent in running.with_agents(filter(host_port_rights.requested, running.private_pods)):
+        if host_port_rights.permitted(agent, pod) != host_port_rights.requested(pod):
             yield affected(pod)
 
 
-def _machines_with_several_routers(running: Running) -> Iterator[Affected]:
-    for instance in running.all("VirtualMachineInstance"):
-        interfaces = instance["spec"].get("domain", {}).get("devices", {}).get("interfaces", ())
-        if len(interfaces) > 1 and any("binding" in interface for interface in interfaces):
-            yield affected(instance)
-
-
-def _floating_ips_beside_gateways(running: Running) -> Iterator[Affected]:
-    return map(affected, floating_ips_beside_gateways(running.objects))
+def _has_several_interfaces(instance: VirtualMachineInstance) -> bool:
+    interfaces = instance.spec.domain.devices.interfaces or ()
+    return len(interfaces) > 1 and any(interface.binding is not None for interface in interfaces)
 
 
 CHANGES: Final = (
@@ -132,22 +110,23 @@ CHANGES: Final = (
         "clients of OVN's ports other than nodes: workstations, Neutron, interconnected clusters, EIPs or underlay "
         "pods",
         "The ports close to them.",
-        "[Grant the addresses](../operations/security.md#clients-outside-the-cluster). The check sees those that are"
-        " connected.",
-        lambda running: running.database_clients,
+        "[Grant the addresses](../operations/security.md#clients-outside-the-cluster), which lets each of them connect"
+        " to the databases. The check sees those that are connected.",
+        lambda running: (Affected("host", host, running.database_grant) for host in running.database_clients),
     ),
     Change(
         "a tenant network with an exit or endpoints of its own",
         "The nodes' networks, the default VPC, underlay subnets, connected clusters and link-local addresses close "
         "to it.",
-        "Set `ovnbridge.io/open-cidrs` on its Vpc.",
+        "Import the Service that it needs. Or list single addresses in `ovnbridge.io/open-cidrs` on its Vpc, which "
+        "opens all their ports to all its pods.",
         _tenants_with_exits,
     ),
     Change(
         "a LoadBalancer address that a node announces",
         "Node ports close at that address.",
         "Let their clients use a node's address.",
-        _announced_addresses,
+        each(Service, lambda service: service.metadata.annotation(ANNOUNCED_BY)),
     ),
     Change(
         "a shared Service, and a cluster-wide policy that denies ingress",
@@ -164,37 +143,38 @@ CHANGES: Final = (
     Change(
         "strict tenancy, and a LoadBalancer address from a custom VPC's overlay subnet",
         "The Service loses it.",
-        "Use a published pool, or grant the address with `ovnbridge.io/external-ips`.",
+        "Use a published pool. Or grant the address with `ovnbridge.io/external-ips`, which lets the namespace take "
+        "all connections to it on every node.",
         _private_load_balancers,
     ),
     Change(
-        "strict tenancy, and a hand-written endpoint that is another namespace's pod",
+        "strict tenancy, and a hand-written endpoint that its namespace may not use, such as another namespace's pod",
         "It closes also through nodes.",
-        "Label the Namespace with `ovnbridge.io/network-admin`.",
-        _endpoints_of_others,
+        f"Let the clients use a Service of that pod's namespace. {_ADMIN_LABEL}",
+        _unapproved_endpoints,
     ),
     Change(
-        "a `hostPort` in a custom VPC that is a node port, OVN's or a node's own, or has another `hostIP`",
+        "a `hostPort` in a custom VPC that is a node port or OVN's, or has a foreign `hostIP`",
         "With strict tenancy, it closes.",
-        "Label the Namespace with `ovnbridge.io/network-admin`. A `hostIP` must be the node's in any case.",
+        f"Change the port, or use a Service. {_ADMIN_LABEL} A `hostIP` must be the node's in any case.",
         _reserved_host_ports,
     ),
     Change(
-        "a custom VPC that repeats an underlay subnet or a connected cluster's CIDR",
+        "a custom VPC that repeats addresses that nodes use, such as an underlay subnet's or a connected cluster's",
         "The probes of its pods fail.",
         "Use `exec` probes.",
-        _probes_at_repeated_addresses,
+        lambda running: map(affected, addresses.pods_with_failing_probes(running)),
     ),
     Change(
         "a virtual machine with several interfaces",
         "From its next lease, it gets [a router by DHCP](../guide/kubevirt.md#bindings) on only one.",
         "To keep another, set `router` in that Subnet's `dhcpV4Options`.",
-        _machines_with_several_routers,
+        each(VirtualMachineInstance, _has_several_interfaces),
     ),
     Change(
         "a floating IP whose address also has another gateway",
         "The floating IP begins to answer, and the address leaves through it.",
         "To keep the gateway, delete the floating IP.",
-        _floating_ips_beside_gateways,
+        floating_ips_beside_gateways,
     ),
 )

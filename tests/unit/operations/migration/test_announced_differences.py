@@ -10,6 +10,8 @@ import pytest
 from ovnbridge.engine.diff import Delete, Insert
 from ovnbridge.operations.migration import differences
 from ovnbridge.operations.migration.traffic_report import report_of
+from tests.boundary.neighbours import service
+from tests.support.cluster import namespace, subnet, vpc
 from tests.support.installations import thing
 
 
@@ -68,12 +70,6 @@ VPCS = (made("Vpc", "blue", {}), made("Vpc", "cluster", {"status": {"default": T
         ("Service", {"internalTrafficPolicy": "Local"}, [{"internalTrafficPolicy": "Cluster"}], "their own node"),
         ("Service", {"externalTrafficPolicy": "Local"}, [{"externalTrafficPolicy": "Cluster"}], "reach its node ports"),
         ("Service", {"metadata": {"labels": {"service.kubernetes.io/service-proxy-name": "x"}}}, [{}], "to the proxy"),
-        (
-            "Service",
-            annotated("vpc", "blue"),
-            [annotated("vpc", "cluster"), annotated("vpc", "blue") | {"clusterIP": "None"}],
-            "custom VPC",
-        ),
     ],
     ids=lambda value: value if isinstance(value, str) else "",
 )
@@ -83,6 +79,19 @@ def test_only_the_affected_object_is_named(kind, differing, near_misses, words):
     assert str(difference).startswith(f"{kind} affected: ")
     assert words in difference.effect
     assert bool(list(differences.of_objects(objects, 15))) == (kind != "IPPool")
+
+
+def test_the_agents_own_rule_finds_the_services_that_nodes_do_not_reach():
+    def in_namespace(space):
+        return [namespace(space), service(f"{space}/web", len(space)), service(f"{space}/all", 1, clusterIP="None")]
+
+    blue = [
+        vpc("blue", namespaces=["team"]),
+        subnet("net", vpc="blue", cidrBlock="192.168.7.0/24", namespaces=["team"]),
+    ]
+    objects = objects_of(*blue, *in_namespace("team"), *in_namespace("plain"))
+    objects["Service"][1]["spec"].pop("clusterIPs")
+    assert [(one.kind, one.objects) for one in differences.of_objects(objects)] == [("Service", ("team/web",))]
 
 
 BFD = {"enableExternal": True, "enableBfd": True}
