@@ -125,7 +125,7 @@ async def address(laptop, namespace, pod):
 
 
 async def test_a_missing_permission_is_named(laptop):
-    assert "no permission to read" in await laptop.run("policy matrix", 1, "reader")
+    assert 'cannot list resource "pods"' in await laptop.run("policy matrix", 1, "reader")
     await laptop.lab.kubectl("create", "clusterrole", "read", "--verb=list,watch", "--resource=*.*")
     await laptop.lab.kubectl("create", "clusterrolebinding", "read", "--clusterrole=read", "--user=reader")
     assert "`get` and `create` on pods/exec in namespace kube-system" in await laptop.run("status", 1, "reader")

@@ -18,6 +18,7 @@ metadata:
 rules:
   {{- .Files.Get "files/console-rules.yaml" | trim | nindent 2 }}
   - {apiGroups: [""], resources: [namespaces], verbs: [create, patch, delete]}
+  - {apiGroups: [kubeovn.io], resources: [subnets], verbs: [update]}  # For a Namespace's labels of ovnbridge.io.
   - {apiGroups: [""], resources: [pods, services, serviceaccounts], verbs: [get, create]}
   - {apiGroups: [""], resources: [pods/exec, pods/proxy], verbs: [get, create]}
   - {apiGroups: [networking.k8s.io], resources: [networkpolicies], verbs: [create]}

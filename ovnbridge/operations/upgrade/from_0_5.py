@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from ovnbridge.model.kube import Service
+from ovnbridge.model.numbers import is_whole
 from ovnbridge.model.service import chosen_node_ports, port_text
 from ovnbridge.node.compile import host_port_rights, own_ports
 from ovnbridge.node.compile.endpoints import is_out_of_reach
@@ -33,7 +34,7 @@ def listeners(printed: str) -> list[str]:
     """Return the ports in the output of `ss -Hlntu`, apart from those on loopback."""
     sockets = ((words[0], *words[4].rsplit(":", 1)) for words in map(str.split, printed.splitlines()) if len(words) > 4)
     outer = ((protocol, port) for protocol, host, port in sockets if not host.startswith(("127.", "[::1]")))
-    return sorted({port_text(protocol.upper(), int(port)) for protocol, port in outer if port.isdigit()})
+    return sorted({port_text(protocol.upper(), int(port)) for protocol, port in outer if is_whole(port)})
 
 
 CHANGES: Final = (

@@ -65,7 +65,8 @@ def test_nb_and_doctor_have_the_workarounds_of_the_release(release):
     cluster = after_a_deletion(release)
     assert workarounds_in_nb(cluster) == NEEDED[release] - {PORT_GROUP}  # No port group was deleted.
     findings = examine(Facts(rows={"NB_Global": {(): cluster.row("NB_Global", ())}}))
-    assert {finding.objects[0] for finding in findings if finding.check == "ovn-workaround"} == NEEDED[release]
+    notes = [set(finding.objects) for finding in findings if finding.check == "ovn-workaround"]
+    assert notes == ([NEEDED[release]] if NEEDED[release] else [])
     assert {finding.severity for finding in findings} <= {"note"}
 
 

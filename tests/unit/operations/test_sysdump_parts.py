@@ -16,6 +16,7 @@ import pytest
 from ovnbridge.compile.options import Options
 from ovnbridge.kube.connection import ApiError
 from ovnbridge.operations import sysdump
+from ovnbridge.operations.sources import api_server
 from ovnbridge.operations.sources.files import InputError
 from ovnbridge.ovsdb.transport import TlsFiles
 
@@ -42,6 +43,7 @@ class Server:
     """Has two pages of pods, and no other object. It stands for the reader of flows too."""
 
     def __init__(self):
+        self.credentials = None
         self.requests = []
         self.errors = {}
         self.agents = [PENDING, AGENT]
@@ -75,15 +77,15 @@ class Server:
 def server(monkeypatch):
     server = Server()
 
-    async def open_connection(kubeconfig):
-        assert kubeconfig == "admin"
+    async def open_connection(kubeconfig, context):
+        assert (kubeconfig, context) == ("admin", "")
         return server
 
     def cluster_flows(connection, options, *, namespace, scope):
         assert (namespace, scope.backlog, scope.per_ring) == ("ovn", 10_000, True)
         return contextlib.nullcontext(connection)
 
-    monkeypatch.setattr(sysdump, "open_connection", open_connection)
+    monkeypatch.setattr(api_server, "open_connection", open_connection)
     monkeypatch.setattr(sysdump, "cluster_flows", cluster_flows)
     return server
 
