@@ -43,6 +43,9 @@ spec:
   maxSubnets: 8
   egressModes: [Node, Dedicated]
   externalSubnet: external
+  publicAddresses: true
+  vpn: true
+  peering: {}
 ---
 apiVersion: v1
 kind: Namespace

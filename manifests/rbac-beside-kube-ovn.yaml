@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (4c93e00fb0fcb434) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (a02132d3f2b8b129) by `make manifests`; do not edit.
 # The permissions of the controller and the node agent, for Kube-OVN's ServiceAccounts in kube-system. The names differ
 # from those of Kube-OVN's roles, which an operator would restore. See docs/install/kube-ovn-manifests.md.
 ---
@@ -57,10 +57,10 @@ rules:
     resources: [nodemessages]
     verbs: [get, list, watch, create, patch, delete]
   - apiGroups: [ovnbridge.io]
-    resources: [tenantnetworks]
+    resources: [publicaddresses, tenantnetworks, tenantvpns]
     verbs: [get, list, watch, patch]
   - apiGroups: [ovnbridge.io]
-    resources: [networkclasses/status, tenantnetworks/status]
+    resources: [networkclasses/status, publicaddresses/status, tenantnetworks/status, tenantvpns/status]
     verbs: [patch]
   - apiGroups: [policy.networking.k8s.io]
     resources: [adminnetworkpolicies, baselineadminnetworkpolicies, clusternetworkpolicies]
@@ -120,7 +120,7 @@ rules:
     resources: [leases]
     resourceNames: [kube-ovn-controller]
     verbs: [get, update]
-  # The certificates of the OVN databases.
+  # The certificates of the OVN databases, and the keys of TenantVPNs.
   - apiGroups: [""]
     resources: [secrets]
     verbs: [create]

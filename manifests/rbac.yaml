@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (4c93e00fb0fcb434) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (a02132d3f2b8b129) by `make manifests`; do not edit.
 # The ServiceAccounts and RBAC permissions of the controller (ovn) and the node agent (kube-ovn-cni), for a cluster
 # whose workloads you deploy yourself. ovnbridge.yaml contains the same objects.
 ---
@@ -64,10 +64,10 @@ rules:
     resources: [nodemessages]
     verbs: [get, list, watch, create, patch, delete]
   - apiGroups: [ovnbridge.io]
-    resources: [tenantnetworks]
+    resources: [publicaddresses, tenantnetworks, tenantvpns]
     verbs: [get, list, watch, patch]
   - apiGroups: [ovnbridge.io]
-    resources: [networkclasses/status, tenantnetworks/status]
+    resources: [networkclasses/status, publicaddresses/status, tenantnetworks/status, tenantvpns/status]
     verbs: [patch]
   - apiGroups: [policy.networking.k8s.io]
     resources: [adminnetworkpolicies, baselineadminnetworkpolicies, clusternetworkpolicies]
@@ -127,7 +127,7 @@ rules:
     resources: [leases]
     resourceNames: [kube-ovn-controller]
     verbs: [get, update]
-  # The certificates of the OVN databases.
+  # The certificates of the OVN databases, and the keys of TenantVPNs.
   - apiGroups: [""]
     resources: [secrets]
     verbs: [create]

@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (4c93e00fb0fcb434) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (a02132d3f2b8b129) by `make manifests`; do not edit.
 # The ServiceAccount, RBAC permissions, Service and configuration of the webhook, for a Deployment of your own.
 # Its pods need the label app=kube-ovn-webhook, this ServiceAccount and the command `ovnbridge --role=webhook`, which
 # listens on port 8443. ovnbridge.yaml contains these objects and a Deployment.
@@ -41,7 +41,7 @@ rules:
     resources: [networkpolicies, servicecidrs]
     verbs: [get, list, watch]
   - apiGroups: [ovnbridge.io]
-    resources: [networkclasses, nodemessages, tenantnetworks]
+    resources: [networkclasses, nodemessages, publicaddresses, tenantnetworks, tenantvpns]
     verbs: [get, list, watch]
   - apiGroups: [policy.networking.k8s.io]
     resources: [adminnetworkpolicies, baselineadminnetworkpolicies, clusternetworkpolicies]
@@ -156,7 +156,7 @@ webhooks:
       - operations: [CREATE, UPDATE]
         apiGroups: [ovnbridge.io]
         apiVersions: [v1alpha1]
-        resources: [networkclasses, tenantnetworks]
+        resources: [networkclasses, publicaddresses, tenantnetworks, tenantvpns]
       - operations: [CREATE, UPDATE]
         apiGroups: [policy.networking.k8s.io]
         apiVersions: [v1alpha1]

@@ -16,7 +16,7 @@ from ovnbridge.bgp.announce import FEATURE as ANNOUNCED
 from ovnbridge.compile import unsupported
 from ovnbridge.compile.limits import machines
 from ovnbridge.compile.pods import guest
-from ovnbridge.compile.tenants import removal
+from ovnbridge.compile.tenants import holder_removal, removal
 from ovnbridge.engine.feature import Kind
 from ovnbridge.features import FEATURES
 from ovnbridge.gateway.nat.watch import KINDS as NAT_KINDS
@@ -134,7 +134,13 @@ def guarded() -> set[Resource]:
 
 def compiled() -> set[Resource]:
     """Return the other custom resources that a unit compiles. Built-in kinds are excluded."""
-    reject_nothing = (*unsupported.FEATURE.units, *guest.FEATURE.units, *removal.UNITS, machines.UNIT)
+    reject_nothing = (
+        *unsupported.FEATURE.units,
+        *guest.FEATURE.units,
+        *removal.UNITS,
+        *holder_removal.UNITS,
+        machines.UNIT,
+    )
     tables = {unit.table for unit in FEATURES.units if unit not in reject_nothing} | {
         check.kind for check in FEATURES.checks
     }

@@ -77,7 +77,7 @@ async def _addresses(lab: Lab) -> dict[str, str]:
         return f"{manifest['metadata']['namespace']}/{manifest['metadata']['name']}"
 
     of_pods = {key(pod): pod["status"]["podIP"] for pod in await lab.items(POD)}
-    return of_pods | {f"Service {key(one)}": one["spec"]["clusterIP"] for one in await lab.items(SERVICE)}
+    return of_pods | {f"Service {key(one)}": one["spec"].get("clusterIP", "") for one in await lab.items(SERVICE)}
 
 
 async def _answerer(lab: Lab, client: str, host: str) -> str:

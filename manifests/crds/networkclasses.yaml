@@ -79,7 +79,7 @@ spec:
                   maxItems: 3
                   type: array
                 externalSubnet:
-                  description: Subnet of the networks' egress addresses; required with the mode Dedicated.
+                  description: Subnet of the addresses for the egress mode Dedicated, PublicAddresses and TenantVPNs.
                   maxLength: 253
                   type: string
                 limits:
@@ -155,6 +155,25 @@ spec:
                       type: object
                   type: object
                   x-kubernetes-map-type: atomic
+                peering:
+                  description: Permits peering, and {} does so with the defaults. A change also applies to existing peerings.
+                  properties:
+                    classes:
+                      description: The classes that a peer may have; all when absent.
+                      items:
+                        maxLength: 253
+                        type: string
+                      maxItems: 64
+                      type: array
+                    maxNetworks:
+                      default: 8
+                      description: Most networks that peerings connect, directly or through others. A node with a pod of one
+                        has the flows of all.
+                      format: int32
+                      maximum: 64
+                      minimum: 2
+                      type: integer
+                  type: object
                 platform:
                   description: Who reaches the pods and cluster IPs in subnets with allocated CIDRs. A change also applies
                     to existing networks and open connections.
@@ -265,6 +284,12 @@ spec:
                     type: object
                   maxItems: 64
                   type: array
+                publicAddresses:
+                  description: Whether a network may get PublicAddresses.
+                  type: boolean
+                vpn:
+                  description: Whether a network may get a TenantVPN.
+                  type: boolean
               required:
                 - namespaceSelector
               type: object

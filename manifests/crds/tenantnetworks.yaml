@@ -33,6 +33,10 @@ spec:
         - jsonPath: .status.conditions[?(@.type=="Ready")].reason
           name: Reason
           type: string
+        - jsonPath: .status.conditions[?(@.type=="Peering")].reason
+          name: Peering
+          priority: 1
+          type: string
         - jsonPath: .status.vpc
           name: Vpc
           priority: 1
@@ -98,6 +102,37 @@ spec:
                     - name
                     - namespace
                   type: object
+                peers:
+                  description: Networks to peer with. Each must list this one too.
+                  items:
+                    properties:
+                      name:
+                        description: Name of the TenantNetwork.
+                        maxLength: 40
+                        pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                        type: string
+                      namespace:
+                        description: Namespace of the TenantNetwork.
+                        maxLength: 63
+                        pattern: ^[a-z0-9]([-a-z0-9]*[a-z0-9])?$
+                        type: string
+                      vpnCIDRs:
+                        description: The ranges of its TenantVPN that reach this network too; none when absent.
+                        items:
+                          maxLength: 49
+                          type: string
+                        maxItems: 16
+                        type: array
+                    required:
+                      - name
+                      - namespace
+                    type: object
+                  maxItems: 63
+                  type: array
+                  x-kubernetes-list-map-keys:
+                    - namespace
+                    - name
+                  x-kubernetes-list-type: map
                 sharedWith:
                   description: Other namespaces that may join the network.
                   items:
@@ -188,6 +223,20 @@ spec:
                   description: Other namespaces that have joined.
                   items:
                     type: string
+                  type: array
+                peers:
+                  description: The peerings that work.
+                  items:
+                    properties:
+                      cidrs:
+                        description: The CIDRs that this network routes to it.
+                        items:
+                          type: string
+                        type: array
+                      network:
+                        description: The TenantNetwork, as NAMESPACE/NAME.
+                        type: string
+                    type: object
                   type: array
                 subnets:
                   description: The subnets that exist, the primary one first.

@@ -28,6 +28,8 @@ CLUSTER_ACCESS: Final = 29900
 
 In the default VPC, packets to a Service that such a VPC grants go to the pod's own node.
 """
+REPLY_TO_PEER: Final = 29891
+"""The next priority does not apply to packets for a tenant's peers and VPN."""
 REPLY_TO_NODE: Final = 29890
 """In such a VPC with SNAT, the replies of `externalTrafficPolicy: Local` go to the link."""
 INTERCONNECTION: Final = 29500

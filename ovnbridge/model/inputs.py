@@ -64,6 +64,7 @@ _WORKLOAD_HASHES: Final = (
 _IPTABLES_RULES: Final = ("IptablesFIPRule", "IptablesDnatRule", "IptablesSnatRule")
 _BY_OWNER: Final = "anyone: only the pod that a VpcNatGateway owns is a gateway"
 _GENERATED: Final = ("Vpc", "Subnet", "OvnSnatRule")
+_HELD: Final = ("OvnEip", "OvnFip", "OvnDnatRule", "Vip")
 _OWN_ATTACHMENT: Final = "anyone: the controller can delete that attachment"
 _OWNER: Final = ("ovnbridge.io/owner", _RECORD, "The [TenantNetwork](../guide/network-classes.md) that it belongs to")
 _OWNER_UID: Final = ("ovnbridge.io/owner-uid", _RECORD, "The UID of its TenantNetwork. The controller can delete it")
@@ -401,6 +402,25 @@ ANNOTATIONS: Final = (
         ("ovnbridge.io/class-limits", _RECORD, "The limits of that class. They stay if the class is deleted"),
         ("ovnbridge.io/egress-mode", _RECORD, "The egress mode that its TenantNetwork has been granted"),
         ("ovnbridge.io/joined-by", _RECORD, "The namespaces that have joined its TenantNetwork"),
+        ("ovnbridge.io/generated-routes", _RECORD, "The CIDRs of its routes to that network's peers and VPN"),
+    ),
+    *(Entry(kind, "ovnbridge.io/holder", _RECORD, "Its PublicAddress or TenantVPN") for kind in _HELD),
+    *_of(
+        "OvnEip",
+        ("ovnbridge.io/granted-in", _RECORD, "The TenantNetwork and the class for which it was granted"),
+        ("ovnbridge.io/vpn-public-key", _RECORD, "The key of a TenantVPN's gateway. Remove it to get a new one"),
+    ),
+    *_of(
+        "Vip",
+        ("ovnbridge.io/vpn-client-cidrs", _RECORD, "The ranges of a TenantVPN's own addresses that are in force"),
+        ("ovnbridge.io/vpn-site-cidrs", _RECORD, "The same for the networks of its sites"),
+    ),
+    *_of("Pod", ("ovnbridge.io/vpn-plan", _MESSAGE, "The configuration of a TenantVPN's gateway pod", _OURS)),
+    *_of("Node", ("ovnbridge.io/vpn-reports", _MESSAGE, "The state of the node's VPN gateway pods")),
+    *(
+        Entry(kind, "ovnbridge.io/addresses", _RECORD, "Its addresses, which it gets again after a restore",
+              "anyone: only free addresses of its class count")
+        for kind in ("PublicAddress", "TenantVPN")
     ),
     *_of(
         "TenantNetwork",
@@ -427,6 +447,9 @@ ANNOTATIONS: Final = (
 )
 
 LABELS: Final = (
+    *(Entry(kind, "ovnbridge.io/holder-uid", _RECORD, "The UID of its PublicAddress or TenantVPN") for kind in _HELD),
+    *(Entry(kind, "ovnbridge.io/vpn-gateway", _RECORD, "Marks a TenantVPN's gateway", _OURS)
+      for kind in ("Pod", "Deployment")),
     *_of(
         "Pod",
         ("app", _IN, "Finds Kube-OVN's node agent and the pod of `--enable-lb-svc`", "anyone, within the namespace"),
@@ -624,8 +647,19 @@ FIELDS: Final = (
         ("spec.className spec.subnets spec.egress", _IN, "The network to create", _BY_CLASS),
         ("spec.imports", _IN, "Services of other networks", "anyone, for a Service that is shared with the namespace"),
         ("spec.sharedWith", _IN, "The namespaces that may join", _BY_CLASS),
+        ("spec.peers", _IN, "The networks to peer with", "anyone, if both networks and both classes agree"),
         ("spec.join", _IN, "The network of another namespace", "a namespace that it lists, and that its class selects"),
         ("status", _OUT, "The CIDRs, the egress addresses and the conditions", _RBAC),
+    ),
+    *_of(
+        "PublicAddress",
+        ("spec", _IN, "A network and a workload of this namespace, and the ports", _BY_CLASS),
+        ("status", _OUT, "The addresses and the conditions", _RBAC),
+    ),
+    *_of(
+        "TenantVPN",
+        ("spec", _IN, "A network of this namespace, and the peers", _BY_CLASS),
+        ("status", _RECORD, "A client's settings, and the conditions. The last handshakes survive a failover", _RBAC),
     ),
 )
 """`name` lists field paths, separated by spaces. A path includes the fields below it."""

@@ -16,6 +16,7 @@ from ovnbridge.activity import Work
 from ovnbridge.engine.reader import Reader
 from ovnbridge.gateway.nat.agent import NatGateways
 from ovnbridge.gateway.nat.watch import Watch
+from ovnbridge.gateway.vpn.agent import VpnReports
 from ovnbridge.model.names import PLUGIN_NOT_FOUND, RULES_REJECTED
 from ovnbridge.node import conditions, kube_ovn_cleanup
 from ovnbridge.node.cluster import ClusterView
@@ -209,6 +210,13 @@ class Agent:
         self.nat_gateways = NatGateways(
             cluster=cluster, ports=self.machine.ports, kernel=self.kernel, reporter=reporter, watch=watch_nat
         )
+        self._vpn_reports = VpnReports(
+            cluster=cluster,
+            ports=self.machine.ports,
+            kernel=self.kernel,
+            reporter=reporter,
+            namespace=options.flows.namespace,
+        )
         self._handover = Handover(
             cluster=cluster,
             switch=switch,
@@ -293,6 +301,7 @@ class Agent:
                     ("evpn reports", self.evpn.run),
                     ("name servers", self.name_servers.run),
                     ("nat gateways", self.nat_gateways.run),
+                    ("VPN gateways", self._vpn_reports.run),
                     ("flows to other clusters", self._remote_flows.run),
                     ("removed translations", self.removed_translations.run),
                     ("migrating machines", self._handover.run),

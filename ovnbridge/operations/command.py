@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import argparse
 
-from ovnbridge.operations import doctor, loading, status_command, sysdump, uninstall, version
+from ovnbridge.operations import doctor, loading, status_command, sysdump, uninstall, version, vpn
 from ovnbridge.operations.flows import command as flows_command
 from ovnbridge.operations.migration import command as migration_command
 from ovnbridge.operations.plans import command as plan_command
@@ -26,6 +26,7 @@ def add_commands(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]
     flows_command.add_command(subparsers, runner)
     plan_command.add_commands(subparsers, runner)
     sysdump.add_command(subparsers, runner)
+    vpn.add_command(subparsers, runner)
     upgrade_command.add_command(subparsers, runner)
     migration_command.add_command(subparsers, runner)
     uninstall.add_command(subparsers)

@@ -41,6 +41,7 @@ from ovnbridge.controller.removed_translations import RemovedTranslations
 from ovnbridge.controller.self_check import Checked, SelfChecks
 from ovnbridge.controller.session_timers import SessionWakeups
 from ovnbridge.controller.term import TermConnection, TermFence
+from ovnbridge.controller.vpn_keys import VpnKeys
 from ovnbridge.engine.desired import RowKey, UnitKey
 from ovnbridge.engine.items import Event, ObjectItem
 from ovnbridge.engine.reader import Reader
@@ -271,6 +272,8 @@ class Controller:
                 tasks.create_task(
                     removed.publish(self.state.world, self.state.reactor.wake), name="removed translations"
                 )
+                keys = VpnKeys(connection, settings.pod_namespace, self.state.world, self.state.reactor.wake)
+                tasks.create_task(keys.run(), name="VPN keys")
                 if self.southbound is not None:
                     self._repair_southbound(partial(FencedDatabase, self.southbound, south_fence), tasks)
                 issuers = []

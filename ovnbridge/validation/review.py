@@ -61,12 +61,12 @@ def rejects_deletion(body: bytes, reply: bytes) -> bool:
 def may_be_stale(body: bytes, reply: bytes) -> bool:
     """Return whether a rejection may be due to a write that the cache lacks.
 
-    That is a deleted user, a Vip's new subnet, or the new label or class of a TenantNetwork's namespace.
+    That is a deleted user, a Vip's new subnet, or the new label or class of a tenant's namespace.
     """
     if rejects_deletion(body, reply):
         return True
     rejected = msgspec.json.decode(reply)["response"].get("status", {}).get("details", {})
-    return rejected.get("kind") in ("Vip", "TenantNetwork")
+    return rejected.get("kind") in ("Vip", "TenantNetwork", "PublicAddress", "TenantVPN")
 
 
 def _problems(validator: Validator, submitted: dict[str, Any]) -> tuple[Denial, ...]:

@@ -16,6 +16,7 @@ from ovnbridge_lab.api import ApiServer
 from ovnbridge.operations import doctor
 from ovnbridge.operations.checks.cluster import databases
 from ovnbridge.operations.findings import Facts
+from ovnbridge.operations.sources.servers import Servers
 from tests.support import ovsdb
 from tests.support.crds import crd_objects
 
@@ -114,7 +115,9 @@ async def test_raft_members(short: Path) -> None:
     cluster = ovsdb.Cluster(short)
 
     async def look() -> list[str]:
-        states = await asyncio.gather(*(doctor._database_state("OVN_Northbound", remote) for remote in cluster.remotes))
+        states = await asyncio.gather(
+            *(doctor._database_state(Servers(), "OVN_Northbound", remote) for remote in cluster.remotes)
+        )
         return sorted(finding.check for finding in databases(Facts(databases=tuple(states))))
 
     async def until(expected: list[str]) -> None:

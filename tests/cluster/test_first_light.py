@@ -216,6 +216,7 @@ WITHOUT_RESULT = {
     "ovn dpdk-switch",
     *(f"ovn {container}" for container in ("central", "node")),
     *(f"lab {verb}" for verb in ("up", "down", "run", "load", "exec", "logs", "node", "outside", "kubectl")),
+    "lab demo",
     "lab examples",
     "lab kubevirt",
     "lab console",
@@ -226,7 +227,7 @@ ON_DATABASE_FILES = {"ovn backup", "ovn restore", "ovn recover"}
 """`tests/ovn/test_raft_members.py` reads their JSON."""
 ON_FLOW_RECORDS = {"flows", "policy suggest"}
 """`tests/cluster/test_flow_records.py` reads their JSON."""
-ON_AN_INSTALLATION = ("upgrade check",)  # in tests/install/test_upgrade.py
+ON_AN_INSTALLATION = ("upgrade check", "verify", "version")  # in tests/install
 ON_KUBE_OVN = {"migrate check", "migrate start", "migrate rollback"}
 """`tests/migration/test_migrate.py` reads their JSON."""
 
@@ -264,7 +265,15 @@ async def test_every_command_prints_json(cluster: Cluster, capsys: pytest.Captur
         point.load()(commands)
     with_json = {name for name, leaf in leaves(parser) if "--output" in leaf._option_string_actions}
     assert with_json == dict(leaves(parser)).keys() - WITHOUT_RESULT
-    assert with_json == {*asked, *ON_DATABASE_FILES, *ON_FLOW_RECORDS, *ON_KUBE_OVN, *ON_AN_INSTALLATION, "lab status"}
+    assert with_json == {
+        *asked,
+        *ON_DATABASE_FILES,
+        *ON_FLOW_RECORDS,
+        *ON_KUBE_OVN,
+        *ON_AN_INSTALLATION,
+        "lab status",
+        "vpn client",
+    }
     lines = [f"{name} {words}".split() for name, (words, _) in asked.items()]
     done = await python(lab, "-c", EVERY_COMMAND, json.dumps(lines), timeout=180)
     assert not done.returncode, done.stderr

@@ -31,6 +31,7 @@ def skip_without_sampling():
 
 async def follow(page, steps, shell, lab):
     """Before a page cleans up, the doctor has nothing to warn of, unless the page is about such a finding."""
+    steps = list(steps)
     cleanup = list(itertools.takewhile(lambda step: step.text.startswith("kubectl delete"), reversed(steps)))
     for step in steps[: len(steps) - len(cleanup)]:
         await check(shell, step, lambda: settle(lab))

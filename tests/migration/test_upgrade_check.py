@@ -163,8 +163,9 @@ def test_the_agents_own_rule_judges_a_sidecars_host_port(port, is_named):
 def test_a_tenants_node_port_at_which_a_process_listens():
     claimed = service(ovn(vpc="blue"), type="NodePort", clusterIP="10.96.0.9", ports=[{"port": 80, "nodePort": 30900}])
     bound = made("Subnet", "own", vpc="blue", cidrBlock="192.168.8.0/24", namespaces=["shop"])
+    vpc = made("Vpc", "blue", namespaces=["shop"])
     for port, objects in (("TCP/30900", [["Service shop/web"]]), ("TCP/30901", [])):
-        assert [one.objects for one in found([claimed, bound, {"listeners": {"n": [port]}}], "0.5.0")] == objects
+        assert [one.objects for one in found([claimed, vpc, bound, {"listeners": {"n": [port]}}], "0.5.0")] == objects
 
 
 def test_the_listeners_are_those_of_ss_without_loopback():

@@ -14,7 +14,7 @@ from tests.support.cluster import Json, key_of, namespace, node, subnet, vpc
 GROUPS = {"Pod": "", "Namespace": "", "Deployment": "apps", "StatefulSet": "apps", "DaemonSet": "apps"}
 GROUPS |= {"Job": "batch", "CronJob": "batch", "AdminNetworkPolicy": "policy.networking.k8s.io"}
 GROUPS |= {"Service": "", "EndpointSlice": "discovery.k8s.io"}
-GROUPS |= {"NetworkClass": "ovnbridge.io", "TenantNetwork": "ovnbridge.io"}
+GROUPS |= dict.fromkeys(("NetworkClass", "PublicAddress", "TenantNetwork", "TenantVPN"), "ovnbridge.io")
 TYPES = {kind.resource.kind: kind.type for kind in FEATURES.kinds}
 
 

@@ -6,7 +6,7 @@
 - operations: [CREATE, UPDATE]
   apiGroups: [ovnbridge.io]
   apiVersions: [v1alpha1]
-  resources: [networkclasses, tenantnetworks]
+  resources: [networkclasses, publicaddresses, tenantnetworks, tenantvpns]
 - operations: [CREATE, UPDATE]
   apiGroups: [policy.networking.k8s.io]
   apiVersions: [v1alpha1]

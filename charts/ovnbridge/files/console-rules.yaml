@@ -24,7 +24,7 @@
   resources: [networkpolicies, servicecidrs]
   verbs: [get, list, watch]
 - apiGroups: [ovnbridge.io]
-  resources: [networkclasses, nodemessages, tenantnetworks]
+  resources: [networkclasses, nodemessages, publicaddresses, tenantnetworks, tenantvpns]
   verbs: [get, list, watch]
 - apiGroups: [policy.networking.k8s.io]
   resources: [adminnetworkpolicies, baselineadminnetworkpolicies, clusternetworkpolicies]

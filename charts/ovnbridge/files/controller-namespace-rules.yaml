@@ -5,7 +5,7 @@
   resources: [leases]
   resourceNames: [kube-ovn-controller]
   verbs: [get, update]
-# The certificates of the OVN databases.
+# The certificates of the OVN databases, and the keys of TenantVPNs.
 - apiGroups: [""]
   resources: [secrets]
   verbs: [create]

@@ -11,6 +11,6 @@ metadata:
   labels:
     rbac.authorization.k8s.io/aggregate-to-{{ $role }}: "true"
 rules:
-  - {apiGroups: [ovnbridge.io], resources: [tenantnetworks], verbs: [{{ $allowed }}]}
+  - {apiGroups: [ovnbridge.io], resources: [publicaddresses, tenantnetworks, tenantvpns], verbs: [{{ $allowed }}]}
 {{- end }}
 {{- end }}

@@ -19,6 +19,7 @@ FEATURE: Final = Feature(
         *offers.UNITS,
         *default_clients.UNITS,
         replies.UNIT,
+        replies.PEERS_UNIT,
         endpoint_nodes.UNIT,
         limits.UNIT,
         moving.UNIT,
@@ -33,6 +34,8 @@ FEATURE: Final = Feature(
         open_endpoints.WITH_HOST_SERVICES,
     ),
     checks=(limits.CHECK,),
-    owns=dict.fromkeys(("Address_Set", "Logical_Router_Policy"), marked_with(replies.MARK)),
-    not_in_kube_ovn=(policies_at(priorities.CLUSTER_ACCESS, priorities.REPLY_TO_NODE, priorities.PLATFORM),),
+    owns=dict.fromkeys(("Address_Set", "Logical_Router_Policy"), marked_with(replies.MARK, replies.PEERS_MARK)),
+    not_in_kube_ovn=(
+        policies_at(priorities.CLUSTER_ACCESS, priorities.REPLY_TO_PEER, priorities.REPLY_TO_NODE, priorities.PLATFORM),
+    ),
 )

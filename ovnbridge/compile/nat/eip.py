@@ -46,6 +46,7 @@ from ovnbridge.model.crd.tenant import TenantNetwork
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.external_gateway import ROUTER_ADDRESSES
 from ovnbridge.model.names import FINALIZER, LABEL_SUBNET, annotation, label_value
+from ovnbridge.model.public_objects import holder_of
 from ovnbridge.model.resource import OVN_EIP
 from ovnbridge.model.tenant_objects import owner_of
 
@@ -101,14 +102,23 @@ def _is_unused(reader: Reader, name: str, subnet: str) -> bool:
     return not contention.users(reader, name) and not _is_of_attached_router(reader, name, subnet)
 
 
-def _former_egress(reader: Reader, eip: OvnEip, subnet: str) -> str:
-    """Return the egress address that a restored TenantNetwork had, unless the allocator would never choose it."""
+def _recorded_address(reader: Reader, eip: OvnEip) -> str:
+    """Return the address that a tenant's object records for its OvnEip."""
+    if holder := holder_of(eip):
+        resource = reader.get(holder.kind, holder.key)
+        return address_record(resource).public if resource is not None else ""
     owner = owner_of(reader.get(Vpc, eip.metadata.label(CREATED_FOR)))
     network = reader.get(TenantNetwork, owner.key) if owner is not None else None
+    return address_record(network).egress if network is not None else ""
+
+
+def _former_address(reader: Reader, eip: OvnEip, subnet: str) -> str:
+    """Return the address that a tenant's restored object had, unless the allocator would never choose it."""
+    recorded = _recorded_address(reader, eip)
     view = reader.query(subnet_view, subnet)
-    if network is None or view is None:
+    if not recorded or view is None:
         return ""
-    hosts = [host for host in address.split(address_record(network).egress) if address.host_family(host)]
+    hosts = [host for host in address.split(recorded) if address.host_family(host)]
     pools = filter(None, (reader.query(pool_facts, name) for name in reader.by(IPPOOLS_BY_SUBNET, subnet)))
     is_in_pool = any(pool.contains(host) for pool in pools for host in hosts)
     return "" if is_in_pool or any(is_excluded(view, host) for host in hosts) else ",".join(hosts)
@@ -129,7 +139,7 @@ def _allocate(reader: Reader, eip: OvnEip, kind: str, subnet: str, recorded: Lea
         yield warning(_KIND, name, reason, fault)
     if recorded or fault is None:
         request = eips.request(eip, subnet, recorded)
-        if not (recorded or request.addresses) and (former := _former_egress(reader, eip, subnet)):
+        if not (recorded or request.addresses) and (former := _former_address(reader, eip, subnet)):
             request = replace(request, addresses=(former, ""))
         claim = claimed(reader, (_KIND, name), eip_owner(name), request, recorded=recorded)
         yield from claim.items

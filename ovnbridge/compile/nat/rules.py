@@ -11,7 +11,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from ovnbridge.compile import ecmp, priorities
+from ovnbridge.compile import delays, ecmp, priorities
 from ovnbridge.compile.lease import eip_addresses
 from ovnbridge.compile.nat import balancers, contention, sources, takeover, translations, uplinks
 from ovnbridge.compile.nat.contention import APPLIED, Rule, user_of
@@ -57,6 +57,7 @@ from ovnbridge.model.crd.ovn_nat import (
 from ovnbridge.model.names import FINALIZER, annotation
 from ovnbridge.model.numbers import port_in
 from ovnbridge.model.ovn import Key
+from ovnbridge.model.public_objects import holder_of
 from ovnbridge.model.resource import OVN_DNAT_RULE, OVN_FIP, OVN_SNAT_RULE
 
 _KINDS: Final = (Kind(OVN_FIP, OvnFip), Kind(OVN_SNAT_RULE, OvnSnatRule), Kind(OVN_DNAT_RULE, OvnDnatRule))
@@ -93,9 +94,12 @@ def _rule(kind: str, reader: Reader, name: str) -> list[Item]:
     leftovers = [] if _has_reserved_name(reader, rule) else takeover.leftovers(reader, rule)
     if rule.metadata.deleting:  # only Kube-OVN adds a finalizer to a rule
         return [*leftovers] or [Finalizer(kind, name, FINALIZER, present=False)]
+    if delays.is_delayed(reader, kind, name):  # Only a tenant's rule waits. Its former target is withdrawn at once.
+        waits = Condition(type="Ready", status="False", reason=delays.REASON, message=delays.MESSAGE)
+        return [_status(rule, None, waits, "")]
     accepted = _accept(reader, rule, rule.spec)
     fault = accepted if isinstance(accepted, Fault) else accepted.blocker
-    previous = contention.applied_spec(rule) if fault is not None else None
+    previous = contention.applied_spec(rule) if fault is not None and holder_of(rule) is None else None
     fallback = _accept(reader, rule, previous) if previous is not None else None
     if fault is not None and isinstance(fallback, _Accepted) and fallback.blocker is None:
         accepted = fallback

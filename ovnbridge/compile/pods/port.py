@@ -23,6 +23,7 @@ from ovnbridge.compile.subnets.view import SubnetView
 from ovnbridge.compile.switches import dhcp
 from ovnbridge.compile.workloads import forwarding
 from ovnbridge.compile.workloads.tenancy import denied_annotations, denied_groups
+from ovnbridge.compile.workloads.vpn_pods import forwarded_sources
 from ovnbridge.engine.items import KEEP_ONLY, Fault, Item, Member, annotation_fault
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model.crd.address import IP
@@ -45,7 +46,7 @@ def add_port(
     denied = denied_annotations(reader, context.pod.metadata.namespace, network.net, requested)
     forwards = _forwarding(reader, network, denied)
     port_security = _port_security(reader, context, network, addresses, vips, forwards=forwards.sends)
-    others = tuple(other_addresses(reader, context, network, view))
+    others = (*other_addresses(reader, context, network, view), *forwarded_sources(reader, context.pod, view.name))
     initial = _initial_columns(reader, context, network)
     columns = {
         "addresses": addresses | {"unknown"} if forwards.receives else addresses,

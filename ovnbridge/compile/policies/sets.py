@@ -22,7 +22,7 @@ from ovnbridge.compile.rows import address_set, port_group
 from ovnbridge.compile.selector import Selection, Terms, memberships
 from ovnbridge.compile.subnets.view import HOLDERS, SubnetView, subnet_view
 from ovnbridge.compile.vpcs import platform
-from ovnbridge.compile.workloads import platform_pods
+from ovnbridge.compile.workloads import platform_pods, vpn_pods
 from ovnbridge.compile.workloads.gateway_pods import is_egress_pod, is_nat_pod
 from ovnbridge.compile.workloads.holder import alive, holder
 from ovnbridge.compile.workloads.namespace import namespace_subnets
@@ -267,7 +267,7 @@ def pod_sets(reader: Reader, key: str) -> list[Item]:
     peers = reader.query(memberships, PEERS, namespace, labels)
     if not (targets or peers):
         return []
-    if targets and (is_egress_pod(reader, pod) or is_nat_pod(reader, pod)):
+    if targets and (is_egress_pod(reader, pod) or is_nat_pod(reader, pod) or vpn_pods.vip_of(reader, pod)):
         # A policy would filter the packets that the pod forwards for others. It must ask for that by a label.
         targets = tuple(selected for selected in targets if not _is_namespace_default(selected))
     return _memberships(reader, pod, targets, peers)

@@ -112,6 +112,8 @@ def _other_errors(spec: NetworkClassSpec) -> Iterator[Fault]:
         yield Fault("spec.namespaceSelector", "namespaceSelector can match no namespace: correct its expressions")
     if DEDICATED_EGRESS in spec.egress_modes and not spec.external_subnet:
         yield Fault("spec.externalSubnet", "the egress mode Dedicated needs addresses: set externalSubnet")
+    elif (spec.public_addresses or spec.vpn) and not spec.external_subnet:
+        yield Fault("spec.externalSubnet", "publicAddresses and vpn need addresses: set externalSubnet")
     for number, pattern in enumerate(spec.allowed_imports or ()):
         if not _IMPORT_PATTERN.fullmatch(pattern):
             message = f"{pattern!r} in allowedImports names no Service: write NAMESPACE/NAME or NAMESPACE/*"
@@ -204,18 +206,19 @@ def dns_servers(reader: Reader, name: str) -> tuple[str, ...] | None:
     spec = reader.query(spec_of, name)
     if spec is None:
         return None
-    servers = spec.dns_servers or reader.query(_cluster_dns)
+    servers = spec.dns_servers or reader.query(cluster_dns)
     return tuple(map(address.canonical, filter(address.host_family, servers))) or None
 
 
-def _cluster_dns(reader: Reader) -> tuple[str, ...]:
+def cluster_dns(reader: Reader) -> tuple[str, ...]:
+    """Return the addresses of the cluster's DNS Service. Memoised query."""
     service = next((reader.get(Service, key) for key in reader.query(dns_services)), None)
     return tuple(cluster_addresses(service)) if service is not None else ()
 
 
 def _external_subnet_faults(reader: Reader, spec: NetworkClassSpec) -> Iterator[Fault]:
-    if spec.external_subnet and DEDICATED_EGRESS not in spec.egress_modes:
-        message = "externalSubnet has no effect: add Dedicated to egressModes, or remove it"
+    if spec.external_subnet and not (DEDICATED_EGRESS in spec.egress_modes or spec.public_addresses or spec.vpn):
+        message = "externalSubnet has no effect: add Dedicated to egressModes, set publicAddresses or vpn, or remove it"
         yield Fault("spec.externalSubnet", message, yields=True)
     elif spec.external_subnet and reader.query(subnet_view, spec.external_subnet) is None:
         message = f"subnet {spec.external_subnet} does not exist or is not valid: create it, or name another one"

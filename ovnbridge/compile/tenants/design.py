@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from typing import Final, NamedTuple
 
 from ovnbridge.compile import delays
-from ovnbridge.compile.tenants import classes, existing, members, problems, subnets, succession
+from ovnbridge.compile.tenants import classes, existing, members, peerings, problems, subnets, succession
 from ovnbridge.compile.tenants.existing import Network
 from ovnbridge.compile.tenants.problems import Problem
 from ovnbridge.compile.tenants.subnets import NewSubnet
@@ -86,6 +86,7 @@ def _requested_design(reader: Reader, network: Network) -> Design:
         found.append(egress)
         egress = _egress_in_force(network)
     found += [*_import_problems(reader, network), *members.sharing_problems(reader, network)]
+    found += peerings.spec_problems(reader, network)
 
     primary = tenant_objects.subnet_name(key, decided.primary) if decided.primary else _primary_in_force(network)
     new_subnets = decided.new

@@ -17,7 +17,7 @@ from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import Catalogue, IndexName
 from ovnbridge.former import former_names
 from ovnbridge.ipam import SubnetUsage
-from ovnbridge.model import tenant_objects
+from ovnbridge.model import address, tenant_objects
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.tenant import NetworkClassSpec, TenantNetwork, TenantNetworkStatus
@@ -72,6 +72,11 @@ class Network(NamedTuple):
     def guests(self) -> tuple[str, ...]:
         """The namespaces that the Vpc records as joined."""
         return tuple(filter(None, self.recorded(tenant_objects.GUESTS).split(",")))
+
+    @property
+    def cidrs(self) -> tuple[str, ...]:
+        """The CIDRs of its Subnets."""
+        return tuple(sorted(address.prefixes(",".join(subnet.spec.cidr_block for subnet in self.subnets.values()))))
 
     def recorded(self, annotation: str) -> str:
         """Return an annotation of the Vpc, or ""."""

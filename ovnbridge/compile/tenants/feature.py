@@ -5,16 +5,38 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from ovnbridge.compile.tenants import classes, existing, members, objects, removal, status, subnets
+from ovnbridge.compile.tenants import (
+    classes,
+    existing,
+    holder_removal,
+    holders,
+    members,
+    objects,
+    peerings,
+    public_addresses,
+    removal,
+    status,
+    subnets,
+)
+from ovnbridge.compile.tenants.vpn import design as vpn_design
+from ovnbridge.compile.tenants.vpn import status as vpn_status
+from ovnbridge.compile.tenants.vpn import workload as vpn_workload
 from ovnbridge.compile.vpcs import cluster_ranges
-from ovnbridge.compile.workloads import tenant_namespaces
+from ovnbridge.compile.workloads import tenant_namespaces, vpn_pods
 from ovnbridge.engine.feature import Feature, Kind, Write
 from ovnbridge.engine.items import Event, Item
 from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.ipam.prefixes import EXHAUSTED, POOL_USE
 from ovnbridge.model.crd.tenant import NetworkClass, TenantNetwork
+from ovnbridge.model.crd.tenant_access import PublicAddress, TenantVPN
 from ovnbridge.model.kube import Namespace, NetworkAttachmentDefinition
-from ovnbridge.model.resource import NETWORK_ATTACHMENT_DEFINITION, NETWORK_CLASS, TENANT_NETWORK
+from ovnbridge.model.resource import (
+    NETWORK_ATTACHMENT_DEFINITION,
+    NETWORK_CLASS,
+    PUBLIC_ADDRESS,
+    TENANT_NETWORK,
+    TENANT_VPN,
+)
 from ovnbridge.model.tenant_objects import NAMESPACE_LABEL, REQUIRED
 
 
@@ -29,10 +51,12 @@ def _report_label(reader: Reader, name: str) -> Iterator[Item]:
 
 FEATURE: Final = Feature(
     name="tenant-networks",
-    # An upgrade may start the controller before it installs these two CRDs.
+    # An upgrade may start the controller before it installs these CRDs.
     kinds=(
         Kind(NETWORK_CLASS, NetworkClass, optional=True),
         Kind(TENANT_NETWORK, TenantNetwork, optional=True),
+        Kind(PUBLIC_ADDRESS, PublicAddress, optional=True),
+        Kind(TENANT_VPN, TenantVPN, optional=True),
         Kind(NETWORK_ATTACHMENT_DEFINITION, NetworkAttachmentDefinition, optional=True),
     ),
     units=(
@@ -41,11 +65,22 @@ FEATURE: Final = Feature(
         Unit("tenant-network-finalizer", TENANT_NETWORK.kind, objects.finalizer),
         Unit("tenant-network-status", TENANT_NETWORK.kind, status.report),
         Unit("tenant-label", "Namespace", _report_label),
+        Unit("public-address", PUBLIC_ADDRESS.kind, public_addresses.compile_address),
+        Unit("tenant-vpn", TENANT_VPN.kind, vpn_status.compile_vpn),
         *removal.UNITS,
+        *holder_removal.UNITS,
     ),
     indexes=(
         *existing.INDEXES,
         *removal.INDEXES,
+        *holder_removal.INDEXES,
+        *public_addresses.INDEXES,
+        holders.INDEX,
+        peerings.WITH_PEERS,
+        vpn_design.INDEX,
+        vpn_workload.WITHOUT_KEY,
+        vpn_pods.PODS,
+        vpn_pods.VIPS,
         members.JOINS,
         cluster_ranges.UNDERLAY_SUBNETS,
         subnets.ATTACHMENT_NAMES,
@@ -54,7 +89,9 @@ FEATURE: Final = Feature(
     writes=(
         Write(NETWORK_CLASS, status=True),
         Write(TENANT_NETWORK, ("patch",), status=True),
+        Write(PUBLIC_ADDRESS, ("patch",), status=True),
+        Write(TENANT_VPN, ("patch",), status=True),
         Write(NETWORK_ATTACHMENT_DEFINITION, ("create", "patch", "delete")),
     ),
-    tables=(POOL_USE, EXHAUSTED),
+    tables=(POOL_USE, EXHAUSTED, vpn_workload.NEW_KEYS),
 )

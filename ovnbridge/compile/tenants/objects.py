@@ -14,7 +14,7 @@ import msgspec
 
 from ovnbridge.compile.options import unknown
 from ovnbridge.compile.switches.dhcp import RA_DEFAULTS
-from ovnbridge.compile.tenants import classes, existing, members, succession
+from ovnbridge.compile.tenants import classes, existing, holders, members, routes, succession
 from ovnbridge.compile.tenants.design import Design, design_of
 from ovnbridge.compile.tenants.existing import ATTACHMENT, KIND, RULE, Network
 from ovnbridge.compile.tenants.subnets import NewSubnet
@@ -51,7 +51,8 @@ def compile_network(reader: Reader, key: str) -> Iterator[Item]:
         return
     vpc = network.vpc.metadata.name
     yield Annotations("Vpc", vpc, _vpc_annotations(reader, network, design))
-    yield Spec("Vpc", vpc, _vpc_fields(network, design))
+    yield Spec("Vpc", vpc, _vpc_fields(reader, network, design))
+    yield from routes.of_network(reader, network, network.vpc)
     yield from bindings(network.vpc, network.subnets.values(), design.primary, design.namespaces)
     for new in design.new_subnets:
         yield _new_subnet(reader, network, design, new)
@@ -149,7 +150,7 @@ def _new_vpc(reader: Reader, network: Network, design: Design) -> Object:
     name = tenant_objects.vpc_name(network.key)
     # An upgraded cluster does not isolate VPCs by default, and the tenants share their external subnet.
     annotations = {ISOLATION: "true", **_vpc_annotations(reader, network, design)}
-    spec = {**_vpc_fields(network, design), "namespaces": list(design.namespaces) or None}
+    spec = {**_vpc_fields(reader, network, design), "namespaces": list(design.namespaces) or None}
     return Object("Vpc", name, _body(network, VPC, name, annotations, spec))
 
 
@@ -163,12 +164,14 @@ def _vpc_annotations(reader: Reader, network: Network, design: Design) -> dict[s
     }
 
 
-def _vpc_fields(network: Network, design: Design) -> dict[str, Any]:
-    external = design.egress.external_subnet
+def _vpc_fields(reader: Reader, network: Network, design: Design) -> dict[str, Any]:
+    needed = (design.egress.external_subnet, *holders.external_subnets(reader, network))
+    external = list(dict.fromkeys(filter(None, needed)))
     present = network.vpc.spec.extra_external_subnets if network.vpc is not None else ()
     fields: dict[str, Any] = {"defaultSubnet": design.primary or None, "enableExternal": True if external else None}
-    if present[:1] != (external,):  # Otherwise keep those that an administrator has added after it.
-        fields["extraExternalSubnets"] = [external] if external else None
+    has_all = external and present[:1] == (external[0],) and set(external) <= set(present)
+    if not has_all:  # Otherwise keep those that an administrator has added after them.
+        fields["extraExternalSubnets"] = external or None
     return fields
 
 

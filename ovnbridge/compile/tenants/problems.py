@@ -1,4 +1,4 @@
-"""The reasons for which a TenantNetwork is not ready. The tenant cannot read other kinds, so each says what to do."""
+"""The reasons for which a tenant's object is not ready. The tenant cannot read other kinds, so each says what to do."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ NOT_PERMITTED: Final = "NotPermitted"
 CLASS_NOT_READY: Final = "ClassNotReady"
 CONFLICT: Final = "Conflict"
 NOT_SHARED: Final = "NotShared"
+NO_NETWORK: Final = "NoNetwork"
 POOL_EXHAUSTED: Final = "PoolExhausted"
 PROVISIONING: Final = "Provisioning"
 DELETING: Final = "Deleting"

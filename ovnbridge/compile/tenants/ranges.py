@@ -7,6 +7,7 @@ must therefore not have the address of a node, a Service, the default VPC or a p
 from __future__ import annotations
 
 import ipaddress
+from collections.abc import Iterable
 from typing import Final
 
 from ovnbridge.compile.vpcs.cluster_ranges import overlapping
@@ -20,15 +21,26 @@ MAX_PREFIX_LENGTH: Final = {4: 29, 6: 125}
 
 
 def parsed(text: str) -> address.Network | str:
-    """Return the network of a CIDR, or an error message."""
+    """Return the network of a subnet's CIDR, or an error message."""
+    network = parsed_route(text)
+    if not isinstance(network, str) and network.prefixlen > MAX_PREFIX_LENGTH[network.version]:
+        return f"{text} is too small: use a prefix length of at most {MAX_PREFIX_LENGTH[network.version]}"
+    return network
+
+
+def parsed_route(text: str) -> address.Network | str:
+    """Return the network of a CIDR of any size, or an error message."""
     if not is_whole(text.partition("/")[2]) or address.family(text) is None:
         return f"{text!r} is not a CIDR: write an address and a prefix length, such as 192.168.5.0/24"
     network = address.network(text)
     if ipaddress.ip_interface(text).ip != network.network_address:
         return f"{text} has host bits: write {network}"
-    if network.prefixlen > MAX_PREFIX_LENGTH[network.version]:
-        return f"{text} is too small: use a prefix length of at most {MAX_PREFIX_LENGTH[network.version]}"
     return network
+
+
+def first_overlap(cidr: str, others: Iterable[str]) -> str:
+    """Return the first of some CIDRs that overlaps another, or ""."""
+    return next((other for other in others if address.overlaps(cidr, other)), "")
 
 
 def is_inside(inner: address.Network, outer: address.Network) -> bool:

@@ -18,7 +18,7 @@ from typing import Any, Final
 
 from ovnbridge.compile.options import unknown
 from ovnbridge.compile.subnets.spec import described
-from ovnbridge.compile.tenants import classes, existing, objects, succession
+from ovnbridge.compile.tenants import classes, existing, objects, routes, succession
 from ovnbridge.compile.tenants.design import design_of
 from ovnbridge.compile.tenants.existing import ATTACHMENT, KIND, RULE, Network
 from ovnbridge.engine.items import Absent, Annotations, Event, Item
@@ -89,6 +89,7 @@ def _vpc(reader: Reader, name: str) -> Iterator[Item]:
     if not reader.any("subnet-vpc", name):
         yield _delete("Vpc", name)
         return
+    yield from routes.withdrawn(vpc)
     # The class governs the Vpc for as long as that exists.
     imports = entries(vpc.metadata.annotation(IMPORTS))
     class_name = vpc.metadata.annotation(tenant_objects.CLASS_NAME)

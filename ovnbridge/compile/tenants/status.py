@@ -12,7 +12,7 @@ from ovnbridge.compile.access.sharing import IMPORT_FAILED, import_problems
 from ovnbridge.compile.addresses.claim import REFUSED
 from ovnbridge.compile.indexes import SUBNETS_IN_USE_BY_NAMESPACE
 from ovnbridge.compile.options import options, unknown
-from ovnbridge.compile.tenants import existing, members, objects, problems, succession
+from ovnbridge.compile.tenants import existing, members, objects, peering_status, problems, succession
 from ovnbridge.compile.tenants.design import Design, design_of
 from ovnbridge.compile.tenants.existing import ATTACHMENT, KIND, RULE, Network
 from ovnbridge.compile.tenants.problems import ASK, Problem
@@ -48,6 +48,7 @@ def report(reader: Reader, key: str) -> Iterator[Item]:
         found = found or list(_object_problems(reader, network, design))[:1]
         yield from _remarks(reader, network, design)
         yield from _failed_imports(reader, network)
+        yield from peering_status.events(reader, network)
         yield from _record_addresses(reader, network)
     if found:
         event = warning(KIND, key, found[0].reason, *(problem.fault for problem in found))
@@ -222,6 +223,7 @@ def _status(reader: Reader, network: Network, ready: Condition, *, with_guests: 
         message = presentable("; ".join(reader.query(import_problems, network.vpc.metadata.name)))
         status, reason = ("False", IMPORT_FAILED) if message else ("True", "Imported")
         conditions.append(Condition(type="Imports", status=status, reason=reason, message=message))
+    conditions += peering_status.conditions(reader, network)
     primary = network.vpc.spec.default_subnet
     subnets = (_subnet_status(reader, network, name, subnet) for name, subnet in network.subnets.items())
     return TenantNetworkStatus(
@@ -230,6 +232,7 @@ def _status(reader: Reader, network: Network, ready: Condition, *, with_guests: 
         subnets=tuple(sorted(subnets, key=lambda subnet: (subnet.subnet != primary, subnet.name))),
         egress_addresses=_egress_addresses(reader, network),
         joined_by=network.guests if with_guests else (),
+        peers=peering_status.peers(reader, network),
     )
 
 

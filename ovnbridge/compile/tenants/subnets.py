@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 
 from ovnbridge.compile.indexes import SUBNETS_BY_PROVIDER
 from ovnbridge.compile.subnets.spec import described
-from ovnbridge.compile.tenants import classes, existing, problems, ranges
+from ovnbridge.compile.tenants import classes, existing, peerings, problems, ranges
 from ovnbridge.compile.tenants.existing import Network
 from ovnbridge.compile.tenants.problems import ASK, Problem
 from ovnbridge.compile.vpcs import platform
@@ -124,6 +124,8 @@ def _new_subnet(
     for cidr in chosen:
         if message := _range_problem(reader, network.class_name, spec, cidr):
             return _not_permitted(f"{field}.cidr", message)
+        if rival := peerings.taken_by_routes(reader, network, str(cidr)):
+            return problems.rejected(problems.CONFLICT, f"{field}.cidr", f"{cidr} overlaps {rival}: use another CIDR")
     cidr_block = ",".join(map(str, chosen))
     return _overlap_problem(network, earlier, cidr_block, f"{field}.cidr") or NewSubnet(entry, cidr_block)
 

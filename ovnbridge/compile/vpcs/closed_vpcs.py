@@ -19,6 +19,7 @@ from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.vpc import Vpc, VpcSpec
 from ovnbridge.model.evpn import EVPN
 from ovnbridge.model.tenant_objects import CLASS_NAME
+from ovnbridge.model.tenant_routes import generated_cidrs
 
 CLOSED_ACL: Final = "cluster is closed"
 """The name of the ACLs with which `switches/boundary` drops."""
@@ -69,9 +70,11 @@ def granted_cidrs(reader: Reader, name: str) -> tuple[str, ...]:
 
 
 def own_cidrs(reader: Reader, name: str) -> tuple[str, ...]:
-    """Return the addresses inside a VPC. The cluster may use the same ones. Memoised query."""
+    """Return the addresses inside a VPC, and of a tenant's peers and VPN. The cluster may use them. Memoised query."""
     vpc = reader.get(Vpc, name)
     texts = [subnet.spec.cidr_block for subnet in _subnets(reader, name)]
+    if vpc is not None:
+        texts += generated_cidrs(vpc)
     if vpc is not None and vpc.spec.bfd_port is not None:
         texts.append(vpc.spec.bfd_port.ip)
     return address.prefixes(",".join(texts))

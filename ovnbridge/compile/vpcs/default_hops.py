@@ -11,9 +11,11 @@ from ovnbridge.compile.vpcs.attachments import Attachment, attached_subnets, att
 from ovnbridge.compile.vpcs.failover import observed, states
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model import address
+from ovnbridge.model.crd.tenant import NO_EGRESS, NODE_EGRESS
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.names import DEFAULT_ROUTE, router_port_name
 from ovnbridge.model.ovn import Ref
+from ovnbridge.model.tenant_objects import EGRESS, owner_of
 
 
 class _WatchedSession(msgspec.Struct, frozen=True):
@@ -65,6 +67,8 @@ def default_subnet(reader: Reader, name: str, version: int) -> str:
     if vpc is None or name == options(reader).cluster_router:
         return ""
     hops = static_default_hops(vpc, version)
+    if not hops and not leaves_through_external_port(vpc):
+        return ""
     for subnet in reader.query(attached_subnets, name):
         view = reader.query(subnet_view, subnet)
         gateway = gateway_of_family(reader, name, subnet, version)
@@ -73,6 +77,11 @@ def default_subnet(reader: Reader, name: str, version: int) -> str:
         if has_port(reader, name, subnet) and (on_link if hops else gateway):
             return subnet
     return ""
+
+
+def leaves_through_external_port(vpc: Vpc) -> bool:
+    """Return False for a tenant's VPC that has such a port only for its public addresses."""
+    return owner_of(vpc) is None or vpc.metadata.annotation(EGRESS) not in (NO_EGRESS, NODE_EGRESS)
 
 
 def gets_routes(reader: Reader, name: str) -> bool:

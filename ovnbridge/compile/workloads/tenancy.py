@@ -28,6 +28,7 @@ from ovnbridge.compile.vpcs.submariner import global_ips
 from ovnbridge.compile.workloads.namespace import namespace_subnets
 from ovnbridge.compile.workloads.networks import NETWORKS, Net, attached_subnet
 from ovnbridge.compile.workloads.tenant_namespaces import requires_network
+from ovnbridge.compile.workloads.vpn_pods import VIPS
 from ovnbridge.engine.items import Fault, annotation_fault
 from ovnbridge.engine.reader import Reader
 from ovnbridge.former import former_names, former_parameters
@@ -303,8 +304,8 @@ def subnet_problem(reader: Reader, namespace: str, name: str) -> str:
     own_subnets = reader.query(namespace_subnets, namespace)
     if subnet is None or name in own_subnets or _lists_name(subnet.metadata.annotation(NAMESPACES), namespace):
         return ""
-    if namespace == options(reader).namespace and reader.any(VPC_DNS_BY_SUBNET, name):
-        return ""  # An administrator chose the subnet for the pods of a VpcDns.
+    if namespace == options(reader).namespace and any(reader.any(one, name) for one in (VPC_DNS_BY_SUBNET, VIPS.name)):
+        return ""  # The subnet has the pods of a VpcDns or of a TenantVPN.
     namespace_object = reader.get(Namespace, namespace)
     if namespace_object is not None and _lists_name(namespace_object.metadata.annotation(SUBNETS), name):
         return ""

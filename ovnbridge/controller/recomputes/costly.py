@@ -14,10 +14,13 @@ from ovnbridge.compile.workloads.tenant_namespaces import deleted_network
 from ovnbridge.engine.diff import Change, Insert
 from ovnbridge.engine.engine import Engine
 from ovnbridge.engine.reader import Reader
+from ovnbridge.model.crd.ovn_nat import OvnDnatRule, OvnFip
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.tenant import DEDICATED_EGRESS, NO_EGRESS, TenantNetwork
+from ovnbridge.model.crd.tenant_access import PublicAddress, TenantVPN
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import NetworkPolicy
+from ovnbridge.model.public_objects import holder_of
 from ovnbridge.model.tenant_objects import EGRESS, Owner, owner_of
 
 
@@ -39,14 +42,34 @@ class Deletion(CostlyChange):
 
 
 def _of_network(_: Engine, old: TenantNetwork | None, new: TenantNetwork) -> CostlyChange | None:
-    """The mode `Node` has no rows, and the end of egress does not wait."""
+    """The mode `Node` has no rows, and neither the end of egress nor that of a peering waits."""
     if new.spec.join is not None:
         return None
     if old is None or (new.spec.subnets, new.spec.class_name) != (old.spec.subnets, old.spec.class_name):
         return CostlyChange(new.metadata.namespace)
     modes = {old.spec.egress, new.spec.egress}
     changes_rows = len(modes) > 1 and DEDICATED_EGRESS in modes and new.spec.egress != NO_EGRESS
-    return CostlyChange(new.metadata.namespace) if changes_rows else None
+    if changes_rows or not set(new.spec.peers) <= set(old.spec.peers):
+        return CostlyChange(new.metadata.namespace)
+    has_fewer_peers = len(new.spec.peers) < len(old.spec.peers)
+    return CostlyChange(new.metadata.namespace, may_wait=False, revokes=True) if has_fewer_peers else None
+
+
+def _of_holder(_: Engine, old: PublicAddress | TenantVPN | None, new: PublicAddress | TenantVPN) -> CostlyChange | None:
+    """A new one may need a router port, and a VPN's new range a route. A further laptop needs neither."""
+    return CostlyChange(new.metadata.namespace) if old is None or _ranges(new) - _ranges(old) else None
+
+
+def _ranges(holder: PublicAddress | TenantVPN) -> set[str]:
+    if not isinstance(holder, TenantVPN):
+        return set()
+    return {holder.spec.client_cidr, *(cidr for peer in holder.spec.peers for cidr in peer.cidrs)}
+
+
+def _of_rule(_: Engine, old: OvnFip | OvnDnatRule | None, new: OvnFip | OvnDnatRule) -> CostlyChange | None:
+    """A tenant changes the rule of a PublicAddress also by replacing its pod."""
+    holder = holder_of(new)
+    return CostlyChange(holder.namespace) if holder is not None and (old is None or old.spec != new.spec) else None
 
 
 def _of_generated(engine: Engine, owner: Owner, old: Vpc | Subnet | None, new: Vpc | Subnet) -> CostlyChange | None:
@@ -82,6 +105,10 @@ def _of_policy(engine: Engine, _: NetworkPolicy | None, new: NetworkPolicy) -> C
 
 BY_KIND: Final[Mapping[str, Callable[[Engine, Any, Any], CostlyChange | None]]] = {
     "TenantNetwork": _of_network,
+    "PublicAddress": _of_holder,
+    "TenantVPN": _of_holder,
+    "OvnFip": _of_rule,
+    "OvnDnatRule": _of_rule,
     "Vpc": _of_datapath,
     "Subnet": _of_datapath,
     "NetworkPolicy": _of_policy,
@@ -94,6 +121,7 @@ TABLES: Final = (
     "Logical_Router_Port",
     "Logical_Router_Policy",
     "Logical_Router_Static_Route",
+    "NAT",
     "Meter",
     "Copp",
 )

@@ -8,6 +8,7 @@ from pathlib import Path
 from typing import Final
 
 from ovnbridge.gateway.common import floating
+from ovnbridge.gateway.common.plan_file import AnnotationFile
 from ovnbridge.gateway.common.restarter import Restarter
 from ovnbridge.gateway.common.speaker import BgpSpeaker
 from ovnbridge.gateway.egress import namespace, rules
@@ -18,32 +19,16 @@ from ovnbridge.observe.log import logger
 
 log = logger(__name__)
 
-_POLL_SECONDS: Final = 0.25
 _CHECK_SECONDS: Final = 1.0
 _REPAIR_SECONDS: Final = 30.0
 """The kernel removes the routes of a link that goes down, and does not restore them."""
 
 
-class PlanFile:
-    """The file that the kubelet replaces when the pod's annotation changes."""
+class PlanFile(AnnotationFile[Plan]):
+    """The file with an egress gateway's plan."""
 
     def __init__(self, path: Path) -> None:
-        self._path = path
-        self._text = b""
-
-    async def changed(self) -> Plan:
-        """Wait for the next valid plan. An invalid one is logged and has no effect."""
-        while True:
-            try:
-                text = self._path.read_bytes()
-                if text and text != self._text:
-                    self._text = text
-                    return decode(text)
-            except FileNotFoundError:
-                pass
-            except ValueError as error:
-                log.warning("ignoring an invalid plan", error=str(error))
-            await asyncio.sleep(_POLL_SECONDS)
+        super().__init__(path, decode)
 
 
 async def prepare(file: PlanFile) -> None:

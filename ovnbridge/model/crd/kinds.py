@@ -28,9 +28,10 @@ from ovnbridge.model.crd.qos import QoSPolicy
 from ovnbridge.model.crd.security import SecurityGroup
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.tenant import NetworkClass, TenantNetwork
+from ovnbridge.model.crd.tenant_access import PublicAddress, TenantVPN
 from ovnbridge.model.crd.underlay import ProviderNetwork, Vlan
 from ovnbridge.model.crd.vpc import Vpc
-from ovnbridge.model.resource import NETWORK_CLASS, NODE_MESSAGE, TENANT_NETWORK, Resource
+from ovnbridge.model.resource import NETWORK_CLASS, NODE_MESSAGE, PUBLIC_ADDRESS, TENANT_NETWORK, TENANT_VPN, Resource
 
 GROUP = "kubeovn.io"
 VERSION = "v1"
@@ -421,7 +422,32 @@ _OWN_TABLE = (
             Column("Egress", ".status.egressAddresses[0]"),
             Column("Ready", f"{_READY}.status"),
             Column("Reason", f"{_READY}.reason"),
+            Column("Peering", '.status.conditions[?(@.type=="Peering")].reason', priority=1),
             Column("Vpc", ".status.vpc", priority=1),
+            _AGE,
+        ),
+    ),
+    KindInfo(
+        resource=PUBLIC_ADDRESS,
+        type=PublicAddress,
+        singular="publicaddress",
+        columns=(
+            Column("Address", ".status.addresses[0]"),
+            Column("Target", ".spec.target.name"),
+            Column("Ready", f"{_READY}.status"),
+            Column("Reason", f"{_READY}.reason"),
+            _AGE,
+        ),
+    ),
+    KindInfo(
+        resource=TENANT_VPN,
+        type=TenantVPN,
+        singular="tenantvpn",
+        columns=(
+            Column("Endpoint", ".status.endpoints[0]"),
+            Column("Standby", '.status.conditions[?(@.type=="Standby")].status'),
+            Column("Ready", f"{_READY}.status"),
+            Column("Reason", f"{_READY}.reason"),
             _AGE,
         ),
     ),

@@ -32,6 +32,7 @@ MAX_SUBNET_NAME_LENGTH: Final = 20
 """The two names form that of a NetworkAttachmentDefinition, which Multus limits to one DNS label."""
 NAME_ADVICE: Final = f"the name must have at most {MAX_NETWORK_NAME_LENGTH} characters, and no dot"
 _MAX_ENTRIES: Final = 64
+MAX_PEERED_NETWORKS: Final = 64
 
 _Cidr = Annotated[str, typed(CIDR, maxLength=ADDRESS_LENGTH)]
 _Address = Annotated[str, typed(ADDRESS, maxLength=ADDRESS_LENGTH)]
@@ -93,6 +94,25 @@ class NetworkLimits(Value, frozen=True, kw_only=True):
     ] = None
 
 
+class PeeringRules(Value, frozen=True, kw_only=True):
+    """With which networks those of a class may peer."""
+
+    max_networks: Annotated[
+        Int32,
+        doc(
+            "Most networks that peerings connect, directly or through others. A node with a pod of one has the flows "
+            "of all.",
+            defaulted=True,
+            minimum=2,
+            maximum=MAX_PEERED_NETWORKS,
+        ),
+    ] = 8
+    classes: Annotated[
+        tuple[Annotated[str, typed(maxLength=253)], ...] | None,
+        doc("The classes that a peer may have; all when absent.", maxItems=_MAX_ENTRIES),
+    ] = None
+
+
 class NetworkClassSpec(Value, frozen=True, kw_only=True, rename=names(allowed_cidrs="allowedCIDRs")):
     """What the TenantNetworks of the class may have. A change applies only to what they add afterwards."""
 
@@ -122,8 +142,15 @@ class NetworkClassSpec(Value, frozen=True, kw_only=True, rename=names(allowed_ci
         tuple[_EgressMode, ...], doc("Values that a network may have in egress. None is always allowed.", maxItems=3)
     ] = ()
     external_subnet: Annotated[
-        str, doc("Subnet of the networks' egress addresses; required with the mode Dedicated.", maxLength=253)
+        str,
+        doc("Subnet of the addresses for the egress mode Dedicated, PublicAddresses and TenantVPNs.", maxLength=253),
     ] = ""
+    public_addresses: Annotated[bool, doc("Whether a network may get PublicAddresses.")] = False
+    vpn: Annotated[bool, doc("Whether a network may get a TenantVPN.")] = False
+    peering: Annotated[
+        PeeringRules | None,
+        doc("Permits peering, and {} does so with the defaults. A change also applies to existing peerings."),
+    ] = None
     allowed_imports: Annotated[
         tuple[Annotated[str, doc("A Service, or those of a namespace.", maxLength=127)], ...] | None,
         doc(
@@ -216,6 +243,25 @@ class Join(Value, frozen=True, kw_only=True):
     ] = True
 
 
+class Peer(Value, frozen=True, kw_only=True, rename=names(vpn_cidrs="vpnCIDRs")):
+    """Another network whose pods reach this one's, and are reached by them."""
+
+    namespace: Annotated[_Namespace, doc("Namespace of the TenantNetwork.", required=True)] = ""
+    name: Annotated[
+        str,
+        doc("Name of the TenantNetwork.", required=True, pattern=f"^{DNS_LABEL}$", maxLength=MAX_NETWORK_NAME_LENGTH),
+    ] = ""
+    vpn_cidrs: Annotated[
+        tuple[Annotated[str, typed(maxLength=ADDRESS_LENGTH)], ...],
+        doc("The ranges of its TenantVPN that reach this network too; none when absent.", maxItems=16),
+    ] = ()
+
+    @property
+    def key(self) -> str:
+        """The World key of the TenantNetwork."""
+        return f"{self.namespace}/{self.name}"
+
+
 class TenantNetworkSpec(Value, frozen=True, kw_only=True):
     """Either a network of the namespace's own, or with join, the use of another namespace's."""
 
@@ -238,6 +284,15 @@ class TenantNetworkSpec(Value, frozen=True, kw_only=True):
     shared_with: Annotated[
         tuple[_Namespace, ...], doc("Other namespaces that may join the network.", list_type="set", maxItems=256)
     ] = ()
+    peers: Annotated[
+        tuple[Peer, ...],
+        doc(
+            "Networks to peer with. Each must list this one too.",
+            list_type="map",
+            map_keys=("namespace", "name"),
+            maxItems=MAX_PEERED_NETWORKS - 1,
+        ),
+    ] = ()
     join: Annotated[
         Join | None, doc("A network that lists this namespace in sharedWith. It excludes all other fields.")
     ] = None
@@ -253,6 +308,13 @@ class TenantSubnetStatus(Status, frozen=True, kw_only=True, rename=names(availab
     attachment: Annotated[str, doc("The NetworkAttachmentDefinition, as NAMESPACE/NAME; empty if primary.")] = ""
 
 
+class PeerStatus(Status, frozen=True, kw_only=True):
+    """A peering that works."""
+
+    network: Annotated[str, doc("The TenantNetwork, as NAMESPACE/NAME.")] = ""
+    cidrs: Annotated[tuple[str, ...], doc("The CIDRs that this network routes to it.")] = ()
+
+
 class TenantNetworkStatus(Status, frozen=True, kw_only=True):
     """The observed state of a network."""
 
@@ -261,6 +323,7 @@ class TenantNetworkStatus(Status, frozen=True, kw_only=True):
     subnets: Annotated[tuple[TenantSubnetStatus, ...], doc("The subnets that exist, the primary one first.")] = ()
     egress_addresses: Annotated[tuple[str, ...], doc("Source addresses of the egress mode Dedicated.")] = ()
     joined_by: Annotated[tuple[str, ...], doc("Other namespaces that have joined.")] = ()
+    peers: Annotated[tuple[PeerStatus, ...], doc("The peerings that work.")] = ()
 
 
 class TenantNetwork(Object, frozen=True, kw_only=True):

@@ -8,6 +8,7 @@ from typing import Final
 from ovnbridge.features import FEATURES
 from ovnbridge.model import inputs
 from ovnbridge.model.names import DEFAULT_ROUTE
+from ovnbridge.model.public_objects import HOLDER_UID
 from ovnbridge.model.resource import NODE, SERVICE, Resource
 from ovnbridge.model.tenant_objects import OWNER_UID
 from ovnbridge.operations.installation import parts
@@ -32,10 +33,10 @@ def vpcs_without_default_route(vpcs: Iterable[Json]) -> list[Json]:
 
 
 async def _objects(cluster: Cluster, resources: Iterable[Resource]) -> AsyncIterator[Json]:
-    """The objects of a TenantNetwork keep their marks, so that another migration finds them."""
+    """The objects that were generated for a tenant keep their marks, so that another migration finds them."""
     for resource in resources:
         for manifest in await cluster.items(resource, ""):
-            if OWNER_UID not in labels_of(manifest):
+            if labels_of(manifest).keys().isdisjoint((OWNER_UID, HOLDER_UID)):
                 yield manifest
 
 

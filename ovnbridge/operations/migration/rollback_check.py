@@ -7,7 +7,7 @@ from typing import Final
 from ovnbridge.kube.execute import CommandFailed
 from ovnbridge.model.crd.codec import convert
 from ovnbridge.model.crd.security import SecurityGroup
-from ovnbridge.model.resource import SECURITY_GROUP, TENANT_NETWORK, VPC_NAT_GATEWAY
+from ovnbridge.model.resource import PUBLIC_ADDRESS, SECURITY_GROUP, TENANT_NETWORK, TENANT_VPN, VPC_NAT_GATEWAY
 from ovnbridge.operations.installation import databases, parts
 from ovnbridge.operations.installation.cluster import FAILURES, Cluster, is_ready, key_of
 from ovnbridge.operations.migration import nodes, own_marks, rehearsal, values
@@ -47,9 +47,13 @@ async def _rehearse(cluster: Cluster, directory: Directory, verdict: Verdict) ->
 async def _differences(cluster: Cluster) -> list[Difference]:
     groups = [group for group in await cluster.items(SECURITY_GROUP) if limits_egress(convert(group, SecurityGroup))]
     networks = await cluster.items(TENANT_NETWORK, "")
+    peered = [network for network in networks if network["spec"].get("peers")]
     gateways = await cluster.items(VPC_NAT_GATEWAY)
     affected = (
         (networks, "it loses its boundary, its DNS and its access to the cluster", "Delete it first"),
+        (await cluster.items(PUBLIC_ADDRESS, ""), "it no longer follows its target", "Delete it first"),
+        (await cluster.items(TENANT_VPN, ""), "its keys can no longer be removed, and its DNS ends", "Delete it first"),
+        (peered, "its peerings stay, and neither side can end them", "Remove its peers first"),
         (groups, "egress rules apply before load balancing", "Allow a Service's cluster IP too"),
         (gateways, "its pods are replaced, which ends their connections", "Roll back at a quiet time"),
     )

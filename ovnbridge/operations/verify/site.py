@@ -44,7 +44,8 @@ class Site:
         """Create a server, its Service and a pod on the host network, for each node."""
         self._first = await self._cluster.put(manifests.first_namespace(self.namespace))
         await self._add_servers(self.namespace, "NodePort")
-        await self._put(manifests.permission_to_clean(self.namespace))
+        for manifest in manifests.permission_to_clean(self.namespace):  # The API server needs the Role for its binding.
+            await self._cluster.put(manifest)
         await self._put(manifests.on_host(self.namespace, *place, self._image) for place in self._places("host"))
 
     async def add_tenant(self, suffix: str, network_class: NetworkClass, *, has_egress: bool) -> str:

@@ -25,6 +25,18 @@ def network_class(name="standard", **spec):
     return {"apiVersion": API_VERSION, "kind": "NetworkClass", "metadata": {"name": name}, "spec": fields}
 
 
+OPEN_CLASS = network_class(publicAddresses=True, vpn=True, peering={})
+
+
+def ordered(kind, key, **spec):
+    """A PublicAddress or a TenantVPN."""
+    return _tenant_network(key, spec) | {"kind": kind}
+
+
+def peers(*keys, **more):
+    return [dict(zip(("namespace", "name"), key.split("/"), strict=True), **more) for key in keys]
+
+
 def _tenant_network(key, spec):
     space, _, name = key.partition("/")
     metadata = {"name": name, "namespace": space}
@@ -56,9 +68,14 @@ BASE = (
 )
 
 
+def condition(cluster, key, name, kind="TenantNetwork"):
+    (found,) = (one for one in cluster.get(kind, key)["status"]["conditions"] if one["type"] == name)
+    return found["reason"], found.get("message", "")
+
+
 def tenant_cluster(*objects):
     """Return a settled cluster with strict tenancy, `BASE`, and then these objects."""
-    cluster = Cluster(options=Options(tenancy="strict"))
+    cluster = Cluster(options=Options(tenancy="strict", port_security=True, image="ovnbridge"))
     cluster.apply(*BASE).run()
     cluster.apply(*objects).run()
     return cluster

@@ -48,6 +48,10 @@ NO_KEYS = {
     "ovnbridge.io/kept-permissions",
     "ovnbridge.io/migration-directory",
     "ovnbridge.io/switch-digest",
+    # `verify` marks its own namespaces, and chooses nodes of different kinds.
+    *(f"ovnbridge.io/{name}" for name in ("v1alpha1", "verify", "verify-heartbeat")),
+    "node-role.kubernetes.io/control-plane",
+    "node.kubernetes.io/instance-type",
     *CHANGING_LABELS,  # flow records leave them out of a pod's labels, and name its workload by them
     "kubernetes.io/metadata.name",  # in the selectors that `policy suggest` prints
 }

@@ -1,0 +1,209 @@
+"""Public addresses, peerings and a VPN with packets. The tenant has only the role `edit`, and the client is wg-quick.
+
+`store` peers with `data`, and that with `far`. `twin` has the addresses of `store`.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import shutil
+import sys
+import time
+from pathlib import Path
+
+import pytest
+import pytest_asyncio
+from cluster_harness import settle
+from ovnbridge_lab.processes import SLOWDOWN, run
+
+from tests.support.labs import chart_lab
+from tests.support.manifests import apply
+from tests.support.scenarios.tenant_networks import network, ordered, peers, tenant
+from tests.support.traffic import PATIENCE, ask, expect, open_connection, output, server
+from tests.support.waiting import until
+
+pytestmark = [
+    pytest.mark.features,
+    pytest.mark.asyncio(loop_scope="module"),
+    pytest.mark.timeout(300 * SLOWDOWN),
+    pytest.mark.skipif(not shutil.which("wg-quick"), reason="no wg-quick: use tools/with-image-programs"),
+]
+
+OUTSIDE, DNS, NODE2 = "203.0.113.10", "10.96.0.10", "172.30.0.102"
+WEB, NEXT, DB, FAR = "192.168.1.10", "192.168.1.11", "192.168.2.10", "192.168.3.10"
+WEB_SERVICE, TWIN_SERVICE, IMPORTED = "10.96.1.1", "10.96.1.2", "10.96.1.3"
+LAPTOP = "100.66.0.2"
+
+
+def own_network(space, number, *others, **spec):
+    subnet = {"name": "apps", "primary": True, "cidr": f"192.168.{number}.0/24"}
+    return network(f"{space}/main", subnet, **({"peers": peers(*(f"{one}/main" for one in others))} | spec))
+
+
+STORE = own_network("store", 1, "data", egress="Node", imports=["far/api"])
+DATA = own_network("data", 2, "store", "far", egress="Dedicated")
+
+
+def service(key, pod, host, protocol="TCP", port=80, annotations=None):
+    space, _, name = key.partition("/")
+    spec = {
+        "selector": {"name": pod},
+        "clusterIP": host,
+        "ports": [{"port": port, "targetPort": 80, "protocol": protocol}],
+    }
+    metadata = {"name": name, "namespace": space, "annotations": annotations or {}}
+    return {"apiVersion": "v1", "kind": "Service", "metadata": metadata, "spec": spec}
+
+
+@pytest_asyncio.fixture(scope="module", loop_scope="module")
+async def lab():
+    async with chart_lab(nodes=3, supervisors=True) as lab:
+        await lab.kubectl("label", "node", *lab.node_names, "ovn.kubernetes.io/external-gw=true")
+        await lab.apply(Path(__file__).parents[2] / "examples" / "network-class.yaml")
+        await apply(lab, *map(tenant, ("data", "far", "twin")))
+        await apply(
+            lab,
+            STORE,
+            DATA,
+            own_network("far", 3, "data", "store"),
+            own_network("twin", 1),
+            server("kube-system/dns", "node1"),
+            service("kube-system/kube-dns", "dns", DNS, "UDP", 53),
+            server("store/web", "node1", addresses=[WEB]),
+            server("store/next", "node2", addresses=[NEXT]),
+            server("data/db", "node2", addresses=[DB]),
+            server("far/api", "node1", addresses=[FAR]),
+            server("twin/twin", "node1", addresses=[WEB]),
+            service("store/web", "web", WEB_SERVICE),
+            service("twin/twin", "twin", TWIN_SERVICE),
+            service("far/api", "api", IMPORTED, annotations={"ovnbridge.io/namespaces": "*"}),
+        )
+        await lab.wait_pods(timeout=90)
+        await settle(lab)
+        yield lab
+
+
+@contextlib.asynccontextmanager
+async def existing(lab, manifest):
+    """Yield the status of a new object when it is ready."""
+    name = (f"{manifest['kind']}/{manifest['metadata']['name']}".lower(), "-n", manifest["metadata"]["namespace"])
+    await apply(lab, manifest)
+    try:
+        await lab.kubectl("wait", "--for=condition=Ready", f"--timeout={60 * SLOWDOWN:g}s", *name, timeout=70)
+        yield json.loads(await lab.kubectl("get", *name, "-o", "json"))["status"]
+    finally:
+        await lab.kubectl("delete", *name)
+
+
+def policy(space, *sources):
+    spec = {"podSelector": {}, "ingress": [{"from": list(sources)}]}
+    metadata = {"name": "only", "namespace": space}
+    return {"apiVersion": "networking.k8s.io/v1", "kind": "NetworkPolicy", "metadata": metadata, "spec": spec}
+
+
+async def test_a_public_address_shows_the_client_moves_and_changes_no_other_pods_egress(lab):
+    async with existing(lab, ordered("PublicAddress", "store/www", target={"name": "web"})) as status:
+        (public,) = status["addresses"]
+        await expect(lab, "outside", public, ["web", OUTSIDE])
+        await expect(lab, "store/web", OUTSIDE, [public])
+        await expect(lab, "store/next", OUTSIDE, [NODE2])
+        await expect(lab, "store/web", DB, ["db", WEB])
+        await expect(lab, "store/next", public, ["web", NEXT])
+        await apply(lab, policy("store", {"ipBlock": {"cidr": "203.0.113.11/32"}}))
+        await settle(lab)
+        assert await ask(lab, "outside", public) == []
+        await lab.kubectl("delete", "networkpolicy", "-n", "store", "only")
+        ports = [{"port": 8080, "targetPort": 80}]
+        await apply(lab, ordered("PublicAddress", "store/www", target={"name": "next"}, ports=ports))
+        await expect(lab, "outside", public, ["next", OUTSIDE], 8080)
+        assert (await ask(lab, "outside", public), await ask(lab, "store/next", OUTSIDE)) == ([], [NODE2])
+
+
+async def test_a_chain_is_open_between_neighbours_only_and_a_selector_means_the_peers_pod(lab):
+    await expect(lab, "store/web", DB, ["db", WEB])
+    await expect(lab, "data/db", FAR, ["api", DB])
+    await expect(lab, "data/db", WEB, ["web", DB])
+    for client, server_address in (("store/web", FAR), ("far/api", WEB), ("twin/twin", DB), ("far/api", OUTSIDE)):
+        assert await ask(lab, client, server_address) == []
+    assert await ask(lab, "data/db", IMPORTED) == []
+    await apply(lab, policy("data", {"namespaceSelector": {}, "podSelector": {"matchLabels": {"name": "web"}}}))
+    await settle(lab)
+    assert (await ask(lab, "store/web", DB), await ask(lab, "store/next", DB)) == (["db", WEB], [])
+    await lab.kubectl("delete", "networkpolicy", "-n", "data", "only")
+
+
+async def test_a_withdrawal_ends_an_open_connection_and_no_other(lab):
+    async with open_connection(lab, "store/web", DB) as withdrawn, open_connection(lab, "far/api", DB) as other:
+        await apply(lab, STORE | {"spec": STORE["spec"] | {"peers": []}})
+        await settle(lab)
+        with contextlib.suppress(ConnectionError):
+            assert not await withdrawn()
+        assert await other()
+    await apply(lab, STORE)
+
+
+async def ovnbridge(lab, *words):
+    return await run(sys.executable, "-m", "ovnbridge", f"--kubeconfig={lab.kubeconfig}", *words, timeout=60 * SLOWDOWN)
+
+
+@contextlib.asynccontextmanager
+async def laptop(lab):
+    """It sends more through the tunnel than its configuration says, as a hostile one would."""
+    printed = await ovnbridge(lab, "vpn", "client", "store/office", "laptop", "--no-dns")
+    file = lab.directory / f"wg{time.time_ns() % 10**9}.conf"
+    file.write_text(printed.replace("AllowedIPs = ", "AllowedIPs = 192.168.0.0/16, 172.30.0.0/24, 10.16.0.0/16, "))
+    await lab.outside_exec("bash", "-c", f"wg-quick up {file} > {file}.log 2>&1 || ! cat {file}.log >&2")
+    try:
+        yield
+    finally:
+        await lab.outside_exec("wg-quick", "down", str(file))
+
+
+async def vpn_status(lab):
+    return json.loads(await lab.kubectl("get", "tenantvpn", "-n", "store", "office", "-o", "json"))["status"]
+
+
+async def active_node(lab):
+    for node in json.loads(await lab.kubectl("get", "nodes", "-o", "json"))["items"]:
+        if '"active":true' in node["metadata"]["annotations"].get("ovnbridge.io/vpn-reports", ""):
+            return node["metadata"]["name"]
+    return None
+
+
+async def test_a_laptop_reaches_only_its_network_also_after_the_gateways_node_has_failed(lab):
+    async with existing(lab, ordered("TenantVPN", "store/office")), laptop(lab):
+        await expect(lab, "outside", WEB, ["web", LAPTOP])
+        await expect(lab, "outside", WEB_SERVICE, ["web", LAPTOP])
+        assert (await ask(lab, "outside", DNS, 53, "udp"))[:1] == ["dns"]
+        await expect(lab, "store/web", DB, ["db", WEB])
+        assert (await ask(lab, "store/web", IMPORTED))[:1] == ["api"]
+        for closed in (DB, FAR, TWIN_SERVICE, IMPORTED):
+            assert await ask(lab, "outside", closed) == []
+        assert " 0 received" in await output(lab, "outside", "ping", "-c1", "-W1", NODE2)
+
+        accepting = [*peers("store/main", vpnCIDRs=["100.66.0.0/24"]), *peers("far/main")]
+        await apply(lab, DATA | {"spec": DATA["spec"] | {"peers": accepting}})
+        await expect(lab, "outside", DB, ["db", LAPTOP])
+
+        async def has_handshake():
+            return (await vpn_status(lab))["peers"][0].get("lastHandshake")
+
+        await until(has_handshake, "the status has the handshake", 2 * PATIENCE)
+        await lab.kubectl("wait", "--for=condition=Standby", "-n", "store", "tenantvpn/office")
+        failed = await active_node(lab)
+        target, name = (NEXT, "next") if failed == "node1" else (WEB, "web")
+        for link in "ux":
+            await lab.node_exec("fabric", "ip", "link", "set", f"{link}-{failed}", "down")
+        started = time.monotonic()
+        await expect(lab, "outside", target, [name, LAPTOP])
+        print(f"the VPN works again {time.monotonic() - started:.1f} s after {failed} has failed")
+
+        await lab.kubectl("patch", "-n", "store", "tenantvpn/office", "--type=merge", "-p", '{"spec": {"peers": []}}')
+
+        async def is_cut_off():
+            return await ask(lab, "outside", target) == []
+
+        await until(is_cut_off, "the removed key has no traffic", PATIENCE)
+        for link in "ux":
+            await lab.node_exec("fabric", "ip", "link", "set", f"{link}-{failed}", "up")

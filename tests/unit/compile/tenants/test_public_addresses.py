@@ -1,0 +1,149 @@
+"""A PublicAddress: its address, where that leads, and who gets one."""
+
+from __future__ import annotations
+
+import pytest
+
+from tests.support.admission import accepted, rejected, review, validator_of
+from tests.support.cluster import pod
+from tests.support.scenarios.tenant_networks import (
+    BASE,
+    OPEN_CLASS,
+    address_of,
+    guest,
+    network,
+    network_class,
+    ordered,
+    peers,
+    ready,
+    tenant_cluster,
+    vpc_of,
+)
+
+KIND, KEY, MAIN = "PublicAddress", "shop/www", "shop/main"
+
+
+def public(target="web", key=KEY, kind="Pod", **spec):
+    return ordered(KIND, key, **({"target": {"kind": kind, "name": target}} if target else {}), **spec)
+
+
+def cluster_with(*objects, **spec):
+    cluster = tenant_cluster(OPEN_CLASS, network(MAIN, **spec), pod("shop/web", "n-1"), pod("shop/next", "n-1"))
+    cluster.apply(*objects).run()
+    return cluster
+
+
+def address(cluster, key=KEY):
+    return cluster.get(KIND, key)["status"].get("addresses", [None])[0]
+
+
+def of_kind(cluster, kind):
+    return [one for (found, _), one in cluster.api.objects.items() if found == kind]
+
+
+def floating(cluster):
+    rows = (cluster.row(table, key) for table, key in cluster.memory.row_keys() if table == "NAT")
+    return {row["external_ip"]: row["logical_ip"] for row in rows if row["type"] == "dnat_and_snat"}
+
+
+def default_hops(cluster):
+    router = vpc_of(cluster, MAIN)["metadata"]["name"]
+    keys = (key for table, key in cluster.memory.row_keys() if table == "Logical_Router_Static_Route")
+    return [key[-1] for key in keys if key[0] == router and "0.0.0.0/0" in key]
+
+
+def test_the_address_outlives_its_target_and_moves_to_another():
+    cluster = cluster_with(public())
+    first = address(cluster)
+    assert (ready(cluster, KEY, KIND), floating(cluster)) == (("True", ""), {first: address_of(cluster, "shop/web")})
+    cluster.delete("Pod", "shop/web").run()
+    assert (ready(cluster, KEY, KIND)[0], floating(cluster), address(cluster)) == ("NoTarget", {}, first)
+    cluster.apply(public("next")).run()
+    assert floating(cluster) == {first: address_of(cluster, "shop/next")}
+    cluster.delete(KIND, KEY).run()
+    assert (floating(cluster), of_kind(cluster, "OvnEip")) == ({}, [])
+
+
+@pytest.mark.parametrize(
+    ("egress", "hop"), [("None", "100.65.0.2"), ("Node", "100.65.0.2"), ("Dedicated", "172.31.0.1")]
+)
+def test_the_other_pods_keep_their_way_out(egress, hop):
+    assert default_hops(cluster_with(public(), egress=egress)) == [hop]
+
+
+def test_listed_ports_open_only_those():
+    cluster = cluster_with(public())
+    cluster.apply(public(ports=[{"port": 22, "targetPort": 2222}, {"port": 53, "protocol": "UDP"}])).run()
+    names = [rule["metadata"]["name"] for rule in of_kind(cluster, "OvnDnatRule")]
+    balancers = [cluster.row("Load_Balancer", name) for name in names]
+    outer, inner = address(cluster), address_of(cluster, "shop/web")
+    assert {one["protocol"]: one["vips"] for one in balancers} == {
+        "tcp": {f"{outer}:22": f"{inner}:2222"},
+        "udp": {f"{outer}:53": f"{inner}:53"},
+    }
+    assert (floating(cluster), ready(cluster, KEY, KIND)) == ({}, ("True", ""))
+
+
+@pytest.mark.parametrize(
+    "near_miss",
+    [
+        [pod("blog/other", "n-1"), guest("blog/shop", MAIN), public("other")],
+        [public("web", kind="VirtualMachine")],
+        [network("shop/data", {"name": "db"}), public("web", network="data")],
+    ],
+    ids=["a guest's pod", "a pod as a machine", "a pod of another network"],
+)
+def test_it_leads_only_to_the_namespaces_workload_in_that_network(near_miss):
+    cluster = cluster_with(*near_miss, sharedWith=["blog"])
+    assert (ready(cluster, KEY, KIND)[0], floating(cluster)) == ("NoTarget", {})
+
+
+def test_a_guest_cannot_open_its_hosts_network():
+    cluster = cluster_with(guest("blog/shop", MAIN), pod("blog/p", "n-1"), public("p", "blog/www"), sharedWith=["blog"])
+    assert (ready(cluster, "blog/www", KIND)[0], of_kind(cluster, "OvnEip")) == ("NotPermitted", [])
+
+
+def test_the_class_decides_once():
+    cluster = cluster_with(public())
+    cluster.apply(network_class(publicAddresses=False, vpn=True), public("next", "shop/second")).run()
+    assert (ready(cluster, KEY, KIND)[0], ready(cluster, "shop/second", KIND)[0]) == ("True", "NotPermitted")
+
+
+def test_the_address_does_not_follow_the_network_into_another_class():
+    cluster = tenant_cluster(OPEN_CLASS, network(MAIN), public(), network_class("closed"))
+    cluster.delete("TenantNetwork", MAIN).run()
+    cluster.apply(network(MAIN, className="closed"), pod("shop/web", "n-1")).run()
+    assert (ready(cluster, KEY, KIND)[0], floating(cluster)) == ("Conflict", {})
+    assert not vpc_of(cluster, MAIN)["spec"].get("enableExternal")
+
+
+def test_a_second_address_with_all_ports_waits():
+    cluster = cluster_with(public())
+    cluster.apply(public(key="shop/zzz")).run()
+    assert (ready(cluster, "shop/zzz", KIND)[0], list(floating(cluster))) == ("Conflict", [address(cluster)])
+
+
+@pytest.mark.parametrize(("recorded", "is_granted"), [("172.31.3.7", True), ("172.31.0.1", False), ("8.8.8.8", False)])
+def test_a_restored_one_gets_its_address_if_the_allocator_could_choose_it(recorded, is_granted):
+    restored = public()
+    restored["metadata"]["annotations"] = {"ovnbridge.io/addresses": f'{{"public":"{recorded}"}}'}
+    cluster = cluster_with(restored)
+    assert (address(cluster) == recorded, ready(cluster, KEY, KIND)[0]) == (is_granted, "True")
+
+
+def test_a_record_does_not_take_anothers_address():
+    cluster = cluster_with(public())
+    copied = public("next", "shop/copy")
+    copied["metadata"]["annotations"] = dict(cluster.get(KIND, KEY)["metadata"]["annotations"])
+    assert address(cluster) in copied["metadata"]["annotations"]["ovnbridge.io/addresses"]
+    cluster.apply(copied).run()
+    assert len(floating(cluster)) == 2
+
+
+@pytest.mark.parametrize(
+    ("candidate", "field"),
+    [(public(), "spec"), (ordered("TenantVPN", KEY), "spec"), (network(MAIN, peers=peers("blog/main")), "spec.peers")],
+)
+def test_the_webhook_rejects_what_the_class_does_not_allow(candidate, field):
+    rejected(review(validator_of(*BASE, network(MAIN)), "CREATE", candidate), field, "standard does not allow")
+    accepted(review(validator_of(*BASE, OPEN_CLASS, network(MAIN)), "CREATE", candidate))

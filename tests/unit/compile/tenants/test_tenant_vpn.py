@@ -1,0 +1,158 @@
+"""A TenantVPN: its ranges, its pods' plans and ports, and its status."""
+
+from __future__ import annotations
+
+import base64
+import json
+
+import pytest
+
+from ovnbridge.gateway.vpn.agent import fitting
+from ovnbridge.model.vpn_plan import Report, encoded
+from tests.support.cluster import pod
+from tests.support.scenarios.tenant_networks import (
+    OPEN_CLASS,
+    cidrs,
+    network,
+    ordered,
+    peers,
+    ready,
+    tenant_cluster,
+    vpc_of,
+    warnings,
+)
+
+KIND, KEY, MAIN, OTHER = "TenantVPN", "shop/office", "shop/main", "blog/main"
+CLIENTS, SITE = "100.66.0.0/24", "172.20.0.0/16"
+APPS = {"name": "apps", "primary": True, "cidr": "192.168.1.0/24"}
+BLOG = APPS | {"cidr": "192.168.2.0/24"}
+
+
+def key_of(name):
+    return base64.b64encode(name.encode().ljust(32)).decode()
+
+
+def peer(name, *site):
+    return {"name": name, "publicKey": key_of(name), "cidrs": list(site)}
+
+
+def vpn(*entries, key=KEY, **spec):
+    return ordered(KIND, key, peers=list(entries), **spec)
+
+
+def only(cluster, kind):
+    (found,) = (one for (its_kind, _), one in cluster.api.objects.items() if its_kind == kind)
+    return found
+
+
+def gateway_pod(cluster, key):
+    template = only(cluster, "Deployment")["spec"]["template"]["metadata"]
+    made = pod(key, "n-1")
+    made["metadata"] |= {"labels": dict(template["labels"]), "annotations": dict(template["annotations"])}
+    return made
+
+
+def cluster_with(*entries, others=(), **spec):
+    """The controller's key and the Deployment's pod are added by hand."""
+    cluster = tenant_cluster(OPEN_CLASS, network(MAIN, APPS, peers=peers(OTHER)), *others)
+    cluster.apply(vpn(*entries, **spec)).run()
+    name = only(cluster, "Vip")["metadata"]["name"]
+    cluster.api.patch("OvnEip", name, {"metadata": {"annotations": {"ovnbridge.io/vpn-public-key": key_of("own")}}})
+    cluster.run()
+    cluster.apply(gateway_pod(cluster, "kube-system/gateway")).run()
+    return cluster
+
+
+def plan(cluster):
+    return json.loads(cluster.get("Pod", "kube-system/gateway")["metadata"]["annotations"]["ovnbridge.io/vpn-plan"])
+
+
+def routed(cluster, key=MAIN):
+    return sorted(route["cidr"] for route in vpc_of(cluster, key)["spec"].get("staticRoutes") or ())
+
+
+def sources(cluster, port):
+    (entry,) = cluster.row("Logical_Switch_Port", port)["port_security"]
+    return {word for word in entry.split() if "/" in word}
+
+
+def test_a_peer_keeps_its_address_when_another_is_removed():
+    cluster = cluster_with(peer("anna"), peer("bert"), peer("branch", SITE))
+    cluster.apply(vpn(peer("branch", SITE), peer("bert"))).run()
+    assert plan(cluster)["peers"] == {key_of("bert"): ["100.66.0.3/32"], key_of("branch"): ["100.66.0.4/32", SITE]}
+    assert routed(cluster) == [CLIENTS, SITE]
+
+
+def test_only_the_gateways_own_pod_may_send_from_the_ranges():
+    cluster = cluster_with(peer("branch", SITE))
+    cluster.apply(gateway_pod(cluster, "shop/forged")).run()
+    assert (sources(cluster, "gateway.kube-system"), sources(cluster, "forged.shop")) == ({CLIENTS, SITE}, set())
+    assert "ovnbridge.io/vpn-plan" not in cluster.get("Pod", "shop/forged")["metadata"]["annotations"]
+    assert not plan(cluster).get("partners")
+
+
+@pytest.mark.parametrize(
+    "cidr",
+    ["0.0.0.0/0", "10.16.0.0/24", "10.96.0.0/24", "192.168.0.11/32", "172.31.0.0/28", "169.254.169.254/32",
+     "10.130.0.0/24", "192.168.1.128/25", "192.168.2.0/24", "100.66.0.7/32", "172.20.1.0/24", "172.21.0.1/16",
+     "fd00::/64", "1.2.3.0/24 }"],
+)  # fmt: skip
+def test_a_site_gets_no_range_that_anything_else_has(cidr):
+    cluster = cluster_with(peer("branch", SITE), others=[network(OTHER, BLOG, peers=peers(MAIN))])
+    before = routed(cluster)
+    cluster.apply(vpn(peer("new", cidr), peer("branch", SITE))).run()
+    assert (ready(cluster, KEY, KIND)[0], routed(cluster)) == ("InvalidSpec", before)
+    assert plan(cluster)["peers"][key_of("new")] == ["100.66.0.3/32"]
+
+
+def test_a_wrong_client_range_keeps_the_former_and_a_removal_still_applies():
+    cluster = cluster_with(peer("anna"), peer("bert"))
+    cluster.apply(vpn(peer("bert"), clientCIDR="10.16.0.0/24")).run()
+    assert plan(cluster)["peers"] == {key_of("bert"): ["100.66.0.3/32"]}
+
+
+def test_a_later_subnet_cannot_take_a_sites_range():
+    cluster = cluster_with(peer("branch", "192.168.7.0/24"))
+    cluster.apply(network(MAIN, APPS, {"name": "db", "cidr": "192.168.7.0/25"})).run()
+    assert (list(cidrs(cluster, MAIN)), "VPN" in ready(cluster, MAIN)[1]) == (["apps"], True)
+
+
+@pytest.mark.parametrize(("listed", "accepted"), [([], []), (["100.66.0.0/16"], [CLIENTS]), (["100.66.0.0/25"], [])])
+def test_a_peered_network_gets_only_the_ranges_that_it_lists(listed, accepted):
+    cluster = cluster_with(peer("branch", SITE), others=[network(OTHER, BLOG, peers=peers(MAIN, vpnCIDRs=listed))])
+    to_peer = [way["sources"] for way in plan(cluster)["ways"] if BLOG["cidr"] in way["destinations"]]
+    assert (routed(cluster, OTHER), to_peer) == ([*accepted, APPS["cidr"]], [accepted] * len(accepted))
+    assert ("VpnNotAccepted" in warnings(cluster, "TenantNetwork", OTHER)) == (bool(listed) and not accepted)
+
+
+def test_a_network_has_one_vpn():
+    cluster = cluster_with(peer("anna"))
+    cluster.apply(vpn(key="shop/another")).run()
+    assert (ready(cluster, "shop/another", KIND)[0], list(plan(cluster)["peers"])) == ("Conflict", [key_of("anna")])
+
+
+def test_it_is_ready_with_an_active_pod_and_keeps_the_last_handshake():
+    def report(**fields):
+        uid = cluster.get("Pod", "kube-system/gateway")["metadata"]["uid"]
+        notes = {"ovnbridge.io/vpn-reports": json.dumps({uid: fields})}
+        cluster.api.patch("Node", "n-1", {"metadata": {"annotations": notes}})
+        cluster.run()
+        return ready(cluster, KEY, KIND)[0], cluster.get(KIND, KEY)["status"]["peers"][0].get("lastHandshake")
+
+    cluster = cluster_with(peer("anna"))
+    assert report() == ("Provisioning", "")
+    assert report(active=True, handshakes={key_of("anna")[:8]: 10**9}) == ("True", "2001-09-09T01:46:40Z")
+    assert report(active=True) == ("True", "2001-09-09T01:46:40Z")
+
+
+@pytest.mark.parametrize("gone", [(KIND, KEY), ("TenantNetwork", MAIN)])
+def test_a_deletion_removes_the_way_in(gone):
+    cluster = cluster_with(peer("anna"))
+    cluster.delete(*gone).run()
+    assert not {"Vip", "OvnFip"} & {kind for kind, _ in cluster.api.objects}
+
+
+def test_the_reports_of_many_large_vpns_fit_into_the_annotation():
+    large = Report(active=True, handshakes={f"{number:08}": 2**31 for number in range(128)})
+    reports = fitting({"small": Report(handshakes={"a": 1})} | dict.fromkeys(map(str, range(110)), large))
+    assert (len(encoded(reports)) <= 32 << 10, len(reports), reports["small"].handshakes) == (True, 111, {"a": 1})
