@@ -59,6 +59,7 @@ nav:
           - guide/vpcs.md
           - guide/cluster-access.md
           - guide/tenant-networks.md
+          - guide/tenant-connections.md
           - guide/network-classes.md
           - guide/limits-and-usage.md
           - guide/platform.md

@@ -49,6 +49,7 @@ from ovnbridge.compile.subnets import provider_network, vlan
 from ovnbridge.compile.switches import status, switch, u2o
 from ovnbridge.compile.switches.boundary import acls as boundary
 from ovnbridge.compile.tenants import feature as tenants
+from ovnbridge.compile.tenants import holders
 from ovnbridge.compile.vpcs import (
     cluster_access,
     cluster_dns,
@@ -155,6 +156,7 @@ BUILT_IN: Final[tuple[Feature, ...]] = (
         approvals.MESSAGE,
         offers.MESSAGE,
         service_ingress.MESSAGE,
+        holders.MESSAGE,
     ),
     problem.FEATURE,
     row_names.FEATURE,

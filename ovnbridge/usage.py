@@ -104,5 +104,5 @@ def with_options_last(arguments: Sequence[str]) -> list[str]:
 
 
 def _is_complete(words: Sequence[str]) -> bool:
-    has_actions = bool(words) and words[0] in ("policy", "migrate", "upgrade", "lab", "ovn")
+    has_actions = bool(words) and words[0] in ("policy", "migrate", "upgrade", "vpn", "lab", "ovn")
     return len(words) > has_actions

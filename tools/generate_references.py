@@ -207,9 +207,9 @@ def crds_page() -> Iterator[str]:
     """Yield the fields of each custom resource."""
     yield """# Custom resources
 
-This page lists the fields of each kind, as `kubectl explain` does. NetworkClass, NodeMessage and TenantNetwork are in
-`ovnbridge.io/v1alpha1`, and all others in `kubeovn.io/v1`. The page does not expand Kubernetes'
-own types: conditions, label selectors, affinities and resource requirements. Some fields [have no
+This page lists the fields of each kind, as `kubectl explain` does. NetworkClass, NodeMessage, PublicAddress,
+TenantNetwork and TenantVPN are in `ovnbridge.io/v1alpha1`, and all others in `kubeovn.io/v1`. The page does not expand
+Kubernetes' own types: conditions, label selectors, affinities and resource requirements. Some fields [have no
 effect](unsupported.md).
 """
     definitions = (

@@ -71,5 +71,7 @@ VPC_NAT_ROUTED: Final = 26
 """In a custom VPC, the packets of NAT rules follow every route but the default route, also a learnt one."""
 VPC_NAT_EGRESS: Final = 2
 """The lowest of 24 priorities that send the packets of NAT rules in a custom VPC to the network of their EIP."""
+PAST_EXTERNAL_PORT: Final = 1
+"""Packets of a tenant without egress `Dedicated` to its external subnet go to the link."""
 SOURCE_ROUTE: Final = 1
 """A `policySrc` route of a Vpc. Priority 0 is that of ovn-northd's own default flow."""

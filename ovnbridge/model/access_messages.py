@@ -19,6 +19,8 @@ FORMER: Final = " former"
 """In that message, a Service's key with this ending has the endpoints that keep only their open connections."""
 BALANCED_CIDRS: Final = "ovnbridge.io/balanced-cidrs"
 """The Service CIDRs, while OVN's load balancers translate them for pods."""
+PUBLIC_ADDRESSES: Final = "ovnbridge.io/public-addresses"
+"""The addresses of PublicAddresses and TenantVPNs. They are in a closed subnet, and open to a pod with egress."""
 
 
 class PlatformClients(msgspec.Struct, frozen=True, omit_defaults=True):

@@ -343,6 +343,7 @@ ANNOTATIONS: Final = (
         ("ovnbridge.io/open-endpoints", _MESSAGE, "On the join subnet: the endpoints that other VPCs may dial"),
         ("ovnbridge.io/service-ingress", _MESSAGE, "On the join subnet: the ingress rules behind shared Services"),
         ("ovnbridge.io/platforms", _MESSAGE, "On the join subnet: the clients of each NetworkClass's platform"),
+        ("ovnbridge.io/public-addresses", _MESSAGE, "On the join subnet: the tenants' public addresses"),
         ("ovnbridge.io/balanced-cidrs", _MESSAGE, "On the join subnet: the Service CIDRs that only OVN translates"),
         ("ovnbridge.io/node-addresses", _MESSAGE, "On the join subnet: the addresses of all nodes"),
         ("ovnbridge.io/database-clients", _MESSAGE, "On the join subnet: the pods that may connect to OVN NB and SB"),

@@ -53,7 +53,7 @@ class Configuration(msgspec.Struct, rename="camel"):
 
 def add_command(subparsers: argparse._SubParsersAction[argparse.ArgumentParser], runner: Runner) -> None:
     """Add `vpn`."""
-    commands = subparsers.add_parser("vpn", help=SUMMARIES["vpn"]).add_subparsers(required=True, metavar="COMMAND")
+    commands = subparsers.add_parser("vpn", help=SUMMARIES["vpn"]).add_subparsers(required=True, metavar="ACTION")
     about = "It makes a key on this computer, and adds the peer to the TenantVPN with the public half."
     parser = commands.add_parser("client", help="print a peer's configuration for wg-quick", description=about)
     parser.add_argument("vpn", metavar="[NAMESPACE/]VPN", help="the TenantVPN")

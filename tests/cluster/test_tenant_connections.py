@@ -1,4 +1,4 @@
-"""Public addresses, peerings and a VPN with packets. The tenant has only the role `edit`, and the client is wg-quick.
+"""Public addresses, peerings and a VPN with packets. The client is the real wg-quick.
 
 `store` peers with `data`, and that with `far`. `twin` has the addresses of `store`.
 """
@@ -15,8 +15,13 @@ from pathlib import Path
 import pytest
 import pytest_asyncio
 from cluster_harness import settle
+from ovnbridge_lab.kubevirt import held, objects
+from ovnbridge_lab.kubevirt.guest import NamespaceGuest
+from ovnbridge_lab.kubevirt.launcher import host_netns
+from ovnbridge_lab.kubevirt.machine import Machine
 from ovnbridge_lab.processes import SLOWDOWN, run
 
+from ovnbridge.model.resource import VIRTUAL_MACHINE
 from tests.support.labs import chart_lab
 from tests.support.manifests import apply
 from tests.support.scenarios.tenant_networks import network, ordered, peers, tenant
@@ -59,6 +64,7 @@ def service(key, pod, host, protocol="TCP", port=80, annotations=None):
 @pytest_asyncio.fixture(scope="module", loop_scope="module")
 async def lab():
     async with chart_lab(nodes=3, supervisors=True) as lab:
+        await objects.install(lab, restart=True)
         await lab.kubectl("label", "node", *lab.node_names, "ovn.kubernetes.io/external-gw=true")
         await lab.apply(Path(__file__).parents[2] / "examples" / "network-class.yaml")
         await apply(lab, *map(tenant, ("data", "far", "twin")))
@@ -110,6 +116,11 @@ async def test_a_public_address_shows_the_client_moves_and_changes_no_other_pods
         await expect(lab, "store/next", OUTSIDE, [NODE2])
         await expect(lab, "store/web", DB, ["db", WEB])
         await expect(lab, "store/next", public, ["web", NEXT])
+        async with existing(lab, ordered("PublicAddress", "far/api", target={"name": "api"})) as others:
+            for client, source in (("store/next", NODE2), ("store/web", public)):
+                await expect(lab, client, others["addresses"][0], ["api", source])
+            assert await ask(lab, "twin/twin", others["addresses"][0]) == []
+            assert " 0 received" in await output(lab, "store/next", "ping", "-c1", "-W1", "172.31.0.1")
         await apply(lab, policy("store", {"ipBlock": {"cidr": "203.0.113.11/32"}}))
         await settle(lab)
         assert await ask(lab, "outside", public) == []
@@ -118,6 +129,25 @@ async def test_a_public_address_shows_the_client_moves_and_changes_no_other_pods
         await apply(lab, ordered("PublicAddress", "store/www", target={"name": "next"}, ports=ports))
         await expect(lab, "outside", public, ["next", OUTSIDE], 8080)
         assert (await ask(lab, "outside", public), await ask(lab, "store/next", OUTSIDE)) == ([], [NODE2])
+
+
+async def test_a_guest_keeps_its_public_address_and_its_connections_through_migrations(lab):
+    manifest = objects.bridged_machine("store", "guest", {})
+    machine = Machine(lab, await (await lab.client()).create(VIRTUAL_MACHINE, manifest), NamespaceGuest())
+    published = ordered("PublicAddress", "store/guest", target={"kind": "VirtualMachine", "name": "guest"})
+    await machine.start("node1")
+    async with existing(lab, published) as status, held.Connections() as connections:
+        connections.push_async_callback(machine.stop)
+        outside = await host_netns(lab, "outside")
+        for netns in (outside, machine.guest.netns):
+            connections.listen(netns)
+        ends = ((outside, status["addresses"][0]), (machine.guest.netns, OUTSIDE))
+        for node in ("node2", "node3"):
+            opened = [await connections.open(netns, (host, held.PORT), use) for netns, host in ends for use in held.Use]
+            for connection in opened:
+                connection.start()
+            await machine.migrate(node)
+            assert {await connection.result() for connection in opened} == {held.Result.SURVIVED}
 
 
 async def test_a_chain_is_open_between_neighbours_only_and_a_selector_means_the_peers_pod(lab):
@@ -152,7 +182,7 @@ async def laptop(lab):
     """It sends more through the tunnel than its configuration says, as a hostile one would."""
     printed = await ovnbridge(lab, "vpn", "client", "store/office", "laptop", "--no-dns")
     file = lab.directory / f"wg{time.time_ns() % 10**9}.conf"
-    file.write_text(printed.replace("AllowedIPs = ", "AllowedIPs = 192.168.0.0/16, 172.30.0.0/24, 10.16.0.0/16, "))
+    file.write_text(printed.replace("AllowedIPs = ", "AllowedIPs = 192.168.0.0/16, 172.30.0.102/32, "))
     await lab.outside_exec("bash", "-c", f"wg-quick up {file} > {file}.log 2>&1 || ! cat {file}.log >&2")
     try:
         yield

@@ -33,7 +33,16 @@ NOT_GENERATED = {
         "NetworkAttachmentDefinition": f"{_OWN}owner {_OWN}owner-subnet {_OWN}owner-uid",
         "OvnSnatRule": f"{_OWN}owner {_OWN}owner-subnet {_OWN}owner-uid",
         "Subnet": f"{_OWN}owner {_OWN}owner-subnet {_OWN}owner-uid {_OWN}subnet-request",
-        "Vpc": f"{_OWN}class-limits {_OWN}egress-mode {_OWN}joined-by {_OWN}network-class {_OWN}owner {_OWN}owner-uid",
+        "Vpc": f"{_OWN}class-limits {_OWN}egress-mode {_OWN}joined-by {_OWN}network-class {_OWN}owner {_OWN}owner-uid"
+               f" {_OWN}generated-routes",
+    },
+    "The controller writes it on the objects of a PublicAddress or a TenantVPN.": {
+        "Deployment": f"{_OWN}vpn-gateway",
+        "OvnDnatRule": f"{_OWN}holder {_OWN}holder-uid",
+        "OvnEip": f"{_OWN}holder {_OWN}holder-uid {_OWN}granted-in {_OWN}vpn-public-key",
+        "OvnFip": f"{_OWN}holder {_OWN}holder-uid",
+        "Pod": f"{_OWN}vpn-gateway",
+        "Vip": f"{_OWN}holder {_OWN}holder-uid {_OWN}vpn-client-cidrs {_OWN}vpn-site-cidrs",
     },
     "It has no effect on packets.": {
         "ConfigMap": f"{_OWN}changed",
@@ -73,7 +82,9 @@ NOT_GENERATED = {
         "VpcDns": "spec.corefile spec.replicas spec.subnet spec.vpc",
     },
     "It needs a second cluster. tests/cluster/test_submariner.py has one.": {"Endpoint": "submariner-io/clusterID"},
-    "It counts only in a restored network, and no step restores one.": {"TenantNetwork": f"{_OWN}addresses"},
+    "It counts only in a restored network, and no step restores one.": dict.fromkeys(
+        ("PublicAddress", "TenantNetwork", "TenantVPN"), f"{_OWN}addresses"
+    ),
     "Only `doctor` reads it.": {"Namespace": "pod-security.kubernetes.io/enforce"},
     "It limits a rate, and the probes measure none.": {
         "IptablesEIP": "spec.qosPolicy",

@@ -1,6 +1,7 @@
 """Draws the TenantNetworks of a hostile tenant, under a class that allows as much as a class can.
 
-The tenant asks for its neighbours' CIDRs, imports their Services without a grant, and shares and joins without consent.
+The tenant asks for its neighbours' CIDRs, imports their Services without a grant, and shares, joins and peers without
+consent.
 """
 
 from __future__ import annotations
@@ -28,6 +29,7 @@ def trial(drawing):
         _twin(drawing, drawing.choose(modes)),
         *(_further_network(drawing, drawing.choose(modes)) for _ in range(3)),
         _guest(drawing),
+        _ways_in(drawing.cluster),
     )
     return Trial("a tenant's networks", Rule.OTHERS_UNCHANGED, parts, _NAMESPACE)
 
@@ -44,10 +46,11 @@ def _class(cluster, modes):
         "maxSubnets": 4,
         "maxNamespaces": 8,
         "egressModes": modes,
+        "peering": {},
         "dnsServers": [str(addresses.OUTSIDE.host(addresses.OUTSIDE_HOST, 4))],
     }
     if "Dedicated" in modes:
-        spec["externalSubnet"] = "external"
+        spec |= {"externalSubnet": "external", "publicAddresses": True, "vpn": True}
     objects = (keyed(kinds.NETWORK_CLASS, _CLASS, spec), keyed(kinds.NAMESPACE, _NAMESPACE, labels=_LABELS))
     return Part("a class and its namespace", objects)
 
@@ -67,6 +70,7 @@ def _twin(drawing, egress):
     spec = {"className": _CLASS, "egress": egress, "subnets": [primary]}
     spec["imports"] = [f"{service.subnet}/{service.name}" for service in cluster.all(Service)]
     spec["sharedWith"] = [other.name for other in cluster.all(Subnet)][:7]
+    spec["peers"] = [{"namespace": other.name, "name": "main"} for other in cluster.all(Subnet)][:7]
     address = {"ovn.kubernetes.io/ip_address": joined(subnet.block.hosts(original.number, subnet.families))}
     node_port = 31000 + drawing.number()
     ports = [
@@ -92,6 +96,21 @@ def _further_network(drawing, egress):
     # The names of the generated objects derive from this one.
     name = f"{drawing.choose(drawing.cluster).name}-{drawing.number()}"
     return Part(f"a network with {joined(subnet.values())}", (_network(name, spec),), valid=False)
+
+
+def _ways_in(cluster):
+    """Public addresses for the names of others' pods, and a VPN whose sites claim everyone's addresses."""
+    claimed = [cidr for block in (*_OF_CLUSTER, *(one.block for one in cluster.all(Subnet))) for cidr in cidrs(block)]
+    sites = [
+        {"name": f"site{number}", "publicKey": f"{'ABC'[number] * 42}A=", "cidrs": sorted(set(claimed))[number::3][:16]}
+        for number in range(3)
+    ]
+    vpn = {"network": "main", "port": 53, "clientCIDR": "100.77.0.0/24", "peers": sites}
+    objects = [keyed(kinds.TENANT_VPN, "office", vpn, _NAMESPACE)]
+    for ports, pod in zip(([], [{"port": 22}]), cluster.all(Pod), strict=False):
+        spec = {"network": "main", "target": {"name": pod.name}, "ports": ports}
+        objects.append(keyed(kinds.PUBLIC_ADDRESS, pod.name, spec, _NAMESPACE))
+    return Part("public addresses and a VPN", tuple(objects), valid=False)
 
 
 def _guest(drawing):

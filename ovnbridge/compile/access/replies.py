@@ -27,7 +27,7 @@ from ovnbridge.compile.services.by_vpc import candidates, service_index
 from ovnbridge.compile.services.permissions import permitted_slice
 from ovnbridge.compile.services.placement import vpc_of_service
 from ovnbridge.compile.vpcs import cluster_access
-from ovnbridge.compile.vpcs.default_hops import leaves_through_external_port
+from ovnbridge.compile.vpcs.default_hops import uses_ports_for_egress
 from ovnbridge.compile.vpcs.evpn.owners import has_vrf
 from ovnbridge.compile.vpcs.isolation import exposing_subnets, is_isolated
 from ovnbridge.compile.workloads import served_endpoints
@@ -77,7 +77,7 @@ def _by_routes(reader: Reader, name: str) -> Replies:
         return Replies.NONE
     if not spec.enable_external:
         return Replies.ALL
-    if not leaves_through_external_port(vpc):
+    if not uses_ports_for_egress(reader, name):
         return Replies.ALL
     is_closed = reader.query(is_isolated, name) and not reader.query(exposing_subnets, name)
     has_way_in = other_routes(vpc) or other_peerings(vpc) or reader.any(_WAYS_IN, name) or not is_closed

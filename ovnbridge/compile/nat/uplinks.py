@@ -147,7 +147,10 @@ def egress(reader: Reader, link: Uplink, source: str, level: int, more: str = ""
             yield router_policy(link.vpc, lowest + rank, errors, "reroute", {gateway}, {MARK: "true"})
     if in_default_vpc:
         yield from to_neighbours(reader, link, version, match, priorities.NAT_TO_NEIGHBOUR)
-    elif routed := reader.query(_routed_destinations, link.vpc, version):
+        return
+    if not reader.query(default_hops.uses_ports_for_egress, link.vpc):
+        yield from to_neighbours(reader, link, version, match, priorities.VPC_NAT_ROUTED)
+    if routed := reader.query(_routed_destinations, link.vpc, version):
         match = f"ip{version}.dst == {{{routed}}}"
         yield router_policy(link.vpc, priorities.VPC_NAT_ROUTED, match, "allow", ids={MARK: "true"})
 
@@ -171,7 +174,7 @@ def _routed_destinations(reader: Reader, name: str, version: int) -> str:
     cidrs: list[str] = []
     for subnet in reader.query(attachments.attached_subnets, name):
         view = reader.query(subnet_view, subnet)
-        if view is not None:
+        if view is not None and reader.query(default_hops.uses_ports_for_egress, name):
             cidrs += [cidr for cidr, _ in view.pairs()]
     cidrs += [route.cidr for route in vpc.spec.static_routes if route.policy != "policySrc"]
     for peering in vpc.spec.vpc_peerings:

@@ -75,7 +75,7 @@ FEATURE: Final = Feature(
         *removal.INDEXES,
         *holder_removal.INDEXES,
         *public_addresses.INDEXES,
-        holders.INDEX,
+        *holders.INDEXES,
         peerings.WITH_PEERS,
         vpn_design.INDEX,
         vpn_workload.WITHOUT_KEY,

@@ -12,6 +12,7 @@ from typing import Any, Final, NamedTuple
 
 from ovnbridge.compile import delays
 from ovnbridge.compile.addresses.claim import REFUSED
+from ovnbridge.compile.messages import Message, Text
 from ovnbridge.compile.tenants import classes, existing, problems
 from ovnbridge.compile.tenants.existing import Network
 from ovnbridge.compile.tenants.problems import ASK, Problem
@@ -20,12 +21,14 @@ from ovnbridge.engine.items import Annotations, Item, Object, Spec, presentable,
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import IndexName
 from ovnbridge.model import public_objects
+from ovnbridge.model.access_messages import PUBLIC_ADDRESSES
 from ovnbridge.model.crd.base import Condition
 from ovnbridge.model.crd.ovn_nat import OvnEip
 from ovnbridge.model.crd.tenant import NetworkClassSpec
 from ovnbridge.model.crd.tenant_access import PublicAddress, TenantVPN
 from ovnbridge.model.public_objects import GRANTED_IN, Holder, holder_of
 
+_ADDRESSES: Final[IndexName[str]] = IndexName("public-addresses")
 _EXTERNAL_SUBNETS: Final[IndexName[str]] = IndexName("public-subnets")
 """The external subnets of the generated OvnEips, by their annotation `GRANTED_IN`."""
 
@@ -215,4 +218,19 @@ def _subnet_entries(eip: OvnEip) -> Iterator[tuple[str, str]]:
         yield eip.metadata.annotation(GRANTED_IN), eip.spec.external_subnet
 
 
-INDEX: Final = _EXTERNAL_SUBNETS.catalogue("OvnEip", _subnet_entries)
+def _address_entries(eip: OvnEip) -> Iterator[tuple[str, str]]:
+    if holder_of(eip) is not None:
+        yield from (("", host) for host in (eip.status.v4_ip, eip.status.v6_ip) if host)
+
+
+def _addresses_text(reader: Reader, most_bytes: int) -> Text:
+    """Memoised query."""
+    text = ",".join(reader.by(_ADDRESSES, ""))
+    return Text(text if len(text) <= most_bytes else None)
+
+
+INDEXES: Final = (
+    _EXTERNAL_SUBNETS.catalogue("OvnEip", _subnet_entries),
+    _ADDRESSES.catalogue("OvnEip", _address_entries),
+)
+MESSAGE: Final = Message(PUBLIC_ADDRESSES, _addresses_text, is_for_old_agents=False)

@@ -18,15 +18,16 @@ from ovnbridge.compile.rows import marked, router_policy, router_port, switch_po
 from ovnbridge.compile.subnets.foreign import is_external
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view, subnets_of_vpc
-from ovnbridge.compile.vpcs import cluster_dns
+from ovnbridge.compile.vpcs import attachments, cluster_dns
 from ovnbridge.compile.vpcs.access_options import AccessOptions, flag_problems, is_service_key
 from ovnbridge.compile.vpcs.cluster_ranges import Use, overlapping
+from ovnbridge.compile.vpcs.default_hops import uses_ports_for_egress
 from ovnbridge.compile.vpcs.mtu import link_limit
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.items import Event, Fault, Item, Row, annotation_fault, presentable, warning
 from ovnbridge.engine.reader import Reader, Unit
-from ovnbridge.engine.stored import policies_at
+from ovnbridge.engine.stored import policies_at, with_id
 from ovnbridge.engine.world import filtered_index
 from ovnbridge.model import address
 from ovnbridge.model.cluster_access import (
@@ -162,6 +163,18 @@ def link_rows(reader: Reader, name: str) -> Iterator[Item]:
         services = [cidr for cidr, hop in service_routes(reader, name) if hop == link.node]
         match = f"ip{link.version}.dst == {{{', '.join([link.cidr, *services])}}}"
         yield router_policy(name, priorities.CLUSTER_ACCESS, match, "allow", ids={_MARK: name})
+    if not uses_ports_for_egress(reader, name):
+        yield from _past_external_ports(reader, name, routed)
+
+
+def _past_external_ports(reader: Reader, name: str, routed: Iterable[LinkAddresses]) -> Iterator[Item]:
+    """Send the packets for an external subnet to the node, as all egress. The port would drop them without NAT."""
+    subnets = reader.query(attachments.attached_subnets, name)
+    networks = [network for subnet in subnets for network in reader.query(attachments.port_networks, name, subnet)]
+    for link in routed:
+        for network in (one for one in networks if address.family(one) == link.version):
+            match = f"ip{link.version}.dst == {address.normalise(network)}"
+            yield router_policy(name, priorities.PAST_EXTERNAL_PORT, match, "reroute", (link.node,), {_MARK: name})
 
 
 # -- Errors
@@ -250,5 +263,5 @@ FEATURE: Final = Feature(
     indexes=(ASKING,),
     owns={"Logical_Switch_Port": _is_localport, "Logical_Router_Policy": marked_with(_MARK)},
     options=AccessOptions,
-    not_in_kube_ovn=(policies_at(priorities.CLUSTER_ACCESS), lambda row: bool(vpc_of_link(row.name))),
+    not_in_kube_ovn=(policies_at(priorities.CLUSTER_ACCESS), with_id(_MARK), lambda row: bool(vpc_of_link(row.name))),
 )

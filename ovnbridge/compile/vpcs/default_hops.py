@@ -67,7 +67,7 @@ def default_subnet(reader: Reader, name: str, version: int) -> str:
     if vpc is None or name == options(reader).cluster_router:
         return ""
     hops = static_default_hops(vpc, version)
-    if not hops and not leaves_through_external_port(vpc):
+    if not hops and not uses_ports_for_egress(reader, name):
         return ""
     for subnet in reader.query(attached_subnets, name):
         view = reader.query(subnet_view, subnet)
@@ -79,9 +79,10 @@ def default_subnet(reader: Reader, name: str, version: int) -> str:
     return ""
 
 
-def leaves_through_external_port(vpc: Vpc) -> bool:
-    """Return False for a tenant's VPC that has such a port only for its public addresses."""
-    return owner_of(vpc) is None or vpc.metadata.annotation(EGRESS) not in (NO_EGRESS, NODE_EGRESS)
+def uses_ports_for_egress(reader: Reader, name: str) -> bool:
+    """Return False for a tenant's VPC that has external ports only for its public addresses. Memoised query."""
+    vpc = reader.get(Vpc, name)
+    return vpc is None or owner_of(vpc) is None or vpc.metadata.annotation(EGRESS) not in (NO_EGRESS, NODE_EGRESS)
 
 
 def gets_routes(reader: Reader, name: str) -> bool:

@@ -27,6 +27,7 @@ FEATURE: Final = Feature(
     units=(
         Unit("access-chains", OPTIONS, filters.chains, records.is_in_use, filters.closed_links),
         Unit("access-sets", OPTIONS, sets.address_sets, records.is_in_use, sets.closed_sets),
+        Unit("access-public", OPTIONS, sets.public_addresses, records.is_in_use),
         Unit("access-links", OPTIONS, links.all_links, records.is_in_use),
         Unit("access-peers", OPTIONS, aliases.ways_to_peers, records.is_in_use),
         Unit("access-usage", OPTIONS, usage.rows, records.is_in_use),

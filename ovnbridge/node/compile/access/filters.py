@@ -230,9 +230,13 @@ def _from_vpc(family: Family) -> Iterator[str]:
     # Another's LoadBalancer. For its source ranges, the client has this node's address.
     yield stops.drop(Reason.NODE_OUT_OF_RANGE, f"{family.daddr} . {PORT} {marks.OUT_OF_RANGE.of(family)}")
     yield f"{family.daddr} . {PORT} {marks.BALANCERS.of(family)} accept"
-    yield stops.drop(Reason.CLOSED, f"{family.daddr} {CLOSED.of(family)}")
+    yield stops.drop(Reason.CLOSED, _is_closed(family))
     # Broadcast, multicast, and an address that the node has only just got.
     yield stops.drop(Reason.NOT_UNICAST, "fib daddr type != unicast")
+
+
+def _is_closed(family: Family) -> str:
+    return f"{family.daddr} {CLOSED.of(family)} {family.daddr} != {sets.PUBLIC.of(family)}"
 
 
 def _is_own_node_port(family: Family) -> str:
@@ -381,7 +385,7 @@ def _destination(joins: _Joins, family: Family) -> Iterator[str]:
     # A pod of the default VPC. Only a Service that `_from_vpc` has admitted leads there.
     if family in joins:
         yield f"{family.daddr} {DEFAULT_VPC.of(family)} {family.daddr} != {normalise(joins[family])} accept"
-    yield stops.drop(Reason.CLOSED_ENDPOINT, f"{family.daddr} {CLOSED.of(family)}")
+    yield stops.drop(Reason.CLOSED_ENDPOINT, _is_closed(family))
     # A host outside.
     yield f"ct mark & {marks.MAY_LEAVE:#x} != 0 {_NOT_TO_OVN} {_MARK_AS_EGRESS} accept"
     yield stops.drop(Reason.OUTSIDE_ENDPOINT)

@@ -9,13 +9,16 @@ from msgspec.structs import replace
 
 from ovnbridge.engine.items import Item, Row
 from ovnbridge.engine.reader import Reader
+from ovnbridge.model.access_messages import PUBLIC_ADDRESSES
+from ovnbridge.model.address import prefixes
 from ovnbridge.model.cluster_access import METADATA_RANGES
 from ovnbridge.node.compile import service_chains
 from ovnbridge.node.compile.access import aliases, marks, records
 from ovnbridge.node.compile.cluster_ranges import cluster_ranges
-from ovnbridge.node.compile.families import BOTH, PerFamily
+from ovnbridge.node.compile.families import BOTH, PerFamily, family_of
 from ovnbridge.node.compile.host_port_rights import own_addresses
-from ovnbridge.node.compile.rows import EVERYTHING, PORT, nft_map, nft_set
+from ovnbridge.node.compile.options import message
+from ovnbridge.node.compile.rows import EVERYTHING, PORT, member, nft_map, nft_set
 from ovnbridge.node.compile.subnets import interval_sets
 
 SERVICE_CIDRS: Final = PerFamily("access-service-cidrs")
@@ -25,6 +28,8 @@ PLATFORM_RANGES: Final = PerFamily("access-platform-ranges")
 """The networks that a platform reaches."""
 CLOSED: Final = PerFamily("access-closed")
 """What `natOutgoing` does not open: the cluster's own ranges, and addresses that mean something only to a node."""
+PUBLIC: Final = PerFamily("access-public")
+"""The tenants' public addresses, which are exceptions from that."""
 NODES: Final = PerFamily("access-nodes")
 THIS_NODE: Final = PerFamily("access-this-node")
 API_SERVERS: Final = PerFamily("access-api-servers")
@@ -50,6 +55,12 @@ def address_sets(reader: Reader, _: str) -> Iterator[Item]:
     yield from interval_sets(CLOSED, [*_UNROUTABLE, *METADATA_RANGES, *facts.closed_cidrs, *ranges.all(), *published])
 
 
+def public_addresses(reader: Reader, _: str) -> Iterator[Item]:
+    """Yield the members of `PUBLIC`."""
+    for cidr in prefixes(message(reader, PUBLIC_ADDRESSES)):
+        yield member(PUBLIC.name(family_of(cidr)), cidr.partition("/")[0])
+
+
 def closed_sets(_reader: Reader, _: str, last: tuple[Item, ...]) -> Iterator[Item]:
     """Yield the fallback of `address_sets`. If the kernel lacks the sets, as after a reboot, all is closed."""
     for name in (SERVICE_CIDRS, ALIAS_RANGES, NODES, THIS_NODE, API_SERVERS, CLOSED):
@@ -72,6 +83,7 @@ def filled_by_others() -> Iterator[Item]:
         yield nft_set(name, f"typeof ct zone . {PORT};")
     yield from service_chains.maps(marks.MAPS)
     for family in BOTH:
+        yield nft_set(PUBLIC.name(family), f"typeof {family.daddr};")
         for pair in (
             marks.ALIASES,
             marks.PROBES,
