@@ -52,6 +52,7 @@ from ovnbridge.model.names import (
     vip_object_port_name,
 )
 from ovnbridge.model.ovn import Value
+from ovnbridge.model.public_objects import holder_of
 from ovnbridge.model.resource import VIP
 
 SWITCH_LB: Final = "switch_lb_vip"
@@ -309,11 +310,13 @@ def _port(reader: Reader, name: str, vip: Vip, lease: Lease, view: SubnetView) -
             columns["options"] = {"arp_proxy": "true"}
         yield switch_port(port, view.name, columns)
     else:
-        virtual = {"virtual-ip": address.join(lease.v4, lease.v6)}
         parents = ",".join(_virtual_parents(reader, name, vip, lease.subnet))
-        if parents:
-            virtual["virtual-parents"] = parents
-        yield switch_port(port, view.name, {"type": "virtual", "options": virtual})
+        hosts = {port: address.join(lease.v4, lease.v6)}
+        if lease.v4 and lease.v6 and holder_of(vip):  # OVN routes only to a virtual port with a single address.
+            hosts = {port: lease.v4, f"{port}:ipv6": lease.v6}
+        for virtual_port, host in hosts.items():
+            virtual = {"virtual-ip": host, **({"virtual-parents": parents} if parents else {})}
+            yield switch_port(virtual_port, view.name, {"type": "virtual", "options": virtual})
 
 
 def _virtual_parents(reader: Reader, name: str, vip: Vip, subnet: str) -> Iterator[str]:

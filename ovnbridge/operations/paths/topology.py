@@ -18,6 +18,7 @@ from ovnbridge.compile.services.permissions import permitted_service
 from ovnbridge.compile.services.topology import template_key
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view
 from ovnbridge.compile.vpcs.evpn.owners import VNI_OPTION
+from ovnbridge.compile.workloads import vpn_pods
 from ovnbridge.controller import ControllerState
 from ovnbridge.engine.endpoints import merged
 from ovnbridge.engine.reader import Reader
@@ -173,6 +174,8 @@ class Topology:
         elif egress_rows.MARK in ids:
             replicas = self.reader.query(egress_replicas.replicas, ids[egress_rows.MARK])
             keys = [pod.key for pod in replicas if pod.next_hop_owner == name.partition(":")[0]]
+        else:
+            keys = self.reader.by(vpn_pods.PODS.name, f"{options(self.reader).namespace}/{name.partition(':')[0]}")
         parents = (columns.get("options") or {}).get("virtual-parents", "").split(",")
         return next((port for port in map(self.ports.get, parents) if port and port.owner in keys), None)
 

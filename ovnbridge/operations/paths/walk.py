@@ -8,12 +8,13 @@ from typing import Final
 from msgspec.structs import replace
 
 from ovnbridge.model.names import node_port_name
-from ovnbridge.model.service import ANNOUNCED_BY, outer_addresses
+from ovnbridge.model.service import ANNOUNCED_BY, VPC_NOTE, outer_addresses
 from ovnbridge.operations.paths.gateways import Gateways, Passed
 from ovnbridge.operations.paths.node import IntoVpc, Kernel, Origin, Result, service_at, unserved
 from ovnbridge.operations.paths.path import ITSELF, Flow, Leg, Network, Path, Place
 from ovnbridge.operations.paths.reachability import End
 from ovnbridge.operations.paths.topology import Port, Topology
+from ovnbridge.operations.paths.vpns import Vpns
 
 _MAX_PLACES: Final = 32
 _OUTSIDE: Final = ("localnet", "fabric")
@@ -31,6 +32,7 @@ class Walker:
         self._network = network
         self._eip_entry = eip_entry
         self._gateways = Gateways(topology)
+        self._vpns = Vpns(topology)
 
     def paths(self, source: End, target: End, flow: Flow) -> list[Path]:
         """Return all paths that the first packet may take. A path that ends at a pod other than `target` does not
@@ -45,9 +47,15 @@ class Walker:
             paths = self._in_ovn(start, ports[source.port])
         elif source.node:
             paths = self._at_node(start, source.node, "process")
+        elif (passed := self._vpns.from_peer(start, self._vpc_of(target, flow))) is not None:
+            paths = self._after_gateway([passed])
         else:
             paths = self._from_outside(start, target)
         return [self._checked(path, source, target) for path in paths]
+
+    def _vpc_of(self, target: End, flow: Flow) -> str:
+        service = service_at(self._topology, flow)
+        return service.metadata.annotation(VPC_NOTE) if service is not None else self._topology.vpc(target.switch)
 
     def _checked(self, path: Path, source: End, target: End) -> Path:
         """Fail a path that does not reach the named pod. Another VPC may have a pod with the same address."""
@@ -89,6 +97,8 @@ class Walker:
             yield _in_fabric(path, port)
         elif port.kind == "localnet":
             yield from self._on_wire(path, "to the physical network", port.switch)
+        elif (tunnelled := self._vpns.to_peer(path, port)) is not None:
+            yield tunnelled
         elif (passed := self._gateways.from_vpc(path, port)) is not None:
             yield from self._after_gateway(passed)
         else:

@@ -10,6 +10,7 @@ import pytest
 from ovnbridge.gateway.vpn.agent import fitting
 from ovnbridge.model.vpn_plan import Report, encoded
 from tests.support.cluster import pod
+from tests.support.paths import paths
 from tests.support.scenarios.tenant_networks import (
     OPEN_CLASS,
     cidrs,
@@ -123,6 +124,23 @@ def test_a_peered_network_gets_only_the_ranges_that_it_lists(listed, accepted):
     to_peer = [way["sources"] for way in plan(cluster)["ways"] if BLOG["cidr"] in way["destinations"]]
     assert (routed(cluster, OTHER), to_peer) == ([*accepted, APPS["cidr"]], [accepted] * len(accepted))
     assert ("VpnNotAccepted" in warnings(cluster, "TenantNetwork", OTHER)) == (bool(listed) and not accepted)
+
+
+@pytest.mark.parametrize(
+    ("source", "target", "arrives"),
+    [
+        ("100.66.0.2", "shop/web", True),
+        ("172.20.0.9", "shop/web", True),
+        ("100.66.0.2", "blog/web", True),
+        ("172.20.0.9", "blog/web", False),
+        ("shop/web", "172.20.0.9", True),
+        ("shop/web", "100.66.0.3", False),
+    ],
+)
+def test_policy_check_follows_the_tunnel(source, target, arrives):
+    cluster = cluster_with(peer("branch", SITE), others=[network(OTHER, BLOG, peers=peers(MAIN, vpnCIDRs=[CLIENTS]))])
+    cluster.apply(pod("shop/web", "n-1"), pod("blog/web", "n-1")).run()
+    assert [path.arrives for path in paths(cluster, source, target)] == [arrives]
 
 
 def test_a_network_has_one_vpn():
