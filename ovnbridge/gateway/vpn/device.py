@@ -52,7 +52,7 @@ class Device:
         if not _TUN.exists():
             _TUN.parent.mkdir(exist_ok=True)
             os.mknod(_TUN, stat.S_IFCHR | 0o600, os.makedev(10, 200))
-        environment = {"PATH": os.environ.get("PATH", os.defpath), "WG_PROCESS_FOREGROUND": "1"}
+        environment = {**os.environ, "WG_PROCESS_FOREGROUND": "1"}
         self._process = subprocess.Popen(["wireguard-go", self.name], env=environment)
         deadline = time.monotonic() + _START_SECONDS
         while time.monotonic() < deadline and not self.has_failed():

@@ -47,7 +47,7 @@ async def _rehearse(cluster: Cluster, directory: Directory, verdict: Verdict) ->
 async def _differences(cluster: Cluster) -> list[Difference]:
     groups = [group for group in await cluster.items(SECURITY_GROUP) if limits_egress(convert(group, SecurityGroup))]
     networks = await cluster.items(TENANT_NETWORK, "")
-    peered = [network for network in networks if network["spec"].get("peers")]
+    peered = [network for network in networks if network.get("spec", {}).get("peers")]
     gateways = await cluster.items(VPC_NAT_GATEWAY)
     affected = (
         (networks, "it loses its boundary, its DNS and its access to the cluster", "Delete it first"),

@@ -14,6 +14,7 @@ KUBE_OVN_POLICIES = {31000, 30060, 30050, 30000, 29500, 29400, 29250, 29200, 291
 """The priorities of the router policies that Kube-OVN writes for its own purposes."""
 TOLD_BY_MATCH = ("TO_PEER", "SOURCE_ROUTE")
 MARKS = {"SUBMARINER": "submariner", "OVN_NAT_REPLIES": "nat-replies", "NAT_GATEWAY_REPLIES": "nat-replies"}
+MARKS |= {"PAST_EXTERNAL_PORT": "cluster-access"}
 MARKS |= dict.fromkeys(("NAT_TO_NEIGHBOUR", "NAT_EGRESS", "VPC_NAT_ROUTED", "VPC_NAT_EGRESS"), "ovn-nat")
 
 

@@ -86,7 +86,7 @@ class TestManifests:
 
     @ANY_KIND
     def test_schema_is_structural(self, info: KindInfo) -> None:
-        """What the API server insists on: types everywhere, defaults that are valid, map keys that are required."""
+        """What the API server insists on: types everywhere, defaults that are valid, map keys with a value."""
         for path, schema in nodes(root_schema(info), info.resource.kind):
             assert "type" in schema or schema.get("x-kubernetes-int-or-string"), path
             assert schema.get("required", []) == sorted(set(schema.get("required", []))), path
@@ -94,7 +94,8 @@ class TestManifests:
             if "default" in schema:
                 jsonschema.validate(schema["default"], schema)
             if schema.get("x-kubernetes-list-type") == "map":
-                assert set(schema["x-kubernetes-list-map-keys"]) <= set(schema["items"]["required"]), path
+                defaulted = {name for name, field in schema["items"]["properties"].items() if "default" in field}
+                assert set(schema["x-kubernetes-list-map-keys"]) <= {*schema["items"]["required"], *defaulted}, path
 
     @ANY_KIND
     def test_a_default_of_the_schema_is_the_default_of_the_type(self, info: KindInfo) -> None:
