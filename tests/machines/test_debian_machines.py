@@ -61,7 +61,8 @@ class Machines:
         """Return the page that a pod gets, or ""."""
         try:
             return (await self.kubectl(f"exec {pod} -- timeout 5 wget -qO- http://{target}/")).strip()
-        except LabError:
+        except LabError as error:
+            print(f"{pod} -> {target}: {error}")  # pytest shows it with a failure
             return ""
 
     async def expect(self, pod, target, page):

@@ -49,7 +49,9 @@ class Flow(msgspec.Struct, frozen=True):
 class Place(msgspec.Struct, frozen=True):
     """One hop: a switch, a router, a node, a gateway pod or a network outside. `notes` name the rules there."""
 
-    kind: Literal["subnet", "vpc", "node", "physical network", "EVPN fabric", "VpcNatGateway", "VpcEgressGateway"]
+    kind: Literal[
+        "subnet", "vpc", "node", "physical network", "EVPN fabric", "VpcNatGateway", "VpcEgressGateway", "TenantVPN"
+    ]
     name: str = ""
     notes: tuple[str, ...] = ()
 

@@ -127,7 +127,7 @@ class TestManifests:
         tool = [sys.executable, str(ROOT / "tools" / "generate_crds.py"), "--directory", str(tmp_path)]
         assert subprocess.run([*tool, "--check"], capture_output=True, check=False).returncode == 1
         subprocess.run(tool, check=True)
-        assert len(list(tmp_path.glob("*.yaml"))) == 28
+        assert len(list(tmp_path.glob("*.yaml"))) == 30
         (tmp_path / "vpcs.yaml").write_text("stale")
         (tmp_path / "leftovers.yaml").write_text("not a kind")
         result = subprocess.run([*tool, "--check"], capture_output=True, text=True, check=False)
