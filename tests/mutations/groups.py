@@ -25,7 +25,11 @@ GROUPS = {
     "tenant-networks": [
         "compile/tenants/classes.py",
         "compile/tenants/design.py",
+        "compile/tenants/holders.py",
         "compile/tenants/members.py",
+        "compile/tenants/peerings.py",
+        "compile/tenants/public_addresses.py",
+        "compile/tenants/vpn/design.py",
         "compile/tenants/subnets.py",
         "compile/vpcs/cluster_ranges.py",
     ],

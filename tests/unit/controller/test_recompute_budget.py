@@ -11,7 +11,18 @@ from ovnbridge.controller.recomputes import costly
 from ovnbridge.controller.recomputes.budget import Budget, estimated_seconds
 from ovnbridge.model.tenant_objects import subnet_name, vpc_name
 from tests.support.cluster import conditions, pod, subnet, vpc
-from tests.support.scenarios.tenant_networks import APPS, address_of, cidrs, network, ready, tenant, tenant_cluster
+from tests.support.scenarios.tenant_networks import (
+    APPS,
+    OPEN_CLASS,
+    address_of,
+    cidrs,
+    network,
+    ordered,
+    peers,
+    ready,
+    tenant,
+    tenant_cluster,
+)
 from tests.support.virtual_time import in_virtual_time, now
 
 DATA = {"name": "data"}
@@ -229,3 +240,30 @@ async def test_nothing_stays_delayed_when_the_leadership_ends():
         assert ready(cluster, "blog/main")[0] == "Delayed"
     cluster.run()
     assert "data" in cidrs(cluster, "blog/main")
+
+
+@in_virtual_time
+async def test_a_new_peering_waits_and_its_end_does_not():
+    port = ("Logical_Router_Port", f"{vpc_name('shop/main')}-{vpc_name('blog/main')}")
+    async with budgeted(OPEN_CLASS, network("blog/main", peers=peers("shop/main"))) as cluster:
+        await use_budget(cluster)
+        await apply(cluster, network("shop/main", APPS, DATA, egress="Dedicated", peers=peers("blog/main")))
+        assert not has_row(cluster, *port)
+        await asyncio.sleep(BETWEEN_OWN_BATCHES)
+        assert has_row(cluster, *port)
+        await apply(cluster, network("shop/main", APPS, DATA, egress="Dedicated", peers=[]))
+        assert not has_row(cluster, *port)
+
+
+@in_virtual_time
+async def test_a_public_address_that_keeps_moving_leaves_its_target_at_once_and_gets_only_its_part():
+    def targets():
+        return [key[3] for key in cluster.state.replica.keys("NAT") if key[1] == "dnat_and_snat"]
+
+    async with budgeted(OPEN_CLASS, pod("blog/p0", "n-1"), pod("blog/p1", "n-1")) as cluster:
+        for number in range(140):
+            await apply(cluster, ordered("PublicAddress", "blog/www", target={"name": f"p{number % 2}"}))
+            assert targets() in ([], [address_of(cluster, f"blog/p{number % 2}")])
+        assert len(cluster.recomputes) <= 2 * (1 + 70 // BETWEEN_OWN_BATCHES)
+        await asyncio.sleep(2 * BETWEEN_OWN_BATCHES)
+        assert targets() == [address_of(cluster, "blog/p1")]
