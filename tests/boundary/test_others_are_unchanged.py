@@ -29,7 +29,9 @@ def _cluster(seed):
     served = [neighbours.standard_class(platform=neighbours.platform("plain") | {"nodes": True})] if seed % 2 else []
     is_chained = seed % 5 == 4
     pods = (pod("shop/starting", **PROBE), pod("blog/far", "n-2"))
-    return neighbours.neighbours(*services, *served, dns_for_all, *pods, enable_lb=not is_chained)
+    migrating = neighbours.endpoint_slice("plain/machine", "10.16.0.200")
+    migrating["endpoints"] *= 2
+    return neighbours.neighbours(*services, *served, dns_for_all, *pods, migrating, enable_lb=not is_chained)
 
 
 def violations(seed):

@@ -8,7 +8,6 @@ from __future__ import annotations
 import contextlib
 import json
 import shutil
-import sys
 import time
 from pathlib import Path
 
@@ -19,12 +18,13 @@ from ovnbridge_lab.kubevirt import held, objects
 from ovnbridge_lab.kubevirt.guest import NamespaceGuest
 from ovnbridge_lab.kubevirt.launcher import host_netns
 from ovnbridge_lab.kubevirt.machine import Machine
-from ovnbridge_lab.processes import SLOWDOWN, run
+from ovnbridge_lab.processes import SLOWDOWN
 
 from ovnbridge.model.resource import VIRTUAL_MACHINE
 from tests.support.labs import chart_lab
 from tests.support.manifests import apply
 from tests.support.scenarios.tenant_networks import network, ordered, peers, tenant
+from tests.support.tenant_connections import OUTSIDE, existing, ovnbridge
 from tests.support.traffic import PATIENCE, ask, expect, open_connection, output, server
 from tests.support.waiting import until
 
@@ -35,7 +35,7 @@ pytestmark = [
     pytest.mark.skipif(not shutil.which("wg-quick"), reason="no wg-quick: use tools/with-image-programs"),
 ]
 
-OUTSIDE, DNS, NODE2 = "203.0.113.10", "10.96.0.10", "172.30.0.102"
+DNS, NODE2 = "10.96.0.10", "172.30.0.102"
 WEB, NEXT, DB, FAR = "192.168.1.10", "192.168.1.11", "192.168.2.10", "192.168.3.10"
 WEB_SERVICE, TWIN_SERVICE, IMPORTED = "10.96.1.1", "10.96.1.2", "10.96.1.3"
 LAPTOP = "100.66.0.2"
@@ -88,18 +88,6 @@ async def lab():
         await lab.wait_pods(timeout=90)
         await settle(lab)
         yield lab
-
-
-@contextlib.asynccontextmanager
-async def existing(lab, manifest):
-    """Yield the status of a new object when it is ready."""
-    name = (f"{manifest['kind']}/{manifest['metadata']['name']}".lower(), "-n", manifest["metadata"]["namespace"])
-    await apply(lab, manifest)
-    try:
-        await lab.kubectl("wait", "--for=condition=Ready", f"--timeout={60 * SLOWDOWN:g}s", *name, timeout=70)
-        yield json.loads(await lab.kubectl("get", *name, "-o", "json"))["status"]
-    finally:
-        await lab.kubectl("delete", *name)
 
 
 def policy(space, *sources):
@@ -171,10 +159,6 @@ async def test_a_withdrawal_ends_an_open_connection_and_no_other(lab):
             assert not await withdrawn()
         assert await other()
     await apply(lab, STORE)
-
-
-async def ovnbridge(lab, *words):
-    return await run(sys.executable, "-m", "ovnbridge", f"--kubeconfig={lab.kubeconfig}", *words, timeout=60 * SLOWDOWN)
 
 
 @contextlib.asynccontextmanager

@@ -7,11 +7,11 @@ import shutil
 from pathlib import Path
 
 import pytest
-from test_tenant_connections import OUTSIDE, existing, ovnbridge
 
 from tests.support.labs import chart_lab
 from tests.support.manifests import apply
 from tests.support.scenarios.tenant_networks import network, ordered, peers
+from tests.support.tenant_connections import OUTSIDE, existing, ovnbridge
 from tests.support.traffic import DUAL_STACK, expect, server
 
 pytestmark = [pytest.mark.slow, pytest.mark.skipif(not shutil.which("wg-quick"), reason="no wg-quick")]

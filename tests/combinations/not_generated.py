@@ -37,11 +37,9 @@ NOT_GENERATED = {
                f" {_OWN}generated-routes",
     },
     "The controller writes it on the objects of a PublicAddress or a TenantVPN.": {
-        "Deployment": f"{_OWN}vpn-gateway",
         "OvnDnatRule": f"{_OWN}holder {_OWN}holder-uid",
         "OvnEip": f"{_OWN}holder {_OWN}holder-uid {_OWN}granted-in {_OWN}vpn-public-key",
         "OvnFip": f"{_OWN}holder {_OWN}holder-uid",
-        "Pod": f"{_OWN}vpn-gateway",
         "Vip": f"{_OWN}holder {_OWN}holder-uid {_OWN}vpn-client-cidrs {_OWN}vpn-site-cidrs",
     },
     "It has no effect on packets.": {

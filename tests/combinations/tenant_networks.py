@@ -46,7 +46,7 @@ def _class(cluster, modes):
         "maxSubnets": 4,
         "maxNamespaces": 8,
         "egressModes": modes,
-        "peering": {},
+        "peering": {"classes": [_CLASS], "maxNetworks": 4},
         "dnsServers": [str(addresses.OUTSIDE.host(addresses.OUTSIDE_HOST, 4))],
     }
     if "Dedicated" in modes:
@@ -70,7 +70,8 @@ def _twin(drawing, egress):
     spec = {"className": _CLASS, "egress": egress, "subnets": [primary]}
     spec["imports"] = [f"{service.subnet}/{service.name}" for service in cluster.all(Service)]
     spec["sharedWith"] = [other.name for other in cluster.all(Subnet)][:7]
-    spec["peers"] = [{"namespace": other.name, "name": "main"} for other in cluster.all(Subnet)][:7]
+    wish = {"name": "main", "vpnCIDRs": cidrs(ANYWHERE)}
+    spec["peers"] = [{"namespace": other.name, **wish} for other in cluster.all(Subnet)][:7]
     address = {"ovn.kubernetes.io/ip_address": joined(subnet.block.hosts(original.number, subnet.families))}
     node_port = 31000 + drawing.number()
     ports = [
@@ -107,8 +108,8 @@ def _ways_in(cluster):
     ]
     vpn = {"network": "main", "port": 53, "clientCIDR": "100.77.0.0/24", "peers": sites}
     objects = [keyed(kinds.TENANT_VPN, "office", vpn, _NAMESPACE)]
-    for ports, pod in zip(([], [{"port": 22}]), cluster.all(Pod), strict=False):
-        spec = {"network": "main", "target": {"name": pod.name}, "ports": ports}
+    for ports, pod in zip(([], [{"port": 22, "targetPort": 80, "protocol": "UDP"}]), cluster.all(Pod), strict=False):
+        spec = {"network": "main", "target": {"kind": "Pod", "name": pod.name}, "ports": ports}
         objects.append(keyed(kinds.PUBLIC_ADDRESS, pod.name, spec, _NAMESPACE))
     return Part("public addresses and a VPN", tuple(objects), valid=False)
 

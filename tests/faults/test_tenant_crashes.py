@@ -136,7 +136,7 @@ async def test_200_networks_come_and_go_while_the_controller_is_killed():
 async def test_the_controller_runs_without_the_crds_and_the_commands_know_the_kinds():
     async with Tenants() as harness:
         harness._end_controller()
-        for plural in ("networkclasses", "nodemessages", "tenantnetworks"):
+        for plural in ("networkclasses", "nodemessages", "publicaddresses", "tenantnetworks", "tenantvpns"):
             harness._delete(*CRDS, "", f"{plural}.ovnbridge.io", None)
 
         def groups():
@@ -147,7 +147,7 @@ async def test_the_controller_runs_without_the_crds_and_the_commands_know_the_ki
         harness.pod("a", "p", "node-1")
         await harness.settle()
 
-        for plural in ("networkclasses", "nodemessages", "tenantnetworks"):
+        for plural in ("networkclasses", "nodemessages", "publicaddresses", "tenantnetworks", "tenantvpns"):
             harness.create(*CRDS, yaml.safe_load((ROOT / f"manifests/crds/{plural}.yaml").read_text()))
         small = network_class(pools=[{"cidr": "10.128.0.0/24"}], egressModes=None, externalSubnet=None)
         harness.create("ovnbridge.io", "v1alpha1", "networkclasses", small)

@@ -82,6 +82,8 @@ NETWORKS: tuple[Json, ...] = (
     made("SecurityGroup", "group", _ALL, allowSameGroupTraffic=True),
     made("NetworkClass", "standard", namespaceSelector={}, pools=[{"cidr": "10.128.0.0/12"}]),
     made("TenantNetwork", "a/extra", className="standard", subnets=[{"name": "data"}]),
+    made("PublicAddress", "a/www", network="extra"),
+    made("TenantVPN", "a/office", network="extra"),
     made("OvnEip", "outer", **_EIP),
     made("OvnEip", "v1-edge", **_EIP | {"type": "lrp", "v4Ip": "172.31.0.2"}),
 )

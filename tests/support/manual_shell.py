@@ -20,6 +20,8 @@ FUNCTIONS = """
 ovnbridge() {
     if [ "$2" = examples ]; then
         python -m ovnbridge "$@"
+    elif [ "$1" = vpn ]; then
+        (eval "$(ovnbridge lab kubectl)"; python -m ovnbridge "$@")
     else
         python -m ovnbridge "$1" "$2" --name "$LAB" "${@:3}"
     fi
