@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import base64
 import hashlib
+from collections.abc import Mapping
 from functools import lru_cache
 from typing import Any, Final, NamedTuple
 
@@ -102,6 +103,11 @@ def owner_of(value: Any | None) -> Owner | None:
     else:
         expected = subnet_name(network, metadata.annotation(SUBNET_NAME))
     return Owner(network, metadata.label(OWNER_UID)) if metadata.key == expected else None
+
+
+def without_none(values: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the fields of a merge patch as those of a new object, in which a value of None is left out."""
+    return {name: value for name, value in values.items() if value is not None}
 
 
 def request_of(subnet: Subnet) -> TenantSubnet | None:

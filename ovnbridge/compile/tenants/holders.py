@@ -27,6 +27,7 @@ from ovnbridge.model.crd.ovn_nat import OvnEip
 from ovnbridge.model.crd.tenant import NetworkClassSpec
 from ovnbridge.model.crd.tenant_access import PublicAddress, TenantVPN
 from ovnbridge.model.public_objects import GRANTED_IN, Holder, holder_of
+from ovnbridge.model.tenant_objects import without_none
 
 _ADDRESSES: Final[IndexName[str]] = IndexName("public-addresses")
 _EXTERNAL_SUBNETS: Final[IndexName[str]] = IndexName("public-subnets")
@@ -171,15 +172,16 @@ def items(reader: Reader, holder: Holder, wanted: Iterable[Generated]) -> Iterat
             yield Spec(one.kind, one.name, one.spec)
             yield Annotations(one.kind, one.name, one.annotations)
         elif present is None:
-            annotations = {public_objects.HOLDER: f"{holder.kind} {holder.key}", **_present(one.annotations)}
+            annotations = {public_objects.HOLDER: f"{holder.kind} {holder.key}", **without_none(one.annotations)}
             labels = {public_objects.HOLDER_UID: holder.uid}
             metadata = {"name": one.name, "labels": labels, "annotations": annotations}
-            body = {"apiVersion": "kubeovn.io/v1", "kind": one.kind, "metadata": metadata, "spec": _present(one.spec)}
+            body = {
+                "apiVersion": "kubeovn.io/v1",
+                "kind": one.kind,
+                "metadata": metadata,
+                "spec": without_none(one.spec),
+            }
             yield Object(one.kind, one.name, body)
-
-
-def _present(values: Mapping[str, Any]) -> dict[str, Any]:
-    return {name: value for name, value in values.items() if value is not None}
 
 
 def rule_spec(holder: Holder, vpc: str, v4: str, v6: str) -> dict[str, Any]:

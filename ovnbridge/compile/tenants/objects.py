@@ -32,7 +32,7 @@ from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import Namespace
 from ovnbridge.model.names import FINALIZER, ISOLATION, OVN_PROVIDER, router_port_name
 from ovnbridge.model.resource import NETWORK_ATTACHMENT_DEFINITION, OVN_SNAT_RULE, SUBNET, VPC, Resource
-from ovnbridge.model.tenant_objects import owner_of
+from ovnbridge.model.tenant_objects import owner_of, without_none
 
 _CNI_SOCKET: Final = "/run/openvswitch/kube-ovn-daemon.sock"
 
@@ -133,14 +133,10 @@ def _body(
         "name": name,
         "namespace": namespace or None,
         "labels": {tenant_objects.OWNER_UID: network.owner.uid},
-        "annotations": _present({tenant_objects.OWNER: network.key, **annotations}),
+        "annotations": without_none({tenant_objects.OWNER: network.key, **annotations}),
     }
     body = {"apiVersion": resource.api_version, "kind": resource.kind}
-    return {**body, "metadata": _present(metadata), "spec": _present(spec)}
-
-
-def _present(values: Mapping[str, Any]) -> dict[str, Any]:
-    return {name: value for name, value in values.items() if value is not None}
+    return {**body, "metadata": without_none(metadata), "spec": without_none(spec)}
 
 
 # -- The Vpc

@@ -40,7 +40,7 @@ WITHOUT_KEY: Final = filtered_index("vpn-addresses-without-key", "OvnEip", _lack
 
 
 def secret_name(eip: str, public_key: str) -> str:
-    """Return the name of the Secret with a private key. A new key has a new Secret, so nobody needs to read one."""
+    """Return the name of the Secret with a private key. A new key has a new Secret, so the controller reads none."""
     return f"{eip}-{base64.b64decode(public_key)[:4].hex()}"
 
 
