@@ -36,6 +36,11 @@ def generated_cidrs(vpc: Vpc) -> tuple[str, ...]:
     return address.prefixes(vpc.metadata.annotation(GENERATED_ROUTES))
 
 
+def is_default(cidr: str) -> bool:
+    """Return whether a route's destination is all addresses, or one of the two halves that stand for them."""
+    return cidr.endswith(("/0", "/1"))
+
+
 def other_routes(vpc: Vpc) -> list[StaticRoute]:
     """Return the routes that an administrator has written."""
     generated = generated_cidrs(vpc)

@@ -41,7 +41,7 @@ from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import Service
 from ovnbridge.model.public_objects import PUBLIC_ADDRESS, holder_of
 from ovnbridge.model.service import Destination, destinations, keeps_client_address
-from ovnbridge.model.tenant_routes import generated_cidrs, other_peerings, other_routes
+from ovnbridge.model.tenant_routes import generated_cidrs, is_default, other_peerings, other_routes
 
 MARK: Final = WAITING_ROWS
 PEERS_MARK: Final = "replies-to-peers"
@@ -71,7 +71,7 @@ def _by_routes(reader: Reader, name: str) -> Replies:
     if vpc is None:
         return Replies.NONE
     spec = vpc.spec
-    has_route = any(route.policy == "policySrc" or route.cidr.endswith(("/0", "/1")) for route in spec.static_routes)
+    has_route = any(route.policy == "policySrc" or is_default(route.cidr) for route in spec.static_routes)
     has_policy = any(route.action == "reroute" for route in spec.policy_routes)
     if has_route or has_policy or reader.any(GATEWAYS_BY_VPC, name) or has_vrf(reader, name):
         return Replies.NONE

@@ -98,7 +98,7 @@ def _side(reader: Reader, key: str) -> _Side | None:
         cidrs=network.cidrs,
         requested=_prefixes(entry.cidr for entry in spec.subnets if entry.name not in network.subnets),
         vpn_cidrs=vpn_pods.routed_cidrs(vip) if vip is not None else (),
-        other_routes=_prefixes(cidr for cidr in routes if not cidr.endswith(("/0", "/1"))),
+        other_routes=_prefixes(cidr for cidr in routes if not tenant_routes.is_default(cidr)),
         generated_routes=tenant_routes.generated_cidrs(network.vpc),
         listed={peer.key: _prefixes(peer.vpn_cidrs) for peer in spec.peers},
         numbers={one.remote_vpc: tenant_routes.link_number(one) for one in network.vpc.spec.vpc_peerings},

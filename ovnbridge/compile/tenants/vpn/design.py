@@ -15,7 +15,7 @@ from ovnbridge.compile.tenants.problems import Problem
 from ovnbridge.compile.workloads import vpn_pods
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.world import IndexName
-from ovnbridge.model import address, vpn_plan
+from ovnbridge.model import address, tenant_routes, vpn_plan
 from ovnbridge.model.address_record import address_record
 from ovnbridge.model.crd.address import Vip
 from ovnbridge.model.crd.tenant_access import (
@@ -127,7 +127,7 @@ class _Ranges:
         self._vpn = vpn
         self._in_force = vpn_pods.routed_cidrs(vip) if vip is not None else ()
         self._families = {one.version for one in address.networks(cidr_block)}
-        routes = (route.cidr for route in vpc.spec.static_routes if not route.cidr.endswith(("/0", "/1")))
+        routes = (route.cidr for route in vpc.spec.static_routes if not tenant_routes.is_default(route.cidr))
         self._reached = [
             *network.cidrs,
             *(cidr for cidr in address.prefixes(",".join(routes)) if cidr not in self._in_force),
