@@ -15,7 +15,8 @@ Target: TypeAlias = Path | tuple[str, int]
 class Proxy:
     """Relays connections from `listen` (a unix socket, or None for a TCP port) to `target`.
 
-    `deliver_requests` and `deliver_replies` enable each direction, and `cut()` closes all connections.
+    `deliver_requests` and `deliver_replies` enable each direction, and `cut()` closes all connections. A stream has no
+    gaps, so a direction that has dropped data delivers nothing more on that connection.
     """
 
     def __init__(self, listen: Path | None, target: Target, *, records: bool = True) -> None:
@@ -97,9 +98,11 @@ class Proxy:
 
 
 async def _pump(reader: asyncio.StreamReader, writer: asyncio.StreamWriter, passed: Callable[[bytes], bool]) -> None:
+    is_whole = True
     with contextlib.suppress(OSError):
         while data := await reader.read(1 << 16):
-            if passed(data) and not writer.transport.is_closing():
+            is_whole = passed(data) and is_whole
+            if is_whole and not writer.transport.is_closing():
                 writer.write(data)
                 await writer.drain()
     writer.close()

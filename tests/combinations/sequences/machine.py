@@ -314,7 +314,7 @@ class Machine:
             if model.survives(before, after, path, server):
                 if await connection.ask(_PATIENCE):
                     return ""
-                found = f"an open connection has ended: {path}, with {server}"
+                found = f"an open connection has ended: {path}, with {server}: {connection.failure}"
             else:
                 is_open = not model.is_permitted(after, path) and await connection.ask(_SILENCE)
                 found = f"a forbidden connection stays open: {path}" if is_open else ""

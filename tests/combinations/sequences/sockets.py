@@ -55,6 +55,8 @@ class Connection:
                 break
         self.source_port = self._socket.getsockname()[1]
         self.server = ""
+        self.failure = ""
+        """Why the last question got no answer."""
         self._reader = self._writer = None
         self._unanswered = 0
 
@@ -79,8 +81,10 @@ class Connection:
             async with asyncio.timeout(seconds):
                 while self._unanswered and (line := await self._reader.readline()):
                     self._unanswered -= 1
-        except OSError:
+        except OSError as error:
+            self.failure = repr(error)
             return ""
+        self.failure = "" if line else f"end of file, or {self._reader.exception()!r}"
         return line.decode().strip()
 
     def close(self):
