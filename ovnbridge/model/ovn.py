@@ -69,6 +69,10 @@ class TableFacts(msgspec.Struct, frozen=True, kw_only=True):
 VENDOR: Final = "kube-ovn"
 """The vendor mark: the value of `external_ids:vendor` in the rows that ovnbridge owns."""
 
+GATEWAY_ORDER: Final = "ovnbridge-gateway-order"
+NODES_WAIT: Final = "ovnbridge-nodes-wait"
+"""The external IDs that a migration gives to a router port and to NB_Global (`compile/inherited.py`)."""
+
 RECOMPUTE_OPTION: Final = "controller_event"
 """The option of NB_Global that the controller changes to make ovn-northd recompute.
 

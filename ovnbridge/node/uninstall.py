@@ -46,8 +46,11 @@ def clean_node(configuration: Path, plugins: Path) -> list[str]:
 
 
 def clean_rules() -> list[str]:
-    """Remove only ovnbridge's rules, which Kube-OVN would not replace. Return a description of each step."""
-    return list(_rules())
+    """Remove only what Kube-OVN would not replace. Return a description of each step.
+
+    That is ovnbridge's rules. On the userspace datapath, Kube-OVN also expects a provider NIC's addresses on the NIC.
+    """
+    return [*_rules(), *return_interfaces(database_directory() / "conf.db", datapath="netdev")]
 
 
 def _network_configuration(directory: Path) -> Iterator[str]:
@@ -85,9 +88,13 @@ def _moved_addresses() -> Iterator[str]:
     record.unlink()
 
 
-def return_interfaces(database: Path) -> Iterator[str]:
-    """Move the host's addresses from the provider bridges in the database file back to their interfaces."""
-    query = ["Open_vSwitch", {"op": "select", "table": "Bridge", "where": [], "columns": ["name", "external_ids"]}]
+def return_interfaces(database: Path, *, datapath: str | None = None) -> Iterator[str]:
+    """Move the host's addresses from the provider bridges in the database file back to their interfaces.
+
+    `datapath` selects the bridges of one type.
+    """
+    where = [] if datapath is None else [["datapath_type", "==", datapath]]
+    query = ["Open_vSwitch", {"op": "select", "table": "Bridge", "where": where, "columns": ["name", "external_ids"]}]
     answers = json.loads(_run("ovsdb-tool", "query", str(database), json.dumps(query)) or "[]")
     rows = [row for answer in answers for row in answer.get("rows", ())]
     for row in rows:
@@ -98,6 +105,8 @@ def return_interfaces(database: Path) -> Iterator[str]:
             result = give_back(ProviderBridge(row["name"], ids[INTERFACE], carried=ids.get(CARRIED, "")))
         except OSError as error:
             result = f"{row['name']}: addresses NOT RESTORED: {error}"
+        if datapath is not None:  # Open vSwitch goes on, and a later agent must move the addresses again.
+            _run("ovs-vsctl", "--no-wait", "remove", "Bridge", row["name"], "external_ids", CARRIED)
         if result:
             yield result
 

@@ -321,7 +321,7 @@ def southbound_of(rows: Mapping[str, Mapping[str, Mapping[str, Any]]]) -> Southb
     bindings = {
         row["logical_port"]: Binding(names.get(row["chassis"] or "", ""), bool(row.get("up")))
         for row in rows["Port_Binding"].values()
-        if not row["type"]
+        if row["type"] in ("", "chassisredirect")
     }
     return Southbound(
         {row["name"]: row["hostname"] for row in rows["Chassis"].values()},

@@ -50,9 +50,9 @@ class Laptop:
         config = yaml.safe_load(self.lab.kubeconfig.read_text())
         config["clusters"].append({"name": "other", "cluster": {"server": "https://127.0.0.1:1"}})
         config["contexts"].append({"name": "other", "context": {"cluster": "other"}})
-        user = config["users"][0]["user"] | {"as": "reader"}
-        config["users"].append({"name": "reader", "user": user})
-        config["contexts"].append({"name": "reader", "context": config["contexts"][0]["context"] | {"user": "reader"}})
+        for name in ("reader", "planner"):
+            config["users"].append({"name": name, "user": config["users"][0]["user"] | {"as": name}})
+            config["contexts"].append({"name": name, "context": config["contexts"][0]["context"] | {"user": name}})
         (home / ".kube").mkdir()
         (home / ".kube" / "config").write_text(yaml.safe_dump(config | {"current-context": "other"}))
 
@@ -130,6 +130,19 @@ async def test_a_missing_permission_is_named(laptop):
     await laptop.lab.kubectl("create", "clusterrolebinding", "read", "--clusterrole=read", "--user=reader")
     assert "`get` and `create` on pods/exec in namespace kube-system" in await laptop.run("status", 1, "reader")
     assert 'cannot get resource "daemonsets"' in await laptop.run("verify", 1, "reader")
+
+
+async def test_upgrade_check_needs_no_secrets(laptop):
+    kinds = (await laptop.lab.kubectl("api-resources", "--verbs=list", "-o", "name")).split()
+    readable = f"--resource={','.join(kind for kind in kinds if kind != 'secrets')}"
+    for name, *rule in (
+        ("planner", "--verb=get,list", readable),
+        ("exec", "--verb=get,create", "--resource=pods/exec"),
+    ):
+        assert "you need `" in await laptop.run("upgrade check -n kube-system", 1, "planner")
+        await laptop.lab.kubectl("create", "clusterrole", name, *rule)
+        await laptop.lab.kubectl("create", "clusterrolebinding", name, f"--clusterrole={name}", "--user=planner")
+    assert "runs in kube-system" in await laptop.run("upgrade check", 0, "planner")
 
 
 async def test_verify_passes_with_tenants_and_egress(laptop):

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import functools
 import itertools
 import json
 import re
@@ -18,7 +19,7 @@ from flaky_proxy import flaky_proxy
 from install_harness import IMAGE, NODES, bare_nodes, get, pods_reach_each_other
 
 from ovnbridge.model.resource import POD
-from ovnbridge.operations.installation import parts
+from ovnbridge.operations.installation import databases, parts
 from tests.support.chart import CHART, HELM
 from tests.support.waiting import until
 
@@ -79,6 +80,29 @@ ANNOUNCED = {
 }
 """Lines of the check's verdict, and the connections that change with each."""
 START = (f"--helm={HELM}", f"--values={CHART / 'examples' / 'no-kernel-module.yaml'}", f"--outside={OUTSIDE}:80")
+NO_NEW_PODS = "--no-verify"
+"""The stand-in for Kube-OVN starts only the recorded pods."""
+GATEWAY_PORTS = ("172.29.0.20", "172.29.0.21")
+COUNT_GATEWAYS = """
+import socket, sys, time
+link = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(0x806))
+link.bind(("uplink", 0x806))
+link.settimeout(0.01)
+mac, hosts = link.getsockname()[4], list(map(socket.inet_aton, sys.argv[1:]))
+for number in range(100_000):
+    own = socket.inet_aton(f"172.29.0.{2 + number % 16}")
+    for host in hosts:
+        link.send(b"\\xff" * 6 + mac + bytes.fromhex("08060001080006040001") + mac + own + bytes(6) + host)
+    answers, end = [], time.time() + 0.5
+    while time.time() < end:
+        try:
+            frame = link.recv(100)
+        except TimeoutError:
+            continue
+        answers += [frame[28:32]] if (frame[21], frame[38:42]) == (2, own) else []
+    print(time.time(), *map(answers.count, hosts), flush=True)
+"""
+"""Prints twice a second how many nodes answer ARP for each gateway port."""
 
 
 async def inside(lab, client, *command):
@@ -191,10 +215,10 @@ async def test_migration_and_rollback_under_traffic(chart, kill):
         assert status == 0, output
         assert [line for line in ANNOUNCED if line not in output] == []
         if chart.startswith("1.14"):
-            status, output = await migrate(lab, "start", *START, "--stop-after=node2")
+            status, output = await migrate(lab, "start", *START, NO_NEW_PODS, "--stop-after=node2")
             assert_only_announced_changes(lab, status, output)
             await assert_connections_live(lab, "first node")
-        status, output = await migrate(lab, "start", *START, kill=kill)
+        status, output = await migrate(lab, "start", *START, NO_NEW_PODS, kill=kill)
         assert_only_announced_changes(lab, status, output)
         await assert_connections_live(lab, "start")
         assert await addresses(cluster) == before
@@ -206,7 +230,7 @@ async def test_migration_and_rollback_under_traffic(chart, kill):
         await until(lambda: connects(lab, ("db", "sts-0"), "10.32.0.50"), "the deleted policy stops acting", 60)
         assert not await connects(lab, ("app", "a2"), "10.16.0.5"), "the policy app/locked"
 
-        status, output = await migrate(lab, "rollback", kill=kill)
+        status, output = await migrate(lab, "rollback", NO_NEW_PODS, kill=kill)
         await assert_connections_live(lab, "rollback")
         assert await addresses(cluster) == before
         assert not (await parts.find(cluster)).is_ovnbridge
@@ -231,7 +255,7 @@ async def test_a_denied_client_never_connects_and_each_command_finishes_behind_a
         (first,) = set(NODES) - {(await get(lab, "pod", "-n", "app", "locked"))["spec"]["nodeName"]}
         counted = 0
         for words in (("start", *START, f"--stop-after={first}"), ("rollback",), ("start", *START)):
-            status, output = await migrate(lab, *words, f"--kubeconfig={kubeconfig}")
+            status, output = await migrate(lab, *words, NO_NEW_PODS, f"--kubeconfig={kubeconfig}")
             tries = (await inside(lab, stranger, "cat", "/tmp/tries")).split()[counted:]
             counted += len(tries)
             print(f"{words[0]}: {len(tries)} tries")
@@ -240,3 +264,54 @@ async def test_a_denied_client_never_connects_and_each_command_finishes_behind_a
             if words == ("rollback",):
                 for node in NODES:
                     await recorded_cluster.install_plug_in(lab, node)
+
+
+async def reverse_gateways(cluster):
+    """Give blue's port the order that ovnbridge would not choose. The default VPC's has that already."""
+    nbctl = functools.partial(cluster.run, (await databases.members(cluster))[0], "ovn-nbctl", "--no-leader-only")
+    last = (await nbctl("lrp-get-gateway-chassis", "blue-external")).decode().split()[2].removeprefix("blue-external-")
+    await nbctl("--wait=hv", "lrp-set-gateway-chassis", "blue-external", last, "101")
+
+
+async def test_each_gateway_port_has_one_node_at_each_stop_and_new_pods_prove_the_result():
+    async def assert_gateways_work(phase):
+        await until(lambda: connects(lab, ("blue", "admin"), OUTSIDE), f"SNAT after {phase}", 20)
+        await lab.node_exec("fabric", "curl", "-sfm10", "--noproxy", "*", "172.29.0.222:8080")
+        await asyncio.sleep(2)
+        rounds = [list(map(float, line.split())) for line in log.read_text().splitlines()]
+        assert rounds[-1][1:] == [1, 1], phase
+        assert max(count for _, *counts in rounds for count in counts) == 1, phase
+        answered = [when for when, *counts in rounds if all(counts)]
+        print(f"{phase}: a port was silent for at most {max(b - a for a, b in itertools.pairwise(answered)):.1f} s")
+
+    async with bare_nodes("gateways") as lab, contextlib.AsyncExitStack() as stack:
+        cluster = await recorded_cluster.start(lab, "1.14-kube-ovn")
+        stack.push_async_callback(cluster.connection.close)
+        await reverse_gateways(cluster)
+        await until(lambda: connects(lab, ("blue", "admin"), OUTSIDE), "SNAT under Kube-OVN", 90)
+        log = lab.directory / "gateways"
+        counting = await asyncio.create_subprocess_exec(
+            *await lab.remote.in_machine("fabric"),
+            *(sys.executable, "-c", COUNT_GATEWAYS, *GATEWAY_PORTS),
+            stdout=stack.enter_context(log.open("w")),
+        )
+        stack.push_async_callback(counting.wait)
+        stack.callback(counting.kill)
+        for node in NODES:
+            for words in (("start", *START, f"--stop-after={node}"), ("rollback",)):
+                status, output = await migrate(lab, *words, NO_NEW_PODS)
+                assert status == 0, output
+                await assert_gateways_work(f"{words[0]} with {node}")
+            for name in NODES:
+                await recorded_cluster.install_plug_in(lab, name)
+
+        await migrate(lab, "start", *START, NO_NEW_PODS, "--stop-after=node1")
+        status, output = await migrate(lab, "start", *START)
+        failures = [line for line in output.splitlines() if line.startswith("FAILED")]
+        assert (status, {"resolves" in line for line in failures}) == (2, {True}), "this cluster has no DNS"
+        assert "testing new pods in the users' namespaces" in output
+        await assert_gateways_work("start")
+        status, output = await migrate(lab, "rollback")
+        assert (status, "runs on all nodes" in output) == (2, False), "the stand-in gives no new pod an address"
+        assert re.search(r"FAILED: a new pod of namespace app on node\d starts in Subnet ovn-default", output)
+        assert not await cluster.items(POD, "", labelSelector="ovnbridge.io/verify")

@@ -17,6 +17,7 @@ import sys
 import tempfile
 from collections.abc import Callable
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import msgspec
 from ovnbridge_lab.api import ApiServer
@@ -28,7 +29,7 @@ from ovnbridge.model.resource import DAEMON_SET, DEPLOYMENT, LEASE, NODE, POD
 from ovnbridge.operations.installation import cluster as cluster_module
 from ovnbridge.operations.installation import parts
 from ovnbridge.operations.installation.cluster import Cluster, is_ready, name_of
-from ovnbridge.operations.migration import command
+from ovnbridge.operations.migration import command, proof
 from ovnbridge.operations.sources.files import InputError
 from ovnbridge.operations.sources.live import open_connection
 from ovnbridge.ovsdb.log import read_log
@@ -61,6 +62,8 @@ class Simulation:
         """The output of `iptables -S INPUT` on each node."""
         self.closed = set()
         """The names of the targets that the traffic test does not reach."""
+        self.failing_tests = []
+        """What the tests with new pods find after the last step. These need real pods."""
         self.paused = set()
         """The nodes whose ovn-controller is paused."""
         self.document = None
@@ -87,6 +90,8 @@ class Simulation:
         self.cluster = Cluster(self.api, self.namespace, patience=60)
         self._monkeypatch.setattr(cluster_module, "execute", self._execute)
         self._monkeypatch.setattr(cluster_module, "_POLL_SECONDS", 0.3 if self._real else 0.05)
+        self._monkeypatch.setattr(proof, "baseline", AsyncMock(return_value=[]))
+        self._monkeypatch.setattr(proof, "failures", AsyncMock(side_effect=lambda *_: self.failing_tests))
         self._monkeypatch.setattr(command, "open_connection", self._open_observed)
         return self
 

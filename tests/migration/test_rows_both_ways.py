@@ -19,7 +19,7 @@ from ovnbridge.kube.connection import Connection
 from ovnbridge.model.vendor import is_marked
 from ovnbridge.operations.installation import rows
 from ovnbridge.operations.installation.cluster import Cluster
-from ovnbridge.ovsdb.log import read_log
+from ovnbridge.ovsdb.log import read_log, standalone_record
 from tests.support import kube_ovn, ovsdb
 from tests.support.waiting import until
 
@@ -69,7 +69,27 @@ def test_rows_of_other_programs_stay_foreign(columns):
 def test_an_administrators_route_in_a_newer_database_gets_no_mark():
     tables = read_log(kube_ovn.recorded_northbound("1.17"))[1]
     next(iter(tables["Logical_Router_Static_Route"].values())).pop("external_ids")
-    assert list(rows.for_ovnbridge(tables)) == []
+    assert {change["table"] for (change,) in rows.for_ovnbridge(tables)} == {"Logical_Router_Port"}
+
+
+def test_the_gateway_ports_of_a_running_1_13_record_their_active_node_first():
+    ports = read_log(rows.with_marked_routes(kube_ovn.running_1_13()))[1]["Logical_Router_Port"].values()
+    orders = {port["name"]: rows.ids_of(port).get("ovnbridge-gateway-order", "").split(",") for port in ports}
+    assert [chassis[:8] for chassis in orders["blue-external"]] == ["1145e2f5", "0f9b226b"]
+    assert orders["blue-blue-net"] == [""]
+
+
+@pytest.mark.parametrize("waits", [False, True])
+def test_a_floating_ip_moves_only_when_no_node_waits(tmp_path, capsys, waits):
+    schema, tables = read_log(kube_ovn.recorded_northbound())
+    (floating,) = (row for row in tables["NAT"].values() if row["type"] == "dnat_and_snat")
+    del floating["external_mac"]
+    for row in tables["NB_Global"].values() if waits else ():
+        row["external_ids"][1].append(["ovnbridge-nodes-wait", "true"])
+    document = plan(tmp_path, capsys, rows.with_marked_routes(standalone_record(schema) + standalone_record(tables)))
+    changes = [str(row) for row in document["operations"] if row.get("table") in ("NAT", "Gateway_Chassis")]
+    assert any("external_mac" in change for change in changes) != waits
+    assert not any("update" in change and "priority" in change for change in changes)
 
 
 def read(server):

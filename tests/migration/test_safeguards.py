@@ -63,9 +63,10 @@ async def test_a_row_that_the_old_schema_rejects_blocks_the_rollback_before_anyt
     status, output = await simulation.migrate("rollback")
     assert (status, "ipv6_src is not one of the allowed values" in output) == (2, True)
     ovsdb.nbctl(simulation.nb, "set", "Load_Balancer", "mine", "external_ids:vendor=kube-ovn")
-    assert "Vpc blue: Kube-OVN ignores ovnbridge.io/isolation" in await simulation.succeeds("rollback", "--dry-run")
+    verdict = await simulation.succeeds("rollback", "--dry-run", "--accept=annotations")
+    assert "Vpc blue: Kube-OVN ignores ovnbridge.io/isolation" in verdict
     assert await simulation.installed() == before
-    await simulation.succeeds("rollback")
+    await simulation.succeeds("rollback", "--accept=annotations")
     assert "Sample_Collector" not in simulation.schema()["tables"], "OVN 24.03"
 
 

@@ -17,8 +17,8 @@ import yaml
 from ovnbridge.operations.installation.parts import minor_of
 from ovnbridge.operations.installation.wire_rows import children, elements, entries, ids_of
 from ovnbridge.ovsdb.log import read_log, standalone_record
+from tests.support import kube_ovn_crds
 from tests.support.chart import HELM, ROOT
-from tests.support.crds import crd_stream
 from tests.support.reference import REFERENCE_FILES
 
 RECORDED = ROOT / "tests" / "data" / "kube-ovn-cluster"
@@ -40,20 +40,22 @@ def load(text):
 
 
 @functools.cache
-def _definitions():
-    return {one["metadata"]["name"]: one for one in load(crd_stream()) if one["spec"]["group"] == "kubeovn.io"}
+def published_definitions(version):
+    """The CRDs of a release by name, from Kube-OVN's own files."""
+    file = REFERENCE_FILES / ("kube-ovn-crds.yaml" if minor_of(version) >= 17 else f"crds/{version}.yaml")
+    return {crd["metadata"]["name"]: crd for crd in kube_ovn_crds.published(file).values()}
 
 
 def chart_objects(name, namespace="kube-system"):
-    """What a chart installs. The file has the CRDs' metadata only, and workloads without probes and mounts."""
+    """What a chart installs. The file may have the CRDs' metadata only. Its workloads lack probes and mounts."""
     file = REFERENCE_FILES / "installations" / f"{name}.yaml"
     if not file.exists():
         pytest.fail(f"{file} is missing: CONTRIBUTING.md says how to render it from Kube-OVN's chart")
     text = file.read_text()
     objects = load(text.replace("kube-system", namespace).replace(MEMBERS["node1"], ",".join(MEMBERS.values())))
     for one in objects:
-        if one["kind"] == "CustomResourceDefinition":
-            one["spec"] = _definitions()[one["metadata"]["name"]]["spec"]
+        if one["kind"] == "CustomResourceDefinition" and "versions" not in one.get("spec", {}):
+            one["spec"] = copy.deepcopy(published_definitions(name[:4])[one["metadata"]["name"]]["spec"])
         elif one["kind"] == "Job":
             one["spec"]["template"]["spec"].setdefault("restartPolicy", "Never")
         elif one["kind"] == "RoleBinding" and one["roleRef"]["name"].startswith("extension-"):
@@ -76,8 +78,7 @@ def described_objects(version="1.17.0", namespace="kube-system"):
             one["metadata"]["namespace"] = namespace
         if one["kind"] in ("Deployment", "DaemonSet"):  # Each of Kube-OVN's installers sets a limit.
             one["spec"]["template"]["spec"]["containers"][0]["resources"] = {"limits": {"memory": "200Mi"}}
-    older = [one for name, one in _definitions().items() if not name.startswith("router-lb-rules")]
-    return [*copy.deepcopy(older), *objects]
+    return [*kube_ovn_crds.of_release(minor_of(version)), *objects]
 
 
 def custom_kind(group, kind):
@@ -199,11 +200,18 @@ def converted(database, schema):
 
 @functools.cache
 def recorded_northbound(version="1.17"):
-    """Releases before 1.14 get its rows in the schema of OVN 23.03."""
+    """Earlier releases get the rows of 1.14: 1.13 in its own schema, and 1.12 in that of OVN 23.03."""
     content = (recording(version) / "nb.db").read_bytes()
     if minor_of(version) >= 14:
         return content
+    if minor_of(version) == 13:
+        return converted(content, read_log(running_1_13())[0])
     return converted(content, json.loads(gzip.decompress((RECORDED_1_14 / "nb-23.03.ovsschema.gz").read_bytes())))
+
+
+def running_1_13():
+    """NB of a running Kube-OVN 1.13.15, whose objects were not recorded."""
+    return gzip.decompress((RECORDED_1_14 / "nb-1.13.db.gz").read_bytes())
 
 
 def ipv4_northbound(version):

@@ -4,6 +4,10 @@ They are ovnbridge's CRDs without `STRICTER`, apart from descriptions. `rebuilt`
 computed from the published file, so a rebuilt CRD with that digest is Kube-OVN's, and tests can use it in its place.
 
     python -m tests.support.kube_ovn_crds FILE > tests/data/kube-ovn/crd-digests.json
+
+`EARLIER` says how the specs of earlier releases differ from ovnbridge's, and `of_release` rebuilds those CRDs from it.
+
+    python -m tests.support.kube_ovn_crds FOLDER > tests/data/kube-ovn/crd-differences.json
 """
 
 from __future__ import annotations
@@ -18,9 +22,12 @@ from typing import Any
 import yaml
 
 from ovnbridge.model.crd.kind_info import KindInfo
+from ovnbridge.model.crd.kinds import KINDS
 from ovnbridge.model.crd.schema import definition
 
 DIGESTS = Path(__file__).parents[1] / "data" / "kube-ovn" / "crd-digests.json"
+EARLIER = DIGESTS.with_name("crd-differences.json")
+LIMITS = ("type", "enum", "minimum", "maximum", "pattern")
 RULES = "x-kubernetes-validations"
 
 # What our schema adds to Kube-OVN's: path → keyword. Each is a rule that Kube-OVN checks in code, or a set of allowed
@@ -172,5 +179,47 @@ def digest(crd: dict[str, Any]) -> str:
     return hashlib.sha256(json.dumps(normalised(crd), sort_keys=True).encode()).hexdigest()
 
 
+def differences(file: Path) -> dict[str, Any]:
+    """Return the kinds and fields that a release lacks, and the limits of its fields that differ from 1.17's."""
+    crds = published(file)
+    found: dict[str, Any] = {"lacks": [kind for kind in KINDS if kind not in crds], "limits": {}}
+    for kind in (kind for kind in KINDS if kind in crds):
+        theirs = schemas(normalised(crds[kind]))
+        for path, schema in schemas(rebuilt(KINDS[kind])).items():
+            parent, _, name = path.rpartition(".")
+            if not path.startswith(f"{kind}.spec."):
+                continue
+            if path in theirs:
+                old, new = ({word: one[word] for word in LIMITS if word in one} for one in (theirs[path], schema))
+                found["limits"] |= {path: old} if old != new else {}
+            elif parent in theirs and name.isalnum():
+                found["lacks"].append(path)
+    return found
+
+
+def of_release(minor: int) -> list[dict[str, Any]]:
+    """Return the CRDs of a release, without its CEL rules before 1.17."""
+    changes = json.loads(EARLIER.read_text()).get(f"1.{minor}", {"lacks": [], "limits": {}})
+    crds = [rebuilt(info) for kind, info in KINDS.items() if kind not in changes["lacks"]]
+    by_path = {path: schema for crd in crds for path, schema in schemas(crd).items()}
+    for parent, _, name in (path.rpartition(".") for path in changes["lacks"] if "." in path):
+        del by_path[parent]["properties"][name]
+        if name in by_path[parent].get("required", ()):
+            by_path[parent]["required"].remove(name)
+    for path, limits in changes["limits"].items():
+        for word in (*LIMITS, "anyOf", "x-kubernetes-int-or-string"):
+            by_path[path].pop(word, None)
+        by_path[path] |= limits or {"x-kubernetes-int-or-string": True}
+    for schema in by_path.values() if minor < 17 else ():
+        schema.pop(RULES, None)
+    return crds
+
+
+def main(path: Path) -> dict[str, Any]:
+    if path.is_dir():
+        return {file.stem: differences(file) for file in sorted(path.glob("*.yaml"))}
+    return {kind: digest(crd) for kind, crd in published(path).items()}
+
+
 if __name__ == "__main__":
-    print(json.dumps({kind: digest(crd) for kind, crd in published(Path(sys.argv[1])).items()}, indent=2))
+    print(json.dumps(main(Path(sys.argv[1])), indent=2))

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from ovnbridge.compile import priorities
+from ovnbridge.compile import inherited, priorities
 from ovnbridge.compile.addresses.slots import FLOATING
 from ovnbridge.compile.nat import balancers, contention, sources, translations, uplinks
 from ovnbridge.compile.nat.eip import eip_type
@@ -128,6 +128,7 @@ def _floating_ip_rows(reader: Reader, translation: translations.Translation, nod
         and not reader.query(contention.host_shared, translation.external)
         and not balancers.is_router_backend(reader, translation.target.vpc, translation.internal)
     )
+    distributed = inherited.is_distributed(reader, translation.target.vpc, translation.external, wanted=distributed)
     yield translations.floating_row(translation, distributed=distributed, stateless=distributed)
     yield from translations.hairpin(reader, translation, "tcp", translation.external, translation.internal)
 

@@ -11,7 +11,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from ovnbridge.compile import delays, ecmp, priorities
+from ovnbridge.compile import delays, ecmp, inherited, priorities
 from ovnbridge.compile.lease import eip_addresses
 from ovnbridge.compile.nat import balancers, contention, sources, takeover, translations, uplinks
 from ovnbridge.compile.nat.contention import APPLIED, Rule, user_of
@@ -271,6 +271,15 @@ def _default_balancers(reader: Reader) -> frozenset[str]:
 
 def _placement(reader: Reader, accepted: _Accepted) -> _Placement:
     """Return whether the pod's node translates. The gateway node translates everything but some floating IPs."""
+    wanted = _wanted_placement(reader, accepted)
+    if not isinstance(accepted.spec, OvnFipSpec) or not accepted.target.mac:
+        return wanted
+    external = accepted.translations[0].external
+    distributed = inherited.is_distributed(reader, accepted.target.vpc, external, wanted=wanted.distributed)
+    return wanted if distributed == wanted.distributed else _Placement(distributed=distributed)
+
+
+def _wanted_placement(reader: Reader, accepted: _Accepted) -> _Placement:
     spec = accepted.spec
     if not isinstance(spec, OvnFipSpec) or spec.type == "centralized":
         return _Placement(distributed=False)

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 import msgspec
 
-from ovnbridge.compile import delays
+from ovnbridge.compile import delays, inherited
 from ovnbridge.compile.lease import eip_addresses
 from ovnbridge.compile.nodes import gateway_config
 from ovnbridge.compile.nodes.chassis import EXTERNAL_GATEWAY, external_chassis, spread
@@ -155,7 +155,8 @@ def attachment(reader: Reader, vpc: str, subnet: str) -> Attachment | str:
     chassis = reader.query(external_chassis)
     if not chassis:
         return f"no node with label {EXTERNAL_GATEWAY}=true has a chassis: label the gateway nodes"
-    return Attachment(subnet, networks, mac, tuple(spread(vpc, chassis)), gateway_of_family(reader, vpc, subnet, 4))
+    order = inherited.in_order(reader, name, spread(vpc, chassis))
+    return Attachment(subnet, networks, mac, order, gateway_of_family(reader, vpc, subnet, 4))
 
 
 def _subnet_problem(reader: Reader, vpc: str, subnet: str) -> str | None:

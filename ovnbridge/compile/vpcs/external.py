@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Any, Final
 
+from ovnbridge.compile import inherited
 from ovnbridge.compile.nodes.chassis import is_gateway
 from ovnbridge.compile.nodes.gateway_config import GatewayConfig, GatewayOptions, enabled_config
 from ovnbridge.compile.nodes.node import node_names
@@ -214,7 +215,7 @@ def _port(reader: Reader, router: str, name: str, port: Attachment, chassis_orde
     if config_of_port(reader, router, port.subnet):
         hops = address.join(*reader.query(gateways, router, port.subnet))
     mac = router_mac(reader, name, port.mac)
-    ids = {"gateways": hops} if hops else {}
+    ids = inherited.port_ids(reader, name) | ({"gateways": hops} if hops else {})
     yield router_port(name, router, mac, columns, ids, members=("gateway_chassis",))
     # With nat-addresses, the active chassis announces the EIPs with gratuitous ARP.
     peer = {"router-port": name, "nat-addresses": "router"}
@@ -249,7 +250,7 @@ FEATURE = Feature(
     kinds=(Kind(OVN_EIP, OvnEip),),
     units=(shared_switch.UNIT,),
     indexes=(*next_hops.INDEXES, *nat_users.INDEXES, *shared_switch.INDEXES, INDEX),
-    facts=(session_states.FACT, *FACTS, observed.FACT, *nat_users.FACTS),
+    facts=(session_states.FACT, *FACTS, observed.FACT, *nat_users.FACTS, *inherited.FACTS),
     scopes={
         "Logical_Router_Port": lambda row, _: () if row.columns.get("peer") else (port_scope(name_of(row)),),
         "Logical_Switch_Port": _switch_port_scopes,

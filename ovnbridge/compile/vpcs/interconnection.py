@@ -12,7 +12,7 @@ from typing import Any, Final
 
 import msgspec
 
-from ovnbridge.compile import priorities
+from ovnbridge.compile import inherited, priorities
 from ovnbridge.compile.nodes.chassis import chassis_of
 from ovnbridge.compile.nodes.node import node_names
 from ovnbridge.compile.options import external_id, options, ours, router_mac
@@ -112,10 +112,11 @@ def _ports(reader: Reader, router: str, wanted: Interconnection) -> Iterator[Ite
             continue
         port = f"{wanted.zone}-{switch}"
         columns: dict[str, Value] = {"networks": frozenset(addresses)}
-        yield router_port(port, router, router_mac(reader, port), columns, members=("gateway_chassis",))
+        ids = inherited.port_ids(reader, port)
+        yield router_port(port, router, router_mac(reader, port), columns, ids, members=("gateway_chassis",))
         yield uplink_port(f"{switch}-{wanted.zone}", switch, port)
         first = index % len(chassis)
-        yield from gateway_chassis(port, chassis[first:] + chassis[:first])
+        yield from gateway_chassis(port, inherited.in_order(reader, port, chassis[first:] + chassis[:first]))
 
 
 def _gateway_label(reader: Reader, name: str) -> Iterator[Item]:

@@ -329,6 +329,7 @@ CHECKS: Final[tuple[Callable[[Facts], Iterator[Finding]], ...]] = (
     observed.progress,
     observed.pods_that_cannot_start,
     observed.node_ports_down,
+    observed.ports_without_gateway,
     unbound_ports,
     subnets_nearly_full,
     pools_nearly_full,

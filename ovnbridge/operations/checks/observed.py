@@ -7,7 +7,7 @@ from typing import Final
 
 from ovnbridge.model.cni_errors import unfound_plugin
 from ovnbridge.model.kube import Pod
-from ovnbridge.model.names import abridged, node_port_name
+from ovnbridge.model.names import abridged, node_port_name, router_port_name
 from ovnbridge.operations.checks.pods import connected, lease_name
 from ovnbridge.operations.findings import Check, Facts, Finding, Observer, Severity
 
@@ -85,6 +85,19 @@ def node_ports_down(facts: Facts) -> Iterator[Finding]:
             objects = (f"Node {name}", f"Port_Binding {node_port_name(name)}")
             message = "the port of ovn0 is not up: the node does not reach pods"
             yield Finding("port-down", "error", objects, message, f"run `ovnbridge doctor --node` on {name}")
+
+
+def ports_without_gateway(facts: Facts) -> Iterator[Finding]:
+    """Report the external ports that no gateway node has taken."""
+    if facts.southbound is None:
+        return
+    for name, vpc in sorted(facts.all("Vpc").items()):
+        for subnet in vpc.status.extra_external_subnets or (facts.options.external_gateway_switch,):
+            binding = facts.southbound.bindings.get(f"cr-{router_port_name(name, subnet)}")
+            if binding is not None and not binding.chassis:
+                message = f"no gateway node has its port on {subnet}, so its SNAT and its EIPs do not work"
+                action = "read the log of ovn-controller on the gateway nodes, `kubectl ko log ovs`"
+                yield Finding("unbound-port", "error", (f"Vpc {name}",), message, action)
 
 
 def progress(facts: Facts) -> Iterator[Finding]:

@@ -11,6 +11,7 @@ import msgspec
 
 from ovnbridge.kube.connection import ApiError, Connection
 from ovnbridge.kube.execute import CommandFailed, execute
+from ovnbridge.kube.permissions import is_unserved
 from ovnbridge.model.resource import Resource
 
 Json: TypeAlias = dict[str, Any]
@@ -88,9 +89,8 @@ class Cluster:
         try:
             found = await self.connection.get(resource, self._place(resource, namespace), name)
         except ApiError as error:
-            if error.status == 404:
-                return None
-            raise
+            await self._raise_unless_absent(error, "get", resource)
+            return None
         return self._typed(resource, found)
 
     async def items(self, resource: Resource, namespace: str | None = None, **selectors: str) -> list[Json]:
@@ -101,13 +101,20 @@ class Cluster:
             try:
                 page = await self.connection.list(resource, self._place(resource, namespace), params=params)
             except ApiError as error:
-                if error.status == 404:
-                    return []
-                raise
+                await self._raise_unless_absent(error, "list", resource)
+                return []
             items += [self._typed(resource, item) for item in page["items"] or ()]
             params["continue"] = page["metadata"].get("continue", "")
             if not params["continue"]:
                 return items
+
+    async def _raise_unless_absent(self, error: ApiError, verb: str, resource: Resource) -> None:
+        if error.status == 404 or (error.status == 403 and await is_unserved(self.connection, resource)):
+            return
+        if error.status == 403:
+            name = ".".join(filter(None, (resource.plural, resource.group)))
+            raise ApiError(403, "Forbidden", f"you need `{verb}` on {name}: {error.message}") from error
+        raise error
 
     async def current(self, manifest: Json) -> Json | None:
         """Return the stored object that has a manifest's kind and name."""

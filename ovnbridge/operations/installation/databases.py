@@ -125,5 +125,10 @@ async def convert(cluster: Cluster, database: Database) -> None:
     if (await _in_any_member(cluster, *_CLIENT, "needs-conversion", _remote(database), schema)).strip() == b"no":
         return
     copy = (*_CLIENT, "backup", _remote(database), database.name)
-    await _in_any_member(cluster, "sh", "-ec", _CONVERT_COPY, schema, *copy)
+    try:
+        await _in_any_member(cluster, "sh", "-ec", _CONVERT_COPY, schema, *copy)
+    except CommandFailed as error:
+        if database == NORTHBOUND or "valid range" not in str(error):
+            raise
+        raise CommandFailed("Kube-OVN's ovn-northd has not yet replaced the flows in SB, which is normal") from error
     await _in_any_member(cluster, *_CLIENT, "convert", _remote(database), schema)

@@ -10,9 +10,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
-from ovnbridge.model.ovn import NORTHBOUND, RECOMPUTE_OPTION
+from ovnbridge.model.ovn import GATEWAY_ORDER, NODES_WAIT, NORTHBOUND, RECOMPUTE_OPTION
 from ovnbridge.operations.installation.cluster import Json
-from ovnbridge.operations.installation.wire_rows import entries, ids_of, marked, operation, removal
+from ovnbridge.operations.installation.wire_rows import entries, ids_of, marked, removal
 from ovnbridge.ovsdb.commit import fence
 from ovnbridge.ovsdb.log import WireTables
 
@@ -45,19 +45,15 @@ def removed(tables: WireTables, before: WireTables) -> Iterator[list[Json]]:
             is_migrating = "activation-strategy" in options  # Kube-OVN binds a machine's port in the same way.
             if added - known and not is_migrating:
                 yield [removal(table, uuid, column, sorted(added - known))]
-    yield from _gateway_order(tables, before)
+    for uuid, row in tables.get("Logical_Router_Port", {}).items():
+        if GATEWAY_ORDER in ids_of(row):
+            yield [removal("Logical_Router_Port", uuid, "external_ids", [GATEWAY_ORDER])]
     for uuid, row in tables.get("NB_Global", {}).items():
+        if NODES_WAIT in ids_of(row):
+            yield [removal("NB_Global", uuid, "external_ids", [NODES_WAIT])]
         if fence.KEY in ids_of(row):
             added = _GLOBAL - entries(before.get("NB_Global", {}).get(uuid, {}), "options").keys()
             yield [
                 removal("NB_Global", uuid, "external_ids", [fence.KEY]),
                 removal("NB_Global", uuid, "options", sorted(added)),
             ]
-
-
-def _gateway_order(tables: WireTables, before: WireTables) -> Iterator[list[Json]]:
-    priorities = {row["name"]: row.get("priority", 0) for row in before.get("Gateway_Chassis", {}).values()}
-    for uuid, row in tables.get("Gateway_Chassis", {}).items():
-        priority = priorities.get(row["name"])
-        if "lrp" in ids_of(row) and priority not in (None, row.get("priority", 0)):
-            yield [operation("update", "Gateway_Chassis", uuid, row={"priority": priority})]

@@ -232,6 +232,12 @@ async def find(cluster: Cluster) -> Installation:
     return Installation(objects, [manifest for manifest in named if is_foreign(manifest)])
 
 
+async def find_workloads(cluster: Cluster) -> Installation:
+    """Read only the installation's Deployments and DaemonSets, which needs no access to Secrets."""
+    workloads = Installation([*await _named(cluster, DEPLOYMENT), *await _named(cluster, DAEMON_SET)], [])
+    return Installation(list(filter(runs_network, workloads.select(*WORKLOADS))), [])
+
+
 async def _named(cluster: Cluster, kind: Resource) -> list[Json]:
     """Return a kind's objects with the known names. Other Secrets and ConfigMaps can be large, and are not read."""
     names = [name for resource, name in NAMED if resource == kind]

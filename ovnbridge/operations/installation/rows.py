@@ -4,6 +4,7 @@ Each controller deletes only the rows that it recognises. Any other row stays in
 describes it. So this module marks such rows for the successor, or deletes them:
 
 - To ovnbridge: Kube-OVN before 1.15 has static routes, ACLs and load balancers without external_ids. They get a mark.
+  A router port gets a record of the order of its gateway chassis (`compile/inherited.py`).
 - To Kube-OVN: the rows of `Feature.not_in_kube_ovn` are deleted. The port groups of policies stay, because pods
   would be unprotected until Kube-OVN has written its own. They are disguised as the groups of NetworkPolicies that do
   not exist, which Kube-OVN deletes at its start. It finds a group by the name NAME.NAMESPACE, so `sel1f` becomes
@@ -23,7 +24,7 @@ from ovnbridge.compile import ecmp
 from ovnbridge.compile.nat.translations import DNAT_MARK
 from ovnbridge.engine.stored import StoredRow
 from ovnbridge.features import FEATURES
-from ovnbridge.model.ovn import VENDOR
+from ovnbridge.model.ovn import GATEWAY_ORDER, VENDOR
 from ovnbridge.model.vendor import is_marked
 from ovnbridge.operations.installation import own_options
 from ovnbridge.operations.installation.cluster import Json
@@ -44,6 +45,28 @@ def _with_ids(row: Json, **ids: str) -> Json:
 
 
 # -- To ovnbridge
+
+
+def chassis_of(tables: WireTables, port: Json) -> dict[str, int]:
+    """Return the priority of each chassis that can have a router port."""
+    members = [row for _, row in children(tables, port, "gateway_chassis", "Gateway_Chassis")]
+    for _, group in children(tables, port, "ha_chassis_group", "HA_Chassis_Group"):
+        members += (row for _, row in children(tables, group, "ha_chassis", "HA_Chassis"))
+    return {row["chassis_name"]: row.get("priority", 0) for row in members}
+
+
+def _gateway_orders(tables: WireTables) -> WireTables:
+    """Return new external_ids for Kube-OVN's gateway ports."""
+    if any(fence.KEY in ids_of(row) for row in tables.get("NB_Global", {}).values()):
+        return {}
+    changed = {}
+    for _, router in marked(tables, "Logical_Router"):
+        for uuid, port in children(tables, router, "ports", "Logical_Router_Port"):
+            priorities = chassis_of(tables, port) if elements(port.get("gateway_chassis")) else {}
+            order = ",".join(sorted(priorities, key=lambda name: (-priorities[name], name)))
+            if order and ids_of(port).get(GATEWAY_ORDER) != order:
+                changed[uuid] = _with_ids(port, **{GATEWAY_ORDER: order})
+    return {"Logical_Router_Port": changed} if changed else {}
 
 
 def _missing_marks(tables: WireTables) -> WireTables:
@@ -68,14 +91,15 @@ def _missing_marks(tables: WireTables) -> WireTables:
 
 def for_ovnbridge(tables: WireTables) -> Iterator[list[Json]]:
     """Yield the changes after which ovnbridge recognises all of Kube-OVN's rows."""
-    for table, changed in _missing_marks(tables).items():
+    for table, changed in (_missing_marks(tables) | _gateway_orders(tables)).items():
         for uuid, columns in changed.items():
             yield [operation("update", table, uuid, row=columns)]
 
 
 def with_marked_routes(backup: bytes) -> bytes:
     """Return a backup of NB with the changes of `for_ovnbridge`, for a dry run."""
-    marks = _missing_marks(read_log(backup)[1])
+    tables = read_log(backup)[1]
+    marks = _missing_marks(tables) | _gateway_orders(tables)
     return backup + standalone_record(marks) if marks else backup
 
 

@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import Any, TypeVar
+from typing import Any, TypeVar, cast
 
 import msgspec
 
@@ -48,6 +48,7 @@ class Running:
     database_clients: Sequence[str] = ()
     """The hosts outside the cluster that use OVN's ports without a grant."""
     database_grant: str = ""
+    _answers: dict[Callable[[Running], Any], Any] = field(default_factory=dict, kw_only=True)
     _typed: dict[type, dict[str, Any]] = field(default_factory=dict)
 
     def all(self, kind: type[T]) -> list[T]:
@@ -57,6 +58,12 @@ class Running:
     def get(self, kind: type[T], key: str) -> T | None:
         """Return one of them."""
         return self._by_key(kind).get(key)
+
+    def memo(self, question: Callable[[Running], T]) -> T:
+        """Return the result of a function of the cluster, which runs only once."""
+        if question not in self._answers:
+            self._answers[question] = question(self)
+        return cast(T, self._answers[question])
 
     def _by_key(self, kind: type[T]) -> dict[str, T]:
         if kind not in self._typed:

@@ -9,7 +9,7 @@ from typing import Final
 import msgspec
 
 from ovnbridge.model.grants import DATABASE_HOSTS
-from ovnbridge.model.names import DEFAULT_ROUTE, abridged
+from ovnbridge.model.names import DEFAULT_ROUTE, abridged, annotation
 from ovnbridge.model.resource import NODE
 from ovnbridge.operations import obstacles
 from ovnbridge.operations.installation import (
@@ -30,8 +30,10 @@ from ovnbridge.operations.installation.parts import Installation
 from ovnbridge.operations.installation.running import Running
 from ovnbridge.operations.installation.wire_rows import ids_of
 from ovnbridge.operations.migration import (
+    agreement,
     differences,
     installers,
+    leftovers,
     own_marks,
     pod_settings,
     stricter_crds,
@@ -62,17 +64,28 @@ class Verdict(msgspec.Struct):
     blockers: list[str] = []
     differences: list[Difference] = []
     notes: list[str] = []
+    to_accept: list[str] = []
+    """The values of `--accept` with which a rollback would go on."""
 
     def lines(self) -> Iterator[str]:
         """Format the verdict for a terminal."""
         if self.installed_by:
             release = f"Kube-OVN {self.version}".rstrip()
             yield f"{release} runs in {self.namespace} on {self.nodes} nodes, installed by {self.installed_by}."
+        cuts, opens, others = (
+            [str(one) for one in self.differences if one.traffic == traffic] for traffic in ("cuts", "opens", "")
+        )
         has_plan = bool(self.installed_by)
-        shown = list(map(str, self.differences[:_MAX_DIFFERENCES] if has_plan else self.differences))
-        if hidden := len(self.differences) - len(shown):
+        shown = others[:_MAX_DIFFERENCES] if has_plan else others
+        if hidden := len(others) - len(shown):
             shown.append(f"{hidden} more, at the top of the plan")
-        sections = {"Blocks the migration": self.blockers, "Will behave differently": shown, "Notes": self.notes}
+        sections = {
+            "Blocks the migration" if has_plan or not self.to_accept else "Blocks the rollback": self.blockers,
+            "Cuts traffic": cuts,
+            "Opens traffic": opens,
+            "Will behave differently": shown,
+            "Notes": self.notes,
+        }
         for heading, entries in sections.items():
             if entries:
                 yield ""
@@ -100,7 +113,7 @@ class Survey(msgspec.Struct):
 async def survey(cluster: Cluster, *, gitops_suspended: bool, assumed_version: str, at_once: int = 1) -> Survey:
     """Check the cluster, and change nothing."""
     cluster.report("reading Kube-OVN's installation")
-    installation = await parts.find(cluster)
+    installation = leftovers.without_kept(await parts.find(cluster))
     verdict = Verdict(cluster.namespace, installation.version or assumed_version)
     found = Survey(verdict, installation, await owners.find(cluster, installation))
     verdict.blockers += _missing_parts(installation, cluster.namespace)
@@ -215,8 +228,10 @@ async def _other_programs(cluster: Cluster, found: Survey) -> bool:
 async def _plan(cluster: Cluster, found: Survey, flags: list[str]) -> None:
     """Run the controller in memory on a copy of the databases, and add what it would change to the verdict."""
     verdict = found.verdict
-    objects = await preview.read_objects(cluster)
-    found.objects = [manifest for items in objects.values() for manifest in items]
+    stored = await preview.read_objects(cluster)
+    found.objects = [manifest for items in stored.values() for manifest in items]
+    objects, restored = leftovers.reopened(stored)
+    verdict.notes += restored
     found.backups = await preview.read_databases(cluster)
     if closed := own_marks.vpcs_without_default_route(objects["Vpc"]):
         names = abridged(list(map(name_of, closed)))
@@ -233,14 +248,19 @@ async def _plan(cluster: Cluster, found: Survey, flags: list[str]) -> None:
     verdict.blockers += [f"ovnbridge cannot read {problem}. Correct or delete it." for problem in notes.problems]
     if pods := differences.disconnected_pods(run, objects["Pod"]):
         verdict.blockers.append(f"Pod {abridged(pods)} would lose its address. The plan says why.")
-    running = Running(objects, {"cluster-router": settings.cluster_router}, state)
+    running = Running(
+        objects, {"cluster-router": settings.cluster_router}, state, switch_settings=found.switch_settings
+    )
+    chassis = {annotations_of(node).get(annotation("chassis"), ""): name_of(node) for node in objects["Node"]}
+    verdict.blockers += agreement.blockers(read_log(found.backups["nb"])[1], state.engine.desired, chassis)
+    verdict.blockers += map(str, differences.invalid_objects(state))
     unsupported = [*unsupported_flags, *obstacles.of_objects(state)]
     verdict.differences += differences.of_dry_run(state, run)
     verdict.differences += differences.of_obstacles(one for one in unsupported if one.kind != "ConfigMap")
     verdict.differences += differences.of_objects(running, parts.minor_of(verdict.version))
     verdict.blockers += differences.blockers(running, parts.minor_of(verdict.version))
     verdict.blockers += await unknown_fields.blockers(cluster, found.installation, objects)
-    found.announcements += differences.announcements(running)
+    found.announcements += differences.announcements(running, parts.minor_of(verdict.version))
     hosts, grant = await database_clients.without_grant(cluster, objects, found.values["networking"]["NODE_SUBNET"])
     if hosts:
         verdict.blockers.append(f"Host {abridged(hosts)} uses OVN's ports, which will close to it. Run {grant}")

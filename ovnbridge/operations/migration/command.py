@@ -18,7 +18,7 @@ from ovnbridge.model.resource import NAMESPACE
 from ovnbridge.model.text import printable
 from ovnbridge.operations.installation.arguments import add_cluster_options, count, find_namespace, tcp_server
 from ovnbridge.operations.installation.cluster import FAILURES, Cluster
-from ovnbridge.operations.migration import chart, check, rollback_check, saved, traffic
+from ovnbridge.operations.migration import chart, check, losses, rollback_check, saved, traffic
 from ovnbridge.operations.migration.rollback import Rollback
 from ovnbridge.operations.migration.saved import Directory, Journal
 from ovnbridge.operations.migration.start import Blocked, Request, Start
@@ -30,6 +30,7 @@ from ovnbridge.summaries import SUMMARIES
 
 _MAX_CHANGES: Final = 20
 _CHANGES: Final = "connections.txt"
+_CORRECT: Final = "Correct that, and run the command again."
 _VERSION_FORM: Final = "1.MINOR.PATCH"
 
 
@@ -41,6 +42,8 @@ class Outcome(msgspec.Struct, frozen=True):
     blockers: list[str] = []
     changes: list[str] = []
     traffic: TrafficReport = msgspec.field(default_factory=TrafficReport)
+    failures: list[str] = []
+    """The tests with new pods that have failed."""
 
     def lines(self) -> Iterator[str]:
         """Format the outcome for a terminal."""
@@ -48,6 +51,7 @@ class Outcome(msgspec.Struct, frozen=True):
         yield from self.traffic.lines(_MAX_CHANGES)
         if len(self.changes) > _MAX_CHANGES:
             yield f"The file {_CHANGES} has all changed connections."
+        yield from (f"FAILED: {failure}" for failure in self.failures[:_MAX_CHANGES])
         yield from self.message.splitlines()
 
 
@@ -69,6 +73,16 @@ def add_command(subparsers: argparse._SubParsersAction[argparse.ArgumentParser],
             "--from-version", type=_version, default="", metavar=_VERSION_FORM, help="Kube-OVN's, if its tag lacks it"
         )
     returning.add_argument("--dry-run", action="store_true", help="print the verdict, and change nothing")
+    returning.add_argument(
+        "--accept",
+        type=_consequences,
+        action="extend",
+        default=[],
+        metavar="CONSEQUENCE,…",
+        help="go on although Kube-OVN loses something: all, or the names that the verdict gives",
+    )
+    for action in (starting, returning):
+        action.add_argument("--no-verify", action="store_true", help="finish without the tests with new pods")
     starting.add_argument("--image", default="", help="ovnbridge's image (default: that of the chart)")
     starting.add_argument(
         "-f", "--values", type=Path, action="append", default=[], metavar="FILE", help="further values of the chart"
@@ -109,6 +123,13 @@ def _version(text: str) -> str:
     return text.removeprefix("v")
 
 
+def _consequences(text: str) -> list[str]:
+    names = text.split(",")
+    if unknown := set(names) - {"all", *losses.CONSEQUENCES}:
+        raise argparse.ArgumentTypeError(f"{min(unknown)!r} is none of all, {', '.join(losses.CONSEQUENCES)}")
+    return [*names, *(losses.CLOSED if "all" in names else ())]
+
+
 def _outside_target(text: str) -> traffic.Target:
     return traffic.Target(text, *tcp_server(text))
 
@@ -129,20 +150,20 @@ async def _migrate(values: argparse.Namespace) -> Result[Any]:
         if values.action == "check":
             return await _check(cluster, directory, journal, values)
         if values.action == "rollback" and values.dry_run:
-            return await _check_rollback(cluster, directory, journal, values.parallel)
+            return await _check_rollback(cluster, directory, journal, values)
         if values.action == "start":
             outcome = await _start(cluster, directory, journal, values, report)
         else:
-            outcome = await _rollback(cluster, directory, journal, values.parallel)
+            outcome = await _rollback(cluster, directory, journal, values)
     except Blocked as error:
-        outcome = Outcome(False, "Correct that, and run the command again.", list(error.args))
+        outcome = Outcome(False, _CORRECT, list(error.args))
     except (*FAILURES, OSError) as error:
         raise InputError(f"{error}. {_advice(directory)}") from error
     finally:
         await connection.close()
     if outcome.changes:
         directory.write(_CHANGES, "".join(f"{change}\n" for change in outcome.changes).encode())
-    is_negative = outcome.blockers or outcome.traffic.lost or outcome.traffic.opened
+    is_negative = outcome.blockers or outcome.failures or outcome.traffic.lost or outcome.traffic.opened
     return Result(outcome, Outcome.lines, NEGATIVE if is_negative else 0)
 
 
@@ -224,9 +245,8 @@ def _request(cluster: Cluster, values: argparse.Namespace) -> Request:
         values=tuple(str(path.resolve()) for path in values.values),
     )
     helm = chart.Helm(values.helm, values.kubeconfig, cluster.namespace)
-    return Request(
-        helm, source if source != chart.Source() else None, values.stop_after, values.outside, values.parallel
-    )
+    given = source if source != chart.Source() else None
+    return Request(helm, given, values.stop_after, values.outside, values.parallel, not values.no_verify)
 
 
 async def _start(
@@ -251,18 +271,22 @@ async def _start(
     else:
         await start.resume(journal)
     changes = await start.run(journal)
-    if not journal.finished:
-        waiting = "The other nodes keep their pods, but start no new pod and apply no change of a policy or Service."
-        return Outcome(
-            False,
-            f"{waiting}\nRun `ovnbridge migrate start` again, or `rollback`.",
-            [],
-            changes,
-            report_of(changes, journal.announcements),
-        )
-    return Outcome(
-        True, "\n".join(_next_steps(journal, directory)), [], changes, report_of(changes, journal.announcements)
-    )
+    if journal.finished:
+        return _outcome(journal, changes, *_next_steps(journal, directory))
+    if journal.failures:
+        return _outcome(journal, changes, *_after_failures("start"), "`ovnbridge verify` names the causes.")
+    waiting = "The other nodes keep their pods, but start no new pod and apply no change of a policy or Service."
+    return _outcome(journal, changes, waiting, "Run `ovnbridge migrate start` again, or `rollback`.")
+
+
+def _outcome(journal: Journal, changes: list[str], *message: str) -> Outcome:
+    report = report_of(changes, journal.announcements)
+    return Outcome(journal.finished, "\n".join(message), [], changes, report, journal.failures)
+
+
+def _after_failures(action: str) -> Iterator[str]:
+    yield "All nodes have changed, but new pods do not work as they did before."
+    yield f"Fix the cause, and run `ovnbridge migrate {action}` again. With --no-verify, it finishes without the tests."
 
 
 def _next_steps(journal: Journal, directory: Directory) -> Iterator[str]:
@@ -274,13 +298,22 @@ def _next_steps(journal: Journal, directory: Directory) -> Iterator[str]:
 
 
 async def _check_rollback(
-    cluster: Cluster, directory: Directory, journal: Journal | None, at_once: int
+    cluster: Cluster, directory: Directory, journal: Journal | None, values: argparse.Namespace
 ) -> Result[check.Verdict]:
     if journal is None or journal.direction == "rollback":
         raise InputError(f"{directory.path} has no migration whose rollback is still to begin")
-    verdict = await rollback_check.verdict_of(cluster, directory, journal, at_once)
-    ending = [] if verdict.blockers else ["", f"Nothing blocks the return to Kube-OVN {journal.version}."]
-    return Result(verdict, lambda shown: [*shown.lines(), *ending], NEGATIVE if verdict.blockers else 0)
+    verdict = await rollback_check.verdict_of(cluster, directory, journal, values.parallel, values.accept)
+    is_free = f"Nothing blocks the return to Kube-OVN {journal.version}."
+    ending = _unblocking(verdict, values) if verdict.blockers else is_free
+    return Result(verdict, lambda shown: [*shown.lines(), "", ending], NEGATIVE if verdict.blockers else 0)
+
+
+def _unblocking(verdict: check.Verdict, values: argparse.Namespace) -> str:
+    """Say how a blocked rollback can go on."""
+    if not verdict.to_accept:
+        return _CORRECT
+    names = [name for name in losses.CONSEQUENCES if name in (*values.accept, *verdict.to_accept)]
+    return f"Change or delete these objects, or run `ovnbridge migrate rollback --accept={','.join(names)}`."
 
 
 def _accept(cluster: Cluster, verdict: check.Verdict) -> None:
@@ -291,7 +324,9 @@ def _accept(cluster: Cluster, verdict: check.Verdict) -> None:
         cluster.report(line)
 
 
-async def _rollback(cluster: Cluster, directory: Directory, journal: Journal | None, at_once: int) -> Outcome:
+async def _rollback(
+    cluster: Cluster, directory: Directory, journal: Journal | None, values: argparse.Namespace
+) -> Outcome:
     if journal is None:
         if await traffic.directory_in_use(cluster) != str(directory.path):
             raise InputError(f"{directory.path} has no backup: give the --directory of `ovnbridge migrate start`")
@@ -300,12 +335,12 @@ async def _rollback(cluster: Cluster, directory: Directory, journal: Journal | N
     if _is_rolled_back(journal):
         return Outcome(True, "Kube-OVN has been restored already.")
     if journal.direction == "start":
-        _accept(cluster, await rollback_check.verdict_of(cluster, directory, journal, at_once))
-    changes = await Rollback(cluster, directory, journal, cluster.report).run(at_once)
-    return Outcome(
-        True,
-        f"Kube-OVN {journal.version} runs on all nodes again.",
-        [],
-        changes,
-        report_of(changes, journal.announcements),
-    )
+        verdict = await rollback_check.verdict_of(cluster, directory, journal, values.parallel, values.accept)
+        if verdict.blockers:
+            return Outcome(False, _unblocking(verdict, values), verdict.blockers)
+        _accept(cluster, verdict)
+    rollback = Rollback(cluster, directory, journal, cluster.report)
+    changes = await rollback.run(values.parallel, verifies=not values.no_verify)
+    if journal.failures:
+        return _outcome(journal, changes, *_after_failures("rollback"))
+    return _outcome(journal, changes, f"Kube-OVN {journal.version} runs on all nodes again.")

@@ -7,7 +7,7 @@ the rows and events that a dry run of the controller yields.
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, Literal, NamedTuple, TypeAlias
 
 import msgspec
 
@@ -22,6 +22,7 @@ from ovnbridge.model.crd.nat_gateway import IptablesFIPRule, VpcNatGateway
 from ovnbridge.model.crd.ovn_nat import OvnFip
 from ovnbridge.model.crd.security import SecurityGroup
 from ovnbridge.model.crd.subnet import Subnet
+from ovnbridge.model.crd.underlay import ProviderNetwork
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import NetworkPolicy, Pod, Service
 from ovnbridge.model.names import DEFAULT_ROUTE, ROUTED_FROM_NODES, abridged, annotation
@@ -29,17 +30,19 @@ from ovnbridge.model.service import OTHER_PROXY, cluster_addresses
 from ovnbridge.model.unsupported import REASON
 from ovnbridge.node.compile.endpoints import is_out_of_reach
 from ovnbridge.operations.dry_run import DryRun
-from ovnbridge.operations.formatting import key_text
 from ovnbridge.operations.installation.changes import Affected, Change, affected, each, in_cluster
 from ovnbridge.operations.installation.cluster import Json, annotations_of, identity, key_of
 from ovnbridge.operations.installation.parts import NEWEST_MINOR
 from ovnbridge.operations.installation.running import Running
-from ovnbridge.operations.migration.traffic_report import Announcement, Effect
+from ovnbridge.operations.migration import announced
+from ovnbridge.operations.migration.traffic_report import Announcement
 from ovnbridge.operations.obstacles import Obstacle
-from ovnbridge.settings import comma_list
 
+_MAX_NAMES: Final = 8
 _Cluster: TypeAlias = Running | Mapping[str, list[Json]]
 """A mapping has the objects by kind."""
+Traffic: TypeAlias = Literal["cuts", "opens", ""]
+"""What a difference does to connections for good. The verdict has the entries in this order."""
 
 
 class Difference(msgspec.Struct, frozen=True):
@@ -49,9 +52,10 @@ class Difference(msgspec.Struct, frozen=True):
     objects: tuple[str, ...]
     effect: str
     advice: str
+    traffic: Traffic = ""
 
     def __str__(self) -> str:
-        subject = f"{self.kind} {abridged(self.objects)}" if self.objects else self.kind
+        subject = f"{self.kind} {abridged(self.objects, _MAX_NAMES)}" if self.objects else self.kind
         return f"{subject}: {self.effect}. {self.advice}."
 
 
@@ -95,94 +99,157 @@ def _services_out_of_reach(running: Running) -> Iterator[Affected]:
         yield from (affected(service) for service in served if is_out_of_reach(agent, service))
 
 
-_AFTER_BALANCING: Final = "egress rules apply after load balancing"
+def _provider_networks_in_userspace(running: Running) -> Iterator[Affected]:
+    if any(settings.get("ovn-bridge-datapath-type") == "netdev" for settings in running.switch_settings.values()):
+        yield from map(affected, running.all(ProviderNetwork))
+
+
+class _Prediction(NamedTuple):
+    """A change for the verdict, and for the traffic report the connections that it affects, if those are tested."""
+
+    traffic: Traffic
+    change: Change
+    connections: announced.Predict = lambda running, key: ()
+
+
 _QUIET_TIME: Final = "Migrate at a quiet time"
-_INTERNAL_LOCAL: Final = Change(
-    "Service",
-    "pods reach only the endpoints of their own node",
-    "Check that each node has one",
-    each(Service, lambda service: service.spec.internal_traffic_policy == "Local"),
-)
-_EXTERNAL_LOCAL: Final = Change(
-    "Service",
-    "other nodes and their pods also reach its node ports",
-    "To prevent that, give its backends a NetworkPolicy",
-    each(Service, lambda service: service.spec.external_traffic_policy == "Local"),
-)
-_ANNOUNCED: Final[tuple[tuple[Change, Effect, str], ...]] = (
-    (_INTERNAL_LOCAL, "lost", " to Service {} ("),
-    (_EXTERNAL_LOCAL, "opened", " of Service {} on "),
-)
-"""What the traffic test can find of a change, and the words in such a line. `{}` is the object."""
-_CHANGES: Final = (
-    Change(
-        "NetworkPolicy",
-        "a named port means each destination pod's own number, not the first pod's",
-        "Check the pods that use another number",
-        each(NetworkPolicy, _has_named_port),
+_PREDICTIONS: Final = (
+    _Prediction(
+        "",
+        Change(
+            "NetworkPolicy",
+            "a named port means each destination pod's own number, not the first pod's",
+            "Check the pods that use another number",
+            each(NetworkPolicy, _has_named_port),
+        ),
     ),
-    Change(
-        "SecurityGroup",
-        _AFTER_BALANCING,
-        "Allow a Service's backends, not its cluster IP",
-        each(SecurityGroup, limits_egress),
+    _Prediction(
+        "cuts",
+        Change(
+            "SecurityGroup",
+            "egress rules apply after load balancing",
+            "Allow a Service's backends, not its cluster IP",
+            each(SecurityGroup, limits_egress),
+        ),
+        announced.of_group,
     ),
-    Change(
-        "Subnet",
-        "a pod can move to another gateway once, which ends its connections to the outside",
-        _QUIET_TIME,
-        each(Subnet, lambda subnet: subnet.spec.enable_ecmp and "," in subnet.spec.gateway_node),
+    _Prediction(
+        "",
+        Change(
+            "Subnet",
+            "a pod can move to another gateway once, which ends its connections to the outside",
+            _QUIET_TIME,
+            each(Subnet, lambda subnet: subnet.spec.enable_ecmp and "," in subnet.spec.gateway_node),
+        ),
     ),
-    Change(
-        "Subnet",
-        "policies and ACLs also apply to connections through a node port",
-        "Allow the join subnet in the policies of such backends, which admits every client of their node ports",
-        each(Subnet, lambda subnet: subnet.spec.private),
+    _Prediction(
+        "cuts",
+        Change(
+            "Subnet",
+            "policies and ACLs also apply to connections through a node port, and to those of other nodes, such as an "
+            "API server's to a webhook",
+            "Allow the join subnet in the policies of such backends, which admits every client of their node ports",
+            each(Subnet, lambda subnet: subnet.spec.private),
+        ),
+        announced.of_private_subnet,
     ),
-    Change(
-        "Subnet",
-        "a virtual machine with several interfaces gets a router by DHCP on only one",
-        "To keep this subnet's, set router in dhcpV4Options",
-        each(Subnet, lambda subnet: subnet.spec.enable_dhcp and subnet.spec.provider.endswith(".ovn")),
+    _Prediction(
+        "opens",
+        Change(
+            "Service",
+            "a backend under a NetworkPolicy reaches itself through it, and so does the backend's node",
+            "Other clients still need a rule",
+            announced.services_under_policy,
+        ),
+        announced.of_backends,
     ),
-    Change(
-        "IPPool",
-        "as since Kube-OVN 1.15, the pods of its namespaces wait when it is full",
-        "Check its size",
-        each(IPPool, lambda pool: pool.spec.namespaces),
-        until_minor=14,
+    _Prediction(
+        "",
+        Change(
+            "Subnet",
+            "a virtual machine with several interfaces gets a router by DHCP on only one",
+            "To keep this subnet's, set router in dhcpV4Options",
+            each(Subnet, lambda subnet: subnet.spec.enable_dhcp and subnet.spec.provider.endswith(".ovn")),
+        ),
     ),
-    Change(
-        "OvnFip",
-        "the translation moves to the gateway node once",
-        _QUIET_TIME,
-        each(OvnFip, lambda rule: rule.spec.type == "centralized"),
+    _Prediction(
+        "",
+        Change(
+            "IPPool",
+            "as since Kube-OVN 1.15, the pods of its namespaces wait when it is full",
+            "Check its size",
+            each(IPPool, lambda pool: pool.spec.namespaces),
+            until_minor=14,
+        ),
     ),
-    Change(
-        "VpcNatGateway",
-        "traffic that no rule translates is dropped, not forwarded",
-        "Add a rule for each pod that uses the gateway",
-        each(VpcNatGateway, lambda _: True),
+    _Prediction(
+        "cuts",
+        Change(
+            "VpcNatGateway",
+            "traffic that no rule translates is dropped, not forwarded",
+            "Add a rule for each pod that uses the gateway",
+            each(VpcNatGateway, lambda _: True),
+        ),
     ),
-    _INTERNAL_LOCAL,
-    _EXTERNAL_LOCAL,
-    Change(
-        "Service",
-        "OVN leaves the Service to the proxy that its label names",
-        "Check that this proxy runs",
-        each(Service, lambda service: service.metadata.label(OTHER_PROXY)),
+    _Prediction(
+        "cuts",
+        Change(
+            "Service",
+            "pods reach only the endpoints of their own node",
+            "Check that each node has one",
+            each(Service, lambda service: service.spec.internal_traffic_policy == "Local"),
+        ),
+        announced.lost_cluster_ip,
     ),
-    Change(
-        "floating IP",
-        "its address leaves through it, also if another gateway has that address",
-        "To keep the gateway, delete the floating IP",
-        floating_ips_beside_gateways,
+    _Prediction(
+        "opens",
+        Change(
+            "Service",
+            "other nodes and their pods also reach its node ports",
+            "To prevent that, give its backends a NetworkPolicy",
+            each(Service, lambda service: service.spec.external_traffic_policy == "Local"),
+        ),
+        announced.opened_node_port,
     ),
-    Change(
-        "Service",
-        "nodes reject connections to a Service of a custom VPC",
-        f"If they have routes to its Subnet, and its addresses are unique, annotate that with {ROUTED_FROM_NODES}=true",
-        _services_out_of_reach,
+    _Prediction(
+        "cuts",
+        Change(
+            "Service",
+            "OVN leaves the Service to the proxy that its label names",
+            "Check that this proxy runs",
+            each(Service, lambda service: service.metadata.label(OTHER_PROXY)),
+        ),
+        announced.lost_cluster_ip,
+    ),
+    _Prediction(
+        "",
+        Change(
+            "floating IP",
+            "its address leaves through it, also if another gateway has that address",
+            "To keep the gateway, delete the floating IP",
+            floating_ips_beside_gateways,
+        ),
+    ),
+    _Prediction(
+        "cuts",
+        Change(
+            "Service",
+            "nodes reject connections to a Service of a custom VPC",
+            "If they have routes to its Subnet, and its addresses are unique, annotate that with "
+            f"{ROUTED_FROM_NODES}=true",
+            _services_out_of_reach,
+        ),
+        announced.lost_by_nodes,
+    ),
+    _Prediction(
+        "opens",
+        Change(
+            "ProviderNetwork",
+            "a node's addresses on its NIC move to the bridge, so that node and its pods reach the underlay pods",
+            "To prevent that, give those a NetworkPolicy",
+            _provider_networks_in_userspace,
+        ),
+        announced.of_provider_network,
     ),
 )
 
@@ -238,31 +305,33 @@ def _running(cluster: _Cluster) -> Running:
     return cluster if isinstance(cluster, Running) else Running(cluster)
 
 
-def _differences(changes: Iterable[Change], cluster: _Cluster, minor: int) -> Iterator[Difference]:
-    for change, found in in_cluster(changes, _running(cluster), minor):
-        yield Difference(change.condition, tuple(entry.key for entry in found), change.effect, change.advice)
+def _difference(change: Change, found: Iterable[Affected], traffic: Traffic = "") -> Difference:
+    return Difference(change.condition, tuple(entry.key for entry in found), change.effect, change.advice, traffic)
 
 
 def blockers(objects: _Cluster, minor: int = NEWEST_MINOR) -> Iterator[str]:
     """Yield the objects with which a migration would open or cut connections, and which the operator can correct."""
-    return map(str, _differences(_BLOCKING_CHANGES, objects, minor))
+    return (str(_difference(*found)) for found in in_cluster(_BLOCKING_CHANGES, _running(objects), minor))
+
+
+def _predicted(running: Running, minor: int) -> Iterator[tuple[_Prediction, list[Affected]]]:
+    for prediction in _PREDICTIONS:
+        yield from ((prediction, found) for _, found in in_cluster([prediction.change], running, minor))
 
 
 def of_objects(objects: _Cluster, minor: int = NEWEST_MINOR) -> Iterator[Difference]:
     """Yield the differences that follow from the objects."""
-    return _differences(_CHANGES, objects, minor)
+    for prediction, found in _predicted(_running(objects), minor):
+        yield _difference(prediction.change, found, prediction.traffic)
 
 
-def announcements(objects: _Cluster) -> Iterator[Announcement]:
-    """Yield the changes of connections that follow from the differences."""
+def announcements(objects: _Cluster, minor: int = NEWEST_MINOR) -> Iterator[Announcement]:
+    """Yield the changes of connections that follow from the same differences."""
     running = _running(objects)
-    for change, effect, words in _ANNOUNCED:
-        yield from (Announcement(effect, words.format(entry.key), change.effect) for entry in change.find(running))
-    limited = {group.metadata.name for group in running.all(SecurityGroup) if limits_egress(group)}
-    for pod in running.all(Pod):
-        if not limited.isdisjoint(comma_list(pod.metadata.annotation(annotation("security_groups")))):
-            yield Announcement("lost", f"pod {pod.metadata.key} to Service ", _AFTER_BALANCING)
-            yield Announcement("opened", f"pod {pod.metadata.key} to Service ", _AFTER_BALANCING)
+    for prediction, found in _predicted(running, minor):
+        for entry in found:
+            for effect, target, source in prediction.connections(running, entry.key):
+                yield Announcement(effect, target, prediction.change.effect, source)
 
 
 def of_obstacles(obstacles: Iterable[Obstacle]) -> Iterator[Difference]:
@@ -274,24 +343,36 @@ def of_obstacles(obstacles: Iterable[Obstacle]) -> Iterator[Difference]:
             yield Difference(f"{obstacle.kind} {obstacle.setting}", (), obstacle.effect, obstacle.advice)
 
 
-def of_dry_run(state: ControllerState, run: DryRun) -> Iterator[Difference]:
-    """Yield the objects that will get a warning, and the router ports whose gateway node changes."""
+def _warnings(state: ControllerState, *, of_invalid: bool) -> Iterator[tuple[str, tuple[str, ...], str]]:
+    """Yield the kind, the objects and the text of each reason. The webhook would reject an invalid object."""
     warned: dict[tuple[str, str], dict[str, str]] = {}
     for kind, key in sorted(state.engine.desired.object_keys()):
         for item in state.engine.desired.items(kind, key):
             if isinstance(item, Event) and item.type == "Warning" and item.reason != REASON:
-                warned.setdefault((kind, item.reason), {})[key] = item.message
+                is_invalid = any(not (fault.waits or fault.yields) for fault in item.faults)
+                if is_invalid == of_invalid:
+                    warned.setdefault((kind, item.reason), {})[key] = item.message
     for (kind, reason), messages in warned.items():
         message = next(iter(messages.values())).rstrip(".")
-        yield Difference(kind, tuple(messages), f"ovnbridge will warn {reason}: {message}", "Correct that first")
+        yield kind, tuple(messages), f"ovnbridge will warn {reason}: {message}"
+
+
+def invalid_objects(state: ControllerState) -> Iterator[Difference]:
+    """Yield the objects that ovnbridge would not apply. They block a migration."""
+    return (Difference(*found, "Correct that first") for found in _warnings(state, of_invalid=True))
+
+
+def of_dry_run(state: ControllerState, run: DryRun) -> Iterator[Difference]:
+    """Yield the valid objects that will get a warning, and the floating IPs whose translation moves."""
+    yield from (Difference(*found, "That can wait") for found in _warnings(state, of_invalid=False))
     moved = {
-        key_text(change.key)[: -len("-00000000-0000-0000-0000-000000000000")]
+        f"{change.key[2]} of Vpc {change.key[0]}"
         for _, change in run.changes
-        if isinstance(change, Update) and change.table == "Gateway_Chassis" and "priority" in change.columns
+        if isinstance(change, Update) and change.table == "NAT" and "external_mac" in change.columns
     }
     if moved:
-        effect = "the gateway nodes get another order, which can end translated connections"
-        yield Difference("router port", tuple(sorted(moved)), effect, _QUIET_TIME)
+        effect = "its translation moves to another node after the last node's turn, which ends its connections"
+        yield Difference("floating IP", tuple(sorted(moved)), effect, _QUIET_TIME)
 
 
 def disconnected_pods(run: DryRun, pods: Iterable[Json]) -> list[str]:

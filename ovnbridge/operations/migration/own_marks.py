@@ -40,13 +40,19 @@ async def _objects(cluster: Cluster, resources: Iterable[Resource]) -> AsyncIter
                 yield manifest
 
 
+def settings_of(manifest: Json) -> tuple[str, ...]:
+    """Return an object's annotations and labels that Kube-OVN ignores."""
+    marks = annotations_of(manifest) | labels_of(manifest)
+    own = (name for name, value in marks.items() if {name: value} != NO_DEFAULT_ROUTE)
+    return tuple(sorted(name for name in own if (manifest["kind"], name) in _SETTINGS))
+
+
 async def settings_in_use(cluster: Cluster) -> dict[tuple[str, str], list[str]]:
     """Return the objects that have a setting which Kube-OVN ignores, by kind and setting."""
     users: dict[tuple[str, str], list[str]] = {}
     async for manifest in _objects(cluster, _RESOURCES):
-        for name, value in (annotations_of(manifest) | labels_of(manifest)).items():
-            if (manifest["kind"], name) in _SETTINGS and {name: value} != NO_DEFAULT_ROUTE:
-                users.setdefault((manifest["kind"], name), []).append(key_of(manifest))
+        for name in settings_of(manifest):
+            users.setdefault((manifest["kind"], name), []).append(key_of(manifest))
     return users
 
 

@@ -22,6 +22,7 @@ from ovnbridge.model.resource import (
     NAMESPACE,
     NODE_MESSAGE,
     POD,
+    VPC,
     Resource,
 )
 from ovnbridge.operations.installation import accounts, cleaner, databases, guard, owners, parts, rows, switches, taints
@@ -36,7 +37,19 @@ from ovnbridge.operations.installation.cluster import (
 )
 from ovnbridge.operations.installation.hand_over import HandOver, northbound
 from ovnbridge.operations.installation.parts import Installation
-from ovnbridge.operations.migration import chart, enforcement, nodes, own_marks, rehearsal, saved, traffic, values
+from ovnbridge.operations.migration import (
+    chart,
+    enforcement,
+    leftovers,
+    nodes,
+    own_marks,
+    proof,
+    rehearsal,
+    rollback_check,
+    saved,
+    traffic,
+    values,
+)
 from ovnbridge.operations.migration.saved import Directory, Journal, Step
 from ovnbridge.ovn.databases import DATABASES
 
@@ -53,10 +66,10 @@ class Rollback:
         self._directory = directory
         self._journal = journal
         self._report = report
-        self._kube_ovn = Installation(directory.objects(saved.INSTALLATION), [])
+        self._kube_ovn = leftovers.without_kept(Installation(directory.objects(saved.INSTALLATION), []))
         self._ovnbridge = Installation(directory.objects(saved.MANIFESTS), [])
 
-    async def run(self, at_once: int = 1) -> list[str]:
+    async def run(self, at_once: int = 1, *, verifies: bool = True) -> list[str]:
         """Take the remaining steps, and return the connections that have changed."""
         cluster = self._cluster
         journal = self._journal
@@ -76,10 +89,10 @@ class Rollback:
         steps.append(("give the objects back to their installer", self._restore_owners))
         await self._directory.perform(journal, steps, self._report, at_once)
         self._report("testing the connections again")
-        await traffic.start_probes(cluster, self._ovnbridge.select(parts.AGENT)[0], str(self._directory.path))
+        (agent,) = self._ovnbridge.select(parts.AGENT)
+        await traffic.start_probes(cluster, agent, str(self._directory.path))
         changes = await traffic.changes(cluster, journal.traffic)
-        await traffic.stop_probes(cluster)
-        journal.finished = True
+        await proof.conclude(cluster, journal, agent, verifies=verifies)
         self._directory.record(journal)
         return changes
 
@@ -93,8 +106,12 @@ class Rollback:
         announcements, journal.announcements = journal.announcements, []
         if journal.finished and await self._sample_again():
             journal.announcements = [announcement.undone() for announcement in announcements]
+            plan = await rollback_check.plan_of(self._cluster, self._directory, journal)
+            journal.announcements += rollback_check.announcements(plan)
+        journal.subnets_before = await proof.subnets_now(self._cluster)
         journal.direction = "rollback"
         journal.done = []
+        journal.failures = []
         journal.finished = False
         self._directory.record(journal)
 
@@ -125,6 +142,7 @@ class Rollback:
         await cluster.delete(*installed.select(parts.PINGER))
         await steps.stop_writers()
         await steps.stop_agents()
+        await leftovers.close(cluster, await rollback_check.plan_of(cluster, self._directory, self._journal))
         await steps.remove_finalizers(*await self._kinds_without_finalizer())
         try:
             await databases.compact(cluster)
@@ -176,9 +194,9 @@ class Rollback:
             await self._restore(central)
 
         async def remaining() -> list[str]:
-            await databases.transact(
-                cluster, rehearsal.rollback_changes(await northbound(cluster), self._directory.northbound())
-            )
+            tables = await northbound(cluster)
+            await databases.transact(cluster, leftovers.border_policies(tables, await cluster.items(VPC)))
+            await databases.transact(cluster, rehearsal.rollback_changes(tables, self._directory.northbound()))
             for database in DATABASES.values():
                 await databases.convert(cluster, database)
             return []
@@ -230,6 +248,7 @@ class Rollback:
             is_definition = manifest["kind"] == CUSTOM_RESOURCE_DEFINITION.kind
             if is_definition and await cluster.items(owners.resource_defined_by(manifest), ""):
                 self._report(f"  the CRD {name_of(manifest)} stays, because it has objects")
+                await leftovers.keep_definition(cluster, manifest)
             elif manifest["kind"] != LEASE.kind:
                 await cluster.delete(manifest)
         await cluster.delete(*await accounts.kept(cluster))

@@ -2,30 +2,73 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection, Iterator
 from typing import Final
 
 from ovnbridge.kube.execute import CommandFailed
-from ovnbridge.model.crd.codec import convert
 from ovnbridge.model.crd.security import SecurityGroup
-from ovnbridge.model.resource import PUBLIC_ADDRESS, SECURITY_GROUP, TENANT_NETWORK, TENANT_VPN, VPC_NAT_GATEWAY
-from ovnbridge.operations.installation import databases, parts
+from ovnbridge.model.resource import CUSTOM_RESOURCE_DEFINITION
+from ovnbridge.operations.installation import databases, parts, preview
 from ovnbridge.operations.installation.cluster import FAILURES, Cluster, is_ready, key_of
-from ovnbridge.operations.migration import nodes, own_marks, rehearsal, values
+from ovnbridge.operations.installation.parts import Installation
+from ovnbridge.operations.installation.running import Running
+from ovnbridge.operations.migration import announced, closing, leftovers, losses, nodes, rehearsal, saved, values
 from ovnbridge.operations.migration.check import Verdict
-from ovnbridge.operations.migration.differences import Difference, limits_egress
+from ovnbridge.operations.migration.differences import Difference, Traffic, limits_egress
+from ovnbridge.operations.migration.losses import Loss
 from ovnbridge.operations.migration.saved import Directory, Journal
+from ovnbridge.operations.migration.traffic_report import Announcement
 from ovnbridge.ovn.databases import NORTHBOUND
 
 _PROTECTIONS: Final = {"tenancy": "strict", "port-security": "true"}
+_OUTCOMES: Final = {
+    losses.TENANTS: "the network's pods reach only each other, without DNS, egress, peers or public addresses",
+    losses.UNKNOWN_KINDS: "it stays, and has no effect",
+    losses.FIELDS: "it loses that",
+    losses.ANNOTATIONS: "that has no effect",
+    losses.UNTRIED: "Kube-OVN gets it as it is",
+    losses.ADMIN_POLICIES: "what it denies opens",
+}
+"""What follows from accepting each consequence, unless the object is closed."""
+_TRAFFIC: Final[dict[str, Traffic]] = {
+    losses.TENANTS: "cuts",
+    losses.UNKNOWN_KINDS: "cuts",
+    losses.ADMIN_POLICIES: "opens",
+}
+_NO_PODS: Final = "no pod starts there"
 
 
-async def verdict_of(cluster: Cluster, directory: Directory, journal: Journal, at_once: int) -> Verdict:
-    """Check the cluster, and change nothing."""
+async def plan_of(cluster: Cluster, directory: Directory, journal: Journal) -> closing.Plan:
+    """Read the saved Kube-OVN, and the present objects."""
+    kube_ovn = leftovers.without_kept(Installation(directory.objects(saved.INSTALLATION), []))
+    release = losses.Release(
+        journal.version,
+        kube_ovn.of_kind(CUSTOM_RESOURCE_DEFINITION),
+        directory.objects(saved.OBJECTS),
+        values.flags_of(kube_ovn.select(parts.CONTROLLER)[0]),
+    )
+    return closing.Plan(release, await preview.read_objects(cluster))
+
+
+async def verdict_of(
+    cluster: Cluster, directory: Directory, journal: Journal, at_once: int, accepted: Collection[str] = ()
+) -> Verdict:
+    """Check the cluster, and change nothing. `accepted` has some of `losses.CONSEQUENCES`."""
     verdict = Verdict(cluster.namespace, journal.version, nodes=len(journal.switch_settings))
-    if journal.kube_ovn_stopped:
-        await _rehearse(cluster, directory, verdict)
-        verdict.differences += await _differences(cluster)
-        verdict.notes.append(nodes.estimate(verdict.nodes, at_once))
+    if not journal.kube_ovn_stopped:
+        return verdict
+    await _rehearse(cluster, directory, verdict)
+    plan = await plan_of(cluster, directory, journal)
+    controller = await cluster.find(*parts.CONTROLLER)
+    flags = values.flags_of(controller) if controller else {}
+    for consequence, difference in of_losses(plan, flags):
+        if consequence in accepted:
+            verdict.differences.append(difference)
+        else:
+            verdict.blockers.append(str(difference))
+            verdict.to_accept += {consequence}.difference(verdict.to_accept)
+    verdict.differences += _differences(plan, flags)
+    verdict.notes.append(nodes.estimate(verdict.nodes, at_once))
     return verdict
 
 
@@ -44,25 +87,42 @@ async def _rehearse(cluster: Cluster, directory: Directory, verdict: Verdict) ->
         verdict.blockers.append(f"NB does not fit Kube-OVN's schema: {error}. Correct that row with kubectl ko nbctl.")
 
 
-async def _differences(cluster: Cluster) -> list[Difference]:
-    groups = [group for group in await cluster.items(SECURITY_GROUP) if limits_egress(convert(group, SecurityGroup))]
-    networks = await cluster.items(TENANT_NETWORK, "")
-    peered = [network for network in networks if network.get("spec", {}).get("peers")]
-    gateways = await cluster.items(VPC_NAT_GATEWAY)
-    affected = (
-        (networks, "it loses its boundary, its DNS and its access to the cluster", "Delete it first"),
-        (await cluster.items(PUBLIC_ADDRESS, ""), "it no longer follows its target", "Delete it first"),
-        (await cluster.items(TENANT_VPN, ""), "its keys can no longer be removed, and its DNS ends", "Delete it first"),
-        (peered, "its peerings stay, and neither side can end them", "Remove its peers first"),
-        (groups, "egress rules apply before load balancing", "Allow a Service's cluster IP too"),
-        (gateways, "its pods are replaced, which ends their connections", "Roll back at a quiet time"),
-    )
-    found = [Difference(items[0]["kind"], tuple(map(key_of, items)), *texts) for items, *texts in affected if items]
-    advice = "Check what depends on it"
-    for (kind, name), keys in (await own_marks.settings_in_use(cluster)).items():
-        found.append(Difference(kind, tuple(keys), f"Kube-OVN ignores {name}", advice))
-    controller = await cluster.find(*parts.CONTROLLER)
-    flags = values.flags_of(controller) if controller else {}
+def of_losses(plan: closing.Plan, flags: dict[str, str]) -> Iterator[tuple[str, Difference]]:
+    """Yield an entry for the objects with the same loss, and its consequence. `flags` are ovnbridge's."""
+    objects = [manifest for items in plan.objects.values() for manifest in items]
+    closed = {(one["kind"], key_of(one)): [found.effect for found in plan.closings(one)] for one in objects}
+    closed |= {("Namespace", quota["metadata"]["namespace"]): [_NO_PODS] for quota in plan.quotas()}
+    keys: dict[tuple[Loss, str], list[str]] = {}
+    for loss in losses.find(plan.release, objects):
+        if loss.consequence == losses.ADMIN_POLICIES and flags.get("enable-anp", "").lower() != "true":
+            continue  # ovnbridge does not enforce it either.
+        outcome = ", and ".join(closed.get((loss.kind, loss.key), ()))
+        keys.setdefault((loss._replace(key=""), outcome), []).append(loss.key)
+    for (loss, outcome), names in keys.items():
+        advice = f"With --accept={loss.consequence}, {outcome or _OUTCOMES[loss.consequence]}"
+        traffic = "cuts" if outcome else _TRAFFIC.get(loss.consequence, "")
+        yield loss.consequence, Difference(loss.kind, tuple(names), loss.effect, advice, traffic)
+
+
+def announcements(plan: closing.Plan) -> Iterator[Announcement]:
+    """Yield the connections that end with the closed objects."""
+    running = Running(plan.objects)
+    for manifest in (one for kind in ("Vpc", "Subnet", "SecurityGroup") for one in plan.objects.get(kind, ())):
+        kind, name = manifest["kind"], key_of(manifest)
+        if effects := [found.effect for found in plan.closings(manifest)]:
+            reason = f"{kind} {name}: {', and '.join(effects)}"
+            for effect, target, source in announced.of_closed(running, kind, name):
+                yield Announcement(effect, target, reason, source)
+
+
+def _differences(plan: closing.Plan, flags: dict[str, str]) -> Iterator[Difference]:
+    """Yield what behaves differently although Kube-OVN knows it."""
+    if groups := [one.metadata.name for one in Running(plan.objects).all(SecurityGroup) if limits_egress(one)]:
+        effect = "egress rules apply before load balancing"
+        yield Difference("SecurityGroup", tuple(groups), effect, "Allow a Service's cluster IP too", "cuts")
+    if gateways := tuple(map(key_of, plan.objects.get("VpcNatGateway", ()))):
+        effect = "its pods are replaced, which ends their connections"
+        yield Difference("VpcNatGateway", gateways, effect, "Roll back at a quiet time", "cuts")
     for name, value in sorted(_PROTECTIONS.items() & flags.items()):
-        found.append(Difference(f"flag --{name}={value}", (), "Kube-OVN lacks it", advice))
-    return found
+        effect = "Kube-OVN lacks it, so pods may do again what they could before the migration"
+        yield Difference(f"flag --{name}={value}", (), effect, "Check what depends on it", "opens")

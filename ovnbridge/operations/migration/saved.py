@@ -61,6 +61,12 @@ class Journal(msgspec.Struct):
     """Whether `start` has come so far that pods of ovnbridge may have run."""
     to_resume: list[GitOps] = []
     announcements: list[Announcement] = []
+    failed_before: list[str] = []
+    """The tests with new pods that failed under Kube-OVN."""
+    subnets_before: dict[str, list[str]] = {}
+    """The subnets of each namespace when the present direction began."""
+    failures: list[str] = []
+    """The tests with new pods that failed in the last run. The journal is finished only without any."""
 
     @property
     def has_release(self) -> bool:

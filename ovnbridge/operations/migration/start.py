@@ -24,7 +24,18 @@ from ovnbridge.operations.installation import databases, guard, owners, parts, s
 from ovnbridge.operations.installation.cluster import Cluster, Json, identity, is_ready, name_of
 from ovnbridge.operations.installation.hand_over import HandOver
 from ovnbridge.operations.installation.parts import Installation
-from ovnbridge.operations.migration import chart, firewalls, nodes, own_marks, rehearsal, saved, traffic
+from ovnbridge.operations.migration import (
+    agreement,
+    chart,
+    firewalls,
+    leftovers,
+    nodes,
+    own_marks,
+    proof,
+    rehearsal,
+    saved,
+    traffic,
+)
 from ovnbridge.operations.migration.check import Survey
 from ovnbridge.operations.migration.saved import Directory, Journal, Step
 from ovnbridge.operations.sources.files import parse_manifests
@@ -46,6 +57,7 @@ class Request:
     stop_after: str
     outside: list[traffic.Target]
     at_once: int = 1
+    verifies: bool = True
 
 
 class Start:
@@ -80,6 +92,7 @@ class Start:
             await self._try_conversion(found.backups)
             self._report("trying a sample of connections")
             baseline = await traffic.baseline(cluster, self._request.outside, self._request.stop_after)
+            failed_before = await proof.baseline(cluster, _agent(objects)) if self._request.verifies else []
         except Exception:
             await traffic.stop_probes(cluster)
             raise
@@ -101,6 +114,8 @@ class Start:
             traffic=baseline,
             source=source,
             announcements=found.announcements,
+            failed_before=failed_before,
+            subnets_before=await proof.subnets_now(cluster),
         )
         self._directory.record(journal)
         self._report(f"saved Kube-OVN and its databases in {self._directory.path}")
@@ -166,8 +181,7 @@ class Start:
         self._report("testing the connections again")
         changes = await traffic.changes(self._cluster, journal.traffic)
         if not stop_after:
-            await traffic.stop_probes(self._cluster)
-            journal.finished = True
+            await proof.conclude(self._cluster, journal, _agent(objects), verifies=self._request.verifies)
             self._directory.record(journal)
         return changes
 
@@ -191,6 +205,7 @@ class Start:
             for database in DATABASES.values():  # the controller may have written since the first backup
                 self._directory.write(f"{database.kind}.backup", await databases.backup(cluster, database))
             await steps.prepare_northbound(for_kube_ovn=False)
+            await agreement.begin_wait(cluster)
         await steps.stop_databases()
 
     async def _install(self, journal: Journal, objects: list[Json]) -> None:
@@ -198,7 +213,10 @@ class Start:
         self._directory.record(journal)
         kube_ovn = Installation(self._directory.objects(saved.INSTALLATION), [])
         await guard.install(self._cluster, kube_ovn, parts.image_of(_agent(objects)))
+        first_workload = next(filter(chart.is_workload, objects))
         for manifest in objects:
+            if manifest is first_workload:
+                await leftovers.reopen(self._cluster)
             is_switch = (manifest["kind"], name_of(manifest)) == (parts.SWITCH[0].kind, parts.SWITCH[1])
             await chart.apply(
                 self._cluster, nodes.updated_on_delete(manifest) if is_switch else manifest, _manager(journal)
@@ -240,6 +258,8 @@ class Start:
         """Let `ovs-ovn` roll again, delete the permissions that nothing uses, and create the Helm release."""
         cluster = self._cluster
         await taints.remove_all(cluster)
+        await agreement.end_wait(cluster)
+        await leftovers.remove_quotas(cluster)
         await chart.apply(cluster, Installation(objects, []).select(parts.SWITCH)[0], _manager(journal))
         in_use = set(map(identity, objects))
         subjects = [subject for copy in journal.kept_permissions for subject in copy.get("subjects", ())]

@@ -13,15 +13,20 @@ _CHANGE: Final = re.compile(r".+? to (?P<target>.+): (?P<before>[a-z ]+) before,
 
 
 class Announcement(msgspec.Struct, frozen=True):
-    """The verdict has said that the migration has this effect on the connections whose description has `words`."""
+    """The verdict has said that the migration has this effect on some connections.
+
+    Their description begins with `source`, and has `words`.
+    """
 
     effect: Effect
     words: str
     reason: str
+    source: str = ""
 
     def undone(self) -> Announcement:
         """Return what a rollback does to the same connections."""
-        return Announcement("opened" if self.effect == "lost" else "lost", self.words, f"with ovnbridge, {self.reason}")
+        effect: Effect = "opened" if self.effect == "lost" else "lost"
+        return Announcement(effect, self.words, f"with ovnbridge, {self.reason}", self.source)
 
 
 class TrafficReport(msgspec.Struct, frozen=True):
@@ -45,7 +50,11 @@ def report_of(changes: Iterable[str], announcements: Sequence[Announcement]) -> 
     report = TrafficReport()
     for change in changes:
         effect = _effect(change)
-        reasons = [told.reason for told in announcements if told.effect == effect and told.words in change]
+        reasons = [
+            told.reason
+            for told in announcements
+            if change.startswith(told.source) and told.words in change and told.effect == effect
+        ]
         if reasons:
             report.announced.append(f"{change}: {reasons[0]}")
         elif effect is not None:

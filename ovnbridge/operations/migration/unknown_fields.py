@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from ovnbridge.model.crd.kinds import KINDS
-from ovnbridge.model.crd.schema import object_schema
+from ovnbridge.model.crd.kinds import ALL_KINDS
 from ovnbridge.model.names import abridged
 from ovnbridge.model.resource import CUSTOM_RESOURCE_DEFINITION
 from ovnbridge.operations.installation import owners
 from ovnbridge.operations.installation.cluster import Cluster, Json, key_of
 from ovnbridge.operations.installation.parts import Installation
+from ovnbridge.operations.migration.losses import own_schema, spec_schema
 
 
 async def blockers(cluster: Cluster, installation: Installation, objects: Mapping[str, list[Json]]) -> list[str]:
@@ -21,9 +21,8 @@ async def blockers(cluster: Cluster, installation: Installation, objects: Mappin
         resource = owners.resource_defined_by(definition)
         kind = resource.kind
         stored = objects[kind] if kind in objects else await cluster.items(resource, "")
-        own = object_schema(KINDS[kind].type)["properties"]["spec"] if kind in KINDS else None
-        live = next(version for version in definition["spec"]["versions"] if version["storage"])["schema"]
-        live = live["openAPIV3Schema"].get("properties", {}).get("spec", {})
+        own = own_schema(kind) if kind in ALL_KINDS else None
+        live = spec_schema(definition)
         for manifest in stored:
             unknown = set(_unknown(manifest.get("spec"), own, live, "spec")) if own else {"the kind"}
             for path in unknown:

@@ -119,7 +119,7 @@ async def _check(values: argparse.Namespace) -> Result[Verdict]:
 
 
 async def _verdict(cluster: Cluster, values: argparse.Namespace) -> Verdict:
-    installation = await parts.find(cluster)
+    installation = await parts.find_workloads(cluster)
     version = await _running_version(cluster, installation)
     flags = {
         name: value
@@ -135,6 +135,7 @@ async def _verdict(cluster: Cluster, values: argparse.Namespace) -> Verdict:
         planned = await preview.reconciled(cluster, running.objects, backups, arguments)
         running.state = planned.state
         notes = list(map(str, differences.of_dry_run(planned.state, planned.run)))
+        notes += map(str, differences.invalid_objects(planned.state))
         notes += preview.shared_addresses(running.objects["IP"])
     else:
         notes = ["The databases run outside this cluster, so their rows and their clients were not checked."]

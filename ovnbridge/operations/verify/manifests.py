@@ -96,6 +96,16 @@ def server(space: str, name: str, node: str, image: Image) -> Json:
     return _pod(space, name, node, image, words, {"dnsConfig": {"options": options}})
 
 
+def visitor(space: str, name: str, node: str, image: Image) -> Json:
+    """Return a server for a user's namespace. It fits a quota, and no Service selects it."""
+    pod = server(space, name, node, Image(image.name))
+    pod["metadata"]["labels"] = {LABEL: "", "sidecar.istio.io/inject": "false"}
+    pod["spec"] |= {"serviceAccountName": "default", "automountServiceAccountToken": False}
+    sizes = {"requests": {"cpu": "10m", "memory": "32Mi"}, "limits": {"cpu": "1", "memory": "128Mi"}}
+    pod["spec"]["containers"][0]["resources"] = sizes
+    return pod
+
+
 def on_host(space: str, name: str, node: str, image: Image) -> Json:
     """Return a pod in a node's own network. It listens on no port."""
     fields = {"hostNetwork": True, "automountServiceAccountToken": True}

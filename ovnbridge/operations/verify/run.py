@@ -44,7 +44,9 @@ class Scope:
 
 
 @dataclass
-class _Run:
+class Run:
+    """Tries checks, and collects their tests."""
+
     cluster: Cluster
     tests: list[Test] = field(default_factory=list)
     failures: list[tuple[Test, Callable[[Evidence], Cause]]] = field(default_factory=list)
@@ -124,7 +126,7 @@ class _Run:
 async def verify(cluster: Cluster, scope: Scope, examine: Callable[[], Awaitable[Evidence]]) -> Report:
     """Test the network. `examine` is called after a failure, while the pods exist. Raises what `Cluster` raises."""
     began = time.monotonic()
-    run = _Run(cluster)
+    run = Run(cluster)
     async with site.opened(cluster, scope.nodes, scope.image) as place:
         cluster.report(f"starting pods on {', '.join(map(name_of, scope.nodes))}, in namespace {place.namespace}")
         await place.add_default_network()
@@ -158,7 +160,7 @@ async def _add_tenants(place: site.Site, scope: Scope) -> list[str]:
     ]
 
 
-async def _check_default_network(run: _Run, plan: Plan, scope: Scope) -> None:
+async def _check_default_network(run: Run, plan: Plan, scope: Scope) -> None:
     await run.check("pods", plan.pods())
     await run.check("large packets", plan.large_packets())
     await run.check("bulk streams", plan.streams())
@@ -171,7 +173,7 @@ async def _check_default_network(run: _Run, plan: Plan, scope: Scope) -> None:
         run.skip(checks.EGRESS, "give a TCP server with --outside ADDRESS:PORT")
 
 
-async def _check_tenants(run: _Run, plan: Plan, tenants: Sequence[str], scope: Scope) -> None:
+async def _check_tenants(run: Run, plan: Plan, tenants: Sequence[str], scope: Scope) -> None:
     if not tenants:
         run.skip(checks.TENANTS, "give a NetworkClass with --class NAME")
         return
@@ -181,7 +183,7 @@ async def _check_tenants(run: _Run, plan: Plan, tenants: Sequence[str], scope: S
     await run.check("the tenants' boundary", plan.boundary(run.tried, second), once=True)
 
 
-async def _check_policy(run: _Run, plan: Plan, place: site.Site) -> None:
+async def _check_policy(run: Run, plan: Plan, place: site.Site) -> None:
     await run.check("a port without a policy", plan.before_policy())
     await place.add_policy()
     closed, still_open = plan.with_policy()
@@ -189,7 +191,7 @@ async def _check_policy(run: _Run, plan: Plan, place: site.Site) -> None:
     await run.check("the port that it leaves open", still_open)
 
 
-async def _explain(run: _Run, examine: Callable[[], Awaitable[Evidence]]) -> None:
+async def _explain(run: Run, examine: Callable[[], Awaitable[Evidence]]) -> None:
     if not run.failures:
         return
     run.cluster.report("looking for the causes")
@@ -199,7 +201,7 @@ async def _explain(run: _Run, examine: Callable[[], Awaitable[Evidence]]) -> Non
     run.failures.clear()
 
 
-async def _host(run: _Run, node: Json, peers: Sequence[Peer]) -> Host:
+async def _host(run: Run, node: Json, peers: Sequence[Peer]) -> Host:
     on_host = [peer for peer in peers if peer.node is node and peer.is_host and peer.runs]
     drivers = (await run.ask(on_host[0], [Attempt("nics")]))[0].answer if on_host else ""
     system = node.get("status", {}).get("nodeInfo", {})

@@ -134,3 +134,14 @@ def test_many_routers_learn_only_the_neighbours_that_they_talk_to(routers, learn
     cluster = cluster_of([f"v{number}" for number in range(routers)])
     tenants = [row for row in cluster.database.rows["Logical_Router"].values() if row["name"] != "ovn-cluster"]
     assert [row["options"].get("always_learn_from_arp_request") for row in tenants] == [learns] * routers
+
+
+def test_a_port_keeps_the_order_that_it_had_under_kube_ovn():
+    cluster = cluster_of()
+    hashed = order_of_kube_ovn("blue")
+    former = [hashed[4], "gone", hashed[1]]
+    ids = cluster.row("Logical_Router_Port", "blue-external")["external_ids"]
+    marked = ids | {"ovnbridge-gateway-order": ",".join(former)}
+    edit(cluster, "Logical_Router_Port", {"name": "blue-external"}, external_ids=marked)
+    assert groups(cluster)["blue-external"] == [hashed[4], hashed[1], hashed[0]]
+    assert cluster.row("Logical_Router_Port", "blue-external")["external_ids"] == marked

@@ -276,7 +276,7 @@ def test_an_option_goes_only_if_ovnbridge_has_added_it_and_kube_ovn_lacks_it(nb)
     ]
     assert nb.listed("Logical_Switch", "other_config") == ["by-hand=1 mcast_snoop=true"]
     assert nb.listed("NB_Global", "external_ids,options") == [",bfd-min-rx=100 mac_prefix=02"]
-    assert nb.listed("Gateway_Chassis", "name,priority") == ["foreign,2", "own,5"]
+    assert nb.listed("Gateway_Chassis", "name,priority") == ["foreign,2", "own,1"], "a waiting node has this order"
     assert list(own_options.removed(nb.tables(), before)) == []
 
 

@@ -65,7 +65,6 @@ VPCS = (made("Vpc", "blue", {}), made("Vpc", "cluster", {"status": {"default": T
             "by DHCP",
         ),
         ("IPPool", {"namespaces": ["a"]}, [{}], "wait when it is full"),
-        ("OvnFip", {"type": "centralized"}, [{"type": "distributed"}], "moves to the gateway node"),
         ("VpcNatGateway", {}, [], "is dropped"),
         ("Service", {"internalTrafficPolicy": "Local"}, [{"internalTrafficPolicy": "Cluster"}], "their own node"),
         ("Service", {"externalTrafficPolicy": "Local"}, [{"externalTrafficPolicy": "Cluster"}], "reach its node ports"),
@@ -160,6 +159,47 @@ def test_only_the_announced_connections_are_excused():
     ]
     report = report_of([*excused, *others], list(differences.announcements(objects)))
     assert (len(report.announced), report.lost + report.opened) == (3, others)
+
+
+def test_a_policy_in_a_private_subnet_excuses_only_its_own_pods_and_services():
+    def in_db(kind, name, metadata=None, **spec):
+        return thing("v1", kind, name, "db", metadata=metadata, spec=spec)
+
+    def backend(name, app, node):
+        marks = {"labels": {"app": app}, "annotations": {"ovn.kubernetes.io/logical_switch": "db"}}
+        return in_db("Pod", name, marks, nodeName=node)
+
+    objects = objects_of(
+        made("Subnet", "db", {"private": True}),
+        *(
+            backend(*words)
+            for words in (("one", "one", "n1"), ("a", "two", "n1"), ("b", "two", "n2"), ("c", "free", "n1"))
+        ),
+        *(in_db("Service", app, selector={"app": app}) for app in ("one", "two", "free")),
+        *(in_db("NetworkPolicy", app, podSelector={"matchLabels": {"app": app}}) for app in ("one", "two")),
+        in_db("NetworkPolicy", "egress", podSelector={}, policyTypes=["Egress"]),
+    )
+    lost, opened = "open before, no answer now", "no answer before, open now"
+    excused = [
+        f"pod a/x to node port 1 of Service db/one on n2: {lost}",
+        f"node n2 to Service db/one (10.96.0.2 port 80): {lost}",
+        f"node n2 to pod db/one (10.0.0.2 port 80): {lost}",
+        f"node n1 to Service db/one (10.96.0.2 port 80): {opened}",
+        f"pod db/one to Service db/one (10.96.0.2 port 80): {opened}",
+        f"pod db/a to Service db/two (10.96.0.3 port 80): {lost}",
+        f"pod a/x to node port 2 of Service db/two on n1: {opened}",
+    ]
+    others = [
+        f"pod a/x to Service db/one (10.96.0.2 port 80): {lost}",
+        f"pod db/one to Service db/one (10.96.0.2 port 80): {lost}",
+        f"node n2 to Service db/free (10.96.0.4 port 80): {lost}",
+        f"node n10 to Service db/one (10.96.0.2 port 80): {opened}",
+        f"pod a/x to node port 1 of Service db/one on n1: {opened}",
+    ]
+    report = report_of([*excused, *others], list(differences.announcements(objects)))
+    assert (len(report.announced), report.lost + report.opened) == (len(excused), others)
+    reasons = {line.rpartition(" now: ")[2] for line in report.announced}
+    assert reasons == {one.effect for one in differences.of_objects(objects) if one.traffic}
 
 
 PORT = ("Logical_Switch_Port", "web.app")

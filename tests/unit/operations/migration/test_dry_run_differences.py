@@ -5,43 +5,43 @@ from __future__ import annotations
 from types import SimpleNamespace
 
 from ovnbridge.engine.diff import Update
-from ovnbridge.engine.items import Event
+from ovnbridge.engine.items import Event, Fault, warning
 from ovnbridge.model.unsupported import REASON
 from ovnbridge.operations.installation import preview
 from ovnbridge.operations.migration import differences
 from tests.support.installations import thing
 
-CHASSIS = "3f2c1d9e-0a4b-4c6d-8e7f-112233445566"
 
-
-def lines_of(items=(), changes=()):
+def state_with(*items):
     by_object = {(item.kind, item.key): [item] for item in items}
     desired = SimpleNamespace(object_keys=by_object.keys, items=lambda kind, key: by_object[kind, key])
-    state = SimpleNamespace(engine=SimpleNamespace(desired=desired))
+    return SimpleNamespace(engine=SimpleNamespace(desired=desired))
+
+
+def lines_of(state, changes=()):
     return list(map(str, differences.of_dry_run(state, SimpleNamespace(changes=[("", one) for one in changes]))))
 
 
-def test_a_new_warning_is_named_and_a_normal_or_unsupported_one_is_not():
-    events = [
-        Event("Subnet", "a", "Warning", "Invalid", "it is wrong."),
+def test_only_an_invalid_object_must_be_corrected_first():
+    state = state_with(
+        warning("Subnet", "a", "Invalid", Fault("spec", "it is wrong.")),
+        warning("Subnet", "waits", "Incomplete", Fault("spec", "it waits", waits=True)),
+        warning("Subnet", "yields", "Incomplete", Fault("spec", "it yields", yields=True)),
         Event("Subnet", "b", "Normal", "Changed", "it is fine"),
         Event("Subnet", "c", "Warning", REASON, "another section lists it"),
-    ]
-    assert lines_of(events) == ["Subnet a: ovnbridge will warn Invalid: it is wrong. Correct that first."]
+    )
+    (invalid,) = differences.invalid_objects(state)
+    assert str(invalid) == "Subnet a: ovnbridge will warn Invalid: it is wrong. Correct that first."
+    assert lines_of(state) == ["Subnet waits, yields: ovnbridge will warn Incomplete: it waits. That can wait."]
 
 
-def test_only_another_order_of_gateway_nodes_is_named():
-    def update(table, port, column):
-        return Update(table, f"{port}-{CHASSIS}", "uuid", {column: 1}, {})
+def test_only_a_floating_ip_that_moves_is_named():
+    def update(table, external, column):
+        return Update(table, ("shop", "dnat_and_snat", external, "10.0.0.2"), "uuid", {column: None}, {})
 
-    changes = [
-        update("Gateway_Chassis", "shop-external", "priority"),
-        update("Gateway_Chassis", "blog-external", "external_ids"),
-        update("ACL", "other", "priority"),
-    ]
-    (line,) = lines_of(changes=changes)
-    assert line.startswith("router port shop-external: the gateway nodes get another order")
-    assert lines_of(changes=changes[1:]) == []
+    changes = [update("NAT", "192.0.2.1", "external_mac"), update("NAT", "192.0.2.2", "options")]
+    (line,) = lines_of(state_with(), changes)
+    assert line.startswith("floating IP 192.0.2.1 of Vpc shop: its translation moves")
 
 
 def test_two_ip_objects_share_an_address_only_within_a_subnet():

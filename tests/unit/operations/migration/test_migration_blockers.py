@@ -19,11 +19,13 @@ from ovnbridge.operations.migration import (
     installers,
     rehearsal,
     rollback_check,
+    saved,
     stricter_crds,
     unknown_fields,
 )
 from ovnbridge.operations.migration.saved import Directory
 from ovnbridge.operations.sources.files import InputError
+from tests.support import kube_ovn_crds
 from tests.support.installations import OTHER, OVNBRIDGE, READY, SYSTEM, node, pod, thing, workload
 from tests.support.kube_ovn import custom_kind
 
@@ -279,12 +281,19 @@ async def test_helm_gets_the_users_values_last_and_its_failure_stops_the_command
             await action
 
 
+def with_kube_ovn(path):
+    directory = Directory(path)
+    directory.write("nb.backup", b"")
+    directory.write_objects(saved.INSTALLATION, [*kube_ovn_crds.of_release(17), *core()])
+    directory.write_objects(saved.OBJECTS, [])
+    return directory
+
+
 @pytest.mark.parametrize(("failing", "blocks"), [("", False), ("backup", False), ("back", True)])
 async def test_only_rows_that_do_not_convert_block_a_rollback(cluster, tmp_path, monkeypatch, failing, blocks):
     for owner, name in ((databases, "backup"), (rehearsal.Copies, "back")):
         monkeypatch.setattr(owner, name, AsyncMock(side_effect=CommandFailed("planted") if name == failing else None))
-    directory = Directory(tmp_path)
-    directory.write("nb.backup", b"")
+    directory = with_kube_ovn(tmp_path)
     flags = {"args": ["--tenancy=strict", "--port-security=false"]}
     await cluster.store(pod("ovn-central"), *core(OVNBRIDGE, kube_ovn_controller=flags))
     verdict = await rollback_check.verdict_of(cluster, directory, journal(kube_ovn_stopped=True), 1)
@@ -334,7 +343,8 @@ async def test_a_rollback_names_the_objects_that_kube_ovn_treats_differently(clu
     }
     monkeypatch.setattr(cluster, "items", AsyncMock(side_effect=lambda kind, *_, **__: stored.get(kind.kind, [])))
 
-    verdict = await rollback_check.verdict_of(cluster, Directory(tmp_path), journal(kube_ovn_stopped=True), 1)
+    state = journal(kube_ovn_stopped=True)
+    verdict = await rollback_check.verdict_of(cluster, with_kube_ovn(tmp_path), state, 1, ["tenants"])
 
     assert (verdict.namespace, verdict.version, verdict.nodes) == (SYSTEM, "1.14.5", 2)
     assert [(one.kind, one.objects) for one in verdict.differences] == [

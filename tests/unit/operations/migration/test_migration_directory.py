@@ -131,7 +131,7 @@ class Migrate:
         return SimpleNamespace(prepare=prepare, resume=lambda _: self._step("resume"), run=run)
 
     def rollback(self, *_):
-        return SimpleNamespace(run=lambda _: self._step("roll back"))
+        return SimpleNamespace(run=lambda _, verifies: self._step("roll back"))
 
     async def _step(self, name):
         self._steps.append(name)

@@ -20,6 +20,7 @@ from ovnbridge.operations.migration import (
     firewalls,
     nodes,
     own_marks,
+    proof,
     rehearsal,
     rollback,
     saved,
@@ -45,6 +46,7 @@ STAND_INS = {
     owners: "disown",
     own_marks: "remove",
     parts: "unready_control_plane",
+    proof: "failures",
     rehearsal.Copies: "there_and_back",
     switches: "freeze_flows pause_controllers resume_controller restore",
     taints: "add remove remove_all",
@@ -98,6 +100,7 @@ async def steps(cluster, monkeypatch):
         node("n1"), node("n2"), pod("kube-ovn-controller-1", metadata={"labels": {"pod-template-hash": "1"}})
     )
     monkeypatch.setattr(cluster, "put", noted_put)
+    monkeypatch.setattr(proof, "baseline", AsyncMock(return_value=["DNS"]))
     monkeypatch.setattr(rollback, "northbound", AsyncMock(return_value={}))
     monkeypatch.setattr(rehearsal, "rollback_changes", lambda *_: ())
     monkeypatch.setattr(rows, "disguised_leftovers", lambda _: steps.append("delete the disguised groups"))
@@ -151,7 +154,7 @@ async def test_no_node_changes_before_nb_is_rewritten_and_each_gets_pods_only_af
             "taints.remove n1",
         ),
         *("nodes.replace_switch n2 with_ovnbridge=True", "taints.remove_all", "put ovs-ovn"),
-        *("traffic.changes", "traffic.stop_probes"),
+        *("traffic.changes", "proof.failures", "traffic.stop_probes"),
     )
     recorded = directory.journal()
     assert (recorded.finished, recorded.kube_ovn_stopped, directory.northbound()) == (True, True, b"later")
@@ -229,6 +232,7 @@ async def test_the_journal_exists_only_when_all_is_tried_and_saved(cluster, tmp_
     recorded = directory.journal()
     assert (recorded.switch_settings, recorded.announcements) == (survey().switch_settings, survey().announcements)
     assert (recorded.direction, recorded.done, recorded.kube_ovn_stopped) == ("start", [], False)
+    assert (recorded.failed_before, SYSTEM in recorded.subnets_before) == (["DNS"], True)
     names = [manifest["metadata"]["name"] for manifest in directory.objects(saved.INSTALLATION)]
     assert names[len(OLD) :] == [SYSTEM, "kube-ovn.v1"]
     assert (directory.objects(saved.OBJECTS), (tmp_path / "sb.backup").read_bytes()) == ([node("n1")], b"south")
@@ -268,7 +272,7 @@ async def test_no_node_follows_kube_ovn_before_it_enforces_the_policies(cluster,
         *("taints.remove n1", "nodes.replace_switch n1 with_ovnbridge=False", "switches.restore"),
         *("switches.resume_controller", "nodes.wait_for n1", "nodes.wait_for n2"),
         *("cleaner.wait_until_ready", "HandOver.stop_cleaner", "taints.remove_all", "own_marks.remove"),
-        *("put ovs-ovn", "put kube-ovn-webhook", "traffic.start_probes", "traffic.changes", "traffic.stop_probes"),
+        *("put ovs-ovn", "put kube-ovn-webhook", "traffic.start_probes", "traffic.changes", "proof.failures"),
     )
     once = ("switches.restore", "put kube-ovn-webhook", "put kube-ovn-controller")
     assert [steps.count(step) for step in once] == [1, 1, 1], "the webhook returns last, and the Lease never"
