@@ -462,7 +462,14 @@ async def test_uninstalling_returns_the_interface(own_lab: Lab) -> None:
     for daemon in ("cni-node1", "vswitchd-node1"):
         await lab.component(daemon).stop()
     (database,) = lab.directory.glob("node1/**/conf.db")
-    script = f"import pathlib, ovnbridge.node.uninstall as u; print(*u.return_interfaces(pathlib.Path('{database}')))"
-    output = (await lab.node_exec("node1", sys.executable, "-c", script)).stdout
-    assert output == "br-net1: addresses and routes moved back to eth1\n"
+
+    async def returned(datapath) -> str:
+        call = f"u.return_interfaces(pathlib.Path('{database}'), datapath={datapath!r})"
+        script = f"import pathlib, ovnbridge.node.uninstall as u; print(*{call})"
+        return (await lab.node_exec("node1", sys.executable, "-c", script)).stdout
+
+    own = (await lab.vsctl("node1", "get", "Bridge", "br-net1", "datapath_type")).strip('"\n')
+    assert await returned("system" if own == "netdev" else "netdev") == "\n"
+    assert await returned(own) == "br-net1: addresses and routes moved back to eth1\n"
+    assert "provider-carried" not in await lab.vsctl("node1", "get", "Bridge", "br-net1", "external_ids")
     assert await holds(lab, "node1", "eth1")

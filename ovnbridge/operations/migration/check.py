@@ -8,9 +8,10 @@ from typing import Final
 
 import msgspec
 
+from ovnbridge.model.crd.kinds import ALL_KINDS
 from ovnbridge.model.grants import DATABASE_HOSTS
 from ovnbridge.model.names import DEFAULT_ROUTE, abridged, annotation
-from ovnbridge.model.resource import NODE
+from ovnbridge.model.resource import CUSTOM_RESOURCE_DEFINITION, NODE
 from ovnbridge.operations import obstacles
 from ovnbridge.operations.installation import (
     accounts,
@@ -253,9 +254,10 @@ async def _plan(cluster: Cluster, found: Survey, flags: list[str]) -> None:
     )
     chassis = {annotations_of(node).get(annotation("chassis"), ""): name_of(node) for node in objects["Node"]}
     verdict.blockers += agreement.blockers(read_log(found.backups["nb"])[1], state.engine.desired, chassis)
-    verdict.blockers += map(str, differences.invalid_objects(state))
+    exempt = _kinds_that_may_be_invalid(found.installation)
+    verdict.blockers += map(str, differences.invalid_objects(state, exempt))
     unsupported = [*unsupported_flags, *obstacles.of_objects(state)]
-    verdict.differences += differences.of_dry_run(state, run)
+    verdict.differences += differences.of_dry_run(state, run, exempt)
     verdict.differences += differences.of_obstacles(one for one in unsupported if one.kind != "ConfigMap")
     verdict.differences += differences.of_objects(running, parts.minor_of(verdict.version))
     verdict.blockers += differences.blockers(running, parts.minor_of(verdict.version))
@@ -270,6 +272,12 @@ async def _plan(cluster: Cluster, found: Survey, flags: list[str]) -> None:
     if foreign := [f"{row['table']} {row['key']}" for row in report.summary["foreign_rows"]]:
         verdict.notes.append(f"These rows of NB belong to other programs, and will stay: {abridged(foreign)}.")
     found.plan = "".join(f"{difference}\n" for difference in verdict.differences) + report.text()
+
+
+def _kinds_that_may_be_invalid(kube_ovn: Installation) -> set[str]:
+    """An object of a kind that Kube-OVN lacks has no effect to lose. `disconnected_pods` decides about pods."""
+    served = {definition["spec"]["names"]["kind"] for definition in kube_ovn.of_kind(CUSTOM_RESOURCE_DEFINITION)}
+    return {"Pod", *(ALL_KINDS.keys() - served)}
 
 
 def _database_clients(northbound: bytes, namespaces: list[Json]) -> Iterator[str]:

@@ -6,7 +6,7 @@ the rows and events that a dry run of the controller yields.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Container, Iterable, Iterator, Mapping
 from typing import Any, Final, Literal, NamedTuple, TypeAlias
 
 import msgspec
@@ -343,13 +343,15 @@ def of_obstacles(obstacles: Iterable[Obstacle]) -> Iterator[Difference]:
             yield Difference(f"{obstacle.kind} {obstacle.setting}", (), obstacle.effect, obstacle.advice)
 
 
-def _warnings(state: ControllerState, *, of_invalid: bool) -> Iterator[tuple[str, tuple[str, ...], str]]:
+def _warnings(
+    state: ControllerState, exempt: Container[str], *, of_invalid: bool
+) -> Iterator[tuple[str, tuple[str, ...], str]]:
     """Yield the kind, the objects and the text of each reason. The webhook would reject an invalid object."""
     warned: dict[tuple[str, str], dict[str, str]] = {}
     for kind, key in sorted(state.engine.desired.object_keys()):
         for item in state.engine.desired.items(kind, key):
             if isinstance(item, Event) and item.type == "Warning" and item.reason != REASON:
-                is_invalid = any(not (fault.waits or fault.yields) for fault in item.faults)
+                is_invalid = kind not in exempt and any(not (fault.waits or fault.yields) for fault in item.faults)
                 if is_invalid == of_invalid:
                     warned.setdefault((kind, item.reason), {})[key] = item.message
     for (kind, reason), messages in warned.items():
@@ -357,14 +359,14 @@ def _warnings(state: ControllerState, *, of_invalid: bool) -> Iterator[tuple[str
         yield kind, tuple(messages), f"ovnbridge will warn {reason}: {message}"
 
 
-def invalid_objects(state: ControllerState) -> Iterator[Difference]:
-    """Yield the objects that ovnbridge would not apply. They block a migration."""
-    return (Difference(*found, "Correct that first") for found in _warnings(state, of_invalid=True))
+def invalid_objects(state: ControllerState, exempt: Container[str] = ()) -> Iterator[Difference]:
+    """Yield the objects that ovnbridge would not apply. They block a migration, unless their kind is `exempt`."""
+    return (Difference(*found, "Correct that first") for found in _warnings(state, exempt, of_invalid=True))
 
 
-def of_dry_run(state: ControllerState, run: DryRun) -> Iterator[Difference]:
-    """Yield the valid objects that will get a warning, and the floating IPs whose translation moves."""
-    yield from (Difference(*found, "That can wait") for found in _warnings(state, of_invalid=False))
+def of_dry_run(state: ControllerState, run: DryRun, exempt: Container[str] = ()) -> Iterator[Difference]:
+    """Yield the other objects that will get a warning, and the floating IPs whose translation moves."""
+    yield from (Difference(*found, "That can wait") for found in _warnings(state, exempt, of_invalid=False))
     moved = {
         f"{change.key[2]} of Vpc {change.key[0]}"
         for _, change in run.changes

@@ -272,11 +272,17 @@ def no_sandbox(at: DoctorCluster) -> None:
     at.pod_warnings = {"app/a": "PodNetworkWaiting: no answer from gateway", "app/b": "of before it ran"}
 
 
+def port_without_gateway(at: DoctorCluster) -> None:
+    at.add(vpc("blue"), vpc("green"))
+    at.bindings |= {"cr-blue-external": Binding(), "cr-green-external": Binding("c-1")}
+
+
 A, B = "Pod app/a", "Pod app/b"
 DEFECTS: list[tuple[Callable[[DoctorCluster], None], str, tuple[str, ...], str]] = [
     (vip_keeps_subnet, "stuck-deletion", ("Subnet old", "Vip v"), "waits for Vip v"),
     (not_translated, "northd-behind", ("Logical_Switch_Port a.app",), "no binding in SB"),
     (node_port_down, "port-down", ("Node n-1", "Port_Binding node-n-1"), "ovn0 is not up"),
+    (port_without_gateway, "unbound-port", ("Vpc blue",), "no gateway node has its port on external"),
     (lags, "chassis-behind", ("Node n-2", "Chassis c-2"), "nb_cfg 7, this ovn-controller has processed 6"),
     (dead_controller, "ovn-controller-disconnected", ("Node n-2",), "it does not answer"),
     (dead_agent, "agent-not-ready", ("Node n-2",), "nothing listens on 192.168.0.2:10665"),

@@ -67,7 +67,7 @@ def sample(schema):
         return {name: sample(inner)}
     if "items" in schema:
         return [sample(schema["items"])]
-    return {"boolean": not schema.get("default"), "integer": 7, "object": {"a": "1"}}.get(schema.get("type"), "a")
+    return {"boolean": not schema.get("default"), "integer": 7, "object": {"a": "1"}}.get(schema.get("type"), "2")
 
 
 def with_field(path):
