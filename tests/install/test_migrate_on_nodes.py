@@ -82,6 +82,7 @@ ANNOUNCED = {
 START = (f"--helm={HELM}", f"--values={CHART / 'examples' / 'no-kernel-module.yaml'}", f"--outside={OUTSIDE}:80")
 NO_NEW_PODS = "--no-verify"
 """The stand-in for Kube-OVN starts only the recorded pods."""
+UNDERLAY_POD = "172.29.0.200"
 GATEWAY_PORTS = ("172.29.0.20", "172.29.0.21")
 COUNT_GATEWAYS = """
 import socket, sys, time
@@ -275,7 +276,7 @@ async def reverse_gateways(cluster):
 
 async def test_each_gateway_port_has_one_node_at_each_stop_and_new_pods_prove_the_result():
     async def assert_gateways_work(phase):
-        await until(lambda: connects(lab, ("blue", "admin"), OUTSIDE), f"SNAT after {phase}", 20)
+        await until(lambda: connects(lab, ("blue", "admin"), UNDERLAY_POD), f"SNAT after {phase}", 20)
         await lab.node_exec("fabric", "curl", "-sfm10", "--noproxy", "*", "172.29.0.222:8080")
         await asyncio.sleep(2)
         rounds = [list(map(float, line.split())) for line in log.read_text().splitlines()]
@@ -287,8 +288,8 @@ async def test_each_gateway_port_has_one_node_at_each_stop_and_new_pods_prove_th
     async with bare_nodes("gateways") as lab, contextlib.AsyncExitStack() as stack:
         cluster = await recorded_cluster.start(lab, "1.14-kube-ovn")
         stack.push_async_callback(cluster.connection.close)
+        await until(lambda: connects(lab, ("blue", "admin"), UNDERLAY_POD), "SNAT under Kube-OVN", 90)
         await reverse_gateways(cluster)
-        await until(lambda: connects(lab, ("blue", "admin"), OUTSIDE), "SNAT under Kube-OVN", 90)
         log = lab.directory / "gateways"
         counting = await asyncio.create_subprocess_exec(
             *await lab.remote.in_machine("fabric"),
@@ -297,6 +298,7 @@ async def test_each_gateway_port_has_one_node_at_each_stop_and_new_pods_prove_th
         )
         stack.push_async_callback(counting.wait)
         stack.callback(counting.kill)
+        await assert_gateways_work("Kube-OVN")
         for node in NODES:
             for words in (("start", *START, f"--stop-after={node}"), ("rollback",)):
                 status, output = await migrate(lab, *words, NO_NEW_PODS)
