@@ -137,7 +137,7 @@ bench: system bytecode $(SHIM)
 	@$(BIN)/python -m bench
 
 bench-dataplane: test-tools nodes
-	@$(IMAGE) tools/with-kernel-datapath python -m bench dataplane --output build/guest/bench.json
+	@$(IMAGE) tools/with-kernel-datapath python -m bench dataplane vpn --output build/guest/bench.json
 
 crds: $(VENV)/.installed
 	@$(BIN)/python tools/generate_crds.py

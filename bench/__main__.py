@@ -16,12 +16,13 @@ from bench import burst, change, cni, committer, gateways, hosts, restart, rollo
 from bench.cluster import ovn_settings
 from bench.cluster import scenario as cluster
 from bench.dataplane import scenario as dataplane
+from bench.dataplane import vpn
 from bench.processes import BenchError, calibrate
 from bench.report import Measurement, Report
 from bench.rest import RequestRejected
 from bench.settings import Settings, profiled
 from bench.stack import DEFAULT_COMMAND
-from bench.tenants import platform
+from bench.tenants import connections, platform
 from bench.tenants import scenario as tenants
 
 TIMEOUT_SECONDS = 7200.0
@@ -75,8 +76,10 @@ SCENARIOS: dict[str, Callable[[Settings, Path], Awaitable[list[Measurement]]]] =
     "tenants": tenants.run,
     "platform": platform.run,
     "dataplane": dataplane.run,
+    "connections": connections.run,
+    "vpn": vpn.run,
 }
-_ONLY_BY_NAME = ("cluster", "ovn-settings", "tenants", "platform", "dataplane")
+_ONLY_BY_NAME = ("cluster", "ovn-settings", "tenants", "platform", "dataplane", "connections", "vpn")
 
 
 def main() -> int:

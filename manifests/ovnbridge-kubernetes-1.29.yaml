@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (a02132d3f2b8b129) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (2ff1f1141c64f62b) by `make manifests`; do not edit.
 # For Kubernetes 1.29 to 1.31. See docs/install/requirements.md.
 ---
 apiVersion: v1

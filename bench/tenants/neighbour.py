@@ -23,13 +23,13 @@ async def measure(running: Site, population: Population, server: str) -> list[Me
     recompute = statistics.median([await _recompute_seconds(running) for _ in range(3)])
     await running.workload.probes.prepare(round((_IDLE_SECONDS + _BUSY_SECONDS) / _POD_INTERVAL) + 2)
     await running.meter.settled()
-    idle = statistics.median(await _waits(running, population, server, _IDLE_SECONDS))
+    idle = statistics.median(await waits_of_new_pods(running, population, server, _IDLE_SECONDS))
     waits: list[float] = []
 
     async def beside_edits() -> None:
         async with asyncio.TaskGroup() as tasks:
             editing = tasks.create_task(_edit(population))
-            waits.extend(await _waits(running, population, server, _BUSY_SECONDS))
+            waits.extend(await waits_of_new_pods(running, population, server, _BUSY_SECONDS))
             editing.cancel()
 
     cost = await running.meter.cost(beside_edits())
@@ -55,7 +55,7 @@ async def _edit(population: Population) -> None:
         await asyncio.sleep(_EDIT_INTERVAL)
 
 
-async def _waits(running: Site, population: Population, server: str, seconds: float) -> list[float]:
+async def waits_of_new_pods(running: Site, population: Population, server: str, seconds: float) -> list[float]:
     """Start one pod after the other, and return the seconds until each has an answer from outside the cluster."""
     waits: list[float] = []
     ends = time.monotonic() + seconds

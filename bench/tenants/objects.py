@@ -8,6 +8,7 @@ written with them.
 from __future__ import annotations
 
 import ipaddress
+import json
 from collections.abc import Sequence
 from typing import Any, Final
 
@@ -86,6 +87,11 @@ def tenant_network(number: int, *, dual_stack: bool = False) -> list[Object]:
         {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name, "labels": {NAMESPACE_LABEL: REQUIRED}}},
         {"apiVersion": TENANT_API, "kind": "TenantNetwork", "metadata": metadata, "spec": spec},
     ]
+
+
+def in_other_cidrs(made: list[Object]) -> list[Object]:
+    """Return a tenant's objects with other IPv4 subnets."""
+    return list(json.loads(json.dumps(made).replace('"10.0.0.', '"10.0.4.').replace('"10.0.1.', '"10.0.5.')))
 
 
 def _place(index: int, *, in_primary: bool = False) -> tuple[str, list[str]]:

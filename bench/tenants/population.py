@@ -48,9 +48,12 @@ def measured_numbers(*, tenant_networks: bool = False) -> Iterator[int]:
 
 
 class Population:
-    """The tenants of one cluster."""
+    """The tenants of one cluster. With `in_pairs`, each second one has other CIDRs, so that it can peer."""
 
-    def __init__(self, running: Site, settings: Settings) -> None:
+    def __init__(self, running: Site, settings: Settings, *, in_pairs: bool = False) -> None:
+        self.numbers: list[int] = []
+        """All tenants that were added, in their order."""
+        self._in_pairs = in_pairs
         self.clients: list[Probe] = []
         """Pods on node3 whose VPCs leave through node1."""
         self._running = running
@@ -127,6 +130,7 @@ class Population:
                 self._running.chassis.places[port] = pod["spec"]["nodeName"]
             await create(client, made)
 
+        self.numbers += numbers
         await rest.pool(self._api, numbers, add, 4)
         self._count += len(numbers)
 
@@ -135,10 +139,11 @@ class Population:
         draws = (NODES.draw("node", number * objects.PODS + index) for index in range(objects.PODS))
         nodes = [_SIMULATED_WORKERS[draw % len(_SIMULATED_WORKERS)] for draw in draws]
         network = objects.tenant_network if settings.tenant_networks else objects.network
-        return [
+        made = [
             *network(number, dual_stack=settings.dual_stack),
             *objects.application(number, nodes, dual_stack=settings.dual_stack, in_primary=settings.tenant_networks),
         ]
+        return objects.in_other_cidrs(made) if self._in_pairs and self.numbers.index(number) % 2 else made
 
 
 async def create(client: Rest, made: Iterable[Object]) -> None:

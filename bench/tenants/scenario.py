@@ -6,9 +6,11 @@ The first size is the baseline of the others.
 from __future__ import annotations
 
 import asyncio
+import contextlib
 import dataclasses
 import statistics
 import time
+from collections.abc import AsyncIterator
 from pathlib import Path
 from typing import Final
 
@@ -54,29 +56,38 @@ async def run(settings: Settings, directory: Path) -> list[Measurement]:
     return reference.against(measurements, await reference.baselines(settings, directory / "reference"))
 
 
-async def _measure_sizes(settings: Settings, directory: Path) -> list[Measurement]:
-    sizes = sorted(settings.sizes_wanted or ((30,) if settings.small else (100, 1000)))
+@contextlib.asynccontextmanager
+async def populated(
+    settings: Settings, directory: Path, *, in_pairs: bool = False
+) -> AsyncIterator[tuple[Site, Population, str]]:
+    """Provide a cluster with its first tenants, and the address of a server outside."""
     network = Network(external=objects.EXTERNAL_CIDRS[0])
-    by_size: dict[int, list[Measurement]] = {}
     async with site(NODES, directory, nodes=3, network=network, deadline=_DEADLINE) as running:
         await _prepare_nodes(running, settings)
         server = _start_server(running)
         async with running.controller(controller_command(settings) + _AS_THE_CHART):
-            population = Population(running, settings)
+            population = Population(running, settings, in_pairs=in_pairs)
             await population.start()
-            for size in sizes:
-                by_size[size] = await _measure_size(running, population, size, server, at_rest=settings.at_rest)
-            if settings.churn:
-                return compared(by_size) + await churn.measure(running, population, server, settings.churn)
-            if settings.tenant_networks and not settings.reference:
-                by_size[sizes[-1]] += await limits.measure(running)
-            if settings.tenant_networks and not settings.at_rest:
-                by_size[sizes[-1]] += await neighbour.measure(running, population, server)
-                await asyncio.sleep(_REST_SECONDS)
-                await running.meter.settled()
-            if not settings.at_rest:
-                gaps = await failover.silences(running.lab, ACTIVE, population.clients, server)
-                by_size[sizes[-1]].append(Measurement(name="failover_silence_s", value=max(gaps), unit="s", most=5))
+            yield running, population, server
+
+
+async def _measure_sizes(settings: Settings, directory: Path) -> list[Measurement]:
+    sizes = sorted(settings.sizes_wanted or ((30,) if settings.small else (100, 1000)))
+    by_size: dict[int, list[Measurement]] = {}
+    async with populated(settings, directory) as (running, population, server):
+        for size in sizes:
+            by_size[size] = await _measure_size(running, population, size, server, at_rest=settings.at_rest)
+        if settings.churn:
+            return compared(by_size) + await churn.measure(running, population, server, settings.churn)
+        if settings.tenant_networks and not settings.reference:
+            by_size[sizes[-1]] += await limits.measure(running)
+        if settings.tenant_networks and not settings.at_rest:
+            by_size[sizes[-1]] += await neighbour.measure(running, population, server)
+            await asyncio.sleep(_REST_SECONDS)
+            await running.meter.settled()
+        if not settings.at_rest:
+            gaps = await failover.silences(running.lab, ACTIVE, population.clients, server)
+            by_size[sizes[-1]].append(Measurement(name="failover_silence_s", value=max(gaps), unit="s", most=5))
     return compared(by_size)
 
 

@@ -21,7 +21,7 @@ _MAX_VALUES: Final = 500
 
 def _end_order(end: Endpoint) -> tuple[Any, ...]:
     """Names come before addresses, and 10.0.0.9 comes before 10.0.0.10."""
-    name = end.pod or end.workload or ",".join(end.services) or end.eip
+    name = end.pod or end.workload or ",".join(end.services) or end.eip or end.vpn_peer
     packed = ip_address(end.address).packed
     return not name, end.namespace, name, len(packed), packed
 
@@ -78,7 +78,7 @@ def _grouped(rows: Iterable[Row]) -> list[Row]:
 
 
 def _is_outside(end: Endpoint) -> bool:
-    return not (end.pod or end.workload or end.subnet or end.services or end.eip)
+    return not (end.pod or end.workload or end.subnet or end.services or end.eip or end.vpn_peer)
 
 
 def _joined(rows: list[Row]) -> Row:

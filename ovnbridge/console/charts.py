@@ -65,6 +65,8 @@ def _map_name(end: Endpoint) -> str:
         return workload_text(end)
     if end.services:
         return f"Service {end.services[0]}"
+    if end.vpn_peer:
+        return f"VPN peer {end.vpn_peer}"
     return f"EIP {end.eip}" if end.eip else end.address
 
 

@@ -15,15 +15,19 @@ from msgspec.structs import replace
 from ovnbridge.compile.policies.matches import INGRESS
 from ovnbridge.compile.policies.network_policy import directions
 from ovnbridge.compile.subnets.view import SubnetView
+from ovnbridge.compile.tenants import holders
 from ovnbridge.compile.vpcs import cluster_access
 from ovnbridge.compile.vpcs.attachments import attached_subnets
 from ovnbridge.console.viewer import Viewer
 from ovnbridge.model.cluster_access import EXPORTED_TO, entries
+from ovnbridge.model.crd.tenant_access import PublicAddress, PublicAddressSpec, TenantVPN, VpnPeerStatus
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.flows.workload import workload_of
 from ovnbridge.model.kube import LabelSelector, Pod
 from ovnbridge.model.names import node_port_name
+from ovnbridge.model.public_objects import holder_of
 from ovnbridge.model.service import cluster_addresses, outer_addresses
+from ovnbridge.model.tenant_objects import vpc_name
 from ovnbridge.operations.findings import Facts, Finding
 from ovnbridge.operations.paths.topology import Topology
 from ovnbridge.operations.policy.selectors import Selector
@@ -87,6 +91,7 @@ def graph(topology: Topology, facts: Facts, findings: Sequence[Finding]) -> Grap
         *_gateways(facts),
         *(_subnet(name, view, facts) for name, view in subnets.items()),
         *_ovn_eips(topology, facts),
+        *_tenant_connections(topology),
         *_iptables_eips(facts),
         *_nodes(topology),
         *_workloads(topology, facts),
@@ -229,11 +234,42 @@ def _ovn_eips(topology: Topology, facts: Facts) -> Iterator[Item]:
         for rule in facts.all(kind).values():
             vpcs[rule.spec.ovn_eip] = rule.status.vpc
     for name, eip in sorted(facts.all("OvnEip").items()):
+        if holder_of(eip) is not None:
+            continue
         rules = (("Translation", text) for text in of_object(topology.state, "OvnEip", name)[:_MAX_RULES])
         parent = f"Vpc {vpcs[name]}" if vpcs.get(name) else f"Subnet {eip.spec.external_subnet}"
         details = ("Type", eip.spec.type), ("External subnet", eip.spec.external_subnet), *rules
         eip_addresses = _comma_list(eip.status.v4_ip, eip.status.v6_ip)
         yield _item("OvnEip", name, *details, parent=parent, summary=eip_addresses)
+
+
+def _tenant_connections(topology: Topology) -> Iterator[Item]:
+    """Yield each PublicAddress and TenantVPN inside its network, in place of its OvnEip."""
+    reader = topology.reader
+    resources: list[PublicAddress | TenantVPN] = [*reader.all(PublicAddress), *reader.all(TenantVPN)]
+    for resource in sorted(resources, key=lambda one: one.metadata.key):
+        details = [(one.type, f"{one.status}: {one.message or one.reason}") for one in resource.status.conditions]
+        if isinstance(resource, PublicAddress):
+            addresses = resource.status.addresses
+            details += _target_details(resource.spec)
+        else:
+            addresses = resource.status.endpoints
+            details += map(_peer_detail, resource.status.peers[:_MAX_RULES])
+        parent = f"Vpc {vpc_name(holders.network_key(reader, resource))}"
+        yield _item(
+            type(resource).__name__, resource.metadata.key, *details, parent=parent, summary=_comma_list(*addresses)
+        )
+
+
+def _target_details(spec: PublicAddressSpec) -> Iterator[tuple[str, str]]:
+    if spec.target is not None:
+        yield "Target", f"{spec.target.kind} {spec.target.name}"
+        yield "Ports", _comma_list(*(f"{one.protocol.lower()}/{one.port}" for one in spec.ports)) or "all"
+
+
+def _peer_detail(peer: VpnPeerStatus) -> tuple[str, str]:
+    handshake = f"last handshake {peer.last_handshake}" if peer.last_handshake else "no handshake"
+    return "Peer", _comma_list(peer.name, *peer.addresses, handshake)
 
 
 def _iptables_eips(facts: Facts) -> Iterator[Item]:

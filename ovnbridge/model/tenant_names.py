@@ -15,6 +15,7 @@ from collections.abc import Callable
 from functools import lru_cache
 from typing import Any, Final, TypeAlias
 
+from ovnbridge.model.public_objects import PUBLIC_ADDRESS, VPN, generated_name
 from ovnbridge.model.tenant_objects import NAME_PREFIX, OWNER, SUBNET_NAME, vpc_name
 
 Lookup: TypeAlias = Callable[[str, str], Any]
@@ -24,7 +25,8 @@ KEY: Final = "tenantNetworks"
 _NAME: Final = rf"{NAME_PREFIX}[a-z0-9.-]{{3,40}}-[a-z2-7]{{10}}"
 _ANYWHERE: Final = re.compile(_NAME)
 _TO_COPY: Final = r"`[^`]*`|kubectl [^;)]*"
-_IN_PROSE: Final = re.compile(rf'{_TO_COPY}|(?<![\w./="-])({_NAME})(?![\w/-]|\.\w)')
+_OF_HOLDER: Final = r"(?:pa|vpn)-[a-z0-9-]{3,30}-[a-z2-7]{10}"
+_IN_PROSE: Final = re.compile(rf'{_TO_COPY}|(?<![\w./="-])({_NAME}|{_OF_HOLDER})(?![\w/-]|\.\w)')
 _PATH: Final = re.compile(r"[a-z0-9-]+(/[a-z0-9.-]+){1,2}")
 
 
@@ -41,18 +43,18 @@ def path_of(name: str, lookup: Lookup | None = None) -> str:
 
 @lru_cache(maxsize=8192)
 def _from_hash(name: str) -> str:
-    readable = name.removeprefix(NAME_PREFIX).rpartition("-")[0]
+    readable = name.partition("-")[2].rpartition("-")[0]
     dashes = [at for at, character in enumerate(readable) if character == "-"]
     for places in itertools.chain(itertools.combinations(dashes, 1), itertools.combinations(dashes, 2)):
         path = "".join("/" if at in places else character for at, character in enumerate(readable))
-        if vpc_name(path) == name:
+        if name in (vpc_name(path), generated_name(PUBLIC_ADDRESS, path), generated_name(VPN, path)):
             return path
     return ""
 
 
 def for_people(text: str, lookup: Lookup | None = None) -> str:
     """Return a text with paths in place of generated names."""
-    if NAME_PREFIX not in text:
+    if not any(prefix in text for prefix in (NAME_PREFIX, "pa-", "vpn-")):
         return text
     return _IN_PROSE.sub(lambda found: (found[1] and path_of(found[1], lookup)) or found[0], text)
 

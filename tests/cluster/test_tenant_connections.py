@@ -20,7 +20,9 @@ from ovnbridge_lab.kubevirt.launcher import host_netns
 from ovnbridge_lab.kubevirt.machine import Machine
 from ovnbridge_lab.processes import SLOWDOWN
 
+from ovnbridge import wireguard
 from ovnbridge.model.resource import VIRTUAL_MACHINE
+from tests.support import commands
 from tests.support.labs import chart_lab
 from tests.support.manifests import apply
 from tests.support.scenarios.tenant_networks import network, ordered, peers, tenant
@@ -162,9 +164,9 @@ async def test_a_withdrawal_ends_an_open_connection_and_no_other(lab):
 
 
 @contextlib.asynccontextmanager
-async def laptop(lab):
+async def laptop(lab, *options):
     """It sends more through the tunnel than its configuration says, as a hostile one would."""
-    printed = await ovnbridge(lab, "vpn", "client", "store/office", "laptop", "--no-dns")
+    printed = await ovnbridge(lab, "vpn", "client", "store/office", "laptop", "--no-dns", *options)
     file = lab.directory / f"wg{time.time_ns() % 10**9}.conf"
     file.write_text(printed.replace("AllowedIPs = ", "AllowedIPs = 192.168.0.0/16, 172.30.0.102/32, "))
     await lab.outside_exec("bash", "-c", f"wg-quick up {file} > {file}.log 2>&1 || ! cat {file}.log >&2")
@@ -183,6 +185,26 @@ async def active_node(lab):
         if '"active":true' in node["metadata"]["annotations"].get("ovnbridge.io/vpn-reports", ""):
             return node["metadata"]["name"]
     return None
+
+
+async def test_a_site_and_the_pods_reach_each_other_only_with_the_listed_cidrs(lab):
+    async def pings_from(source):
+        return " 1 received" in await output(lab, "outside", "ping", "-c1", f"-W{SLOWDOWN:g}", "-I", source, WEB)
+
+    private = wireguard.new_private_key()
+    (lab.directory / "site.key").write_text(private)
+    site = {"name": "laptop", "publicKey": wireguard.public_key_of(private), "cidrs": ["172.20.0.0/24"]}
+    listed, unlisted = "172.20.0.1", "172.21.0.1"
+    for host in (listed, unlisted):
+        await lab.outside_exec("ip", "address", "add", host, "dev", "lo")
+    vpn = ordered("TenantVPN", "store/office", peers=[site])
+    async with existing(lab, vpn), laptop(lab, f"--key={lab.directory / 'site.key'}"):
+        await until(lambda: pings_from(listed), "the site reaches a pod", PATIENCE)
+        assert not await pings_from(unlisted)
+        await expect(lab, "store/web", listed, [WEB])
+        assert await ask(lab, "twin/twin", listed) == []
+        traced = await commands.command(lab, "trace", "store/web", listed, "tcp", "80")
+        assert "to peer laptop of TenantVPN store/office" in traced.stdout, traced
 
 
 async def test_a_laptop_reaches_only_its_network_also_after_the_gateways_node_has_failed(lab):

@@ -57,6 +57,9 @@ async def test_a_user_with_edit_gets_all_three(tmp_path):
 
         ports = [{"port": 80, "targetPort": 8080}]
         assert "created" in await write(ordered("PublicAddress", "store/web", target={"name": "web1"}, ports=ports))
+        await cluster.output("kubectl create quota public -n store --hard=count/publicaddresses.ovnbridge.io=1")
+        await expect("kubectl get -n store quota public", "1/1")
+        assert "exceeded quota" in await write(ordered("PublicAddress", "store/second"))
         site = {"name": "branch", "publicKey": f"{'A' * 43}=", "cidrs": ["10.16.0.0/24"]}
         assert "overlaps the cluster's subnet" in await write(ordered("TenantVPN", "store/office", peers=[site]))
         assert "created" in await write(ordered("TenantVPN", "store/office"))
@@ -78,6 +81,11 @@ async def test_a_user_with_edit_gets_all_three(tmp_path):
         (tmp_path / "query").write_bytes(query)
         ask = f"exec 3<>/dev/udp/10.96.0.10/53; cat {tmp_path}/query >&3; timeout 2 dd bs=512 count=1 status=none <&3"
         await expect(f"{OUTSIDE} bash -c '{ask}' | od -An -v -tu1 -w512 | tr -s ' ' .", f".{SERVICE}")
+
+        await cluster.output(f"{OUTSIDE} wg-quick down {file} > /dev/null 2>&1")
+        verified = await cluster.output("ovnbridge verify --class standard")
+        print(verified)
+        assert [f"ok      {group}:" in verified for group in ("public address", "peering", "VPN")] == [True] * 3
 
         await cluster.output("kubectl --as=tenant delete -n store tenantvpn office")
         await expect("kubectl get -n kube-system secret,deployment -o name | grep -c vpn- | sed 's/.*/<&>/'", "<0>")

@@ -95,6 +95,7 @@ function End({ end }: { end: Endpoint }) {
       </Fact>
       <Fact name="Services">{end.services.join(", ")}</Fact>
       <Fact name="EIP">{end.eip}</Fact>
+      <Fact name="VPN peer">{end.vpn_peer}</Fact>
       <Fact name="Labels">{labels.length > 0 && <ul class="labels">{labels}</ul>}</Fact>
     </dl>
   );

@@ -138,7 +138,11 @@ function Addresses({ group: { count, busiest } }: { group: Group }) {
 
 function End({ end, namespace }: { end: Endpoint; namespace: string }) {
   const services = end.services.map((key) => shortName(key, end.namespace || namespace));
-  const frontends = [services.length > 0 && `Service ${services.join(", ")}`, end.eip && `EIP ${end.eip}`];
+  const frontends = [
+    services.length > 0 && `Service ${services.join(", ")}`,
+    end.eip && `EIP ${end.eip}`,
+    end.vpn_peer && `VPN peer ${end.vpn_peer}`,
+  ];
   const frontend = frontends.filter(Boolean).join(" · ");
   const name = end.pod || end.workload;
   const prefix = end.namespace ? `${end.namespace}/` : `${end.workload_kind} `;

@@ -8,6 +8,8 @@ const KINDS: Record<string, string> = {
   VpcEgressGateway: "Egress gateway",
   OvnEip: "EIP",
   IptablesEIP: "EIP",
+  PublicAddress: "Public address",
+  TenantVPN: "VPN",
 };
 const SEVERITIES: Severity[] = ["error", "warning", "note"];
 

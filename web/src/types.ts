@@ -98,6 +98,7 @@ export interface Endpoint {
   port: number;
   namespace: string;
   pod: string;
+  vpn_peer?: string;
   workload_kind: string;
   workload: string;
   subnet: string;

@@ -22,7 +22,7 @@ rules:
   - {apiGroups: [""], resources: [pods, services, serviceaccounts], verbs: [get, create]}
   - {apiGroups: [""], resources: [pods/exec, pods/proxy], verbs: [get, create]}
   - {apiGroups: [networking.k8s.io], resources: [networkpolicies], verbs: [create]}
-  - {apiGroups: [ovnbridge.io], resources: [tenantnetworks], verbs: [create]}
+  - {apiGroups: [ovnbridge.io], resources: [tenantnetworks, publicaddresses, tenantvpns], verbs: [get, create, patch]}
   - {apiGroups: [rbac.authorization.k8s.io], resources: [roles, rolebindings], verbs: [get, create]}
   {{- if .Values.global.registry.imagePullSecrets }}
   - {apiGroups: [""], resources: [secrets], verbs: [get, create]}

@@ -13,17 +13,21 @@ from ovnbridge.model import address
 from ovnbridge.model.cluster_access import CLUSTER_RECORD, SUBNET_RECORD, SubnetAccess, decoded, links_in
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.crd.subnet import Subnet
+from ovnbridge.model.crd.tenant_access import TenantVPN
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.flows.flow import Endpoint
 from ovnbridge.model.flows.naming import Frontends, pod_endpoint
 from ovnbridge.model.flows.wire import Holder
 from ovnbridge.model.flows.workload import lasting_labels, workload_of
 from ovnbridge.model.kube import Node, Pod
+from ovnbridge.model.public_objects import VPN, identity
+from ovnbridge.model.tenant_objects import owner_of
 
 _IPS: Final = Index("flow-ips", "IP", lambda ip: filter(None, (ip.spec.v4_ip_address, ip.spec.v6_ip_address)))
 _NODES: Final = Index("flow-nodes", "Node", lambda node: {one.address for one in node.status.addresses or ()})
 _SUBNETS: Final = Index("flow-subnets", "Subnet", lambda subnet: (subnet.spec.vpc,))
-INDEXES: Final = (_IPS, _NODES, _SUBNETS, *frontends.INDEXES)
+_VPNS: Final = Index("flow-vpns", VPN, lambda vpn: (vpn.metadata.namespace,))
+INDEXES: Final = (_IPS, _NODES, _SUBNETS, _VPNS, *frontends.INDEXES)
 """The indexes that the World must have."""
 
 _SKEW: Final = 2.0
@@ -90,7 +94,24 @@ class Directory:
             # A subnet of a custom VPC can overlap the range of cluster IPs.
             services=() if own else frontends.services_at(self._world, text),
             eip=frontends.eip_at(self._world, text, own),
+            vpn_peer="" if own else self._vpn_peer(vpc, text),
         )
+
+    def _vpn_peer(self, vpc: str, text: str) -> str:
+        """Find an address among the peers of a VPC's own VPN."""
+        found = self._world.get("Vpc", vpc)
+        owner = owner_of(found)
+        for key in self._world.lookup(_VPNS.name, owner.namespace) if owner is not None else ():
+            vpn = self._world.get(VPN, key)
+            assert isinstance(vpn, TenantVPN)
+            rule = self._world.get("OvnFip", identity(vpn).name)
+            if rule is None or rule.spec.vpc != vpc:
+                continue
+            sites = {peer.name: peer.cidrs for peer in vpn.spec.peers}
+            for peer in vpn.status.peers:
+                if text in peer.addresses or address.valid_and_contains(",".join(sites.get(peer.name, ())), text):
+                    return f"{key}/{peer.name}"
+        return ""
 
     def _across_grant(self, subnet: str, text: str) -> str:
         """Find the subnet of the other end of a connection between a platform and a tenant's pod."""

@@ -20,6 +20,7 @@ class Endpoint:
     the pod's labels, without those that differ between the pods or revisions of a workload.
 
     `services` (as `namespace/name`) and `eip` have the address. For a destination, they can also forward to its port.
+    `vpn_peer` is `namespace/vpn/peer` for an address of a TenantVPN's laptop or site.
     """
 
     address: str
@@ -32,6 +33,7 @@ class Endpoint:
     labels: Mapping[str, str] = field(default_factory=dict, hash=False)
     services: tuple[str, ...] = ()
     eip: str = ""
+    vpn_peer: str = ""
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)

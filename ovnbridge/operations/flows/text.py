@@ -51,6 +51,8 @@ def _endpoint_text(end: Endpoint) -> str:
     frontends = [f"Service {name}" for name in end.services]
     if end.eip:
         frontends.append(f"EIP {end.eip}")
+    if end.vpn_peer:
+        frontends.append(f"VPN peer {end.vpn_peer}")
     if end.workload:
         return f"{name_of(end)} ({', '.join((place, *frontends))})"
     return f"{', '.join(frontends)} ({place})" if frontends else place

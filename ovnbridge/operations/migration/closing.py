@@ -37,7 +37,6 @@ QUOTA: Final = "ovnbridge-rollback"
 BORDER_PRIORITY: Final = 32767
 _DEFAULT_ISOLATION: Final = "ovnbridge.io/default-isolation"
 _CLOSE_CLUSTER: Final = "ovnbridge.io/close-cluster"
-_DENIALS: Final = ("drop", "deny")
 
 
 class Closing(NamedTuple):
@@ -154,7 +153,7 @@ class Plan:
                 is_changed = loses_place or self._changes("SecurityGroup", field, rule)
                 if rule.get("policy") == "pass" and (is_changed or not has_tiers):
                     rules.append(rule | {"policy": "drop"})
-                elif rule.get("policy") in _DENIALS or not is_changed:
+                elif rule.get("policy") != "allow" or not is_changed:
                     rules.append(rule)
             if rules != group["spec"].get(field, []):
                 fields[field] = rules

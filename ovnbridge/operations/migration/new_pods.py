@@ -20,7 +20,7 @@ from ovnbridge.operations.verify import checks, manifests
 from ovnbridge.operations.verify.checks import Check, Peer
 from ovnbridge.operations.verify.manifests import Image
 from ovnbridge.operations.verify.report import Test
-from ovnbridge.operations.verify.run import Run
+from ovnbridge.operations.verify.runner import Run
 from ovnbridge.probe.attempts import Attempt
 
 _Objects: TypeAlias = Mapping[str, list[Json]]

@@ -38,6 +38,10 @@ _REMEDIES: Final = {
         "the packet leaves the cluster, and no answer returns",
         "try the address from the node itself, and check the node's firewall and the Subnet's natOutgoing",
     ),
+    checks.PUBLIC: (
+        "the public address is ready, and the node's packets do not reach it",
+        "route the class's externalSubnet in your network, and check the gateway nodes' NICs in it",
+    ),
     checks.DNS: (
         "the query reaches the cluster's DNS, which gives no right answer",
         "read its log: `kubectl logs -n kube-system -l k8s-app=kube-dns`",

@@ -28,7 +28,13 @@ POLICY: Final = "policy"
 TENANTS: Final = "tenant networks"
 TENANT_DNS: Final = "tenants' DNS"
 BOUNDARY: Final = "tenants' boundary"
-GROUPS: Final = (START, PODS, LARGE, STREAM, SERVICES, DNS, NODE_PORTS, EGRESS, POLICY, TENANTS, TENANT_DNS, BOUNDARY)
+PUBLIC: Final = "public address"
+PEERING: Final = "peering"
+VPN: Final = "VPN"
+GROUPS: Final = (
+    *(START, PODS, LARGE, STREAM, SERVICES, DNS, NODE_PORTS, EGRESS, POLICY),
+    *(TENANTS, TENANT_DNS, BOUNDARY, PUBLIC, PEERING, VPN),
+)
 _KUBELET_PORT: Final = 10250
 
 
@@ -223,10 +229,28 @@ class Plan:
         ]
         return closed, still_open
 
+    def pods_of(self, namespace: str) -> list[Peer]:
+        """Return the running pods of a tenant."""
+        return [peer for peer in self._running if peer.namespace == namespace]
+
+    def public_address(self, server: Peer, addresses: Sequence[str]) -> list[Check]:
+        """Each node to a tenant's public address."""
+        return [
+            Check(PUBLIC, host, Attempt("tcp", public, TCP_PORT), f"the public address of {server}", server)
+            for host, public in itertools.product(self._hosts.values(), addresses)
+            if family(public) in map(family, host.node_addresses)
+        ]
+
+    def peering(self, first: str, second: str) -> list[Check]:
+        """Each pod of two tenants to each of the other."""
+        pairs = list(itertools.product(self.pods_of(first), self.pods_of(second)))
+        ends = (*pairs, *((server, client) for client, server in pairs))
+        return [replace(check, needs=self._between(*pair)) for pair in ends for check in _to_pod(PEERING, *pair)]
+
     def tenant(self, namespace: str, outside: Sequence[tuple[str, int]]) -> list[Check]:
         """A tenant's pods to its own pods and Services, and to the outside."""
         checks: list[Check] = []
-        for client, server in _ring([peer for peer in self._running if peer.namespace == namespace]):
+        for client, server in _ring(self.pods_of(namespace)):
             needs = self._between(client, server)
             checks += (replace(check, needs=needs) for check in _to_pod(TENANTS, client, server))
             checks += _to_service(TENANTS, client, server, needs)

@@ -19,6 +19,7 @@ GUARDED_PORT: Final = 8102
 NETWORK: Final = "main"
 _ACCOUNT: Final = "verify"
 _POD_SECURITY: Final = "pod-security.kubernetes.io/enforce"
+_TENANT_API: Final = "ovnbridge.io/v1alpha1"
 _RBAC: Final = "rbac.authorization.k8s.io"
 _LIFETIME_SECONDS: Final = 3600
 _CHOSEN_HOST_BITS: Final = 6
@@ -64,7 +65,24 @@ def tenant_network(space: str, network_class: NetworkClass, *, has_egress: bool)
         subnet["cidr"] = f"{allowed.network_address}/{length}"
     egress = NODE_EGRESS if has_egress else NO_EGRESS
     spec = {"className": network_class.metadata.name, "egress": egress, "subnets": [subnet]}
-    return _made("ovnbridge.io/v1alpha1", "TenantNetwork", space, NETWORK, spec=spec)
+    return network_of(space) | {"spec": spec}
+
+
+def network_of(space: str) -> Json:
+    """Return the name of a tenant's network."""
+    return _made(_TENANT_API, "TenantNetwork", space, NETWORK)
+
+
+def public_address(space: str, pod: str) -> Json:
+    """Return an address that leads only `TCP_PORT` to a pod."""
+    return _made(
+        _TENANT_API, "PublicAddress", space, pod, spec={"target": {"name": pod}, "ports": [{"port": TCP_PORT}]}
+    )
+
+
+def vpn(space: str) -> Json:
+    """Return a VPN without peers."""
+    return _made(_TENANT_API, "TenantVPN", space, NETWORK, spec={})
 
 
 def account(space: str) -> Json:

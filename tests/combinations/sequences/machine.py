@@ -49,6 +49,7 @@ class Machine:
         self._addresses = {}
         self._held = {}
         self._guests = {}
+        self._public = ""
         self._count = 0
 
     @classmethod
@@ -79,6 +80,10 @@ class Machine:
         await apply(lab, *objects.namespaces())
         await apply(lab, *objects.of_state(self.state).values())
         await lab.kubectl("wait", "--for=condition=Ready", "-n", "team", "tenantnetwork/main")
+        await lab.kubectl("wait", "--for=condition=Ready", "-n", "team", "publicaddress/public")
+        self._public = await lab.kubectl(
+            "get", "-n", "team", "publicaddress/public", "-o=jsonpath={.status.addresses[0]}"
+        )
         await asyncio.gather(*map(self._start_guest, APPLICATIONS))
         await self._converge()
         if violations := await self._check_at_rest():
@@ -264,6 +269,8 @@ class Machine:
             return objects.CLUSTER_IPS[path.application], objects.PORT
         if path.target == "node-port":
             return _NODES["node1"], objects.NODE_PORTS[path.application]
+        if path.target == "public":
+            return self._public, objects.PORT
         if path.target in SERVERS:
             return self._addresses.get(f"{path.application}/{self.state.pod_of(path.target)}"), objects.PORT
         if path.target == "outside":

@@ -22,7 +22,10 @@ PAUSES = ("", "controller", "northd", "cni-node1", "cni-node2")
 
 @dataclass(frozen=True)
 class State:
-    """The tenants `importer` and `stray` import both applications. `stray` deletes its network and keeps its pod."""
+    """The tenants `importer` and `stray` import both applications. `stray` deletes its network and keeps its pod.
+
+    `friend` lists `team` as its peer. `team` can list it too, and can lead its public address to its machine.
+    """
 
     selected: str = "blue"
     unready: frozenset[str] = frozenset()
@@ -40,13 +43,15 @@ class State:
     hostile: frozenset[str] = frozenset()
     daemon_restarts: int = 0
     migrations: int = 0
+    is_peered: bool = False
+    is_published: bool = False
 
     def pod_of(self, colour):
         return colour if colour == MACHINE else f"{colour}-{self.rollouts[SERVERS.index(colour)]}"
 
 
 class Path(NamedTuple):
-    """`target` is `cluster-ip`, `node-port`, a server's colour, `outside`, or a name of `DAEMON_PORTS`."""
+    """`target` is `cluster-ip`, `node-port`, a server's colour, `public`, `outside`, or a name of `DAEMON_PORTS`."""
 
     client: str
     target: str
@@ -63,6 +68,9 @@ def _paths():
         for client in (f"{application}/peer", "importer/app"):
             yield from (Path(client, colour, application) for colour in SERVERS)
         yield Path("outside", "node-port", application)
+    yield from (Path("friend/app", target, "team") for target in (*SERVERS, "cluster-ip"))
+    yield Path("friend/app", "outside")
+    yield Path("outside", "public", "team")
     yield Path("importer/app", "outside")
     for daemon in DAEMON_PORTS:
         yield from (Path(client, daemon) for client in ("outside", "importer/app"))
@@ -74,6 +82,10 @@ PATHS = tuple(_paths())
 def is_permitted(state, path):
     """Return whether the grants and the policies let a client use a path, if a server is there."""
     space = path.client.partition("/")[0]
+    if space == "friend":  # A peering lends neither egress nor a Service.
+        return state.is_peered and path.target in SERVERS and not state.has_network_policy
+    if path.target == "public":
+        return state.is_published and not state.has_network_policy
     if not path.application:
         return state.importer_egress != "None" if path.target == "outside" else space == "outside"
     has_grant = {
@@ -90,9 +102,11 @@ def server_of(state, path):
     """Return who answers a new connection on a permitted path, or ""."""
     if not path.application:
         return path.target
+    if path.target == "public":
+        return MACHINE
     if path.target not in SERVERS:
         return "" if state.selected in state.unready else state.pod_of(state.selected)
-    is_reached = path.client.startswith(path.application) or path.target == state.selected
+    is_reached = path.client.startswith((path.application, "friend")) or path.target == state.selected
     return state.pod_of(path.target) if is_reached else ""
 
 
@@ -143,6 +157,8 @@ def changes(state):
                 "stray_imports": state.class_allows_imports if state.stray_is_deleted else state.stray_imports,
             },
         ),
+        "peering": (1 if state.is_peered else 4, {"is_peered": not state.is_peered}),
+        "public address": (1 if state.is_published else 4, {"is_published": not state.is_published}),
         "daemon restart": (1, {"daemon_restarts": state.daemon_restarts + 1}),
     }
     for number, name in enumerate(PODS):

@@ -6,13 +6,13 @@ from ovnbridge_lab.kubevirt.objects import IMAGE, bridged_machine
 
 from tests.combinations.sequences.model import APPLICATIONS, DAEMON_PORTS, MACHINE, PODS
 from tests.support import manifests
-from tests.support.scenarios.tenant_networks import network, network_class, tenant
+from tests.support.scenarios.tenant_networks import network, network_class, ordered, peers, tenant
 
 PORT = 80
 PROBE_PORT = 81
 CLUSTER_IPS = {"plain": "10.96.0.21", "team": "10.96.0.22"}
 NODE_PORTS = {"plain": 30021, "team": 30022}
-CLIENTS = ("plain/peer", "team/peer", "other/app", "importer/app", "stray/app")
+CLIENTS = ("plain/peer", "team/peer", "other/app", "importer/app", "stray/app", "friend/app")
 _IMPORTS = [f"{application}/{name}" for application in APPLICATIONS for name in ("web", "members")]
 
 
@@ -37,7 +37,7 @@ def _namespaces(*names):
 
 def namespaces():
     plain = [{"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}} for name in ("plain", "other")]
-    return [*plain, *map(tenant, ("team", "importer", "stray"))]
+    return [*plain, *map(tenant, ("team", "importer", "stray", "friend"))]
 
 
 def machine(space):
@@ -53,8 +53,12 @@ def of_state(state):
 
 
 def _networks(state):
-    yield network_class(allowedImports=["plain/*", "team/*"] if state.class_allows_imports else [])
-    yield network("team/main", egress=state.team_egress)
+    imports = ["plain/*", "team/*"] if state.class_allows_imports else []
+    yield network_class(allowedImports=imports, publicAddresses=True, peering={})
+    yield network("team/main", egress=state.team_egress, peers=peers("friend/main") if state.is_peered else [])
+    yield network("friend/main", peers=peers("team/main"))
+    target = {"target": {"kind": "VirtualMachine", "name": MACHINE}} if state.is_published else {}
+    yield ordered("PublicAddress", "team/public", ports=[{"port": PORT}], **target)
     yield network("importer/main", egress=state.importer_egress, imports=_IMPORTS if state.importer_imports else [])
     if not state.stray_is_deleted:
         yield network("stray/main", imports=_IMPORTS)

@@ -7,8 +7,14 @@ import json
 
 import pytest
 
+from ovnbridge.console.graph import graph, visible
+from ovnbridge.console.viewer import Viewer
+from ovnbridge.controller.flow_names.directory import INDEXES, Directory
 from ovnbridge.gateway.vpn.agent import fitting
+from ovnbridge.model.tenant_names import for_people
 from ovnbridge.model.vpn_plan import Report, encoded
+from ovnbridge.operations.findings import Facts
+from ovnbridge.operations.paths.topology import Topology
 from tests.support.cluster import pod
 from tests.support.paths import paths
 from tests.support.scenarios.tenant_networks import (
@@ -18,6 +24,7 @@ from tests.support.scenarios.tenant_networks import (
     ordered,
     peers,
     ready,
+    subnet_of,
     tenant_cluster,
     vpc_of,
     warnings,
@@ -174,3 +181,43 @@ def test_the_reports_of_many_large_vpns_fit_into_the_annotation():
     large = Report(active=True, handshakes={f"{number:08}": 2**31 for number in range(128)})
     reports = fitting({"small": Report(handshakes={"a": 1})} | dict.fromkeys(map(str, range(110)), large))
     assert (len(encoded(reports)) <= 32 << 10, len(reports), reports["small"].handshakes) == (True, 111, {"a": 1})
+
+
+def test_flow_records_name_a_peer_only_in_its_own_network():
+    cluster = cluster_with(
+        peer("anna"),
+        peer("branch", SITE),
+        others=[network(OTHER, BLOG), network("shop/second", BLOG | {"primary": False})],
+    )
+    cluster.world.add_indexes(INDEXES)
+
+    def named(host, key):
+        subnet = subnet_of(cluster, key)["metadata"]["name"]
+        return Directory(cluster.world, "ovn-cluster").endpoint(host, 80, subnet, 0).vpn_peer
+
+    assert [named(host, MAIN) for host in ("100.66.0.2", "172.20.3.4")] == [f"{KEY}/anna", f"{KEY}/branch"]
+    assert {named("100.66.0.9", MAIN), named("100.66.0.2", OTHER), named("100.66.0.2", "shop/second")} == {""}
+
+
+def test_the_console_shows_a_tenant_its_own_vpn_and_public_address():
+    others = [network(OTHER, BLOG), ordered("PublicAddress", "blog/www", target={"name": "web"}, ports=[{"port": 80}])]
+    whole = graph(Topology(cluster_with(peer("anna"), others=others).state), Facts(), [])
+
+    def shown(space):
+        items = visible(whole, Viewer("user", frozenset({space}))).items
+        return {item.id: (for_people(item.parent), dict(item.details)) for item in items if item.namespace}
+
+    ((name, (parent, details)),) = shown("shop").items()
+    assert (name, parent, details["Peer"]) == (f"TenantVPN {KEY}", f"Vpc {MAIN}", "anna, 100.66.0.2, no handshake")
+    ((name, (parent, details)),) = shown("blog").items()
+    assert (name, parent, details["Target"], details["Ports"]) == (
+        "PublicAddress blog/www",
+        f"Vpc {OTHER}",
+        "Pod web",
+        "tcp/80",
+    )
+
+
+def test_text_for_people_has_the_vpns_name_and_keeps_that_of_its_pod():
+    name = only(cluster_with(), "Vip")["metadata"]["name"]
+    assert for_people(f"EIP {name}, pod {name}-5d8f9-abcde") == f"EIP {KEY}, pod {name}-5d8f9-abcde"

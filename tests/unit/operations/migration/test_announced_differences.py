@@ -171,6 +171,7 @@ def test_a_policy_in_a_private_subnet_excuses_only_its_own_pods_and_services():
 
     objects = objects_of(
         made("Subnet", "db", {"private": True}),
+        made("Subnet", "empty", {"private": True, "acls": [{"match": "ip"}]}),
         *(
             backend(*words)
             for words in (("one", "one", "n1"), ("a", "two", "n1"), ("b", "two", "n2"), ("c", "free", "n1"))

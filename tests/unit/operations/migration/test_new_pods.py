@@ -27,7 +27,7 @@ def test_one_namespace_stands_for_its_subnets_if_a_new_pod_can_start_there():
     pooled = thing("v1", "Namespace", "pooled", "", metadata={"annotations": {"ovn.kubernetes.io/ip_pool": "x"}})
     counts = {"a": 2, "b": 9, "c": 9, "full": 1}
     objects = {
-        "Namespace": [pooled],
+        "Namespace": [pooled, thing("v1", "Namespace", "first", "")],
         "Subnet": [made("Subnet", name, {"v4usingIPs": 1, "v4availableIPs": free}) for name, free in counts.items()],
         "Pod": [
             *(running(space, "a", node) for space in ("first", "second") for node in ("n2", "n1")),
@@ -54,7 +54,11 @@ def test_one_namespace_stands_for_its_subnets_if_a_new_pod_can_start_there():
         ("main", "main", {"AdminNetworkPolicy": [{}]}, None),
         ("main", "alone", {}, False),
         ("alone", "peered", {}, False),
-        ("peered", "main", {}, None),
+        *((name, "main", {}, None) for name in ("peered", "external", "routed", "underlay", "filtered")),
+        ("main", "filtered", {}, None),
+        ("ruled", "ruled too", {}, None),
+        ("unknown", "main", {}, None),
+        ("second", "main", {"NetworkPolicy": [thing("v1", "NetworkPolicy", "x", "second")]}, None),
         ("main", "unknown", {}, None),
     ],
 )
@@ -65,9 +69,13 @@ def test_only_a_connection_that_the_objects_decide_is_tested(client, server, mor
         "private": {"vpc": "cluster", "private": True},
         "filtered": {"vpc": "cluster", "acls": [{}]},
         "alone": {"vpc": "alone"},
-        "peered": {"vpc": "peered"},
+        "underlay": {"vpc": "cluster", "vlan": "v"},
+        "ruled too": {"vpc": "ruled"},
     }
     vpcs = [made("Vpc", "cluster", {"default": True}), made("Vpc", "alone"), made("Vpc", "peered", vpcPeerings=[{}])]
+    vpcs += [made("Vpc", "external", enableExternal=True), made("Vpc", "routed", staticRoutes=[{}])]
+    vpcs.append(made("Vpc", "ruled", policyRoutes=[{}]))
+    specs |= {name: {"vpc": name} for name in ("peered", "external", "routed", "ruled")}
     objects = {"Subnet": [made("Subnet", name, **spec) for name, spec in specs.items()], "Vpc": vpcs, **more}
     assert new_pods.must_open(objects, running(client, client), running(server, server)) is wanted
 
@@ -91,7 +99,8 @@ async def test_only_the_test_that_failed_under_kube_ovn_is_excused(cluster, monk
 
     await cluster.store(pod("probe", metadata={"labels": {"app": "ovnbridge-migration"}}))
     agent = core(OVNBRIDGE)[2]
-    runs = [[failed("n1", "10.0.0.2")], [failed("n1", "10.0.0.7"), failed("n2", "10.0.0.7")]]
+    passed = report.Test("pods", "it works", "passed")
+    runs = [[failed("n1", "10.0.0.2")], [passed, failed("n1", "10.0.0.7"), failed("n2", "10.0.0.7")]]
     monkeypatch.setattr(proof, "_verify", AsyncMock(side_effect=runs))
     monkeypatch.setattr(
         new_pods, "tests", AsyncMock(return_value=[report.Test("start", "a pod starts", "failed", "x")])

@@ -8,6 +8,7 @@ from __future__ import annotations
 import copy
 import functools
 import json
+from unittest.mock import AsyncMock
 
 import pytest
 from ovnbridge_lab.api.report import Report
@@ -15,11 +16,14 @@ from ovnbridge_lab.api.schema import Compiler
 
 from ovnbridge.model.crd.kinds import ALL_KINDS, KINDS
 from ovnbridge.model.crd.schema import definition
+from ovnbridge.operations.installation.parts import Installation
 from ovnbridge.operations.migration import closing, leftovers, losses, rollback_check
 from ovnbridge.operations.migration.losses import Release
+from ovnbridge.operations.migration.traffic_report import report_of
 from tests.support import kube_ovn, kube_ovn_crds
 from tests.support.chart import ROOT
 from tests.support.cluster import merged
+from tests.support.installations import in_release, thing, workload
 from tests.support.reference import REFERENCE_FILES
 
 DIFFERENCES = json.loads(kube_ovn_crds.EARLIER.read_text())
@@ -228,6 +232,7 @@ NARROW = {"localAddress": "10.0.0.9"}
             [rule("allow"), rule("drop", **NARROW)],
         ),
         (15, 1, [rule("allow"), rule("deny")], [rule("deny")]),
+        (15, 0, [rule("", **NARROW), rule("allow", **NARROW)], [rule("", **NARROW)]),
         (15, 0, [rule("pass"), rule("allow")], [rule("drop"), rule("allow")]),
         (16, 1, [rule("pass"), rule("allow", **NARROW)], None),
     ],
@@ -260,7 +265,8 @@ def test_a_namespace_that_waits_for_its_network_gets_no_pods():
     ("minor", "kind", "theirs", "ours", "blocks"),
     [
         (17, "AdminNetworkPolicy", "true", "true", False),
-        (17, "AdminNetworkPolicy", "false", "true", True),
+        (17, "BaselineAdminNetworkPolicy", "false", "true", True),
+        (13, "AdminNetworkPolicy", "true", "true", False),
         (17, "AdminNetworkPolicy", "false", "false", False),
         (14, "ClusterNetworkPolicy", "true", "true", True),
     ],
@@ -269,3 +275,116 @@ def test_an_admin_policy_that_would_end_needs_its_own_name(minor, kind, theirs, 
     entries = rollback_check.of_losses(plan(release(minor, **{"enable-anp": theirs}), made(kind)), {"enable-anp": ours})
     assert [(name, entry.traffic) for name, entry in entries] == [("admin-policies", "opens")] * blocks
     assert "admin-policies" not in losses.CLOSED
+
+
+def entries(saved, *objects):
+    return [(name, entry.traffic, str(entry)) for name, entry in rollback_check.of_losses(plan(saved, *objects), {})]
+
+
+def test_each_entry_names_its_objects_their_loss_and_what_accepting_does():
+    required = {"ovnbridge.io/tenant-network": "required"}
+    had = [made("Vpc", "old"), made("Subnet", "old", mtu=1400), made("Node", "old")]
+    objects = [
+        *(made(kind) for kind in ("NetworkClass", "NodeMessage", "IP", "TenantNetwork", "PublicAddress", "TenantVPN")),
+        *(made("RouterLBRule", name) for name in "ab"),
+        made("Vpc", defaultSubnet="net"),
+        made("Subnet", nodeNetwork="fast", private=True, mtu=1400),
+        made("Namespace", labels=required),
+        made("Vip", annotations={"ovnbridge.io/namespaces": "*"}),
+        made("Node", labels={"ovn.kubernetes.io/external-gw": "true"}),
+    ]
+    found = entries(release(13, *had), *objects)
+    assert [(name, traffic, text.partition(":")[0]) for name, traffic, text in found] == [
+        *(("tenants", "cuts", f"{kind} x") for kind in ("TenantNetwork", "PublicAddress", "TenantVPN")),
+        ("kinds", "cuts", "RouterLBRule a, b"),
+        ("fields", "cuts", "Vpc x"),
+        ("fields", "", "Subnet x"),
+        ("untried", "", "Subnet x"),
+        ("annotations", "cuts", "Namespace x"),
+        ("annotations", "", "Vip x"),
+        ("untried", "", "Vip x"),
+        ("untried", "", "Node x"),
+    ]
+    words = [
+        *["the network's pods reach only each other"] * 3,
+        "lacks this kind. With --accept=kinds, it stays",
+        "would apply spec.defaultSubnet to all namespaces. With --accept=fields, its default subnet lists",
+        "lacks spec.nodeNetwork. With --accept=fields, it loses that",
+        "has not had spec.private in this cluster",
+        "ignores ovnbridge.io/tenant-network. With --accept=annotations, no pod starts there",
+        "that has no effect",
+        "no object of this kind",
+        "has not had ovn.kubernetes.io/external-gw",
+    ]
+    assert [(wanted, text) for wanted, (*_, text) in zip(words, found, strict=True) if wanted not in text] == []
+    assert {name for name, *_ in found} == set(losses.CLOSED)
+
+
+def test_a_default_and_what_kube_ovn_had_before_block_nothing():
+    gateway, vpc = made("VpcNatGateway", vpc="a"), made("Vpc", defaultSubnet="net")
+    defaulted = made("VpcNatGateway", vpc="a", replicas=1, internalSubnets=[], tolerations=[{"key": ""}])
+    had = [gateway | {"spec": {"vpc": "b", "tolerations": [{}]}}, vpc]
+    assert found(release(13, *had), defaulted, vpc) == []
+    assert found(release(13, *had, **{"cluster-router": "y"}), made("Vpc", "y", defaultSubnet="own")) == []
+
+
+def test_only_the_acl_that_changes_drops_and_only_the_chosen_subnet_gets_namespaces():
+    acls = [{"action": action, "direction": "to-lport", "match": "ip"} for action in ("allow", "pass")]
+    subnet, vpc = made("Subnet", "net", acls=acls), made("Vpc", defaultSubnet="other")
+    patch = plan(release(13), subnet, vpc, TEAM).patch(subnet)
+    assert patch["spec"] == {"acls": [acls[0], acls[1] | {"action": "drop"}]}
+    assert list(json.loads(patch["metadata"]["annotations"]["ovnbridge.io/before-rollback"])) == ["acls"]
+
+
+def test_the_next_migration_removes_what_the_rollback_has_added():
+    vpc = made("Vpc", **GENERATED, namespaces=["team"])
+    closed = merged(vpc, plan(release(17), vpc, NET).patch(vpc))
+    objects, notes = leftovers.reopened({"Vpc": [closed, made("Vpc", "plain")], "Pod": [TEAM]})
+    assert (objects["Vpc"][0]["spec"], objects["Vpc"][0]["metadata"]) == (vpc["spec"], closed["metadata"])
+    assert notes == ["Vpc x gets back what the rollback has changed: policyRoutes."]
+
+
+@pytest.mark.parametrize(
+    ("group", "metadata", "release_of_kube_ovn", "is_its_own"),
+    [
+        ("kubeovn.io", {}, "kube-ovn", True),
+        ("ovnbridge.io", {}, "kube-ovn", False),
+        ("kubeovn.io", {"labels": {"ovnbridge.io/kept-by-rollback": "true"}}, "kube-ovn", False),
+        ("kubeovn.io", in_release("ovnbridge"), "kube-ovn", False),
+        ("kubeovn.io", in_release("ovnbridge"), "ovnbridge", True),
+    ],
+)
+def test_a_crd_that_a_rollback_has_kept_is_not_kube_ovns(group, metadata, release_of_kube_ovn, is_its_own):
+    crd = kube_ovn.custom_kind(group, "Thing")
+    crd["metadata"] |= metadata
+    agent = workload("DaemonSet", "kube-ovn-cni", metadata=in_release(release_of_kube_ovn))
+    assert leftovers.without_kept(Installation([agent, crd], [])).objects == [agent, *[crd] * is_its_own]
+
+
+async def test_the_quota_lasts_until_the_next_migration():
+    """The lab's API server has no quotas."""
+    cluster = AsyncMock()
+    await leftovers.close(
+        cluster, plan(release(17), made("Namespace", labels={"ovnbridge.io/tenant-network": "required"}))
+    )
+    (quota,) = cluster.put.call_args.args
+    assert (quota["apiVersion"], quota["kind"]) == ("v1", "ResourceQuota")
+    cluster.items.return_value = [quota]
+    await leftovers.remove_quotas(cluster)
+    assert cluster.items.call_args.kwargs == {"fieldSelector": f"metadata.name={quota['metadata']['name']}"}
+    cluster.delete.assert_awaited_once_with(quota)
+
+
+def test_only_the_connections_of_a_closed_vpc_are_announced():
+    def placed(name, subnet):
+        marks = {"labels": {"app": name}, "annotations": {"ovn.kubernetes.io/logical_switch": subnet}}
+        return thing("v1", "Pod", name, "a", metadata=marks, spec={})
+
+    services = [thing("v1", "Service", name, "a", spec={"selector": {"app": name}}) for name in ("in", "out")]
+    others = [made("Vpc", "open"), made("Subnet", "wide", vpc="open"), placed("in", "net"), placed("out", "wide")]
+    told = list(rollback_check.announcements(plan(release(17), made("Vpc", **GENERATED), NET, *others, *services)))
+    ends = ["pod a/in to 192.0.2.1:80", "node n to pod a/in (x)", "pod a/out to Service a/in (x)"]
+    lost = [f"{line}: open before, no answer now" for line in (*ends, "pod a/out to Service a/out (x)")]
+    opened = f"{ends[0]}: no answer before, open now"
+    report = report_of([*lost, opened], told)
+    assert (len(report.announced), report.lost, report.opened) == (3, lost[3:], [opened])

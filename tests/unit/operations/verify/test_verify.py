@@ -16,14 +16,15 @@ import pytest
 import yaml
 from ovnbridge_lab.objects import crd_directory
 
+from ovnbridge.kube.connection import ApiError
 from ovnbridge.kube.execute import CommandFailed
 from ovnbridge.model.crd.codec import convert
 from ovnbridge.model.crd.tenant import NetworkClass
-from ovnbridge.model.resource import NAMESPACE, NETWORK_POLICY, POD, SERVICE, TENANT_NETWORK
+from ovnbridge.model.resource import NAMESPACE, NETWORK_POLICY, POD, PUBLIC_ADDRESS, SERVICE, TENANT_NETWORK, TENANT_VPN
 from ovnbridge.operations.findings import Finding
 from ovnbridge.operations.installation import cluster as cluster_module
 from ovnbridge.operations.installation.cluster import key_of
-from ovnbridge.operations.verify import causes, manifests, run, sample, site
+from ovnbridge.operations.verify import causes, manifests, run, runner, sample, site
 from ovnbridge.operations.verify.causes import Evidence
 from ovnbridge.probe.attempts import LOSSY, OPEN, SILENT, Attempt, Outcome
 from tests.support.installations import READY, cluster, server, thing
@@ -121,9 +122,10 @@ async def network(cluster, monkeypatch):
     network = Network(cluster)
     monkeypatch.setattr(cluster_module, "execute", network.execute)
     monkeypatch.setattr(cluster_module, "_POLL_SECONDS", 0.02)
-    monkeypatch.setattr(run, "_SETTLE_SECONDS", 0.0)
-    monkeypatch.setattr(run, "_PAUSE_SECONDS", 0.0)
-    await cluster.store(yaml.safe_load(next(crd_directory().glob("*tenantnetwork*")).read_text()))
+    monkeypatch.setattr(runner, "_SETTLE_SECONDS", 0.0)
+    monkeypatch.setattr(runner, "_PAUSE_SECONDS", 0.0)
+    for name in ("tenantnetwork", "publicaddress", "tenantvpn"):
+        await cluster.store(yaml.safe_load(next(crd_directory().glob(f"*{name}*")).read_text()))
     kubelet = asyncio.create_task(network.start_pods())
     yield network
     kubelet.cancel()
@@ -163,6 +165,61 @@ async def test_nothing_leaves_the_cluster_unless_the_user_names_a_server(network
     skipped = [line.partition(":")[0] for line in report.lines() if line.startswith("skipped")]
     groups = ("large packets", "bulk stream", "egress", "policy", "tenant networks")
     assert (report.passed, skipped) == (True, [f"skipped {group}" for group in groups])
+
+
+PUBLIC = "172.31.0.128"
+
+
+@pytest.mark.parametrize(
+    ("defect", "failing"),
+    [
+        ("", set()),
+        ("all ports", {"public address"}),
+        ("unrouted", {"public address"}),
+        ("never peered", {"peering"}),
+        ("stays peered", {"peering"}),
+        ("no gateway", {"VPN"}),
+    ],
+)
+async def test_what_the_class_permits_is_ordered_and_tested(network, defect, failing):
+    peerings = []
+
+    async def control():
+        while True:
+            for kind, condition in ((PUBLIC_ADDRESS, "Ready"), (TENANT_VPN, "Ready"), (TENANT_NETWORK, "Peering")):
+                for found in await network.cluster.items(kind, ""):
+                    state = str(not (kind is TENANT_VPN and defect == "no gateway"))
+                    entry = {"type": condition, "status": state, "reason": "Pending", "message": "it waits"}
+                    status = {"status": {"conditions": [entry], "addresses": [PUBLIC]}}
+                    with contextlib.suppress(ApiError):
+                        await network.cluster.connection.patch(
+                            kind, *key_of(found).split("/"), status, subresource="status"
+                        )
+            await asyncio.sleep(0.02)
+
+    def fault(client, server, attempt, healthy):
+        if attempt.host == PUBLIC:
+            target = next(pod for key, pod in network.pods.items() if key.endswith("-a/pod-1"))
+            is_open = defect == "all ports" or (attempt.port == manifests.TCP_PORT and defect != "unrouted")
+            return answered(target) if is_open else Outcome(SILENT)
+        is_peered = any(peerings) if defect == "stays peered" else peerings[-1] and defect != "never peered"
+        return answered(server) if is_peered and server and is_tenant(client) and is_tenant(server) else healthy
+
+    async def execute(*arguments, **options):
+        networks = await network.cluster.items(TENANT_NETWORK, "")
+        peerings.append(all(one["spec"].get("peers") for one in networks))
+        return await network.execute(*arguments, **options)
+
+    network.fault, network.cluster.patience = fault, 2
+    controller = asyncio.create_task(control())
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(cluster_module, "execute", execute)
+        report = await network.verify(
+            2, network_class=network_class(**CLASS, publicAddresses=True, vpn=True, peering={})
+        )
+    controller.cancel()
+    assert {test.group for test in report.tests if test.result == "failed"} == failing
+    assert {"public address", "peering", "VPN"} <= {test.group for test in report.tests}
 
 
 def between_n1_and_n2(kinds, outcome):
@@ -229,7 +286,7 @@ async def test_a_boundary_that_is_open_once_fails_but_a_service_may_take_a_momen
         seen.add((key_of(client), attempt))
         return (silent if healthy.state == OPEN else answered)(server) if is_first else healthy
 
-    monkeypatch.setattr(run, "_SETTLE_SECONDS", 60.0)
+    monkeypatch.setattr(runner, "_SETTLE_SECONDS", 60.0)
     network.fault = at_first_wrong
     assert (await network.failures())[0] == {"tenants' boundary"}
 
