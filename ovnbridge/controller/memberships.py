@@ -15,7 +15,7 @@ import msgspec
 from ovnbridge.engine.desired import RowKey
 from ovnbridge.engine.diff import Change, Insert, Mutate
 from ovnbridge.engine.engine import Engine
-from ovnbridge.engine.items import Item, Member
+from ovnbridge.engine.items import Member
 from ovnbridge.model.ovn import Atom, Key, Ref
 from ovnbridge.ovsdb.replica import Replica
 
@@ -28,8 +28,6 @@ class Memberships:
     def __init__(self, engine: Engine, replica: Replica) -> None:
         self._engine = engine
         self._replica = replica
-        self._last: tuple[list[tuple[Item, ...]], dict[Atom, list[Member]]] = ([], {})
-        """Cache of the last lookup: the units' items, and their members by value. Address set members are under ""."""
 
     def lacking(self, table: str, key: Key) -> Iterator[Member]:
         """Yield the memberships that an existing row lacks. They could not be written before the row existed."""
@@ -72,25 +70,21 @@ class Memberships:
             else:
                 yield change
 
-    def _of(self, table: str, key: Key, *, addresses: bool = False) -> Iterator[Member]:
-        """Yield a row's memberships from all units of its source object. With `addresses`, include the address sets."""
+    def _of(self, table: str, key: Key) -> Iterator[Member]:
+        """Yield a port's memberships in port groups. A Service or a gateway may want one as well as the port's pod."""
+        return self._engine.desired.memberships(Ref(table, key))
+
+    def _addresses(self, table: str, key: Key) -> Iterator[Member]:
+        """Yield the members of address sets that the units of a port's source object yield."""
         owner = self._engine.desired.row_owner(table, key)
-        if owner is None:
-            return
-        items = [self._engine.desired.snapshot_of(unit) for unit in self._engine.beside(owner)]
-        if self._last[0] != items:  # The rows of one unit are looked up consecutively.
-            found: dict[Atom, list[Member]] = {}
-            for item in itertools.chain.from_iterable(items):
-                if isinstance(item, Member) and item.entry is None:
-                    found.setdefault("" if item.table == _ADDRESSES else item.value, []).append(item)
-            self._last = items, found
-        yield from self._last[1].get(Ref(table, key), ())
-        if addresses:
-            yield from self._last[1].get("", ())
+        for unit in self._engine.beside(owner) if owner is not None else ():
+            for item in self._engine.desired.snapshot_of(unit):
+                if isinstance(item, Member) and item.table == _ADDRESSES and item.entry is None:
+                    yield item
 
     def _additions(self, table: str, key: Key) -> Iterator[Mutate]:
         """Yield the mutations that add a new port to the sets that exist or are desired."""
-        for member in self._of(table, key, addresses=True):
+        for member in itertools.chain(self._of(table, key), self._addresses(table, key)):
             uuid = self._replica.existing(Ref(member.table, member.key))
             if uuid is None and self._engine.desired.row(member.table, member.key) is None:
                 continue  # The set neither exists nor is desired.

@@ -244,6 +244,8 @@ class ControllerState:
             return changes
         if table != "Logical_Switch_Port":
             return self._deletions.rewritten(self._waiting_rows.rewritten(table, key, changes))
+        if self.engine.desired.withdrawn(table, key):  # The reactor still delays this, and will queue the port again.
+            return []
         changes = self._port_deletions.rewritten(key, changes)
         if self.engine.desired.early(table, key):
             changes = [change for change in changes if not isinstance(change, Insert)]

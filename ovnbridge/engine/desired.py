@@ -11,7 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence, Set
 from itertools import chain
-from typing import Any, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple, TypeAlias
 
 import msgspec
 
@@ -24,6 +24,8 @@ from ovnbridge.model.ovn import TRAFFIC_RULES, Atom, Key, Ref
 
 RowKey: TypeAlias = tuple[str, Key]
 ObjectKey: TypeAlias = tuple[str, str]
+_PORT: Final = "Logical_Switch_Port"
+_PORT_GROUP: Final = "Port_Group"
 
 
 class UnitKey(NamedTuple):
@@ -78,6 +80,8 @@ class DesiredStore:
         """Cache of `rows_of` for the few units with many rows."""
         self._rows: Owners[RowKey, UnitKey, Row] = Owners()
         self._members: dict[RowKey, dict[str, MemberOwners]] = {}
+        self._groups_of: dict[Ref, tuple[Key, ...]] = {}
+        """For each port, the port groups that have it among their desired members."""
         self._objects: Owners[ObjectKey, UnitKey, tuple[ObjectItem, ...]] = Owners()
         self._claims: Owners[str, UnitKey, Claim] = Owners()
         self._pools: dict[str, Pool] = {}
@@ -139,19 +143,7 @@ class DesiredStore:
         if isinstance(item, Row):
             self._add_row(unit, item)
         elif isinstance(item, Member):
-            key = (item.table, item.key)
-            columns = self._members.get(key)
-            if columns is None:
-                columns = self._members[key] = {}
-            owners = columns.get(item.column)
-            if owners is None:
-                owners = columns[item.column] = Owners()
-            if self.contested is not None and item.value in owners and owners.first(item.value) != item.entry:
-                self.contested.rows.add(key)
-            owners.put(item.value, unit, item.entry)
-            self._touch_member(key, item)
-            if item.table == "Port_Group" and isinstance(item.value, Ref) and self._rows.first(key) is None:
-                self._early[item.value.table, item.value.key] = None
+            self._add_member(unit, item)
         elif isinstance(item, Claim):
             self._claims.put(item.owner, unit, item)
             self._touched.claims[item.owner] = None
@@ -198,16 +190,43 @@ class DesiredStore:
         if self.row(*key) != wanted:
             self._touched.rows[key] = None
 
+    def _add_member(self, unit: UnitKey, member: Member) -> None:
+        key = (member.table, member.key)
+        columns = self._members.get(key)
+        if columns is None:
+            columns = self._members[key] = {}
+        owners = columns.get(member.column)
+        if owners is None:
+            owners = columns[member.column] = Owners()
+        is_new = member.value not in owners
+        if self.contested is not None and not is_new and owners.first(member.value) != member.entry:
+            self.contested.rows.add(key)
+        owners.put(member.value, unit, member.entry)
+        self._touch_member(key, member)
+        if member.table == _PORT_GROUP and isinstance(port := member.value, Ref):
+            if is_new:
+                self._groups_of[port] = (*self._groups_of.get(port, ()), member.key)
+            if self._rows.first(key) is None:
+                self._early[port.table, port.key] = None
+
     def _remove_member(self, unit: UnitKey, member: Member) -> None:
         key = (member.table, member.key)
         columns = self._members.get(key, {})
         if member.column in columns:
             columns[member.column].discard(member.value, unit)
+            is_last = member.value not in columns[member.column]
+            if is_last and member.table == _PORT_GROUP and isinstance(member.value, Ref):
+                self._leave_group(member.value, member.key)
             if not columns[member.column]:
                 del columns[member.column]
                 if not columns:
                     del self._members[key]
         self._touch_member(key, member)
+
+    def _leave_group(self, port: Ref, group: Key) -> None:
+        others = tuple(other for other in self._groups_of.pop(port, ()) if other != group)
+        if others:
+            self._groups_of[port] = others
 
     def _remove_hold(self, unit: UnitKey, hold: Hold) -> None:
         """Withdraw one unit's hold. A named scope is released only with its last hold."""
@@ -239,6 +258,14 @@ class DesiredStore:
         touched_rows = self._touched.rows.items()
         return any(members is None and key[0] in TRAFFIC_RULES for key, members in touched_rows)
 
+    def port_withdrawn(self) -> bool:
+        """Return whether `withdrawn` is true for any switch port."""
+        return any(table == _PORT and self.row(table, key) is None for table, key in self._touched.rows)
+
+    def withdrawn(self, table: str, key: Key) -> bool:
+        """Return whether the last unit that yielded a row has stopped to do so since the last `take_touched`."""
+        return (table, key) in self._touched.rows and self.row(table, key) is None
+
     def early(self, table: str, key: Key) -> bool:
         """Return whether a port's insertion must wait, because its policies are not compiled for its VPC yet."""
         return (table, key) in self._early
@@ -264,6 +291,13 @@ class DesiredStore:
     def members(self, table: str, key: Key) -> Mapping[str, MemberOwners]:
         """Return a row's desired members, by column."""
         return self._members.get((table, key), _NO_MEMBERS)
+
+    def memberships(self, port: Ref) -> Iterator[Member]:
+        """Yield a port's desired memberships in port groups, whichever units yield them."""
+        for group in self._groups_of.get(port, ()):
+            entries = self._members[_PORT_GROUP, group]["ports"].all(port).values()
+            if None in entries:  # Any other entry only keeps an existing membership.
+                yield Member(_PORT_GROUP, group, "ports", port)
 
     def items(self, kind: str, key: str) -> Sequence[ObjectItem]:
         """Return all items for one Kubernetes object, ordered by unit."""

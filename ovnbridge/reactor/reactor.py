@@ -10,11 +10,13 @@ keys, and never waits for a sink. A sink computes the difference for a key when 
 to one key thus costs one write, and after a failure the sink only has to remember the key.
 
 **The invariant.** A row or an object that differs from its desired state is queued in a sink, or waits for one of the
-three orderings that the reactor adds:
+four orderings that the reactor adds:
 
 - An object's status waits until the object's rows are committed (`blocked`), so that `Ready` is true when users see it.
 - A changed ACL waits until the engine has compiled the pods that it selects, for at most `MAX_DELAY_SECONDS`. An ACL
   with an incomplete address set would drop allowed traffic.
+- The deletion of a port waits in the same way, because another unit may take the port over. At the end of a live
+  migration, one pod's unit withdraws the machine's port, and the other pod's unit yields it.
 - After a start, the undesired rows wait until the desired ones are written (`touch_all`). The rows of an earlier
   controller thus forward until their replacements exist.
 
@@ -51,7 +53,7 @@ log = logger(__name__)
 SLICE: Final = 0.02
 """Seconds of evaluation before yielding to other tasks."""
 MAX_DELAY_SECONDS: Final = 1.0
-"""Maximum seconds that a change to ACL rules is delayed while the engine is still busy."""
+"""Maximum seconds that a change to ACL rules or the deletion of a port is delayed while the engine is still busy."""
 _STEPS: Final = 16
 """Engine steps between two clock reads. A pod's step takes about 0.3 ms."""
 USAGE_INTERVAL: Final = 1.0
@@ -114,7 +116,7 @@ class Reactor:
         self._usage = Work("address counts", lambda: self._usage_due is not None)
         self._deciding = False
         self._delayed_since: float | None = None
-        """Since when changes are delayed because pods are still being added to a changed policy's groups."""
+        """Since when changes are delayed until the engine has no work left (`_delays`)."""
         self.idle = asyncio.Event()
         self.checks = SelfCheck(self)
 
@@ -274,7 +276,7 @@ class Reactor:
     def items(self, kind: str, key: str) -> Sequence[ObjectItem]:
         """Return an object's desired items. Its units run first, so a recreated object never gets stale items."""
         if self.engine.refresh(kind, key):
-            if self._delayed_since is None:
+            if self._delayed_since is None and not self._delays(time.monotonic()):
                 self._hand_over_touched()  # `blocked` must see the rows that this changed.
             self.wake()
         items = self.engine.desired.items(kind, key)
@@ -381,8 +383,9 @@ class Reactor:
         return more or self.world.has_changes()
 
     def _delays(self, now: float) -> bool:
-        """Return whether to delay the changes, so that a policy is applied only once its sets are complete."""
-        if self._rows is None or not self.engine.desired.rules_touched():
+        """Return whether to delay the changes, because units that have not run yet may complete or undo them."""
+        desired = self.engine.desired
+        if self._rows is None or not (desired.rules_touched() or desired.port_withdrawn()):
             return False
         if self._delayed_since is None:
             self._delayed_since = now

@@ -3,6 +3,7 @@
 from ovnbridge.compile.access.client_policies import verdicts
 from ovnbridge.compile.policies import arrivals
 from ovnbridge.engine.reader import Reader
+from ovnbridge.model.ovn import Ref
 from tests.boundary.neighbours import (
     MANAGED,
     addresses_of,
@@ -43,6 +44,22 @@ def test_only_an_administrators_ingress_deny_stops_unchecked_clients():
         cluster.apply(thing("ClusterNetworkPolicy", "one", spec=spec)).run()
         rows = (row for row in acl_rows(cluster) if row["name"] == f"one/{direction}/0")
         assert [row["action"] for row in rows if arrived in row["match"]] == expected
+
+
+def test_an_endpoints_port_that_is_created_again_returns_to_the_group_of_its_service():
+    cluster = neighbours(policy("kube-system/in", ingress=[{"from": [{"namespaceSelector": selecting("shop")}]}]))
+    before = cluster.memory.snapshot()
+    port = cluster.state.replica.existing(Ref("Logical_Switch_Port", "kube-dns.kube-system"))
+    groups = cluster.database.rows["Port_Group"].values()
+    assert any(port in group["ports"] for group in groups if group["name"].startswith("other_vpcs."))
+
+    def delete(content):
+        for switch in content["Logical_Switch"].values():
+            switch["ports"] = frozenset(switch["ports"]) - {port}
+
+    cluster.database.edit(delete)
+    cluster.run()
+    assert cluster.memory.snapshot() == before
 
 
 def test_a_selector_crosses_only_from_the_platform_to_its_tenants():

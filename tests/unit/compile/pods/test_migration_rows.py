@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import math
 from collections.abc import Callable, Iterator
 from typing import Any
 
@@ -12,6 +13,7 @@ from ovnbridge.compile.options import Options
 from ovnbridge.engine.conflicts import conflicts
 from ovnbridge.engine.diff import Update
 from ovnbridge.model.ovn import Ref
+from ovnbridge.reactor import reactor
 from tests.support.addresses import (
     S1,
     address,
@@ -118,6 +120,41 @@ def test_ten_migrations(restart: bool) -> None:
             for group in ("node.n", "s1.n"):
                 assert [n for n in (1, 2, 3) if cluster.row("Port_Group", f"{group}.{n}")["ports"]] == [where]
             assert conflicts(cluster.engine.desired) == []
+
+
+@pytest.mark.parametrize("first", ["the engine", "the source pod's write", "an earlier comparison"])
+def test_the_port_stays_while_it_passes_from_one_pod_to_the_other(first: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """The host is so busy that the committer runs after each step of the engine."""
+    site = Site()
+    cluster, state = site.cluster, site.cluster.state
+    spec = {"podSelector": {}, "policyTypes": ["Ingress"]}
+    cluster.run()
+    other_groups = set(cluster.database.rows["Port_Group"])
+    cluster.apply({"kind": "NetworkPolicy", "metadata": {"name": "deny", "namespace": "a"}, "spec": spec}).run()
+    (of_policy,) = cluster.database.rows["Port_Group"].keys() - other_groups
+    row = ("Logical_Switch_Port", "vm.a")
+
+    def check() -> None:
+        assert state.replica.existing(Ref(*row)) in cluster.database.rows["Port_Group"][of_policy]["ports"]
+
+    def settle() -> None:
+        if first == "the source pod's write":
+            state.reactor.items("Pod", f"a/l{number - 1}")
+            cluster.commit(each=check)
+        more = True
+        while more:
+            more = state.reactor.run_slice()
+            if first == "an earlier comparison":
+                state.reactor.touch_rows([row])
+            cluster.commit(each=check)
+
+    monkeypatch.setattr(reactor, "SLICE", 0)
+    monkeypatch.setattr(reactor, "_STEPS", 1)
+    monkeypatch.setattr(reactor, "MAX_DELAY_SECONDS", math.inf)
+    monkeypatch.setattr(state.reactor, "settle", settle)
+    for number, (source, target) in enumerate([(1, 2), (2, 1)], 1):
+        for _, options in site.steps(number, source, target):
+            assert site.options() == options
 
 
 FAILED = {"migrationUid": "m1", "targetNode": "n-2", "failed": True, "completed": True}
