@@ -20,12 +20,22 @@ from ovnbridge.kube.connection import ApiError
 from ovnbridge.kube.execute import CommandFailed
 from ovnbridge.model.crd.codec import convert
 from ovnbridge.model.crd.tenant import NetworkClass
-from ovnbridge.model.resource import NAMESPACE, NETWORK_POLICY, POD, PUBLIC_ADDRESS, SERVICE, TENANT_NETWORK, TENANT_VPN
+from ovnbridge.model.resource import (
+    NAMESPACE,
+    NETWORK_POLICY,
+    POD,
+    PUBLIC_ADDRESS,
+    SERVICE,
+    SERVICE_ACCOUNT,
+    TENANT_NETWORK,
+    TENANT_VPN,
+)
 from ovnbridge.operations.findings import Finding
 from ovnbridge.operations.installation import cluster as cluster_module
+from ovnbridge.operations.installation import parts
 from ovnbridge.operations.installation.cluster import key_of
 from ovnbridge.operations.verify import causes, manifests, run, runner, sample, site
-from ovnbridge.operations.verify.causes import Evidence
+from ovnbridge.operations.verify.causes import Evidence, Request
 from ovnbridge.probe.attempts import LOSSY, OPEN, SILENT, Attempt, Outcome
 from tests.support.installations import READY, cluster, server, thing
 
@@ -302,6 +312,46 @@ async def test_a_command_that_does_not_run_is_no_closed_connection(network):
     assert (groups, len(found)) == ({"policy", "tenants' boundary"}, 1)
 
 
+async def test_a_missing_permission_ends_the_run(network):
+    def fault(client, server, attempt, healthy):
+        raise ApiError(403, "Forbidden", "pods/exec is forbidden")
+
+    network.fault = fault
+    with pytest.raises(ApiError, match="pods/exec"):
+        await network.verify(nodes=1)
+    assert await network.leftovers() == []
+
+
+@pytest.mark.parametrize(("kind", "group"), [("dns", "DNS"), ("stream", "bulk stream")])
+async def test_anothers_answer_is_a_failure(network, kind, group):
+    network.fault = when(lambda _, attempt: attempt.kind == kind, lambda _: Outcome(OPEN, "10.96.9.9,10.96.9.8"))
+    report = await network.verify(nodes=2)
+    failed = {(test.group, test.detail) for test in report.tests if test.result == "failed"}
+    assert failed == {(group, "the answer is '10.96.9.9,10.96.9.8'")}
+
+
+async def test_each_namespace_gets_the_pods_account_and_the_pull_secret(cluster):
+    secret = thing("v1", "Secret", "pull", type="kubernetes.io/dockerconfigjson", data={".dockerconfigjson": "e30="})
+    await cluster.store(secret)
+    async with site.opened(cluster, [node(1)], manifests.Image("image", ("pull", "absent"))) as place:
+        await place.add_default_network()
+        assert (await cluster.find(parts.SECRET, "pull", place.namespace))["data"] == secret["data"]
+        for pod in await cluster.items(POD, place.namespace):
+            assert {"name": "pull"} in pod["spec"]["imagePullSecrets"]
+            assert await cluster.find(SERVICE_ACCOUNT, pod["spec"]["serviceAccountName"], place.namespace)
+
+
+async def test_the_trace_follows_the_connection_that_failed(network):
+    requests = []
+    network.evidence = Evidence(trace=requests.append)
+    network.fault, _ = FAULTS["pods"]
+    await network.failures(nodes=2)
+    space = next(space for space in {key.partition("/")[0] for key in network.pods} if not space.endswith(("-a", "-b")))
+    second = next(host for host, pod in network.at.items() if key_of(pod) == f"{space}/pod-2")
+    for source in (f"{space}/pod-1", "node//n1"):
+        assert Request(source, second, protocol="tcp", port=manifests.TCP_PORT) in requests
+
+
 async def test_a_pod_that_does_not_start_gets_its_nodes_finding(network):
     network.cluster.patience = 1
     network.starts = lambda pod: pod["spec"]["nodeName"] != "n2" or pod["spec"].get("hostNetwork")
@@ -339,6 +389,12 @@ async def test_an_interrupted_run_removes_its_namespaces(network):
     with contextlib.suppress(asyncio.CancelledError):
         await running
     assert (running.cancelled(), await network.leftovers()) == (True, [])
+
+
+async def test_a_database_without_a_leader_is_the_cause_on_each_node(network):
+    network.evidence = Evidence([Finding("database-no-leader", "error", ("OVN_Northbound",), "no quorum", "restart")])
+    network.fault, _ = FAULTS["pods"]
+    assert (await network.failures(nodes=2))[1] == {"database-no-leader: OVN_Northbound: no quorum; restart"}
 
 
 async def test_a_run_removes_a_killed_ones_namespaces_but_no_others(network, monkeypatch):
