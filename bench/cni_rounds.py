@@ -22,7 +22,7 @@ import msgspec
 
 from bench.ovsdb import Raw, checked
 from ovnbridge.node.linux import netlink, netns
-from ovnbridge.node.linux.netlink import Netlink
+from ovnbridge.node.linux.netlink_socket import Netlink
 
 BRIDGE = "br-int"
 ECHO = b"\x08\x00\xf7\xfe\x00\x01\x00\x00"

@@ -147,14 +147,23 @@ def set_on_self(method: ast.FunctionDef) -> Iterator[str]:
                 yield node.attr
 
 
+def called_on_self(method: ast.FunctionDef) -> Iterator[str]:
+    """Yield each NAME for which a method always calls `self.NAME`."""
+    for statement in method.body:
+        match statement:
+            case ast.Expr(value=ast.Call(func=ast.Attribute(value=ast.Name(id="self"), attr=name))):
+                yield name
+
+
 @functools.cache
 def initialized(cls: type) -> set[str]:
     """Return the attributes that a new instance gets. The class itself need not have them, so this reads its source."""
     names = set(getattr(cls, "__dataclass_fields__", ()))
     for base in cls.__mro__:
-        for node in body_of(base):
-            if isinstance(node, ast.FunctionDef) and node.name in ("__init__", "__post_init__"):
-                names.update(set_on_self(node))
+        methods = {node.name: node for node in body_of(base) if isinstance(node, ast.FunctionDef)}
+        for constructor in filter(None, map(methods.get, ("__init__", "__post_init__"))):
+            for method in (constructor, *filter(None, map(methods.get, called_on_self(constructor)))):
+                names.update(set_on_self(method))
     return {name for name in names if not name.startswith("_")}
 
 

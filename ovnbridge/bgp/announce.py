@@ -21,7 +21,7 @@ from ovnbridge.engine.grants import INDEX as GRANTS
 from ovnbridge.engine.grants import published_grants
 from ovnbridge.engine.items import Item, Member
 from ovnbridge.engine.messages import MESSAGES
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.world import Catalogue, Index, World
 from ovnbridge.model import address
 from ovnbridge.model.crd.address import IP
@@ -65,8 +65,9 @@ def _hosts(addresses: Iterable[str]) -> Iterator[str]:
             yield str(ipaddress.ip_network(text))
 
 
+@memoised
 def subnet_policy(reader: Reader, name: str) -> str:
-    """Return a subnet's announcement policy from its annotation: CLUSTER, LOCAL or "". This is a memoised query."""
+    """Return a subnet's announcement policy from its annotation: CLUSTER, LOCAL or ""."""
     subnet = reader.get(Subnet, name)
     return POLICIES.get(subnet.metadata.annotation(BGP), "") if subnet is not None else ""
 

@@ -30,7 +30,7 @@ from ovnbridge.ovn.operate import status
 
 
 def guest_mac(reader: Reader, machine: str) -> str:
-    """Return the MAC address that a guest's spec sets for the pod network, or "". Memoised query."""
+    """Return the MAC address that a guest's spec sets for the pod network, or ""."""
     return mac_in(reader, machine, Net(OVN_PROVIDER))
 
 
@@ -40,7 +40,7 @@ def service_vpc(reader: Reader, service: Service, opts: Options) -> str:
 
 
 def serving_pod(reader: Reader, machine: str) -> str:
-    """Return the key of a virtual machine's oldest live pod, or "". A migrating VM has two pods. Memoised query."""
+    """Return the key of a virtual machine's oldest live pod, or "". A migrating VM has two pods."""
     by_age = [(pod.metadata.creation_timestamp, pod.metadata.key) for pod in launchers(reader, machine)]
     if not by_age:
         return ""

@@ -13,7 +13,7 @@ from typing import Final
 from ovnbridge.compile.options import options
 from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.items import Fault
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.engine.world import Index
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.names import FINALIZER
@@ -32,8 +32,9 @@ def _shorter_names(name: str) -> Iterator[str]:
 _LONGER: Final = Index("vpcs-by-shorter-name", "Vpc", lambda vpc: tuple(_shorter_names(vpc.metadata.name)))
 
 
+@memoised
 def _rank(reader: Reader, name: str) -> tuple[bool, str, str] | None:
-    """Return whether a Vpc is new, its age and its name. The smallest rank wins. Memoised query."""
+    """Return whether a Vpc is new, its age and its name. The smallest rank wins."""
     vpc = reader.get(Vpc, name)
     if vpc is None:
         return None
@@ -41,8 +42,9 @@ def _rank(reader: Reader, name: str) -> tuple[bool, str, str] | None:
     return is_new, vpc.metadata.creation_timestamp, name
 
 
+@memoised
 def fault(reader: Reader, name: str) -> Fault | None:
-    """Return the error of a new Vpc that does not get the names of its load balancers. Memoised query."""
+    """Return the error of a new Vpc that does not get the names of its load balancers."""
     others = [*_shorter_names(name), *reader.by(_LONGER.name, name)]
     own = reader.query(_rank, name) if others else None
     if own is None or not own[0] or name == options(reader).cluster_router:

@@ -18,7 +18,7 @@ from ovnbridge.compile.subnets.view import node_ready, subnet_view
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Event, Item, annotation_fault, warning
 from ovnbridge.engine.messages import message_text
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.world import Index, filtered_index
 from ovnbridge.model.address import prefixes
 from ovnbridge.model.cluster_access import entries
@@ -41,8 +41,9 @@ def _by_grant(namespace: Namespace) -> tuple[str, ...]:
     return ()
 
 
+@memoised
 def _addresses(reader: Reader, namespace: str) -> tuple[str, ...]:
-    """Return a namespace's addresses in the default VPC. Memoised query.
+    """Return a namespace's addresses in the default VPC.
 
     An address in another VPC, or of another CNI, may equal that of another namespace's pod in the default VPC.
     """
@@ -57,8 +58,9 @@ def _addresses(reader: Reader, namespace: str) -> tuple[str, ...]:
     return tuple(sorted(addresses))
 
 
+@memoised
 def _clients(reader: Reader, most_bytes: int) -> Text:
-    """Return the addresses that may connect to NB and SB. Memoised query."""
+    """Return the addresses that may connect to NB and SB."""
     warnings = []
     clients: list[str] = []
     size = 0
@@ -78,8 +80,9 @@ def _clients(reader: Reader, most_bytes: int) -> Text:
     return Text(",".join(clients), tuple(warnings))
 
 
+@memoised
 def _nodes(reader: Reader, most_bytes: int) -> Text:
-    """Return the addresses of all nodes. A part of them would lock the other nodes out. Memoised query."""
+    """Return the addresses of all nodes. A part of them would lock the other nodes out."""
     is_published = bool(message_text(reader, NODE_ADDRESSES, options(reader).node_switch))
     if not is_published and not _have_all_reported(reader):
         return Text("")

@@ -19,7 +19,7 @@ from ovnbridge.compile.workloads.tenancy import granted, most_log_lines
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.grants import INDEX, SUMMARIES
 from ovnbridge.engine.items import Annotations, Event, Item, annotation_fault, warning
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.world import filtered_index
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.grants import NETWORK_ADMIN, NOTHING, PUBLISHED, Grants, grants_of, to_text, unreadable
@@ -39,8 +39,9 @@ def _former_summaries(reader: Reader, _: str) -> Iterator[Item]:
             yield Annotations("Subnet", name, {PUBLISHED: None})
 
 
+@memoised
 def _summary(reader: Reader, most_bytes: int) -> Text:
-    """Return the namespaces' grants. Memoised query."""
+    """Return the namespaces' grants."""
     if options(reader).tenancy != STRICT:
         return Text("")
     summary: dict[str, Grants] = {}

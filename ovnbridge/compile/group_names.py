@@ -16,7 +16,7 @@ from ovnbridge.compile import row_names
 from ovnbridge.compile.options import options
 from ovnbridge.engine.feature import Fact, Feature
 from ovnbridge.engine.items import Fault
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.engine.world import Index
 from ovnbridge.model import names
 from ovnbridge.model.crd.subnet import Subnet
@@ -76,8 +76,9 @@ def faults(reader: Reader, subnet: str) -> Iterator[Fault]:
         yield Fault("metadata.name", f"the port group name {group} is already used by {user}: rename one of them")
 
 
+@memoised
 def _lost_names(reader: Reader, subnet: str) -> Mapping[str, str]:
-    """Return the nodes for which a subnet does not get the usual name, each with its user. Memoised query."""
+    """Return the nodes for which a subnet does not get the usual name, each with its user."""
     if not reader.query(_has_groups, subnet) or not _can_collide(reader, subnet):
         return {}
     users = {node: _other_user(reader, subnet, node) for node in reader.keys("Node")}
@@ -110,8 +111,9 @@ def _other_user(reader: Reader, subnet: str, node: str) -> str:
     return "" if first.subnet == subnet else f"subnet {first.subnet}"
 
 
+@memoised
 def _rank(reader: Reader, name: str) -> _Rank:
-    """Memoised query. The controller gives a Subnet its finalizer when it accepts it."""
+    """The controller gives a Subnet its finalizer when it accepts it."""
     subnet = reader.get(Subnet, name)
     if subnet is None:
         return _Rank(lacks_row=True, is_new=True, created="", subnet=name)
@@ -119,8 +121,9 @@ def _rank(reader: Reader, name: str) -> _Rank:
     return _Rank(lacks_row=True, is_new=is_new, created=subnet.metadata.creation_timestamp, subnet=name)
 
 
+@memoised
 def _has_groups(reader: Reader, name: str) -> bool:
-    """Return whether a Subnet asks for a group on each node (`vpcs/egress.py`, `switches/u2o.py`). Memoised query."""
+    """Return whether a Subnet asks for a group on each node (`vpcs/egress.py`, `switches/u2o.py`)."""
     subnet = reader.get(Subnet, name)
     opts = options(reader)
     if subnet is None or name == opts.node_switch:

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 import msgspec
 
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.ipam import AddressRequest, Lease
 from ovnbridge.model.address import canonical, host_family, join, split, valid_mac
 from ovnbridge.model.crd.address import IP, IPSpec, Vip
@@ -98,8 +98,9 @@ def eip_lease(eip: OvnEip) -> Lease | None:
     return Lease(subnet, status.v4_ip, status.v6_ip, mac)
 
 
+@memoised
 def eip_addresses(reader: Reader, name: str) -> Lease | None:
-    """Return an OvnEip's addresses, including those that its status does not record yet. Memoised query."""
+    """Return an OvnEip's addresses, including those that its status does not record yet."""
     eip = reader.get(OvnEip, name)
     if eip is None:
         return None

@@ -12,7 +12,7 @@ from typing import Annotated, Final, Protocol, TypeVar
 import msgspec
 
 from ovnbridge.engine.option import Option
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.former import former_parameters
 from ovnbridge.model import address
 from ovnbridge.model.crd.base import shorten
@@ -252,8 +252,9 @@ def options_of(reader: Reader, struct: type[_Own]) -> _Own:
     return next(configured, None) or struct()
 
 
+@memoised
 def service_cidrs(reader: Reader) -> tuple[str, ...]:
-    """Return the distinct Service CIDRs from the flag and from ServiceCIDR objects. Memoised query."""
+    """Return the distinct Service CIDRs from the flag and from ServiceCIDR objects."""
     given = [*options(reader).service_cidrs]
     for service_cidr in reader.all(ServiceCIDR):
         given += service_cidr.spec.cidrs

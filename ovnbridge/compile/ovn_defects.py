@@ -22,7 +22,7 @@ from ovnbridge.engine.desired import RowKey
 from ovnbridge.engine.diff import Actual, ActualRow, Change, Delete, Insert, Mutate, Update
 from ovnbridge.engine.feature import Fact, Feature
 from ovnbridge.engine.items import Item, Member, Row
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.stored import StoredRow, with_id
 from ovnbridge.model import address
 from ovnbridge.model.names import router_port_name
@@ -148,8 +148,9 @@ def _placeholder_router(reader: Reader, gateway_port: str) -> Iterator[Item]:
     yield Member("Logical_Router", name, "load_balancer", Ref("Load_Balancer", name))
 
 
+@memoised
 def _has_localnet_port(reader: Reader, switch: str) -> bool:
-    """Return whether a switch belongs to an underlay subnet, or is the default external switch. Memoised query."""
+    """Return whether a switch belongs to an underlay subnet, or is the default external switch."""
     subnet = reader.query(described, switch)
     return bool(subnet and subnet.spec.vlan) or switch == options(reader).external_gateway_switch
 

@@ -26,7 +26,7 @@ from ovnbridge.compile.options import Options, options
 from ovnbridge.engine.disputes import NAME_IN_USE
 from ovnbridge.engine.feature import Fact, Feature
 from ovnbridge.engine.items import Fault, Item, Member, Row, warning
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.world import IndexName
 from ovnbridge.model import names
 from ovnbridge.model.crd.address import IPPool, Vip
@@ -166,8 +166,9 @@ _NEEDS: Final[Mapping[str, Callable[[Any, Options | None], Iterable[Need]]]] = {
 # -- Who gets a name
 
 
+@memoised
 def _created(reader: Reader, kind: str, key: str) -> str:
-    """Return an object's creation time. Memoised query."""
+    """Return an object's creation time."""
     found = reader.get(kind, key)
     return str(found.metadata.creation_timestamp) if found is not None else ""
 
@@ -211,8 +212,9 @@ class Refused(NamedTuple):
     faults: tuple[Fault, ...] = ()
 
 
+@memoised
 def refused(reader: Reader, kind: str, key: str) -> Refused:
-    """Return what an object does not get, because other objects have the names. Memoised query."""
+    """Return what an object does not get, because other objects have the names."""
     found = reader.get(kind, key)
     needs = list(_NEEDS[kind](found, options(reader))) if found is not None else []
     faults: dict[str, Fault] = {}

@@ -15,7 +15,7 @@ from collections.abc import Callable, Hashable, Iterable, Iterator
 from typing import Any, NamedTuple, TypeAlias
 
 from ovnbridge.engine.labels import NOTHING, Selector, Term, Terms, matches, satisfied, terms
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.engine.world import Catalogue, IndexName
 from ovnbridge.former import former_members
 from ovnbridge.model.kube import Namespace
@@ -91,6 +91,7 @@ def catalogues(name: str, table: str, selections: Callable[[Any], Iterable[Selec
     )
 
 
+@memoised
 def memberships(reader: Reader, catalogue: str, namespace: str, labels: Labels) -> tuple[Selection, ...]:
     """Return the selections that match an object with these labels. `namespace` is "" if it is cluster-scoped.
 
@@ -109,8 +110,9 @@ def memberships(reader: Reader, catalogue: str, namespace: str, labels: Labels) 
     return tuple(sorted(matching))
 
 
+@memoised
 def _namespaces_terms(reader: Reader, catalogue: str, namespace: str) -> tuple[Terms, ...]:
-    """Return the indexed namespace selectors that match a namespace. "" matches only the empty one. Memoised query."""
+    """Return the indexed namespace selectors that match a namespace. "" matches only the empty one."""
     value = reader.get(Namespace, namespace) if namespace else None
     known = value.metadata.all_labels() if value is not None else {}
     matching = []

@@ -13,7 +13,7 @@ from ovnbridge.compile.subnets.foreign import is_external
 from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.items import Event, Item, presentable
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.world import Index
 from ovnbridge.model.crd.base import Condition
 from ovnbridge.model.crd.vpc import Vpc
@@ -71,6 +71,7 @@ class _Context:
         return options(self._reader).service_topology == TOPOLOGY_OFF
 
 
+@memoised
 def _lacks_bfd(reader: Reader, name: str) -> bool:
     vpc = reader.get(Vpc, name)
     return vpc is not None and not vpc.spec.enable_bfd

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from ovnbridge.compile.pods.machine_endpoints import RECENTLY_MOVED, SETTLE_SECONDS
 from ovnbridge.compile.pods.migration import has_resumed
 from ovnbridge.engine.world import World
-from ovnbridge.model.kube import VirtualMachineInstance
+from ovnbridge.model.kubevirt import VirtualMachineInstance
 from ovnbridge.retry import wait_for_event
 
 

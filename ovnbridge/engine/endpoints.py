@@ -20,7 +20,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.engine.world import Index
 from ovnbridge.model.crd.codec import INVALID_JSON
 from ovnbridge.model.kube import Endpoint, EndpointConditions, EndpointSlice, Service
@@ -60,14 +60,16 @@ def any_may_repeat(reader: Reader) -> bool:
     return reader.any(INDEX.name, "")
 
 
+@memoised
 def services_that_may_repeat(reader: Reader) -> tuple[str, ...]:
-    """Return the Services that can have a repeated address. Memoised query."""
+    """Return the Services that can have a repeated address."""
     slices = filter(None, (reader.get(EndpointSlice, key) for key in reader.by(INDEX.name, "")))
     return tuple(sorted({service for found in slices for service in service_of(found)}))
 
 
+@memoised
 def repeated_entries(reader: Reader, service: str) -> Mapping[str, Sequence[Endpoint]]:
-    """Return the entries of each address that a Service lists on several nodes, or has a record for. Memoised query."""
+    """Return the entries of each address that a Service lists on several nodes, or has a record for."""
     listed: dict[str, list[Endpoint]] = {}
     for key in reader.by("service-slices", service):
         for endpoint in reader.query(_candidates, key):
@@ -81,8 +83,8 @@ def are_apart(entries: Sequence[Endpoint]) -> bool:
     return len({entry.node_name for entry in entries}) > 1
 
 
+@memoised
 def _candidates(reader: Reader, key: str) -> tuple[Endpoint, ...]:
-    """Memoised query."""
     found = reader.get(EndpointSlice, key)
     if found is None or not _may_repeat(found):
         return ()
@@ -98,8 +100,9 @@ def machine_endpoints(service: Service | None) -> Mapping[str, MachineEndpoint]:
         return {}
 
 
+@memoised
 def _counting_entries(reader: Reader, service: str) -> Mapping[str, Endpoint]:
-    """Return the entry that counts for each repeated address. Memoised query."""
+    """Return the entry that counts for each repeated address."""
     records = machine_endpoints(reader.get(Service, service))
     repeated = reader.query(repeated_entries, service)
     return {host: entry for host in repeated if (entry := _counting(repeated[host], records.get(host)))}

@@ -11,7 +11,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from ovnbridge.engine.messages import message_text
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.engine.world import IndexName
 from ovnbridge.model.address import shortest
 from ovnbridge.model.crd.subnet import Subnet
@@ -20,8 +20,9 @@ from ovnbridge.model.kube import Service
 from ovnbridge.model.service import GIVEN_VIPS, given_addresses, of_rule
 
 
+@memoised
 def published_grants(reader: Reader, namespace: str) -> Grants:
-    """Return the grants of a namespace. Memoised query."""
+    """Return the grants of a namespace."""
     summary = reader.query(_summary)
     return EVERYTHING if summary is None else summary.get(namespace, NOTHING)
 
@@ -40,6 +41,7 @@ def granted_service(reader: Reader, key: str) -> Service | None:
     return with_granted_addresses(service, grants)
 
 
+@memoised
 def _summary(reader: Reader) -> Mapping[str, Grants] | None:
     found = reader.by(SUMMARIES, "")
     text = message_text(reader, PUBLISHED, join_subnet=found[0][0] if found else "")

@@ -5,6 +5,7 @@
 
 from __future__ import annotations
 
+import inspect
 from collections.abc import Callable, Iterable
 from typing import Any, Protocol, TypeAlias, TypeVar, TypeVarTuple, overload
 
@@ -16,6 +17,7 @@ from ovnbridge.engine.world import Cell, E, IndexName, World
 from ovnbridge.former import former_members, former_names
 
 V = TypeVar("V")
+F = TypeVar("F", bound=Callable[..., Any])
 Arguments = TypeVarTuple("Arguments")
 
 
@@ -45,6 +47,17 @@ class Query(msgspec.Struct, frozen=True, cache_hash=True):
 
 Node: TypeAlias = UnitKey | Query
 Source: TypeAlias = Cell | Query
+
+
+def memoised(function: F) -> F:
+    """Mark a function that is run with `Reader.query`, which caches its result for all readers.
+
+    The function must be pure, and no reader may change its result. An iterator would be empty for the second reader.
+    """
+    if inspect.isgeneratorfunction(function):
+        raise TypeError(f"the query {function.__name__} must return its result, and not yield it")
+    function.is_memoised = True  # type: ignore[attr-defined]
+    return function
 
 
 class QuerySource(Protocol):

@@ -8,9 +8,8 @@ certificate or the login is probably wrong.
 from __future__ import annotations
 
 import asyncio
-import contextlib
-import secrets
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import AbstractAsyncContextManager
 from functools import partial
 from typing import Any, Final, TypeVar
 
@@ -18,8 +17,9 @@ import aiohttp
 from aiohttp import web
 from yarl import URL
 
+from ovnbridge.kube import loopback
 from ovnbridge.kube.access import CredentialsError
-from ovnbridge.kube.connection import MAX_LINE_BYTES, ApiError, Connection, WebSocket
+from ovnbridge.kube.connection import ApiError, Connection, WebSocket
 from ovnbridge.retry import Backoff
 
 T = TypeVar("T")
@@ -60,29 +60,9 @@ class RetryingConnection(Connection):
                     await asyncio.sleep(error.retry_after or backoff.next())
             return await send()
 
-    @contextlib.asynccontextmanager
-    async def proxy(self) -> AsyncIterator[str]:
-        """Yield a URL on loopback through which a program that repeats nothing, such as Helm, uses this connection.
-
-        The URL gives the user's rights, so it has a secret path. Keep it out of command lines.
-        """
-        prefix = f"/{secrets.token_hex(16)}"
-
-        async def answer(request: web.Request) -> web.Response:
-            try:
-                return await self._repeated(partial(self._forward, request, request.raw_path.removeprefix(prefix)))
-            except ApiError as error:
-                return web.Response(status=error.status or 502, text=error.message)
-
-        application = web.Application(client_max_size=MAX_LINE_BYTES)
-        application.router.add_route("*", prefix + "/{path:.*}", answer)
-        runner = web.AppRunner(application, access_log=None)
-        await runner.setup()
-        try:
-            await web.TCPSite(runner, "127.0.0.1", 0).start()
-            yield f"http://127.0.0.1:{runner.addresses[0][1]}{prefix}"
-        finally:
-            await runner.cleanup()
+    def proxy(self) -> AbstractAsyncContextManager[str]:
+        """Provide a URL through which a program that repeats nothing, such as Helm, uses this connection."""
+        return loopback.serving(lambda request, path: self._repeated(partial(self._forward, request, path)))
 
     async def _forward(self, request: web.Request, path: str) -> web.Response:
         passed = ("Accept", "Content-Type", "User-Agent")

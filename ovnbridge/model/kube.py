@@ -11,6 +11,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import force_setattr
 
+from ovnbridge.former import former_names
 from ovnbridge.model.address import shortest
 from ovnbridge.model.egress_plan import GATEWAY_LABEL
 from ovnbridge.model.meta import ObjectMeta, OwnerReference, shared_tuple
@@ -211,122 +212,6 @@ class StatefulSet(Struct, frozen=True, kw_only=True):
 
     metadata: ObjectMeta
     spec: StatefulSetSpec = StatefulSetSpec()
-
-
-class _MachineSpec(Struct, frozen=True, kw_only=True):
-    """`spec` of a VirtualMachine."""
-
-    template: PodTemplate | None = None
-
-
-class VirtualMachine(Struct, frozen=True, kw_only=True):
-    """A KubeVirt VirtualMachine, which keeps its addresses while it is stopped."""
-
-    metadata: ObjectMeta
-    spec: _MachineSpec = _MachineSpec()
-
-
-class Present(Struct, frozen=True, kw_only=True):
-    """An object of which only the presence matters."""
-
-
-class BindingPlugin(Struct, frozen=True, kw_only=True):
-    """`interfaces[].binding`."""
-
-    name: str = ""
-
-
-class GuestInterface(Struct, frozen=True, kw_only=True):
-    """`spec.domain.devices.interfaces[]` of a VirtualMachineInstance."""
-
-    name: str = ""
-    mac_address: str = ""
-    bridge: Present | None = None
-    binding: BindingPlugin | None = None
-
-
-class GuestDevices(Struct, frozen=True, kw_only=True):
-    """`spec.domain.devices`."""
-
-    interfaces: tuple[GuestInterface, ...] | None = None
-
-
-class GuestDomain(Struct, frozen=True, kw_only=True):
-    """`spec.domain`."""
-
-    devices: GuestDevices = GuestDevices()
-
-
-class _MultusNetwork(Struct, frozen=True, kw_only=True):
-    """`spec.networks[].multus`. With `default`, the attachment replaces the pod network."""
-
-    network_name: str = ""
-    default: bool = False
-
-
-class GuestNetwork(Struct, frozen=True, kw_only=True):
-    """`spec.networks[]`. `pod` marks the pod network."""
-
-    name: str = ""
-    pod: Present | None = None
-    multus: _MultusNetwork | None = None
-
-
-class InstanceSpec(Struct, frozen=True, kw_only=True):
-    """`spec` of a VirtualMachineInstance."""
-
-    domain: GuestDomain = GuestDomain()
-    networks: tuple[GuestNetwork, ...] | None = None
-    hostname: str = ""
-    readiness_probe: Present | None = None
-
-
-class MigrationState(Struct, frozen=True, kw_only=True):
-    """`status.migrationState`. It describes the previous migration until the next one's target pod is ready."""
-
-    migration_uid: str = ""
-    source_node: str = ""
-    target_node: str = ""
-    target_node_domain_ready_timestamp: str | None = None
-    failed: bool = False
-
-
-class InterfaceStatus(Struct, frozen=True, kw_only=True):
-    """`status.interfaces[]` of a VirtualMachineInstance. A link that only the guest's agent knows has no name."""
-
-    name: str = ""
-    mac: str = ""
-
-
-class InstanceStatus(Struct, frozen=True, kw_only=True):
-    """`status` of a VirtualMachineInstance."""
-
-    node_name: str = ""
-    migration_state: MigrationState | None = None
-    phase: str = ""
-    conditions: tuple[NodeCondition, ...] | None = None
-    interfaces: tuple[InterfaceStatus, ...] | None = None
-
-
-class VirtualMachineInstance(Struct, frozen=True, kw_only=True):
-    """A KubeVirt VirtualMachineInstance: a running virtual machine."""
-
-    metadata: ObjectMeta
-    spec: InstanceSpec = InstanceSpec()
-    status: InstanceStatus = InstanceStatus()
-
-
-class NetworkAttachmentSpec(Struct, frozen=True, kw_only=True):
-    """`spec` of a NetworkAttachmentDefinition; `config` is a CNI configuration in JSON."""
-
-    config: str = ""
-
-
-class NetworkAttachmentDefinition(Struct, frozen=True, kw_only=True):
-    """The definition of a secondary pod network."""
-
-    metadata: ObjectMeta
-    spec: NetworkAttachmentSpec = NetworkAttachmentSpec()
 
 
 class ServiceCIDRSpec(Struct, frozen=True, kw_only=True):
@@ -600,3 +485,22 @@ class Deployment(Struct, frozen=True, kw_only=True):
     metadata: ObjectMeta
     spec: DeploymentSpec = DeploymentSpec()
     status: DeploymentStatus = DeploymentStatus()
+
+
+former_names(
+    __name__,
+    VirtualMachine="ovnbridge.model.kubevirt:VirtualMachine",
+    Present="ovnbridge.model.kubevirt:Present",
+    BindingPlugin="ovnbridge.model.kubevirt:BindingPlugin",
+    GuestInterface="ovnbridge.model.kubevirt:GuestInterface",
+    GuestDevices="ovnbridge.model.kubevirt:GuestDevices",
+    GuestDomain="ovnbridge.model.kubevirt:GuestDomain",
+    GuestNetwork="ovnbridge.model.kubevirt:GuestNetwork",
+    InstanceSpec="ovnbridge.model.kubevirt:InstanceSpec",
+    MigrationState="ovnbridge.model.kubevirt:MigrationState",
+    InterfaceStatus="ovnbridge.model.kubevirt:InterfaceStatus",
+    InstanceStatus="ovnbridge.model.kubevirt:InstanceStatus",
+    VirtualMachineInstance="ovnbridge.model.kubevirt:VirtualMachineInstance",
+    NetworkAttachmentSpec="ovnbridge.model.multus:NetworkAttachmentSpec",
+    NetworkAttachmentDefinition="ovnbridge.model.multus:NetworkAttachmentDefinition",
+)

@@ -1,4 +1,4 @@
-"""Reads the annotation in which Multus lists the networks of a pod."""
+"""Multus's data: the definition of a network, and the annotation that lists the networks of a pod."""
 
 from __future__ import annotations
 
@@ -6,9 +6,23 @@ from typing import Final
 
 import msgspec
 
+from ovnbridge.model.kube import Struct
 from ovnbridge.model.meta import ObjectMeta
 
 NETWORK_STATUS: Final = "k8s.v1.cni.cncf.io/network-status"
+
+
+class NetworkAttachmentSpec(Struct, frozen=True, kw_only=True):
+    """`spec` of a NetworkAttachmentDefinition; `config` is a CNI configuration in JSON."""
+
+    config: str = ""
+
+
+class NetworkAttachmentDefinition(Struct, frozen=True, kw_only=True):
+    """The definition of a secondary pod network."""
+
+    metadata: ObjectMeta
+    spec: NetworkAttachmentSpec = NetworkAttachmentSpec()
 
 
 class _Attached(msgspec.Struct):

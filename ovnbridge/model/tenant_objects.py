@@ -18,7 +18,7 @@ import msgspec
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.tenant import TenantSubnet
 from ovnbridge.model.crd.vpc import Vpc
-from ovnbridge.model.kube import NetworkAttachmentDefinition
+from ovnbridge.model.multus import NetworkAttachmentDefinition
 from ovnbridge.model.names import OVN_PROVIDER
 
 NAMESPACE_LABEL: Final = "ovnbridge.io/tenant-network"

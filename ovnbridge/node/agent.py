@@ -118,6 +118,24 @@ class AgentOptions(msgspec.Struct, frozen=True, kw_only=True):
     """Those of Open vSwitch and of OVN."""
 
 
+def _node_options(node_name: str, options: AgentOptions) -> NodeOptions:
+    return NodeOptions(
+        node_name=node_name,
+        cluster_router=options.host.cluster_router,
+        service_cidrs=options.service_cidrs,
+        primary=options.host.primary,
+        encap_checksum=options.host.encap_checksum,
+        network_type=options.host.network_type,
+        vxlan_tx_off=options.host.vxlan_tx_off,
+        mirror=options.mirror,
+        mirror_all=options.mirror_all,
+        probe_relay=options.probe_relay,
+        learn_pod_macs=options.learn_pod_macs,
+        tunnel_offload=options.tunnel_offload,
+        tunnel_notrack=options.tunnel_notrack,
+    )
+
+
 class Agent:
     """Owns and runs all components of one node."""
 
@@ -143,25 +161,22 @@ class Agent:
         self.kernel = Kernel()
         self.reporter = reporter
         self.machine = Machine(
-            cluster=cluster,
-            kernel=self.kernel,
-            switch=switch,
-            options=NodeOptions(
-                node_name=cluster.node_name,
-                cluster_router=options.host.cluster_router,
-                service_cidrs=options.service_cidrs,
-                primary=options.host.primary,
-                encap_checksum=options.host.encap_checksum,
-                network_type=options.host.network_type,
-                vxlan_tx_off=options.host.vxlan_tx_off,
-                mirror=options.mirror,
-                mirror_all=options.mirror_all,
-                probe_relay=options.probe_relay,
-                learn_pod_macs=options.learn_pod_macs,
-                tunnel_offload=options.tunnel_offload,
-                tunnel_notrack=options.tunnel_notrack,
-            ),
+            cluster=cluster, kernel=self.kernel, switch=switch, options=_node_options(cluster.node_name, options)
         )
+        self._make_node_parts(cluster, switch, reporter, options)
+        self._make_traffic_parts(cluster, switch, reporter, options)
+        self._make_gateway_parts(cluster, switch, reporter, watch_nat)
+        self._make_conntrack_parts(cluster, switch, reporter)
+        self._make_cni_parts(cluster, switch, reporter, ledger)
+        self._serving = asyncio.Event()
+        self.ready = asyncio.Event()
+        """Set when the node can connect pods and the CNI configuration is installed."""
+        self._start = Work("start", lambda: not self.ready.is_set())
+
+    def _make_node_parts(
+        self, cluster: ClusterView, switch: LocalSwitch, reporter: Reporter, options: AgentOptions
+    ) -> None:
+        """Create what connects the node itself: its port, its tunnel and its underlay."""
         self.host = Host(
             cluster=cluster,
             switch=switch,
@@ -188,6 +203,11 @@ class Agent:
             machine=self.machine, cluster=cluster, switch=switch, kernel=self.kernel, reporter=reporter
         )
         self.gateway = GatewayWatch(self.host, cluster, reporter, report=options.host.primary)
+
+    def _make_traffic_parts(
+        self, cluster: ClusterView, switch: LocalSwitch, reporter: Reporter, options: AgentOptions
+    ) -> None:
+        """Create what steers, limits, counts and records the pods' traffic."""
         self.traffic = PodTraffic(
             cluster=cluster,
             switch=switch,
@@ -205,6 +225,12 @@ class Agent:
         )
         self.usage = Usage(machine=self.machine, switch=switch, directories=directories, met=self.network_limits.met)
         self._buffers = SwitchBuffers(switch)
+        self.flows = Recorder(cluster=cluster, switch=switch, machine=self.machine, limits=options.flows)
+
+    def _make_gateway_parts(
+        self, cluster: ClusterView, switch: LocalSwitch, reporter: Reporter, watch_nat: Watch | None
+    ) -> None:
+        """Create what serves the gateway pods and name servers of the node."""
         self.evpn = EvpnReports(cluster=cluster, machine=self.machine, reporter=reporter)
         self.name_servers = NameServers(cluster=cluster, switch=switch, kernel=self.kernel, reporter=reporter)
         self.nat_gateways = NatGateways(
@@ -215,8 +241,11 @@ class Agent:
             ports=self.machine.ports,
             kernel=self.kernel,
             reporter=reporter,
-            namespace=options.flows.namespace,
+            namespace=self._options.flows.namespace,
         )
+
+    def _make_conntrack_parts(self, cluster: ClusterView, switch: LocalSwitch, reporter: Reporter) -> None:
+        """Create what keeps open connections correct while their ends change."""
         self._handover = Handover(
             cluster=cluster,
             switch=switch,
@@ -231,7 +260,10 @@ class Agent:
         self._neighbours = Neighbours(cluster)
         self._remote_flows = RemoteFlows(cluster)
         self.removed_translations = RemovedTranslations(cluster=cluster, userspace=lambda: switch.userspace)
-        self.flows = Recorder(cluster=cluster, switch=switch, machine=self.machine, limits=options.flows)
+
+    def _make_cni_parts(self, cluster: ClusterView, switch: LocalSwitch, reporter: Reporter, ledger: Ledger) -> None:
+        """Create what connects and disconnects pods."""
+        options = self._options
         self.service = CniService(
             cluster=cluster,
             switch=switch,
@@ -261,10 +293,6 @@ class Agent:
             may_run=lambda key: ledger.pod_may_run(key, cluster.node_name),
         )
         self.server = CniServer(self.service, observe=self._observe)
-        self._serving = asyncio.Event()
-        self.ready = asyncio.Event()
-        """Set when the node can connect pods and the CNI configuration is installed."""
-        self._start = Work("start", lambda: not self.ready.is_set())
 
     async def run(self) -> None:
         """Run all components until cancelled."""

@@ -20,7 +20,7 @@ from ovnbridge.node.cluster import NODES, ClusterView
 from ovnbridge.node.dataplane.machine import Machine
 from ovnbridge.node.linux import reachability, snapshot
 from ovnbridge.node.linux.executor import Kernel
-from ovnbridge.node.linux.netlink import kernel_has_ipv6
+from ovnbridge.node.linux.netlink_socket import kernel_has_ipv6
 from ovnbridge.node.linux.snapshot import HostState
 from ovnbridge.node.names import IPVS_LINK, NODE_INTERFACE, link_number
 from ovnbridge.node.ovs import Changes, LocalSwitch, changed_names

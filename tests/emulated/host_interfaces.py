@@ -9,7 +9,7 @@ import os
 import subprocess
 
 from ovnbridge.node.linux import link_move
-from ovnbridge.node.linux.netlink import Netlink
+from ovnbridge.node.linux.netlink_socket import Netlink
 from ovnbridge.node.linux.veth import read_link
 from ovnbridge.node.provider import uplink
 

@@ -134,7 +134,7 @@ def test_a_floating_address_on_an_interface_without_addresses(when, address, nei
 ADDED_MEANWHILE = """
 import socket, subprocess, sys
 from ovnbridge.node.linux import link_move
-from ovnbridge.node.linux.netlink import Netlink
+from ovnbridge.node.linux.netlink_socket import Netlink
 
 nic, br = (socket.if_nametoindex(name) for name in ("nic", "br0"))
 real_dump, dumps = Netlink.dump, []

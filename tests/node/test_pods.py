@@ -21,7 +21,7 @@ from ovnbridge.node.cni.request import CniError
 from ovnbridge.node.cni.service import Limits
 from ovnbridge.node.dataplane.ports import PodPorts
 from ovnbridge.node.linux import reachability, veth
-from ovnbridge.node.linux.netlink import kernel_has_ipv6
+from ovnbridge.node.linux.netlink_socket import kernel_has_ipv6
 from ovnbridge.node.names import nic_names
 from ovnbridge.node.ovs import SwitchError
 from ovnbridge.node.plan import Route

@@ -11,8 +11,8 @@ from pyroute2.netlink.rtnl import RTM_DELROUTE, RTM_NEWROUTE
 
 from ovnbridge.bgp.evpn.admission import Routes
 from ovnbridge.model.evpn import FIRST_OVN_TABLE, TABLES, links_of
-from ovnbridge.node.linux import commands, netlink
-from ovnbridge.node.linux.netlink import Netlink
+from ovnbridge.node.linux import commands, netlink, netlink_socket
+from ovnbridge.node.linux.netlink_socket import Netlink
 
 NOTIFICATIONS: Final = 0x40 | 0x400
 """The netlink groups of IPv4 and IPv6 routes."""
@@ -32,7 +32,7 @@ class Table:
 
 def changed_in(data: bytes) -> set[int]:
     """Return the tables of VNIs in which notifications show a change."""
-    routes = (payload for kind, _, _, payload in netlink.split(data) if kind in (RTM_NEWROUTE, RTM_DELROUTE))
+    routes = (payload for kind, _, _, payload in netlink_socket.split(data) if kind in (RTM_NEWROUTE, RTM_DELROUTE))
     return {table for table in map(netlink.table_in, routes) if table in TABLES}
 
 

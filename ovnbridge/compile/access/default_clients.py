@@ -22,7 +22,7 @@ from ovnbridge.compile.vpcs import cluster_access, cluster_dns
 from ovnbridge.compile.workloads import open_endpoints
 from ovnbridge.compile.workloads.moving import is_moving
 from ovnbridge.engine.items import Item, Member
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.model import address
 from ovnbridge.model.cluster_access import EVERYONE, EXPORTED_TO, entries, is_open_to_platform
 from ovnbridge.model.kube import Service
@@ -35,6 +35,7 @@ def _set_name(version: int) -> str:
     return f"granted_services_v{version}"
 
 
+@memoised
 def _may_have_grants(reader: Reader) -> bool:
     has_grant = any(reader.any(index.name, "") for index in (sharing.EXPORTED, records.PLATFORMS, records.MOVING))
     return has_grant and cluster_access.any_asks(reader)
@@ -79,8 +80,8 @@ def _is_granted(reader: Reader, service: Service) -> bool:
     )
 
 
+@memoised
 def _uses_default_vpc(reader: Reader, namespace: str) -> bool:
-    """Memoised query."""
     views = (reader.query(subnet_view, name) for name in reader.by(SUBNETS_IN_USE_BY_NAMESPACE, namespace))
     return any(view is not None and view.vpc == options(reader).cluster_router for view in views)
 

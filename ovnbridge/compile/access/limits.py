@@ -13,15 +13,15 @@ from ovnbridge.compile.workloads import moving, served_endpoints
 from ovnbridge.compile.workloads.tenancy import restricted
 from ovnbridge.engine.admission import CONFLICT, Check, Denial, Request
 from ovnbridge.engine.items import Event, Item
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.model.cluster_access import MAX_DESTINATIONS, MAX_SERVICE_PORTS, beyond_port_limit
 from ovnbridge.model.kube import Service
 from ovnbridge.model.names import abridged
 from ovnbridge.model.service import chosen_node_ports, cluster_addresses
 
 
+@memoised
 def _beyond_limit(reader: Reader, namespace: str) -> frozenset[str]:
-    """Memoised query."""
     return beyond_port_limit(
         filter(None, (reader.get(Service, key) for key in reader.by(moving.SERVICES.name, namespace)))
     )

@@ -14,7 +14,7 @@ from ovnbridge.compile.vpcs import cluster_access, cluster_dns
 from ovnbridge.compile.workloads import open_endpoints, served_endpoints
 from ovnbridge.compile.workloads.moving import is_moving, services_of
 from ovnbridge.engine.items import Event, Item
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.world import filtered_index
 from ovnbridge.model.access_messages import FORMER, OPEN_ENDPOINTS, OpenEndpoint
 from ovnbridge.model.cluster_access import EXPORTED_TO, MAX_OPEN_ENDPOINTS, SERVED_ENDPOINTS, is_open_to_platform
@@ -49,14 +49,14 @@ def may_be_offered(reader: Reader) -> Iterator[str]:
         yield from reader.keys("Service")
 
 
+@memoised
 def _offered_endpoints(reader: Reader, key: str) -> tuple[OpenEndpoint, ...]:
-    """Memoised query."""
     service = reader.get(Service, key)
     return reader.query(open_endpoints.of_service, key) if service is not None and is_offered(reader, service) else ()
 
 
+@memoised
 def _text(reader: Reader, most_bytes: int) -> Text:
-    """Memoised query."""
     if not cluster_access.any_asks(reader):
         return Text("")
     if not open_endpoints.is_translated_by_another(reader):
@@ -115,6 +115,7 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
             yield _too_many(key)
 
 
+@memoised
 def _is_in_use(reader: Reader) -> bool:
     return cluster_access.any_asks(reader) or reader.any(REMEMBERING.name, "")
 

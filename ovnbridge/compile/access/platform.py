@@ -36,7 +36,7 @@ from ovnbridge.compile.vpcs.cluster_ranges import overlapping
 from ovnbridge.compile.workloads import platform_pods
 from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.items import Event, Fault, Item, Member, warning
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.stored import policies_at
 from ovnbridge.engine.world import filtered_index
 from ovnbridge.model import address
@@ -145,8 +145,9 @@ def _report(reader: Reader, name: str) -> Iterator[Item]:
 # -- For the nodes
 
 
+@memoised
 def _pools(reader: Reader) -> tuple[str, ...]:
-    """Return the pools of the classes with a platform, without what the cluster itself uses. Memoised query."""
+    """Return the pools of the classes with a platform, without what the cluster itself uses."""
     cidrs: list[str] = []
     for pool in reader.query(platform.pools):
         used = reader.query(overlapping, pool)
@@ -157,8 +158,8 @@ def _pools(reader: Reader) -> tuple[str, ...]:
     return tuple(cidrs)
 
 
+@memoised
 def _cidrs_outside_pools(reader: Reader, subnet: str) -> tuple[str, ...]:
-    """Memoised query."""
     if not reader.query(platform.class_of_subnet, subnet):
         return ()
     pools = reader.query(_pools)
@@ -166,19 +167,20 @@ def _cidrs_outside_pools(reader: Reader, subnet: str) -> tuple[str, ...]:
     return tuple(cidr for cidr, version in versions.items() if ranges_of([cidr], version) - ranges_of(pools, version))
 
 
+@memoised
 def _ranges(reader: Reader) -> tuple[str, ...]:
-    """Memoised query. Nodes route whole pools, so that a new tenant changes nothing there."""
+    """Nodes route whole pools, so that a new tenant changes nothing there."""
     others = (cidr for name in reader.keys("Subnet") for cidr in reader.query(_cidrs_outside_pools, name))
     return tuple(sorted({*reader.query(_pools), *others}))
 
 
+@memoised
 def _selected_namespaces(reader: Reader) -> tuple[str, ...]:
-    """Memoised query."""
     return tuple(name for name in reader.keys("Namespace") if reader.query(platform_pods.selectors_in, name))
 
 
+@memoised
 def _text(reader: Reader, most_bytes: int) -> Text:
-    """Memoised query."""
     platforms = reader.query(platform.platforms)
     if not platforms:
         return Text("")

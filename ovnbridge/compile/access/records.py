@@ -22,7 +22,7 @@ from ovnbridge.compile.vpcs.cluster_ranges import closed_to_links
 from ovnbridge.compile.workloads.moving import is_moving
 from ovnbridge.compile.workloads.open_endpoints import host_services
 from ovnbridge.engine.items import Annotations, Event, Fault, Item, annotation_fault, warning
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.world import filtered_index
 from ovnbridge.model import address
 from ovnbridge.model.access_messages import BALANCED_CIDRS
@@ -56,8 +56,9 @@ def _has_moving_namespace(subnet: Subnet) -> bool:
 MOVING: Final = filtered_index("subnets-with-moving-namespaces", "Subnet", _has_moving_namespace)
 
 
+@memoised
 def subnet_access(reader: Reader, name: str) -> SubnetAccess | None:
-    """Return the record of a valid subnet with cluster access, or None. Memoised query."""
+    """Return the record of a valid subnet with cluster access, or None."""
     view = reader.query(subnet_view, name)
     if view is None or not cluster_access.is_served(view) or not reader.query(has_access, view.vpc):
         return None
@@ -103,8 +104,9 @@ def _without_effect(view: SubnetView, subnet: Subnet) -> Iterator[Fault]:
         yield Fault("spec.gatewayType", message, yields=True)
 
 
+@memoised
 def cluster_facts(reader: Reader) -> ClusterFacts | None:
-    """Return the record of the join subnet, or None while no VPC has cluster access. Memoised query."""
+    """Return the record of the join subnet, or None while no VPC has cluster access."""
     if not any(reader.query(has_access, name) for name in reader.by(cluster_access.ASKING.name, "")):
         return None
     given = options_of(reader, AccessOptions)
@@ -129,8 +131,8 @@ def cluster_facts(reader: Reader) -> ClusterFacts | None:
     )
 
 
+@memoised
 def _facts_text(reader: Reader, most_bytes: int) -> Text:
-    """Memoised query."""
     facts = reader.query(cluster_facts)
     if facts is None:
         return Text("")
@@ -144,8 +146,9 @@ def _facts_text(reader: Reader, most_bytes: int) -> Text:
     return Text(None, (Event("Subnet", options(reader).node_switch, "Warning", cluster_access.FAILED, message),))
 
 
+@memoised
 def _balanced_text(reader: Reader, _most_bytes: int) -> Text:
-    """The message waits for the first agent, so that a takeover from Kube-OVN writes nothing. Memoised query."""
+    """The message waits for the first agent, so that a takeover from Kube-OVN writes nothing."""
     is_needed = options(reader).enable_lb and bool(reported_addresses(reader))
     return Text(",".join(reader.query(service_cidrs)) if is_needed else "")
 
@@ -154,14 +157,15 @@ MESSAGE: Final = Message(CLUSTER_RECORD, _facts_text)
 BALANCED_MESSAGE: Final = Message(BALANCED_CIDRS, _balanced_text, is_for_old_agents=False)
 
 
+@memoised
 def platform_grants(reader: Reader) -> Mapping[str, str]:
-    """Return the valid grants of platforms, by namespace. Memoised query."""
+    """Return the valid grants of platforms, by namespace."""
     grants = {name: reader.query(_platform_grant, name) for name in reader.by(PLATFORMS.name, "")}
     return {name: grant for name, grant in grants.items() if required_labels(grant) is not None}
 
 
+@memoised
 def _platform_grant(reader: Reader, name: str) -> str:
-    """Memoised query."""
     namespace = reader.get(Namespace, name)
     return namespace.metadata.annotation(TENANT_SERVICES) if namespace is not None else ""
 
@@ -173,6 +177,7 @@ def _namespace(reader: Reader, name: str) -> Iterator[Item]:
         yield warning("Namespace", name, "InvalidGrant", annotation_fault(TENANT_SERVICES, message))
 
 
+@memoised
 def _is_in_use(reader: Reader) -> bool:
     return cluster_access.any_asks(reader) or reader.any(_RECORDED.name, "")
 

@@ -33,7 +33,7 @@ from ovnbridge.compile.vpcs.isolation import exposing_subnets, is_isolated
 from ovnbridge.compile.workloads import served_endpoints
 from ovnbridge.compile.workloads.served_endpoints import Served
 from ovnbridge.engine.items import Event, Item, Member
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.world import Catalogue, Index, IndexName
 from ovnbridge.model import address
 from ovnbridge.model.crd.ovn_nat import OvnDnatRule, OvnDnatRuleSpec, OvnFip
@@ -60,13 +60,15 @@ class Replies(Enum):
     NONE = "none"
 
 
+@memoised
 def returning(reader: Reader, name: str) -> Replies:
-    """Return which replies of a VPC's pods return to their node. Memoised query."""
+    """Return which replies of a VPC's pods return to their node."""
     return Replies.NONE if _has_published_endpoint(reader, name) else reader.query(_by_routes, name)
 
 
+@memoised
 def _by_routes(reader: Reader, name: str) -> Replies:
-    """Return `returning` without regard to PublicAddresses. Open connections still need this. Memoised query."""
+    """Return `returning` without regard to PublicAddresses. Open connections still need this."""
     vpc = reader.get(Vpc, name)
     if vpc is None:
         return Replies.NONE

@@ -25,7 +25,7 @@ from ovnbridge.compile.vpcs.cluster_ranges import Use, overlapping
 from ovnbridge.compile.workloads import open_endpoints, served_endpoints
 from ovnbridge.engine.endpoints import merged_slice
 from ovnbridge.engine.items import Fault, Item, annotation_fault, warning
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.world import filtered_index
 from ovnbridge.model import address
 from ovnbridge.model.cluster_access import CLUSTER_ACCESS, EXPORTED_TO, HOST_SERVICES, IMPORTS, entries, is_exported_to
@@ -40,8 +40,9 @@ EXPORTED: Final = filtered_index(
 )
 
 
+@memoised
 def import_problems(reader: Reader, name: str) -> tuple[str, ...]:
-    """Return why imports of a VPC with cluster access do not work yet. Memoised query.
+    """Return why imports of a VPC with cluster access do not work yet.
 
     A missing Service and a missing grant have one message, so that a tenant learns nothing of another's Services.
     """
@@ -71,8 +72,9 @@ def _export_problem(reader: Reader, service: Service) -> str:
     return reader.query(_endpoint_problem, service.metadata.key)
 
 
+@memoised
 def _endpoint_problem(reader: Reader, key: str) -> str:
-    """Return why an importer does not reach an endpoint of a Service, or "". Memoised query."""
+    """Return why an importer does not reach an endpoint of a Service, or ""."""
     service = reader.get(Service, key)
     if service is None:
         return ""

@@ -20,7 +20,7 @@ from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.engine.admission import DELETE, Caution, Check, Denial, Request
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Fault, Finalizer, Hold, Item, Pool, Status, warning
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.world import Index
 from ovnbridge.ipam import Lease, PoolFacts, PoolUsage, RangeSet
 from ovnbridge.model import address
@@ -68,8 +68,9 @@ def _parse_entry(item: str) -> _Span:
     return version, first, last
 
 
+@memoised
 def _parsed_pool(reader: Reader, name: str) -> PoolFacts | Fault | None:
-    """Return the parsed pool or its validation error, without regard to other pools. Memoised query."""
+    """Return the parsed pool or its validation error, without regard to other pools."""
     pool = reader.get(IPPool, name)
     if pool is None:
         return None
@@ -87,8 +88,9 @@ def _parsed_pool(reader: Reader, name: str) -> PoolFacts | Fault | None:
         return Fault("spec.ips", str(error))
 
 
+@memoised
 def _checked_pool(reader: Reader, name: str) -> PoolFacts | Fault | None:
-    """Return the effective pool or its validation error. If pools overlap, the oldest one wins. Memoised query."""
+    """Return the effective pool or its validation error. If pools overlap, the oldest one wins."""
     parsed = reader.query(_parsed_pool, name)
     if not isinstance(parsed, PoolFacts):
         return parsed
@@ -101,8 +103,9 @@ def _checked_pool(reader: Reader, name: str) -> PoolFacts | Fault | None:
     return parsed
 
 
+@memoised
 def _pools_by_age(reader: Reader, subnet: str) -> tuple[str, ...]:
-    """Return the names of a subnet's pools, oldest first. Memoised query."""
+    """Return the names of a subnet's pools, oldest first."""
     pools = ((name, reader.get(IPPool, name)) for name in reader.by(IPPOOLS_BY_SUBNET, subnet))
     by_age = [(pool.metadata.creation_timestamp, name) for name, pool in pools if pool is not None]
     return tuple(name for _, name in sorted(by_age))
@@ -116,14 +119,16 @@ def _addresses_of(pool: PoolFacts, version: int) -> RangeSet:
     return RangeSet((low, high) for family, low, high in pool.ranges if family == version)
 
 
+@memoised
 def pool_facts(reader: Reader, name: str) -> PoolFacts | None:
-    """Return a pool's ranges, or None if it is missing or invalid. Memoised query."""
+    """Return a pool's ranges, or None if it is missing or invalid."""
     checked = reader.query(_checked_pool, name)
     return checked if isinstance(checked, PoolFacts) else None
 
 
+@memoised
 def namespace_pools(reader: Reader, namespace: str) -> tuple[str, ...]:
-    """Return the names of the pools that list a namespace. Memoised query."""
+    """Return the names of the pools that list a namespace."""
     pools = ((name, reader.get(IPPool, name)) for name in reader.by("ippool-namespaces", namespace))
     return tuple(sorted(name for name, pool in pools if pool is not None and not pool.metadata.deleting))
 
@@ -133,19 +138,22 @@ def pool_scope(name: str) -> str:
     return f"ippool/{name}"
 
 
+@memoised
 def closing_pool(reader: Reader, name: str) -> bool:
-    """Return whether a pool is being deleted, and so allocates no new address. Memoised query."""
+    """Return whether a pool is being deleted, and so allocates no new address."""
     pool = reader.get(IPPool, name)
     return pool is not None and pool.metadata.deleting
 
 
+@memoised
 def _can_be_removed(reader: Reader, name: str) -> bool:
-    """Return whether a pool is being deleted and none of its addresses is in use. Memoised query."""
+    """Return whether a pool is being deleted and none of its addresses is in use."""
     return reader.query(closing_pool, name) and not reader.query(_users, name)
 
 
+@memoised
 def _users(reader: Reader, name: str) -> tuple[str, ...]:
-    """Return the IP objects and Vips that have an address in a pool. Memoised query.
+    """Return the IP objects and Vips that have an address in a pool.
 
     An invalid pool has none. But a pool keeps them while an invalid edit of its subnet lasts.
     """

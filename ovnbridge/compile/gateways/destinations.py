@@ -14,7 +14,7 @@ from ovnbridge.compile.gateways.nat_setup import Setup
 from ovnbridge.compile.options import options
 from ovnbridge.compile.subnets.view import subnet_view, subnets_of_vpc
 from ovnbridge.compile.vpcs import attachments
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.engine.world import Catalogue
 from ovnbridge.model import address
 from ovnbridge.model.crd.vpc import Vpc
@@ -32,8 +32,9 @@ def outbound(reader: Reader, vpc: str, version: int, match: str) -> str | None:
     return f"{match} && ip{version}.dst == {{{', '.join(destinations)}}}"
 
 
+@memoised
 def _unrouted_cidrs(reader: Reader, name: str, version: int) -> tuple[str, ...] | None:
-    """Return the CIDRs outside a VPC's routes and peerings, or None if it has neither. Memoised query.
+    """Return the CIDRs outside a VPC's routes and peerings, or None if it has neither.
 
     OVN cannot compile `!=` with more than a few CIDRs.
     """

@@ -13,7 +13,7 @@ from ovnbridge.compile.workloads.gateway_pods import EGRESS_BY_LABEL, belongs, i
 from ovnbridge.compile.workloads.holder import alive
 from ovnbridge.compile.workloads.networks import Net, pod_nets
 from ovnbridge.compile.workloads.tenancy import restricted
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.engine.world import Index
 from ovnbridge.former import former_length, former_names
 from ovnbridge.ipam import Lease
@@ -50,8 +50,9 @@ class Replica(NamedTuple):
         return f"egress-next-hop.{hashlib.sha256(self.key.encode()).hexdigest()[:16]}"
 
 
+@memoised
 def replicas(reader: Reader, key: str) -> tuple[Replica, ...]:
-    """Return a gateway's pods that have their addresses, by name. Memoised query.
+    """Return a gateway's pods that have their addresses, by name.
 
     The subnets are those of the pods, not of the spec, so that an invalid edit does not remove a working next hop.
     """

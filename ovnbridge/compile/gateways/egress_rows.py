@@ -21,7 +21,7 @@ from ovnbridge.compile.options import has_column, options
 from ovnbridge.compile.rows import address_set, port_group, router_policy, switch_port
 from ovnbridge.compile.subnets.view import subnet_view, subnets_of_vpc
 from ovnbridge.engine.items import Row
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.ipam import Lease
 from ovnbridge.model.address import family
 from ovnbridge.model.crd.egress_gateway import VpcEgressGateway
@@ -43,8 +43,9 @@ def forwards_family(gateway: VpcEgressGateway, replica: Replica, version: int) -
     return bool(address_of(replica.internal, version) and address_of(replica.external, outer))
 
 
+@memoised
 def _vpc_families(reader: Reader, vpc: str) -> frozenset[int]:
-    """Return the address families of a VPC's subnets. Memoised query."""
+    """Return the address families of a VPC's subnets."""
     versions: set[int] = set()
     for name in reader.query(subnets_of_vpc, vpc):
         view = reader.query(subnet_view, name)

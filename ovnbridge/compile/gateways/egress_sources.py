@@ -15,7 +15,7 @@ from ovnbridge.compile.workloads.holder import alive, holder
 from ovnbridge.compile.workloads.networks import pod_nets
 from ovnbridge.compile.workloads.tenancy import has_alone, restricted
 from ovnbridge.engine.items import Fault, Item, Member
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.engine.world import Catalogue, Index
 from ovnbridge.model import address
 from ovnbridge.model.crd.egress_gateway import EgressPolicy, VpcEgressGateway
@@ -45,8 +45,9 @@ def group_name(key: str) -> str:
     return f"VEG.{hashlib.sha256(key.encode()).hexdigest()[:12]}"
 
 
+@memoised
 def served_vpc(reader: Reader, key: str) -> str | Fault | None:
-    """Return a gateway's VPC, why it may not serve it, or None if the gateway is gone. Memoised query."""
+    """Return a gateway's VPC, why it may not serve it, or None if the gateway is gone."""
     gateway = reader.get(VpcEgressGateway, key)
     if gateway is None or gateway.metadata.deleting:
         return None
@@ -61,14 +62,16 @@ def served_vpc(reader: Reader, key: str) -> str | Fault | None:
     return name
 
 
+@memoised
 def has_vpc_alone(reader: Reader, namespace: str, name: str) -> bool:
-    """Return whether a custom VPC lists this namespace and no other. Memoised query."""
+    """Return whether a custom VPC lists this namespace and no other."""
     vpc = reader.get(Vpc, name)
     return vpc is not None and name != options(reader).cluster_router and vpc.spec.namespaces == (namespace,)
 
 
+@memoised
 def sources(reader: Reader, key: str) -> Sources | Fault | None:
-    """Return a gateway's source CIDRs or their first error, or None if it serves no VPC. Memoised query."""
+    """Return a gateway's source CIDRs or their first error, or None if it serves no VPC."""
     gateway = reader.get(VpcEgressGateway, key)
     vpc = reader.query(served_vpc, key)
     if gateway is None or not isinstance(vpc, str):
@@ -146,15 +149,17 @@ def overlap(reader: Reader, gateway: VpcEgressGateway, vpc: str, own: Sources) -
     return None
 
 
+@memoised
 def _age(reader: Reader, key: str) -> tuple[str, str]:
-    """Return a value that sorts older gateways first. Memoised query."""
+    """Return a value that sorts older gateways first."""
     gateway = reader.get(VpcEgressGateway, key)
     created = gateway.metadata.creation_timestamp if gateway is not None else ""
     return created, key
 
 
+@memoised
 def any_gateway(reader: Reader) -> bool:
-    """Return whether a VpcEgressGateway exists. Memoised query."""
+    """Return whether a VpcEgressGateway exists."""
     return bool(reader.keys(KIND))
 
 
@@ -188,8 +193,9 @@ def pod_memberships(reader: Reader, key: str) -> Iterator[Item]:
             yield Member("Port_Group", group_name(chosen), "ports", Ref("Logical_Switch_Port", port))
 
 
+@memoised
 def _subnet_vpc(reader: Reader, name: str) -> str | None:
-    """Return a subnet's VPC, even while the subnet is invalid. Memoised query."""
+    """Return a subnet's VPC, even while the subnet is invalid."""
     subnet = reader.get(Subnet, name)
     if subnet is None:
         return None

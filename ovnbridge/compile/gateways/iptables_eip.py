@@ -18,7 +18,7 @@ from ovnbridge.compile.qos import policy
 from ovnbridge.compile.subnets.view import subnet_holder, subnet_view
 from ovnbridge.engine.feature import Feature, Kind, LeaseRecord
 from ovnbridge.engine.items import Annotations, Fault, Finalizer, Item, Labels, Spec, Status, warning
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.world import Index
 from ovnbridge.ipam import Lease
 from ovnbridge.model import address
@@ -39,8 +39,9 @@ class Placed(msgspec.Struct, frozen=True):
     v6: str = ""
 
 
+@memoised
 def placed(reader: Reader, name: str) -> Placed | None:
-    """Return an EIP's gateway and addresses, or None if it does not exist. Memoised query."""
+    """Return an EIP's gateway and addresses, or None if it does not exist."""
     eip = reader.get(IptablesEIP, name)
     if eip is None:
         return None

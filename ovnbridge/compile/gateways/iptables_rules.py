@@ -15,7 +15,7 @@ from ovnbridge.compile.gateways import iptables_eip, iptables_slots, nat_progres
 from ovnbridge.compile.nat.eip import address_labels
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Annotations, Fault, Finalizer, Item, Labels, Status, warning
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.model import address
 from ovnbridge.model.crd.nat_gateway import IptablesDnatRule, IptablesFIPRule, IptablesSnatRule
 from ovnbridge.model.names import FINALIZER, annotation
@@ -102,8 +102,9 @@ def _accept(reader: Reader, rule: Rule) -> Rule | Fault:
     return accepted
 
 
+@memoised
 def _families(reader: Reader, gateway: str) -> tuple[int, ...]:
-    """Return the families in which a gateway reaches its VPC. Memoised query."""
+    """Return the families in which a gateway reaches its VPC."""
     setup = reader.query(nat_setup.setup, gateway)
     if not isinstance(setup, nat_setup.Setup):
         return 4, 6

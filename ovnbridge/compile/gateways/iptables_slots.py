@@ -14,7 +14,7 @@ from typing import Final, NamedTuple
 
 from ovnbridge.compile.addresses.slots import port_slot, refusal
 from ovnbridge.compile.nat.balancers import is_router_endpoint
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.engine.world import IndexName
 from ovnbridge.model import address
 from ovnbridge.model.crd.nat_gateway import IptablesDnatRule, IptablesFIPRule, IptablesSnatRule, VpcNatGateway
@@ -51,8 +51,9 @@ def users(reader: Reader, eip: str, gateway: str, hosts: tuple[str, ...]) -> lis
     return sorted(names)
 
 
+@memoised
 def is_used(reader: Reader, gateway: str, hosts: tuple[str, ...], use: str) -> bool:
-    """Return whether a rule of one kind is in force for one of these addresses. Memoised query."""
+    """Return whether a rule of one kind is in force for one of these addresses."""
     return any(reader.any(_INDEX, f"used {gateway} {host} {use}") for host in hosts)
 
 

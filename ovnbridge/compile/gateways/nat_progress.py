@@ -10,7 +10,7 @@ import msgspec
 from ovnbridge.compile.gateways import nat_setup
 from ovnbridge.compile.gateways.nat_workload import is_left_to_kube_ovn, pods_of, workload_key
 from ovnbridge.engine.items import Fault, presentable
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.engine.world import IndexName
 from ovnbridge.model.crd.base import Condition
 from ovnbridge.model.crd.nat_gateway import IptablesEIP, VpcNatGateway
@@ -64,8 +64,9 @@ class Placed(msgspec.Struct, frozen=True):
         return ""
 
 
+@memoised
 def placed(reader: Reader, name: str) -> tuple[Placed, ...]:
-    """Return a gateway's pods, the active one first. Memoised query."""
+    """Return a gateway's pods, the active one first."""
     gateway = reader.get(VpcNatGateway, name)
     if gateway is None:
         return ()
@@ -95,8 +96,9 @@ def _precedence(pod: Placed) -> tuple[bool, int, bool]:
     return not pod.outage, term, pod.active
 
 
+@memoised
 def outage(reader: Reader, name: str) -> Outage | None:
-    """Return why a gateway does not forward, or None. Memoised query."""
+    """Return why a gateway does not forward, or None."""
     gateway = reader.get(VpcNatGateway, name)
     if gateway is None or gateway.metadata.deleting:
         return Outage(f"VpcNatGateway {name} does not exist: create it", empty=True)
@@ -112,22 +114,25 @@ def outage(reader: Reader, name: str) -> Outage | None:
     return Outage(pods[0].outage, empty=not any(pod.node for pod in pods))
 
 
+@memoised
 def is_current(reader: Reader, name: str) -> bool:
-    """Return whether a gateway's active pod has exactly the EIPs and rules that carry its label. Memoised query."""
+    """Return whether a gateway's active pod has exactly the EIPs and rules that carry its label."""
     pods = reader.query(placed, name)
     report = pods[0].report if pods and pods[0].active else None
     return report is not None and report.entries == digest(reader.by(_ENTRIES, name))
 
 
+@memoised
 def _reported_keys(reader: Reader, name: str) -> frozenset[int | str]:
-    """Return the applied fingerprints and the released EIPs in the report of a gateway's active pod. Memoised query."""
+    """Return the applied fingerprints and the released EIPs in the report of a gateway's active pod."""
     pods = reader.query(placed, name)
     report = pods[0].report if pods and pods[0].active else None
     return frozenset((*report.applied, *report.released) if report else ())
 
 
+@memoised
 def _is_confirmed(reader: Reader, name: str, keys: tuple[int | str, ...]) -> bool:
-    """Return whether a gateway's pod is current, or its report lists these keys. Memoised query."""
+    """Return whether a gateway's pod is current, or its report lists these keys."""
     if reader.query(is_current, name):
         return True
     return len(keys) > 0 and reader.query(_reported_keys, name).issuperset(keys)

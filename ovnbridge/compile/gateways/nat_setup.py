@@ -14,7 +14,7 @@ from ovnbridge.compile.options import options
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view
 from ovnbridge.compile.workloads.networks import attachment_kind
 from ovnbridge.engine.items import Fault
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.model import address
 from ovnbridge.model.crd.nat_gateway import VpcNatGateway, VpcNatGatewaySpec
 from ovnbridge.model.egress_plan import Bgp
@@ -53,8 +53,9 @@ def attachment_of(view: SubnetView) -> str:
     return f"{namespace}/{name}" if name else ""
 
 
+@memoised
 def setup(reader: Reader, name: str) -> Setup | Fault | None:
-    """Return a gateway's setup, its first error, or None if it does not exist. Memoised query."""
+    """Return a gateway's setup, its first error, or None if it does not exist."""
     gateway = reader.get(VpcNatGateway, name)
     if gateway is None or gateway.metadata.deleting:
         return None

@@ -19,7 +19,7 @@ from ovnbridge.compile.lease import lease_value, own_lease
 from ovnbridge.compile.options import options, unknown
 from ovnbridge.compile.workloads.networks import DEFAULT_NETWORK, NETWORKS
 from ovnbridge.engine.items import Absent, Annotations, Item
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.ipam import Lease
 from ovnbridge.model import address
 from ovnbridge.model.crd.nat_gateway import VpcNatGateway
@@ -103,8 +103,9 @@ def is_gateway_pod(reader: Reader, pod: Pod) -> bool:
     return bool(name) and (pod.metadata.key, pod.metadata.uid) in reader.query(_pod_identities, name)
 
 
+@memoised
 def _pod_identities(reader: Reader, name: str) -> tuple[tuple[str, str], ...]:
-    """Return the key and the UID of each pod of a gateway. Memoised query."""
+    """Return the key and the UID of each pod of a gateway."""
     gateway = reader.get(VpcNatGateway, name)
     if gateway is None:
         return ()

@@ -7,15 +7,15 @@ from typing import Any, Final
 
 from ovnbridge.compile.nodes.chassis import CHASSIS
 from ovnbridge.engine.feature import Fact
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.model.ovn import Key
 
 _USERSPACE: Final = "UserspaceChassis"
 """World table: True for each chassis with the userspace datapath. Key: name."""
 
 
+@memoised
 def has_userspace(reader: Reader) -> bool:
-    """Memoised query."""
     return bool(reader.keys(_USERSPACE))
 
 

@@ -13,7 +13,8 @@ from ovnbridge.compile.vpcs import cluster_access
 from ovnbridge.compile.workloads.moving import SERVICES
 from ovnbridge.engine.items import Event
 from ovnbridge.engine.reader import Reader, Unit
-from ovnbridge.model.kube import Service, VirtualMachineInstance
+from ovnbridge.model.kube import Service
+from ovnbridge.model.kubevirt import VirtualMachineInstance
 from ovnbridge.model.service import keeps_client_address
 
 

@@ -16,7 +16,7 @@ from ovnbridge.compile.gateways import egress_sources, nat_routes
 from ovnbridge.compile.nat import uplinks
 from ovnbridge.engine.feature import Fact
 from ovnbridge.engine.items import Member
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.engine.world import IndexName
 from ovnbridge.model import address
 from ovnbridge.model.ovn import Key
@@ -85,8 +85,9 @@ def _through_egress_gateways(reader: Reader, server: Server) -> Iterator[WayOut]
             yield WayOut(priorities.GATEWAY_EGRESS, f"{egress_sources.KIND} {key}", True, server.vpc, cidr)
 
 
+@memoised
 def _egress_groups(reader: Reader, pod: str) -> frozenset[Key]:
-    """Return the port groups of the egress gateways that select a pod. Memoised query."""
+    """Return the port groups of the egress gateways that select a pod."""
     return frozenset(item.key for item in egress_sources.pod_memberships(reader, pod) if isinstance(item, Member))
 
 

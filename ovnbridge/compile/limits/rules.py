@@ -15,7 +15,7 @@ from ovnbridge.compile.nat.rules import prefers_stateless
 from ovnbridge.compile.subnets.view import subnet_view, subnets_of_vpc
 from ovnbridge.compile.vpcs import nat_users
 from ovnbridge.engine.items import Item
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.model.crd.nat_gateway import IptablesDnatRule, IptablesFIPRule, VpcNatGateway
 from ovnbridge.model.crd.ovn_nat import OvnDnatRule, OvnFip
 from ovnbridge.model.names import abridged
@@ -96,14 +96,15 @@ def _beside_floating_ip(reader: Reader, rule: OvnDnatRule) -> Iterator[Item]:
             yield events.remark("OvnDnatRule", rule.metadata.name, message)
 
 
+@memoised
 def _u2o_subnets(reader: Reader, vpc: str) -> tuple[str, ...]:
-    """Memoised query."""
     views = (reader.query(subnet_view, name) for name in reader.query(subnets_of_vpc, vpc))
     return tuple(view.name for view in views if view is not None and view.u2o)
 
 
+@memoised
 def _may_recirculate_too_often(reader: Reader) -> bool:
-    """Return whether a node has the userspace datapath, and several VPCs have NAT. Memoised query."""
+    """Return whether a node has the userspace datapath, and several VPCs have NAT."""
     if not reader.query(datapaths.has_userspace):
         return False
     with_nat = (vpc for vpc in reader.keys("Vpc") if reader.query(nat_users.uses_nat, vpc))

@@ -16,7 +16,7 @@ from ovnbridge.compile.services.permissions import permitted_slice
 from ovnbridge.compile.services.placement import vpc_of_service
 from ovnbridge.compile.subnets.view import CENTRALIZED, active_gateways, has_gateways, subnet_view, subnets_of_vpc
 from ovnbridge.engine.items import Annotations, Item
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.model import address
 from ovnbridge.model.kube import EndpointSlice, Service
 from ovnbridge.model.names import abridged
@@ -77,8 +77,9 @@ def _gateway_nodes(reader: Reader, endpoints: set[Destination]) -> Iterator[str]
             yield f"the gateway node of subnet {name}"
 
 
+@memoised
 def _centralized_subnets(reader: Reader) -> tuple[tuple[str, str], ...]:
-    """Return the name and the `cidrBlock` of each subnet with a centralized gateway. Memoised query."""
+    """Return the name and the `cidrBlock` of each subnet with a centralized gateway."""
     opts = options(reader)
     views = filter(
         None, (reader.query(subnet_view, name) for name in reader.query(subnets_of_vpc, opts.cluster_router))

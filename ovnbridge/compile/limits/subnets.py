@@ -12,7 +12,7 @@ from ovnbridge.compile.subnets.spec import accepted_spec, described
 from ovnbridge.compile.subnets.view import has_gateways, subnet_view, subnets_of_vpc
 from ovnbridge.compile.vpcs.router import default_switch
 from ovnbridge.engine.items import Fault, Item, warning
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.world import filtered_index
 from ovnbridge.model import address
 from ovnbridge.model.crd.egress_gateway import VpcEgressGateway
@@ -61,8 +61,9 @@ def _subnet(reader: Reader, name: str) -> Iterator[Item]:
         yield events.remark("Subnet", name, message)
 
 
+@memoised
 def _is_closed(reader: Reader, name: str) -> bool:
-    """Return whether a subnet is private, and makes no exception that can cover an outside host. Memoised query."""
+    """Return whether a subnet is private, and makes no exception that can cover an outside host."""
     spec = reader.query(accepted_spec, name)
     if not isinstance(spec, SubnetSpec) or not spec.private:
         return False

@@ -25,7 +25,7 @@ from ovnbridge.compile.options import options
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.workloads.holder import alive
 from ovnbridge.compile.workloads.tenancy import granted
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.engine.world import Catalogue, Index, IndexName
 from ovnbridge.former import former_length, former_names
 from ovnbridge.model import address
@@ -112,8 +112,9 @@ def users(reader: Reader, eip: str, slot: str = ANY) -> list[User]:
     return reader.by(_SLOTS, f"{eip} {slot}")
 
 
+@memoised
 def in_use(reader: Reader, eip: str, slot: str) -> bool:
-    """Return whether a rule or pod requests a slot of an OvnEip. Memoised query."""
+    """Return whether a rule or pod requests a slot of an OvnEip."""
     if reader.any(_SLOTS, f"{eip} {slot}"):
         return True
     return any(reader.any(_SLOTS, f"{host} {slot}") for host in _hosts(reader, eip))
@@ -183,13 +184,15 @@ def may_use(reader: Reader, key: str, host: str) -> bool:
     return subnet is None or subnet.spec.vpc in ("", opts.cluster_router)
 
 
+@memoised
 def _slot_winner(reader: Reader, eip: str, host: str, slot: str) -> User | None:
-    """Return the winner of a slot. Memoised query."""
+    """Return the winner of a slot."""
     return next(_contenders(reader, eip, host, slot), None)
 
 
+@memoised
 def _owning_vpc(reader: Reader, eip: str, host: str) -> tuple[User | None, str]:
-    """Return the oldest user whose VPC is known, or None for a router's address, and the VPC. Memoised query."""
+    """Return the oldest user whose VPC is known, or None for a router's address, and the VPC."""
     lease = reader.query(eip_addresses, eip) if eip else None
     router = eip.removesuffix(f"-{lease.subnet}") if lease is not None else eip
     if router != eip and reader.get(Vpc, router) is not None:
@@ -267,8 +270,9 @@ def _by_address(eip: OvnEip) -> tuple[str, ...]:
     return tuple(f"{lease.subnet} {host}" for host in (lease.v4, lease.v6) if host)
 
 
+@memoised
 def host_shared(reader: Reader, host: str) -> bool:
-    """Return whether an address in a pod's annotation has a user besides its floating IP. Memoised query."""
+    """Return whether an address in a pod's annotation has a user besides its floating IP."""
     eip = eip_with(reader, host)
     return reader.query(in_use, eip, SHARED) if eip else reader.any(_SLOTS, f"{host} {SHARED}")
 

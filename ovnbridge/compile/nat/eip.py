@@ -36,7 +36,7 @@ from ovnbridge.engine.items import (
     presentable,
     warning,
 )
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.ipam import Lease
 from ovnbridge.model import address
 from ovnbridge.model.address_record import address_record
@@ -55,8 +55,9 @@ _INVALID: Final = "ValidateOvnEipFailed"
 _INCOMPLETE: Final = "OvnEipIncomplete"
 
 
+@memoised
 def eip_type(reader: Reader, name: str) -> str:
-    """Return the type of an OvnEip, or "" if it does not exist. The type is fixed with the address. Memoised query."""
+    """Return the type of an OvnEip, or "" if it does not exist. The type is fixed with the address."""
     eip = reader.get(OvnEip, name)
     if eip is None:
         return ""
@@ -208,8 +209,9 @@ def _defaults_and_labels(name: str, eip: OvnEip, lease: Lease, kind: str) -> Ite
     yield Labels(_KIND, name, {**labels, **address_labels(lease.v4, lease.v6)})
 
 
+@memoised
 def is_announced(reader: Reader, name: str) -> bool:
-    """Return whether an OvnEip requests a BGP announcement. Memoised query."""
+    """Return whether an OvnEip requests a BGP announcement."""
     eip = reader.get(OvnEip, name)
     return eip is not None and eip.metadata.annotation(BGP) == "true"
 

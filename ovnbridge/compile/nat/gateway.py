@@ -19,7 +19,7 @@ from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.vpcs import attachments, external, next_hops
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Annotations, Event, Hold, Item, Row, warning
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.model.external_gateway import BRIDGE, NEXT_HOP, ExternalBridge, to_text
 from ovnbridge.model.kube import ConfigMap, Node
 from ovnbridge.model.names import localnet_port_name, router_port_name
@@ -97,8 +97,9 @@ def _node_annotations(reader: Reader, name: str) -> Iterator[Item]:
         yield Annotations("Node", name, wanted)
 
 
+@memoised
 def _bridge(reader: Reader) -> ExternalBridge | None:
-    """Return the bridge that each gateway node needs. Memoised query."""
+    """Return the bridge that each gateway node needs."""
     config = enabled_config(reader)
     gateway_options = options_of(reader, GatewayOptions)
     if config is None or not config.interface or external.has_provider_network(reader):

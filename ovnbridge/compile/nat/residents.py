@@ -14,7 +14,7 @@ from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.compile.vpcs import shared_switch
 from ovnbridge.engine.feature import Fact, Feature
 from ovnbridge.engine.items import Annotations, Item
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.world import IndexName, filtered_index
 from ovnbridge.model import address
 from ovnbridge.model.external_gateway import RESIDENTS, Resident, Residents, to_text
@@ -40,6 +40,7 @@ _ANNOTATED: Final = filtered_index("nodes-with-residents", "Node", lambda node: 
 _ALL: Final = "*"
 
 
+@memoised
 def _is_needed(reader: Reader) -> bool:
     return reader.any(_PORTS, _ALL) or reader.any(_DISTRIBUTED, _ALL) or reader.any(_ANNOTATED.name, "")
 
@@ -51,16 +52,17 @@ def _node(reader: Reader, name: str) -> Iterator[Item]:
         yield Annotations("Node", name, {RESIDENTS: to_text(Residents(residents)) if residents else None})
 
 
+@memoised
 def _of_node(reader: Reader, name: str) -> tuple[Resident, ...]:
-    """Memoised query."""
     residents = set(reader.by(_DISTRIBUTED, name))
     for port in reader.by(_PORTS, reader.query(chassis_of, name) or ""):
         residents.update(reader.query(_of_port, port))
     return tuple(sorted(residents)[:_MAX_RESIDENTS])
 
 
+@memoised
 def _of_port(reader: Reader, port: _GatewayPort) -> tuple[Resident, ...]:
-    """The physical network routes an EIP of another subnet to the port, so that needs no frame. Memoised query."""
+    """The physical network routes an EIP of another subnet to the port, so that needs no frame."""
     view = reader.query(subnet_view, port.subnet)
     if view is None:
         return ()

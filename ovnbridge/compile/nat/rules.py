@@ -38,7 +38,7 @@ from ovnbridge.engine.items import (
     presentable,
     warning,
 )
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.stored import policies_at, with_id
 from ovnbridge.ipam import Lease
 from ovnbridge.model import address
@@ -264,8 +264,9 @@ def _has_reserved_name(reader: Reader, rule: Rule) -> bool:
     return isinstance(rule, OvnDnatRule) and (of_vpc or name in reader.query(_default_balancers))
 
 
+@memoised
 def _default_balancers(reader: Reader) -> frozenset[str]:
-    """Return the names of the default VPC's load balancers. Memoised query."""
+    """Return the names of the default VPC's load balancers."""
     return frozenset(options(reader).load_balancer_names(options(reader).cluster_router))
 
 
@@ -331,8 +332,9 @@ def prefers_stateless(reader: Reader, spec: OvnFipSpec) -> bool:
     return spec.type == "distributed" or (not spec.type and reader.query(_distributed_gateway))
 
 
+@memoised
 def _distributed_gateway(reader: Reader) -> bool:
-    """Return whether the ConfigMap makes floating IPs stateless by default. Memoised query."""
+    """Return whether the ConfigMap makes floating IPs stateless by default."""
     config = enabled_config(reader)
     return config is not None and config.distributed
 

@@ -20,7 +20,7 @@ from ovnbridge.compile.nat import contention, uplinks
 from ovnbridge.compile.nat.contention import User, user_of
 from ovnbridge.compile.nat.targets import RuleSpec, Target, target
 from ovnbridge.compile.options import options
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.engine.world import IndexName
 from ovnbridge.model import address
 from ovnbridge.model.crd.ovn_nat import OvnFip, OvnFipSpec, OvnSnatRule, OvnSnatRuleSpec
@@ -90,8 +90,9 @@ def conflict(reader: Reader, rank: Rank, source: Source, names: tuple[str, ...])
     return f"the older {winner.user} translates the same source {internal}: {advice}"
 
 
+@memoised
 def _claimed_sources(reader: Reader, user: User) -> frozenset[tuple[Source, bool]]:
-    """Return the sources that an object translates unless it loses them, and whether by SNAT. Memoised query."""
+    """Return the sources that an object translates unless it loses them, and whether by SNAT."""
     owner = reader.get(user.kind, user.key)
     if owner is None:
         return frozenset()

@@ -21,7 +21,7 @@ from ovnbridge.compile.subnets.view import subnet_view, subnets_of_vpc
 from ovnbridge.compile.workloads.tenancy import is_excluded
 from ovnbridge.engine.feature import Fact
 from ovnbridge.engine.items import Item, Row
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.model import address
 from ovnbridge.model.crd.ovn_nat import OvnDnatRule, OvnSnatRule
 from ovnbridge.model.ovn import VENDOR, Key, Ref
@@ -79,8 +79,9 @@ def _mark_stale_row(reader: Reader, name: str) -> Iterator[Item]:
             yield _obsolete_mark(key)
 
 
+@memoised
 def _leased_addresses(reader: Reader, subnet: str) -> frozenset[str]:
-    """Return the addresses of a subnet's IP objects. Only unmarked rows need them. Memoised query."""
+    """Return the addresses of a subnet's IP objects. Only unmarked rows need them."""
     hosts: set[str] = set()
     for name in reader.by(IPS_BY_SUBNET, subnet):
         ip = ip_object(reader, name)

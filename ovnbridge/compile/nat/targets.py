@@ -10,7 +10,7 @@ from ovnbridge.compile.lease import lease_of, vip_lease
 from ovnbridge.compile.options import options
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.engine.items import Fault
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.model import address
 from ovnbridge.model.crd.address import Vip
 from ovnbridge.model.crd.ovn_nat import OvnDnatRuleSpec, OvnFipSpec, OvnSnatRuleSpec
@@ -107,8 +107,9 @@ def _of_subnet(reader: Reader, name: str) -> Target | Fault:
         return Fault("spec.vpcSubnet", f"subnet {name} has no valid cidrBlock: correct the subnet", waits=True)
 
 
+@memoised
 def _routing_vpc(reader: Reader, name: str, field: str) -> str | Fault:
-    """Return the VPC whose router is the gateway of a subnet. Memoised query.
+    """Return the VPC whose router is the gateway of a subnet.
 
     This reads the spec without validating it, so that an invalid edit of the subnet does not remove translations.
     """
@@ -124,6 +125,7 @@ def _routing_vpc(reader: Reader, name: str, field: str) -> str | Fault:
     return vpc
 
 
+@memoised
 def _missing_vpc(reader: Reader, name: str) -> bool:
-    """Return whether a Vpc is absent. Rules then do not depend on the Vpc's status. Memoised query."""
+    """Return whether a Vpc is absent. Rules then do not depend on the Vpc's status."""
     return reader.get(Vpc, name) is None

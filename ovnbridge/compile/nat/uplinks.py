@@ -21,7 +21,7 @@ from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.compile.vpcs import attachments, default_hops
 from ovnbridge.compile.vpcs.evpn.owners import has_vrf
 from ovnbridge.engine.items import Row
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.model import address
 from ovnbridge.model.crd.underlay import ProviderNetwork
 from ovnbridge.model.crd.vpc import Vpc
@@ -65,8 +65,9 @@ class Uplink(msgspec.Struct, frozen=True, kw_only=True):
         return v6 if version == 6 else v4
 
 
+@memoised
 def uplink(reader: Reader, vpc: str, eip_subnet: str) -> Uplink | None:
-    """Return the port through which a VPC can use the EIPs of a subnet, or None. Memoised query."""
+    """Return the port through which a VPC can use the EIPs of a subnet, or None."""
     attached = reader.query(attachments.attached_subnets, vpc)
     subnet = eip_subnet if eip_subnet in attached else _carrying_subnet(reader, attached, eip_subnet)
     if not subnet:
@@ -103,8 +104,9 @@ def _carrying_subnet(reader: Reader, attached: tuple[str, ...], eip_subnet: str)
     return None
 
 
+@memoised
 def reaches(reader: Reader, node: str, subnet: str) -> bool:
-    """Return whether a node is meant to have a bridge to an external subnet. Memoised query."""
+    """Return whether a node is meant to have a bridge to an external subnet."""
     resource = reader.get(Node, node)
     view = reader.query(subnet_view, subnet)
     if resource is None:
@@ -166,8 +168,9 @@ def to_neighbours(reader: Reader, link: Uplink, version: int, match: str, priori
             yield router_policy(link.vpc, priority, on_link, "allow", ids={MARK: "true"})
 
 
+@memoised
 def _routed_destinations(reader: Reader, name: str, version: int) -> str:
-    """List the destinations for which a VPC has a route besides its default route. Memoised query."""
+    """List the destinations for which a VPC has a route besides its default route."""
     vpc = reader.get(Vpc, name)
     if vpc is None:
         return ""

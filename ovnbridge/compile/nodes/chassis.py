@@ -17,7 +17,7 @@ from ovnbridge.compile.nodes.node import node_names
 from ovnbridge.compile.options import has_column
 from ovnbridge.engine.feature import Fact, Feature, Kind
 from ovnbridge.engine.items import Item, Member, Row
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.world import Index, filtered_index
 from ovnbridge.model.kube import Node
 from ovnbridge.model.names import annotation
@@ -31,21 +31,24 @@ EXTERNAL_GATEWAY: Final = "ovn.kubernetes.io/external-gw"
 """Label of the nodes that can be gateway chassis for external subnets."""
 
 
+@memoised
 def chassis_of(reader: Reader, node: str) -> str:
-    """Return the name of a node's chassis, or "" if its agent has not reported one. Memoised query."""
+    """Return the name of a node's chassis, or "" if its agent has not reported one."""
     resource = reader.get(Node, node)
     return resource.metadata.annotation(annotation("chassis")) if resource is not None else ""
 
 
+@memoised
 def external_chassis(reader: Reader) -> tuple[str, ...]:
-    """Return the chassis of the external gateway nodes, sorted by node name. Memoised query."""
+    """Return the chassis of the external gateway nodes, sorted by node name."""
     names = (name for name in reader.query(node_names) if reader.query(is_gateway, name))
     reported = (reader.query(chassis_of, name) for name in names)
     return tuple(dict.fromkeys(filter(None, reported)))
 
 
+@memoised
 def is_gateway(reader: Reader, name: str) -> bool:
-    """Return whether a node has the external gateway label, or the ConfigMap lists it. Memoised query.
+    """Return whether a node has the external gateway label, or the ConfigMap lists it.
 
     With `type: distributed`, the list counts only while no node has the label. Kube-OVN labels the listed nodes while
     the type is centralized, so they stay gateways when the type changes.

@@ -12,7 +12,7 @@ from ovnbridge.compile.bounds import listed
 from ovnbridge.compile.options import options, options_of
 from ovnbridge.engine.items import Fault
 from ovnbridge.engine.option import Option
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.model import address
 from ovnbridge.model.kube import ConfigMap
 
@@ -74,8 +74,9 @@ def config_key(reader: Reader) -> str:
     return f"{options_of(reader, GatewayOptions).external_gateway_config_ns}/{NAME}"
 
 
+@memoised
 def gateway_config(reader: Reader) -> GatewayConfig | None:
-    """Return the content of the ConfigMap, or None if it does not exist. Memoised query."""
+    """Return the content of the ConfigMap, or None if it does not exist."""
     key = config_key(reader)
     config_map = reader.get(ConfigMap, key)
     if config_map is None:

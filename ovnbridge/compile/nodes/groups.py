@@ -13,7 +13,7 @@ from typing import Final
 from ovnbridge.compile.options import STRICT, Options, options
 from ovnbridge.compile.rows import address_set, port_group
 from ovnbridge.engine.items import KEEP_ONLY, Member, Row
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.engine.world import Catalogue
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.crd.vpc import Vpc
@@ -55,8 +55,9 @@ def from_node(reader: Reader, node: str, match: str) -> str:
     return on_node(opts, node, match) if opts.large and not reader.query(_pods_may_forward) else match
 
 
+@memoised
 def _pods_may_forward(reader: Reader) -> bool:
-    """Return whether the default VPC can send packets to a pod that passes them on. Memoised query."""
+    """Return whether the default VPC can send packets to a pod that passes them on."""
     opts = options(reader)
     if not opts.port_security:  # Any pod can then be the next hop of its neighbours.
         return True

@@ -19,7 +19,7 @@ from ovnbridge.compile.rows import router_policy, switch_port
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view
 from ovnbridge.engine.feature import Feature, Kind, Write
 from ovnbridge.engine.items import Annotations, Event, Item
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.world import Catalogue, Index
 from ovnbridge.ipam import AddressRequest, Mode
 from ovnbridge.model import address
@@ -53,13 +53,15 @@ class NodeView(msgspec.Struct, frozen=True):
     """Every InternalIP and ExternalIP."""
 
 
+@memoised
 def node_names(reader: Reader) -> tuple[str, ...]:
-    """Return all node names, sorted. Memoised query."""
+    """Return all node names, sorted."""
     return tuple(reader.keys("Node"))
 
 
+@memoised
 def node_view(reader: Reader, name: str) -> NodeView | None:
-    """Return a node's view, or None if the node does not exist. Memoised query."""
+    """Return a node's view, or None if the node does not exist."""
     node = reader.get(Node, name)
     if node is None:
         return None
@@ -95,8 +97,9 @@ def _first_internal_ips(node: Node) -> str:
     return address.join(by_version[4], by_version[6])
 
 
+@memoised
 def node_addresses(reader: Reader) -> frozenset[str]:
-    """Return the addresses of all nodes. Dynamic allocation in the default VPC skips them. Memoised query."""
+    """Return the addresses of all nodes. Dynamic allocation in the default VPC skips them."""
     hosts: set[str] = set()
     for name in reader.query(node_names):
         view = reader.query(node_view, name)
@@ -116,8 +119,9 @@ def _reported(node: Node) -> list[tuple[str, str]]:
     return [("", text) for text in texts if address.network(text).prefixlen >= _SHORTEST_REPORTED]
 
 
+@memoised
 def listening_ports(reader: Reader) -> frozenset[str]:
-    """Return the ports that the agents have reported for the nodes' own processes. Memoised query."""
+    """Return the ports that the agents have reported for the nodes' own processes."""
     return frozenset(reader.by(LISTENING_PORTS, ""))
 
 
@@ -216,8 +220,9 @@ def _non_tunnel_ips(node: Node) -> list[tuple[str, str]]:
     return [*first, *(("secondary", host) for host in _secondary_ips(node))]
 
 
+@memoised
 def _non_tunnel_text(reader: Reader, most_bytes: int) -> Text:
-    """Return the node addresses that are not tunnel endpoints. Agents do not watch other Nodes. Memoised query."""
+    """Return the node addresses that are not tunnel endpoints. Agents do not watch other Nodes."""
     secondary = reader.by(NON_TUNNEL_IPS, "secondary")
     hosts = reader.by(NON_TUNNEL_IPS, "")
     hosts += [host for host in secondary if len(reader.by(_INTERNAL_IPS, host)) == 1]

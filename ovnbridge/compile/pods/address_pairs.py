@@ -23,7 +23,7 @@ from ovnbridge.compile.workloads.tenancy import extra_address_problem, restricte
 from ovnbridge.compile.workloads.vip import allowed_pairs
 from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.items import Item
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.stored import policies_at
 from ovnbridge.engine.world import Index
 from ovnbridge.former import former_names, former_parameters
@@ -84,8 +84,9 @@ def _routes(reader: Reader, view: SubnetView, source: str) -> bool:
     return True
 
 
+@memoised
 def _hops_by_source(reader: Reader, name: str) -> Mapping[str, Mapping[str, None]]:
-    """Return the next hops of each additional address in a distributed subnet. Memoised query."""
+    """Return the next hops of each additional address in a distributed subnet."""
     keys = reader.by("pod-further", name)
     view = reader.query(subnet_view, name) if keys else None
     if view is None or view.gateway_type != DISTRIBUTED or not has_gateways(view, options(reader)):

@@ -12,7 +12,7 @@ from ovnbridge.compile.pods.request import PodNetwork, foreign_mac
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view
 from ovnbridge.compile.workloads.holder import VIRTUAL_MACHINE, is_allocated
 from ovnbridge.compile.workloads.networks import Net
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.model import address
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.crd.underlay import Vlan
@@ -36,8 +36,9 @@ class UnusableSubnet(msgspec.Struct, frozen=True):
     reason: str
 
 
+@memoised
 def pod_subnet(reader: Reader, subnet: str, provider: str, is_ovn: bool) -> UsableSubnet | UnusableSubnet:
-    """Return what a subnet's pods share for one provider. Memoised query."""
+    """Return what a subnet's pods share for one provider."""
     view = reader.query(subnet_view, subnet)
     if view is None:
         return UnusableSubnet("it is currently invalid")

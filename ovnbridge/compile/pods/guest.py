@@ -23,10 +23,11 @@ from ovnbridge.compile.workloads.holder import is_allocated, launchers, virtual_
 from ovnbridge.compile.workloads.networks import Net, pod_nets
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Event, Item
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.former import former_names
 from ovnbridge.model.crd.address import IP
-from ovnbridge.model.kube import GuestInterface, GuestNetwork, Pod, VirtualMachineInstance
+from ovnbridge.model.kube import Pod
+from ovnbridge.model.kubevirt import GuestInterface, GuestNetwork, VirtualMachineInstance
 from ovnbridge.model.names import annotation, port_name
 from ovnbridge.model.resource import VIRTUAL_MACHINE_INSTANCE
 
@@ -84,8 +85,9 @@ def has_bridged_guest(reader: Reader, pod: Pod, net: Net) -> bool:
     return instance is not None and _is_bridged(interface_in(instance, net))
 
 
+@memoised
 def mac_in(reader: Reader, machine: str, net: Net) -> str:
-    """Return the MAC address that a guest's spec sets for a network, or "". Memoised query.
+    """Return the MAC address that a guest's spec sets for a network, or "".
 
     For the default network, KubeVirt copies it to no annotation. With the bindings `masquerade` and `passt`, it never
     leaves the pod.

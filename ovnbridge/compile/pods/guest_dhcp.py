@@ -28,7 +28,8 @@ from ovnbridge.engine.items import Item, Member
 from ovnbridge.engine.reader import Reader
 from ovnbridge.engine.stored import with_id
 from ovnbridge.model import address
-from ovnbridge.model.kube import Pod, VirtualMachineInstance
+from ovnbridge.model.kube import Pod
+from ovnbridge.model.kubevirt import VirtualMachineInstance
 from ovnbridge.model.names import annotation
 from ovnbridge.model.ovn import Ref
 

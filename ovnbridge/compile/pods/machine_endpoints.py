@@ -18,9 +18,10 @@ from ovnbridge.engine import endpoints
 from ovnbridge.engine.endpoints import MACHINE_ENDPOINTS, MachineEndpoint
 from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.items import Annotations, Item
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.world import filtered_index
-from ovnbridge.model.kube import Endpoint, MigrationState, Pod, Service, VirtualMachineInstance
+from ovnbridge.model.kube import Endpoint, Pod, Service
+from ovnbridge.model.kubevirt import MigrationState, VirtualMachineInstance
 from ovnbridge.model.service import serves
 
 SETTLE_SECONDS: Final = 60
@@ -92,6 +93,7 @@ def _seems_ready(instance: VirtualMachineInstance, state: MigrationState) -> boo
     )
 
 
+@memoised
 def _is_needed(reader: Reader) -> bool:
     return endpoints.any_may_repeat(reader) or reader.any(_ANNOTATED.name, "")
 

@@ -18,8 +18,9 @@ from ovnbridge.compile.workloads.holder import VIRTUAL_MACHINE, launchers, provi
 from ovnbridge.compile.workloads.networks import pod_nets
 from ovnbridge.engine.feature import Fact, Feature, Kind
 from ovnbridge.engine.items import Item, Labels, Spec
-from ovnbridge.engine.reader import Reader, Unit
-from ovnbridge.model.kube import MigrationState, Pod, VirtualMachineInstance
+from ovnbridge.engine.reader import Reader, Unit, memoised
+from ovnbridge.model.kube import Pod
+from ovnbridge.model.kubevirt import MigrationState, VirtualMachineInstance
 from ovnbridge.model.names import LABEL_NODE_NAME, MIGRATED_TO, MIGRATES_FROM, MIGRATES_TO, label_value
 from ovnbridge.model.ovn import Key
 from ovnbridge.model.resource import VIRTUAL_MACHINE_INSTANCE
@@ -60,8 +61,9 @@ def guest_node(instance: VirtualMachineInstance) -> str:
     return state.target_node if state and has_resumed(state) else instance.status.node_name
 
 
+@memoised
 def placement(reader: Reader, machine: str) -> tuple[Launcher, ...]:
-    """Return a virtual machine's launchers. The guest runs in the first. Memoised query."""
+    """Return a virtual machine's launchers. The guest runs in the first."""
     instance = reader.get(VirtualMachineInstance, machine)
     state = MigrationState()
     node = ""

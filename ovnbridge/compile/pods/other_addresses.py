@@ -20,7 +20,7 @@ from ovnbridge.compile.subnets.view import SubnetView, checked
 from ovnbridge.compile.workloads.holder import is_holder
 from ovnbridge.compile.workloads.networks import pod_nets
 from ovnbridge.compile.workloads.tenancy import denied_groups
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.engine.world import Index
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.names import annotation, port_name
@@ -55,8 +55,9 @@ def other_addresses(reader: Reader, context: PodContext, network: PodNetwork, vi
             yield from filter(None, (lease.spec.v4_ip_address, lease.spec.v6_ip_address))
 
 
+@memoised
 def _vpc_without_acls(reader: Reader, name: str) -> str:
-    """Return the VPC of an overlay subnet that has no ACLs and no route table of its own, or "". Memoised query."""
+    """Return the VPC of an overlay subnet that has no ACLs and no route table of its own, or ""."""
     view = reader.query(checked, name)
     subnet = reader.get(Subnet, name)
     if subnet is None or not isinstance(view, SubnetView) or not view.is_ovn:

@@ -43,7 +43,8 @@ from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.ipam import AddressRequest, Mode
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.interconnection import is_transit_switch
-from ovnbridge.model.kube import Namespace, NetworkAttachmentDefinition, Pod
+from ovnbridge.model.kube import Namespace, Pod
+from ovnbridge.model.multus import NetworkAttachmentDefinition
 from ovnbridge.model.names import (
     OVN_PROVIDER,
     annotation,

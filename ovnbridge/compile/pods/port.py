@@ -25,7 +25,7 @@ from ovnbridge.compile.workloads import forwarding
 from ovnbridge.compile.workloads.tenancy import denied_annotations, denied_groups
 from ovnbridge.compile.workloads.vpn_pods import forwarded_sources
 from ovnbridge.engine.items import KEEP_ONLY, Fault, Item, Member, annotation_fault
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.names import annotation
 from ovnbridge.model.ovn import Ref, Value
@@ -139,8 +139,9 @@ def _options_column(reader: Reader, context: PodContext, network: PodNetwork) ->
     return {"options": port_options} if port_options else {}
 
 
+@memoised
 def _node_port_options(reader: Reader, node: str) -> Mapping[str, str]:
-    """Return the port options for a node's pods, as one shared object. Memoised query."""
+    """Return the port options for a node's pods, as one shared object."""
     chassis = reader.query(chassis_of, node) if node else ""
     return {"requested-chassis": chassis} if chassis else {}
 

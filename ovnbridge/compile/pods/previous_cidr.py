@@ -13,7 +13,7 @@ from typing import Final
 
 from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.compile.workloads.networks import DEFAULT_NETWORK, NETWORKS, allocated_providers
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.engine.world import Catalogue
 from ovnbridge.model import address
 from ovnbridge.model.kube import Pod
@@ -23,8 +23,9 @@ CONNECTED_CIDR: Final = "connected_cidr"
 """Suffix of the annotation that stores the CIDR a pod started with, if the subnet's `cidrBlock` has changed since."""
 
 
+@memoised
 def borders(reader: Reader, subnet: str) -> frozenset[str]:
-    """Return the IPv4 addresses of a subnet that some running pods treat as network or broadcast. Memoised query."""
+    """Return the IPv4 addresses of a subnet that some running pods treat as network or broadcast."""
     view = reader.query(subnet_view, subnet)
     if view is None:
         return frozenset()

@@ -15,7 +15,7 @@ from ovnbridge.compile.options import Options
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.vpcs.cluster_access import has_access
 from ovnbridge.compile.workloads.holder import VIRTUAL_MACHINE, users
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.engine.world import Index
 from ovnbridge.model.cluster_access import is_unrouted
 from ovnbridge.model.crd.address import IP
@@ -76,8 +76,9 @@ def _runs(pod: Pod) -> bool:
     return not pod.metadata.deleting and pod.status.phase not in ("Succeeded", "Failed")
 
 
+@memoised
 def _vpc_with_link(reader: Reader, name: str) -> str:
-    """Return a subnet's VPC if nodes probe its pods through the link of cluster access, or "". Memoised query."""
+    """Return a subnet's VPC if nodes probe its pods through the link of cluster access, or ""."""
     subnet = reader.query(described, name)
     if subnet is None or not is_unrouted(subnet):
         return ""

@@ -50,7 +50,7 @@ from ovnbridge.compile.rows import acl, meter, port_group
 from ovnbridge.compile.selector import NOTHING, Terms, catalogues, satisfied, terms
 from ovnbridge.engine.feature import Feature, Kind, Write
 from ovnbridge.engine.items import Event, Fault, Item, Object, Row, Status, warning
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.world import Catalogue, Index
 from ovnbridge.model import address
 from ovnbridge.model.cluster_policy import (
@@ -289,8 +289,9 @@ def _peer_cidrs(reader: Reader, policy: Policy, peer: Peer, items: list[Item]) -
                 yield from (entry.ip for entry in resolved.resolved_addresses if address.host_family(entry.ip))
 
 
+@memoised
 def _node_addresses(reader: Reader, wanted: Terms) -> tuple[str, ...]:
-    """Return the addresses of the nodes that match a selector. Memoised query."""
+    """Return the addresses of the nodes that match a selector."""
     hosts: list[str] = []
     for name in reader.query(node_names):
         node = reader.get(Node, name)

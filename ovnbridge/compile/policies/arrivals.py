@@ -8,7 +8,7 @@ from typing import Final
 from ovnbridge.compile.options import options
 from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.compile.vpcs import cluster_access
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.model import address
 from ovnbridge.model.cluster_access import CHECKED_TTL
 
@@ -16,8 +16,9 @@ UNIT: Final = "policies-for-other-vpcs"
 """The unit of `access/client_policies` that yields the ACLs for such connections."""
 
 
+@memoised
 def sources(reader: Reader, vpc: str) -> tuple[str, ...]:
-    """Return the CIDRs of the sources that nodes use in a VPC, which is "" for the default one. Memoised query."""
+    """Return the CIDRs of the sources that nodes use in a VPC, which is "" for the default one."""
     if vpc:
         return tuple(link.forwarded for link in reader.query(cluster_access.routed_links, vpc))
     join = reader.query(subnet_view, options(reader).node_switch) if cluster_access.any_asks(reader) else None

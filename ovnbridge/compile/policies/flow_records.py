@@ -23,7 +23,7 @@ from ovnbridge.compile.workloads.networks import pod_nets
 from ovnbridge.engine.feature import Fact, Feature
 from ovnbridge.engine.items import Annotations, Event, Item, Member, Row, annotation_fault, warning
 from ovnbridge.engine.option import Option
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.stored import with_id
 from ovnbridge.engine.world import Index
 from ovnbridge.model.crd.subnet import Subnet
@@ -86,13 +86,15 @@ class FlowOptions(msgspec.Struct, frozen=True, kw_only=True):
 # -- Samples
 
 
+@memoised
 def _is_active(reader: Reader) -> bool:
-    """Return whether ACLs are sampled. Memoised query."""
+    """Return whether ACLs are sampled."""
     return options_of(reader, FlowOptions).mode != NONE and has_column(reader, "ACL", "sample_new")
 
 
+@memoised
 def _has_left_over_samples(reader: Reader) -> bool:
-    """Return whether records are off while ACLs still have ovnbridge's samples. Memoised query."""
+    """Return whether records are off while ACLs still have ovnbridge's samples."""
     if reader.query(_is_active):
         return False
     return any(reader.any(_SAMPLES.name, uuid) for uuid in reader.keys(_COLLECTOR))
@@ -159,8 +161,9 @@ def _collectors(reader: Reader, key: str) -> Iterator[Item]:
 # -- Subnets
 
 
+@memoised
 def _mode(reader: Reader, name: str) -> str:
-    """Return what a subnet records. Memoised query."""
+    """Return what a subnet records."""
     subnet = reader.get(Subnet, name)
     default = options_of(reader, FlowOptions).mode
     if subnet is None or default == NONE or not is_ovn(subnet.spec.provider) or name == options(reader).node_switch:
@@ -179,6 +182,7 @@ def only_records(row: Row) -> bool:
     return row.parent is not None and row.parent.table == "Port_Group" and str(row.parent.key).startswith("flows.")
 
 
+@memoised
 def _any_subnet(reader: Reader) -> bool:
     """Return whether records are on, or any Subnet has an annotation about them."""
     annotated = any(reader.any(_ANNOTATED.name, name) for name in (MODE, SAMPLING))
@@ -233,6 +237,7 @@ def _last_acls(subnet: str) -> Iterator[Item]:
 # -- Pods
 
 
+@memoised
 def _any_last_acls(reader: Reader) -> bool:
     if not reader.query(_is_active):
         return False

@@ -25,7 +25,7 @@ from ovnbridge.compile.subnets.view import SubnetView, subnet_view
 from ovnbridge.compile.vpcs.cluster_access import routed_links
 from ovnbridge.engine.feature import Fact
 from ovnbridge.engine.items import KEEP_ONLY, Item, Member
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.engine.stored import StoredRow
 from ovnbridge.engine.world import filtered_index
 from ovnbridge.model import address
@@ -52,16 +52,18 @@ def _existing(uuid: str, _key: Key, row: Mapping[str, Any]) -> tuple[str, bool |
 EXISTING: Final = Fact("ACL", _EXISTING, _existing)
 
 
+@memoised
 def _has_acls(reader: Reader, name: str) -> bool:
-    """Return whether a subnet is valid, and is private or has valid ACLs. Memoised query."""
+    """Return whether a subnet is valid, and is private or has valid ACLs."""
     subnet = reader.get(Subnet, name)
     if subnet is None or reader.query(subnet_view, name) is None:
         return False
     return subnet.spec.private or acls_fault(reader, subnet.spec) is None
 
 
+@memoised
 def any_acl(reader: Reader) -> bool:
-    """Return whether any policy, security group or subnet has ACLs. Memoised query."""
+    """Return whether any policy, security group or subnet has ACLs."""
     if reader.query(any_policy) or reader.keys("SecurityGroup") or reader.keys(_EXISTING):
         return True
     return any(reader.query(_has_acls, name) for name in reader.by(SUBNETS_WITH_ACLS.name, ""))
@@ -117,6 +119,7 @@ def _hairpin(reader: Reader, group: str) -> Iterator[Item]:
     return hairpin_acls(reader, Ref("Port_Group", group), reader.query(service_cidrs), "allow-related")
 
 
+@memoised
 def shares_group(reader: Reader) -> bool:
     """Return whether the ACLs of all nodes are on one port group."""
     return options(reader).large and reader.query(any_acl)
@@ -152,6 +155,7 @@ def _member(port: str, entry: str | None = None) -> Member:
     return Member("Port_Group", _SWITCHES, "ports", Ref("Logical_Switch_Port", port), entry)
 
 
+@memoised
 def _has_pods(reader: Reader, subnet: str) -> bool:
     return subnet in reader.by(SUBNETS_IN_USE_BY_NAMESPACE, "")
 

@@ -29,7 +29,7 @@ from ovnbridge.compile.workloads.namespace import namespace_subnets
 from ovnbridge.compile.workloads.networks import Net, pod_nets
 from ovnbridge.compile.workloads.tenancy import is_excluded
 from ovnbridge.engine.items import Item, Member
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.engine.world import Catalogue, IndexName
 from ovnbridge.model import address
 from ovnbridge.model.crd.address import IP, Vip
@@ -141,8 +141,9 @@ class Place(NamedTuple):
     families: tuple[int, ...]
 
 
+@memoised
 def subnet_place(reader: Reader, name: str) -> Place:
-    """Return a subnet's VPC and address families, even if the subnet is invalid. Memoised query."""
+    """Return a subnet's VPC and address families, even if the subnet is invalid."""
     subnet = reader.get(Subnet, name)
     if subnet is None:
         return Place("", ())
@@ -151,8 +152,9 @@ def subnet_place(reader: Reader, name: str) -> Place:
     return Place(vpc, tuple(filter(None, families)))
 
 
+@memoised
 def places(reader: Reader, namespace: str) -> tuple[Place, ...]:
-    """Return the VPCs and families in which a namespace's pods have addresses. "" means all namespaces. Memoised query.
+    """Return the VPCs and families in which a namespace's pods have addresses. "" means all namespaces.
 
     The namespace's default subnet is always included, so that its policies exist before its first pod.
     """
@@ -193,8 +195,9 @@ def _subnet_by_namespace(ip: IP) -> tuple[tuple[str, str], ...]:
     return (ip.spec.namespace, ip.spec.subnet), ("", ip.spec.subnet)
 
 
+@memoised
 def _listing_vpcs(reader: Reader, vpc: str) -> tuple[str, ...]:
-    """Return the VPCs whose address sets include this VPC's pods: itself and its peers. Memoised query."""
+    """Return the VPCs whose address sets include this VPC's pods: itself and its peers."""
     default = options(reader).cluster_router
     resource = reader.get(Vpc, vpc or default)
     vpcs = [vpc]
@@ -249,8 +252,9 @@ def port_numbers(reader: Reader, selected: Selection) -> tuple[int, ...]:
 # -- pods
 
 
+@memoised
 def any_policy(reader: Reader) -> bool:
-    """Return whether any policy that selects pods exists. Memoised query."""
+    """Return whether any policy that selects pods exists."""
     return any(reader.keys(kind) for kind in KINDS)
 
 
@@ -310,8 +314,9 @@ def _listing_peers(reader: Reader, peers: tuple[Selection, ...], subnet: str, ho
     return peers
 
 
+@memoised
 def has_wide_peer(reader: Reader) -> bool:
-    """Return whether a policy has the peer "all pods of all namespaces". Memoised query."""
+    """Return whether a policy has the peer "all pods of all namespaces"."""
     return _EVERY_POD in reader.query(memberships, PEERS, "", ())
 
 
@@ -346,6 +351,7 @@ def _set_names(
             yield set_of(selected, vpc, number)
 
 
+@memoised
 def _subnet_of_pods(reader: Reader, name: str) -> SubnetView | None:
     """Return a subnet if CIDRs stand for its pods. An underlay subnet has hosts too, and the join subnet has nodes."""
     opts = options(reader)
@@ -376,8 +382,9 @@ def _cidrs_of_pods(reader: Reader, subnet: str, version: int) -> tuple[str, ...]
     return fewest_cidrs(whole - others, version)
 
 
+@memoised
 def _other_addresses(reader: Reader, subnet: str) -> frozenset[str]:
-    """Return the addresses of a subnet's Vips and OvnEips. `excludeIps` has its gateway. Memoised query."""
+    """Return the addresses of a subnet's Vips and OvnEips. `excludeIps` has its gateway."""
     vips = (reader.get(Vip, name) for name in reader.by(VIPS_BY_SUBNET, subnet))
     eips = (reader.get(OvnEip, name) for name in reader.by(HOLDERS["OvnEip"], subnet))
     leases = [*map(vip_lease, filter(None, vips)), *map(eip_lease, filter(None, eips))]

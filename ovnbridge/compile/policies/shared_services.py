@@ -25,7 +25,7 @@ from ovnbridge.compile.vpcs import cluster_access, cluster_dns
 from ovnbridge.compile.workloads import moving, open_endpoints, served_endpoints
 from ovnbridge.compile.workloads.holder import users
 from ovnbridge.engine.endpoints import merged_slice
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.model import address
 from ovnbridge.model.kube import Endpoint, EndpointSlice, Namespace, Pod, Service, ServicePort
 from ovnbridge.model.service import serves
@@ -67,8 +67,9 @@ def matches(reader: Reader, vpc: str, rule: Rule, *, allows: bool, namespace: st
         yield from reader.query(_matches_of_service, key, rule, allows)
 
 
+@memoised
 def _matches_of_service(reader: Reader, key: str, rule: Rule, allows: bool) -> tuple[str, ...]:
-    """Memoised query. Tenants have equal rules for DNS, so a new DNS pod costs one evaluation and reruns no policy."""
+    """Tenants have equal rules for DNS, so a new DNS pod costs one evaluation and reruns no policy."""
     found = []
     for frontend in reader.query(_frontends, key):
         covered = [covers(reader, rule, frontend.protocol, target) for target in frontend.targets]
@@ -104,8 +105,8 @@ def selects(reader: Reader, selected: Selection, namespace: str, labels: Labels)
     return found is not None and satisfied(selected.namespaces, found.metadata.all_labels())
 
 
+@memoised
 def _frontends(reader: Reader, key: str) -> tuple[_Frontend, ...]:
-    """Memoised query."""
     service = reader.get(Service, key)
     if service is None:
         return ()

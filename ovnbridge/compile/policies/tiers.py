@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable
 from typing import Any, Final
 
 from ovnbridge.compile.options import has_column
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.engine.world import Catalogue, IndexName
 
 ADMIN: Final = 1
@@ -70,6 +70,7 @@ def last_priorities(table: str, priorities: Callable[[Any], Iterable[int]]) -> C
     return _LAST_PRIORITIES.catalogue(table, lambda value: [("", priority) for priority in priorities(value)])
 
 
+@memoised
 def _last_priorities(reader: Reader) -> tuple[int, ...]:
-    """Return all priorities in use in the last tier, highest first. Memoised query."""
+    """Return all priorities in use in the last tier, highest first."""
     return tuple(reversed(reader.by(_LAST_PRIORITIES, "")))

@@ -12,7 +12,7 @@ from typing import Final
 from ovnbridge.compile.subnets.view import node_ready
 from ovnbridge.engine.feature import Feature, Kind, Write
 from ovnbridge.engine.items import Annotations, Item, annotation_fault, warning
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.world import Catalogue
 from ovnbridge.model import shared_rate
 from ovnbridge.model.crd.address import IP
@@ -50,8 +50,9 @@ def _node_by_group(ip: IP) -> tuple[tuple[str, str], ...]:
     return (f"Namespace/{spec.namespace}", spec.node_name), (f"Subnet/{spec.subnet}", spec.node_name)
 
 
+@memoised
 def _rates(reader: Reader, group: str) -> dict[str, int | None]:
-    """Return a Namespace's or Subnet's total rate by direction, with None for a malformed value. Memoised query."""
+    """Return a Namespace's or Subnet's total rate by direction, with None for a malformed value."""
     kind, _, name = group.partition("/")
     value = reader.get(kind, name)
     if value is None:
@@ -68,8 +69,9 @@ def _rates(reader: Reader, group: str) -> dict[str, int | None]:
     return rates
 
 
+@memoised
 def _groups_by_node(reader: Reader) -> Mapping[str, tuple[str, ...]]:
-    """Return the limited objects by node. Memoised query."""
+    """Return the limited objects by node."""
     groups: dict[str, tuple[str, ...]] = {}
     for group in reader.by(_LIMITED, ""):
         for node in reader.by(_NODES, group):
@@ -77,19 +79,22 @@ def _groups_by_node(reader: Reader) -> Mapping[str, tuple[str, ...]]:
     return groups
 
 
+@memoised
 def _limited_on(reader: Reader, node: str) -> tuple[str, ...]:
-    """Return the limited objects that have pods on a node. Memoised query."""
+    """Return the limited objects that have pods on a node."""
     return reader.query(_groups_by_node).get(node, ())
 
 
+@memoised
 def _demands(reader: Reader, name: str) -> Mapping[str, int]:
-    """Return the demands that a node's agent reports. Memoised query."""
+    """Return the demands that a node's agent reports."""
     node = reader.get(Node, name)
     return from_text(node.metadata.annotation(DEMANDS), int) if node is not None else {}
 
 
+@memoised
 def _shares(reader: Reader, group: str, direction: str, total: int) -> Mapping[str, int]:
-    """Return the shares of a total rate by node. Nodes that are not ready get none. Memoised query."""
+    """Return the shares of a total rate by node. Nodes that are not ready get none."""
     pool = f"{group}/{direction}"
     nodes = [node for node in reader.by(_NODES, group) if reader.query(node_ready, node)]
     demands = {node: reader.query(_demands, node).get(pool, 0) for node in nodes}

@@ -12,7 +12,7 @@ from ovnbridge.compile.services.permissions import permitted_slice
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.workloads.tenancy import restricted
 from ovnbridge.engine.feature import Feature
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.engine.world import Catalogue
 from ovnbridge.model.address import contains, host_family, prefixes
 from ovnbridge.model.cluster_access import counts_only_in_vpc
@@ -46,8 +46,8 @@ def _of_service(service: Service) -> list[tuple[str, str]]:
     return [] if service.spec.selector else [_entry(service.metadata.key)]
 
 
+@memoised
 def _approved(reader: Reader, key: str) -> tuple[str, ...]:
-    """Memoised query."""
     service = reader.get(Service, key)
     if service is None or key == API_SERVICE or not any(cluster_addresses(service)):
         return ()
@@ -71,8 +71,9 @@ def _private_cidrs(reader: Reader, namespace: str) -> list[str]:
     return [cidr for subnet in private for cidr in prefixes(subnet.spec.cidr_block)]
 
 
+@memoised
 def _by_namespace(reader: Reader, shard: int) -> tuple[dict[str, tuple[str, ...]], ...]:
-    """Return the approvals of each namespace by Service. Memoised query."""
+    """Return the approvals of each namespace by Service."""
     approvals: dict[str, dict[str, tuple[str, ...]]] = {}
     for key in reader.by(_CANDIDATES, str(shard)):
         if hosts := reader.query(_approved, key):
@@ -80,8 +81,8 @@ def _by_namespace(reader: Reader, shard: int) -> tuple[dict[str, tuple[str, ...]
     return tuple(approvals.values())
 
 
+@memoised
 def _text(reader: Reader, most_bytes: int) -> Text:
-    """Memoised query."""
     if options(reader).tenancy != STRICT:
         return Text("")
     namespaces = (approvals for shard in range(_SHARDS) for approvals in reader.query(_by_namespace, shard))

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from ovnbridge.compile.options import options
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.engine.world import Index
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import Service
@@ -37,7 +37,7 @@ def candidates(reader: Reader, index: str, vpc: str) -> list[str]:
     return sorted(keys)
 
 
+@memoised
 def _namespaces(reader: Reader, name: str) -> tuple[str, ...]:
-    """Memoised query."""
     vpc = reader.get(Vpc, name)
     return vpc.spec.namespaces if vpc is not None else ()

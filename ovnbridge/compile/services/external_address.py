@@ -32,7 +32,7 @@ from ovnbridge.compile.workloads.tenancy import balancer_fault, private_pool_pro
 from ovnbridge.engine.endpoints import merged_slice
 from ovnbridge.engine.feature import Feature, Kind, Write
 from ovnbridge.engine.items import Annotations, Event, Fault, Item, Status, warning
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.ipam import AddressRequest, Mode
 from ovnbridge.model.address import host_family, split
 from ovnbridge.model.cluster_access import CLUSTER_ACCESS
@@ -140,8 +140,9 @@ def _unreachable_vpc(reader: Reader, key: str) -> Iterator[Item]:
         yield warning("Service", key, NO_EFFECT, Fault("spec.type", message, waits=True))
 
 
+@memoised
 def _nodes_reach(reader: Reader, vpc: str) -> bool:
-    """Return whether a custom VPC has a subnet whose pods nodes can reach. Memoised query."""
+    """Return whether a custom VPC has a subnet whose pods nodes can reach."""
     if reader.query(has_access, vpc):
         return True
     subnets = filter(None, (reader.query(described, name) for name in reader.query(subnets_of_vpc, vpc)))
@@ -256,8 +257,9 @@ def _announcer(reader: Reader, service: Service) -> str:
     return max(ready, key=score, default="")
 
 
+@memoised
 def _nodes_with_endpoints(reader: Reader, service: str) -> frozenset[str]:
-    """Return the nodes on which a Service has a ready endpoint. Memoised query."""
+    """Return the nodes on which a Service has a ready endpoint."""
     nodes = set()
     for key in reader.by(SLICES_BY_SERVICE, service):
         endpoint_slice = merged_slice(reader, key)

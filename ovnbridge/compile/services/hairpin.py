@@ -21,7 +21,7 @@ from ovnbridge.compile.subnets.view import SubnetView
 from ovnbridge.compile.vpcs.load_balancers import HAIRPIN_SOURCES, eip_balancers
 from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.items import Item
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.model import address
 from ovnbridge.model.ovn import Ref
 from ovnbridge.model.service import given_addresses
@@ -39,8 +39,9 @@ def rows(reader: Reader, view: SubnetView) -> Iterator[Item]:
     yield from hairpin_acls(reader, Ref("Logical_Switch", view.name), sources, "allow")
 
 
+@memoised
 def _sources(reader: Reader, vpc: str) -> tuple[str, ...]:
-    """Return the hairpin source addresses of a VPC that no other ACL allows. Memoised query."""
+    """Return the hairpin source addresses of a VPC that no other ACL allows."""
     has_own_source = reader.query(extra_load_balancers, vpc) or eip_balancers(reader, vpc)
     sources = set(HAIRPIN_SOURCES if has_own_source else ())
     if vpc != options(reader).cluster_router and reader.query(_has_service, vpc):
@@ -52,8 +53,8 @@ def _sources(reader: Reader, vpc: str) -> tuple[str, ...]:
     return tuple(sorted(sources))
 
 
+@memoised
 def _has_service(reader: Reader, vpc: str) -> bool:
-    """Memoised query."""
     return any(vpc_of_service(reader, key) == vpc for key in candidates(reader, _SERVICES.name, vpc))
 
 

@@ -17,7 +17,7 @@ from ovnbridge.compile.services.permissions import permitted_service, permitted_
 from ovnbridge.compile.services.placement import endpoint_port
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.items import Absent, Item, Member, Object, Row
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.model.address import host_family
 from ovnbridge.model.crd.address import Vip
 from ovnbridge.model.kube import Service
@@ -49,8 +49,9 @@ def _delete_unused_vip(reader: Reader, name: str) -> Iterator[Item]:
         yield Absent("Vip", name)
 
 
+@memoised
 def _probed_subnets(reader: Reader, key: str) -> frozenset[str]:
-    """Return the subnets in which a Service needs a health check Vip. Memoised query."""
+    """Return the subnets in which a Service needs a health check Vip."""
     service = permitted_service(reader, key)
     if service is None or not (of_rule(service) and wanted(service)):
         return frozenset()

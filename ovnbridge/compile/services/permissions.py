@@ -34,7 +34,7 @@ from ovnbridge.engine.admission import FORBIDDEN, Check, Denial, Request
 from ovnbridge.engine.endpoints import merged
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Fault, Item, annotation_fault, warning
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.world import Index
 from ovnbridge.model import address
 from ovnbridge.model.crd.address import IP
@@ -78,6 +78,7 @@ def _is_restricted(reader: Reader, key: str) -> bool:
     return _is_strict(reader) and reader.query(restricted, key.partition("/")[0])
 
 
+@memoised
 def _is_strict(reader: Reader) -> bool:
     return options(reader).tenancy == STRICT
 
@@ -107,8 +108,9 @@ def _rule_annotations(reader: Reader, key: str) -> Mapping[str, str]:
     return {_SWITCH_VIP: "", _ROUTER_VIP: vips, _ROUTER: rule.spec.vpc, _SWITCH: ""}
 
 
+@memoised
 def rule_addresses(reader: Reader) -> Mapping[str, tuple[str, ...]]:
-    """Return the addresses of all load balancer rules, by the namespace of their Services. Memoised query."""
+    """Return the addresses of all load balancer rules, by the namespace of their Services."""
     by_namespace: dict[str, set[str]] = {}
     for prefix, rules in (("slr", reader.all(SwitchLBRule)), ("rlr", reader.all(RouterLBRule))):
         for rule in rules:
@@ -177,8 +179,9 @@ def _without_denied(reader: Reader, key: str) -> EndpointSlice | None:
     return replace(endpoint_slice, endpoints=permitted)
 
 
+@memoised
 def _denied_endpoints(reader: Reader, key: str) -> tuple[tuple[int, str], ...]:
-    """Return the index and reason of each denied endpoint in a slice. Memoised query."""
+    """Return the index and reason of each denied endpoint in a slice."""
     endpoint_slice = reader.get(EndpointSlice, key)
     if endpoint_slice is None:
         return ()
@@ -245,8 +248,9 @@ def _closed_problem(reader: Reader, namespace: str, host: str) -> str | None:
     return f"{host} overlaps {used[0]}, which is closed to namespace {namespace}" if used else None
 
 
+@memoised
 def _leased_addresses(reader: Reader, namespace: str) -> frozenset[tuple[str, str]]:
-    """Return the (subnet, address) pairs of a namespace's IP objects. Memoised query."""
+    """Return the (subnet, address) pairs of a namespace's IP objects."""
     pairs = set()
     for name in reader.by(IPS_BY_NAMESPACE, namespace):
         lease = lease_of(reader, name)

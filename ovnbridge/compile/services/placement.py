@@ -20,7 +20,7 @@ from ovnbridge.compile.workloads.moving import is_moving
 from ovnbridge.compile.workloads.namespace import namespace_subnets
 from ovnbridge.compile.workloads.networks import pod_nets
 from ovnbridge.engine.items import Annotations, Fault, Item, warning
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.model import address
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import Endpoint, Pod, Service
@@ -66,8 +66,9 @@ def reported(reader: Reader, service: Service) -> Iterator[Item]:
         yield Annotations("Service", key, {VPC_NOTE: vpc, DERIVED_NOTE: vpc})
 
 
+@memoised
 def placement(reader: Reader, key: str) -> Placement:
-    """Return the VPC placement of a Service. Memoised query."""
+    """Return the VPC placement of a Service."""
     service = permitted_service(reader, key)
     default = options(reader).cluster_router
     if service is None or key == _API_SERVER:
@@ -100,8 +101,9 @@ def placement(reader: Reader, key: str) -> Placement:
     return Placement(around.pop() if len(around) == 1 else namespace_vpc)
 
 
+@memoised
 def serving_by_vpc(reader: Reader, service: str) -> dict[str, set[str]]:
-    """Return the addresses of a Service's ready pods, or else of those that still serve, by VPC. Memoised query."""
+    """Return the addresses of a Service's ready pods, or else of those that still serve, by VPC."""
     ready: dict[str, set[str]] = {}
     terminating: dict[str, set[str]] = {}
     for found in filter(None, (permitted_slice(reader, key) for key in reader.by(SLICES_BY_SERVICE, service))):
@@ -188,8 +190,9 @@ def endpoint_port(reader: Reader, namespace: str, endpoint: Endpoint) -> PodPort
     return reader.query(_pod_port, target.namespace or namespace, target.name, endpoint.addresses[0])
 
 
+@memoised
 def _pod_port(reader: Reader, namespace: str, name: str, host: str) -> PodPort | None:
-    """Return the pod's port that has this address, or else the port of its first network. Memoised query."""
+    """Return the pod's port that has this address, or else the port of its first network."""
     owners = _port_names(reader, namespace, name)
     ips = (lease_of(reader, owner) for owner in owners)
     leases = [ip for ip in ips if ip is not None]

@@ -23,7 +23,7 @@ from ovnbridge.compile.vpcs.cluster_access import has_access
 from ovnbridge.compile.workloads.moving import is_moving
 from ovnbridge.engine.feature import Feature, Kind, Write
 from ovnbridge.engine.items import Item, Member
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.world import Index
 from ovnbridge.former import former_names
 from ovnbridge.model import address
@@ -209,10 +209,11 @@ def _addressed_service(reader: Reader, key: str) -> Service | None:
     return service
 
 
+@memoised
 def _per_node_balancers(
     reader: Reader, key: str
 ) -> frozenset[load_balancers.NearBalancer | load_balancers.LocalBalancer]:
-    """Return the load balancers with per-node backends that a Service uses. Memoised query."""
+    """Return the load balancers with per-node backends that a Service uses."""
     service = _balanced_service(reader, key)
     if service is None:
         return frozenset()
@@ -227,8 +228,9 @@ def _per_node_balancers(
     return frozenset(balancers)
 
 
+@memoised
 def _node_port_balancers(reader: Reader, key: str) -> frozenset[load_balancers.OtherBalancer]:
-    """Return the load balancers for a Service's NodePorts on node addresses. Memoised query."""
+    """Return the load balancers for a Service's NodePorts on node addresses."""
     service = _balanced_service(reader, key)
     if service is None or not by_asked_node(service):
         return frozenset()
@@ -242,8 +244,9 @@ def _node_port_balancers(reader: Reader, key: str) -> frozenset[load_balancers.O
     )
 
 
+@memoised
 def _timed_balancers(reader: Reader, key: str) -> frozenset[load_balancers.OtherBalancer]:
-    """Return the load balancers of a Service with a non-default session affinity timeout. Memoised query."""
+    """Return the load balancers of a Service with a non-default session affinity timeout."""
     service = _balanced_service(reader, key)
     if service is None or options(reader).session_affinity != TIMEOUT or not _has_own_timeout(service):
         return frozenset()
@@ -256,8 +259,9 @@ def _timed_balancers(reader: Reader, key: str) -> frozenset[load_balancers.Other
     )
 
 
+@memoised
 def _outer_balancers(reader: Reader, key: str) -> frozenset[load_balancers.OtherBalancer]:
-    """Return the load balancers for a Service's `externalIPs` and LoadBalancer addresses. Memoised query."""
+    """Return the load balancers for a Service's `externalIPs` and LoadBalancer addresses."""
     service = _balanced_service(reader, key)
     if service is None or not _has_outer(service) or reader.query(_timed_balancers, key):
         return frozenset()
@@ -268,8 +272,9 @@ def _outer_balancers(reader: Reader, key: str) -> frozenset[load_balancers.Other
     )
 
 
+@memoised
 def _router_balancers(reader: Reader, key: str) -> frozenset[load_balancers.OtherBalancer]:
-    """Return the load balancers of a RouterLBRule in the default VPC, which its routed switches share. Memoised query.
+    """Return the load balancers of a RouterLBRule in the default VPC, which its routed switches share.
 
     The join switch lacks the standard ones, and an external switch would translate before the router.
     """
@@ -295,8 +300,9 @@ def _has_own_timeout(service: Service) -> bool:
     return affinity_seconds(service) not in (0, AFFINITY_SECONDS)
 
 
+@memoised
 def extra_load_balancers(reader: Reader, vpc: str) -> frozenset[str]:
-    """Return the load balancers that a VPC's pod switches need in addition to the six standard ones. Memoised query."""
+    """Return the load balancers that a VPC's pod switches need in addition to the six standard ones."""
     names: set[str] = set()
     for index, balancers_of in (
         (TOPOLOGY_SERVICES, _per_node_balancers),
@@ -310,16 +316,17 @@ def extra_load_balancers(reader: Reader, vpc: str) -> frozenset[str]:
     return frozenset(names)
 
 
+@memoised
 def node_load_balancers(reader: Reader) -> frozenset[str]:
-    """Return the load balancers that the join switch shares with the default VPC's pod switches. Memoised query."""
+    """Return the load balancers that the join switch shares with the default VPC's pod switches."""
     balancers = reader.query(_all_node_port_balancers)
     for key in candidates(reader, "router-services", options(reader).cluster_router):
         balancers |= reader.query(_router_balancers, key)
     return frozenset(balancer.name for balancer in balancers)
 
 
+@memoised
 def _all_node_port_balancers(reader: Reader) -> frozenset[load_balancers.OtherBalancer]:
-    """Memoised query."""
     balancers: set[load_balancers.OtherBalancer] = set()
     for key in reader.by(LOCAL_NODE_PORT_SERVICES, ""):
         balancers |= reader.query(_node_port_balancers, key)
@@ -352,8 +359,9 @@ def _rule_items(
             yield from health_checks.checks(reader, service, balancer, probed)
 
 
+@memoised
 def _slice_ports(reader: Reader, key: str) -> tuple[SlicePort, ...]:
-    """Return the ports of an EndpointSlice. Memoised per slice, so that an endpoint change parses only one slice."""
+    """Return the ports of an EndpointSlice. A change of an endpoint thus parses only one slice."""
     endpoint_slice = permitted_slice(reader, key)
     return slice_ports(endpoint_slice) if endpoint_slice is not None else ()
 
@@ -374,8 +382,9 @@ def _addresses(service: Service) -> Iterator[str]:
         yield from outer_addresses(service)
 
 
+@memoised
 def subnets_around(reader: Reader, host: str) -> tuple[str, ...]:
-    """Return the OVN subnets whose CIDR contains an address. Memoised query."""
+    """Return the OVN subnets whose CIDR contains an address."""
     names = []
     for name in candidates_around(reader, host):
         view = reader.query(subnet_view, name)

@@ -24,7 +24,7 @@ from ovnbridge.compile.services.permissions import permitted_slice
 from ovnbridge.compile.vpcs.load_balancers import LocalBalancer, NearBalancer
 from ovnbridge.engine.feature import Fact, Feature, Kind
 from ovnbridge.engine.items import Item, Member, Row
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.world import Index
 from ovnbridge.model.address import host_family, number_of, shortest
 from ovnbridge.model.kube import Endpoint, EndpointHints, Node, Service, ServicePort
@@ -148,8 +148,9 @@ def _local_entries(reader: Reader, service: Service, port: ServicePort, row: str
         yield Member("Load_Balancer", row, "ip_port_mappings", key, entry=node_port_name(places[host]))
 
 
+@memoised
 def _nodes_by_address(reader: Reader, service: str) -> Mapping[str, str]:
-    """Return one node for each endpoint address, which all ports of a Service must agree on. Memoised query."""
+    """Return one node for each endpoint address, which all ports of a Service must agree on."""
     endpoints: list[Endpoint] = []
     for key in reader.by(SLICES_BY_SERVICE, service):
         endpoint_slice = permitted_slice(reader, key)
@@ -238,8 +239,9 @@ def _endpoints(reader: Reader, service: Service, port: ServicePort, version: int
     return ready, terminating
 
 
+@memoised
 def _zone(reader: Reader, node: str) -> str:
-    """Return a node's zone. Memoised query."""
+    """Return a node's zone."""
     resource = reader.get(Node, node)
     return resource.metadata.label(ZONE) if resource is not None else ""
 

@@ -19,7 +19,7 @@ from ovnbridge.compile.options import options
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view, subnets_of_vpc
 from ovnbridge.compile.vpcs.load_balancers import OtherBalancer
 from ovnbridge.engine.items import Item, Member
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.model import address
 
 _PURPOSE: Final = "underlay-node-ports"
@@ -48,13 +48,14 @@ def _is_in(cidrs: Iterable[str], backend: str) -> bool:
     return any(address.contains(cidr, host) for cidr in cidrs)
 
 
+@memoised
 def _has_switch_without_router(reader: Reader) -> bool:
-    """Memoised query."""
     return any(not view.needs_router for view in _views(reader))
 
 
+@memoised
 def _underlay_cidrs(reader: Reader) -> tuple[str, ...]:
-    """Return the CIDRs whose gateway is not the default VPC's router. Memoised query."""
+    """Return the CIDRs whose gateway is not the default VPC's router."""
     return tuple(view.cidr_block for view in _views(reader) if not view.logical)
 
 

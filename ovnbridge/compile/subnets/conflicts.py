@@ -18,7 +18,7 @@ from ovnbridge.compile.row_names import refused
 from ovnbridge.compile.subnets import foreign
 from ovnbridge.compile.subnets.spec import INVALID, SubnetProblem, accepted_spec, described
 from ovnbridge.engine.items import Fault
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.engine.world import Index, IndexName
 from ovnbridge.model import address
 from ovnbridge.model.crd.subnet import Subnet, SubnetSpec
@@ -65,8 +65,9 @@ def _conflicts(reader: Reader, name: str, spec: SubnetSpec, opts: Options) -> It
         yield from _namespace_conflicts(reader, namespace, spec, opts)
 
 
+@memoised
 def tenant_overlap(reader: Reader, name: str) -> str:
-    """Return a tenant's Subnet for whose sake a new subnet of the cluster is rejected, or "". Memoised query."""
+    """Return a tenant's Subnet for whose sake a new subnet of the cluster is rejected, or ""."""
     subnet = reader.query(described, name)
     tenants = tenants_under(reader, subnet.spec) if subnet is not None else []
     stored = reader.get(Subnet, name) if tenants else None
@@ -155,14 +156,16 @@ def _rank(reader: Reader, name: str, opts: Options) -> tuple[int, str, str]:
     return position, reader.query(_created, name), name
 
 
+@memoised
 def _created(reader: Reader, name: str) -> str:
-    """Return a subnet's creation timestamp. Memoised query."""
+    """Return a subnet's creation timestamp."""
     subnet = reader.query(described, name)
     return subnet.metadata.creation_timestamp if subnet is not None else ""
 
 
+@memoised
 def _nodes_in(reader: Reader, cidr_block: str) -> tuple[tuple[str, str], ...]:
-    """Return the creation time and a description of each node with an InternalIP in a CIDR. Memoised query."""
+    """Return the creation time and a description of each node with an InternalIP in a CIDR."""
     known = reader.query(_node_addresses)
     nodes = []
     for net in address.networks(cidr_block):
@@ -174,8 +177,9 @@ def _nodes_in(reader: Reader, cidr_block: str) -> tuple[tuple[str, str], ...]:
     return tuple(nodes)
 
 
+@memoised
 def _node_addresses(reader: Reader) -> tuple[tuple[int, int, str, str], ...]:
-    """Return (IP version, address, creation timestamp, node) for every InternalIP, sorted. Memoised query."""
+    """Return (IP version, address, creation timestamp, node) for every InternalIP, sorted."""
     addresses = []
     for name in reader.keys("Node"):
         node = reader.get(Node, name)

@@ -13,7 +13,7 @@ import msgspec
 from ovnbridge.compile.options import options
 from ovnbridge.engine.feature import Fact
 from ovnbridge.engine.items import Fault
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.model import address
 from ovnbridge.model.crd.subnet import SubnetSpec
 from ovnbridge.model.crd.vpc import Vpc
@@ -48,8 +48,9 @@ class ForeignPort(msgspec.Struct, frozen=True):
     is_gateway: bool = False
 
 
+@memoised
 def is_external(reader: Reader, name: str) -> bool:
-    """Return whether a Vpc stands for another program's router. One of Neutron's needs no label. Memoised query."""
+    """Return whether a Vpc stands for another program's router. One of Neutron's needs no label."""
     vpc = reader.get(Vpc, name)
     router = reader.get(ExistingRouter, name)
     if vpc is None:
@@ -57,8 +58,9 @@ def is_external(reader: Reader, name: str) -> bool:
     return vpc.metadata.label(EXTERNAL_VPC) == "true" or (router is not None and router.of_neutron)
 
 
+@memoised
 def foreign_ports(reader: Reader, vpc: str) -> tuple[ForeignPort, ...]:
-    """Return the ports that another program has put on an external VPC's router. Memoised query."""
+    """Return the ports that another program has put on an external VPC's router."""
     router = reader.get(ExistingRouter, vpc) if reader.query(is_external, vpc) else None
     if router is None:
         return ()
@@ -71,8 +73,9 @@ def shared_with_neutron(reader: Reader) -> bool:
     return bool(reader.get(_NEUTRON_GROUP, NEUTRON_DROP_GROUP))
 
 
+@memoised
 def ids_for_neutron(reader: Reader, vpc: str) -> dict[str, str]:
-    """Return the external_ids that a subnet's port needs on a router of Neutron. Memoised query.
+    """Return the external_ids that a subnet's port needs on a router of Neutron.
 
     Neutron reads the network of every port when the router's gateway changes, and fails unless it is one of its own.
     It handles each network once, so the port names one that the router has anyway.

@@ -19,7 +19,7 @@ from ovnbridge.compile.subnets.vlan import subnets_on, vlan_view
 from ovnbridge.engine.admission import DELETE, Caution, Check, Denial, Request
 from ovnbridge.engine.feature import Feature, Kind, Write
 from ovnbridge.engine.items import Annotations, Event, Fault, Finalizer, Item, Spec, Status
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.world import Index
 from ovnbridge.model.crd.underlay import (
     NodeNetworkCondition,
@@ -98,14 +98,16 @@ def _bridge_state(reader: Reader, name: str, spec: ProviderNetworkSpec, node: st
     return _BridgeState(node, ready=None, message=f"no {_AGENT} on the node")
 
 
+@memoised
 def _labels(reader: Reader, name: str) -> dict[str, str]:
-    """Return a node's labels. Memoised query."""
+    """Return a node's labels."""
     node = reader.get(Node, name)
     return dict(node.metadata.all_labels()) if node is not None else {}
 
 
+@memoised
 def _agent_error(reader: Reader, node: str, network: str) -> str | None:
-    """Return the error that a node's agent reports for its provider bridge. Memoised query."""
+    """Return the error that a node's agent reports for its provider bridge."""
     resource = reader.get(Node, node)
     if resource is None:
         return None

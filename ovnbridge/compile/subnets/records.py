@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from ovnbridge.engine.items import Annotations
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.model.crd.subnet import Subnet
 
 
@@ -15,7 +15,7 @@ def record(reader: Reader, subnet: str, key: str, text: str) -> Iterator[Annotat
         yield Annotations("Subnet", subnet, {key: text or None})
 
 
+@memoised
 def _is_annotated(reader: Reader, name: str, key: str) -> bool:
-    """Memoised query."""
     subnet = reader.get(Subnet, name)
     return subnet is not None and bool(subnet.metadata.annotation(key))

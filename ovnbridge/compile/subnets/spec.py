@@ -12,7 +12,7 @@ import msgspec
 
 from ovnbridge.compile.options import Options, options
 from ovnbridge.engine.items import Fault
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.model import address
 from ovnbridge.model.crd.subnet import NatOutgoingPolicyRule, Subnet, SubnetSpec, SubnetStatus
 from ovnbridge.model.names import OVN_PROVIDER, is_ovn
@@ -80,14 +80,16 @@ def _with_flag_family(name: str, cidr_block: str, opts: Options) -> str:
     )
 
 
+@memoised
 def described(reader: Reader, name: str) -> Subnet | None:
-    """Return a Subnet without its status, so that status writes do not recompile its readers. Memoised query."""
+    """Return a Subnet without its status, so that status writes do not recompile its readers."""
     subnet = reader.get(Subnet, name)
     return msgspec.structs.replace(subnet, status=SubnetStatus()) if subnet is not None else None
 
 
+@memoised
 def accepted_spec(reader: Reader, name: str) -> SubnetSpec | SubnetProblem | None:
-    """Return a subnet's spec with defaults, its validation error, or None if it does not exist. Memoised query."""
+    """Return a subnet's spec with defaults, its validation error, or None if it does not exist."""
     subnet = reader.query(described, name)
     if subnet is None:
         return None

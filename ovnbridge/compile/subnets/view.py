@@ -34,7 +34,7 @@ from ovnbridge.compile.subnets.spec import (
 )
 from ovnbridge.compile.subnets.vlan import Waiting, vlan_problem, vlan_view
 from ovnbridge.engine.items import Fault
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.engine.world import Catalogue, Index, IndexName
 from ovnbridge.model import address
 from ovnbridge.model.crd.address import IP
@@ -115,8 +115,9 @@ DELAYED: Final = SubnetProblem(delays.REASON, Fault("spec", delays.MESSAGE, wait
 """A new subnet in this state has no rows yet, so it must not keep its VPC's rows from being deleted."""
 
 
+@memoised
 def checked(reader: Reader, name: str) -> _Checked:
-    """Return a subnet's view, its error, what it waits for, or None if it does not exist. Memoised query."""
+    """Return a subnet's view, its error, what it waits for, or None if it does not exist."""
     spec = reader.query(accepted_spec, name)
     if not isinstance(spec, SubnetSpec):
         return spec
@@ -170,8 +171,9 @@ def _view(reader: Reader, name: str, spec: SubnetSpec) -> SubnetView:
     )
 
 
+@memoised
 def subnet_view(reader: Reader, name: str) -> SubnetView | None:
-    """Return a subnet's view, or None if it is missing or invalid. Memoised query."""
+    """Return a subnet's view, or None if it is missing or invalid."""
     result = reader.query(checked, name)
     return result if isinstance(result, SubnetView) else None
 
@@ -181,8 +183,9 @@ def clusters_own(name: str, opts: Options) -> bool:
     return name in (opts.node_switch, opts.default_ls)
 
 
+@memoised
 def closing(reader: Reader, name: str) -> bool:
-    """Return whether a subnet is being deleted, and so allocates no new address. Memoised query."""
+    """Return whether a subnet is being deleted, and so allocates no new address."""
     subnet = reader.query(described, name)
     return subnet is not None and subnet.metadata.deleting and not clusters_own(name, options(reader))
 
@@ -192,10 +195,9 @@ def closing_without_ips(reader: Reader, name: str) -> bool:
     return reader.query(closing, name) and not reader.any(IPS_BY_SUBNET, name)
 
 
+@memoised
 def leaving(reader: Reader, name: str) -> bool:
-    """Return whether a subnet is being deleted and has no address in use, so that its rows can be removed. Memoised
-    query.
-    """
+    """Return whether a subnet is being deleted and has no address in use, so that its rows can be removed."""
     is_empty = closing_without_ips(reader, name) and not reader.any(_HOLDERS, name)
     return is_empty and not delays.is_delayed(reader, "Subnet", name)
 
@@ -223,8 +225,9 @@ def _subnet_names(reader: Reader, vpc: str) -> list[str]:
     return sorted({*names, *reader.by("subnet-vpc", "")})
 
 
+@memoised
 def subnets_of_vpc(reader: Reader, vpc: str) -> tuple[str, ...]:
-    """Return the sorted names of a VPC's valid subnets. Memoised query."""
+    """Return the sorted names of a VPC's valid subnets."""
     valid = []
     for name in _subnet_names(reader, vpc):
         view = reader.query(subnet_view, name)
@@ -233,8 +236,9 @@ def subnets_of_vpc(reader: Reader, vpc: str) -> tuple[str, ...]:
     return tuple(valid)
 
 
+@memoised
 def broken_subnets(reader: Reader, vpc: str) -> tuple[str, ...]:
-    """Return the sorted names of a VPC's subnets that cannot be compiled. Memoised query.
+    """Return the sorted names of a VPC's subnets that cannot be compiled.
 
     This includes invalid subnets that now name another VPC, but are still in this Vpc's status.
     """
@@ -245,8 +249,9 @@ def broken_subnets(reader: Reader, vpc: str) -> tuple[str, ...]:
     return tuple(name for name in sorted({*names, *resource.status.subnets}) if reader.query(is_broken, name))
 
 
+@memoised
 def is_broken(reader: Reader, name: str) -> bool:
-    """Return whether an OVN subnet is invalid, is waiting, or names a missing VPC. Memoised query."""
+    """Return whether an OVN subnet is invalid, is waiting, or names a missing VPC."""
     subnet = reader.query(described, name)
     result = reader.query(checked, name)
     if subnet is None or not is_ovn(subnet.spec.provider) or result is DELAYED:
@@ -256,14 +261,16 @@ def is_broken(reader: Reader, name: str) -> bool:
     return result is not None and reader.get(Vpc, result.vpc) is None
 
 
+@memoised
 def connects_underlay(reader: Reader, vpc: str) -> bool:
-    """Return whether a VPC has a U2O subnet. An invalid subnet counts with its last compiled state. Memoised query."""
+    """Return whether a VPC has a U2O subnet. An invalid subnet counts with its last compiled state."""
     names = {*_subnet_names(reader, vpc), *reader.query(broken_subnets, vpc)}
     return any(reader.query(_u2o_vpc, name) == vpc for name in sorted(names))
 
 
+@memoised
 def _u2o_vpc(reader: Reader, name: str) -> str:
-    """Return the VPC that U2O connects a subnet to, or "". Memoised query.
+    """Return the VPC that U2O connects a subnet to, or "".
 
     A subnet that cannot be compiled keeps its rows, whichever VPC its spec names now. Its status names their VPC.
     """
@@ -274,8 +281,9 @@ def _u2o_vpc(reader: Reader, name: str) -> str:
     return view.vpc if view is not None and view.u2o and view.vlan else ""
 
 
+@memoised
 def active_gateways(reader: Reader, name: str) -> tuple[str, ...]:
-    """Return the active gateway nodes of a centralized subnet. Memoised query.
+    """Return the active gateway nodes of a centralized subnet.
 
     With ECMP, all ready gateway nodes are active. Otherwise the current one stays active while it is listed and ready,
     and the first ready one replaces it.
@@ -295,10 +303,9 @@ def has_gateways(view: SubnetView, opts: Options) -> bool:
     return view.is_ovn and view.logical and view.vpc == opts.cluster_router and view.name != opts.node_switch
 
 
+@memoised
 def gateway_nodes(reader: Reader, name: str) -> tuple[str, ...]:
-    """Return a centralized subnet's gateway nodes: those in `gatewayNode`, then those selected by label. Memoised
-    query.
-    """
+    """Return a centralized subnet's gateway nodes: those in `gatewayNode`, then those selected by label."""
     view = reader.query(subnet_view, name)
     subnet = reader.query(described, name)
     if view is None or subnet is None or view.gateway_type != CENTRALIZED or not has_gateways(view, options(reader)):
@@ -313,14 +320,16 @@ def gateway_nodes(reader: Reader, name: str) -> tuple[str, ...]:
     return tuple(nodes)
 
 
+@memoised
 def current_gateway(reader: Reader, name: str) -> str:
-    """Return the gateway node in a subnet's `status.activateGateway`. Memoised query."""
+    """Return the gateway node in a subnet's `status.activateGateway`."""
     subnet = reader.get(Subnet, name)
     return subnet.status.activate_gateway if subnet is not None else ""
 
 
+@memoised
 def node_ready(reader: Reader, name: str) -> bool:
-    """Return whether a node is Ready and not NetworkUnavailable. Memoised query."""
+    """Return whether a node is Ready and not NetworkUnavailable."""
     node = reader.get(Node, name)
     if node is None:
         return False

@@ -14,7 +14,7 @@ from ovnbridge.compile.subnets.spec import SubnetProblem
 from ovnbridge.engine.admission import DELETE, Caution, Check, Denial, Request
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Fault, Finalizer, Item, Spec, Status, warning
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.world import Index
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.underlay import ProviderNetwork, Vlan
@@ -39,8 +39,9 @@ class Waiting(msgspec.Struct, frozen=True):
     message: str
 
 
+@memoised
 def vlan_view(reader: Reader, name: str) -> VlanView | None:
-    """Return a Vlan's view, or None if it does not exist. Memoised query."""
+    """Return a Vlan's view, or None if it does not exist."""
     vlan = reader.get(Vlan, name)
     if vlan is None:
         return None
@@ -55,8 +56,9 @@ def vlan_view(reader: Reader, name: str) -> VlanView | None:
     return VlanView(name, tag, network, "")
 
 
+@memoised
 def vlan_problem(reader: Reader, name: str) -> SubnetProblem | Waiting | None:
-    """Return why a subnet cannot use a Vlan or must wait for it, or None. Memoised query."""
+    """Return why a subnet cannot use a Vlan or must wait for it, or None."""
     view = reader.query(vlan_view, name)
     if view is None:
         missing = Fault("spec.vlan", f"vlan {name} does not exist", waits=True)
@@ -84,8 +86,9 @@ def _tag_key(vlan: Vlan) -> str:
     return f"{_network(vlan)}|{_tag(vlan)}"
 
 
+@memoised
 def _created(reader: Reader, name: str) -> str:
-    """Return a Vlan's creation timestamp. Memoised query."""
+    """Return a Vlan's creation timestamp."""
     vlan = reader.get(Vlan, name)
     return vlan.metadata.creation_timestamp if vlan is not None else ""
 

@@ -17,7 +17,7 @@ from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.subnets.view import SubnetView
 from ovnbridge.engine.feature import Fact
 from ovnbridge.engine.items import Fault, Row
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.former import former_names, former_parameters
 from ovnbridge.model import address, dhcp_options, router_advertisements
 from ovnbridge.model.crd.subnet import SubnetSpec
@@ -124,8 +124,9 @@ def guest_rows(
     return _rows(reader, view, own, port, opts, defaults)
 
 
+@memoised
 def subnet_v4_options(reader: Reader, name: str) -> str:
-    """Return a Subnet's `dhcpV4Options`. Memoised query."""
+    """Return a Subnet's `dhcpV4Options`."""
     subnet = reader.query(described, name)
     return subnet.spec.dhcp_v4_options if subnet is not None else ""
 

@@ -14,7 +14,7 @@ from ovnbridge.compile.workloads.networks import allocated_providers
 from ovnbridge.compile.workloads.tenancy import extra_address_problem
 from ovnbridge.compile.workloads.vip import allowed_pairs, vip_of
 from ovnbridge.engine.items import Item, Row
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.engine.world import Index
 from ovnbridge.model import address
 from ovnbridge.model.crd.subnet import SubnetSpec
@@ -53,10 +53,9 @@ def virtual_ports(reader: Reader, view: SubnetView, spec: SubnetSpec) -> Iterato
         yield switch_port(name, view.name, {"type": "virtual", "options": values})
 
 
+@memoised
 def _virtual_parents(reader: Reader, subnet: str, vip: str) -> tuple[str, ...]:
-    """Return the sorted ports in a subnet whose pods list an address in `port_vips`, or its Vip in `aaps`. Memoised
-    query.
-    """
+    """Return the sorted ports in a subnet whose pods list an address in `port_vips`, or its Vip in `aaps`."""
     ports = set()
     view = reader.query(subnet_view, subnet)
     for key in sorted({*reader.by("pod-port-vips", vip), *_pods_with_address_pair(reader, subnet, vip)}):

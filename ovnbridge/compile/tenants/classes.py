@@ -14,7 +14,7 @@ from ovnbridge.compile.tenants import problems, ranges
 from ovnbridge.compile.tenants.problems import ASK, Problem
 from ovnbridge.compile.vpcs.cluster_dns import dns_services
 from ovnbridge.engine.items import Fault, Item, Status, presentable, warning
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.ipam.prefixes import POOL_USE
 from ovnbridge.model import address
 from ovnbridge.model.cluster_access import IMPORTS, PLATFORM, entries
@@ -49,8 +49,9 @@ class Pool(NamedTuple):
     shortest_length: int
 
 
+@memoised
 def spec_of(reader: Reader, name: str) -> NetworkClassSpec | None:
-    """Return a class's spec. Its readers do not run again when the status changes. Memoised query."""
+    """Return a class's spec. Its readers do not run again when the status changes."""
     network_class = reader.get(NetworkClass, name)
     return network_class.spec if network_class is not None else None
 
@@ -76,14 +77,16 @@ def pools_of(spec: NetworkClassSpec) -> list[Pool]:
     return [pool for pool in map(_pool, spec.pools) if isinstance(pool, Pool)]
 
 
+@memoised
 def all_pools(reader: Reader) -> tuple[address.Network, ...]:
-    """Return the pools of all classes. Memoised query."""
+    """Return the pools of all classes."""
     specs = filter(None, (reader.query(spec_of, name) for name in reader.keys(_KIND)))
     return tuple(pool.network for spec in specs for pool in pools_of(spec))
 
 
+@memoised
 def _errors(reader: Reader, name: str) -> tuple[Fault, ...]:
-    """Return the errors that keep a class from granting anything. Memoised query."""
+    """Return the errors that keep a class from granting anything."""
     spec = reader.query(spec_of, name)
     return (*_range_errors(reader, spec), *_other_errors(spec)) if spec is not None else ()
 
@@ -134,8 +137,9 @@ def _with_defaults(given: NetworkLimits | None) -> Limits | str:
         return str(error)
 
 
+@memoised
 def limits_of(reader: Reader, name: str) -> Limits | None:
-    """Return the limits of a class's networks. With an error in them, the last valid ones stay. Memoised query.
+    """Return the limits of a class's networks. With an error in them, the last valid ones stay.
 
     A class whose status has conditions but no limits is from an earlier release, and its networks stay without limits.
     """
@@ -170,8 +174,9 @@ def governed(reader: Reader, name: str, imports: Iterable[str], vpc: Vpc | None)
     }
 
 
+@memoised
 def permitted(reader: Reader, name: str, namespace: str) -> NetworkClassSpec | Problem:
-    """Return the spec of a class that a namespace may use now, or why it may not. Memoised query."""
+    """Return the spec of a class that a namespace may use now, or why it may not."""
     spec = reader.query(spec_of, name)
     resource = reader.get(Namespace, namespace)
     if resource is None:
@@ -201,8 +206,9 @@ def _alternatives(reader: Reader, namespace: Namespace) -> str:
     return f"the namespace may use {abridged(names, 10)}" if names else f"{ASK} for a class that selects the namespace"
 
 
+@memoised
 def dns_servers(reader: Reader, name: str) -> tuple[str, ...] | None:
-    """Return the name servers that DHCP announces, or None if they are not known. Memoised query."""
+    """Return the name servers that DHCP announces, or None if they are not known."""
     spec = reader.query(spec_of, name)
     if spec is None:
         return None
@@ -210,8 +216,9 @@ def dns_servers(reader: Reader, name: str) -> tuple[str, ...] | None:
     return tuple(map(address.canonical, filter(address.host_family, servers))) or None
 
 
+@memoised
 def cluster_dns(reader: Reader) -> tuple[str, ...]:
-    """Return the addresses of the cluster's DNS Service. Memoised query."""
+    """Return the addresses of the cluster's DNS Service."""
     service = next((reader.get(Service, key) for key in reader.query(dns_services)), None)
     return tuple(cluster_addresses(service)) if service is not None else ()
 

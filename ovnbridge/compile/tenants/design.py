@@ -11,7 +11,7 @@ from ovnbridge.compile.tenants import classes, existing, members, peerings, prob
 from ovnbridge.compile.tenants.existing import Network
 from ovnbridge.compile.tenants.problems import Problem
 from ovnbridge.compile.tenants.subnets import NewSubnet
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.model import tenant_objects
 from ovnbridge.model.cluster_access import IMPORTS
 from ovnbridge.model.crd import tenant
@@ -47,8 +47,9 @@ class Design(NamedTuple):
     imports: tuple[str, ...] = ()
 
 
+@memoised
 def design_of(reader: Reader, key: str) -> Design:
-    """Return the design of a TenantNetwork. That of a guest is empty. Memoised query."""
+    """Return the design of a TenantNetwork. That of a guest is empty."""
     network = reader.query(existing.network_of, key)
     if network is None or network.is_guest:
         return Design()

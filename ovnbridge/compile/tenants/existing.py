@@ -13,7 +13,7 @@ from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.subnets.view import holders_of
 from ovnbridge.compile.tenants import classes, problems
 from ovnbridge.compile.tenants.problems import Problem
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.engine.world import Catalogue, IndexName
 from ovnbridge.former import former_names
 from ovnbridge.ipam import SubnetUsage
@@ -87,8 +87,9 @@ def _identity(network: TenantNetwork) -> Owner:
     return Owner(network.metadata.key, network.metadata.uid)
 
 
+@memoised
 def network_of(reader: Reader, key: str) -> Network | None:
-    """Return a TenantNetwork with its objects, or None. Memoised query."""
+    """Return a TenantNetwork with its objects, or None."""
     resource = reader.get(TenantNetwork, key)
     if resource is None:
         return None
@@ -113,12 +114,13 @@ def subnets_of(reader: Reader, owner: Owner) -> dict[str, Subnet]:
 
 
 def any_generated(reader: Reader) -> bool:
-    """Return whether the cluster has any generated object. Memoised query."""
+    """Return whether the cluster has any generated object."""
     return reader.any(_OBJECTS, "")
 
 
+@memoised
 def is_in_use(reader: Reader, subnet: str) -> bool:
-    """Return whether any object has an address in a Subnet. Memoised query."""
+    """Return whether any object has an address in a Subnet."""
     return reader.any(IPS_BY_SUBNET, subnet) or bool(holders_of(reader, subnet))
 
 
@@ -143,8 +145,9 @@ def _holder(reader: Reader, kind: str, key: str) -> str:
     return f"{noun} {ip.spec.namespace}/{ip.spec.pod_name}"
 
 
+@memoised
 def _former_networks(reader: Reader, namespace: str) -> tuple[str, ...]:
-    """Return the names of a namespace's TenantNetworks that are gone and have left objects. Memoised query."""
+    """Return the names of a namespace's TenantNetworks that are gone and have left objects."""
     former = set(reader.by(_OWNERS, namespace)).difference(reader.by(_NETWORKS, namespace))
     return tuple(sorted(owner.key.partition("/")[2] for owner in former))
 

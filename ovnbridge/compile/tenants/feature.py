@@ -29,7 +29,8 @@ from ovnbridge.engine.reader import Reader, Unit
 from ovnbridge.ipam.prefixes import EXHAUSTED, POOL_USE
 from ovnbridge.model.crd.tenant import NetworkClass, TenantNetwork
 from ovnbridge.model.crd.tenant_access import PublicAddress, TenantVPN
-from ovnbridge.model.kube import Namespace, NetworkAttachmentDefinition
+from ovnbridge.model.kube import Namespace
+from ovnbridge.model.multus import NetworkAttachmentDefinition
 from ovnbridge.model.resource import (
     NETWORK_ATTACHMENT_DEFINITION,
     NETWORK_CLASS,

@@ -10,7 +10,7 @@ from ovnbridge.compile.options import unknown
 from ovnbridge.compile.tenants import existing, public_addresses
 from ovnbridge.compile.tenants.vpn import design as vpn_design
 from ovnbridge.engine.items import Absent, Item
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.world import Catalogue
 from ovnbridge.model.public_objects import PUBLIC_ADDRESS, VPN, Holder, holder_of, identity
 
@@ -19,12 +19,14 @@ _ANY: Final = "objects-of-holders"
 """The key "" has an entry if there is any such object."""
 
 
+@memoised
 def _can_decide(reader: Reader) -> bool:
     return reader.any(_ANY, "") and not any(unknown(reader, kind) for kind in (existing.KIND, PUBLIC_ADDRESS, VPN))
 
 
+@memoised
 def _wanted(reader: Reader, holder: Holder) -> frozenset[tuple[str, str]]:
-    """Return the kind and the name of each object that a holder needs. Memoised query."""
+    """Return the kind and the name of each object that a holder needs."""
     resource = reader.get(holder.kind, holder.key)
     if resource is None or identity(resource) != holder:
         return frozenset()

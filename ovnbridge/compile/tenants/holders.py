@@ -18,7 +18,7 @@ from ovnbridge.compile.tenants.existing import Network
 from ovnbridge.compile.tenants.problems import ASK, Problem
 from ovnbridge.compile.workloads import tenant_namespaces
 from ovnbridge.engine.items import Annotations, Item, Object, Spec, presentable, warning
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.engine.world import IndexName
 from ovnbridge.model import public_objects
 from ovnbridge.model.access_messages import PUBLIC_ADDRESSES
@@ -225,8 +225,8 @@ def _address_entries(eip: OvnEip) -> Iterator[tuple[str, str]]:
         yield from (("", host) for host in (eip.status.v4_ip, eip.status.v6_ip) if host)
 
 
+@memoised
 def _addresses_text(reader: Reader, most_bytes: int) -> Text:
-    """Memoised query."""
     text = ",".join(reader.by(_ADDRESSES, ""))
     return Text(text if len(text) <= most_bytes else None)
 

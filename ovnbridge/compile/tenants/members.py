@@ -16,7 +16,7 @@ from ovnbridge.compile.tenants import classes, existing, problems
 from ovnbridge.compile.tenants.existing import Network
 from ovnbridge.compile.tenants.problems import ASK, Problem
 from ovnbridge.compile.workloads import tenant_namespaces
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.engine.world import Index
 from ovnbridge.model.crd.tenant import Join, TenantNetwork, TenantNetworkSpec
 from ovnbridge.model.kube import Namespace
@@ -78,8 +78,9 @@ def _is_bound_by_administrator(reader: Reader, name: str) -> bool:
     return any(matches(selector, labels) for subnet in selecting for selector in subnet.spec.namespace_selectors)
 
 
+@memoised
 def membership(reader: Reader, key: str) -> Membership:
-    """Decide about a TenantNetwork with `join`. Memoised query."""
+    """Decide about a TenantNetwork with `join`."""
     guest = reader.query(existing.network_of, key)
     join = guest.resource.spec.join if guest is not None else None
     if guest is None or join is None or not guest.is_guest or guest.resource.metadata.deleting:

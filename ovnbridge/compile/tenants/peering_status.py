@@ -10,7 +10,7 @@ from ovnbridge.compile.tenants.existing import KIND, Network
 from ovnbridge.compile.tenants.peerings import Link
 from ovnbridge.compile.tenants.problems import Problem
 from ovnbridge.engine.items import Event, Fault, presentable, warning
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.model import tenant_objects, tenant_routes
 from ovnbridge.model.crd.base import Condition
 from ovnbridge.model.crd.tenant import PeerStatus
@@ -19,8 +19,9 @@ from ovnbridge.model.crd.vpc import Vpc
 CONDITION: Final = "Peering"
 
 
+@memoised
 def _in_effect(reader: Reader, key: str) -> dict[str, Link | Problem]:
-    """Return the outcomes, with a problem for each peering that OVN does not have yet. Memoised query."""
+    """Return the outcomes, with a problem for each peering that OVN does not have yet."""
     outcomes = dict(reader.query(peerings.outcomes, key))
     for peer, link in peerings.links(reader, key).items():
         vpc = reader.get(Vpc, tenant_objects.vpc_name(key))

@@ -23,7 +23,7 @@ from ovnbridge.compile.tenants import classes, existing, problems, ranges
 from ovnbridge.compile.tenants.existing import KIND, Network
 from ovnbridge.compile.tenants.problems import ASK, Problem
 from ovnbridge.compile.workloads import vpn_pods
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.engine.world import filtered_index
 from ovnbridge.model import address, tenant_objects, tenant_routes
 from ovnbridge.model.crd.address import Vip
@@ -77,8 +77,8 @@ def vpn_vip(reader: Reader, network: Network) -> Vip | None:
     return next(filter(None, (reader.get(Vip, name) for name in names)), None)
 
 
+@memoised
 def _side(reader: Reader, key: str) -> _Side | None:
-    """Memoised query."""
     network = reader.query(existing.network_of, key)
     if network is None or network.vpc is None or network.resource.metadata.deleting:
         return None
@@ -220,8 +220,8 @@ def _in_common_families(cidrs: Iterable[str], others: Iterable[str]) -> tuple[st
     return tuple(cidr for cidr in cidrs if address.family(cidr) in families)
 
 
+@memoised
 def _all_outcomes(reader: Reader) -> Mapping[str, Mapping[str, Link | Problem]]:
-    """Memoised query."""
     sides = {key: side for key in reader.by(WITH_PEERS.name, "") if (side := reader.query(_side, key))}
     pairs = [
         (side, sides[peer])
@@ -244,8 +244,9 @@ def _precedence(pair: tuple[_Side, _Side]) -> tuple[int, str, str]:
     return [first.number_to(second), second.number_to(first)].count(None), first.key, second.key
 
 
+@memoised
 def outcomes(reader: Reader, key: str) -> Mapping[str, Link | Problem]:
-    """Return the outcome of each entry in a network's `spec.peers`, by the peer's key. Memoised query."""
+    """Return the outcome of each entry in a network's `spec.peers`, by the peer's key."""
     network = reader.query(existing.network_of, key)
     if network is None or not network.resource.spec.peers:
         return {}

@@ -10,7 +10,7 @@ from ovnbridge.compile.tenants.existing import Network
 from ovnbridge.compile.tenants.holders import Generated, Grant
 from ovnbridge.compile.tenants.problems import Problem
 from ovnbridge.engine.items import Annotations, Item, Status
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.engine.world import Index, IndexName
 from ovnbridge.model import address, tenant_objects
 from ovnbridge.model.address_record import ADDRESSES, AddressRecord
@@ -40,8 +40,9 @@ class Design(NamedTuple):
     target: tuple[str, ...] = ()
 
 
+@memoised
 def design_of(reader: Reader, key: str) -> Design | None:
-    """Return the design of a PublicAddress, or None if it is gone. Memoised query."""
+    """Return the design of a PublicAddress, or None if it is gone."""
     resource = reader.get(PublicAddress, key)
     if resource is None:
         return None

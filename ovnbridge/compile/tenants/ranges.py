@@ -11,7 +11,7 @@ from collections.abc import Iterable
 from typing import Final
 
 from ovnbridge.compile.vpcs.cluster_ranges import overlapping
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.former import former_names
 from ovnbridge.model import address
 from ovnbridge.model.numbers import is_whole
@@ -48,8 +48,9 @@ def is_inside(inner: address.Network, outer: address.Network) -> bool:
     return inner.version == outer.version and inner.prefixlen >= outer.prefixlen and inner.overlaps(outer)
 
 
+@memoised
 def reserved_overlap(reader: Reader, network: address.Network) -> str:
-    """Describe the first range of the cluster that a network overlaps, or return "". Memoised query."""
+    """Describe the first range of the cluster that a network overlaps, or return ""."""
     return next(map(str, reader.query(overlapping, str(network))), "")
 
 

@@ -22,7 +22,7 @@ from ovnbridge.compile.tenants import classes, existing, objects, routes, succes
 from ovnbridge.compile.tenants.design import design_of
 from ovnbridge.compile.tenants.existing import ATTACHMENT, KIND, RULE, Network
 from ovnbridge.engine.items import Absent, Annotations, Event, Item
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.world import Index
 from ovnbridge.model import address, tenant_objects
 from ovnbridge.model.cluster_access import IMPORTS, entries
@@ -34,6 +34,7 @@ from ovnbridge.model.names import abridged
 from ovnbridge.model.tenant_objects import Owner, owner_of
 
 
+@memoised
 def _can_decide(reader: Reader) -> bool:
     """Return whether there are generated objects, and their networks can be listed."""
     return existing.any_generated(reader) and not unknown(reader, KIND)

@@ -19,7 +19,7 @@ from ovnbridge.model import address, tenant_objects
 from ovnbridge.model.address_record import address_record
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.tenant import DNS_LABEL, MAX_SUBNET_NAME_LENGTH, NetworkClassSpec, TenantNetwork, TenantSubnet
-from ovnbridge.model.kube import NetworkAttachmentDefinition
+from ovnbridge.model.multus import NetworkAttachmentDefinition
 from ovnbridge.model.names import abridged
 from ovnbridge.model.tenant_objects import owner_of
 

@@ -19,7 +19,7 @@ from ovnbridge.compile.tenants import classes, existing
 from ovnbridge.compile.tenants.existing import Network
 from ovnbridge.compile.tenants.problems import Problem
 from ovnbridge.engine.items import Item, Labels
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.model import tenant_objects
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import Namespace
@@ -35,8 +35,9 @@ def leaves_objects(reader: Reader, network: Network) -> bool:
     return any(network.owner.namespace in existing.users_of(reader, subnet) for subnet in subnets)
 
 
+@memoised
 def predecessor(reader: Reader, key: str) -> Owner | None:
-    """Return the former owner whose objects a TenantNetwork takes over. Memoised query."""
+    """Return the former owner whose objects a TenantNetwork takes over."""
     network = reader.query(existing.network_of, key)
     if network is None or network.vpc is not None or network.is_guest or network.resource.metadata.deleting:
         return None

@@ -22,7 +22,7 @@ from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.subnets.view import closing_without_ips, subnet_view, subnets_of_vpc
 from ovnbridge.compile.vpcs import nat_users
 from ovnbridge.engine.feature import Fact
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.ipam import Lease
 from ovnbridge.model import address
 from ovnbridge.model.crd.vpc import Vpc
@@ -55,8 +55,9 @@ def external_subnets(vpc: Vpc, opts: Options) -> tuple[str, ...]:
     return () if vpc.metadata.name == opts.cluster_router else (opts.external_gateway_switch,)
 
 
+@memoised
 def attached_subnets(reader: Reader, name: str) -> tuple[str, ...]:
-    """Return `external_subnets`, and for the default VPC also its own external switch. Memoised query."""
+    """Return `external_subnets`, and for the default VPC also its own external switch."""
     vpc = reader.get(Vpc, name)
     opts = options(reader)
     if vpc is None or reader.query(is_external, name):
@@ -107,8 +108,9 @@ def config_of_port(reader: Reader, vpc: str, subnet: str) -> GatewayConfig | Non
     return enabled_config(reader)
 
 
+@memoised
 def gateways(reader: Reader, vpc: str, subnet: str) -> tuple[str, str]:
-    """Return the physical gateways of a port, as (IPv4, IPv6). An invalid edit keeps them. Memoised query."""
+    """Return the physical gateways of a port, as (IPv4, IPv6). An invalid edit keeps them."""
     config = config_of_port(reader, vpc, subnet)
     view = reader.query(subnet_view, subnet)
     if config is not None and config.faults:
@@ -132,8 +134,9 @@ def gateway_of_family(reader: Reader, vpc: str, subnet: str, version: int) -> st
     return v6 if version == 6 else v4
 
 
+@memoised
 def attachment(reader: Reader, vpc: str, subnet: str) -> Attachment | str:
-    """Return the settings of a port on an external switch, or the reason why it cannot be created. Memoised query."""
+    """Return the settings of a port on an external switch, or the reason why it cannot be created."""
     config = config_of_port(reader, vpc, subnet)
     view = reader.query(subnet_view, subnet)
     if config is not None and config.faults:
@@ -204,8 +207,9 @@ def has_port(reader: Reader, vpc: str, subnet: str) -> bool:
     return exists and not _is_internal(reader, vpc, subnet)
 
 
+@memoised
 def port_networks(reader: Reader, vpc: str, subnet: str) -> tuple[str, ...]:
-    """Return the addresses, with prefix lengths, of an external port that is desired or held. Memoised query."""
+    """Return the addresses, with prefix lengths, of an external port that is desired or held."""
     port = reader.query(attachment, vpc, subnet)
     if isinstance(port, Attachment):
         return port.networks

@@ -14,7 +14,7 @@ from ovnbridge.compile.selector import matches
 from ovnbridge.compile.subnets.view import node_ready
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.items import Fault, Hold, Item, Row
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.model.address import family
 from ovnbridge.model.crd.vpc import BfdPort, BfdPortStatus, Vpc
 from ovnbridge.model.kube import Node
@@ -25,10 +25,11 @@ _MAX_NODES: Final = 3
 """Maximum number of nodes that can host the port if it has no node selector."""
 
 
+@memoised
 def bfd_nodes(reader: Reader, vpc: str) -> tuple[str, ...]:
     """Return the nodes that may host a VPC's BFD port: the current hosts first, then the others by name.
 
-    Only nodes with a chassis qualify. Nodes that are not ready are used only if none is ready. Memoised query.
+    Only nodes with a chassis qualify. Nodes that are not ready are used only if none is ready.
     """
     resource = reader.get(Vpc, vpc)
     if resource is None or not _enabled(resource):
@@ -42,8 +43,9 @@ def bfd_nodes(reader: Reader, vpc: str) -> tuple[str, ...]:
     return tuple(chosen if selector is not None else chosen[:_MAX_NODES])
 
 
+@memoised
 def _selected_nodes(reader: Reader, vpc: str) -> tuple[str, ...]:
-    """Return the nodes that the selector of a VPC's BFD port matches. Memoised query."""
+    """Return the nodes that the selector of a VPC's BFD port matches."""
     owner = reader.get(Vpc, vpc)
     port = owner.spec.bfd_port if owner is not None else None
     names = reader.query(node_names)
@@ -53,8 +55,9 @@ def _selected_nodes(reader: Reader, vpc: str) -> tuple[str, ...]:
     return tuple(node.metadata.name for node in nodes if matches(port.node_selector, node.metadata.all_labels()))
 
 
+@memoised
 def _current_hosts(reader: Reader, vpc: str) -> tuple[str, ...]:
-    """Return the nodes in the VPC's `status.bfdPort`. Memoised query."""
+    """Return the nodes in the VPC's `status.bfdPort`."""
     resource = reader.get(Vpc, vpc)
     return resource.status.bfd_port.nodes if resource is not None else ()
 

@@ -24,11 +24,12 @@ from ovnbridge.compile.nodes.node import node_names
 from ovnbridge.compile.options import options_of
 from ovnbridge.compile.subnets.view import node_ready
 from ovnbridge.compile.vpcs.failover.observed import hosting_chassis
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 
 
+@memoised
 def members(reader: Reader, port: str, order: tuple[str, ...]) -> tuple[str, ...]:
-    """Return the chassis of a port, highest priority first. `order` has those of all gateway nodes. Memoised query."""
+    """Return the chassis of a port, highest priority first. `order` has those of all gateway nodes."""
     size = options_of(reader, GatewayOptions).gateways_per_vpc
     if not size or len(order) <= size:
         return order
@@ -38,7 +39,8 @@ def members(reader: Reader, port: str, order: tuple[str, ...]) -> tuple[str, ...
     return tuple(name for name in order if name in chosen)
 
 
+@memoised
 def _ready_chassis(reader: Reader) -> frozenset[str]:
-    """Return the chassis of the gateway nodes that are ready. Memoised query."""
+    """Return the chassis of the gateway nodes that are ready."""
     gateways = (name for name in reader.query(node_names) if reader.query(is_gateway, name))
     return frozenset(reader.query(chassis_of, name) for name in gateways if reader.query(node_ready, name))

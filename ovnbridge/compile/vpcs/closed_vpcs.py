@@ -11,7 +11,7 @@ from ovnbridge.compile.indexes import GATEWAYS_BY_VPC
 from ovnbridge.compile.options import options
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.engine.items import Item, annotation_fault, warning
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.engine.world import filtered_index
 from ovnbridge.model import address
 from ovnbridge.model.cluster_access import CLOSE_CLUSTER, OPEN_CIDRS, entries
@@ -37,19 +37,22 @@ ANNOTATED: Final = filtered_index(
 )
 
 
+@memoised
 def is_any_closed(reader: Reader) -> bool:
     """Return whether any Vpc is closed."""
     return reader.any(CLOSED.name, "")
 
 
+@memoised
 def is_closed(reader: Reader, name: str) -> bool:
-    """Return whether the cluster is closed to a VPC at all its exits. Memoised query."""
+    """Return whether the cluster is closed to a VPC at all its exits."""
     vpc = reader.get(Vpc, name)
     return vpc is not None and name != options(reader).cluster_router and _asks(vpc)
 
 
+@memoised
 def needs_acls(reader: Reader, name: str) -> bool:
-    """Return whether a closed VPC may have an exit other than its link. Memoised query.
+    """Return whether a closed VPC may have an exit other than its link.
 
     The ACLs cost each node rules. So a VPC goes without them while its spec has nothing but its namespaces.
     """
@@ -63,14 +66,16 @@ def needs_acls(reader: Reader, name: str) -> bool:
     return any(subnet.spec.vlan or subnet.metadata.annotation(EVPN) for subnet in _subnets(reader, name))
 
 
+@memoised
 def granted_cidrs(reader: Reader, name: str) -> tuple[str, ...]:
-    """Return the CIDRs that an administrator has opened to a VPC. Memoised query."""
+    """Return the CIDRs that an administrator has opened to a VPC."""
     vpc = reader.get(Vpc, name)
     return address.prefixes(vpc.metadata.annotation(OPEN_CIDRS)) if vpc is not None else ()
 
 
+@memoised
 def own_cidrs(reader: Reader, name: str) -> tuple[str, ...]:
-    """Return the addresses inside a VPC, and of a tenant's peers and VPN. The cluster may use them. Memoised query."""
+    """Return the addresses inside a VPC, and of a tenant's peers and VPN. The cluster may use them."""
     vpc = reader.get(Vpc, name)
     texts = [subnet.spec.cidr_block for subnet in _subnets(reader, name)]
     if vpc is not None:

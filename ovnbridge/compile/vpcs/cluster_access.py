@@ -26,7 +26,7 @@ from ovnbridge.compile.vpcs.mtu import link_limit
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.items import Event, Fault, Item, Row, annotation_fault, presentable, warning
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.stored import policies_at, with_id
 from ovnbridge.engine.world import filtered_index
 from ovnbridge.model import address
@@ -56,13 +56,14 @@ _MARK: Final = "cluster-access"
 # -- Which VPCs have it
 
 
+@memoised
 def any_asks(reader: Reader) -> bool:
     """Return whether any Vpc has the annotation."""
     return reader.any(ASKING.name, "")
 
 
+@memoised
 def _annotation(reader: Reader, name: str, key: str) -> str:
-    """Memoised query."""
     vpc = reader.get(Vpc, name)
     return vpc.metadata.annotation(key) if vpc is not None else ""
 
@@ -84,13 +85,15 @@ def _refusal(reader: Reader, name: str) -> str:
     return next(flag_problems(options_of(reader, AccessOptions)), "")
 
 
+@memoised
 def has_access(reader: Reader, name: str) -> bool:
-    """Return whether a VPC has cluster access. Memoised query."""
+    """Return whether a VPC has cluster access."""
     return reader.query(_annotation, name, CLUSTER_ACCESS) == "true" and not _refusal(reader, name)
 
 
+@memoised
 def imports(reader: Reader, name: str) -> tuple[str, ...]:
-    """Return the well-formed keys of the Services that a VPC imports. Memoised query."""
+    """Return the well-formed keys of the Services that a VPC imports."""
     return tuple(filter(is_service_key, entries(reader.query(_annotation, name, IMPORTS))))
 
 
@@ -112,21 +115,24 @@ def served_subnets(reader: Reader, name: str) -> Iterator[SubnetView]:
     return (view for view in views if view is not None and is_served(view))
 
 
+@memoised
 def links(reader: Reader, name: str) -> tuple[LinkAddresses, ...]:
-    """Return the addresses of a VPC's link in each family, or none without cluster access. Memoised query."""
+    """Return the addresses of a VPC's link in each family, or none without cluster access."""
     if not reader.query(has_access, name):
         return ()
     return tuple(map(link_addresses, options_of(reader, AccessOptions).vpc_link_cidr))
 
 
+@memoised
 def routed_links(reader: Reader, name: str) -> tuple[LinkAddresses, ...]:
-    """Return the `links` in the families of the join subnet, which are those that nodes forward. Memoised query."""
+    """Return the `links` in the families of the join subnet, which are those that nodes forward."""
     all_links = reader.query(links, name)
     return tuple(link for link in all_links if link.version in reader.query(node_families))
 
 
+@memoised
 def node_families(reader: Reader) -> frozenset[int]:
-    """Return the IP versions of the join subnet. Memoised query."""
+    """Return the IP versions of the join subnet."""
     opts = options(reader)
     join = reader.query(subnet_view, opts.node_switch)
     cidr_block = join.cidr_block if join is not None else opts.node_switch_cidr
@@ -180,8 +186,9 @@ def _past_external_ports(reader: Reader, name: str, routed: Iterable[LinkAddress
 # -- Errors
 
 
+@memoised
 def subnet_problem(reader: Reader, name: str) -> str:
-    """Return why a subnet of a VPC with cluster access cannot use all of it, or "". Memoised query."""
+    """Return why a subnet of a VPC with cluster access cannot use all of it, or ""."""
     view = reader.query(subnet_view, name)
     if view is None or not is_served(view) or not reader.query(has_access, view.vpc):
         return ""
@@ -200,8 +207,9 @@ def subnet_problem(reader: Reader, name: str) -> str:
     return ""
 
 
+@memoised
 def _cluster_problem(reader: Reader) -> str:
-    """Return what keeps cluster access from working in every VPC, or "". Memoised query."""
+    """Return what keeps cluster access from working in every VPC, or ""."""
     for cidr in options_of(reader, AccessOptions).vpc_link_cidr:
         for used in reader.query(overlapping, cidr):
             if used.use in (Use.SERVICES, Use.SUBNET, Use.NODE):

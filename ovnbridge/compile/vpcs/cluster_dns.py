@@ -16,7 +16,7 @@ from ovnbridge.compile.options import options, options_of, service_cidrs
 from ovnbridge.compile.vpcs.access_options import AccessOptions, is_service_key
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Event, Item
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.world import filtered_index
 from ovnbridge.model import address
 from ovnbridge.model.crd.base import Condition
@@ -42,8 +42,9 @@ def _is_labelled(service: Service) -> bool:
 _LABELLED: Final = filtered_index("dns-services", "Service", _is_labelled)
 
 
+@memoised
 def dns_services(reader: Reader) -> tuple[str, ...]:
-    """Return the Services of the cluster's DNS, the main one first. Memoised query."""
+    """Return the Services of the cluster's DNS, the main one first."""
     if reader.get(Service, _USUAL_NAME) is not None:
         return (_USUAL_NAME,)
     if labelled := reader.by(_LABELLED.name, ""):
@@ -52,25 +53,29 @@ def dns_services(reader: Reader) -> tuple[str, ...]:
     return tuple(service.metadata.key for service in named if _has_dns_port(service))
 
 
+@memoised
 def shared_services(reader: Reader) -> tuple[str, ...]:
-    """Return the Services that every VPC with cluster access reaches. Memoised query."""
+    """Return the Services that every VPC with cluster access reaches."""
     given = options_of(reader, AccessOptions).shared_services
     found = reader.query(dns_services) if _USUAL_NAME in given else ()
     return tuple(dict.fromkeys((*given, *found)))
 
 
+@memoised
 def shared_dns(reader: Reader) -> str:
-    """Return the Service that answers the queries of VPCs, or "". Memoised query."""
+    """Return the Service that answers the queries of VPCs, or ""."""
     return next((key for key in reader.query(dns_services) if key in reader.query(shared_services)), "")
 
 
+@memoised
 def cache_addresses(reader: Reader) -> tuple[str, ...]:
-    """Return the addresses of the node-local cache, other than cluster IPs. Memoised query."""
+    """Return the addresses of the node-local cache, other than cluster IPs."""
     return _listening(reader) if reader.query(shared_dns) else ()
 
 
+@memoised
 def cache_problem(reader: Reader) -> str:
-    """Return an error if the cluster has a DNS cache, and no DNS Service to answer for it. Memoised query."""
+    """Return an error if the cluster has a DNS cache, and no DNS Service to answer for it."""
     hosts = () if reader.query(dns_services) else _listening(reader)
     advice = "add the cluster's DNS Service to the controller's flag --shared-services"
     return f"no Service answers for the DNS cache at {hosts[0]}: {advice}" if hosts else ""
@@ -92,8 +97,9 @@ def addresses_in_vpcs(reader: Reader, service: Service) -> list[str]:
     return [*map(address.shortest, cluster_addresses(service)), *caches]
 
 
+@memoised
 def condition(reader: Reader, versions: frozenset[int]) -> Condition:
-    """Return the condition of a VPC with cluster access whose subnets have these IP versions. Memoised query."""
+    """Return the condition of a VPC with cluster access whose subnets have these IP versions."""
     key = reader.query(shared_dns)
     service = reader.get(Service, key)
     if service is None:

@@ -18,7 +18,7 @@ from ovnbridge.compile.subnets.conflicts import tenant_overlap
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.vpcs.access_options import AccessOptions
 from ovnbridge.compile.vpcs.submariner import remote_cidrs
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.engine.world import filtered_index
 from ovnbridge.model import address
 from ovnbridge.model.cluster_access import METADATA_RANGES
@@ -59,14 +59,16 @@ class Range(NamedTuple):
         return str(self.use.value.format(self.network))
 
 
+@memoised
 def cluster_ranges(reader: Reader) -> tuple[Range, ...]:
-    """Return the list. Memoised query."""
+    """Return the list."""
     entries = ((text, use) for text, use in _entries(reader) if address.family(text))
     return tuple(dict.fromkeys(Range(address.network(text), use) for text, use in entries))
 
 
+@memoised
 def overlapping(reader: Reader, cidr_block: str) -> tuple[Range, ...]:
-    """Return the ranges that an address, a CIDR or a list of them overlaps. Memoised query."""
+    """Return the ranges that an address, a CIDR or a list of them overlaps."""
     ranges = reader.query(cluster_ranges)
     found: list[Range] = []
     for network in map(address.network, address.prefixes(cidr_block)):
@@ -80,8 +82,9 @@ def overlapping(reader: Reader, cidr_block: str) -> tuple[Range, ...]:
     return tuple(found)
 
 
+@memoised
 def closed_to_links(reader: Reader) -> tuple[str, ...]:
-    """Return the list for the nodes, as few CIDRs. They close the other uses by rules of their own. Memoised query."""
+    """Return the list for the nodes, as few CIDRs. They close the other uses by rules of their own."""
     uses = (Use.NODE, Use.API_SERVER, Use.SUBNET, Use.HOST_NETWORK, Use.REMOTE)
     networks = [entry.network for entry in reader.query(cluster_ranges) if entry.use in uses]
     ipv4 = collapse_addresses(network for network in networks if isinstance(network, IPv4Network))
@@ -95,8 +98,9 @@ def also_closed(reader: Reader, cidr_block: str = "") -> list[str]:
     return [cidr for cidr in closed if not cidr_block or address.overlaps(cidr, cidr_block)]
 
 
+@memoised
 def _by_size(reader: Reader) -> dict[tuple[int, int], list[tuple[int, int]]]:
-    """Return, by family and size, the first address and the position of each range, in order. Memoised query."""
+    """Return, by family and size, the first address and the position of each range, in order."""
     starts: dict[tuple[int, int], list[tuple[int, int]]] = {}
     for position, (network, _) in enumerate(reader.query(cluster_ranges)):
         starts.setdefault((network.version, network.num_addresses), []).append((int(network.network_address), position))

@@ -9,7 +9,7 @@ from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.compile.vpcs import next_hops, session_start
 from ovnbridge.compile.vpcs.attachments import Attachment, attached_subnets, attachment, gateway_of_family, has_port
 from ovnbridge.compile.vpcs.failover import observed, states
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.model import address
 from ovnbridge.model.crd.tenant import NO_EGRESS, NODE_EGRESS
 from ovnbridge.model.crd.vpc import Vpc
@@ -26,8 +26,9 @@ class _WatchedSession(msgspec.Struct, frozen=True):
     state: states.Session
 
 
+@memoised
 def gateway_session_of(reader: Reader, name: str) -> _WatchedSession | None:
-    """Return a VPC's session with the external gateway, if it has one. Memoised query."""
+    """Return a VPC's session with the external gateway, if it has one."""
     vpc = reader.get(Vpc, name)
     opts = options(reader)
     subnet = opts.external_gateway_switch
@@ -58,8 +59,9 @@ def _gateway_in_phase(reader: Reader, vpc: str, *phases: str) -> str:
     return watched.gateway
 
 
+@memoised
 def default_subnet(reader: Reader, name: str, version: int) -> str:
-    """Return the external subnet that a custom VPC's default route of one family uses, or "". Memoised query.
+    """Return the external subnet that a custom VPC's default route of one family uses, or "".
 
     Without a default route in `staticRoutes`, that is the first external subnet with a gateway.
     """
@@ -79,14 +81,16 @@ def default_subnet(reader: Reader, name: str, version: int) -> str:
     return ""
 
 
+@memoised
 def uses_ports_for_egress(reader: Reader, name: str) -> bool:
-    """Return False for a tenant's VPC that has external ports only for its public addresses. Memoised query."""
+    """Return False for a tenant's VPC that has external ports only for its public addresses."""
     vpc = reader.get(Vpc, name)
     return vpc is None or owner_of(vpc) is None or vpc.metadata.annotation(EGRESS) not in (NO_EGRESS, NODE_EGRESS)
 
 
+@memoised
 def gets_routes(reader: Reader, name: str) -> bool:
-    """Return whether the controller routes a VPC to its external gateways. Memoised query."""
+    """Return whether the controller routes a VPC to its external gateways."""
     vpc = reader.get(Vpc, name)
     return vpc is None or name == options(reader).cluster_router or vpc.metadata.annotation(DEFAULT_ROUTE) != "false"
 

@@ -35,7 +35,7 @@ from ovnbridge.compile.subnets.view import (
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.feature import Fact, Feature, Kind
 from ovnbridge.engine.items import Hold, Item
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.stored import StoredRow, policies_at
 from ovnbridge.model.address import family, split
 from ovnbridge.model.crd.subnet import Subnet
@@ -129,8 +129,9 @@ def _centralized_policies(reader: Reader, view: SubnetView) -> Iterator[Item]:
             )
 
 
+@memoised
 def _fallback_gateways(reader: Reader, name: str) -> tuple[str, ...]:
-    """Return the gateways to use while none is ready: the current ones, which may still forward. Memoised query."""
+    """Return the gateways to use while none is ready: the current ones, which may still forward."""
     nodes = reader.query(gateway_nodes, name)
     view = reader.query(subnet_view, name)
     current = reader.query(current_gateway, name)

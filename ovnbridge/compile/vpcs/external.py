@@ -42,7 +42,7 @@ from ovnbridge.compile.vpcs.session_start import WRITABLE
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Fault, Hold, Item, Member, Object, Row, presentable
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.former import former_names
 from ovnbridge.model import address
 from ovnbridge.model.crd.base import Condition
@@ -104,8 +104,9 @@ def has_provider_network(reader: Reader) -> bool:
     return subnet is not None and bool(subnet.spec.vlan)
 
 
+@memoised
 def node_faults(reader: Reader) -> tuple[Fault, ...]:
-    """Return the problems of the ConfigMap's gateway nodes. Memoised query."""
+    """Return the problems of the ConfigMap's gateway nodes."""
     config = enabled_config(reader)
     names = reader.query(node_names)
     if config is None:
@@ -120,8 +121,9 @@ def node_faults(reader: Reader) -> tuple[Fault, ...]:
     return tuple(Fault("data", message, waits=True) for message in messages)
 
 
+@memoised
 def _bridge_error(reader: Reader, name: str) -> str | None:
-    """Return what a node's agent reports about the bridge that the ConfigMap requests. Memoised query."""
+    """Return what a node's agent reports about the bridge that the ConfigMap requests."""
     node = reader.get(Node, name)
     network = options_of(reader, GatewayOptions).external_gateway_net
     if node is None:

@@ -21,7 +21,7 @@ from ovnbridge.compile.rows import gateway_chassis, router_policy, router_port, 
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.feature import Fact, Feature, Kind, Write
 from ovnbridge.engine.items import Hold, Item, Labels, Member
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.model.address import family, normalise, overlaps, split
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.vpc import Vpc
@@ -48,8 +48,9 @@ class LearnedRoute(msgspec.Struct, frozen=True):
     origin: str
 
 
+@memoised
 def interconnection(reader: Reader) -> Interconnection | None:
-    """Return the interconnection settings, or None if the default Vpc has no such annotation. Memoised query."""
+    """Return the interconnection settings, or None if the default Vpc has no such annotation."""
     vpc = reader.get(Vpc, options(reader).cluster_router)
     return parse(vpc.metadata.annotation(ANNOTATION)) if vpc is not None else None
 

@@ -26,7 +26,7 @@ from ovnbridge.compile.vpcs import attachments, routed_by_upgrade
 from ovnbridge.compile.vpcs.routed_by_upgrade import UPGRADED
 from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.items import Item, Member, Row, annotation_fault, warning
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.stored import with_id
 from ovnbridge.engine.world import Index, filtered_index
 from ovnbridge.model import address
@@ -62,18 +62,21 @@ _UNTIERED_DROP: Final = 1
 # -- The setting
 
 
+@memoised
 def _setting(reader: Reader, vpc: str, name: str) -> str:
-    """Return an annotation of a Vpc. Memoised query."""
+    """Return an annotation of a Vpc."""
     owner = reader.get(Vpc, vpc)
     return owner.metadata.annotation(name) if owner is not None else ""
 
 
+@memoised
 def is_isolated(reader: Reader, vpc: str) -> bool:
-    """Return whether a VPC asks for isolation, or the cluster does. An invalid value isolates. Memoised query."""
+    """Return whether a VPC asks for isolation, or the cluster does. An invalid value isolates."""
     default = reader.query(_setting, options(reader).cluster_router, DEFAULT_ISOLATION)
     return (reader.query(_setting, vpc, ISOLATION) or default or "false") != "false"
 
 
+@memoised
 def exposing_subnets(reader: Reader, vpc: str) -> tuple[str, ...]:
     """Return the subnets from which hosts could route into a VPC, although it neither asks for that nor is isolated."""
     if reader.query(_setting, vpc, ISOLATION) or _closes_external_ports(reader, vpc):
@@ -252,8 +255,9 @@ def _external_neighbours(reader: Reader, view: SubnetView) -> Iterator[SubnetVie
 # -- Tenancy
 
 
+@memoised
 def has_foreign_vpc(reader: Reader, name: str) -> bool:
-    """Return whether another VPC has a router port on a subnet, or on another subnet of its VLAN. Memoised query."""
+    """Return whether another VPC has a router port on a subnet, or on another subnet of its VLAN."""
     view = reader.query(subnet_view, name)
     if view is None:
         return False

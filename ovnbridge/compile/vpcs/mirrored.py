@@ -16,7 +16,7 @@ from ovnbridge.compile.subnets.foreign import EXTERNAL_VPC, FACTS, ExistingRoute
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Absent, Item, Object
 from ovnbridge.engine.option import Option
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.resource import SUBNET, VPC
@@ -33,6 +33,7 @@ class MirrorOptions(msgspec.Struct, frozen=True):
     )
 
 
+@memoised
 def _enabled(reader: Reader) -> bool:
     return options_of(reader, MirrorOptions).enable_external_vpc
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from ovnbridge.compile.subnets.view import SubnetView, subnet_view, subnets_of_vpc
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.engine.world import IndexName
 from ovnbridge.model.cluster_access import CLUSTER_ACCESS
 from ovnbridge.model.crd.vpc import Vpc
@@ -44,8 +44,9 @@ def smallest(reader: Reader, vpc: str, external: str) -> int:
     return min(filter(None, mtus), default=0)
 
 
+@memoised
 def port_limit(reader: Reader, subnet: str) -> int:
-    """Return a subnet's MTU if its router can get larger packets from another subnet, otherwise 0. Memoised query."""
+    """Return a subnet's MTU if its router can get larger packets from another subnet, otherwise 0."""
     view = reader.query(subnet_view, subnet)
     if view is None:
         return 0
@@ -63,18 +64,21 @@ def link_limit(reader: Reader, vpc: str) -> int:
     return overlay if overlay < reader.query(_largest, vpc) else 0
 
 
+@memoised
 def _peers(reader: Reader, name: str) -> tuple[str, ...]:
     vpc = reader.get(Vpc, name)
     return tuple(peering.remote_vpc for peering in vpc.spec.vpc_peerings) if vpc is not None else ()
 
 
+@memoised
 def _has_link(reader: Reader, name: str) -> bool:
     vpc = reader.get(Vpc, name)
     return vpc is not None and vpc.metadata.annotation(CLUSTER_ACCESS) == "true"
 
 
+@memoised
 def _largest(reader: Reader, vpc: str) -> int:
-    """Return the largest MTU of the pods that a VPC's router connects, or 0 if none is known. Memoised query."""
+    """Return the largest MTU of the pods that a VPC's router connects, or 0 if none is known."""
     views = filter(None, (reader.query(subnet_view, name) for name in reader.query(subnets_of_vpc, vpc)))
     return max((_of_pods(reader, view) for view in views if view.is_ovn and view.needs_router), default=0)
 

@@ -8,7 +8,7 @@ from typing import Any, Final
 from ovnbridge.compile.lease import eip_addresses
 from ovnbridge.compile.options import options
 from ovnbridge.engine.feature import Fact
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.engine.world import Catalogue, Index
 from ovnbridge.model.crd.loadbalancer import RouterLBRule
 from ovnbridge.model.crd.ovn_nat import OvnDnatRule, OvnFip, OvnSnatRule
@@ -19,13 +19,15 @@ _NAT_ROWS: Final = Index("nat-rows-by-router", "NatRowRouter", lambda router: (r
 """The World table has the router of each NAT row. The annotations of pods have no other record."""
 
 
+@memoised
 def uses_nat(reader: Reader, vpc: str) -> bool:
-    """Return whether a VPC has a NAT rule, a RouterLBRule or a translated pod. Memoised query."""
+    """Return whether a VPC has a NAT rule, a RouterLBRule or a translated pod."""
     return reader.any(_EIPS, vpc) or reader.any(_NAT_ROWS.name, vpc)
 
 
+@memoised
 def uses_subnet(reader: Reader, vpc: str, subnet: str) -> bool:
-    """Return whether a VPC may translate to an address of an external subnet. Memoised query."""
+    """Return whether a VPC may translate to an address of an external subnet."""
     opts = options(reader)
     pods_can_use_it = (vpc, subnet) == (opts.cluster_router, opts.external_gateway_switch)
     if pods_can_use_it and reader.any(_NAT_ROWS.name, vpc):

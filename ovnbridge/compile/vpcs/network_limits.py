@@ -18,7 +18,7 @@ from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.subnets.view import subnets_of_vpc
 from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.items import Item, Row, annotation_fault, warning
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.world import filtered_index
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.network_limits import CLASS_LIMITS, LIMITS, RECORD, Limits, LimitsRecord, meter_name, parsed
@@ -38,8 +38,9 @@ _LIMITED: Final = filtered_index(
 _RECORDED: Final = filtered_index("subnets-with-limits", "Subnet", lambda subnet: subnet.metadata.annotation(RECORD))
 
 
+@memoised
 def _decision(reader: Reader, name: str) -> tuple[LimitsRecord | None, str]:
-    """Return a VPC's limits, and the error in its annotation. An error leaves the class's or the defaults. Memoised."""
+    """Return a VPC's limits, and the error in its annotation. An error leaves the class's or the defaults."""
     vpc = reader.get(Vpc, name)
     if vpc is None:
         return None, ""
@@ -57,8 +58,9 @@ def _decision(reader: Reader, name: str) -> tuple[LimitsRecord | None, str]:
     return LimitsRecord(limits, vpc.metadata.uid), problem
 
 
+@memoised
 def _control_packets(reader: Reader, name: str) -> int:
-    """Return the rate of a VPC's meter, or 0. A Vpc that waits for its router has none. Memoised query."""
+    """Return the rate of a VPC's meter, or 0. A Vpc that waits for its router has none."""
     record, _ = reader.query(_decision, name)
     vpc = reader.get(Vpc, name)
     if record is None or vpc is None or (delays.is_delayed(reader, "Vpc", name) and not vpc.metadata.deleting):
@@ -81,8 +83,9 @@ def _vpc(reader: Reader, name: str) -> Iterator[Item]:
         yield Row("Copp", row, {"name": row, "meters": dict.fromkeys(kinds, row), "external_ids": marked()})
 
 
+@memoised
 def _has_rejecting_acl(reader: Reader, vpc: str) -> bool:
-    """A meter for `reject` costs ovn-northd three flows for each switch, also without such an ACL. Memoised query."""
+    """A meter for `reject` costs ovn-northd three flows for each switch, also without such an ACL."""
     subnets = filter(None, (reader.query(described, name) for name in reader.query(subnets_of_vpc, vpc)))
     return any(entry.action == "reject" for subnet in subnets for entry in subnet.spec.acls)
 
@@ -99,6 +102,7 @@ def any_has_limits(reader: Reader) -> bool:
     return reader.any(_LIMITED.name, "")
 
 
+@memoised
 def _is_in_use(reader: Reader) -> bool:
     return any_has_limits(reader) or reader.any(_RECORDED.name, "")
 

@@ -13,7 +13,7 @@ from ovnbridge.compile.lease import eip_addresses, eip_lease
 from ovnbridge.compile.options import options
 from ovnbridge.compile.ownership import marked_with
 from ovnbridge.compile.subnets.view import subnet_view, subnets_of_vpc
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.engine.world import Index
 from ovnbridge.model import address
 from ovnbridge.model.crd.ovn_nat import OvnEip
@@ -27,8 +27,9 @@ EIPS_BY_TYPE: Final = "eip-by-type"
 own_port: Final = marked_with(PORT_MARK)
 
 
+@memoised
 def of_node(reader: Reader, name: str) -> NextHop | str | None:
-    """Return a node's interface, None if it has no OvnEip, or why the interface must stay as it is. Memoised query."""
+    """Return a node's interface, None if it has no OvnEip, or why the interface must stay as it is."""
     lease = reader.query(eip_addresses, name)
     if lease is None or name not in reader.by(EIPS_BY_TYPE, f"{lease.subnet} lsp"):
         return None
@@ -49,7 +50,7 @@ def of_node(reader: Reader, name: str) -> NextHop | str | None:
 
 
 def node_problem(reader: Reader, name: str) -> str:
-    """Return why the node of an OvnEip does not forward packets, or "". Memoised query."""
+    """Return why the node of an OvnEip does not forward packets, or ""."""
     node = reader.get(Node, name)
     if node is None:
         return f"there is no node {name}: an OvnEip of type lsp must have the name of its node"
@@ -58,8 +59,9 @@ def node_problem(reader: Reader, name: str) -> str:
     return ""
 
 
+@memoised
 def wants_ecmp(reader: Reader, vpc: str) -> bool:
-    """Return whether a subnet of the VPC has `enableEcmp`. Memoised query."""
+    """Return whether a subnet of the VPC has `enableEcmp`."""
     views = (reader.query(subnet_view, name) for name in reader.query(subnets_of_vpc, vpc))
     return any(view.enable_ecmp for view in views if view is not None)
 
@@ -69,8 +71,9 @@ def node_addresses(reader: Reader, subnet: str) -> tuple[str, ...]:
     return reader.query(_addresses, subnet, "lsp")
 
 
+@memoised
 def _addresses(reader: Reader, subnet: str, kind: str) -> tuple[str, ...]:
-    """Return the IPv4 addresses of a subnet's OvnEips of one type. Memoised query."""
+    """Return the IPv4 addresses of a subnet's OvnEips of one type."""
     leases = (reader.query(eip_addresses, name) for name in reader.by(EIPS_BY_TYPE, f"{subnet} {kind}"))
     return tuple(sorted(lease.v4 for lease in leases if lease is not None and lease.v4))
 

@@ -11,7 +11,7 @@ from ovnbridge.compile.rows import router_policy, router_port
 from ovnbridge.compile.subnets.view import SubnetView
 from ovnbridge.compile.vpcs.routes import route_problem
 from ovnbridge.engine.items import Fault, Item
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.engine.stored import StoredRow
 from ovnbridge.model.address import contains, family, normalise
 from ovnbridge.model.crd.subnet import Subnet
@@ -50,6 +50,7 @@ def obstacles(reader: Reader, vpc: Vpc) -> Iterator[Fault]:
             yield Fault(f"spec.vpcPeerings[{vpc.spec.vpc_peerings.index(peering)}]", message, waits=True)
 
 
+@memoised
 def _named_peers(reader: Reader, vpc: str) -> frozenset[str]:
     resource = reader.get(Vpc, vpc)
     if resource is None:

@@ -16,7 +16,7 @@ from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.compile.vpcs import cluster_access
 from ovnbridge.compile.vpcs.cluster_ranges import Use, overlapping
 from ovnbridge.engine.items import presentable
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.model import address
 from ovnbridge.model.cluster_access import CLUSTER_ACCESS, PLATFORM, is_unrouted
 from ovnbridge.model.crd.base import Condition
@@ -28,14 +28,16 @@ from ovnbridge.model.tenant_objects import CLASS_NAME, SUBNET_NAME, has_chosen_c
 CONDITION: Final = "PlatformAccess"
 
 
+@memoised
 def platforms(reader: Reader) -> dict[str, Platform]:
-    """Return the platform of each NetworkClass that has one. Memoised query."""
+    """Return the platform of each NetworkClass that has one."""
     given = {found.metadata.name: found.spec.platform for found in reader.all(NetworkClass)}
     return {name: platform for name, platform in given.items() if platform and (platform.nodes or platform.pods)}
 
 
+@memoised
 def any_platform(reader: Reader) -> bool:
-    """Return whether any class has a platform. Memoised query."""
+    """Return whether any class has a platform."""
     return bool(reader.query(platforms))
 
 
@@ -62,28 +64,32 @@ def refusal(reader: Reader, vpc: Vpc) -> str:
     return ""
 
 
+@memoised
 def class_of_vpc(reader: Reader, name: str) -> str:
-    """Return the NetworkClass whose platform reaches a VPC, or "". Memoised query."""
+    """Return the NetworkClass whose platform reaches a VPC, or ""."""
     vpc = reader.get(Vpc, name) if reader.query(any_platform) else None
     return _requested_class(reader, vpc) if vpc is not None and not refusal(reader, vpc) else ""
 
 
+@memoised
 def class_of_subnet(reader: Reader, name: str) -> str:
-    """Return the NetworkClass whose platform reaches a subnet, or "". Memoised query."""
+    """Return the NetworkClass whose platform reaches a subnet, or ""."""
     subnet = reader.query(described, name) if reader.query(any_platform) else None
     class_name = reader.query(class_of_vpc, subnet.spec.vpc) if subnet is not None else ""
     return class_name if class_name and not reader.query(ambiguity, name) else ""
 
 
+@memoised
 def ambiguity(reader: Reader, name: str) -> str:
-    """Return why the addresses of a custom VPC's subnet identify no pod outside it, or "". Memoised query."""
+    """Return why the addresses of a custom VPC's subnet identify no pod outside it, or ""."""
     if reason := _own_ambiguity(reader, name):
         return reason
     return "a subnet of another VPC overlaps it. Use another CIDR" if _twins(reader, name) else ""
 
 
+@memoised
 def identifies_endpoints(reader: Reader, name: str) -> bool:
-    """Return whether the clients of a shared Service may dial a subnet's pods. Memoised query.
+    """Return whether the clients of a shared Service may dial a subnet's pods.
 
     A chosen CIDR that overlaps it does not count. A tenant could otherwise end the imports of others, and no client
     outside that tenant's VPC ever dials its pods.
@@ -109,8 +115,9 @@ def _twins(reader: Reader, name: str) -> list[Subnet]:
     return list(filter(None, (reader.query(described, other) for other in sorted(others))))
 
 
+@memoised
 def pools(reader: Reader) -> tuple[str, ...]:
-    """Return the pools of the classes that have a platform. Memoised query."""
+    """Return the pools of the classes that have a platform."""
     classes = filter(None, (reader.get(NetworkClass, name) for name in reader.query(platforms)))
     return address.prefixes(",".join(pool.cidr for found in classes for pool in found.spec.pools))
 

@@ -13,7 +13,7 @@ from typing import Final
 from ovnbridge.compile.options import ROUTER_MAC, options
 from ovnbridge.compile.vpcs import attachments, nat_users
 from ovnbridge.engine.items import Annotations, Item
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.engine.world import World
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.names import DEFAULT_ISOLATION, ISOLATION, ROUTED_VPCS, router_port_name
@@ -35,20 +35,23 @@ def _sets_isolation(vpc: Vpc) -> bool:
     return vpc.metadata.annotation(DEFAULT_ISOLATION) not in ("", "false")
 
 
+@memoised
 def _recorded(reader: Reader) -> str | None:
-    """Return the annotation, or None if no controller has written it yet. Memoised query."""
+    """Return the annotation, or None if no controller has written it yet."""
     default = reader.get(Vpc, options(reader).cluster_router)
     return default.metadata.all_annotations().get(ROUTED_VPCS) if default is not None else ""
 
 
+@memoised
 def _isolates_by_default(reader: Reader) -> bool:
-    """Return whether the cluster isolates a VPC that has no setting. Memoised query."""
+    """Return whether the cluster isolates a VPC that has no setting."""
     default = reader.get(Vpc, options(reader).cluster_router)
     return default is not None and _sets_isolation(default)
 
 
+@memoised
 def _may_be_routed(reader: Reader, name: str) -> bool:
-    """Return whether a VPC has an external subnet, and neither NAT nor a setting of its own. Memoised query."""
+    """Return whether a VPC has an external subnet, and neither NAT nor a setting of its own."""
     vpc = reader.get(Vpc, name)
     if vpc is None or vpc.metadata.annotation(ISOLATION):
         return False
@@ -60,8 +63,9 @@ def _has_external_port(reader: Reader, vpc: str) -> bool:
     return any(reader.get(ROUTER_MAC, router_port_name(vpc, subnet)) for subnet in subnets)
 
 
+@memoised
 def routed_vpcs(reader: Reader) -> tuple[str, ...]:
-    """Return the VPCs whose external ports stay open. Memoised query."""
+    """Return the VPCs whose external ports stay open."""
     recorded = reader.query(_recorded)
     if recorded is not None:
         names = [name for name in recorded.split(",") if name]

@@ -38,7 +38,7 @@ from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.disputes import NAME_IN_USE
 from ovnbridge.engine.feature import Fact, Feature, Kind
 from ovnbridge.engine.items import Event, Fault, Finalizer, Hold, Item, Member, Status, warning
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.world import Index
 from ovnbridge.former import former_names
 from ovnbridge.model.address import split
@@ -204,16 +204,18 @@ def _status(reader: Reader, vpc: Vpc, opts: Options, subnets: list[str], peered:
     return Status("Vpc", name, value)
 
 
+@memoised
 def preferred_subnet(reader: Reader, name: str) -> str:
-    """Return a custom VPC's `spec.defaultSubnet`, or "" for the default VPC. Memoised query."""
+    """Return a custom VPC's `spec.defaultSubnet`, or "" for the default VPC."""
     vpc = reader.get(Vpc, name)
     if vpc is None or name == options(reader).cluster_router:
         return ""
     return vpc.spec.default_subnet
 
 
+@memoised
 def default_switch(reader: Reader, vpc: str) -> str:
-    """Return the subnet for a VPC's namespaces that are bound to no subnet, or "". Memoised query.
+    """Return the subnet for a VPC's namespaces that are bound to no subnet, or "".
 
     `spec.defaultSubnet` applies once that subnet belongs to the VPC, even if the subnet is invalid.
     """
@@ -225,8 +227,9 @@ def default_switch(reader: Reader, vpc: str) -> str:
     return preferred or next((view.name for view in views if view is not None and view.default), "")
 
 
+@memoised
 def vpc_of_namespace(reader: Reader, namespace: str) -> str:
-    """Return the VPC whose `spec.namespaces` lists a namespace, or the default VPC. Memoised query."""
+    """Return the VPC whose `spec.namespaces` lists a namespace, or the default VPC."""
     bound = reader.by(VPCS_BY_NAMESPACE, namespace)
     return bound[0] if bound else options(reader).cluster_router
 

@@ -15,7 +15,7 @@ from __future__ import annotations
 from typing import Final
 
 from ovnbridge.compile.vpcs.failover import states
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 
 WRITABLE: Final = "WritableSessions"
 """World table: the set of the sessions whose status SB accepts from a node. Absent without RBAC. Key: `ALL`."""
@@ -23,8 +23,9 @@ ALL: Final = ""
 _STARTED: Final = ("up", *states.NOT_UP)
 
 
+@memoised
 def may_start(reader: Reader, port: str, peer: str) -> bool:
-    """Return whether a route may refer to the session between a router port and an address. Memoised query."""
+    """Return whether a route may refer to the session between a router port and an address."""
     key = states.session_key(port, peer)
     session = reader.get(states.SESSIONS, key)
     if session is not None and session.status in _STARTED:

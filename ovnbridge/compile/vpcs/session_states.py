@@ -9,7 +9,7 @@ from ovnbridge.compile.options import options
 from ovnbridge.compile.vpcs.default_hops import ecmp_nodes, gateway_session_of
 from ovnbridge.compile.vpcs.failover import states
 from ovnbridge.engine.feature import Fact
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.names import abridged, router_port_name
 from ovnbridge.model.ovn import Key
@@ -34,8 +34,9 @@ class SessionStates(NamedTuple):
         )
 
 
+@memoised
 def of_next_hops(reader: Reader, name: str) -> SessionStates:
-    """Return the states of the sessions with nodes, and of those in `staticRoutes`. Memoised query."""
+    """Return the states of the sessions with nodes, and of those in `staticRoutes`."""
     vpc = reader.get(Vpc, name)
     if vpc is None:
         return SessionStates()

@@ -21,7 +21,7 @@ from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.vpcs.attachments import attached_subnets
 from ovnbridge.compile.vpcs.next_hops import EIPS_BY_TYPE
 from ovnbridge.engine.items import Item, Member
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.world import filtered_index
 from ovnbridge.model.names import MANY_ROUTERS
 
@@ -55,8 +55,8 @@ def _annotation(reader: Reader, name: str) -> Iterator[Item]:
     yield from records.record(reader, name, MANY_ROUTERS, "true" if has_many else "")
 
 
+@memoised
 def _has_more_routers(reader: Reader, subnet: str, limit: int) -> bool:
-    """Memoised query."""
     return len(reader.by(EIPS_BY_TYPE, f"{subnet} lrp")) > limit
 
 

@@ -25,7 +25,7 @@ from ovnbridge.compile.vpcs.access_options import AccessOptions
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Event, Item
 from ovnbridge.engine.option import Option
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.stored import with_id
 from ovnbridge.engine.world import Catalogue
 from ovnbridge.model import address
@@ -60,8 +60,9 @@ class SubmarinerOptions(msgspec.Struct, frozen=True):
     ] = "submariner-operator"
 
 
+@memoised
 def _own_cidrs(reader: Reader) -> tuple[tuple[str, str], ...]:
-    """Return the CIDRs that this cluster routes itself, each with a description. Memoised query."""
+    """Return the CIDRs that this cluster routes itself, each with a description."""
     router = options(reader).cluster_router
     cidrs = []
     for name in reader.query(subnets_of_vpc, router):
@@ -85,8 +86,9 @@ def _cidrs(endpoint: Endpoint) -> list[str]:
     return [address.normalise(cidr) for cidr in endpoint.spec.subnets or () if address.family(cidr)]
 
 
+@memoised
 def _own_ids(reader: Reader) -> frozenset[str]:
-    """Return this cluster's ID, as its Gateways report it. Memoised query."""
+    """Return this cluster's ID, as its Gateways report it."""
     gateways = (gateway for gateway in reader.all(Gateway) if _is_submariners(reader, gateway.metadata))
     return frozenset(gateway.status.local_endpoint.cluster_id for gateway in gateways) - {""}
 
@@ -144,6 +146,7 @@ def _endpoints(reader: Reader) -> list[Endpoint]:
     return sorted(endpoints, key=lambda endpoint: endpoint.metadata.creation_timestamp, reverse=True)
 
 
+@memoised
 def _remote_cidrs(reader: Reader) -> tuple[set[str], list[Event]]:
     """Return the CIDRs of Submariner's remote clusters, and the warnings about those that are ignored."""
     endpoints = _endpoints(reader)
@@ -235,8 +238,8 @@ def _reroute(opts: Options, local: Endpoint, gateway: NodeView, remote: set[str]
             yield router_policy(opts.cluster_router, priorities.SUBMARINER, match, "reroute", {hops[version]}, ids)
 
 
+@memoised
 def _remote_text(reader: Reader, most_bytes: int) -> Text:
-    """Memoised query."""
     warning = "nodes take some of Submariner's clusters for outside hosts, because the list of their CIDRs is full"
     return listing(reader, remote_cidrs(reader), most_bytes, "TooManyRemoteCIDRs", warning)
 

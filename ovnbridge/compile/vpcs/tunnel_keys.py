@@ -14,7 +14,7 @@ from ovnbridge.compile.vpcs import cluster_access
 from ovnbridge.compile.vpcs.evpn import owners as evpn
 from ovnbridge.engine.feature import Fact, Feature
 from ovnbridge.engine.items import Event, Item
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.world import Index
 from ovnbridge.ipam import SubnetUsage
 from ovnbridge.model.numbers import whole
@@ -77,10 +77,12 @@ def _index_if_large(usage: SubnetUsage) -> tuple[str, ...]:
     return ("",) if _usage_level(usage.using + _OTHER_PORTS, _VXLAN_PORTS) else ()
 
 
+@memoised
 def _any_large(reader: Reader) -> bool:
     return reader.any(_LARGE, "")
 
 
+@memoised
 def _has_switch(reader: Reader, name: str) -> bool:
     view = reader.query(subnet_view, name)
     return view is not None and view.is_ovn

@@ -22,7 +22,7 @@ from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.compile.vpcs.cluster_access import any_asks
 from ovnbridge.engine.items import Item
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.world import Index
 from ovnbridge.model.names import OVN_PROVIDER
 from ovnbridge.model.ovn import Ref
@@ -31,8 +31,9 @@ from ovnbridge.model.tenant_objects import owner_of
 SERVICES: Final = Index("services-by-namespace", "Service", lambda service: (service.metadata.namespace,))
 
 
+@memoised
 def is_moving(reader: Reader, namespace: str) -> bool:
-    """Return whether a namespace has pods in a tenant network, and in another or the default VPC. Memoised query."""
+    """Return whether a namespace has pods in a tenant network, and in another or the default VPC."""
     default = options(reader).cluster_router
     vpcs = set()
     for name in reader.by(SUBNETS_IN_USE_BY_NAMESPACE, namespace):

@@ -14,15 +14,16 @@ from ovnbridge.compile.vpcs.router import default_switch, preferred_subnet, vpc_
 from ovnbridge.compile.workloads.tenant_namespaces import requires_network, tenant_vpc
 from ovnbridge.engine.feature import Feature, Kind, Write
 from ovnbridge.engine.items import Annotations, Item
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import Namespace
 from ovnbridge.model.names import annotation
 from ovnbridge.model.resource import NAMESPACE
 
 
+@memoised
 def namespace_subnets(reader: Reader, name: str) -> tuple[str, ...]:
-    """Return a namespace's subnets. The first one is the default for its pods. Memoised query.
+    """Return a namespace's subnets. The first one is the default for its pods.
 
     Invalid subnets are included, so that their pods wait instead of joining another network. With strict tenancy,
     the pods of a custom VPC that has no subnet for them wait too.

@@ -21,12 +21,13 @@ from ovnbridge.compile.workloads.holder import (
     virtual_machine,
 )
 from ovnbridge.engine.items import Fault, annotation_fault
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.engine.world import Index
 from ovnbridge.former import former_names
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.crd.subnet import Subnet
-from ovnbridge.model.kube import NetworkAttachmentDefinition, Pod
+from ovnbridge.model.kube import Pod
+from ovnbridge.model.multus import NetworkAttachmentDefinition
 from ovnbridge.model.names import (
     INTERFACE_SUFFIX,
     OVN_PROVIDER,
@@ -139,8 +140,9 @@ def _without_prefix_length(text: str) -> str:
     return text.strip().partition("/")[0]
 
 
+@memoised
 def attachment_kind(reader: Reader, key: str) -> bool | str | None:
-    """Classify a NetworkAttachmentDefinition. Memoised query.
+    """Classify a NetworkAttachmentDefinition.
 
     Return True for an OVN network, False for an IPAM-only network, None for an unrelated one, or an error message.
     """

@@ -28,7 +28,7 @@ from ovnbridge.compile.workloads import served_endpoints
 from ovnbridge.compile.workloads.platform_pods import is_behind_default_router
 from ovnbridge.compile.workloads.served_endpoints import ports_by_address
 from ovnbridge.engine.items import Item, Member, Row
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.engine.world import filtered_index
 from ovnbridge.model import address
 from ovnbridge.model.access_messages import OpenEndpoint
@@ -41,8 +41,9 @@ WITH_HOST_SERVICES: Final = filtered_index(
 )
 
 
+@memoised
 def host_services(reader: Reader) -> tuple[str, ...]:
-    """Return the Services that an administrator lets lead to the nodes' own ports. Memoised query."""
+    """Return the Services that an administrator lets lead to the nodes' own ports."""
     keys: list[str] = []
     for name in reader.by(WITH_HOST_SERVICES.name, ""):
         if (namespace := reader.get(Namespace, name)) is not None:
@@ -66,8 +67,9 @@ def is_dialled_by_endpoint(reader: Reader, service: Service) -> bool:
     return service.spec.type != "ExternalName" and (is_headless or is_translated_by_another(reader))
 
 
+@memoised
 def of_service(reader: Reader, key: str) -> tuple[OpenEndpoint, ...]:
-    """Return the endpoints that a grant of this Service opens, the former ones too. Memoised query."""
+    """Return the endpoints that a grant of this Service opens, the former ones too."""
     service = reader.get(Service, key)
     if service is None or not is_dialled_by_endpoint(reader, service) or is_too_large(reader, key):
         return ()
@@ -122,8 +124,9 @@ def matches(reader: Reader, vpc: str) -> Iterator[tuple[int, str, Row]]:
                 yield link.version, f"ip{link.version}.dst == ${row.key} && {ports}", row
 
 
+@memoised
 def _ports(reader: Reader, key: str) -> tuple[str, ...]:
-    """Return a match for each protocol. Memoised query.
+    """Return a match for each protocol.
 
     A new match makes ovn-northd recompute. So it has the declared ports too, which stay when the last endpoint goes.
     """

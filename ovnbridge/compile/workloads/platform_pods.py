@@ -12,7 +12,7 @@ from ovnbridge.compile.subnets.view import subnet_view
 from ovnbridge.compile.vpcs.platform import platforms
 from ovnbridge.compile.workloads.gateway_pods import is_egress_pod, is_nat_pod
 from ovnbridge.compile.workloads.holder import users
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.model.kube import Namespace, Pod
 
 
@@ -24,8 +24,9 @@ class PlatformPod(NamedTuple):
     node: str
 
 
+@memoised
 def selectors_in(reader: Reader, name: str) -> tuple[tuple[str, Terms], ...]:
-    """Return each class that selects a namespace, with its selector for the pods there. Memoised query."""
+    """Return each class that selects a namespace, with its selector for the pods there."""
     namespace = reader.get(Namespace, name)
     if namespace is None:
         return ()
@@ -52,15 +53,16 @@ def is_behind_default_router(reader: Reader, subnet: str) -> bool:
     return view is not None and view.is_ovn and view.logical and view.vpc == options(reader).cluster_router
 
 
+@memoised
 def in_namespace(reader: Reader, namespace: str) -> frozenset[PlatformPod]:
-    """Return the selected pods of a namespace. Memoised query."""
+    """Return the selected pods of a namespace."""
     if not reader.query(selectors_in, namespace):
         return frozenset()
     return frozenset(pod for name in reader.by(IPS_BY_NAMESPACE, namespace) for pod in reader.query(_of_lease, name))
 
 
+@memoised
 def _of_lease(reader: Reader, name: str) -> frozenset[PlatformPod]:
-    """Memoised query."""
     lease = lease_of(reader, name)
     if lease is None or not lease.spec.node_name or not is_behind_default_router(reader, lease.spec.subnet):
         return frozenset()

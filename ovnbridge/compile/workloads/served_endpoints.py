@@ -21,7 +21,7 @@ from ovnbridge.compile.indexes import IPS_BY_NAMESPACE, SLICES_BY_SERVICE
 from ovnbridge.compile.lease import lease_of
 from ovnbridge.engine.endpoints import merged_slice
 from ovnbridge.engine.items import Annotations
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.model import address
 from ovnbridge.model.cluster_access import SERVED_ENDPOINTS
 from ovnbridge.model.crd.codec import INVALID_JSON
@@ -46,8 +46,9 @@ class _Record(msgspec.Struct, frozen=True):
     ports: Annotated[tuple[tuple[str, str, int], ...], msgspec.Meta(max_length=_MAX_PORTS)] = ()
 
 
+@memoised
 def ports_by_address(reader: Reader, namespace: str) -> dict[str, list[str]]:
-    """Return the names of a namespace's IP objects, which are those of their switch ports. Memoised query."""
+    """Return the names of a namespace's IP objects, which are those of their switch ports."""
     ports: dict[str, list[str]] = {}
     for name in reader.by(IPS_BY_NAMESPACE, namespace):
         if (lease := lease_of(reader, name)) is not None:
@@ -56,8 +57,9 @@ def ports_by_address(reader: Reader, namespace: str) -> dict[str, list[str]]:
     return ports
 
 
+@memoised
 def listed(reader: Reader, key: str) -> frozenset[Served]:
-    """Return the endpoints in a Service's slices, ready or not. Memoised query."""
+    """Return the endpoints in a Service's slices, ready or not."""
     service = reader.get(Service, key)
     if service is None:
         return frozenset()
@@ -71,8 +73,9 @@ def listed(reader: Reader, key: str) -> frozenset[Served]:
     return frozenset(found)
 
 
+@memoised
 def former(reader: Reader, key: str) -> frozenset[Served]:
-    """Return the endpoints that have left a Service's slices, and whose pods still exist. Memoised query."""
+    """Return the endpoints that have left a Service's slices, and whose pods still exist."""
     service = reader.get(Service, key)
     if service is None or not (text := service.metadata.annotation(SERVED_ENDPOINTS)):
         return frozenset()

@@ -29,13 +29,14 @@ from ovnbridge.compile.workloads.namespace import namespace_subnets
 from ovnbridge.compile.workloads.networks import pod_nets
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Claim, Hold, Item
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.former import former_names
 from ovnbridge.ipam import AddressRequest, Mode
 from ovnbridge.model import address
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.crd.vpc import Vpc
-from ovnbridge.model.kube import Pod, StatefulSet, VirtualMachine, VirtualMachineInstance
+from ovnbridge.model.kube import Pod, StatefulSet
+from ovnbridge.model.kubevirt import VirtualMachine, VirtualMachineInstance
 from ovnbridge.model.names import OVN_PROVIDER, annotation
 from ovnbridge.model.ovn import Value
 from ovnbridge.model.resource import STATEFUL_SET as STATEFUL_SETS
@@ -44,8 +45,9 @@ from ovnbridge.model.resource import VIRTUAL_MACHINE_INSTANCE as INSTANCES
 from ovnbridge.model.tenant_objects import owner_of
 
 
+@memoised
 def keeps_address(reader: Reader, owner: str) -> bool:
-    """Return whether an IP object is kept after its pod is deleted. Memoised query."""
+    """Return whether an IP object is kept after its pod is deleted."""
     lease = lease_of(reader, owner)
     if lease is None:
         return False

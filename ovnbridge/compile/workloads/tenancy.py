@@ -30,7 +30,7 @@ from ovnbridge.compile.workloads.networks import NETWORKS, Net, attached_subnet
 from ovnbridge.compile.workloads.tenant_namespaces import requires_network
 from ovnbridge.compile.workloads.vpn_pods import VIPS
 from ovnbridge.engine.items import Fault, annotation_fault
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.former import former_names, former_parameters
 from ovnbridge.model import address
 from ovnbridge.model.cluster_access import counts_only_in_vpc
@@ -59,8 +59,9 @@ MAC_ADDRESSES: Final = "ovnbridge.io/mac-addresses"
 """Annotation of a Namespace: the MAC addresses that its pods may request on a shared physical network, or `*`."""
 
 
+@memoised
 def granted(reader: Reader, namespace: str) -> Grants:
-    """Return what an administrator, or Globalnet, has granted to a namespace. Memoised query."""
+    """Return what an administrator, or Globalnet, has granted to a namespace."""
     if options(reader).tenancy != STRICT:
         return EVERYTHING
     resource = reader.get(Namespace, namespace)
@@ -68,8 +69,9 @@ def granted(reader: Reader, namespace: str) -> Grants:
     return replace(grants, external_ips=(*grants.external_ips, *global_ips(reader, namespace)))
 
 
+@memoised
 def restricted(reader: Reader, namespace: str) -> bool:
-    """Return whether strict tenancy applies to a namespace. Memoised query."""
+    """Return whether strict tenancy applies to a namespace."""
     return not granted(reader, namespace).unrestricted
 
 
@@ -232,8 +234,9 @@ def chosen_mac_problem(reader: Reader, namespace: str, subnet: str, mac: str) ->
     return f"MAC address {mac} needs a grant, because subnet {subnet} is on a shared physical network: {advice}"
 
 
+@memoised
 def _has_vlan_alone(reader: Reader, namespace: str, subnet: str) -> bool:
-    """Return whether all subnets of a subnet's VLAN are this namespace's, and no other VPC uses it. Memoised query."""
+    """Return whether all subnets of a subnet's VLAN are this namespace's, and no other VPC uses it."""
     view = reader.query(subnet_view, subnet)
     if view is None or reader.query(has_foreign_vpc, subnet):
         return False
@@ -288,16 +291,18 @@ def has_alone(reader: Reader, namespace: str, subnet: str) -> bool:
     return resource is not None and resource.spec.namespaces == (namespace,) and not resource.spec.namespace_selectors
 
 
+@memoised
 def namespace_vpcs(reader: Reader, namespace: str) -> tuple[str, ...]:
-    """Return the sorted VPCs of a namespace and of its subnets. Memoised query."""
+    """Return the sorted VPCs of a namespace and of its subnets."""
     views = (reader.query(subnet_view, name) for name in reader.query(namespace_subnets, namespace))
     vpcs = {reader.query(vpc_of_namespace, namespace)}
     vpcs.update(view.vpc for view in views if view is not None)
     return tuple(sorted(vpcs))
 
 
+@memoised
 def subnet_problem(reader: Reader, namespace: str, name: str) -> str:
-    """Return why a namespace may not use a subnet, or "". Memoised query."""
+    """Return why a namespace may not use a subnet, or ""."""
     if name == options(reader).node_switch:
         return f"subnet {name} is reserved for nodes"
     subnet = reader.get(Subnet, name)

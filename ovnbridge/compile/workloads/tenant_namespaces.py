@@ -13,7 +13,7 @@ from typing import Final
 from ovnbridge.compile.indexes import VPCS_BY_NAMESPACE
 from ovnbridge.compile.options import options, unknown
 from ovnbridge.compile.subnets.spec import described
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.engine.world import IndexName
 from ovnbridge.model.crd.tenant import TenantNetwork
 from ovnbridge.model.crd.vpc import Vpc
@@ -37,8 +37,9 @@ _PRIMARY: Final[IndexName[tuple[bool, str, str]]] = IndexName("primary-tenant-ne
 PRIMARY_NETWORKS: Final = _PRIMARY.catalogue("TenantNetwork", _by_namespace)
 
 
+@memoised
 def first_primary(reader: Reader, namespace: str) -> str:
-    """Return the name of a namespace's oldest TenantNetwork that `wants_primary`, or "". Memoised query.
+    """Return the name of a namespace's oldest TenantNetwork that `wants_primary`, or "".
 
     One that is being deleted comes last.
     """
@@ -51,15 +52,17 @@ def is_system(reader: Reader, namespace: str) -> bool:
     return namespace in ("kube-system", options(reader).namespace)
 
 
+@memoised
 def requires_network(reader: Reader, name: str) -> bool:
-    """Return whether an administrator has confined a namespace to tenant networks. Memoised query."""
+    """Return whether an administrator has confined a namespace to tenant networks."""
     namespace = reader.get(Namespace, name)
     has_label = namespace is not None and namespace.metadata.label(NAMESPACE_LABEL) == REQUIRED
     return has_label and not is_system(reader, name)
 
 
+@memoised
 def tenant_vpc(reader: Reader, namespace: str) -> tuple[str, str] | None:
-    """Return the oldest generated Vpc that lists a namespace, and its primary Subnet. Memoised query."""
+    """Return the oldest generated Vpc that lists a namespace, and its primary Subnet."""
     listing = (reader.get(Vpc, name) for name in reader.by(VPCS_BY_NAMESPACE, namespace))
     generated = [vpc for vpc in listing if vpc is not None and owner_of(vpc) is not None]
     if not generated:
@@ -68,8 +71,9 @@ def tenant_vpc(reader: Reader, namespace: str) -> tuple[str, str] | None:
     return oldest.metadata.name, oldest.spec.default_subnet
 
 
+@memoised
 def deleted_network(reader: Reader, subnet: str) -> str:
-    """Return the TenantNetwork of a generated Subnet if it is deleted or gone, otherwise "". Memoised query."""
+    """Return the TenantNetwork of a generated Subnet if it is deleted or gone, otherwise ""."""
     owner = owner_of(reader.query(described, subnet))
     if owner is None or unknown(reader, TenantNetwork.__name__):
         return ""
@@ -78,8 +82,9 @@ def deleted_network(reader: Reader, subnet: str) -> str:
     return "" if is_alive else owner.key
 
 
+@memoised
 def waiting_reason(reader: Reader, namespace: str) -> str:
-    """Return why a namespace's new pods must wait for a tenant network, or "". Memoised query."""
+    """Return why a namespace's new pods must wait for a tenant network, or ""."""
     bound = reader.query(tenant_vpc, namespace)
     primary = reader.query(described, bound[1]) if bound is not None else None
     if (primary is not None and not primary.metadata.deleting) or is_system(reader, namespace):

@@ -32,7 +32,7 @@ from ovnbridge.compile.workloads.tenancy import restricted, vip_entitled
 from ovnbridge.engine.admission import CREATE, DELETE, Caution, Check, Denial, Request
 from ovnbridge.engine.feature import Feature, Kind, LeaseRecord
 from ovnbridge.engine.items import Event, Fault, Finalizer, Hold, Item, Labels, Spec, Status, presentable, warning
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.world import Index
 from ovnbridge.ipam import AddressRequest, Lease, Mode
 from ovnbridge.model import address
@@ -265,8 +265,9 @@ def _record_lease(reader: Reader, name: str, vip: Vip, lease: Lease, user: str) 
     yield Status("Vip", name, status, after_commit=False)
 
 
+@memoised
 def balanced(reader: Reader, subnet: str) -> tuple[str, ...]:
-    """Return a subnet's `switch_lb_vip` addresses, for which its router port proxies ARP. Memoised query."""
+    """Return a subnet's `switch_lb_vip` addresses, for which its router port proxies ARP."""
     hosts: list[str] = []
     for name in reader.by(VIPS_BY_SUBNET, subnet):
         vip = vip_of(reader, name)

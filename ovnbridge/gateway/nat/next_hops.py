@@ -7,7 +7,7 @@ from collections.abc import Collection
 from typing import Final
 
 from ovnbridge.node.linux import interfaces, netlink
-from ovnbridge.node.linux.netlink import Netlink
+from ovnbridge.node.linux.netlink_socket import Netlink
 
 _SILENT_SECONDS: Final = 10.0
 

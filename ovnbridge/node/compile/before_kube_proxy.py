@@ -14,7 +14,7 @@ from ovnbridge.engine import endpoints
 from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.grants import granted_service
 from ovnbridge.engine.items import Item
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.model.address import shortest
 from ovnbridge.model.kube import EndpointSlice, Service
 from ovnbridge.model.service import OTHER_PROXY, chosen, cluster_addresses, port_text
@@ -92,8 +92,9 @@ def _unserved_ports(reader: Reader, key: str) -> Iterator[Item]:
             yield member(_UNTRACKED, element(port.protocol.lower(), port.node_port))
 
 
+@memoised
 def _untracking(reader: Reader) -> tuple[Item, ...]:
-    """A VPC's packets stay tracked, because its boundary depends on that. Memoised query."""
+    """A VPC's packets stay tracked, because its boundary depends on that."""
     own = reader.query(own_addresses)
     requests = [f"{match} {PORT} @{_UNTRACKED} notrack" for match in guards.addressed("daddr", own)]
     replies = [f"{match} meta l4proto . th sport @{_UNTRACKED} notrack" for match in guards.addressed("saddr", own)]
@@ -105,11 +106,12 @@ def _untracking(reader: Reader) -> tuple[Item, ...]:
 
 
 def repeating_services(reader: Reader) -> frozenset[str]:
-    """Return the Services that list an address twice. Memoised query."""
+    """Return the Services that list an address twice."""
     candidates = reader.query(endpoints.services_that_may_repeat)
     return frozenset(key for key in candidates if reader.query(endpoints.repeated_entries, key))
 
 
+@memoised
 def _is_needed(reader: Reader) -> bool:
     return needs_approvals(reader) or endpoints.any_may_repeat(reader) or has_custom_vpc(reader)
 

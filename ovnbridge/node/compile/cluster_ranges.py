@@ -10,7 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.engine.world import Catalogue
 from ovnbridge.model.address import prefixes
 from ovnbridge.model.cluster_access import ClusterFacts, is_unrouted
@@ -42,8 +42,9 @@ class ClusterRanges(NamedTuple):
         return [cidr for field in self for cidr in field]
 
 
+@memoised
 def cluster_ranges(reader: Reader) -> ClusterRanges:
-    """Return the list. Memoised query."""
+    """Return the list."""
     given = options(reader)
     facts = reader.query(records.all_facts) or ClusterFacts(link_cidrs=(), service_cidrs=given.service_cidrs)
     return ClusterRanges(

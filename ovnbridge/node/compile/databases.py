@@ -14,7 +14,7 @@ from typing import Final
 
 from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.items import Item
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.model.address import host_family, prefixes
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.grants import DATABASE_CLIENTS, DATABASE_HOSTS, NODE_ADDRESSES
@@ -37,13 +37,14 @@ _HOSTS: Final = PerFamily("database-hosts")
 _AFTER_IPVS: Final = "filter input 110"
 
 
+@memoised
 def _listed(reader: Reader, name: str) -> tuple[str, ...]:
-    """Return the addresses in a message. This is a memoised query."""
+    """Return the addresses in a message."""
     return tuple(filter(host_family, message(reader, name).split(",")))
 
 
+@memoised
 def _granted_hosts(reader: Reader) -> tuple[str, ...]:
-    """This is a memoised query."""
     join = reader.get(Subnet, join_subnet(this_node(reader)))
     return prefixes(join.metadata.annotation(DATABASE_HOSTS)) if join is not None else ()
 

@@ -16,7 +16,7 @@ from msgspec.structs import replace
 
 from ovnbridge.engine.endpoints import merged_slice
 from ovnbridge.engine.grants import published_grants
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.engine.world import Catalogue, IndexName
 from ovnbridge.model.address import contains, prefixes
 from ovnbridge.model.cluster_access import SUBNET_RECORD, SubnetAccess, decoded, is_unrouted
@@ -32,8 +32,9 @@ _UNROUTED: Final = "unrouted-cidrs"
 """Index: by VPC, the CIDRs of its overlay subnets. The key "" lists the VPCs that have any."""
 
 
+@memoised
 def approved_slice(reader: Reader, key: str) -> EndpointSlice | None:
-    """Return an EndpointSlice with each machine once, and no endpoint that lacks an approval. Memoised query."""
+    """Return an EndpointSlice with each machine once, and no endpoint that lacks an approval."""
     found = merged_slice(reader, key)
     if found is None or not reader.query(needs_approvals):
         return found
@@ -50,8 +51,9 @@ def approved_slice(reader: Reader, key: str) -> EndpointSlice | None:
     return found if kept == endpoints else replace(found, endpoints=kept)
 
 
+@memoised
 def needs_approvals(reader: Reader) -> bool:
-    """Return whether the controller publishes approvals. Memoised query."""
+    """Return whether the controller publishes approvals."""
     return bool(message(reader, APPROVED_ENDPOINTS))
 
 
@@ -59,13 +61,13 @@ def _is_restricted(reader: Reader, service: str) -> bool:
     return service != API_SERVICE and not reader.query(published_grants, service.partition("/")[0]).unrestricted
 
 
+@memoised
 def _approved_addresses(reader: Reader, service: str) -> frozenset[str]:
-    """Memoised query."""
     return reader.query(_approvals).get(service, frozenset())
 
 
+@memoised
 def _approvals(reader: Reader) -> Mapping[str, frozenset[str]]:
-    """Memoised query."""
     try:
         return msgspec.json.decode(message(reader, APPROVED_ENDPOINTS), type=dict[str, frozenset[str]])
     except INVALID_JSON:
@@ -113,6 +115,7 @@ def _unrouted(subnet: Subnet) -> Iterator[tuple[str, str]]:
         yield from ((spec.vpc, cidr) for cidr in prefixes(spec.cidr_block))
 
 
+@memoised
 def has_custom_vpc(reader: Reader) -> bool:
     """Return whether a custom VPC has a subnet to which nodes have no route."""
     return any(vpc != options(reader).cluster_router for vpc in reader.by(_UNROUTED, ""))

@@ -12,7 +12,7 @@ from typing import Final
 
 from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.items import Item
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.world import Index
 from ovnbridge.model.evpn import NODE_REPORT, SUBNET_RECORD, UNUSED_PORT, VXLAN_PORT, Report, decoded
 from ovnbridge.model.kernel import Guard
@@ -41,8 +41,9 @@ def published_report(reader: Reader) -> Report | None:
     return decoded(node.metadata.annotation(NODE_REPORT), Report) if node is not None else None
 
 
+@memoised
 def switch_ids(reader: Reader) -> dict[str, str]:
-    """Return the settings of ovn-controller that make the node a VTEP. Memoised query."""
+    """Return the settings of ovn-controller that make the node a VTEP."""
     report = published_report(reader)
     if report is None:
         return {}

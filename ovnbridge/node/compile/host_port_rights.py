@@ -12,7 +12,7 @@ from ipaddress import ip_address
 from typing import Final
 
 from ovnbridge.engine.grants import published_grants
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.model import address
 from ovnbridge.model.grants import NETWORK_ADMIN
 from ovnbridge.model.kube import ContainerPort, Pod
@@ -30,8 +30,9 @@ _OF_OVN: Final = {"TCP": DATABASE_PORTS, "UDP": (4789, 6081)}
 """The databases, which may move to this node, and the tunnels, which the userspace datapath serves without a socket."""
 
 
+@memoised
 def own_addresses(reader: Reader) -> tuple[str, ...]:
-    """Return this node's addresses, without those of Services that IPVS or a speaker makes local. Memoised query."""
+    """Return this node's addresses, without those of Services that IPVS or a speaker makes local."""
     node = this_node(reader)
     hosts = [entry.address for entry in node.status.addresses or ()] if node is not None else []
     for text in reader.get(HOST_NETWORKS, "") or ():

@@ -18,7 +18,7 @@ from typing import Final
 
 from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.items import Item
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.model import address
 from ovnbridge.model.access_messages import BALANCED_CIDRS
 from ovnbridge.model.kube import Service
@@ -37,11 +37,12 @@ _CLUSTER_IPS: Final = PerFamily("left-to-ovn")
 _OF_NODES: Final = PerFamily("left-to-nodes")
 
 
+@memoised
 def _service_cidrs(reader: Reader) -> tuple[str, ...]:
-    """Memoised query."""
     return address.prefixes(message(reader, BALANCED_CIDRS)) if options(reader).primary else ()
 
 
+@memoised
 def _is_needed(reader: Reader) -> bool:
     return bool(reader.query(_service_cidrs))
 

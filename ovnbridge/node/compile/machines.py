@@ -8,7 +8,7 @@ from typing import Final, NamedTuple
 from ovnbridge.engine import endpoints
 from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.items import Item
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.world import filtered_index
 from ovnbridge.model import address
 from ovnbridge.model.crd.subnet import Subnet
@@ -69,16 +69,17 @@ class Guest(NamedTuple):
     """The CIDRs of its subnets."""
 
 
+@memoised
 def targets(reader: Reader) -> Mapping[Alias, Target]:
-    """Return the aliases in the Services that have a machine. Memoised query."""
+    """Return the aliases in the Services that have a machine."""
     if not records.is_in_use(reader):
         return {}
     services = reader.query(endpoints.services_that_may_repeat)
     return {alias: target for key in services for alias, target in reader.query(_targets_of, key)}
 
 
+@memoised
 def _targets_of(reader: Reader, key: str) -> tuple[tuple[Alias, Target], ...]:
-    """Memoised query."""
     found = []
     for vpc, endpoint, alias in _aliased_endpoints(reader, key):
         if endpoint.node == options(reader).node_name:
@@ -97,8 +98,9 @@ def _aliased_endpoints(reader: Reader, key: str) -> Iterator[tuple[str, Destinat
         yield from ((vpc, endpoint, alias) for endpoint, alias in reader.query(aliases.of_service, key).items())
 
 
+@memoised
 def guest(reader: Reader, attachment: Attachment) -> Guest | None:
-    """Return an address of a local launcher, or None if its packets do not pass this node's kernel. Memoised query."""
+    """Return an address of a local launcher, or None if its packets do not pass this node's kernel."""
     link = reader.query(links.way_into, attachment.vpc) if attachment.vpc else None
     subnet = None if attachment.vpc else _subnet_around(reader, attachment.address)
     joins = [join for join in _joins(reader) if family_of(join) == family_of(attachment.address)]
@@ -167,6 +169,7 @@ def _rules(reader: Reader, _: str) -> Iterator[Item]:
     yield chain("migrated", rules, hook="filter prerouting -160")
 
 
+@memoised
 def _is_needed(reader: Reader) -> bool:
     return options(reader).primary and (endpoints.any_may_repeat(reader) or reader.any(_LAUNCHERS.name, ""))
 

@@ -15,7 +15,7 @@ from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.grants import INDEX as GRANTS
 from ovnbridge.engine.grants import published_grants
 from ovnbridge.engine.items import Item, Row
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.world import Index
 from ovnbridge.model.kube import Pod
 from ovnbridge.model.mirror import tunnel
@@ -42,6 +42,7 @@ def _mirror_index(pod: Pod) -> tuple[str, ...]:
     return ("",) if any(key.endswith("/mirror") and text for key, text in annotated.items()) else ()
 
 
+@memoised
 def _mirrored_ports(reader: Reader) -> Mapping[str, set[Atom]]:
     """Return the OVS ports to mirror, grouped by the value of their mirror annotation."""
     mirrored: dict[str, set[Atom]] = {}

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.engine.world import Index
 from ovnbridge.model import network_limits
 from ovnbridge.model.crd.subnet import Subnet
@@ -38,8 +38,9 @@ class LocalPort(NamedTuple):
     logical_port: str
 
 
+@memoised
 def network(reader: Reader, vpc: str) -> Network | None:
-    """Return a custom VPC that has subnets. Memoised query."""
+    """Return a custom VPC that has subnets."""
     names = tuple(sorted(reader.by(BY_VPC.name, vpc)))
     subnets = [subnet for name in names if (subnet := reader.get(Subnet, name)) is not None]
     if not subnets or vpc in ("", options(reader).cluster_router):
@@ -50,8 +51,9 @@ def network(reader: Reader, vpc: str) -> Network | None:
     return Network(vpc, names, owner, record.limits, record.vpc_uid) if record else Network(vpc, names, owner, None)
 
 
+@memoised
 def all_networks(reader: Reader) -> Mapping[str, Network]:
-    """Return all custom VPCs by name. Memoised query."""
+    """Return all custom VPCs by name."""
     vpcs = {_vpc_of(reader, name) for name in reader.keys("Subnet")}
     return {vpc: found for vpc in sorted(vpcs) if (found := reader.query(network, vpc)) is not None}
 
@@ -62,7 +64,7 @@ def _vpc_of(reader: Reader, name: str) -> str:
 
 
 def local_ports(reader: Reader) -> Mapping[str, tuple[LocalPort, ...]]:
-    """Return the interfaces of this node's pods, by VPC. Memoised query."""
+    """Return the interfaces of this node's pods, by VPC."""
     ports: dict[str, tuple[LocalPort, ...]] = {}
     for link in sorted(reader.keys("PodPort")):
         port = reader.get("PodPort", link)

@@ -18,7 +18,7 @@ from typing import Final
 
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Item
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.model.address import host_family, prefixes, shortest
 from ovnbridge.model.crd.subnet import NatOutgoingPolicyRule, Subnet
 from ovnbridge.model.kube import Node
@@ -72,8 +72,9 @@ def _outgoing(reader: Reader, _: str) -> Iterator[Item]:
     yield chain("resets", _resets(), hook="filter postrouting -150")
 
 
+@memoised
 def remote_cidrs(reader: Reader) -> tuple[str, ...]:
-    """Return the CIDRs of the clusters that Submariner connects. This is a memoised query."""
+    """Return the CIDRs of the clusters that Submariner connects."""
     return prefixes(message(reader, REMOTE_CIDRS))
 
 
@@ -93,6 +94,7 @@ def other_nodes(reader: Reader) -> list[str]:
     return [*reader.keys(TUNNEL_ENDS), *reader.query(_non_tunnel_ips)]
 
 
+@memoised
 def _non_tunnel_ips(reader: Reader) -> tuple[str, ...]:
     """Return other nodes' addresses that are not tunnel endpoints: of the second IP family, or of another NIC."""
     node = this_node(reader)
@@ -252,6 +254,7 @@ def _centralized_sets(reader: Reader) -> Iterator[Item]:
     yield from interval_sets(HOST_PORTS, (prefix for of_subnet in listed for prefix in of_subnet))
 
 
+@memoised
 def _host_port_pods(reader: Reader, name: str) -> tuple[str, ...]:
     subnet = reader.get(Subnet, name)
     if subnet is None or not reader.query(ranges_of, name):
@@ -271,6 +274,7 @@ def _redirected_to_centralized(ending: str, word: str) -> Iterator[str]:
     yield f"ct original {word} daddr != @subnets{ending} {to_subnet}"  # IPVS sets no DNAT status.
 
 
+@memoised
 def _cidrs_with_gateway_elsewhere(reader: Reader) -> tuple[str, ...]:
     cidrs: list[str] = []
     for name in of_default_vpc(reader):
@@ -279,6 +283,7 @@ def _cidrs_with_gateway_elsewhere(reader: Reader) -> tuple[str, ...]:
     return tuple(cidrs)
 
 
+@memoised
 def _has_gateway_elsewhere(reader: Reader, name: str) -> bool:
     subnet = reader.get(Subnet, name)
     if subnet is None or subnet.spec.gateway_type != "centralized":

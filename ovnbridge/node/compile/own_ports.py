@@ -22,7 +22,7 @@ from msgspec.structs import replace
 from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.grants import granted_service
 from ovnbridge.engine.items import Item
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.world import Index
 from ovnbridge.model.address import shortest
 from ovnbridge.model.kube import ContainerPort, Pod, Service
@@ -64,8 +64,9 @@ BY_HOST_PORT: Final = Index(
 )
 
 
+@memoised
 def is_taken(reader: Reader, port: str) -> bool:
-    """Return whether a process of this node has a port, or a Service has it at this node's address. Memoised query."""
+    """Return whether a process of this node has a port, or a Service has it at this node's address."""
     return has_listener(reader, port) or _has_service(reader, port)
 
 
@@ -103,8 +104,9 @@ def free_host_ports(reader: Reader, pod: Pod) -> list[ContainerPort]:
     return [port for port in ports if not reader.query(is_taken, port_text(port.protocol, port.host_port))]
 
 
+@memoised
 def tenants_host_ports(reader: Reader, key: str) -> frozenset[str]:
-    """Return the host ports of a restricted pod in a VPC. Memoised query."""
+    """Return the host ports of a restricted pod in a VPC."""
     pod = reader.get(Pod, key)
     ports = host_port_rights.permitted(reader, pod) if pod is not None else []
     if not ports or not private_subnet(reader, key) or not is_restricted(reader, key.partition("/")[0]):
@@ -112,8 +114,8 @@ def tenants_host_ports(reader: Reader, key: str) -> frozenset[str]:
     return frozenset(port_text(port.protocol, port.host_port) for port in ports if port.protocol in _PROTOCOLS)
 
 
+@memoised
 def _lost_node_ports(reader: Reader, key: str) -> frozenset[str]:
-    """Memoised query."""
     service = granted_service(reader, key)
     if service is None or not chosen_node_ports(service) or service.metadata.label(OTHER_PROXY):
         return frozenset()
@@ -126,8 +128,9 @@ def node_ports_of_processes(reader: Reader, key: str) -> frozenset[str]:
     return frozenset(port for port in reader.query(_lost_node_ports, key) if not _has_service(reader, port))
 
 
+@memoised
 def _is_kept(reader: Reader, port: str) -> bool:
-    """Return whether `_rules` keep other programs from translating a port. Memoised query."""
+    """Return whether `_rules` keep other programs from translating a port."""
     if any(port in reader.query(tenants_host_ports, key) for key in reader.by(BY_HOST_PORT.name, port)):
         return True
     return any(port in reader.query(_lost_node_ports, key) for key in reader.by(BY_NODE_PORT.name, port))

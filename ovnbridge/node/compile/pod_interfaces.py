@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final, NamedTuple
 
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.model import address
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import Pod
@@ -34,8 +34,9 @@ class Interface(NamedTuple):
     is_primary: bool
 
 
+@memoised
 def interfaces(reader: Reader, key: str) -> tuple[Interface, ...]:
-    """Return the interfaces of a pod that has not finished. Memoised query."""
+    """Return the interfaces of a pod that has not finished."""
     pod = reader.get(Pod, key)
     if pod is None or has_finished(pod):
         return ()
@@ -71,7 +72,7 @@ def is_in_subnet(reader: Reader, subnet: str, host: str) -> bool:
     return address.valid_and_contains(reader.query(_cidr_block, subnet), host)
 
 
+@memoised
 def _cidr_block(reader: Reader, name: str) -> str:
-    """Memoised query."""
     subnet = reader.get(Subnet, name)
     return subnet.spec.cidr_block if subnet is not None else ""

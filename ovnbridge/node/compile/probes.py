@@ -21,7 +21,7 @@ from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.grants import INDEX as GRANTS
 from ovnbridge.engine.grants import published_grants
 from ovnbridge.engine.items import Item
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.world import Index
 from ovnbridge.model.address import contains, prefixes, split
 from ovnbridge.model.cluster_access import is_unrouted
@@ -69,8 +69,9 @@ class Target(msgspec.Struct, frozen=True):
         return element(self.address, self.port)
 
 
+@memoised
 def targets(reader: Reader, key: str) -> tuple[Target, ...]:
-    """Return the probe targets of a pod in a custom VPC that this node relays or rejects. This is a memoised query."""
+    """Return the probe targets of a pod in a custom VPC that this node relays or rejects."""
     pod = reader.get(Pod, key)
     ports = _probed_ports(reader, pod) if pod is not None and _is_alive(pod) else {}
     if pod is None or not ports:
@@ -135,13 +136,14 @@ def _is_alive(pod: Pod) -> bool:
     return pod.status.phase not in ("Succeeded", "Failed")
 
 
+@memoised
 def _pods_at(reader: Reader, address: str) -> tuple[str, ...]:
-    """Return the pods that the kubelet probes at an address, or soon will. This is a memoised query."""
+    """Return the pods that the kubelet probes at an address, or soon will."""
     return reader.query(_pods_by_address).get(address, ())
 
 
+@memoised
 def _pods_by_address(reader: Reader) -> Mapping[str, tuple[str, ...]]:
-    """This is a memoised query."""
     pods: dict[str, tuple[str, ...]] = {}
     for key in reader.keys("Pod"):
         for address in reader.query(_present_or_expected_ips, key):
@@ -149,8 +151,9 @@ def _pods_by_address(reader: Reader) -> Mapping[str, tuple[str, ...]]:
     return pods
 
 
+@memoised
 def _present_or_expected_ips(reader: Reader, key: str) -> tuple[str, ...]:
-    """Return a pod's addresses. This is a memoised query.
+    """Return a pod's addresses.
 
     Two pods that connect at once must see each other. So until then the annotations count, but only for a subnet in
     which the controller has the namespace, and for one address of each family.
@@ -193,8 +196,8 @@ def _may_take(reader: Reader, namespace: str, address: str) -> bool:
     return is_private or reader.query(published_grants, namespace).may_take(address)
 
 
+@memoised
 def _needed_ranges(reader: Reader) -> tuple[str, ...]:
-    """This is a memoised query."""
     ranges = reader.query(cluster_ranges)
     if options(reader).probe_relay:
         ranges = ranges._replace(host_networks=(), physical_subnets=())
@@ -226,8 +229,9 @@ def _annotated_subnets(reader: Reader, pod: Pod, address: str) -> Iterator[str]:
                 yield subnet
 
 
+@memoised
 def waiting(reader: Reader) -> tuple[Target, ...]:
-    """Return all targets of `tcpSocket` probes, whose listening state is needed. This is a memoised query."""
+    """Return all targets of `tcpSocket` probes, whose listening state is needed."""
     if not options(reader).probe_relay:
         return ()
     all_targets = (target for key in reader.keys("Pod") for target in reader.query(targets, key))

@@ -14,7 +14,7 @@ import msgspec
 from ovnbridge.engine.feature import Fact, Feature, Kind
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.labels import matches
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.model.address import valid_mac
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.underlay import ProviderNetwork, Vlan
@@ -165,8 +165,9 @@ def read_bridges(rows: Rows) -> dict[str, ProviderBridge]:
     return {ids[NETWORK]: read_bridge(rows, ids[NETWORK], name, ids[INTERFACE]) for name, ids in named}
 
 
+@memoised
 def mappings(reader: Reader) -> str:
-    """Return the value of `ovn-bridge-mappings`, keeping entries of unmanaged networks. This is a memoised query."""
+    """Return the value of `ovn-bridge-mappings`, keeping entries of unmanaged networks."""
     wanted = {network: reader.get(ProviderBridge, network) for network in reader.keys("ProviderBridge")}
     served = [f"{network}:{bridge.name}" for network, bridge in wanted.items() if bridge and bridge.served]
     before = reader.get(MAPPINGS, "") or ()
@@ -174,8 +175,9 @@ def mappings(reader: Reader) -> str:
     return ",".join(dict.fromkeys((*stay, *served)))
 
 
+@memoised
 def mac_mappings(reader: Reader) -> str:
-    """Return the value of `ovn-chassis-mac-mappings`: only entries of unmanaged networks. This is a memoised query."""
+    """Return the value of `ovn-chassis-mac-mappings`: only entries of unmanaged networks."""
     managed = set(reader.keys("ProviderBridge"))
     present = reader.get(MAC_MAPPINGS, "") or ()
     return ",".join(entry for entry in present if entry.partition(":")[0] not in managed)

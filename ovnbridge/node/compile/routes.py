@@ -8,7 +8,7 @@ from typing import Final
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Item
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.model.address import prefixes
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kernel import ROUTE
@@ -28,13 +28,15 @@ def _default_vpc_subnets(reader: Reader) -> Iterator[Subnet]:
     return filter(None, (reader.get(Subnet, name) for name in of_default_vpc(reader)))
 
 
+@memoised
 def routed(reader: Reader) -> tuple[str, ...]:
-    """Return the CIDRs that are routed through `ovn0`. This is a memoised query."""
+    """Return the CIDRs that are routed through `ovn0`."""
     return tuple(plan.routed_cidrs(_default_vpc_subnets(reader), cluster_router=options(reader).cluster_router))
 
 
+@memoised
 def _small_mtus(reader: Reader) -> dict[str, int]:
-    """Return the MTU of each routed CIDR that has a smaller one than `ovn0`. This is a memoised query.
+    """Return the MTU of each routed CIDR that has a smaller one than `ovn0`.
 
     The node must send the ICMP error for a larger packet. OVN's router has no route on which its own could leave.
     """

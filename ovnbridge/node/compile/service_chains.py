@@ -15,7 +15,7 @@ from collections.abc import Iterable, Iterator, Mapping
 from typing import Final
 
 from ovnbridge.engine.items import Item
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.model.address import contains, family, prefixes
 from ovnbridge.model.kube import Service, ServicePort
 from ovnbridge.model.service import (
@@ -98,6 +98,7 @@ def endpoints(reader: Reader, key: str) -> tuple[list[SlicePort], list[SlicePort
     return everywhere, here
 
 
+@memoised
 def _slice_ports(reader: Reader, key: str, node: str) -> tuple[SlicePort, ...]:
     """Return the ports of an EndpointSlice, with only the endpoints on `node` if that is set."""
     endpoint_slice = reader.query(approved_slice, key)
@@ -115,8 +116,9 @@ def admits_this_node(reader: Reader, service: Service, version: int) -> bool:
     return host is not None and any(contains(cidr, host) for cidr in prefixes(",".join(ranges)))
 
 
+@memoised
 def internal_ips(reader: Reader) -> Mapping[int, str]:
-    """Return this node's InternalIPs by IP version. Memoised query."""
+    """Return this node's InternalIPs by IP version."""
     node = this_node(reader)
     return plan.internal_ips(node) if node is not None else {}
 

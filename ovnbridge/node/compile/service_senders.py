@@ -15,7 +15,7 @@ from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.grants import INDEX as GRANTS
 from ovnbridge.engine.grants import granted_service
 from ovnbridge.engine.items import Item
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.world import Index, filtered_index
 from ovnbridge.model.address import host_family, host_port, shortest
 from ovnbridge.model.kernel import ANY_ADDRESS
@@ -47,13 +47,13 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
 
 
 def serving_aliases(reader: Reader) -> frozenset[tuple[_Dialled, str]]:
-    """Return each address and port of a UDP Service with each alias that serves it. Memoised query."""
+    """Return each address and port of a UDP Service with each alias that serves it."""
     keys = reader.by(_WITH_UDP.name, "") if records.is_in_use(reader) else ()
     return frozenset(pair for key in keys for pair in reader.query(_serving_aliases_of, key))
 
 
+@memoised
 def _serving_aliases_of(reader: Reader, key: str) -> frozenset[tuple[_Dialled, str]]:
-    """Memoised query."""
     of_service = set(_udp_aliases(reader, key).values())
     return frozenset((dialled, alias) for dialled, serving in _backends(reader, key) for alias in serving & of_service)
 

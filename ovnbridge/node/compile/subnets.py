@@ -9,7 +9,7 @@ import msgspec
 
 from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.items import Item
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.world import Index, filtered_index
 from ovnbridge.former import former_names
 from ovnbridge.model.address import prefixes
@@ -53,8 +53,9 @@ def keyword(version: int | str) -> str:
     return _KEYWORDS[str(version)]
 
 
+@memoised
 def is_in_private_vpc(reader: Reader, name: str) -> bool:
-    """Return whether a subnet's addresses mean nothing outside its custom VPC. This is a memoised query."""
+    """Return whether a subnet's addresses mean nothing outside its custom VPC."""
     subnet = reader.get(Subnet, name)
     return subnet is not None and counts_only_in_vpc(subnet, options(reader).cluster_router)
 
@@ -64,16 +65,18 @@ def of_default_vpc(reader: Reader) -> list[str]:
     return sorted([*reader.by(_BY_VPC.name, ""), *reader.by(_BY_VPC.name, options(reader).cluster_router)])
 
 
+@memoised
 def ranges(reader: Reader) -> tuple[Range, ...]:
-    """Return the CIDRs whose egress passes through nodes, including the join subnet. This is a memoised query."""
+    """Return the CIDRs whose egress passes through nodes, including the join subnet."""
     all_ranges: list[Range] = []
     for name in of_default_vpc(reader):
         all_ranges += reader.query(ranges_of, name)
     return tuple(all_ranges)
 
 
+@memoised
 def ranges_of(reader: Reader, name: str) -> tuple[Range, ...]:
-    """Return a subnet's CIDRs if its egress passes through nodes. This is a memoised query."""
+    """Return a subnet's CIDRs if its egress passes through nodes."""
     subnet = reader.get(Subnet, name)
     if subnet is None or not validated(subnet):
         return ()

@@ -13,7 +13,7 @@ import msgspec
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.feature import Fact, Feature, Kind
 from ovnbridge.engine.items import Item, Row
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.world import Index
 from ovnbridge.model.cluster_access import CLUSTER_RECORD
 from ovnbridge.model.crd.subnet import Subnet
@@ -89,8 +89,9 @@ def _tunnels(reader: Reader, _: str) -> Iterator[Item]:
         yield switch_settings(settings | plan.gateway_ids(node) | not_empty | reader.query(evpn.switch_ids))
 
 
+@memoised
 def _shares_zones(reader: Reader) -> bool:
-    """Return whether cluster access needs conntrack zones of its own on this node. Memoised query."""
+    """Return whether cluster access needs conntrack zones of its own on this node."""
     return bool(message(reader, CLUSTER_RECORD))
 
 

@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 
 from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.items import Item
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.model.tunnel import AUTO, NOTRACK, OFFLOAD, record_of
 from ovnbridge.node import plan
 from ovnbridge.node.compile.families import PerFamily, family_of
@@ -38,8 +38,8 @@ def modes(given: NodeOptions) -> Mapping[str, str]:
     return {OFFLOAD: "off" if is_vxlan_off else given.tunnel_offload, NOTRACK: given.tunnel_notrack}
 
 
+@memoised
 def _is_on(reader: Reader, setting: str) -> bool:
-    """Memoised query."""
     mode = modes(options(reader))[setting]
     if mode != AUTO:
         return mode == "on"

@@ -19,7 +19,7 @@ from typing import Any, Final, NamedTuple
 from ovnbridge.engine.endpoints import merged_slice
 from ovnbridge.engine.feature import Fact, Feature, Kind
 from ovnbridge.engine.items import Item
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.world import Index
 from ovnbridge.model import address
 from ovnbridge.model.crd.subnet import Subnet
@@ -56,8 +56,9 @@ class _Path(NamedTuple):
     vlan: str
 
 
+@memoised
 def _paths(reader: Reader) -> tuple[_Path, ...]:
-    """Return the subnets with `enableExternalLBAddress` that OVN has connected on this node. Memoised query."""
+    """Return the subnets with `enableExternalLBAddress` that OVN has connected on this node."""
     paths = []
     for name in reader.by(_SUBNETS, ""):
         subnet = reader.get(Subnet, name)

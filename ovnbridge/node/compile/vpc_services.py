@@ -14,7 +14,7 @@ from ovnbridge.engine.feature import Feature, Kind
 from ovnbridge.engine.grants import INDEX as GRANTS
 from ovnbridge.engine.grants import granted_service
 from ovnbridge.engine.items import Item
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.world import Index
 from ovnbridge.former import former_names
 from ovnbridge.model.address import shortest
@@ -48,8 +48,8 @@ def access_vpc(reader: Reader, service: Service) -> str:
     return vpc if is_out_of_reach(reader, service) else ""
 
 
+@memoised
 def _beyond_limit(reader: Reader, namespace: str) -> frozenset[str]:
-    """Memoised query."""
     return beyond_port_limit(
         filter(None, (reader.get(Service, key) for key in reader.by(_BY_NAMESPACE.name, namespace)))
     )

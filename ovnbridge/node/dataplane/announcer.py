@@ -23,7 +23,8 @@ from ovnbridge.node.compile.rows import PROTOCOL
 from ovnbridge.node.dataplane.tables import Rows
 from ovnbridge.node.linux import netlink, packets, snapshot, veth
 from ovnbridge.node.linux.executor import Kernel
-from ovnbridge.node.linux.netlink import LOCAL_TABLE, Netlink, NetlinkError
+from ovnbridge.node.linux.netlink import LOCAL_TABLE
+from ovnbridge.node.linux.netlink_socket import Netlink, NetlinkError
 from ovnbridge.node.plan import HostLink
 from ovnbridge.observe.log import logger
 

@@ -39,7 +39,7 @@ from ovnbridge.node.dataplane.ports import PodPorts
 from ovnbridge.node.dataplane.qdiscs import Qdiscs
 from ovnbridge.node.dataplane.reconciler import Reconciler
 from ovnbridge.node.dataplane.routing import Routing
-from ovnbridge.node.linux import netlink, snapshot
+from ovnbridge.node.linux import netlink_socket, snapshot
 from ovnbridge.node.linux.executor import Kernel
 from ovnbridge.node.names import IPVS_LINK, NEXT_HOP_INTERFACE, link_number
 from ovnbridge.node.ovs import LocalSwitch
@@ -174,7 +174,9 @@ class Machine:
         self.switch.touch(next_hop_ports)
         self.switch.touch([("Port", name) for name in ports if link_number(str(name)) is not None])
         with (
-            socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, netlink.NETFILTER) as monitor,
+            socket.socket(
+                socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, netlink_socket.NETFILTER
+            ) as monitor,
             snapshot.watching(sysctls.of_node, self.settings.look, sysctls.NOTIFICATIONS),
         ):
             monitor.bind((0, _NFTABLES_GROUP))

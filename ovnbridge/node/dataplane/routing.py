@@ -23,7 +23,8 @@ from ovnbridge.node.compile.rows import PROTOCOL
 from ovnbridge.node.dataplane.tables import Rows, wanted_rows
 from ovnbridge.node.linux import links, netlink
 from ovnbridge.node.linux.executor import Kernel
-from ovnbridge.node.linux.netlink import MAIN_TABLE, Netlink
+from ovnbridge.node.linux.netlink import MAIN_TABLE
+from ovnbridge.node.linux.netlink_socket import Netlink
 from ovnbridge.node.names import NODE_INTERFACE
 
 _DEFAULT_METRIC_V6: Final = 1024

@@ -13,7 +13,7 @@ from ovnbridge.engine.diff import Change
 from ovnbridge.model.kernel import SYSCTL
 from ovnbridge.model.ovn import Key
 from ovnbridge.node.dataplane.tables import Rows, wanted_rows
-from ovnbridge.node.linux import netlink
+from ovnbridge.node.linux import netlink, netlink_socket
 from ovnbridge.node.names import NODE_INTERFACE, link_number
 
 NOTIFICATIONS: Final = 1 << 23 | 1 << 24
@@ -48,12 +48,12 @@ class Sysctls:
 
 def of_all_links(data: bytes) -> bool:
     """Return whether a netconf notification concerns `all` links. Its first attribute is the ifindex."""
-    return any(netlink.index_in(payload, 8) == _ALL_LINKS for _, _, _, payload in netlink.split(data))
+    return any(netlink.index_in(payload, 8) == _ALL_LINKS for _, _, _, payload in netlink_socket.split(data))
 
 
 def of_node(data: bytes) -> bool:
     """Return whether a netconf notification concerns `all` links, `ovn0` or the link of a VPC."""
-    for _, _, _, payload in netlink.split(data):
+    for _, _, _, payload in netlink_socket.split(data):
         with suppress(OSError, OverflowError, ValueError):  # The link is gone, or the index stands for several.
             name = socket.if_indextoname(netlink.index_in(payload, 8))
             if name == NODE_INTERFACE or link_number(name) is not None:

@@ -15,7 +15,7 @@ import struct
 from collections.abc import Iterator
 from typing import Final
 
-from ovnbridge.node.linux import host_conntrack, netlink
+from ovnbridge.node.linux import host_conntrack, netlink_socket
 from ovnbridge.node.linux.host_conntrack import HostEntry
 
 _DESTROY_GROUP: Final = 1 << 2
@@ -33,7 +33,7 @@ def subscribe(mark: int, mask: int) -> socket.socket:
     program = b"".join(struct.pack("=HBBI", *instruction) for instruction in _filter(mark, mask))
     in_memory = ctypes.create_string_buffer(program)
     described = struct.pack("HP", len(program) // 8, ctypes.addressof(in_memory))
-    channel = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, netlink.NETFILTER)
+    channel = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, netlink_socket.NETFILTER)
     try:
         channel.setsockopt(socket.SOL_SOCKET, _SO_ATTACH_FILTER, described)
         channel.setsockopt(socket.SOL_SOCKET, _SO_RCVBUFFORCE, _BUFFER_BYTES)
@@ -71,7 +71,7 @@ async def next_deleted(channel: socket.socket) -> list[HostEntry]:
             raise
         return []
     of_others = (one for one in datagrams if not host_conntrack.is_own_sender(_sender(one)))
-    payloads = (payload for datagram in of_others for *_, payload in netlink.split(datagram))
+    payloads = (payload for datagram in of_others for *_, payload in netlink_socket.split(datagram))
     return [entry for entry in map(host_conntrack.decoded, payloads) if entry is not None]
 
 

@@ -18,7 +18,7 @@ import struct
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
-from ovnbridge.node.linux import commands, conntrack, netlink
+from ovnbridge.node.linux import commands, conntrack, netlink, netlink_socket
 from ovnbridge.node.linux.conntrack import PROTOCOL_NUMBERS, Ends, opposite
 
 _PROTOCOLS: Final = {PROTOCOL_NUMBERS[name]: name for name in ("tcp", "udp")}
@@ -76,9 +76,9 @@ def parsed(listing: str) -> Iterator[HostEntry]:
 
 def decoded(payload: bytes) -> HostEntry | None:
     """Return the entry of a netlink message, if it is one of the host's for TCP or UDP. TCP's state is left out."""
-    attributes = netlink.attributes(payload[4:])
-    original, reply = (netlink.attributes(attributes[kind]) for kind in (_ORIGINAL, _REPLY))
-    protocol = _PROTOCOLS.get(netlink.attributes(original[2])[1][0])
+    attributes = netlink_socket.attributes(payload[4:])
+    original, reply = (netlink_socket.attributes(attributes[kind]) for kind in (_ORIGINAL, _REPLY))
+    protocol = _PROTOCOLS.get(netlink_socket.attributes(original[2])[1][0])
     if protocol is None or _ZONE in attributes:
         return None
     return HostEntry(
@@ -92,7 +92,7 @@ def decoded(payload: bytes) -> HostEntry | None:
 
 
 def _ends(direction: dict[int, bytes]) -> Ends:
-    hosts, ports = netlink.attributes(direction[1]), netlink.attributes(direction[2])
+    hosts, ports = netlink_socket.attributes(direction[1]), netlink_socket.attributes(direction[2])
     source, destination = (str(ipaddress.ip_address(hosts[kind])) for kind in sorted(hosts))
     return Ends(source, int.from_bytes(ports[2]), destination, int.from_bytes(ports[3]))
 
@@ -198,7 +198,7 @@ def _attribute(kind: int, value: bytes) -> bytes:
 async def _send(requests: Sequence[bytes]) -> None:
     if not requests:
         return
-    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, netlink.NETFILTER) as channel:
+    with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, netlink_socket.NETFILTER) as channel:
         channel.bind((_OWN_SENDERS[next(_CHANNELS) % len(_OWN_SENDERS)], 0))
         channel.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1 << 20)
         codes = await asyncio.to_thread(lambda: set(_exchange(channel, requests)))
@@ -212,5 +212,5 @@ def _exchange(channel: socket.socket, requests: Sequence[bytes]) -> Iterator[int
         batch = requests[start : start + _BATCH]
         channel.send(b"".join(batch))
         for _ in batch:
-            ((_, _, _, payload),) = netlink.split(channel.recv(4096, socket.MSG_DONTWAIT))
+            ((_, _, _, payload),) = netlink_socket.split(channel.recv(4096, socket.MSG_DONTWAIT))
             yield -struct.unpack_from("=i", payload)[0]

@@ -16,7 +16,7 @@ from typing import Any, Final, NamedTuple
 from pyroute2.netlink.rtnl import RTM_NEWADDR, RTM_NEWLINK, RTM_NEWNEIGH, RTM_NEWROUTE
 
 from ovnbridge.node.linux import netlink
-from ovnbridge.node.linux.netlink import Netlink
+from ovnbridge.node.linux.netlink_socket import Netlink
 
 FLOATING_METRIC: Final = 1033
 _PROTOCOL: Final = 133

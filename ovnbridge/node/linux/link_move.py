@@ -31,7 +31,7 @@ from pyroute2.netlink.rtnl import (
 )
 
 from ovnbridge.node.linux import netlink
-from ovnbridge.node.linux.netlink import Netlink, NetlinkError
+from ovnbridge.node.linux.netlink_socket import Netlink, NetlinkError
 
 _HEADER: Final = struct.Struct("=IHHII")
 _INDEX: Final = 4

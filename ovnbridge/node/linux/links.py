@@ -15,7 +15,7 @@ from pyroute2.netlink.rtnl import RTM_NEWADDR
 
 from ovnbridge.engine.diff import Update
 from ovnbridge.node.linux import netlink, netns
-from ovnbridge.node.linux.netlink import Netlink
+from ovnbridge.node.linux.netlink_socket import Netlink
 from ovnbridge.node.linux.veth import read_link
 from ovnbridge.node.plan import link_local
 

@@ -7,7 +7,7 @@ import struct
 from collections.abc import Iterator
 from typing import Final, NamedTuple
 
-from ovnbridge.node.linux import netlink
+from ovnbridge.node.linux import netlink_socket
 
 _PACKET: Final = 4 << 8
 _CONFIGURE: Final = 4 << 8 | 1
@@ -40,7 +40,7 @@ def subscribe(group: int) -> socket.socket:
     body = _FAMILY_AND_GROUP.pack(socket.AF_UNSPEC, group)
     for kind, value in settings.items():
         body += _ATTRIBUTE.pack(_ATTRIBUTE.size + len(value), kind) + value.ljust(_aligned(len(value)), b"\0")
-    link = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, netlink.NETFILTER)
+    link = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_NONBLOCK, netlink_socket.NETFILTER)
     try:
         link.send(_MESSAGE.pack(_MESSAGE.size + len(body), _CONFIGURE, _REQUEST_WITH_ACK, 1, 0) + body)
         if error := struct.unpack_from("=i", link.recv(4096), _MESSAGE.size)[0]:
@@ -54,9 +54,9 @@ def subscribe(group: int) -> socket.socket:
 
 def parse(datagram: bytes) -> Iterator[Logged]:
     """Yield the packets of one datagram."""
-    for kind, _, _, payload in netlink.split(datagram):
+    for kind, _, _, payload in netlink_socket.split(datagram):
         if kind == _PACKET:
-            values = netlink.attributes(payload[_FAMILY_AND_GROUP.size :])
+            values = netlink_socket.attributes(payload[_FAMILY_AND_GROUP.size :])
             mark, interface = (int.from_bytes(values.get(name, b"")) for name in (_MARK, _IN_DEVICE))
             yield Logged(mark, interface, values.get(_PAYLOAD, b""))
 

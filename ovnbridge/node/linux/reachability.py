@@ -18,9 +18,10 @@ from typing import Any, Final
 from pyroute2.netlink import NLM_F_CREATE, NLM_F_DUMP, NLM_F_REQUEST
 from pyroute2.netlink.rtnl import RTM_NEWADDR, RTM_NEWNEIGH
 
-from ovnbridge.node.linux import netlink, netns, packets, veth
+from ovnbridge.node.linux import netlink, netlink_socket, netns, packets, veth
 from ovnbridge.node.linux.executor import Kernel
-from ovnbridge.node.linux.netlink import NUD_REACHABLE, Netlink
+from ovnbridge.node.linux.netlink import NUD_REACHABLE
+from ovnbridge.node.linux.netlink_socket import Netlink
 from ovnbridge.retry import wait_for_event
 
 RETRY_SECONDS: Final = 1.0
@@ -128,12 +129,12 @@ def _read_neighbours(sock: Netlink, index: int, missing: dict[str, int]) -> None
             return
         except OSError:  # ENOBUFS: notifications were lost; the next attempt dumps the table again
             return
-        for kind, flags, sequence, payload in netlink.split(data):
+        for kind, flags, sequence, payload in netlink_socket.split(data):
             if kind != RTM_NEWNEIGH:
                 continue
             link, state = _LINK_AND_STATE.unpack_from(payload)
             if missing and link == index and state & _USABLE:  # filter first, because decoding is slow
-                missing.pop(netlink.decode(kind, flags, sequence, payload).get_attr("NDA_DST"), None)
+                missing.pop(netlink_socket.decode(kind, flags, sequence, payload).get_attr("NDA_DST"), None)
 
 
 def _packet_socket(path: str, interface: str) -> socket.socket:

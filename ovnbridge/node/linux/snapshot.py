@@ -25,8 +25,8 @@ from pyroute2.netlink.rtnl import (
 )
 
 from ovnbridge.node.compile.rows import PROTOCOL
-from ovnbridge.node.linux import netlink
-from ovnbridge.node.linux.netlink import Netlink
+from ovnbridge.node.linux import netlink, netlink_socket
+from ovnbridge.node.linux.netlink_socket import Netlink
 from ovnbridge.node.linux.veth import read_link
 from ovnbridge.node.names import NODE_INTERFACE
 from ovnbridge.node.plan import HostAddress, HostLink
@@ -122,7 +122,7 @@ def watching(
 def concerns_host(data: bytes, links: Iterable[int], names: Collection[str] = ()) -> bool:
     """Return whether notifications concern the given links, a managed route, any rule or a global address."""
     indexes = frozenset(links)
-    for kind, _, _, payload in netlink.split(data):
+    for kind, _, _, payload in netlink_socket.split(data):
         if kind in (RTM_NEWLINK, RTM_DELLINK):
             if netlink.index_in(payload) in indexes or any(name.encode() + b"\0" in payload for name in names):
                 return True

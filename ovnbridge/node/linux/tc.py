@@ -20,7 +20,7 @@ from pyroute2.netlink.rtnl.tcmsg import tcmsg
 
 from ovnbridge.former import former_names
 from ovnbridge.node.linux import netns
-from ovnbridge.node.linux.netlink import Netlink, NetlinkError, split
+from ovnbridge.node.linux.netlink_socket import Netlink, NetlinkError, split
 from ovnbridge.node.linux.veth import read_link
 from ovnbridge.node.plan import HostLink
 

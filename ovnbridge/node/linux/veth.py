@@ -14,8 +14,8 @@ from typing import Any, Final
 import msgspec
 from pyroute2.netlink.rtnl import RTM_NEWADDR, RTM_NEWROUTE
 
-from ovnbridge.node.linux import netlink, netns
-from ovnbridge.node.linux.netlink import Netlink, kernel_has_ipv6
+from ovnbridge.node.linux import netlink, netlink_socket, netns
+from ovnbridge.node.linux.netlink_socket import Netlink, kernel_has_ipv6
 from ovnbridge.node.plan import HostLink, Route
 
 _NEIGHBOUR_GROUP: Final = 1 << 2
@@ -56,7 +56,7 @@ def build(wanted: Interface, path: str, on_pair: Callable[[], None] = lambda: No
     """Create the pair, call `on_pair`, and configure the pod's end. Raises NamespaceGone, LinkTaken, NetlinkError."""
     if not kernel_has_ipv6() and any(":" in address for address in wanted.addresses):
         advice = "remove ipv6.disable=1 from the node's kernel command line, or use an IPv4 subnet"
-        raise netlink.NetlinkError(errno.EAFNOSUPPORT, f"the kernel has no IPv6: {advice}")
+        raise netlink_socket.NetlinkError(errno.EAFNOSUPPORT, f"the kernel has no IPv6: {advice}")
     with Netlink() as outside, netns.entered(path) as target:
         netns.allow_ipv6()
         with Netlink() as inside:
@@ -87,7 +87,9 @@ def _make_pair(outside: Netlink, inside: Netlink, wanted: Interface, target: int
         if code == 0:
             return True
         if code != errno.EEXIST:
-            raise netlink.NetlinkError(code, f"cannot create veth {wanted.host}: {errno.errorcode.get(code, code)}")
+            raise netlink_socket.NetlinkError(
+                code, f"cannot create veth {wanted.host}: {errno.errorcode.get(code, code)}"
+            )
         host = read_link(outside, wanted.host)
         peer = read_link(inside, wanted.name)
         if host and peer and host.peer_index == peer.index and peer.peer_index == host.index:
@@ -215,7 +217,7 @@ def neighbour_sockets(path: str) -> tuple[Netlink, socket.socket]:
 
 def read_link(socket_: Netlink, name: str) -> HostLink | None:
     """Read a link by name."""
-    message = netlink.one(socket_, netlink.get_link(name))
+    message = netlink_socket.one(socket_, netlink.get_link(name))
     return to_link(message) if message is not None else None
 
 

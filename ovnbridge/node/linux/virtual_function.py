@@ -20,7 +20,7 @@ import msgspec
 from pyroute2.netlink.rtnl import RTM_NEWLINK
 
 from ovnbridge.node.linux import netlink, netns, sriov, veth
-from ovnbridge.node.linux.netlink import Netlink
+from ovnbridge.node.linux.netlink_socket import Netlink
 from ovnbridge.node.linux.sriov import DeviceError, VirtualFunction
 from ovnbridge.node.linux.veth import Built, Interface, read_link
 from ovnbridge.node.plan import HostLink

@@ -51,7 +51,7 @@ from ovnbridge.node.compile.provider_network import (
 from ovnbridge.node.dataplane.machine import Machine
 from ovnbridge.node.linux import link_move, netlink, packets, snapshot
 from ovnbridge.node.linux.executor import Kernel
-from ovnbridge.node.linux.netlink import Netlink, NetlinkError
+from ovnbridge.node.linux.netlink_socket import Netlink, NetlinkError
 from ovnbridge.node.linux.veth import read_addresses, read_link
 from ovnbridge.node.names import valid_link_name
 from ovnbridge.node.ovs import Changes, LocalSwitch, SwitchError, changed_names

@@ -18,7 +18,7 @@ from pyroute2.netlink.rtnl import RTM_NEWLINK
 from ovnbridge.node.compile.provider_network import Uplink
 from ovnbridge.node.linux import link_move, netlink
 from ovnbridge.node.linux.executor import Kernel
-from ovnbridge.node.linux.netlink import Netlink
+from ovnbridge.node.linux.netlink_socket import Netlink
 from ovnbridge.node.linux.veth import read_link, to_link
 from ovnbridge.node.ovs import LocalSwitch
 from ovnbridge.node.plan import HostLink

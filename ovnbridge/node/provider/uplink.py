@@ -14,8 +14,8 @@ from pyroute2.netlink.rtnl import RTM_NEWLINK
 
 from ovnbridge.former import former_names
 from ovnbridge.model.numbers import is_whole
-from ovnbridge.node.linux import link_move, netlink
-from ovnbridge.node.linux.netlink import Netlink, NetlinkError
+from ovnbridge.node.linux import link_move, netlink, netlink_socket
+from ovnbridge.node.linux.netlink_socket import Netlink, NetlinkError
 from ovnbridge.node.linux.veth import read_addresses, read_link, to_link
 from ovnbridge.node.plan import HostLink
 
@@ -68,7 +68,7 @@ def spare_error(name: str, node_addresses: Collection[str]) -> str:
 def has_carrier(name: str) -> bool:
     """Return whether an interface exists, is up, and has a link."""
     with Netlink() as sock:
-        message = netlink.one(sock, netlink.get_link(name))
+        message = netlink_socket.one(sock, netlink.get_link(name))
     return message is not None and bool(message["flags"] & _LOWER_UP)
 
 

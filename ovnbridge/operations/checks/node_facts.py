@@ -19,7 +19,7 @@ from ovnbridge.node.dataplane.inspection import differences
 from ovnbridge.node.dataplane.nftables import NftError
 from ovnbridge.node.dataplane.ovs_reconciler import COLUMNS
 from ovnbridge.node.linux import netns, snapshot
-from ovnbridge.node.linux.netlink import Netlink
+from ovnbridge.node.linux.netlink_socket import Netlink
 from ovnbridge.node.linux.snapshot import HostState
 from ovnbridge.node.linux.veth import read_link
 from ovnbridge.node.names import NODE_INTERFACE, pod_of

@@ -16,7 +16,8 @@ from ovnbridge.model.cluster_policy import AdminNetworkPolicy, BaselineAdminNetw
 from ovnbridge.model.crd.address import IP
 from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.crd.vpc import Vpc
-from ovnbridge.model.kube import EndpointSlice, Node, Service, VirtualMachineInstance
+from ovnbridge.model.kube import EndpointSlice, Node, Service
+from ovnbridge.model.kubevirt import VirtualMachineInstance
 from ovnbridge.model.service import ANNOUNCED_BY, API_SERVICE, is_hand_written, service_of
 from ovnbridge.model.tenant_objects import OWNER, OWNER_UID
 from ovnbridge.node.compile import host_port_rights

@@ -24,7 +24,7 @@ from ovnbridge.compile.workloads import moving, open_endpoints
 from ovnbridge.compile.workloads.holder import alive
 from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.items import Item, Member
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.world import Index
 from ovnbridge.model import address
 from ovnbridge.model.cluster_access import EVERYONE, EXPORTED_TO, entries, is_open_to_platform
@@ -38,6 +38,7 @@ _Port = tuple[str, int]
 """The name of a Service's port, and an IP version."""
 
 
+@memoised
 def is_needed(reader: Reader) -> bool:
     """Return whether the cluster has both a policy and a VPC with cluster access."""
     return cluster_access.any_asks(reader) and reader.query(any_policy)
@@ -136,8 +137,9 @@ def _switch_ports(reader: Reader, pod: Pod) -> Iterator[tuple[Ref, str]]:
         yield port, reader.query(subnet_place, lease.spec.subnet).vpc
 
 
+@memoised
 def _services_for(reader: Reader, vpc: str, namespace: str) -> tuple[str, ...]:
-    """Return the Services of other VPCs that a node may open to a namespace's pods in a VPC. Memoised query."""
+    """Return the Services of other VPCs that a node may open to a namespace's pods in a VPC."""
     keys = list(reader.query(cluster_dns.shared_services))
     if vpc and not reader.query(cluster_access.has_access, vpc):
         return ()
@@ -155,8 +157,9 @@ def _is_own(reader: Reader, service: str, vpc: str) -> bool:
     return vpc_of_service(reader, service) == (vpc or options(reader).cluster_router)
 
 
+@memoised
 def servers_of(reader: Reader, service: str) -> frozenset[tuple[str, Server]] | None:
-    """Return the servers by the name of the Service's port. One more replica reruns no client. Memoised query.
+    """Return the servers by the name of the Service's port. One more replica reruns no client.
 
     None means that their policies cannot be evaluated. The Service's unit reports that. The clients must not fail with
     it, because they belong to other tenants.
@@ -171,10 +174,11 @@ def servers_of(reader: Reader, service: str) -> frozenset[tuple[str, Server]] | 
     return frozenset((endpoint.service_port, endpoint.server) for endpoint in endpoints)
 
 
+@memoised
 def _denying_ports(
     reader: Reader, service: str, namespace: str, labels: Labels, node: str, own_vpc: str | None
 ) -> tuple[_Port, ...]:
-    """Return a Service's ports that are closed to such pods. Memoised query.
+    """Return a Service's ports that are closed to such pods.
 
     A moving namespace's Service is in the pod's `own_vpc`, whose servers judge the pod itself, and has others too.
     """

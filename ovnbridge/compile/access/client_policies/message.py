@@ -15,7 +15,7 @@ from ovnbridge.compile.messages import Message, Text
 from ovnbridge.compile.workloads import served_endpoints
 from ovnbridge.engine.ingress import NAME_LABEL, SERVICE_INGRESS, ServiceIngress, Tiers
 from ovnbridge.engine.items import Event
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.model.kube import Namespace, Service
 from ovnbridge.model.service import port_text
 
@@ -25,8 +25,9 @@ _FULL: Final = (
 )
 
 
+@memoised
 def _text(reader: Reader, most_bytes: int) -> Text:
-    """Leave out the namespaces with the longest entries until the rest fits. Memoised query."""
+    """Leave out the namespaces with the longest entries until the rest fits."""
     if not acls.is_needed(reader):
         return Text("")
     entries = {key: entry for key in may_be_offered(reader) if (entry := reader.query(_of_service, key)) is not None}
@@ -60,8 +61,8 @@ def _encoded(reader: Reader, entries: Iterable[ServiceIngress], *, is_complete: 
     return msgspec.json.encode(ServiceIngress(services, rules, labels, is_complete), order="deterministic").decode()
 
 
+@memoised
 def _labels(reader: Reader, keys: frozenset[str]) -> Mapping[str, Mapping[str, str]]:
-    """Memoised query."""
     of_namespace = {
         namespace.metadata.name: {key: value for key, value in namespace.metadata.all_labels().items() if key in keys}
         for namespace in reader.all(Namespace)
@@ -69,8 +70,9 @@ def _labels(reader: Reader, keys: frozenset[str]) -> Mapping[str, Mapping[str, s
     return {name: labels for name, labels in of_namespace.items() if labels}
 
 
+@memoised
 def _of_service(reader: Reader, key: str) -> ServiceIngress | None:
-    """Return the part of one Service, or None if it is not offered. A new replica changes nothing. Memoised query."""
+    """Return the part of one Service, or None if it is not offered. A new replica changes nothing."""
     service = reader.get(Service, key)
     if service is None or not is_offered(reader, service):
         return None

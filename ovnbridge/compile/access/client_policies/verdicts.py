@@ -17,7 +17,7 @@ from ovnbridge.compile.workloads import served_endpoints
 from ovnbridge.compile.workloads.holder import users
 from ovnbridge.compile.workloads.served_endpoints import Served, ports_by_address
 from ovnbridge.engine.ingress import Action, Clause, Pods, Sender, Tiers
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.engine.world import Index
 from ovnbridge.model.kube import Namespace, NetworkPolicy, Pod
 from ovnbridge.model.names import OVN_PROVIDER
@@ -88,8 +88,9 @@ def _pods(selected: Selection) -> Pods:
     return Pods(selected.objects, selected.namespace, selected.namespaces)
 
 
+@memoised
 def endpoints(reader: Reader, service: str) -> frozenset[Endpoint]:
-    """Return a Service's endpoints that have ingress rules. Memoised query.
+    """Return a Service's endpoints that have ingress rules.
 
     They are found by address, because the Service's owner can omit or forge a `targetRef`. A former endpoint counts
     only if it adds no rules to those of the present ones. A pod in quarantine would otherwise close the Service.
@@ -128,8 +129,9 @@ def labels_of(pod: Pod) -> Labels:
     return tuple(sorted(pod.metadata.all_labels().items()))
 
 
+@memoised
 def _ingress(reader: Reader, namespace: str, labels: Labels, provider: str) -> Ingress:
-    """Return the rules for an interface of the pods with these labels. Memoised query."""
+    """Return the rules for an interface of the pods with these labels."""
 
     def is_subject(selected: Selection) -> bool:
         networks = narrowing(selected).networks
@@ -155,8 +157,9 @@ def _namespaced_rules(reader: Reader, namespace: str) -> Iterator[tuple[Selectio
                 yield network_policy.target(policy), [network_policy.peers_and_ports(policy, rule) for rule in rules]
 
 
+@memoised
 def _cluster_wide_rules(reader: Reader) -> tuple[admin_rules.IngressRule, ...]:
-    """Return the ingress rules of all cluster-wide policies, in the order of their precedence. Memoised query."""
+    """Return the ingress rules of all cluster-wide policies, in the order of their precedence."""
     if not options(reader).enable_anp:
         return ()
     policies = (policy for kind in KINDS if kind != "NetworkPolicy" for policy in reader.all(kind))

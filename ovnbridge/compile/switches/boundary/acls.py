@@ -25,7 +25,7 @@ from ovnbridge.compile.vpcs.closed_vpcs import CLOSED_ACL
 from ovnbridge.compile.workloads import open_endpoints
 from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.items import Item, Row
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.stored import with_id
 from ovnbridge.engine.world import Index
 from ovnbridge.model import address
@@ -94,8 +94,9 @@ def _passing(reader: Reader, view: SubnetView) -> Iterator[str]:
     yield from reader.query(_balancers_on_nodes)
 
 
+@memoised
 def _own_node_ports(reader: Reader, vpc: str) -> frozenset[Port]:
-    """Return the ports of a VPC's Services, unless a node's own process has them. Memoised query."""
+    """Return the ports of a VPC's Services, unless a node's own process has them."""
     numbers = set()
     for key in candidates(reader, _NODE_PORTS.name, vpc):
         service = reader.get(Service, key)
@@ -109,8 +110,9 @@ def _own_node_ports(reader: Reader, vpc: str) -> frozenset[Port]:
     )
 
 
+@memoised
 def _balancers_on_nodes(reader: Reader) -> tuple[str, ...]:
-    """Return the matches for the LoadBalancers that have the addresses of nodes. Memoised query."""
+    """Return the matches for the LoadBalancers that have the addresses of nodes."""
     matches: list[str] = []
     for host in sorted(reader.query(addresses.of_hosts)):
         services = filter(None, (reader.get(Service, key) for key in reader.by(_BALANCERS.name, host)))

@@ -12,7 +12,7 @@ from ovnbridge.compile.vpcs.closed_vpcs import granted_cidrs, own_cidrs
 from ovnbridge.compile.vpcs.cluster_access import has_access
 from ovnbridge.compile.vpcs.cluster_dns import cache_addresses
 from ovnbridge.compile.vpcs.cluster_ranges import Use, also_closed, cluster_ranges, overlapping
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.engine.world import Catalogue
 from ovnbridge.ipam.ranges import RangeSet
 from ovnbridge.model import address
@@ -26,8 +26,9 @@ _NOT_CLOSED: Final = (Use.SPECIAL, Use.POOL, Use.SERVICES, Use.LINK)
 """Multicast stays in the VPC, and a pool is for publishing. The last two always go to the link."""
 
 
+@memoised
 def of_all_vpcs(reader: Reader, version: int) -> tuple[str, ...]:
-    """Return the closed CIDRs of one family. Memoised query."""
+    """Return the closed CIDRs of one family."""
     closed = _having(reader, set(Use).difference(_NOT_CLOSED), version) | ranges_of(also_closed(reader), version)
     hosts = _having(reader, _HOSTS, version) | ranges_of(reader.query(of_hosts), version)
     published = ranges_of(reader.by(_PUBLISHED, ""), version) - hosts
@@ -35,16 +36,18 @@ def of_all_vpcs(reader: Reader, version: int) -> tuple[str, ...]:
     return fewest_cidrs(closed - published - caches - _having(reader, (Use.SERVICES, Use.LINK), version), version)
 
 
+@memoised
 def differs(reader: Reader, vpc: str) -> bool:
-    """Return whether a VPC needs closed addresses of its own. Memoised query."""
+    """Return whether a VPC needs closed addresses of its own."""
     if reader.query(granted_cidrs, vpc) or not reader.query(has_access, vpc):
         return True
     own = ",".join(reader.query(own_cidrs, vpc))
     return bool(reader.query(overlapping, own) or also_closed(reader, own))
 
 
+@memoised
 def of_vpc(reader: Reader, vpc: str, version: int) -> tuple[str, ...]:
-    """Return the closed CIDRs of such a VPC. Memoised query."""
+    """Return the closed CIDRs of such a VPC."""
     closed = reader.query(of_all_vpcs, version)
     if not reader.query(has_access, vpc):
         closed += (*reader.query(service_cidrs), *reader.query(cache_addresses))
@@ -52,8 +55,9 @@ def of_vpc(reader: Reader, vpc: str, version: int) -> tuple[str, ...]:
     return fewest_cidrs(ranges_of(closed, version) - ranges_of(opened, version), version)
 
 
+@memoised
 def of_hosts(reader: Reader) -> frozenset[str]:
-    """Return each address at which a node's own processes answer. Memoised query."""
+    """Return each address at which a node's own processes answer."""
     reported = (address.shortest(text.partition("/")[0]) for text in reported_addresses(reader))
     return reader.query(node_addresses).union(reported)
 

@@ -13,7 +13,7 @@ from ovnbridge.compile.tenants.existing import Network
 from ovnbridge.compile.tenants.holders import Generated, Grant
 from ovnbridge.compile.tenants.problems import Problem
 from ovnbridge.compile.workloads import vpn_pods
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.engine.world import IndexName
 from ovnbridge.model import address, tenant_routes, vpn_plan
 from ovnbridge.model.address_record import address_record
@@ -57,8 +57,9 @@ class Design(NamedTuple):
     peers: tuple[Peer, ...] = ()
 
 
+@memoised
 def design_of(reader: Reader, key: str) -> Design | None:
-    """Return the design of a TenantVPN, or None if it is gone. Memoised query."""
+    """Return the design of a TenantVPN, or None if it is gone."""
     vpn = reader.get(TenantVPN, key)
     if vpn is None:
         return None

@@ -12,7 +12,7 @@ from ovnbridge.compile.tenants.problems import ASK, Problem
 from ovnbridge.compile.tenants.vpn import workload
 from ovnbridge.compile.tenants.vpn.design import Design, design_of
 from ovnbridge.engine.items import Annotations, Item, Status
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.model import address, vpn_plan
 from ovnbridge.model.address_record import ADDRESSES, AddressRecord
 from ovnbridge.model.crd.address import Vip
@@ -50,8 +50,8 @@ def compile_vpn(reader: Reader, key: str) -> Iterator[Item]:
     yield Status(VPN, key, _status(reader, vpn, design, public_key, conditions, reports), after_commit=False)
 
 
+@memoised
 def _reports_of_node(reader: Reader, name: str) -> Mapping[str, Report]:
-    """Memoised query."""
     node = reader.get(Node, name)
     if node is None or not reader.query(node_ready, name):
         return {}

@@ -10,7 +10,7 @@ from ovnbridge.compile.vpcs.evpn import gateways, owners, records, rows, status
 from ovnbridge.compile.vpcs.evpn.owners import Membership, Owner
 from ovnbridge.engine.feature import Feature
 from ovnbridge.engine.items import Fault, Item, warning
-from ovnbridge.engine.reader import Reader, Unit
+from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.stored import with_id
 from ovnbridge.model.evpn import is_segment_router
 
@@ -33,6 +33,7 @@ def _subnet(reader: Reader, name: str) -> Iterator[Item]:
     yield from records.of_subnet(reader, name)
 
 
+@memoised
 def _is_in_use(reader: Reader) -> bool:
     return any(reader.any(index.name, "") for index in (owners.ASKING_VPCS, owners.ASKING_SUBNETS, records.RECORDED))
 

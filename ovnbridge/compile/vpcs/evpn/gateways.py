@@ -19,7 +19,7 @@ from ovnbridge.compile.nodes.node import node_names
 from ovnbridge.compile.vpcs import chassis_group
 from ovnbridge.compile.vpcs.evpn.owners import Owner
 from ovnbridge.compile.vpcs.failover.observed import hosting_chassis
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.engine.world import IndexName
 from ovnbridge.model.evpn import (
     ESTABLISHED,
@@ -85,14 +85,16 @@ def gateway_port(owner: Owner) -> str:
     return fabric_port(owner.name) if owner.kind == "Vpc" else router_port_name(segment_router(owner.name), "port")
 
 
+@memoised
 def _nodes_by_chassis(reader: Reader) -> Mapping[str, str]:
-    """Return the gateway nodes that have a chassis. Memoised query."""
+    """Return the gateway nodes that have a chassis."""
     nodes = (name for name in reader.query(node_names) if reader.query(is_gateway, name))
     return {chassis: name for name in nodes if (chassis := reader.query(chassis_of, name))}
 
 
+@memoised
 def group(reader: Reader, owner: Owner, vni: int) -> Group:
-    """Return the gateway nodes of a VNI. Memoised query."""
+    """Return the gateway nodes of a VNI."""
     port = gateway_port(owner)
     nodes = reader.query(_nodes_by_chassis)
     hosting = hosting_chassis(reader, port)

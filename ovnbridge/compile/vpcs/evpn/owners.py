@@ -16,7 +16,7 @@ from ovnbridge.compile.subnets.foreign import is_external
 from ovnbridge.compile.subnets.view import leaving, subnet_view
 from ovnbridge.engine.feature import Fact
 from ovnbridge.engine.items import Fault
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.engine.world import Catalogue, Index, IndexName, filtered_index
 from ovnbridge.model.crd.bgp import EvpnConf, EvpnConfSpec
 from ovnbridge.model.egress_plan import LARGEST_VNI, is_route_target
@@ -66,8 +66,9 @@ def conf_faults(spec: EvpnConfSpec) -> Iterator[Fault]:
             yield Fault("spec.routeTargets", f"{text!r} is not a route target: {advice}")
 
 
+@memoised
 def conf_name(reader: Reader, owner: Owner) -> str:
-    """Return the annotation of a Vpc or a Subnet. Memoised query."""
+    """Return the annotation of a Vpc or a Subnet."""
     resource = reader.get(owner.kind, owner.name)
     return resource.metadata.annotation(EVPN) if resource is not None else ""
 
@@ -92,8 +93,9 @@ def _subnet_fault(reader: Reader, name: str) -> Fault | None:
     return None
 
 
+@memoised
 def _request(reader: Reader, owner: Owner) -> Membership | Fault | None:
-    """Return what an object asks for, whether or not another one has the VNI. Memoised query."""
+    """Return what an object asks for, whether or not another one has the VNI."""
     name = reader.query(conf_name, owner)
     if not name or (owner.kind == "Subnet" and reader.query(leaving, owner.name)):
         return None
@@ -120,8 +122,9 @@ def _may_use_evpn(reader: Reader, namespace: str) -> bool:
     return options(reader).tenancy != STRICT or (resource is not None and grants_of(resource).unrestricted)
 
 
+@memoised
 def owner_of(reader: Reader, vni: int) -> Owner | None:
-    """Return the object that has a VNI. Memoised query."""
+    """Return the object that has a VNI."""
     if switches := reader.by(_SWITCHES.name, str(vni)):
         switch = switches[0]
         if vpc := vpc_of_fabric(switch):
@@ -144,8 +147,9 @@ def _taken(vni: int, owner: Owner | None) -> str:
     return f"VNI {vni} belongs to {owner}: name an EvpnConf with another VNI"
 
 
+@memoised
 def decision(reader: Reader, owner: Owner) -> Membership | Fault | None:
-    """Return an object's VNI, why it has none, or None if it asks for none. Memoised query."""
+    """Return an object's VNI, why it has none, or None if it asks for none."""
     request = reader.query(_request, owner)
     if not isinstance(request, Membership):
         return request

@@ -18,7 +18,7 @@ from ovnbridge.compile.vpcs.evpn import gateways
 from ovnbridge.compile.vpcs.evpn.owners import Owner, membership
 from ovnbridge.engine.items import Item
 from ovnbridge.engine.option import Option
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.engine.world import filtered_index
 from ovnbridge.model import address
 from ovnbridge.model.crd.vpc import Vpc
@@ -37,8 +37,9 @@ class EvpnOptions(msgspec.Struct, frozen=True, kw_only=True):
     ] = 1000
 
 
+@memoised
 def origin(reader: Reader) -> int:
-    """Return a number that differs between clusters, which may share their AS and their VNIs. Memoised query."""
+    """Return a number that differs between clusters, which may share their AS and their VNIs."""
     join = reader.query(described, options(reader).node_switch)
     uid = join.metadata.uid if join is not None else ""
     return int.from_bytes(hashlib.blake2s(uid.encode(), digest_size=4).digest())
@@ -60,8 +61,9 @@ def routed_subnets(reader: Reader, vpc: str) -> Iterator[SubnetView]:
     return (view for view in views if view is not None and _is_routed(view))
 
 
+@memoised
 def _placement(reader: Reader, name: str) -> tuple[str, tuple[str, ...]] | None:
-    """Return a routed subnet's VPC and CIDRs. An invalid subnet keeps its rows, and so its record. Memoised query."""
+    """Return a routed subnet's VPC and CIDRs. An invalid subnet keeps its rows, and so its record."""
     view = reader.query(subnet_view, name)
     if view is not None:
         return (view.vpc, tuple(cidr for cidr, _ in view.pairs())) if _is_routed(view) else None
@@ -70,8 +72,9 @@ def _placement(reader: Reader, name: str) -> tuple[str, tuple[str, ...]] | None:
     return (stored.vpc, stored.cidrs) if stored is not None else None
 
 
+@memoised
 def announced_cidrs(reader: Reader, vpc: str) -> tuple[str, ...]:
-    """Return the CIDRs that a VPC announces. Memoised query."""
+    """Return the CIDRs that a VPC announces."""
     cidrs: set[str] = set()
     for name in (*reader.query(subnets_of_vpc, vpc), *reader.query(broken_subnets, vpc)):
         placement = reader.query(_placement, name)
@@ -80,8 +83,9 @@ def announced_cidrs(reader: Reader, vpc: str) -> tuple[str, ...]:
     return tuple(sorted(cidrs))
 
 
+@memoised
 def reserved_cidrs(reader: Reader, vpc: str) -> tuple[str, ...]:
-    """Return the other networks on a VPC's router, and the Service CIDRs of cluster access. Memoised query."""
+    """Return the other networks on a VPC's router, and the Service CIDRs of cluster access."""
     cidrs = {cidr for cidr, _ in cluster_access.service_routes(reader, vpc)}
     cidrs.update(link.cidr for link in reader.query(cluster_access.routed_links, vpc))
     attached = reader.query(attachments.attached_subnets, vpc)
@@ -112,8 +116,8 @@ def _network(reader: Reader, owner: Owner) -> Network | None:
     return Network(vni=joined.vni, route_targets=joined.route_targets, gateways=nodes, active=group.active)
 
 
+@memoised
 def _vrf(reader: Reader, vpc: str) -> Vrf | None:
-    """Memoised query."""
     network = _network(reader, Owner("Vpc", vpc))
     if network is None:
         return None

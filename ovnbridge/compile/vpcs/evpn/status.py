@@ -12,7 +12,7 @@ from ovnbridge.compile.subnets.view import node_ready
 from ovnbridge.compile.vpcs.evpn import gateways, records
 from ovnbridge.compile.vpcs.evpn.owners import Owner, conf_name, decision
 from ovnbridge.engine.items import Fault, presentable
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.model.crd.base import Condition
 from ovnbridge.model.evpn import CONDITION, VniReport
 from ovnbridge.model.names import abridged
@@ -37,8 +37,8 @@ def conditions(reader: Reader, owner: Owner, present: Iterable[Condition]) -> tu
     return (*others, Condition(type=CONDITION, status=status, reason=state.reason, message=presentable(state.message)))
 
 
+@memoised
 def _state(reader: Reader, owner: Owner) -> _State | None:
-    """Memoised query."""
     joined = reader.query(decision, owner)
     if joined is None:
         return None
@@ -104,7 +104,7 @@ def _summary(reader: Reader, owner: Owner, group: gateways.Group, report: VniRep
     yield f"standby: {abridged(standbys) or 'none'}"
 
 
+@memoised
 def _nodes_with_pods(reader: Reader, subnet: str) -> tuple[str, ...]:
-    """Memoised query."""
     leases = (ip_object(reader, name) for name in reader.by(IPS_BY_SUBNET, subnet))
     return tuple(sorted({lease.spec.node_name for lease in leases if lease is not None} - {""}))

@@ -18,7 +18,7 @@ from typing import Final, NamedTuple
 
 from ovnbridge.engine.endpoints import merged_slice
 from ovnbridge.engine.items import Item
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.model import address
 from ovnbridge.model.cluster_access import MAX_DESTINATIONS, endpoint_nodes
 from ovnbridge.model.kube import Service
@@ -52,8 +52,9 @@ class Peer(NamedTuple):
             yield from self.way.routing(version, gateway)
 
 
+@memoised
 def of_service(reader: Reader, key: str) -> Mapping[Destination, Backend]:
-    """Return the alias of each port of each endpoint of a Service, ready or not. Memoised query."""
+    """Return the alias of each port of each endpoint of a Service, ready or not."""
     service = reader.get(Service, key)
     if service is None:
         return {}
@@ -121,18 +122,20 @@ def ways_to_peers(reader: Reader, _: str) -> Iterator[Item]:
             yield from reader.query(_way_to, other)
 
 
+@memoised
 def _way_to(_reader: Reader, other: Peer) -> tuple[Item, ...]:
-    """Memoised query."""
     return (*other.routing(4), *other.routing(6))
 
 
+@memoised
 def peer(reader: Reader, node: str) -> Peer | None:
-    """Return another node, or None while it has no join address. Memoised query."""
+    """Return another node, or None while it has no join address."""
     return reader.query(_peers).get(node)
 
 
+@memoised
 def _peers(reader: Reader) -> Mapping[str, Peer]:
-    """Number the nodes by the last bits of their join addresses, which stay while a node exists. Memoised query."""
+    """Number the nodes by the last bits of their join addresses, which stay while a node exists."""
     record = reader.query(records.all_facts)
     if record is None:
         return {}

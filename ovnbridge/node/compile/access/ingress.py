@@ -18,7 +18,7 @@ from typing import Final, NamedTuple
 
 from ovnbridge.engine.ingress import NAME_LABEL, SERVICE_INGRESS, Sender, ServiceIngress, Tiers, service_ingress_in
 from ovnbridge.engine.items import Item
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.model import address
 from ovnbridge.model.cluster_access import EXPORTED_TO
 from ovnbridge.model.kube import Service
@@ -44,13 +44,14 @@ class Servers(NamedTuple):
     name: str = ""
 
 
+@memoised
 def _published(reader: Reader) -> ServiceIngress:
-    """Memoised query."""
     return service_ingress_in(message(reader, SERVICE_INGRESS))
 
 
+@memoised
 def servers_by_port(reader: Reader, key: str) -> Mapping[str, Servers] | None:
-    """Return the servers behind each listed port, by `port_text`. None means that no rule applies. Memoised query."""
+    """Return the servers behind each listed port, by `port_text`. None means that no rule applies."""
     published = reader.query(_published)
     if key not in published.services:
         return {} if published.is_complete else None
@@ -67,8 +68,9 @@ def is_restricted(reader: Reader, service: Service) -> bool:
     return by_port is not None and any(by_port.get(port) != Servers() for port in ports)
 
 
+@memoised
 def servers_by_port_name(reader: Reader, key: str) -> Mapping[str, Servers]:
-    """Return the servers behind each listed port, by its name. Memoised query."""
+    """Return the servers behind each listed port, by its name."""
     service = reader.get(Service, key)
     by_port = reader.query(servers_by_port, key) or {}
     ports = (service.spec.ports or ()) if service is not None else ()
@@ -92,13 +94,14 @@ def _sender(reader: Reader, client: Client, server_vpc: str) -> Sender:
     return Sender(client.namespace, reader.query(_namespace_labels, client.namespace), dict(client.labels), source)
 
 
+@memoised
 def _namespace_labels(reader: Reader, name: str) -> Mapping[str, str]:
-    """Memoised query."""
     return {**reader.query(_published).labels.get(name, {}), NAME_LABEL: name}
 
 
+@memoised
 def _sources(reader: Reader, is_in_vpc: bool) -> tuple[str, ...]:
-    """Return the addresses that a server sees in place of a client. Memoised query."""
+    """Return the addresses that a server sees in place of a client."""
     if is_in_vpc:
         return tuple(link.forwarded for link in reader.query(records.link_families))
     node = this_node(reader)

@@ -14,7 +14,7 @@ from typing import Any, Final, NamedTuple
 from ovnbridge.engine.diff import ActualRow
 from ovnbridge.engine.feature import Fact
 from ovnbridge.engine.items import Item
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.model.cluster_access import LINK_MAC, link_switch, vpc_of_link
 from ovnbridge.model.ovn import Key
 from ovnbridge.model.stops import Reason
@@ -46,8 +46,9 @@ def _existing(_uuid: str, _key: Key, row: Mapping[str, Any]) -> tuple[str, _Exis
 FACT: Final = Fact("Interface", _EXISTING, _existing)
 
 
+@memoised
 def _numbers(reader: Reader) -> Mapping[str, int]:
-    """Return the number of each VPC that needs a link. Memoised query."""
+    """Return the number of each VPC that needs a link."""
     vpcs = {vpc for key in reader.keys("Pod") for vpc in reader.query(records.vpcs_of_pod, key)}
     existing: list[_Existing] = reader.all(_EXISTING)
     numbers = {one.vpc: one.number for one in existing if one.vpc in vpcs}
@@ -62,8 +63,9 @@ def _numbers(reader: Reader) -> Mapping[str, int]:
     return numbers
 
 
+@memoised
 def way_into(reader: Reader, vpc: str) -> Way | None:
-    """Return the link of a VPC, or None if this node has none. Memoised query."""
+    """Return the link of a VPC, or None if this node has none."""
     number = reader.query(_numbers).get(vpc)
     return Way(marks.LINK, number) if number is not None else None
 
@@ -85,7 +87,7 @@ def _is_in_kernel(reader: Reader, way: Way) -> bool:
 
 
 def of_pod(reader: Reader, key: str) -> tuple[Way, ...]:
-    """Return the links that a pod needs. Memoised query."""
+    """Return the links that a pod needs."""
     return tuple(filter(None, (reader.query(way_into, vpc) for vpc in sorted(reader.query(records.vpcs_of_pod, key)))))
 
 
@@ -95,8 +97,8 @@ def all_links(reader: Reader, _: str) -> Iterator[Item]:
         yield from reader.query(_rows, vpc, way)
 
 
+@memoised
 def _rows(reader: Reader, vpc: str, way: Way) -> tuple[Item, ...]:
-    """Memoised query."""
     return (*_interface(reader, vpc, way), *_chains(reader, vpc, way))
 
 

@@ -12,7 +12,7 @@ from collections.abc import Collection, Iterator, Mapping
 from typing import Final
 
 from ovnbridge.engine.items import Item
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.model.access_messages import FORMER, OPEN_ENDPOINTS, OpenEndpoint, endpoints_in
 from ovnbridge.model.service import Backend, Destination
 from ovnbridge.model.stops import Reason
@@ -26,18 +26,20 @@ from ovnbridge.node.compile.rows import chain, element, entry, member, nft_set
 _ADMIT: Final = f"ct mark set ct mark | {marks.TO_ENDPOINT:#x} accept"
 
 
+@memoised
 def _published(reader: Reader) -> Mapping[str, tuple[OpenEndpoint, ...]]:
-    """Memoised query."""
     return endpoints_in(message(reader, OPEN_ENDPOINTS))
 
 
+@memoised
 def is_published(reader: Reader, key: str) -> bool:
-    """Return whether a grant of a Service opens any endpoint. Memoised query."""
+    """Return whether a grant of a Service opens any endpoint."""
     return not reader.query(_published).keys().isdisjoint((key, key + FORMER))
 
 
+@memoised
 def _groups(reader: Reader) -> Mapping[tuple[str, bool], str]:
-    """Return the name of each endpoint's chain, by its element and whether it is a former one. Memoised query."""
+    """Return the name of each endpoint's chain, by its element and whether it is a former one."""
     keys: dict[tuple[str, bool], set[str]] = {}
     for key, endpoints in reader.query(_published).items():
         for endpoint in endpoints:
@@ -54,8 +56,9 @@ def _group_name(keys: set[str]) -> str:
     return f"endpoints.{hashlib.blake2s(','.join(sorted(keys)).encode(), digest_size=8).hexdigest()}"
 
 
+@memoised
 def _groups_of(reader: Reader, key: str) -> Mapping[OpenEndpoint, str]:
-    """Return the endpoints of one key of the message, with their chains. Memoised query."""
+    """Return the endpoints of one key of the message, with their chains."""
     endpoints = reader.query(_published).get(key, ())
     return {endpoint: reader.query(_groups)[_element(endpoint), key.endswith(FORMER)] for endpoint in endpoints}
 

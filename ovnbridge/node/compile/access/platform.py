@@ -15,7 +15,7 @@ from typing import Final
 
 from ovnbridge.engine.grants import published_grants
 from ovnbridge.engine.items import Item
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.model import address
 from ovnbridge.model.access_messages import PLATFORMS, PlatformClients, Platforms, platforms_in
 from ovnbridge.model.grants import NETWORK_ADMIN
@@ -32,18 +32,19 @@ from ovnbridge.node.compile.vpc_services import access_vpc
 _ADMIT: Final = f"ct mark set ct mark | {marks.OF_PLATFORM:#x} accept"
 
 
+@memoised
 def _platforms(reader: Reader) -> Platforms:
-    """Memoised query."""
     return platforms_in(message(reader, PLATFORMS)) if records.is_in_use(reader) else Platforms()
 
 
+@memoised
 def is_in_use(reader: Reader) -> bool:
     """Return whether any class has a platform."""
     return bool(reader.query(_platforms).classes)
 
 
+@memoised
 def _is_published(reader: Reader, class_name: str) -> bool:
-    """Memoised query."""
     return class_name in reader.query(_platforms).classes
 
 

@@ -10,7 +10,7 @@ from typing import Final, NamedTuple
 
 from msgspec.structs import replace
 
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.engine.world import Catalogue, Index
 from ovnbridge.model import address
 from ovnbridge.model.access_messages import BALANCED_CIDRS
@@ -56,15 +56,17 @@ class Client(NamedTuple):
 # -- The cluster
 
 
+@memoised
 def all_facts(reader: Reader) -> ClusterFacts | None:
-    """Return the record of the join subnet, or None while no VPC has cluster access. Memoised query."""
+    """Return the record of the join subnet, or None while no VPC has cluster access."""
     if not options(reader).primary:
         return None
     return decoded(message(reader, CLUSTER_RECORD), ClusterFacts)
 
 
+@memoised
 def facts(reader: Reader) -> ClusterFacts | None:
-    """Return `all_facts` without the lists of nodes, so that a new node reruns few units. Memoised query."""
+    """Return `all_facts` without the lists of nodes, so that a new node reruns few units."""
     record = reader.query(all_facts)
     return (
         replace(record, nodes={}, internal_ips={}, external_addresses=(), ranges=(), taken_ports=())
@@ -73,32 +75,37 @@ def facts(reader: Reader) -> ClusterFacts | None:
     )
 
 
+@memoised
 def published_ranges(reader: Reader) -> tuple[str, ...]:
-    """Return the controller's list of the cluster's addresses. Memoised query."""
+    """Return the controller's list of the cluster's addresses."""
     record = reader.query(all_facts)
     return record.ranges if record is not None else ()
 
 
+@memoised
 def taken_ports(reader: Reader) -> frozenset[str]:
-    """Return the node ports that the controller has closed to VPCs, because a node listens there. Memoised query."""
+    """Return the node ports that the controller has closed to VPCs, because a node listens there."""
     record = reader.query(all_facts)
     return frozenset(record.taken_ports if record is not None else ())
 
 
+@memoised
 def internal_ip(reader: Reader, node: str, version: int) -> str:
-    """Return a node's InternalIP in one family, or "". Memoised query."""
+    """Return a node's InternalIP in one family, or ""."""
     record = reader.query(all_facts)
     hosts = record.internal_ips.get(node, "") if record is not None else ""
     return next((host for host in hosts.split(",") if address.host_family(host) == version), "")
 
 
+@memoised
 def is_in_use(reader: Reader) -> bool:
     """Return whether any VPC has cluster access."""
     return reader.query(facts) is not None
 
 
+@memoised
 def link_families(reader: Reader) -> tuple[LinkAddresses, ...]:
-    """Return the addresses of every link, in each family. Memoised query."""
+    """Return the addresses of every link, in each family."""
     record = reader.query(facts)
     return tuple(map(link_addresses, record.link_cidrs)) if record is not None else ()
 
@@ -106,16 +113,18 @@ def link_families(reader: Reader) -> tuple[LinkAddresses, ...]:
 # -- VPCs
 
 
+@memoised
 def subnet_record(reader: Reader, name: str) -> SubnetAccess | None:
-    """Return the record of a subnet with cluster access. Memoised query."""
+    """Return the record of a subnet with cluster access."""
     subnet = reader.get(Subnet, name)
     if subnet is None or not is_in_use(reader):
         return None
     return decoded(subnet.metadata.annotation(SUBNET_RECORD), SubnetAccess)
 
 
+@memoised
 def vpc_records(reader: Reader, vpc: str) -> tuple[SubnetAccess, ...]:
-    """Return the records of a VPC's subnets. Memoised query."""
+    """Return the records of a VPC's subnets."""
     return tuple(filter(None, (reader.query(subnet_record, name) for name in reader.by(_RECORDS, vpc))))
 
 
@@ -142,16 +151,17 @@ def vpc_of_service(reader: Reader, service: Service) -> str:
     return vpc if vpc and reader.query(_has_namespace, vpc, service.metadata.namespace) else ""
 
 
+@memoised
 def _has_namespace(reader: Reader, vpc: str, namespace: str) -> bool:
-    """Memoised query."""
     return any(namespace in record.namespaces for record in reader.query(vpc_records, vpc))
 
 
 # -- Pods
 
 
+@memoised
 def vpcs_of_pod(reader: Reader, key: str) -> frozenset[str]:
-    """Return the VPCs with cluster access in which a pod has, or is about to have, an interface. Memoised query."""
+    """Return the VPCs with cluster access in which a pod has, or is about to have, an interface."""
     pod = reader.get(Pod, key)
     if pod is None or pod.status.phase in ("Succeeded", "Failed"):
         return frozenset()
@@ -165,8 +175,9 @@ def _record_of(reader: Reader, pod: Pod, provider: str) -> SubnetAccess | None:
     return record if record is not None and pod.metadata.namespace in record.namespaces else None
 
 
+@memoised
 def attachments(reader: Reader, key: str) -> tuple[Attachment, ...]:
-    """Return a connected pod's addresses in the default VPC and in VPCs with cluster access. Memoised query."""
+    """Return a connected pod's addresses in the default VPC and in VPCs with cluster access."""
     found: list[Attachment] = []
     for interface in reader.query(interfaces, key):
         record = reader.query(subnet_record, interface.subnet)
@@ -181,20 +192,22 @@ def attachments(reader: Reader, key: str) -> tuple[Attachment, ...]:
     return tuple(dict.fromkeys(found))
 
 
+@memoised
 def _is_in_default_vpc(reader: Reader, name: str) -> bool:
-    """Memoised query."""
     subnet = reader.get(Subnet, name)
     return subnet is not None and subnet.spec.vpc == options(reader).cluster_router
 
 
+@memoised
 def attachments_in(reader: Reader, namespace: str) -> frozenset[tuple[str, str]]:
-    """Return the VPC and address of each local pod of a namespace. Memoised query."""
+    """Return the VPC and address of each local pod of a namespace."""
     found = (one for key in reader.by(_PODS, namespace) for one in reader.query(attachments, key))
     return frozenset((one.vpc, one.address) for one in found)
 
 
+@memoised
 def clients_in(reader: Reader, namespace: str, vpc: str, zone: int) -> frozenset[Client]:
-    """Return a namespace's local pods in one VPC. Memoised query."""
+    """Return a namespace's local pods in one VPC."""
     return frozenset(
         Client(zone, vpc, one.address, namespace, tuple(sorted(pod.metadata.all_labels().items())))
         for key in reader.by(_PODS, namespace)
@@ -203,8 +216,9 @@ def clients_in(reader: Reader, namespace: str, vpc: str, zone: int) -> frozenset
     )
 
 
+@memoised
 def local_namespaces(reader: Reader) -> frozenset[str]:
-    """Return the namespaces of this node's pods. Memoised query."""
+    """Return the namespaces of this node's pods."""
     return frozenset(key.partition("/")[0] for key in reader.keys("Pod"))
 
 

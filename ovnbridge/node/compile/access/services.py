@@ -11,7 +11,7 @@ from functools import partial
 
 from ovnbridge.engine.grants import granted_service
 from ovnbridge.engine.items import Item
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.model import address
 from ovnbridge.model.kube import Service, ServicePort
 from ovnbridge.model.service import (
@@ -167,8 +167,9 @@ def _serving_ports(reader: Reader, key: str, port: ServicePort, number: int, por
     return [Backend(host, port.node_port) for host in hosts if host]
 
 
+@memoised
 def keep_source_rule(reader: Reader, vpc: str, number: int, is_tcp_service: bool) -> str:
-    """Return the rule that lets a client keep its address if the VPC routes the replies here, or "". Memoised query."""
+    """Return the rule that lets a client keep its address if the VPC routes the replies here, or ""."""
     subnets = reader.query(records.vpc_records, vpc)
     facts = reader.query(records.facts)
     if facts is None or any(one.has_own_egress and not (is_tcp_service and one.returns_tcp) for one in subnets):

@@ -11,7 +11,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from ovnbridge.engine.items import Item
-from ovnbridge.engine.reader import Reader
+from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.model.network_limits import SNAT_PORTS
 from ovnbridge.model.stops import Reason
 from ovnbridge.node.compile import networks, stops
@@ -48,8 +48,9 @@ def counter_name(way: Way, exit_name: str, what: str) -> str:
     return f"{PREFIX}.{way.interface}.{exit_name}.{what}"
 
 
+@memoised
 def link_limit(reader: Reader, vpc: str) -> tuple[int, str]:
-    """Return the most connections that a VPC may have open through its link, or 0, and that limit's name. Memoised."""
+    """Return the most connections that a VPC may have open through its link, or 0, and that limit's name."""
     network = reader.query(networks.network, vpc)
     if network is None or network.limits is None:
         return 0, ""
@@ -73,8 +74,8 @@ def rows(reader: Reader, _: str) -> Iterator[Item]:
         yield from reader.query(_of_link, vpc, way)
 
 
+@memoised
 def _of_link(reader: Reader, vpc: str, way: Way) -> tuple[Item, ...]:
-    """Memoised query."""
     return (*_opening(reader, vpc, way), *_passing(way))
 
 
