@@ -128,6 +128,7 @@ nav:
           - reference/custom-resources.md
           - reference/annotations.md
           - reference/metrics.md
+          - reference/reasons.md
           - reference/logs.md
           - reference/flow-format.md
       - Behaviour:

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Generate the references of flags, chart values, CRD fields and metrics, or verify them with `--check`."""
+"""Generate the references of flags, chart values, CRD fields, metrics and reasons, or verify them with `--check`."""
 
 from __future__ import annotations
 
@@ -20,6 +20,7 @@ ROOT = Path(__file__).resolve().parent.parent
 sys.path.insert(0, str(ROOT))
 os.environ.pop("OVN_TLS_DIR", None)  # it changes the defaults of flags
 
+import reasons  # noqa: E402
 from generate_metrics import metrics  # noqa: E402
 
 from ovnbridge.operations.upgrade.command import CHANGES  # noqa: E402
@@ -241,11 +242,30 @@ The last three tables apply to several roles. The monitor also has the pinger's 
         yield from table(("metric", "type", "labels", "meaning"), sorted(rows))
 
 
+def reasons_page() -> Iterator[str]:
+    """Yield the page of the reasons of events and conditions."""
+    sections = tomllib.loads((ROOT / "tools" / "reasons.toml").read_text("utf-8"))
+    if wrong := reasons.disagreements({reason for section in sections.values() for reason in section}):
+        raise SystemExit(f"only one of tools/reasons.toml and the source has: {', '.join(wrong)}")
+    yield from ("# Events and conditions", "")
+    yield "ovnbridge reports a problem on the object that has it, as an event or as a condition in the object's status."
+    yield "`kubectl describe` shows both. Each has a *reason*, which is a word below, and a message with the details."
+    yield from (
+        "`kubectl ko doctor` lists the problems of all objects. `X` in a reason stands for a kind, such as OvnFip.",
+        "",
+    )
+    for heading, section in sections.items():
+        rows = [(code(reason), *texts) for reason, texts in sorted(section.items())]
+        yield from (f"## {heading}", "")
+        yield from table(("reason", "meaning", "what to do")[: len(rows[0])], rows)
+
+
 PAGES = {
     "flags.md": (flags_page, "the roles' flags"),
     "chart-values.md": (values_page, "charts/ovnbridge"),
     "custom-resources.md": (crds_page, "manifests/crds"),
     "metrics.md": (metrics_page, "the calls that publish metrics"),
+    "reasons.md": (reasons_page, "tools/reasons.toml and the source"),
 }
 
 

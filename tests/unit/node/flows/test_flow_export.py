@@ -107,7 +107,7 @@ async def test_each_record_becomes_a_line_with_its_own_numbers_and_the_controlle
         await export.send(tcp_record(DROPPED, ports=(40001, 81)))
         times = [record.time for record in (await export.node.answer()).records]
     first, second = output.lines()
-    unnamed = {"namespace": "", "workload_kind": "", "workload": "", "subnet": "", "eip": ""}
+    unnamed = {"namespace": "", "workload_kind": "", "workload": "", "subnet": "", "eip": "", "vpn_peer": ""}
     assert first == {
         "time": first["time"],
         "node": "n1",
