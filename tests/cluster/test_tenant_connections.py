@@ -102,6 +102,8 @@ async def test_a_public_address_shows_the_client_moves_and_changes_no_other_pods
     async with existing(lab, ordered("PublicAddress", "store/www", target={"name": "web"})) as status:
         (public,) = status["addresses"]
         await expect(lab, "outside", public, ["web", OUTSIDE])
+        traced = await commands.command(lab, "trace", OUTSIDE, public, "tcp", "80")
+        assert traced.stdout.startswith("DELIVERED to pod store/web"), traced
         await expect(lab, "store/web", OUTSIDE, [public])
         await expect(lab, "store/next", OUTSIDE, [NODE2])
         await expect(lab, "store/web", DB, ["db", WEB])
@@ -205,6 +207,8 @@ async def test_a_site_and_the_pods_reach_each_other_only_with_the_listed_cidrs(l
         assert await ask(lab, "twin/twin", listed) == []
         traced = await commands.command(lab, "trace", "store/web", listed, "tcp", "80")
         assert "to peer laptop of TenantVPN store/office" in traced.stdout, traced
+        traced = await commands.command(lab, "trace", listed, "store/web", "tcp", "80")
+        assert (traced.returncode, "from peer laptop" in traced.stdout) == (0, True), traced
 
 
 async def test_a_laptop_reaches_only_its_network_also_after_the_gateways_node_has_failed(lab):

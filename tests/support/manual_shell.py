@@ -20,7 +20,7 @@ FUNCTIONS = """
 ovnbridge() {
     if [ "$2" = examples ]; then
         python -m ovnbridge "$@"
-    elif [ "$1" = vpn ]; then
+    elif [ "$1" = vpn ] || [ "$1" = verify ]; then
         (eval "$(ovnbridge lab kubectl)"; python -m ovnbridge "$@")
     else
         python -m ovnbridge "$1" "$2" --name "$LAB" "${@:3}"

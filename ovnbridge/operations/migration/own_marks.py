@@ -12,7 +12,7 @@ from ovnbridge.model.public_objects import HOLDER_UID
 from ovnbridge.model.resource import NODE, SERVICE, Resource
 from ovnbridge.model.tenant_objects import OWNER_UID
 from ovnbridge.operations.installation import parts
-from ovnbridge.operations.installation.cluster import Cluster, Json, annotations_of, key_of, labels_of
+from ovnbridge.operations.installation.cluster import Cluster, Json, annotations_of, labels_of
 
 _OWN: Final = [entry for entry in (*inputs.ANNOTATIONS, *inputs.LABELS) if entry.name.startswith("ovnbridge.io/")]
 _SETTINGS: Final = {(entry.kind, entry.name) for entry in _OWN if entry.use is inputs.Use.INPUT}
@@ -45,15 +45,6 @@ def settings_of(manifest: Json) -> tuple[str, ...]:
     marks = annotations_of(manifest) | labels_of(manifest)
     own = (name for name, value in marks.items() if {name: value} != NO_DEFAULT_ROUTE)
     return tuple(sorted(name for name in own if (manifest["kind"], name) in _SETTINGS))
-
-
-async def settings_in_use(cluster: Cluster) -> dict[tuple[str, str], list[str]]:
-    """Return the objects that have a setting which Kube-OVN ignores, by kind and setting."""
-    users: dict[tuple[str, str], list[str]] = {}
-    async for manifest in _objects(cluster, _RESOURCES):
-        for name in settings_of(manifest):
-            users.setdefault((manifest["kind"], name), []).append(key_of(manifest))
-    return users
 
 
 async def remove(cluster: Cluster) -> None:

@@ -24,7 +24,7 @@ from ovnbridge.operations.paths.reachability import End
 from ovnbridge.operations.paths.walk import Walker
 from ovnbridge.operations.sources.files import InputError
 from ovnbridge.operations.tracing import ovn_trace
-from ovnbridge.operations.tracing.endpoints import first_flow, first_port, receiver, sender
+from ovnbridge.operations.tracing.endpoints import first_flow, first_port, host_at, receiver, sender
 from ovnbridge.operations.tracing.ovn_trace import Packet
 from ovnbridge.operations.tracing.trace import Tracer
 from ovnbridge.output import NEGATIVE, Result, Runner
@@ -141,10 +141,14 @@ def trace(
     """Trace a packet. `run` returns the output of ovn-trace. Raises InputError."""
     tracer = Tracer(state, run, request.mac)
     topology = tracer.topology
-    source = sender(topology, request.source)
+    is_frame = bool(request.mac) or request.protocol == "arp"
+    outside = None if is_frame else host_at(request.source)
+    source = outside or sender(topology, request.source)
     target = receiver(topology, request.target, request.protocol, request.port)
     name = f"pod {source.name}" if source.port else f"node {source.node}"
-    if not source.port and (request.mac or request.protocol == "arp"):
+    if outside is not None:
+        name = f"outside host {outside.name}"
+    elif not source.port and is_frame:
         # Inject the frame on ovn0, regardless of the node's routes.
         entry = first_port(topology, source)
         source_addresses = entry.addresses if request.protocol == "arp" else source.addresses

@@ -27,10 +27,15 @@ def sender(topology: Topology, text: str) -> End:
     raise InputError(f"there is no pod {key}: give NAMESPACE/POD, or node//NODE for a node")
 
 
+def host_at(text: str) -> End | None:
+    """Resolve an address. Return None for any other text."""
+    return End(text, (address.canonical(text),)) if address.host_family(text) is not None else None
+
+
 def receiver(topology: Topology, text: str, protocol: str, port: int) -> End:
     """Resolve an address, a Service, a pod or a node. Raises InputError."""
-    if address.host_family(text) is not None:
-        return End(text, (address.canonical(text),))
+    if (host := host_at(text)) is not None:
+        return host
     service = topology.service_named(_key(text), protocol, port)
     if service is None:
         return sender(topology, text)

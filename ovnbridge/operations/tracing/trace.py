@@ -12,6 +12,7 @@ from ovnbridge.compile.policies import flow_records
 from ovnbridge.compile.vpcs import isolation
 from ovnbridge.controller import ControllerState
 from ovnbridge.engine.desired import UnitKey
+from ovnbridge.model import address
 from ovnbridge.model.evpn import vpc_of_fabric
 from ovnbridge.model.names import abridged, switch_router_port_name
 from ovnbridge.model.ovn import Key
@@ -21,7 +22,7 @@ from ovnbridge.operations.paths.node import backend_names
 from ovnbridge.operations.paths.path import ITSELF, Flow, Leg, Path, Place, path_lines
 from ovnbridge.operations.paths.topology import Port, Topology, parse_backends
 from ovnbridge.operations.paths.walk import service_name
-from ovnbridge.operations.policy.network import no_backend, no_port
+from ovnbridge.operations.policy.network import WantedNetwork, no_backend, no_port
 from ovnbridge.operations.sources.files import InputError
 from ovnbridge.operations.tracing.endpoints import first_flow, first_port, receiver, sender
 from ovnbridge.operations.tracing.nat import Nat
@@ -117,6 +118,9 @@ class Tracer:
         packet = self._packet(entry, flow)
         hops = self._hops(packet)
         leg = self._leg(flow, hops)
+        if hops and hops[-1].steps and self._has_ignored_prefix(hops[-1].steps[-1], leg.flow):
+            self.limits.append("ovn-trace ignores CIDRs in port security, so this path follows from the objects alone")
+            return WantedNetwork(self.topology).carry(entry, flow)
         if flow.reply:
             return [self._untracked(packet, hops, leg)]
         is_translated_to_sender = leg.flow.target != flow.target and leg.flow.target in entry.addresses
@@ -143,6 +147,15 @@ class Tracer:
         first = leg if picked else None
         legs = self._to_backends(entry, packet, flow, backends[:_MAX_BACKENDS], first, only=len(backends) == 1)
         return [_with_note(backend_leg, entry.switch, note) for backend_leg in legs]
+
+    def _has_ignored_prefix(self, last: Step, flow: Flow) -> bool:
+        """Return whether ovn-trace has dropped a packet that a CIDR in port security allows, as at a VPN's gateway."""
+        row = self._state.replica.find("Logical_Switch_Port", last.port) if "port_sec" in last.stage else None
+        if row is None:
+            return False
+        host = flow.source if last.stage.startswith("ls_in") else flow.target
+        allowed = (word for element in row.columns["port_security"] for word in element.split())
+        return any("/" in word and address.contains(word, host) for word in allowed)
 
     def eip_entry(self, flow: Flow) -> Port | None:
         """Return the port at which a packet from the physical network enters OVN, if a NAT rule has its destination."""

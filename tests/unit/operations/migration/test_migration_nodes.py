@@ -168,7 +168,8 @@ async def test_a_rollback_removes_what_ovnbridge_has_written_and_names_the_users
         ),
     ]
     await cluster.store(definition, *(manifest for manifest, _ in before_and_after))
-    assert await own_marks.settings_in_use(cluster) == {("Vpc", "ovnbridge.io/default-route"): ["chosen"]}
+    settings = {name_of(manifest): own_marks.settings_of(manifest) for manifest, _ in before_and_after}
+    assert {name: found for name, found in settings.items() if found} == {"chosen": ("ovnbridge.io/default-route",)}
     await own_marks.remove(cluster)
     for manifest, left in before_and_after:
         assert annotations_of(await cluster.current(manifest)) == left, name_of(manifest)
