@@ -98,6 +98,16 @@ def test_it_leads_only_to_the_namespaces_workload_in_that_network(near_miss):
     assert (ready(cluster, KEY, KIND)[0], floating(cluster)) == ("NoTarget", {})
 
 
+@pytest.mark.parametrize(
+    "ports",
+    [[{"port": 0}], [{"port": 65536}], [{"port": 22, "targetPort": 65536}], [{"port": 22, "protocol": "ICMP"}],
+     [{"port": 22}, {"port": 22, "targetPort": 23}]],
+)  # fmt: skip
+def test_invalid_ports_open_nothing(ports):
+    cluster = cluster_with(public(ports=ports))
+    assert (ready(cluster, KEY, KIND)[0], floating(cluster), of_kind(cluster, "OvnDnatRule")) == ("InvalidSpec", {}, [])
+
+
 def test_a_guest_cannot_open_its_hosts_network():
     cluster = cluster_with(guest("blog/shop", MAIN), pod("blog/p", "n-1"), public("p", "blog/www"), sharedWith=["blog"])
     assert (ready(cluster, "blog/www", KIND)[0], of_kind(cluster, "OvnEip")) == ("NotPermitted", [])

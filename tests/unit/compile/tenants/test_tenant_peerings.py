@@ -168,3 +168,18 @@ def test_an_administrators_route_stays():
     assert routed(cluster, A) == ["192.168.2.0/24", own["cidr"]]
     cluster.delete("TenantNetwork", B).run()
     assert vpc_of(cluster, A)["spec"]["staticRoutes"] == [own]
+
+
+def test_the_strictest_class_of_a_chain_limits_it():
+    strict = network_class("gold", peering={"maxNetworks": 2})
+    cluster = cluster_with(strict, network(A, chosen(1), className="gold", peers=peers(B)), pair()[1])
+    cluster.apply(network(B, chosen(2), peers=peers(A, C)), network(C, chosen(3), peers=peers(B))).run()
+    assert (peered(cluster, B), condition(cluster, C, "Peering")[0]) == ([A], "NotPermitted")
+
+
+def test_a_peer_cannot_take_the_destination_of_an_administrators_route():
+    cluster = cluster_with(network(A, chosen(1)))
+    own = {"cidr": "192.168.2.0/23", "nextHopIP": "192.168.1.9"}
+    cluster.api.patch("Vpc", status(cluster, A)["vpc"], {"spec": {"staticRoutes": [own]}})
+    cluster.apply(*pair()).run()
+    assert (routed(cluster, A), condition(cluster, A, "Peering")[0]) == ([own["cidr"]], "Conflict")

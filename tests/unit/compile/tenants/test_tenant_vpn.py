@@ -21,10 +21,12 @@ from tests.support.scenarios.tenant_networks import (
     OPEN_CLASS,
     cidrs,
     network,
+    network_class,
     ordered,
     peers,
     ready,
     subnet_of,
+    tenant,
     tenant_cluster,
     vpc_of,
     warnings,
@@ -111,6 +113,39 @@ def test_a_site_gets_no_range_that_anything_else_has(cidr):
     cluster.apply(vpn(peer("new", cidr), peer("branch", SITE))).run()
     assert (ready(cluster, KEY, KIND)[0], routed(cluster)) == ("InvalidSpec", before)
     assert plan(cluster)["peers"][key_of("new")] == ["100.66.0.3/32"]
+
+
+@pytest.mark.parametrize(
+    "second",
+    [
+        peer("bert", SITE) | {"publicKey": key_of("anna")},
+        peer("bert") | {"name": "anna"},
+        peer("b") | {"publicKey": "x\n"},
+    ],
+    ids=["another's key", "another's name", "no key"],
+)
+def test_a_peer_needs_a_name_and_a_key_of_its_own(second):
+    cluster = cluster_with(peer("anna"), second)
+    assert (ready(cluster, KEY, KIND)[0], plan(cluster)["peers"]) == (
+        "InvalidSpec",
+        {key_of("anna"): ["100.66.0.2/32"]},
+    )
+
+
+@pytest.mark.parametrize("permitted", ["vpn", "publicAddresses"])
+def test_a_class_permits_vpns_and_public_addresses_separately(permitted):
+    cluster = tenant_cluster(network_class(**{permitted: True}), network(MAIN, APPS))
+    cluster.apply(vpn(peer("anna")), ordered("PublicAddress", KEY)).run()
+    is_refused = [ready(cluster, KEY, kind)[0] == "NotPermitted" for kind in (KIND, "PublicAddress")]
+    assert is_refused == [permitted != "vpn", permitted == "vpn"]
+
+
+def test_a_peered_network_keeps_its_route_to_a_range_that_the_vpn_has_too():
+    third = network("data/main", APPS | {"cidr": "192.168.7.0/24"}, peers=peers(OTHER))
+    other = network(OTHER, BLOG, peers=[*peers(MAIN, vpnCIDRs=["192.168.0.0/16"]), *peers("data/main")])
+    cluster = cluster_with(peer("branch", "192.168.7.128/25"), others=[tenant("data"), other, third])
+    assert "192.168.7.128/25" in routed(cluster)
+    assert routed(cluster, OTHER) == [APPS["cidr"], "192.168.7.0/24"]
 
 
 def test_a_wrong_client_range_keeps_the_former_and_a_removal_still_applies():
