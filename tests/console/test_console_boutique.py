@@ -166,7 +166,8 @@ async def test_a_filter_offers_recorded_values_and_explains_a_wrong_one(page):
         await expect(rows.filter(has_text=client)).to_have_count(1)
     await expect(page.locator(".command code")).to_contain_text("--pod=boutique/redis-cart")
     await page.get_by_label("Port").fill("http")
-    await expect(page.get_by_role("alert")).to_have_text("Invalid filter: port http: give a number from 1 to 65535.")
+    advice = "give a number from 1 to 65535, as 53 or udp/53"
+    await expect(page.get_by_role("alert")).to_have_text(f"Invalid filter: port http: {advice}.")
 
 
 async def test_the_search_finds_a_service_by_its_address(lab, page):
