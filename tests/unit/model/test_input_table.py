@@ -45,6 +45,8 @@ NO_KEYS = {
     # `migrate` and `uninstall` use these on the objects of an installation, which no role reads.
     *(f"app.kubernetes.io/{name}" for name in ("instance", "managed-by", "name", "part-of")),
     "kubernetes.io/os",
+    "ovnbridge.io/before-rollback",
+    "ovnbridge.io/kept-by-rollback",
     "ovnbridge.io/kept-permissions",
     "ovnbridge.io/migration-directory",
     "ovnbridge.io/switch-digest",
