@@ -90,6 +90,9 @@ def test_a_floating_ip_moves_only_when_no_node_waits(tmp_path, capsys, waits):
     changes = [str(row) for row in document["operations"] if row.get("table") in ("NAT", "Gateway_Chassis")]
     assert any("external_mac" in change for change in changes) != waits
     assert not any("update" in change and "priority" in change for change in changes)
+    port = next(row for row in document["operations"] if row.get("key") == "ovn-cluster-external")
+    before, after = (port[side]["external_ids"].get("ovnbridge-gateway-order") for side in ("before", "columns"))
+    assert after == before is not None, "the controller keeps the order's mark when it rewrites the port"
 
 
 def read(server):
