@@ -77,7 +77,9 @@ class Memberships:
     def _addresses(self, table: str, key: Key) -> Iterator[Member]:
         """Yield the members of address sets that the units of a port's source object yield."""
         owner = self._engine.desired.row_owner(table, key)
-        for unit in self._engine.beside(owner) if owner is not None else ():
+        if owner is None:
+            return
+        for unit in self._engine.beside(owner):
             for item in self._engine.desired.snapshot_of(unit):
                 if isinstance(item, Member) and item.table == _ADDRESSES and item.entry is None:
                     yield item

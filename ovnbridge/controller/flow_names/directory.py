@@ -99,9 +99,10 @@ class Directory:
 
     def _vpn_peer(self, vpc: str, text: str) -> str:
         """Find an address among the peers of a VPC's own VPN."""
-        found = self._world.get("Vpc", vpc)
-        owner = owner_of(found)
-        for key in self._world.lookup(_VPNS.name, owner.namespace) if owner is not None else ():
+        owner = owner_of(self._world.get("Vpc", vpc))
+        if owner is None:
+            return ""
+        for key in self._world.lookup(_VPNS.name, owner.namespace):
             vpn = self._world.get(VPN, key)
             assert isinstance(vpn, TenantVPN)
             rule = self._world.get("OvnFip", identity(vpn).name)

@@ -137,6 +137,11 @@ def image_of(manifest: Mapping[str, Any]) -> str:
     return str(pod_spec(manifest)["containers"][0]["image"])
 
 
+def pull_secrets(manifest: Mapping[str, Any]) -> tuple[str, ...]:
+    """Return the names of the Secrets with which a node pulls the images of a pod or a workload."""
+    return tuple(entry["name"] for entry in pod_spec(manifest).get("imagePullSecrets") or ())
+
+
 def command_line(manifest: Mapping[str, Any]) -> list[str]:
     """Return the command and the arguments of the first container."""
     container = pod_spec(manifest)["containers"][0]

@@ -41,7 +41,7 @@ from ovnbridge.operations.migration import (
     unknown_fields,
     values,
 )
-from ovnbridge.operations.migration.differences import Difference
+from ovnbridge.operations.migration.differences import Difference, Traffic
 from ovnbridge.operations.migration.nodes import estimate
 from ovnbridge.operations.migration.traffic_report import Announcement
 from ovnbridge.operations.plans.report import PlanReport
@@ -68,22 +68,23 @@ class Verdict(msgspec.Struct):
     to_accept: list[str] = []
     """The values of `--accept` with which a rollback would go on."""
 
+    def _entries(self, traffic: Traffic) -> list[str]:
+        return [str(one) for one in self.differences if one.traffic == traffic]
+
     def lines(self) -> Iterator[str]:
         """Format the verdict for a terminal."""
         if self.installed_by:
             release = f"Kube-OVN {self.version}".rstrip()
             yield f"{release} runs in {self.namespace} on {self.nodes} nodes, installed by {self.installed_by}."
-        cuts, opens, others = (
-            [str(one) for one in self.differences if one.traffic == traffic] for traffic in ("cuts", "opens", "")
-        )
+        others = self._entries("")
         has_plan = bool(self.installed_by)
         shown = others[:_MAX_DIFFERENCES] if has_plan else others
         if hidden := len(others) - len(shown):
             shown.append(f"{hidden} more, at the top of the plan")
         sections = {
             "Blocks the migration" if has_plan or not self.to_accept else "Blocks the rollback": self.blockers,
-            "Cuts traffic": cuts,
-            "Opens traffic": opens,
+            "Cuts traffic": self._entries("cuts"),
+            "Opens traffic": self._entries("opens"),
             "Will behave differently": shown,
             "Notes": self.notes,
         }

@@ -22,9 +22,10 @@ import msgspec
 
 from ovnbridge.engine.labels import matches
 from ovnbridge.model import address
+from ovnbridge.model.cluster_access import CLOSE_CLUSTER
 from ovnbridge.model.crd.codec import INVALID_JSON, convert
 from ovnbridge.model.crd.underlay import ProviderNetwork
-from ovnbridge.model.names import ISOLATION, annotation
+from ovnbridge.model.names import DEFAULT_ISOLATION, ISOLATION, annotation
 from ovnbridge.model.tenant_objects import NAMESPACE_LABEL, REQUIRED
 from ovnbridge.operations.installation.cluster import Json, annotations_of, labels_of, name_of
 from ovnbridge.operations.migration import losses
@@ -35,8 +36,6 @@ RECORD: Final = "ovnbridge.io/before-rollback"
 """Annotation: a JSON object that has two values for each field of the spec, before the rollback and after it."""
 QUOTA: Final = "ovnbridge-rollback"
 BORDER_PRIORITY: Final = 32767
-_DEFAULT_ISOLATION: Final = "ovnbridge.io/default-isolation"
-_CLOSE_CLUSTER: Final = "ovnbridge.io/close-cluster"
 
 
 class Closing(NamedTuple):
@@ -105,13 +104,13 @@ class Plan:
         return is_dropped or losses.misreads_default_subnet(self.release, vpc)
 
     def _has_boundary(self, vpc: Json) -> bool:
-        default_name = self.release.flags.get("cluster-router", "ovn-cluster")
+        default_name = self.release.default_vpc
         if name_of(vpc) == default_name:
             return False
         default = next((annotations_of(one) for one in self._all("Vpc") if name_of(one) == default_name), {})
         marks = annotations_of(vpc)
-        is_isolated = marks.get(ISOLATION, default.get(_DEFAULT_ISOLATION)) == "true"
-        return is_isolated or marks.get(_CLOSE_CLUSTER) == "true" or losses.tenant_of(vpc) is not None
+        is_isolated = marks.get(ISOLATION, default.get(DEFAULT_ISOLATION)) == "true"
+        return is_isolated or marks.get(CLOSE_CLUSTER) == "true" or losses.tenant_of(vpc) is not None
 
     def _border(self, vpc: str) -> list[Json]:
         own = (subnet["spec"] for subnet in self._all("Subnet") if subnet["spec"].get("vpc") == vpc)
@@ -195,6 +194,6 @@ def reopening(manifest: Json) -> Reopening:
         )
         if present == closed:
             found.fields[name] = before
-        elif present != former:  # The API server shows a dropped field again if nobody has written the object.
+        elif present != former:  # The API server shows a dropped field again until a client writes the object.
             found.edited.append(name)
     return found

@@ -73,6 +73,10 @@ class Release:
     def minor(self) -> int:
         return parts.minor_of(self.version)
 
+    @property
+    def default_vpc(self) -> str:
+        return self.flags.get("cluster-router", "ovn-cluster")
+
     @cached_property
     def schemas(self) -> dict[str, Json]:
         """The schema of each kind's spec."""
@@ -188,9 +192,8 @@ def lost_fields(release: Release, manifest: Json) -> tuple[str, ...]:
     fields = _set_fields(manifest)
     dropped = set(_paths(fields, own)) - set(_paths(pruned(fields, old), own))
     errors = jsonschema.Draft4Validator(old).iter_errors(fields)
-    rejected = {
-        _rejected(error) for error in errors if error.validator != "required"
-    }  # An empty value is omitted here.
+    # `fields` has no empty values, so a required field can seem to be missing.
+    rejected = {_rejected(error) for error in errors if error.validator != "required"}
     return _outermost(dropped | rejected)
 
 
@@ -202,7 +205,7 @@ def _rejected(error: jsonschema.ValidationError) -> str:
 def misreads_default_subnet(release: Release, vpc: Json) -> bool:
     """Return whether Kube-OVN would give a custom VPC's default subnet to all namespaces, as each 1.13 does."""
     subnet = vpc["spec"].get("defaultSubnet")
-    is_custom = key_of(vpc) != release.flags.get("cluster-router", "ovn-cluster")
+    is_custom = key_of(vpc) != release.default_vpc
     is_new = subnet != release.former_spec(vpc).get("defaultSubnet")
     return release.minor == 13 and is_custom and bool(subnet) and is_new
 

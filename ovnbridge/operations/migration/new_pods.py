@@ -12,6 +12,7 @@ from contextlib import suppress
 from typing import Final, TypeAlias
 
 from ovnbridge.kube.connection import ApiError
+from ovnbridge.model import address
 from ovnbridge.model.names import annotation
 from ovnbridge.model.resource import POD
 from ovnbridge.operations.installation import parts, preview
@@ -90,7 +91,7 @@ def _checks(objects: _Objects, peers: Sequence[Peer]) -> Iterator[Check]:
     for client, server in itertools.permutations(peers, 2):
         opens = must_open(objects, client.pod, server.pod)
         for host in server.addresses if opens is not None else ():
-            if any((":" in own) == (":" in host) for own in client.addresses):
+            if address.family(host) in map(address.family, client.addresses):
                 attempt = Attempt("tcp", host, manifests.TCP_PORT)
                 yield Check(checks.PODS, client, attempt, str(server), server, is_closed=not opens)
 

@@ -78,8 +78,7 @@ def _impatient(cluster: Cluster) -> Cluster:
 
 
 def _image(agent: Json) -> Image:
-    secrets = parts.pod_spec(agent).get("imagePullSecrets") or ()
-    return Image(parts.image_of(agent), tuple(entry["name"] for entry in secrets))
+    return Image(parts.image_of(agent), parts.pull_secrets(agent))
 
 
 async def _has_programs(cluster: Cluster) -> bool:

@@ -92,7 +92,7 @@ async def _scope(cluster: Cluster, values: argparse.Namespace) -> run.Scope:
     agent = await cluster.find(*parts.AGENT)
     if not values.image and (agent is None or not parts.runs_ovnbridge(agent)):
         raise InputError(f"ovnbridge does not run in namespace {cluster.namespace}: give --context, -n or --image")
-    secrets = tuple(entry["name"] for entry in parts.pod_spec(agent).get("imagePullSecrets") or ()) if agent else ()
+    secrets = parts.pull_secrets(agent) if agent else ()
     image = Image(values.image or parts.image_of(agent or {}), secrets)
     nodes = [node for node in await cluster.items(NODE) if _belongs(node, agent)]
     if not nodes:
