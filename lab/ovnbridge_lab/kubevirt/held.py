@@ -31,6 +31,11 @@ class Use(enum.Enum):
     CLIENT_FIRST = "idle, client first"
     SERVER_FIRST = "idle, server first"
     DATAGRAMS = "UDP, server first"
+    BUSY_DATAGRAMS = "UDP, busy"
+
+    @property
+    def is_udp(self) -> bool:
+        return self in (Use.DATAGRAMS, Use.BUSY_DATAGRAMS)
 
 
 class Result(enum.Enum):
@@ -49,7 +54,7 @@ class _End:
 
 @dataclass
 class Connection:
-    """`silence` is the longest time that a busy connection has waited for an answer."""
+    """`silence` is the longest time between two answers of a busy UDP flow. TCP's backoff would double it."""
 
     use: Use
     client: _End
@@ -62,16 +67,42 @@ class Connection:
         """Start the traffic of a busy connection."""
         if self.use is Use.BUSY:
             self._busy = asyncio.create_task(self._keep_busy())
+        elif self.use is Use.BUSY_DATAGRAMS:
+            self._busy = asyncio.create_task(self._keep_sending())
 
     async def _keep_busy(self) -> None:
         while True:
             is_last = self._is_ending
-            started = time.monotonic()
             await _exchange(self.client, self.server)
-            self.silence = max(self.silence, time.monotonic() - started)
             if is_last:
                 return
             await asyncio.sleep(_PAUSE)
+
+    async def _keep_sending(self) -> None:
+        """Send at a steady rate, whether or not answers come."""
+
+        async def send() -> None:
+            while True:
+                self.client.send(b".")
+                await asyncio.sleep(_PAUSE)
+
+        async def echo() -> None:
+            while True:
+                self.server.send(await self.server.receive())
+
+        tasks = [asyncio.create_task(work) for work in (send(), echo(), self._time_answers())]
+        try:
+            done, _ = await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+            done.pop().result()
+        finally:
+            for task in tasks:
+                task.cancel()
+
+    async def _time_answers(self) -> None:
+        while not self._is_ending:
+            since = time.monotonic()
+            await self.client.receive()
+            self.silence = max(self.silence, time.monotonic() - since)
 
     async def result(self) -> Result:
         """Send in both directions once more. A busy connection is idle afterwards."""
@@ -186,7 +217,7 @@ class Connections(contextlib.AsyncExitStack):
 
     async def _attempt(self, path: str, address: tuple[str, int], use: Use) -> Connection:
         loop = asyncio.get_running_loop()
-        client = self._socket(path, address[0], socket.SOCK_DGRAM if use is Use.DATAGRAMS else socket.SOCK_STREAM)
+        client = self._socket(path, address[0], socket.SOCK_DGRAM if use.is_udp else socket.SOCK_STREAM)
         token = next(self._tokens).to_bytes(_TOKEN_BYTES)
         accepted = self._accepted[token] = loop.create_future()
         try:

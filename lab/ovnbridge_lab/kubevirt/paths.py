@@ -158,8 +158,7 @@ async def migrate_with_connections(
                     tally.not_survived.append(f"{path.address[0]}, {connection.use.value}: {result.value}")
                     continue
                 tally.silence = max(tally.silence, connection.silence - pause)
-                connection.silence = 0.0
-                if connection.use is not Use.DATAGRAMS:  # Conntrack forgets an idle one.
+                if not connection.use.is_udp:  # Conntrack forgets an idle one.
                     older.append((path, connection))
     return tallies
 
@@ -168,8 +167,8 @@ async def _opened(
     connections: Connections, lab: Lab, machine: Machine, target: str
 ) -> AsyncIterator[tuple[Path, Connection]]:
     for use in Use:
-        for path in await _paths(lab, machine, target, "UDP" if use is Use.DATAGRAMS else "TCP"):
-            if not (path.uses_source and use is Use.DATAGRAMS):  # Nothing tells a UDP socket of its end.
+        for path in await _paths(lab, machine, target, "UDP" if use.is_udp else "TCP"):
+            if not (path.uses_source and use.is_udp):  # Nothing tells a UDP socket of its end.
                 yield path, await connections.open(path.netns, path.address, use)
 
 
