@@ -22,7 +22,15 @@ def link_address(number: int, version: int, *, is_first: bool) -> str:
 
 def link_number(peering: VpcPeering) -> int | None:
     """Return the number of a generated peering's link, or None for another peering."""
-    host = peering.local_connect_ip.partition("/")[0]
+    return _link_with(peering.local_connect_ip.partition("/")[0])
+
+
+def links_of_routes(vpc: Vpc) -> dict[str, int | None]:
+    """Return the number of the link to which each route leads, by its destination."""
+    return {route.cidr: _link_with(route.next_hop_ip) for route in vpc.spec.static_routes}
+
+
+def _link_with(host: str) -> int | None:
     version = address.host_family(host)
     if version is None:
         return None

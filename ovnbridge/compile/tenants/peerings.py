@@ -61,12 +61,17 @@ class _Side(NamedTuple):
     requested: tuple[str, ...]
     vpn_cidrs: tuple[str, ...]
     other_routes: tuple[str, ...]
-    generated_routes: tuple[str, ...]
+    links_of_routes: Mapping[str, int | None]
     listed: Mapping[str, tuple[str, ...]]
     numbers: Mapping[str, int | None]
 
     def number_to(self, other: _Side) -> int | None:
         return self.numbers.get(tenant_objects.vpc_name(other.key))
+
+    def routes(self, cidr: str, other: _Side) -> bool:
+        """Return whether the Vpc has a route for a CIDR that leads to this peer, and not to another."""
+        number = self.number_to(other)
+        return number is not None and self.links_of_routes.get(cidr) == number
 
 
 def vpn_vip(reader: Reader, network: Network) -> Vip | None:
@@ -99,7 +104,7 @@ def _side(reader: Reader, key: str) -> _Side | None:
         requested=_prefixes(entry.cidr for entry in spec.subnets if entry.name not in network.subnets),
         vpn_cidrs=vpn_pods.routed_cidrs(vip) if vip is not None else (),
         other_routes=_prefixes(cidr for cidr in routes if not tenant_routes.is_default(cidr)),
-        generated_routes=tenant_routes.generated_cidrs(network.vpc),
+        links_of_routes=tenant_routes.links_of_routes(network.vpc),
         listed={peer.key: _prefixes(peer.vpn_cidrs) for peer in spec.peers},
         numbers={one.remote_vpc: tenant_routes.link_number(one) for one in network.vpc.spec.vpc_peerings},
     )
@@ -141,20 +146,16 @@ class _Decisions:
         group = self._joined(first, second)
         self._groups |= {side.key: group for side in group}
 
-    def accept_vpn(self, own: _Side, other: _Side) -> None:
-        """Route those ranges of a peer's VPN that a network lists, and that overlap nothing that it reaches."""
+    def accept_vpn(self, own: _Side, other: _Side, cidr: str) -> None:
+        """Route a range of a peer's VPN if a network lists it, and if it overlaps nothing that the network reaches."""
         link = self.outcomes[own.key][other.key]
-        if not isinstance(link, Link):
+        if not isinstance(link, Link) or not _in_common_families([cidr], link.cidrs):
             return
-        reached = self._reached[own.key]
-        accepted = tuple(
-            cidr
-            for cidr in _in_common_families(other.vpn_cidrs, link.cidrs)
-            if any(ranges.is_inside(address.network(cidr), address.network(one)) for one in own.listed[other.key])
-            if not ranges.first_overlap(cidr, reached) and (own.obstacle is None or cidr in own.generated_routes)
-        )
-        reached |= dict.fromkeys(accepted, other.key)
-        self.outcomes[own.key][other.key] = link._replace(vpn_cidrs=accepted)
+        is_listed = any(ranges.is_inside(address.network(cidr), address.network(one)) for one in own.listed[other.key])
+        is_permitted = own.obstacle is None or own.routes(cidr, other)
+        if is_listed and is_permitted and not ranges.first_overlap(cidr, self._reached[own.key]):
+            self._reached[own.key][cidr] = other.key
+            self.outcomes[own.key][other.key] = link._replace(vpn_cidrs=tuple(sorted((*link.vpn_cidrs, cidr))))
 
     def _joined(self, first: _Side, second: _Side) -> list[_Side]:
         ours, theirs = self._groups[first.key], self._groups[second.key]
@@ -234,9 +235,15 @@ def _all_outcomes(reader: Reader) -> Mapping[str, Mapping[str, Link | Problem]]:
     for pair in pairs:
         decisions.decide(*pair)
     halves = itertools.chain.from_iterable(map(itertools.permutations, pairs))
-    for own, other in sorted(halves, key=lambda half: set(half[1].vpn_cidrs).isdisjoint(half[0].generated_routes)):
-        decisions.accept_vpn(own, other)
+    offers = [(own, other, cidr) for own, other in halves for cidr in other.vpn_cidrs]
+    for offer in sorted(offers, key=_is_new):
+        decisions.accept_vpn(*offer)
     return decisions.outcomes
+
+
+def _is_new(offer: tuple[_Side, _Side, str]) -> bool:
+    own, other, cidr = offer
+    return not own.routes(cidr, other)
 
 
 def _precedence(pair: tuple[_Side, _Side]) -> tuple[int, str, str]:

@@ -5,10 +5,11 @@ from __future__ import annotations
 import pytest
 
 from tests.support.admission import accepted, rejected, review, validator_of
-from tests.support.cluster import pod
+from tests.support.cluster import ip, pod, subnet, underlay
 from tests.support.scenarios.tenant_networks import (
     BASE,
     OPEN_CLASS,
+    REQUIRED,
     address_of,
     guest,
     network,
@@ -16,11 +17,13 @@ from tests.support.scenarios.tenant_networks import (
     ordered,
     peers,
     ready,
+    subnet_of,
     tenant_cluster,
     vpc_of,
 )
 
 KIND, KEY, MAIN = "PublicAddress", "shop/www", "shop/main"
+RESERVED = {"ovn.kubernetes.io/ip_reserved": "true"}
 
 
 def public(target="web", key=KEY, kind="Pod", **spec):
@@ -157,3 +160,71 @@ def test_a_record_does_not_take_anothers_address():
 def test_the_webhook_rejects_what_the_class_does_not_allow(candidate, field):
     rejected(review(validator_of(*BASE, network(MAIN)), "CREATE", candidate), field, "standard does not allow")
     accepted(review(validator_of(*BASE, OPEN_CLASS, network(MAIN)), "CREATE", candidate))
+
+
+def test_a_successor_with_the_same_name_does_not_inherit_the_grant():
+    cluster = cluster_with(public())
+    cluster.apply(network_class()).run()
+    cluster.delete(KIND, KEY).apply(public()).run()
+    assert (ready(cluster, KEY, KIND)[0], floating(cluster), of_kind(cluster, "OvnEip")) == ("NotPermitted", {}, [])
+
+
+def test_a_namespace_that_has_lost_its_class_gets_no_new_address():
+    cluster = cluster_with()
+    cluster.api.patch("Namespace", "shop", {"metadata": {"labels": dict.fromkeys(REQUIRED)}})
+    cluster.apply(public()).run()
+    assert (ready(cluster, KEY, KIND)[0], of_kind(cluster, "OvnEip")) == ("NotPermitted", [])
+
+
+def test_the_address_is_of_the_classes_own_external_subnet():
+    outside = (*underlay("w", 11, "net2"), subnet("second", cidrBlock="172.29.0.0/24", vlan="w"))
+    cluster = cluster_with(*outside, network_class(publicAddresses=True, externalSubnet="second"), public())
+    assert address(cluster).startswith("172.29.0.")
+
+
+def test_an_edit_does_not_take_the_address_into_another_network():
+    cluster = cluster_with(network("shop/data", {"name": "db"}), public())
+    before = floating(cluster)
+    cluster.apply(public(network="data")).run()
+    assert (ready(cluster, KEY, KIND)[0], floating(cluster)) == ("InvalidSpec", before)
+
+
+@pytest.mark.parametrize("rest", [[53], []], ids=["one port", "the target"])
+def test_a_removed_port_is_closed(rest):
+    cluster = cluster_with(public(ports=[{"port": 22}, {"port": 53}]))
+    cluster.apply(public(ports=[{"port": 53}]) if rest else public(None)).run()
+    assert [int(rule["spec"]["externalPort"]) for rule in of_kind(cluster, "OvnDnatRule")] == rest
+    assert (floating(cluster), ready(cluster, KEY, KIND)[0]) == ({}, "True")
+
+
+def test_a_new_target_replaces_the_old_at_once():
+    cluster = cluster_with(public())
+    cluster.apply(public("next")).run()
+    target = address_of(cluster, "shop/next")
+    assert floating(cluster) == {address(cluster): target}
+    assert cluster.get(KIND, KEY)["status"]["targetAddresses"] == [target]
+
+
+@pytest.mark.parametrize(("kind", "reason"), [("VirtualMachine", "True"), ("Pod", "NoTarget"), ("Node", "InvalidSpec")])
+def test_a_machine_is_a_target_only_by_its_own_kind(kind, reason):
+    cluster = cluster_with()
+    lease = ip("shop/db", subnet_of(cluster, MAIN)["metadata"]["name"], "10.128.0.77", labels=RESERVED)
+    lease["spec"]["podType"] = "VirtualMachine"
+    cluster.apply(lease, public("db", kind=kind)).run()
+    assert ready(cluster, KEY, KIND)[0] == reason
+    assert list(floating(cluster).values()) == (["10.128.0.77"] if reason == "True" else [])
+
+
+def administrators_eip(**metadata):
+    spec = {"externalSubnet": "external", "type": "nat"}
+    return {"kind": "OvnEip", "metadata": {"name": "own", **metadata}, "spec": spec}
+
+
+@pytest.mark.parametrize("has_marks", [False, True], ids=["plain", "a copy of a generated one"])
+def test_the_nodes_open_only_the_tenants_addresses_and_not_an_administrators(has_marks):
+    cluster = cluster_with(public())
+    (generated,) = (eip["metadata"] for eip in of_kind(cluster, "OvnEip") if "ovnbridge.io/holder" in str(eip))
+    marks = {part: generated[part] for part in ("labels", "annotations")} if has_marks else {}
+    cluster.apply(administrators_eip(**marks)).run()
+    assert cluster.get("OvnEip", "own")["status"]["v4Ip"]
+    assert cluster.get("NodeMessage", "public-addresses")["spec"]["text"] == address(cluster)

@@ -9,9 +9,11 @@ import random
 
 import pytest
 
+from tests.support.cluster import pod
 from tests.support.scenarios.tenant_networks import (
     APPS,
     OPEN_CLASS,
+    REQUIRED,
     cidrs,
     condition,
     network,
@@ -22,6 +24,7 @@ from tests.support.scenarios.tenant_networks import (
     tenant,
     tenant_cluster,
     vpc_of,
+    warnings,
 )
 
 A, B, C, D = (f"{name}/main" for name in "abcd")
@@ -183,3 +186,43 @@ def test_a_peer_cannot_take_the_destination_of_an_administrators_route():
     cluster.api.patch("Vpc", status(cluster, A)["vpc"], {"spec": {"staticRoutes": [own]}})
     cluster.apply(*pair()).run()
     assert (routed(cluster, A), condition(cluster, A, "Peering")[0]) == ([own["cidr"]], "Conflict")
+
+
+def test_a_deleted_network_loses_its_peering_while_it_still_has_pods():
+    cluster = cluster_with(*pair(), pod("b/web", "n-1"))
+    vpc = status(cluster, B)["vpc"]
+    cluster.delete("TenantNetwork", B).run()
+    assert (routed(cluster, A), peered(cluster, A)) == ([], [])
+    assert not cluster.get("Vpc", vpc)["spec"].get("vpcPeerings")
+
+
+def test_a_namespace_that_has_lost_its_class_gets_no_new_peering():
+    cluster = cluster_with(network(A, chosen(1)), pair()[1])
+    cluster.api.patch("Namespace", "a", {"metadata": {"labels": dict.fromkeys(REQUIRED)}})
+    cluster.apply(pair()[0]).run()
+    assert (routed(cluster, A), routed(cluster, B)) == ([], [])
+    assert [condition(cluster, key, "Peering")[0] for key in (A, B)] == ["NotPermitted", "Provisioning"]
+
+
+def test_tenants_do_not_take_over_an_administrators_peering():
+    cluster = cluster_with(network(A, chosen(1)), network(B, chosen(2)))
+    by_hand = [{"remoteVpc": status(cluster, B)["vpc"], "localConnectIP": "169.254.0.1/30"}]
+    cluster.api.patch("Vpc", status(cluster, A)["vpc"], {"spec": {"vpcPeerings": by_hand}})
+    cluster.apply(*pair()).run()
+    assert (routed(cluster, A), vpc_of(cluster, A)["spec"]["vpcPeerings"]) == ([], by_hand)
+    assert condition(cluster, B, "Peering")[0] == "Conflict"
+
+
+def test_a_later_subnet_cannot_take_the_destination_of_a_peers_route():
+    cluster = cluster_with(*pair())
+    own = {"cidr": "192.168.8.0/24", "nextHopIP": "192.168.2.9"}
+    routes = [*vpc_of(cluster, B)["spec"]["staticRoutes"], own]
+    cluster.api.patch("Vpc", status(cluster, B)["vpc"], {"spec": {"staticRoutes": routes}})
+    cluster.apply(network(A, chosen(1), chosen(8, "db"), peers=peers(B))).run()
+    assert (list(cidrs(cluster, A)), peered(cluster, A)) == (["apps"], [B])
+
+
+@pytest.mark.parametrize("entries", [peers(A), peers(B, vpnCIDRs=["10.1.2.3/8"])], ids=["itself", "no CIDR"])
+def test_a_mistake_in_the_peers_is_reported(entries):
+    cluster = cluster_with(network(A, chosen(1), peers=entries))
+    assert "InvalidSpec" in warnings(cluster, "TenantNetwork", A)

@@ -11,15 +11,18 @@ from ovnbridge.console.graph import graph, visible
 from ovnbridge.console.viewer import Viewer
 from ovnbridge.controller.flow_names.directory import INDEXES, Directory
 from ovnbridge.gateway.vpn.agent import fitting
+from ovnbridge.model.crd.tenant_access import MAX_SITE_CIDRS
 from ovnbridge.model.tenant_names import for_people
 from ovnbridge.model.vpn_plan import Report, encoded
 from ovnbridge.operations.findings import Facts
 from ovnbridge.operations.paths.topology import Topology
-from tests.support.cluster import pod
+from tests.support.cluster import pod, subnet
 from tests.support.paths import paths
 from tests.support.scenarios.tenant_networks import (
     OPEN_CLASS,
+    REQUIRED,
     cidrs,
+    condition,
     network,
     network_class,
     ordered,
@@ -256,3 +259,76 @@ def test_the_console_shows_a_tenant_its_own_vpn_and_public_address():
 def test_text_for_people_has_the_vpns_name_and_keeps_that_of_its_pod():
     name = only(cluster_with(), "Vip")["metadata"]["name"]
     assert for_people(f"EIP {name}, pod {name}-5d8f9-abcde") == f"EIP {KEY}, pod {name}-5d8f9-abcde"
+
+
+def test_a_peering_cannot_take_a_sites_range():
+    cluster = cluster_with(peer("branch", BLOG["cidr"]))
+    cluster.apply(network(OTHER, BLOG, peers=peers(MAIN))).run()
+    assert (condition(cluster, MAIN, "Peering")[0], routed(cluster, OTHER)) == ("Conflict", [])
+
+
+def test_a_site_cannot_take_the_destination_of_an_administrators_route():
+    cluster = cluster_with(peer("anna"))
+    routes = [*vpc_of(cluster, MAIN)["spec"]["staticRoutes"], {"cidr": "172.20.5.0/24", "nextHopIP": "192.168.1.9"}]
+    cluster.api.patch("Vpc", vpc_of(cluster, MAIN)["metadata"]["name"], {"spec": {"staticRoutes": routes}})
+    cluster.apply(vpn(peer("anna", SITE))).run()
+    assert (ready(cluster, KEY, KIND)[0], sources(cluster, "gateway.kube-system")) == ("InvalidSpec", {CLIENTS})
+
+
+@pytest.mark.parametrize("wanted", [CLIENTS, SITE, "172.20.1.0/24"])
+def test_a_second_vpn_does_not_take_a_range_that_a_common_peer_routes_to_the_first(wanted):
+    def hops():
+        return {route["cidr"]: route["nextHopIP"] for route in vpc_of(cluster, OTHER)["spec"]["staticRoutes"]}
+
+    rival = "a/main"  # It is first by name.
+    other = network(OTHER, BLOG, peers=peers(MAIN, rival, vpnCIDRs=["100.66.0.0/16", SITE]))
+    third = network(rival, APPS | {"cidr": "192.168.7.0/24"}, peers=peers(OTHER))
+    cluster = cluster_with(peer("anna", SITE), others=[tenant("a"), other, third])
+    cluster.apply(vpn(peer("bert"), key="a/office", clientCIDR="100.66.1.0/24")).run()
+    before = hops()
+    assert before[CLIENTS] == before[SITE] != before["100.66.1.0/24"]
+    cluster.apply(vpn(peer("bert", wanted), key="a/office", clientCIDR="100.66.1.0/24")).run()
+    assert (wanted in routed(cluster, rival), hops()) == (True, before)
+
+
+def test_a_network_that_has_lost_its_class_keeps_its_peers_ranges_and_accepts_no_new_one():
+    other = network(OTHER, BLOG, peers=peers(MAIN, vpnCIDRs=[CLIENTS, SITE]))
+    cluster = cluster_with(peer("anna"), others=[other])
+    cluster.api.patch("Namespace", "blog", {"metadata": {"labels": dict.fromkeys(REQUIRED)}})
+    cluster.apply(vpn(peer("anna", SITE))).run()
+    assert routed(cluster, OTHER) == [CLIENTS, APPS["cidr"]]
+
+
+def test_the_sites_have_a_limited_number_of_ranges():
+    many = [f"172.20.{number}.0/24" for number in range(MAX_SITE_CIDRS + 1)]
+    cluster = cluster_with(peer("branch", *many))
+    assert (ready(cluster, KEY, KIND)[0], set(routed(cluster))) == ("InvalidSpec", {CLIENTS, *many[:-1]})
+
+
+def test_a_gateway_pod_in_another_subnet_gets_no_range_and_no_plan():
+    cluster = cluster_with(peer("branch", SITE))
+    astray = gateway_pod(cluster, "kube-system/astray")
+    astray["metadata"]["annotations"] = {"ovn.kubernetes.io/logical_switch": "elsewhere"}
+    cluster.apply(subnet("elsewhere", cidrBlock="10.77.0.0/24"), astray).run()
+    assert sources(cluster, "astray.kube-system") == set()
+    assert "ovnbridge.io/vpn-plan" not in cluster.get("Pod", "kube-system/astray")["metadata"]["annotations"]
+
+
+def test_only_the_gateways_pods_share_its_address():
+    cluster = cluster_with(peer("anna"))
+    vip = only(cluster, "Vip")
+    forged = gateway_pod(cluster, "shop/forged")
+    cluster.apply(forged, pod("kube-system/other", "n-1", aaps=vip["metadata"]["name"])).run()
+    parents = cluster.row("Logical_Switch_Port", vip["metadata"]["name"])["options"]["virtual-parents"]
+    assert parents == "gateway.kube-system"
+    assert only(cluster, "OvnFip")["spec"]["v4Ip"] == vip["status"]["v4ip"]
+
+
+def test_the_container_that_hears_the_peers_has_no_privilege_and_no_token():
+    spec = only(cluster_with(), "Deployment")["spec"]["template"]["spec"]
+    (container,) = spec["containers"]
+    rights = container["securityContext"]
+    assert (rights.get("privileged"), rights["allowPrivilegeEscalation"]) == (None, False)
+    assert rights["capabilities"]["drop"] == ["ALL"]
+    assert spec["automountServiceAccountToken"] is False
+    assert spec["securityContext"] == {"seccompProfile": {"type": "RuntimeDefault"}}
