@@ -15,6 +15,7 @@ from ovnbridge.model.crd.subnet import Subnet
 from ovnbridge.model.kube import Service
 from ovnbridge.model.service import Backend, Destination, keeps_client_address, outer_addresses
 from ovnbridge.node import plan
+from ovnbridge.node.compile import service_senders
 from ovnbridge.node.compile.access import aliases, links, open_endpoints, records, sets
 from ovnbridge.node.compile.access.marks import Way
 from ovnbridge.node.compile.access.records import Attachment
@@ -67,6 +68,8 @@ class Guest(NamedTuple):
     nodes: frozenset[str]
     default_vpc: tuple[str, ...]
     """The CIDRs of its subnets."""
+    udp_aliases: Mapping[tuple[str, int], Alias] = {}
+    """By the address and port of a UDP Service. A flow is deleted if it has the alias of another Service."""
 
 
 @memoised
@@ -120,6 +123,7 @@ def guest(reader: Reader, attachment: Attachment) -> Guest | None:
         this_node=own,
         nodes=frozenset(host.partition("/")[0] for host in known.nodes),
         default_vpc=known.default_vpc,
+        udp_aliases=_udp_aliases_of(reader, attachment),
     )
 
 
@@ -134,11 +138,24 @@ def _subnet_around(reader: Reader, host: str) -> Subnet | None:
 def _aliases_of(reader: Reader, attachment: Attachment) -> dict[tuple[str, int], Alias]:
     """Any alias of a port will do. That of a cluster IP wins, because a platform may use only that."""
     service_aliases = [aliases.alias_range(cidr) for cidr in reader.query(cluster_ranges).services]
-    found = reader.query(targets)
+    ports = _ports_by_alias(reader, attachment)
+    ordered = sorted(ports, key=lambda one: (address.is_among(one.address, service_aliases), one))
+    return {(alias.protocol, ports[alias]): alias for alias in ordered}
+
+
+def _udp_aliases_of(reader: Reader, attachment: Attachment) -> dict[tuple[str, int], Alias]:
+    own = (alias for alias in _ports_by_alias(reader, attachment) if alias.protocol == "udp")
+    by_text = {str(Backend(alias.address, alias.port)): alias for alias in own}
+    serving = reader.query(service_senders.serving_aliases) if by_text else ()
+    return {dialled: by_text[text] for dialled, text in serving if text in by_text}
+
+
+def _ports_by_alias(reader: Reader, attachment: Attachment) -> dict[Alias, int]:
+    """Return the port of the machine's address that each of its aliases stands for."""
     return {
-        (alias.protocol, found[alias].endpoint.port): alias
-        for alias in sorted(found, key=lambda one: (address.is_among(one.address, service_aliases), one))
-        if (found[alias].vpc, found[alias].endpoint.address) == attachment[:2]
+        alias: target.endpoint.port
+        for alias, target in reader.query(targets).items()
+        if (target.vpc, target.endpoint.address) == (attachment.vpc, attachment.address)
     }
 
 

@@ -26,6 +26,7 @@ from collections.abc import Container, Iterable, Iterator, Mapping
 from typing import Final, NamedTuple
 
 from ovnbridge.model import address
+from ovnbridge.model.kernel import ANY_ADDRESS
 from ovnbridge.model.service import Backend
 from ovnbridge.node.compile.access import aliases, marks
 from ovnbridge.node.compile.access.marks import Way
@@ -110,6 +111,10 @@ def _of_server(guest: Guest, entry: HostEntry) -> Iterator[Move]:
 
 def _alias_for(guest: Guest, entry: HostEntry, otherwise: str) -> Alias:
     """A port that is in no Service any more gets an alias that only the two entries know."""
+    _, _, dialled, dialled_port = entry.original
+    for host in (dialled, ANY_ADDRESS[address.host_family(dialled) or 4]):
+        if entry.protocol == "udp" and (of_service := guest.udp_aliases.get((host, dialled_port))):
+            return of_service
     port = entry.translated.destination_port
     return guest.aliases.get((entry.protocol, port)) or Alias(entry.protocol, aliases.alias_address(otherwise), port)
 

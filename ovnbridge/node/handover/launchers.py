@@ -140,7 +140,7 @@ class Handover:
 
     async def _answer(self, node: str, question: str) -> list[str]:
         """Return the entries of a port or an address, if its machine migrates to the node."""
-        parts = [part for part in self._tasks if part == (part.pod, MIGRATES_TO, node)]
+        parts = [part for part in self._tasks if part.annotation == MIGRATES_TO and part.peer == node]
         if any(question in self._addresses_by_port(part.pod) for part in parts):
             return entries.open_lines(await Zone(self._switch, question).listing())[: MAX_CONNECTIONS + 1]
         for part in parts:

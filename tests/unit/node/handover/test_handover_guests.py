@@ -6,10 +6,12 @@ import pytest
 
 from ovnbridge.engine.reader import Reader
 from ovnbridge.model.tenant_objects import vpc_name
-from ovnbridge.node.compile import machines
+from ovnbridge.node.compile import FEATURES, machines, service_senders
 from ovnbridge.node.compile.access import aliases, links
 from ovnbridge.node.compile.access.records import Attachment
-from ovnbridge.node.handover import host
+from ovnbridge.node.handover import host, host_entries
+from ovnbridge.node.linux.conntrack import Ends
+from ovnbridge.node.linux.host_conntrack import HostEntry
 from tests.boundary.neighbours import (
     FROM_POOL,
     MANAGED,
@@ -91,3 +93,22 @@ def test_a_node_hands_over_from_its_join_addresses_and_from_its_pods_of_the_defa
         *joins,
         *addresses_of(cluster, f"plain/{LAUNCHER}"),
     }
+
+
+@pytest.mark.parametrize("number", [50, 51])
+@pytest.mark.parametrize("by_node_port", [False, True])
+def test_a_udp_flow_gets_the_alias_of_the_service_that_its_client_dialled(number, by_node_port):
+    cluster = with_machines("shop")
+    own, _ = addresses_of(cluster, f"shop/{LAUNCHER}")
+    where = {"nodeName": "n-1", "targetRef": {"kind": "Pod", "name": LAUNCHER}}
+    for name, its_number in (("shop/first", 50), ("shop/second", 51)):
+        cluster.apply(service(name, its_number, port=53, protocol="UDP"))
+        cluster.apply(endpoint_slice(name, own, 53, "UDP", labels=MANAGED, **where)).run()
+    engine = agent(cluster, "n-1", features=FEATURES)
+    guest, _ = host.guests_of(engine, f"shop/{LAUNCHER}").values()
+    dialled = (NODES["n-1"][0], 30000 + number) if by_node_port else (f"10.96.0.{number}", 53)
+    flow = HostEntry("udp", Ends("10.16.0.4", 1, *dialled), Ends("100.65.0.3", 2, own, 53), guest.link.mark)
+    (move,) = host_entries.moves(guest, [flow])
+    alias = host_entries.alias_of(move.on_source)
+    serving = Reader(engine).query(service_senders.serving_aliases)
+    assert ((f"10.96.0.{number}", 53), f"{alias.address}:{alias.port}") in serving
