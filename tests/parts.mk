@@ -1,6 +1,6 @@
 # Generated from tests/parts.toml by `make references`.
 CI_PARTS := test-image test-oldest-ovn test-features test-main
-SCHEDULED_PARTS := test-image-shuffled test-features-shuffled test-fuzz test-combinations test-sequences test-kernel test-kernel-dataplane test-kernel-old test-kernel-cilium test-kernel-ipvs test-kernel-nat test-kernel-vlans test-kernel-access test-kernel-connections test-kernel-access-ipvs test-kernel-evpn test-kernel-evpn-reflector test-kernel-dpdk test-dpdk test-hosted test-emulated test-cluster test-cluster-real test-integrations test-console test-faults test-failures test-components test-install test-machines test-guides test-kubernetes-1.29 test-kubernetes-1.32 test-upgrade test-migration test-migration-charts test-conformance test-connections-nftables test-connections-none test-services-nftables test-services-none test-matrices test-properties test-properties-live
+SCHEDULED_PARTS := test-image-shuffled test-features-shuffled test-fuzz test-combinations test-sequences test-kernel test-kernel-dataplane test-kernel-old test-kernel-cilium test-kernel-ipvs test-kernel-nat test-kernel-vlans test-kernel-access test-kernel-connections test-kernel-access-ipvs test-kernel-evpn test-kernel-evpn-reflector test-kernel-dpdk test-dpdk test-hosted test-emulated test-cluster test-cluster-real test-integrations test-console test-faults test-failures test-components test-install test-machines test-machines-upgrade test-guides test-kubernetes-1.29 test-kubernetes-1.32 test-upgrade test-migration test-migration-charts test-conformance test-connections-nftables test-connections-none test-services-nftables test-services-none test-matrices test-properties test-properties-live
 
 test-image: test-packages
 	@$(PYTEST_PART) $(SIDE_BY_SIDE)
@@ -126,6 +126,10 @@ test-install: multus image
 test-machines: test-tools kernel image
 	@tools/system-packages --only debootstrap eatmydata dnsmasq-base e2fsprogs openssh-client
 	@export OVNBRIDGE_KUBERNETES=1.34 && kubernetes/build.sh nodes && $(BIN)/python -m pytest --part=$@ -xv --durations=0
+
+test-machines-upgrade: test-tools kernel image
+	@tools/system-packages --only debootstrap eatmydata dnsmasq-base e2fsprogs openssh-client
+	@export OVNBRIDGE_KUBERNETES=1.34 && kubernetes/build.sh nodes && $(BIN)/python -m pytest --part=$@ -s
 
 test-guides: multus image
 	@$(PYTEST_PART)
