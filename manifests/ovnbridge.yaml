@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (2ff1f1141c64f62b) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (5f22decf3f6c3434) by `make manifests`; do not edit.
 ---
 apiVersion: v1
 kind: ServiceAccount
@@ -7777,7 +7777,7 @@ spec:
       automountServiceAccountToken: true
       containers:
         - name: cni
-          image: localhost/ovnbridge/ovnbridge:0.5.0
+          image: localhost/ovnbridge/ovnbridge:0.6.0
           imagePullPolicy: IfNotPresent
           command: [ovnbridge, --role=cni]
           args:
@@ -7868,7 +7868,7 @@ spec:
       terminationGracePeriodSeconds: 10
       initContainers:
         - name: owner
-          image: localhost/ovnbridge/ovnbridge:0.5.0
+          image: localhost/ovnbridge/ovnbridge:0.6.0
           imagePullPolicy: IfNotPresent
           command: [chown, -R, "65534:65534", /etc/ovn]
           securityContext:
@@ -7879,7 +7879,7 @@ spec:
       containers:
         - name: nb
           command: [python3, -m, ovnbridge.ovn, db, nb]
-          image: localhost/ovnbridge/ovnbridge:0.5.0
+          image: localhost/ovnbridge/ovnbridge:0.6.0
           imagePullPolicy: IfNotPresent
           securityContext:
             runAsUser: 65534
@@ -7926,7 +7926,7 @@ spec:
             failureThreshold: 2
         - name: northd
           command: [python3, -m, ovnbridge.ovn, northd]
-          image: localhost/ovnbridge/ovnbridge:0.5.0
+          image: localhost/ovnbridge/ovnbridge:0.6.0
           imagePullPolicy: IfNotPresent
           securityContext:
             runAsUser: 65534
@@ -7964,7 +7964,7 @@ spec:
             failureThreshold: 4
         - name: relay
           command: [python3, -m, ovnbridge.ovn, relay]
-          image: localhost/ovnbridge/ovnbridge:0.5.0
+          image: localhost/ovnbridge/ovnbridge:0.6.0
           imagePullPolicy: IfNotPresent
           securityContext:
             runAsUser: 65534
@@ -8002,7 +8002,7 @@ spec:
             failureThreshold: 4
         - name: sb
           command: [python3, -m, ovnbridge.ovn, db, sb]
-          image: localhost/ovnbridge/ovnbridge:0.5.0
+          image: localhost/ovnbridge/ovnbridge:0.6.0
           imagePullPolicy: IfNotPresent
           securityContext:
             runAsUser: 65534
@@ -8048,7 +8048,7 @@ spec:
             timeoutSeconds: 50
             failureThreshold: 2
         - name: monitor
-          image: localhost/ovnbridge/ovnbridge:0.5.0
+          image: localhost/ovnbridge/ovnbridge:0.6.0
           imagePullPolicy: IfNotPresent
           command: [ovnbridge, --role=monitor]
           args:
@@ -8116,7 +8116,7 @@ spec:
       terminationGracePeriodSeconds: 10
       containers:
         - name: controller
-          image: localhost/ovnbridge/ovnbridge:0.5.0
+          image: localhost/ovnbridge/ovnbridge:0.6.0
           imagePullPolicy: IfNotPresent
           command: [python3, -m, ovnbridge.ovn, controller]
           securityContext: {privileged: true}
@@ -8186,7 +8186,7 @@ spec:
       terminationGracePeriodSeconds: 60
       containers:
         - name: switch
-          image: localhost/ovnbridge/ovnbridge:0.5.0
+          image: localhost/ovnbridge/ovnbridge:0.6.0
           imagePullPolicy: IfNotPresent
           command: [python3, -m, ovnbridge.ovn, switch]
           securityContext: {privileged: true}
@@ -8218,7 +8218,7 @@ spec:
           livenessProbe: {exec: {command: [sh, -c, 'ovs-appctl -T 45 -t "$0.ctl" version || { read -r pid < "$0.pid" && grep -q "^State:.R" "/proc/$pid/status"; }', /run/openvswitch/ovs-vswitchd]}, periodSeconds: 30, timeoutSeconds: 50, failureThreshold: 4}
           readinessProbe: {exec: {command: [ovs-appctl, -T, "45", -t, /run/openvswitch/ovs-vswitchd.ctl, version]}, periodSeconds: 30, timeoutSeconds: 50, failureThreshold: 1}
         - name: switch-db
-          image: localhost/ovnbridge/ovnbridge:0.5.0
+          image: localhost/ovnbridge/ovnbridge:0.6.0
           imagePullPolicy: IfNotPresent
           command: [python3, -m, ovnbridge.ovn, switch-db]
           securityContext: {allowPrivilegeEscalation: false, seLinuxOptions: {type: spc_t}}
@@ -8273,7 +8273,7 @@ spec:
       automountServiceAccountToken: true
       containers:
         - name: pinger
-          image: localhost/ovnbridge/ovnbridge:0.5.0
+          image: localhost/ovnbridge/ovnbridge:0.6.0
           imagePullPolicy: IfNotPresent
           command: [ovnbridge, --role=pinger]
           args:
@@ -8353,7 +8353,7 @@ spec:
             - {labelSelector: {matchLabels: {app: kube-ovn-controller}}, topologyKey: kubernetes.io/hostname}
       containers:
         - name: controller
-          image: localhost/ovnbridge/ovnbridge:0.5.0
+          image: localhost/ovnbridge/ovnbridge:0.6.0
           imagePullPolicy: IfNotPresent
           command: [ovnbridge, --role=controller]
           args:
@@ -8394,7 +8394,7 @@ spec:
             - --tenancy=strict
             - --port-security=true
             - --nb-layout=auto
-            - --image=localhost/ovnbridge/ovnbridge:0.5.0
+            - --image=localhost/ovnbridge/ovnbridge:0.6.0
             - --secure-serving=false
             - --enable-metrics=true
             - --vpc-source-routes=false  # OVN as its project publishes it needs none
@@ -8466,7 +8466,7 @@ spec:
       automountServiceAccountToken: true
       containers:
         - name: webhook
-          image: localhost/ovnbridge/ovnbridge:0.5.0
+          image: localhost/ovnbridge/ovnbridge:0.6.0
           imagePullPolicy: IfNotPresent
           command: [ovnbridge, --role=webhook]
           args:

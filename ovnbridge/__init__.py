@@ -2,6 +2,6 @@
 
 from ovnbridge.compat import finder
 
-__version__ = "0.5.0"
+__version__ = "0.6.0"
 
 finder.install()
