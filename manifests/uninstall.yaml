@@ -24,6 +24,6 @@ spec:
       restartPolicy: Never
       containers:
         - name: uninstall
-          image: localhost/ovnbridge/ovnbridge:0.5.0
+          image: localhost/ovnbridge/ovnbridge:0.6.0
           command: [ovnbridge, uninstall, --yes]
           env: [{name: POD_NAMESPACE, valueFrom: {fieldRef: {fieldPath: metadata.namespace}}}]
