@@ -17,7 +17,8 @@ from ovnbridge_lab.errors import LabError
 from ovnbridge_lab.processes import SLOWDOWN
 
 PORT: Final = 7000
-_PAUSE: Final = 0.05
+_PAUSE: Final = 0.05 * SLOWDOWN**2
+"""A guest kernel has one processor for all nodes, and would do nothing but forward these packets."""
 _ATTEMPT_SECONDS: Final = 1.0 * SLOWDOWN
 _OPENING_SECONDS: Final = 30 * SLOWDOWN
 _HANGS_AFTER: Final = 15 * SLOWDOWN
@@ -83,12 +84,14 @@ class Connection:
 
         async def send() -> None:
             while True:
-                self.client.send(b".")
+                with contextlib.suppress(BlockingIOError):
+                    self.client.send(b".")
                 await asyncio.sleep(_PAUSE)
 
         async def echo() -> None:
             while True:
-                self.server.send(await self.server.receive())
+                with contextlib.suppress(BlockingIOError):
+                    self.server.send(await self.server.receive())
 
         tasks = [asyncio.create_task(work) for work in (send(), echo(), self._time_answers())]
         try:
