@@ -50,7 +50,8 @@ async def test_the_commands_print_what_the_guide_shows(page):
     needs_bgp = any("ovn.kubernetes.io/bgp" in example.read_text() for example in applied(page))
     flags = CONTROLLER_FLAGS.get(page.stem, [])
     evpn = "leaf" if page.stem == "evpn" else ""
-    installs_crds = page.stem == "kubevirt" or any(example.stem.endswith("-crd") for example in applied(page))
+    has_machines = any("kubevirt install" in command.text for command in commands(page))
+    installs_crds = has_machines or any(example.stem.endswith("-crd") for example in applied(page))
     async with SUPERVISED.borrow(alone=installs_crds, bgp=needs_bgp, evpn=evpn, controller_args=flags) as lab:
         await follow(page, commands(page), Shell(lab.name, ROOT, python=forked_python()), lab)
 

@@ -21,7 +21,6 @@ pytestmark = [
 ]
 
 CANNOT_RUN = {
-    "kubevirt": "KubeVirt's images cannot be pulled, and the lab's stand-in for it needs simulated kubelets",
     "evpn": "it needs a lab with a leaf, which test_evpn_on_nodes.py has",
 }
 """The pages that cannot run on these nodes, with the reason."""
