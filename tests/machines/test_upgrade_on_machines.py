@@ -15,6 +15,7 @@ from contextlib import asynccontextmanager
 
 import pytest
 from debian_machines import PATIENCE, booted
+from ovnbridge_lab.errors import LabError
 from ovnbridge_lab.guests.site import OUTSIDE
 
 from tests.install.install_harness import IMAGE, ROOT
@@ -26,6 +27,8 @@ pytestmark = [pytest.mark.root, pytest.mark.slow, pytest.mark.timeout(3600)]
 RELEASE = RELEASES["0.5.0"]
 PUBLISHED = "registry.example/ovnbridge:0.5.0"
 """The chart keeps no image of Open vSwitch that a new node could not pull."""
+PLUGINS = "--set cni_conf.CNI_BIN_DIR=/usr/lib/cni"
+"""That release does not find the directory of Debian's containerd by itself."""
 SWITCHES = "-n kube-system get pod -l app=ovs -o name"
 TENANTS_SERVER, TENANTS_CLIENT = "-n store t", "-n store u"
 
@@ -39,14 +42,18 @@ async def install_release(machines):
         await guest.run(f"ctr -n k8s.io images tag {RELEASE.image_name} {PUBLISHED}")
 
     await asyncio.gather(*map(import_images, machines.guests))
-    values = f"--set ovnbridge.image={PUBLISHED} -f '{earlier.with_name('values.yaml')}'"
+    values = f"{PLUGINS} --set ovnbridge.image={PUBLISHED} -f '{earlier.with_name('values.yaml')}'"
     await helm(machines, f"install ovnbridge '{RELEASE.chart}' {values}")
 
 
 async def helm(machines, words):
     await machines.site.run(f"helm -n kube-system {words}", cwd=ROOT)
-    for workload in (await machines.kubectl("-n kube-system get deployment,daemonset -o name")).split():
-        await machines.kubectl(f"-n kube-system rollout status {workload} --timeout={PATIENCE}s")
+    try:
+        for workload in (await machines.kubectl("-n kube-system get deployment,daemonset -o name")).split():
+            await machines.kubectl(f"-n kube-system rollout status {workload} --timeout={PATIENCE}s")
+    except LabError:
+        print(await machines.kubectl("get pods,events -A -o wide"))
+        raise
 
 
 async def add_tenant_pod(machines, name):
@@ -112,7 +119,7 @@ async def test_an_upgrade_and_its_rollback_lose_no_ping_and_no_connection():
         await in_background(machines, TENANTS_SERVER, "nc -l -p 9000 -e cat", "server")
         await in_background(machines, TENANTS_CLIENT, f"while sleep 0.2; do echo; done | nc {server} 9000", "echo")
         ovnbridge = f"'{sys.executable}' -m ovnbridge"
-        values = "-f build/image/values.yaml"
+        values = f"{PLUGINS} -f build/image/values.yaml"
 
         assert "will restart" not in await machines.site.run(f"{ovnbridge} upgrade check {values}", cwd=ROOT)
         async with under_traffic(machines, "helm upgrade") as lost_in_upgrade:
