@@ -27,8 +27,7 @@ pytestmark = [pytest.mark.root, pytest.mark.slow, pytest.mark.timeout(3600)]
 RELEASE = RELEASES["0.5.0"]
 PUBLISHED = "registry.example/ovnbridge:0.5.0"
 """The chart keeps no image of Open vSwitch that a new node could not pull."""
-PLUGINS = "--set cni_conf.CNI_BIN_DIR=/usr/lib/cni"
-"""That release does not find the directory of Debian's containerd by itself."""
+PLUGINS = "-f tests/machines/plugins.yaml"
 SWITCHES = "-n kube-system get pod -l app=ovs -o name"
 TENANTS_SERVER, TENANTS_CLIENT = "-n store t", "-n store u"
 
