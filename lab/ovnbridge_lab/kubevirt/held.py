@@ -31,6 +31,7 @@ class Use(enum.Enum):
     BUSY = "busy"
     CLIENT_FIRST = "idle, client first"
     SERVER_FIRST = "idle, server first"
+    DOWNLOAD = "idle, client only receives"
     DATAGRAMS = "UDP, server first"
     BUSY_DATAGRAMS = "UDP, busy"
 
@@ -111,7 +112,7 @@ class Connection:
         """Send in both directions once more. A busy connection is idle afterwards."""
         self._is_ending = True
         ends = (self.client, self.server) if self.use in (Use.BUSY, Use.CLIENT_FIRST) else (self.server, self.client)
-        exchange = _exchange_datagrams if self.use is Use.DATAGRAMS else _exchange
+        exchange = {Use.DATAGRAMS: _exchange_datagrams, Use.DOWNLOAD: _deliver}.get(self.use, _exchange)
         busy, self._busy = self._busy, None
         try:
             await asyncio.wait_for(busy or exchange(*ends), _HANGS_AFTER)
@@ -141,6 +142,14 @@ async def _exchange(first: _End, second: _End) -> None:
             raise ConnectionResetError
     finally:
         echoing.cancel()
+
+
+async def _deliver(sender: _End, receiver: _End) -> None:
+    """Send a byte one way. Raises ConnectionError if the receiver gets a reset."""
+    with contextlib.suppress(ConnectionError):
+        sender.send(b".")
+    if not await receiver.receive():
+        raise ConnectionResetError
 
 
 async def _exchange_datagrams(first: _End, second: _End) -> None:

@@ -166,10 +166,16 @@ async def migrate_with_connections(
 async def _opened(
     connections: Connections, lab: Lab, machine: Machine, target: str
 ) -> AsyncIterator[tuple[Path, Connection]]:
+    tcp, udp = [await _paths(lab, machine, target, protocol) for protocol in ("TCP", "UDP")]
     for use in Use:
-        for path in await _paths(lab, machine, target, "UDP" if use.is_udp else "TCP"):
-            if not (path.uses_source and use.is_udp):  # Nothing tells a UDP socket of its end.
+        for path in udp if use.is_udp else tcp:
+            if _is_worth_holding(path, use):
                 yield path, await connections.open(path.netns, path.address, use)
+
+
+def _is_worth_holding(path: Path, use: Use) -> bool:
+    """Nothing tells a UDP socket of its end. A download that survives shows no more than `SERVER_FIRST`."""
+    return not use.is_udp if path.uses_source else use is not Use.DOWNLOAD
 
 
 async def _paths(lab: Lab, machine: Machine, target: str, protocol: str) -> list[Path]:

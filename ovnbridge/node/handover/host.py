@@ -15,7 +15,7 @@ from ovnbridge.model.crd.codec import INVALID_JSON
 from ovnbridge.node.compile import machines
 from ovnbridge.node.compile.access import aliases, records
 from ovnbridge.node.compile.machines import Guest
-from ovnbridge.node.handover import host_entries, moved_endpoints
+from ovnbridge.node.handover import host_entries, moved_endpoints, resets
 from ovnbridge.node.handover.host_entries import Move
 from ovnbridge.node.linux import host_conntrack
 from ovnbridge.node.linux.host_conntrack import HostEntry
@@ -74,8 +74,12 @@ class Source:
         for guest in self._guests.values():
             for move in await _moves(guest):
                 latest.setdefault((move.entry.protocol, move.entry.original, move.entry.zone), move)
-        changed = (move for move in latest.values() if move.on_source != move.entry)
+        changed = [move for move in latest.values() if move.on_source != move.entry]
         await host_conntrack.replace((move.entry, host_entries.on_source(move, peer and peer.way)) for move in changed)
+        of_clients = list(host_entries.ended_clients(changed))
+        await resets.provoke(of_clients)
+        # That segment has shortened the entries' timeouts, and a firewall on its way may drop it.
+        await host_conntrack.replace((entry, entry) for entry in of_clients)
 
 
 async def _moves(guest: Guest) -> list[Move]:
@@ -129,7 +133,9 @@ class Target:
     async def arrive(self) -> None:
         """Join this node's own entries with their copies, because the guest now runs here. Raises OSError."""
         for question, guest in guests_of(self._engine, self._pod).items():
-            await moved_endpoints.follow(host_entries.waiting_aliases(guest, self._written.get(question, ())))
+            written = self._written.get(question, ())
+            await moved_endpoints.follow(host_entries.waiting_aliases(guest, written))
+            await resets.provoke(written, guest.link.mark if guest.link else 0)
 
 
 def _decoded(lines: Iterable[str], host: str) -> Iterator[HostEntry]:

@@ -5,7 +5,7 @@ so after a migration they reach a node that cannot undo the translation.
 
 **The invariant.** Afterwards each node has the entry that it would have made had the machine always run on the target.
 The guest and its peer see the same addresses and ports as before. Where that is impossible, because one of them sees
-an address of the source node, both nodes have an entry that resets the connection.
+an address of the source node, both nodes have an entry that resets the connection (`resets.py`).
 
 | the connection | on the source | on the target |
 |---|---|---|
@@ -129,6 +129,14 @@ def on_source(move: Move, to_target: Way | None) -> HostEntry | None:
     if entry is None or entry.is_closed:
         return entry
     return entry._replace(mark=entry.mark | to_target.mark) if to_target else None
+
+
+def ended_clients(changed: Iterable[Move]) -> Iterator[HostEntry]:
+    """Yield the source's new entries that reset a client of the guest. Only the host's own routes lead to it."""
+    for move in changed:
+        entry = move.on_source
+        if entry is not None and entry.is_closed and entry.original == move.entry.original and not entry.zone:
+            yield entry
 
 
 def on_target(guest: Guest, offered: HostEntry, local_clients: Container[str]) -> HostEntry | None:

@@ -11,6 +11,7 @@ from typing import Final
 from ovnbridge.node.linux import netns
 from ovnbridge.node.linux.conntrack import Ends
 
+ETHERNET_HEADER: Final = 14
 ETH_ARP: Final = 0x0806
 ETH_IPV6: Final = 0x86DD
 _ETH_VLAN: Final = 0x8100

@@ -203,3 +203,14 @@ def test_the_target_takes_no_way_no_zone_and_no_entry_of_another_pod():
 def test_without_a_way_to_the_target_the_source_keeps_no_entry():
     (move,) = host_entries.moves(IN_VPC, [entry("203.0.113.9:1 172.30.0.101:30022", FORWARDED, LINK.mark)])
     assert host_entries.on_source(move, None) is None
+
+
+def test_the_source_sends_a_segment_only_to_a_client_that_its_own_routes_reach():
+    direct = "203.0.113.9:40000 10.128.0.2:22"
+    outside = entry("203.0.113.9:40000 172.30.0.101:30022", direct, LINK.mark)
+    of_another_vpc = outside._replace(zone=TWINS_LINK.zone)
+    to_a_server = entry("10.128.0.2:1 10.96.0.7:80", "100.65.0.3:1 10.129.0.4:80", zone=LINK.zone)
+    handed_over = entry("203.0.113.9:40001 172.30.0.101:30022", FORWARDED, LINK.mark)
+    moves = list(host_entries.moves(IN_VPC, [outside, of_another_vpc, to_a_server, handed_over]))
+    assert [move.on_source.is_closed for move in moves] == [True, True, True, False]
+    assert list(host_entries.ended_clients(moves)) == [reset("203.0.113.9:40000 172.30.0.101:30022")]
