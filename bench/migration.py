@@ -36,7 +36,7 @@ from ovnbridge_lab.kubevirt.objects import install
 from ovnbridge_lab.kubevirt.qemu import QemuGuest
 from ovnbridge_lab.kubevirt.traffic import watched
 
-from ovnbridge.model.resource import VIRTUAL_MACHINE
+from ovnbridge.model.resource import EVENT, VIRTUAL_MACHINE
 from ovnbridge.node.linux import netns
 
 _EXAMPLE = Path(__file__).parents[1] / "examples/virtual-machine.yaml"
@@ -154,7 +154,9 @@ async def _measure_open(count: int, kube_proxy: str) -> dict[str, Any]:
                 cells = (network, name, *(tally.results[result] for result in Result), f"{tally.silence:.2f}")
                 print(f"| {' | '.join(map(str, cells))} |", flush=True)
                 hung.update(f"{network}, {one.partition(', ')[2]}" for one in tally.not_survived if "hung" in one)
-        return {"kube-proxy": kube_proxy, "migrations": count, "hung": hung, "load": round(os.getloadavg()[0], 1)}
+        late = [event["message"] for event in await lab.items(EVENT) if event["reason"] == "ConnectionsNotCopied"]
+        load = round(os.getloadavg()[0], 1)
+        return {"kube-proxy": kube_proxy, "migrations": count, "hung": hung, "not copied": late, "load": load}
 
 
 if __name__ == "__main__":

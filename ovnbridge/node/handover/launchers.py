@@ -170,13 +170,13 @@ class Handover:
         while True:
             started = time.monotonic()
             copied = self._copied.get(pod)
-            crowded = []
+            # The host's entries come first, because a zone's can take many times as long.
+            crowded = [f"address {address}" for address in await target.copy(ask)]
             for port, addresses in self._addresses_by_port(pod).items():
                 lines = await ask(port)
                 if len(lines) > MAX_CONNECTIONS:
                     crowded.append(f"port {port}")
                 await self._copy(port, addresses, lines[:MAX_CONNECTIONS])
-            crowded += (f"address {address}" for address in await target.copy(ask))
             if crowded and not has_warned:
                 self._warn(pod, f"{crowded[0]} has more than {MAX_CONNECTIONS:,} connections, and keeps only those")
                 has_warned = True
