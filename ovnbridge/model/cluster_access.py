@@ -6,8 +6,8 @@ node, and a node without pods of the VPC needs nothing of it. All links have the
 VPCs apart by the interface.
 
 Agents watch neither Vpcs nor Namespaces, and cannot trust what a tenant may write on a Pod or a Service. The controller
-therefore writes its decisions on Subnets: a `SubnetAccess` on each subnet of such a VPC, and one `ClusterFacts` on the
-join subnet.
+therefore writes its decisions where only it may: a `SubnetAccess` on each subnet of such a VPC, and one `ClusterFacts`
+in a NodeMessage.
 """
 
 from __future__ import annotations
