@@ -27,7 +27,7 @@ pytestmark = [pytest.mark.root, pytest.mark.slow, pytest.mark.timeout(3600)]
 RELEASE = RELEASES["0.5.0"]
 PUBLISHED = "registry.example/ovnbridge:0.5.0"
 """The chart keeps no image of Open vSwitch that a new node could not pull."""
-PLUGINS = "-f tests/machines/plugins.yaml"
+OWN_VALUES = "-f tests/machines/release-values.yaml"
 SWITCHES = "-n kube-system get pod -l app=ovs -o name"
 TENANTS_SERVER, TENANTS_CLIENT = "-n store t", "-n store u"
 
@@ -41,7 +41,7 @@ async def install_release(machines):
         await guest.run(f"ctr -n k8s.io images tag {RELEASE.image_name} {PUBLISHED}")
 
     await asyncio.gather(*map(import_images, machines.guests))
-    values = f"{PLUGINS} --set ovnbridge.image={PUBLISHED} -f '{earlier.with_name('values.yaml')}'"
+    values = f"{OWN_VALUES} --set ovnbridge.image={PUBLISHED} -f '{earlier.with_name('values.yaml')}'"
     await helm(machines, f"install ovnbridge '{RELEASE.chart}' {values}")
 
 
@@ -118,7 +118,7 @@ async def test_an_upgrade_and_its_rollback_lose_no_ping_and_no_connection():
         await in_background(machines, TENANTS_SERVER, "nc -l -p 9000 -e cat", "server")
         await in_background(machines, TENANTS_CLIENT, f"while sleep 0.2; do echo; done | nc {server} 9000", "echo")
         ovnbridge = f"'{sys.executable}' -m ovnbridge"
-        values = f"{PLUGINS} -f build/image/values.yaml"
+        values = f"{OWN_VALUES} -f build/image/values.yaml"
 
         assert "will restart" not in await machines.site.run(f"{ovnbridge} upgrade check {values}", cwd=ROOT)
         async with under_traffic(machines, "helm upgrade") as lost_in_upgrade:
