@@ -4,13 +4,17 @@ from __future__ import annotations
 
 import pytest
 
+from ovnbridge.compile.options import UNKNOWN_KINDS
+from ovnbridge.model.crd.tenant_access import MAX_PORTS
 from tests.support.admission import accepted, rejected, review, validator_of
 from tests.support.cluster import ip, pod, subnet, underlay
 from tests.support.scenarios.tenant_networks import (
+    APPS,
     BASE,
     OPEN_CLASS,
     REQUIRED,
     address_of,
+    cidrs,
     guest,
     network,
     network_class,
@@ -104,7 +108,7 @@ def test_it_leads_only_to_the_namespaces_workload_in_that_network(near_miss):
 @pytest.mark.parametrize(
     "ports",
     [[{"port": 0}], [{"port": 65536}], [{"port": 22, "targetPort": 65536}], [{"port": 22, "protocol": "ICMP"}],
-     [{"port": 22}, {"port": 22, "targetPort": 23}]],
+     [{"port": 22}, {"port": 22, "targetPort": 23}], [{"port": 1 + number} for number in range(MAX_PORTS + 1)]],
 )  # fmt: skip
 def test_invalid_ports_open_nothing(ports):
     cluster = cluster_with(public(ports=ports))
@@ -165,7 +169,8 @@ def test_the_webhook_rejects_what_the_class_does_not_allow(candidate, field):
 def test_a_successor_with_the_same_name_does_not_inherit_the_grant():
     cluster = cluster_with(public())
     cluster.apply(network_class()).run()
-    cluster.delete(KIND, KEY).apply(public()).run()
+    cluster.delete(KIND, KEY).apply(public(ports=[{"port": 22}])).run()
+    assert "OvnDnatRule" not in {kind for (kind, _), _ in cluster.written}
     assert (ready(cluster, KEY, KIND)[0], floating(cluster), of_kind(cluster, "OvnEip")) == ("NotPermitted", {}, [])
 
 
@@ -228,3 +233,31 @@ def test_the_nodes_open_only_the_tenants_addresses_and_not_an_administrators(has
     cluster.apply(administrators_eip(**marks)).run()
     assert cluster.get("OvnEip", "own")["status"]["v4Ip"]
     assert cluster.get("NodeMessage", "public-addresses")["spec"]["text"] == address(cluster)
+
+
+def test_a_machine_with_two_interfaces_is_published_at_that_of_the_primary_subnet():
+    cluster = tenant_cluster(OPEN_CLASS, network(MAIN, APPS, {"name": "db"}))
+    leases = []
+    for suffix, name in ((".a", "db"), ("", "apps"), (".z", "db")):
+        subnet_name, host = subnet_of(cluster, MAIN, name)["metadata"]["name"], cidrs(cluster, MAIN)[name][:-4]
+        leases.append(ip("shop/db", subnet_name, f"{host}{70 + len(leases)}", labels=RESERVED))
+        leases[-1]["metadata"]["name"] = f"db.shop{suffix}" if suffix else "db.shop.m"
+        leases[-1]["spec"] |= {"podType": "VirtualMachine", "macAddress": f"02:00:00:00:00:0{len(leases)}"}
+    cluster.apply(*leases, public("db", kind="VirtualMachine")).run()
+    assert list(floating(cluster).values()) == [leases[1]["spec"]["v4IpAddress"]]
+
+
+def test_a_full_pool_is_named():
+    full = (*underlay("w", 11, "net2"), subnet("tiny", cidrBlock="172.29.0.0/29", vlan="w"))
+    keys = [f"shop/www{number}" for number in range(7)]
+    cluster = cluster_with(*full, network_class(publicAddresses=True, externalSubnet="tiny"))
+    cluster.apply(*(public(None, key) for key in keys)).run()
+    assert {ready(cluster, key, KIND)[0] for key in keys} == {"True", "PoolExhausted"}
+
+
+@pytest.mark.parametrize("kind", [KIND, "TenantVPN", "TenantNetwork"])
+def test_no_address_is_released_while_a_kind_cannot_be_listed(kind):
+    cluster = cluster_with(public(None))
+    cluster.world.put(UNKNOWN_KINDS, kind, "forbidden")
+    cluster.delete(KIND, KEY).run()
+    assert [eip for eip in of_kind(cluster, "OvnEip") if "ovnbridge.io/holder" in str(eip)]

@@ -191,6 +191,8 @@ def test_a_peer_cannot_take_the_destination_of_an_administrators_route():
 def test_a_deleted_network_loses_its_peering_while_it_still_has_pods():
     cluster = cluster_with(*pair(), pod("b/web", "n-1"))
     vpc = status(cluster, B)["vpc"]
+    finalizers = [*cluster.get("TenantNetwork", B)["metadata"].get("finalizers", ()), "foregroundDeletion"]
+    cluster.api.patch("TenantNetwork", B, {"metadata": {"finalizers": finalizers}})
     cluster.delete("TenantNetwork", B).run()
     assert (routed(cluster, A), peered(cluster, A)) == ([], [])
     assert not cluster.get("Vpc", vpc)["spec"].get("vpcPeerings")
@@ -226,3 +228,26 @@ def test_a_later_subnet_cannot_take_the_destination_of_a_peers_route():
 def test_a_mistake_in_the_peers_is_reported(entries):
     cluster = cluster_with(network(A, chosen(1), peers=entries))
     assert "InvalidSpec" in warnings(cluster, "TenantNetwork", A)
+
+
+def test_an_overlap_of_any_subnet_is_refused():
+    first = network(A, chosen(1), chosen(9, "db"), peers=peers(B))
+    cluster = cluster_with(network(A, chosen(1), chosen(9, "db")), network(B, chosen(2), chosen(9, "db")))
+    cluster.apply(first, network(B, chosen(2), chosen(9, "db"), peers=peers(A))).run()
+    assert (peered(cluster, A), condition(cluster, A, "Peering")[0]) == ([], "Conflict")
+
+
+@pytest.mark.parametrize("default", ["0.0.0.0/0", "128.0.0.0/1"])
+def test_an_administrators_default_route_is_no_overlap(default):
+    cluster = cluster_with(network(A, chosen(1)))
+    own = {"cidr": default, "nextHopIP": "192.168.1.9"}
+    cluster.api.patch("Vpc", status(cluster, A)["vpc"], {"spec": {"staticRoutes": [own]}})
+    cluster.apply(*pair()).run()
+    assert peered(cluster, A) == [B]
+
+
+def test_three_networks_that_all_peer_count_as_three():
+    everyone = {key: peers(*(other for other in (A, B, C) if other != key)) for key in (A, B, C)}
+    networks = (network(key, APPS, peers=listed) for key, listed in everyone.items())
+    cluster = cluster_with(network_class(peering={"maxNetworks": 3}), *networks)
+    assert [len(peered(cluster, key)) for key in everyone] == [2, 2, 2]

@@ -12,6 +12,7 @@ from ovnbridge.console.viewer import Viewer
 from ovnbridge.controller.flow_names.directory import INDEXES, Directory
 from ovnbridge.gateway.vpn.agent import fitting
 from ovnbridge.model.crd.tenant_access import MAX_SITE_CIDRS
+from ovnbridge.model.public_objects import generated_name
 from ovnbridge.model.tenant_names import for_people
 from ovnbridge.model.vpn_plan import Report, encoded
 from ovnbridge.operations.findings import Facts
@@ -21,6 +22,7 @@ from tests.support.paths import paths
 from tests.support.scenarios.tenant_networks import (
     OPEN_CLASS,
     REQUIRED,
+    address_of,
     cidrs,
     condition,
     network,
@@ -318,7 +320,8 @@ def test_only_the_gateways_pods_share_its_address():
     cluster = cluster_with(peer("anna"))
     vip = only(cluster, "Vip")
     forged = gateway_pod(cluster, "shop/forged")
-    cluster.apply(forged, pod("kube-system/other", "n-1", aaps=vip["metadata"]["name"])).run()
+    other = pod("shop/other", "n-1", aaps=vip["metadata"]["name"])
+    cluster.apply(forged, other).run()
     parents = cluster.row("Logical_Switch_Port", vip["metadata"]["name"])["options"]["virtual-parents"]
     assert parents == "gateway.kube-system"
     assert only(cluster, "OvnFip")["spec"]["v4Ip"] == vip["status"]["v4ip"]
@@ -332,3 +335,42 @@ def test_the_container_that_hears_the_peers_has_no_privilege_and_no_token():
     assert rights["capabilities"]["drop"] == ["ALL"]
     assert spec["automountServiceAccountToken"] is False
     assert spec["securityContext"] == {"seccompProfile": {"type": "RuntimeDefault"}}
+
+
+def test_a_refused_vpn_gets_no_address_and_no_route():
+    cluster = tenant_cluster(network(MAIN, APPS), vpn(peer("branch", SITE)))
+    assert (ready(cluster, KEY, KIND)[0], routed(cluster)) == ("NotPermitted", [])
+    assert not {"Vip", "OvnEip", "Deployment"} & {kind for kind, _ in cluster.api.objects}
+
+
+def test_an_administrators_vip_is_no_gateway():
+    cluster = tenant_cluster(OPEN_CLASS, network(MAIN, APPS))
+    name = generated_name(KIND, KEY)
+    metadata = {"name": name, "annotations": {"ovnbridge.io/vpn-site-cidrs": SITE}}
+    spec = {"subnet": subnet_of(cluster, MAIN)["metadata"]["name"], "namespace": "kube-system"}
+    gateway = pod("kube-system/gateway", "n-1", logical_switch=spec["subnet"])
+    gateway["metadata"]["labels"] = {"ovnbridge.io/vpn-gateway": name}
+    cluster.apply({"kind": "Vip", "metadata": metadata, "spec": spec}, gateway, vpn(peer("anna"))).run()
+    assert (routed(cluster), address_of(cluster, "kube-system/gateway")) == ([], None)
+    assert "OvnFip" not in {kind for kind, _ in cluster.api.objects}
+
+
+def test_a_pod_hears_its_partner_only_while_that_lives():
+    cluster = cluster_with(peer("anna"))
+    cluster.apply(gateway_pod(cluster, "kube-system/second")).run()
+    assert plan(cluster)["partners"] == [address_of(cluster, "kube-system/second")]
+    cluster.api.patch("Pod", "kube-system/second", {"status": {"phase": "Failed", "reason": "Evicted"}})
+    cluster.run()
+    assert not plan(cluster).get("partners")
+
+
+def test_a_later_subnet_cannot_take_a_range_of_a_peers_vpn():
+    cluster = cluster_with(peer("branch", "192.168.7.0/24"), others=[network(OTHER, BLOG, peers=peers(MAIN))])
+    cluster.apply(network(OTHER, BLOG, {"name": "db", "cidr": "192.168.7.0/25"}, peers=peers(MAIN))).run()
+    assert (list(cidrs(cluster, OTHER)), routed(cluster, OTHER)) == (["apps"], [APPS["cidr"]])
+
+
+def test_a_small_client_range_gives_no_peer_an_address_outside_it_or_its_broadcast_address():
+    cluster = cluster_with(*(peer(f"laptop{number}") for number in range(6)), clientCIDR="100.66.0.0/29")
+    assert sorted(plan(cluster)["peers"].values()) == [[f"100.66.0.{number}/32"] for number in range(2, 7)]
+    assert ready(cluster, KEY, KIND)[0] == "InvalidSpec"
