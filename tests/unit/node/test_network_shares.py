@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from ovnbridge.model.network_limits import Limits, record_in
+from ovnbridge.model.network_limits import Limits, LimitsRecord, parsed, record_in
 from ovnbridge.node.compile.networks import LocalPort, Network
 from ovnbridge.node.networks import upcalls, zones
 from ovnbridge.node.networks.totals import NO_TOTAL, Reading, Series, Totals
@@ -20,6 +20,14 @@ def test_a_percentage_is_of_the_nodes_table(given_limit, entries):
 @pytest.mark.parametrize("text", ["", "{}", '{"limits": {"connections": "1 drop"}}', '{"limits": {"upcalls": -1}}'])
 def test_a_damaged_record_reaches_no_rule(text):
     assert record_in(text) is None
+
+
+def test_an_annotation_changes_only_the_limits_that_it_names_and_reaches_the_agent():
+    given_limits = Limits(source_ports=7)
+    assert parsed("default", given_limits) == parsed("", given_limits) == given_limits
+    changed = parsed("connections = 5%, upcalls=0, ", given_limits)
+    assert changed == Limits(connections="5%", source_ports=7, upcalls=0)
+    assert record_in(LimitsRecord(changed, "uid").encoded()) == LimitsRecord(changed, "uid")
 
 
 @given(
@@ -52,10 +60,11 @@ def test_a_vpc_has_the_zones_of_its_own_ports_and_datapaths():
         "apps_snat": 4,
         "cluster_access.shop": 5,
         "blog_dnat": 6,
+        "cluster_access.shop_snat": 8,
     }
     numbers = zones.numbers({f"ct-zone-{name}": str(zone) for name, zone in names.items()} | {"other": "7"})
     found = zones.of_network(Network("shop", ("apps",), None, Limits()), [LocalPort("a_h", "web.shop")], numbers)
-    assert found == {1: 4, 3: 1, 4: 1, 5: 1}
+    assert found == {1: 4, 3: 1, 4: 1, 5: 1, 8: 1}
 
 
 SHOWN = """system@ovs-system:
@@ -88,7 +97,8 @@ def test_a_total_only_grows_while_its_sources_vanish_restart_or_count_for_nothin
     ]
     for readings, expected in rounds:
         totals = Totals(tmp_path / "usage.json")
-        totals.add(Reading(*one) for one in readings)
+        has_grown = totals.values != {SENT: expected}
+        assert totals.add(Reading(*one) for one in readings) == ({SENT} if has_grown else set())
         totals.save(lambda _: True)
         assert totals.values == {SENT: expected}
     totals.save(lambda vpc: vpc != "shop")

@@ -38,7 +38,8 @@ class Host:
         self.hosts, self.address, self.flags = hosts, address, flags
         self.nics = (SOUND,)
         self.breaks = {}
-        self.is_down = False
+        self.is_down = self.is_userspace = False
+        self.writes = 0
         self.server = None
         self.events, self.transfers = [], []
         self.cluster = ClusterView(address)
@@ -52,12 +53,12 @@ class Host:
         world.put("Encapsulation", "", Encapsulation(interface="eth0", ip="192.0.2.1", mtu=1400))
         configured = asyncio.Event()
         configured.set()
-        port = SimpleNamespace(ips=[self.address], addresses=[f"{self.address}/16"])
+        port = SimpleNamespace(ips=[self.address], addresses=[f"{self.address}/16", "fd00:64::2/112"])
         self.tuner = tuner.Tuner(
             cluster=self.cluster,
             host=SimpleNamespace(configured=configured, port=port),
             machine=SimpleNamespace(engine=Engine(world, ()), world=world, written=lambda: asyncio.sleep(0.01)),
-            switch=SimpleNamespace(userspace=False, bridges_by_port=dict),
+            switch=SimpleNamespace(userspace=self.is_userspace, bridges_by_port=dict),
             reporter=self,
         )
         context = contextvars.copy_context()
@@ -86,6 +87,7 @@ class Host:
         self.cluster.apply(NODE, self.address, convert({"metadata": metadata}, Node))
 
     async def annotate_node(self, values):
+        self.writes += 1
         self.write_record(values[RECORD])
 
     async def annotation_of_other_nodes(self, _):
@@ -111,7 +113,7 @@ async def transfer(address, *, asks_for_test):
     host = HERE.get()
     peer = host.hosts[address]
     host.transfers.append(address)
-    if host.loses(peer) or peer.is_down:
+    if host.loses(peer) or peer.is_down or "notrack" in peer.on & peer.breaks.get(host.address, set()):
         await asyncio.sleep(3)
         return Result.LOST
     await asyncio.sleep(0.01)
@@ -231,6 +233,8 @@ async def test_a_node_that_stays_down_is_left_alone_and_costs_the_others_nothing
 @in_virtual_time
 async def test_a_flag_needs_no_test(add):
     forced, other = add(tunnel_offload="on", tunnel_notrack="off"), add()
+    forced.nics = (nics.Nic("eth0", "vmxnet3", has_gro=True),)
+    forced.breaks = {other.address: {"offload"}}
     await running(forced, other)
     assert (forced.state, forced.events, other.state) == (({"offload"}, {"notrack"}), [], (BOTH, set()))
 
@@ -240,3 +244,48 @@ async def test_only_the_join_subnet_may_ask_for_a_test(add):
     (host,) = await running(add())
     admits, _ = host.server
     assert (admits("100.64.7.7"), admits("10.16.0.9")) == (True, False)
+
+
+@in_virtual_time
+async def test_a_new_nic_turns_the_offload_off_until_it_has_passed_to_every_node(add):
+    first, *others = await running(add(), add(), add())
+    first.nics = (nics.Nic("eth1", "bnxt_en", has_gro=True),)
+    first.transfers.clear()
+    for other in others:
+        await other.stop()
+    await asyncio.sleep(10)
+    assert first.state == (set(), set())
+    await running(*others)
+    assert (first.state, set(first.transfers)) == ((BOTH, set()), {other.address for other in others})
+
+
+@in_virtual_time
+async def test_a_test_that_met_a_silent_node_is_repeated(add):
+    first, second = add(), add()
+    second.is_down = True
+    await running(first, second)
+    await asyncio.sleep(10 * MINUTE)
+    assert len(first.transfers) < 30
+    second.is_down = False
+    await asyncio.sleep(1.5 * MINUTE)
+    assert first.state == second.state == (BOTH, set())
+
+
+@in_virtual_time
+async def test_only_the_node_with_the_firewall_blames_its_setting(add):
+    first, second = await running(add(), add())
+    first.breaks = {second.address: {"notrack"}}
+    second.write_record("")
+    await asyncio.sleep(3 * MINUTE)
+    assert (first.state, second.state) == (({"offload"}, {"notrack"}), (BOTH, set()))
+
+
+@in_virtual_time
+async def test_a_sound_cluster_is_not_written_to_and_the_userspace_datapath_is_not_tested(add):
+    userspace = add()
+    userspace.is_userspace = True
+    first, _, _ = await running(add(), add(), userspace)
+    writes = first.writes
+    await asyncio.sleep(20 * MINUTE)
+    assert (first.state, first.writes) == ((BOTH, set()), writes)
+    assert (userspace.writes, userspace.transfers) == (0, [])

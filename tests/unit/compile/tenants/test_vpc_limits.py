@@ -15,6 +15,11 @@ SHOP = "shop/main"
 SHOPS_VPC = vpc_name(SHOP)
 SHOPS_SUBNET = subnet_name(SHOP, "apps")
 DEFAULTS = {"connections": "10%", "sourcePorts": 16000, "controlPackets": 100, "upcalls": 2000}
+COPP_KINDS = {
+    *("arp", "arp-resolve", "bfd", "dhcpv4-opts", "dhcpv6-opts", "dns", "event-elb", "icmp4-error", "icmp6-error"),
+    *("igmp", "nd-na", "nd-ns", "nd-ns-resolve", "nd-ra-opts", "reject", "svc-monitor", "tcp-reset"),
+}
+"""From ovn-nb(5) of OVN 26.03."""
 
 
 def recorded(cluster, name=SHOPS_SUBNET):
@@ -56,8 +61,7 @@ def test_a_new_class_gives_the_defaults_and_each_network_its_own_meter():
         assert {cluster.state.engine.desired.row(*row).columns["copp"] for row in datapaths} == {Ref("Copp", name)}
         meters = cluster.row("Copp", name)["meters"]
         assert set(meters.values()) == {name}
-        assert {"dhcpv4-opts", "icmp4-error", "tcp-reset", "arp-resolve", "nd-na"} <= meters.keys()
-        assert not {"bfd", "svc-monitor"} & meters.keys()
+        assert COPP_KINDS - meters.keys() == {"bfd", "svc-monitor", "event-elb", "reject"}
         assert cluster.row("Meter", name)["fair"] is False
     assert (recorded(cluster, "external"), findings(cluster)) == (None, [])
 
