@@ -128,7 +128,8 @@ def test_the_copies_follow_the_sources_answers_and_go_with_a_cancelled_migration
     ]
     assert copied("entries", line(1), line(2), *invalid) == {1, 2}
     assert [copied("entries", line(2), line(5)) for _ in range(2)] == [{1, 2, 5}, {2, 5}]
-    assert copied() == {2, 5}
+    assert [copied() for _ in range(2)] == [{2, 5}] * 2
+    assert copied("entries", json.dumps(1), line(2), line(6, protocol="udp")) == {2, 5, 6}
     in_node(target.discard())
     assert in_node(everything()) == set()
 

@@ -255,8 +255,9 @@ async def test_a_new_nic_turns_the_offload_off_until_it_has_passed_to_every_node
         await other.stop()
     await asyncio.sleep(10)
     assert first.state == (set(), set())
+    assert set(first.transfers) == {other.address for other in others}
     await running(*others)
-    assert (first.state, set(first.transfers)) == ((BOTH, set()), {other.address for other in others})
+    assert first.state == (BOTH, set())
 
 
 @in_virtual_time
@@ -289,3 +290,15 @@ async def test_a_sound_cluster_is_not_written_to_and_the_userspace_datapath_is_n
     await asyncio.sleep(20 * MINUTE)
     assert (first.state, first.writes) == ((BOTH, set()), writes)
     assert (userspace.writes, userspace.transfers) == (0, [])
+
+
+@in_virtual_time
+async def test_a_node_that_searches_for_its_own_fault_refuses_the_tests_of_others(add):
+    first, second = await running(add(), add())
+    first.breaks = {second.address: {"offload"}}
+    admits, wants_test = first.server
+    wants_test(second.address)
+    await asyncio.sleep(5)
+    assert not admits(second.address)
+    await asyncio.sleep(MINUTE)
+    assert admits(second.address)
