@@ -96,13 +96,14 @@ async def under_traffic(machines, what):
     for pod, target in targets.items():
         await in_background(machines, pod, f"ping -i 0.05 {target}", "ping")
         await grows(machines, pod, "ping")
+    before = {pod: len(await lines(machines, pod, "ping")) for pod in targets}
     started = time.monotonic()
     lost = {}
     yield lost
     print(f"\n{what}: {time.monotonic() - started:.0f} s")
     for pod, target in targets.items():
         lost[pod], sent = await lost_pings(machines, pod)
-        print(f"{pod} to {target}: {len(lost[pod])} of {sent} pings lost {lost[pod][:40]}")
+        print(f"{pod} to {target}: {len(lost[pod])} of {sent} pings lost {lost[pod][:40]}; Helm began at {before[pod]}")
     await grows(machines, TENANTS_CLIENT, "echo")
     assert await machines.kubectl(SWITCHES) == switches
     await machines.traffic_flows()
