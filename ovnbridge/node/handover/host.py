@@ -135,7 +135,7 @@ class Target:
         for question, guest in guests_of(self._engine, self._pod).items():
             written = self._written.get(question, ())
             await moved_endpoints.follow(host_entries.waiting_aliases(guest, written))
-            await resets.provoke(written, guest.link.mark if guest.link else 0)
+            await resets.provoke(written)
 
 
 def _decoded(lines: Iterable[str], host: str) -> Iterator[HostEntry]:

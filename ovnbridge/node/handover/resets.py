@@ -22,16 +22,15 @@ from ovnbridge.node.linux.conntrack import Ends, opposite
 from ovnbridge.node.linux.host_conntrack import HostEntry
 
 
-async def provoke(entries: Iterable[HostEntry], mark: int = 0) -> None:
-    """Send a segment to the sender of each closed entry. `mark` chooses the route. Raises OSError."""
+async def provoke(entries: Iterable[HostEntry]) -> None:
+    """Send a segment to the sender of each closed entry. The node routes it as the entry's reply. Raises OSError."""
     if segments := [opposite(entry.original) for entry in entries if entry.is_closed]:
-        await asyncio.to_thread(_send, segments, mark)
+        await asyncio.to_thread(_send, segments)
 
 
-def _send(segments: Sequence[Ends], mark: int) -> None:
+def _send(segments: Sequence[Ends]) -> None:
     for ends in segments:
         with socket.socket(netlink.family(ends.source), socket.SOCK_RAW, socket.IPPROTO_RAW) as raw:
-            raw.setsockopt(socket.SOL_SOCKET, socket.SO_MARK, mark)
             packet = packets.empty_segment(socket.IPPROTO_TCP, ends)[packets.ETHERNET_HEADER :]
             with contextlib.suppress(OSError):  # One client may have no route.
                 raw.sendto(packet, socket.MSG_DONTWAIT, (ends.destination, 0))

@@ -247,15 +247,13 @@ async def test_only_the_join_subnet_may_ask_for_a_test(add):
 
 
 @in_virtual_time
-async def test_a_new_nic_turns_the_offload_off_until_it_has_passed_to_every_node(add):
+async def test_a_new_nic_turns_the_offload_off_until_it_has_passed(add):
     first, *others = await running(add(), add(), add())
     first.nics = (nics.Nic("eth1", "bnxt_en", has_gro=True),)
-    first.transfers.clear()
     for other in others:
         await other.stop()
     await asyncio.sleep(10)
     assert first.state == (set(), set())
-    assert set(first.transfers) == {other.address for other in others}
     await running(*others)
     assert first.state == (BOTH, set())
 
@@ -302,3 +300,13 @@ async def test_a_node_that_searches_for_its_own_fault_refuses_the_tests_of_other
     assert not admits(second.address)
     await asyncio.sleep(MINUTE)
     assert admits(second.address)
+
+
+@pytest.mark.parametrize("number", range(3))
+@in_virtual_time
+async def test_a_new_nic_is_tested_to_every_node(add, number):
+    first, *others = await running(*(add() for _ in range(4)))
+    first.nics = (nics.Nic("eth1", "bnxt_en", has_gro=True),)
+    first.breaks = {others[number].address: {"offload"}}
+    await asyncio.sleep(MINUTE / 2)
+    assert first.state == ({"notrack"}, {"offload"})
