@@ -6,7 +6,7 @@ from hypothesis import strategies as st
 
 from ovnbridge.model.network_limits import Limits, LimitsRecord, parsed, record_in
 from ovnbridge.node.compile.networks import LocalPort, Network
-from ovnbridge.node.networks import upcalls, zones
+from ovnbridge.node.networks import openflow, upcalls, zones
 from ovnbridge.node.networks.totals import NO_TOTAL, Reading, Series, Totals
 
 SENT = Series("shop", "bytes", "egress", "external")
@@ -108,3 +108,10 @@ def test_a_total_only_grows_while_its_sources_vanish_restart_or_count_for_nothin
 def test_a_damaged_file_starts_the_totals_afresh(tmp_path):
     (tmp_path / "usage.json").write_text('{"totals": [1')
     assert Totals(tmp_path / "usage.json").values == {}
+
+
+def test_a_flows_bytes_count_without_the_ethernet_header():
+    """Open vSwitch counts whole frames, so three pings of 84 bytes are 294."""
+    dump = " cookie=0x1, table=65, n_packets=3, n_bytes=294, priority=100,reg15=0x1,metadata=0x2 actions=output:3"
+    (crossing,) = openflow.parse_crossings(dump, "", {})
+    assert (crossing.packets, crossing.bytes) == (3, 3 * 84)
