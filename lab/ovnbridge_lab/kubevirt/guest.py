@@ -36,6 +36,7 @@ ip address add "$address" dev "$interface"
 [ -z "$router" ] || ip route add default via "$router" dev "$interface"
 echo "configured: address $address, router $router, MTU $mtu, DNS ${dns:-none}"
 """
+_KEEP_NEIGHBOURS: Final = ("net.ipv4.conf.all.arp_evict_nocarrier=0", "net.ipv6.conf.all.ndisc_evict_nocarrier=0")
 _RARP: Final = b"\x80\x35"
 _RARP_PAUSES: Final = (0, 0.05, 0.15, 0.25, 0.35)
 """The seconds before each of qemu's announcements, by its default migration parameters."""
@@ -104,6 +105,8 @@ class NamespaceGuest:
         assert self._process.stdout is not None
         await self._process.stdout.readline()  # The namespace exists.
         await self.run("sysctl", "-qw", "net.ipv4.conf.all.rp_filter=2")  # The default of systemd.
+        # A move takes the carrier from a veth, but not from qemu's card. So a real guest keeps its neighbours.
+        await self.run("sysctl", "-eqw", *_KEEP_NEIGHBOURS)
         return await self._configure(await self._add_card(launcher, mac), settings)
 
     async def _configure(self, number: int, settings: Mapping[str, str]) -> str:
