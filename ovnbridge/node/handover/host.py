@@ -77,7 +77,7 @@ class Source:
         changed = [move for move in latest.values() if move.on_source != move.entry]
         await host_conntrack.replace((move.entry, host_entries.on_source(move, peer and peer.way)) for move in changed)
         of_clients = list(host_entries.ended_clients(changed))
-        await resets.provoke(of_clients)
+        await resets.provoke_clients(of_clients)
         # That segment has shortened the entries' timeouts, and a firewall on its way may drop it.
         await host_conntrack.replace((entry, entry) for entry in of_clients)
 
@@ -128,14 +128,17 @@ class Target:
 
     async def discard(self) -> None:
         """Delete the copies, because the guest has stayed on the source. Raises OSError."""
-        await host_conntrack.replace((entry, None) for written in self._written.values() for entry in written)
+        await host_conntrack.replace((entry, None) for entry in self.copies)
 
     async def arrive(self) -> None:
         """Join this node's own entries with their copies, because the guest now runs here. Raises OSError."""
         for question, guest in guests_of(self._engine, self._pod).items():
-            written = self._written.get(question, ())
-            await moved_endpoints.follow(host_entries.waiting_aliases(guest, written))
-            await resets.provoke(written)
+            await moved_endpoints.follow(host_entries.waiting_aliases(guest, self._written.get(question, ())))
+
+    @property
+    def copies(self) -> list[HostEntry]:
+        """The entries that this node has written for the launcher."""
+        return [entry for written in self._written.values() for entry in written]
 
 
 def _decoded(lines: Iterable[str], host: str) -> Iterator[HostEntry]:

@@ -9,11 +9,13 @@ from collections.abc import Awaitable, Callable
 from typing import Final, NamedTuple
 
 from ovnbridge.engine.engine import Engine
+from ovnbridge.engine.reader import Reader
 from ovnbridge.model.kube import Pod
 from ovnbridge.model.names import MIGRATED_TO, MIGRATES_FROM, MIGRATES_TO
 from ovnbridge.node.cluster import PODS, ClusterView
+from ovnbridge.node.compile.pod_interfaces import of_port
 from ovnbridge.node.dataplane.ports import PodPorts
-from ovnbridge.node.handover import entries, host
+from ovnbridge.node.handover import entries, host, resets
 from ovnbridge.node.handover.host import MAX_CONNECTIONS
 from ovnbridge.node.handover.peers import Peers
 from ovnbridge.node.handover.zone import Zone
@@ -93,10 +95,17 @@ class Handover:
         try:
             if source is not None and (has_moved or pod is None or has_finished(pod)):
                 await source.leave(part.peer)
+            elif target is not None and pod is not None and has_moved:
+                await target.arrive()
+                await self._provoke_resets(pod, target)
             elif target is not None:
-                await (target.arrive() if has_moved else target.discard())
+                await target.discard()
         except OSError as error:
             log.warning("connections of a migrated machine not handed over", pod=part.pod, error=str(error))
+
+    async def _provoke_resets(self, pod: Pod, target: host.Target) -> None:
+        for link, port in self._ports.of(pod).items():
+            await resets.provoke_guest(target.copies, link, of_port(Reader(self._engine), pod, link, port.ids))
 
     async def connected(self, key: str) -> None:
         """Wait until a target's ports have the source's entries, so that the guest cannot arrive before them."""

@@ -4,7 +4,8 @@
 that waits for data sends none, and would wait for ever.
 
 **The invariant.** The guest, and each client of the guest, gets one acknowledgement with a wrong sequence number. TCP
-answers that with the right one (RFC 9293, section 3.10.7.4).
+answers that with the right one (RFC 9293, section 3.10.7.4). The guest's goes straight to its port, because a conntrack
+zone on the way would learn the wrong number, and then drop the answer.
 
 **Example.** A guest downloads through `natOutgoing`, and migrates. The target sends it a segment from the server's
 address. The guest's answer meets the closed entry, and the download fails at once.
@@ -14,23 +15,46 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import re
 import socket
 from collections.abc import Iterable, Sequence
+from typing import Final
 
-from ovnbridge.node.linux import netlink, packets
+from ovnbridge.node.compile.pod_interfaces import Interface
+from ovnbridge.node.linux import commands, netlink, packets
 from ovnbridge.node.linux.conntrack import Ends, opposite
 from ovnbridge.node.linux.host_conntrack import HostEntry
+from ovnbridge.node.names import INTEGRATION_BRIDGE
+
+_MAC: Final = re.compile(r"[0-9a-f]{2}(:[0-9a-f]{2}){5}", re.IGNORECASE)
+_SENDER: Final = bytes.fromhex("02 00 00 00 00 01")
+"""Any unicast address passes the launcher's bridge."""
+_BOTH_MACS: Final = 12
 
 
-async def provoke(entries: Iterable[HostEntry]) -> None:
-    """Send a segment to the sender of each closed entry. The node routes it as the entry's reply. Raises OSError."""
-    if segments := [opposite(entry.original) for entry in entries if entry.is_closed]:
-        await asyncio.to_thread(_send, segments)
+async def provoke_guest(entries: Iterable[HostEntry], link: str, interface: Interface) -> None:
+    """Send a segment to a local port for each closed entry of its addresses. Raises OSError."""
+    own = [entry for entry in entries if entry.is_closed and entry.original.source in interface.addresses]
+    if not own or not _MAC.fullmatch(interface.mac):
+        return
+    macs = packets.mac_bytes(interface.mac) + _SENDER
+    frames = (macs + _frame(opposite(entry.original))[_BOTH_MACS:] for entry in own)
+    lines = (f'packet-out in_port=controller packet={frame.hex()} actions=output:"{link}"' for frame in frames)
+    await commands.ofctl("bundle", INTEGRATION_BRIDGE, "-", text="\n".join(lines))
+
+
+async def provoke_clients(entries: Sequence[HostEntry]) -> None:
+    """Send a segment through the host's routes to the sender of each entry. Raises OSError."""
+    if entries:
+        await asyncio.to_thread(_send, [opposite(entry.original) for entry in entries])
+
+
+def _frame(ends: Ends) -> bytes:
+    return packets.empty_segment(socket.IPPROTO_TCP, ends)
 
 
 def _send(segments: Sequence[Ends]) -> None:
     for ends in segments:
-        with socket.socket(netlink.family(ends.source), socket.SOCK_RAW, socket.IPPROTO_RAW) as raw:
-            packet = packets.empty_segment(socket.IPPROTO_TCP, ends)[packets.ETHERNET_HEADER :]
-            with contextlib.suppress(OSError):  # One client may have no route.
-                raw.sendto(packet, socket.MSG_DONTWAIT, (ends.destination, 0))
+        raw = socket.socket(netlink.family(ends.source), socket.SOCK_RAW, socket.IPPROTO_RAW)
+        with raw, contextlib.suppress(OSError):  # One client may have no route.
+            raw.sendto(_frame(ends)[packets.ETHERNET_HEADER :], socket.MSG_DONTWAIT, (ends.destination, 0))
