@@ -104,8 +104,11 @@ class Handover:
             log.warning("connections of a migrated machine not handed over", pod=part.pod, error=str(error))
 
     async def _provoke_resets(self, pod: Pod, target: host.Target) -> None:
-        for link, port in self._ports.of(pod).items():
-            await resets.provoke_guest(target.copies, link, of_port(Reader(self._engine), pod, link, port.ids))
+        ended = [entry for entry in target.copies if entry.is_closed]
+        for link, port in self._ports.of(pod).items() if ended else ():
+            row = self._switch.interface(link)
+            if row is not None and (row["ofport"] or 0) > 0:
+                await resets.provoke_guest(ended, row["ofport"], of_port(Reader(self._engine), pod, link, port.ids))
 
     async def connected(self, key: str) -> None:
         """Wait until a target's ports have the source's entries, so that the guest cannot arrive before them."""

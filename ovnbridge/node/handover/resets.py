@@ -32,14 +32,14 @@ _SENDER: Final = bytes.fromhex("02 00 00 00 00 01")
 _BOTH_MACS: Final = 12
 
 
-async def provoke_guest(entries: Iterable[HostEntry], link: str, interface: Interface) -> None:
-    """Send a segment to a local port for each closed entry of its addresses. Raises OSError."""
-    own = [entry for entry in entries if entry.is_closed and entry.original.source in interface.addresses]
+async def provoke_guest(entries: Iterable[HostEntry], ofport: int, interface: Interface) -> None:
+    """Send a segment to a local port for each entry of its addresses. Raises OSError."""
+    own = [entry for entry in entries if entry.original.source in interface.addresses]
     if not own or not _MAC.fullmatch(interface.mac):
         return
     macs = packets.mac_bytes(interface.mac) + _SENDER
     frames = (macs + _frame(opposite(entry.original))[_BOTH_MACS:] for entry in own)
-    lines = (f'packet-out in_port=controller packet={frame.hex()} actions=output:"{link}"' for frame in frames)
+    lines = (f"packet-out in_port=controller packet={frame.hex()} actions=output:{ofport}" for frame in frames)
     await commands.ofctl("bundle", INTEGRATION_BRIDGE, "-", text="\n".join(lines))
 
 
