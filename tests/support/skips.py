@@ -22,8 +22,7 @@ ALLOWED = (
     ("tests/unit/operations/plans/test_plan_inputs.py", "the installed OVN knows ACL tiers"),
     # `make test-components` runs it on a real API server.
     ("tests/api/test_crds_upgrade.py", "the embedded server has no CEL"),
-    # The lab's stand-ins run the first guide, and a test of its own the second.
-    ("tests/install/test_guides_on_nodes.py", "KubeVirt's images cannot be pulled"),
+    # A test of its own runs this guide.
     ("tests/install/test_guides_on_nodes.py", "it needs a lab with a leaf"),
     # Further tools for the CNI plug-in, whose installation would take longer than its tests.
     ("tests/shim/test_shim_binary.py", "no clang"),

@@ -46,6 +46,7 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
         yield from udp_service(*dialled, serving)
 
 
+@memoised
 def serving_aliases(reader: Reader) -> frozenset[tuple[_Dialled, str]]:
     """Return each address and port of a UDP Service with each alias that serves it."""
     keys = reader.by(_WITH_UDP.name, "") if records.is_in_use(reader) else ()
