@@ -30,6 +30,8 @@ _PAUSE_SECONDS: Final = 0.2
 _RETRY_SECONDS: Final = 0.5
 _FIRST_COPY_SECONDS: Final = 10.0
 """The target's sandbox waits this long for the first copy. The source may run an agent that has no handover."""
+_PROVOKE_PAUSES: Final = (0.0, 1.0, 2.0, 4.0, 8.0)
+"""The guest's answer meets its closed entry only when OVN routes its egress through this node, which can be later."""
 
 
 class _Part(NamedTuple):
@@ -105,10 +107,15 @@ class Handover:
 
     async def _provoke_resets(self, pod: Pod, target: host.Target) -> None:
         ended = [entry for entry in target.copies if entry.is_closed]
-        for link, port in self._ports.of(pod).items() if ended else ():
-            row = self._switch.interface(link)
-            if row is not None and (row["ofport"] or 0) > 0:
-                await resets.provoke_guest(ended, row["ofport"], of_port(Reader(self._engine), pod, link, port.ids))
+        if not ended:
+            return
+        for pause in _PROVOKE_PAUSES:
+            await asyncio.sleep(pause)
+            for link, port in self._ports.of(pod).items():
+                row = self._switch.interface(link)
+                if row is not None and (row["ofport"] or 0) > 0:
+                    interface = of_port(Reader(self._engine), pod, link, port.ids)
+                    await resets.provoke_guest(ended, row["ofport"], interface)
 
     async def connected(self, key: str) -> None:
         """Wait until a target's ports have the source's entries, so that the guest cannot arrive before them."""

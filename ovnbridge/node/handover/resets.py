@@ -3,7 +3,7 @@
 **The problem.** A reset needs the connection's sequence number, so a node can only answer a packet with one. A client
 that waits for data sends none, and would wait for ever.
 
-**The invariant.** The guest, and each client of the guest, gets one acknowledgement with a wrong sequence number. TCP
+**The invariant.** The guest, and each client of the guest, gets an acknowledgement with a wrong sequence number. TCP
 answers that with the right one (RFC 9293, section 3.10.7.4). The guest's goes straight to its port, because a conntrack
 zone on the way would learn the wrong number, and then drop the answer.
 
