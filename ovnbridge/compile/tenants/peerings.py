@@ -151,7 +151,8 @@ class _Decisions:
         link = self.outcomes[own.key][other.key]
         if not isinstance(link, Link) or not _in_common_families([cidr], link.cidrs):
             return
-        is_listed = any(ranges.is_inside(address.network(cidr), address.network(one)) for one in own.listed[other.key])
+        listed = map(address.network, own.listed[other.key])
+        is_listed = any(ranges.is_inside(address.network(cidr), outer) for outer in listed)
         is_permitted = own.obstacle is None or own.routes(cidr, other)
         if is_listed and is_permitted and not ranges.first_overlap(cidr, self._reached[own.key]):
             self._reached[own.key][cidr] = other.key

@@ -15,18 +15,17 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import re
 import socket
 from collections.abc import Iterable, Sequence
 from typing import Final
 
+from ovnbridge.model.address import valid_mac
 from ovnbridge.node.compile.pod_interfaces import Interface
 from ovnbridge.node.linux import commands, netlink, packets
 from ovnbridge.node.linux.conntrack import Ends, opposite
 from ovnbridge.node.linux.host_conntrack import HostEntry
 from ovnbridge.node.names import INTEGRATION_BRIDGE
 
-_MAC: Final = re.compile(r"[0-9a-f]{2}(:[0-9a-f]{2}){5}", re.IGNORECASE)
 _SENDER: Final = bytes.fromhex("02 00 00 00 00 01")
 """Any unicast address passes the launcher's bridge."""
 _BOTH_MACS: Final = 12
@@ -35,7 +34,7 @@ _BOTH_MACS: Final = 12
 async def provoke_guest(entries: Iterable[HostEntry], ofport: int, interface: Interface) -> None:
     """Send a segment to a local port for each entry of its addresses. Raises OSError."""
     own = [entry for entry in entries if entry.original.source in interface.addresses]
-    if not own or not _MAC.fullmatch(interface.mac):
+    if not own or not valid_mac(interface.mac):
         return
     macs = packets.mac_bytes(interface.mac) + _SENDER
     frames = (macs + _frame(opposite(entry.original))[_BOTH_MACS:] for entry in own)

@@ -14,12 +14,12 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from ovnbridge.node.linux.commands import ofctl
+from ovnbridge.node.linux.packets import ETHERNET_HEADER
 from ovnbridge.node.names import INTEGRATION_BRIDGE
 from ovnbridge.ovn.control import ControlError, ask, control_socket
 
 _FIRST_LOGICAL_TABLE: Final = 8
 _OUTPUT_TABLE: Final = 65
-_ETHERNET_HEADER: Final = 14
 _FLOW: Final = re.compile(r"n_packets=(\d+), n_bytes=(\d+),.*? (priority=\S+) actions=(.*)")
 _FIELD: Final = re.compile(r"\b(metadata|reg14|reg15)=(0x[0-9a-f]+)(?:,|$)")
 _LOADED: Final = re.compile(r"set_field:(0x[0-9a-f]+)->(metadata|reg11)\b")
@@ -78,7 +78,7 @@ def parse_crossings(leaving: str, entering: str, zones: Mapping[str, int]) -> It
 def _flows(dump: str) -> Iterator[_Flow]:
     for packets, size, match, actions in _FLOW.findall(dump):
         loaded = {field: value for value, field in _LOADED.findall(actions)}
-        ip_bytes = int(size) - _ETHERNET_HEADER * int(packets)
+        ip_bytes = int(size) - ETHERNET_HEADER * int(packets)
         yield _Flow(match, dict(_FIELD.findall(match)), loaded, int(packets), ip_bytes)
 
 
