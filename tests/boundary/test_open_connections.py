@@ -94,6 +94,42 @@ def test_a_forged_record_keeps_no_pod_of_another_and_no_undeclared_port():
         assert elements(agent(cluster, "n-1"), "access-former-endpoints4") == {f"{host} . tcp . 80" for host in wanted}
 
 
+def aliases_on(cluster, node):
+    return elements(agent(cluster, node), "access-aliases4")
+
+
+def published():
+    """`shop` has a node port, and shares nothing."""
+    cluster = neighbours(pod("shop/blue", "n-2"), pod("shop/green", "n-1"), service("shop/db", 30))
+    select(start(cluster, "shop/blue", "shop/green"), "shop/db", "")
+    return cluster
+
+
+def test_a_node_accepts_what_another_still_sends_to_a_former_endpoint_until_the_pod_ends():
+    cluster = published()
+    others = aliases_on(cluster, "n-2")
+    select(cluster, "shop/db", "shop/blue")
+    with_blue = aliases_on(cluster, "n-2")
+    assert len(with_blue - others) == 1
+    for successor in ("shop/green", ""):
+        select(cluster, "shop/db", successor)
+        assert aliases_on(cluster, "n-2") == with_blue
+    cluster.delete("Pod", "shop/blue").run()
+    assert aliases_on(cluster, "n-2") == others
+
+
+@pytest.mark.parametrize(
+    ("server", "port_name", "count"), [("shop/blue", "p", 1), ("shop/blue", "x", 0), ("blog/web", "p", 0)]
+)
+def test_a_forged_record_gives_an_alias_only_to_a_declared_port_of_an_own_pod(server, port_name, count):
+    cluster = published()
+    node = cluster.get("Pod", server)["spec"]["nodeName"]
+    before = aliases_on(cluster, node)
+    forged = {"addresses": addresses_of(cluster, server)[:1], "ports": [[port_name, "TCP", 80]]}
+    cluster.api.patch("Service", "shop/db", {"metadata": {"annotations": {SERVED: json.dumps(forged)}}})
+    assert len(aliases_on(cluster, node) - before) == count
+
+
 def test_the_record_goes_when_the_service_is_no_longer_shared():
     cluster = imported()
     annotate(cluster, "Service", "plain/db", namespaces=None)

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import signal
 from contextlib import AsyncExitStack
 
 import pytest
@@ -201,9 +203,15 @@ async def test_an_application_rolls_into_a_network_and_out_without_a_failed_requ
         await settle(lab)
         assert await ask(lab, f"rolling/{name}", "10.96.0.40")
 
-    async def drain(name, successor):
+    async def drain(name, successor, late_node):
         """A server that ends gracefully still answers when it has left the Service."""
-        await lab.kubectl("label", "pod", "-n", "rolling", name, "name-")
+        late = lab.component(f"cni-{late_node}")
+        await late.kill(signal.SIGSTOP)  # The server's node sees the change first.
+        try:
+            await lab.kubectl("label", "pod", "-n", "rolling", name, "name-")
+            await asyncio.sleep(1)
+        finally:
+            await late.kill(signal.SIGCONT)
         await settle(lab)
         assert await all_answer(lab, [(f"rolling/{name}", host) for host in cluster_ips(40)]) == [successor] * 2
         await lab.kubectl("delete", "pod", "-n", "rolling", name)
@@ -220,9 +228,9 @@ async def test_an_application_rolls_into_a_network_and_out_without_a_failed_requ
         )
         await add("inside", "node2")
         assert (await addresses(lab, "rolling/inside"))[0].startswith("10.128.")
-        await drain("before", "inside")
+        await drain("before", "inside", late_node="node2")
         await lab.kubectl("delete", "-n", "rolling", "tenantnetwork", "main")
         await add("after", "node1")
-        await drain("inside", "after")
+        await drain("inside", "after", late_node="node1")
         answers, _ = await client.communicate(b"\n")
     assert set(answers.decode().splitlines()) == {"before", "inside", "after"}

@@ -10,6 +10,7 @@ from ovnbridge.compile.access import records, replies, sharing
 from ovnbridge.compile.indexes import NAMESPACES_BY_SUBNET
 from ovnbridge.compile.messages import Message, Text, fairly_shared
 from ovnbridge.compile.rows import router_policy
+from ovnbridge.compile.services.placement import vpc_of_service
 from ovnbridge.compile.vpcs import cluster_access, cluster_dns
 from ovnbridge.compile.workloads import open_endpoints, served_endpoints
 from ovnbridge.compile.workloads.moving import is_moving, services_of
@@ -19,7 +20,7 @@ from ovnbridge.engine.world import filtered_index
 from ovnbridge.model.access_messages import FORMER, OPEN_ENDPOINTS, OpenEndpoint
 from ovnbridge.model.cluster_access import EXPORTED_TO, MAX_OPEN_ENDPOINTS, SERVED_ENDPOINTS, is_open_to_platform
 from ovnbridge.model.kube import Service
-from ovnbridge.model.service import cluster_addresses
+from ovnbridge.model.service import cluster_addresses, outer_addresses
 
 REMEMBERING: Final = filtered_index(
     "services-with-served-endpoints", "Service", lambda service: service.metadata.annotation(SERVED_ENDPOINTS)
@@ -101,14 +102,21 @@ def _too_many(key: str) -> Event:
     return Event("Service", key, "Warning", "EndpointsNotPublished", message)
 
 
+def _has_outside_clients(reader: Reader, service: Service) -> bool:
+    """Return whether nodes lead a node port or an outer address of a Service into a custom VPC."""
+    if not any(port.node_port for port in service.spec.ports or ()) and not any(outer_addresses(service)):
+        return False
+    return reader.query(cluster_access.has_access, vpc_of_service(reader, service.metadata.key))
+
+
 def _service(reader: Reader, key: str) -> Iterator[Item]:
     service = reader.get(Service, key)
     if service is None:
         return
     is_used = reader.query(cluster_access.any_asks)
     offered = is_used and is_offered(reader, service)
-    is_routed = is_used and replies.of_service(reader, service) is replies.Replies.OF_TCP_SERVICES
-    yield from served_endpoints.remembered(reader, service, is_needed=offered or is_routed)
+    has_other_clients = offered or (is_used and _has_outside_clients(reader, service))
+    yield from served_endpoints.remembered(reader, service, is_needed=has_other_clients)
     if offered and open_endpoints.is_dialled_by_endpoint(reader, service):
         yield from open_endpoints.set_members(reader, key)
         if open_endpoints.is_too_large(reader, key):

@@ -31,7 +31,6 @@ from ovnbridge.compile.vpcs.default_hops import uses_ports_for_egress
 from ovnbridge.compile.vpcs.evpn.owners import has_vrf
 from ovnbridge.compile.vpcs.isolation import exposing_subnets, is_isolated
 from ovnbridge.compile.workloads import served_endpoints
-from ovnbridge.compile.workloads.served_endpoints import Served
 from ovnbridge.engine.items import Event, Item, Member
 from ovnbridge.engine.reader import Reader, Unit, memoised
 from ovnbridge.engine.world import Catalogue, Index, IndexName
@@ -40,6 +39,7 @@ from ovnbridge.model.crd.ovn_nat import OvnDnatRule, OvnDnatRuleSpec, OvnFip
 from ovnbridge.model.crd.vpc import Vpc
 from ovnbridge.model.kube import Service
 from ovnbridge.model.public_objects import PUBLIC_ADDRESS, holder_of
+from ovnbridge.model.served_endpoints import Served
 from ovnbridge.model.service import Destination, destinations, keeps_client_address
 from ovnbridge.model.tenant_routes import generated_cidrs, is_default, other_peerings, other_routes
 

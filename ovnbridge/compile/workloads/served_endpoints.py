@@ -5,7 +5,7 @@ connections, a failed probe or a new selector would end the connections of a ser
 
 **The invariant.** Those rows follow all endpoints that the EndpointSlices list, ready or not, and the *former* ones:
 pods that a slice has listed, and that still have their address. The Service's annotation remembers them. Its owner can
-edit that, but only a pod of the namespace counts, and a former endpoint takes no new connection.
+edit that, but only a pod of the namespace counts, and no node chooses a former endpoint for a new connection.
 
 **Example.** A selector changes from blue to green. The annotation has both pods until the blue one is deleted.
 """
@@ -13,9 +13,6 @@ edit that, but only a pod of the namespace counts, and a former endpoint takes n
 from __future__ import annotations
 
 from collections.abc import Iterator
-from typing import Annotated, Final, NamedTuple
-
-import msgspec
 
 from ovnbridge.compile.indexes import IPS_BY_NAMESPACE, SLICES_BY_SERVICE
 from ovnbridge.compile.lease import lease_of
@@ -24,26 +21,8 @@ from ovnbridge.engine.items import Annotations
 from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.model import address
 from ovnbridge.model.cluster_access import SERVED_ENDPOINTS
-from ovnbridge.model.crd.codec import INVALID_JSON
 from ovnbridge.model.kube import Service
-
-_PROTOCOLS: Final = ("TCP", "UDP", "SCTP")
-_MAX_ADDRESSES: Final = 1000
-_MAX_PORTS: Final = 32
-
-
-class Served(NamedTuple):
-    """One port of an endpoint. `port_name` is that of the Service's port."""
-
-    address: str
-    port_name: str
-    protocol: str
-    port: int
-
-
-class _Record(msgspec.Struct, frozen=True):
-    addresses: Annotated[tuple[str, ...], msgspec.Meta(max_length=_MAX_ADDRESSES)] = ()
-    ports: Annotated[tuple[tuple[str, str, int], ...], msgspec.Meta(max_length=_MAX_PORTS)] = ()
+from ovnbridge.model.served_endpoints import Served, combined, record_of, record_text
 
 
 @memoised
@@ -67,9 +46,7 @@ def listed(reader: Reader, key: str) -> frozenset[Served]:
     for endpoint_slice in filter(None, (merged_slice(reader, name) for name in reader.by(SLICES_BY_SERVICE, key))):
         firsts = (endpoint.addresses[0] for endpoint in endpoint_slice.endpoints or () if endpoint.addresses)
         ports = [(port.name or "", port.protocol or "TCP", port.port or 0) for port in endpoint_slice.ports or ()]
-        found.update(
-            _combined(service, [address.shortest(host) for host in firsts if address.host_family(host)], ports)
-        )
+        found.update(combined(service, [address.shortest(host) for host in firsts if address.host_family(host)], ports))
     return frozenset(found)
 
 
@@ -77,25 +54,13 @@ def listed(reader: Reader, key: str) -> frozenset[Served]:
 def former(reader: Reader, key: str) -> frozenset[Served]:
     """Return the endpoints that have left a Service's slices, and whose pods still exist."""
     service = reader.get(Service, key)
-    if service is None or not (text := service.metadata.annotation(SERVED_ENDPOINTS)):
-        return frozenset()
-    try:
-        record = msgspec.json.decode(text, type=_Record)
-    except INVALID_JSON:
+    if service is None or not (record := record_of(service)).addresses:
         return frozenset()
     unlisted = set(record.addresses) - {endpoint.address for endpoint in reader.query(listed, key)}
     if not unlisted:
         return frozenset()
     pods = reader.query(ports_by_address, service.metadata.namespace)
-    return frozenset(_combined(service, [host for host in unlisted if host in pods], list(record.ports)))
-
-
-def _combined(service: Service, hosts: list[str], ports: list[tuple[str, str, int]]) -> Iterator[Served]:
-    """Yield each host with each port that the Service declares."""
-    declared = {(port.name, port.protocol) for port in service.spec.ports or () if port.protocol in _PROTOCOLS}
-    for name, protocol, number in ports:
-        if (name, protocol) in declared and 0 < number < 65536:
-            yield from (Served(host, name, protocol, number) for host in hosts)
+    return frozenset(combined(service, [host for host in unlisted if host in pods], record.ports))
 
 
 def remembered(reader: Reader, service: Service, *, is_needed: bool) -> Iterator[Annotations]:
@@ -111,7 +76,4 @@ def _text(reader: Reader, service: Service) -> str | None:
     pods = reader.query(ports_by_address, service.metadata.namespace)
     endpoints = [endpoint for endpoint in reader.query(listed, key) if endpoint.address in pods]
     endpoints += reader.query(former, key)
-    hosts = sorted({endpoint.address for endpoint in endpoints})
-    ports = sorted({(endpoint.port_name, endpoint.protocol, endpoint.port) for endpoint in endpoints})
-    record = _Record(tuple(hosts[:_MAX_ADDRESSES]), tuple(ports[:_MAX_PORTS]))
-    return msgspec.json.encode(record).decode() if endpoints else None
+    return record_text(endpoints) if endpoints else None

@@ -43,9 +43,14 @@ _PROTOCOLS: Final = ("TCP", "UDP", "SCTP")
 def access_vpc(reader: Reader, service: Service) -> str:
     """Return a Service's VPC if this node reaches its endpoints through cluster access, otherwise ""."""
     vpc = records.vpc_of_service(reader, service) if records.is_in_use(reader) else ""
-    if not vpc or service.metadata.key in reader.query(_beyond_limit, service.metadata.namespace):
+    if not vpc or is_beyond_limit(reader, service):
         return ""
     return vpc if is_out_of_reach(reader, service) else ""
+
+
+def is_beyond_limit(reader: Reader, service: Service) -> bool:
+    """Return whether the older Services of a namespace have all the ports for which a node keeps rules."""
+    return service.metadata.key in reader.query(_beyond_limit, service.metadata.namespace)
 
 
 @memoised
@@ -76,7 +81,7 @@ def _service(reader: Reader, key: str) -> Iterator[Item]:
         return
     addresses = [shortest(address) for address in outer_addresses(service)]
     cluster_ips = [shortest(address) for address in cluster_addresses(service)]
-    if key in reader.query(_beyond_limit, service.metadata.namespace):
+    if is_beyond_limit(reader, service):
         yield from (member(f"{_ALL_PORTS}{family(address)}", address) for address in cluster_ips)
     else:
         addresses += cluster_ips

@@ -15,12 +15,13 @@ from ovnbridge.compile.selector import Labels, Selection
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.workloads import served_endpoints
 from ovnbridge.compile.workloads.holder import users
-from ovnbridge.compile.workloads.served_endpoints import Served, ports_by_address
+from ovnbridge.compile.workloads.served_endpoints import ports_by_address
 from ovnbridge.engine.ingress import Action, Clause, Pods, Sender, Tiers
 from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.engine.world import Index
 from ovnbridge.model.kube import Namespace, NetworkPolicy, Pod
 from ovnbridge.model.names import OVN_PROVIDER
+from ovnbridge.model.served_endpoints import Served
 
 POLICIES: Final = Index("policies-by-namespace", "NetworkPolicy", lambda policy: (policy.metadata.namespace,))
 _ACTIONS: Final[Mapping[str, Action]] = {"Deny": "Deny", "Pass": "Pass"}

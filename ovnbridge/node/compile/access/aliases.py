@@ -8,12 +8,15 @@ packet that has one. So the packet carries an alias, which both nodes compute fr
 - The port is a hash of the endpoint, so that it stays when other endpoints come and go.
 
 For example, the endpoint 10.40.0.10:80 of the Service 10.96.40.2 has an alias at 250.96.40.2.
+
+Nodes see a change of a slice at different times, and a client repeats its SYN to the alias of the first one. So the
+endpoint's node keeps an alias after the pod has left the Service, for as long as the pod exists.
 """
 
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Generator, Iterator, Mapping
+from collections.abc import Generator, Iterator, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from ovnbridge.engine.endpoints import merged_slice
@@ -22,12 +25,14 @@ from ovnbridge.engine.reader import Reader, memoised
 from ovnbridge.model import address
 from ovnbridge.model.cluster_access import MAX_DESTINATIONS, endpoint_nodes
 from ovnbridge.model.kube import Service
+from ovnbridge.model.served_endpoints import combined, record_of
 from ovnbridge.model.service import HEADLESS, Backend, Destination, cluster_addresses, destinations
 from ovnbridge.node.compile.access import links, marks, records
 from ovnbridge.node.compile.access.marks import Way
 from ovnbridge.node.compile.families import family_of
 from ovnbridge.node.compile.options import options
 from ovnbridge.node.compile.rows import chain, element, entry
+from ovnbridge.node.compile.vpc_services import is_beyond_limit
 
 RANGES: Final = {4: address.network("240.0.0.0/4"), 6: address.network("100::/64")}
 _PORTS: Final = range(1024, 30000)
@@ -58,12 +63,37 @@ def of_service(reader: Reader, key: str) -> Mapping[Destination, Backend]:
     service = reader.get(Service, key)
     if service is None:
         return {}
-    hosts = {address.family(host): alias_address(host) for host in cluster_addresses(service)}
     slices = filter(None, (merged_slice(reader, name) for name in reader.by("service-slices", key)))
     served = (found for found in slices if HEADLESS not in found.metadata.all_labels())
+    return _assigned(service, sorted(set(destinations(served, endpoint_nodes(service)))))
+
+
+def of_former_endpoints(reader: Reader, key: str) -> Iterator[Item]:
+    """Yield the aliases of this node's pods that have left a Service. Another node may still send to them."""
+    service = reader.get(Service, key)
+    if service is None or not (record := record_of(service)).addresses:
+        return
+    listed = reader.query(of_service, key)
+    unlisted = set(record.addresses) - {endpoint.address for endpoint in listed}
+    if not unlisted or is_beyond_limit(reader, service):
+        return
+    namespace = service.metadata.namespace
+    local = sorted(reader.query(records.attachments_in, namespace))
+    vpcs = {host: vpc for vpc, host in local if vpc and host in unlisted}
+    node = options(reader).node_name
+    ports = combined(service, vpcs, record.ports)
+    former = {Destination(one.address, one.protocol.lower(), one.port, node) for one in ports}
+    for endpoint, alias in _assigned(service, [*listed, *sorted(former)]).items():
+        if endpoint in former:
+            yield from lead_to(reader, namespace, vpcs[endpoint.address], endpoint, alias)
+
+
+def _assigned(service: Service, endpoints: Sequence[Destination]) -> dict[Destination, Backend]:
+    """Return an alias for each endpoint. If two on one node have the same hash, the later one gets the next port."""
+    hosts = {address.family(host): alias_address(host) for host in cluster_addresses(service)}
     aliases = {}
     taken: set[tuple[str, str, Backend]] = set()
-    for endpoint in sorted(set(destinations(served, endpoint_nodes(service))))[:MAX_DESTINATIONS]:
+    for endpoint in endpoints[:MAX_DESTINATIONS]:
         host = hosts.get(address.family(endpoint.address))
         if host is None:
             continue

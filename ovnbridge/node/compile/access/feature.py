@@ -32,6 +32,7 @@ FEATURE: Final = Feature(
         Unit("access-peers", OPTIONS, aliases.ways_to_peers, records.is_in_use),
         Unit("access-usage", OPTIONS, usage.rows, records.is_in_use),
         Unit("access-service", "Service", services.service, records.is_in_use),
+        Unit("access-former-aliases", "Service", aliases.of_former_endpoints, records.is_in_use),
         Unit("access-grants", "Service", grants.service, records.is_in_use),
         Unit("access-host-ports", "Pod", host_ports.pod, records.is_in_use),
         Unit("access-dns-cache", OPTIONS, dns_cache.rules, records.is_in_use),
