@@ -87,3 +87,8 @@ KERNEL: Final[Mapping[str, TableFacts]] = {table.name: table for table in _TABLE
 
 NFTABLES: Final = frozenset({NFT_COUNTER, NFT_SET, NFT_MAP, NFT_CHAIN})
 """The tables whose rows are in ovnbridge's nftables table."""
+
+
+def udp_service_keys(host: str, port: int) -> tuple[tuple[str, int], ...]:
+    """Return the keys of the `UdpService` rows that can have a dialled address. That of a node port comes last."""
+    return (host, port), (ANY_ADDRESS[6 if ":" in host else 4], port)

@@ -16,8 +16,7 @@ from __future__ import annotations
 import asyncio
 
 from ovnbridge.activity import Wakeup
-from ovnbridge.model.address import host_family
-from ovnbridge.model.kernel import ANY_ADDRESS
+from ovnbridge.model.kernel import udp_service_keys
 from ovnbridge.model.service import Backend
 from ovnbridge.node.compile import machines, service_senders
 from ovnbridge.node.compile.access import marks
@@ -64,6 +63,6 @@ class HandedOverFlows:
     def _is_valid(self, entry: HostEntry) -> bool:
         serving = self._machine.ask(service_senders.serving_aliases)
         _, _, host, port = entry.original
-        dialled = ((host, port), (ANY_ADDRESS[host_family(host) or 4], port))
+        dialled = udp_service_keys(host, port)
         alias = str(Backend(*entry.translated[2:]))
         return entry.protocol == "udp" and entry.is_answered and any((one, alias) in serving for one in dialled)

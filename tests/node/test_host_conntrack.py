@@ -105,6 +105,19 @@ def test_the_target_joins_an_entry_that_has_a_copy_and_deletes_one_without(in_no
     assert in_node(everything()) == {HostEntry("tcp", DIALLED, SEEN, LINK.mark)}
 
 
+def test_an_arrival_joins_thousands_of_waiting_copies_in_both_families_and_leaves_other_entries(in_node):
+    six = [Ends(f"fd00::{number}", 1, f"fd01::{number}", 2) for number in (1, 2, 3)]
+    steps = [[ends._replace(source_port=port) for ends in (DIALLED, HANDED_OVER, SEEN)] for port in range(1, 2000)]
+    steps.append(six)
+    own = [HostEntry("udp", dialled, handed_over, OLD_NODE.mark, 60001) for dialled, handed_over, _ in steps]
+    copies = [HostEntry("udp", handed_over, seen) for _, handed_over, seen in steps]
+    others = {own[0]._replace(protocol="tcp"), HostEntry("udp", HANDED_OVER, SEEN)}
+    in_node(write(*own, *copies, *others))
+    in_node(moved_endpoints.join(dict.fromkeys([*copies, HostEntry("udp", HANDED_OVER, SEEN)], LINK)))
+    joined = {HostEntry("udp", dialled, seen, LINK.mark, 60001) for dialled, _, seen in steps}
+    assert in_node(everything()) == joined | others
+
+
 def test_the_copies_follow_the_sources_answers_and_go_with_a_cancelled_migration(in_node, monkeypatch):
     def copied(*lines):
         async def ask(_):

@@ -113,17 +113,18 @@ def guest(reader: Reader, attachment: Attachment) -> Guest | None:
     following = (host for found in services if keeps_client_address(found) for host in outer_addresses(found))
     own = frozenset(reader.query(own_addresses))
     known = reader.query(cluster_ranges)
+    ports = _ports_by_alias(reader, attachment)
     return Guest(
         address=attachment.address,
         link=link,
         has_gateway_here=subnet is None or subnet.spec.gateway_type != "centralized",
         join=joins[0],
-        aliases=_aliases_of(reader, attachment),
+        aliases=_aliases_of(reader, ports),
         following=frozenset(map(address.shortest, following)) - own,
         this_node=own,
         nodes=frozenset(host.partition("/")[0] for host in known.nodes),
         default_vpc=known.default_vpc,
-        udp_aliases=_udp_aliases_of(reader, attachment),
+        udp_aliases=_udp_aliases_of(reader, ports),
     )
 
 
@@ -135,16 +136,15 @@ def _subnet_around(reader: Reader, host: str) -> Subnet | None:
     return None
 
 
-def _aliases_of(reader: Reader, attachment: Attachment) -> dict[tuple[str, int], Alias]:
+def _aliases_of(reader: Reader, ports: Mapping[Alias, int]) -> dict[tuple[str, int], Alias]:
     """Any alias of a port will do. That of a cluster IP wins, because a platform may use only that."""
     service_aliases = [aliases.alias_range(cidr) for cidr in reader.query(cluster_ranges).services]
-    ports = _ports_by_alias(reader, attachment)
     ordered = sorted(ports, key=lambda one: (address.is_among(one.address, service_aliases), one))
     return {(alias.protocol, ports[alias]): alias for alias in ordered}
 
 
-def _udp_aliases_of(reader: Reader, attachment: Attachment) -> dict[tuple[str, int], Alias]:
-    own = (alias for alias in _ports_by_alias(reader, attachment) if alias.protocol == "udp")
+def _udp_aliases_of(reader: Reader, ports: Mapping[Alias, int]) -> dict[tuple[str, int], Alias]:
+    own = (alias for alias in ports if alias.protocol == "udp")
     by_text = {str(Backend(alias.address, alias.port)): alias for alias in own}
     serving = reader.query(service_senders.serving_aliases) if by_text else ()
     return {dialled: by_text[text] for dialled, text in serving if text in by_text}

@@ -19,7 +19,7 @@ from typing import Any, Final, TypeAlias
 
 from ovnbridge.engine.desired import DesiredStore, RowKey
 from ovnbridge.engine.diff import Change
-from ovnbridge.model.kernel import ANY_ADDRESS, UDP_SERVICE
+from ovnbridge.model.kernel import UDP_SERVICE, udp_service_keys
 from ovnbridge.model.service import Backend
 from ovnbridge.node.dataplane.tables import Rows, wanted_rows
 from ovnbridge.node.linux import commands
@@ -165,11 +165,8 @@ def stale(
     Entries without DNAT count only for the rows in `gained`.
     """
     for target, backend in flows(text):
-        key = target
-        if target not in backends:  # It may be a node port, whose row has no address.
-            version = 6 if ":" in target[0] else 4
-            key = (ANY_ADDRESS[version], target[1])
-        if key in backends and str(backend) not in backends[key] and (target != backend or key in gained):
+        key = next((key for key in udp_service_keys(*target) if key in backends), None)
+        if key is not None and str(backend) not in backends[key] and (target != backend or key in gained):
             yield key, target, backend
 
 

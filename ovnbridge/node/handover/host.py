@@ -63,18 +63,16 @@ class Source:
         return [_COMPLETE, *(msgspec.json.encode(move.on_target).decode() for move in moves if move.on_target)]
 
     async def leave(self, target: str) -> None:
-        """Change the entries, because the guest now runs on another node."""
+        """Change the entries, because the guest now runs on another node. The offered ones wait for no listing."""
         await self._change(target, [move for moves in self._offered.values() for move in moves])
-        await asyncio.sleep(_LATE_SECONDS)
-        await self._change(target, [])
+        for pause in (0.0, _LATE_SECONDS):
+            await asyncio.sleep(pause)
+            for guest in self._guests.values():
+                await self._change(target, await _moves(guest))
 
-    async def _change(self, target: str, offered: list[Move]) -> None:
+    async def _change(self, target: str, moves: list[Move]) -> None:
         peer = Reader(self._engine).query(aliases.peer, target)
-        latest = {(move.entry.protocol, move.entry.original, move.entry.zone): move for move in offered}
-        for guest in self._guests.values():
-            for move in await _moves(guest):
-                latest.setdefault((move.entry.protocol, move.entry.original, move.entry.zone), move)
-        changed = [move for move in latest.values() if move.on_source != move.entry]
+        changed = [move for move in moves if move.on_source != move.entry]
         await host_conntrack.replace((move.entry, host_entries.on_source(move, peer and peer.way)) for move in changed)
         of_clients = list(host_entries.ended_clients(changed))
         await resets.provoke_clients(of_clients)
@@ -132,8 +130,9 @@ class Target:
 
     async def arrive(self) -> None:
         """Join this node's own entries with their copies, because the guest now runs here. Raises OSError."""
-        for question, guest in guests_of(self._engine, self._pod).items():
-            await moved_endpoints.follow(host_entries.waiting_aliases(guest, self._written.get(question, ())))
+        guests = guests_of(self._engine, self._pod)
+        ways = ((guest.link, self._written.get(question, ())) for question, guest in guests.items())
+        await moved_endpoints.join({copy: way for way, copies in ways if way for copy in host_entries.waiting(copies)})
 
     @property
     def copies(self) -> list[HostEntry]:

@@ -26,11 +26,10 @@ from collections.abc import Container, Iterable, Iterator, Mapping
 from typing import Final, NamedTuple
 
 from ovnbridge.model import address
-from ovnbridge.model.kernel import ANY_ADDRESS
-from ovnbridge.model.service import Backend
+from ovnbridge.model.kernel import udp_service_keys
 from ovnbridge.node.compile.access import aliases, marks
 from ovnbridge.node.compile.access.marks import Way
-from ovnbridge.node.compile.machines import ENDED, Alias, Guest, Target
+from ovnbridge.node.compile.machines import ENDED, Alias, Guest
 from ovnbridge.node.linux.conntrack import Ends, opposite
 from ovnbridge.node.linux.host_conntrack import HostEntry
 
@@ -112,8 +111,8 @@ def _of_server(guest: Guest, entry: HostEntry) -> Iterator[Move]:
 def _alias_for(guest: Guest, entry: HostEntry, otherwise: str) -> Alias:
     """A port that is in no Service any more gets an alias that only the two entries know."""
     _, _, dialled, dialled_port = entry.original
-    for host in (dialled, ANY_ADDRESS[address.host_family(dialled) or 4]):
-        if entry.protocol == "udp" and (of_service := guest.udp_aliases.get((host, dialled_port))):
+    for key in udp_service_keys(dialled, dialled_port):
+        if entry.protocol == "udp" and (of_service := guest.udp_aliases.get(key)):
             return of_service
     port = entry.translated.destination_port
     return guest.aliases.get((entry.protocol, port)) or Alias(entry.protocol, aliases.alias_address(otherwise), port)
@@ -154,22 +153,18 @@ def on_target(guest: Guest, offered: HostEntry, local_clients: Container[str]) -
     return HostEntry(offered.protocol, offered.original, offered.translated, offered.mark & _COPIED_BITS | way)
 
 
-def followed(entry: HostEntry, target: Target, copies: Mapping[tuple[str, Ends], HostEntry]) -> HostEntry | None:
+def followed(entry: HostEntry, way: Way, copies: Mapping[tuple[str, Ends], HostEntry]) -> HostEntry | None:
     """Return a handed-over entry after its endpoint has moved. `copies` are by protocol and original direction."""
-    moved = entry._replace(mark=entry.mark & marks.OTHER_BITS | target.way.mark)
-    if target.way.kind == marks.NODE:
+    moved = entry._replace(mark=entry.mark & marks.OTHER_BITS | way.mark)
+    if way.kind == marks.NODE:
         return moved
     copy = copies.get((entry.protocol, entry.translated))
     return moved._replace(translated=copy.translated) if copy is not None else None
 
 
-def waiting_aliases(guest: Guest, entries: Iterable[HostEntry]) -> dict[Alias, Target]:
-    """Return the aliases of the target's entries that have no way yet."""
-    return {
-        Alias(entry.protocol, *entry.original[2:]): Target("", Backend(*entry.translated[2:]), guest.link)
-        for entry in entries
-        if guest.link and not entry.is_closed and not _way_mark(entry)
-    }
+def waiting(copies: Iterable[HostEntry]) -> list[HostEntry]:
+    """Return those of the target's copies for a guest in a VPC that have no way yet."""
+    return [copy for copy in copies if not copy.is_closed and not _way_mark(copy)]
 
 
 def alias_of(entry: HostEntry) -> Alias:

@@ -6,6 +6,7 @@ import asyncio
 import contextlib
 import time
 from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Final, NamedTuple
 
 from ovnbridge.engine.engine import Engine
@@ -13,7 +14,7 @@ from ovnbridge.engine.reader import Reader
 from ovnbridge.model.kube import Pod
 from ovnbridge.model.names import MIGRATED_TO, MIGRATES_FROM, MIGRATES_TO
 from ovnbridge.node.cluster import PODS, ClusterView
-from ovnbridge.node.compile.pod_interfaces import of_port
+from ovnbridge.node.compile.pod_interfaces import Interface, of_port
 from ovnbridge.node.dataplane.ports import PodPorts
 from ovnbridge.node.handover import entries, host, resets
 from ovnbridge.node.handover.host import MAX_CONNECTIONS
@@ -30,8 +31,6 @@ _PAUSE_SECONDS: Final = 0.2
 _RETRY_SECONDS: Final = 0.5
 _FIRST_COPY_SECONDS: Final = 10.0
 """The target's sandbox waits this long for the first copy. The source may run an agent that has no handover."""
-_PROVOKE_PAUSES: Final = (0.0, 1.0, 2.0, 4.0, 8.0)
-"""The guest's answer meets its closed entry only when OVN routes its egress through this node, which can be later."""
 
 
 class _Part(NamedTuple):
@@ -99,23 +98,20 @@ class Handover:
                 await source.leave(part.peer)
             elif target is not None and pod is not None and has_moved:
                 await target.arrive()
-                await self._provoke_resets(pod, target)
+                await resets.provoke_guest(target.copies, partial(self._plugged, pod))
             elif target is not None:
                 await target.discard()
         except OSError as error:
             log.warning("connections of a migrated machine not handed over", pod=part.pod, error=str(error))
 
-    async def _provoke_resets(self, pod: Pod, target: host.Target) -> None:
-        ended = [entry for entry in target.copies if entry.is_closed]
-        if not ended:
-            return
-        for pause in _PROVOKE_PAUSES:
-            await asyncio.sleep(pause)
-            for link, port in self._ports.of(pod).items():
-                row = self._switch.interface(link)
-                if row is not None and (row["ofport"] or 0) > 0:
-                    interface = of_port(Reader(self._engine), pod, link, port.ids)
-                    await resets.provoke_guest(ended, row["ofport"], interface)
+    def _plugged(self, pod: Pod) -> dict[int, Interface]:
+        """Return a launcher's interfaces by their OpenFlow ports."""
+        plugged = {}
+        for link, port in self._ports.of(pod).items():
+            row = self._switch.interface(link)
+            if row is not None and (row["ofport"] or 0) > 0:
+                plugged[row["ofport"]] = of_port(Reader(self._engine), pod, link, port.ids)
+        return plugged
 
     async def connected(self, key: str) -> None:
         """Wait until a target's ports have the source's entries, so that the guest cannot arrive before them."""

@@ -3,17 +3,20 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Final
 
 from ovnbridge.activity import Wakeup
 from ovnbridge.model.address import host_family
 from ovnbridge.node.compile import machines
 from ovnbridge.node.compile.access import marks
+from ovnbridge.node.compile.access.marks import Way
 from ovnbridge.node.compile.machines import Alias, Target
 from ovnbridge.node.dataplane.machine import Machine
 from ovnbridge.node.handover import host_entries
 from ovnbridge.node.linux import host_conntrack
+from ovnbridge.node.linux.conntrack import Ends
+from ovnbridge.node.linux.host_conntrack import HostEntry
 from ovnbridge.retry import wait_for_event
 
 _RULES_SECONDS: Final = 2.0
@@ -51,6 +54,15 @@ async def follow(moved: Mapping[Alias, Target]) -> None:
         await _follow(moved)
 
 
+async def join(waiting: Mapping[HostEntry, Way]) -> None:
+    """Merge each copy with the entry that hands its connection over, and lead that into a link. Raises OSError."""
+    copies = {(copy.protocol, copy.original): copy for copy in waiting}
+    async with _ONE_AT_A_TIME:
+        entries = await host_conntrack.translating_to(copies)
+        found = ((entry, copies.get((entry.protocol, entry.translated))) for entry in entries)
+        await _reroute([(entry, waiting[copy]) for entry, copy in found if copy is not None], copies)
+
+
 async def _follow(moved: Mapping[Alias, Target]) -> None:
     outdated = []
     for version in {host_family(alias.address) or 4 for alias in moved}:
@@ -63,7 +75,11 @@ async def _follow(moved: Mapping[Alias, Target]) -> None:
         waiting = ("--reply-src", host, "--mark", f"0/{marks.KIND_BITS:#x}")
         for copy in await host_conntrack.listed(host_family(host) or 4, *waiting):
             copies[copy.protocol, copy.original] = copy
-    changes = [(entry, host_entries.followed(entry, target, copies)) for entry, target in outdated]
+    await _reroute([(entry, target.way) for entry, target in outdated], copies)
+
+
+async def _reroute(ways: Sequence[tuple[HostEntry, Way]], copies: Mapping[tuple[str, Ends], HostEntry]) -> None:
+    changes = [(entry, host_entries.followed(entry, way, copies)) for entry, way in ways]
     await host_conntrack.update(new for old, new in changes if new is not None and new.translated == old.translated)
     joined = [(old, new) for old, new in changes if new is None or new.translated != old.translated]
     await host_conntrack.replace((copies[old.protocol, old.translated], None) for old, new in joined if new)

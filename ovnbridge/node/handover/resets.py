@@ -16,7 +16,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import socket
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final
 
 from ovnbridge.model.address import valid_mac
@@ -29,10 +29,20 @@ from ovnbridge.node.names import INTEGRATION_BRIDGE
 _SENDER: Final = bytes.fromhex("02 00 00 00 00 01")
 """Any unicast address passes the launcher's bridge."""
 _BOTH_MACS: Final = 12
+_PAUSES: Final = (0.0, 1.0, 2.0, 4.0, 8.0)
+"""The guest's answer meets its closed entry only when OVN routes its egress through this node, which can be later."""
 
 
-async def provoke_guest(entries: Iterable[HostEntry], ofport: int, interface: Interface) -> None:
-    """Send a segment to a local port for each entry of its addresses. Raises OSError."""
+async def provoke_guest(copies: Iterable[HostEntry], plugged: Callable[[], Mapping[int, Interface]]) -> None:
+    """Send the guest segments for its closed entries. `plugged` returns its interfaces by port. Raises OSError."""
+    ended = [entry for entry in copies if entry.is_closed]
+    for pause in _PAUSES if ended else ():
+        await asyncio.sleep(pause)
+        for ofport, interface in plugged().items():
+            await _send_to_port(ended, ofport, interface)
+
+
+async def _send_to_port(entries: Iterable[HostEntry], ofport: int, interface: Interface) -> None:
     own = [entry for entry in entries if entry.original.source in interface.addresses]
     if not own or not valid_mac(interface.mac):
         return

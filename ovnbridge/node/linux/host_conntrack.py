@@ -33,8 +33,8 @@ _OWN_SENDERS: Final = range(0x4F420000, 0x4F430000)
 _CHANNELS: Final = itertools.count()
 
 # From linux/netfilter/nfnetlink_conntrack.h, nf_conntrack_common.h and nf_conntrack_tcp.h.
-_NEW, _DELETE = 0x100, 0x102
-_REQUEST_WITH_ACK, _CREATE_EXCLUSIVELY, _NESTED = 0x5, 0x600, 0x8000
+_NEW, _GET, _DELETE = 0x100, 0x101, 0x102
+_REQUEST, _ACKNOWLEDGE, _CREATE_EXCLUSIVELY, _NESTED = 0x1, 0x4, 0x600, 0x8000
 _ORIGINAL, _REPLY, _STATUS, _PROTOINFO, _NAT_SOURCE, _TIMEOUT, MARK, _NAT_DESTINATION = 1, 2, 3, 4, 6, 7, 8, 13
 _ZONE, _SEEN_REPLY = 18, 0x2
 _SEEN_REPLY_AND_CONFIRMED, _ASSURED = 0xA, 0x4
@@ -110,6 +110,16 @@ async def listed(version: int, *filters: str) -> list[HostEntry]:
     return await asyncio.to_thread(lambda: list(parsed(done.output.decode())))
 
 
+async def translating_to(connections: Iterable[tuple[str, Ends]]) -> list[HostEntry]:
+    """Return the entries that give these protocols and ends after NAT. Raises OSError.
+
+    The kernel finds each by its hash, while a listing reads the whole table.
+    """
+    replies = ((ends.source, _tuple(_REPLY, protocol, opposite(ends), 0)) for protocol, ends in connections)
+    payloads = await _send([_message(_GET, 0, host, reply) for host, reply in replies])
+    return list(filter(None, map(decoded, payloads)))
+
+
 async def replace(pairs: Iterable[tuple[HostEntry, HostEntry | None]]) -> None:
     """Delete the entry that has each first one's original direction, and create the second. Raises OSError.
 
@@ -150,9 +160,13 @@ def _creation(entry: HostEntry) -> bytes:
 
 
 def _request(kind: int, flags: int, entry: HostEntry, attributes: bytes) -> bytes:
-    family = struct.pack("Bxxx", netlink.family(entry.original.source))
-    payload = family + _tuple(_ORIGINAL, entry.protocol, entry.original, entry.zone) + attributes
-    return struct.pack("=IHHII", 16 + len(payload), kind, _REQUEST_WITH_ACK | flags, 0, 0) + payload
+    original = _tuple(_ORIGINAL, entry.protocol, entry.original, entry.zone)
+    return _message(kind, _ACKNOWLEDGE | flags, entry.original.source, original + attributes)
+
+
+def _message(kind: int, flags: int, host: str, attributes: bytes) -> bytes:
+    payload = struct.pack("Bxxx", netlink.family(host)) + attributes
+    return struct.pack("=IHHII", 16 + len(payload), kind, _REQUEST | flags, 0, 0) + payload
 
 
 def _tuple(kind: int, protocol: str, ends: Ends, zone: int) -> bytes:
@@ -195,22 +209,25 @@ def _attribute(kind: int, value: bytes) -> bytes:
     return struct.pack("=HH", 4 + len(value), kind) + value + bytes(-len(value) % 4)
 
 
-async def _send(requests: Sequence[bytes]) -> None:
+async def _send(requests: Sequence[bytes]) -> list[bytes]:
+    """Return the entries among the answers. Every other answer is an errno."""
     if not requests:
-        return
+        return []
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, netlink_socket.NETFILTER) as channel:
         channel.bind((_OWN_SENDERS[next(_CHANNELS) % len(_OWN_SENDERS)], 0))
         channel.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1 << 20)
-        codes = await asyncio.to_thread(lambda: set(_exchange(channel, requests)))
+        answers = await asyncio.to_thread(lambda: list(_exchange(channel, requests)))
+    codes = {-struct.unpack_from("=i", payload)[0] for kind, payload in answers if kind != _NEW}
     if unexpected := codes - {0, errno.ENOENT, errno.EEXIST}:
         raise OSError(min(unexpected), f"conntrack: {os.strerror(min(unexpected))}")
+    return [payload for kind, payload in answers if kind == _NEW]
 
 
-def _exchange(channel: socket.socket, requests: Sequence[bytes]) -> Iterator[int]:
-    """Yield the errno of each request. The kernel has answered them all when `send` returns."""
+def _exchange(channel: socket.socket, requests: Sequence[bytes]) -> Iterator[tuple[int, bytes]]:
+    """Yield the type and payload of each answer. The kernel has answered all requests when `send` returns."""
     for start in range(0, len(requests), _BATCH):
         batch = requests[start : start + _BATCH]
         channel.send(b"".join(batch))
         for _ in batch:
-            ((_, _, _, payload),) = netlink_socket.split(channel.recv(4096, socket.MSG_DONTWAIT))
-            yield -struct.unpack_from("=i", payload)[0]
+            ((kind, _, _, payload),) = netlink_socket.split(channel.recv(4096, socket.MSG_DONTWAIT))
+            yield kind, payload

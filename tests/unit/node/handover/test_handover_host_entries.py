@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import pytest
 
-from ovnbridge.model.service import Backend
 from ovnbridge.node.compile.access import marks
 from ovnbridge.node.compile.access.marks import Way
-from ovnbridge.node.compile.machines import ENDED, Alias, Guest, Target
+from ovnbridge.node.compile.machines import ENDED, Alias, Guest
 from ovnbridge.node.handover import host_entries
 from ovnbridge.node.linux.conntrack import Ends
 from ovnbridge.node.linux.host_conntrack import HostEntry
@@ -85,16 +84,15 @@ def test_the_target_joins_its_own_entry_with_the_copy_which_passes_nothing_befor
     assert copy == entry(handed_over, FORWARDED)
     own = entry("10.128.1.2:1 10.96.0.5:22", handed_over, TO_SOURCE.mark | marks.MAY_LEAVE, TWINS_LINK.zone)
     others = [copy._replace(mark=TARGETS_LINK.mark, original=ends("1.1.1.1:1 2.2.2.2:2")), reset(FORWARDED)]
-    ((alias, target),) = host_entries.waiting_aliases(ARRIVED, [copy, *others]).items()
-    assert (alias, target.endpoint) == (host_entries.alias_of(own), Backend("10.128.0.2", 22))
+    assert host_entries.waiting([copy, *others]) == [copy]
     joined = own._replace(translated=ends(FORWARDED), mark=TARGETS_LINK.mark | marks.MAY_LEAVE)
-    assert host_entries.followed(own, target, {("tcp", copy.original): copy}) == joined
-    assert host_entries.followed(own, target, {("udp", copy.original): copy}) is None
+    assert host_entries.followed(own, TARGETS_LINK, {("tcp", copy.original): copy}) == joined
+    assert host_entries.followed(own, TARGETS_LINK, {("udp", copy.original): copy}) is None
 
 
 def test_a_third_node_changes_only_the_way():
     own = entry("10.16.0.4:1 10.96.0.5:22", "10.16.0.4:1 250.96.0.5:2222", TO_SOURCE.mark | marks.OF_PLATFORM)
-    target = Target("red", Backend("10.128.0.2", 22), TO_TARGET)
+    target = TO_TARGET
     assert host_entries.followed(own, target, {}) == own._replace(mark=TO_TARGET.mark | marks.OF_PLATFORM)
 
 
