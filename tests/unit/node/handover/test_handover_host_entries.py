@@ -92,8 +92,7 @@ def test_the_target_joins_its_own_entry_with_the_copy_which_passes_nothing_befor
 
 def test_a_third_node_changes_only_the_way():
     own = entry("10.16.0.4:1 10.96.0.5:22", "10.16.0.4:1 250.96.0.5:2222", TO_SOURCE.mark | marks.OF_PLATFORM)
-    target = TO_TARGET
-    assert host_entries.followed(own, target, {}) == own._replace(mark=TO_TARGET.mark | marks.OF_PLATFORM)
+    assert host_entries.followed(own, TO_TARGET, {}) == own._replace(mark=TO_TARGET.mark | marks.OF_PLATFORM)
 
 
 @pytest.mark.parametrize(("aliases", "alias"), [(IN_VPC.aliases, "250.96.0.5:2222"), ({}, "250.96.0.6:22")])
