@@ -146,17 +146,18 @@ async def _measure_open(count: int, kube_proxy: str) -> dict[str, Any]:
         await install(lab, restart=True)
         await paths.prepare(lab)
         print("| network | path | survived | reset | hung | silence, s |\n|---|---|---:|---:|---:|---:|")
-        hung: Counter[str] = Counter()
+        wrong: Counter[str] = Counter()
         for network, namespace in paths.NAMESPACES.items():
             async with paths.machine_in(lab, namespace) as machine:
                 tallies = await paths.migrate_with_connections(lab, machine, count)
             for name, tally in tallies.items():
                 cells = (network, name, *(tally.results[result] for result in Result), f"{tally.silence:.2f}")
                 print(f"| {' | '.join(map(str, cells))} |", flush=True)
-                hung.update(f"{network}, {one.partition(', ')[2]}" for one in tally.not_survived if "hung" in one)
+                faults = (one for one in tally.not_survived if "hung" in one or not tally.uses_source)
+                wrong.update(f"{network}, {name}, {one}" for one in faults)
         late = [event["message"] for event in await lab.items(EVENT) if event["reason"] == "ConnectionsNotCopied"]
         load = round(os.getloadavg()[0], 1)
-        return {"kube-proxy": kube_proxy, "migrations": count, "hung": hung, "not copied": late, "load": load}
+        return {"kube-proxy": kube_proxy, "migrations": count, "wrong": wrong, "not copied": late, "load": load}
 
 
 if __name__ == "__main__":

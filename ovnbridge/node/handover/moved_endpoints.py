@@ -80,7 +80,9 @@ async def _follow(moved: Mapping[Alias, Target]) -> None:
 
 async def _reroute(ways: Sequence[tuple[HostEntry, Way]], copies: Mapping[tuple[str, Ends], HostEntry]) -> None:
     changes = [(entry, host_entries.followed(entry, way, copies)) for entry, way in ways]
-    await host_conntrack.update(new for old, new in changes if new is not None and new.translated == old.translated)
-    joined = [(old, new) for old, new in changes if new is None or new.translated != old.translated]
-    await host_conntrack.replace((copies[old.protocol, old.translated], None) for old, new in joined if new)
-    await host_conntrack.replace(joined)
+    kept = [(old, new) for old, new in changes if new is not None]
+    # A packet that the source relays must not find the copy gone. Its entry would take the merged one's ports.
+    joined = ((old, new) for old, new in kept if new.translated != old.translated)
+    await host_conntrack.merge((old, copies[old.protocol, old.translated], new) for old, new in joined)
+    await host_conntrack.update(new for old, new in kept if new.translated == old.translated)
+    await host_conntrack.replace((old, None) for old, new in changes if new is None)

@@ -2,7 +2,7 @@
 
 The program `conntrack` lists them. Writing uses netlink, because that program cannot turn off the check of sequence
 numbers, and pyroute2 knows no zone for one direction. NAT cannot be changed in an entry, so `replace` deletes and
-creates it. Both requests are in one datagram, which leaves a packet only microseconds to come between them.
+creates it. The requests of one change are in one datagram, which leaves a packet only microseconds to come between.
 """
 
 from __future__ import annotations
@@ -26,8 +26,8 @@ _TIMEOUTS: Final = {"tcp": 5 * 24 * 3600, "udp": 120}
 """The kernel's defaults for a connection that has had a reply."""
 _FIELD: Final = re.compile(r"\b(mark|zone|zone-orig)=(\d+)")
 _CLOSED: Final = re.compile(r" (TIME_WAIT|CLOSE|LAST_ACK) ")
-_BATCH: Final = 100
-"""The requests in one datagram. An even number keeps the two of `replace` together."""
+_BATCH: Final = 50
+"""The changes in one datagram. Each is a list of requests."""
 _OWN_SENDERS: Final = range(0x4F420000, 0x4F430000)
 """The netlink addresses of this module's requests. The kernel chooses none of them for another program."""
 _CHANNELS: Final = itertools.count()
@@ -116,7 +116,7 @@ async def translating_to(connections: Iterable[tuple[str, Ends]]) -> list[HostEn
     The kernel finds each by its hash, while a listing reads the whole table.
     """
     replies = ((ends.source, _tuple(_REPLY, protocol, opposite(ends), 0)) for protocol, ends in connections)
-    payloads = await _send([_message(_GET, 0, host, reply) for host, reply in replies])
+    payloads = await _send([[_message(_GET, 0, host, reply)] for host, reply in replies])
     return list(filter(None, map(decoded, payloads)))
 
 
@@ -125,8 +125,12 @@ async def replace(pairs: Iterable[tuple[HostEntry, HostEntry | None]]) -> None:
 
     A new entry is left out if another connection has its addresses and ports.
     """
-    ordered = sorted(pairs, key=lambda pair: pair[1] is None)
-    await _send([request for old, new in ordered for request in (_deletion(old), *([_creation(new)] if new else ()))])
+    await _send([[_deletion(old), _creation(new)] if new else [_deletion(old)] for old, new in pairs])
+
+
+async def merge(changes: Iterable[tuple[HostEntry, HostEntry, HostEntry]]) -> None:
+    """Delete the first two entries of each change, and create the third. Raises OSError."""
+    await _send([[_deletion(first), _deletion(second), _creation(new)] for first, second, new in changes])
 
 
 async def update(entries: Iterable[HostEntry]) -> None:
@@ -134,7 +138,7 @@ async def update(entries: Iterable[HostEntry]) -> None:
     requests = []
     for entry in entries:
         changes = _number(MARK, entry.mark) + _tcp_details(entry, None, _BE_LIBERAL)
-        requests.append(_request(_NEW, 0, entry, changes))
+        requests.append([_request(_NEW, 0, entry, changes)])
     await _send(requests)
 
 
@@ -209,24 +213,24 @@ def _attribute(kind: int, value: bytes) -> bytes:
     return struct.pack("=HH", 4 + len(value), kind) + value + bytes(-len(value) % 4)
 
 
-async def _send(requests: Sequence[bytes]) -> list[bytes]:
+async def _send(changes: Sequence[Sequence[bytes]]) -> list[bytes]:
     """Return the entries among the answers. Every other answer is an errno."""
-    if not requests:
+    if not changes:
         return []
     with socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, netlink_socket.NETFILTER) as channel:
         channel.bind((_OWN_SENDERS[next(_CHANNELS) % len(_OWN_SENDERS)], 0))
         channel.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1 << 20)
-        answers = await asyncio.to_thread(lambda: list(_exchange(channel, requests)))
+        answers = await asyncio.to_thread(lambda: list(_exchange(channel, changes)))
     codes = {-struct.unpack_from("=i", payload)[0] for kind, payload in answers if kind != _NEW}
     if unexpected := codes - {0, errno.ENOENT, errno.EEXIST}:
         raise OSError(min(unexpected), f"conntrack: {os.strerror(min(unexpected))}")
     return [payload for kind, payload in answers if kind == _NEW]
 
 
-def _exchange(channel: socket.socket, requests: Sequence[bytes]) -> Iterator[tuple[int, bytes]]:
+def _exchange(channel: socket.socket, changes: Sequence[Sequence[bytes]]) -> Iterator[tuple[int, bytes]]:
     """Yield the type and payload of each answer. The kernel has answered all requests when `send` returns."""
-    for start in range(0, len(requests), _BATCH):
-        batch = requests[start : start + _BATCH]
+    for start in range(0, len(changes), _BATCH):
+        batch = [request for change in changes[start : start + _BATCH] for request in change]
         channel.send(b"".join(batch))
         for _ in batch:
             ((kind, _, _, payload),) = netlink_socket.split(channel.recv(4096, socket.MSG_DONTWAIT))
