@@ -1,6 +1,6 @@
 """The silence of a qemu guest in live migrations, under a ping every 10 ms and a busy TCP connection.
 
-    python -m bench.migration [--migrations N] [--services KUBE_PROXY | --open KUBE_PROXY]
+    python -m bench.migration [--migrations N] [--services KUBE_PROXY | --open KUBE_PROXY [--light]]
 
 After N migrations in a row, it kills the controller in each phase, one phase a migration, and cancels one migration.
 It prints one JSON line for each migration, and a summary. Times are in seconds.
@@ -9,7 +9,8 @@ With `--services`, a network namespace migrates on real nodes, while clients con
 It prints one line for each kind of address, in the default VPC and in a tenant network.
 
 With `--open`, it holds connections on each path instead, in both families and on three nodes, and prints a table of
-their fates. `--open lab` uses the lab's own nodes, which also run in `tools/with-kernel-datapath`.
+their fates. `--open lab` uses the lab's own nodes, which also run in `tools/with-kernel-datapath`. All those
+connections keep two cores busy. `--light` holds only the UDP flows that measure the silence, over IPv4.
 """
 
 from __future__ import annotations
@@ -140,7 +141,7 @@ async def _measure_services(count: int, kube_proxy: str) -> dict[str, Any]:
         return {"kube-proxy": kube_proxy, "migrations": count, "load": round(os.getloadavg()[0], 1)}
 
 
-async def _measure_open(count: int, kube_proxy: str) -> dict[str, Any]:
+async def _measure_open(count: int, kube_proxy: str, *, is_light: bool) -> dict[str, Any]:
     real_nodes: dict[str, Any] = {"kubernetes": "real", "nodes_run": "containers", "kube_proxy": kube_proxy}
     async with Lab(nodes=3, network=_DUAL_STACK, **({} if kube_proxy == "lab" else real_nodes)) as lab:
         await install(lab, restart=True)
@@ -149,7 +150,7 @@ async def _measure_open(count: int, kube_proxy: str) -> dict[str, Any]:
         wrong: Counter[str] = Counter()
         for network, namespace in paths.NAMESPACES.items():
             async with paths.machine_in(lab, namespace) as machine:
-                tallies = await paths.migrate_with_connections(lab, machine, count)
+                tallies = await paths.migrate_with_connections(lab, machine, count, is_light=is_light)
             for name, tally in tallies.items():
                 cells = (network, name, *(tally.results[result] for result in Result), f"{tally.silence:.2f}")
                 print(f"| {' | '.join(map(str, cells))} |", flush=True)
@@ -167,10 +168,11 @@ if __name__ == "__main__":
     clients = parser.add_mutually_exclusive_group()
     clients.add_argument("--services", choices=modes, help="measure new connections, with this mode of kube-proxy")
     clients.add_argument("--open", choices=(*modes, "lab"), help="measure open connections, with this mode")
+    parser.add_argument("--light", action="store_true", help="with --open: measure only the silence")
     arguments = parser.parse_args()
     rounds = max(1, arguments.migrations)
     if arguments.open:
-        work = _measure_open(rounds, arguments.open)
+        work = _measure_open(rounds, arguments.open, is_light=arguments.light)
     else:
         work = _measure_services(rounds, arguments.services) if arguments.services else _measure(rounds)
     print(json.dumps(asyncio.run(work)))

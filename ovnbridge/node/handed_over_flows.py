@@ -57,8 +57,8 @@ class HandedOverFlows:
                 await host_conntrack.replace((entry, entry) for entry in valid)
                 # A machine may have moved while its entry was missing.
                 targets = self._machine.ask(machines.targets)
-                aliases = set(map(host_entries.alias_of, valid))
-                await moved_endpoints.follow({alias: targets[alias] for alias in aliases & targets.keys()})
+                if moved := dict(host_entries.outdated(valid, targets)):
+                    await moved_endpoints.follow({host_entries.alias_of(entry): moved[entry] for entry in moved})
 
     def _is_valid(self, entry: HostEntry) -> bool:
         serving = self._machine.ask(service_senders.serving_aliases)

@@ -133,8 +133,14 @@ async def migrate_with_connections(
     machine: Machine,
     migrations: int,
     observer: Callable[[str], Awaitable[None]] | None = None,
+    *,
+    is_light: bool = False,
 ) -> dict[str, Tally]:
-    """Migrate a machine from node to node. A connection that survives is held through all later migrations too."""
+    """Migrate a machine from node to node. A connection that survives is held through all later migrations too.
+
+    `is_light` holds only the busy UDP flows over IPv4, so that the traffic leaves the host's processors to the nodes.
+    """
+    is_wanted = _is_light if is_light else _is_worth_holding
     assert isinstance(machine.guest, NamespaceGuest)
     tallies: dict[str, Tally] = {}
     older: list[tuple[Path, Connection]] = []
@@ -144,7 +150,7 @@ async def migrate_with_connections(
         for _ in range(migrations):
             source = machine.launcher.node
             target = lab.node_names[(lab.node_names.index(source) + 1) % len(lab.node_names)]
-            held = [pair async for pair in _opened(connections, lab, machine, target)]
+            held = [pair async for pair in _opened(connections, lab, machine, target, is_wanted)]
             for _, connection in held:
                 connection.start()
             pause = await machine.migrate(target, observer) or 0.0
@@ -164,18 +170,22 @@ async def migrate_with_connections(
 
 
 async def _opened(
-    connections: Connections, lab: Lab, machine: Machine, target: str
+    connections: Connections, lab: Lab, machine: Machine, target: str, is_wanted: Callable[[Path, Use], bool]
 ) -> AsyncIterator[tuple[Path, Connection]]:
     tcp, udp = [await _paths(lab, machine, target, protocol) for protocol in ("TCP", "UDP")]
     for use in Use:
         for path in udp if use.is_udp else tcp:
-            if _is_worth_holding(path, use):
+            if is_wanted(path, use):
                 yield path, await connections.open(path.netns, path.address, use)
 
 
 def _is_worth_holding(path: Path, use: Use) -> bool:
     """Nothing tells a UDP socket of its end. A download that survives shows no more than `SERVER_FIRST`."""
     return not use.is_udp if path.uses_source else use is not Use.DOWNLOAD
+
+
+def _is_light(path: Path, use: Use) -> bool:
+    return use is Use.BUSY_DATAGRAMS and not path.uses_source and ":" not in path.address[0]
 
 
 async def _paths(lab: Lab, machine: Machine, target: str, protocol: str) -> list[Path]:

@@ -29,7 +29,7 @@ from ovnbridge.model import address
 from ovnbridge.model.kernel import udp_service_keys
 from ovnbridge.node.compile.access import aliases, marks
 from ovnbridge.node.compile.access.marks import Way
-from ovnbridge.node.compile.machines import ENDED, Alias, Guest
+from ovnbridge.node.compile.machines import ENDED, Alias, Guest, Target
 from ovnbridge.node.linux.conntrack import Ends, opposite
 from ovnbridge.node.linux.host_conntrack import HostEntry
 
@@ -151,6 +151,14 @@ def on_target(guest: Guest, offered: HostEntry, local_clients: Container[str]) -
     is_own_client = offered.original.source in local_clients and offered.original.destination != guest.address
     way = guest.link.mark if guest.link and not is_own_client else 0
     return HostEntry(offered.protocol, offered.original, offered.translated, offered.mark & _COPIED_BITS | way)
+
+
+def outdated(entries: Iterable[HostEntry], targets: Mapping[Alias, Target]) -> Iterator[tuple[HostEntry, Target]]:
+    """Yield each handed-over entry whose alias now has another way, with the alias's target."""
+    for entry in entries:
+        target = targets.get(alias_of(entry))
+        if target is not None and entry.mark & marks.ROUTE_BITS != target.way.mark:
+            yield entry, target
 
 
 def followed(entry: HostEntry, way: Way, copies: Mapping[tuple[str, Ends], HostEntry]) -> HostEntry | None:

@@ -64,12 +64,10 @@ async def join(waiting: Mapping[HostEntry, Way]) -> None:
 
 
 async def _follow(moved: Mapping[Alias, Target]) -> None:
-    outdated = []
+    outdated: list[tuple[HostEntry, Target]] = []
     for version in {host_family(alias.address) or 4 for alias in moved}:
-        for entry in await host_conntrack.listed(version, "--mark", f"{marks.NODE:#x}/{marks.KIND_BITS:#x}"):
-            target = moved.get(host_entries.alias_of(entry))
-            if target is not None and entry.mark & marks.ROUTE_BITS != target.way.mark:
-                outdated.append((entry, target))
+        handed_over = await host_conntrack.listed(version, "--mark", f"{marks.NODE:#x}/{marks.KIND_BITS:#x}")
+        outdated += host_entries.outdated(handed_over, moved)
     copies = {}
     for host in {target.endpoint.address for _, target in outdated if target.way.kind == marks.LINK}:
         waiting = ("--reply-src", host, "--mark", f"0/{marks.KIND_BITS:#x}")
