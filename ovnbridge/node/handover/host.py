@@ -64,20 +64,19 @@ class Source:
 
     async def leave(self, target: str) -> None:
         """Change the entries, because the guest now runs on another node. The offered ones wait for no listing."""
-        await self._change(target, [move for moves in self._offered.values() for move in moves])
+        changed = await self._change(target, [move for moves in self._offered.values() for move in moves])
         for pause in (0.0, _LATE_SECONDS):
             await asyncio.sleep(pause)
             for guest in self._guests.values():
-                await self._change(target, await _moves(guest))
+                changed += await self._change(target, await _moves(guest))
+        await resets.provoke_clients(list(host_entries.ended_clients(changed)))
 
-    async def _change(self, target: str, moves: list[Move]) -> None:
+    async def _change(self, target: str, moves: list[Move]) -> list[Move]:
+        """Return the moves that have changed an entry."""
         peer = Reader(self._engine).query(aliases.peer, target)
         changed = [move for move in moves if move.on_source != move.entry]
         await host_conntrack.replace((move.entry, host_entries.on_source(move, peer and peer.way)) for move in changed)
-        of_clients = list(host_entries.ended_clients(changed))
-        await resets.provoke_clients(of_clients)
-        # That segment has shortened the entries' timeouts, and a firewall on its way may drop it.
-        await host_conntrack.replace((entry, entry) for entry in of_clients)
+        return changed
 
 
 async def _moves(guest: Guest) -> list[Move]:

@@ -20,8 +20,9 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Final
 
 from ovnbridge.model.address import valid_mac
+from ovnbridge.node.compile.machines import ENDED
 from ovnbridge.node.compile.pod_interfaces import Interface
-from ovnbridge.node.linux import commands, netlink, packets
+from ovnbridge.node.linux import commands, host_conntrack, netlink, packets
 from ovnbridge.node.linux.conntrack import Ends, opposite
 from ovnbridge.node.linux.host_conntrack import HostEntry
 from ovnbridge.node.names import INTEGRATION_BRIDGE
@@ -30,7 +31,7 @@ _SENDER: Final = bytes.fromhex("02 00 00 00 00 01")
 """Any unicast address passes the launcher's bridge."""
 _BOTH_MACS: Final = 12
 _PAUSES: Final = (0.0, 1.0, 2.0, 4.0, 8.0)
-"""The guest's answer meets its closed entry only when OVN routes its egress through this node, which can be later."""
+"""A segment or its answer can be lost. And a guest's answer meets its closed entry only once OVN routes it there."""
 
 
 async def provoke_guest(copies: Iterable[HostEntry], plugged: Callable[[], Mapping[int, Interface]]) -> None:
@@ -53,9 +54,13 @@ async def _send_to_port(entries: Iterable[HostEntry], ofport: int, interface: In
 
 
 async def provoke_clients(entries: Sequence[HostEntry]) -> None:
-    """Send a segment through the host's routes to the sender of each entry. Raises OSError."""
-    if entries:
-        await asyncio.to_thread(_send, [opposite(entry.original) for entry in entries])
+    """Send segments through the host's routes to the senders of closed entries. Raises OSError."""
+    for pause in _PAUSES if entries else ():
+        await asyncio.sleep(pause)
+        present = await host_conntrack.translating_to((entry.protocol, entry.translated) for entry in entries)
+        ended = [entry for entry in present if entry.mark & ENDED]  # A client can reconnect from the same port.
+        await asyncio.to_thread(_send, [opposite(entry.original) for entry in ended])
+        await host_conntrack.prolong(ended)  # A segment shortens its entry's timeout, even if it is lost.
 
 
 def _frame(ends: Ends) -> bytes:

@@ -142,6 +142,11 @@ async def update(entries: Iterable[HostEntry]) -> None:
     await _send(requests)
 
 
+async def prolong(entries: Iterable[HostEntry]) -> None:
+    """Give existing entries the timeout of an established connection. Raises OSError."""
+    await _send([[_request(_NEW, 0, entry, _number(_TIMEOUT, _TIMEOUTS[entry.protocol]))] for entry in entries])
+
+
 def _deletion(entry: HostEntry) -> bytes:
     return _request(_DELETE, 0, entry, b"")
 
