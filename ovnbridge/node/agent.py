@@ -254,7 +254,7 @@ class Agent:
             engine=self.machine.engine,
         )
         self._moved_endpoints = MovedEndpoints(self.machine)
-        self._handed_over_flows = HandedOverFlows(self.machine)
+        self._handed_over_flows = HandedOverFlows(self.machine, self._moved_endpoints)
         self._repeated_endpoints = RepeatedEndpoints(cluster=cluster, machine=self.machine)
         self._listeners = Listeners(cluster=cluster, machine=self.machine, reporter=reporter)
         self._neighbours = Neighbours(cluster)

@@ -18,10 +18,10 @@ import asyncio
 from ovnbridge.activity import Wakeup
 from ovnbridge.model.kernel import udp_service_keys
 from ovnbridge.model.service import Backend
-from ovnbridge.node.compile import machines, service_senders
+from ovnbridge.node.compile import service_senders
 from ovnbridge.node.compile.access import marks
 from ovnbridge.node.dataplane.machine import Machine
-from ovnbridge.node.handover import host_entries, moved_endpoints
+from ovnbridge.node.handover.moved_endpoints import MovedEndpoints
 from ovnbridge.node.linux import conntrack_deletions, host_conntrack
 from ovnbridge.node.linux.host_conntrack import HostEntry
 
@@ -29,8 +29,9 @@ from ovnbridge.node.linux.host_conntrack import HostEntry
 class HandedOverFlows:
     """Listens only while a UDP Service has an alias, because the kernel then announces the end of each connection."""
 
-    def __init__(self, machine: Machine) -> None:
+    def __init__(self, machine: Machine, moved: MovedEndpoints) -> None:
         self._machine = machine
+        self._moved = moved
         self._changed = Wakeup("handed-over UDP flows")
         machine.subscribe(self._changed.set)
 
@@ -55,10 +56,7 @@ class HandedOverFlows:
             while True:
                 valid = list(filter(self._is_valid, await conntrack_deletions.next_deleted(channel)))
                 await host_conntrack.replace((entry, entry) for entry in valid)
-                # A machine may have moved while its entry was missing.
-                targets = self._machine.ask(machines.targets)
-                if moved := dict(host_entries.outdated(valid, targets)):
-                    await moved_endpoints.follow({host_entries.alias_of(entry): moved[entry] for entry in moved})
+                await self._moved.catch_up(valid)
 
     def _is_valid(self, entry: HostEntry) -> bool:
         serving = self._machine.ask(service_senders.serving_aliases)

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+from types import SimpleNamespace
 
 import pytest
 from rig import inside, run
@@ -12,6 +13,7 @@ from ovnbridge.node.compile.access import marks
 from ovnbridge.node.compile.access.marks import Way
 from ovnbridge.node.compile.machines import Alias, Target
 from ovnbridge.node.handed_over_flows import HandedOverFlows
+from ovnbridge.node.handover import moved_endpoints
 from ovnbridge.node.linux import host_conntrack
 from ovnbridge.node.linux.conntrack import Ends
 from ovnbridge.node.linux.host_conntrack import HostEntry
@@ -37,9 +39,28 @@ class Machine:
     def __init__(self):
         self.answers = {service_senders.serving_aliases: SERVING, machines.targets: {}}
         self.ask = self.answers.__getitem__
+        self.rules = SimpleNamespace(settled=asyncio.Event())
+        self.rules.settled.set()
+        self._subscribers = []
+        self.subscribe = self._subscribers.append
 
-    def subscribe(self, evaluated):
-        self.evaluated = evaluated
+    def evaluated(self):
+        for notify in self._subscribers:
+            notify()
+
+    async def moves(self, way):
+        """Return when the agent has changed the present entries."""
+
+        async def has_followed():
+            return all(entry.original.source_port != 98 or entry.mark == way.mark for entry in await everything())
+
+        await host_conntrack.replace([(flow(98), flow(98))])
+        self.answers[machines.targets] = {
+            Alias("udp", "250.96.0.5", 2222): Target("red", Backend("10.128.0.2", 53), way)
+        }
+        self.evaluated()
+        await until(has_followed)
+        await host_conntrack.replace([(flow(98), None)])
 
 
 def is_listening():
@@ -68,7 +89,8 @@ async def flush_until_restored(last):
 def with_agent(sandboxes):
     async def beside_agent(test):
         machine = Machine()
-        task = asyncio.create_task(HandedOverFlows(machine).run())
+        moved = moved_endpoints.MovedEndpoints(machine)
+        task = asyncio.gather(moved.run(), HandedOverFlows(machine, moved).run())
         machine.evaluated()
         await until(is_listening)
         try:
@@ -111,16 +133,29 @@ def test_the_agents_own_deletion_stays(with_agent):
     with_agent(test)
 
 
-def test_a_restored_entry_leads_to_the_machines_new_node(with_agent):
+def test_a_restored_entry_leads_to_the_machines_new_node(with_agent, monkeypatch):
+    monkeypatch.setattr(moved_endpoints, "_RECENT_SECONDS", 600)
+
     async def test(machine):
         async def has_followed():
             return await everything() == {flow(1, mark=NEW_NODE.mark)}
 
+        await machine.moves(NEW_NODE)
         await host_conntrack.replace([(flow(1), flow(1))])
-        target = Target("red", Backend("10.128.0.2", 53), NEW_NODE)
-        machine.answers[machines.targets] = {Alias("udp", "250.96.0.5", 2222): target}
         run("conntrack", "-F")
         await until(has_followed)
+
+    with_agent(test)
+
+
+def test_a_source_keeps_a_restored_entry_while_the_service_still_names_its_own_launcher(with_agent, monkeypatch):
+    monkeypatch.setattr(moved_endpoints, "_RECENT_SECONDS", 0)
+
+    async def test(machine):
+        await machine.moves(Way(marks.LINK, 7))
+        await host_conntrack.replace([(flow(1), flow(1))])
+        assert await flush_until_restored(flow(99)) == {flow(1)}
+        assert await flush_until_restored(flow(97)) == {flow(1), flow(99)}
 
     with_agent(test)
 

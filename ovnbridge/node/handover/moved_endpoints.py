@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping, Sequence
+import math
+import time
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 from ovnbridge.activity import Wakeup
@@ -20,6 +22,7 @@ from ovnbridge.node.linux.host_conntrack import HostEntry
 from ovnbridge.retry import wait_for_event
 
 _RULES_SECONDS: Final = 2.0
+_RECENT_SECONDS: Final = 3.0
 _ONE_AT_A_TIME: Final = asyncio.Lock()
 """With an outdated listing, a second caller would delete the entry that the first has joined."""
 
@@ -30,6 +33,7 @@ class MovedEndpoints:
     def __init__(self, machine: Machine) -> None:
         self._machine = machine
         self._changed = Wakeup("connections of moved machines")
+        self._recent_until: dict[Alias, float] = {}
         machine.subscribe(self._changed.set)
 
     async def run(self) -> None:
@@ -44,8 +48,22 @@ class MovedEndpoints:
             if moved := {alias: target for alias, target in targets.items() if known.get(alias) != target}:
                 # The old rules would make more entries with the old way.
                 await wait_for_event(self._machine.rules.settled, _RULES_SECONDS)
+                self._recent_until = {alias: end for alias, end in self._recent_until.items() if alias in targets}
+                self._recent_until |= dict.fromkeys(moved, math.inf)
                 await follow(moved)
+                self._recent_until |= dict.fromkeys(moved, time.monotonic() + _RECENT_SECONDS)
             known = targets
+
+    async def catch_up(self, restored: Iterable[HostEntry]) -> None:
+        """Follow a recent move for entries that were missing meanwhile. Raises OSError.
+
+        An older way can be wrong: a source hands its entries over before it sees the Service change.
+        """
+        now = time.monotonic()
+        outdated = host_entries.outdated(restored, self._machine.ask(machines.targets))
+        moved = {host_entries.alias_of(entry): target for entry, target in outdated}
+        if recent := {alias: target for alias, target in moved.items() if now < self._recent_until.get(alias, 0)}:
+            await follow(recent)
 
 
 async def follow(moved: Mapping[Alias, Target]) -> None:
