@@ -171,3 +171,27 @@ def test_the_source_hands_over_what_it_has_offered_and_what_came_later_also_with
         (2, NEW_NODE.mark),
         (80, ENDED),
     }
+
+
+def test_a_handed_over_flow_keeps_its_ports_if_the_old_rules_make_its_entry_again(in_node, monkeypatch):
+    async def after_kube_proxy_has_deleted(guest):
+        await write(again, twin)
+        return await listed_moves(guest)
+
+    flow = HostEntry("udp", DIALLED, SEEN, LINK.mark)
+    again = flow._replace(translated=SEEN._replace(source_port=1))
+    twin = flow._replace(translated=SEEN._replace(source_port=2), zone=60009)
+    monkeypatch.setattr(host, "guests_of", lambda engine, pod: {"red/10.128.0.2": GUEST})
+    monkeypatch.setattr(host, "_LATE_SECONDS", 0)
+    monkeypatch.setattr(host, "Reader", lambda _: SimpleNamespace(query=lambda _, node: SimpleNamespace(way=NEW_NODE)))
+    source = host.Source(object(), "app/launcher")
+    source.observe()
+    in_node(write(flow))
+    in_node(source.answer("red/10.128.0.2"))
+    listed_moves = host._moves
+    monkeypatch.setattr(host, "_moves", after_kube_proxy_has_deleted)
+    in_node(source.leave("node3"))
+    assert {(one.zone, one.translated.source_port, one.mark) for one in in_node(everything())} == {
+        (0, SEEN.source_port, NEW_NODE.mark),
+        (60009, 2, NEW_NODE.mark),
+    }

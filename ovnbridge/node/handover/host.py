@@ -68,7 +68,7 @@ class Source:
         for pause in (0.0, _LATE_SECONDS):
             await asyncio.sleep(pause)
             for guest in self._guests.values():
-                changed += await self._change(target, await _moves(guest))
+                changed += await self._change(target, host_entries.repeated(await _moves(guest), changed))
         await resets.provoke_clients(list(host_entries.ended_clients(changed)))
 
     async def _change(self, target: str, moves: list[Move]) -> list[Move]:

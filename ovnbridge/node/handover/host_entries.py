@@ -122,6 +122,16 @@ def _ending(packet: Ends, zone: int = 0) -> HostEntry:
     return HostEntry("tcp", packet, packet, ENDED, zone, is_closed=True)
 
 
+def repeated(late: Iterable[Move], done: Iterable[Move]) -> list[Move]:
+    """Return later moves, but the earlier one for a connection whose entry a packet has made again meanwhile."""
+    earlier = {_connection(move.entry): move for move in done if move.on_source is not None}
+    return [earlier.get(_connection(move.entry), move) for move in late]
+
+
+def _connection(entry: HostEntry) -> tuple[str, Ends, int]:
+    return entry.protocol, entry.original, entry.zone
+
+
 def on_source(move: Move, to_target: Way | None) -> HostEntry | None:
     """Return the source's new entry. `to_target` is its way to the target node, if it has one."""
     entry = move.on_source
