@@ -29,7 +29,8 @@ PUBLISHED = "registry.example/ovnbridge:0.5.0"
 """The chart keeps no image of Open vSwitch that a new node could not pull."""
 OWN_VALUES = "-f tests/machines/release-values.yaml"
 SWITCHES = "-n kube-system get pod -l app=ovs -o name"
-TENANTS_SERVER, TENANTS_CLIENT = "-n store t", "-n store u"
+TENANTS_SERVER, TENANTS_CLIENT, TENANTS_EGRESS = "-n store t", "-n store u", "-n store v"
+"""No pod that pings is pinged. Those requests would fill the socket of a busybox that waits for the processor."""
 
 
 async def install_release(machines):
@@ -55,9 +56,9 @@ async def helm(machines, words):
         raise
 
 
-async def add_tenant_pod(machines, name):
+async def add_tenant_pod(machines, name, node="node1"):
     image = (await machines.get("pod a"))["spec"]["containers"][0]["image"]
-    placement = json.dumps({"spec": {"nodeName": "node1", "automountServiceAccountToken": False}})
+    placement = json.dumps({"spec": {"nodeName": node, "automountServiceAccountToken": False}})
     await machines.kubectl(f"-n store run {name} --image={image} --overrides='{placement}' -- sleep 9999")
     await machines.expect(f"-n store {name}", "t.store.svc.cluster.local", "t")
 
@@ -91,7 +92,7 @@ async def lost_pings(machines, pod):
 async def under_traffic(machines, what):
     """The yielded mapping gets each pod's lost pings when the block ends."""
     server = await machines.address(TENANTS_SERVER)
-    targets = {"a": await machines.address("b"), TENANTS_CLIENT: server, TENANTS_SERVER: OUTSIDE}
+    targets = {"a": await machines.address("b"), TENANTS_CLIENT: server, TENANTS_EGRESS: OUTSIDE}
     switches = await machines.kubectl(SWITCHES)
     for pod, target in targets.items():
         await in_background(machines, pod, f"ping -i 0.05 {target}", "ping")
@@ -115,6 +116,7 @@ async def test_an_upgrade_and_its_rollback_lose_no_ping_and_no_connection():
         await machines.start_workloads()
         await machines.traffic_flows()
         await add_tenant_pod(machines, "u")
+        await add_tenant_pod(machines, "v", "node2")
         server = await machines.address(TENANTS_SERVER)
         await in_background(machines, TENANTS_SERVER, "nc -l -p 9000 -e cat", "server")
         await in_background(machines, TENANTS_CLIENT, f"while sleep 0.2; do echo; done | nc {server} 9000", "echo")
