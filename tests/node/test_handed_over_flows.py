@@ -160,6 +160,36 @@ def test_a_source_keeps_a_restored_entry_while_the_service_still_names_its_own_l
     with_agent(test)
 
 
+def test_another_machines_move_leaves_the_entries_that_a_source_has_handed_over(with_agent, monkeypatch):
+    monkeypatch.setattr(moved_endpoints, "_RECENT_SECONDS", 0)
+
+    async def has_followed():
+        return other._replace(mark=NEW_NODE.mark) in await everything()
+
+    async def test(machine):
+        await machine.moves(Way(marks.LINK, 7))
+        await host_conntrack.replace([(flow(1), flow(1)), (other, other)])
+        moved = {Alias("udp", "250.96.0.6", 2222): Target("red", Backend("10.128.0.3", 53), NEW_NODE)}
+        machine.answers[machines.targets] = machine.answers[machines.targets] | moved
+        machine.evaluated()
+        await until(has_followed)
+        assert await flush_until_restored(flow(99)) == {flow(1)}
+
+    other = flow(2, alias="250.96.0.6")
+    with_agent(test)
+
+
+def test_a_flow_without_an_answer_does_not_come_back(with_agent):
+    async def test(_):
+        original = ("-s", "203.0.113.9", "-d", "172.30.0.101", "--sport", "1", "--dport", "30053")
+        reply = ("-r", "250.96.0.5", "-q", "100.64.0.2", "--reply-port-src", "2222", "--reply-port-dst", "5001")
+        run("conntrack", "-I", "-p", "udp", *original, *reply, "-t", "60", "--mark", str(NODE.mark))
+        assert await everything() == {flow(1, is_answered=False)}
+        assert await flush_until_restored(flow(99)) == set()
+
+    with_agent(test)
+
+
 def test_the_agent_listens_only_while_a_service_has_an_alias(with_agent):
     async def test(machine):
         machine.answers[service_senders.serving_aliases] = set()

@@ -147,6 +147,19 @@ def test_the_copies_follow_the_sources_answers_and_go_with_a_cancelled_migration
     assert in_node(everything()) == set()
 
 
+@pytest.mark.parametrize(("count", "crowded"), [(2, []), (3, ["10.128.0.2"])])
+def test_the_target_names_an_address_with_more_connections_than_it_copies(in_node, monkeypatch, count, crowded):
+    async def ask(_):
+        entries = (HostEntry("tcp", *[SEEN._replace(source_port=port + 1)] * 2) for port in range(count))
+        return ["entries", *(msgspec.json.encode(entry).decode() for entry in entries)]
+
+    monkeypatch.setattr(host, "MAX_CONNECTIONS", 2)
+    monkeypatch.setattr(host, "guests_of", lambda engine, pod: {"red/10.128.0.2": GUEST})
+    target = host.Target(Engine(ClusterView("node2").world, ()), "app/launcher")
+    assert in_node(target.copy(ask)) == crowded
+    assert len(in_node(everything())) == 2
+
+
 def test_the_source_hands_over_what_it_has_offered_and_what_came_later_also_without_its_link(in_node, monkeypatch):
     def entry(port):
         return HostEntry("tcp", DIALLED._replace(source_port=port), SEEN._replace(source_port=port), LINK.mark)

@@ -211,3 +211,28 @@ def test_the_source_sends_a_segment_only_to_a_client_that_its_own_routes_reach()
     moves = list(host_entries.moves(IN_VPC, [outside, of_another_vpc, to_a_server, handed_over]))
     assert [move.on_source.is_closed for move in moves] == [True, True, True, False]
     assert list(host_entries.ended_clients(moves)) == [reset("203.0.113.9:40000 172.30.0.101:30022")]
+
+
+def test_another_programs_mark_names_no_way():
+    dialled = entry("203.0.113.9:1 172.30.0.201:22", "203.0.113.9:1 10.16.0.9:22", mark=0x10000)
+    assert migrated(PLAIN, dialled) == (dialled, dialled._replace(mark=0))
+
+
+def test_a_connection_that_the_guest_has_closed_needs_no_reset():
+    assert (
+        migrated(IN_VPC, entry("10.128.0.2:1 203.0.113.9:80", mark=marks.MAY_LEAVE, zone=LINK.zone, is_closed=True))
+        is None
+    )
+
+
+def test_a_tenants_connection_to_its_old_node_is_reset():
+    on_source, on_target = migrated(
+        IN_VPC, entry("10.128.0.2:1 172.30.0.101:30080", "100.65.0.3:1 10.128.0.7:80", zone=LINK.zone)
+    )
+    assert (on_source.is_closed, on_target.is_closed) == (True, True)
+
+
+def test_tcp_does_not_take_the_alias_of_the_udp_port_with_its_number():
+    guest = IN_VPC._replace(udp_aliases={("10.96.0.5", 22): Alias("udp", "250.96.0.5", 3333)})
+    on_source, _ = migrated(guest, entry("10.16.0.4:1 10.96.0.5:22", FORWARDED, LINK.mark))
+    assert host_entries.alias_of(on_source) == ALIAS
