@@ -1,5 +1,5 @@
-# A KubeVirt virtual machine in a team's network, with a public address. It needs examples/tenant-vpc.yaml.
-# See docs/guide/tenant-connections.md.
+# A KubeVirt virtual machine in a team's network, with a public address. It needs a TenantNetwork in its namespace,
+# such as that of examples/tenant-vpc.yaml. See docs/guide/tenant-connections.md.
 apiVersion: kubevirt.io/v1
 kind: VirtualMachine
 metadata:
