@@ -48,7 +48,10 @@ def complaints(value: Any) -> dict[str, list[str]]:
     for condition in getattr(getattr(value, "status", None), "conditions", None) or ():
         if condition.status == _FAILS.get(condition.type):
             parts = (getattr(condition, "reason", ""), getattr(condition, "message", ""))
-            by_reason.setdefault(": ".join(filter(None, parts)), []).append(f"{condition.type} is {condition.status}")
+            listed = by_reason.setdefault(": ".join(filter(None, parts)), [])
+            state = f"{condition.type} is {condition.status}"
+            if state not in listed:  # A ProviderNetwork has the condition once for each node.
+                listed.append(state)
     return by_reason
 
 

@@ -2,9 +2,11 @@
 
 import pytest
 
+from ovnbridge import __version__
 from ovnbridge.model.service import ANNOUNCED_BY
+from ovnbridge.operations.installation import parts
 from ovnbridge.operations.installation.running import Running
-from ovnbridge.operations.upgrade.command import CHANGES, findings
+from ovnbridge.operations.upgrade.command import CHANGES, findings, old_image
 from ovnbridge.operations.upgrade.from_0_5 import listeners
 from tests.boundary.neighbours import JOIN, PODS, addresses_of, endpoint_slice, neighbours, thing
 from tests.support.manifests import ovn
@@ -188,3 +190,16 @@ def test_a_hand_written_endpoint_may_be_the_namespaces_own_pod(space, is_named):
     flags = FLAGS | {"default-cidr": ",".join(PODS), "node-switch-cidr": ",".join(JOIN)}
     named = [name for one in findings(Running(objects, flags), "0.4.0") for name in one.objects if "Slice" in name]
     assert len(named) == is_named
+
+
+@pytest.mark.parametrize(
+    ("image", "version", "is_named"), [("old", "0.5.0", True), ("new", "0.5.0", False), ("old", __version__, False)]
+)
+def test_values_that_keep_the_image_of_an_earlier_release(image, version, is_named):
+    def installation(name):
+        kind, controller = parts.CONTROLLER
+        spec = {"template": {"spec": {"containers": [{"image": name}]}}}
+        return parts.Installation([{"kind": kind.kind, "metadata": {"name": controller}, "spec": spec}], [])
+
+    assert [one.objects for one in old_image(installation("old"), installation(image), version)] == [["old"]] * is_named
+    assert list(old_image(installation("old"), None, version)) == []

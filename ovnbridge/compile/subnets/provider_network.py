@@ -88,13 +88,13 @@ def _bridge_state(reader: Reader, name: str, spec: ProviderNetworkSpec, node: st
         return None
     if labels.get(f"{name}{_SUFFIX}ready") == "true":
         return _BridgeState(node, ready=True)
-    if problem := reader.query(_agent_error, node, name):
+    if problem := reader.query(agent_error, node, name):
         return _BridgeState(node, ready=False, message=problem)
     for key in reader.by("node-agent", node):
         agent = reader.get(Pod, key)
         if agent is not None and agent.metadata.namespace == options(reader).namespace:  # Any user can set the label.
-            agent_error = agent.metadata.annotation(f"{name}{_SUFFIX}err_mesg")
-            return _BridgeState(node, ready=False, message=agent_error)
+            problem = agent.metadata.annotation(f"{name}{_SUFFIX}err_mesg")
+            return _BridgeState(node, ready=False, message=problem)
     return _BridgeState(node, ready=None, message=f"no {_AGENT} on the node")
 
 
@@ -106,7 +106,7 @@ def _labels(reader: Reader, name: str) -> dict[str, str]:
 
 
 @memoised
-def _agent_error(reader: Reader, node: str, network: str) -> str | None:
+def agent_error(reader: Reader, node: str, network: str) -> str | None:
     """Return the error that a node's agent reports for its provider bridge."""
     resource = reader.get(Node, node)
     if resource is None:

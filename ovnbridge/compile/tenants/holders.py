@@ -16,6 +16,7 @@ from ovnbridge.compile.messages import Message, Text
 from ovnbridge.compile.tenants import classes, existing, problems
 from ovnbridge.compile.tenants.existing import Network
 from ovnbridge.compile.tenants.problems import ASK, Problem
+from ovnbridge.compile.vpcs.external import uplink_failure
 from ovnbridge.compile.workloads import tenant_namespaces
 from ovnbridge.engine.items import Annotations, Item, Object, Spec, presentable, warning
 from ovnbridge.engine.reader import Reader, memoised
@@ -204,6 +205,9 @@ def rule_problem(reader: Reader, holder: Holder, rule: Generated) -> Problem | N
     wanted = {"", rule.spec["v4Ip"], rule.spec["v6Ip"]}
     if status is None or not status.ready or not {status.v4_ip, status.v6_ip} <= wanted:
         return problems.pending("the translation is being set up")
+    eip = reader.get(OvnEip, holder.name)
+    if eip is not None and (failure := reader.query(uplink_failure, eip.spec.external_subnet)):
+        return problems.pending(f"the address is out of reach. If this lasts, {ASK}: {failure}")
     return None
 
 

@@ -16,6 +16,7 @@ from ovnbridge.compile.options import ROUTER_MAC, Options, external_id, options,
 from ovnbridge.compile.ownership import name_of, port_scope, router_port_of
 from ovnbridge.compile.rows import gateway_chassis, marked, router_port, static_route, switch_port
 from ovnbridge.compile.subnets.foreign import shared_with_neutron
+from ovnbridge.compile.subnets.provider_network import agent_error
 from ovnbridge.compile.subnets.spec import described
 from ovnbridge.compile.subnets.view import closing, subnet_view
 from ovnbridge.compile.vpcs import bfd, chassis_group, nat_users, next_hops, session_states, shared_switch
@@ -48,7 +49,6 @@ from ovnbridge.model import address
 from ovnbridge.model.crd.base import Condition
 from ovnbridge.model.crd.ovn_nat import OvnEip
 from ovnbridge.model.crd.vpc import Vpc
-from ovnbridge.model.kube import Node
 from ovnbridge.model.names import label_value, router_port_name, switch_router_port_name
 from ovnbridge.model.ovn import Columns, Key, Value
 from ovnbridge.model.resource import OVN_EIP
@@ -113,22 +113,26 @@ def node_faults(reader: Reader) -> tuple[Fault, ...]:
         return ()
     messages = [f"external-gw-nodes lists {node}, which is no node" for node in config.nodes if node not in names]
     if config.interface and not has_provider_network(reader):
+        network = options_of(reader, GatewayOptions).external_gateway_net
         for node in names:
             if not reader.query(is_gateway, node):
                 continue
-            if error := reader.query(_bridge_error, node):
+            if error := reader.query(agent_error, node, network):
                 messages.append(f"node {node} has no external bridge: {error}")
     return tuple(Fault("data", message, waits=True) for message in messages)
 
 
 @memoised
-def _bridge_error(reader: Reader, name: str) -> str | None:
-    """Return what a node's agent reports about the bridge that the ConfigMap requests."""
-    node = reader.get(Node, name)
-    network = options_of(reader, GatewayOptions).external_gateway_net
-    if node is None:
-        return None
-    return node.metadata.annotation(f"{network}.provider-network.kubernetes.io/err_mesg") or None
+def uplink_failure(reader: Reader, subnet: str) -> str:
+    """Say why no gateway node reaches an external subnet, or return "" if one may."""
+    view = reader.query(subnet_view, subnet)
+    if view is None or not view.network:
+        return ""
+    nodes = (node for node in reader.query(node_names) if reader.query(is_gateway, node))
+    errors = [reader.query(agent_error, node, view.network) for node in nodes]
+    if not errors or not all(errors):
+        return ""
+    return f"ProviderNetwork {view.network} has failed on each gateway node: its conditions say why"
 
 
 def external_ports(reader: Reader, vpc: Vpc) -> Iterator[Item]:
@@ -177,8 +181,11 @@ def conditions(reader: Reader, vpc: Vpc, opts: Options) -> tuple[Condition, ...]
     message = presentable("; ".join(fault.message for fault in obstacles(reader, vpc, opts)))
     watched = reader.query(gateway_session_of, vpc.metadata.name)
     sessions = reader.query(session_states.of_next_hops, vpc.metadata.name)
+    failures = (reader.query(uplink_failure, subnet) for subnet in reader.query(attached_subnets, vpc.metadata.name))
     if message:
         condition = Condition(type=CONDITION, status="False", reason="VpcIncomplete", message=message)
+    elif failure := next(filter(None, failures), ""):
+        condition = Condition(type=CONDITION, status="False", reason="UplinkFailed", message=failure)
     elif watched is not None and states.is_outage(watched.state):
         message = (
             f"the BFD session with {watched.gateway} is down, and the controller tries each gateway node in turn:"

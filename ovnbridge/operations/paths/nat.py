@@ -12,6 +12,8 @@ from ovnbridge.compile.nat.translations import DNAT_MARK
 from ovnbridge.compile.options import ROUTER_MAC
 from ovnbridge.compile.vpcs.attachments import attached_subnets
 from ovnbridge.model import address
+from ovnbridge.model.crd.ovn_nat import OvnEip
+from ovnbridge.model.crd.tenant_access import PublicAddress
 from ovnbridge.model.ovn import Key
 from ovnbridge.model.service import Backend
 from ovnbridge.operations.paths.path import Flow
@@ -96,6 +98,19 @@ class Translations:
 
     def _floating_ip_keys(self, host: str) -> list[tuple[str, ...]]:
         return [key for key in self._rows if key[1:3] == ("dnat_and_snat", host)]
+
+
+def closed_port(topology: Topology, flow: Flow) -> str:
+    """Say that an untranslated packet is for an EIP, which no other host has. Otherwise return ""."""
+    what = f"{flow.protocol} {flow.port}" if flow.port else flow.protocol
+    for public in topology.reader.all(PublicAddress):
+        if flow.target in public.status.addresses:
+            return f"PublicAddress {public.metadata.key} leads {what} nowhere: see its ports and its conditions"
+    for eip in topology.reader.all(OvnEip):
+        is_answered = eip.spec.type == "lsp" or (eip.spec.type == "lrp" and flow.protocol == "icmp")
+        if flow.target in (eip.status.v4_ip, eip.status.v6_ip) and not is_answered:
+            return f"no rule of OvnEip {eip.metadata.name} translates {what}"
+    return ""
 
 
 def _covers(logical: str, host: str) -> bool:

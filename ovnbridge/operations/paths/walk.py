@@ -10,6 +10,7 @@ from msgspec.structs import replace
 from ovnbridge.model.names import node_port_name
 from ovnbridge.model.service import ANNOUNCED_BY, VPC_NOTE, outer_addresses
 from ovnbridge.operations.paths.gateways import Gateways, Passed
+from ovnbridge.operations.paths.nat import closed_port
 from ovnbridge.operations.paths.node import IntoVpc, Kernel, Origin, Result, service_at, unserved
 from ovnbridge.operations.paths.path import ITSELF, Flow, Leg, Network, Path, Place
 from ovnbridge.operations.paths.reachability import End
@@ -193,7 +194,7 @@ class Walker:
         if before.service and holders:
             vpcs = " or ".join(sorted({topology.vpc(port.switch) for port in holders}))
             return before.stopped("unanswered", f"the pods of Service {before.service} are in vpc {vpcs}, out of reach")
-        if reason := unserved(topology, before.flow):
+        if reason := unserved(topology, before.flow) or closed_port(topology, before.flow):
             return before.stopped("unanswered", reason)
         path = replace(before, text=text)
         if name := service_name(topology, before.flow):

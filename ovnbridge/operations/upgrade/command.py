@@ -11,7 +11,7 @@ from typing import Final
 
 import msgspec
 
-from ovnbridge import output
+from ovnbridge import __version__, output
 from ovnbridge.kube.retrying import RetryingConnection
 from ovnbridge.model import address
 from ovnbridge.operations.installation import database_clients, own_chart, parts, preview, switches, tunnel_change
@@ -140,8 +140,31 @@ async def _verdict(cluster: Cluster, values: argparse.Namespace) -> Verdict:
     else:
         notes = ["The databases run outside this cluster, so their rows and their clients were not checked."]
     notes += tunnel_change.notes(running.objects["Node"], running.switch_settings)
-    switch = await _switch_restart(cluster, installation, values)
-    return Verdict(cluster.namespace, version, list(findings(running, version)), switch, notes)
+    rendered = await _rendered(cluster, values)
+    found = [*old_image(installation, rendered, version), *findings(running, version)]
+    return Verdict(cluster.namespace, version, found, _switch_restart(installation, rendered), notes)
+
+
+async def _rendered(cluster: Cluster, values: argparse.Namespace) -> Installation | None:
+    """Return what this release's chart makes of the user's values, if there are any."""
+    if not values.values:
+        return None
+    arguments = [str(own_chart.directory()), *(f"--values={path}" for path in values.values)]
+    objects = await chart.Helm(values.helm, "", cluster.namespace).render(arguments, await cluster.version())
+    return Installation(objects, [])
+
+
+def old_image(installed: Installation, rendered: Installation | None, version: str) -> Iterator[Finding]:
+    """Yield a finding if the values would run this release's chart with the image of the running release."""
+    now, wanted = installed.first(parts.CONTROLLER), rendered.first(parts.CONTROLLER) if rendered else None
+    if now and wanted and version != __version__ and parts.image_of(now) == parts.image_of(wanted):
+        yield Finding(
+            "values that name the running image",
+            f"The chart of {__version__} would start the programs of {version}.",
+            f"Set ovnbridge.image to an image of {__version__}.",
+            [parts.image_of(now)],
+            [],
+        )
 
 
 async def _running_version(cluster: Cluster, installation: Installation) -> str:
@@ -180,23 +203,19 @@ def leads_to_another_router(route: Json) -> bool:
     return "table" not in route and any(hop.keys() & {"gateway", "via"} and hop.get("dev") != "ovn0" for hop in hops)
 
 
-async def _switch_restart(cluster: Cluster, installation: Installation, values: argparse.Namespace) -> str:
+def _switch_restart(installation: Installation, rendered: Installation | None) -> str:
     """Apply the rule of the chart's template `switch.image`."""
-    installed = wanted = installation.first(parts.SWITCH)
-    if values.values:
-        arguments = [str(own_chart.directory()), *(f"--values={path}" for path in values.values)]
-        rendered = await chart.Helm(values.helm, "", cluster.namespace).render(arguments, await cluster.version())
-        wanted = Installation(rendered, []).first(parts.SWITCH)
+    installed, wanted = installation.first(parts.SWITCH), (rendered or installation).first(parts.SWITCH)
     if installed is None or wanted is None:
         return "The chart does not run Open vSwitch here."
     digest = annotations_of(installed).get(_DIGEST)
     is_pullable = not parts.image_of(installed).startswith("localhost/") or parts.image_of(installed) == parts.image_of(
         wanted
     )
-    if digest and values.values and is_pullable and digest == annotations_of(wanted).get(_DIGEST):
+    if digest and rendered and is_pullable and digest == annotations_of(wanted).get(_DIGEST):
         return "Open vSwitch will not restart."
     if wanted["spec"]["updateStrategy"].get("type") == "OnDelete":
         return "Open vSwitch will restart when you delete its pods."
-    if digest and not values.values:
+    if digest and not rendered:
         return "Open vSwitch may restart. To find out, give the files of `helm upgrade` with --values."
     return "Open vSwitch will restart, on one node after the other."

@@ -73,7 +73,9 @@ def of_start(peer: Peer, network_problem: str, evidence: Evidence) -> Cause:
     if found := _of_findings(evidence, f"Node {peer.node_name}", f"Pod {peer.key}"):
         return found
     state = parts.state_of(peer.pod)
-    if "CrashLoopBackOff" in state or "Image" in state:
+    containers = (peer.pod.get("status") or {}).get("containerStatuses", ())
+    has_exited = any(one.get("restartCount") or "terminated" in one.get("state", {}) for one in containers)
+    if has_exited or "CrashLoopBackOff" in state or "Image" in state:
         return Cause(f"its image does not run on {peer.node_name}", "give an image of this release with --image")
     return _unknown(f"the kubelet of {peer.node_name} has not started it", "read its log, or raise --timeout", evidence)
 

@@ -6,8 +6,11 @@ import pytest
 
 from ovnbridge.compile.options import UNKNOWN_KINDS
 from ovnbridge.model.crd.tenant_access import MAX_PORTS
+from ovnbridge.operations.formatting import failing
+from ovnbridge.operations.policy.check import check
 from tests.support.admission import accepted, rejected, review, validator_of
-from tests.support.cluster import ip, pod, subnet, underlay
+from tests.support.cluster import ip, node, pod, subnet, underlay
+from tests.support.paths import checker_of
 from tests.support.scenarios.tenant_networks import (
     APPS,
     BASE,
@@ -69,6 +72,39 @@ def test_the_address_outlives_its_target_and_moves_to_another():
     assert floating(cluster) == {first: address_of(cluster, "shop/next")}
     cluster.delete(KIND, KEY).run()
     assert (floating(cluster), of_kind(cluster, "OvnEip")) == ({}, [])
+
+
+@pytest.mark.parametrize(("port", "is_open"), [("80", True), ("81", False), ("udp/80", False)])
+def test_policy_check_finds_only_the_listed_port_open(port, is_open):
+    cluster = cluster_with(public(ports=[{"port": 80}]))
+    checked = check(checker_of(cluster), "203.0.113.10", address(cluster), port).value
+    assert (checked.allowed, "PublicAddress shop/www leads" in checked.because[0]) == (is_open, not is_open)
+
+
+def test_policy_check_finds_an_egress_address_closed_and_a_host_beside_it_open():
+    cluster = cluster_with(egress="Dedicated")
+    (egress,) = cluster.get("TenantNetwork", MAIN)["status"]["egressAddresses"]
+    checker = checker_of(cluster)
+    assert "no rule of OvnEip" in check(checker, "203.0.113.10", egress, "80").value.because[0]
+    assert check(checker, "203.0.113.10", "172.31.7.7", "80").value.allowed
+
+
+def test_the_address_and_the_egress_are_ready_only_while_a_gateway_node_may_have_its_bridge():
+    def report(name, error, network="net1"):
+        annotations = {f"{network}.provider-network.kubernetes.io/err_mesg": error}
+        cluster.api.patch("Node", name, {"metadata": {"annotations": annotations}})
+        cluster.run()
+        return ["ProviderNetwork net1 has failed" in ready(cluster, *one)[1] for one in ((KEY, KIND), (MAIN,))]
+
+    second = node("n-2", "192.168.0.12", chassis="c-2", labels={"ovn.kubernetes.io/external-gw": "true"})
+    cluster = cluster_with(public(), second, node("n-3", "192.168.0.13", chassis="c-3"), egress="Dedicated")
+    assert report("n-1", "eth1 is missing") == [False, False]
+    assert report("n-2", "eth1 is missing", "net2") == [False, False]
+    assert report("n-2", "eth1 is missing") == [True, True]
+    lines = failing(cluster.engine.world.get("ProviderNetwork", "net1"))
+    assert "Ready is False, InitOVSBridgeFailed: eth1 is missing" in lines
+    report("n-1", None)
+    assert ready(cluster, KEY, KIND) == ready(cluster, MAIN) == ("True", "")
 
 
 @pytest.mark.parametrize(

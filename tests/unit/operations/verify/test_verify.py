@@ -36,6 +36,7 @@ from ovnbridge.operations.installation import parts
 from ovnbridge.operations.installation.cluster import key_of
 from ovnbridge.operations.verify import causes, manifests, run, runner, sample, site
 from ovnbridge.operations.verify.causes import Evidence, Request
+from ovnbridge.operations.verify.checks import Peer
 from ovnbridge.probe.attempts import LOSSY, OPEN, SILENT, Attempt, Outcome
 from tests.support.installations import READY, cluster, server, thing
 
@@ -445,3 +446,16 @@ def test_a_tenants_namespace_and_network_fit_the_class():
     labels = manifests.tenant_namespace("t", first, chosen)["metadata"]["labels"]
     assert (labels["a"], "b" in labels, labels["ovnbridge.io/tenant-network"]) == ("x", False, "required")
     assert manifests.tenant_network("t", chosen, has_egress=False)["spec"]["subnets"][0]["cidr"] == "192.168.0.0/26"
+
+
+@pytest.mark.parametrize(
+    ("container", "blamed"),
+    [
+        ({"state": {"terminated": {"reason": "Error"}}}, "its image"),
+        ({"state": {"running": {}}, "restartCount": 2}, "its image"),
+        ({"state": {"waiting": {"reason": "ContainerCreating"}}, "restartCount": 0}, "the kubelet"),
+    ],
+)
+def test_a_container_that_has_exited_points_to_the_image(container, blamed):
+    pod = thing("v1", "Pod", "a", spec={"nodeName": "n1"}, status={"containerStatuses": [container]})
+    assert causes.of_start(Peer(pod, node(1)), "", Evidence()).text.startswith(blamed)
