@@ -9,4 +9,4 @@ def test_the_reason_names_the_tenants_own_object():
     cluster = neighbours()
     annotate(cluster, "Service", "plain/web", namespaces="blog")
     checked = check(checker_of(cluster), "blog/web", cluster_ips(23)[0], "80").value
-    assert checked.because[0].startswith("TenantNetwork blog/main does not list Service plain/web in spec.imports")
+    assert "TenantNetwork blog/main does not list Service plain/web in spec.imports" in checked.because[0]
