@@ -31,6 +31,7 @@ ALLOWED = (
     # Other projects' files. CONTRIBUTING.md says where to get them.
     ("tests/unit/model/crd/test_crds.py", "Kube-OVN's CRDs are not here"),
     ("tests/install/test_chart_kube_ovn_keys.py", "Kube-OVN's values files are not here"),
+    ("tests/unit/operations/migration/test_rollback_losses.py", "no CRDs of earlier releases"),
 )
 """The start of a test's id, and the start of the reason for which it may skip."""
 
