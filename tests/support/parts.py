@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 import pytest
+from hypothesis import is_hypothesis_test
 from ovnbridge_lab.options import DEFAULT_DATAPATH
 
 ROOT = Path(__file__).parents[2]
@@ -29,7 +30,11 @@ class Case(NamedTuple):
     @classmethod
     def of(cls, item):
         file, _, name = item.nodeid.partition("::")
-        return cls(file, name, frozenset(marker.name for marker in item.iter_markers()))
+        markers = {marker.name for marker in item.iter_markers()}
+        # Hypothesis adds this marker itself, but only after a part has made its selection.
+        if is_hypothesis_test(item.obj):
+            markers.add("hypothesis")
+        return cls(file, name, frozenset(markers))
 
     @property
     def kind(self):

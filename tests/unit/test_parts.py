@@ -101,6 +101,19 @@ def test_each_part_with_tests_selects_one(tests):
     assert [name for name, part in selecting.items() if not any(map(part.selects, cases))] == []
 
 
+@pytest.mark.exhaustive
+def test_a_part_selects_by_the_marker_that_hypothesis_adds():
+    printed = run(
+        sys.executable,
+        "-m",
+        "pytest",
+        "--part=test-properties",
+        "--collect-only",
+        "tests/unit/ipam/test_prefix_tree.py",
+    )
+    assert "<Function test_" in printed
+
+
 def test_make_test_has_a_packet_test_for_each_feature(tests):
     assert features_of(tests, "test-image") == FEATURES
 
