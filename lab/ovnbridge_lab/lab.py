@@ -40,6 +40,7 @@ _KUBECTL_TIMEOUT = 120.0
 _PULL_TIMEOUT = 600.0
 _CLIENT_TIMEOUT = f"{20 * SLOWDOWN:.0f}"
 _POLL = 0.05
+_WORD_OF_WAIT = re.compile(r"wait|--all|--(for|timeout)=.*")
 _FLOW_MAPPING = re.compile(r"\s*\{\s*\w")
 """The start of YAML such as `{kind: Pod}`. Without a `---` before it, kubectl 1.32 reads it as JSON and fails."""
 
@@ -252,8 +253,19 @@ class Lab:
             environment={"KUBECONFIG": str(self.kubeconfig), "HOME": str(self.directory)},
         )
         if done.returncode:
-            raise LabError(f"kubectl {' '.join(arguments)}: {done.stderr.strip() or done.stdout.strip()}")
+            complaint = done.stderr.strip() or done.stdout.strip()
+            if "timed out waiting for the condition" in complaint and "wait" in arguments:
+                complaint += f"\n{await self._conditions(arguments)}"
+            raise LabError(f"kubectl {' '.join(arguments)}: {complaint}")
         return done.stdout
+
+    async def _conditions(self, waited: Sequence[str]) -> str:
+        """Return the conditions of the objects for which `kubectl wait` has waited in vain."""
+        selection = [word for word in waited if not _WORD_OF_WAIT.fullmatch(word)]
+        try:
+            return await self.kubectl("get", *selection, "-o=custom-columns=NAME:.metadata.name,:.status.conditions")
+        except LabError as error:
+            return str(error)
 
     async def apply(self, source: str | Path) -> str:
         """Apply manifests, given as a path or as text."""

@@ -11,6 +11,7 @@ import pytest
 import pytest_asyncio
 import yaml
 from ovnbridge_lab import Lab
+from ovnbridge_lab.errors import LabError
 from ovnbridge_lab.workloads.common import hash_of, share
 from ovnbridge_lab.workloads.names import hosts_lines
 from ovnbridge_lab.workloads.selectors import matches, node_matches
@@ -341,6 +342,11 @@ def test_short_names_belong_to_the_default_namespace() -> None:
         "10.96.0.11 db.default.svc.cluster.local db.default.svc db.default db\n",
         "10.96.0.10 db.a.svc.cluster.local db.a.svc db.a db\n",
     ]
+
+
+async def test_a_wait_in_vain_shows_the_conditions(lab: Lab) -> None:
+    with pytest.raises(LabError, match=r"(?s)timed out.*node1 .*type:Ready"):
+        await lab.kubectl("wait", "--for=condition=Ready=False", "node", "--all", "--timeout=1s")
 
 
 async def test_every_namespace_has_a_default_service_account(lab: Lab) -> None:
