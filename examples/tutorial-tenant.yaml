@@ -18,6 +18,7 @@ metadata:
   name: team
   labels:
     ovnbridge.io/tenant-network: required
+    pod-security.kubernetes.io/enforce: baseline
 ---
 apiVersion: ovnbridge.io/v1alpha1
 kind: TenantNetwork
