@@ -283,7 +283,8 @@ async def test_a_sender_in_a_vpc_leaves_an_endpoint_although_it_sends_right_afte
         async with outdated_datapath_flows(lab):
             await label(lab, "spare", "busy=yes")
             await label(lab, "inner", "busy-")
-            await settle(lab)
+            await lab.wait_until_idle()  # `settle` would also wait for the paused revalidators.
+            await lab.nbctl("--wait=hv", "sync")
             await ask()  # This datagram creates the conntrack entry that OVN has just deleted.
         await answers(ask, "spare", "the same socket")
 
