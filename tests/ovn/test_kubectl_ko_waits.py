@@ -188,6 +188,21 @@ def test_perf_deletes_leaders_only_when_asked(recorded: tuple[Plugin, Path]) -> 
     assert "perf has no flag --delete" in ko("perf", "--delete", status=1)
 
 
+def test_perf_waits_until_a_northd_is_active(recorded: tuple[Plugin, Path]) -> None:
+    ko, calls = recorded
+    on_standby = RECORDING_KUBECTL.format(log=calls).replace("Status: active", "Status: standby")
+    ko.program("kubectl", on_standby)
+    assert "no northd is active" in ko("perf", "--delete-leaders", status=1)
+    assert calls.read_text().count("delete pod one") == 2
+
+    calls.unlink()
+    from_the_third_question = f'[ $(grep -c ovn-northd.ctl {calls}) -ge 3 ] && echo "Status: active"'
+    ko.program(
+        "kubectl", on_standby.replace('echo "Status: standby"', f'{from_the_third_question} || echo "Status: standby"')
+    )
+    assert "northd: all members are ready" in ko("perf", "--delete-leaders")
+
+
 def test_trace_goes_on_in_open_vswitch(recorded: tuple[Plugin, Path]) -> None:
     ko, calls = recorded
     assert ko("trace", "app/web", "192.0.2.1", status=2) == "DROPPED in s\n\n== Open vSwitch on n\n"
