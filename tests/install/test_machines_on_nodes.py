@@ -37,7 +37,7 @@ async def test_open_connections_survive_a_cleanup_of_kube_proxy_and_a_migration(
     async def kube_proxy_has(node, *, is_served):
         async def has_followed():
             rules = await lab.node_exec(node, "nft", "list", "table", "ip", "kube-proxy")
-            return bool(re.search(r"goto endpoint-\w+-other/node1/", rules.stdout)) == is_served
+            return bool(re.search(r"goto service-\w+-other/node1/", rules.stdout)) == is_served
 
         await until(has_followed, "kube-proxy's rules", 60)
 
