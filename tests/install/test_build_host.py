@@ -84,5 +84,15 @@ def test_a_python_without_ensurepip_is_named(tmp_path):
 
 
 @pytest.mark.root
+@pytest.mark.skipif(shutil.which("apt-get") is None, reason="needs apt")
+def test_no_package_is_installed_while_usr_is_read_only():
+    script = 'mount --bind -o ro /usr /usr && exec "$0" --only absent-package'
+    command = ["unshare", "--mount", "sh", "-c", script, ROOT / "tools/system-packages"]
+    done = subprocess.run(command, capture_output=True, text=True)
+    assert (done.returncode, done.stdout) == (1, "")
+    assert "Outside it, run: tools/system-packages --only absent-package" in done.stderr
+
+
+@pytest.mark.root
 def test_an_unprivileged_container_is_named():
     assert "--privileged" in check_host("setpriv", "--bounding-set=-sys_admin", "--inh-caps=-sys_admin")
