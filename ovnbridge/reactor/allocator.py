@@ -112,6 +112,8 @@ class Allocator:
         """By owner, the requests whose lease is in the ledger but not yet in an object."""
         self._ended: dict[str, str] = {}
         """By owner, the UID of the IP object that is being deleted."""
+        self._lost: dict[str, Lease] = {}
+        """By owner, the lease of a deleted IP object, until the owner's claim is examined."""
         self._replacing: set[str] = set()
         """Owners whose amended lease is not yet written to their IP object."""
         self._shared_with: dict[str, str] = {}
@@ -184,6 +186,7 @@ class Allocator:
                 self._freed(replaced.subnet)
         if lease is not None:
             self._pending.pop(owner, None)
+            self._lost.pop(owner, None)
             self._world.put(GRANT, owner, None)
             before = self.ledger.lease(owner)
             clash = self.ledger.restore(owner, lease)
@@ -199,7 +202,18 @@ class Allocator:
             released = self.ledger.release(owner)
             if released is not None:
                 self._freed(released.subnet)
+                self._offer_again(owner, released)
         self._dirty[owner] = None
+
+    def _offer_again(self, owner: str, lease: Lease) -> None:
+        """Let a claim that has outlived its IP object ask for the same lease, before any other claim.
+
+        The annotations of its pod may be in flight with those addresses.
+        """
+        if self._request(owner) is not None:
+            self._lost[owner] = lease
+            self._dirty[owner] = None
+            self._dirty.move_to_end(owner, last=False)
 
     def _shared(self, owner: str, other: str) -> bool:
         """Return whether two holders are a Vip and the pod that took over its address."""
@@ -294,6 +308,7 @@ class Allocator:
     def _compare_claim(self, owner: str) -> None:
         """Allocate for an owner that has a request and no IP object, or record why that failed."""
         request = self._request(owner)
+        lost = self._lost.pop(owner, None)
         if request is not None and request.mode in (Mode.AMEND, Mode.CHANGE) and self._amend(owner, request):
             return
         ip = self._world.get("IP", owner)
@@ -311,10 +326,12 @@ class Allocator:
         elif ip is not None and request.mode is not Mode.GRANT:
             return  # A user created the object, and its reservation is still pending.
         else:
-            self._allocate(owner, request)
+            self._allocate(owner, request, lost)
 
-    def _allocate(self, owner: str, request: AddressRequest) -> None:
-        """Reserve a lease until it is written, or record why that failed."""
+    def _allocate(self, owner: str, request: AddressRequest, lost: Lease | None) -> None:
+        """Reserve a lease until it is written, or record why that failed. Prefer `lost` if it is still free."""
+        if lost is not None and request.mode is Mode.TAKE and self.ledger.fits(lost, request):
+            self.ledger.allocate(owner, _request_for(lost, request))  # The next call keeps what this one gets.
         decision = self.ledger.allocate(owner, request)
         if not isinstance(decision, Lease):
             self._record_failure(owner, request, decision)
@@ -466,6 +483,12 @@ class Allocator:
             for pool in self.ledger.pools_of(subnet):
                 self._world.put(POOL_USAGE, pool, self.ledger.pool_usage(pool))
         self._stale_usage.clear()
+
+
+def _request_for(lease: Lease, request: AddressRequest) -> AddressRequest:
+    """Return a request for exactly the addresses of a lease."""
+    addresses = ",".join(filter(None, (lease.v4, lease.v6)))
+    return msgspec.structs.replace(request, subnets=(lease.subnet,), addresses=(addresses,), mac=lease.mac)
 
 
 def _with_addresses_of(source: IP, ip: IP) -> IP:

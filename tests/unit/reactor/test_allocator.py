@@ -201,6 +201,29 @@ def test_a_lease_deleted_under_a_running_pod_comes_back_as_it_was() -> None:
     assert cluster.get("IP", "p1.a")["spec"] == before
 
 
+@pytest.mark.parametrize("finalizers", [[], ["kubeovn.io/kube-ovn-controller"]])
+def test_a_lease_deleted_while_the_pod_is_being_annotated_comes_back_as_it_was(finalizers) -> None:
+    cluster = ready(pod("a/p0"))
+    cluster.apply(pod("a/p1", "n-1"))
+    cluster.hear()
+    cluster.write("IP", "p1.a")
+    cluster.api.patch("IP", "p1.a", {"metadata": {"finalizers": finalizers}})
+    cluster.hear()
+    before = cluster.get("IP", "p1.a")["spec"]
+    (annotations,) = cluster.plan("Pod", "a/p1")
+    cluster.delete("IP", "p1.a")
+    cluster.hear()
+    if finalizers:
+        cluster.write("IP", "p1.a")
+    cluster.apply(pod("a/p2", ip_address=before["ipAddress"]))
+    cluster.hear()
+    cluster.api.patch("Pod", "a/p1", annotations.body)
+    cluster.run()
+    assert rejection(cluster, "a/p1") == ""
+    assert cluster.get("IP", "p1.a")["spec"] == before
+    assert "already used by p1.a" in rejection(cluster, "a/p2")
+
+
 def test_a_running_pod_keeps_its_address_whatever_its_annotations_become() -> None:
     cluster = ready(pod("a/p1", "n-1"))
     cluster.apply(pod("a/p1", "n-1", allocated="true", ip_address="10.21.0.6", logical_switch="s2")).run()
