@@ -206,11 +206,13 @@ class Allocator:
         self._dirty[owner] = None
 
     def _offer_again(self, owner: str, lease: Lease) -> None:
-        """Let a claim that has outlived its IP object ask for the same lease, before any other claim.
+        """Let a claim whose IP object a user has deleted ask for the same lease, before any other claim.
 
         The annotations of its pod may be in flight with those addresses.
         """
-        if self._request(owner) is not None:
+        last_seen = self._world.get("IP", owner)
+        is_by_user = isinstance(last_seen, IP) or (isinstance(last_seen, Ended) and last_seen.metadata.deleting)
+        if is_by_user and self._request(owner) is not None:
             self._lost[owner] = lease
             self._dirty[owner] = None
             self._dirty.move_to_end(owner, last=False)
