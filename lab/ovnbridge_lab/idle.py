@@ -58,11 +58,18 @@ async def _report(server: _Server) -> Report:
 
 
 async def wait_until_idle(options: LabOptions, components: Mapping[str, Component]) -> dict[str, int]:
-    """Return the number of each running role's transactions, once all are idle. Raises LabError."""
+    """Return the number of each running role's transactions, once all are idle.
+
+    Raises LabError after a time-out, and for a role that has ended by itself, because its work stays undone.
+    """
     deadline = time.monotonic() + _TIMEOUT
+    all_servers = _servers(options)
     while True:
-        running = {name for name, component in components.items() if component.pid is not None}
-        servers = {name: server for name, server in _servers(options).items() if name in running}
+        roles = [component for name, component in components.items() if name in all_servers]
+        for role in roles:
+            if role.has_failed:
+                raise LabError(f"{role.name} has {role.state}:\n{role.tail()}")
+        servers = {role.name: all_servers[role.name] for role in roles if role.pid is not None}
         reports = dict(zip(servers, await asyncio.gather(*map(_report, servers.values())), strict=True))
         busy = [f"{name}: {', '.join(report.busy)}" for name, report in reports.items() if report.busy]
         if not busy:

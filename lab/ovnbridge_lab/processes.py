@@ -58,6 +58,7 @@ class Component:
         self._reviver: asyncio.Task[None] | None = None
         self._process: _Process | None = None
         self._ended = "never started"
+        self._is_signalled = False
 
     @property
     def pid(self) -> int | None:
@@ -77,6 +78,11 @@ class Component:
             return f"ended by {signal.Signals(-process.returncode).name}"
         return f"ended with status {process.returncode}"
 
+    @property
+    def has_failed(self) -> bool:
+        """Whether the daemon has ended although the lab has sent it no signal."""
+        return self._process is not None and self.pid is None and not self._is_signalled
+
     async def start(self) -> None:
         if self.pid is not None:
             return
@@ -84,6 +90,7 @@ class Component:
             self._before()
         with self.log.open("ab") as log:
             self._process = await self._spawn(log.fileno())
+        self._is_signalled = False
         if self._revived:
             self._reviver = asyncio.create_task(self._revive(self._process))
 
@@ -104,6 +111,7 @@ class Component:
         process = self._process
         if process is None or process.returncode is not None:
             raise LabError(f"{self.name} does not run: {self.state}")
+        self._is_signalled = True
         if self._supervises and number in _UNCATCHABLE:
             os.killpg(process.pid, number)
         else:
@@ -113,6 +121,7 @@ class Component:
 
     async def stop(self) -> None:
         """Send SIGTERM, and SIGKILL after a grace period."""
+        self._is_signalled = True
         process = self._process
         if process is None or process.returncode is not None:
             return

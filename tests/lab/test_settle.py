@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import signal
 
 import pytest
 import pytest_asyncio
+from ovnbridge_lab import LabError
 
 from tests.support.labs import chart_lab
 from tests.support.manifests import apply, custom_resource, pod
@@ -63,3 +65,20 @@ async def test_a_pod_that_gets_no_address_does_not_keep_it_waiting(lab):
     waiting = await until(requests, "the ADD has arrived")
     await lab.settle()
     assert await requests() == waiting
+
+
+async def test_it_leaves_out_a_stopped_role_and_fails_for_one_that_has_ended_by_itself(lab):
+    agent = lab.component("cni-node1")
+    await agent.stop()
+    try:
+        assert "cni-node1" not in await lab.wait_until_idle()
+    finally:
+        await agent.start()
+    await lab.settle()
+
+    os.kill(agent.pid, signal.SIGKILL)  # as the kernel does when memory runs out
+    try:
+        with pytest.raises(LabError, match="cni-node1 has ended by SIGKILL"):
+            await lab.settle()
+    finally:
+        await agent.start()
