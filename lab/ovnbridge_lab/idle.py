@@ -68,7 +68,7 @@ async def wait_until_idle(options: LabOptions, components: Mapping[str, Componen
         roles = [component for name, component in components.items() if name in all_servers]
         for role in roles:
             if role.has_failed:
-                raise LabError(f"{role.name} has {role.state}:\n{role.tail()}")
+                raise role.exit_error()
         servers = {role.name: all_servers[role.name] for role in roles if role.pid is not None}
         reports = dict(zip(servers, await asyncio.gather(*map(_report, servers.values())), strict=True))
         busy = [f"{name}: {', '.join(report.busy)}" for name, report in reports.items() if report.busy]

@@ -141,6 +141,10 @@ class Component:
             await self._process.wait()
         return self.state
 
+    def exit_error(self) -> LabError:
+        """Return the error for a daemon that should run: how it ended, and the end of its log."""
+        return LabError(f"{self.name} {self.state}:\n{self.tail()}")
+
     def tail(self) -> str:
         """Return the end of the log, for an error message."""
         if not self.log.exists():
@@ -217,5 +221,5 @@ async def wait_for_socket(path: Path, component: Component, timeout: float = 20)
                 writer.close()
                 return
             if component.pid is None:
-                raise LabError(f"{component.name} {component.state}: {component.tail()}")
+                raise component.exit_error()
             await asyncio.sleep(0.01)

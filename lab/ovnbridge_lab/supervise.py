@@ -243,7 +243,7 @@ class Supervisor:
         for name in ("controller", "nb", "sb", "relay", "northd"):
             component = self._components.get(name)
             if component is not None and component.pid is None:
-                raise LabError(f"{name} {component.state}:\n{component.tail()}")
+                raise component.exit_error()
 
     async def _missing_webhook(self) -> list[str]:
         assert self._client is not None
@@ -252,7 +252,7 @@ class Supervisor:
     async def _missing_agents(self, roles: list[Component]) -> list[str]:
         for role in roles:
             if role.pid is None:
-                raise LabError(f"{role.name} {role.state}:\n{role.tail()}")
+                raise role.exit_error()
         nodes = self._options.node_names if self._options.cni and self._options.ovn != "none" else ()
         return [f"cni-{n}" for n in nodes if not await role_processes.serves_pods(self._options, self._paths, n)]
 

@@ -78,7 +78,7 @@ async def test_it_leaves_out_a_stopped_role_and_fails_for_one_that_has_ended_by_
 
     os.kill(agent.pid, signal.SIGKILL)  # as the kernel does when memory runs out
     try:
-        with pytest.raises(LabError, match="cni-node1 has ended by SIGKILL"):
+        with pytest.raises(LabError, match="cni-node1 ended by SIGKILL"):
             await lab.settle()
     finally:
         await agent.start()
