@@ -226,8 +226,9 @@ async def test_a_dead_peer_is_noticed_by_probes(nb: Server, short_tmp: Path) -> 
             await asyncio.sleep(1.5)  # idle for several intervals: nothing may happen
             assert db.generation == 1
             proxy.deliver_replies = False
-            await eventually(lambda: not db.synced.is_set())
-            assert any("probe" in reason for reason in reasons)
+            # `synced` is cleared at once. The reason follows when the connection's tasks have ended.
+            await eventually(lambda: any("probe" in reason for reason in reasons))
+            assert not db.synced.is_set()
             proxy.deliver_replies = True
             await db.synced.wait()
 
