@@ -49,6 +49,8 @@ class TableFacts(msgspec.Struct, frozen=True, kw_only=True):
       If it processes a deletion together with a creation of the same UUID, it loses logical flows or crashes.
     - `requires`: a table in which the first column of the key names a row. A row is inserted only with or after that
       row, and is deleted with it.
+    - `partner`: a table whose row of the same key must be inserted in the same transaction. One of the two rows must
+      refer to the other, and OVSDB deletes that other row while nothing refers to it.
     - `rank`: the order of inserts, lowest first. Deletes use the reverse order.
     """
 
@@ -64,6 +66,7 @@ class TableFacts(msgspec.Struct, frozen=True, kw_only=True):
     rank: int = 50
     requires: str = ""
     never_reuses_uuid: bool = False
+    partner: str = ""
 
 
 VENDOR: Final = "kube-ovn"
@@ -124,14 +127,20 @@ _NB: Final = (
         columns=("cidr", "options", "external_ids"),
         rank=10,
     ),
-    # A Meter requires its band. With equal ranks they are adjacent in the queue and are written together.
     TableFacts(
         name="Meter_Band",
         key=("external_ids:meter",),
         columns=("action", "rate", "burst_size", "external_ids"),
+        partner="Meter",
         rank=11,
     ),
-    TableFacts(name="Meter", key=("name",), columns=("name", "unit", "bands", "fair", "external_ids"), rank=11),
+    TableFacts(
+        name="Meter",
+        key=("name",),
+        columns=("name", "unit", "bands", "fair", "external_ids"),
+        partner="Meter_Band",
+        rank=11,
+    ),
     TableFacts(name="Copp", key=("name",), columns=("name", "meters", "external_ids"), rank=12),
     TableFacts(name="Address_Set", key=("name",), columns=("name", "addresses", "external_ids"), rank=12),
     TableFacts(
@@ -363,7 +372,6 @@ _OVS: Final = (
         },
         rank=10,
     ),
-    # A Port and its Interface require each other, so they are always written together.
     TableFacts(
         name="Interface",
         key=("name",),
@@ -382,6 +390,7 @@ _OVS: Final = (
             "ingress_policing_burst",
         ),
         parents=(("Port", "interfaces"),),
+        partner="Port",
         own_entries={
             "external_ids": (
                 "iface-id",
@@ -405,6 +414,7 @@ _OVS: Final = (
         key=("name",),
         columns=("name", "interfaces", "trunks", "qos", "external_ids", "other_config"),
         parents=(("Bridge", "ports"),),
+        partner="Interface",
         own_entries={"external_ids": ("vendor",), "other_config": ("ovnbridge-trunks",)},
         rank=30,
     ),

@@ -6,7 +6,6 @@ were never desired, such as an administrator's bridges and ports, are left uncha
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Iterable, Mapping
 from typing import Any, Final
 
@@ -24,10 +23,6 @@ from ovnbridge.ovsdb.tables import Changes
 
 COLUMNS: Final = monitored_columns(OPEN_VSWITCH)
 """The monitored columns of the Open_vSwitch database."""
-_SOONER: Final = 0.9
-"""The fraction of the committer's retry delay after which a Port and its Interface are retried together."""
-_PAIRED: Final = {"Port": "Interface", "Interface": "Port"}
-"""A Port and the Interface of the same name can only be written together."""
 
 
 class SwitchReconciler:
@@ -51,7 +46,6 @@ class SwitchReconciler:
             self._differ.diff,
             facts=OPEN_VSWITCH,
             window=1,
-            on_error=self._on_rejected,
             owner=desired.owner_text,
         )
         self.replica.subscribe(self._rows_changed)
@@ -64,9 +58,7 @@ class SwitchReconciler:
 
     def touch(self, rows: Iterable[RowKey]) -> None:
         """Mark rows as possibly outdated. They are written in one transaction."""
-        keys = dict.fromkeys(rows)
-        keys.update({(_PAIRED[table], key): None for table, key in keys if table in _PAIRED})
-        self.committer.touch(keys, together=True)
+        self.committer.touch(rows, together=True)
 
     async def run(self) -> None:
         """Reconcile until cancelled."""
@@ -95,12 +87,6 @@ class SwitchReconciler:
     def _update_observed(self, changes: Changes) -> None:
         if self._observed.follow(changes):
             self._world_changed()
-
-    def _on_rejected(self, table: str, key: Key, _reason: str) -> None:
-        """Retry a rejected Port or Interface with its partner, before the committer retries it alone and fails."""
-        if table in _PAIRED:
-            delay = self.committer.deferred.delay((table, key)) * _SOONER
-            asyncio.get_running_loop().call_later(delay, self.touch, [(table, key)])
 
 
 former_names(__name__, SwitchKeeper="SwitchReconciler")

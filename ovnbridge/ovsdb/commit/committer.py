@@ -17,11 +17,13 @@ it diffs the keys again. A key is in at most one transaction, and goes through t
 and then b alone. If the server names no operation, it sends two halves, and so on. b fails again, so the committer
 reports it and retries it with a growing delay. One tenant's bad row thus delays no other row for long.
 
-Three more rules cover rarer cases:
+Four more rules cover rarer cases:
 
 - A transaction that repeatedly breaks the connection is bisected like a rejected one (`losses.py`).
 - Rows that are touched `together` are written in one transaction of any size, before rows that are touched later. A
   policy's ACLs need that: with only its drop rule in force, allowed packets would be lost.
+- A key is taken with its `TableFacts.partner`, also into a full transaction and at a retry. The database accepts
+  neither a Meter without its band nor the band without the Meter. Only bisecting separates them, to name the bad one.
 - The database rejects the writes of a replaced leader (`fence.py`), and `run` then raises Deposed.
 """
 
@@ -312,11 +314,10 @@ class Committer:
             self._gathered_sent.set()
             joined, self._together = self._together, {}
             for key in joined:
-                if not self._alone(key):
-                    self._take(transaction, key, clean)
+                if key not in self._taken:  # else it came with its partner
+                    self._take_with_partner(transaction, key, clean)
         for count, key in enumerate(self._next(transaction), 1):
-            if not self._alone(key):
-                self._take(transaction, key, clean)
+            self._take_with_partner(transaction, key, clean)
             if len(transaction) >= self._max_items or (not count % 32 and loop.time() > ends):
                 break
         return clean
@@ -329,13 +330,19 @@ class Committer:
             if len(transaction) > before and self._dirty:
                 yield from filter(self._dirty.discard, self._companions(*key, len(self._dirty)))
 
-    def _alone(self, key: RowKey) -> bool:
-        """If a key must be sent alone, schedule its own transaction and return True."""
-        if not (self._losses and self._losses.alone(key)):
-            return False
-        self._taken[key] = None
-        self._groups.append([key])
-        return True
+    def _take_with_partner(self, transaction: Transaction, key: RowKey, clean: list[RowKey]) -> None:
+        """Take a key and its partner. If one of them breaks the connection, they get a transaction of their own."""
+        keys = [key]
+        partner_table = self._facts[key[0]].partner
+        if partner_table and (partner := (partner_table, key[1])) not in self._taken:
+            self._dirty.discard(partner)
+            keys.append(partner)
+        if self._losses and any(map(self._losses.alone, keys)):
+            self._taken.update(dict.fromkeys(keys))
+            self._groups.append(keys)
+            return
+        for one in keys:
+            self._take(transaction, one, clean)
 
     def _take(self, transaction: Transaction, key: RowKey, clean: list[RowKey]) -> None:
         """Add a key's changes to the transaction, or add the key to `clean` if there are none to send."""
