@@ -13,6 +13,7 @@ from ovnbridge.model.ovn import NORTHBOUND, OPEN_VSWITCH, Ref
 from ovnbridge.node.compile.rows import port
 from tests.ovsdb.world import World, settled, switch
 from tests.support.ovsdb import NB_SCHEMA, VSWITCH_SCHEMA, eventually, nbctl
+from tests.support.relay import Proxy
 
 
 def meters(nb):
@@ -71,15 +72,31 @@ async def test_a_port_and_its_interface_are_retried_together(standalone):
         await eventually(lambda: world.actual("Port"))
 
 
-async def test_partners_that_have_broken_the_connection_share_their_own_transaction(nb):
+@pytest.mark.parametrize("table", ["Meter", "Meter_Band"])
+async def test_partners_that_have_broken_the_connection_share_their_own_transaction(nb, table):
     async with World([nb.remote]).up() as world:
-        band = ("Meter_Band", "a")
-        world.committer._losses.count([band])
-        world.committer._losses.isolate(band)
+        world.committer._losses.count([(table, "a")])
+        world.committer._losses.isolate((table, "a"))
         world.want("rows", *meter("a", 10), switch("blue"))
         await settled(world)
         assert meters(nb) == ["a"]
         assert (world.committer.stats.transactions, world.errors) == (2, [])
+
+
+async def test_a_partner_in_flight_is_not_taken_again(nb, short_tmp):
+    band, whole = ("Meter_Band", "a"), ("Meter", "a")
+    async with Proxy(short_tmp / "proxy", nb.socket) as proxy, World([proxy.remote]).up() as world:
+        world.want("meter", *meter("a", 10))
+        await settled(world)
+        proxy.deliver_replies = False
+        world.diffs.clear()
+        want_without_touch(world, "meter", meter("a", 20))
+        world.committer.touch([band, whole], together=True)
+        await eventually(lambda: world.committer.stats.transactions == 2)
+        assert world.diffs == [band, whole]
+        world.committer.touch([whole])
+        await eventually(lambda: not world.committer.queued)
+        assert world.diffs == [band, whole, whole]
 
 
 def required_tables(table):
