@@ -216,6 +216,18 @@ async def test_a_forced_deletion_ends_a_grace_period_that_runs(lab: Lab) -> None
     await until(lambda: [call[0] for call in fake_calls(lab, "node1")] == ["ADD", "DEL"], "its sandbox is gone", 5)
 
 
+async def test_a_child_with_its_own_process_group_ends_with_its_container(lab: Lab) -> None:
+    async def children() -> list[str]:
+        return (await lab.node_exec("node1", "pgrep", "-fx", "sleep 1001", check=False)).stdout.split()
+
+    parent = {"command": ["python3", "-c", "import subprocess; subprocess.run(['sleep', '1001'], process_group=0)"]}
+    await lab.apply(pod("a", container=parent, nodeName="node1", terminationGracePeriodSeconds=0))
+    await until(children, "the child runs")
+    await lab.kubectl("delete", "pod", "a")
+    await until(lambda: [call[0] for call in fake_calls(lab, "node1")] == ["ADD", "DEL"], "its sandbox is gone")
+    assert await children() == []
+
+
 async def test_a_failed_init_container_fails_a_pod_that_never_restarts(lab: Lab) -> None:
     init = [{"name": "i", "image": "x", "command": ["false"]}]
     await lab.apply(pod("a", container=SHELL, initContainers=init, restartPolicy="Never", nodeName="node1"))

@@ -50,6 +50,16 @@ def expand(text: str, variables: Mapping[str, str]) -> str:
     return _REFERENCE.sub(replace, text)
 
 
+def _processes_of(*, session: int) -> list[int]:
+    """Return the processes of a session that have not exited. Some have their own process group, such as bgpd."""
+    found = []
+    for pid in (int(name) for name in os.listdir("/proc") if name.isdigit()):
+        with contextlib.suppress(OSError):
+            if os.getsid(pid) == session and "\nState:\tZ" not in Path(f"/proc/{pid}/status").read_text():
+                found.append(pid)
+    return found
+
+
 class ProcessContainer:
     """A host program in the pod's network namespace. It sees a disposable copy of the host's file system."""
 
@@ -73,7 +83,7 @@ class ProcessContainer:
 
     async def wait(self) -> int:
         status = await self._process.wait()
-        self._signal(signal.SIGKILL)  # kill its remaining children
+        await self._kill()  # its remaining children
         return 128 - status if status < 0 else status
 
     async def stop(self, grace: float, hurry: asyncio.Event) -> None:
@@ -84,8 +94,16 @@ class ProcessContainer:
         finally:
             for wait in waits:
                 wait.cancel()
-            self._signal(signal.SIGKILL)
+            await self._kill()
         await self._process.wait()
+
+    async def _kill(self) -> None:
+        """End all processes of the container, as a runtime does before CNI DEL, so that their connections close."""
+        while members := _processes_of(session=self._process.pid):
+            for pid in members:
+                with contextlib.suppress(ProcessLookupError):
+                    os.kill(pid, signal.SIGKILL)
+            await asyncio.sleep(0.01)
 
     def _signal(self, number: int) -> None:
         """Signal the whole process group, because a shell's children belong to the container too."""
