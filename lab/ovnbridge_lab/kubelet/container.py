@@ -87,7 +87,8 @@ class ProcessContainer:
         return 128 - status if status < 0 else status
 
     async def stop(self, grace: float, hurry: asyncio.Event) -> None:
-        self._signal(signal.SIGTERM)
+        with contextlib.suppress(ProcessLookupError, PermissionError):
+            os.killpg(self._process.pid, signal.SIGTERM)  # A shell's children belong to the container too.
         waits = [asyncio.ensure_future(self._process.wait()), asyncio.ensure_future(hurry.wait())]
         try:
             await asyncio.wait(waits, timeout=grace, return_when=asyncio.FIRST_COMPLETED)
@@ -104,11 +105,6 @@ class ProcessContainer:
                 with contextlib.suppress(ProcessLookupError):
                     os.kill(pid, signal.SIGKILL)
             await asyncio.sleep(0.01)
-
-    def _signal(self, number: int) -> None:
-        """Signal the whole process group, because a shell's children belong to the container too."""
-        with contextlib.suppress(ProcessLookupError, PermissionError):
-            os.killpg(self._process.pid, number)
 
 
 class StandIn:
