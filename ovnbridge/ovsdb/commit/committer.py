@@ -341,8 +341,8 @@ class Committer:
             self._taken.update(dict.fromkeys(keys))
             self._groups.append(keys)
             return
-        for one in keys:
-            self._take(transaction, one, clean)
+        for row_key in keys:
+            self._take(transaction, row_key, clean)
 
     def _take(self, transaction: Transaction, key: RowKey, clean: list[RowKey]) -> None:
         """Add a key's changes to the transaction, or add the key to `clean` if there are none to send."""
