@@ -78,16 +78,23 @@ def pytest_collection() -> Generator[None, object, object]:
 
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_call() -> Generator[None, object, object]:
-    """A test fails when OVN or a role logs a defect in one of its labs."""
+    """A test fails when OVN or a role logs a defect in one of its labs. A failure names the ended daemons."""
     try:
         result = yield
     except BaseException as error:
+        for report in _exits():
+            error.add_note(f"In the lab, {report}")
         for line in _complaints():
             error.add_note(f"The lab logged: {line}")
         raise
     if lines := _complaints():
         pytest.fail("The lab logged:\n" + "\n".join(lines[:20]), pytrace=False)
     return result
+
+
+def _exits() -> list[str]:
+    module = sys.modules.get("ovnbridge_lab.complaints")
+    return module.exits() if module else []
 
 
 def _complaints() -> list[str]:

@@ -1,13 +1,18 @@
-"""Finds log lines of OVN, Open vSwitch and ovnbridge that report a defect. The daemons often keep running after one."""
+"""Finds log lines of OVN, Open vSwitch and ovnbridge that report a defect. The daemons often keep running after one.
+
+It also finds the daemons that have ended by themselves. That is no defect, but it often explains why a test has failed.
+"""
 
 from __future__ import annotations
 
+import contextlib
 import re
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Final
 
 from ovnbridge.engine.failures import CONTAINED
+from ovnbridge_lab.processes import EXIT_SUFFIX
 
 _DEFECT: Final = re.compile(
     r"\|EMER\||assertion .* failed|SIG(?:ABRT|SEGV) detected|killed \((?:Aborted|Segmentation)"
@@ -36,6 +41,7 @@ class Complaints:
         self._offsets: dict[Path, int] = {}
         self._found: list[str] = []
         self._reported = 0
+        self._exits: list[str] = []
         if logs is not None:
             _readers.append(self)
 
@@ -60,6 +66,13 @@ class Complaints:
         new, self._reported = self.read()[self._reported :], len(self._found)
         return new
 
+    def exits(self) -> list[str]:
+        """Return the status and the end of the log of each daemon that has ended by itself."""
+        if self._logs is not None and not self.ended:
+            with contextlib.suppress(FileNotFoundError):  # a daemon is starting again
+                self._exits = [file.read_text() for file in sorted(self._logs.glob(f"*{EXIT_SUFFIX}"))]
+        return self._exits
+
     @property
     def ended(self) -> bool:
         """Whether the lab has stopped."""
@@ -69,6 +82,11 @@ class Complaints:
         if self._logs is not None and self._disk is not None:
             yield from self._logs.glob("*.log")
             yield from self._disk.glob(_POD_LOGS)
+
+
+def exits() -> list[str]:
+    """Return the exits of all labs that run, or have stopped since the last call of `unreported`."""
+    return [report for reader in _readers for report in reader.exits()]
 
 
 def unreported() -> list[str]:

@@ -170,6 +170,7 @@ class Lab:
         await self.close()
         if self._launcher is not None:
             self.complaints()
+            self._logs.exits()
             await self._launcher.stop()
 
     def complaints(self) -> list[str]:

@@ -20,6 +20,8 @@ from ovnbridge_lab.forking.client import ForkedProcess, can_fork, fork
 
 SLOWDOWN = float(os.environ.get("OVNBRIDGE_LAB_SLOWDOWN", "1"))
 """A factor for the lab's timeouts. `tools/user-mode-linux` and `tools/emulated` set it, because a guest is slower."""
+EXIT_SUFFIX = ".exit"
+"""A file with this suffix is beside the log of a daemon that has ended by itself, until the daemon starts again."""
 _STOP_GRACE = 5.0 * SLOWDOWN
 _TAIL_BYTES = 4096
 _CRASHES = (-signal.SIGABRT, -signal.SIGSEGV, 256 - signal.SIGABRT, 256 - signal.SIGSEGV)
@@ -55,7 +57,7 @@ class Component:
         self._before = before
         self._revived = revived
         self._supervises = supervises
-        self._reviver: asyncio.Task[None] | None = None
+        self._watcher: asyncio.Task[None] | None = None
         self._process: _Process | None = None
         self._ended = "never started"
         self._is_signalled = False
@@ -91,8 +93,8 @@ class Component:
         with self.log.open("ab") as log:
             self._process = await self._spawn(log.fileno())
         self._is_signalled = False
-        if self._revived:
-            self._reviver = asyncio.create_task(self._revive(self._process))
+        self.log.with_suffix(EXIT_SUFFIX).unlink(missing_ok=True)
+        self._watcher = asyncio.create_task(self._watch(self._process))
 
     async def _spawn(self, log: int) -> _Process:
         environment = {**os.environ, **self._environment}
@@ -102,9 +104,15 @@ class Component:
             *self.command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment, start_new_session=True
         )
 
-    async def _revive(self, process: _Process) -> None:
-        if await process.wait() in _CRASHES and process is self._process:
+    async def _watch(self, process: _Process) -> None:
+        """Wait for the process to exit. Restart it if it is revived, or record an exit that the lab did not cause."""
+        status = await process.wait()
+        if process is not self._process:
+            return
+        if self._revived and status in _CRASHES:
             await self.start()
+        elif self.has_failed:
+            self.log.with_suffix(EXIT_SUFFIX).write_text(str(self.exit_error()))
 
     async def kill(self, number: int) -> None:
         """Send a signal. After SIGKILL, wait for the process to exit."""
