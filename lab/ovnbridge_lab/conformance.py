@@ -66,7 +66,10 @@ class Result:
 
 
 async def run_group(lab: Lab, group: Group, report: Path, processes: int = 4) -> list[Result]:
-    """Run the tests of a group. The log and the JUnit report are written to `report`."""
+    """Run the tests of a group. The log and the JUnit report are written to `report`.
+
+    Raises LabError as soon as a daemon of the lab has ended by itself.
+    """
     binaries = find_binaries(names=("ginkgo", "e2e.test"))
     if binaries is None:
         raise LabError("Kubernetes' tests are not built: run `kubernetes/build.sh conformance`")
@@ -88,7 +91,10 @@ async def run_group(lab: Lab, group: Group, report: Path, processes: int = 4) ->
     with (report / "log").open("wb") as log:
         process = await asyncio.create_subprocess_exec(*command, *ginkgo, *test, stdout=log, stderr=log)
         try:
-            await process.wait()
+            while process.returncode is None:
+                if exits := lab.exits():  # each remaining test would wait for its own timeout
+                    raise LabError("\n".join(exits))
+                await asyncio.sleep(1)
         finally:
             if process.returncode is None:
                 process.terminate()

@@ -170,12 +170,16 @@ class Lab:
         await self.close()
         if self._launcher is not None:
             self.complaints()
-            self._logs.exits()
+            self.exits()
             await self._launcher.stop()
 
     def complaints(self) -> list[str]:
         """Return the defect lines in OVN's logs since the lab started. They remain available after it stops."""
         return self._logs.read()
+
+    def exits(self) -> list[str]:
+        """Return the status and the end of the log of each daemon that has ended by itself."""
+        return self._logs.exits()
 
     async def close(self) -> None:
         """Close the connections to the lab without stopping it."""

@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+import os
+import signal
 from pathlib import Path
 
 import pytest
+from ovnbridge_lab import LabError
 from ovnbridge_lab.conformance import PODS, Passing, crashes, results, run_group, table
 
 from tests.support.labs import chart_lab
@@ -61,3 +64,11 @@ async def test_pods_reach_each_other_as_kubernetes_wants_it(tmp_path: Path) -> N
     names = Passing(PASSING, kube_proxy=False).names
     assert len(found) == 4
     assert [result for result in found if result.outcome != "passed" or result.name not in names] == []
+
+
+@pytest.mark.real_nodes
+async def test_the_run_stops_when_the_controller_has_ended(tmp_path: Path) -> None:
+    async with chart_lab(nodes=1, kubernetes="real", nodes_run="containers") as lab:
+        os.kill(lab.component("controller").pid, signal.SIGKILL)
+        with pytest.raises(LabError, match="controller ended by SIGKILL"):
+            await run_group(lab, PODS, tmp_path / "report")
