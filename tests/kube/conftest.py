@@ -6,6 +6,7 @@ from collections.abc import AsyncIterator
 
 import pytest
 import pytest_asyncio
+from kube_harness import connected, serving
 from ovnbridge_lab.api import ApiServer
 
 from ovnbridge.kube.connection import Connection
@@ -16,17 +17,14 @@ from tests.support.crds import crd_objects
 
 @pytest_asyncio.fixture
 async def server() -> AsyncIterator[ApiServer]:
-    server = ApiServer()
-    await server.start(host="127.0.0.1", port=0)
-    yield server
-    await server.stop()
+    async with serving() as server:
+        yield server
 
 
 @pytest_asyncio.fixture
 async def connection(server: ApiServer) -> AsyncIterator[Connection]:
-    connection = await Connection.open(kubeconfig=server.kubeconfig())
-    yield connection
-    await connection.close()
+    async with connected(server) as connection:
+        yield connection
 
 
 @pytest.fixture(autouse=True)

@@ -15,6 +15,7 @@ from typing import Any
 
 import msgspec
 from aiohttp import web
+from ovnbridge_lab.api import ApiServer
 
 from ovnbridge.engine.items import ObjectItem
 from ovnbridge.kube.connection import ApiError, Connection
@@ -38,6 +39,26 @@ async def running(*tasks: Awaitable[Any]) -> AsyncIterator[list[asyncio.Task[Any
         for result in await asyncio.gather(*started, return_exceptions=True):
             if isinstance(result, BaseException) and not isinstance(result, asyncio.CancelledError):
                 raise result
+
+
+@asynccontextmanager
+async def serving() -> AsyncIterator[ApiServer]:
+    """Run the embedded API server on the current event loop."""
+    server = ApiServer()
+    await server.start(host="127.0.0.1", port=0)
+    try:
+        yield server
+    finally:
+        await server.stop()
+
+
+@asynccontextmanager
+async def connected(server: ApiServer) -> AsyncIterator[Connection]:
+    connection = await Connection.open(kubeconfig=server.kubeconfig())
+    try:
+        yield connection
+    finally:
+        await connection.close()
 
 
 class Table:

@@ -7,7 +7,22 @@ import logging
 from collections.abc import Iterator
 
 import pytest
-from kube_harness import NOON, Scripted, Table, Wanted, create_pods, event, page, pod_at, reject, running, until, watch
+from kube_harness import (
+    NOON,
+    Scripted,
+    Table,
+    Wanted,
+    connected,
+    create_pods,
+    event,
+    page,
+    pod_at,
+    reject,
+    running,
+    serving,
+    until,
+    watch,
+)
 from ovnbridge_lab.api import ApiServer
 
 from ovnbridge.engine.items import Annotations
@@ -18,6 +33,7 @@ from ovnbridge.kube.reflector import Reflector
 from ovnbridge.kube.writer import Writer
 from ovnbridge.model.kube import Namespace, Node, Pod
 from ovnbridge.model.resource import NAMESPACE, NODE, POD
+from tests.support.virtual_time import in_virtual_time, now
 
 Lines = list[str]
 _STANDARD = {*vars(logging.makeLogRecord({})), "message"}
@@ -97,16 +113,22 @@ async def test_a_kind_that_cannot_be_listed(lines: Lines) -> None:
     ]
 
 
-async def test_a_candidate_logs_the_leader_and_logs_failed_requests_once(
-    server: ApiServer, connection: Connection, lines: Lines
-) -> None:
+@in_virtual_time
+async def test_a_candidate_logs_the_leader_and_logs_failed_requests_once(lines: Lines) -> None:
+    """The time is virtual, because a request for the Lease times out after one retry period, and that is logged too."""
+
     async def lead(leadership: Leadership) -> None:
         await asyncio.Event().wait()
 
     def elector(name: str) -> Elector:
-        return Elector(connection, "kube-system", "lock", name, duration=3.0, renew_deadline=2.0, retry=0.1)
+        periods = {"duration": 3.0, "renew_deadline": 2.0, "retry": 0.1}
+        return Elector(connection, "kube-system", "lock", name, clock=now, **periods)
 
-    async with running(elector("one").run(lead)):
+    async with (
+        serving() as server,
+        connected(server) as connection,
+        running(elector("one").run(lead)),
+    ):
         await until(lambda: any(line.startswith("leadership acquired") for line in lines))
         lines.clear()
         async with running(elector("two").run(lead)):
