@@ -22,7 +22,8 @@ def notes_of_a_failure():
     return getattr(failure.value, "__notes__", [])
 
 
-async def test_a_failure_names_a_daemon_only_while_it_is_down_without_a_signal_of_the_lab():
+async def test_a_failure_names_a_daemon_only_while_it_is_down_without_a_signal_of_the_lab(monkeypatch):
+    monkeypatch.setattr(complaints, "_readers", [])  # without the shared labs of this worker
     async with chart_lab(nodes=1) as lab:
         controller = lab.component("controller")
         await lab.component("cni-node1").kill(signal.SIGKILL)
