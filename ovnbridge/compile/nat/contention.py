@@ -114,10 +114,8 @@ def users(reader: Reader, eip: str, slot: str = ANY) -> list[User]:
 
 @memoised
 def in_use(reader: Reader, eip: str, slot: str) -> bool:
-    """Return whether a rule or pod requests a slot of an OvnEip."""
-    if reader.any(_SLOTS, f"{eip} {slot}"):
-        return True
-    return any(reader.any(_SLOTS, f"{host} {slot}") for host in _hosts(reader, eip))
+    """Return whether a rule, or a pod that may use the address, requests a slot of an OvnEip."""
+    return reader.any(_SLOTS, f"{eip} {slot}") or reader.query(_slot_winner, eip, "", slot) is not None
 
 
 def eip_with(reader: Reader, host: str) -> str:
@@ -186,7 +184,7 @@ def may_use(reader: Reader, key: str, host: str) -> bool:
 
 @memoised
 def _slot_winner(reader: Reader, eip: str, host: str, slot: str) -> User | None:
-    """Return the winner of a slot."""
+    """Return the oldest user of a slot. It wins if the slot is exclusive."""
     return next(_contenders(reader, eip, host, slot), None)
 
 
@@ -274,7 +272,7 @@ def _by_address(eip: OvnEip) -> tuple[str, ...]:
 def host_shared(reader: Reader, host: str) -> bool:
     """Return whether an address in a pod's annotation has a user besides its floating IP."""
     eip = eip_with(reader, host)
-    return reader.query(in_use, eip, SHARED) if eip else reader.any(_SLOTS, f"{host} {SHARED}")
+    return reader.query(in_use, eip, SHARED) if eip else reader.query(_slot_winner, "", host, SHARED) is not None
 
 
 INDEXES: Final[tuple[Index | Catalogue, ...]] = (

@@ -20,6 +20,7 @@ SETTINGS = {
     "nic_mac": "16:52:f3:13:6a:25",
     "external_gw_addr": "172.56.0.1/16",
 }
+TENANTS = Options(tenancy=STRICT)
 
 
 def plain(*objects, options=None):
@@ -150,11 +151,41 @@ def test_under_strict_tenancy_a_namespace_needs_permission_for_an_eip():
     assert cluster.run() == []
     for key in ("app/p", "app/new"):
         assert "ovnbridge.io/external-ips" in events(cluster, "Pod", key)
-    cluster.apply(
-        merged(namespace("app"), {"metadata": {"annotations": {"ovnbridge.io/external-ips": "172.56.0.0/29"}}})
-    )
+    cluster.apply(allowed("app", "172.56.0.0/29"))
     cluster.run()
     assert rows(cluster, "NAT", "ovn-cluster") == {("dnat_and_snat", "172.56.0.7", "10.16.0.7")}
+
+
+def allowed(name, addresses):
+    return merged(namespace(name), {"metadata": {"annotations": {"ovnbridge.io/external-ips": addresses}}})
+
+
+def running_pod_asks(cluster, key, suffix, host):
+    cluster.api.patch("Pod", key, {"metadata": {"annotations": {f"ovn.kubernetes.io/{suffix}": host}}})
+    cluster.run()
+
+
+@pytest.mark.parametrize(("suffix", "use"), [("eip", "fip"), ("snat", "snat")])
+def test_a_pod_counts_in_the_status_of_an_eip_only_with_the_permission(suffix, use):
+    cluster = tenant(config(), eip("e", 20), allowed("other", "172.16.0.21"), pod("other/p", "n-1"), options=TENANTS)
+    running_pod_asks(cluster, "other/p", suffix, "172.16.0.20")
+    assert cluster.get("OvnEip", "e")["status"].get("nat", "") == ""
+    cluster.apply(allowed("other", "172.16.0.20")).run()
+    assert cluster.get("OvnEip", "e")["status"]["nat"] == use
+
+
+@pytest.mark.parametrize("eips", [(), (eip("e", 20),)], ids=["a plain address", "an OvnEip"])
+def test_a_floating_ip_stays_distributed_when_a_pod_without_the_permission_asks_for_snat(eips):
+    def port():
+        return cluster.row("NAT", ("ovn-cluster", "dnat_and_snat", "172.16.0.20", "10.16.0.7")).get("logical_port")
+
+    owner = allowed("own", "172.16.0.20"), pod("own/p", "n-2", ip_address="10.16.0.7", eip="172.16.0.20")
+    other = allowed("other", "172.16.0.21"), pod("other/p", "n-1")
+    cluster = tenant(config(type="distributed"), *eips, *owner, *other, options=TENANTS)
+    running_pod_asks(cluster, "other/p", "snat", "172.16.0.20")
+    assert port() == "p.own"
+    cluster.apply(allowed("other", "172.16.0.20")).run()
+    assert not port()
 
 
 def test_ecmp_has_a_route_and_a_session_for_each_node():
