@@ -30,8 +30,10 @@ async def doctor(cluster: Cluster, machine: str, *arguments: str) -> str:
     return output.decode()
 
 
-def source_of(event) -> str:
-    return event.get("source", {}).get("component", "")
+def is_race_within_kubernetes(event) -> bool:
+    """A controller can create Endpoints twice, and a starting API server can repair its own Service's address."""
+    is_of_endpoints = event.get("source", {}).get("component") == "endpoint-controller"
+    return is_of_endpoints or event["message"] == "Cluster IP [IPv4]: 10.96.0.1 is not allocated; repairing"
 
 
 @pytest.mark.slow
@@ -52,8 +54,7 @@ async def test_routine_operations_cause_no_warnings(cluster: Cluster) -> None:
     await cluster.quiet()
     events = (await cluster.get("events", "--all-namespaces"))["items"]
     warnings = [event for event in events if event["type"] == "Warning"]
-    # Kubernetes' own controller warns when it creates Endpoints twice from a stale cache.
-    assert [event["message"] for event in warnings if source_of(event) != "endpoint-controller"] == []
+    assert [event["message"] for event in warnings if not is_race_within_kubernetes(event)] == []
     logs = [
         path.read_text() for name in ("controller", "cni-*") for path in (lab.directory / "logs").glob(f"{name}.log")
     ]
