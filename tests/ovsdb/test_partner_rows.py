@@ -77,10 +77,11 @@ async def test_partners_that_have_broken_the_connection_share_their_own_transact
     async with World([nb.remote]).up() as world:
         world.committer._losses.count([(table, "a")])
         world.committer._losses.isolate((table, "a"))
-        world.want("rows", *meter("a", 10), switch("blue"))
+        world.want("rows", *meter("a", 10), switch("blue"), switch("red"))
         await settled(world)
         assert meters(nb) == ["a"]
         assert (world.committer.stats.transactions, world.errors) == (2, [])
+        assert world.committer.stats.items == 4, "the partners are not also in the switches' transaction"
 
 
 async def test_a_partner_in_flight_is_not_taken_again(nb, short_tmp):
