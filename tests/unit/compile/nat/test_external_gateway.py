@@ -9,7 +9,7 @@ import pytest
 from ovnbridge.compile.nodes.gateway_config import GatewayOptions
 from ovnbridge.compile.options import STRICT, Options
 from tests.support.cluster import ip, merged, namespace, node, pod, settled, subnet, vpc
-from tests.support.scenarios.nat import GATEWAY, config, created, eip, events, fip, ready, rows, tenant
+from tests.support.scenarios.nat import GATEWAY, config, created, eip, events, fip, ready, rows, snat, tenant
 
 POLICY, ROUTE, PORT = "Logical_Router_Policy", "Logical_Router_Static_Route", "ovn-cluster-external"
 NODES = [node(f"n-{n}", f"192.168.0.1{n}", chassis=f"c{n}") for n in (1, 2, 3)]
@@ -117,6 +117,14 @@ def test_a_distributed_gateway_makes_an_eip_stateless():
     cluster = tenant(config(type="distributed"), annotated(eip="172.16.0.100"))
     row = cluster.row("NAT", ("ovn-cluster", "dnat_and_snat", "172.16.0.100", "10.16.0.7"))
     assert (row["logical_port"], row["options"]) == ("p.app", {"stateless": "true"})
+
+
+def test_the_eip_of_a_pod_is_not_distributed_while_a_rule_shares_its_address():
+    key = ("ovn-cluster", "dnat_and_snat", "172.16.0.20", "10.16.0.7")
+    cluster = tenant(config(type="distributed"), eip("e", 20), annotated(eip="172.16.0.20"))
+    assert cluster.row("NAT", key)["logical_port"] == "p.app"
+    cluster.apply(snat("s", "e", vpcSubnet="ovn-default")).run()
+    assert not cluster.row("NAT", key).get("logical_port")
 
 
 def test_pods_and_rules_compete_for_an_address():
