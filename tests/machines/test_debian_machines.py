@@ -105,7 +105,8 @@ async def test_verify_names_a_nic_that_loses_offloaded_packets(machines):
     output = await machines.site.run(f"'{sys.executable}' -m ovnbridge verify -o json 2> /dev/null || true")
     await machines.node2.run("nft delete table inet fault")
     failed = [test for test in json.loads(output)["tests"] if test["result"] == "failed"]
-    assert {(test["group"], "tunnelOffload to off" in test["remedy"]) for test in failed} == {("bulk stream", True)}
+    named = {(test["group"], "tunnelOffload to off" in test["remedy"]) for test in failed}
+    assert named == {("bulk stream", True)}, output
 
 
 async def test_the_hosts_programs_restart(machines):
