@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (5f22decf3f6c3434) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (34a31928dbb979fe) by `make manifests`; do not edit.
 # For Kubernetes 1.29 to 1.31. See docs/install/requirements.md.
 ---
 apiVersion: v1
@@ -7780,6 +7780,11 @@ spec:
             - {name: configuration, mountPath: /host/etc/cni/net.d}
             - {name: xtables-lock, mountPath: /run/xtables.lock}  # iptables-legacy shares this lock with kube-proxy
           readinessProbe: {httpGet: {path: /readyz, port: 10665, scheme: HTTP}, periodSeconds: 3, timeoutSeconds: 5}
+          startupProbe:
+            httpGet: {path: /livez, port: 10665, scheme: HTTP}
+            periodSeconds: 2
+            timeoutSeconds: 10
+            failureThreshold: 300
           livenessProbe:
             httpGet: {path: /livez, port: 10665, scheme: HTTP}
             initialDelaySeconds: 60
@@ -7868,6 +7873,11 @@ spec:
             - {name: tmp, mountPath: /tmp}
             - {name: databases, mountPath: /etc/ovn}  
             - {name: tls, mountPath: /var/run/tls, readOnly: true}
+          startupProbe:
+            exec: {command: [sh, -c, 'ovs-appctl -T 45 -t "$0.ctl" version || { read -r pid < "$0.pid" && grep -q "^State:.R" "/proc/$pid/status"; }', /run/ovn/ovnnb_db]}
+            periodSeconds: 2
+            timeoutSeconds: 50
+            failureThreshold: 300
           livenessProbe:
             exec: {command: [sh, -c, 'ovs-appctl -T 45 -t "$0.ctl" version || { read -r pid < "$0.pid" && grep -q "^State:.R" "/proc/$pid/status"; }', /run/ovn/ovnnb_db]}
             initialDelaySeconds: 60
@@ -7915,6 +7925,11 @@ spec:
             - {name: tmp, mountPath: /tmp}
             - {name: databases, mountPath: /etc/ovn}  
             - {name: tls, mountPath: /var/run/tls, readOnly: true}
+          startupProbe:
+            exec: {command: [sh, -c, 'ovs-appctl -T 45 -t "$0.ctl" version || { read -r pid < "$0.pid" && grep -q "^State:.R" "/proc/$pid/status"; }', /run/ovn/ovn-northd]}
+            periodSeconds: 2
+            timeoutSeconds: 50
+            failureThreshold: 300
           livenessProbe:
             exec: {command: [sh, -c, 'ovs-appctl -T 45 -t "$0.ctl" version || { read -r pid < "$0.pid" && grep -q "^State:.R" "/proc/$pid/status"; }', /run/ovn/ovn-northd]}
             initialDelaySeconds: 60
@@ -7953,6 +7968,11 @@ spec:
             - {name: tmp, mountPath: /tmp}
             - {name: databases, mountPath: /etc/ovn}  
             - {name: tls, mountPath: /var/run/tls, readOnly: true}
+          startupProbe:
+            exec: {command: [sh, -c, 'ovs-appctl -T 45 -t "$0.ctl" version || { read -r pid < "$0.pid" && grep -q "^State:.R" "/proc/$pid/status"; }', /run/ovn/ovnsb_relay]}
+            periodSeconds: 2
+            timeoutSeconds: 50
+            failureThreshold: 300
           livenessProbe:
             exec: {command: [sh, -c, 'ovs-appctl -T 45 -t "$0.ctl" version || { read -r pid < "$0.pid" && grep -q "^State:.R" "/proc/$pid/status"; }', /run/ovn/ovnsb_relay]}
             initialDelaySeconds: 60
@@ -7991,6 +8011,11 @@ spec:
             - {name: tmp, mountPath: /tmp}
             - {name: databases, mountPath: /etc/ovn}  
             - {name: tls, mountPath: /var/run/tls, readOnly: true}
+          startupProbe:
+            exec: {command: [sh, -c, 'ovs-appctl -T 45 -t "$0.ctl" version || { read -r pid < "$0.pid" && grep -q "^State:.R" "/proc/$pid/status"; }', /run/ovn/ovnsb_db]}
+            periodSeconds: 2
+            timeoutSeconds: 50
+            failureThreshold: 300
           livenessProbe:
             exec: {command: [sh, -c, 'ovs-appctl -T 45 -t "$0.ctl" version || { read -r pid < "$0.pid" && grep -q "^State:.R" "/proc/$pid/status"; }', /run/ovn/ovnsb_db]}
             initialDelaySeconds: 60
@@ -8034,6 +8059,11 @@ spec:
             - {name: ENABLE_SSL, value: "true"}
             - {name: OVN_DB_NODES, value: "node-role.kubernetes.io/control-plane"}    
           resources: {"limits":{"memory":"200Mi"},"requests":{"cpu":"10m","memory":"50Mi"}}
+          startupProbe:
+            httpGet: {path: /livez, port: 10661, scheme: HTTP}
+            periodSeconds: 2
+            timeoutSeconds: 10
+            failureThreshold: 300
           livenessProbe:
             httpGet: {path: /livez, port: 10661, scheme: HTTP}
             initialDelaySeconds: 60
@@ -8266,6 +8296,11 @@ spec:
             - {name: run, mountPath: /run/openvswitch}
             - {name: tmp, mountPath: /tmp}
           readinessProbe: {httpGet: {path: /readyz, port: 8080, scheme: HTTP}, periodSeconds: 3, timeoutSeconds: 5}
+          startupProbe:
+            httpGet: {path: /livez, port: 8080, scheme: HTTP}
+            periodSeconds: 2
+            timeoutSeconds: 10
+            failureThreshold: 300
           livenessProbe:
             httpGet: {path: /livez, port: 8080, scheme: HTTP}
             initialDelaySeconds: 60
@@ -8382,6 +8417,11 @@ spec:
             - {name: tmp, mountPath: /tmp}
             - {name: tls, mountPath: /var/run/tls}  # it makes the certificates itself
           readinessProbe: {httpGet: {path: /readyz, port: 10660, scheme: HTTP}, periodSeconds: 3, timeoutSeconds: 5}
+          startupProbe:
+            httpGet: {path: /livez, port: 10660, scheme: HTTP}
+            periodSeconds: 2
+            timeoutSeconds: 10
+            failureThreshold: 300
           livenessProbe:
             httpGet: {path: /livez, port: 10660, scheme: HTTP}
             initialDelaySeconds: 60
@@ -8465,6 +8505,11 @@ spec:
           resources: {"limits":{"memory":"1Gi"},"requests":{"cpu":"100m","memory":"200Mi"}}
           volumeMounts: [{name: tmp, mountPath: /tmp}]
           readinessProbe: {httpGet: {path: /readyz, port: 10663, scheme: HTTP}, periodSeconds: 3, timeoutSeconds: 5}
+          startupProbe:
+            httpGet: {path: /livez, port: 10663, scheme: HTTP}
+            periodSeconds: 2
+            timeoutSeconds: 10
+            failureThreshold: 300
           livenessProbe:
             httpGet: {path: /livez, port: 10663, scheme: HTTP}
             initialDelaySeconds: 60

@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (5f22decf3f6c3434) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (34a31928dbb979fe) by `make manifests`; do not edit.
 # The permissions of the controller and the node agent, for Kube-OVN's ServiceAccounts in kube-system. The names differ
 # from those of Kube-OVN's roles, which an operator would restore. See docs/install/kube-ovn-manifests.md.
 ---

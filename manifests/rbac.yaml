@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (5f22decf3f6c3434) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (34a31928dbb979fe) by `make manifests`; do not edit.
 # The ServiceAccounts and RBAC permissions of the controller (ovn) and the node agent (kube-ovn-cni), for a cluster
 # whose workloads you deploy yourself. ovnbridge.yaml contains the same objects.
 ---

@@ -1,4 +1,4 @@
-# Rendered from charts/ovnbridge (5f22decf3f6c3434) by `make manifests`; do not edit.
+# Rendered from charts/ovnbridge (34a31928dbb979fe) by `make manifests`; do not edit.
 # The ServiceAccount, RBAC permissions, Service and configuration of the webhook, for a Deployment of your own.
 # Its pods need the label app=kube-ovn-webhook, this ServiceAccount and the command `ovnbridge --role=webhook`, which
 # listens on port 8443. ovnbridge.yaml contains these objects and a Deployment.

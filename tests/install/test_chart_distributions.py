@@ -13,6 +13,7 @@ from tests.support.chart import CHART, Chart, Rendered, needs_helm, nested
 pytestmark = needs_helm
 CONTROL_PLANE = "node-role.kubernetes.io/control-plane"
 ALL_COMPONENTS = {"func.ENABLE_IC": True, "func.ENABLE_OVN_IPSEC": True, "ovnbridge.speaker": ["--cluster-as=65000"]}
+EXAMPLES = sorted((CHART / "examples").glob("*.yaml"))
 ON_CONTROL_PLANE = ("ovn-central", "kube-ovn-controller", "kube-ovn-webhook", "ovn-ic-controller")
 
 
@@ -133,6 +134,16 @@ def test_the_agent_shares_the_iptables_lock_with_the_host(everything: Rendered) 
     pod = everything.pods["kube-ovn-cni"]
     (mount,) = (one for one in pod["containers"][0]["volumeMounts"] if one["mountPath"] == "/run/xtables.lock")
     assert {"name": mount["name"], "hostPath": {"path": "/run/xtables.lock", "type": "FileOrCreate"}} in pod["volumes"]
+
+
+@pytest.mark.parametrize("example", EXAMPLES, ids=lambda path: path.stem)
+def test_no_liveness_probe_ends_a_container_in_the_ten_minutes_that_it_may_take_to_start(chart: Chart, example) -> None:
+    pods = chart.render(yaml.safe_load(example.read_text()) or {}).pods
+    probed = [container for pod in pods.values() for container in pod["containers"] if "livenessProbe" in container]
+    assert probed
+    for container in probed:
+        startup = container.get("startupProbe", {})
+        assert startup.get("periodSeconds", 0) * startup.get("failureThreshold", 0) >= 600, container["name"]
 
 
 def test_probes_wait_45_seconds_for_a_busy_database_or_northd(everything: Rendered) -> None:

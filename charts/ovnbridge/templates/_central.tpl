@@ -11,12 +11,7 @@
   command: [python3, -m, ovnbridge.ovn, {{ if $port }}db, {{ end }}{{ $part }}]
   {{- include "central.container" $root | nindent 2 }}
   {{- $control := printf "/run/ovn/%s.ctl" (get $controls $part) }}
-  livenessProbe:
-    exec: {{ include "answersOrComputes" (trimSuffix ".ctl" $control) }}
-    initialDelaySeconds: 60
-    periodSeconds: 30
-    timeoutSeconds: 50
-    failureThreshold: 4
+  {{- include "probes.daemon" (list (include "answersOrComputes" (trimSuffix ".ctl" $control)) 50) | nindent 2 }}
   {{- if and $port $cluster }}
   {{- $name := ternary "OVN_Northbound" "OVN_Southbound" (eq $part "nb") }}
   readinessProbe:
@@ -175,7 +170,7 @@ volumeMounts:
     {{- include "central.environment" . | nindent 4 }}
     {{- include "extraEnv" (list . "monitor") | indent 4 }}
   resources: {{ include "resources" (list . "kube-ovn-monitor") }}
-  {{- include "liveness" (list . (include "port" (list . "monitor" 10661))) | nindent 2 }}
+  {{- include "probes.role" (list . (include "port" (list . "monitor" 10661))) | nindent 2 }}
   volumeMounts:
     - {name: run, mountPath: /run/ovn}
     - {name: tmp, mountPath: /tmp}

@@ -13,13 +13,3 @@ kube-prometheus-stack under its usual release name. `helm template` sees no Prom
 {{- end -}}
 {{- $labels | default (dict "release" "kube-prometheus-stack") | toJson -}}
 {{- end }}
-
-{{/* The liveness probe of a role. The second argument is its port of health checks. */}}
-{{- define "liveness" -}}
-livenessProbe:
-  httpGet: {path: /livez, port: {{ last . }}, scheme: {{ include "scheme" (first .) }}}
-  initialDelaySeconds: 60
-  periodSeconds: 10
-  timeoutSeconds: 10
-  failureThreshold: 6
-{{- end }}

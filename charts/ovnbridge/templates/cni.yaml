@@ -131,12 +131,7 @@ spec:
             - {name: otlp-client, mountPath: /etc/otlp/client, readOnly: true}
             {{- end }}
           readinessProbe: {httpGet: {path: /readyz, port: {{ $port }}, scheme: {{ include "scheme" $ }}}, periodSeconds: 3, timeoutSeconds: 5}
-          livenessProbe:
-            httpGet: {path: /livez, port: {{ $port }}, scheme: {{ include "scheme" $ }}}
-            initialDelaySeconds: 60
-            periodSeconds: 10
-            timeoutSeconds: 10
-            failureThreshold: 6
+          {{- include "probes.role" (list $ $port) | nindent 10 }}
       volumes:
         - {name: run, hostPath: {path: /run/openvswitch, type: DirectoryOrCreate}}
         - {name: namespaces, hostPath: {path: /run/netns, type: DirectoryOrCreate}}

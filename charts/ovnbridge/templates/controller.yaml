@@ -117,12 +117,7 @@ spec:
             - {name: tmp, mountPath: /tmp}
             - {name: tls, mountPath: /var/run/tls}  # it makes the certificates itself
           readinessProbe: {httpGet: {path: /readyz, port: {{ $port }}, scheme: {{ include "scheme" $ }}}, periodSeconds: 3, timeoutSeconds: 5}
-          livenessProbe:
-            httpGet: {path: /livez, port: {{ $port }}, scheme: {{ include "scheme" $ }}}
-            initialDelaySeconds: 60
-            periodSeconds: 10
-            timeoutSeconds: 10
-            failureThreshold: 6
+          {{- include "probes.role" (list $ $port) | nindent 10 }}
       volumes:
         - {name: tmp, emptyDir: {}}
         - {name: tls, emptyDir: {medium: Memory}}

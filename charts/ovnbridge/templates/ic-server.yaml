@@ -50,12 +50,8 @@ spec:
             - {name: tmp, mountPath: /tmp}
             - {name: databases, mountPath: /etc/ovn}
             {{- include "tls.mount" $ | indent 12 }}
-          livenessProbe:
-            exec: {command: [ovs-appctl, -T, "45", -t, {{ $control }}, version]}
-            initialDelaySeconds: 60
-            periodSeconds: 30
-            timeoutSeconds: 50
-            failureThreshold: 4
+          {{- $answers := printf "{command: [ovs-appctl, -T, '45', -t, %s, version]}" $control }}
+          {{- include "probes.daemon" (list $answers 50) | nindent 10 }}
           readinessProbe:
             exec:
               command:

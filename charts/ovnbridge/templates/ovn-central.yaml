@@ -94,13 +94,8 @@ spec:
         - name: ovn-central
           command: [/kube-ovn/start-db.sh]
           {{- include "central.container" . | nindent 10 }}
-          livenessProbe:
-            exec:
-              command: [sh, -ec, 'for db in nb sb; do ovs-appctl -T 45 -t /run/ovn/ovn${db}_db.ctl version; done']
-            initialDelaySeconds: 60
-            periodSeconds: 30
-            timeoutSeconds: 100
-            failureThreshold: 4
+          {{- $bothAnswer := "{command: [sh, -ec, 'for db in nb sb; do ovs-appctl -T 45 -t /run/ovn/ovn${db}_db.ctl version; done']}" }}
+          {{- include "probes.daemon" (list $bothAnswer 100) | nindent 10 }}
           readinessProbe: {exec: {command: [/kube-ovn/ovn-healthcheck.sh]}, periodSeconds: 5, timeoutSeconds: 150}
         {{- else }}
         {{- include "central.containers" (list . $cluster) | trim | nindent 8 }}

@@ -65,7 +65,7 @@ spec:
             - {name: run, mountPath: /run/openvswitch}
             - {name: tmp, mountPath: /tmp}
           readinessProbe: {httpGet: {path: /readyz, port: {{ $port }}, scheme: {{ include "scheme" $ }}}, periodSeconds: 3, timeoutSeconds: 5}
-          {{- include "liveness" (list $ $port) | nindent 10 }}
+          {{- include "probes.role" (list $ $port) | nindent 10 }}
       volumes:
         - {name: run, hostPath: {path: /run/openvswitch, type: DirectoryOrCreate}}
         - {name: tmp, emptyDir: {}}

@@ -43,6 +43,6 @@ spec:
             {{- include "extraEnv" (list $ "bgpSpeaker") | indent 12 }}
           resources: {{ include "resources" (list $ "kube-ovn-speaker") }}
           readinessProbe: {httpGet: {path: /readyz, port: 10667, scheme: {{ include "scheme" $ }}}, periodSeconds: 3, timeoutSeconds: 5}
-          {{- include "liveness" (list $ 10667) | nindent 10 }}
+          {{- include "probes.role" (list $ 10667) | nindent 10 }}
 {{- end }}
 {{- end }}

@@ -68,7 +68,7 @@ spec:
           resources: {{ include "resources" (list $ "kube-ovn-controller") }}
           volumeMounts: [{name: tmp, mountPath: /tmp}]
           readinessProbe: {httpGet: {path: /readyz, port: 10663, scheme: {{ include "scheme" $ }}}, periodSeconds: 3, timeoutSeconds: 5}
-          {{- include "liveness" (list $ 10663) | nindent 10 }}
+          {{- include "probes.role" (list $ 10663) | nindent 10 }}
       volumes: [{name: tmp, emptyDir: {}}]
 ---
 apiVersion: admissionregistration.k8s.io/v1
