@@ -417,7 +417,11 @@ ANNOTATIONS: Final = (
         ("ovnbridge.io/vpn-client-cidrs", _RECORD, "The ranges of a TenantVPN's own addresses that are in force"),
         ("ovnbridge.io/vpn-site-cidrs", _RECORD, "The same for the networks of its sites"),
     ),
-    *_of("Pod", ("ovnbridge.io/vpn-plan", _MESSAGE, "The configuration of a TenantVPN's gateway pod", _OURS)),
+    *_of(
+        "Pod",
+        ("ovnbridge.io/vpn-plan", _MESSAGE, "The configuration of a TenantVPN's gateway pod", _OURS),
+        ("ovnbridge.io/vpn-public-key", _RECORD, "The key with which such a pod was created", _OURS),
+    ),
     *_of("Node", ("ovnbridge.io/vpn-reports", _MESSAGE, "The state of the node's VPN gateway pods")),
     *(
         Entry(kind, "ovnbridge.io/addresses", _RECORD, "Its addresses, which it gets again after a restore",

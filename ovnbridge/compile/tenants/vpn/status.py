@@ -42,7 +42,7 @@ def compile_vpn(reader: Reader, key: str) -> Iterator[Item]:
         yield from workload.plans(reader, holder.name, vpn.spec.port, design, grant.network)
         if public_key and options(reader).image:
             yield from workload.deployment(reader, vip, public_key)
-    reports = _reports(reader, holder.name)
+    reports = _reports(reader, holder.name, public_key)
     found = list(design.problems) or list(_gateway_problems(reader, holder, design, reports))[:1]
     ready, events = holders.readiness(holder, found, "Listening")
     yield from events
@@ -58,9 +58,13 @@ def _reports_of_node(reader: Reader, name: str) -> Mapping[str, Report]:
     return vpn_plan.decoded(node.metadata.annotation(vpn_plan.REPORTS), dict[str, Report]) or {}
 
 
-def _reports(reader: Reader, name: str) -> list[tuple[str, Report]]:
-    """Return the node and the report of each pod that has reported."""
-    placed = ((pod.spec.node_name, pod.metadata.uid) for pod in workload.pods(reader, name) if pod.spec.node_name)
+def _reports(reader: Reader, name: str, public_key: str) -> list[tuple[str, Report]]:
+    """Return the node and the report of each pod that has this key and has reported.
+
+    The pods of an earlier key, or of a deleted VPN with the same name, run on for a while.
+    """
+    current = (pod for pod in workload.pods(reader, name) if pod.metadata.annotation(vpn_plan.PUBLIC_KEY) == public_key)
+    placed = ((pod.spec.node_name, pod.metadata.uid) for pod in current if pod.spec.node_name)
     return [(node, report) for node, uid in placed if (report := reader.query(_reports_of_node, node).get(uid))]
 
 

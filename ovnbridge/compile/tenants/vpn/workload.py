@@ -90,7 +90,7 @@ def deployment(reader: Reader, vip: Vip, key: str) -> Iterator[Item]:
     """Yield the Deployment. Kubernetes deletes it with the Vip."""
     name = vip.metadata.name
     labels = {vpn_plan.GATEWAY_LABEL: name}
-    annotations = {annotation("logical_switch"): vip.spec.subnet, annotation("aaps"): name}
+    annotations = {annotation("logical_switch"): vip.spec.subnet, annotation("aaps"): name, vpn_plan.PUBLIC_KEY: key}
     pod_spec = _pod_spec(options(reader).image, secret_name(name, key), labels)
     fields = {
         "replicas": 2,

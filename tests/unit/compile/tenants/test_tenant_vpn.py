@@ -67,13 +67,17 @@ def gateway_pod(cluster, key):
     return made
 
 
+def give_key(cluster, name):
+    notes = {"ovnbridge.io/vpn-public-key": key_of(name)}
+    cluster.api.patch("OvnEip", only(cluster, "Vip")["metadata"]["name"], {"metadata": {"annotations": notes}})
+    cluster.run()
+
+
 def cluster_with(*entries, others=(), **spec):
     """The controller's key and the Deployment's pod are added by hand."""
     cluster = tenant_cluster(OPEN_CLASS, network(MAIN, APPS, peers=peers(OTHER)), *others)
     cluster.apply(vpn(*entries, **spec)).run()
-    name = only(cluster, "Vip")["metadata"]["name"]
-    cluster.api.patch("OvnEip", name, {"metadata": {"annotations": {"ovnbridge.io/vpn-public-key": key_of("own")}}})
-    cluster.run()
+    give_key(cluster, "own")
     cluster.apply(gateway_pod(cluster, "kube-system/gateway")).run()
     return cluster
 
@@ -196,18 +200,34 @@ def test_a_network_has_one_vpn():
     assert (ready(cluster, "shop/another", KIND)[0], list(plan(cluster)["peers"])) == ("Conflict", [key_of("anna")])
 
 
-def test_it_is_ready_with_an_active_pod_and_keeps_the_last_handshake():
-    def report(**fields):
-        uid = cluster.get("Pod", "kube-system/gateway")["metadata"]["uid"]
-        notes = {"ovnbridge.io/vpn-reports": json.dumps({uid: fields})}
-        cluster.api.patch("Node", "n-1", {"metadata": {"annotations": notes}})
-        cluster.run()
-        return ready(cluster, KEY, KIND)[0], cluster.get(KIND, KEY)["status"]["peers"][0].get("lastHandshake")
+def state_after_report(cluster, pod_name="gateway", **fields):
+    uid = cluster.get("Pod", f"kube-system/{pod_name}")["metadata"]["uid"]
+    notes = {"ovnbridge.io/vpn-reports": json.dumps({uid: fields})}
+    cluster.api.patch("Node", "n-1", {"metadata": {"annotations": notes}})
+    cluster.run()
+    return ready(cluster, KEY, KIND)[0], cluster.get(KIND, KEY)["status"]["peers"][0].get("lastHandshake")
 
+
+def test_it_is_ready_with_an_active_pod_and_keeps_the_last_handshake():
     cluster = cluster_with(peer("anna"))
-    assert report() == ("Provisioning", "")
-    assert report(active=True, handshakes={key_of("anna")[:8]: 10**9}) == ("True", "2001-09-09T01:46:40Z")
-    assert report(active=True) == ("True", "2001-09-09T01:46:40Z")
+    assert state_after_report(cluster) == ("Provisioning", "")
+    handshakes = {key_of("anna")[:8]: 10**9}
+    assert state_after_report(cluster, active=True, handshakes=handshakes) == ("True", "2001-09-09T01:46:40Z")
+    assert state_after_report(cluster, active=True) == ("True", "2001-09-09T01:46:40Z")
+
+
+@pytest.mark.parametrize("is_recreated", [True, False], ids=["a new VPN of the same name", "a new key"])
+def test_a_pod_with_an_earlier_key_makes_no_vpn_ready(is_recreated):
+    """Kubernetes deletes such a pod only later, and no client of the new key can reach it."""
+    cluster = cluster_with(peer("anna"))
+    assert state_after_report(cluster, active=True) == ("True", "")
+    if is_recreated:
+        cluster.delete(KIND, KEY).run()
+        cluster.apply(vpn(peer("anna"))).run()
+    give_key(cluster, "next")
+    assert state_after_report(cluster, active=True, handshakes={key_of("anna")[:8]: 10**9}) == ("Provisioning", "")
+    cluster.apply(gateway_pod(cluster, "kube-system/successor")).run()
+    assert state_after_report(cluster, "successor", active=True) == ("True", "")
 
 
 @pytest.mark.parametrize("gone", [(KIND, KEY), ("TenantNetwork", MAIN)])
