@@ -98,8 +98,18 @@ async def test_the_commands(machines):
     assert "listening on" in await machines.kubectl(f"{agent} sh -c 'timeout 5 tcpdump -nn -i lo -c 1 2>&1; true'")
 
 
+async def upgrade_with(machines, setting):
+    values = f"-f build/image/values.yaml --set {setting}"
+    await machines.site.run(f"helm upgrade ovnbridge charts/ovnbridge -n kube-system {values}", cwd=ROOT)
+    await machines.ko(f"wait {PATIENCE}")
+
+
 async def test_verify_names_a_nic_that_loses_offloaded_packets(machines):
-    """Only a packet that is still to be segmented is longer than the MTU."""
+    """Only a packet that is still to be segmented is longer than the MTU.
+
+    With `auto`, the agent's next test of the tunnel would turn the offload off, perhaps before `verify` sends.
+    """
+    await upgrade_with(machines, "ovnbridge.tunnelOffload=on")
     drops = "type filter hook postrouting priority 0; udp dport 6081 meta length > 1500 drop"
     await machines.node2.run(f"nft 'table inet fault {{ chain nic {{ {drops}; }}; }}'")
     output = await machines.site.run(f"'{sys.executable}' -m ovnbridge verify -o json 2> /dev/null || true")
@@ -120,9 +130,7 @@ async def test_the_hosts_programs_restart(machines):
 async def test_an_upgrade(machines):
     switches = "-n kube-system get pod -l app=ovs -o name"
     before = await machines.kubectl(switches)
-    values = "-f build/image/values.yaml --set ovnbridge.connectionChecks=true"
-    await machines.site.run(f"helm upgrade ovnbridge charts/ovnbridge -n kube-system {values}", cwd=ROOT)
-    await machines.ko(f"wait {PATIENCE}")
+    await upgrade_with(machines, "ovnbridge.connectionChecks=true")
     agents = (await machines.get("-n kube-system pod -l app=kube-ovn-cni"))["items"]
     assert all("--enable-verbose-conn-check" in pod["spec"]["containers"][0]["args"] for pod in agents)
     assert await machines.kubectl(switches) == before
