@@ -9,9 +9,8 @@ from __future__ import annotations
 import asyncio
 import itertools
 import random
-import selectors
 import time
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Callable
 from contextlib import suppress
 from typing import Any
 
@@ -25,45 +24,7 @@ from ovnbridge_lab.api import ApiServer
 from ovnbridge.kube.connection import ApiError, Connection
 from ovnbridge.kube.lease import RELEASE_SECONDS, Elector, Leadership
 from ovnbridge.model.resource import LEASE
-
-
-class _InstantSelector(selectors.SelectSelector):
-    """Never waits: advances the loop's clock by as much as it was asked to wait."""
-
-    def __init__(self) -> None:
-        super().__init__()
-        self.now = 0.0
-
-    def select(self, timeout: float | None = None) -> list[Any]:
-        ready = super().select(0)
-        if not ready and timeout:
-            self.now += timeout
-        assert timeout is not None or ready, "nothing will ever happen"
-        return ready
-
-
-class VirtualLoop(asyncio.SelectorEventLoop):
-    """Time passes only when all tasks wait."""
-
-    def __init__(self) -> None:
-        self.instant = _InstantSelector()
-        super().__init__(self.instant)
-
-    def time(self) -> float:
-        return self.instant.now
-
-
-def in_virtual_time(scenario: Callable[[], Awaitable[None]]) -> None:
-    loop = VirtualLoop()
-    try:
-        loop.run_until_complete(asyncio.ensure_future(scenario(), loop=loop))
-    finally:
-        while tasks := asyncio.all_tasks(loop):
-            for task in tasks:
-                task.cancel()
-            loop.run_until_complete(asyncio.wait(tasks))
-        loop.run_until_complete(loop.shutdown_asyncgens())
-        loop.close()
+from tests.support.virtual_time import in_virtual_time
 
 
 class Store:
@@ -216,7 +177,7 @@ def test_never_two_leaders(seed: int, badness: float, winding_down: float) -> No
         epochs = [epoch for epoch, _ in itertools.groupby(referee.terms)]
         assert len(set(epochs)) == len(epochs)
 
-    in_virtual_time(scenario)
+    in_virtual_time(scenario)()
 
 
 def test_failures_short_of_the_deadline_are_no_loss() -> None:
@@ -233,7 +194,7 @@ def test_failures_short_of_the_deadline_are_no_loss() -> None:
         assert referee.terms == ["0-a"]
         task.cancel()
 
-    in_virtual_time(scenario)
+    in_virtual_time(scenario)()
 
 
 def test_a_leader_without_the_server_stops_before_the_lease_ends() -> None:
@@ -259,7 +220,7 @@ def test_a_leader_without_the_server_stops_before_the_lease_ends() -> None:
         await task
         assert 0 < ended - renewed <= 20.1
 
-    in_virtual_time(scenario)
+    in_virtual_time(scenario)()
 
 
 def test_the_deadline_counts_from_before_the_request() -> None:
@@ -274,12 +235,13 @@ def test_the_deadline_counts_from_before_the_request() -> None:
             link.down = True
             await asyncio.sleep(1e8)
 
+        began = loop.time()
         await elector(link, "a").run(lead)
         # Rivals count from when it was written, long before we heard of it.
-        assert loop.time() - RELEASE_SECONDS <= 20.2
+        assert loop.time() - began - RELEASE_SECONDS <= 20.2
         assert not seen[0].valid()
 
-    in_virtual_time(scenario)
+    in_virtual_time(scenario)()
 
 
 def test_a_suspended_machine_is_no_leader_when_it_wakes() -> None:
@@ -304,7 +266,7 @@ def test_a_suspended_machine_is_no_leader_when_it_wakes() -> None:
         await task
         assert loop.time() - before <= 4
 
-    in_virtual_time(scenario)
+    in_virtual_time(scenario)()
 
 
 def test_a_rivals_lease_is_waited_for_from_when_it_was_first_seen() -> None:
@@ -323,12 +285,13 @@ def test_a_rivals_lease_is_waited_for_from_when_it_was_first_seen() -> None:
         store.version = 1
         referee = Referee()
         task = asyncio.ensure_future(candidate(elector(Link(store, random.Random(1)), "a"), "a", referee))
+        began = loop.time()
         await until_virtual(lambda: referee.terms)
-        assert 30 <= loop.time() <= 31
+        assert 30 <= loop.time() - began <= 31
         assert referee.terms == ["5-a"]
         task.cancel()
 
-    in_virtual_time(scenario)
+    in_virtual_time(scenario)()
 
 
 def test_the_lease_is_watched_without_a_gap() -> None:
@@ -359,7 +322,7 @@ def test_the_lease_is_watched_without_a_gap() -> None:
         assert len(streams) >= 8
         assert all(later[0] - earlier[1] < 0.1 for earlier, later in itertools.pairwise(streams)), streams
 
-    in_virtual_time(scenario)
+    in_virtual_time(scenario)()
 
 
 def test_a_failing_watch_does_not_prolong_a_rivals_lease() -> None:
@@ -390,7 +353,7 @@ def test_a_failing_watch_does_not_prolong_a_rivals_lease() -> None:
         waiting.cancel()
         await asyncio.wait((leading, waiting))
 
-    in_virtual_time(scenario)
+    in_virtual_time(scenario)()
 
 
 def test_deleting_the_lease_does_not_make_two_leaders() -> None:
@@ -410,7 +373,7 @@ def test_deleting_the_lease_does_not_make_two_leaders() -> None:
             assert not task.done()
             task.cancel()
 
-    in_virtual_time(scenario)
+    in_virtual_time(scenario)()
 
 
 @pytest.mark.parametrize("holder", ["b", ""])
@@ -425,7 +388,7 @@ def test_a_lease_taken_by_force_ends_the_term(holder: str) -> None:
             await ended
         assert store.lease["spec"]["holderIdentity"] == holder
 
-    in_virtual_time(scenario)
+    in_virtual_time(scenario)()
 
 
 def test_renewal_goes_on_while_the_leader_winds_down() -> None:
@@ -445,7 +408,7 @@ def test_renewal_goes_on_while_the_leader_winds_down() -> None:
         assert referee.leaders == {"b"}
         second.cancel()
 
-    in_virtual_time(scenario)
+    in_virtual_time(scenario)()
 
 
 def test_a_faulty_server_is_not_hammered() -> None:
@@ -462,7 +425,7 @@ def test_a_faulty_server_is_not_hammered() -> None:
         assert link.requests < 1000
         task.cancel()
 
-    in_virtual_time(scenario)
+    in_virtual_time(scenario)()
 
 
 async def until_virtual(condition: Callable[[], object]) -> None:
