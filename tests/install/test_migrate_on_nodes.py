@@ -85,25 +85,30 @@ NO_NEW_PODS = "--no-verify"
 UNDERLAY_POD = "172.29.0.200"
 GATEWAY_PORTS = ("172.29.0.20", "172.29.0.21")
 COUNT_GATEWAYS = """
-import socket, sys, time
-link = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(0x806))
-link.bind(("uplink", 0x806))
-link.settimeout(0.01)
-mac, hosts = link.getsockname()[4], list(map(socket.inet_aton, sys.argv[1:]))
+import select, socket, sys, time
+def bound(name, protocol):
+    link = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, socket.htons(protocol))
+    link.bind((name, protocol))
+    return link
+bridge, nodes = bound("uplink", 0x806), [bound("up-node1", 3), bound("up-node2", 3)]
+mac, hosts = bridge.getsockname()[4], list(map(socket.inet_aton, sys.argv[1:]))
 for number in range(100_000):
     own = socket.inet_aton(f"172.29.0.{2 + number % 16}")
     for host in hosts:
-        link.send(b"\\xff" * 6 + mac + bytes.fromhex("08060001080006040001") + mac + own + bytes(6) + host)
-    answers, end = [], time.time() + 0.5
+        bridge.send(b"\\xff" * 6 + mac + bytes.fromhex("08060001080006040001") + mac + own + bytes(6) + host)
+    answering, end = {host: set() for host in hosts}, time.time() + 0.5
     while time.time() < end:
-        try:
-            frame = link.recv(100)
-        except TimeoutError:
-            continue
-        answers += [frame[28:32]] if (frame[21], frame[38:42]) == (2, own) else []
-    print(time.time(), *map(answers.count, hosts), flush=True)
+        for node in select.select(nodes, [], [], 0.01)[0]:
+            frame, (_, _, kind, *_) = node.recvfrom(100)
+            is_reply = (frame[12:14], frame[21], frame[38:42]) == (b"\\x08\\x06", 2, own)
+            if is_reply and kind != socket.PACKET_OUTGOING and frame[28:32] in answering:
+                answering[frame[28:32]].add(node)
+    print(time.time(), *map(len, answering.values()), flush=True)
 """
-"""Prints twice a second how many nodes answer ARP for each gateway port."""
+"""Prints twice a second how many nodes answer ARP for each gateway port.
+
+It counts the bridge's ports, not the replies: on a busy host, a node's late reply arrives in a later round.
+"""
 
 
 async def inside(lab, client, *command):
