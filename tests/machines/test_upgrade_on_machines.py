@@ -17,6 +17,7 @@ import pytest
 from debian_machines import PATIENCE, booted
 from ovnbridge_lab.errors import LabError
 from ovnbridge_lab.guests.site import OUTSIDE
+from ovnbridge_lab.processes import SLOWDOWN
 
 from tests.install.install_harness import IMAGE, ROOT
 from tests.support.earlier_release import RELEASES
@@ -50,7 +51,7 @@ async def helm(machines, words):
     await machines.site.run(f"helm -n kube-system {words}", cwd=ROOT)
     try:
         for workload in (await machines.kubectl("-n kube-system get deployment,daemonset -o name")).split():
-            await machines.kubectl(f"-n kube-system rollout status {workload} --timeout={PATIENCE}s")
+            await machines.kubectl(f"-n kube-system rollout status {workload} --timeout={PATIENCE * SLOWDOWN:g}s")
     except LabError:
         print(await machines.kubectl("get pods,events -A -o wide"))
         raise
