@@ -40,7 +40,6 @@ NOT_GENERATED = {
         "OvnDnatRule": f"{_OWN}holder {_OWN}holder-uid",
         "OvnEip": f"{_OWN}holder {_OWN}holder-uid {_OWN}granted-in {_OWN}vpn-public-key",
         "OvnFip": f"{_OWN}holder {_OWN}holder-uid",
-        "Pod": f"{_OWN}vpn-public-key",
         "Vip": f"{_OWN}holder {_OWN}holder-uid {_OWN}vpn-client-cidrs {_OWN}vpn-site-cidrs",
     },
     "It has no effect on packets.": {
