@@ -47,6 +47,12 @@ async def limit_blue(site, text):
     site["node1"].shell("conntrack -F")
 
 
+@pytest_asyncio.fixture(loop_scope="module")
+async def removed_limits(site):
+    yield
+    await limit_blue(site, "")
+
+
 async def zone_limits(site):
     text = await site.lab.appctl("node1", "ovs-vswitchd", "dpctl/ct-get-limits")
     return {int(zone): int(limit) for zone, limit in re.findall(r"zone=(\d+),limit=(\d+)", text)}
@@ -80,6 +86,7 @@ async def open_until_the_limit(held, site, pods, target):
 
 
 @pytest.mark.parametrize("pods", [BLUE_PODS[:1], BLUE_PODS], ids=["one pod", "four pods"])
+@pytest.mark.usefixtures("removed_limits")
 async def test_the_limit_of_connections_counts_for_all_pods_and_spares_a_neighbour(site, pods):
     await limit_blue(site, f"connections={LIMIT}")
     with loads.Connections() as held:
@@ -100,6 +107,7 @@ async def test_the_limit_of_connections_counts_for_all_pods_and_spares_a_neighbo
     assert not await limit_events(site, "red")
 
 
+@pytest.mark.usefixtures("removed_limits")
 async def test_the_limit_holds_while_the_agent_is_away_and_goes_with_its_pod(site):
     await limit_blue(site, f"connections={LIMIT}")
     await site.add(pod("blue/brief", "node1"))
@@ -120,6 +128,7 @@ async def test_the_limit_holds_while_the_agent_is_away_and_goes_with_its_pod(sit
     assert await zone_of(site, "client.plain") not in await zone_limits(site)
 
 
+@pytest.mark.usefixtures("removed_limits")
 async def test_a_tenant_leaves_source_ports_of_the_nodes_address_to_the_others(site):
     await limit_blue(site, "sourcePorts=3200")
     with loads.Connections() as held:
@@ -139,6 +148,7 @@ async def test_a_tenant_leaves_source_ports_of_the_nodes_address_to_the_others(s
     await until(lambda: limit_events(site, "blue", "sourcePorts"), "the event on blue's network")
 
 
+@pytest.mark.usefixtures("removed_limits")
 async def test_a_tenants_meter_drops_only_its_own_requests(site):
     await limit_blue(site, "controlPackets=5")
     blue, red = (loads.Sender(site, key) for key in ("blue/client", "red/client"))
@@ -156,7 +166,6 @@ async def test_a_tenants_meter_drops_only_its_own_requests(site):
     await until(is_counted, "the metric of the meter", PATIENCE)
     await until(lambda: limit_events(site, "blue", "controlPackets"), "the event on blue's network")
     assert not await limit_events(site, "red")
-    await limit_blue(site, "")
 
 
 DATAGRAMS = 200
@@ -297,7 +306,13 @@ async def test_each_query_of_the_dashboard_names_series_that_the_agents_export(s
             assert set(grouping) <= set(re.findall(r'(\w+)="', re.search(rf"^{name}{{.*", exported, re.MULTILINE)[0]))
 
 
-async def test_a_peering_counts_for_both_vpcs(site):
+async def patch_vpc(site, owner, spec):
+    await site.lab.kubectl("patch", "vpc", vpc_name(f"{owner}/main"), "--type=merge", "-p", json.dumps({"spec": spec}))
+
+
+@pytest_asyncio.fixture(loop_scope="module")
+async def peering(site):
+    """It must go again: the subnets of a peered VPC drop packets to the nodes before an exit counts them."""
     ends = {"blue": ("red", "169.254.9.1/30", "169.254.9.2"), "red": ("blue", "169.254.9.2/30", "169.254.9.1")}
     for own, (other, address, next_hop) in ends.items():
         subnet = site.address(f"{other}/far").rpartition(".")[0] + ".0/24"
@@ -305,11 +320,16 @@ async def test_a_peering_counts_for_both_vpcs(site):
             "vpcPeerings": [{"remoteVpc": vpc_name(f"{other}/main"), "localConnectIP": address}],
             "staticRoutes": [{"cidr": subnet, "nextHopIP": next_hop, "policy": "policyDst"}],
         }
-        await site.lab.kubectl(
-            "patch", "vpc", vpc_name(f"{own}/main"), "--type=merge", "-p", json.dumps({"spec": spec})
-        )
+        await patch_vpc(site, own, spec)
+    await site.lab.settle()
+    yield
+    for own in ends:
+        await patch_vpc(site, own, {"vpcPeerings": None, "staticRoutes": None})
     await site.lab.settle()
 
+
+@pytest.mark.usefixtures("peering")
+async def test_a_peering_counts_for_both_vpcs(site):
     sent = send_datagrams(Path("", site["blue/client"], site["red/far"], site.address("red/far"), 7205))
 
     await wait_for_usage(site, [0, 0], sent, network="blue/main", exit="peering", via=vpc_name("red/main"))
