@@ -272,7 +272,7 @@ async def test_a_denied_client_never_connects_and_each_command_finishes_behind_a
                     await recorded_cluster.install_plug_in(lab, node)
 
 
-async def reverse_gateways(lab, cluster):
+async def reverse_gateways(cluster):
     """Give blue's port the order that ovnbridge would not choose. The default VPC's has that already.
 
     Kube-OVN sets `ovn-chassis-mac-mappings`. After some moves, the ovn-controller of OVN 25.03 on the new gateway node
@@ -282,9 +282,10 @@ async def reverse_gateways(lab, cluster):
     last = (await nbctl("lrp-get-gateway-chassis", "blue-external")).decode().split()[2].removeprefix("blue-external-")
     await nbctl("--wait=hv", "lrp-set-gateway-chassis", "blue-external", last, "101")
     await nbctl("--wait=hv", "sync")  # The nodes claim and release the port only after they have seen the change.
-    system = ("-n", "kube-system")
-    for pod in (await lab.kubectl(*system, "get", "pod", "-l", "app=ovs", "-o", "name")).split():
-        await lab.kubectl(*system, "exec", pod, "--", "ovn-appctl", "-t", "ovn-controller", "inc-engine/recompute")
+    switches = await parts.pods_of(cluster, parts.SWITCH)
+    assert len(switches) == len(NODES)
+    for pod in switches:
+        await cluster.run(pod, "ovn-appctl", "-t", "ovn-controller", "inc-engine/recompute")
 
 
 async def test_each_gateway_port_has_one_node_at_each_stop_and_new_pods_prove_the_result():
@@ -302,7 +303,7 @@ async def test_each_gateway_port_has_one_node_at_each_stop_and_new_pods_prove_th
         cluster = await recorded_cluster.start(lab, "1.14-kube-ovn")
         stack.push_async_callback(cluster.connection.close)
         await until(lambda: connects(lab, ("blue", "admin"), UNDERLAY_POD), "SNAT under Kube-OVN", 90)
-        await reverse_gateways(lab, cluster)
+        await reverse_gateways(cluster)
         log = lab.directory / "gateways"
         counting = await asyncio.create_subprocess_exec(
             *await lab.remote.in_machine("fabric"),
