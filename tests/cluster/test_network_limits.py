@@ -11,6 +11,7 @@ from ovnbridge_lab.dataplane import loads
 from ovnbridge_lab.dataplane.paths import Path
 from ovnbridge_lab.dataplane.site import CLUSTER_IPS, NODE1, NODE_PORTS, OUTSIDE, Site, pod, service_port
 from ovnbridge_lab.processes import SLOWDOWN
+from tenant_lab import patch
 
 from ovnbridge.console.usage import Usage, summed
 from ovnbridge.console.viewer import Viewer
@@ -306,10 +307,6 @@ async def test_each_query_of_the_dashboard_names_series_that_the_agents_export(s
             assert set(grouping) <= set(re.findall(r'(\w+)="', re.search(rf"^{name}{{.*", exported, re.MULTILINE)[0]))
 
 
-async def patch_vpc(site, owner, spec):
-    await site.lab.kubectl("patch", "vpc", vpc_name(f"{owner}/main"), "--type=merge", "-p", json.dumps({"spec": spec}))
-
-
 @pytest_asyncio.fixture(loop_scope="module")
 async def peering(site):
     """It must go again: the subnets of a peered VPC drop packets to the nodes before an exit counts them."""
@@ -320,11 +317,11 @@ async def peering(site):
             "vpcPeerings": [{"remoteVpc": vpc_name(f"{other}/main"), "localConnectIP": address}],
             "staticRoutes": [{"cidr": subnet, "nextHopIP": next_hop, "policy": "policyDst"}],
         }
-        await patch_vpc(site, own, spec)
+        await patch(site.lab, "vpc", vpc_name(f"{own}/main"), **spec)
     await site.lab.settle()
     yield
     for own in ends:
-        await patch_vpc(site, own, {"vpcPeerings": None, "staticRoutes": None})
+        await patch(site.lab, "vpc", vpc_name(f"{own}/main"), vpcPeerings=None, staticRoutes=None)
     await site.lab.settle()
 
 
