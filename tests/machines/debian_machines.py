@@ -13,6 +13,7 @@ from pathlib import Path
 from ovnbridge_lab.errors import LabError
 from ovnbridge_lab.guests import disk
 from ovnbridge_lab.guests.site import GATEWAY, OUTSIDE, WEB_PORT, site
+from ovnbridge_lab.processes import SLOWDOWN
 
 from tests.install.install_harness import ROOT
 from tests.support.chart import HELM
@@ -20,6 +21,8 @@ from tests.support.waiting import until
 
 EMULATED = os.environ.get("GUESTS") == "qemu"
 PATIENCE = 1800 if EMULATED else 300
+WAIT_SECONDS = round(PATIENCE * SLOWDOWN)
+"""The limit for a command that waits. `until` takes PATIENCE, because it applies the slowdown itself."""
 WORKLOADS = Path(__file__).with_name("workloads.yaml")
 KO = ROOT / "kubectl-ko" / "kubectl-ko"
 PORTS = "6081/udp 10250/tcp 10665/tcp 30080/tcp"
@@ -66,11 +69,12 @@ class Machines:
         await until(lambda: guest.succeeds(script), f"{script} on {guest.name}", PATIENCE)
 
     async def has_provider_network(self, name):
-        await self.kubectl(f"wait --for=jsonpath={{.status.ready}}=true provider-network/{name} --timeout={PATIENCE}s")
+        is_ready = "jsonpath={.status.ready}=true"
+        await self.kubectl(f"wait --for={is_ready} provider-network/{name} --timeout={WAIT_SECONDS}s")
 
     async def start_workloads(self):
         await self.kubectl(f"apply -f '{WORKLOADS}'")
-        await self.kubectl(f"wait --for=condition=Ready pod -A -l test=machines --timeout={PATIENCE}s")
+        await self.kubectl(f"wait --for=condition=Ready pod -A -l test=machines --timeout={WAIT_SECONDS}s")
 
     async def traffic_flows(self):
         await self.expect("a", "10.96.0.80", "b")
@@ -110,7 +114,7 @@ async def prepared(machines):
         pause = "$(containerd config dump | sed -n 's/.*sandbox_image = .\\(.*\\)./\\1/p')"
         await guest.run(f"ctr -n k8s.io images import {disk.SMALL_IMAGES}")
         await guest.run(f"ctr -n k8s.io images tag $(ctr -n k8s.io images ls -q | grep /pause:) {pause}")
-        await machines.kubectl(f"wait --for=create node/{guest.name} --timeout={PATIENCE}s")
+        await machines.kubectl(f"wait --for=create node/{guest.name} --timeout={WAIT_SECONDS}s")
         machines.state_before[guest.name] = await machines.host_state(guest)
 
     await asyncio.gather(*map(prepare, machines.guests))

@@ -12,7 +12,7 @@ import sys
 
 import pytest
 import pytest_asyncio
-from debian_machines import EMULATED, PATIENCE, booted
+from debian_machines import EMULATED, PATIENCE, WAIT_SECONDS, booted
 from ovnbridge_lab.guests.site import GATEWAY, LEASE_SECONDS, OUTSIDE, WEB_PORT
 
 from tests.install.install_harness import IMAGE, ROOT
@@ -101,7 +101,7 @@ async def test_the_commands(machines):
 async def upgrade_with(machines, setting):
     values = f"-f build/image/values.yaml --set {setting}"
     await machines.site.run(f"helm upgrade ovnbridge charts/ovnbridge -n kube-system {values}", cwd=ROOT)
-    await machines.ko(f"wait {PATIENCE}")
+    await machines.ko(f"wait {WAIT_SECONDS}")
 
 
 async def test_verify_names_a_nic_that_loses_offloaded_packets(machines):
@@ -179,7 +179,7 @@ async def test_a_node_needs_no_cached_flow_while_open_vswitch_is_away(machines):
     await machines.answers(node2, "ip neighbour flush all")
     assert await node2.run(f"curl -sS -m 10 192.168.77.99:{WEB_PORT}") == node2.address
     await machines.kubectl("-n kube-system rollout undo ds ovs-ovn")
-    await machines.ko(f"wait {PATIENCE}")
+    await machines.ko(f"wait {WAIT_SECONDS}")
     await machines.traffic_flows()
 
 

@@ -14,10 +14,9 @@ import time
 from contextlib import asynccontextmanager
 
 import pytest
-from debian_machines import PATIENCE, booted
+from debian_machines import PATIENCE, WAIT_SECONDS, booted
 from ovnbridge_lab.errors import LabError
 from ovnbridge_lab.guests.site import OUTSIDE
-from ovnbridge_lab.processes import SLOWDOWN
 
 from tests.install.install_harness import IMAGE, ROOT
 from tests.support.earlier_release import RELEASES
@@ -51,7 +50,7 @@ async def helm(machines, words):
     await machines.site.run(f"helm -n kube-system {words}", cwd=ROOT)
     try:
         for workload in (await machines.kubectl("-n kube-system get deployment,daemonset -o name")).split():
-            await machines.kubectl(f"-n kube-system rollout status {workload} --timeout={PATIENCE * SLOWDOWN:g}s")
+            await machines.kubectl(f"-n kube-system rollout status {workload} --timeout={WAIT_SECONDS}s")
     except LabError:
         print(await machines.kubectl("get pods,events -A -o wide"))
         raise
@@ -127,7 +126,7 @@ async def test_an_upgrade_and_its_rollback_lose_no_ping_and_no_connection():
         assert "will restart" not in await machines.site.run(f"{ovnbridge} upgrade check {values}", cwd=ROOT)
         async with under_traffic(machines, "helm upgrade") as lost_in_upgrade:
             await helm(machines, f"upgrade ovnbridge charts/ovnbridge {values}")
-            await machines.ko(f"wait {PATIENCE}")
+            await machines.ko(f"wait {WAIT_SECONDS}")
             for guest in machines.guests:
                 await machines.answers(guest, "nft list ruleset | grep -q '6081.*notrack'")
         assert "\nthe network works: " in await machines.site.run(f"{ovnbridge} verify")
