@@ -31,6 +31,8 @@ OWN_VALUES = "-f tests/machines/release-values.yaml"
 SWITCHES = "-n kube-system get pod -l app=ovs -o name"
 TENANTS_SERVER, TENANTS_CLIENT, TENANTS_EGRESS = "-n store t", "-n store u", "-n store v"
 """No pod that pings is pinged. Those requests would fill the socket of a busybox that waits for the processor."""
+FIVE_LINES_A_SECOND = "sleep 9999 | while ! read -t 0.2; do echo; done"
+"""The loop starts no process, because that is slow in User-Mode Linux and node1 also runs the control plane."""
 
 
 async def install_release(machines):
@@ -119,7 +121,7 @@ async def test_an_upgrade_and_its_rollback_lose_no_ping_and_no_connection():
         await add_tenant_pod(machines, "v", "node2")
         server = await machines.address(TENANTS_SERVER)
         await in_background(machines, TENANTS_SERVER, "nc -l -p 9000 -e cat", "server")
-        await in_background(machines, TENANTS_CLIENT, f"while sleep 0.2; do echo; done | nc {server} 9000", "echo")
+        await in_background(machines, TENANTS_CLIENT, f"{FIVE_LINES_A_SECOND} | nc {server} 9000", "echo")
         ovnbridge = f"'{sys.executable}' -m ovnbridge"
         values = f"{OWN_VALUES} -f build/image/values.yaml"
 
