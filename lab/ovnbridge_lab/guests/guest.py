@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import fcntl
+import os
 import re
 import socket
 import struct
@@ -56,6 +57,7 @@ class Guest:
         self.console = directory / f"{self.name}.log"
         self.root = Path()
         """The installed system, which has the kernel for qemu."""
+        self._number = number
         self._directory = directory
         self._inside = tuple(inside)
         self._user_mode_linux = user_mode_linux
@@ -137,7 +139,16 @@ class Guest:
             for name, tap, mac in zip(self.nics, self.taps, self.macs, strict=True)
         )
         settings = [f"mem={_MEMORY}", "ncpus=1", "seccomp=on", f"uml_dir={memory}", "con=null", "con0=null,fd:1"]
-        return [str(kernel / "linux"), *settings, f"ubd0={self.disk}", "root=/dev/ubda", "rw", "quiet", *nics]
+        root = [f"ubd0={self.disk}", "root=/dev/ubda", "rw"]
+        return ["taskset", "--cpu-list", str(self._core()), str(kernel / "linux"), *settings, *root, "quiet", *nics]
+
+    def _core(self) -> int:
+        """Return the host's core for this guest.
+
+        User-Mode Linux switches between two processes of the host at each system call. That is faster on one core.
+        """
+        cores = sorted(os.sched_getaffinity(0))
+        return cores[self._number % len(cores)]
 
     def _emulated(self) -> list[str]:
         megahertz = re.search(r"MHz\s*: ([\d.]+)", Path("/proc/cpuinfo").read_text())
