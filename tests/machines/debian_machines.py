@@ -22,7 +22,7 @@ from tests.support.waiting import until
 EMULATED = os.environ.get("GUESTS") == "qemu"
 PATIENCE = 1800 if EMULATED else 300
 WAIT_SECONDS = round(PATIENCE * SLOWDOWN)
-"""The limit for a command that waits. `until` takes PATIENCE, because it applies the slowdown itself."""
+"""The limit for a command that waits. `until` and `run` take PATIENCE, because they apply the slowdown themselves."""
 WORKLOADS = Path(__file__).with_name("workloads.yaml")
 KO = ROOT / "kubectl-ko" / "kubectl-ko"
 PORTS = "6081/udp 10250/tcp 10665/tcp 30080/tcp"

@@ -18,6 +18,7 @@ from pathlib import Path
 from typing import Final
 
 from ovnbridge_lab.errors import LabError
+from ovnbridge_lab.processes import SLOWDOWN
 
 DILATION: Final = 4
 """The factor by which the clock of a guest in qemu is slower."""
@@ -102,7 +103,7 @@ class Guest:
         """Shut the system down, and power it on again."""
         assert self._process is not None
         await self.run("systemd-run --on-active=1 systemctl poweroff")
-        await asyncio.to_thread(self._process.wait, 600)
+        await asyncio.to_thread(self._process.wait, 600 * SLOWDOWN)
         await self.power_off()
         self.power_on()
 
@@ -117,7 +118,7 @@ class Guest:
                 stdin=source,
                 capture_output=True,
                 text=True,
-                timeout=timeout,
+                timeout=timeout * SLOWDOWN,
                 check=False,
             )
         if done.returncode:

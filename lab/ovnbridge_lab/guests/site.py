@@ -25,6 +25,7 @@ from ovnbridge_lab.errors import LabError
 from ovnbridge_lab.guests import disk, roots
 from ovnbridge_lab.guests.guest import Guest
 from ovnbridge_lab.kubernetes import ALL, RealControlPlane, find_binaries
+from ovnbridge_lab.processes import SLOWDOWN
 
 GATEWAY: Final = "192.168.77.1"
 OUTSIDE: Final = "203.0.113.10"
@@ -91,7 +92,7 @@ class Site:
             text=True,
             env=environment,
             cwd=cwd,
-            timeout=timeout,
+            timeout=timeout * SLOWDOWN,
             check=False,
         )
         if done.returncode:
