@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
-
 from ovnbridge.engine.desired import DesiredStore, UnitKey
 from ovnbridge.engine.feature import Features
 from ovnbridge.engine.items import Row
@@ -12,7 +10,7 @@ from ovnbridge.model.ovn import Ref
 from ovnbridge.node.compile.rows import port
 from ovnbridge.node.dataplane.ovs_reconciler import COLUMNS, SwitchReconciler
 from ovnbridge.ovsdb.client import Database
-from tests.support.ovsdb import VSWITCH_SCHEMA, eventually
+from tests.support.ovsdb import VSWITCH_SCHEMA, eventually, running
 
 PORTS = [f"p{number}" for number in range(120)]
 """More than the committer puts into a transaction that it may divide."""
@@ -25,18 +23,12 @@ async def test_the_ports_of_one_change_appear_together(standalone):
     reconciler = SwitchReconciler(database, desired, lambda *_: True, World(), Features([]), lambda: None)
     counts = set()
     reconciler.replica.subscribe(lambda _: counts.add(sum(reconciler.find("Port", name) is not None for name in PORTS)))
-    tasks = [asyncio.create_task(work) for work in (database.run(), reconciler.run())]
-    try:
+    async with running(database.run(), reconciler.run()):
         await eventually(database.synced.is_set)
         await database.transact([{"op": "insert", "table": "Open_vSwitch", "row": {}}], timeout=10)
         bridge = Row("Bridge", "br", {"name": "br"}, Ref("Open_vSwitch", ()))
-        desired.set(
-            UnitKey("test", "bridge"), [bridge, *(row for name in PORTS for row in port(name, {}, bridge="br"))]
-        )
+        ports = [row for name in PORTS for row in port(name, {}, bridge="br")]
+        desired.set(UnitKey("test", "bridge"), [bridge, *ports])
         reconciler.touch(desired.row_keys())
         await eventually(lambda: len(PORTS) in counts)
         assert counts <= {0, len(PORTS)}
-    finally:
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
