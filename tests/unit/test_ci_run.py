@@ -14,7 +14,8 @@ ci-parts:
 \t@echo test-image test-features test-main
 test-packages: ;
 %:
-\t@echo $@ $(DATAPATH) >> ran && test $@ != "$$FAILS"
+\t@echo $@ $(DATAPATH) >> ran
+\t@echo "E   the exception of $@" && seq 20 && echo "the summary of $@" >&2 && test $@ != "$$FAILS"
 Makefile: ;
 """
 NO_KERNEL = "the kernel datapath (this kernel lacks it, and `make kernel` has not built one)"
@@ -32,6 +33,7 @@ def ci(tmp_path):
         (tmp_path / "tools/with-kernel-datapath").symlink_to(shutil.which("true" if has_kernel else "false"))
         environment = {"PATH": "/usr/bin:/bin", "FAILS": fails}
         done = subprocess.run([tmp_path / ".ci/run", *parts], env=environment, capture_output=True, text=True)
+        (tmp_path / "output").write_text(done.stdout)
         last_line = (done.stdout or done.stderr).splitlines()[-1]
         return done.returncode, sorted((tmp_path / "ran").read_text().splitlines()), last_line
 
@@ -52,6 +54,16 @@ def test_a_host_without_the_kernel_datapath_says_so(ci):
 def test_a_part_that_fails_does_not_stop_the_others(ci, part):
     status, ran, last_line = ci(fails=part)
     assert (status, len(ran), last_line) == (1, 4, f"== failed: {part}. Left out: nothing.")
+
+
+@pytest.mark.parametrize("part", ["lint", "test", "test-main"])
+def test_the_output_ends_with_the_errors_of_the_part_that_has_failed(ci, tmp_path, part):
+    ci(fails=part)
+    _, errors = (tmp_path / "output").read_text().split("== the errors of ")
+    assert [line for line in errors.splitlines() if " of " in line] == [
+        f"E   the exception of {part}",
+        f"the summary of {part}",
+    ]
 
 
 def test_a_run_of_one_part_names_the_others(ci):
