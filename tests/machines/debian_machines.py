@@ -23,6 +23,8 @@ EMULATED = os.environ.get("GUESTS") == "qemu"
 PATIENCE = 1800 if EMULATED else 300
 WAIT_SECONDS = round(PATIENCE * SLOWDOWN)
 """The limit for a command that waits. `until` and `run` take PATIENCE, because they apply the slowdown themselves."""
+_COMMAND_SECONDS = PATIENCE + 600
+"""So a command that waits ends by itself, and says what it has waited for."""
 WORKLOADS = Path(__file__).with_name("workloads.yaml")
 KO = ROOT / "kubectl-ko" / "kubectl-ko"
 PORTS = "6081/udp 10250/tcp 10665/tcp 30080/tcp"
@@ -36,13 +38,13 @@ class Machines:
         self.state_before = {}
 
     async def kubectl(self, words):
-        return await self.site.run(f"kubectl {words}")
+        return await self.site.run(f"kubectl {words}", timeout=_COMMAND_SECONDS)
 
     async def get(self, words):
         return json.loads(await self.kubectl(f"get {words} -o json"))
 
     async def ko(self, words):
-        return await self.site.run(f"'{KO}' {words}")
+        return await self.site.run(f"'{KO}' {words}", timeout=_COMMAND_SECONDS)
 
     async def apply(self, kind, name, **spec):
         manifest = {"apiVersion": "kubeovn.io/v1", "kind": kind, "metadata": {"name": name}, "spec": spec}
