@@ -12,6 +12,7 @@ import pytest_asyncio
 from address_servers import ASK, SERVER, pod, server
 from cluster_harness import STANDARD_LAYOUT, Cluster, grant, lab_options, settle
 from ovnbridge_lab import Network
+from ovnbridge_lab.processes import SLOWDOWN
 
 from tests.support.labs import chart_lab
 from tests.support.waiting import until
@@ -374,12 +375,11 @@ server.serve_forever()
 """
 ASK_UNTIL_ALL_ARE_NEW = """
 import sys, time, urllib.request
-good = new = 0
-end = time.time() + 90
+new = 0
+end = time.time() + float(sys.argv[2])
 while new < 100 and time.time() < end:
     try: answer = urllib.request.urlopen(f"http://{sys.argv[1]}:7000", timeout=3).read()
     except OSError as error: print(error); continue
-    good += 1
     new = new + 1 if answer == b"2" else 0
     time.sleep(0.02)
 print("new" if new == 100 else "old")
@@ -401,7 +401,7 @@ def deployment(version: str) -> dict[str, Any]:
 async def test_a_rolling_update_loses_no_request(cluster: Cluster, addresses: dict[str, str]) -> None:
     items = [deployment("1"), service("rolling", {"app": "rolling"})]
     await cluster.lab.apply(json.dumps({"apiVersion": "v1", "kind": "List", "items": items}))
-    await cluster.lab.kubectl("rollout", "status", "deployment", "rolling", "--timeout=60s")
+    await cluster.lab.kubectl("rollout", "status", "deployment", "rolling", f"--timeout={60 * SLOWDOWN:g}s")
     address = (await cluster.get("service", "rolling"))["spec"]["clusterIP"]
 
     async def served() -> bool:
@@ -409,7 +409,7 @@ async def test_a_rolling_update_loses_no_request(cluster: Cluster, addresses: di
         return {await run(cluster, who, "curl", "-sm3", url) for who in ("client", "node2")} == {"1"}
 
     await until(served, timeout=60, what="the Service answers")
-    command = ("/usr/bin/python3", "-uc", ASK_UNTIL_ALL_ARE_NEW, address)
+    command = ("/usr/bin/python3", "-uc", ASK_UNTIL_ALL_ARE_NEW, address, str(90 * SLOWDOWN))
     asking = [asyncio.create_task(run(cluster, who, *command, timeout=120)) for who in ("client", "node2")]
     await cluster.lab.apply(json.dumps(deployment("2")))
     assert [answer.strip() for answer in await asyncio.gather(*asking)] == ["new", "new"]
