@@ -9,6 +9,7 @@ from __future__ import annotations
 import argparse
 import asyncio
 import contextlib
+import functools
 import json
 import os
 import shutil
@@ -29,8 +30,8 @@ from ovnbridge.model.resource import DAEMON_SET, DEPLOYMENT, LEASE, NODE, POD
 from ovnbridge.operations.installation import cluster as cluster_module
 from ovnbridge.operations.installation import parts
 from ovnbridge.operations.installation.cluster import Cluster, is_ready, name_of
-from ovnbridge.operations.migration import command, proof
-from ovnbridge.operations.sources.files import InputError
+from ovnbridge.operations.migration import chart, command, proof, start
+from ovnbridge.operations.sources.files import InputError, parse_manifests
 from ovnbridge.operations.sources.live import open_connection
 from ovnbridge.ovsdb.log import read_log
 from tests.support import kube_ovn, ovsdb
@@ -43,6 +44,16 @@ _READY = {"phase": "Running", "conditions": [{"type": "Ready", "status": "True"}
 
 class Killed(BaseException):
     """Ends the command as SIGKILL would: no `except Exception` handles it."""
+
+
+@functools.lru_cache(maxsize=8)
+def _as_json(text, origin):
+    return msgspec.json.encode(parse_manifests(text, origin))
+
+
+def _parse_once(text, origin):
+    """Each run of `start` parses the whole chart, and a test that kills the command runs it more than 50 times."""
+    return msgspec.json.decode(_as_json(text, origin))
 
 
 class Simulation:
@@ -73,6 +84,7 @@ class Simulation:
         self._stack = contextlib.AsyncExitStack()
         self._version = "1.17"
         self._controller = None
+        self._nodes = None
         self._monkeypatch = monkeypatch
 
     async def __aenter__(self):
@@ -93,6 +105,8 @@ class Simulation:
         self._monkeypatch.setattr(proof, "baseline", AsyncMock(return_value=[]))
         self._monkeypatch.setattr(proof, "failures", AsyncMock(side_effect=lambda *_: self.failing_tests))
         self._monkeypatch.setattr(command, "open_connection", self._open_observed)
+        self._monkeypatch.setattr(chart, "parse_manifests", _parse_once)
+        self._monkeypatch.setattr(start, "parse_manifests", _parse_once)
         return self
 
     async def __aexit__(self, *_):
@@ -107,8 +121,7 @@ class Simulation:
         for node in kube_ovn.MEMBERS:
             await self.api.patch(NODE, "", node, {"metadata": {"labels": {"kube-ovn/role": "master"}}})
         await self.create(*(one for one in self._recorded("Service") if one["metadata"]["namespace"] == "app"))
-        nodes = asyncio.create_task(self._run_nodes())
-        self._stack.push_async_callback(self._stop, nodes)
+        self._start_nodes()
         if release:
             await self.install_release(release, objects)
         else:
@@ -135,7 +148,7 @@ class Simulation:
         shutil.copytree(recorded / "migration", self.files)
         self._server.restore(json.loads((recorded / "cluster.json").read_text()))
         self._serve_databases({file.name: file.read_bytes() for file in (recorded / "databases").iterdir()})
-        self._stack.push_async_callback(self._stop, asyncio.create_task(self._run_nodes()))
+        self._start_nodes()
 
     async def install_release(self, name, objects):
         await asyncio.to_thread(
@@ -202,6 +215,8 @@ class Simulation:
         request = connection.request
 
         async def observed(method, path, **options):
+            if self._nodes and self._nodes.done():  # Otherwise the command would wait for pods, and blame them.
+                self._nodes.result()
             reply = await request(method, path, **options)
             if method != "GET" and "dryRun" not in (options.get("params") or {}):
                 self.after_write(method, path)
@@ -307,17 +322,27 @@ class Simulation:
 
     # -- Stand-ins for the kubelets and for Kube-OVN's controller
 
-    async def _stop(self, task):
-        task.cancel()
+    def _start_nodes(self):
+        self._nodes = asyncio.create_task(self._run_nodes())
+        self._stack.push_async_callback(self._stop_nodes)
+
+    async def _stop_nodes(self):
+        self._nodes.cancel()
         with contextlib.suppress(asyncio.CancelledError):
-            await task
+            await self._nodes
         self._stop_controller()
 
     async def _run_nodes(self):
+        reconciled = None
         while True:
             with contextlib.suppress(ApiError):  # an object has gone since it was listed
-                await (self._renew_nodes() if self._real else self._create_pods())
-                await self._run_pods()
+                if self._real:
+                    await self._renew_nodes()
+                    await self._run_pods()
+                elif (version := self._server.version) != reconciled:  # Polling would slow the command down.
+                    await self._create_pods()
+                    await self._run_pods()
+                    reconciled = version
             await asyncio.sleep(0.5 if self._real else 0.05)
 
     async def _renew_nodes(self):

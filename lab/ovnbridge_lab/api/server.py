@@ -91,6 +91,11 @@ class ApiServer:
             await self._webhook_client.close()
             self._runner = None
 
+    @property
+    def version(self) -> int:
+        """The resource version of the latest change."""
+        return self._store.version
+
     def kubeconfig(self, url: str | None = None) -> Object:
         return {
             "apiVersion": "v1",
