@@ -120,6 +120,7 @@ async def finish(simulation, *words):
             return kills
 
 
+@pytest.mark.timeout(900)  # It runs the command more than 50 times, often with a sixth of a core.
 async def test_start_and_rollback_finish_after_a_kill_at_each_kind_of_write(running):
     before = await running.installed()
     manifests = await rendered(running)
