@@ -270,8 +270,7 @@ class Simulation:
         return json.loads(subprocess.check_output(["ovsdb-client", "get-schema", self.nb.remote]))
 
     def vsctl(self, node, *words):
-        words = ("ovs-vsctl", f"--db={self.servers[node].remote}", "--no-wait", *words)
-        return subprocess.run(words, check=True, capture_output=True, text=True).stdout.strip()
+        return ovsdb.vsctl(self.servers[node], *words)
 
     async def _execute(self, _connection, _namespace, pod, _container, command, *, stdin=b""):
         pod = await self.cluster.find(POD, pod)

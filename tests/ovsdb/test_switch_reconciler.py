@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-import subprocess
-
 import pytest
 
 from ovnbridge.engine.desired import DesiredStore, UnitKey
@@ -14,7 +12,7 @@ from ovnbridge.model.ovn import Ref
 from ovnbridge.node.compile.rows import port
 from ovnbridge.node.dataplane.ovs_reconciler import COLUMNS, SwitchReconciler
 from ovnbridge.ovsdb.client import Database
-from tests.support.ovsdb import VSWITCH_SCHEMA, eventually, running
+from tests.support.ovsdb import VSWITCH_SCHEMA, eventually, running, vsctl
 
 PORTS = [f"p{number}" for number in range(120)]
 """More than the committer puts into a transaction that it may divide."""
@@ -23,10 +21,10 @@ PORTS = [f"p{number}" for number in range(120)]
 class Switch:
     """A real database, and the agent's reconciler for it."""
 
-    def __init__(self, remote):
-        self._remote = remote
+    def __init__(self, server):
+        self.server = server
         self._desired = DesiredStore()
-        self.database = Database(name="Open_vSwitch", remotes=[remote], columns=COLUMNS, leader_only=False)
+        self.database = Database(name="Open_vSwitch", remotes=[server.remote], columns=COLUMNS, leader_only=False)
         self.reconciler = SwitchReconciler(
             self.database, self._desired, lambda *_: True, World(), Features([]), lambda: None
         )
@@ -36,14 +34,11 @@ class Switch:
         self._desired.set(UnitKey("test", "bridge"), [bridge, *ports])
         self.reconciler.touch(self._desired.row_keys())
 
-    def vsctl(self, *words):
-        return subprocess.check_output(["ovs-vsctl", f"--db={self._remote}", "--no-wait", *words], text=True).strip()
-
 
 @pytest.fixture
 async def switch(standalone):
-    switch = Switch(standalone(VSWITCH_SCHEMA).remote)
-    switch.vsctl("init")
+    switch = Switch(standalone(VSWITCH_SCHEMA))
+    vsctl(switch.server, "init")
     async with running(switch.database.run(), switch.reconciler.run()):
         await eventually(switch.database.synced.is_set)
         yield switch
@@ -66,10 +61,10 @@ async def test_a_nic_keeps_the_entries_of_its_operator_when_its_vlans_change(swi
 
     switch.want(*nic("10"))
     await eventually(lambda: switch.reconciler.find("Port", "eth1"))
-    switch.vsctl("set", "Port", "eth1", "other_config:priority-tags=always", "external_ids:cable=a7")
+    vsctl(switch.server, "set", "Port", "eth1", "other_config:priority-tags=always", "external_ids:cable=a7")
     await eventually(lambda: "cable" in switch.reconciler.find("Port", "eth1").columns["external_ids"])
 
     switch.want(*nic("10,20"))
-    await eventually(lambda: switch.vsctl("get", "Port", "eth1", "other_config:ovnbridge-trunks") == '"10,20"')
-    kept = switch.vsctl("get", "Port", "eth1", "other_config:priority-tags", "external_ids:cable")
+    await eventually(lambda: vsctl(switch.server, "get", "Port", "eth1", "other_config:ovnbridge-trunks") == '"10,20"')
+    kept = vsctl(switch.server, "get", "Port", "eth1", "other_config:priority-tags", "external_ids:cable")
     assert kept.split() == ["always", "a7"]

@@ -198,6 +198,11 @@ def sbctl(server: Server, *command: str) -> str:
     return _ctl("ovn-sbctl", server, *command)
 
 
+def vsctl(server: Server, *command: str) -> str:
+    """Run ovs-vsctl against a database that has no ovs-vswitchd."""
+    return _ctl("ovs-vsctl", server, "--no-wait", *command).strip()
+
+
 def _ctl(program: str, server: Server, *command: str) -> str:
     done = subprocess.run(
         [program, f"--db={server.remote}", "--timeout=20", *command], capture_output=True, text=True, check=False
