@@ -16,7 +16,7 @@ from hypothesis import strategies as st
 from ovnbridge.model.ovn import NORTHBOUND, OPEN_VSWITCH, Key, Ref
 from ovnbridge.ovsdb.client import Database
 from ovnbridge.ovsdb.replica import Replica, RowKey, monitored_columns
-from tests.support.ovsdb import NB_SCHEMA, VSWITCH_SCHEMA, Server, directory, dump, eventually, nbctl, running
+from tests.support.ovsdb import NB_SCHEMA, VSWITCH_SCHEMA, Server, directory, dump, eventually, nbctl, running, vsctl
 
 GROUPS = [str(uuid.uuid5(uuid.NAMESPACE_DNS, f"group{n}")) for n in range(3)]
 SWITCHES = [str(uuid.uuid5(uuid.NAMESPACE_DNS, f"switch{n}")) for n in range(2)]
@@ -171,12 +171,7 @@ async def test_ports_and_interfaces_of_a_node(short_tmp: Any) -> None:
         replica.subscribe(touched.update)
         async with running(db.run()):
             await db.synced.wait()
-            import subprocess
-
-            def vsctl(*words: str) -> None:
-                subprocess.run(["ovs-vsctl", f"--db={server.remote}", "--no-wait", *words], check=True)
-
-            vsctl("--", "init", "--", "add-br", "br-int", "--", "add-port", "br-int", "veth0")
+            vsctl(server, "--", "init", "--", "add-br", "br-int", "--", "add-port", "br-int", "veth0")
             await eventually(lambda: replica.find("Interface", "veth0"))
             interface, port = replica.find("Interface", "veth0"), replica.find("Port", "veth0")
             bridge, top = replica.find("Bridge", "br-int"), replica.find("Open_vSwitch", ())
@@ -188,7 +183,7 @@ async def test_ports_and_interfaces_of_a_node(short_tmp: Any) -> None:
             assert port.parent == ("Bridge", bridge.uuid)
             assert bridge.parent == ("Open_vSwitch", top.uuid)
             touched.clear()
-            vsctl("del-port", "veth0")
+            vsctl(server, "del-port", "veth0")
             await eventually(lambda: not replica.find("Interface", "veth0"))
             assert {("Interface", "veth0"), ("Port", "veth0"), ("Bridge", "br-int")} <= touched
     finally:
