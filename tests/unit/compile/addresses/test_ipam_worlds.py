@@ -5,6 +5,7 @@ Models are independent of the code under test: what holds an address is read fro
 
 from __future__ import annotations
 
+import math
 from typing import Any
 
 import pytest
@@ -13,6 +14,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
 
 from ovnbridge.ipam import Lease
+from ovnbridge.reactor import reactor
 from tests.support.addresses import (
     attachment,
     ippool,
@@ -255,8 +257,15 @@ def test_one_subnet_routes_an_address_that_pods_of_two_subnets_list(shared: str,
 class Late(RuleBasedStateMachine):
     """Events and replies come late and the process crashes anywhere: no address twice, none lost, all served."""
 
-    @initialize()
-    def begin(self) -> None:
+    def __init__(self) -> None:
+        super().__init__()
+        self.patches = pytest.MonkeyPatch()
+
+    @initialize(slice_seconds=st.sampled_from([math.inf, 0]))
+    def begin(self, slice_seconds: float) -> None:
+        """Where a slice ends decides which objects are touched. Hypothesis repeats steps, so no clock may decide it."""
+        self.patches.setattr(reactor, "SLICE", slice_seconds)
+        self.patches.setattr(reactor, "MAX_DELAY_SECONDS", math.inf)
         self.cluster = begun()
 
     @rule(edit=edits)
@@ -294,8 +303,13 @@ class Late(RuleBasedStateMachine):
         assert doubles(self.cluster) == []
 
     def teardown(self) -> None:
-        if not hasattr(self, "cluster"):
-            return
+        try:
+            if hasattr(self, "cluster"):
+                self._check_the_settled_state()
+        finally:
+            self.patches.undo()
+
+    def _check_the_settled_state(self) -> None:
         cluster = self.cluster
         cluster.run()
         assert everything(cluster) == []
