@@ -7,13 +7,14 @@ from typing import Any
 
 import pytest
 from hypothesis import strategies as st
-from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
+from hypothesis.stateful import initialize, invariant, rule
 
 from ovnbridge.engine.items import Event
 from ovnbridge.ipam import AddressRequest, Lease
 from ovnbridge.ipam.ledger import Decision
 from tests.support.addresses import events
 from tests.support.cluster import Cluster, Json, ip, key_of, merged, namespace, node, pod, settled, subnet
+from tests.support.histories import SLICE_SECONDS, ClusterHistory
 
 NARROW = subnet("s1", cidrBlock="10.21.0.0/29", namespaces=["a"])  # .2 to .6
 DUAL = subnet("s2", cidrBlock="10.22.0.0/29,fd22::/125", namespaces=["b"], excludeIps=["10.22.0.1..10.22.0.3"])
@@ -449,11 +450,12 @@ def test_a_finalizer_that_comes_just_before_the_deletion_is_removed():
 PODS = ("a/p0", "a/p1", "a/p2", "a/p3", "a/p4", "a/p5", "a/p6", "b/p0", "b/p1", "b/p2", "b/p3")
 
 
-class Histories(RuleBasedStateMachine):
+class Histories(ClusterHistory):
     """Pods come and go, events and replies come late, the process crashes: no address twice, and none lost."""
 
-    @initialize(finalizers=st.booleans())
-    def begin(self, finalizers: bool) -> None:
+    @initialize(finalizers=st.booleans(), slice_seconds=SLICE_SECONDS)
+    def begin(self, finalizers: bool, slice_seconds: float) -> None:
+        self.set_slices(slice_seconds)
         self.cluster = ready()
         self.kept = [ip("a/vm", "s1", "10.21.0.6", labels={"ovn.kubernetes.io/ip_reserved": "true"})]
         self.cluster.apply(*self.kept).run()
@@ -478,18 +480,6 @@ class Histories(RuleBasedStateMachine):
     def get_on(self, name: str, phase: str) -> None:
         if ("Pod", name) in self.cluster.api.objects:
             self.cluster.api.patch("Pod", name, {"status": {"phase": phase}, "spec": {"restartPolicy": "Never"}})
-
-    @rule(count=st.integers(1, 4))
-    def hear(self, count: int) -> None:
-        self.cluster.hear(count)
-
-    @rule(data=st.data(), count=st.integers(1, 4))
-    def write(self, data: st.DataObject, count: int) -> None:
-        for _ in range(count):
-            if self.cluster.touched.objects:
-                key = data.draw(st.sampled_from(sorted(self.cluster.touched.objects)))
-                del self.cluster.touched.objects[key]
-                self.cluster.write(*key)
 
     @rule(data=st.data())
     def a_user_deletes_a_lease(self, data: st.DataObject) -> None:
@@ -517,10 +507,6 @@ class Histories(RuleBasedStateMachine):
     def change(self, changed: Json) -> None:
         self.cluster.apply(changed)
 
-    @rule()
-    def crash(self) -> None:
-        self.cluster.start()
-
     @invariant()
     def nothing_twice(self) -> None:
         found = leases(self.cluster).values()
@@ -529,9 +515,7 @@ class Histories(RuleBasedStateMachine):
             assert len(held) == len(set(held)), held
         assert all(key_of(obj) in self.cluster.api.objects for obj in self.kept)
 
-    def teardown(self) -> None:
-        if not hasattr(self, "cluster"):
-            return
+    def check_the_settled_state(self) -> None:
         cluster = self.cluster
         cluster.apply(subnet("s1", cidrBlock="10.21.0.0/27", gateway="10.21.0.1", excludeIps=[], namespaces=["a"]))
         cluster.run()

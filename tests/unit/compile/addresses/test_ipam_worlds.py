@@ -5,16 +5,14 @@ Models are independent of the code under test: what holds an address is read fro
 
 from __future__ import annotations
 
-import math
 from typing import Any
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from hypothesis.stateful import RuleBasedStateMachine, initialize, invariant, rule
+from hypothesis.stateful import initialize, invariant, rule
 
 from ovnbridge.ipam import Lease
-from ovnbridge.reactor import reactor
 from tests.support.addresses import (
     attachment,
     ippool,
@@ -27,6 +25,7 @@ from tests.support.addresses import (
     with_notes,
 )
 from tests.support.cluster import Cluster, Json, ip, key_of, merged, namespace, node, pod, subnet
+from tests.support.histories import SLICE_SECONDS, ClusterHistory
 from tests.support.scenarios.edits import everything
 
 S1 = subnet("s1", cidrBlock="10.21.0.0/28", namespaces=["a"])  # .2 to .14
@@ -254,18 +253,12 @@ def test_one_subnet_routes_an_address_that_pods_of_two_subnets_list(shared: str,
     assert policy["external_ids"]["subnet"] == subnet_with_policy
 
 
-class Late(RuleBasedStateMachine):
+class Late(ClusterHistory):
     """Events and replies come late and the process crashes anywhere: no address twice, none lost, all served."""
 
-    def __init__(self) -> None:
-        super().__init__()
-        self.patches = pytest.MonkeyPatch()
-
-    @initialize(slice_seconds=st.sampled_from([math.inf, 0]))
+    @initialize(slice_seconds=SLICE_SECONDS)
     def begin(self, slice_seconds: float) -> None:
-        """Where a slice ends decides which objects are touched. Hypothesis repeats steps, so no clock may decide it."""
-        self.patches.setattr(reactor, "SLICE", slice_seconds)
-        self.patches.setattr(reactor, "MAX_DELAY_SECONDS", math.inf)
+        self.set_slices(slice_seconds)
         self.cluster = begun()
 
     @rule(edit=edits)
@@ -277,39 +270,16 @@ class Late(RuleBasedStateMachine):
         if key_of(obj) not in self.cluster.api.objects:
             self.cluster.apply(obj)
 
-    @rule(count=st.integers(1, 4))
-    def hear(self, count: int) -> None:
-        self.cluster.hear(count)
-
-    @rule(data=st.data(), count=st.integers(1, 4))
-    def write(self, data: st.DataObject, count: int) -> None:
-        for _ in range(count):
-            if self.cluster.touched.objects:
-                key = data.draw(st.sampled_from(sorted(self.cluster.touched.objects)))
-                del self.cluster.touched.objects[key]
-                self.cluster.write(*key)
-
     @rule()
     def commit(self) -> None:
         self.cluster.commit()
-
-    @rule()
-    def crash(self) -> None:
-        self.cluster.start()
 
     @invariant()
     def nothing_twice(self) -> None:
         """At no moment, whatever users request."""
         assert doubles(self.cluster) == []
 
-    def teardown(self) -> None:
-        try:
-            if hasattr(self, "cluster"):
-                self._check_the_settled_state()
-        finally:
-            self.patches.undo()
-
-    def _check_the_settled_state(self) -> None:
+    def check_the_settled_state(self) -> None:
         cluster = self.cluster
         cluster.run()
         assert everything(cluster) == []
