@@ -11,6 +11,7 @@ import json
 import shlex
 import subprocess
 import tempfile
+from functools import partial
 from pathlib import Path
 
 from install_harness import NODES
@@ -97,10 +98,7 @@ def _switch_database(directory, node, version):
     with tempfile.TemporaryDirectory() as sockets:
         server = ovsdb.Server(Path(sockets), file)
         server.start()
-
-        def vsctl(*words):
-            return subprocess.check_output(["ovs-vsctl", f"--db={server.remote}", "--no-wait", *words], text=True)
-
+        vsctl = partial(ovsdb.vsctl, server)
         for port in vsctl("list-ports", "br-int").split():
             if port.endswith("_h") or port.startswith("ovn-"):
                 vsctl("del-port", port)
@@ -109,17 +107,8 @@ def _switch_database(directory, node, version):
         settings |= {"ovn-encap-ip": tunnel_address, "ovn-encap-ip-default": tunnel_address}
         vsctl("set", "Open_vSwitch", ".", *(f"external_ids:{key}={value}" for key, value in settings.items()))
         vsctl("set", "Interface", "ovn0", f"external_ids:iface-id=node-{name}")
-        vsctl(
-            "clear",
-            "Bridge",
-            "br-phy",
-            "other_config",
-            "--",
-            "set",
-            "Bridge",
-            "br-phy",
-            f"other_config:hwaddr=02:00:00:00:00:0{name[-1]}",
-        )
+        vsctl("clear", "Bridge", "br-phy", "other_config")
+        vsctl("set", "Bridge", "br-phy", f"other_config:hwaddr=02:00:00:00:00:0{name[-1]}")
         vsctl("set", "Bridge", "br-uplink", f"other_config:hwaddr=02:00:00:00:01:0{name[-1]}")
         if version < "1.15":
             vsctl("remove", "Open_vSwitch", ".", "external_ids", "ovn-match-northd-version")

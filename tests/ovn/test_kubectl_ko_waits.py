@@ -127,8 +127,8 @@ def test_the_port_of_a_virtual_machine_has_the_machines_name(ko: Plugin, short: 
         owner = {"apiVersion": "kubevirt.io/v1", "kind": "VirtualMachineInstance", "name": "vm", "uid": "1"}
         ko.pod("virt-launcher-vm-x", "vm", short / "nothing", namespace="default", ownerReferences=[owner])
         ids = ("pod_namespace=default", "pod_name=vm", "pod_netns=/run/netns/x")
-        command = ["ovs-vsctl", f"--db={server.remote}", "--no-wait", "add-br", "br-int", "--", "set", "interface"]
-        subprocess.run([*command, "br-int", *(f"external_ids:{one}" for one in ids)], check=True)
+        ovsdb.vsctl(server, "add-br", "br-int")
+        ovsdb.vsctl(server, "set", "interface", "br-int", *(f"external_ids:{one}" for one in ids))
         ko.program("nsenter", '#!/bin/sh\necho "$@"\n')
         assert ko("tcpdump", "virt-launcher-vm-x", "-c1").startswith("--net=/run/netns/x tcpdump ")
     finally:
